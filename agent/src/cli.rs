@@ -202,7 +202,7 @@ async fn add_snapshot(paths: &Paths, file: &Path) -> Result<(), Problem> {
 }
 
 fn guard_etcd(paths: &Paths) -> Result<(), Problem> {
-    match etcd_data_guard::put_back(paths)? {
+    match etcd_data_guard::restore(paths)? {
         true => println!(
             "etcd is restarting; before you continue with the next control plane, check: quorate status"
         ),

@@ -5,7 +5,7 @@ pub mod status;
 use crate::host::{files, key_pair};
 use crate::isolation::{self, Isolation};
 use crate::link::Link;
-use crate::link::artifacts::FromCoordinator;
+use crate::link::artifacts::ArtifactClient;
 use crate::link::dial::Dialer;
 use crate::link::outbox::Outbox;
 use crate::link::renewal::Renewal;
@@ -14,10 +14,10 @@ use crate::paths::Paths;
 use crate::runner::executor::{Executor, built_in};
 use crate::runner::in_process::InProcess;
 use crate::runner::systemd::{self, Systemd};
-use crate::runner::unit::{self, Unit};
+use crate::runner::unit::{self, UnitLauncher};
 use crate::runner::{Launcher, Runner, Settings};
 use crate::state::identity::{AgentIdentity, not_enrolled};
-use quorate_pki::Hot;
+use quorate_pki::Reloadable;
 use quorate_proto::v1::Problem;
 use sd_notify::NotifyState;
 use status::LinkStatus;
@@ -44,7 +44,7 @@ pub async fn run(paths: Paths) -> Result<(), Problem> {
     isolation::start(isolation.clone(), identity.node_name.clone(), stop.clone())?;
     let settings = settings(&paths, &identity, &outbox, announced, isolation);
     let runner = Runner::start(settings, outbox.clone()).await?;
-    let material = Arc::new(Hot::new(identity.material.clone()));
+    let material = Arc::new(Reloadable::new(identity.material.clone()));
     let link = Link {
         dialer: Dialer::new(material.clone()),
         endpoints: identity.endpoints.clone(),
@@ -69,7 +69,7 @@ pub async fn run(paths: Paths) -> Result<(), Problem> {
     tokio::join!(
         link.run(stop.clone()),
         renewal.run(stop.clone()),
-        keep_watchdog(stop),
+        feed_watchdog(stop),
     );
     notify(&[NotifyState::Stopping]);
     if tokio::time::timeout(STOP_GRACE, runner.short_orders_done())
@@ -85,7 +85,7 @@ pub async fn run(paths: Paths) -> Result<(), Problem> {
 /// Finishes interrupted key pair installations before any order runs, because kube-apiserver and etcd cannot restart with a mismatched
 /// pair. The agent connects to the coordinator even if this fails.
 async fn complete_pairs(paths: &Paths) {
-    if !key_pair::unfinished(paths) {
+    if !key_pair::has_interrupted(paths) {
         return;
     }
     tracing::warn!("completing an interrupted certificate installation");
@@ -107,7 +107,7 @@ fn executor(paths: &Paths) -> Executor {
     Executor {
         paths: paths.clone(),
         execute: built_in(),
-        artifacts: Arc::new(FromCoordinator::new(paths.clone())),
+        artifacts: Arc::new(ArtifactClient::new(paths.clone())),
     }
 }
 
@@ -124,7 +124,7 @@ fn settings(
         outbox: outbox.clone(),
     });
     let units: Arc<dyn Launcher> = if sd_notify::booted().unwrap_or(false) {
-        Arc::new(Unit {
+        Arc::new(UnitLauncher {
             paths: paths.clone(),
             units: Systemd {
                 paths: paths.clone(),
@@ -172,7 +172,7 @@ fn stop_on_signals(stop: CancellationToken) -> Result<(), Problem> {
 }
 
 /// Shares the link's runtime, so systemd's watchdog fires if that runtime hangs.
-async fn keep_watchdog(stop: CancellationToken) {
+async fn feed_watchdog(stop: CancellationToken) {
     let Some(period) = sd_notify::watchdog_enabled() else {
         return;
     };

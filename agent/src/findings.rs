@@ -4,18 +4,18 @@ use quorate_proto::v1::{Finding, Problem, Severity};
 
 /// A passed check. It includes what was observed, so that the user can verify it.
 pub fn ok(name: impl Into<String>, seen: impl Into<String>) -> Finding {
-    with(name, Severity::Ok, Problem::new("ok", seen))
+    with_severity(name, Severity::Ok, Problem::new("ok", seen))
 }
 
 pub fn warning(name: impl Into<String>, problem: Problem) -> Finding {
-    with(name, Severity::Warning, problem)
+    with_severity(name, Severity::Warning, problem)
 }
 
 pub fn fatal(name: impl Into<String>, problem: Problem) -> Finding {
-    with(name, Severity::Fatal, problem)
+    with_severity(name, Severity::Fatal, problem)
 }
 
-fn with(name: impl Into<String>, severity: Severity, problem: Problem) -> Finding {
+fn with_severity(name: impl Into<String>, severity: Severity, problem: Problem) -> Finding {
     Finding {
         name: name.into(),
         severity: severity as i32,
@@ -24,7 +24,7 @@ fn with(name: impl Into<String>, severity: Severity, problem: Problem) -> Findin
 }
 
 /// Names the check of a path as kubeadm does: `FileAvailable--etc-kubernetes-kubelet.conf`.
-pub fn of_path(check: &str, path: &str) -> String {
+pub fn path_check_name(check: &str, path: &str) -> String {
     format!("{check}-{}", path.replace('/', "-"))
 }
 
@@ -91,7 +91,7 @@ mod tests {
     #[test]
     fn a_path_is_named_as_kubeadm_does() {
         assert_eq!(
-            of_path("FileAvailable", "/etc/kubernetes/kubelet.conf"),
+            path_check_name("FileAvailable", "/etc/kubernetes/kubelet.conf"),
             "FileAvailable--etc-kubernetes-kubelet.conf"
         );
     }

@@ -6,7 +6,7 @@ mod objects;
 
 use crate::etcd::standalone::environment;
 use crate::fuzz;
-use crate::haproxy::config::{Family, intact_digest, render};
+use crate::haproxy::config::{IpFamily, intact_digest, render};
 use crate::haproxy::stats;
 use crate::host::{routes, version};
 use crate::kube::kubeconfig;
@@ -144,7 +144,7 @@ proptest! {
     #[test]
     fn fuzz_kernel_tables(text in fuzz::damaged_text(&[SOCKETS, ROUTES, ROUTES6])) {
         let target: SocketAddr = "10.77.0.50:6443".parse().expect("an address");
-        prop_assert!(sockets::to(&text, &[target]).iter().all(|socket| socket.remote == target));
+        prop_assert!(sockets::connected_to(&text, &[target]).iter().all(|socket| socket.remote == target));
         let routes = routes::routes_v4(&text).into_iter().chain(routes::routes_v6(&text));
         for route in routes {
             prop_assert!(cidr::overlap(&route.block, &route.block));
@@ -165,7 +165,7 @@ proptest! {
         let _ = (parse_control(&text), Installed::parse(&text), debian::relation::provided(&text));
         prop_assert_eq!(debian::version::compare(&text, &other), debian::version::compare(&other, &text).reverse());
         prop_assert_eq!(debian::version::compare(&text, &text), std::cmp::Ordering::Equal);
-        let _ = (version::numbers(&text), debian::version::matches(&text, &other));
+        let _ = (version::parse_version(&text), debian::version::matches(&text, &other));
     }
 
     #[test]
@@ -184,7 +184,7 @@ proptest! {
             for text in texts {
                 prop_assert!(documents::parse(std::slice::from_ref(&text)).is_ok(), "{}", text);
             }
-            let _ = (config.etcd_data(), config.version(), config.loopback(), config.member_taints());
+            let _ = (config.etcd_data(), config.version(), config.loopback(), config.control_plane_taints());
         }
     }
 
@@ -209,7 +209,7 @@ proptest! {
             let member = MemberAddress { name: "n1".into(), peer_url: "https://10.0.0.1:2380".into() };
             let _ = (config.for_init(), config.for_certificates("/tmp/x"), config.for_existing_etcd(&[member]));
             let _ = (config.for_cluster_objects("abcdef.0123456789abcdef"), config.for_join("abcdef.0123456789abcdef", &[]));
-            let _ = (config.etcd_data(), config.loopback(), config.member_taints());
+            let _ = (config.etcd_data(), config.loopback(), config.control_plane_taints());
         }
     }
 
@@ -226,15 +226,15 @@ proptest! {
     #[test]
     fn fuzz_etcd_environment(text in fuzz::text(), name in fuzz::text()) {
         let _ = environment::identity(&text);
-        let _ = environment::settled(&text);
+        let _ = environment::without_initial_peers(&text);
         let cluster = ClusterConfig { id: text, ..cluster() };
         let initial = [MemberAddress { name: name.clone(), peer_url: "https://10.0.0.1:2380".into() }];
         let address = "10.0.0.1".parse().expect("an address");
-        if let Ok(file) = environment::render(&cluster, &node(&name), address, environment::Start::New, &initial) {
+        if let Ok(file) = environment::render(&cluster, &node(&name), address, environment::StartMode::New, &initial) {
             let known = |line: &str| line.starts_with("ETCD_") || line.starts_with("# ");
             prop_assert!(file.lines().all(known), "{}", file);
-            let settled = environment::settled(&file);
-            prop_assert_eq!(&environment::settled(&settled), &settled);
+            let settled = environment::without_initial_peers(&file);
+            prop_assert_eq!(&environment::without_initial_peers(&settled), &settled);
             prop_assert_eq!(environment::identity(&settled), environment::identity(&file));
             prop_assert_eq!(file.lines().filter(|line| line.starts_with("ETCD_NAME=")).count(), 1);
         }
@@ -256,7 +256,7 @@ proptest! {
             ("sha256:0a", frontend("api", "n1", &address)),
         ] {
             let order = ConfigureLoadBalancer { digest: digest.into(), frontends: vec![frontend], stats_port: 0 };
-            texts.extend(render(&order, Family::Both));
+            texts.extend(render(&order, IpFamily::Both));
         }
         for text in texts {
             prop_assert!(text.lines().all(is_expected_line), "{}", text);
@@ -288,7 +288,7 @@ proptest! {
         let text = serde_json::to_vec(&entry).expect("JSON");
         prop_assert_eq!(serde_json::from_slice::<Entry>(&text).expect("the same form").order, order.clone());
         if let Some(Action::ConfigureLoadBalancer(action)) = &order.action
-            && let Ok(text) = render(action, Family::V4)
+            && let Ok(text) = render(action, IpFamily::V4)
         {
             prop_assert!(text.lines().all(is_expected_line), "{}", text);
         }
@@ -298,13 +298,13 @@ proptest! {
     fn fuzz_cluster_objects(text in fuzz::damaged_text(&[KUBECONFIG, DOCUMENTS]), more in fuzz::text()) {
         let data = |key: &str| json!({"data": {key: text, "other": more}, "metadata": {"name": more, "annotations": more}});
         let info = data("kubeconfig");
-        let _ = (cluster_info::server(&info), cluster_info::endpoint(&info), cluster_info::signed(&info));
-        let _ = cluster_info::change(&info, "https://10.0.0.9:6443");
+        let _ = (cluster_info::server(&info), cluster_info::endpoint(&info), cluster_info::signer_ids(&info));
+        let _ = cluster_info::server_patch(&info, "https://10.0.0.9:6443");
         let proxy = data("kubeconfig.conf");
-        let _ = (kube_proxy::endpoint(&proxy), kube_proxy::change(&proxy, "https://10.0.0.9:6443"));
+        let _ = (kube_proxy::endpoint(&proxy), kube_proxy::server_patch(&proxy, "https://10.0.0.9:6443"));
         let list = json!({"items": [proxy, more, {"spec": more, "status": {"conditions": more}}]});
         let _ = kube_proxy::pods(&list);
-        let _ = bootstrap_token::made_for(&more, &list);
+        let _ = bootstrap_token::secrets_for_node(&more, &list);
         let _ = kubeadm_config::read(&data("ClusterConfiguration"));
         let _ = bootstrap_token::lifetime(&more);
     }

@@ -12,7 +12,7 @@ mod workload;
 use crate::host::boot_clock;
 use crate::kube::local_api_server;
 use crate::paths::Paths;
-use decide::{Act, Known, Pods};
+use decide::{Action, IsolationState, PodState};
 use lease::Route;
 use quorate_proto::v1::{self, Problem};
 use record::Policy;
@@ -53,12 +53,12 @@ impl Isolation {
     }
 
     /// Records that the coordinator acknowledged the heartbeat sent at this time.
-    pub fn proven(&self, sent_ms: u64) {
+    pub fn acknowledged(&self, sent_ms: u64) {
         self.acknowledged_ms.fetch_max(sent_ms, Ordering::Relaxed);
     }
 
-    pub fn take(&self, policy: &v1::Isolation) {
-        if let Err(problem) = record::take(&self.paths, policy) {
+    pub fn set_policy(&self, policy: &v1::Isolation) {
+        if let Err(problem) = record::apply_policy(&self.paths, policy) {
             tracing::error!(%problem, "cannot save the self-fencing policy");
         }
         self.policy.notify_one();
@@ -76,7 +76,7 @@ pub fn view(paths: &Paths) -> Option<v1::Isolation> {
     terms.armed.then(|| v1::Isolation {
         fence_ms: terms.fence_ms,
         generation: terms.generation,
-        stopped: record::pods(paths) == Pods::Stopped,
+        stopped: record::pod_state(paths) == PodState::Stopped,
         api_servers: Vec::new(),
     })
 }
@@ -109,14 +109,14 @@ struct Watchdog {
     restored_ms: Option<u64>,
     renew_attempt_ms: u64,
     checked_ms: u64,
-    remains: bool,
+    still_running: bool,
     /// The last error, so that it is logged only once.
     last_error: String,
 }
 
 impl Watchdog {
     fn new(isolation: Arc<Isolation>, node: String) -> Self {
-        let restored_ms = record::last_reached(&isolation.paths);
+        let restored_ms = record::load_last_contact(&isolation.paths);
         Watchdog {
             isolation,
             node,
@@ -125,7 +125,7 @@ impl Watchdog {
             restored_ms,
             renew_attempt_ms: 0,
             checked_ms: 0,
-            remains: true,
+            still_running: true,
             last_error: String::new(),
         }
     }
@@ -182,16 +182,16 @@ impl Watchdog {
             record::allow(self.paths())?;
         }
         self.save_contact()?;
-        let known = self.known(terms.as_ref(), control_plane).await;
+        let known = self.current_state(terms.as_ref(), control_plane).await;
         match decide::next(&known) {
-            Act::Nothing => {}
-            Act::AskApi => self.renew_lease(&known, terms.as_ref()).await?,
-            Act::Start => self.start_pods().await?,
-            Act::Stop => {
+            Action::Nothing => {}
+            Action::RenewLease => self.renew_lease(&known, terms.as_ref()).await?,
+            Action::Start => self.start_pods().await?,
+            Action::Stop => {
                 let stopped = self.stop_pods(known.pods).await;
                 // Renew the Lease as well, or a container that cannot be stopped would keep the node fenced forever.
-                let pods = Pods::Stopped;
-                let known = Known { pods, ..known };
+                let pods = PodState::Stopped;
+                let known = IsolationState { pods, ..known };
                 self.renew_lease(&known, terms.as_ref()).await?;
                 stopped?;
             }
@@ -224,7 +224,7 @@ impl Watchdog {
     fn save_contact(&mut self) -> Result<(), Problem> {
         match self.last_ms() {
             Some(at) if at >= self.saved_ms + SAVE_INTERVAL_MS => {
-                record::reached(self.paths(), at)?;
+                record::save_last_contact(self.paths(), at)?;
                 self.saved_ms = at;
                 Ok(())
             }
@@ -232,54 +232,63 @@ impl Watchdog {
         }
     }
 
-    async fn known(&mut self, terms: Option<&Policy>, control_plane: bool) -> Known {
+    async fn current_state(
+        &mut self,
+        terms: Option<&Policy>,
+        control_plane: bool,
+    ) -> IsolationState {
         let now_ms = boot_clock::now_ms();
-        let pods = record::pods(self.paths());
-        if pods == Pods::Stopped && now_ms.saturating_sub(self.checked_ms) >= RETRY_INTERVAL_MS {
-            self.remains = workload::remains(self.paths(), &self.node).await;
+        let pods = record::pod_state(self.paths());
+        if pods == PodState::Stopped && now_ms.saturating_sub(self.checked_ms) >= RETRY_INTERVAL_MS
+        {
+            self.still_running = workload::still_running(self.paths(), &self.node).await;
             self.checked_ms = now_ms;
         }
-        Known {
+        IsolationState {
             now_ms,
             fence_ms: terms.map(|it| it.fence_ms),
             coordinator_ms: self.isolation.coordinator_ms().max(self.restored_ms),
             api_ms: self.api_ms,
             pods,
-            remains: self.remains,
-            member: control_plane,
+            still_running: self.still_running,
+            control_plane: control_plane,
         }
     }
 
-    async fn renew_lease(&mut self, known: &Known, terms: Option<&Policy>) -> Result<(), Problem> {
+    async fn renew_lease(
+        &mut self,
+        known: &IsolationState,
+        terms: Option<&Policy>,
+    ) -> Result<(), Problem> {
         let now_ms = boot_clock::now_ms();
         if now_ms.saturating_sub(self.renew_attempt_ms) < RETRY_INTERVAL_MS {
             return Ok(());
         }
         self.renew_attempt_ms = now_ms;
         let route = match (known.pods, terms) {
-            (Pods::MayRun, Some(terms)) => Route::Any(&terms.api_servers),
-            (Pods::MayRun, None) => Route::Any(&[]),
-            (Pods::Stopped, _) => Route::Kubelet,
+            (PodState::MayRun, Some(terms)) => Route::Any(&terms.api_servers),
+            (PodState::MayRun, None) => Route::Any(&[]),
+            (PodState::Stopped, _) => Route::Kubelet,
         };
         // Waiting for the response must not delay stopping the pods.
-        let left_ms = known.left_ms().unwrap_or(TIMEOUT_MS).min(TIMEOUT_MS);
+        let left_ms = known.remaining_ms().unwrap_or(TIMEOUT_MS).min(TIMEOUT_MS);
         let within = Duration::from_millis(left_ms);
         let renewed = lease::renew(self.paths(), &self.node, route, within).await?;
         self.api_ms = Some(renewed);
         Ok(())
     }
 
-    async fn stop_pods(&mut self, pods: Pods) -> Result<(), Problem> {
+    async fn stop_pods(&mut self, pods: PodState) -> Result<(), Problem> {
         let begun_ms = boot_clock::now_ms();
-        if pods == Pods::MayRun {
+        if pods == PodState::MayRun {
             tracing::warn!(
                 "this node has lost contact with the coordinator and the API server; stopping its pods before other nodes take them over"
             );
         }
         let stopped = workload::stop(self.paths(), &self.node).await;
-        self.remains = workload::remains(self.paths(), &self.node).await;
+        self.still_running = workload::still_running(self.paths(), &self.node).await;
         self.checked_ms = boot_clock::now_ms();
-        if !self.remains {
+        if !self.still_running {
             let took_ms = self.checked_ms.saturating_sub(begun_ms);
             tracing::warn!(took_ms, "stopped the pods of this node");
             return Ok(());
@@ -290,7 +299,7 @@ impl Watchdog {
     async fn start_pods(&mut self) -> Result<(), Problem> {
         workload::start(self.paths()).await?;
         tracing::info!("this node is no longer isolated; its kubelet may run again");
-        self.remains = true;
+        self.still_running = true;
         Ok(())
     }
 }
@@ -330,20 +339,20 @@ mod tests {
     async fn fencing_is_armed_by_an_acknowledgement_and_ends_with_the_policy() {
         let (_root, isolation) = worker();
         let mut watchdog = Watchdog::new(isolation.clone(), "w1".into());
-        isolation.take(&policy(12_000));
+        isolation.set_policy(&policy(12_000));
         watchdog.tick().await.unwrap();
         assert_eq!(view(&isolation.paths), None, "no acknowledgement yet");
         assert!(!gate(&isolation), "so the kubelet may start");
-        isolation.proven(boot_clock::now_ms());
+        isolation.acknowledged(boot_clock::now_ms());
         // Simulates an earlier attempt that was killed before its last effect, with pods already allowed to run.
         record::allow(&isolation.paths).unwrap();
         for _ in 0..2 {
             watchdog.tick().await.unwrap();
             assert_eq!(view(&isolation.paths), Some(policy(12_000)));
             assert!(gate(&isolation));
-            assert_eq!(record::pods(&isolation.paths), Pods::MayRun);
+            assert_eq!(record::pod_state(&isolation.paths), PodState::MayRun);
         }
-        isolation.take(&policy(0));
+        isolation.set_policy(&policy(0));
         watchdog.tick().await.unwrap();
         assert_eq!((view(&isolation.paths), gate(&isolation)), (None, false));
     }
@@ -354,11 +363,11 @@ mod tests {
         let (_root, isolation) = worker();
         let paths = &isolation.paths;
         let aside =
-            crate::orders::kubeadm::control_plane::stop::waiting(paths, "kube-apiserver.yaml");
+            crate::orders::kubeadm::control_plane::stop::parked_path(paths, "kube-apiserver.yaml");
         files::make_folder(aside.parent().unwrap(), 0o700).unwrap();
         files::write_atomic(&aside, b"kind: Pod", 0o600).unwrap();
-        isolation.take(&policy(12_000));
-        isolation.proven(boot_clock::now_ms());
+        isolation.set_policy(&policy(12_000));
+        isolation.acknowledged(boot_clock::now_ms());
         Watchdog::new(isolation.clone(), "n1".into())
             .tick()
             .await
@@ -373,20 +382,23 @@ mod tests {
     #[tokio::test]
     async fn a_restarted_agent_remembers_the_last_contact() {
         let (_root, isolation) = worker();
-        isolation.take(&policy(12_000));
+        isolation.set_policy(&policy(12_000));
         let at = boot_clock::now_ms();
-        isolation.proven(at);
+        isolation.acknowledged(at);
         let mut watchdog = Watchdog::new(isolation.clone(), "w1".into());
         watchdog.tick().await.unwrap();
         let again = Arc::new(Isolation::new(isolation.paths.clone()));
         let mut watchdog = Watchdog::new(again, "w1".into());
         let terms = record::load(&isolation.paths).unwrap().unwrap();
-        let known = watchdog.known(Some(&terms), false).await;
-        assert_eq!((known.coordinator_ms, known.pods), (Some(at), Pods::MayRun));
-        let later = Known {
+        let known = watchdog.current_state(Some(&terms), false).await;
+        assert_eq!(
+            (known.coordinator_ms, known.pods),
+            (Some(at), PodState::MayRun)
+        );
+        let later = IsolationState {
             now_ms: at + terms.fence_ms,
             ..known
         };
-        assert_eq!(decide::next(&later), Act::Stop);
+        assert_eq!(decide::next(&later), Action::Stop);
     }
 }

@@ -18,7 +18,7 @@ mod supersede;
 
 use crate::paths::Paths;
 use crate::state::identity::merge_endpoints;
-use backoff::{Backoff, Ended};
+use backoff::{AttemptEnd, Backoff};
 use dial::Dialer;
 use failure::Failure;
 use outbox::Outbox;
@@ -77,7 +77,7 @@ pub struct Link<H: Handler> {
 }
 
 /// Why a session ended.
-pub(crate) enum End {
+pub(crate) enum SessionEnd {
     Stopped,
     Redial,
     /// The coordinator is shutting down, or a newer session has replaced this one.
@@ -100,20 +100,20 @@ impl<H: Handler> Link<H> {
             if let Some((_, welcome)) = &welcomed {
                 self.adopt_endpoints(welcome, &endpoint, &mut position);
             }
-            let mut ended = Ended {
+            let mut ended = AttemptEnd {
                 lasted,
-                ..Ended::default()
+                ..AttemptEnd::default()
             };
             let problem = match end {
-                End::Stopped => return,
-                End::Redial => continue,
-                End::Goodbye(goodbye) => {
+                SessionEnd::Stopped => return,
+                SessionEnd::Redial => continue,
+                SessionEnd::Goodbye(goodbye) => {
                     ended.goodbye = true;
                     ended.retry_within =
                         Some(Duration::from_millis(goodbye.return_within_ms.into()));
                     goodbye_problem(&endpoint, &goodbye.reason)
                 }
-                End::Failed(failure) => {
+                SessionEnd::Failed(failure) => {
                     ended.retry_after = failure.retry_after;
                     ended.retry_within = failure.retry_within;
                     failure.problem
@@ -136,12 +136,12 @@ impl<H: Handler> Link<H> {
         endpoint: &str,
         stop: &CancellationToken,
         welcomed: &mut Option<(Instant, Welcome)>,
-    ) -> End {
+    ) -> SessionEnd {
         // This dial already uses the current certificate, so earlier renewals need no reconnect.
         let mut redial = self.redial.clone();
         redial.mark_unchanged();
         let channel = tokio::select! {
-            () = stop.cancelled() => return End::Stopped,
+            () = stop.cancelled() => return SessionEnd::Stopped,
             channel = self.dialer.channel(endpoint) => channel,
         };
         match channel {
@@ -149,7 +149,7 @@ impl<H: Handler> Link<H> {
                 let signals = session::Signals { stop, redial };
                 session::run(self, endpoint, channel, signals, welcomed).await
             }
-            Err(failure) => End::Failed(failure),
+            Err(failure) => SessionEnd::Failed(failure),
         }
     }
 

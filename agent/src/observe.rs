@@ -14,7 +14,7 @@ mod silent_nodes;
 use crate::etcd::standalone::environment_file;
 use crate::host::clock::now_ms;
 use crate::isolation;
-use crate::kube::endpoint::Place;
+use crate::kube::endpoint::HostPort;
 use crate::kube::kubeconfig::split_url;
 use crate::paths::Paths;
 use crate::state::{markers, snapshot_store};
@@ -24,7 +24,7 @@ use tokio::sync::Mutex;
 /// Observes one machine, and caches between reports what is expensive to read.
 pub struct Observer {
     paths: Paths,
-    memory: Mutex<Memory>,
+    caches: Mutex<Caches>,
 }
 
 /// What orders have changed since the last report.
@@ -38,9 +38,9 @@ pub enum Changed {
 }
 
 #[derive(Default)]
-struct Memory {
-    endpoint: endpoint::Memory,
-    certificates: certificates::Memory,
+struct Caches {
+    endpoint: endpoint::EndpointCache,
+    certificates: certificates::CertificateCache,
     components: components::Components,
     api_startup: api_startup::StartupProbe,
     peer_traffic: silent_nodes::PeerTraffic,
@@ -50,7 +50,7 @@ impl Observer {
     pub fn new(paths: Paths) -> Self {
         Observer {
             paths,
-            memory: Mutex::default(),
+            caches: Mutex::default(),
         }
     }
 
@@ -58,9 +58,9 @@ impl Observer {
     pub async fn report(&self, sequence: u64, pace: &Pace, changed: Changed) -> NodeReport {
         let paths = &self.paths;
         // Reports are built one at a time. A cancelled report releases the lock.
-        let mut memory = self.memory.lock().await;
+        let mut memory = self.caches.lock().await;
         if changed == Changed::Objects {
-            memory.endpoint.forget_objects();
+            memory.endpoint.invalidate_objects();
         }
         let marks = match markers::load(paths) {
             Ok(marks) => Some(marks),
@@ -135,7 +135,7 @@ async fn probe_suspects(
 }
 
 /// The client address of a standalone etcd member, read from its environment file.
-fn etcd_address(paths: &Paths) -> Option<Place> {
+fn etcd_address(paths: &Paths) -> Option<HostPort> {
     const OPTION: &str = "ETCD_ADVERTISE_CLIENT_URLS=";
     let options = std::fs::read_to_string(environment_file(paths)).ok()?;
     let urls = options.lines().find_map(|line| line.strip_prefix(OPTION))?;

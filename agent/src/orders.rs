@@ -36,7 +36,7 @@ pub async fn execute(context: &Context) -> Done {
     }
     match action {
         Action::Preflight(order) => preflight::run(context, order).await,
-        Action::TryPorts(order) => Ok(preflight::try_ports(order).await),
+        Action::TryPorts(order) => Ok(preflight::probe_ports(order).await),
         Action::Install(order) => install::run(context, order).await,
         Action::Check(order) => check::run(context, order).await,
         Action::ConfigureLoadBalancer(order) => load_balancer::run(context, order).await,
@@ -164,7 +164,7 @@ mod tests {
     use crate::etcd::standalone;
     use crate::host::files;
     use crate::paths::Paths;
-    use crate::testing::context::{Folder, context_under};
+    use crate::testing::context::{FakeArtifacts, context_under};
     use quorate_proto::v1::{ClusterConfig, Distribution, NodeConfig, Order};
     use std::sync::Arc;
 
@@ -176,7 +176,7 @@ mod tests {
             markers::update(&paths, |marks| marks.cluster_id = owner.into()).unwrap();
             let kept = standalone::environment_file(&paths);
             files::write_atomic(&kept, b"# somebody's\n", 0o644).unwrap();
-            let (mut context, said) = context_under(paths.clone(), Folder::of(&[]));
+            let (mut context, said) = context_under(paths.clone(), FakeArtifacts::of(&[]));
             context.order = Arc::new(Order {
                 cluster: Some(ClusterConfig {
                     id: "older".into(),
@@ -199,7 +199,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_standalone_etcd_cluster_refuses_kubernetes_orders() {
-        let (mut context, _) = context_under(Paths::under("/nonexistent"), Folder::of(&[]));
+        let (mut context, _) = context_under(Paths::under("/nonexistent"), FakeArtifacts::of(&[]));
         let order = Arc::make_mut(&mut context.order);
         order.cluster.get_or_insert_default().distribution = Distribution::Etcd as i32;
         order.action = Some(Action::DrainNode(Default::default()));

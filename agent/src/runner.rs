@@ -41,9 +41,9 @@ use tokio_util::task::TaskTracker;
 /// The most orders that may wait for the running unit. The coordinator never has this many in progress on one node.
 pub const UNIT_QUEUE: usize = 32;
 /// The most short orders that run concurrently.
-pub const IN_PLACE_AT_ONCE: usize = 4;
+pub const IN_PROCESS_CONCURRENCY: usize = 4;
 /// The most short orders that may be accepted but unfinished.
-pub const IN_PLACE_QUEUE: usize = 64;
+pub const IN_PROCESS_QUEUE: usize = 64;
 
 /// An order and the name of its unit, as passed to a launcher.
 pub struct Job {
@@ -52,7 +52,7 @@ pub struct Job {
 }
 
 /// How a job ended.
-pub enum Ending {
+pub enum JobOutcome {
     Finished(Box<OrderResult>, Option<JoinMaterial>),
     /// It did not start, and so had no effect.
     NotStarted(Problem),
@@ -64,9 +64,9 @@ pub enum Ending {
 #[tonic::async_trait]
 pub trait Launcher: Send + Sync + 'static {
     /// Starts the job and waits for it to end.
-    async fn run(&self, job: &Job) -> Ending;
+    async fn run(&self, job: &Job) -> JobOutcome;
     /// Waits for a job that was started before the agent restarted.
-    async fn attach(&self, job: &Job) -> Ending;
+    async fn attach(&self, job: &Job) -> JobOutcome;
     async fn is_active(&self, unit: &str) -> bool;
 }
 
@@ -124,7 +124,7 @@ impl Runner {
                 fence,
             }),
             unit_queue,
-            short_permits: Arc::new(Semaphore::new(IN_PLACE_AT_ONCE)),
+            short_permits: Arc::new(Semaphore::new(IN_PROCESS_CONCURRENCY)),
             tasks: TaskTracker::new(),
             wrote_objects: AtomicBool::new(false),
             weak_self: weak_self.clone(),
@@ -182,7 +182,7 @@ impl Runner {
         let id = order.id.clone();
         let permit = if queue::is_queued(&order) {
             Some(self.unit_queue.try_reserve().map_err(|_| busy(&id))?)
-        } else if self.tasks.len() >= IN_PLACE_QUEUE {
+        } else if self.tasks.len() >= IN_PROCESS_QUEUE {
             return Err(busy(&id));
         } else {
             None
@@ -285,7 +285,7 @@ impl Handler for Runner {
         records.fence.admit_epoch(welcome.epoch)?;
         if records
             .fence
-            .raise_proven(welcome.epoch, &welcome.epoch_proof)
+            .raise_with_proof(welcome.epoch, &welcome.epoch_proof)
         {
             fence::store(&self.settings.paths, &records.fence)?;
         }
@@ -344,11 +344,11 @@ impl Handler for Runner {
     }
 
     fn heard(&self, sent_ms: u64) {
-        self.settings.isolation.proven(sent_ms);
+        self.settings.isolation.acknowledged(sent_ms);
     }
 
     fn isolation(&self, settings: &v1::Isolation) {
-        self.settings.isolation.take(settings);
+        self.settings.isolation.set_policy(settings);
     }
 }
 

@@ -7,7 +7,7 @@ mod describe;
 mod images;
 mod receive;
 
-pub use architecture::suits;
+pub use architecture::supports_architecture;
 pub use closure::{Closure, closure, several_versions};
 pub use describe::describe;
 pub use quorate_proto::debian::version::compare as compare_versions;

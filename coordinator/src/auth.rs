@@ -22,8 +22,8 @@ pub use tokens::NewToken;
 use crate::clock;
 use crate::store::{Entry, Key, Kind, Store, StoreError};
 use quorate_pki::{
-    Authority as Ca, CertificateInfo as Inspected, Hot, Identity, Issued, Leaf, Name, PkiError,
-    Role, TlsMaterial, Usage, enroll_server_config, inspect_pem, mutual_server_config,
+    Authority as Ca, CertificateInfo as Inspected, Identity, Issued, Leaf, Name, PkiError,
+    Reloadable, Role, TlsMaterial, Usage, enroll_server_config, inspect_pem, mutual_server_config,
 };
 use quorate_proto::v1::{CertificateInfo, Problem};
 use rate_limit::FailureLimit;
@@ -44,8 +44,8 @@ pub struct Auth {
     denied: RwLock<Denied>,
     failures: Mutex<FailureLimit>,
     material: Mutex<TlsMaterial>,
-    mutual: Hot<ServerConfig>,
-    enroll: Hot<ServerConfig>,
+    mutual: Reloadable<ServerConfig>,
+    enroll: Reloadable<ServerConfig>,
 }
 
 impl Auth {
@@ -67,8 +67,8 @@ impl Auth {
             denied: RwLock::new(denied),
             failures: Mutex::default(),
             material: Mutex::new(material),
-            mutual: Hot::new(mutual),
-            enroll: Hot::new(enroll),
+            mutual: Reloadable::new(mutual),
+            enroll: Reloadable::new(enroll),
         })
     }
 

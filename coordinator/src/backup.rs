@@ -7,7 +7,7 @@ mod file;
 mod restore;
 
 pub use file::{Backup, read, write};
-pub use restore::{Discarded, RestoreReport, Restoring, forget, restore};
+pub use restore::{Discarded, RestoreOptions, RestoreReport, discard_work_in_progress, restore};
 
 use crate::auth::Files;
 use crate::files::read_text;
@@ -22,16 +22,16 @@ use zeroize::Zeroizing;
 
 /// The coordinator's state outside the store: its configuration and CA.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub struct Place {
+pub struct Installation {
     pub config: Config,
     pub ca_cert_pem: String,
     ca_key_pem: String,
 }
 
-impl Place {
+impl Installation {
     pub fn of(config: &Config) -> Result<Self, Problem> {
         let files = Files::new(&config.state_dir);
-        Ok(Place {
+        Ok(Installation {
             config: config.clone(),
             ca_cert_pem: read_text(&files.ca_cert())?,
             ca_key_pem: read_text(&files.ca_key())?,
@@ -43,24 +43,24 @@ impl Place {
     }
 }
 
-impl fmt::Debug for Place {
+impl fmt::Debug for Installation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Place({}, redacted)", self.config.advertise)
     }
 }
 
-impl Drop for Place {
+impl Drop for Installation {
     fn drop(&mut self) {
         zeroize::Zeroize::zeroize(&mut self.ca_key_pem);
     }
 }
 
 /// Reads the state of a stopped coordinator. Opening the store also runs crash recovery.
-pub async fn of_files(config: &Config) -> Result<(Place, Copy), Problem> {
+pub async fn of_files(config: &Config) -> Result<(Installation, Copy), Problem> {
     let store = Store::open(&config.state_dir.join("store"))?;
     let copy = store.copy();
     store.close().await;
-    Ok((Place::of(config)?, copy))
+    Ok((Installation::of(config)?, copy))
 }
 
 /// Reads and verifies a backup file.

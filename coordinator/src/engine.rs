@@ -38,5 +38,5 @@ mod testing;
 mod tests;
 
 pub use api::Engine;
-pub use api::certificates::{in_state, of_coordinator};
+pub use api::certificates::{coordinator_certificate, in_state};
 pub use state::records::COORDINATOR;

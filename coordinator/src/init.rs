@@ -40,7 +40,7 @@ pub struct InitReport {
 }
 
 /// `advertise` lists host:port addresses, the preferred one first. Fails if a coordinator already exists.
-pub async fn initialise(
+pub async fn initialize(
     state_dir: &Path,
     config_dir: &Path,
     advertise: &[String],
@@ -173,7 +173,7 @@ mod tests {
     async fn init_runs_only_once() {
         let folder = tempfile::tempdir().unwrap();
         let (state, config) = (folder.path().join("state"), folder.path().join("etc"));
-        let report = initialise(&state, &config, &["10.0.0.1:7443".to_owned()])
+        let report = initialize(&state, &config, &["10.0.0.1:7443".to_owned()])
             .await
             .unwrap();
         let read = Config::load(&report.config).unwrap();
@@ -192,7 +192,7 @@ mod tests {
         assert_eq!(mode(&state.join("ca/ca.key")), 0o600);
 
         let before = std::fs::read(state.join("ca/ca.crt")).unwrap();
-        let again = initialise(&state, &config, &["10.0.0.2:7443".to_owned()])
+        let again = initialize(&state, &config, &["10.0.0.2:7443".to_owned()])
             .await
             .unwrap_err();
         assert_eq!(again.code, "exists-coordinator");
@@ -203,11 +203,11 @@ mod tests {
     async fn an_interrupted_init_can_be_repeated() {
         let folder = tempfile::tempdir().unwrap();
         let (state, config) = (folder.path().join("state"), folder.path().join("etc"));
-        let first = initialise(&state, &config, &["a.example:7443".to_owned()])
+        let first = initialize(&state, &config, &["a.example:7443".to_owned()])
             .await
             .unwrap();
         std::fs::remove_file(&first.config).unwrap();
-        let second = initialise(&state, &config, &["a.example:7443".to_owned()])
+        let second = initialize(&state, &config, &["a.example:7443".to_owned()])
             .await
             .unwrap();
         assert_eq!(first.pin, second.pin);
@@ -217,7 +217,7 @@ mod tests {
     async fn a_wrong_address_changes_nothing() {
         let folder = tempfile::tempdir().unwrap();
         for wrong in ["", "host", "host:0", "http://host:1", "host:65535"] {
-            let refused = initialise(folder.path(), folder.path(), &[wrong.to_owned()]).await;
+            let refused = initialize(folder.path(), folder.path(), &[wrong.to_owned()]).await;
             assert!(refused.is_err(), "{wrong}");
         }
         assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);

@@ -24,12 +24,12 @@ pub fn token(first: &str, second: &str) -> String {
 }
 
 /// Decodes a page token. Every string is a valid position.
-pub fn place(token: &str) -> (&str, &str) {
+pub fn parse_token(token: &str) -> (&str, &str) {
     token.split_once('/').unwrap_or((token, ""))
 }
 
 /// Matches a name against a pattern in which `*` stands for any characters. The empty pattern matches every name.
-pub fn fits(pattern: &str, name: &str) -> bool {
+pub fn matches_pattern(pattern: &str, name: &str) -> bool {
     let Some((start, rest)) = pattern.split_once('*') else {
         return pattern.is_empty() || pattern == name;
     };
@@ -67,7 +67,7 @@ mod tests {
             ("a*b*b", "ab", false),
             ("*", "", true),
         ] {
-            assert_eq!(fits(pattern, name), is, "{pattern} {name}");
+            assert_eq!(matches_pattern(pattern, name), is, "{pattern} {name}");
         }
     }
 

@@ -7,10 +7,10 @@ pub use config::{Config, METRICS};
 
 use crate::artifacts::Artifacts;
 use crate::auth::{Auth, server_names};
-use crate::backup::Place;
+use crate::backup::Installation;
 use crate::engine::Engine;
 use crate::engine::agents::bridge;
-use crate::engine::state::artifacts::Choices;
+use crate::engine::state::artifacts::ArtifactChooser;
 use crate::epoch::Epoch;
 use crate::files::hostname;
 use crate::metrics;
@@ -109,12 +109,15 @@ impl Daemon {
         let metrics = config.metrics.and_then(|at| metrics_listener(at, &store));
         let engine = Engine::start(
             Arc::clone(&store),
-            Arc::new(bridge::Bridge::new(
+            Arc::new(bridge::SessionAgents::new(
                 Arc::clone(&sessions),
                 Arc::clone(&store),
                 Arc::clone(&auth),
             )),
-            Arc::new(Choices::new(Arc::clone(&artifacts), Arc::clone(&store))),
+            Arc::new(ArtifactChooser::new(
+                Arc::clone(&artifacts),
+                Arc::clone(&store),
+            )),
             epoch.current(),
             VERSION,
             events,
@@ -130,7 +133,7 @@ impl Daemon {
             engine: Arc::clone(&engine) as _,
             epoch,
             transfers: Arc::default(),
-            place: Arc::new(Place::of(config)?),
+            place: Arc::new(Installation::of(config)?),
             addresses: config.addresses()?,
         };
         let listeners = Listeners {

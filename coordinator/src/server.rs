@@ -22,7 +22,7 @@ pub use status::{problem, to_status};
 
 use crate::artifacts::Artifacts;
 use crate::auth::Auth;
-use crate::backup::Place;
+use crate::backup::Installation;
 use crate::engine::Engine;
 use crate::epoch::Epoch;
 use crate::sessions::Sessions;
@@ -76,7 +76,7 @@ pub struct Components {
     pub engine: Arc<Engine>,
     pub epoch: Arc<Epoch>,
     /// The configuration and CA, for backups.
-    pub place: Arc<Place>,
+    pub place: Arc<Installation>,
     pub transfers: Arc<Transfers>,
     /// The addresses at which agents reach this coordinator, the preferred one first.
     pub addresses: Vec<Address>,

@@ -14,7 +14,7 @@ pub use view::NodeView;
 
 use progress_dedup::SeenLines;
 use prost::Message as _;
-use quorate_proto::limits::{REPORT_AT_REST_MS, WATCHED_AT_REST_MS};
+use quorate_proto::limits::{IDLE_REPORT_MS, WATCHED_IDLE_REPORT_MS};
 use quorate_proto::v1::{
     CoordinatorMessage, Goodbye, Hello, LogReply, NodeReport, OrderDone, OrderProgress, Pace,
     coordinator_message,
@@ -250,7 +250,7 @@ impl Sessions {
             }
             Some(coordinator_message::Message::Pace(pace)) => (
                 Some(pace.isolation.is_some() || live.isolation_enabled == Some(true)),
-                pace.report_ms < WATCHED_AT_REST_MS || !pace.suspects.is_empty(),
+                pace.report_ms < WATCHED_IDLE_REPORT_MS || !pace.suspects.is_empty(),
             ),
             Some(_) | None => (live.isolation_enabled, live.awaited),
         };
@@ -265,11 +265,11 @@ impl Sessions {
     }
 
     pub fn view(&self, name: &str) -> Option<NodeView> {
-        self.look(name, NodeView::clone)
+        self.with_view(name, NodeView::clone)
     }
 
     /// Reads a node's view without cloning it.
-    pub fn look<T>(&self, name: &str, look: impl FnOnce(&NodeView) -> T) -> Option<T> {
+    pub fn with_view<T>(&self, name: &str, look: impl FnOnce(&NodeView) -> T) -> Option<T> {
         self.lock().get(name).map(|entry| look(&entry.view))
     }
 
@@ -354,7 +354,7 @@ impl Sessions {
 /// An agent's default pace.
 pub fn at_rest() -> Pace {
     Pace {
-        report_ms: REPORT_AT_REST_MS,
+        report_ms: IDLE_REPORT_MS,
         ..Pace::default()
     }
 }

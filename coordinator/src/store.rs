@@ -32,7 +32,7 @@ pub use error::StoreError;
 pub use key::{Key, Kind, Prefix, number};
 pub use record::Revision;
 pub(crate) use recovery::GAP;
-pub use simulated::{Half, SimulatedDisk, Written};
+pub use simulated::{SimulatedDisk, WritePhase, Written};
 pub use transaction::{AuditRecord, Condition, Transaction};
 
 use crate::instruments::INSTRUMENTS;

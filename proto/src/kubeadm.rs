@@ -22,7 +22,7 @@ pub fn is_image(image: &str, wanted: &str) -> bool {
 }
 
 /// Whether containerd settings configure registries, either as mirrors or through a configuration path.
-pub fn tells_registries(settings: &str) -> bool {
+pub fn configures_registries(settings: &str) -> bool {
     // The registry table follows the plugin's name, which is quoted.
     ["\".registry", "'.registry"]
         .iter()
@@ -54,7 +54,7 @@ mod tests {
                 false,
             ),
         ] {
-            assert_eq!(tells_registries(settings), tells, "{settings}");
+            assert_eq!(configures_registries(settings), tells, "{settings}");
         }
     }
 

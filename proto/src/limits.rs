@@ -18,11 +18,11 @@ pub const HEARTBEAT_SECONDS: u32 = 15;
 /// An agent counts as lost after three missed heartbeats.
 pub const LOST_AFTER_SECONDS: u64 = 45;
 /// The report interval of an idle agent.
-pub const REPORT_AT_REST_MS: u32 = 15_000;
+pub const IDLE_REPORT_MS: u32 = 15_000;
 /// The report interval of idle control planes, etcd members and load balancers. It bounds the time to detect a failure or drift.
-pub const WATCHED_AT_REST_MS: u32 = 5_000;
+pub const WATCHED_IDLE_REPORT_MS: u32 = 5_000;
 /// The report interval during an operation on the cluster. Decisions wait for reports, so this limits the speed of a join.
-pub const REPORT_AT_WORK_MS: u32 = 500;
+pub const ACTIVE_REPORT_MS: u32 = 500;
 /// With HTTP/2 keep-alive, a silent partition is detected after the interval plus the timeout.
 pub const KEEPALIVE_INTERVAL_SECONDS: u64 = 20;
 pub const KEEPALIVE_TIMEOUT_SECONDS: u64 = 10;

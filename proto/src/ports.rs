@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 pub type Ports = BTreeMap<u16, &'static str>;
 
 /// Returns the ports of a control plane or etcd member (`member`) and of a worker. Load balancer ports are in the cluster file.
-pub fn of(distribution: Distribution, member: bool, worker: bool) -> Ports {
+pub fn for_roles(distribution: Distribution, member: bool, worker: bool) -> Ports {
     let kubernetes = distribution == Distribution::Kubeadm;
     let mut ports = Ports::new();
     if kubernetes && (member || worker) {
@@ -54,7 +54,9 @@ mod tests {
             (Etcd, true, false, &etcd),
             (Unspecified, true, true, &[]),
         ] {
-            let ports: Vec<u16> = of(distribution, member, worker).into_keys().collect();
+            let ports: Vec<u16> = for_roles(distribution, member, worker)
+                .into_keys()
+                .collect();
             assert_eq!(ports, expected, "{distribution:?} {member} {worker}");
         }
     }

@@ -16,7 +16,7 @@ pub const MAX_ADDRESSES: usize = 4;
 /// The longest token to parse. It is twice the size of a token with all addresses as full-length DNS names and a node name.
 pub const MAX_TOKEN: usize = 8 * 1024;
 /// The longest ID or secret. The coordinator generates much shorter ones.
-const MAX_WORD: usize = 128;
+const MAX_FIELD: usize = 128;
 /// Shortest secret that could hold 128 bits in base64.
 const MIN_SECRET: usize = 22;
 /// Longest DNS name.
@@ -132,10 +132,10 @@ impl JoinToken {
     }
 
     fn check(&self) -> Result<(), Problem> {
-        if !is_word(&self.id, 1) {
+        if !is_valid_field(&self.id, 1) {
             return Err(malformed("its ID is malformed"));
         }
-        if !is_word(&self.secret, MIN_SECRET) {
+        if !is_valid_field(&self.secret, MIN_SECRET) {
             return Err(malformed("its secret is malformed"));
         }
         if !is_pin(&self.pin) {
@@ -207,8 +207,8 @@ pub fn is_dns_name(text: &str) -> bool {
     text.len() <= MAX_NAME && text.split('.').all(label)
 }
 
-fn is_word(text: &str, at_least: usize) -> bool {
-    (at_least..=MAX_WORD).contains(&text.len())
+fn is_valid_field(text: &str, at_least: usize) -> bool {
+    (at_least..=MAX_FIELD).contains(&text.len())
         && text
             .bytes()
             .all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_')

@@ -6,7 +6,7 @@ use quorate::auth::{CertificateRecord, NodeRecord, TokenRecord, UserRecord};
 use quorate::cli::Context;
 use quorate::engine::state::desired;
 use quorate::engine::state::records::{
-    ClusterRecord, FindingsRecord, OperationRecord, OrderRecord, SlotRecord,
+    ClusterRecord, FindingsRecord, MembershipLockRecord, OperationRecord, OrderRecord,
 };
 use quorate::store::{AuditRecord, Key};
 use quorate_agent::daemon::status::Status;
@@ -35,7 +35,7 @@ fn check_record(key: &str, old: &Value) -> Result<()> {
         ["node-name", id] => (Key::node_name(id), round_trip::<String>(old)),
         ["operation", id] => (Key::operation(id), round_trip::<OperationRecord>(old)),
         ["order", of, id] => (Key::order(of, id), round_trip::<OrderRecord>(old)),
-        ["slot", id] => (Key::slot(id), round_trip::<SlotRecord>(old)),
+        ["slot", id] => (Key::slot(id), round_trip::<MembershipLockRecord>(old)),
         ["token", id] => (Key::token(id), round_trip::<TokenRecord>(old)),
         ["user", id] => (Key::user(id), round_trip::<UserRecord>(old)),
         _ => bail!("unknown kind of record"),
@@ -144,16 +144,16 @@ fn digests_match_the_markers() -> Result<()> {
     let mut all = json!({});
     for key in ["cluster/prod", "cluster/kube"] {
         let record: ClusterRecord = from_value(records[key].clone())?;
-        let desired = desired::intent(&record);
+        let desired = desired::desired_state(&record);
         all[key] = to_value(&desired.manifests)?;
         for node in desired.nodes.iter() {
             all[&node.name.0] = json!({
-                "preflight": node.wants.preflight,
-                "install": node.wants.install,
-                "images": node.wants.images,
-                "configure": node.wants.configure,
-                "once": desired::once(&record, &node.name),
-                "prepared": desired::prepared(&record, &node.name),
+                "preflight": node.markers.preflight,
+                "install": node.markers.install,
+                "images": node.markers.images,
+                "configure": node.markers.configure,
+                "once": desired::once_marker(&record, &node.name),
+                "prepared": desired::prepare_marker(&record, &node.name),
             });
         }
     }

@@ -1,6 +1,6 @@
 //! Installs packages from the apt source in the cluster file, without artifacts or a Debian mirror.
 
-use crate::formation::{FORM, held_voters};
+use crate::formation::{FORM, ensure_voters};
 use crate::{load, uninstall};
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, Lab};
@@ -47,7 +47,7 @@ fn packages_come_from_the_source_that_the_file_names() -> Result<()> {
 
     fleet.write_file(KEY, &source.key)?;
     fleet.apply(&text, FORM)?;
-    held_voters(n1, &["n1"])?;
+    ensure_voters(n1, &["n1"])?;
     let policy = n1.ok(["apt-cache", "policy", "etcd-server"])?;
     ensure!(
         policy.contains(&source.uri),

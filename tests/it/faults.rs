@@ -1,6 +1,6 @@
 //! Joins under faults, with the etcd distribution on real hosts.
 
-use crate::formation::{FORM, fleet, held_voters, hosts};
+use crate::formation::{FORM, ensure_voters, fleet, hosts};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::faults;
 use quorate_tests::faults::case::{Case, Moment};
@@ -87,7 +87,7 @@ fn two_clients_applying_at_once(fleet: &Fleet) -> Result<()> {
     }
     // Apply the larger file again, in case it was refused.
     fleet.apply(&three, FORM)?;
-    held_voters(fleet.node("n1")?, &["n1", "n2", "n3"])?;
+    ensure_voters(fleet.node("n1")?, &["n1", "n2", "n3"])?;
     no_violations(observer)
 }
 
@@ -146,7 +146,7 @@ fn a_joiner_killed_between_addition_and_promotion(fleet: &Fleet) -> Result<()> {
     peers.iter().try_for_each(|peer| n4.heal_from(peer))?;
     n4.boot()?;
     finish(fleet, &operation)?;
-    held_voters(n1, &ALL)?;
+    ensure_voters(n1, &ALL)?;
     no_violations(observer)
 }
 

@@ -1,6 +1,6 @@
 //! Correcting a wrong first cluster file, and forgetting a cluster and forming it again on the same machines.
 
-use crate::formation::{FORM, held_voters};
+use crate::formation::{FORM, ensure_voters};
 use anyhow::{Result, ensure};
 use quorate_tests::lab::Host;
 use quorate_tests::product::{Fleet, etcd};
@@ -33,7 +33,7 @@ pub fn forgets_and_forms_again(
     etcd::put(members[0], None, "of", "the first cluster")?;
     forget(fleet, members)?;
     fleet.apply(text, FORM)?;
-    held_voters(members[0], voters)?;
+    ensure_voters(members[0], voters)?;
     let found = etcd::get(members[0], None, "of")?;
     ensure!(found.is_empty(), "the new cluster holds {found:?}");
     Ok(())

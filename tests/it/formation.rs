@@ -36,7 +36,7 @@ pub fn hosts<'a>(fleet: &'a Fleet, names: &[&str]) -> Result<Vec<&'a Host>> {
     names.iter().map(|name| fleet.node(name)).collect()
 }
 
-pub fn held_voters(host: &Host, names: &[&str]) -> Result<()> {
+pub fn ensure_voters(host: &Host, names: &[&str]) -> Result<()> {
     let voters = etcd::voters(host)?;
     ensure!(voters == names, "voters are {voters:?}, not {names:?}");
     Ok(())
@@ -71,7 +71,7 @@ fn three_then_five_behind_a_load_balancer() -> Result<()> {
     preflight::reports_all_and_changes_nothing(&fleet, &text)?;
 
     fleet.apply(&text, FORM)?;
-    held_voters(fleet.node("n1")?, &["n1", "n2", "n3"])?;
+    ensure_voters(fleet.node("n1")?, &["n1", "n2", "n3"])?;
     let status = fleet.wait_health("prod", "healthy", Duration::from_secs(60))?;
     ensure!(status["etcd"]["failure_tolerance"] == 1, "{status}");
     preflight::disks_are_measured(&fleet)?;
@@ -95,7 +95,7 @@ fn three_then_five_behind_a_load_balancer() -> Result<()> {
     let all = ["n1", "n2", "n3", "n4", "n5"];
     let text = behind_lb(&fleet, &all)?;
     preflight::blocked_peer_port_is_reported(&fleet, &text, &["n1", "n2", "n3"])?;
-    held_voters(fleet.node("n5")?, &all)?;
+    ensure_voters(fleet.node("n5")?, &all)?;
     ensure!(etcd::get(fleet.node("n5")?, None, "through")? == "the load balancer");
     let status = fleet.wait_health("prod", "healthy", Duration::from_secs(60))?;
     ensure!(status["etcd"]["failure_tolerance"] == 2, "{status}");

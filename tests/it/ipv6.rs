@@ -1,6 +1,6 @@
 //! Clusters with only IPv6 addresses.
 
-use crate::formation::{FORM, fleet, held_voters, hosts};
+use crate::formation::{FORM, ensure_voters, fleet, hosts};
 use crate::kubernetes::{self as real, all_ready};
 use crate::rotation::{CLUSTER, MEMBERS};
 use anyhow::{Context, Result, ensure};
@@ -32,7 +32,7 @@ fn forms_serves_and_moves_on_ipv6_alone() -> Result<()> {
         file.text()
     };
     fleet.apply(&text(&one), FORM)?;
-    held_voters(members[0], &MEMBERS)?;
+    ensure_voters(members[0], &MEMBERS)?;
     on_ipv6(&fleet, &members)?;
     endpoint::wait_converged(&fleet, CLUSTER, &one)?;
     through(&members, &one, "first")?;
@@ -114,7 +114,7 @@ fn control_planes_form_on_ipv6_alone() -> Result<()> {
         node.write("/etc/cni/net.d/10-lab.conflist", pod_network(at), 0o644)?;
     }
     fleet.apply(&text, real::FORM)?;
-    held_voters(fleet.node("n1")?, &MEMBERS)?;
+    ensure_voters(fleet.node("n1")?, &MEMBERS)?;
     all_ready(&fleet, &MEMBERS)?;
     let printed = |what: &[&str]| kubernetes::kubectl(fleet.node("n2")?, what);
     let service = [

@@ -1,6 +1,6 @@
 //! Forming Kubernetes clusters, including when machines die during formation.
 
-use crate::formation::{held_voters, says_nothing_to_do};
+use crate::formation::{ensure_voters, says_nothing_to_do};
 use crate::{drill, power, secrets};
 use anyhow::{Context, Result, bail, ensure};
 use quorate_tests::lab::{Lab, eventually};
@@ -80,7 +80,7 @@ fn three_control_planes_a_worker_and_a_load_balancer() -> Result<()> {
     let start = Instant::now();
     fleet.apply(&text, FORM)?;
     println!("formed in {:.1} s", start.elapsed().as_secs_f64());
-    held_voters(fleet.node("n1")?, &["n1", "n2", "n3"])?;
+    ensure_voters(fleet.node("n1")?, &["n1", "n2", "n3"])?;
     all_ready(&fleet, &["n1", "n2", "n3", "w1"])?;
 
     let nodes = kubernetes::nodes(fleet.node("n2")?)?;
@@ -276,6 +276,6 @@ fn begin_three(fleet: &Fleet) -> Result<String> {
 
 fn three_are_formed(fleet: &Fleet, operation: &str) -> Result<()> {
     fleet.wait_operation(operation, FORM)?;
-    held_voters(fleet.node("n1")?, &["n1", "n2", "n3"])?;
+    ensure_voters(fleet.node("n1")?, &["n1", "n2", "n3"])?;
     all_ready(fleet, &["n1", "n2", "n3"])
 }

@@ -1,7 +1,7 @@
 //! One Kubernetes cluster through its life. Each step starts from the cluster that the step before it left.
 
 use crate::dead_kubernetes::{self, with_policy};
-use crate::formation::{held_voters, says_nothing_to_do};
+use crate::formation::{ensure_voters, says_nothing_to_do};
 use crate::kubernetes::{FORM, all_ready};
 use crate::quorum_lost::{ready, recovered};
 use crate::quorum_lost_kubernetes::{done, holds, snapshot_on};
@@ -81,7 +81,7 @@ fn form(fleet: &Fleet) -> Result<()> {
     )?;
     let text = with_policy(&text, "{policy: taint}");
     fleet.apply(&text, FORM)?;
-    held_voters(fleet.node("n1")?, &MEMBERS)?;
+    ensure_voters(fleet.node("n1")?, &MEMBERS)?;
     all_ready(fleet, &["n1", "n2", "n3", "w1", "w2"])?;
     says_nothing_to_do(&fleet.apply(&text, FORM)?)
 }
@@ -154,7 +154,7 @@ fn replace_first_control_plane(fleet: &Fleet) -> Result<()> {
 
     n4.boot()?;
     fleet.wait_operation(operation.trim(), FORM)?;
-    held_voters(n2, &LATER)?;
+    ensure_voters(n2, &LATER)?;
     all_ready(fleet, &["n2", "n3", "n4", "w1", "w2"])?;
     serves(fleet)
 }
@@ -166,7 +166,7 @@ fn restore_snapshot(fleet: &Fleet) -> Result<()> {
     done(n2, &["create", "configmap", "after"])?;
     ready(fleet, &["--snapshot", &id, "--from-member", &holder])?;
     recovered(fleet, &format!("--snapshot {id} --from-member {holder}"))?;
-    held_voters(n2, &LATER)?;
+    ensure_voters(n2, &LATER)?;
     ensure!(holds(n2, "before")?, "the snapshot's data is missing");
     ensure!(!holds(n2, "after")?, "a later write survived the restore");
     all_ready(fleet, &["n2", "n3", "n4", "w1", "w2"])?;

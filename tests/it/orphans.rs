@@ -1,6 +1,6 @@
 //! Members and configuration added by hand. quorate removes them if that is safe, and otherwise reports them.
 
-use crate::formation::{FORM, held_voters};
+use crate::formation::{FORM, ensure_voters};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::{Fleet, etcd};
@@ -45,7 +45,7 @@ pub fn removed_or_reported(fleet: &Fleet, text: &str, voters: &[&str]) -> Result
         ensure!(members.iter().all(|it| it.peer_url != url), "{members:?}");
         Ok(Some(()))
     })?;
-    held_voters(n1, voters)?;
+    ensure_voters(n1, voters)?;
     // Restore the default delay: an unstarted voter would be removed too, and a busy machine takes over ten seconds to
     // start one.
     fleet.apply(text, FORM)?;
@@ -96,7 +96,7 @@ fn running_voter_is_only_reported(fleet: &Fleet, n1: &Host, voters: &[&str]) -> 
         .collect();
     let removed = fleet.quorate_output(&removal, FORM)?;
     ensure!(removed.success(), "{removed:?}\n{}", fleet.journals());
-    held_voters(n1, voters)?;
+    ensure_voters(n1, voters)?;
     // Its etcd exits once it has been removed from the member list.
     fleet.wait_health("prod", "healthy", CLEANED).map(drop)
 }

@@ -1,7 +1,7 @@
 //! Stopping and starting a whole cluster, in order and by power cuts.
 
 use crate::forget_and_reform;
-use crate::formation::{FORM, fleet, held_voters, hosts};
+use crate::formation::{FORM, ensure_voters, fleet, hosts};
 use anyhow::{Context, Result, bail, ensure};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::{Fleet, etcd, file};
@@ -100,7 +100,7 @@ fn ensure_intact(fleet: &Fleet, endpoint: &str, value: &str) -> Result<()> {
     });
     healthy.with_context(|| fleet.journals())?;
     let n2 = fleet.node("n2")?;
-    held_voters(n2, &MEMBERS)?;
+    ensure_voters(n2, &MEMBERS)?;
     ensure!(etcd::get(n2, Some(endpoint), "acknowledged")? == value);
     etcd::put(n2, Some(endpoint), "after", "it")
 }

@@ -1,7 +1,7 @@
 //! Preflight reports the problems of all machines at once, and changes nothing until they are fixed.
 
 use crate::faults::{begin, finish};
-use crate::formation::{FORM, held_voters};
+use crate::formation::{FORM, ensure_voters};
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::Fleet;
@@ -102,7 +102,7 @@ pub fn blocked_peer_port_is_reported(fleet: &Fleet, text: &str, members: &[&str]
         }
         Ok(Some(()))
     })?;
-    held_voters(fleet.node("n1")?, members)?;
+    ensure_voters(fleet.node("n1")?, members)?;
     n4.ok(["nft", "delete table inet own"])?;
     finish(fleet, &operation)
 }

@@ -1,6 +1,6 @@
 //! Recovery from permanent quorum loss with the etcd distribution. The operator must type a confirmation.
 
-use crate::formation::{FORM, fleet, held_voters, hosts};
+use crate::formation::{FORM, ensure_voters, fleet, hosts};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, Output, eventually};
 use quorate_tests::product::{Fleet, etcd, file};
@@ -110,7 +110,7 @@ fn a_lost_quorum_is_recovered_and_members_rejoin() -> Result<()> {
     );
     recovered(&fleet, "--without n2,n3")?;
     let n1 = fleet.node("n1")?;
-    held_voters(n1, &["n1"])?;
+    ensure_voters(n1, &["n1"])?;
     ensure!(etcd::get(n1, None, "kept")? == "yes", "the data was lost");
     etcd::put(n1, None, "after", "alone")?;
 
@@ -122,12 +122,12 @@ fn a_lost_quorum_is_recovered_and_members_rejoin() -> Result<()> {
     for name in ["n2", "n3"] {
         wait_etcd_exited(fleet.node(name)?)?;
     }
-    held_voters(fleet.node("n1")?, &["n1"])?;
+    ensure_voters(fleet.node("n1")?, &["n1"])?;
 
     reinstalled(&mut fleet, &["n2", "n3"])?;
     let text = file::etcd(CLUSTER, &hosts(&fleet, &THREE)?, None);
     fleet.apply(&text, FORM)?;
-    held_voters(fleet.node("n1")?, &THREE)?;
+    ensure_voters(fleet.node("n1")?, &THREE)?;
     for (key, value) in [("kept", "yes"), ("after", "alone")] {
         let found = etcd::get(fleet.node("n3")?, None, key)?;
         ensure!(found == value, "{key} is {found:?}");
@@ -188,7 +188,7 @@ fn restores_an_exported_snapshot(fleet: &Fleet) -> Result<()> {
     let watch = ["operation", "watch", operation.context("no operation")?];
     let output = fleet.quorate_output(&watch, RECOVER)?;
     ensure!(output.success(), "{output:?}\n{}", fleet.journals());
-    held_voters(holder, &THREE)?;
+    ensure_voters(holder, &THREE)?;
     for (key, value) in [("kept", "yes"), ("saved", "yes"), ("late", "")] {
         let found = etcd::get(nodes[0], None, key)?;
         ensure!(found == value, "{key} is {found:?}");

@@ -1,7 +1,7 @@
 //! Recovery from quorum loss with Kubernetes: from a surviving control plane, and from a snapshot.
 
 use crate::dead_kubernetes::with_policy;
-use crate::formation::held_voters;
+use crate::formation::ensure_voters;
 use crate::kubernetes::{FORM, all_ready, fleet};
 use crate::quorum_lost::{ready, recovered, reinstalled};
 use anyhow::{Context, Result, ensure};
@@ -64,7 +64,7 @@ fn control_planes_are_recovered_from_a_survivor_and_from_a_snapshot() -> Result<
     ready(&fleet, &["--without", "n2,n3"])?;
     let printed = recovered(&fleet, "--without n2,n3")?;
     let n1 = fleet.node("n1")?;
-    held_voters(n1, &["n1"])?;
+    ensure_voters(n1, &["n1"])?;
     ensure!(holds(n1, "kept")?, "the data was lost");
     // The output has the command that the operator still has to run.
     let command = "kubectl delete node n2 n3";
@@ -75,7 +75,7 @@ fn control_planes_are_recovered_from_a_survivor_and_from_a_snapshot() -> Result<
     let text = kubernetes::file(&fleet, CLUSTER, &["n1", "n2"], &[], None)?;
     fleet.apply(&with_policy(&text, FENCE), FORM)?;
     let n1 = fleet.node("n1")?;
-    held_voters(n1, &["n1", "n2"])?;
+    ensure_voters(n1, &["n1", "n2"])?;
     all_ready(&fleet, &["n1", "n2"])?;
     let labelled = done(
         n1,
@@ -98,7 +98,7 @@ fn control_planes_are_recovered_from_a_survivor_and_from_a_snapshot() -> Result<
     // The recovery must stop n2's etcd even without a kubelet.
     fleet.node("n2")?.ok(["systemctl", "stop", "kubelet"])?;
     recovered(&fleet, &words)?;
-    held_voters(n1, &["n1", "n2"])?;
+    ensure_voters(n1, &["n1", "n2"])?;
     ensure!(holds(n1, "kept")?, "the snapshot holds it");
     ensure!(!holds(n1, "late")?, "it was written after the snapshot");
     all_ready(&fleet, &["n1", "n2"])

@@ -1,6 +1,6 @@
 //! Moving the coordinator to another machine, and etcd snapshots.
 
-use crate::formation::{FORM, fleet, fleet_also_at, held_voters, hosts};
+use crate::formation::{FORM, ensure_voters, fleet, fleet_also_at, hosts};
 use anyhow::{Context, Result, bail, ensure};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::{Fleet, etcd, file, packages};
@@ -116,7 +116,7 @@ fn apply_on_new_coordinator(fleet: &Fleet, new: &Host, text: &str) -> Result<()>
             fleet.journals()
         );
     }
-    held_voters(fleet.node("n1")?, &["n1", "n2", "n3"])
+    ensure_voters(fleet.node("n1")?, &["n1", "n2", "n3"])
 }
 
 /// Two members take snapshots, on schedule and on request, and Debian's etcdctl verifies them. Finally the

@@ -1,6 +1,6 @@
 //! A cluster that an earlier release has formed goes on with this one. `QUORATE_RELEASED` names the folder of that release's packages.
 
-use crate::formation::{held_voters, hosts, says_nothing_to_do};
+use crate::formation::{ensure_voters, hosts, says_nothing_to_do};
 use crate::kubernetes::{FORM, all_ready};
 use crate::ordinary_machines::SOON;
 use crate::removal::done;
@@ -48,7 +48,7 @@ fn a_cluster_of_an_earlier_release_goes_on() -> Result<()> {
     fleet.wait_connected("n2")?;
     let watched = fleet.quorate_output(&["operation", "watch", operation.trim()], FORM)?;
     ensure!(watched.success(), "{watched:?}\n{}", fleet.journals());
-    held_voters(n1, &["n1", "n2"])?;
+    ensure_voters(n1, &["n1", "n2"])?;
     says_nothing_to_do(&fleet.apply(&grown, FORM)?)?;
 
     for name in ["n1", "n2", "w2", "lb"] {
@@ -120,7 +120,7 @@ fn upgrade_during_operations(first: Upgrade, second: Upgrade) -> Result<()> {
     says_nothing_to_do(&apply(&to, &["n1", "n2", "n4"])?)?;
 
     apply(&to, &["n1", "n2", "n4", "n3"])?;
-    held_voters(n1, &["n1", "n2", "n3", "n4"])?;
+    ensure_voters(n1, &["n1", "n2", "n3", "n4"])?;
     ensure!(etcd::get(fleet.node("n3")?, None, "written")? == "before");
     ensure!(n1.pid_of("etcd")? == process, "etcd on n1 was restarted");
     fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)

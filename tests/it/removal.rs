@@ -1,6 +1,6 @@
 //! Removes and replaces etcd members while clients send requests through the load balancer.
 
-use crate::formation::{FORM, balanced, fleet_alone, held_voters, hosts};
+use crate::formation::{FORM, balanced, ensure_voters, fleet_alone, hosts};
 use crate::quorum_lost::{NOTICED, reinstalled};
 use crate::rotation::{ANSWERED, CLUSTER, SOME, balancer};
 use anyhow::{Context, Result, ensure};
@@ -58,7 +58,7 @@ fn removed_once_storage_is_healthy(fleet: &Fleet, goes: &str, all: &[&str]) -> R
         let waits = status["waiting_on"].to_string();
         Ok(waits.contains(&why).then_some(()))
     })?;
-    held_voters(fleet.node(goes)?, all)?;
+    ensure_voters(fleet.node(goes)?, all)?;
     for member in all {
         fleet.node(member)?.write(STORAGE_OK, "", 0o644)?;
     }
@@ -125,7 +125,7 @@ fn the_leader_is_removed_and_rejoins_and_a_dead_member_is_replaced() -> Result<(
     ensure_leadership_transfer(&output, stay.len())?;
     let printed = format!("{}{}", output.stdout, output.stderr);
     ensure!(printed.contains("all requests were answered"), "{printed}");
-    held_voters(fleet.node(stay[0])?, &stay)?;
+    ensure_voters(fleet.node(stay[0])?, &stay)?;
     load.answered(SOME, ANSWERED)?;
     none_failed(&load.counts()).context("removing the leader")?;
     let left = fleet.node(&goes)?;
@@ -137,7 +137,7 @@ fn the_leader_is_removed_and_rejoins_and_a_dead_member_is_replaced() -> Result<(
     crate::formation::says_nothing_to_do(&output)?;
     fleet.enroll_again(left)?;
     fleet.apply(&whole, FORM)?;
-    held_voters(fleet.node("n1")?, &three)?;
+    ensure_voters(fleet.node("n1")?, &three)?;
     load.answered(SOME, ANSWERED)?;
     none_failed(&load.counts()).context("rejoining")?;
 
@@ -160,7 +160,7 @@ fn the_leader_is_removed_and_rejoins_and_a_dead_member_is_replaced() -> Result<(
     let address = fleet.node("n4")?.ip().to_string();
     let words = ["replace", "n3", "n4", "--address", &address, "--dead"];
     done(&fleet, &words)?;
-    held_voters(fleet.node("n1")?, &["n1", "n2", "n4"])?;
+    ensure_voters(fleet.node("n1")?, &["n1", "n2", "n4"])?;
     load.answered(SOME, ANSWERED)?;
     none_failed(&load.finish()?).context("a dead member was replaced")?;
     fleet.wait_health(CLUSTER, "healthy", NOTICED)?;
@@ -179,11 +179,11 @@ fn bootstrap_node_is_reinstalled(fleet: &mut Fleet) -> Result<()> {
         let begun = fleet.quorate(&["node", "replace", "n1", "--yes", "--no-wait"])?;
         wait_removed(fleet, "n1").map(|()| begun)
     })?;
-    held_voters(fleet.node("n2")?, &["n2", "n4"])?;
+    ensure_voters(fleet.node("n2")?, &["n2", "n4"])?;
     reinstalled(fleet, &["n1"])?;
     ensure!(fleet.node("n1")?.ip() == before, "it has another address");
     fleet.wait_operation(begun.trim(), REMOVAL)?;
-    held_voters(fleet.node("n2")?, &["n1", "n2", "n4"])?;
+    ensure_voters(fleet.node("n2")?, &["n1", "n2", "n4"])?;
     ensure!(etcd::get(fleet.node("n1")?, None, "kept")? == "yes");
     load.answered(SOME, ANSWERED)?;
     none_failed(&load.finish()?).context("the first member was reinstalled")

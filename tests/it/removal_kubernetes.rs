@@ -1,6 +1,6 @@
 //! Removes and replaces Kubernetes nodes while clients read, write and watch through the load balancer.
 
-use crate::formation::held_voters;
+use crate::formation::ensure_voters;
 use crate::kubernetes::{FORM, all_ready, fleet};
 use crate::quorum_lost::{NOTICED, reinstalled};
 use crate::removal::{done, ensure_leadership_transfer, leader, none_failed, wait_removed};
@@ -40,14 +40,14 @@ fn control_planes_and_a_worker_are_removed_and_replaced() -> Result<()> {
     ensure_leadership_transfer(&output, 2)?;
     load.answered(SOME, ANSWERED)?;
     none_failed(&load.counts()).context("removing the first control plane")?;
-    held_voters(fleet.node("n2")?, &["n2", "n3"])?;
+    ensure_voters(fleet.node("n2")?, &["n2", "n3"])?;
     listed(&fleet, &["n2", "n3", "w1"])?;
 
     fleet.enroll_again(fleet.node("n1")?)?;
     fleet.apply(&whole, FORM)?;
     load.answered(SOME, ANSWERED)?;
     none_failed(&load.counts()).context("rejoining")?;
-    held_voters(fleet.node("n2")?, &MEMBERS)?;
+    ensure_voters(fleet.node("n2")?, &MEMBERS)?;
     all_ready(&fleet, &["n1", "n2", "n3", "w1"])?;
 
     done(&fleet, &["remove", "w1"])?;
@@ -70,7 +70,7 @@ fn control_planes_and_a_worker_are_removed_and_replaced() -> Result<()> {
     replaced_despite_crashes(&fleet, &["n3", "n4", "--address", &address, "--dead"])?;
     load.answered(SOME, ANSWERED)?;
     none_failed(&load.finish()?).context("a dead control plane was replaced")?;
-    held_voters(fleet.node("n1")?, &["n1", "n2", "n4"])?;
+    ensure_voters(fleet.node("n1")?, &["n1", "n2", "n4"])?;
     all_ready(&fleet, &["n1", "n2", "n4"])
 }
 
@@ -95,7 +95,7 @@ fn running_control_planes_are_replaced_without_failed_requests() -> Result<()> {
     reinstalled(&mut fleet, &["n1"])?;
     ensure!(fleet.node("n1")?.ip() == address, "it has another address");
     fleet.wait_operation(begun.trim(), FORM)?;
-    held_voters(fleet.node("n2")?, &MEMBERS)?;
+    ensure_voters(fleet.node("n2")?, &MEMBERS)?;
     all_ready(&fleet, &MEMBERS)?;
     none_failed(&load.counts()).context("the first control plane was reinstalled")?;
 
@@ -103,7 +103,7 @@ fn running_control_planes_are_replaced_without_failed_requests() -> Result<()> {
     done(&fleet, &["replace", "n3", "n4", "--address", &address])?;
     load.answered(SOME, ANSWERED)?;
     none_failed(&load.finish()?).context("replacing a control plane by another machine")?;
-    held_voters(fleet.node("n2")?, &["n1", "n2", "n4"])?;
+    ensure_voters(fleet.node("n2")?, &["n1", "n2", "n4"])?;
     listed(&fleet, &["n1", "n2", "n4"])?;
     removed_without_its_kubelet(&fleet, "n4")?;
     listed(&fleet, &["n1", "n2"])

@@ -1,7 +1,7 @@
 //! Endpoint rotation with Kubernetes: kubelets, kube-proxy, kubeconfigs, and nodes that join afterwards.
 
 use crate::certificates;
-use crate::formation::held_voters;
+use crate::formation::ensure_voters;
 use crate::kubernetes::{FORM, all_ready, fleet};
 use crate::rotation::{ANSWERED, SOME, move_clients, names, rotate};
 use crate::rotation_faults::{Fixture, survives_faults};
@@ -72,7 +72,7 @@ fn a_control_plane_moves_behind_load_balancers() -> Result<()> {
     let counts = load.finish()?;
     println!("{counts}");
     ensure_no_failures(&counts, SOME)?;
-    held_voters(n1, &MEMBERS)?;
+    ensure_voters(n1, &MEMBERS)?;
 
     // Renewal also works for the certificates that kubeadm created.
     let before = certificates::serials(&fleet, CLUSTER)?;

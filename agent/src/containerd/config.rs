@@ -2,20 +2,20 @@
 //! They are merged here and not by containerd's `imports`, since containerd 1.x replaces whole plugin tables instead of merging them.
 
 use super::config_versions::{
-    CRI_ONE, IMAGES_TWO, PLUGIN_LISTS, RUNTIME_TWO, convert, names_below, version,
+    CRI_V1, IMAGES_V2, PLUGIN_LISTS, RUNTIME_V2, convert, names_below, version,
 };
 use super::toml_tables::{leaves, merge, set, strings, take};
-use crate::host::version::numbers;
+use crate::host::version::parse_version;
 use quorate_proto::v1::Problem;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use toml_edit::{Array, DocumentMut, Item, Table};
 
-const WRITTEN: &str = "# Written by quorate";
+const HEADER_PREFIX: &str = "# Written by quorate";
 /// Followed by the digest of the rest of the file.
 const HEADER: &str = "# Written by quorate from the newest config.toml.quorate-backup and the cluster file. Content: ";
-pub const CNI_ADDONS: &str = "/opt/cni/bin";
-pub const CNI_DEBIAN: &str = "/usr/lib/cni";
+pub const CNI_ADDONS_DIR: &str = "/opt/cni/bin";
+pub const CNI_DEBIAN_DIR: &str = "/usr/lib/cni";
 /// The kubelet and `ctr` connect to this socket, which has two names.
 const SOCKETS: [&str; 2] = [
     "/run/containerd/containerd.sock",
@@ -27,8 +27,8 @@ const SOCKET_SETTINGS: [&[&str]; 2] = [
     &["plugins", "io.containerd.server.v1.grpc", "address"],
 ];
 const RUNC: &str = "io.containerd.runc.v2";
-const MIRRORS: [&str; 4] = ["plugins", CRI_ONE, "registry", "mirrors"];
-const CONFIG_PATH: [&str; 4] = ["plugins", CRI_ONE, "registry", "config_path"];
+const MIRRORS: [&str; 4] = ["plugins", CRI_V1, "registry", "mirrors"];
+const CONFIG_PATH: [&str; 4] = ["plugins", CRI_V1, "registry", "config_path"];
 
 /// Which tables a containerd reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,7 +42,7 @@ pub enum Generation {
 impl Generation {
     /// Parses the output of `containerd --version`, whose third word is the version.
     pub fn parse(text: &str) -> Option<Self> {
-        Self::of(numbers(text.split_whitespace().nth(2)?)?)
+        Self::of(parse_version(text.split_whitespace().nth(2)?)?)
     }
 
     pub fn of((major, minor, _): (u32, u32, u32)) -> Option<Self> {
@@ -66,16 +66,16 @@ impl Generation {
     /// The plugin that has the runtime and CNI settings.
     fn runtime_plugin(self) -> &'static str {
         match self {
-            Generation::One => CRI_ONE,
-            Generation::Two { .. } => RUNTIME_TWO,
+            Generation::One => CRI_V1,
+            Generation::Two { .. } => RUNTIME_V2,
         }
     }
 
     /// Tables that this generation does not read.
     fn foreign_tables(self) -> &'static [&'static str] {
         match self {
-            Generation::One => &[RUNTIME_TWO, IMAGES_TWO],
-            Generation::Two { .. } => &[CRI_ONE],
+            Generation::One => &[RUNTIME_V2, IMAGES_V2],
+            Generation::Two { .. } => &[CRI_V1],
         }
     }
 }
@@ -136,11 +136,11 @@ impl HostConfig {
     }
 
     pub fn sandbox_image(&self) -> Option<String> {
-        self.setting(&["plugins", CRI_ONE, "sandbox_image"])
+        self.setting(&["plugins", CRI_V1, "sandbox_image"])
     }
 
     pub fn snapshotter(&self) -> Option<String> {
-        self.setting(&["plugins", CRI_ONE, "containerd", "snapshotter"])
+        self.setting(&["plugins", CRI_V1, "containerd", "snapshotter"])
     }
 
     /// The folders that describe mirrors, separated by colons.
@@ -149,7 +149,7 @@ impl HostConfig {
     }
 
     /// The registries that have mirrors in the file itself.
-    pub fn mirrored(&self) -> Vec<String> {
+    pub fn mirrored_registries(&self) -> Vec<String> {
         names_below(&self.flatten(&self.imports, 2), &MIRRORS)
     }
 
@@ -160,7 +160,7 @@ impl HostConfig {
     }
 
     /// The host's settings that quorate's override, as `key = value`, apart from those that every default file has.
-    pub fn overridden(&self, generation: Generation) -> Vec<String> {
+    pub fn overridden_settings(&self, generation: Generation) -> Vec<String> {
         let mut file = self.flatten(&self.imports, generation.config_version());
         let before = leaves(&file);
         let settings = Settings {
@@ -171,11 +171,11 @@ impl HostConfig {
         };
         apply_settings(&mut file, &settings);
         let after = leaves(&file);
-        let folders = strings(&file, &["plugins", RUNTIME_TWO, "cni", "bin_dirs"]);
+        let folders = strings(&file, &["plugins", RUNTIME_V2, "cni", "bin_dirs"]);
         let lost = before.iter().filter_map(|(path, value)| {
             let key = path.last()?.as_str();
             let watched = ["bin_dir", "conf_dir", "runtime_type"].contains(&key);
-            let usual = ["", CNI_DEBIAN].contains(&value.as_str()) || folders.contains(value);
+            let usual = ["", CNI_DEBIAN_DIR].contains(&value.as_str()) || folders.contains(value);
             (watched && !usual && after.get(path) != Some(value))
                 .then(|| format!("{key} = {value:?}"))
         });
@@ -188,7 +188,7 @@ pub fn is_generated(content: &[u8]) -> bool {
     let text = String::from_utf8_lossy(content);
     match text.strip_prefix(HEADER).and_then(|it| it.split_once('\n')) {
         Some((recorded, body)) => recorded == digest(body),
-        None => text.starts_with(WRITTEN),
+        None => text.starts_with(HEADER_PREFIX),
     }
 }
 
@@ -219,14 +219,14 @@ pub fn render(
     let layered = |imports: Vec<&Import>| {
         let mut file = host.flatten(imports, file_version);
         apply_settings(&mut file, settings);
-        let cni = |key| ["plugins", RUNTIME_TWO, "cni", key];
+        let cni = |key| ["plugins", RUNTIME_V2, "cni", key];
         // containerd refuses to have both.
         if !strings(&above, &cni("bin_dir")).is_empty() {
             take(&mut file, &cni("bin_dirs"));
         }
         merge(&mut file, &above);
         // containerd 2.2.0 and 2.2.1 have a default for config_path, and then refuse mirrors.
-        let registry = |key| ["plugins", IMAGES_TWO, "registry", key];
+        let registry = |key| ["plugins", IMAGES_V2, "registry", key];
         if !names_below(&file, &registry("mirrors")).is_empty()
             && strings(&file, &registry("config_path")).is_empty()
         {
@@ -237,7 +237,7 @@ pub fn render(
     };
     let complete = layered(host.imports.iter().collect());
     validate_mirrors(&complete)?;
-    let stays = |import: &&Import| import.files.iter().all(|it| agrees(it, &complete));
+    let stays = |import: &&Import| import.files.iter().all(|it| can_import(it, &complete));
     let (kept, merged): (Vec<_>, Vec<_>) = host.imports.iter().partition(stays);
     let mut file = layered(merged);
     if !kept.is_empty() {
@@ -250,7 +250,7 @@ pub fn render(
 }
 
 /// Whether containerd can import this file over the complete configuration without changing it.
-fn agrees(import: &Table, complete: &Table) -> bool {
+fn can_import(import: &Table, complete: &Table) -> bool {
     let ours = version(complete);
     let replaces_tables = ours == 2 && import.contains_key("plugins");
     let complete = leaves(complete);
@@ -316,7 +316,7 @@ fn apply_settings(file: &mut Table, settings: &Settings) {
     let cri = generation.runtime_plugin();
     // Docker's package disables the CRI plugin.
     let mut disabled = strings(file, &["disabled_plugins"]);
-    disabled.retain(|name| ![CRI_ONE, RUNTIME_TWO, IMAGES_TWO].contains(&name.as_str()));
+    disabled.retain(|name| ![CRI_V1, RUNTIME_V2, IMAGES_V2].contains(&name.as_str()));
     if file.remove("disabled_plugins").is_some() && !disabled.is_empty() {
         set(file, &["disabled_plugins"], Array::from_iter(disabled));
     }
@@ -329,8 +329,8 @@ fn apply_settings(file: &mut Table, settings: &Settings) {
     take(file, &["plugins", cri, "systemd_cgroup"]);
     if !settings.sandbox_image.is_empty() {
         let path: &[&str] = match generation {
-            Generation::One => &["plugins", CRI_ONE, "sandbox_image"],
-            Generation::Two { .. } => &["plugins", IMAGES_TWO, "pinned_images", "sandbox"],
+            Generation::One => &["plugins", CRI_V1, "sandbox_image"],
+            Generation::Two { .. } => &["plugins", IMAGES_V2, "pinned_images", "sandbox"],
         };
         set(file, path, settings.sandbox_image.as_str());
     }
@@ -345,8 +345,10 @@ fn apply_settings(file: &mut Table, settings: &Settings) {
         let mut hosts = [cni("bin_dir"), cni("bin_dirs")]
             .map(|path| strings(file, &path))
             .concat();
-        hosts.retain(|folder| folder != CNI_ADDONS && folder != CNI_DEBIAN);
-        let folders = [CNI_ADDONS, CNI_DEBIAN].map(str::to_owned).into_iter();
+        hosts.retain(|folder| folder != CNI_ADDONS_DIR && folder != CNI_DEBIAN_DIR);
+        let folders = [CNI_ADDONS_DIR, CNI_DEBIAN_DIR]
+            .map(str::to_owned)
+            .into_iter();
         take(file, &cni("bin_dir"));
         set(
             file,
@@ -354,7 +356,7 @@ fn apply_settings(file: &mut Table, settings: &Settings) {
             Array::from_iter(folders.chain(hosts)),
         );
     } else {
-        set(file, &cni("bin_dir"), CNI_ADDONS);
+        set(file, &cni("bin_dir"), CNI_ADDONS_DIR);
     }
     set(file, &cni("conf_dir"), "/etc/cni/net.d");
     let runtimes = ["plugins", cri, "containerd", "runtimes"];

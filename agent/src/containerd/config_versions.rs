@@ -2,12 +2,12 @@
 //! version 3 splits the CRI plugin into three. `containerd config migrate` cannot do this job: 1.x does not have it, and it writes out
 //! every default.
 
-use super::toml_tables::{get, merge, put, set, strings, take};
+use super::toml_tables::{get, merge, merge_at, set, strings, take};
 use toml_edit::{Array, Item, Table};
 
-pub const CRI_ONE: &str = "io.containerd.grpc.v1.cri";
-pub const RUNTIME_TWO: &str = "io.containerd.cri.v1.runtime";
-pub const IMAGES_TWO: &str = "io.containerd.cri.v1.images";
+pub const CRI_V1: &str = "io.containerd.grpc.v1.cri";
+pub const RUNTIME_V2: &str = "io.containerd.cri.v1.runtime";
+pub const IMAGES_V2: &str = "io.containerd.cri.v1.images";
 pub const PLUGIN_LISTS: [&str; 2] = ["disabled_plugins", "required_plugins"];
 
 /// Settings of the CRI plugin in version 2 that belong to the image service in version 3.
@@ -99,30 +99,30 @@ fn full_name(plugin: &str) -> String {
 }
 
 /// Paths in version 2 and in version 3, apart from those of the runtime service.
-fn moved() -> Vec<(Vec<&'static str>, Vec<&'static str>)> {
+fn moved_paths() -> Vec<(Vec<&'static str>, Vec<&'static str>)> {
     let images = IMAGE_SETTINGS.iter().map(|path| {
-        let new = [&["plugins", IMAGES_TWO], &path[path.len() - 1..]].concat();
-        ([&["plugins", CRI_ONE], *path].concat(), new)
+        let new = [&["plugins", IMAGES_V2], &path[path.len() - 1..]].concat();
+        ([&["plugins", CRI_V1], *path].concat(), new)
     });
     let sandbox = (
-        vec!["plugins", CRI_ONE, "sandbox_image"],
-        vec!["plugins", IMAGES_TWO, "pinned_images", "sandbox"],
+        vec!["plugins", CRI_V1, "sandbox_image"],
+        vec!["plugins", IMAGES_V2, "pinned_images", "sandbox"],
     );
     let renamed = RENAMED.map(|(old, new)| (vec!["plugins", old], vec!["plugins", new]));
     images.chain([sandbox]).chain(renamed).collect()
 }
 
 fn split_cri(file: &mut Table) {
-    for (old, new) in moved() {
+    for (old, new) in moved_paths() {
         relocate(file, &old, &new);
     }
-    for name in names_below(file, &["plugins", CRI_ONE]) {
+    for name in names_below(file, &["plugins", CRI_V1]) {
         if !SERVER_SETTINGS.contains(&name.as_str()) {
-            let to = ["plugins", RUNTIME_TWO, &name];
-            relocate(file, &["plugins", CRI_ONE, &name], &to);
+            let to = ["plugins", RUNTIME_V2, &name];
+            relocate(file, &["plugins", CRI_V1, &name], &to);
         }
     }
-    let runtimes = ["plugins", RUNTIME_TWO, "containerd", "runtimes"];
+    let runtimes = ["plugins", RUNTIME_V2, "containerd", "runtimes"];
     for name in names_below(file, &runtimes) {
         let setting = |key| [&runtimes[..], &[&name, key]].concat();
         relocate(file, &setting("sandbox_mode"), &setting("sandboxer"));
@@ -130,15 +130,15 @@ fn split_cri(file: &mut Table) {
 }
 
 fn join_cri(file: &mut Table) {
-    relocate(file, &["plugins", RUNTIME_TWO], &["plugins", CRI_ONE]);
-    for (old, new) in moved() {
+    relocate(file, &["plugins", RUNTIME_V2], &["plugins", CRI_V1]);
+    for (old, new) in moved_paths() {
         relocate(file, &new, &old);
     }
-    take(file, &["plugins", IMAGES_TWO]);
+    take(file, &["plugins", IMAGES_V2]);
 }
 
 fn relocate(file: &mut Table, from: &[&str], to: &[&str]) {
     if let Some(item) = take(file, from) {
-        put(file, to, item);
+        merge_at(file, to, item);
     }
 }

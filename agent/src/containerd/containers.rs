@@ -19,7 +19,7 @@ const NAME: &str = "labels.\"io.kubernetes.container.name\"";
 const NAMESPACE: &str = "labels.\"io.kubernetes.pod.namespace\"";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Whose {
+pub enum ContainerScope {
     ControlPlane,
     All,
 }
@@ -41,8 +41,8 @@ impl Stage {
                 format!("{CONTAINER},{NAME}!=kube-apiserver,{NAME}!=etcd"),
                 format!("{CONTAINER},{NAMESPACE}!=kube-system"),
             ],
-            Stage::ApiServer => vec![of_control_plane("kube-apiserver")],
-            Stage::Etcd => vec![of_control_plane("etcd")],
+            Stage::ApiServer => vec![control_plane_filter("kube-apiserver")],
+            Stage::Etcd => vec![control_plane_filter("etcd")],
         }
     }
 
@@ -56,11 +56,11 @@ impl Stage {
 }
 
 /// Also filters by namespace, because workloads may be named etcd or kube-apiserver too.
-fn of_control_plane(name: &str) -> String {
+fn control_plane_filter(name: &str) -> String {
     format!("{CONTAINER},{NAMESPACE}==kube-system,{NAME}=={name}")
 }
 
-pub async fn end(context: &Context, stage: Stage) -> Result<(), Problem> {
+pub async fn stop(context: &Context, stage: Stage) -> Result<(), Problem> {
     let containers = running(&stage.filters()).await?;
     if containers.is_empty() {
         return Ok(());
@@ -95,10 +95,10 @@ pub async fn end(context: &Context, stage: Stage) -> Result<(), Problem> {
 }
 
 /// Kills the containers as a crash would, with no grace period and in no particular order.
-pub async fn kill(context: &Context, whose: Whose) -> Result<(), Problem> {
+pub async fn kill(context: &Context, whose: ContainerScope) -> Result<(), Problem> {
     let filters: Vec<String> = match whose {
-        Whose::All => vec![CONTAINER.to_owned()],
-        Whose::ControlPlane => CONTROL_PLANE.map(of_control_plane).into(),
+        ContainerScope::All => vec![CONTAINER.to_owned()],
+        ContainerScope::ControlPlane => CONTROL_PLANE.map(control_plane_filter).into(),
     };
     let containers = running(&filters).await?;
     context.say(format!("killing {} containers", containers.len()));
@@ -108,7 +108,9 @@ pub async fn kill(context: &Context, whose: Whose) -> Result<(), Problem> {
 
 /// Whether the container of this control plane component runs.
 pub async fn is_running(component: &str) -> Result<bool, Problem> {
-    Ok(!running(&[of_control_plane(component)]).await?.is_empty())
+    Ok(!running(&[control_plane_filter(component)])
+        .await?
+        .is_empty())
 }
 
 /// Waits for the stage's containers to exit, and returns those that are still running at the timeout.

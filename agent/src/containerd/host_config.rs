@@ -2,9 +2,9 @@
 
 use super::CONFIG;
 use super::config::{HostConfig, Import, is_generated};
-use super::config_versions::{CRI_ONE, IMAGES_TWO};
+use super::config_versions::{CRI_V1, IMAGES_V2};
 use super::toml_tables::{strings, take};
-use crate::host::backups::Series;
+use crate::host::backups::BackupKind;
 use crate::host::files;
 use crate::paths::Paths;
 use quorate_proto::v1::Problem;
@@ -16,7 +16,7 @@ use toml_edit::{DocumentMut, Table};
 /// The host's own settings: the current file unless quorate generated it, and otherwise the newest backup.
 pub fn load(paths: &Paths) -> Result<HostConfig, Problem> {
     let config = paths.at(CONFIG);
-    let older = Series::Permanent
+    let older = BackupKind::Permanent
         .list(&config)?
         .into_iter()
         .rev()
@@ -25,7 +25,7 @@ pub fn load(paths: &Paths) -> Result<HostConfig, Problem> {
         if files::read_optional(&file)?.is_some_and(|text| !is_generated(&text)) {
             let mut host = read(paths, &file)?;
             if let Ok(running) = read(paths, &config) {
-                keep_storage(&mut host, &running);
+                drop_unused_storage(&mut host, &running);
             }
             return Ok(host);
         }
@@ -35,20 +35,20 @@ pub fn load(paths: &Paths) -> Result<HostConfig, Problem> {
 
 /// Drops the backup's storage settings that are not in effect. Earlier releases replaced the host's file, so their nodes use containerd's
 /// default storage. Changing it now would cut containerd off from its images and running containers.
-fn keep_storage(backup: &mut HostConfig, running: &HostConfig) {
+fn drop_unused_storage(backup: &mut HostConfig, running: &HostConfig) {
     for key in ["root", "state"] {
         if running.setting(&[key]).is_none() {
             backup.main.remove(key);
         }
     }
     if running.snapshotter().is_none() {
-        for cri in ["cri", CRI_ONE] {
+        for cri in ["cri", CRI_V1] {
             take(
                 &mut backup.main,
                 &["plugins", cri, "containerd", "snapshotter"],
             );
         }
-        take(&mut backup.main, &["plugins", IMAGES_TWO, "snapshotter"]);
+        take(&mut backup.main, &["plugins", IMAGES_V2, "snapshotter"]);
     }
 }
 

@@ -6,14 +6,14 @@ use quorate_proto::v1::Problem;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maps each image tag to its digest.
-pub type Listing = BTreeMap<String, String>;
+pub type ImageDigests = BTreeMap<String, String>;
 
 /// The image tags in containerd. Empty if it is not running, for example before it is installed.
-pub async fn listed() -> BTreeSet<String> {
-    listing().await.unwrap_or_default().into_keys().collect()
+pub async fn list_or_empty() -> BTreeSet<String> {
+    list().await.unwrap_or_default().into_keys().collect()
 }
 
-pub async fn listing() -> Result<Listing, Problem> {
+pub async fn list() -> Result<ImageDigests, Problem> {
     // Check the unit first, because ctr waits ten seconds for a missing socket.
     if service::active_state(super::UNIT).await? != "active" {
         return Err(

@@ -20,9 +20,9 @@ use tonic::client::Grpc;
 use tonic::transport::{Channel, Endpoint};
 
 /// One CRI call. A network plugin may hang while it waits for an API server that is gone.
-const CALL_LIMIT: Duration = Duration::from_secs(20);
-const CRI_LIMIT: Duration = Duration::from_secs(120);
-const CTR_LIMIT: Duration = Duration::from_secs(60);
+const CALL_TIMEOUT: Duration = Duration::from_secs(20);
+const CRI_TIMEOUT: Duration = Duration::from_secs(120);
+const CTR_TIMEOUT: Duration = Duration::from_secs(60);
 
 const LIST: &str = "/runtime.v1.RuntimeService/ListPodSandbox";
 const STOP: &str = "/runtime.v1.RuntimeService/StopPodSandbox";
@@ -52,8 +52,8 @@ pub async fn remove_all(context: &Context) {
         return;
     }
     let socket = context.paths.at(CRI_SOCKET.trim_start_matches("unix://"));
-    let limit = CRI_LIMIT.min(context.time_left() / 2);
-    let failure = match timeout(limit, through_cri(socket)).await {
+    let limit = CRI_TIMEOUT.min(context.time_left() / 2);
+    let failure = match timeout(limit, remove_with_cri(socket)).await {
         Ok(Ok(())) => return,
         Ok(Err(failure)) => failure,
         Err(_) => format!("not finished within {} s", limit.as_secs()),
@@ -61,14 +61,14 @@ pub async fn remove_all(context: &Context) {
     context.say(format!(
         "cannot remove all pods through the CRI ({failure}); removing their containers with ctr"
     ));
-    if let Err(problem) = through_ctr().await {
+    if let Err(problem) = remove_with_ctr().await {
         context.say(format!(
             "some containers remain until the next reboot: {problem}"
         ));
     }
 }
 
-async fn through_cri(socket: PathBuf) -> Result<(), String> {
+async fn remove_with_cri(socket: PathBuf) -> Result<(), String> {
     let connector = tower::service_fn(move |_: Uri| {
         let socket = socket.clone();
         async move { UnixStream::connect(socket).await.map(TokioIo::new) }
@@ -104,14 +104,14 @@ where
         let answer = answer.await.map_err(|status| status.message().to_owned())?;
         Ok(answer.into_inner())
     };
-    let late = |_| Err(format!("no answer within {} s", CALL_LIMIT.as_secs()));
-    timeout(CALL_LIMIT, exchange).await.unwrap_or_else(late)
+    let late = |_| Err(format!("no answer within {} s", CALL_TIMEOUT.as_secs()));
+    timeout(CALL_TIMEOUT, exchange).await.unwrap_or_else(late)
 }
 
-async fn through_ctr() -> Result<(), Problem> {
+async fn remove_with_ctr() -> Result<(), Problem> {
     let mut result = Ok(());
     for (kind, remove) in [("tasks", &["rm", "--force"][..]), ("containers", &["rm"])] {
-        let ctr = || super::ctr(&[kind]).timeout(CTR_LIMIT);
+        let ctr = || super::ctr(&[kind]).timeout(CTR_TIMEOUT);
         let listed = ctr().args(["ls", "--quiet"]).ok().await?.stdout;
         if !listed.trim().is_empty() {
             let words = remove.iter().copied().chain(listed.split_whitespace());
@@ -170,7 +170,7 @@ mod tests {
             let server = http2::Builder::new(TokioExecutor::new());
             let _ = server.serve_connection(stream, runtime).await;
         });
-        assert!(through_cri(socket).await.is_err());
+        assert!(remove_with_cri(socket).await.is_err());
         let expected = [
             (LIST, ""),
             (STOP, "new"),

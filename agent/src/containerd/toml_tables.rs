@@ -5,11 +5,11 @@ use toml_edit::{Item, Table, TableLike, Value};
 
 /// Sets the value at a path, creating missing tables.
 pub fn set(table: &mut Table, path: &[&str], value: impl Into<Value>) {
-    put(table, path, Item::Value(value.into()));
+    merge_at(table, path, Item::Value(value.into()));
 }
 
 /// Merges the item in at a path.
-pub fn put(table: &mut Table, path: &[&str], item: Item) {
+pub fn merge_at(table: &mut Table, path: &[&str], item: Item) {
     let nested = path.iter().rev().fold(item, |item, key| {
         let mut above = implicit();
         above.insert(key, item);
@@ -80,7 +80,7 @@ fn implicit() -> Table {
 pub fn merge(into: &mut Table, from: &dyn TableLike) {
     for (key, item) in from.iter() {
         let Some(below) = item.as_table_like() else {
-            into.insert(key, bare(item));
+            into.insert(key, undecorated(item));
             continue;
         };
         let target = into.entry(key).or_insert_with(|| Item::Table(implicit()));
@@ -97,7 +97,7 @@ pub fn merge(into: &mut Table, from: &dyn TableLike) {
 }
 
 /// Copies an item without the comments and whitespace from its source file.
-fn bare(item: &Item) -> Item {
+fn undecorated(item: &Item) -> Item {
     let mut item = item.clone();
     if let Some(value) = item.as_value_mut() {
         value.decor_mut().clear();

@@ -22,7 +22,7 @@ pub(super) const LOOPBACKS: [&str; 2] = ["127.0.0.1", "::1"];
 pub struct EtcdAccess {
     authority: String,
     /// The address to try if the first one refuses the connection.
-    other: Option<String>,
+    fallback: Option<String>,
     tls: Arc<ClientConfig>,
     /// The source address for each IP family. If unset, the kernel chooses.
     from: Option<[SocketAddr; 2]>,
@@ -61,11 +61,11 @@ impl EtcdAccess {
     }
 
     /// The same credentials for another member, by one of its client URLs ("https://10.0.0.2:2379").
-    pub fn at(&self, client_url: &str) -> Option<Self> {
+    pub fn for_url(&self, client_url: &str) -> Option<Self> {
         let authority = authority_of(client_url)?;
         Some(EtcdAccess {
             authority: authority.to_owned(),
-            other: None,
+            fallback: None,
             tls: self.tls.clone(),
             from: None,
         })
@@ -74,7 +74,7 @@ impl EtcdAccess {
     /// Adds a fallback address for the same member.
     pub(super) fn with_fallback(self, other: String) -> Self {
         EtcdAccess {
-            other: Some(other),
+            fallback: Some(other),
             ..self
         }
     }
@@ -92,8 +92,8 @@ impl EtcdAccess {
         &self.authority
     }
 
-    pub(super) fn other(&self) -> Option<&str> {
-        self.other.as_deref()
+    pub(super) fn fallback(&self) -> Option<&str> {
+        self.fallback.as_deref()
     }
 
     pub(super) fn source(&self) -> Option<[SocketAddr; 2]> {
@@ -114,7 +114,7 @@ impl EtcdAccess {
         tls.alpn_protocols = vec![b"h2".to_vec()];
         Ok(EtcdAccess {
             authority,
-            other: None,
+            fallback: None,
             tls: Arc::new(tls),
             from: None,
         })
@@ -236,7 +236,7 @@ mod tests {
             write(format!("{stem}.key"), &pair.key_pem);
             let access = EtcdAccess::required(&paths).unwrap();
             assert_eq!(access.authority(), "127.0.0.1:2379");
-            assert_eq!(access.other(), Some("[::1]:2379"));
+            assert_eq!(access.fallback(), Some("[::1]:2379"));
             write(format!("{stem}.key"), "nonsense");
             assert_eq!(
                 EtcdAccess::locate(&paths).unwrap_err().code,

@@ -64,13 +64,13 @@ pub async fn clear(context: &Context, access: &EtcdAccess) -> Result<(), Problem
 mod tests {
     use super::*;
     use crate::etcd::testing::TestCluster;
-    use crate::testing::context::{Folder, context};
+    use crate::testing::context::{FakeArtifacts, context};
     use std::time::Duration;
 
     #[tokio::test]
     async fn inherited_alarms_are_cleared_but_not_the_members_own_corruption() {
         let cluster = TestCluster::start().await;
-        let (access, (context, _)) = (cluster.access(1), context(Folder::of(&[])));
+        let (access, (context, _)) = (cluster.access(1), context(FakeArtifacts::of(&[])));
         let client = EtcdClient::new(&access, Duration::from_secs(20));
         client.put("key".into(), 0).await.unwrap();
         let own = client.status().await.unwrap().header.unwrap().member_id;

@@ -25,7 +25,7 @@ const PROBE_KEY: &[u8] = b"quorate/probe";
 pub struct EtcdClient {
     channel: Channel,
     member: String,
-    within: Duration,
+    timeout: Duration,
 }
 
 impl EtcdClient {
@@ -34,7 +34,7 @@ impl EtcdClient {
         EtcdClient {
             channel: connect::channel(access, within),
             member: access.authority().to_owned(),
-            within,
+            timeout: within,
         }
     }
 
@@ -104,7 +104,7 @@ impl EtcdClient {
     }
 
     /// Grants a lease with this TTL. Keys written with the lease are deleted when it is revoked or expires.
-    pub async fn lease(&self, time: Duration) -> Result<i64, EtcdFailure> {
+    pub async fn grant_lease(&self, time: Duration) -> Result<i64, EtcdFailure> {
         let mut client = LeaseClient::new(self.channel.clone());
         let request = LeaseGrantRequest {
             ttl: i64::try_from(time.as_secs()).unwrap_or(i64::MAX),
@@ -176,7 +176,7 @@ impl EtcdClient {
     }
 
     /// Converts an error that occurred in the middle of a stream.
-    pub fn broken(&self, status: &Status) -> EtcdFailure {
+    pub fn stream_error(&self, status: &Status) -> EtcdFailure {
         EtcdFailure::from_status(status, &self.member)
     }
 
@@ -192,11 +192,11 @@ impl EtcdClient {
         future: impl Future<Output = Result<Response<R>, Status>>,
     ) -> Result<R, EtcdFailure> {
         // A timeout drops the call, which resets its stream, so etcd stops waiting too.
-        match tokio::time::timeout(self.within, future).await {
+        match tokio::time::timeout(self.timeout, future).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => Err(EtcdFailure::from_status(&status, &self.member)),
-            Err(_) => Err(EtcdFailure::NoAnswer {
-                within: self.within,
+            Err(_) => Err(EtcdFailure::TimedOut {
+                within: self.timeout,
                 member: self.member.clone(),
             }),
         }

@@ -31,7 +31,7 @@ pub(super) fn channel(access: &EtcdAccess, within: Duration) -> Channel {
 }
 
 async fn dial(access: &EtcdAccess) -> Result<TlsStream<TcpStream>, Error> {
-    let (stream, authority) = reach(access).await?;
+    let (stream, authority) = connect_with_fallback(access).await?;
     stream.set_nodelay(true)?;
     let host = host_of(authority);
     let name = ServerName::try_from(host.to_owned())
@@ -40,14 +40,14 @@ async fn dial(access: &EtcdAccess) -> Result<TlsStream<TcpStream>, Error> {
 }
 
 /// Returns the stream and the address that accepted it. If both addresses fail, the error is that of the first.
-async fn reach(access: &EtcdAccess) -> Result<(TcpStream, &str), Error> {
+async fn connect_with_fallback(access: &EtcdAccess) -> Result<(TcpStream, &str), Error> {
     let first = access.authority();
     let first_error = match connect(access, first).await {
         Ok(stream) => return Ok((stream, first)),
         Err(error) => error,
     };
     let refused = first_error.kind() == ErrorKind::ConnectionRefused;
-    let Some(other) = access.other().filter(|_| refused) else {
+    let Some(other) = access.fallback().filter(|_| refused) else {
         return Err(first_error);
     };
     match connect(access, other).await {
@@ -110,12 +110,12 @@ mod tests {
             client.status().await.is_ok()
         };
         // This address is not in the certificate. The name is verified against the address that accepts the connection.
-        let nobody = there.at("https://127.0.0.9:1").unwrap();
+        let nobody = there.for_url("https://127.0.0.9:1").unwrap();
         assert!(!answers(&nobody).await);
         let access = nobody.with_fallback(there.authority().to_owned());
         assert!(answers(&access).await);
         let sources: [SocketAddr; 2] = ["127.0.0.10:0", "[::1]:0"].map(|it| it.parse().unwrap());
-        let (stream, _) = reach(&access.from(sources)).await.unwrap();
+        let (stream, _) = connect_with_fallback(&access.from(sources)).await.unwrap();
         assert_eq!(stream.local_addr().unwrap().ip(), sources[0].ip());
     }
 

@@ -20,7 +20,7 @@ pub enum EtcdFailure {
     /// The connection failed or broke. A request in flight may have taken effect.
     Unreachable { text: String, member: String },
     /// The request timed out, and may have taken effect.
-    NoAnswer { within: Duration, member: String },
+    TimedOut { within: Duration, member: String },
 }
 
 impl EtcdFailure {
@@ -42,15 +42,15 @@ impl EtcdFailure {
     pub fn refusal(&self) -> Option<EtcdRefusal> {
         match self {
             EtcdFailure::Refused { refusal, .. } => Some(*refusal),
-            EtcdFailure::Unreachable { .. } | EtcdFailure::NoAnswer { .. } => None,
+            EtcdFailure::Unreachable { .. } | EtcdFailure::TimedOut { .. } => None,
         }
     }
 
     /// Whether the failure is transient, so that a retry may succeed without intervention.
-    pub fn passes(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         match self {
-            EtcdFailure::Refused { refusal, .. } => refusal.passes(),
-            EtcdFailure::Unreachable { .. } | EtcdFailure::NoAnswer { .. } => true,
+            EtcdFailure::Refused { refusal, .. } => refusal.is_transient(),
+            EtcdFailure::Unreachable { .. } | EtcdFailure::TimedOut { .. } => true,
         }
     }
 
@@ -67,7 +67,7 @@ impl EtcdFailure {
                     .because(unreachable_cause(text))
                     .next("check etcd's log on that node: quorate logs NODE etcd")
             }
-            EtcdFailure::NoAnswer { within, member } => Problem::new(
+            EtcdFailure::TimedOut { within, member } => Problem::new(
                 "etcd-no-answer",
                 format!("etcd did not respond within {} ms", within.as_millis()),
             )
@@ -184,7 +184,7 @@ mod tests {
             "10.0.0.1:2379",
         );
         assert_eq!(refused.refusal(), Some(EtcdRefusal::Unhealthy));
-        assert!(!refused.passes());
+        assert!(!refused.is_transient());
         let problem = refused.problem();
         assert_eq!(problem.code, "etcd-refused");
         assert_eq!(problem.r#where, "10.0.0.1:2379");
@@ -194,7 +194,7 @@ mod tests {
         let status = tonic::Status::from_error(Box::new(broken));
         let down = EtcdFailure::from_status(&status, "10.0.0.1:2379");
         assert_eq!(down.refusal(), None);
-        assert!(down.passes());
+        assert!(down.is_transient());
         let problem = down.problem();
         assert_eq!(problem.code, "etcd-unreachable");
         assert_eq!(

@@ -4,7 +4,7 @@ use super::restore::{self, Restorer};
 use crate::containerd;
 use crate::host::files;
 use crate::host::tool::Tool;
-use crate::host::version::numbers;
+use crate::host::version::parse_version;
 use crate::paths::Paths;
 use quorate_proto::v1::Problem;
 use std::cmp::Reverse;
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Mounting is quick, because the image is already unpacked.
-const MOUNT_LIMIT: Duration = Duration::from_secs(60);
+const MOUNT_TIMEOUT: Duration = Duration::from_secs(60);
 /// etcdutl restores snapshots since etcd 3.5. etcdctl could do so before 3.6.
 const PROGRAMS: [&str; 2] = ["etcdutl", "etcdctl"];
 const FOLDER: &str = "usr/local/bin";
@@ -120,7 +120,7 @@ async fn first_that_restores(from: &Path, to: &Path) -> Result<Restorer, Problem
 fn candidates(names: Vec<String>) -> Vec<String> {
     let rank = |name: &str| {
         let (program, version) = match name.split_once('-') {
-            Some((program, version)) => (program, numbers(version)?),
+            Some((program, version)) => (program, parse_version(version)?),
             None => (name, (u32::MAX, 0, 0)),
         };
         let position = PROGRAMS.iter().position(|it| *it == program)?;
@@ -135,7 +135,7 @@ fn candidates(names: Vec<String>) -> Vec<String> {
 }
 
 fn ctr(arguments: &[&str]) -> Tool<'static> {
-    containerd::ctr(arguments).timeout(MOUNT_LIMIT)
+    containerd::ctr(arguments).timeout(MOUNT_TIMEOUT)
 }
 
 #[cfg(test)]
@@ -164,7 +164,7 @@ mod tests {
             Some(output)
         };
         let programs = fault_injection::Programs {
-            only_reads: |_| false,
+            is_read_only: |_| false,
             play: Box::new(play),
         };
         fault_injection::begin(programs, None);
@@ -224,7 +224,7 @@ mod tests {
             Some(Output::fake(0, stdout))
         };
         let programs = fault_injection::Programs {
-            only_reads: |_| true,
+            is_read_only: |_| true,
             play: Box::new(play),
         };
         fault_injection::begin(programs, None);

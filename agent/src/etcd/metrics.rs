@@ -21,16 +21,16 @@ pub struct Gauges {
 /// Request counts since etcd started. Streams, locks and elections are excluded, because clients can keep them open indefinitely.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Requests {
-    pub begun: u64,
-    pub answered: u64,
+    pub started: u64,
+    pub handled: u64,
 }
 
 pub async fn requests() -> Result<Requests, Problem> {
-    parse_requests(&page(REQUEST_TIMEOUT).await?).ok_or_else(|| missing("request"))
+    parse_requests(&fetch_text(REQUEST_TIMEOUT).await?).ok_or_else(|| missing("request"))
 }
 
 pub async fn read() -> Result<Gauges, Problem> {
-    parse(&page(REQUEST_TIMEOUT).await?).ok_or_else(|| missing("leader"))
+    parse(&fetch_text(REQUEST_TIMEOUT).await?).ok_or_else(|| missing("leader"))
 }
 
 fn missing(subject: &str) -> Problem {
@@ -43,7 +43,7 @@ fn missing(subject: &str) -> Problem {
 }
 
 /// The raw text of `/metrics`.
-pub async fn page(within: Duration) -> Result<String, Problem> {
+pub async fn fetch_text(within: Duration) -> Result<String, Problem> {
     let [first, other] = LOOPBACKS;
     let answer = match plain_get(first, METRICS_PORT, "/metrics", within).await {
         Ok(answer) => answer,
@@ -55,7 +55,7 @@ pub async fn page(within: Duration) -> Result<String, Problem> {
 }
 
 /// Whether the member has a leader. A new member has one before it serves clients, which wait until it has caught up.
-pub async fn follows() -> bool {
+pub async fn knows_leader() -> bool {
     read().await.is_ok_and(|it| it.has_leader)
 }
 
@@ -82,8 +82,8 @@ pub(crate) fn parse_requests(text: &str) -> Option<Requests> {
         text.lines().filter_map(value).reduce(|sum, it| sum + it)
     };
     Some(Requests {
-        begun: sum("grpc_server_started_total{")? as u64,
-        answered: sum("grpc_server_handled_total{")? as u64,
+        started: sum("grpc_server_started_total{")? as u64,
+        handled: sum("grpc_server_handled_total{")? as u64,
     })
 }
 
@@ -102,8 +102,8 @@ grpc_server_started_total{grpc_method="Lock",grpc_service="v3lockpb.Lock",grpc_t
 grpc_server_started_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"} 9
 "#;
         let expected = Requests {
-            begun: 1_000_005,
-            answered: 1_000_003,
+            started: 1_000_005,
+            handled: 1_000_003,
         };
         assert_eq!(parse_requests(text), Some(expected));
         assert_eq!(parse_requests("etcd_server_has_leader 1\n"), None);

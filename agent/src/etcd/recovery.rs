@@ -5,7 +5,7 @@ use crate::context::malformed;
 use quorate_proto::v1::Problem;
 
 /// Validates a recovery ID, which is used as a directory name.
-pub fn checked(recovery: &str) -> Result<&str, Problem> {
+pub fn validate_id(recovery: &str) -> Result<&str, Problem> {
     let plain = recovery.bytes().all(|byte| byte.is_ascii_alphanumeric());
     if plain && !recovery.is_empty() {
         return Ok(recovery);
@@ -14,7 +14,7 @@ pub fn checked(recovery: &str) -> Result<&str, Problem> {
 }
 
 /// Verifies that this is the only member. It first removes learners, which some etcd versions keep when they force a new cluster.
-pub async fn alone(client: &EtcdClient, own_url: &str) -> Result<(), Problem> {
+pub async fn ensure_sole_member(client: &EtcdClient, own_url: &str) -> Result<(), Problem> {
     let list = || client.member_list(true);
     let is_other = |urls: &[String]| !urls.iter().any(|url| url == own_url);
     for member in list().await?.iter().filter(|it| is_other(&it.peer_ur_ls)) {

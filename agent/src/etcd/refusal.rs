@@ -74,7 +74,7 @@ impl EtcdRefusal {
     }
 
     /// Whether the refusal is transient, so that a retry may succeed without intervention.
-    pub fn passes(self) -> bool {
+    pub fn is_transient(self) -> bool {
         match self {
             EtcdRefusal::NoLeader | EtcdRefusal::OutcomeUnknown | EtcdRefusal::NotLeader => true,
             EtcdRefusal::NotEnoughStarted

@@ -5,17 +5,17 @@ use crate::host::files;
 use crate::host::tool::{Output, Tool};
 use crate::paths::Paths;
 use crate::state::order_id::is_order_id;
-use crate::state::snapshot_store::{Shelf, is_cluster_id};
+use crate::state::snapshot_store::{SnapshotStore, is_cluster_id};
 use quorate_proto::v1::{Problem, SnapshotInfo};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Enough for an 8 GiB database that is read and written at 20 MiB/s.
-const RESTORE_LIMIT: Duration = Duration::from_secs(840);
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(840);
 const HELP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The revision bump that etcd's documentation recommends. It exceeds the number of writes made after any snapshot.
-const BUMP: &str = "1000000000";
+const REVISION_BUMP: &str = "1000000000";
 
 /// The restore tools in the etcd-client package: etcdutl since etcd 3.5, and etcdctl before that.
 pub fn programs() -> Vec<PathBuf> {
@@ -34,7 +34,7 @@ pub struct Member<'a> {
 pub struct Restorer {
     program: PathBuf,
     /// Whether it can bump the revision, so that watchers that saw later writes notice that those are gone.
-    pub bumps: bool,
+    pub can_bump: bool,
 }
 
 impl Restorer {
@@ -50,7 +50,10 @@ impl Restorer {
                 && let Some(bumps) = parse_help(&output)
             {
                 let program = program.clone();
-                return Ok(Restorer { program, bumps });
+                return Ok(Restorer {
+                    program,
+                    can_bump: bumps,
+                });
             }
         }
         let names: Vec<_> = programs.iter().map(|it| it.display().to_string()).collect();
@@ -69,7 +72,7 @@ impl Restorer {
         let output = Tool::new(self.program.display().to_string())
             .env("ETCDCTL_API", "3")
             .args(["snapshot", "status", &place, "--write-out", "json"])
-            .timeout(RESTORE_LIMIT)
+            .timeout(RESTORE_TIMEOUT)
             .ok()
             .await?;
         let status: serde_json::Value = serde_json::from_str(&output.stdout).unwrap_or_default();
@@ -92,10 +95,10 @@ impl Restorer {
             .args(["--initial-advertise-peer-urls", member.peer_url])
             .args(["--initial-cluster-token", member.token])
             .args(["--data-dir", &folder.display().to_string()]);
-        if self.bumps {
-            tool = tool.args(["--bump-revision", BUMP, "--mark-compacted"]);
+        if self.can_bump {
+            tool = tool.args(["--bump-revision", REVISION_BUMP, "--mark-compacted"]);
         }
-        let output = tool.timeout(RESTORE_LIMIT).run().await?;
+        let output = tool.timeout(RESTORE_TIMEOUT).run().await?;
         if output.success() {
             return Ok(());
         }
@@ -126,11 +129,11 @@ fn parse_help(output: &Output) -> Option<bool> {
 }
 
 /// Looks up a snapshot in the cluster's snapshot store, and verifies its checksum.
-pub fn of_shelf(paths: &Paths, cluster: &str, id: &str) -> Result<SnapshotInfo, Problem> {
+pub fn verified_snapshot(paths: &Paths, cluster: &str, id: &str) -> Result<SnapshotInfo, Problem> {
     if !is_order_id(id) || !is_cluster_id(cluster) {
         return Err(crate::state::snapshot_store::unknown(id));
     }
-    let shelf = Shelf::open(paths, cluster)?;
+    let shelf = SnapshotStore::open(paths, cluster)?;
     let info = shelf
         .get(id)
         .ok_or_else(|| crate::state::snapshot_store::unknown(id))?;
@@ -161,7 +164,7 @@ const NO_DATA_MARKER: &str = "none";
 
 /// Replaces the member's data with restored data, and keeps the old data in `aside`, on the same disk. It resumes if it is interrupted
 /// after any step. The data is replaced only once: `restored` is called only if that has not happened yet.
-pub async fn swap(
+pub async fn swap_data(
     data: &Path,
     aside: &Path,
     restored: impl AsyncFnOnce(&Path) -> Result<(), Problem>,
@@ -187,7 +190,7 @@ pub async fn swap(
 }
 
 /// Copies the data once, before etcd changes it irreversibly.
-pub fn keep_copy(data: &Path, aside: &Path) -> Result<(), Problem> {
+pub fn back_up_once(data: &Path, aside: &Path) -> Result<(), Problem> {
     let member = data.join(MEMBER);
     if !member.exists() {
         return Err(
@@ -261,7 +264,7 @@ mod tests {
                         fs::create_dir_all(part.join("member/new")).unwrap();
                         Ok(())
                     };
-                    swap(&data, &aside, make).await.unwrap();
+                    swap_data(&data, &aside, make).await.unwrap();
                 }
                 let there = |path: &str| root.path().join(path).exists();
                 assert!(there("data/member/new") && !there("data/member/half"));
@@ -277,7 +280,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let (data, aside) = (root.path().join("data"), root.path().join("data/before"));
         assert_eq!(
-            keep_copy(&data, &aside).unwrap_err().code,
+            back_up_once(&data, &aside).unwrap_err().code,
             "etcd-data-missing"
         );
         fs::create_dir_all(data.join("member/snap")).unwrap();
@@ -286,7 +289,7 @@ mod tests {
         fs::create_dir_all(files::with_suffix(&aside, "-part").join("member")).unwrap();
         for content in ["first", "second"] {
             fs::write(data.join("member/snap/db"), content).unwrap();
-            keep_copy(&data, &aside).unwrap();
+            back_up_once(&data, &aside).unwrap();
             let kept = fs::read_to_string(aside.join("member/snap/db")).unwrap();
             assert_eq!(kept, "first");
         }
@@ -299,7 +302,7 @@ mod tests {
         let (data, aside) = (root.path().join("data"), root.path().join("before"));
         fs::create_dir_all(data.join("member/old")).unwrap();
         let fail = async |_: &Path| Err(Problem::new("no", "no"));
-        assert!(swap(&data, &aside, fail).await.is_err());
+        assert!(swap_data(&data, &aside, fail).await.is_err());
         assert!(data.join("member/old").exists() && !aside.exists());
     }
 }

@@ -56,7 +56,7 @@ mod tests {
                 format!("etcd Version: {version}\nGit SHA: Not provided\n"),
             );
             let programs = fault_injection::Programs {
-                only_reads: |_| true,
+                is_read_only: |_| true,
                 play: Box::new(move |_, _| Some(output.clone())),
             };
             fault_injection::begin(programs, None);

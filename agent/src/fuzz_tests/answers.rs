@@ -54,7 +54,7 @@ proptest! {
         prop_assert!(listeners::parse(&table).len() <= table.lines().count());
         let variables = environment::parse(&variables);
         prop_assert!(variables.keys().all(|name| !name.starts_with('#')));
-        let finding = environment::judge_proxy(&variables, &["10.0.0.1".to_owned(), address]);
+        let finding = environment::evaluate_proxy(&variables, &["10.0.0.1".to_owned(), address]);
         prop_assert!(!finding.name.is_empty());
     }
 
@@ -89,7 +89,7 @@ proptest! {
             ["ceph", "osd", "ls-tree", ..] => output(&tree),
             _ => output(""),
         });
-        if runtime.block_on(ceph::ask(node, toolbox)).is_ok() {
+        if runtime.block_on(ceph::run_check(node, toolbox)).is_ok() {
             let read: Value = serde_json::from_str(&status).expect("JSON");
             let health = &read["health"]["status"];
             prop_assert!(health == "HEALTH_OK" || health == "HEALTH_WARN", "{}", health);

@@ -2,7 +2,7 @@
 
 use crate::fuzz;
 use crate::kube::objects::{self, nodes, pods};
-use crate::kubeadm::etcd_manifest::{self, SAMPLE, Start};
+use crate::kubeadm::etcd_manifest::{self, SAMPLE, StartMode};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -59,9 +59,9 @@ proptest! {
         fuzz::damaged_text(&[SAMPLE]),
         mutated(serde_saphyr::from_str(SAMPLE).expect("YAML")).prop_map(|it| it.to_string()),
     ]) {
-        if let Ok(forced) = etcd_manifest::starting(&text, Start::Forced) {
+        if let Ok(forced) = etcd_manifest::with_start_mode(&text, StartMode::Forced) {
             prop_assert!(etcd_manifest::is_forced(&forced));
-            prop_assert_eq!(etcd_manifest::own_member(&forced), etcd_manifest::own_member(&text));
+            prop_assert_eq!(etcd_manifest::local_member(&forced), etcd_manifest::local_member(&text));
         }
         let volume = json!({"name": "more"});
         if let Ok(Some(with)) = etcd_manifest::with_volume(&text, &volume, &volume) {
@@ -79,9 +79,9 @@ proptest! {
     /// A deletion applies only to the exact pod that was read.
     #[test]
     fn fuzz_pods(list in mutated(pods())) {
-        for pod in pods::to_free(&list, &nodes::out_of_service()) {
-            prop_assert_eq!(&pods::deletion(pod)["preconditions"]["uid"], &pod["metadata"]["uid"]);
-            prop_assert!(pods::failed(pod, "now").is_none_or(|patch| patch["status"]["phase"] == "Failed"));
+        for pod in pods::to_force_delete(&list, &nodes::out_of_service()) {
+            prop_assert_eq!(&pods::delete_options(pod)["preconditions"]["uid"], &pod["metadata"]["uid"]);
+            prop_assert!(pods::failed_patch(pod, "now").is_none_or(|patch| patch["status"]["phase"] == "Failed"));
         }
     }
 }

@@ -55,29 +55,29 @@ defaults
 
 /// The IP families that the machine can listen on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Family {
+pub enum IpFamily {
     Both,
     /// IPv6 is disabled in the kernel.
     V4,
 }
 
-impl Family {
+impl IpFamily {
     pub fn of(paths: &Paths) -> Self {
         match paths.at("/proc/net/if_inet6").exists() {
-            true => Family::Both,
-            false => Family::V4,
+            true => IpFamily::Both,
+            false => IpFamily::V4,
         }
     }
 
     fn bind(self, port: u16) -> String {
         match self {
-            Family::Both => format!("bind :::{port} v4v6"),
-            Family::V4 => format!("bind 0.0.0.0:{port}"),
+            IpFamily::Both => format!("bind :::{port} v4v6"),
+            IpFamily::V4 => format!("bind 0.0.0.0:{port}"),
         }
     }
 }
 
-pub fn render(order: &ConfigureLoadBalancer, family: Family) -> Result<String, Problem> {
+pub fn render(order: &ConfigureLoadBalancer, family: IpFamily) -> Result<String, Problem> {
     check_unique(order)?;
     let mut body = HEAD
         .replace("{socket}", SOCKET)
@@ -110,7 +110,7 @@ fn content_hash(body: &str) -> String {
     format!("sha256:{}", hex::encode(Sha256::digest(body.as_bytes())))
 }
 
-fn proxy(frontend: &Frontend, family: Family) -> Result<String, Problem> {
+fn proxy(frontend: &Frontend, family: IpFamily) -> Result<String, Problem> {
     let name = proxy_name(&frontend.name)?;
     let bind = family.bind(port(name, frontend.port)?);
     let (checks, options) = health_check(frontend)?;

@@ -9,8 +9,8 @@ type Server<'a> = (&'a str, &'a str);
 
 /// The servers to disable before a reload. They stay enabled if their proxy would have no healthy server left, because a moment without any
 /// backend is worse than a connection to an old one.
-pub fn retired(rows: &[Row], order: &ConfigureLoadBalancer) -> Vec<(String, String)> {
-    let ordered = ordered(order);
+pub fn servers_to_disable(rows: &[Row], order: &ConfigureLoadBalancer) -> Vec<(String, String)> {
+    let ordered = desired_servers(order);
     let stays_up = |proxy: &str| {
         rows.iter().any(|row| {
             row.is_server() && row.proxy == proxy && ordered.contains(&server(row)) && row.is_up()
@@ -34,14 +34,14 @@ pub fn serves_exactly(rows: &[Row], order: &ConfigureLoadBalancer) -> bool {
         rows.iter()
             .any(|row| row.proxy == name && row.server == "FRONTEND")
     };
-    servers == ordered(order) && order.frontends.iter().all(|front| fronts(&front.name))
+    servers == desired_servers(order) && order.frontends.iter().all(|front| fronts(&front.name))
 }
 
 fn server(row: &Row) -> Server<'_> {
     (&row.proxy, &row.server)
 }
 
-fn ordered(order: &ConfigureLoadBalancer) -> BTreeSet<Server<'_>> {
+fn desired_servers(order: &ConfigureLoadBalancer) -> BTreeSet<Server<'_>> {
     order
         .frontends
         .iter()
@@ -104,7 +104,7 @@ mod tests {
                 vec![],
             ),
         ] {
-            let names: Vec<String> = retired(&rows(&servers), &order(&wanted))
+            let names: Vec<String> = servers_to_disable(&rows(&servers), &order(&wanted))
                 .into_iter()
                 .map(|(_, server)| server)
                 .collect();

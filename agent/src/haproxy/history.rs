@@ -2,13 +2,13 @@
 //! is kept and restored as a link.
 
 use super::config::intact_digest;
-use crate::host::backups::Series::Rotated;
+use crate::host::backups::BackupKind::Rotated;
 use crate::host::files;
 use quorate_proto::v1::Problem;
 use std::path::{Path, PathBuf};
 
 /// How many copies of quorate's own files are kept, and how many of those that were edited by hand.
-const KEPT: usize = 5;
+const MAX_COPIES: usize = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Author {
@@ -20,7 +20,7 @@ enum Author {
 }
 
 /// Keeps a copy of the file that is about to be replaced, and drops the oldest copies of the same author.
-pub fn keep(file: &Path, content: &[u8]) -> Result<(), Problem> {
+pub fn back_up(file: &Path, content: &[u8]) -> Result<(), Problem> {
     let mut copies = Rotated.list(file)?;
     let is_same = |(_, kept): &(u64, PathBuf)| {
         kept.read_link().ok() == file.read_link().ok()
@@ -41,7 +41,7 @@ pub fn keep(file: &Path, content: &[u8]) -> Result<(), Problem> {
         return Ok(());
     }
     copies.retain(|it| is_by(&it.1, written_by));
-    let dropped = (copies.len() + 1).saturating_sub(KEPT);
+    let dropped = (copies.len() + 1).saturating_sub(MAX_COPIES);
     for (_, copy) in copies.into_iter().take(dropped) {
         files::remove(&copy)?;
     }
@@ -55,7 +55,7 @@ pub fn restore_original(file: &Path) -> Result<(), Problem> {
     };
     match author(&present) {
         Author::Other => return Ok(()),
-        Author::Edited => keep(file, &present)?,
+        Author::Edited => back_up(file, &present)?,
         Author::Quorate => {}
     }
     let mut copies = Rotated.list(file)?.into_iter().map(|it| it.1);
@@ -81,7 +81,7 @@ fn is_by(copy: &Path, wanted: Author) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::haproxy::config::{Family, render};
+    use crate::haproxy::config::{IpFamily, render};
     use quorate_proto::v1::ConfigureLoadBalancer;
 
     const EDITED: &str = "# Written by quorate-agent; changes are overwritten.\nedit ";
@@ -92,7 +92,7 @@ mod tests {
         let file = folder.path().join("haproxy.cfg");
         std::fs::write(folder.path().join("haproxy.cfg.quorate-draft"), "").unwrap();
         for change in 1..=9 {
-            keep(&file, format!("{EDITED}{change}").as_bytes()).unwrap();
+            back_up(&file, format!("{EDITED}{change}").as_bytes()).unwrap();
         }
         let mut names: Vec<String> = std::fs::read_dir(folder.path())
             .unwrap()
@@ -110,14 +110,14 @@ mod tests {
     fn the_administrators_file_is_never_rotated_out() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("haproxy.cfg");
-        keep(&file, b"written by hand").unwrap();
+        back_up(&file, b"written by hand").unwrap();
         for change in 2..=9 {
             let order = ConfigureLoadBalancer {
                 digest: format!("sha256:{change}"),
                 ..ConfigureLoadBalancer::default()
             };
-            let own = render(&order, Family::Both).unwrap();
-            keep(&file, own.as_bytes()).unwrap();
+            let own = render(&order, IpFamily::Both).unwrap();
+            back_up(&file, own.as_bytes()).unwrap();
         }
         let copy = |number: &u64| folder.path().join(format!("haproxy.cfg.quorate-{number}"));
         let kept: Vec<u64> = (1..=9).filter(|it| copy(it).exists()).collect();
@@ -131,7 +131,7 @@ mod tests {
         let file = folder.path().join("haproxy.cfg");
         files::write_atomic(&file, b"mine", 0o640).unwrap();
         for change in 0..9 {
-            keep(&file, &files::read(&file).unwrap()).unwrap();
+            back_up(&file, &files::read(&file).unwrap()).unwrap();
             files::write_atomic(&file, format!("{EDITED}{change}").as_bytes(), 0o644).unwrap();
         }
         for _ in 0..2 {
@@ -149,9 +149,9 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("haproxy.cfg");
         files::write_atomic(&file, b"mine", 0o600).unwrap();
-        keep(&file, b"mine").unwrap();
+        back_up(&file, b"mine").unwrap();
         files::write_atomic(&file, EDITED.as_bytes(), 0o644).unwrap();
-        Rotated.put_back(&file, b"mine", 0o644).unwrap();
+        Rotated.restore(&file, b"mine", 0o644).unwrap();
         assert_eq!(files::read(&file).unwrap(), b"mine");
         assert_eq!(file.metadata().unwrap().mode() & 0o777, 0o600);
     }
@@ -163,10 +163,10 @@ mod tests {
         std::fs::write(folder.path().join("managed.cfg"), "mine").unwrap();
         std::os::unix::fs::symlink("managed.cfg", &file).unwrap();
         for failed in [true, false] {
-            keep(&file, b"mine").unwrap();
+            back_up(&file, b"mine").unwrap();
             files::write_atomic(&file, EDITED.as_bytes(), 0o644).unwrap();
             match failed {
-                true => Rotated.put_back(&file, b"mine", 0o644).unwrap(),
+                true => Rotated.restore(&file, b"mine", 0o644).unwrap(),
                 false => restore_original(&file).unwrap(),
             }
             assert_eq!(file.read_link().unwrap(), Path::new("managed.cfg"));

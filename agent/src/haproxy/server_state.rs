@@ -12,8 +12,8 @@ use std::collections::HashMap;
 const EMPTY_STATE: &str = "1\n";
 
 /// Saves the state before a reload. A failure is only logged; a server is then marked down at its first failed check.
-pub async fn keep(paths: &Paths, order: &ConfigureLoadBalancer) {
-    let kept = match socket::ask(paths, "show servers state").await {
+pub async fn save(paths: &Paths, order: &ConfigureLoadBalancer) {
+    let kept = match socket::send_command(paths, "show servers state").await {
         Ok(state) => files::write_atomic(
             &paths.at(STATE_FILE),
             unchanged_state(&state, order).as_bytes(),
@@ -27,7 +27,7 @@ pub async fn keep(paths: &Paths, order: &ConfigureLoadBalancer) {
 }
 
 /// Clears the state after the reload, so that a later start does not use stale health.
-pub fn forget(paths: &Paths) -> Result<(), Problem> {
+pub fn clear(paths: &Paths) -> Result<(), Problem> {
     files::write_atomic(&paths.at(STATE_FILE), EMPTY_STATE.as_bytes(), 0o644)
 }
 

@@ -12,11 +12,11 @@ pub const SOCKET: &str = "/run/haproxy/admin.sock";
 /// HAProxy responds from memory.
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// Enough for a table of several thousand servers.
-const MAX_ANSWER: u64 = 4 * 1024 * 1024;
+const MAX_RESPONSE: u64 = 4 * 1024 * 1024;
 
 /// The proxies and servers of the running process.
 pub async fn stats(paths: &Paths) -> Result<Vec<Row>, Problem> {
-    let table = ask(paths, "show stat").await?;
+    let table = send_command(paths, "show stat").await?;
     stats::parse(&table).ok_or_else(|| {
         Problem::new(
             "haproxy-unreadable",
@@ -29,8 +29,8 @@ pub async fn stats(paths: &Paths) -> Result<Vec<Row>, Problem> {
 }
 
 /// The ID of the process that serves the socket. It changes with every reload.
-pub async fn process(paths: &Paths) -> Result<u32, Problem> {
-    let info = ask(paths, "show info").await?;
+pub async fn process_id(paths: &Paths) -> Result<u32, Problem> {
+    let info = send_command(paths, "show info").await?;
     info.lines()
         .find_map(|line| line.strip_prefix("Pid: "))
         .and_then(|pid| pid.trim().parse().ok())
@@ -40,12 +40,12 @@ pub async fn process(paths: &Paths) -> Result<u32, Problem> {
 }
 
 /// Sends one command. It must not contain a line break or a semicolon, which would start another command.
-pub async fn ask(paths: &Paths, command: &str) -> Result<String, Problem> {
+pub async fn send_command(paths: &Paths, command: &str) -> Result<String, Problem> {
     let work = async {
         let mut stream = UnixStream::connect(paths.at(SOCKET)).await?;
         stream.write_all(format!("{command}\n").as_bytes()).await?;
         let mut answer = Vec::new();
-        stream.take(MAX_ANSWER).read_to_end(&mut answer).await?;
+        stream.take(MAX_RESPONSE).read_to_end(&mut answer).await?;
         Ok::<_, Error>(String::from_utf8_lossy(&answer).into_owned())
     };
     match tokio::time::timeout(TIMEOUT, work).await {

@@ -8,19 +8,19 @@ use std::path::{Path, PathBuf};
 
 /// How the backups of a file are named.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Series {
+pub enum BackupKind {
     /// `NAME.quorate-backup`, `NAME.quorate-backup.2` and so on, made by [`keep`] and never deleted.
     Permanent,
     /// `NAME.quorate-1`, `NAME.quorate-2` and so on. Old ones are deleted, so the numbers have gaps.
     Rotated,
 }
 
-impl Series {
+impl BackupKind {
     pub fn path(self, file: &Path, number: u64) -> PathBuf {
         let suffix = match (self, number) {
-            (Series::Permanent, 1) => ".quorate-backup".to_owned(),
-            (Series::Permanent, _) => format!(".quorate-backup.{number}"),
-            (Series::Rotated, _) => format!(".quorate-{number}"),
+            (BackupKind::Permanent, 1) => ".quorate-backup".to_owned(),
+            (BackupKind::Permanent, _) => format!(".quorate-backup.{number}"),
+            (BackupKind::Rotated, _) => format!(".quorate-{number}"),
         };
         files::with_suffix(file, &suffix)
     }
@@ -28,7 +28,7 @@ impl Series {
     /// The numbers and paths of the existing backups, oldest first.
     pub fn list(self, file: &Path) -> Result<Vec<(u64, PathBuf)>, Problem> {
         let backup = |number| (number, self.path(file, number));
-        if self == Series::Permanent {
+        if self == BackupKind::Permanent {
             let all = (1..).map(backup);
             return Ok(all
                 .take_while(|it| it.1.symlink_metadata().is_ok())
@@ -46,7 +46,7 @@ impl Series {
 
     /// Restores the content that a file had before it was replaced. If the newest backup has that content, it decides the owner and
     /// mode, and whether the file is a symbolic link.
-    pub fn put_back(self, file: &Path, content: &[u8], mode: u32) -> Result<(), Problem> {
+    pub fn restore(self, file: &Path, content: &[u8], mode: u32) -> Result<(), Problem> {
         let newest = self.list(file)?.pop();
         match newest.filter(|it| files::read(&it.1).is_ok_and(|kept| kept == content)) {
             Some((_, kept)) => files::write_or_link_like(file, &kept, content),
@@ -57,13 +57,13 @@ impl Series {
 
 /// Adds a permanent backup. It is a hard link, so it has the owner and mode of the original, and a symbolic link stays one.
 /// Does nothing if the file does not exist, or if an interrupted run has kept it already.
-pub fn keep(context: &Context, file: &Path) -> Result<(), Problem> {
+pub fn back_up(context: &Context, file: &Path) -> Result<(), Problem> {
     let inode = |path: &Path| path.symlink_metadata().map(|it| it.ino()).ok();
-    let (last, newest) = Series::Permanent.list(file)?.pop().unwrap_or_default();
+    let (last, newest) = BackupKind::Permanent.list(file)?.pop().unwrap_or_default();
     if inode(file).is_none() || inode(&newest) == inode(file) {
         return Ok(());
     }
-    let backup = Series::Permanent.path(file, last + 1);
+    let backup = BackupKind::Permanent.path(file, last + 1);
     std::fs::hard_link(file, &backup).map_err(|error| {
         Problem::new("file", format!("cannot back up a file: {error}"))
             .at(file.display().to_string())
@@ -80,24 +80,24 @@ pub fn keep(context: &Context, file: &Path) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::context::{Folder, context};
+    use crate::testing::context::{FakeArtifacts, context};
 
     #[test]
     fn every_version_is_kept_once_with_its_mode() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("fstab");
-        let (context, _) = context(Folder::of(&[]));
-        keep(&context, &file).unwrap();
+        let (context, _) = context(FakeArtifacts::of(&[]));
+        back_up(&context, &file).unwrap();
         for text in ["one", "two"] {
             files::write_atomic(&file, text.as_bytes(), 0o600).unwrap();
-            keep(&context, &file).unwrap();
-            keep(&context, &file).unwrap();
+            back_up(&context, &file).unwrap();
+            back_up(&context, &file).unwrap();
         }
         let read = |(_, it): &(u64, PathBuf)| {
             let mode = it.metadata().unwrap().mode() & 0o777;
             (files::read_text(it).unwrap(), mode)
         };
-        let kept: Vec<_> = Series::Permanent
+        let kept: Vec<_> = BackupKind::Permanent
             .list(&file)
             .unwrap()
             .iter()
@@ -112,12 +112,14 @@ mod tests {
         let file = folder.path().join("config.toml");
         std::fs::write(folder.path().join("managed.toml"), "mine").unwrap();
         std::os::unix::fs::symlink("managed.toml", &file).unwrap();
-        keep(&context(Folder::of(&[])).0, &file).unwrap();
-        Series::Permanent
-            .put_back(&file, b"generated", 0o644)
+        back_up(&context(FakeArtifacts::of(&[])).0, &file).unwrap();
+        BackupKind::Permanent
+            .restore(&file, b"generated", 0o644)
             .unwrap();
         assert!(!file.is_symlink());
-        Series::Permanent.put_back(&file, b"mine", 0o644).unwrap();
+        BackupKind::Permanent
+            .restore(&file, b"mine", 0o644)
+            .unwrap();
         assert!(file.is_symlink());
         assert_eq!(files::read(&file).unwrap(), b"mine");
     }

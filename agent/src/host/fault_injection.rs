@@ -8,19 +8,19 @@ use std::panic::resume_unwind;
 use std::path::Path;
 
 /// Fakes a command line with its input. `None` means that the program does not exist.
-pub type Play = Box<dyn FnMut(&[&str], &str) -> Option<Output>>;
+pub type FakeProgram = Box<dyn FnMut(&[&str], &str) -> Option<Output>>;
 
 /// Answers a request to a TCP port of the machine. `None` means that nothing listens there.
-pub type Serve = Box<dyn Fn(u16, &str) -> Option<String>>;
+pub type FakeServer = Box<dyn Fn(u16, &str) -> Option<String>>;
 
 pub struct Programs {
     /// Whether a command line is read-only and therefore does not count as an effect.
-    pub only_reads: fn(&[&str]) -> bool,
-    pub play: Play,
+    pub is_read_only: fn(&[&str]) -> bool,
+    pub play: FakeProgram,
 }
 
 #[derive(Debug, Default)]
-pub struct Seen {
+pub struct EffectLog {
     /// The effects in order. If the order was killed, the last one did not happen.
     pub effects: Vec<String>,
     pub killed: bool,
@@ -28,9 +28,9 @@ pub struct Seen {
 
 struct Injection {
     programs: Programs,
-    servers: Option<Serve>,
+    servers: Option<FakeServer>,
     killed_at: Option<usize>,
-    seen: Seen,
+    seen: EffectLog,
 }
 
 thread_local! {
@@ -39,7 +39,7 @@ thread_local! {
 
 /// Starts injection. The order is killed just before the effect with the zero-based index `killed_at`.
 pub fn begin(programs: Programs, killed_at: Option<usize>) {
-    let seen = Seen::default();
+    let seen = EffectLog::default();
     INJECTION.set(Some(Injection {
         programs,
         servers: None,
@@ -49,7 +49,7 @@ pub fn begin(programs: Programs, killed_at: Option<usize>) {
 }
 
 /// Also replaces plain HTTP servers and TLS handshakes, until [`end`].
-pub fn fake_servers(serve: Serve) {
+pub fn fake_servers(serve: FakeServer) {
     INJECTION.with_borrow_mut(|injection| injection.as_mut().expect("begun").servers = Some(serve));
 }
 
@@ -60,7 +60,7 @@ pub fn server(port: u16, request: &str) -> Option<Result<String, Problem>> {
     Some(answer.ok_or_else(|| Problem::new("no-answer", format!("port {port} is closed"))))
 }
 
-pub fn end() -> Seen {
+pub fn end() -> EffectLog {
     INJECTION
         .take()
         .map(|injection| injection.seen)
@@ -108,7 +108,7 @@ pub fn program(
     words.extend(arguments.iter().map(String::as_str));
     let only_reads = INJECTION.with_borrow(|injection| {
         let programs = &injection.as_ref()?.programs;
-        Some((programs.only_reads)(&words))
+        Some((programs.is_read_only)(&words))
     })?;
     if !only_reads && let Err(killed) = effect(words.join(" ")) {
         return Some(Err(killed));

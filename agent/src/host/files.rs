@@ -19,22 +19,22 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown, symlink};
 use std::path::{Path, PathBuf};
 
 /// The name prefix of files that are still being written.
-pub const TEMPORARY: &str = ".quorate-";
+pub const TEMP_PREFIX: &str = ".quorate-";
 
 pub fn read_optional(path: &Path) -> Result<Option<Vec<u8>>, Problem> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(io("read", path, &error)),
+        Err(error) => Err(io_problem("read", path, &error)),
     }
 }
 
 pub fn read(path: &Path) -> Result<Vec<u8>, Problem> {
-    fs::read(path).map_err(|error| io("read", path, &error))
+    fs::read(path).map_err(|error| io_problem("read", path, &error))
 }
 
 pub fn read_text(path: &Path) -> Result<String, Problem> {
-    fs::read_to_string(path).map_err(|error| io("read", path, &error))
+    fs::read_to_string(path).map_err(|error| io_problem("read", path, &error))
 }
 
 /// Replaces the file atomically. Creates missing directories with mode 0755, or 0700 for a private file.
@@ -50,7 +50,7 @@ pub fn write_atomic(path: &Path, content: &[u8], mode: u32) -> Result<(), Proble
 pub fn write_like(path: &Path, like: &Path, content: &[u8]) -> Result<(), Problem> {
     #[cfg(test)]
     fault_injection::effect(format!("write {}", path.display()))?;
-    let meta = fs::metadata(like).map_err(|error| io("stat", like, &error))?;
+    let meta = fs::metadata(like).map_err(|error| io_problem("stat", like, &error))?;
     replace(path, content, meta.mode() & 0o7777, Some(&meta))
 }
 
@@ -62,9 +62,9 @@ fn replace(
     owner: Option<&Metadata>,
 ) -> Result<(), Problem> {
     let folder = path.parent().unwrap_or(Path::new("/"));
-    let fail = |error: std::io::Error| io("write", path, &error);
+    let fail = |error: std::io::Error| io_problem("write", path, &error);
     let mut file = tempfile::Builder::new()
-        .prefix(TEMPORARY)
+        .prefix(TEMP_PREFIX)
         .permissions(fs::Permissions::from_mode(0o600))
         .tempfile_in(folder)
         .map_err(fail)?;
@@ -104,9 +104,9 @@ pub fn write_or_link_like(path: &Path, like: &Path, content: &[u8]) -> Result<()
     let Ok(target) = fs::read_link(like) else {
         return write_like(path, like, content);
     };
-    let fresh = path.with_file_name(format!("{TEMPORARY}link"));
+    let fresh = path.with_file_name(format!("{TEMP_PREFIX}link"));
     remove(&fresh)?;
-    symlink(target, &fresh).map_err(|error| io("link", path, &error))?;
+    symlink(target, &fresh).map_err(|error| io_problem("link", path, &error))?;
     rename(&fresh, path)
 }
 
@@ -120,7 +120,7 @@ pub fn rename(from: &Path, to: &Path) -> Result<(), Problem> {
             write_like(to, from, &read(from)?)?;
             remove(from)
         }
-        Err(error) => Err(io("rename", from, &error)),
+        Err(error) => Err(io_problem("rename", from, &error)),
     }
 }
 
@@ -146,9 +146,9 @@ pub fn make_folder(folder: &Path, mode: u32) -> Result<(), Problem> {
     }
     match fs::create_dir(folder) {
         Ok(()) => fs::set_permissions(folder, fs::Permissions::from_mode(mode))
-            .map_err(|error| io("set the mode of", folder, &error)),
+            .map_err(|error| io_problem("set the mode of", folder, &error)),
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
-        Err(error) => Err(io("create", folder, &error)),
+        Err(error) => Err(io_problem("create", folder, &error)),
     }
 }
 
@@ -158,32 +158,32 @@ pub fn remove(path: &Path) -> Result<(), Problem> {
     match fs::remove_file(path) {
         Ok(()) => sync_folder(path.parent().unwrap_or(Path::new("/"))),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(io("remove", path, &error)),
+        Err(error) => Err(io_problem("remove", path, &error)),
     }
 }
 
 /// Copies a directory recursively and durably, with owners and modes. The target must not exist.
 pub fn copy_tree(from: &Path, to: &Path) -> Result<(), Problem> {
-    let meta = fs::metadata(from).map_err(|error| io("stat", from, &error))?;
-    fs::create_dir(to).map_err(|error| io("create", to, &error))?;
-    for entry in fs::read_dir(from).map_err(|error| io("read", from, &error))? {
-        let entry = entry.map_err(|error| io("read", from, &error))?;
+    let meta = fs::metadata(from).map_err(|error| io_problem("stat", from, &error))?;
+    fs::create_dir(to).map_err(|error| io_problem("create", to, &error))?;
+    for entry in fs::read_dir(from).map_err(|error| io_problem("read", from, &error))? {
+        let entry = entry.map_err(|error| io_problem("read", from, &error))?;
         let (source, target) = (entry.path(), to.join(entry.file_name()));
         if entry.path().is_dir() {
             copy_tree(&source, &target)?;
             continue;
         }
-        fs::copy(&source, &target).map_err(|error| io("copy", &source, &error))?;
-        let file = File::open(&target).map_err(|error| io("read", &target, &error))?;
+        fs::copy(&source, &target).map_err(|error| io_problem("copy", &source, &error))?;
+        let file = File::open(&target).map_err(|error| io_problem("read", &target, &error))?;
         copy_owner(&file, &source)?;
         file.sync_all()
-            .map_err(|error| io("sync", &target, &error))?;
+            .map_err(|error| io_problem("sync", &target, &error))?;
     }
-    let folder = File::open(to).map_err(|error| io("read", to, &error))?;
+    let folder = File::open(to).map_err(|error| io_problem("read", to, &error))?;
     copy_owner(&folder, from)?;
     folder
         .set_permissions(fs::Permissions::from_mode(meta.mode() & 0o7777))
-        .map_err(|error| io("set the mode of", to, &error))?;
+        .map_err(|error| io_problem("set the mode of", to, &error))?;
     sync_folder(to)
 }
 
@@ -197,7 +197,7 @@ pub fn flush(path: &Path) -> Result<(), Problem> {
             Ok(()) => {}
             // The file was temporary.
             Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => return Err(io("sync", &part, &error)),
+            Err(error) => return Err(io_problem("sync", &part, &error)),
         }
     }
     Ok(())
@@ -208,12 +208,12 @@ fn walk(path: &Path) -> Result<Vec<PathBuf>, Problem> {
     let kind = match fs::symlink_metadata(path) {
         Ok(meta) => meta.file_type(),
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => return Err(io("stat", path, &error)),
+        Err(error) => return Err(io_problem("stat", path, &error)),
     };
     let mut parts = Vec::new();
     if kind.is_dir() {
-        for entry in fs::read_dir(path).map_err(|error| io("read", path, &error))? {
-            let entry = entry.map_err(|error| io("read", path, &error))?;
+        for entry in fs::read_dir(path).map_err(|error| io_problem("read", path, &error))? {
+            let entry = entry.map_err(|error| io_problem("read", path, &error))?;
             parts.extend(walk(&entry.path())?);
         }
     }
@@ -231,24 +231,24 @@ pub fn lock(place: &Path) -> Result<Flock<File>, Problem> {
         .truncate(false)
         .write(true)
         .open(place)
-        .map_err(|error| io("open", place, &error))?;
+        .map_err(|error| io_problem("open", place, &error))?;
     Flock::lock(file, FlockArg::LockExclusive)
-        .map_err(|(_, errno)| io("lock", place, &errno.into()))
+        .map_err(|(_, errno)| io_problem("lock", place, &errno.into()))
 }
 
 fn copy_owner(file: &File, like: &Path) -> Result<(), Problem> {
-    let meta = fs::metadata(like).map_err(|error| io("stat", like, &error))?;
+    let meta = fs::metadata(like).map_err(|error| io_problem("stat", like, &error))?;
     fchown(file, Some(meta.uid()), Some(meta.gid()))
-        .map_err(|error| io("set the owner of", like, &error))
+        .map_err(|error| io_problem("set the owner of", like, &error))
 }
 
 fn sync_folder(folder: &Path) -> Result<(), Problem> {
     File::open(folder)
         .and_then(|handle| handle.sync_all())
-        .map_err(|error| io("sync", folder, &error))
+        .map_err(|error| io_problem("sync", folder, &error))
 }
 
-fn io(verb: &str, path: &Path, error: &std::io::Error) -> Problem {
+fn io_problem(verb: &str, path: &Path, error: &std::io::Error) -> Problem {
     let problem = Problem::new("file", format!("cannot {verb} a file: {error}"))
         .at(path.display().to_string());
     if error.kind() == ErrorKind::StorageFull {
@@ -280,7 +280,8 @@ pub fn write_config(context: &Context, path: &str, text: &str) -> Result<bool, P
 
 /// Writes one of the agent's own records, readable by its owner only.
 pub fn write_json(path: &Path, value: &impl Serialize) -> Result<(), Problem> {
-    let bytes = serde_json::to_vec(value).map_err(|error| io("write", path, &error.into()))?;
+    let bytes =
+        serde_json::to_vec(value).map_err(|error| io_problem("write", path, &error.into()))?;
     write_atomic(path, &bytes, 0o600)
 }
 

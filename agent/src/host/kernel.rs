@@ -32,7 +32,7 @@ impl Module {
     }
 
     /// The name of the check in `ignorePreflightErrors`. The bridge check has the name that kubeadm used.
-    pub fn check(self) -> &'static str {
+    pub fn check_name(self) -> &'static str {
         match self {
             Module::Overlay => "KernelModule-overlay",
             Module::BridgeNetfilter => BRIDGE_CHECK,
@@ -40,7 +40,7 @@ impl Module {
     }
 
     /// Whether the module is loaded, built in, or provided by the host of this container.
-    pub fn active(self, paths: &Paths) -> bool {
+    pub fn is_active(self, paths: &Paths) -> bool {
         match self {
             Module::Overlay => {
                 let known = std::fs::read_to_string(paths.at("/proc/filesystems"));
@@ -71,7 +71,7 @@ pub async fn prepare(context: &Context, ignored: &[String]) -> Result<(), Proble
     for module in MODULES {
         load(context, module, ignored).await?;
     }
-    router_advertisements::keep(context)?;
+    router_advertisements::keep_accepting(context)?;
     write_config(context, SYSCTL_FILE, &sysctl_text())?;
     files::remove(&context.paths.at(OLD_SYSCTL_FILE))?;
     for (key, value) in SYSCTLS {
@@ -91,22 +91,22 @@ fn sysctl_text() -> String {
 }
 
 async fn load(context: &Context, module: Module, ignored: &[String]) -> Result<(), Problem> {
-    if module.active(&context.paths) {
+    if module.is_active(&context.paths) {
         return Ok(());
     }
     let name = module.name();
     let refusal = match Tool::new("modprobe").args(["--", name]).run().await {
-        Ok(_) if module.active(&context.paths) => {
+        Ok(_) if module.is_active(&context.paths) => {
             context.say(format!("loaded the kernel module {name}"));
             return Ok(());
         }
         Ok(output) => output.tail(2).join(" "),
         Err(problem) => problem.what,
     };
-    if is_ignored(ignored, module.check()) {
+    if is_ignored(ignored, module.check_name()) {
         context.say(format!(
             "cannot load the kernel module {name}; continuing because ignorePreflightErrors covers {}",
-            module.check()
+            module.check_name()
         ));
         return Ok(());
     }
@@ -124,14 +124,14 @@ pub fn unavailable(module: Module) -> Problem {
     .at(name)
     .next(format!(
         "install a kernel with {name} and reboot, or add {} to ignorePreflightErrors",
-        module.check()
+        module.check_name()
     ))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::context::{Folder, context_under};
+    use crate::testing::context::{FakeArtifacts, context_under};
     use std::fs;
 
     fn host(keys: &[(&str, &str)]) -> tempfile::TempDir {
@@ -153,7 +153,7 @@ mod tests {
             ("net/bridge/bridge-nf-call-iptables", "1\n"),
             ("net/bridge/bridge-nf-call-ip6tables", "0\n"),
         ]);
-        let (context, said) = context_under(Paths::under(root.path()), Folder::of(&[]));
+        let (context, said) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
         prepare(&context, &[]).await.expect("first");
         assert_eq!(
             said.lines(),
@@ -172,15 +172,15 @@ mod tests {
     fn a_module_is_active_when_its_feature_is_present() {
         let root = host(&[]);
         let paths = Paths::under(root.path());
-        assert!(Module::Overlay.active(&paths));
-        assert!(!Module::BridgeNetfilter.active(&paths));
+        assert!(Module::Overlay.is_active(&paths));
+        assert!(!Module::BridgeNetfilter.is_active(&paths));
         let root = host(&[("net/bridge/bridge-nf-call-iptables", "0\n")]);
-        assert!(Module::BridgeNetfilter.active(&Paths::under(root.path())));
+        assert!(Module::BridgeNetfilter.is_active(&Paths::under(root.path())));
     }
 
     #[test]
     fn a_check_is_ignored_by_name_in_any_case() {
-        let check = Module::BridgeNetfilter.check();
+        let check = Module::BridgeNetfilter.check_name();
         for (ignored, passes) in [
             (vec![], false),
             (vec!["Swap".to_owned()], false),

@@ -34,8 +34,8 @@ pub struct Pair {
 enum Effect {
     StageKey,
     StageCertificate,
-    PlaceKey,
-    PlaceCertificate,
+    InstallKey,
+    InstallCertificate,
 }
 
 impl Pair {
@@ -99,9 +99,9 @@ impl Pair {
             certificate,
             0o644,
         )?;
-        before(Effect::PlaceKey)?;
+        before(Effect::InstallKey)?;
         files::rename(&staged.key(), &self.key())?;
-        before(Effect::PlaceCertificate)?;
+        before(Effect::InstallCertificate)?;
         files::rename(&staged.certificate(), &self.certificate())
     }
 
@@ -126,13 +126,13 @@ fn stage(staged: &Path, present: &Path, text: &str, mode: u32) -> Result<(), Pro
 }
 
 /// Whether an installation was interrupted. This lists three directories.
-pub fn unfinished(paths: &Paths) -> bool {
+pub fn has_interrupted(paths: &Paths) -> bool {
     !interrupted(paths).is_empty()
 }
 
 /// Completes every interrupted installation on this node.
 pub fn complete_all(paths: &Paths) -> Result<(), Problem> {
-    if !unfinished(paths) {
+    if !has_interrupted(paths) {
         return Ok(());
     }
     // Check again under the lock, because a concurrent order may be installing a pair.
@@ -181,8 +181,8 @@ mod tests {
     const EFFECTS: [Effect; 4] = [
         Effect::StageKey,
         Effect::StageCertificate,
-        Effect::PlaceKey,
-        Effect::PlaceCertificate,
+        Effect::InstallKey,
+        Effect::InstallCertificate,
     ];
 
     fn issue() -> IssuedWithKey {
@@ -226,14 +226,14 @@ mod tests {
                 |at| if at == effect { Err(killed()) } else { Ok(()) },
             );
             assert_eq!(stopped.unwrap_err().code, "killed");
-            assert_eq!(unfinished(&paths), number > 0, "{effect:?}");
+            assert_eq!(has_interrupted(&paths), number > 0, "{effect:?}");
 
             complete_all(&paths).unwrap();
             complete_all(&paths).unwrap();
             let (certificate, key) = pair.read().unwrap();
             assert!(pair_matches(&certificate, &key), "{effect:?}");
             let is_new = certificate == new.issued.cert_pem;
-            assert_eq!(is_new, effect == Effect::PlaceCertificate);
+            assert_eq!(is_new, effect == Effect::InstallCertificate);
             assert_eq!(fs::read_dir(&folder).unwrap().count(), 2, "{effect:?}");
             assert_eq!(mode(&pair.key()), 0o640, "{effect:?}");
             assert_eq!(mode(&pair.certificate()), 0o644);
@@ -279,6 +279,6 @@ mod tests {
         .unwrap();
         complete_all(&paths).unwrap();
         assert_eq!(pair.read().unwrap().0, present.issued.cert_pem);
-        assert!(!unfinished(&paths));
+        assert!(!has_interrupted(&paths));
     }
 }

@@ -2,7 +2,7 @@
 //! kernel drops them unless the interface has `accept_ra = 2`, and the machine becomes unreachable.
 
 use super::files::{self, write_config};
-use super::routes::advertised;
+use super::routes::advertised_interfaces;
 use super::sysctl::set;
 use crate::context::Context;
 use quorate_proto::v1::Problem;
@@ -14,9 +14,9 @@ const NEVER: &[u8] = b"0";
 const ALWAYS: &str = "2";
 
 /// Must run before forwarding is enabled. The setting is persisted, because at boot forwarding is enabled before interfaces come up.
-pub fn keep(context: &Context) -> Result<(), Problem> {
+pub fn keep_accepting(context: &Context) -> Result<(), Problem> {
     let table = files::read_optional(&context.paths.at(ROUTES))?.unwrap_or_default();
-    for interface in advertised(&String::from_utf8_lossy(&table)) {
+    for interface in advertised_interfaces(&String::from_utf8_lossy(&table)) {
         let key = format!("net/ipv6/conf/{interface}/accept_ra");
         let value = files::read_optional(&context.paths.at("/proc/sys").join(&key))?;
         if value.is_none_or(|value| value.trim_ascii() == NEVER) {
@@ -35,7 +35,7 @@ pub fn keep(context: &Context) -> Result<(), Problem> {
 mod tests {
     use super::*;
     use crate::paths::Paths;
-    use crate::testing::context::{Folder, context_under};
+    use crate::testing::context::{FakeArtifacts, context_under};
 
     #[test]
     fn only_interfaces_with_kernel_learned_routes_are_changed() {
@@ -63,9 +63,9 @@ mod tests {
         for (interface, value) in [("eth0.7", "1\n"), ("eth1", "1\n"), ("eth2", "0\n")] {
             write(&place(interface), value);
         }
-        let (context, said) = context_under(paths.clone(), Folder::of(&[]));
+        let (context, said) = context_under(paths.clone(), FakeArtifacts::of(&[]));
         for _ in 0..2 {
-            keep(&context).expect("kept");
+            keep_accepting(&context).expect("kept");
             assert_eq!(said.lines().len(), 2, "{:?}", said.lines());
         }
         for (interface, value) in [("eth0.7", "2"), ("eth1", "1\n"), ("eth2", "0\n")] {

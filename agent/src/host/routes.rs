@@ -44,7 +44,7 @@ pub fn routes_v6(table: &str) -> Vec<Route> {
 }
 
 /// The interfaces in `/proc/net/ipv6_route` with a route that the kernel learned from a router advertisement.
-pub fn advertised(table: &str) -> BTreeSet<&str> {
+pub fn advertised_interfaces(table: &str) -> BTreeSet<&str> {
     const ADVERTISED: u32 = 0x0004_0000;
     let routes = table.lines().filter_map(|line| {
         let words: Vec<&str> = line.split_whitespace().collect();

@@ -23,8 +23,8 @@ const ZRAM: &str = "/dev/zram";
 /// swapoff must first read all swapped pages back into memory, possibly from a slow disk.
 const SWAPOFF_TIMEOUT: Duration = Duration::from_secs(300);
 
-pub async fn off(context: &Context) -> Result<(), Problem> {
-    let active = active(&context.paths)?;
+pub async fn disable(context: &Context) -> Result<(), Problem> {
+    let active = active_devices(&context.paths)?;
     let listed = disable_in_fstab(context, &active)?;
     let wrote = files::write_config(context, UNITS_DROPIN, UNITS_DROPIN_TEXT)?;
     // Reload even if nothing changed, because an earlier run may have been killed after writing.
@@ -44,7 +44,7 @@ pub async fn off(context: &Context) -> Result<(), Problem> {
         .await
         .map_err(|problem| still_on(problem, &active))?;
     // A unit or program that does not use fstab may have kept swap on.
-    let left = self::active(&context.paths)?;
+    let left = self::active_devices(&context.paths)?;
     if left.is_empty() {
         return Ok(());
     }
@@ -53,8 +53,8 @@ pub async fn off(context: &Context) -> Result<(), Problem> {
 }
 
 /// Whether swap is off and no unit will turn it on.
-pub fn stays_off(paths: &Paths) -> bool {
-    paths.at(UNITS_DROPIN).exists() && active(paths).is_ok_and(|devices| devices.is_empty())
+pub fn is_disabled(paths: &Paths) -> bool {
+    paths.at(UNITS_DROPIN).exists() && active_devices(paths).is_ok_and(|devices| devices.is_empty())
 }
 
 /// Lets swap units start again, for a kubelet that tolerates swap.
@@ -72,7 +72,7 @@ fn still_on(problem: Problem, devices: &[String]) -> Problem {
 }
 
 /// Devices and files that the kernel swaps to now.
-pub fn active(paths: &Paths) -> Result<Vec<String>, Problem> {
+pub fn active_devices(paths: &Paths) -> Result<Vec<String>, Problem> {
     let text = files::read_optional(&paths.at("/proc/swaps"))?.unwrap_or_default();
     Ok(devices(&String::from_utf8_lossy(&text)))
 }
@@ -98,7 +98,7 @@ fn disable_in_fstab(context: &Context, active: &[String]) -> Result<bool, Proble
     let after: Vec<u8> = after.chars().flat_map(u8::try_from).collect();
     match file.canonicalize() {
         Ok(file) => {
-            backups::keep(context, &file)?;
+            backups::back_up(context, &file)?;
             files::write_like(&file, &file, &after)?;
         }
         Err(_) => files::write_atomic(&file, &after, 0o644)?,
@@ -149,7 +149,7 @@ fn noauto_entry(device: &str, options: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::context::{Folder, context_under};
+    use crate::testing::context::{FakeArtifacts, context_under};
 
     #[test]
     fn swap_entries_stay_in_fstab_with_noauto() {
@@ -202,10 +202,10 @@ mod tests {
         std::fs::create_dir(&etc).expect("etc");
         let table = "/dev/sda2 none swap sw 0 0\n";
         std::fs::write(etc.join("fstab"), table).expect("write");
-        let (context, said) = context_under(Paths::under(root.path()), Folder::of(&[]));
-        off(&context).await.expect("first");
+        let (context, said) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
+        disable(&context).await.expect("first");
         let first = said.lines();
-        off(&context).await.expect("second");
+        disable(&context).await.expect("second");
         assert_eq!(said.lines(), first);
         let backup = std::fs::read_to_string(etc.join("fstab.quorate-backup"));
         assert_eq!(backup.expect("backup"), table);
@@ -215,19 +215,19 @@ mod tests {
     async fn a_linked_fstab_keeps_its_link_encoding_and_mode() {
         use std::os::unix::fs::{PermissionsExt, symlink};
         let root = tempfile::tempdir().expect("folder");
-        let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
+        let (context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
         let (link, real) = (context.paths.at(FSTAB), context.paths.at("/etc/real"));
         let share = b"//nas/m\xfcll /mnt cifs password=x 0 0\n";
         let table = [&share[..], b"/swap.img none swap sw 0 0\n"].concat();
         files::write_atomic(&real, &table, 0o600).expect("written");
         symlink("real", &link).expect("linked");
-        off(&context).await.expect("off");
+        disable(&context).await.expect("off");
         let after = files::read(&real).expect("there");
         assert!(link.is_symlink() && after.starts_with(share));
         assert!(after.ends_with(b"sw,noauto 0 0\n"));
         for file in [
             &real,
-            &backups::Series::Permanent.list(&real).expect("listed")[0].1,
+            &backups::BackupKind::Permanent.list(&real).expect("listed")[0].1,
         ] {
             let mode = file.metadata().expect("there").permissions().mode();
             assert_eq!(mode & 0o777, 0o600);
@@ -237,8 +237,8 @@ mod tests {
     #[tokio::test]
     async fn swap_units_are_skipped_until_swap_is_allowed() {
         let root = tempfile::tempdir().expect("folder");
-        let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
-        off(&context).await.expect("off");
+        let (context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
+        disable(&context).await.expect("off");
         let text = files::read_text(&context.paths.at(UNITS_DROPIN)).expect("there");
         assert!(text.contains(&format!("ConditionPathExists=!{UNITS_DROPIN}\n")));
         allow(&context).expect("allowed");

@@ -6,13 +6,13 @@
 const QUIET_DIVISOR: u64 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pods {
+pub enum PodState {
     MayRun,
     Stopped,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Known {
+pub struct IsolationState {
     pub now_ms: u64,
     /// `None` if no other node takes over this node's pods.
     pub fence_ms: Option<u64>,
@@ -20,157 +20,161 @@ pub struct Known {
     pub coordinator_ms: Option<u64>,
     /// When the last successful Lease renewal was started.
     pub api_ms: Option<u64>,
-    pub pods: Pods,
+    pub pods: PodState,
     /// Whether the kubelet or a container is still running although it should have stopped.
-    pub remains: bool,
+    pub still_running: bool,
     /// Whether static pods of a control plane run here.
-    pub member: bool,
+    pub control_plane: bool,
 }
 
-impl Known {
+impl IsolationState {
     /// The time until running pods must stop.
-    pub fn left_ms(&self) -> Option<u64> {
+    pub fn remaining_ms(&self) -> Option<u64> {
         let last = self.coordinator_ms.max(self.api_ms)?;
         let silence = self.now_ms.saturating_sub(last);
         match self.pods {
-            Pods::MayRun => Some(self.fence_ms?.saturating_sub(silence)),
-            Pods::Stopped => None,
+            PodState::MayRun => Some(self.fence_ms?.saturating_sub(silence)),
+            PodState::Stopped => None,
         }
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Act {
+pub enum Action {
     Nothing,
     /// Renew the Lease. While pods run, this requires a healthy kubelet.
-    AskApi,
+    RenewLease,
     Stop,
     Start,
 }
 
-pub fn next(known: &Known) -> Act {
+pub fn next(known: &IsolationState) -> Action {
     let Some(fence_ms) = known.fence_ms else {
         return match known.pods {
-            Pods::MayRun => Act::Nothing,
-            Pods::Stopped => Act::Start,
+            PodState::MayRun => Action::Nothing,
+            PodState::Stopped => Action::Start,
         };
     };
     match known.pods {
-        Pods::MayRun => running(known, fence_ms),
-        Pods::Stopped => stopped(known, fence_ms),
+        PodState::MayRun => running(known, fence_ms),
+        PodState::Stopped => stopped(known, fence_ms),
     }
 }
 
-fn running(known: &Known, fence_ms: u64) -> Act {
+fn running(known: &IsolationState, fence_ms: u64) -> Action {
     let Some(last) = known.coordinator_ms.max(known.api_ms) else {
         // There has been no contact since boot. A control plane's API server needs quorum, and until it is up the kubelet runs only the
         // static pods that form that quorum. Other pods start once the API server is up, so keep trying to renew the Lease.
-        return match known.member {
-            true => Act::AskApi,
-            false => Act::Stop,
+        return match known.control_plane {
+            true => Action::RenewLease,
+            false => Action::Stop,
         };
     };
     match known.now_ms.saturating_sub(last) {
-        silence if silence >= fence_ms => Act::Stop,
-        silence if silence >= fence_ms / QUIET_DIVISOR => Act::AskApi,
-        _ => Act::Nothing,
+        silence if silence >= fence_ms => Action::Stop,
+        silence if silence >= fence_ms / QUIET_DIVISOR => Action::RenewLease,
+        _ => Action::Nothing,
     }
 }
 
 /// The Lease is renewed before pods start: the coordinator checks it last before releasing the pods, and aborts if it is fresh.
-fn stopped(known: &Known, fence_ms: u64) -> Act {
+fn stopped(known: &IsolationState, fence_ms: u64) -> Action {
     let fresh = |at: Option<u64>| {
         at.is_some_and(|it| known.now_ms.saturating_sub(it) < fence_ms / QUIET_DIVISOR)
     };
     // A control plane's API server may need its kubelet. Without an API server, the kubelet runs only static pods.
-    if fresh(known.api_ms) || (known.member && fresh(known.coordinator_ms)) {
-        Act::Start
-    } else if known.remains {
-        Act::Stop
+    if fresh(known.api_ms) || (known.control_plane && fresh(known.coordinator_ms)) {
+        Action::Start
+    } else if known.still_running {
+        Action::Stop
     } else {
-        Act::AskApi
+        Action::RenewLease
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use Pods::{MayRun, Stopped};
+    use PodState::{MayRun, Stopped};
 
     const NOW: u64 = 1_000_000;
     const FENCE: u64 = 12_000;
 
     /// A worker with running pods whose heartbeat the coordinator has just acknowledged.
-    fn known() -> Known {
-        Known {
+    fn known() -> IsolationState {
+        IsolationState {
             now_ms: NOW,
             fence_ms: Some(FENCE),
             coordinator_ms: Some(NOW - 100),
             api_ms: None,
             pods: MayRun,
-            remains: false,
-            member: false,
+            still_running: false,
+            control_plane: false,
         }
     }
 
-    type Change = fn(&mut Known);
+    type Change = fn(&mut IsolationState);
 
     #[test]
     fn each_state_leads_to_the_expected_action() {
-        let rows: [(&str, Act, Change); 19] = [
-            ("recent heartbeat", Act::Nothing, |_| {}),
-            ("the coordinator is quiet", Act::AskApi, |k| {
+        let rows: [(&str, Action, Change); 19] = [
+            ("recent heartbeat", Action::Nothing, |_| {}),
+            ("the coordinator is quiet", Action::RenewLease, |k| {
                 k.coordinator_ms = Some(NOW - FENCE / 4)
             }),
-            ("just before the deadline", Act::AskApi, |k| {
+            ("just before the deadline", Action::RenewLease, |k| {
                 k.coordinator_ms = Some(NOW - FENCE + 1)
             }),
-            ("at the deadline", Act::Stop, |k| {
+            ("at the deadline", Action::Stop, |k| {
                 k.coordinator_ms = Some(NOW - FENCE)
             }),
-            ("no heartbeat, fresh Lease", Act::Nothing, |k| {
+            ("no heartbeat, fresh Lease", Action::Nothing, |k| {
                 (k.coordinator_ms, k.api_ms) = (Some(NOW - FENCE), Some(NOW));
             }),
-            ("only a fresh Lease", Act::Nothing, |k| {
+            ("only a fresh Lease", Action::Nothing, |k| {
                 (k.coordinator_ms, k.api_ms) = (None, Some(NOW))
             }),
-            ("only a stale Lease", Act::Stop, |k| {
+            ("only a stale Lease", Action::Stop, |k| {
                 (k.coordinator_ms, k.api_ms) = (None, Some(NOW - FENCE))
             }),
-            ("worker without any contact", Act::Stop, |k| {
+            ("worker without any contact", Action::Stop, |k| {
                 k.coordinator_ms = None
             }),
-            ("control plane without any contact", Act::AskApi, |k| {
-                (k.coordinator_ms, k.member) = (None, true)
+            (
+                "control plane without any contact",
+                Action::RenewLease,
+                |k| (k.coordinator_ms, k.control_plane) = (None, true),
+            ),
+            ("isolated control plane", Action::Stop, |k| {
+                (k.coordinator_ms, k.control_plane) = (Some(NOW - FENCE), true);
             }),
-            ("isolated control plane", Act::Stop, |k| {
-                (k.coordinator_ms, k.member) = (Some(NOW - FENCE), true);
-            }),
-            ("no policy", Act::Nothing, |k| {
+            ("no policy", Action::Nothing, |k| {
                 (k.fence_ms, k.coordinator_ms) = (None, None)
             }),
-            ("no policy any more", Act::Start, |k| {
+            ("no policy any more", Action::Start, |k| {
                 (k.fence_ms, k.pods) = (None, Stopped)
             }),
-            ("stopped and isolated", Act::AskApi, |k| {
+            ("stopped and isolated", Action::RenewLease, |k| {
                 (k.pods, k.coordinator_ms) = (Stopped, Some(NOW - FENCE));
             }),
-            ("partly stopped", Act::Stop, |k| {
-                (k.pods, k.coordinator_ms, k.remains) = (Stopped, Some(NOW - FENCE), true);
+            ("partly stopped", Action::Stop, |k| {
+                (k.pods, k.coordinator_ms, k.still_running) = (Stopped, Some(NOW - FENCE), true);
             }),
-            ("stopped worker, heartbeat only", Act::AskApi, |k| {
+            ("stopped worker, heartbeat only", Action::RenewLease, |k| {
                 k.pods = Stopped
             }),
-            ("stopped control plane, heartbeat only", Act::Start, |k| {
-                (k.pods, k.member) = (Stopped, true)
-            }),
-            ("stopped, fresh Lease", Act::Start, |k| {
+            (
+                "stopped control plane, heartbeat only",
+                Action::Start,
+                |k| (k.pods, k.control_plane) = (Stopped, true),
+            ),
+            ("stopped, fresh Lease", Action::Start, |k| {
                 (k.pods, k.api_ms) = (Stopped, Some(NOW - 1))
             }),
-            ("stopped, stale Lease", Act::AskApi, |k| {
+            ("stopped, stale Lease", Action::RenewLease, |k| {
                 (k.pods, k.api_ms) = (Stopped, Some(NOW - FENCE))
             }),
-            ("after a boot", Act::AskApi, |k| {
+            ("after a boot", Action::RenewLease, |k| {
                 (k.pods, k.coordinator_ms) = (Stopped, None)
             }),
         ];
@@ -178,8 +182,8 @@ mod tests {
             let mut known = known();
             change(&mut known);
             assert_eq!(next(&known), expected, "{what}");
-            let ends = known.left_ms() == Some(0);
-            assert!(!ends || expected == Act::Stop, "{what}");
+            let ends = known.remaining_ms() == Some(0);
+            assert!(!ends || expected == Action::Stop, "{what}");
         }
     }
 }

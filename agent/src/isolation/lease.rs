@@ -5,7 +5,7 @@ use crate::host::boot_clock;
 use crate::kube::kubeconfig::Kubeconfig;
 use crate::kube::kubelet_probe::kubelet_health;
 use crate::kube::objects::nodes;
-use crate::net::http::{Call, Connection, Content, Target};
+use crate::net::http::{Call, Connection, ContentType, Target};
 use crate::paths::Paths;
 use hyper::Method;
 use jiff::Timestamp;
@@ -108,7 +108,10 @@ async fn patch(target: &Target, node: &str, within: Duration) -> Result<(), Prob
     let path = nodes::lease_path(node);
     let call = Call {
         method: Method::PATCH,
-        body: Some((Content::MergePatch, patch.to_string().into_bytes().into())),
+        body: Some((
+            ContentType::MergePatch,
+            patch.to_string().into_bytes().into(),
+        )),
         ..Call::get(&path)
     };
     let answer = connection.call(call, within).await?;
@@ -127,7 +130,7 @@ async fn patch(target: &Target, node: &str, within: Duration) -> Result<(), Prob
 mod tests {
     use super::*;
     use crate::host::files;
-    use crate::kube::kubeconfig::{server_of, with_server};
+    use crate::kube::kubeconfig::{read_server, with_server};
     use crate::kube::testing::FakeApi;
     use tokio::net::TcpListener;
     use tokio::time::Instant;
@@ -141,7 +144,7 @@ mod tests {
         let path = nodes::lease_path("w1");
         api.put(&path, json!({"metadata": {}, "spec": {"renewTime": "old"}}));
         let renewed = || api.get(&path)["spec"]["renewTime"] != "old";
-        let (host, port) = server_of(&api.paths.kubernetes().join("admin.conf"))
+        let (host, port) = read_server(&api.paths.kubernetes().join("admin.conf"))
             .unwrap()
             .unwrap();
         let server = |port: u16| Endpoint {

@@ -4,7 +4,7 @@
 //! The kubelet's unit reads two of these files (`packaging/debian/kubelet.service.d/`). On a worker with the setting, the kubelet
 //! starts only while pods may run, so none runs after a reboot that the cluster has not noticed.
 
-use super::decide::Pods;
+use super::decide::PodState;
 use crate::host::files;
 use crate::paths::Paths;
 use crate::state::markers;
@@ -64,7 +64,7 @@ fn store(paths: &Paths, terms: &Policy) -> Result<(), Problem> {
 }
 
 /// Stores the coordinator's policy. A `fence_ms` of zero removes it.
-pub fn take(paths: &Paths, policy: &Isolation) -> Result<(), Problem> {
+pub fn apply_policy(paths: &Paths, policy: &Isolation) -> Result<(), Problem> {
     if policy.fence_ms == 0 {
         return files::remove(&policy_file(paths));
     }
@@ -84,7 +84,7 @@ pub fn take(paths: &Paths, policy: &Isolation) -> Result<(), Problem> {
 
 /// Arms the policy. Pods are allowed before the gate is created; otherwise the gate would block a kubelet that restarts in between.
 pub fn arm(paths: &Paths, terms: &Policy, worker: bool, contact_ms: u64) -> Result<(), Problem> {
-    reached(paths, contact_ms)?;
+    save_last_contact(paths, contact_ms)?;
     allow(paths)?;
     if worker {
         files::write_if_changed(&gate_file(paths), b"", 0o600)?;
@@ -108,19 +108,19 @@ pub fn forbid(paths: &Paths) -> Result<(), Problem> {
     files::remove(&may_run_file(paths))
 }
 
-pub fn pods(paths: &Paths) -> Pods {
+pub fn pod_state(paths: &Paths) -> PodState {
     match may_run_file(paths).exists() {
-        true => Pods::MayRun,
-        false => Pods::Stopped,
+        true => PodState::MayRun,
+        false => PodState::Stopped,
     }
 }
 
 /// Saves the time of the last contact, on [`crate::host::boot_clock`], for use after an agent restart.
-pub fn reached(paths: &Paths, at_ms: u64) -> Result<(), Problem> {
+pub fn save_last_contact(paths: &Paths, at_ms: u64) -> Result<(), Problem> {
     files::write_if_changed(&contact_file(paths), at_ms.to_string().as_bytes(), 0o600).map(drop)
 }
 
-pub fn last_reached(paths: &Paths) -> Option<u64> {
+pub fn load_last_contact(paths: &Paths) -> Option<u64> {
     let bytes = files::read_optional(&contact_file(paths)).ok()??;
     std::str::from_utf8(&bytes).ok()?.parse().ok()
 }
@@ -153,30 +153,30 @@ mod tests {
     fn the_policy_is_armed_updated_and_removed() {
         let (_root, paths) = joined();
         assert_eq!(load(&paths).unwrap(), None);
-        take(&paths, &policy(12_000, 1)).unwrap();
+        apply_policy(&paths, &policy(12_000, 1)).unwrap();
         let terms = load(&paths).unwrap().unwrap();
         assert!(!terms.armed && !gate_file(&paths).exists());
         arm(&paths, &terms, true, 7).unwrap();
         assert!(load(&paths).unwrap().unwrap().armed && gate_file(&paths).exists());
         assert_eq!(
-            (pods(&paths), last_reached(&paths)),
-            (Pods::MayRun, Some(7))
+            (pod_state(&paths), load_last_contact(&paths)),
+            (PodState::MayRun, Some(7))
         );
         // A new timeout leaves the policy armed.
-        take(&paths, &policy(20_000, 2)).unwrap();
+        apply_policy(&paths, &policy(20_000, 2)).unwrap();
         let terms = load(&paths).unwrap().unwrap();
         assert_eq!(
             (terms.fence_ms, terms.generation, terms.armed),
             (20_000, 2, true)
         );
-        take(&paths, &policy(0, 3)).unwrap();
+        apply_policy(&paths, &policy(0, 3)).unwrap();
         assert_eq!(load(&paths).unwrap(), None);
     }
 
     #[test]
     fn the_policy_of_another_cluster_is_ignored() {
         let (_root, paths) = joined();
-        take(&paths, &policy(12_000, 1)).unwrap();
+        apply_policy(&paths, &policy(12_000, 1)).unwrap();
         markers::update(&paths, |marks| marks.cluster_id = "other".into()).unwrap();
         assert_eq!(load(&paths).unwrap(), None);
     }

@@ -32,21 +32,21 @@ pub async fn stop(paths: &Paths, node: &str) -> Result<(), Problem> {
 pub async fn start(paths: &Paths) -> Result<(), Problem> {
     record::allow(paths)?;
     // A node that has left its cluster has nothing to run.
-    match paths.kubernetes().join("kubelet.conf").exists() && !is_kept_down(paths).await {
+    match paths.kubernetes().join("kubelet.conf").exists() && !is_shut_down(paths).await {
         true => service::start(kubelet::UNIT).await,
         false => Ok(()),
     }
 }
 
 /// Whether `quorate cluster stop` stopped the kubelet. A start enables the unit first, and clears the marker once the kubelet runs.
-async fn is_kept_down(paths: &Paths) -> bool {
+async fn is_shut_down(paths: &Paths) -> bool {
     markers::load(paths).is_ok_and(|it| !it.stopped.is_empty())
         && service::property(kubelet::UNIT, "UnitFileState")
             .await
             .is_ok_and(|it| it == "disabled")
 }
 
-pub async fn remains(paths: &Paths, node: &str) -> bool {
+pub async fn still_running(paths: &Paths, node: &str) -> bool {
     let stopped = service::active_state(kubelet::UNIT).await;
     let stopped = stopped.is_ok_and(|it| matches!(it.as_str(), "inactive" | "failed"));
     !stopped || !containers(paths, node).await.is_ok_and(|it| it.is_empty())
@@ -147,7 +147,7 @@ mod tests {
             markers::update(&paths, |marks| marks.stopped = stopped.into()).unwrap();
             let said = Output::fake(0, unit);
             let programs = fault_injection::Programs {
-                only_reads: |words| !words.contains(&"start"),
+                is_read_only: |words| !words.contains(&"start"),
                 play: Box::new(move |_, _| Some(said.clone())),
             };
             fault_injection::begin(programs, None);
@@ -191,7 +191,7 @@ mod tests {
                 Some(Output::fake(code, stdout))
             };
             let programs = fault_injection::Programs {
-                only_reads: |_| false,
+                is_read_only: |_| false,
                 play: Box::new(play),
             };
             fault_injection::begin(programs, None);

@@ -1,7 +1,7 @@
 //! A client for this node's API server that authenticates with kubeadm's `admin.conf`.
 
 use super::kubeconfig::{self, Kubeconfig};
-use crate::net::http::{Answer, CLOSED, Call, Connection, Content, TOO_LARGE, Target};
+use crate::net::http::{CLOSED, Call, Connection, ContentType, Response, TOO_LARGE, Target};
 use crate::paths::Paths;
 use hyper::Method;
 use quorate_proto::v1::Problem;
@@ -12,7 +12,7 @@ use std::time::Duration;
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Objects per page of a list, the same as in kubectl.
-const PAGE: usize = 500;
+const PAGE_SIZE: usize = 500;
 /// The page limit for one list. It allows more than the 150,000 pods that a cluster supports.
 const MAX_PAGES: usize = 400;
 const FROM_CACHE: &str = "resourceVersion=0";
@@ -26,7 +26,7 @@ pub struct Api {
 /// The address of this node's API server. The controller manager always connects to it, regardless of the cluster endpoint.
 pub fn local_endpoint(paths: &Paths) -> Result<(String, u16), Problem> {
     let file = paths.kubernetes().join("controller-manager.conf");
-    kubeconfig::server_of(&file)?.ok_or_else(|| {
+    kubeconfig::read_server(&file)?.ok_or_else(|| {
         Problem::new("no-api-server", "this node does not run kube-apiserver")
             .at(file.display().to_string())
             .because("the node is not a control plane, or has not been prepared yet")
@@ -52,7 +52,7 @@ fn with_parameter(path: &str, parameter: &str) -> String {
 }
 
 /// Percent-encodes a path segment or a query parameter value.
-pub fn escaped(text: &str) -> String {
+pub fn percent_encode(text: &str) -> String {
     let escape = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._".contains(&byte) {
         true => char::from(byte).to_string(),
         false => format!("%{byte:02X}"),
@@ -84,7 +84,7 @@ impl Api {
     }
 
     /// Connects through a cluster endpoint instead of the local address.
-    pub fn through(paths: &Paths, host: &str, port: u16) -> Result<Self, Problem> {
+    pub fn via_endpoint(paths: &Paths, host: &str, port: u16) -> Result<Self, Problem> {
         let target = Target {
             host: host.to_owned(),
             port,
@@ -96,7 +96,7 @@ impl Api {
         })
     }
 
-    async fn call(&mut self, call: Call<'_>) -> Result<Answer, Problem> {
+    async fn call(&mut self, call: Call<'_>) -> Result<Response, Problem> {
         #[cfg(test)]
         if call.method != Method::GET {
             crate::host::fault_injection::effect(format!("{} {}", call.method, call.path))?;
@@ -136,7 +136,7 @@ impl Api {
     }
 
     async fn pages(&mut self, path: &str) -> Result<Option<Value>, Problem> {
-        let first = with_parameter(path, &format!("limit={PAGE}"));
+        let first = with_parameter(path, &format!("limit={PAGE_SIZE}"));
         let (mut next, mut items) = (first.clone(), Vec::new());
         for _ in 0..MAX_PAGES {
             let Some(mut page) = self.get_one(&next).await? else {
@@ -156,7 +156,7 @@ impl Api {
                 .as_str()
                 .filter(|it| !it.is_empty())
             {
-                Some(token) => next = format!("{first}&continue={}", escaped(token)),
+                Some(token) => next = format!("{first}&continue={}", percent_encode(token)),
                 None => {
                     page["items"] = Value::Array(items);
                     return Ok(Some(page));
@@ -190,14 +190,16 @@ impl Api {
 
     /// Returns `None` if an object with that name already exists.
     pub async fn create(&mut self, path: &str, body: &Value) -> Result<Option<Value>, Problem> {
-        let answer = self.send(Method::POST, path, Content::Json, body).await?;
+        let answer = self
+            .send(Method::POST, path, ContentType::Json, body)
+            .await?;
         object_unless(&[409], path, answer)
     }
 
     /// Returns `None` on a conflict. The caller must then read the object again.
     pub async fn merge(&mut self, path: &str, patch: &Value) -> Result<Option<Value>, Problem> {
         let answer = self
-            .send(Method::PATCH, path, Content::MergePatch, patch)
+            .send(Method::PATCH, path, ContentType::MergePatch, patch)
             .await?;
         object_unless(&[409], path, answer)
     }
@@ -213,9 +215,13 @@ impl Api {
     }
 
     /// Deletes with `DeleteOptions`. Returns false if the object does not exist or a precondition fails.
-    pub async fn delete_as(&mut self, path: &str, options: &Value) -> Result<bool, Problem> {
+    pub async fn delete_with_options(
+        &mut self,
+        path: &str,
+        options: &Value,
+    ) -> Result<bool, Problem> {
         let answer = self
-            .send(Method::DELETE, path, Content::Json, options)
+            .send(Method::DELETE, path, ContentType::Json, options)
             .await?;
         Ok(object_unless(&[404, 409], path, answer)?.is_some())
     }
@@ -224,9 +230,9 @@ impl Api {
         &mut self,
         method: Method,
         path: &str,
-        content: Content,
+        content: ContentType,
         body: &Value,
-    ) -> Result<Answer, Problem> {
+    ) -> Result<Response, Problem> {
         let call = Call {
             method,
             body: Some((content, body.to_string().into())),
@@ -237,7 +243,7 @@ impl Api {
 }
 
 /// The object in the response, or `None` for one of the `expected` error statuses.
-fn object_unless(expected: &[u16], path: &str, answer: Answer) -> Result<Option<Value>, Problem> {
+fn object_unless(expected: &[u16], path: &str, answer: Response) -> Result<Option<Value>, Problem> {
     if expected.contains(&answer.status) {
         return Ok(None);
     }
@@ -258,8 +264,8 @@ fn object_unless(expected: &[u16], path: &str, answer: Answer) -> Result<Option<
 mod tests {
     use super::*;
 
-    fn answer(status: u16, body: &'static str) -> Answer {
-        Answer {
+    fn answer(status: u16, body: &'static str) -> Response {
+        Response {
             status,
             body: body.into(),
         }

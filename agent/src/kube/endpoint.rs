@@ -14,13 +14,13 @@ pub const KUBECONFIGS: [&str; 6] = [
     "bootstrap-kubelet.conf",
 ];
 /// Root's kubeconfig.
-pub const USERS: &str = "/root/.kube/config";
+pub const ROOT_KUBECONFIG: &str = "/root/.kube/config";
 
 /// Host and port.
-pub type Place = (String, u16);
+pub type HostPort = (String, u16);
 
 /// Classifies a kubeconfig's endpoint reference. `own` is the address of this node's API server, if it has one.
-pub fn kind(file: &str, server: &Place, own: Option<&Place>) -> CarrierKind {
+pub fn kind(file: &str, server: &HostPort, own: Option<&HostPort>) -> CarrierKind {
     match file {
         // These always use the endpoint. If they hold the node's own address, that address was the endpoint and must change with it.
         "admin.conf" | "super-admin.conf" | "bootstrap-kubelet.conf" => CarrierKind::Follows,
@@ -35,7 +35,7 @@ pub fn kind(file: &str, server: &Place, own: Option<&Place>) -> CarrierKind {
     }
 }
 
-fn is_own(server: &Place, own: &Place) -> bool {
+fn is_own(server: &HostPort, own: &HostPort) -> bool {
     server.1 == own.1 && (same_host(&server.0, &own.0) || is_loopback(&server.0))
 }
 
@@ -53,7 +53,7 @@ pub fn same_host(one: &str, other: &str) -> bool {
 }
 
 /// Whether a text, such as a manifest, contains the host as a whole word, followed by the same port or by no port.
-pub fn names(text: &str, place: &Place) -> bool {
+pub fn mentions(text: &str, place: &HostPort) -> bool {
     let host = place.0.as_str();
     if host.is_empty() {
         return false;
@@ -97,7 +97,7 @@ fn ends_endpoint(rest: &str, port: u16) -> bool {
     }
 }
 
-pub fn text(place: &Place) -> String {
+pub fn format_host_port(place: &HostPort) -> String {
     authority(&place.0, place.1)
 }
 
@@ -153,12 +153,12 @@ mod tests {
             ("10.0.0.1:2380 and 10.0.0.1:6443", true),
             ("", false),
         ] {
-            assert_eq!(names(text, &place), found, "{text}");
+            assert_eq!(mentions(text, &place), found, "{text}");
         }
         let host = ("api.example".to_owned(), 6443);
-        assert!(names("https://api.example:6443/x", &host));
-        assert!(!names("https://my-api.example:6443", &host));
-        assert!(!names("https://api.example.org:6443", &host));
+        assert!(mentions("https://api.example:6443/x", &host));
+        assert!(!mentions("https://my-api.example:6443", &host));
+        assert!(!mentions("https://api.example.org:6443", &host));
         let is_ipv6 = ("fd00::1".to_owned(), 6443);
         for (text, found) in [
             ("https://[fd00::1]:6443", true),
@@ -171,7 +171,7 @@ mod tests {
             ("2001:fd00::1", false),
             ("fd00::12", false),
         ] {
-            assert_eq!(names(text, &is_ipv6), found, "{text}");
+            assert_eq!(mentions(text, &is_ipv6), found, "{text}");
         }
     }
 }

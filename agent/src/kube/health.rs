@@ -44,7 +44,7 @@ fn shorten(line: &str) -> String {
 
 /// Whether a program's last lines say that it exited because another service was unavailable or slow. A restart may cure that.
 pub fn blames_dependency(lines: &[String]) -> bool {
-    const SIGNS: [&str; 10] = [
+    const PATTERNS: [&str; 10] = [
         "connection refused",
         "deadline exceeded",
         "i/o timeout",
@@ -62,7 +62,7 @@ pub fn blames_dependency(lines: &[String]) -> bool {
     let messages = lines.iter().rev().filter(|line| !is_stack_trace(line));
     messages
         .take(3)
-        .any(|line| SIGNS.iter().any(|sign| line.contains(sign)))
+        .any(|line| PATTERNS.iter().any(|sign| line.contains(sign)))
 }
 
 fn is_stack_trace(line: &str) -> bool {

@@ -111,7 +111,7 @@ impl Kubeconfig {
 }
 
 /// The server of the file's current context. `None` if the file does not exist.
-pub fn server_of(path: &Path) -> Result<Option<(String, u16)>, Problem> {
+pub fn read_server(path: &Path) -> Result<Option<(String, u16)>, Problem> {
     if !path.exists() {
         return Ok(None);
     }
@@ -189,14 +189,14 @@ pub fn with_endpoint(text: &str, server: &str) -> Result<Option<String>, String>
     let lines: Vec<usize> = text
         .lines()
         .enumerate()
-        .filter(|(_, line)| server_in(line) == Some(present.as_str()))
+        .filter(|(_, line)| parse_server_line(line) == Some(present.as_str()))
         .map(|(number, _)| number)
         .collect();
     // Several clusters may have the same server, so each line is tried until only the current context's server changes.
     for number in lines {
         let changed = replace_line(text, number, server);
         if current_server(&changed).is_ok_and(|now| now == server)
-            && others(text)? == others(&changed)?
+            && other_clusters(text)? == other_clusters(&changed)?
         {
             return Ok(Some(changed));
         }
@@ -211,7 +211,7 @@ pub fn current_server(text: &str) -> Result<String, String> {
 }
 
 /// The server of the current context, if its cluster embeds this CA certificate.
-pub fn server_under(text: &str, authority_pem: &str) -> Option<String> {
+pub fn server_with_ca(text: &str, authority_pem: &str) -> Option<String> {
     let file = parse_clusters(text).ok()?;
     let cluster = current_cluster(&file).ok()?;
     let data = cluster.certificate_authority_data.as_ref()?;
@@ -235,7 +235,7 @@ fn current<'a>(
 }
 
 /// The names and servers of all clusters except the current context's.
-fn others(text: &str) -> Result<Vec<(String, String)>, String> {
+fn other_clusters(text: &str) -> Result<Vec<(String, String)>, String> {
     let file = parse_clusters(text)?;
     let current = file
         .contexts
@@ -254,7 +254,7 @@ fn parse_clusters(text: &str) -> Result<ClustersOnly, String> {
     serde_saphyr::from_str(text).map_err(|_| "not a kubeconfig".to_owned())
 }
 
-fn server_in(line: &str) -> Option<&str> {
+fn parse_server_line(line: &str) -> Option<&str> {
     let bare = line.trim_start().trim_start_matches("- ").trim_start();
     let value = bare.strip_prefix("server:")?.trim();
     let value = value.split(" #").next().unwrap_or(value).trim();

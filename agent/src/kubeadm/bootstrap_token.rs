@@ -1,7 +1,7 @@
 //! Builds the Secret of a short-lived bootstrap token that lets one node join.
 
 use crate::json::array;
-use crate::kube::objects::tokens::OURS;
+use crate::kube::objects::tokens::DESCRIPTION_PREFIX;
 use quorate_proto::v1::Problem;
 use rand::Rng;
 use serde_json::{Value, json};
@@ -65,11 +65,11 @@ fn random_text(length: usize) -> String {
 }
 
 fn description(node: &str) -> String {
-    format!("{OURS} {node}")
+    format!("{DESCRIPTION_PREFIX} {node}")
 }
 
 /// The names of the Secrets in a list that were created for `node`.
-pub fn made_for(node: &str, list: &Value) -> Vec<String> {
+pub fn secrets_for_node(node: &str, list: &Value) -> Vec<String> {
     use base64::Engine;
     let wanted = base64::engine::general_purpose::STANDARD.encode(description(node));
     array(&list["items"])
@@ -137,8 +137,8 @@ mod tests {
             secret("b", &description("w10")),
             {"metadata": {"name": "c"}},
         ]});
-        assert_eq!(made_for("w1", &list), ["a"]);
-        assert!(made_for("w2", &list).is_empty());
+        assert_eq!(secrets_for_node("w1", &list), ["a"]);
+        assert!(secrets_for_node("w2", &list).is_empty());
     }
 
     #[test]

@@ -15,12 +15,16 @@ pub async fn phase(context: &Context, words: &[&str], config: &str) -> Result<()
 
 /// Runs kubeadm with these arguments and this configuration, which may contain a token.
 pub async fn kubeadm(context: &Context, words: &[&str], config: &str) -> Result<(), Problem> {
-    let say = |line: &str| say_line(context, line);
+    let say = |line: &str| report_line(context, line);
     run(context, words, config, &say).await.map(drop)
 }
 
 /// Runs kubeadm and returns its standard output.
-pub async fn ask(context: &Context, words: &[&str], config: &str) -> Result<String, Problem> {
+pub async fn capture_stdout(
+    context: &Context,
+    words: &[&str],
+    config: &str,
+) -> Result<String, Problem> {
     let output = run(context, words, config, &|_| ()).await?;
     Ok(output.stdout)
 }
@@ -41,11 +45,11 @@ async fn run(
         .on_line(say)
         .run()
         .await?;
-    judge(words, &output)?;
+    check_exit(words, &output)?;
     Ok(output)
 }
 
-pub fn judge(words: &[&str], output: &Output) -> Result<(), Problem> {
+pub fn check_exit(words: &[&str], output: &Output) -> Result<(), Problem> {
     if output.success() {
         return Ok(());
     }
@@ -54,7 +58,7 @@ pub fn judge(words: &[&str], output: &Output) -> Result<(), Problem> {
         .next("check kubeadm's output in the step's log; the step is safe to retry"))
 }
 
-pub fn say_line(context: &Context, line: &str) {
+pub fn report_line(context: &Context, line: &str) {
     let line = line.trim();
     if !line.is_empty() {
         context.say(line);

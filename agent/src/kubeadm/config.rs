@@ -167,7 +167,7 @@ impl Config {
     }
 
     /// The taints that a control plane gets: the user's, or else kubeadm's default. One that is also a worker never gets the default.
-    pub fn member_taints(&self) -> Vec<Value> {
+    pub fn control_plane_taints(&self) -> Vec<Value> {
         let default = control_plane_role::default_taint();
         let given = self.init["nodeRegistration"]["taints"].as_array().cloned();
         let mut taints = given.unwrap_or_else(|| vec![default.clone()]);

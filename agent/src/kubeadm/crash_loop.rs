@@ -73,10 +73,10 @@ pub fn guard<T>(
 }
 
 async fn with_cause(context: &Context, pods: &[&'static str], problem: Problem) -> Problem {
-    let mut found = kubelet_down(context).await;
+    let mut found = kubelet_failure(context).await;
     for pod in pods {
         if found.is_none() {
-            found = pod_down(context, pod).await;
+            found = pod_failure(context, pod).await;
         }
     }
     match found {
@@ -102,10 +102,10 @@ async fn watch(context: &Context, pods: &[&'static str]) -> Problem {
         }
         for (pod, history) in pods.iter().zip(&mut histories) {
             if *pod == API_SERVER {
-                history.note_etcd(etcd_health(context).await.is_some(), now_ms());
+                history.record_etcd_health(etcd_health(context).await.is_some(), now_ms());
             }
             if let Some(stopped) = stopped(context, pod).await
-                && let Some(code) = history.judge(&stopped, since_ms)
+                && let Some(code) = history.permanent_failure(&stopped, since_ms)
             {
                 let what = match code {
                     CRASH_LOOP => format!("{pod} is in a crash loop"),
@@ -130,7 +130,7 @@ async fn etcd_health(context: &Context) -> Option<()> {
 }
 
 /// Why a static pod that has a manifest is not running. `None` if it runs, or if that cannot be determined.
-pub async fn pod_down(context: &Context, pod: &str) -> Option<Problem> {
+pub async fn pod_failure(context: &Context, pod: &str) -> Option<Problem> {
     let stopped = stopped(context, pod).await?;
     let problem = Problem::new("static-pod-down", format!("{pod} is not running"))
         .at(node(context))
@@ -139,7 +139,7 @@ pub async fn pod_down(context: &Context, pod: &str) -> Option<Problem> {
 }
 
 /// Why the kubelet is not running. `None` if it runs, or if that cannot be determined.
-pub async fn kubelet_down(context: &Context) -> Option<Problem> {
+pub async fn kubelet_failure(context: &Context) -> Option<Problem> {
     let state = service::active_state(kubelet::UNIT).await.ok()?;
     if state == "active" {
         return None;
@@ -156,7 +156,7 @@ fn node(context: &Context) -> &str {
 
 /// The observed state of a static pod whose container is not running.
 #[derive(Clone, Debug, Default)]
-struct Stopped {
+struct StoppedPod {
     run: Option<Run>,
     /// The kubelet's errors about starting it, oldest first.
     errors: Vec<Line>,
@@ -173,7 +173,7 @@ struct Run {
     lines: Vec<String>,
 }
 
-impl Stopped {
+impl StoppedPod {
     /// The container's last lines, or the kubelet's error if that is newer or the container wrote nothing.
     fn cause(&self) -> String {
         let run = self.run.as_ref().filter(|run| !run.lines.is_empty());
@@ -189,7 +189,7 @@ impl Stopped {
     }
 }
 
-async fn stopped(context: &Context, pod: &str) -> Option<Stopped> {
+async fn stopped(context: &Context, pod: &str) -> Option<StoppedPod> {
     let manifest = Layout::of(&context.paths)
         .manifests()
         .join(format!("{pod}.yaml"));
@@ -224,7 +224,7 @@ async fn stopped(context: &Context, pod: &str) -> Option<Stopped> {
     let name = format!("{pod}-{}", node(context));
     let errors = journal.unwrap_or_default().lines.into_iter();
     let errors = errors.filter(|line| is_start_error(&line.text, &name));
-    Some(Stopped {
+    Some(StoppedPod {
         run,
         errors: errors.collect(),
     })
@@ -245,13 +245,13 @@ struct PodHistory {
 }
 
 impl PodHistory {
-    fn note_etcd(&mut self, healthy: bool, at_ms: i64) {
+    fn record_etcd_health(&mut self, healthy: bool, at_ms: i64) {
         self.etcd_healthy_ms = healthy.then_some(self.etcd_healthy_ms.unwrap_or(at_ms));
     }
 
     /// The code of the permanent failure, if there is one. A failure from before `since_ms` is never enough: its cause may have been
     /// corrected since.
-    fn judge(&mut self, stopped: &Stopped, since_ms: i64) -> Option<&'static str> {
+    fn permanent_failure(&mut self, stopped: &StoppedPod, since_ms: i64) -> Option<&'static str> {
         if let Some(run) = &stopped.run {
             // An API server that cannot connect to a healthy etcd has a wrong address or certificate. Its runs are slow, so two are enough.
             let had_etcd = self.etcd_healthy_ms.is_some_and(|it| it <= run.first_ms);

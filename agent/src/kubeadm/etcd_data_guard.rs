@@ -19,12 +19,12 @@ use std::path::Path;
 const MEMBER: &str = "member";
 const VOLUME: &str = "etcd-member";
 /// A path in the container that etcd does not use.
-const MOUNTED_AT: &str = "/var/lib/quorate/etcd-member";
+const MOUNT_PATH: &str = "/var/lib/quorate/etcd-member";
 /// kubeadm requires the file name to consist of the target and the patch type.
 const PATCH: &str = "etcd+strategic.json";
 
 /// Creates the directory, and returns a configuration with which kubeadm writes a manifest that requires it.
-pub fn keep(context: &Context, config: &Config) -> Result<Config, Problem> {
+pub fn prepare(context: &Context, config: &Config) -> Result<Config, Problem> {
     // A non-root etcd could not write to the directory.
     if config.is_rootless() {
         return Ok(config.clone());
@@ -39,12 +39,12 @@ pub fn keep(context: &Context, config: &Config) -> Result<Config, Problem> {
 }
 
 /// Whether this manifest has the guard volume.
-pub fn is_kept(manifest: &str) -> bool {
+pub fn has_data_guard(manifest: &str) -> bool {
     matches!(kept(manifest), Ok(None))
 }
 
 /// Adds the guard volume to the manifest. Returns whether it was missing.
-pub fn put_back(paths: &Paths) -> Result<bool, Problem> {
+pub fn restore(paths: &Paths) -> Result<bool, Problem> {
     let file = Layout::of(paths).etcd_manifest();
     let Some(text) = kept(&files::read_text(&file)?)? else {
         return Ok(false);
@@ -55,7 +55,7 @@ pub fn put_back(paths: &Paths) -> Result<bool, Problem> {
 
 /// The manifest with the guard volume added, or `None` if it already has the volume.
 fn kept(manifest: &str) -> Result<Option<String>, Problem> {
-    let patch = patch(&etcd_manifest::data(manifest)?);
+    let patch = patch(&etcd_manifest::data_dir(manifest)?);
     let spec = &patch["spec"];
     let mount = &spec["containers"][0]["volumeMounts"][0];
     etcd_manifest::with_volume(manifest, &spec["volumes"][0], mount)
@@ -66,7 +66,7 @@ fn patch(data: &str) -> Value {
     json!({"spec": {
         "containers": [{
             "name": "etcd",
-            "volumeMounts": [{"name": VOLUME, "mountPath": MOUNTED_AT, "readOnly": true}],
+            "volumeMounts": [{"name": VOLUME, "mountPath": MOUNT_PATH, "readOnly": true}],
         }],
         "volumes": [{"name": VOLUME, "hostPath": {"path": folder, "type": "Directory"}}],
     }})
@@ -75,7 +75,7 @@ fn patch(data: &str) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::context::{Folder, context_under};
+    use crate::testing::context::{FakeArtifacts, context_under};
     use quorate_proto::v1::{ClusterConfig, NodeConfig};
 
     const DOCUMENT_HEADER: &str = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ";
@@ -94,13 +94,13 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
         let file = Layout::of(&paths).etcd_manifest();
-        assert!(put_back(&paths).is_err(), "no control plane");
+        assert!(restore(&paths).is_err(), "no control plane");
         files::write_atomic(&file, etcd_manifest::SAMPLE.as_bytes(), 0o600).unwrap();
-        assert!(!is_kept(etcd_manifest::SAMPLE));
-        assert!(put_back(&paths).unwrap());
+        assert!(!has_data_guard(etcd_manifest::SAMPLE));
+        assert!(restore(&paths).unwrap());
         let text = files::read_text(&file).unwrap();
-        assert!(is_kept(&text));
-        assert!(!put_back(&paths).unwrap(), "once");
+        assert!(has_data_guard(&text));
+        assert!(!restore(&paths).unwrap(), "once");
         let read = |text: &str| -> Value { serde_saphyr::from_str(text).unwrap() };
         let mut expected = read(etcd_manifest::SAMPLE);
         let patch = patch("/var/lib/etcd");
@@ -113,8 +113,8 @@ mod tests {
     /// Returns the patch or patch directory that kubeadm is given, and whether the member directory was created.
     fn kept(document: &str) -> (Value, bool) {
         let root = tempfile::tempdir().unwrap();
-        let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
-        let config = keep(&context, &config(document)).unwrap();
+        let (context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
+        let config = prepare(&context, &config(document)).unwrap();
         let documents: Vec<Value> = serde_saphyr::from_multiple(&config.for_init()).unwrap();
         let folder = documents[0]["patches"]["directory"].clone();
         let patch = folder

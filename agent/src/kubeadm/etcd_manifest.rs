@@ -9,15 +9,15 @@ use std::path::Path;
 pub const MANIFEST: &str = "etcd.yaml";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Start {
+pub enum StartMode {
     /// Every start forces a new single-member cluster from the data.
     Forced,
     /// The member starts normally from its existing data.
-    Settled,
+    Normal,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub struct Own {
+pub struct LocalMember {
     pub name: String,
     pub peer_url: String,
 }
@@ -31,22 +31,22 @@ const MEMBERSHIP_FLAGS: [&str; 3] = [
 ];
 
 /// The name and peer URL of the manifest's member.
-pub fn own_member(manifest: &str) -> Result<Own, Problem> {
+pub fn local_member(manifest: &str) -> Result<LocalMember, Problem> {
     let pod = parse(manifest)?;
     let own = value(&pod, "--name=").zip(value(&pod, "--initial-advertise-peer-urls="));
     let (name, peer_url) =
         own.ok_or_else(|| malformed("--name or --initial-advertise-peer-urls is not set"))?;
-    Ok(Own { name, peer_url })
+    Ok(LocalMember { name, peer_url })
 }
 
 /// The member's data directory.
-pub fn data(manifest: &str) -> Result<String, Problem> {
+pub fn data_dir(manifest: &str) -> Result<String, Problem> {
     let data = value(&parse(manifest)?, "--data-dir=");
     data.ok_or_else(|| malformed("--data-dir is not set"))
 }
 
 /// The host path of `--wal-dir`. `None` if the flag is not set, or if the directory is not on a hostPath volume and so is ephemeral.
-pub fn wal(manifest: &str) -> Option<String> {
+pub fn wal_dir(manifest: &str) -> Option<String> {
     let pod = parse(manifest).ok()?;
     let wal = value(&pod, "--wal-dir=")?;
     let mounts = pod["spec"]["containers"][0]["volumeMounts"].as_array()?;
@@ -63,8 +63,8 @@ pub fn wal(manifest: &str) -> Option<String> {
 }
 
 /// Rewrites the manifest for a single-member cluster.
-pub fn starting(manifest: &str, start: Start) -> Result<String, Problem> {
-    let own = own_member(manifest)?;
+pub fn with_start_mode(manifest: &str, start: StartMode) -> Result<String, Problem> {
+    let own = local_member(manifest)?;
     let mut pod = parse(manifest)?;
     let command = arguments_mut(&mut pod)?;
     command.retain(|it| {
@@ -78,7 +78,7 @@ pub fn starting(manifest: &str, start: Start) -> Result<String, Problem> {
         own.name, own.peer_url
     )));
     command.push(json!("--initial-cluster-state=existing"));
-    if start == Start::Forced {
+    if start == StartMode::Forced {
         command.push(json!(FORCE));
     }
     to_yaml(&pod)
@@ -193,18 +193,18 @@ mod tests {
 
     #[test]
     fn only_the_membership_flags_change() {
-        let own = own_member(SAMPLE).unwrap();
+        let own = local_member(SAMPLE).unwrap();
         assert_eq!(
             (own.name.as_str(), own.peer_url.as_str()),
             ("n2", "https://10.77.0.12:2380")
         );
-        let forced = starting(SAMPLE, Start::Forced).unwrap();
-        let settled = starting(&forced, Start::Settled).unwrap();
-        assert_eq!(starting(&forced, Start::Forced).unwrap(), forced);
+        let forced = with_start_mode(SAMPLE, StartMode::Forced).unwrap();
+        let settled = with_start_mode(&forced, StartMode::Normal).unwrap();
+        assert_eq!(with_start_mode(&forced, StartMode::Forced).unwrap(), forced);
         assert!(is_forced(&forced) && !is_forced(&settled));
-        assert_eq!(own_member(&settled).unwrap(), own);
+        assert_eq!(local_member(&settled).unwrap(), own);
         assert_eq!(image(&settled).unwrap(), "registry.k8s.io/etcd:3.5.24-0");
-        assert_eq!(data(&settled).unwrap(), "/var/lib/etcd");
+        assert_eq!(data_dir(&settled).unwrap(), "/var/lib/etcd");
         let (mut was, now) = (parse(SAMPLE).unwrap(), parse(&settled).unwrap());
         let arguments = arguments_mut(&mut was).unwrap();
         // The order of the arguments does not matter.
@@ -223,7 +223,7 @@ mod tests {
             "kind: Pod\nspec: {containers: [{command: [etcd]}]}",
         ] {
             assert_eq!(
-                starting(text, Start::Forced).unwrap_err().code,
+                with_start_mode(text, StartMode::Forced).unwrap_err().code,
                 "manifest",
                 "{text}"
             );

@@ -6,11 +6,11 @@ use crate::net::http::plain_get;
 use quorate_proto::v1::Problem;
 use std::time::Duration;
 
-pub const ANSWER: Duration = Duration::from_secs(2);
+pub const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The member ID of the etcd on this node, or `None` if it does not respond.
 pub async fn running_member(config: &Config) -> Option<u64> {
-    let answer = plain_get(config.loopback(), METRICS_PORT, "/metrics", ANSWER)
+    let answer = plain_get(config.loopback(), METRICS_PORT, "/metrics", TIMEOUT)
         .await
         .ok()?;
     server_id(&String::from_utf8_lossy(&answer.body))
@@ -27,7 +27,7 @@ fn server_id(metrics: &str) -> Option<u64> {
 
 /// Probes etcd's `/health` once.
 pub async fn health(config: &Config) -> Result<(), Problem> {
-    let answer = plain_get(config.loopback(), METRICS_PORT, "/health", ANSWER).await?;
+    let answer = plain_get(config.loopback(), METRICS_PORT, "/health", TIMEOUT).await?;
     match answer.success() {
         true => Ok(()),
         false => Err(Problem::new("etcd-unhealthy", "etcd is not healthy yet")
@@ -36,8 +36,8 @@ pub async fn health(config: &Config) -> Result<(), Problem> {
 }
 
 /// Succeeds if this node's etcd responds, even if it is unhealthy.
-pub async fn answers(config: &Config) -> Result<(), Problem> {
-    plain_get(config.loopback(), METRICS_PORT, "/metrics", ANSWER)
+pub async fn check_responds(config: &Config) -> Result<(), Problem> {
+    plain_get(config.loopback(), METRICS_PORT, "/metrics", TIMEOUT)
         .await
         .map(drop)
 }

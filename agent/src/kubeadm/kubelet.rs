@@ -25,7 +25,11 @@ const REQUIRED_FILES: [&str; 3] = ["config.yaml", "kubeadm-flags.env", "pki"];
 const RESTART_AFTER: Duration = Duration::from_secs(5);
 
 /// Writes the kubeconfigs of a control plane. Valid existing files are kept, as kubeadm keeps them.
-pub async fn kubeconfigs(context: &Context, config: &Config, first: bool) -> Result<(), Problem> {
+pub async fn write_kubeconfigs(
+    context: &Context,
+    config: &Config,
+    first: bool,
+) -> Result<(), Problem> {
     let layout = Layout::of(&context.paths);
     for name in KUBECONFIGS.iter().chain([&SUPER_ADMIN]) {
         let file = layout.kubernetes(name);
@@ -99,7 +103,7 @@ pub fn flush(layout: &Layout<'_>) -> Result<(), Problem> {
 
 /// Restarts a kubelet that has backed off because it had no API server. It would otherwise see its pods only half a minute after the
 /// API server returns. Running pods are not affected.
-pub async fn freshen(context: &Context) -> Result<(), Problem> {
+pub async fn restart_if_backed_off(context: &Context) -> Result<(), Problem> {
     let since = service::property(UNIT, "ActiveEnterTimestampMonotonic").await?;
     if age(&since, now()?).is_some_and(|age| age < RESTART_AFTER) {
         return Ok(());

@@ -18,7 +18,7 @@ pub fn claim(context: &Context) -> Result<(), Problem> {
     let recorded = markers::load(&context.paths)?;
     decide(&recorded.cluster_id, &wanted, &leftovers(context)?)?;
     if recorded.cluster_id != wanted {
-        displace(context, context.node()?.member)?;
+        move_conflicts_aside(context, context.node()?.member)?;
         markers::update(&context.paths, |recorded| recorded.cluster_id = wanted)?;
     }
     Ok(())
@@ -80,7 +80,7 @@ fn leftovers(context: &Context) -> Result<Vec<String>, Problem> {
 }
 
 /// Renames existing files that kubeadm would overwrite, such as another cluster's admin.conf.
-fn displace(context: &Context, control_plane: bool) -> Result<(), Problem> {
+fn move_conflicts_aside(context: &Context, control_plane: bool) -> Result<(), Problem> {
     for file in written_by_kubeadm(context, control_plane) {
         if file.symlink_metadata().is_err() {
             continue;
@@ -119,7 +119,7 @@ fn written_by_kubeadm(context: &Context, control_plane: bool) -> Vec<PathBuf> {
     if control_plane {
         let kubeconfigs = KUBECONFIGS.iter().chain([&SUPER_ADMIN]);
         all.extend(kubeconfigs.map(|name| layout.kubernetes(name)));
-        all.extend(pki::names().map(|name| layout.pki().join(name)));
+        all.extend(pki::file_names().map(|name| layout.pki().join(name)));
     }
     all
 }
@@ -162,19 +162,25 @@ mod tests {
 
     #[test]
     fn a_file_with_one_of_kubeadms_names_comes_back_after_a_reset() {
-        use crate::testing::context::{Folder, context_under};
+        use crate::testing::context::{FakeArtifacts, context_under};
         let root = tempfile::tempdir().unwrap();
-        let (context, _) = context_under(crate::paths::Paths::under(root.path()), Folder::of(&[]));
+        let (context, _) = context_under(
+            crate::paths::Paths::under(root.path()),
+            FakeArtifacts::of(&[]),
+        );
         let file = Layout::of(&context.paths).kubernetes("admin.conf");
         files::write_atomic(&file, b"mine", 0o600).unwrap();
-        displace(&context, false).unwrap();
+        move_conflicts_aside(&context, false).unwrap();
         assert!(file.exists(), "kubeadm writes none on a worker");
         for _ in 0..2 {
-            displace(&context, true).unwrap();
+            move_conflicts_aside(&context, true).unwrap();
             assert!(!file.exists());
         }
         files::write_atomic(&file, b"another", 0o600).unwrap();
-        assert_eq!(displace(&context, true).unwrap_err().code, "node-occupied");
+        assert_eq!(
+            move_conflicts_aside(&context, true).unwrap_err().code,
+            "node-occupied"
+        );
         files::remove(&file).unwrap();
         restore_displaced(&context).unwrap();
         assert_eq!(files::read(&file).unwrap(), b"mine");

@@ -18,11 +18,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The kubelet renews its Lease when it starts, and then every 10 s.
-const RENEWED_WITHIN: Duration = Duration::from_secs(60);
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(60);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The file names of the kubeconfigs whose components must restart.
-pub type Due = BTreeSet<String>;
+pub type PendingRestarts = BTreeSet<String>;
 
 /// The file's name, if it is the kubeconfig of a component that reads it only at startup. A user's copy with that name is not.
 pub fn reader_of(file: &Path) -> Option<String> {
@@ -35,47 +35,47 @@ pub fn reader_of(file: &Path) -> Option<String> {
 pub fn record<'a>(
     context: &Context,
     files: impl Iterator<Item = &'a Path>,
-) -> Result<Due, Problem> {
+) -> Result<PendingRestarts, Problem> {
     let mut due = load(&context.paths)?;
     let before = due.len();
     due.extend(files.filter_map(reader_of));
     if due.len() > before {
-        files::write_json(&place(&context.paths), &due)?;
+        files::write_json(&record_file(&context.paths), &due)?;
     }
     Ok(due)
 }
 
 /// Restarts the components, waits until they run, and clears the record.
-pub async fn settle(context: &Context, due: &Due) -> Result<(), Problem> {
+pub async fn restart_and_wait(context: &Context, due: &PendingRestarts) -> Result<(), Problem> {
     if due.contains(KUBELET_CONF) {
         restart_kubelet(context).await?;
     }
     static_pod::restart(context, &components(due)).await?;
-    files::remove(&place(&context.paths))
+    files::remove(&record_file(&context.paths))
 }
 
 /// Like [`settle`], but does not wait, for when no API server is available. The kubelet completes the restarts.
-pub async fn begin(context: &Context, due: &Due) -> Result<(), Problem> {
+pub async fn trigger(context: &Context, due: &PendingRestarts) -> Result<(), Problem> {
     if due.contains(KUBELET_CONF) {
         context.say("restarting the kubelet");
         service::restart(UNIT).await?;
     }
     for component in components(due) {
-        static_pod::begin(context, component)?;
+        static_pod::trigger_restart(context, component)?;
     }
-    files::remove(&place(&context.paths))
+    files::remove(&record_file(&context.paths))
 }
 
-fn components(due: &Due) -> Vec<Component> {
+fn components(due: &PendingRestarts) -> Vec<Component> {
     let mut components = Component::ALL.to_vec();
     components.retain(|it| due.contains(it.kubeconfig()));
     components
 }
 
 /// The restarts left pending by an order that was interrupted or timed out. Normally empty.
-pub fn load(paths: &Paths) -> Result<Due, Problem> {
-    let Some(bytes) = files::read_optional(&place(paths))? else {
-        return Ok(Due::new());
+pub fn load(paths: &Paths) -> Result<PendingRestarts, Problem> {
+    let Some(bytes) = files::read_optional(&record_file(paths))? else {
+        return Ok(PendingRestarts::new());
     };
     // If the record is unreadable, restart everything. An extra restart is harmless.
     Ok(serde_json::from_slice(&bytes).unwrap_or_else(|_| {
@@ -85,7 +85,7 @@ pub fn load(paths: &Paths) -> Result<Due, Problem> {
     }))
 }
 
-pub fn place(paths: &Paths) -> PathBuf {
+pub fn record_file(paths: &Paths) -> PathBuf {
     paths.state().join("restarts-due.json")
 }
 
@@ -96,17 +96,17 @@ pub async fn restart_kubelet(context: &Context) -> Result<(), Problem> {
     // The old process has exited, so any later Lease renewal comes from the new one.
     let since = Timestamp::now();
     wait::kubelet(context).await?;
-    renewed(context, since).await
+    wait_for_renewal(context, since).await
 }
 
 /// Waits for a Lease renewal. It uses the kubelet's own kubeconfig, and so tests the endpoint that the kubelet uses.
-async fn renewed(context: &Context, since: Timestamp) -> Result<(), Problem> {
+async fn wait_for_renewal(context: &Context, since: Timestamp) -> Result<(), Problem> {
     let layout = Layout::of(&context.paths);
     let path = nodes::lease_path(&context.node()?.name);
     until(
         context,
         "the kubelet to reach kube-apiserver",
-        RENEWED_WITHIN,
+        RENEWAL_TIMEOUT,
         async || {
             let target = kubelet_target(&layout).ok_or_else(|| {
                 Problem::new("kubeconfig", "the kubelet's kubeconfig is missing or invalid")
@@ -140,13 +140,13 @@ fn is_newer(lease: &Value, since: Timestamp) -> bool {
 mod tests {
     use super::*;
     use crate::paths::Paths;
-    use crate::testing::context::{Folder, context_under};
+    use crate::testing::context::{FakeArtifacts, context_under};
     use serde_json::json;
 
     #[test]
     fn pending_restarts_are_persisted() {
         let root = tempfile::tempdir().unwrap();
-        let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
+        let (context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
         assert!(load(&context.paths).unwrap().is_empty());
         let files = [
             "/etc/kubernetes/kubelet.conf",
@@ -159,7 +159,7 @@ mod tests {
         let due = record(&context, more.iter().map(Path::new)).unwrap();
         assert_eq!(due.len(), 2);
         assert_eq!(load(&context.paths).unwrap(), due);
-        files::write_atomic(&place(&context.paths), b"[", 0o600).unwrap();
+        files::write_atomic(&record_file(&context.paths), b"[", 0o600).unwrap();
         assert_eq!(load(&context.paths).unwrap().len(), 3);
     }
 

@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use zeroize::Zeroizing;
 
 /// The files that all control planes of a cluster share, by path relative to the pki directory.
-pub type Shared = BTreeMap<String, Zeroizing<Vec<u8>>>;
+pub type SharedKeys = BTreeMap<String, Zeroizing<Vec<u8>>>;
 
 /// Installed last: when it exists, all the other files do.
 const CA_KEY: &str = "ca.key";
@@ -29,18 +29,18 @@ const LEAVES: [&str; 7] = [
 ];
 
 /// Every file that kubeadm creates, by path below the pki directory.
-pub fn names() -> impl Iterator<Item = String> {
+pub fn file_names() -> impl Iterator<Item = String> {
     let pair = |stem: &str| [format!("{stem}.key"), format!("{stem}.crt")];
     let leaves = LEAVES.into_iter().flat_map(pair);
     leaves.chain(SHARED_KEYS.map(str::to_owned))
 }
 
 /// Reads this node's shared keys. `None` if it has no CA key.
-pub fn shared(layout: &Layout<'_>) -> Result<Option<Shared>, Problem> {
+pub fn read_shared(layout: &Layout<'_>) -> Result<Option<SharedKeys>, Problem> {
     if !layout.pki().join(CA_KEY).exists() {
         return Ok(None);
     }
-    let mut found = Shared::new();
+    let mut found = SharedKeys::new();
     for name in SHARED_KEYS {
         let bytes = files::read(&layout.pki().join(name))?;
         found.insert(name.to_owned(), Zeroizing::new(bytes));
@@ -49,7 +49,7 @@ pub fn shared(layout: &Layout<'_>) -> Result<Option<Shared>, Problem> {
 }
 
 /// Validates the keys that an order carries. They must be exactly the shared keys.
-pub fn received(material: &BTreeMap<String, Vec<u8>>) -> Result<Shared, Problem> {
+pub fn validate_shared(material: &BTreeMap<String, Vec<u8>>) -> Result<SharedKeys, Problem> {
     let expected = SHARED_KEYS.iter().copied().collect();
     let given: std::collections::BTreeSet<&str> = material.keys().map(String::as_str).collect();
     if given != expected {
@@ -66,10 +66,10 @@ pub fn received(material: &BTreeMap<String, Vec<u8>>) -> Result<Shared, Problem>
 }
 
 /// Issues and installs the node's certificates. They are signed by the shared CAs, or by new CAs if there are none.
-pub async fn make(
+pub async fn issue(
     context: &Context,
     config: &Config,
-    shared: Option<&Shared>,
+    shared: Option<&SharedKeys>,
 ) -> Result<(), Problem> {
     let layout = Layout::of(&context.paths);
     let staged = layout.staged_pki();
@@ -97,7 +97,7 @@ fn install(layout: &Layout<'_>) -> Result<(), Problem> {
     if read(pki.join(CA_KEY))? != read(staged.join(CA_KEY))? {
         files::remove(&pki.join(CA_KEY))?;
     }
-    let others = names().filter(|name| name != CA_KEY);
+    let others = file_names().filter(|name| name != CA_KEY);
     for name in others.chain([CA_KEY.to_owned()]) {
         match read(staged.join(&name))? {
             Some(bytes) => files::write_atomic(&pki.join(&name), &bytes, mode(&name))?,
@@ -110,11 +110,11 @@ fn install(layout: &Layout<'_>) -> Result<(), Problem> {
 /// Removes kubeadm's certificates and keys, and no other file.
 pub fn remove(layout: &Layout<'_>) -> Result<(), Problem> {
     let pki = layout.pki();
-    for name in [CA_KEY.to_owned()].into_iter().chain(names()) {
+    for name in [CA_KEY.to_owned()].into_iter().chain(file_names()) {
         files::remove(&pki.join(name))?;
     }
     for folder in [&pki, &pki.join("etcd")] {
-        files::remove_entries(folder, |name| name.starts_with(files::TEMPORARY))?;
+        files::remove_entries(folder, |name| name.starts_with(files::TEMP_PREFIX))?;
     }
     files::remove_if_empty(&pki.join("etcd"));
     files::remove_tree(&layout.staged_pki())
@@ -154,7 +154,7 @@ mod tests {
             .iter()
             .map(|name| ((*name).to_owned(), vec![1]))
             .collect();
-        assert_eq!(received(&all).unwrap().len(), SHARED_KEYS.len());
+        assert_eq!(validate_shared(&all).unwrap().len(), SHARED_KEYS.len());
 
         let mut less = all.clone();
         less.remove("sa.key");
@@ -163,7 +163,7 @@ mod tests {
         let mut other = less.clone();
         other.insert("../sa.key".to_owned(), vec![]);
         for wrong in [less, more, other] {
-            assert_eq!(received(&wrong).unwrap_err().code, "join-material");
+            assert_eq!(validate_shared(&wrong).unwrap_err().code, "join-material");
         }
     }
 
@@ -187,13 +187,13 @@ mod tests {
             }
             bind(&root.join("disk"), &layout.pki());
             for content in ["first try", "second try"] {
-                for name in names() {
+                for name in file_names() {
                     let file = layout.staged_pki().join(name);
                     files::write_atomic(&file, content.as_bytes(), 0o600).unwrap();
                 }
                 install(&layout).unwrap();
                 let read = |name: &str| files::read_text(&layout.pki().join(name)).unwrap();
-                assert!(names().all(|name| read(&name) == content));
+                assert!(file_names().all(|name| read(&name) == content));
                 assert!(own.iter().all(|name| read(name) == "content"));
                 assert!(!layout.staged_pki().exists());
             }

@@ -6,7 +6,7 @@
 use super::layout::Layout;
 use crate::context::Context;
 use crate::host::files;
-use crate::kube::endpoint::USERS;
+use crate::kube::endpoint::ROOT_KUBECONFIG;
 use crate::paths::Paths;
 use quorate_proto::v1::Problem;
 use sha2::{Digest, Sha256};
@@ -16,19 +16,19 @@ use zeroize::Zeroizing;
 /// Creates or updates the copy after admin.conf was written. The cluster does not need it, so a failure is only reported.
 pub fn refresh(context: &Context) {
     if let Err(problem) = write(&context.paths) {
-        context.say(format!("cannot write {USERS}: {problem}"));
+        context.say(format!("cannot write {ROOT_KUBECONFIG}: {problem}"));
     }
 }
 
 pub fn remove(paths: &Paths) -> Result<(), Problem> {
-    let file = paths.at(USERS);
-    match is_ours(&file) {
+    let file = paths.at(ROOT_KUBECONFIG);
+    match is_managed(&file) {
         true => files::remove(&file),
         false => Ok(()),
     }
 }
 
-pub fn is_ours(file: &Path) -> bool {
+pub fn is_managed(file: &Path) -> bool {
     let regular = file.symlink_metadata().is_ok_and(|meta| meta.is_file());
     regular
         && files::read_text(file)
@@ -40,8 +40,11 @@ pub fn is_ours(file: &Path) -> bool {
 }
 
 fn write(paths: &Paths) -> Result<(), Problem> {
-    let (file, admin) = (paths.at(USERS), Layout::of(paths).kubernetes("admin.conf"));
-    if !admin.exists() || file.symlink_metadata().is_ok() && !is_ours(&file) {
+    let (file, admin) = (
+        paths.at(ROOT_KUBECONFIG),
+        Layout::of(paths).kubernetes("admin.conf"),
+    );
+    if !admin.exists() || file.symlink_metadata().is_ok() && !is_managed(&file) {
         return Ok(());
     }
     let admin = Zeroizing::new(files::read_text(&admin)?);
@@ -69,7 +72,7 @@ mod tests {
     fn the_copy_follows_admin_conf_and_is_removed() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
-        let file = paths.at(USERS);
+        let file = paths.at(ROOT_KUBECONFIG);
         for text in ["server: old\n", "server: new\n"] {
             set_admin(&paths, text);
             write(&paths).unwrap();
@@ -90,7 +93,7 @@ mod tests {
         for change in changes {
             let root = tempfile::tempdir().unwrap();
             let paths = Paths::under(root.path());
-            let file = paths.at(USERS);
+            let file = paths.at(ROOT_KUBECONFIG);
             set_admin(&paths, "server: old\n");
             write(&paths).unwrap();
             let copy = fs::read_to_string(&file).unwrap();

@@ -47,7 +47,7 @@ impl Component {
 pub async fn restart(context: &Context, components: &[Component]) -> Result<(), Problem> {
     let mut begun = Vec::new();
     for component in components {
-        begun.extend(begin(context, *component)?.map(|checksum| (*component, checksum)));
+        begun.extend(trigger_restart(context, *component)?.map(|checksum| (*component, checksum)));
     }
     for (component, checksum) in begun {
         wait_ready(context, component, &checksum).await?;
@@ -56,7 +56,7 @@ pub async fn restart(context: &Context, components: &[Component]) -> Result<(), 
 }
 
 /// Triggers the restart, and returns the annotation value that the new pod will have. `None` if the component has no manifest.
-pub fn begin(context: &Context, component: Component) -> Result<Option<String>, Problem> {
+pub fn trigger_restart(context: &Context, component: Component) -> Result<Option<String>, Problem> {
     let layout = Layout::of(&context.paths);
     let manifest = layout
         .manifests()

@@ -5,7 +5,7 @@ use crate::context::Context;
 use crate::kube::api::{self, Api};
 use crate::kube::kubelet_probe::kubelet_health;
 use crate::kube::objects::nodes::node_path;
-use crate::net::http::{Answer, Call, Connection, Target};
+use crate::net::http::{Call, Connection, Response, Target};
 use quorate_proto::v1::Problem;
 use serde_json::Value;
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// An API server that has just started may respond slowly.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// kubeadm's own limit for control plane components and for the kubelet.
-pub const START_LIMIT: Duration = Duration::from_secs(240);
+pub const START_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// Polls until `probe` succeeds, `limit` has passed, or the order's deadline is reached.
 pub async fn until<T>(
@@ -49,11 +49,11 @@ pub async fn until_started<T>(
     pods: &[&'static str],
     probe: impl AsyncFnMut() -> Result<T, Problem>,
 ) -> Result<T, Problem> {
-    crash_loop::guard(context, pods, until(context, what, START_LIMIT, probe)).await
+    crash_loop::guard(context, pods, until(context, what, START_TIMEOUT, probe)).await
 }
 
 /// Waits until this node's API server reports that it is ready.
-pub async fn api(context: &Context) -> Result<(), Problem> {
+pub async fn api_ready(context: &Context) -> Result<(), Problem> {
     let target = api::target(&context.paths)?;
     let what = "kube-apiserver on this node to become ready";
     until_started(context, what, &[ETCD, API_SERVER], async || {
@@ -71,7 +71,7 @@ pub async fn api(context: &Context) -> Result<(), Problem> {
 }
 
 /// Waits until this node's API server responds, even if it is not ready.
-pub async fn answers(context: &Context) -> Result<(), Problem> {
+pub async fn api_responding(context: &Context) -> Result<(), Problem> {
     let target = api::target(&context.paths)?;
     let what = "kube-apiserver on this node to respond";
     until_started(context, what, &[ETCD, API_SERVER], async || {
@@ -80,7 +80,7 @@ pub async fn answers(context: &Context) -> Result<(), Problem> {
     .await
 }
 
-async fn readyz(target: &Target) -> Result<Answer, Problem> {
+async fn readyz(target: &Target) -> Result<Response, Problem> {
     let mut connection = Connection::open(target, REQUEST_TIMEOUT).await?;
     connection.call(Call::get("/readyz"), REQUEST_TIMEOUT).await
 }

@@ -24,17 +24,17 @@ use tonic::transport::Channel;
 /// The most consecutive attempts that may fail without receiving any data.
 const MAX_STALLED: u32 = 5;
 /// The delay before a retry, multiplied by the number of consecutive stalled attempts.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// If the coordinator has too many downloads, each agent retries at a random moment within this time.
 const BUSY_RETRY_WINDOW: Duration = Duration::from_secs(10);
 /// The longest wait for the next chunk.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 /// A digest mismatch is most likely caused by a damaged partial download, so the file is downloaded once more.
-const ROUNDS: u32 = 2;
+const MAX_DOWNLOADS: u32 = 2;
 /// The limit for an artifact of unknown size. It is larger than any image archive.
 const MAX_SIZE: u64 = 8 * 1024 * 1024 * 1024;
 
-pub struct FromCoordinator {
+pub struct ArtifactClient {
     paths: Paths,
 }
 
@@ -47,9 +47,9 @@ enum StreamError {
     Permanent(Problem),
 }
 
-impl FromCoordinator {
+impl ArtifactClient {
     pub fn new(paths: Paths) -> Self {
-        FromCoordinator { paths }
+        ArtifactClient { paths }
     }
 
     async fn fetch_checked(&self, artifact: &ArtifactRef) -> Result<PathBuf, Problem> {
@@ -69,7 +69,7 @@ impl FromCoordinator {
         digest: &Digest,
         entry: &CacheEntry,
     ) -> Result<(), Problem> {
-        for _ in 0..ROUNDS {
+        for _ in 0..MAX_DOWNLOADS {
             self.receive(artifact, entry).await?;
             if entry.digest_of_part().await? == *digest {
                 return entry.complete();
@@ -118,7 +118,7 @@ impl FromCoordinator {
                 return Err(broken);
             }
             tracing::info!(artifact = artifact.name, problem = %broken, "resuming an interrupted download");
-            tokio::time::sleep(PAUSE * stalled).await;
+            tokio::time::sleep(RETRY_DELAY * stalled).await;
         }
     }
 
@@ -174,7 +174,7 @@ impl FromCoordinator {
         let identity = identity.ok_or_else(|| {
             StreamError::Permanent(Problem::new("not-enrolled", "this node is not enrolled"))
         })?;
-        dial::beside(&identity)
+        dial::side_channel(&identity)
             .await
             .map_err(|failure| match failure.retry_within {
                 Some(_) => StreamError::Busy,
@@ -183,7 +183,7 @@ impl FromCoordinator {
     }
 }
 
-impl Artifacts for FromCoordinator {
+impl Artifacts for ArtifactClient {
     fn fetch<'a>(
         &'a self,
         artifact: &'a ArtifactRef,
@@ -204,7 +204,7 @@ async fn with_timeout<T>(
             Err(StreamError::Busy)
         }
         Ok(Err(status)) => {
-            let problem = Failure::of_status(endpoint, &status).problem;
+            let problem = Failure::from_status(endpoint, &status).problem;
             Err(if Failure::is_transient(&status) {
                 StreamError::Transient(problem)
             } else {

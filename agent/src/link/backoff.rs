@@ -7,7 +7,7 @@ const BASE: Duration = Duration::from_millis(500);
 /// An agent finds a restarted coordinator within ten seconds. The coordinator briefly rejects agents if too many arrive at once.
 const CEILING: Duration = Duration::from_secs(10);
 /// A session that lasts this long resets the backoff. Shorter sessions count as flapping.
-const HEALTHY: Duration = Duration::from_secs(60);
+const STABLE_SESSION: Duration = Duration::from_secs(60);
 /// The longest delay that the server can request.
 const MAX_REQUESTED: Duration = Duration::from_secs(300);
 
@@ -18,7 +18,7 @@ pub struct Backoff {
 
 /// How the last attempt ended.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Ended {
+pub struct AttemptEnd {
     /// How long the session lasted, if one was established.
     pub lasted: Option<Duration>,
     /// The server's retry-after.
@@ -31,8 +31,8 @@ pub struct Ended {
 
 impl Backoff {
     /// Returns the delay before the next attempt. `random` is between 0 and 1.
-    pub fn next(&mut self, ended: Ended, random: f64) -> Duration {
-        if ended.lasted.is_some_and(|lasted| lasted >= HEALTHY) {
+    pub fn next(&mut self, ended: AttemptEnd, random: f64) -> Duration {
+        if ended.lasted.is_some_and(|lasted| lasted >= STABLE_SESSION) {
             self.attempt = 0;
         }
         // Otherwise an agent that was rejected twice would reconnect long after the others, while the coordinator is idle.
@@ -67,7 +67,7 @@ mod tests {
 
     fn waits(backoff: &mut Backoff, count: usize, random: f64) -> Vec<Duration> {
         (0..count)
-            .map(|_| backoff.next(Ended::default(), random))
+            .map(|_| backoff.next(AttemptEnd::default(), random))
             .collect()
     }
 
@@ -88,9 +88,9 @@ mod tests {
     fn only_a_healthy_session_resets() {
         let mut backoff = Backoff::default();
         waits(&mut backoff, 4, 1.0);
-        let after = |seconds| Ended {
+        let after = |seconds| AttemptEnd {
             lasted: Some(Duration::from_secs(seconds)),
-            ..Ended::default()
+            ..AttemptEnd::default()
         };
         assert_eq!(backoff.next(after(59), 1.0), MS(4000));
         assert_eq!(backoff.next(after(60), 1.0), MS(0));
@@ -100,19 +100,19 @@ mod tests {
     #[test]
     fn a_goodbye_prevents_an_immediate_retry() {
         let mut backoff = Backoff::default();
-        let ended = Ended {
+        let ended = AttemptEnd {
             lasted: Some(Duration::from_secs(3600)),
             goodbye: true,
-            ..Ended::default()
+            ..AttemptEnd::default()
         };
         assert_eq!(backoff.next(ended, 1.0), MS(500));
     }
 
     #[test]
     fn retries_spread_over_the_whole_requested_window() {
-        let within = |seconds| Ended {
+        let within = |seconds| AttemptEnd {
             retry_within: Some(Duration::from_secs(seconds)),
-            ..Ended::default()
+            ..AttemptEnd::default()
         };
         for (random, wait) in [(0.0, 0), (0.25, 2_000), (1.0, 8_000)] {
             assert_eq!(Backoff::default().next(within(8), random), MS(wait));
@@ -129,9 +129,9 @@ mod tests {
 
     #[test]
     fn retry_after_is_a_lower_bound() {
-        let asked = |seconds| Ended {
+        let asked = |seconds| AttemptEnd {
             retry_after: Some(Duration::from_secs(seconds)),
-            ..Ended::default()
+            ..AttemptEnd::default()
         };
         assert_eq!(Backoff::default().next(asked(10), 0.0), MS(10_000));
         assert_eq!(Backoff::default().next(asked(10), 1.0), MS(15_000));

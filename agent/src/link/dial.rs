@@ -3,7 +3,7 @@
 use super::failure::Failure;
 use crate::state::identity::AgentIdentity;
 use hyper_util::rt::TokioIo;
-use quorate_pki::{Hot, PkiError, TlsMaterial};
+use quorate_pki::{PkiError, Reloadable, TlsMaterial};
 use quorate_proto::limits::{KEEPALIVE_INTERVAL_SECONDS, KEEPALIVE_TIMEOUT_SECONDS};
 use quorate_proto::token::parse_endpoint;
 use quorate_proto::v1::Problem;
@@ -32,7 +32,7 @@ pub fn local_address() -> Option<IpAddr> {
 /// Dials with the current certificate, so a renewed one is used from the next connection on.
 #[derive(Clone)]
 pub struct Dialer {
-    material: Arc<Hot<TlsMaterial>>,
+    material: Arc<Reloadable<TlsMaterial>>,
     last: Arc<Mutex<Option<CachedConfig>>>,
 }
 
@@ -40,7 +40,7 @@ pub struct Dialer {
 type CachedConfig = (Arc<TlsMaterial>, ClientConfig);
 
 impl Dialer {
-    pub fn new(material: Arc<Hot<TlsMaterial>>) -> Self {
+    pub fn new(material: Arc<Reloadable<TlsMaterial>>) -> Self {
         let last = Arc::default();
         Dialer { material, last }
     }
@@ -99,7 +99,7 @@ pub async fn connect(endpoint: &str, config: ClientConfig) -> Result<Channel, Fa
     let dialled = http2.connect_with_connector(connector);
     match tokio::time::timeout(CONNECT_TIMEOUT, dialled).await {
         Ok(Ok(channel)) => Ok(channel),
-        Ok(Err(error)) => Err(Failure::of_transport(endpoint, &error)),
+        Ok(Err(error)) => Err(Failure::from_transport(endpoint, &error)),
         Err(_) => Err(Problem::new(
             "coordinator-unreachable",
             format!(
@@ -115,8 +115,8 @@ pub async fn connect(endpoint: &str, config: ClientConfig) -> Result<Channel, Fa
 }
 
 /// Opens a channel outside the session, for bulk transfers and renewals, to the first endpoint that responds.
-pub async fn beside(identity: &AgentIdentity) -> Result<(String, Channel), Failure> {
-    let dialer = Dialer::new(Arc::new(Hot::new(identity.material.clone())));
+pub async fn side_channel(identity: &AgentIdentity) -> Result<(String, Channel), Failure> {
+    let dialer = Dialer::new(Arc::new(Reloadable::new(identity.material.clone())));
     let mut last = None;
     for endpoint in &identity.endpoints {
         match dialer.channel(endpoint).await {
@@ -144,7 +144,7 @@ mod tests {
         let coordinator = Coordinator::start(Arc::clone(&ours), Answers::default()).await;
         let endpoint = &coordinator.endpoint;
         let own = agent_identity(&ours, "n1", &[endpoint]).material;
-        let material = Arc::new(Hot::new(own));
+        let material = Arc::new(Reloadable::new(own));
         let dialer = Dialer::new(Arc::clone(&material));
         dialer.channel(endpoint).await.expect("let in");
         let mut foreign = agent_identity(&authority(), "n1", &[endpoint]).material;
@@ -159,7 +159,7 @@ mod tests {
         let coordinator = Coordinator::start(Arc::clone(&ours), Answers::default()).await;
         let mut untrusted = agent_identity(&authority(), "n1", &[&coordinator.endpoint]);
         untrusted.material.ca_bundle_pem = ours.cert_pem().to_owned();
-        let problem = beside(&untrusted).await.expect_err("refused").problem;
+        let problem = side_channel(&untrusted).await.expect_err("refused").problem;
         assert_eq!(problem.code, "certificate-refused");
         assert!(problem.next.contains("enroll --force"), "{problem}");
     }

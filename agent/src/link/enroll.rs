@@ -4,7 +4,7 @@ use super::dial;
 use super::failure::{Failure, details};
 use crate::host::{files, service};
 use crate::paths::Paths;
-use crate::state::identity::{AgentIdentity, Granted, merge_endpoints, not_enrolled};
+use crate::state::identity::{AgentIdentity, IssuedCertificate, merge_endpoints, not_enrolled};
 use quorate_pki::KeyRequest;
 use quorate_proto::limits::MAX_ENROLL_BYTES;
 use quorate_proto::token::{JoinToken, is_dns_name, parse_endpoint};
@@ -18,7 +18,7 @@ use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 /// Attempts per enrollment. If a response is lost, the request is repeated with the same key.
 const ATTEMPTS: u32 = 3;
 /// The delay between attempts.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The time limit for one response. Signing takes milliseconds, but a busy coordinator may need seconds.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const SERVICE: &str = "quorate-agent.service";
@@ -31,7 +31,7 @@ pub struct Options {
 
 /// The key of an enrollment in progress. If the response was lost, the token can be used again with the same key.
 #[derive(Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
-struct Pending {
+struct PendingKey {
     token_id: String,
     key_pem: String,
     csr_pem: String,
@@ -50,7 +50,7 @@ pub async fn enroll(
     let name = node_name(paths, token, options.name)?;
     let request = pending_key(paths, token)?;
     let machine_id = crate::host::machine::machine_id(paths);
-    let answer = ask(token, &name, &machine_id, &request.csr_pem).await?;
+    let answer = request_with_retries(token, &name, &machine_id, &request.csr_pem).await?;
     let identity = identity_of(token, request, answer)?;
     if options.force {
         stop_daemon().await?;
@@ -97,7 +97,7 @@ pub fn identity_of(
     request: KeyRequest,
     answer: EnrollResponse,
 ) -> Result<AgentIdentity, Problem> {
-    let granted = Granted {
+    let granted = IssuedCertificate {
         certificate_pem: answer.certificate_pem,
         ca_bundle_pem: answer.ca_bundle_pem,
     };
@@ -111,7 +111,7 @@ pub fn identity_of(
 }
 
 /// Sends the enrollment request, with retries. This is the only part of enrollment that uses the network.
-pub async fn ask(
+pub async fn request_with_retries(
     token: &JoinToken,
     name: &str,
     machine_id: &str,
@@ -120,7 +120,7 @@ pub async fn ask(
     let mut last = None;
     for attempt in 0..ATTEMPTS {
         if attempt > 0 {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
         let request = EnrollRequest {
             token_id: token.id.clone(),
@@ -194,7 +194,7 @@ fn refused(endpoint: &str, status: &Status) -> Problem {
             .because(cause)
             .next(next);
     }
-    Failure::of_status(endpoint, status).problem
+    Failure::from_status(endpoint, status).problem
 }
 
 fn node_name(paths: &Paths, token: &JoinToken, asked: Option<String>) -> Result<String, Problem> {
@@ -224,7 +224,7 @@ fn node_name(paths: &Paths, token: &JoinToken, asked: Option<String>) -> Result<
 fn pending_key(paths: &Paths, token: &JoinToken) -> Result<KeyRequest, Problem> {
     let file = pending_file(paths);
     if let Some(bytes) = files::read_optional(&file)?.map(Zeroizing::new)
-        && let Ok(pending) = serde_json::from_slice::<Pending>(&bytes)
+        && let Ok(pending) = serde_json::from_slice::<PendingKey>(&bytes)
         && pending.token_id == token.id
     {
         return Ok(KeyRequest {
@@ -234,7 +234,7 @@ fn pending_key(paths: &Paths, token: &JoinToken) -> Result<KeyRequest, Problem> 
     }
     let fail = |cause: String| Problem::new("key", "cannot generate a private key").because(cause);
     let request = KeyRequest::generate().map_err(|error| fail(error.to_string()))?;
-    let pending = Pending {
+    let pending = PendingKey {
         token_id: token.id.clone(),
         key_pem: request.key_pem.to_string(),
         csr_pem: request.csr_pem.clone(),

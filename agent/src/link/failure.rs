@@ -35,8 +35,8 @@ impl From<Problem> for Failure {
 }
 
 impl Failure {
-    pub fn of_transport(endpoint: &str, error: &tonic::transport::Error) -> Self {
-        let problem = of_source(error).unwrap_or_else(|| unreachable(&error.to_string()));
+    pub fn from_transport(endpoint: &str, error: &tonic::transport::Error) -> Self {
+        let problem = source_problem(error).unwrap_or_else(|| unreachable(&error.to_string()));
         let busy = problem.code == BUSY;
         Failure {
             problem: problem.at(endpoint),
@@ -45,8 +45,8 @@ impl Failure {
         }
     }
 
-    pub fn of_status(endpoint: &str, status: &Status) -> Self {
-        let from_source = status.source().and_then(of_source);
+    pub fn from_status(endpoint: &str, status: &Status) -> Self {
+        let from_source = status.source().and_then(source_problem);
         let retry_after = status
             .metadata()
             .get(RETRY_AFTER)
@@ -54,7 +54,9 @@ impl Failure {
             .and_then(|value| value.parse().ok())
             .map(Duration::from_millis);
         Failure {
-            problem: from_source.unwrap_or_else(|| of_code(status)).at(endpoint),
+            problem: from_source
+                .unwrap_or_else(|| code_problem(status))
+                .at(endpoint),
             retry_after,
             retry_within: None,
         }
@@ -69,7 +71,7 @@ impl Failure {
     }
 }
 
-fn of_code(status: &Status) -> Problem {
+fn code_problem(status: &Status) -> Problem {
     let code = match status.code() {
         Code::Unauthenticated => "not-authenticated",
         Code::PermissionDenied => "not-permitted",
@@ -103,9 +105,9 @@ pub fn details(status: &Status) -> Problem {
     Problem::decode(status.details()).unwrap_or_default()
 }
 
-fn of_source(error: &(dyn Error + 'static)) -> Option<Problem> {
+fn source_problem(error: &(dyn Error + 'static)) -> Option<Problem> {
     if let Some(tls) = find::<TlsError>(error) {
-        return Some(of_tls(tls));
+        return Some(tls_problem(tls));
     }
     find::<io::Error>(error).map(|io| {
         let problem = unreachable(&io.to_string());
@@ -145,7 +147,7 @@ fn find<'a, T: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a 
     None
 }
 
-fn of_tls(error: &TlsError) -> Problem {
+fn tls_problem(error: &TlsError) -> Problem {
     let problem = |code, what: &str| Problem::new(code, what).because(error.to_string());
     if let TlsError::AlertReceived(alert) = error {
         if *alert == AlertDescription::InternalError {
@@ -277,7 +279,7 @@ mod tests {
             (TlsError::HandshakeNotComplete, "tls-failed"),
         ];
         for (error, code) in table {
-            let problem = of_source(&wrapped(error)).expect("found");
+            let problem = source_problem(&wrapped(error)).expect("found");
             assert_eq!(problem.code, code);
         }
     }
@@ -285,7 +287,7 @@ mod tests {
     #[test]
     fn a_refused_connection_has_a_cause() {
         let refused = io::Error::from(io::ErrorKind::ConnectionRefused);
-        let problem = of_source(&refused).expect("found");
+        let problem = source_problem(&refused).expect("found");
         assert_eq!(problem.code, "coordinator-unreachable");
         assert!(problem.cause.contains("nothing listens"));
     }
@@ -296,12 +298,12 @@ mod tests {
         status
             .metadata_mut()
             .insert(RETRY_AFTER, "1500".parse().expect("value"));
-        let failure = Failure::of_status("x:1", &status);
+        let failure = Failure::from_status("x:1", &status);
         assert_eq!(failure.retry_after, Some(Duration::from_millis(1500)));
         assert_eq!(failure.problem.code, "coordinator-busy");
         status
             .metadata_mut()
             .insert(RETRY_AFTER, "soon".parse().expect("value"));
-        assert_eq!(Failure::of_status("x:1", &status).retry_after, None);
+        assert_eq!(Failure::from_status("x:1", &status).retry_after, None);
     }
 }

@@ -21,12 +21,12 @@ pub(super) struct Established {
     pub welcome: Welcome,
 }
 
-pub(super) async fn greet<H: Handler>(
+pub(super) async fn exchange_hello<H: Handler>(
     link: &Link<H>,
     endpoint: &str,
     channel: Channel,
 ) -> Result<Established, Failure> {
-    let failed = |status: tonic::Status| Failure::of_status(endpoint, &status);
+    let failed = |status: tonic::Status| Failure::from_status(endpoint, &status);
     let (sender, receiver) = mpsc::channel(SEND_QUEUE);
     let hello = wrap(FromAgent::Hello(link.handler.hello()));
     sender

@@ -16,7 +16,7 @@ enum Source {
     Pod(&'static str),
 }
 
-pub fn answer(paths: Paths, outbox: Arc<Outbox>, query: LogQuery) {
+pub fn respond(paths: Paths, outbox: Arc<Outbox>, query: LogQuery) {
     let permit = READERS.try_acquire();
     tokio::spawn(async move {
         let page = match &permit {
@@ -29,7 +29,7 @@ pub fn answer(paths: Paths, outbox: Arc<Outbox>, query: LogQuery) {
         outbox.logs(LogReply {
             id: query.id,
             problem: page.as_ref().err().cloned(),
-            page: page.ok().map(wire),
+            page: page.ok().map(to_proto),
         });
     });
 }
@@ -128,7 +128,7 @@ fn absent(what: String) -> Problem {
         .next("quorate nodes shows the role of each node")
 }
 
-fn wire(page: Page) -> LogPage {
+fn to_proto(page: Page) -> LogPage {
     let lines = page.lines.into_iter().map(|line| LogLine {
         unix_ms: line.unix_ms,
         text: line.text,

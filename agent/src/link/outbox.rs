@@ -10,16 +10,16 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
 /// The most responses that may wait for a slow link. A dropped result is sent again from the journal.
-const MAX_ANSWERS: usize = 256;
+const MAX_RESPONSES: usize = 256;
 
 #[derive(Default)]
 pub struct Outbox {
-    waiting: Mutex<Waiting>,
+    state: Mutex<QueueState>,
     wake: Notify,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct QueueState {
     open: bool,
     messages: VecDeque<Message>,
     progress: usize,
@@ -28,11 +28,11 @@ struct Waiting {
 
 impl Outbox {
     pub fn accepted(&self, id: &str) {
-        self.answer(Message::Accepted(OrderAccepted { id: id.to_owned() }));
+        self.push_response(Message::Accepted(OrderAccepted { id: id.to_owned() }));
     }
 
     pub fn done(&self, done: OrderDone) {
-        self.answer(Message::Done(Box::new(done)));
+        self.push_response(Message::Done(Box::new(done)));
     }
 
     /// Replies are large, so only a few are queued. The coordinator gives up on a query that gets no reply.
@@ -40,7 +40,7 @@ impl Outbox {
         let is_reply = |message: &&Message| matches!(message, Message::LogReply(_));
         let waiting = self.lock().messages.iter().filter(is_reply).count();
         if waiting < LOG_READERS {
-            self.answer(Message::LogReply(Box::new(reply)));
+            self.push_response(Message::LogReply(Box::new(reply)));
         }
     }
 
@@ -66,13 +66,13 @@ impl Outbox {
     pub fn open(&self) {
         let mut waiting = self.lock();
         waiting.open = true;
-        waiting.drop_answers();
+        waiting.drop_responses();
     }
 
     pub fn close(&self) {
         let mut waiting = self.lock();
         waiting.open = false;
-        waiting.drop_answers();
+        waiting.drop_responses();
     }
 
     /// Returns immediately if something is already queued.
@@ -93,22 +93,22 @@ impl Outbox {
         (taken, report)
     }
 
-    fn answer(&self, message: Message) {
+    fn push_response(&self, message: Message) {
         let mut waiting = self.lock();
-        if waiting.open && waiting.messages.len() - waiting.progress < MAX_ANSWERS {
+        if waiting.open && waiting.messages.len() - waiting.progress < MAX_RESPONSES {
             waiting.messages.push_back(message);
             drop(waiting);
             self.wake.notify_one();
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, QueueState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Waiting {
-    fn drop_answers(&mut self) {
+impl QueueState {
+    fn drop_responses(&mut self) {
         self.messages.retain(is_progress);
     }
 

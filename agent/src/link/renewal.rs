@@ -4,8 +4,8 @@
 use super::dial;
 use super::failure::Failure;
 use crate::paths::Paths;
-use crate::state::identity::{AgentIdentity, Granted, merge_endpoints};
-use quorate_pki::{Hot, KeyRequest, TlsMaterial};
+use crate::state::identity::{AgentIdentity, IssuedCertificate, merge_endpoints};
+use quorate_pki::{KeyRequest, Reloadable, TlsMaterial};
 use quorate_proto::v1::agent_client::AgentClient;
 use quorate_proto::v1::{Problem, RenewRequest};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub struct Renewal {
     pub paths: Paths,
     pub identity: AgentIdentity,
     /// The key and certificate that the link connects with.
-    pub material: Arc<Hot<TlsMaterial>>,
+    pub material: Arc<Reloadable<TlsMaterial>>,
     pub redial: watch::Sender<()>,
     pub announced: watch::Receiver<Vec<String>>,
 }
@@ -108,8 +108,8 @@ impl Renewal {
         Ok(())
     }
 
-    async fn request_certificate(&self, csr_pem: &str) -> Result<Granted, Problem> {
-        let (endpoint, channel) = dial::beside(&self.identity)
+    async fn request_certificate(&self, csr_pem: &str) -> Result<IssuedCertificate, Problem> {
+        let (endpoint, channel) = dial::side_channel(&self.identity)
             .await
             .map_err(|failure| failure.problem)?;
         let request = RenewRequest {
@@ -118,9 +118,9 @@ impl Renewal {
         let answer = AgentClient::new(channel)
             .renew(request)
             .await
-            .map_err(|status| Failure::of_status(&endpoint, &status).problem)?
+            .map_err(|status| Failure::from_status(&endpoint, &status).problem)?
             .into_inner();
-        Ok(Granted {
+        Ok(IssuedCertificate {
             certificate_pem: answer.certificate_pem,
             ca_bundle_pem: answer.ca_bundle_pem,
         })

@@ -1,12 +1,12 @@
 //! Runs one session with the coordinator, from the hello until either side ends it.
 
 use super::failure::Failure;
-use super::handshake::{Established, ended, greet, wrap};
+use super::handshake::{Established, ended, exchange_hello, wrap};
 use super::report_delta::SentCertificates;
-use super::{End, Handler, Link, LinkState, logs, supersede};
+use super::{Handler, Link, LinkState, SessionEnd, logs, supersede};
 use crate::host::boot_clock;
 use crate::host::clock::now_ms;
-use quorate_proto::limits::{HEARTBEAT_SECONDS, REPORT_AT_REST_MS};
+use quorate_proto::limits::{HEARTBEAT_SECONDS, IDLE_REPORT_MS};
 use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::coordinator_message::Message as ToAgent;
 use quorate_proto::v1::{
@@ -95,10 +95,10 @@ pub(super) async fn run<H: Handler>(
     channel: Channel,
     mut signals: Signals<'_>,
     welcomed: &mut Option<(Instant, Welcome)>,
-) -> End {
+) -> SessionEnd {
     let opened = tokio::select! {
-        () = signals.stop.cancelled() => return End::Stopped,
-        opened = timeout(WELCOME_TIMEOUT, greet(link, endpoint, channel)) => opened,
+        () = signals.stop.cancelled() => return SessionEnd::Stopped,
+        opened = timeout(WELCOME_TIMEOUT, exchange_hello(link, endpoint, channel)) => opened,
     };
     let Established {
         sender,
@@ -106,12 +106,12 @@ pub(super) async fn run<H: Handler>(
         welcome,
     } = match opened {
         Ok(Ok(opened)) => opened,
-        Ok(Err(failure)) => return End::Failed(failure),
-        Err(_) => return End::Failed(welcome_timeout(endpoint).into()),
+        Ok(Err(failure)) => return SessionEnd::Failed(failure),
+        Err(_) => return SessionEnd::Failed(welcome_timeout(endpoint).into()),
     };
     let before = link.handler.hello().highest_epoch;
     if let Err(problem) = link.handler.welcome(&welcome) {
-        return End::Failed(problem.at(endpoint).into());
+        return SessionEnd::Failed(problem.at(endpoint).into());
     }
     if supersede::was_restored(before, welcome.epoch) {
         tokio::spawn(supersede::notify_others(
@@ -143,11 +143,11 @@ pub(super) async fn run<H: Handler>(
         ready: VecDeque::from([FromAgent::Features(Features {
             logs: link.logs.is_some(),
         })]),
-        heartbeat: every(Duration::from_secs(u64::from(heartbeat))),
-        report: every(Duration::from_millis(u64::from(REPORT_AT_REST_MS))),
+        heartbeat: ticker(Duration::from_secs(u64::from(heartbeat))),
+        report: ticker(Duration::from_millis(u64::from(IDLE_REPORT_MS))),
         welcomed_ms: heartbeat.saturating_mul(1_000),
         pace: Pace {
-            report_ms: REPORT_AT_REST_MS,
+            report_ms: IDLE_REPORT_MS,
             heartbeat_ms: heartbeat.saturating_mul(1_000),
             ..Pace::default()
         },
@@ -167,24 +167,26 @@ pub(super) async fn run<H: Handler>(
 }
 
 impl<H: Handler> Session<'_, H> {
-    async fn serve(&mut self, endpoint: &str, signals: &mut Signals<'_>) -> End {
+    async fn serve(&mut self, endpoint: &str, signals: &mut Signals<'_>) -> SessionEnd {
         loop {
             let ended = match self.next(signals).await {
                 Event::Stop => {
-                    self.say_goodbye("the agent is stopping").await;
-                    Some(End::Stopped)
+                    self.send_goodbye("the agent is stopping").await;
+                    Some(SessionEnd::Stopped)
                 }
                 Event::Redial => {
-                    self.say_goodbye("the certificate was renewed").await;
-                    Some(End::Redial)
+                    self.send_goodbye("the certificate was renewed").await;
+                    Some(SessionEnd::Redial)
                 }
                 Event::Received(received) => match *received {
                     Ok(Some(message)) => self.receive(message),
                     // A broken connection can look like a clean close. Only a goodbye counts as clean.
-                    Ok(None) => Some(End::Failed(ended(endpoint).into())),
-                    Err(status) => Some(End::Failed(Failure::of_status(endpoint, &status))),
+                    Ok(None) => Some(SessionEnd::Failed(ended(endpoint).into())),
+                    Err(status) => {
+                        Some(SessionEnd::Failed(Failure::from_status(endpoint, &status)))
+                    }
                 },
-                Event::Room(Err(_)) => Some(End::Failed(ended(endpoint).into())),
+                Event::Room(Err(_)) => Some(SessionEnd::Failed(ended(endpoint).into())),
                 Event::Room(Ok(permit)) => {
                     if let Some(message) = self.ready.pop_front() {
                         permit.send(wrap(message));
@@ -196,7 +198,7 @@ impl<H: Handler> Session<'_, H> {
                     None
                 }
                 Event::Heartbeat => {
-                    self.beat();
+                    self.send_heartbeat();
                     None
                 }
                 Event::Report => {
@@ -216,7 +218,7 @@ impl<H: Handler> Session<'_, H> {
 
     async fn next(&mut self, signals: &mut Signals<'_>) -> Event {
         // A full queue means that the network is slow, so produce no more messages.
-        let room = self.room() > 0;
+        let room = self.free_capacity() > 0;
         tokio::select! {
             () = signals.stop.cancelled() => Event::Stop,
             () = redial_requested(&mut signals.redial) => Event::Redial,
@@ -229,12 +231,12 @@ impl<H: Handler> Session<'_, H> {
         }
     }
 
-    fn room(&self) -> usize {
+    fn free_capacity(&self) -> usize {
         READY_QUEUE.saturating_sub(self.ready.len())
     }
 
     fn take_from_outbox(&mut self) {
-        let (mut messages, report) = self.link.outbox.take(self.room());
+        let (mut messages, report) = self.link.outbox.take(self.free_capacity());
         for message in &mut messages {
             if let FromAgent::Done(done) = message {
                 done.report = self.reports + 1;
@@ -259,16 +261,16 @@ impl<H: Handler> Session<'_, H> {
         }
     }
 
-    fn receive(&mut self, message: CoordinatorMessage) -> Option<End> {
+    fn receive(&mut self, message: CoordinatorMessage) -> Option<SessionEnd> {
         match message.message {
             Some(ToAgent::Delivery(delivery)) => self.link.handler.deliver(*delivery),
             Some(ToAgent::Acknowledge(done)) => self.link.handler.acknowledge(&done.id),
             Some(ToAgent::Cancel(order)) => self.link.handler.cancel(&order.id),
             Some(ToAgent::Pace(pace)) => {
-                let report_ms = bounded(pace.report_ms, REPORT_AT_REST_MS, REPORT_RANGE_MS);
+                let report_ms = bounded(pace.report_ms, IDLE_REPORT_MS, REPORT_RANGE_MS);
                 let mut watch = pace.watch;
                 watch.truncate(MAX_WATCHED);
-                self.report = every(Duration::from_millis(u64::from(report_ms)));
+                self.report = ticker(Duration::from_millis(u64::from(report_ms)));
                 let mut suspects = pace.suspects;
                 suspects.truncate(MAX_SUSPECTS);
                 let heartbeat_ms = match pace.heartbeat_ms {
@@ -276,7 +278,7 @@ impl<H: Handler> Session<'_, H> {
                     requested => bounded(requested, requested, HEARTBEAT_RANGE_MS),
                 };
                 if heartbeat_ms != self.pace.heartbeat_ms {
-                    self.heartbeat = every(Duration::from_millis(heartbeat_ms.into()));
+                    self.heartbeat = ticker(Duration::from_millis(heartbeat_ms.into()));
                 }
                 if let Some(isolation) = &pace.isolation {
                     self.link.handler.isolation(isolation);
@@ -291,11 +293,11 @@ impl<H: Handler> Session<'_, H> {
             }
             Some(ToAgent::LogQuery(query)) => {
                 if let Some(paths) = &self.link.logs {
-                    logs::answer(paths.clone(), self.link.outbox.clone(), query);
+                    logs::respond(paths.clone(), self.link.outbox.clone(), query);
                 }
             }
-            Some(ToAgent::Heard(beat)) => self.heard(beat.sequence),
-            Some(ToAgent::Goodbye(goodbye)) => return Some(End::Goodbye(goodbye)),
+            Some(ToAgent::Heard(beat)) => self.ack_heartbeat(beat.sequence),
+            Some(ToAgent::Goodbye(goodbye)) => return Some(SessionEnd::Goodbye(goodbye)),
             // Ignore a second welcome, and messages that only a newer version understands.
             Some(ToAgent::Welcome(_)) | None => {}
         }
@@ -303,7 +305,7 @@ impl<H: Handler> Session<'_, H> {
     }
 
     /// Acknowledges this heartbeat and all earlier ones, which were sent on the same stream.
-    fn heard(&mut self, sequence: u64) {
+    fn ack_heartbeat(&mut self, sequence: u64) {
         while let Some((sent, at_ms)) = self.pending_heartbeats.front().copied() {
             if sent > sequence {
                 return;
@@ -313,7 +315,7 @@ impl<H: Handler> Session<'_, H> {
         }
     }
 
-    fn beat(&mut self) {
+    fn send_heartbeat(&mut self) {
         self.heartbeats += 1;
         if self.pending_heartbeats.len() >= MAX_PENDING_HEARTBEATS {
             self.pending_heartbeats.pop_front();
@@ -360,7 +362,7 @@ impl<H: Handler> Session<'_, H> {
         }));
     }
 
-    async fn say_goodbye(&mut self, reason: &str) {
+    async fn send_goodbye(&mut self, reason: &str) {
         let goodbye = wrap(FromAgent::Goodbye(Goodbye {
             reason: reason.to_owned(),
             return_within_ms: 0,
@@ -395,7 +397,7 @@ async fn redial_requested(redial: &mut watch::Receiver<()>) {
     }
 }
 
-fn every(period: Duration) -> Interval {
+fn ticker(period: Duration) -> Interval {
     let mut interval = tokio::time::interval(period);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
     interval

@@ -39,16 +39,16 @@ impl Target {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Content {
+pub enum ContentType {
     Json,
     MergePatch,
 }
 
-impl Content {
+impl ContentType {
     fn header(self) -> &'static str {
         match self {
-            Content::Json => "application/json",
-            Content::MergePatch => "application/merge-patch+json",
+            ContentType::Json => "application/json",
+            ContentType::MergePatch => "application/merge-patch+json",
         }
     }
 }
@@ -58,7 +58,7 @@ pub struct Call<'a> {
     pub method: Method,
     pub path: &'a str,
     pub accept: &'a str,
-    pub body: Option<(Content, Bytes)>,
+    pub body: Option<(ContentType, Bytes)>,
 }
 
 impl<'a> Call<'a> {
@@ -73,12 +73,12 @@ impl<'a> Call<'a> {
 }
 
 #[derive(Debug)]
-pub struct Answer {
+pub struct Response {
     pub status: u16,
     pub body: Bytes,
 }
 
-impl Answer {
+impl Response {
     pub fn success(&self) -> bool {
         (200..300).contains(&self.status)
     }
@@ -105,13 +105,13 @@ impl Connection {
                 .connect(name, tcp)
                 .await
                 .map_err(|error| unreachable(&url, &error.to_string()))?;
-            Self::over(tls, authority(&target.host, target.port)).await
+            Self::from_stream(tls, authority(&target.host, target.port)).await
         };
         with_timeout(&url, within, work).await
     }
 
     /// Uses an existing stream. `authority` is the value of the Host header.
-    pub async fn over<S>(stream: S, authority: String) -> Result<Self, Problem>
+    pub async fn from_stream<S>(stream: S, authority: String) -> Result<Self, Problem>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
@@ -125,11 +125,11 @@ impl Connection {
 
     /// Any HTTP status is a success here. A 429 with `Retry-After` means that the request was not processed, so it is sent again after that
     /// delay, for as long as `within` allows.
-    pub async fn call(&mut self, call: Call<'_>, within: Duration) -> Result<Answer, Problem> {
+    pub async fn call(&mut self, call: Call<'_>, within: Duration) -> Result<Response, Problem> {
         let end = Instant::now() + within;
         let mut left = within;
         loop {
-            let (answer, retry_after) = self.once(call.clone(), left).await?;
+            let (answer, retry_after) = self.call_once(call.clone(), left).await?;
             left = end.saturating_duration_since(Instant::now());
             match retry_after.filter(|delay| answer.status == 429 && *delay < left) {
                 Some(delay) => {
@@ -141,11 +141,11 @@ impl Connection {
         }
     }
 
-    async fn once(
+    async fn call_once(
         &mut self,
         call: Call<'_>,
         within: Duration,
-    ) -> Result<(Answer, Option<Duration>), Problem> {
+    ) -> Result<(Response, Option<Duration>), Problem> {
         let place = format!("{} {}{}", call.method, self.authority, call.path);
         let mut request = Request::builder()
             .method(call.method)
@@ -181,7 +181,7 @@ impl Connection {
                     false => unreachable(&place, &error.to_string()),
                 })?
                 .to_bytes();
-            Ok((Answer { status, body }, retry_after))
+            Ok((Response { status, body }, retry_after))
         };
         with_timeout(&place, within, work).await
     }
@@ -193,19 +193,19 @@ pub async fn plain_get(
     port: u16,
     path: &str,
     within: Duration,
-) -> Result<Answer, Problem> {
+) -> Result<Response, Problem> {
     #[cfg(test)]
     if let Some(body) = crate::host::fault_injection::server(port, path) {
         return body
             .map(Bytes::from)
-            .map(|body| Answer { status: 200, body });
+            .map(|body| Response { status: 200, body });
     }
     let place = format!("http://{}{path}", authority(host, port));
     let work = async {
         let tcp = TcpStream::connect((host, port))
             .await
             .map_err(|error| unreachable(&place, &error.to_string()))?;
-        let mut connection = Connection::over(tcp, authority(host, port)).await?;
+        let mut connection = Connection::from_stream(tcp, authority(host, port)).await?;
         connection.call(Call::get(path), within).await
     };
     with_timeout(&place, within, work).await
@@ -280,7 +280,9 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let stream = TcpStream::connect(address).await.unwrap();
-        let mut connection = Connection::over(stream, address.to_string()).await.unwrap();
+        let mut connection = Connection::from_stream(stream, address.to_string())
+            .await
+            .unwrap();
         drop(listener.accept().await.unwrap());
         let call = connection.call(Call::get("/x"), Duration::from_secs(5));
         let problem = call.await.unwrap_err();

@@ -10,7 +10,7 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Kills connections with this port at either end. `ss` runs in its own unit, because the daemon may not close other programs' sockets.
-pub async fn end_connections(peer: IpAddr, port: u16) -> Result<(), Problem> {
+pub async fn kill_connections(peer: IpAddr, port: u16) -> Result<(), Problem> {
     Tool::new("systemd-run")
         .args(["--quiet", "--no-ask-password", "--wait", "--collect"])
         .arg("--description=quorate ends connections with a lost machine")

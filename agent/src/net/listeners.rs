@@ -8,10 +8,10 @@ use std::fs;
 pub const HAPROXY: &str = "haproxy (";
 
 /// Maps each port to the inode of its listening socket.
-pub type Listening = BTreeMap<u16, u64>;
+pub type ListeningPorts = BTreeMap<u16, u64>;
 
 /// Returns a function that describes the process listening on a port.
-pub fn holders(paths: &Paths) -> impl Fn(u16) -> Option<String> {
+pub fn port_owners(paths: &Paths) -> impl Fn(u16) -> Option<String> {
     let listening = ["/proc/net/tcp", "/proc/net/tcp6"]
         .map(|table| fs::read_to_string(paths.at(table)).unwrap_or_default())
         .concat();
@@ -23,7 +23,7 @@ pub fn holders(paths: &Paths) -> impl Fn(u16) -> Option<String> {
 }
 
 /// Parses the columns `sl local_address rem_address st ... uid timeout inode`. State 0A is LISTEN.
-pub fn parse(table: &str) -> Listening {
+pub fn parse(table: &str) -> ListeningPorts {
     table
         .lines()
         .filter_map(|line| {
@@ -72,7 +72,7 @@ mod tests {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("listener");
         let port = listener.local_addr().expect("address").port();
         let paths = Paths::default();
-        let owner = holders(&paths)(port).expect("listening");
+        let owner = port_owners(&paths)(port).expect("listening");
         assert!(
             owner.ends_with(&format!("(process {})", std::process::id())),
             "{owner}"

@@ -1,7 +1,7 @@
 //! Reads the certificate that a server presents in a TLS handshake.
 
 use super::http::authority;
-use quorate_pki::{CertificateInfo, inspect_der, look_config};
+use quorate_pki::{CertificateInfo, capture_config, inspect_der};
 use quorate_proto::v1::{Problem, ServingCertificate};
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
@@ -14,33 +14,37 @@ use tokio_rustls::TlsConnector;
 
 /// The certificate that a server presented. It has not been verified.
 #[derive(Clone, Debug)]
-pub struct Served {
+pub struct ServedCertificate {
     pub der: Vec<u8>,
     pub info: CertificateInfo,
 }
 
 /// Accepts any server certificate and sends no client certificate. `name` is used only for SNI.
-pub async fn look(address: SocketAddr, name: &str, within: Duration) -> Result<Served, Problem> {
-    look_as(None, address, name, within).await
+pub async fn probe(
+    address: SocketAddr,
+    name: &str,
+    within: Duration,
+) -> Result<ServedCertificate, Problem> {
+    probe_as(None, address, name, within).await
 }
 
 /// Like [`look`], but sends this client's certificate.
-pub async fn look_as(
+pub async fn probe_as(
     client: Option<&ClientConfig>,
     address: SocketAddr,
     name: &str,
     within: Duration,
-) -> Result<Served, Problem> {
+) -> Result<ServedCertificate, Problem> {
     #[cfg(test)]
     if let Some(pem) = crate::host::fault_injection::server(address.port(), "handshake") {
         let info = crate::host::key_pair::first_certificate(&pem?).expect("a certificate");
-        return Ok(Served { der: vec![], info });
+        return Ok(ServedCertificate { der: vec![], info });
     }
     let place = authority(&address.ip().to_string(), address.port());
     let fail = |cause: String| {
         Problem::new("no-handshake", format!("TLS handshake failed: {cause}")).at(&place)
     };
-    let (mut config, presented) = look_config().map_err(|error| fail(error.to_string()))?;
+    let (mut config, presented) = capture_config().map_err(|error| fail(error.to_string()))?;
     if let Some(client) = client {
         config.client_auth_cert_resolver = Arc::clone(&client.client_auth_cert_resolver);
     }
@@ -60,7 +64,7 @@ pub async fn look_as(
     match (presented.certificate(), outcome) {
         (Some(der), _) => {
             let info = inspect_der(&der).map_err(|error| fail(error.to_string()))?;
-            Ok(Served { der, info })
+            Ok(ServedCertificate { der, info })
         }
         (None, Err(cause)) => Err(fail(cause)),
         (None, Ok(())) => Err(fail("the server presented no certificate".to_owned())),
@@ -68,7 +72,7 @@ pub async fn look_as(
 }
 
 /// Converts the certificate for a report.
-pub fn reported(info: &CertificateInfo) -> ServingCertificate {
+pub fn to_proto(info: &CertificateInfo) -> ServingCertificate {
     ServingCertificate {
         names: info.names.iter().map(ToString::to_string).collect(),
         fingerprint: info.fingerprint.clone(),

@@ -14,7 +14,7 @@ use tokio::net::TcpSocket;
 use tokio::time::timeout;
 
 /// A hold expires after this long. The clients and health checks of etcd and Kubernetes wait for at least two seconds.
-pub const LONGEST: Duration = Duration::from_millis(1000);
+pub const MAX_HOLD: Duration = Duration::from_millis(1000);
 /// The action that needs the hold must start within this time. It has the rest of [`LONGEST`] to finish.
 const START_WINDOW: Duration = Duration::from_millis(700);
 /// The renewal interval of a hold. It leaves a busy machine the rest of [`LONGEST`] to run nft.
@@ -36,7 +36,7 @@ const NFT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A state that a machine signals to its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sign {
+pub enum PeerSignal {
     /// The machine is waiting for [`Sign::Call`].
     Ready,
     /// All machines must hold their clients now.
@@ -45,18 +45,18 @@ pub enum Sign {
     Holds,
 }
 
-impl Sign {
+impl PeerSignal {
     /// Privileged ports that no service uses.
     const fn port(self) -> u16 {
         match self {
-            Sign::Ready => 377,
-            Sign::Call => 378,
-            Sign::Holds => 379,
+            PeerSignal::Ready => 377,
+            PeerSignal::Call => 378,
+            PeerSignal::Holds => 379,
         }
     }
 
     /// Whether the machine shows this sign. A machine whose service is down also refuses the connection, and has no clients to hold.
-    pub async fn is_shown(self, at: SocketAddr) -> bool {
+    pub async fn is_raised(self, at: SocketAddr) -> bool {
         let work = async {
             let (socket, any) = match at {
                 SocketAddr::V4(_) => (TcpSocket::new_v4()?, IpAddr::from(Ipv4Addr::UNSPECIFIED)),
@@ -77,12 +77,12 @@ impl Sign {
 
 /// What the service does while its clients are held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Service {
+pub enum ServiceMode {
     /// New connections are accepted, because a dropped SYN is retransmitted only after a second.
     Pauses,
     /// New connections are refused, so that clients fail over at once. Acknowledgements pass, or the service could not send its last
     /// responses. Loopback clients are not held, because etcd may wait for them to disconnect before it notifies the others.
-    Ends,
+    Stops,
 }
 
 /// The nftables rules for one port. Initially no client is held and no sign is shown.
@@ -97,18 +97,18 @@ pub struct Hold {
 
 impl Gate {
     /// Installs the rules, replacing any that an earlier gate left.
-    pub async fn open(port: u16, service: Service) -> Result<Self, Problem> {
+    pub async fn open(port: u16, service: ServiceMode) -> Result<Self, Problem> {
         nft(&table(service)).await?;
         Ok(Gate { port })
     }
 
-    pub async fn show(&self, sign: Sign, lasts: Duration) -> Result<(), Problem> {
-        nft(&shows(self.port, sign, lasts)).await
+    pub async fn raise(&self, sign: PeerSignal, lasts: Duration) -> Result<(), Problem> {
+        nft(&signal_script(self.port, sign, lasts)).await
     }
 
     pub async fn hold(&self) -> Result<Hold, Problem> {
         let since = Instant::now();
-        nft(&holds(self.port)).await?;
+        nft(&hold_script(self.port)).await?;
         Ok(Hold { since })
     }
 
@@ -116,7 +116,7 @@ impl Gate {
     pub async fn keep_holding(&self) -> Infallible {
         loop {
             tokio::time::sleep(RENEW_INTERVAL).await;
-            if let Err(problem) = nft(&format!("{RELEASE}{}", holds(self.port))).await {
+            if let Err(problem) = nft(&format!("{RELEASE}{}", hold_script(self.port))).await {
                 tracing::warn!(%problem, "cannot renew the traffic pause; it may end early");
             }
         }
@@ -138,16 +138,16 @@ impl Hold {
     }
 
     /// Whether the action that needs the hold may still start.
-    pub fn lasts(&self) -> bool {
+    pub fn can_start(&self) -> bool {
         self.elapsed() < START_WINDOW
     }
 
-    pub fn over(&self) -> bool {
-        self.elapsed() >= LONGEST
+    pub fn is_expired(&self) -> bool {
+        self.elapsed() >= MAX_HOLD
     }
 
     /// How much longer peers may rely on the hold.
-    pub fn rest(&self) -> Duration {
+    pub fn remaining(&self) -> Duration {
         START_WINDOW.saturating_sub(self.elapsed())
     }
 }
@@ -156,12 +156,13 @@ const CLOSE: &str = "add table inet quorate\ndelete table inet quorate\n";
 const RELEASE: &str = "flush set inet quorate held\nflush set inet quorate shown\n";
 
 /// nft applies each script as one atomic transaction.
-fn table(service: Service) -> String {
-    let signs = [Sign::Ready, Sign::Call, Sign::Holds].map(|sign| sign.port().to_string());
+fn table(service: ServiceMode) -> String {
+    let signs = [PeerSignal::Ready, PeerSignal::Call, PeerSignal::Holds]
+        .map(|sign| sign.port().to_string());
     let signs = signs.join(", ");
     let [four, six] = EXEMPT;
     let (four, port, six) = (four.ip(), six.port(), six.ip());
-    let not_held = not_held(service).join("\n        ");
+    let not_held = exemptions(service).join("\n        ");
     format!(
         "{CLOSE}\
 table inet quorate {{
@@ -180,11 +181,11 @@ table inet quorate {{
     )
 }
 
-fn not_held(service: Service) -> Vec<String> {
+fn exemptions(service: ServiceMode) -> Vec<String> {
     const NEW: &str = "tcp flags & (syn | ack) == syn";
     match service {
-        Service::Pauses => vec![format!("{NEW} accept")],
-        Service::Ends => vec![
+        ServiceMode::Pauses => vec![format!("{NEW} accept")],
+        ServiceMode::Stops => vec![
             "ip daddr 127.0.0.0/8 accept".to_owned(),
             "ip6 daddr ::1 accept".to_owned(),
             format!("tcp dport @held {NEW} reject with tcp reset"),
@@ -194,12 +195,12 @@ fn not_held(service: Service) -> Vec<String> {
     }
 }
 
-fn holds(port: u16) -> String {
-    let longest = LONGEST.as_millis();
+fn hold_script(port: u16) -> String {
+    let longest = MAX_HOLD.as_millis();
     format!("add element inet quorate held {{ {port} timeout {longest}ms }}\n")
 }
 
-fn shows(port: u16, sign: Sign, lasts: Duration) -> String {
+fn signal_script(port: u16, sign: PeerSignal, lasts: Duration) -> String {
     let (sign, millis) = (sign.port(), lasts.as_millis().max(1));
     format!("add element inet quorate shown {{ {port} . {sign} timeout {millis}ms }}\n")
 }
@@ -221,7 +222,7 @@ pub(crate) mod tests {
     #[test]
     pub fn the_kernel_ends_every_hold() {
         // Every drop or reject rule must depend on a set whose elements expire.
-        for table in [Service::Pauses, Service::Ends].map(table) {
+        for table in [ServiceMode::Pauses, ServiceMode::Stops].map(table) {
             assert_eq!(rules(&table, "drop"), ["tcp dport @held drop"]);
             for rule in rules(&table, "reject") {
                 let sets = ["tcp dport . tcp sport @shown ", "tcp dport @held "];
@@ -234,23 +235,23 @@ pub(crate) mod tests {
             assert!(table.starts_with(CLOSE), "an earlier table stays: {table}");
         }
         assert_eq!(
-            holds(2379),
+            hold_script(2379),
             "add element inet quorate held { 2379 timeout 1000ms }\n"
         );
         assert_eq!(
-            shows(2379, Sign::Holds, START_WINDOW),
+            signal_script(2379, PeerSignal::Holds, START_WINDOW),
             "add element inet quorate shown { 2379 . 379 timeout 700ms }\n"
         );
         let own = [
             "ip saddr 127.0.23.79 accept",
             "ip6 saddr ::1 tcp sport 376 accept",
         ];
-        assert_eq!(rules(&table(Service::Pauses), "saddr"), own);
-        let none = shows(1, Sign::Call, Duration::ZERO);
+        assert_eq!(rules(&table(ServiceMode::Pauses), "saddr"), own);
+        let none = signal_script(1, PeerSignal::Call, Duration::ZERO);
         assert!(
             none.contains("timeout 1ms"),
             "a zero timeout never expires: {none}"
         );
-        assert!(START_WINDOW < LONGEST);
+        assert!(START_WINDOW < MAX_HOLD);
     }
 }

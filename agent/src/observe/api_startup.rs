@@ -1,7 +1,7 @@
 //! Keeps a starting API server from delaying the report. It accepts connections for seconds before it answers, and joins wait for the
 //! etcd part of the same report. After a failed call, it therefore has to pass a short handshake before it is called again.
 
-use super::kube::LIMIT;
+use super::kube::TIMEOUT;
 use crate::kube::api;
 use crate::net::http::Connection;
 use crate::paths::Paths;
@@ -46,7 +46,7 @@ impl StartupProbe {
 
 /// The timeout grows after each expiry, so that a slow machine passes eventually. It never exceeds that of a normal call.
 fn longer(timeout: Duration) -> Duration {
-    (timeout * 3 / 2).min(LIMIT)
+    (timeout * 3 / 2).min(TIMEOUT)
 }
 
 #[cfg(test)]
@@ -61,7 +61,7 @@ mod tests {
     async fn an_unresponsive_api_server_does_not_delay_the_report() {
         let api = FakeApi::start().await;
         let mut startup = StartupProbe {
-            timeout: Some(LIMIT),
+            timeout: Some(TIMEOUT),
         };
         assert_eq!(startup.probe(&api.paths).await, Ok(()));
         assert_eq!(startup.timeout, None, "no further handshake is needed");

@@ -16,13 +16,13 @@ type Stamp = (u64, i64, i64, u64);
 
 /// For each certificate file, the stamps of the file, its key and its CA, and the cached result.
 #[derive(Debug, Default)]
-pub struct Memory {
+pub struct CertificateCache {
     cached: BTreeMap<PathBuf, (Vec<Option<Stamp>>, CertificateInfo)>,
 }
 
-impl Memory {
+impl CertificateCache {
     pub fn view(&mut self, paths: &Paths) -> Vec<CertificateInfo> {
-        let sources = locations::of_node(paths);
+        let sources = locations::node_sources(paths);
         self.cached
             .retain(|path, _| sources.iter().any(|it| it.path == *path));
         sources

@@ -87,8 +87,8 @@ impl Components {
 async fn read(paths: &Paths) -> Result<Reading, Problem> {
     let mut api = Api::new(paths)?;
     Ok(Reading {
-        own: findings::of_node(&mut api, paths, &node_name(paths)?).await?,
-        cluster: findings::of_cluster(&mut api, paths).await?,
+        own: findings::check_node(&mut api, paths, &node_name(paths)?).await?,
+        cluster: findings::check_cluster(&mut api, paths).await?,
     })
 }
 

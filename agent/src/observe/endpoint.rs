@@ -10,28 +10,28 @@ mod user_kubeconfigs;
 
 use super::{Changed, etcd_address};
 use crate::etcd::EtcdAccess;
-use crate::kube::endpoint::Place;
+use crate::kube::endpoint::HostPort;
 use crate::kube::kubeconfig::split_url;
 use crate::kube::local_api_server;
 use crate::paths::Paths;
 use connections::Connections;
 use dns::DnsCache;
-use objects::Objects;
+use objects::ObjectCache;
 use quorate_proto::v1::{Carrier, CarrierKind, EndpointView, Marks, Pace, Problem};
 use user_kubeconfigs::UserKubeconfigs;
 
 /// State that is cached between reports.
 #[derive(Debug, Default)]
-pub struct Memory {
-    dials: Connections,
-    objects: Objects,
+pub struct EndpointCache {
+    connections: Connections,
+    objects: ObjectCache,
     user_kubeconfigs: UserKubeconfigs,
     resolved: DnsCache,
 }
 
-impl Memory {
-    pub fn forget_objects(&mut self) {
-        self.objects = Objects::default();
+impl EndpointCache {
+    pub fn invalidate_objects(&mut self) {
+        self.objects = ObjectCache::default();
     }
 }
 
@@ -42,7 +42,7 @@ pub async fn view(
     pace: &Pace,
     changed: Changed,
     api_probe: &Result<(), Problem>,
-    memory: &mut Memory,
+    memory: &mut EndpointCache,
 ) -> EndpointView {
     let own = local_api_server::api_server(paths);
     let local_server = own.clone().or_else(|| etcd_address(paths));
@@ -57,7 +57,7 @@ pub async fn view(
             served_certificate::view(local_server.as_ref(), etcd.flatten().as_ref()).await
         },
         memory
-            .dials
+            .connections
             .count(paths, marks, pace, local_server.as_ref()),
         memory
             .objects
@@ -82,12 +82,12 @@ pub async fn view(
 }
 
 /// The address in a reference that is supposed to follow the endpoint.
-fn followed(carrier: &Carrier) -> Option<Place> {
+fn followed(carrier: &Carrier) -> Option<HostPort> {
     let follows = carrier.kind() == CarrierKind::Follows;
     follows.then(|| split_url(&format!("https://{}", carrier.value)))?
 }
 
-fn watched(pace: &Pace) -> Vec<Place> {
+fn watched(pace: &Pace) -> Vec<HostPort> {
     let port = |port| u16::try_from(port).ok();
     pace.watch
         .iter()
@@ -104,7 +104,8 @@ mod tests {
     async fn the_kubeconfigs_of_a_prepared_control_plane_are_local() {
         // A prepared control plane has kubeconfigs but no static pods.
         let api = FakeApi::start().await;
-        let (marks, pace, mut memory) = (Marks::default(), Pace::default(), Memory::default());
+        let (marks, pace, mut memory) =
+            (Marks::default(), Pace::default(), EndpointCache::default());
         let view = view(
             &api.paths,
             &marks,

@@ -15,7 +15,7 @@ const TIMEOUT: Duration = Duration::from_millis(1500);
 pub async fn view(paths: &Paths, marks: &Marks) -> Option<EtcdView> {
     let view = match EtcdAccess::locate(paths) {
         Ok(Some(access)) => EtcdView {
-            db_quota: quota::of_member(paths),
+            db_quota: quota::local_quota(paths),
             ..view_of(&access).await
         },
         Ok(None) => EtcdView {
@@ -40,7 +40,7 @@ async fn view_of(access: &EtcdAccess) -> EtcdView {
     );
     let view = assemble(status, read.is_ok(), members.ok(), alarms.ok());
     EtcdView {
-        receives: !view.running && metrics::follows().await,
+        receives: !view.running && metrics::knows_leader().await,
         ..view
     }
 }

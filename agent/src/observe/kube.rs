@@ -4,7 +4,7 @@
 use crate::kube::kubelet_probe::kubelet_health;
 use crate::kube::objects::nodes::node_path;
 use crate::kube::{api, objects};
-use crate::net::http::{Answer, Call, Connection};
+use crate::net::http::{Call, Connection, Response};
 use crate::paths::Paths;
 use quorate_proto::v1::{KubeNode, KubeView, Marks, Problem};
 use serde_json::Value;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// The timeout for the whole view. Reporting "unknown" is better than delaying the report further.
-pub(super) const LIMIT: Duration = Duration::from_secs(2);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 /// Each NotReady reason takes one call. If more nodes than this are down, they probably share a cause.
 const MAX_REASONS: usize = 4;
 const NODES: &str = "/api/v1/nodes?includeObject=None&resourceVersion=0";
@@ -29,7 +29,7 @@ pub async fn view(
     if marks.cluster_id.is_empty() || !(control_plane || kubelet_expected) {
         return None;
     }
-    let (kubelet, api) = tokio::join!(kubelet_health(LIMIT), async {
+    let (kubelet, api) = tokio::join!(kubelet_health(TIMEOUT), async {
         match api_probe {
             Ok(()) if control_plane => api_view(paths).await,
             Ok(()) => KubeView::default(),
@@ -47,7 +47,7 @@ pub async fn view(
 
 async fn api_view(paths: &Paths) -> KubeView {
     let mut view = KubeView::default();
-    let result = timeout(LIMIT, query(paths, &mut view)).await;
+    let result = timeout(TIMEOUT, query(paths, &mut view)).await;
     let result = result.unwrap_or_else(|_| {
         Err(Problem::new(
             "no-answer",
@@ -62,13 +62,13 @@ async fn api_view(paths: &Paths) -> KubeView {
 
 /// Fills in the view. Values that were read before an error are kept.
 async fn query(paths: &Paths, view: &mut KubeView) -> Result<(), Problem> {
-    let mut connection = Connection::open(&api::target(paths)?, LIMIT).await?;
-    let ready = connection.call(Call::get("/readyz"), LIMIT).await?;
+    let mut connection = Connection::open(&api::target(paths)?, TIMEOUT).await?;
+    let ready = connection.call(Call::get("/readyz"), TIMEOUT).await?;
     if !ready.success() {
         return Err(not_ready(&ready));
     }
     view.api_ready = true;
-    let version = connection.call(Call::get("/version"), LIMIT).await?;
+    let version = connection.call(Call::get("/version"), TIMEOUT).await?;
     view.api_version = json(&version)["gitVersion"]
         .as_str()
         .unwrap_or_default()
@@ -77,7 +77,7 @@ async fn query(paths: &Paths, view: &mut KubeView) -> Result<(), Problem> {
         accept: TABLE,
         ..Call::get(NODES)
     };
-    let answer = connection.call(call, LIMIT).await?;
+    let answer = connection.call(call, TIMEOUT).await?;
     view.nodes = nodes(&json(&answer)).ok_or_else(|| {
         Problem::new(
             "nodes-unknown",
@@ -95,19 +95,19 @@ async fn query(paths: &Paths, view: &mut KubeView) -> Result<(), Problem> {
         .take(MAX_REASONS)
     {
         let answer = connection
-            .call(Call::get(&node_path(&node.name)), LIMIT)
+            .call(Call::get(&node_path(&node.name)), TIMEOUT)
             .await?;
         node.reason = reason(&json(&answer));
     }
     Ok(())
 }
 
-fn json(answer: &Answer) -> Value {
+fn json(answer: &Response) -> Value {
     serde_json::from_slice(&answer.body).unwrap_or_default()
 }
 
 /// Builds a problem that lists the failed checks of `/readyz`.
-fn not_ready(answer: &Answer) -> Problem {
+fn not_ready(answer: &Response) -> Problem {
     let text = String::from_utf8_lossy(&answer.body);
     let failed: Vec<&str> = text
         .lines()

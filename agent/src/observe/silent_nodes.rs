@@ -45,7 +45,7 @@ pub async fn fill_peers(view: &mut EtcdView, traffic: &mut PeerTraffic) {
         *traffic = PeerTraffic::default();
         return;
     }
-    if let Ok(page) = metrics::page(TIMEOUT).await {
+    if let Ok(page) = metrics::fetch_text(TIMEOUT).await {
         let silent = traffic.silent(&received(&page), Instant::now());
         let others = view.members.iter().map(|it| it.id);
         view.peers_away = others

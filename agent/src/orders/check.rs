@@ -62,13 +62,13 @@ async fn check_all(
     }
     if roles.etcd {
         findings.extend(unfinished(&cluster.name, marks));
-        findings.extend(etcd::judge(&etcd.unwrap_or_default()));
+        findings.extend(etcd::evaluate(&etcd.unwrap_or_default()));
     }
     if roles.containers && roles.etcd {
-        findings.extend(etcd::judge_pod(paths));
+        findings.extend(etcd::evaluate_pod(paths));
     }
     if roles.containers {
-        findings.extend(kube::judge(
+        findings.extend(kube::evaluate(
             &kube.unwrap_or_default(),
             &node.name,
             roles.etcd,
@@ -77,7 +77,7 @@ async fn check_all(
         crashes::add(&mut findings, causes);
     }
     if roles.load_balancer {
-        findings.extend(load_balancer::judge(balancer.as_ref()));
+        findings.extend(load_balancer::evaluate(balancer.as_ref()));
     }
     findings.extend(certificates::check(paths, SystemTime::now()));
     findings.extend(disks);

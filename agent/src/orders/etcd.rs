@@ -17,7 +17,7 @@ use quorate_proto::v1::{ClusterConfig, NodeConfig, Problem};
 use std::net::IpAddr;
 
 /// Returns the order's cluster, node and IP address. etcd cannot listen on a host name.
-fn subject(context: &Context) -> Result<(&ClusterConfig, &NodeConfig, IpAddr), Problem> {
+fn order_target(context: &Context) -> Result<(&ClusterConfig, &NodeConfig, IpAddr), Problem> {
     let (cluster, node) = (context.cluster()?, context.node()?);
     let address = context.node_address();
     let address =

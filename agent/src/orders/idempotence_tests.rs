@@ -11,7 +11,7 @@ mod objects;
 use super::{membership, snapshot};
 use crate::kube::testing::FakeApi;
 use crate::net::traffic_pause;
-use crate::runner::recover::{Found, Recovery, recover};
+use crate::runner::recover::{HostState, Recovery, recover};
 use crate::state::journal::{self, Entry};
 use Proof::{NeverRestarted, ReadOnly, Run, Test};
 use harness::{Case, RunResult, State, TestEnv, differences};
@@ -51,7 +51,7 @@ tests! {
     read_only: Preflight | TryPorts | Check | ProbeEndpoint | SendSnapshot => ReadOnly,
     drills: Measure | ReplacePod => NeverRestarted,
     change_membership: AddMember | PromoteMember | RemoveMember => Test(membership::tests::a_second_member_joins_and_leaves),
-    take_snapshot: TakeSnapshot => Test(snapshot::tests::a_members_database_is_saved_once_and_whole),
+    take_snapshot: TakeSnapshot => Test(snapshot::tests::a_snapshot_is_verified_and_saved_once),
     recover_member: RecoverMember => Test(super::etcd::tests::a_survivor_forms_a_cluster_of_one_from_its_data),
     hand_over: HandOver => Test(traffic_pause::tests::the_kernel_ends_every_hold),
     install: Install => Run(vec![
@@ -116,9 +116,9 @@ fn is_interrupted_by_a_restart(action: &Action) -> bool {
         ..Order::default()
     };
     let entry = Entry::new(order, journal::State::Running { unit: "u".into() });
-    let found = Found {
+    let found = HostState {
         unit_active: false,
-        sealed_there: true,
+        sealed_exists: true,
         now_ms: entry.at,
     };
     matches!(

@@ -13,9 +13,9 @@ use crate::context::{Context, Done, Outcome};
 use crate::host::{files, kernel, swap};
 use crate::kubeadm::user_settings::Documents;
 use crate::state::markers;
-use downloads::Fetches;
+use downloads::Downloads;
 use packages::installed::Installed;
-use packages::origin::Offer;
+use packages::origin::Available;
 use packages::required;
 use quorate_proto::v1::{
     ArtifactRef, ClusterConfig, ContainerdConfig, Distribution, Install, Problem,
@@ -25,7 +25,7 @@ use runtime::sandbox_image;
 pub async fn run(context: &Context, action: &Install) -> Done {
     let archives = images::for_role(&action.artifacts, context.node()?.member);
     match action.images_only {
-        true => images::bring(context, &archives, &mut Fetches::default()).await?,
+        true => images::ensure_imported(context, &archives, &mut Downloads::default()).await?,
         false => install_all(context, action, &archives).await?,
     }
     // The artifacts are now in containerd, dpkg and the binary directory, so the cached copies can be deleted.
@@ -53,13 +53,13 @@ async fn install_all(
     let cluster = context.cluster()?;
     let documents = Documents::of(cluster)?;
     let inventory = Inventory::make(context, action, cluster, archives).await?;
-    let mut fetches = Fetches::start(context, inventory.artifacts());
+    let mut fetches = Downloads::start(context, inventory.artifacts());
     match (&action.containerd, documents.allow_swap()) {
-        (Some(_), false) => swap::off(context).await?,
+        (Some(_), false) => swap::disable(context).await?,
         (Some(_), true) => swap::allow(context)?,
         (None, _) => {}
     }
-    packages::bring(
+    packages::ensure_installed(
         context,
         action,
         &inventory.plan,
@@ -71,12 +71,12 @@ async fn install_all(
     if cluster.distribution() == Distribution::Etcd && context.node()?.member {
         crate::etcd::version::require_installed().await?;
     }
-    binaries::bring(context, &inventory.changed_programs, &mut fetches).await?;
-    binaries::kubelet_unit(context, &inventory.programs, inventory.packaged_kubelet).await?;
+    binaries::install(context, &inventory.changed_programs, &mut fetches).await?;
+    binaries::ensure_kubelet_unit(context, &inventory.programs, inventory.packaged_kubelet).await?;
     if let Some(config) = &action.containerd {
         kernel::prepare(context, &cluster.ignore_preflight_errors).await?;
         runtime(context, config.clone(), &documents, archives).await?;
-        images::bring(context, archives, &mut fetches).await?;
+        images::ensure_imported(context, archives, &mut fetches).await?;
         verify_kubeadm_version(cluster).await?;
     }
     Ok(())
@@ -90,7 +90,7 @@ async fn runtime(
 ) -> Result<(), Problem> {
     let host = host_config::load(&context.paths)?;
     if config.sandbox_image.is_empty() {
-        let mut present = containerd::images::listed().await;
+        let mut present = containerd::images::list_or_empty().await;
         present.extend(archives.iter().flat_map(|it| it.images.iter().cloned()));
         let hosts = host.sandbox_image();
         let image = sandbox_image::image(context.cluster()?, documents, hosts.as_deref(), &present);
@@ -120,7 +120,7 @@ impl<'a> Inventory<'a> {
     ) -> Result<Self, Problem> {
         let installed = Installed::read().await?;
         let containers = action.containerd.is_some();
-        let offer = Offer {
+        let offer = Available {
             installed: &installed,
             artifacts: &action.artifacts,
             apt: action.apt.is_some(),
@@ -133,7 +133,7 @@ impl<'a> Inventory<'a> {
         let (mut programs, mut changed_programs, mut images) = Default::default();
         // Only a node with a container runtime runs any of these.
         if containers {
-            programs = binaries::chosen(action, cluster, packaged);
+            programs = binaries::select(action, cluster, packaged);
             changed_programs = binaries::changed(&context.paths, &programs).await?;
             images = images::needed(&context.paths, archives).await;
         }

@@ -6,7 +6,7 @@ mod tests;
 
 use crate::context::{Context, Done, Outcome};
 use crate::haproxy::{self, UNIT, config, diff, history, server_state, socket};
-use crate::host::backups::Series;
+use crate::host::backups::BackupKind;
 use crate::host::tool::Tool;
 use crate::host::{files, logs, service};
 use crate::net::listeners;
@@ -27,26 +27,26 @@ const MESSAGE_LINES: usize = 8;
 
 pub async fn run(context: &Context, order: &ConfigureLoadBalancer) -> Done {
     let paths = &context.paths;
-    let text = config::render(order, config::Family::of(paths))?;
+    let text = config::render(order, config::IpFamily::of(paths))?;
     let file = paths.at(haproxy::CONFIG_FILE);
     let present = files::read_optional(&file)?;
     let same = present.as_deref() == Some(text.as_bytes());
     let known = markers::load(paths)?.load_balancer == order.digest;
-    if same && known && serves(paths, order).await {
+    if same && known && is_serving(paths, order).await {
         return Ok(Outcome::done());
     }
-    server_state::forget(paths)?;
+    server_state::clear(paths)?;
     if !same {
         check(&file, &text).await?;
         check_ports_free(paths, order)?;
         drain_removed_servers(context, order).await;
         if let Some(present) = &present {
-            history::keep(&file, present)?;
+            history::back_up(&file, present)?;
         }
         files::write_atomic(&file, text.as_bytes(), 0o644)?;
     }
     let activated = activate(context, order).await;
-    if let Err(problem) = activated.and(server_state::forget(paths)) {
+    if let Err(problem) = activated.and(server_state::clear(paths)) {
         restore(context, &file, present.as_deref()).await;
         return Err(problem);
     }
@@ -80,7 +80,7 @@ async fn check(file: &Path, text: &str) -> Result<(), Problem> {
 
 /// Reports which process holds a required port. HAProxy itself would log only that it cannot bind.
 fn check_ports_free(paths: &Paths, order: &ConfigureLoadBalancer) -> Result<(), Problem> {
-    let holder = listeners::holders(paths);
+    let holder = listeners::port_owners(paths);
     let listens = order.frontends.iter().map(|frontend| frontend.port);
     let taken = listens.chain([order.stats_port]).filter_map(|port| {
         let holder = holder(u16::try_from(port).ok()?)?;
@@ -103,10 +103,10 @@ async fn drain_removed_servers(context: &Context, order: &ConfigureLoadBalancer)
     let Ok(rows) = socket::stats(&context.paths).await else {
         return;
     };
-    for (proxy, server) in diff::retired(&rows, order) {
+    for (proxy, server) in diff::servers_to_disable(&rows, order) {
         context.say(format!("taking {server} out of {proxy}"));
         let command = format!("set server {proxy}/{server} state drain");
-        if let Err(problem) = socket::ask(&context.paths, &command).await {
+        if let Err(problem) = socket::send_command(&context.paths, &command).await {
             tracing::warn!(%problem, "cannot drain a server; it stays in the backend until the reload");
         }
     }
@@ -115,11 +115,11 @@ async fn drain_removed_servers(context: &Context, order: &ConfigureLoadBalancer)
 /// Starts or reloads HAProxy, and waits until the new process serves the new configuration.
 async fn activate(context: &Context, order: &ConfigureLoadBalancer) -> Result<(), Problem> {
     let paths = &context.paths;
-    let old = socket::process(paths).await.ok();
+    let old = socket::process_id(paths).await.ok();
     service::enable(UNIT).await?;
     if service::active_state(UNIT).await? == "active" {
         context.say("reloading HAProxy");
-        server_state::keep(paths, order).await;
+        server_state::save(paths, order).await;
         service::reload(UNIT).await?;
     } else {
         context.say("starting HAProxy");
@@ -128,8 +128,8 @@ async fn activate(context: &Context, order: &ConfigureLoadBalancer) -> Result<()
     }
     let since = Instant::now();
     loop {
-        let new = socket::process(paths).await.ok();
-        if new.is_some() && new != old && serves(paths, order).await {
+        let new = socket::process_id(paths).await.ok();
+        if new.is_some() && new != old && is_serving(paths, order).await {
             return Ok(());
         }
         if since.elapsed() > ACTIVATION_TIMEOUT || context.time_left() < POLL {
@@ -140,7 +140,7 @@ async fn activate(context: &Context, order: &ConfigureLoadBalancer) -> Result<()
 }
 
 /// Whether the running process has exactly the ordered servers.
-async fn serves(paths: &Paths, order: &ConfigureLoadBalancer) -> bool {
+async fn is_serving(paths: &Paths, order: &ConfigureLoadBalancer) -> bool {
     socket::stats(paths)
         .await
         .is_ok_and(|rows| diff::serves_exactly(&rows, order))
@@ -149,7 +149,7 @@ async fn serves(paths: &Paths, order: &ConfigureLoadBalancer) -> bool {
 /// Restores the old file, so that HAProxy uses it after a reboot. The old process is still running.
 async fn restore(context: &Context, file: &Path, present: Option<&[u8]>) {
     let restored = match present {
-        Some(bytes) => Series::Rotated.put_back(file, bytes, 0o644),
+        Some(bytes) => BackupKind::Rotated.restore(file, bytes, 0o644),
         None => files::remove(file),
     };
     let reloaded = match service::active_state(UNIT).await {

@@ -21,16 +21,16 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// A membership change waits for a disk write on a majority; etcd itself gives up after 7 s.
-const CALL_WITHIN: Duration = Duration::from_secs(8);
+const CALL_TIMEOUT: Duration = Duration::from_secs(8);
 /// Pause after "unhealthy cluster". That state lasts up to 5 s, so faster retries gain nothing.
 const REFUSED_PAUSE: Duration = Duration::from_millis(250);
 /// Pause after a transient failure, such as a leader election or a restart.
 const TRANSIENT_PAUSE: Duration = Duration::from_millis(200);
 /// How long transient failures may persist. An election takes 2 s, and a restart of the member 5 s.
-const RETRY_WITHIN: Duration = Duration::from_secs(15);
+const RETRY_WINDOW: Duration = Duration::from_secs(15);
 
 /// The healthy member that a change is made through.
-pub struct Via {
+pub struct LocalMember {
     access: EtcdAccess,
     client: EtcdClient,
     deadline: Instant,
@@ -52,17 +52,17 @@ pub struct Retries {
     failing_since: Option<Instant>,
 }
 
-impl Via {
+impl LocalMember {
     pub fn local(context: &Context) -> Result<Self, Problem> {
-        Ok(Via::new(
+        Ok(LocalMember::new(
             EtcdAccess::required(&context.paths)?,
             context.deadline,
         ))
     }
 
     pub fn new(access: EtcdAccess, deadline: Instant) -> Self {
-        Via {
-            client: EtcdClient::new(&access, CALL_WITHIN),
+        LocalMember {
+            client: EtcdClient::new(&access, CALL_TIMEOUT),
             access,
             deadline,
         }
@@ -87,11 +87,11 @@ impl Via {
 
 impl Retries {
     /// Reads the member list, and retries while the failure is transient.
-    async fn members(&mut self, via: &Via) -> Result<Vec<Member>, Abort> {
+    async fn members(&mut self, via: &LocalMember) -> Result<Vec<Member>, Abort> {
         loop {
             match via.members().await {
                 Ok(members) => return Ok(members),
-                Err(failure) => self.after(via, &failure).await?,
+                Err(failure) => self.after_failure(via, &failure).await?,
             }
         }
     }
@@ -101,16 +101,20 @@ impl Retries {
     }
 
     /// Pauses after a transient failure. Fails the order after any other failure, or if transient ones persist.
-    async fn after(&mut self, via: &Via, failure: &EtcdFailure) -> Result<(), Abort> {
+    async fn after_failure(
+        &mut self,
+        via: &LocalMember,
+        failure: &EtcdFailure,
+    ) -> Result<(), Abort> {
         let since = *self.failing_since.get_or_insert_with(Instant::now);
-        if !failure.passes() || since.elapsed() > RETRY_WITHIN {
+        if !failure.is_transient() || since.elapsed() > RETRY_WINDOW {
             return Err(Abort::Failed(failure.problem()));
         }
         via.pause(TRANSIENT_PAUSE, &failure.problem()).await
     }
 
     /// Pauses after etcd has rejected a call because of its own health check.
-    async fn rejected(&mut self, via: &Via, failure: &EtcdFailure) -> Result<(), Abort> {
+    async fn rejected(&mut self, via: &LocalMember, failure: &EtcdFailure) -> Result<(), Abort> {
         self.rejected += 1;
         via.pause(REFUSED_PAUSE, &failure.problem()).await
     }
@@ -145,7 +149,7 @@ async fn close_connections(context: &Context, peer_url: &str) {
     let Ok(address) = host.parse() else {
         return;
     };
-    if let Err(problem) = kill_connections::end_connections(address, port).await {
+    if let Err(problem) = kill_connections::kill_connections(address, port).await {
         context.say(format!(
             "etcd may stall for a few seconds, because its connections to {host} could not be closed: {problem}"
         ));

@@ -22,7 +22,7 @@ use crate::findings::{self, is_ignored};
 use crate::host::files;
 use crate::kubeadm::user_settings::Documents;
 use crate::state::markers;
-use disk::Holds;
+use disk::DiskPurpose;
 use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Finding, Preflight, Severity, TryPorts};
 use role::Role;
@@ -36,7 +36,7 @@ pub async fn run(context: &Context, action: &Preflight) -> Done {
     findings.extend(check_all(context, action).await?);
     findings.extend(action.told.iter().cloned());
     findings::ignore(&mut findings, &cluster.ignore_preflight_errors);
-    say(context, &findings, &cluster.ignore_preflight_errors);
+    report_findings(context, &findings, &cluster.ignore_preflight_errors);
     if !findings::any_fatal(&findings) {
         markers::update(&context.paths, |marks| {
             marks.preflight = action.digest.clone();
@@ -48,7 +48,7 @@ pub async fn run(context: &Context, action: &Preflight) -> Done {
 }
 
 /// Checks from an existing member that a joining node's ports are reachable.
-pub async fn try_ports(action: &TryPorts) -> Outcome {
+pub async fn probe_ports(action: &TryPorts) -> Outcome {
     let mut outcome = Outcome::done();
     outcome.result.findings = reachability::check(&action.ports).await;
     outcome
@@ -80,16 +80,16 @@ async fn check_all(
     findings.extend(subnets::check(context, role, cluster, node));
     findings.extend(reach);
     findings.extend(latency);
-    if role.containers() {
+    if role.runs_containers() {
         findings.push(images);
         findings.extend(tools::check(&context.paths));
         let folder = context
             .paths
             .at(&host_config::current(&context.paths).root());
-        findings.push(disk::check_space(folder, Holds::Images));
+        findings.push(disk::check_space(folder, DiskPurpose::Images));
     } else if role.member {
         let data = context.paths.at(documents.etcd_data());
-        findings.push(disk::check_space(data, Holds::Etcd));
+        findings.push(disk::check_space(data, DiskPurpose::Etcd));
     }
     findings.extend(software);
     findings.extend(environment);
@@ -104,7 +104,7 @@ async fn check_latency(context: &Context, role: Role, documents: &Documents) -> 
     Some(disk::check_latency(files::nearest_existing(folder)).await)
 }
 
-fn say(context: &Context, findings: &[Finding], ignored: &[String]) {
+fn report_findings(context: &Context, findings: &[Finding], ignored: &[String]) {
     for finding in findings {
         let (name, problem) = (&finding.name, finding.problem.clone().unwrap_or_default());
         context.say(match finding.severity() {

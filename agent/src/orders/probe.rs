@@ -7,7 +7,7 @@ mod tests;
 mod verdict;
 
 use crate::context::{self, Context, Done, Outcome};
-use client::Caller;
+use client::ProbeClient;
 use quorate_proto::v1::{ProbeEndpoint, Problem, ServingMember};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -33,10 +33,10 @@ pub async fn run(context: &Context, order: &ProbeEndpoint) -> Done {
     let port = u16::try_from(endpoint.port).map_err(|_| malformed())?;
     let target = (endpoint.host.clone(), port);
     let addresses = resolve(&target).await?;
-    let caller = Caller::of(context, &target, order.names_pending).await?;
+    let caller = ProbeClient::of(context, &target, order.names_pending).await?;
     let attempts = dial_all(&caller, &addresses, &order.servers).await;
-    let names = verdict::judge(&attempts, &order.servers, caller.sees_servers())
-        .map_err(|problem| problem.at(crate::kube::endpoint::text(&target)))?;
+    let names = verdict::evaluate(&attempts, &order.servers, caller.identifies_servers())
+        .map_err(|problem| problem.at(crate::kube::endpoint::format_host_port(&target)))?;
     caller.verify_cluster_id(&target).await?;
     let mut outcome = Outcome::done();
     outcome.result.servers_seen = names;
@@ -49,7 +49,7 @@ async fn resolve(target: &(String, u16)) -> Result<Vec<SocketAddr>, Problem> {
             "endpoint-name-unresolved",
             format!("the name {} does not resolve on this node", target.0),
         )
-        .at(crate::kube::endpoint::text(target))
+        .at(crate::kube::endpoint::format_host_port(target))
         .because(cause)
         .next("add it to DNS, or to /etc/hosts on every node")
     };
@@ -73,11 +73,11 @@ async fn resolve(target: &(String, u16)) -> Result<Vec<SocketAddr>, Problem> {
 
 /// Opens new connections to each address in turn, until the result is conclusive.
 async fn dial_all(
-    caller: &Caller,
+    caller: &ProbeClient,
     addresses: &[SocketAddr],
     servers: &[ServingMember],
 ) -> Vec<Attempt> {
-    let enough = match caller.sees_servers() {
+    let enough = match caller.identifies_servers() {
         true => SUCCESSES_PER_SERVER * servers.len(),
         false => 0,
     }

@@ -10,7 +10,7 @@ use crate::host::clock::now_ms;
 use crate::host::files::nearest_existing;
 use crate::paths::Paths;
 use crate::state::order_id::is_order_id;
-use crate::state::snapshot_store::{Shelf, is_cluster_id};
+use crate::state::snapshot_store::{SnapshotStore, is_cluster_id};
 use nix::sys::statvfs::statvfs;
 use quorate_proto::v1::{Problem, SnapshotInfo, TakeSnapshot};
 use std::path::Path;
@@ -51,7 +51,7 @@ async fn take(
         )
         .next("install the same version of quorate on the coordinator and on this node"));
     }
-    let store = Shelf::open(paths, cluster)?;
+    let store = SnapshotStore::open(paths, cluster)?;
     if let Some(present) = store.get(&order.snapshot) {
         store.prune(kept)?;
         return Ok(present);
@@ -93,10 +93,10 @@ fn check_space(folder: &Path, size: u64) -> Result<(), Problem> {
         .at(&place)
     })?;
     let free = stat.blocks_available().saturating_mul(stat.fragment_size());
-    judge_space(free, size).map_err(|problem| problem.at(place))
+    evaluate_space(free, size).map_err(|problem| problem.at(place))
 }
 
-fn judge_space(free: u64, size: u64) -> Result<(), Problem> {
+fn evaluate_space(free: u64, size: u64) -> Result<(), Problem> {
     let needed = size.saturating_add(RESERVE_BYTES);
     if free >= needed {
         return Ok(());

@@ -11,14 +11,14 @@ use quorate_proto::v1::{CheckStorage, Problem};
 use std::time::Duration;
 
 /// The problem code that distinguishes a refusal from a check that could not run.
-pub const NO: &str = "storage-unhealthy";
+pub const UNHEALTHY_CODE: &str = "storage-unhealthy";
 /// How many lines of the command's output an error shows.
 const LINES: usize = 4;
 
 pub async fn run(context: &Context, order: &CheckStorage) -> Done {
     let within = Duration::from_secs(order.within_seconds.into()).min(context.time_left());
     match &order.by {
-        Some(By::Command(command)) => ask(order, &command.words, within).await?,
+        Some(By::Command(command)) => run_check(order, &command.words, within).await?,
         Some(By::RookNamespace(namespace)) => {
             let toolbox = async |words: &[&str]| {
                 let tool = kubectl(&context.paths)?
@@ -27,7 +27,7 @@ pub async fn run(context: &Context, order: &CheckStorage) -> Done {
                     .timeout(within);
                 tool.run().await
             };
-            ceph::ask(&order.node, toolbox).await?;
+            ceph::run_check(&order.node, toolbox).await?;
         }
         None => {
             return Err(malformed("the order specifies no storage check"));
@@ -37,7 +37,11 @@ pub async fn run(context: &Context, order: &CheckStorage) -> Done {
 }
 
 /// The command finds the node's name in `QUORATE_NODE`. An empty name means that the whole cluster will stop.
-async fn ask(order: &CheckStorage, words: &[String], within: Duration) -> Result<(), Problem> {
+async fn run_check(
+    order: &CheckStorage,
+    words: &[String],
+    within: Duration,
+) -> Result<(), Problem> {
     let Some((program, arguments)) = words.split_first() else {
         return Err(Problem::new(
             "order-malformed",
@@ -57,7 +61,7 @@ async fn ask(order: &CheckStorage, words: &[String], within: Duration) -> Result
 }
 
 fn unhealthy(why: &str) -> Problem {
-    Problem::new(NO, why)
+    Problem::new(UNHEALTHY_CODE, why)
 }
 
 fn describe_exit(output: &Output) -> String {
@@ -84,21 +88,23 @@ mod tests {
         let words = |line: &[&str]| line.iter().map(|it| (*it).to_owned()).collect::<Vec<_>>();
         let within = Duration::from_secs(10);
         let line = words(&["/usr/bin/test", "1", "=", "1"]);
-        let yes = ask(&order("n3"), &line, within).await;
+        let yes = run_check(&order("n3"), &line, within).await;
         assert_eq!(yes.map_err(|it| it.code), Ok(()));
         let script = r#"echo "$QUORATE_NODE: $0"; exit 7"#;
         // An argument is passed on without being split or interpreted.
         let line = words(&["/bin/sh", "-c", script, "2 of 3; rm -rf"]);
-        let problem = ask(&order("n3"), &line, within).await.expect_err("a no");
-        assert_eq!(problem.code, NO);
+        let problem = run_check(&order("n3"), &line, within)
+            .await
+            .expect_err("a no");
+        assert_eq!(problem.code, UNHEALTHY_CODE);
         assert_eq!(
             problem.what,
             "the command exited with code 7: n3: 2 of 3; rm -rf"
         );
-        let missing = ask(&order("n3"), &words(&["/nonexistent/ceph"]), within).await;
-        assert_ne!(missing.expect_err("no answer").code, NO);
+        let missing = run_check(&order("n3"), &words(&["/nonexistent/ceph"]), within).await;
+        assert_ne!(missing.expect_err("no answer").code, UNHEALTHY_CODE);
         let slow = words(&["/bin/sleep", "30"]);
-        let late = ask(&order("n3"), &slow, Duration::from_millis(200)).await;
-        assert_ne!(late.expect_err("no answer").code, NO);
+        let late = run_check(&order("n3"), &slow, Duration::from_millis(200)).await;
+        assert_ne!(late.expect_err("no answer").code, UNHEALTHY_CODE);
     }
 }

@@ -189,13 +189,13 @@ mod tests {
     #[test]
     fn a_proof_belongs_to_its_epoch() {
         let mut fence = Fence::default();
-        assert!(fence.raise_proven(2, b"two"));
-        assert!(!fence.raise_proven(2, b"two"));
-        assert!(!fence.raise_proven(1, b"one"));
+        assert!(fence.raise_with_proof(2, b"two"));
+        assert!(!fence.raise_with_proof(2, b"two"));
+        assert!(!fence.raise_with_proof(1, b"one"));
         assert_eq!(fence.proof, b"two");
         assert!(fence.raise(&check(1, 3)));
         assert!(fence.proof.is_empty());
-        assert!(fence.raise_proven(3, b"three"));
+        assert!(fence.raise_with_proof(3, b"three"));
         assert_eq!((fence.epoch, fence.proof.as_slice()), (3, &b"three"[..]));
     }
 }

@@ -82,7 +82,7 @@ impl Executor {
             result.status = OrderStatus::Succeeded as i32;
         }
         if let Some(node) = node {
-            name_node(&mut result, &node);
+            insert_node_name(&mut result, &node);
         }
         result.id = id;
         result.duration_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
@@ -99,7 +99,7 @@ pub fn failed(problem: Problem) -> OrderResult {
 }
 
 /// Puts the node's name into advice such as `quorate logs NODE kubelet`, so that the command can be pasted.
-pub(super) fn name_node(result: &mut OrderResult, node: &str) {
+pub(super) fn insert_node_name(result: &mut OrderResult, node: &str) {
     let named = format!("quorate logs {node}");
     let findings = result.findings.iter_mut();
     let problems = findings.filter_map(|finding| finding.problem.as_mut());

@@ -1,8 +1,8 @@
 //! Runs orders inside the agent's process: always the short ones, and all of them on a machine without systemd.
 
 use super::executor::Executor;
-use super::progress::ToOutbox;
-use super::{Ending, Job, Launcher, sealed};
+use super::progress::OutboxProgress;
+use super::{Job, JobOutcome, Launcher, sealed};
 use crate::link::outbox::Outbox;
 use std::sync::Arc;
 
@@ -13,18 +13,18 @@ pub struct InProcess {
 
 #[tonic::async_trait]
 impl Launcher for InProcess {
-    async fn run(&self, job: &Job) -> Ending {
+    async fn run(&self, job: &Job) -> JobOutcome {
         let order = job.order.clone();
         let material = match sealed::take(&self.executor.paths, &order.id) {
             Ok(material) => material,
-            Err(problem) => return Ending::NotStarted(problem),
+            Err(problem) => return JobOutcome::NotStarted(problem),
         };
-        let progress = Arc::new(ToOutbox::new(&order.id, self.outbox.clone()));
+        let progress = Arc::new(OutboxProgress::new(&order.id, self.outbox.clone()));
         let (result, material) = self.executor.run(order, material, progress).await;
-        Ending::Finished(Box::new(result), material)
+        JobOutcome::Finished(Box::new(result), material)
     }
 
-    async fn attach(&self, job: &Job) -> Ending {
+    async fn attach(&self, job: &Job) -> JobOutcome {
         // Never called, because no in-process order survives a restart. Running the order again would still be correct.
         self.run(job).await
     }

@@ -30,15 +30,15 @@ pub fn discard(paths: &Paths, id: &str) {
 }
 
 /// Numbers the lines and queues them for the coordinator.
-pub struct ToOutbox {
+pub struct OutboxProgress {
     id: String,
     outbox: Arc<Outbox>,
     sequence: AtomicU64,
 }
 
-impl ToOutbox {
+impl OutboxProgress {
     pub fn new(id: &str, outbox: Arc<Outbox>) -> Self {
-        ToOutbox {
+        OutboxProgress {
             id: id.to_owned(),
             outbox,
             sequence: AtomicU64::new(0),
@@ -46,7 +46,7 @@ impl ToOutbox {
     }
 }
 
-impl Progress for ToOutbox {
+impl Progress for OutboxProgress {
     fn line(&self, text: &str) {
         self.outbox.progress(OrderProgress {
             id: self.id.clone(),
@@ -57,11 +57,11 @@ impl Progress for ToOutbox {
 }
 
 /// Appends the lines to the file that the agent follows.
-pub struct ToFile {
+pub struct FileProgress {
     inner: Mutex<(File, u64)>,
 }
 
-impl ToFile {
+impl FileProgress {
     pub fn create(paths: &Paths, id: &str) -> Result<Self, Problem> {
         let path = file(paths, id);
         if let Some(folder) = path.parent() {
@@ -78,13 +78,13 @@ impl ToFile {
             Problem::new("file", format!("cannot open the progress file: {error}"))
                 .at(path.display().to_string())
         })?;
-        Ok(ToFile {
+        Ok(FileProgress {
             inner: Mutex::new((file, size)),
         })
     }
 }
 
-impl Progress for ToFile {
+impl Progress for FileProgress {
     fn line(&self, text: &str) {
         let line = one_line(text) + "\n";
         let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
@@ -164,7 +164,7 @@ mod tests {
         let paths = Paths::under(folder.path());
         let mut tail = Tail::default();
         assert!(tail.read(&paths, "x").is_empty());
-        let writer = ToFile::create(&paths, "x").expect("created");
+        let writer = FileProgress::create(&paths, "x").expect("created");
         writer.line("one");
         writer.line("two\x1b[2J\nmore");
         assert_eq!(tail.read(&paths, "x"), ["one", "two [2J more"]);
@@ -182,7 +182,7 @@ mod tests {
     fn file_and_lines_are_bounded() {
         let folder = tempfile::tempdir().expect("folder");
         let paths = Paths::under(folder.path());
-        let writer = ToFile::create(&paths, "x").expect("created");
+        let writer = FileProgress::create(&paths, "x").expect("created");
         for _ in 0..3000 {
             writer.line(&"ä".repeat(5000));
         }

@@ -1,9 +1,9 @@
 //! Passes accepted orders to a launcher and records their results in the journal.
 
 use super::executor::{failed, timeout_of};
-use super::recover::{Found, Recovery, recover as decide};
+use super::recover::{HostState, Recovery, recover as decide};
 use super::systemd::unit_of;
-use super::{Ending, Job, Launcher, Runner, sealed};
+use super::{Job, JobOutcome, Launcher, Runner, sealed};
 use crate::host::clock::now_ms;
 use crate::state::journal::State;
 use quorate_proto::v1::{Order, OrderResult, OrderStatus, Problem};
@@ -27,9 +27,9 @@ pub async fn recover(runner: &Arc<Runner>) -> Result<Vec<Work>, Problem> {
             State::Running { unit } => runner.settings.units.is_active(unit).await,
             State::Accepted | State::Finished { .. } => false,
         };
-        let host = Found {
+        let host = HostState {
             unit_active,
-            sealed_there: sealed::exists(&runner.settings.paths, &id),
+            sealed_exists: sealed::exists(&runner.settings.paths, &id),
             now_ms: now_ms(),
         };
         let queued = is_queued(&entry.order);
@@ -109,16 +109,16 @@ async fn run(runner: &Runner, launcher: &dyn Launcher, id: &str) {
             tracing::info!(order = %id, %operation, %kind, "order started");
             launcher.run(&job).await
         }
-        Err(problem) => Ending::NotStarted(problem),
+        Err(problem) => JobOutcome::NotStarted(problem),
     };
     conclude(runner, id, ending);
 }
 
-fn conclude(runner: &Runner, id: &str, ending: Ending) {
+fn conclude(runner: &Runner, id: &str, ending: JobOutcome) {
     match ending {
-        Ending::Finished(result, material) => runner.finish(*result, material),
-        Ending::Lost(problem) => runner.finish(interrupted(id, problem), None),
-        Ending::NotStarted(problem) => {
+        JobOutcome::Finished(result, material) => runner.finish(*result, material),
+        JobOutcome::Lost(problem) => runner.finish(interrupted(id, problem), None),
+        JobOutcome::NotStarted(problem) => {
             let mut result = failed(problem);
             result.id = id.to_owned();
             runner.finish(result, None);

@@ -20,14 +20,14 @@ pub enum Recovery {
 
 /// The state of the machine when the agent restarts.
 #[derive(Clone, Copy, Debug)]
-pub struct Found {
+pub struct HostState {
     pub unit_active: bool,
     /// Whether the order's secrets are still on tmpfs. A reboot clears them.
-    pub sealed_there: bool,
+    pub sealed_exists: bool,
     pub now_ms: i64,
 }
 
-pub fn recover(entry: &Entry, timeout: Duration, found: Found) -> Recovery {
+pub fn recover(entry: &Entry, timeout: Duration, found: HostState) -> Recovery {
     let (in_unit, sealed_result) = entry
         .order
         .action
@@ -57,7 +57,7 @@ pub fn recover(entry: &Entry, timeout: Duration, found: Found) -> Recovery {
     if entry.attempts >= MAX_ATTEMPTS {
         return interrupted("the order was started several times and never finished");
     }
-    if entry.sealed && !found.sealed_there {
+    if entry.sealed && !found.sealed_exists {
         return interrupted("the order's secrets were lost, because they are kept only in memory");
     }
     Recovery::Rerun
@@ -123,30 +123,30 @@ mod tests {
             entry.attempts = MAX_ATTEMPTS;
             entry
         };
-        let gone = Found {
+        let gone = HostState {
             unit_active: false,
-            sealed_there: false,
+            sealed_exists: false,
             now_ms: 1_010_000,
         };
-        let active = Found {
+        let active = HostState {
             unit_active: true,
             ..gone
         };
-        let kept = Found {
-            sealed_there: true,
+        let kept = HostState {
+            sealed_exists: true,
             ..gone
         };
-        let late = Found {
+        let late = HostState {
             now_ms: 1_000_000 + 60_001,
             ..gone
         };
-        let clock_back = Found { now_ms: 0, ..gone };
+        let clock_back = HostState { now_ms: 0, ..gone };
         let table = [
             (install(finished), gone, "nothing"),
             (install(running()), active, "attach"),
             (
                 tried(install(running())),
-                Found {
+                HostState {
                     now_ms: i64::MAX,
                     ..active
                 },

@@ -13,9 +13,9 @@ use crate::context::{Context, Done, Outcome};
 use crate::link::Link;
 use crate::link::dial::Dialer;
 use crate::state::journal;
-use crate::testing::context::Folder;
+use crate::testing::context::FakeArtifacts;
 use crate::testing::fake_coordinator::{self, Answers, Coordinator, Session, soon};
-use quorate_pki::{Authority, Hot};
+use quorate_pki::{Authority, Reloadable};
 use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
@@ -112,7 +112,7 @@ impl Node {
         let executor = Arc::new(Executor {
             paths: paths.clone(),
             execute,
-            artifacts: Arc::new(Folder::of(&[])),
+            artifacts: Arc::new(FakeArtifacts::of(&[])),
         });
         let states: Arc<Mutex<Vec<LinkState>>> = Arc::default();
         let seen = states.clone();
@@ -156,7 +156,7 @@ impl Node {
             .expect("started");
         let (redial, redial_here) = watch::channel(());
         let link = Link {
-            dialer: Dialer::new(Arc::new(Hot::new(identity.material))),
+            dialer: Dialer::new(Arc::new(Reloadable::new(identity.material))),
             endpoints: identity.endpoints,
             handler: runner.clone(),
             outbox,

@@ -2,9 +2,9 @@
 
 use super::executor::{Executor, failed, timeout_of};
 use super::file_watch::Watch;
-use super::progress::{self, Tail, ToFile, ToOutbox};
+use super::progress::{self, FileProgress, OutboxProgress, Tail};
 use super::systemd::Units;
-use super::{Ending, Job, Launcher, sealed};
+use super::{Job, JobOutcome, Launcher, sealed};
 use crate::context::Progress;
 use crate::host::files;
 use crate::link::outbox::Outbox;
@@ -16,32 +16,32 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How often systemd is polled for the unit's state. Results and progress are noticed immediately through inotify.
-const UNIT_CHECK: Duration = Duration::from_secs(2);
+const UNIT_POLL: Duration = Duration::from_secs(2);
 
-pub struct Unit<U> {
+pub struct UnitLauncher<U> {
     pub paths: Paths,
     pub units: U,
     pub outbox: Arc<Outbox>,
 }
 
 #[tonic::async_trait]
-impl<U: Units> Launcher for Unit<U> {
-    async fn run(&self, job: &Job) -> Ending {
+impl<U: Units> Launcher for UnitLauncher<U> {
+    async fn run(&self, job: &Job) -> JobOutcome {
         let follower = match Follower::new(self, job) {
             Ok(follower) => follower,
-            Err(problem) => return Ending::NotStarted(problem),
+            Err(problem) => return JobOutcome::NotStarted(problem),
         };
         let timeout = timeout_of(&job.order);
         match self.units.start(&job.unit, &job.order.id, timeout).await {
             Ok(()) => follower.end().await,
-            Err(problem) => Ending::NotStarted(problem),
+            Err(problem) => JobOutcome::NotStarted(problem),
         }
     }
 
-    async fn attach(&self, job: &Job) -> Ending {
+    async fn attach(&self, job: &Job) -> JobOutcome {
         match Follower::new(self, job) {
             Ok(follower) => follower.end().await,
-            Err(problem) => Ending::Lost(problem),
+            Err(problem) => JobOutcome::Lost(problem),
         }
     }
 
@@ -51,17 +51,17 @@ impl<U: Units> Launcher for Unit<U> {
 }
 
 struct Follower<'a, U> {
-    launcher: &'a Unit<U>,
+    launcher: &'a UnitLauncher<U>,
     job: &'a Job,
     watch: Watch,
     tail: Tail,
-    lines: ToOutbox,
+    lines: OutboxProgress,
     /// The inode and ctime of the journal entry when it was last read.
     seen: Option<(u64, i64)>,
 }
 
 impl<'a, U: Units> Follower<'a, U> {
-    fn new(launcher: &'a Unit<U>, job: &'a Job) -> Result<Self, Problem> {
+    fn new(launcher: &'a UnitLauncher<U>, job: &'a Job) -> Result<Self, Problem> {
         let paths = &launcher.paths;
         let records = paths.journal();
         let lines = progress::file(paths, "").to_path_buf();
@@ -71,13 +71,13 @@ impl<'a, U: Units> Follower<'a, U> {
             launcher,
             job,
             tail: Tail::default(),
-            lines: ToOutbox::new(&job.order.id, launcher.outbox.clone()),
+            lines: OutboxProgress::new(&job.order.id, launcher.outbox.clone()),
             seen: None,
         })
     }
 
-    async fn end(mut self) -> Ending {
-        let mut check = tokio::time::interval(UNIT_CHECK);
+    async fn end(mut self) -> JobOutcome {
+        let mut check = tokio::time::interval(UNIT_POLL);
         loop {
             let gone = tokio::select! {
                 () = self.watch.changed() => false,
@@ -85,11 +85,11 @@ impl<'a, U: Units> Follower<'a, U> {
             };
             self.follow();
             if let Some(result) = self.result() {
-                return Ending::Finished(Box::new(result), None);
+                return JobOutcome::Finished(Box::new(result), None);
             }
             if gone {
                 let verdict = self.launcher.units.verdict(&self.job.unit).await;
-                return Ending::Lost(died(self.job, &verdict));
+                return JobOutcome::Lost(died(self.job, &verdict));
             }
         }
     }
@@ -138,7 +138,7 @@ pub async fn execute(executor: &Executor, id: &str) -> Result<(), Problem> {
         State::Accepted => return Err(not_runnable(id, "the agent has not started it")),
         State::Finished { .. } => return Err(not_runnable(id, "the order has already finished")),
     }
-    let lines = Arc::new(ToFile::create(paths, id)?);
+    let lines = Arc::new(FileProgress::create(paths, id)?);
     let mut result = match sealed::take(paths, id) {
         Ok(material) => executor.run(entry.order.clone(), material, lines).await.0,
         Err(problem) => failed(problem),

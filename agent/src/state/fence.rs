@@ -44,7 +44,7 @@ impl Fence {
     }
 
     /// Like [`Fence::raise_epoch`], but also records the proof from the welcome.
-    pub fn raise_proven(&mut self, epoch: u64, proof: &[u8]) -> bool {
+    pub fn raise_with_proof(&mut self, epoch: u64, proof: &[u8]) -> bool {
         let higher = self.raise_epoch(epoch);
         let proof_changed = epoch == self.epoch && self.proof != proof;
         if proof_changed {

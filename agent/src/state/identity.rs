@@ -34,7 +34,7 @@ struct AgentFile {
 }
 
 /// The coordinator's response to a certificate signing request.
-pub struct Granted {
+pub struct IssuedCertificate {
     pub certificate_pem: String,
     pub ca_bundle_pem: String,
 }
@@ -46,7 +46,7 @@ impl AgentIdentity {
         node_name: String,
         endpoints: Vec<String>,
         key_pem: Zeroizing<String>,
-        granted: Granted,
+        granted: IssuedCertificate,
     ) -> Result<Self, Problem> {
         if !quorate_pki::pair_matches(&granted.certificate_pem, &key_pem) {
             return Err(broken("the certificate does not match the private key"));
@@ -92,7 +92,7 @@ impl AgentIdentity {
         let agent_file: AgentFile = serde_json::from_slice(&agent_file)
             .map_err(|error| locate(broken(&format!("agent.json cannot be parsed: {error}"))))?;
         let key_pem = Zeroizing::new(files::read_text(&folder.join("key.pem"))?);
-        let granted = Granted {
+        let granted = IssuedCertificate {
             certificate_pem: files::read_text(&folder.join("cert.pem"))?,
             ca_bundle_pem: files::read_text(&folder.join("ca.pem"))?,
         };
@@ -133,7 +133,11 @@ impl AgentIdentity {
     }
 
     /// Returns this identity with a new key and certificate.
-    pub fn renewed(&self, request: KeyRequest, granted: Granted) -> Result<Self, Problem> {
+    pub fn renewed(
+        &self,
+        request: KeyRequest,
+        granted: IssuedCertificate,
+    ) -> Result<Self, Problem> {
         Self::assemble(
             self.node_id.clone(),
             self.node_name.clone(),

@@ -10,7 +10,7 @@ use crate::host::files;
 use crate::paths::Paths;
 use quorate_proto::v1::{Order, OrderResult, Problem};
 pub use record::{Entry, State, path_of, read, unfinished, write_result};
-use record::{Found, find, missing, quarantine, unusable, write};
+use record::{FileContent, find, missing, quarantine, unusable, write};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -97,17 +97,17 @@ impl Journal {
         let unsaved = summary.unsaved.clone();
         let file = path_of(&self.folder, id);
         match find(&file)? {
-            Found::Entry(mut entry) => {
+            FileContent::Entry(mut entry) => {
                 if let Some(result) = unsaved {
                     entry.state = State::Finished { result };
                 }
                 Ok(Some(*entry))
             }
-            Found::Nothing => {
+            FileContent::Nothing => {
                 self.index.remove(id);
                 Ok(None)
             }
-            Found::Damaged(problem) => {
+            FileContent::Damaged(problem) => {
                 tracing::error!(%problem, "quarantined a damaged journal entry");
                 quarantine(&file)?;
                 self.index.remove(id);
@@ -258,14 +258,14 @@ impl Opened {
             return Ok(());
         }
         match find(file)? {
-            Found::Entry(entry) => {
+            FileContent::Entry(entry) => {
                 self.fence.raise(&entry.order);
                 let summary = Summary::of(&entry);
                 self.journal.index.insert(entry.order.id, summary);
                 Ok(())
             }
-            Found::Nothing => Ok(()),
-            Found::Damaged(problem) => {
+            FileContent::Nothing => Ok(()),
+            FileContent::Damaged(problem) => {
                 self.problems.push(problem);
                 quarantine(file)
             }

@@ -31,7 +31,7 @@ pub fn update(paths: &Paths, change: impl FnOnce(&mut Marks)) -> Result<(), Prob
 }
 
 /// Clears the `finished` marker. A node that starts with empty etcd data must be finished again, even if it was a member before.
-pub fn begins_anew(paths: &Paths) -> Result<(), Problem> {
+pub fn clear_finished(paths: &Paths) -> Result<(), Problem> {
     match load(paths)?.finished.is_empty() {
         true => Ok(()),
         false => update(paths, |marks| marks.finished.clear()),
@@ -56,13 +56,13 @@ mod tests {
     fn a_former_member_must_be_finished_again() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
-        begins_anew(&paths).unwrap();
+        clear_finished(&paths).unwrap();
         assert!(!paths.marks().exists(), "nothing to write");
         update(&paths, |marks| {
             (marks.prepared, marks.finished) = ("p".into(), "f".into());
         })
         .unwrap();
-        begins_anew(&paths).unwrap();
+        clear_finished(&paths).unwrap();
         let marks = load(&paths).unwrap();
         assert_eq!((&*marks.prepared, &*marks.finished), ("p", ""));
     }

@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 
 /// The file that is being written. One name is enough, because only one queued order runs at a time.
 const PART: &str = "part";
-const ADDED: &str = "added-part";
+const IMPORT_PART: &str = "added-part";
 
-pub struct Shelf {
+pub struct SnapshotStore {
     folder: PathBuf,
 }
 
@@ -23,7 +23,7 @@ pub fn list(paths: &Paths, cluster: &str) -> Vec<SnapshotInfo> {
         return Vec::new();
     }
     let folder = paths.snapshots().join(cluster);
-    Shelf { folder }.list()
+    SnapshotStore { folder }.list()
 }
 
 /// Whether `text` is a ULID in upper or lower case. A cluster ID becomes a directory name.
@@ -31,12 +31,12 @@ pub fn is_cluster_id(text: &str) -> bool {
     is_order_id(&text.to_ascii_uppercase())
 }
 
-impl Shelf {
+impl SnapshotStore {
     pub fn open(paths: &Paths, cluster: &str) -> Result<Self, Problem> {
         let folder = paths.snapshots().join(cluster);
         files::make_folder(&paths.snapshots(), 0o700)?;
         files::make_folder(&folder, 0o700)?;
-        Ok(Shelf { folder })
+        Ok(SnapshotStore { folder })
     }
 
     /// The path to which the next snapshot is written.
@@ -45,8 +45,8 @@ impl Shelf {
     }
 
     /// The path to which a manually imported snapshot is written, so that it cannot collide with a running order.
-    pub fn added(&self) -> PathBuf {
-        self.folder.join(ADDED)
+    pub fn import_path(&self) -> PathBuf {
+        self.folder.join(IMPORT_PART)
     }
 
     /// Stores the snapshot that was written to [`Self::part`] under its ID.
@@ -134,7 +134,7 @@ mod tests {
         format!("01JD{number:022}")
     }
 
-    fn put(store: &Shelf, number: u32) {
+    fn put(store: &SnapshotStore, number: u32) {
         fs::write(store.part(), "content").unwrap();
         let info = SnapshotInfo {
             id: id(number),
@@ -154,7 +154,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
         assert!(list(&paths, CLUSTER).is_empty() && list(&paths, "../x").is_empty());
-        let store = Shelf::open(&paths, CLUSTER).unwrap();
+        let store = SnapshotStore::open(&paths, CLUSTER).unwrap();
         for number in [3, 1, 2] {
             put(&store, number);
         }

@@ -12,16 +12,16 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// Maps artifact digests to paths.
-pub struct Folder(BTreeMap<String, PathBuf>);
+pub struct FakeArtifacts(BTreeMap<String, PathBuf>);
 
-impl Folder {
+impl FakeArtifacts {
     pub fn of(files: &[(&str, &str)]) -> Self {
         let entry = |(digest, path): &(&str, &str)| ((*digest).to_owned(), PathBuf::from(path));
-        Folder(files.iter().map(entry).collect())
+        FakeArtifacts(files.iter().map(entry).collect())
     }
 }
 
-impl Artifacts for Folder {
+impl Artifacts for FakeArtifacts {
     fn fetch<'a>(
         &'a self,
         artifact: &'a ArtifactRef,
@@ -32,26 +32,26 @@ impl Artifacts for Folder {
 }
 
 #[derive(Clone, Default)]
-pub struct Said(Arc<Mutex<Vec<String>>>);
+pub struct RecordedProgress(Arc<Mutex<Vec<String>>>);
 
-impl Said {
+impl RecordedProgress {
     pub fn lines(&self) -> Vec<String> {
         self.0.lock().expect("not poisoned").clone()
     }
 }
 
-impl Progress for Said {
+impl Progress for RecordedProgress {
     fn line(&self, text: &str) {
         self.0.lock().expect("not poisoned").push(text.to_owned());
     }
 }
 
-pub fn context(folder: Folder) -> (Context, Said) {
+pub fn context(folder: FakeArtifacts) -> (Context, RecordedProgress) {
     context_under(Paths::under("/nonexistent"), folder)
 }
 
-pub fn context_under(paths: Paths, folder: Folder) -> (Context, Said) {
-    let said = Said::default();
+pub fn context_under(paths: Paths, folder: FakeArtifacts) -> (Context, RecordedProgress) {
+    let said = RecordedProgress::default();
     let context = Context {
         paths,
         order: Arc::new(Order::default()),
@@ -65,7 +65,7 @@ pub fn context_under(paths: Paths, folder: Folder) -> (Context, Said) {
 
 /// The context of an order for cluster `c` on the control plane whose API server is `api`.
 pub fn on_control_plane(api: &FakeApi) -> Context {
-    let (mut context, _) = context_under(api.paths.clone(), Folder::of(&[]));
+    let (mut context, _) = context_under(api.paths.clone(), FakeArtifacts::of(&[]));
     Arc::make_mut(&mut context.order).cluster = Some(ClusterConfig {
         id: "c".into(),
         ..ClusterConfig::default()

@@ -2,7 +2,7 @@
 
 mod tls;
 
-use crate::state::identity::{AgentIdentity, Granted};
+use crate::state::identity::{AgentIdentity, IssuedCertificate};
 use quorate_pki::{Authority, Identity, KeyRequest, Leaf, Name, Role, TlsMaterial, Usage};
 use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::agent_server::{Agent, AgentServer};
@@ -45,12 +45,17 @@ fn leaf(usage: Usage, role: Role, id: &str, validity: Duration) -> Leaf {
     }
 }
 
-pub fn sign(authority: &Authority, csr_pem: &str, id: &str, validity: Duration) -> Granted {
+pub fn sign(
+    authority: &Authority,
+    csr_pem: &str,
+    id: &str,
+    validity: Duration,
+) -> IssuedCertificate {
     let leaf = leaf(Usage::Client, Role::Agent, id, validity);
     let issued = authority
         .sign_request(csr_pem, &leaf, SystemTime::now())
         .expect("issued");
-    Granted {
+    IssuedCertificate {
         certificate_pem: issued.cert_pem,
         ca_bundle_pem: authority.cert_pem().to_owned(),
     }

@@ -11,11 +11,11 @@ pub mod orphaned_nodes;
 #[cfg(test)]
 mod tests;
 
-use crate::model::{Context, NodeName, SideStep};
+use crate::model::{Context, NodeName, Step};
 use std::collections::BTreeSet;
 
 /// The steps that bring nodes, load balancers and API objects to their desired state, as far as the concurrency limits allow.
-pub fn steps(cx: Context<'_>, out_of_balancers: &BTreeSet<NodeName>) -> Vec<SideStep> {
+pub fn steps(cx: Context<'_>, out_of_balancers: &BTreeSet<NodeName>) -> Vec<Step> {
     let Context { facts, intent, now } = cx;
     let mut steps = nodes::steps(cx, out_of_balancers);
     steps.extend(objects::steps(facts, intent));

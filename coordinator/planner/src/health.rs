@@ -5,11 +5,11 @@ pub mod reachable;
 pub mod sans;
 
 use crate::model::{
-    Distribution, Facts, Intent, Member, MemberList, NodeIntent, NodeName, Observed,
+    DesiredNode, DesiredState, Distribution, Facts, Member, MemberList, NodeName, Observed,
 };
 
 /// Whether this control plane answers clients, or `None` if that is unknown.
-pub fn serves(facts: &Facts, intent: &Intent, node: &NodeIntent) -> Option<bool> {
+pub fn serves(facts: &Facts, intent: &DesiredState, node: &DesiredNode) -> Option<bool> {
     let member = facts.member(&node.peer_url)?;
     match intent.distribution {
         Distribution::Etcd => Some(member.is_healthy()),
@@ -18,26 +18,26 @@ pub fn serves(facts: &Facts, intent: &Intent, node: &NodeIntent) -> Option<bool>
 }
 
 /// Whether this control plane serves and its agent is connected, so that it can run API calls.
-pub fn is_usable(facts: &Facts, intent: &Intent, node: &NodeIntent) -> bool {
+pub fn is_usable(facts: &Facts, intent: &DesiredState, node: &DesiredNode) -> bool {
     facts.node(&node.name).connected && serves(facts, intent, node) == Some(true)
 }
 
 /// Whether this load balancer runs and has a healthy backend.
-pub fn forwards(facts: &Facts, node: &NodeIntent) -> bool {
+pub fn forwards(facts: &Facts, node: &DesiredNode) -> bool {
     let balancer = facts.node(&node.name).balancer.known();
     balancer.is_some_and(|it| it.running && !it.up.is_empty())
 }
 
 /// A control plane that can run API calls. One that is being removed is the last resort.
-pub fn api_member(facts: &Facts, intent: &Intent) -> Option<NodeName> {
-    api_member_where(facts, intent, |name| !intent.is_leaving(name))
+pub fn api_control_plane(facts: &Facts, intent: &DesiredState) -> Option<NodeName> {
+    api_member_where(facts, intent, |name| !intent.is_being_removed(name))
         .or_else(|| api_member_where(facts, intent, |_| true))
 }
 
 /// The first control plane that can run API calls and is `eligible`.
 pub fn api_member_where(
     facts: &Facts,
-    intent: &Intent,
+    intent: &DesiredState,
     eligible: impl Fn(&NodeName) -> bool,
 ) -> Option<NodeName> {
     // The bootstrap node's API server may be ready before it authorizes administrators.
@@ -45,15 +45,15 @@ pub fn api_member_where(
         return None;
     }
     let node = intent
-        .members()
+        .control_planes()
         .find(|it| eligible(&it.name) && is_usable(facts, intent, it))?;
     Some(node.name.clone())
 }
 
 /// A healthy voter with a connected agent. The leader is preferred, because its view is the most recent. A node that is being removed is
 /// the last resort.
-pub fn etcd_member(facts: &Facts, intent: &Intent) -> Option<NodeName> {
-    healthy_member(facts, |name| !intent.is_leaving(name))
+pub fn etcd_member(facts: &Facts, intent: &DesiredState) -> Option<NodeName> {
+    healthy_member(facts, |name| !intent.is_being_removed(name))
         .or_else(|| healthy_member(facts, |_| true))
 }
 
@@ -75,7 +75,7 @@ fn healthy_member(facts: &Facts, eligible: impl Fn(&NodeName) -> bool) -> Option
 
 /// The only voter, if it has yet to create Kubernetes' initial objects, which no other node would create. Until then others may join as
 /// learners but are not promoted.
-pub fn unfinished_bootstrap(facts: &Facts, intent: &Intent) -> Option<NodeName> {
+pub fn unfinished_bootstrap(facts: &Facts, intent: &DesiredState) -> Option<NodeName> {
     let mut voters = facts.members().iter().filter(|it| !it.learner);
     let (Distribution::Kubeadm, Some(only), None) =
         (intent.distribution, voters.next(), voters.next())
@@ -87,16 +87,16 @@ pub fn unfinished_bootstrap(facts: &Facts, intent: &Intent) -> Option<NodeName> 
     (!finished).then(|| name.clone())
 }
 
-pub fn installed(facts: &Facts, node: &NodeIntent) -> bool {
+pub fn installed(facts: &Facts, node: &DesiredNode) -> bool {
     facts
         .node(&node.name)
-        .is_marked(|m| m.install == node.wants.install)
+        .is_marked(|m| m.install == node.markers.install)
 }
 
 /// Whether the node is part of the cluster. Such a node gets no more preflight checks and is not reinstalled.
-pub fn joined(facts: &Facts, node: &NodeIntent) -> bool {
+pub fn joined(facts: &Facts, node: &DesiredNode) -> bool {
     let known = facts.node(&node.name);
-    let Some(marks) = known.marks.known() else {
+    let Some(marks) = known.markers.known() else {
         return false;
     };
     let as_member = match &facts.etcd.list {
@@ -108,41 +108,43 @@ pub fn joined(facts: &Facts, node: &NodeIntent) -> bool {
     let balancer = known.balancer.known();
     let as_balancer = balancer.is_some_and(|b| b.running && b.current);
     // A control plane that is also a worker joins only as a control plane.
-    let as_worker = node.member || marks.worker;
-    (!node.member || as_member) && (!node.worker || as_worker) && (!node.balancer || as_balancer)
+    let as_worker = node.control_plane || marks.worker;
+    (!node.control_plane || as_member)
+        && (!node.worker || as_worker)
+        && (!node.balancer || as_balancer)
 }
 
 /// Whether this control plane is unusable because its certificates have expired. The coordinator's clock may be wrong, so the node must
 /// also fail to serve.
-pub fn has_expired_certificates(facts: &Facts, intent: &Intent, node: &NodeIntent) -> bool {
-    facts.node(&node.name).ended.is(&true) && serves(facts, intent, node) != Some(true)
+pub fn has_expired_certificates(facts: &Facts, intent: &DesiredState, node: &DesiredNode) -> bool {
+    facts.node(&node.name).expired.is(&true) && serves(facts, intent, node) != Some(true)
 }
 
 /// The state of a node that is being removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
     /// Its agent is connected, and it holds a part of the cluster.
-    Here,
+    Present,
     /// Its agent is connected, and it holds nothing of the cluster: it was reset, or is a new machine.
     Clean,
-    Away,
+    Unreachable,
     /// Its agent is connected but has not reported yet.
     Unknown,
 }
 
-pub fn presence(facts: &Facts, node: &NodeIntent) -> Presence {
+pub fn presence(facts: &Facts, node: &DesiredNode) -> Presence {
     let known = facts.node(&node.name);
     if !known.connected {
-        return Presence::Away;
+        return Presence::Unreachable;
     }
-    let Observed::Known(marks) = &known.marks else {
+    let Observed::Known(marks) = &known.markers else {
         return Presence::Unknown;
     };
-    let of_cluster = marks.authority || marks.founded || marks.prepared || marks.finished;
+    let of_cluster = marks.ca || marks.bootstrapped || marks.prepared || marks.finished;
     let runs_balancer = node.balancer && known.balancer.known().is_some_and(|it| it.running);
     match known.etcd_running {
-        _ if of_cluster || marks.worker || runs_balancer => Presence::Here,
-        Observed::Known(true) => Presence::Here,
+        _ if of_cluster || marks.worker || runs_balancer => Presence::Present,
+        Observed::Known(true) => Presence::Present,
         Observed::Known(false) => Presence::Clean,
         Observed::Unknown => Presence::Unknown,
     }

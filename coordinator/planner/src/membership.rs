@@ -8,21 +8,24 @@ pub mod reason;
 pub mod removal;
 pub mod restart;
 
-use crate::model::{Change, ChangeKind, Context, Facts, Intent, Membership, Time, WaitingOn};
+use crate::model::{
+    ChangeKind, Context, DesiredState, Facts, MembershipChange, MembershipDecision, Time,
+    WaitReason,
+};
 
 /// The next membership decision when no operation requests a change.
-pub fn next(facts: &Facts, intent: &Intent, now: Time) -> Membership {
+pub fn next(facts: &Facts, intent: &DesiredState, now: Time) -> MembershipDecision {
     with_request(Context { facts, intent, now }, None)
 }
 
 /// The next membership decision. In order of priority: the change that holds the lock, the bootstrap, the removal of an orphaned member,
 /// the operation's `request`, and joins.
-pub fn with_request(cx: Context<'_>, request: Option<Membership>) -> Membership {
+pub fn with_request(cx: Context<'_>, request: Option<MembershipDecision>) -> MembershipDecision {
     let Context { facts, intent, now } = cx;
     if let Some(running) = running(facts) {
         return running;
     }
-    if let Some(change) = &facts.change {
+    if let Some(change) = &facts.membership_lock {
         return resume(facts, intent, change, now);
     }
     bootstrap::begin(facts, intent, now)
@@ -32,22 +35,27 @@ pub fn with_request(cx: Context<'_>, request: Option<Membership>) -> Membership 
 }
 
 /// The membership step that has no result yet, if there is one.
-pub fn running(facts: &Facts) -> Option<Membership> {
+pub fn running(facts: &Facts) -> Option<MembershipDecision> {
     let run = facts
         .running
         .iter()
         .find(|run| run.kind.properties().changes_membership)?;
-    Some(Membership::Underway(run.kind, run.subject.clone()))
+    Some(MembershipDecision::Running(run.kind, run.subject.clone()))
 }
 
-fn resume(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Membership {
+fn resume(
+    facts: &Facts,
+    intent: &DesiredState,
+    change: &MembershipChange,
+    now: Time,
+) -> MembershipDecision {
     match change.kind {
-        ChangeKind::Found => bootstrap::resume(facts, intent, change, now),
+        ChangeKind::Bootstrap => bootstrap::resume(facts, intent, change, now),
         ChangeKind::Join => join::resume(facts, intent, change, now),
-        ChangeKind::DropGhost => orphans::resume_stale(facts, intent, change, now),
-        ChangeKind::DropStray => orphans::resume(facts, intent, change, now),
-        ChangeKind::Leave => removal::resume(facts, intent, change, now),
+        ChangeKind::RemoveStale => orphans::resume_stale(facts, intent, change, now),
+        ChangeKind::RemoveOrphan => orphans::resume(facts, intent, change, now),
+        ChangeKind::Remove => removal::resume(facts, intent, change, now),
         // The recovery operation decides its own steps, and releases the lock when it ends.
-        ChangeKind::Recover => Membership::Wait(vec![WaitingOn::MemberListUnknown]),
+        ChangeKind::Recover => MembershipDecision::Wait(vec![WaitReason::MemberListUnknown]),
     }
 }

@@ -12,8 +12,8 @@ pub mod rotation;
 pub mod shutdown;
 
 use crate::model::{
-    ActiveOperation, ChangeKind, Context, Decision, Intent, Membership, NodeName, Outcome, Phase,
-    SideStep, WaitingOn,
+    ActiveOperation, ChangeKind, Context, Decision, DesiredState, MembershipDecision, NodeName,
+    Outcome, Phase, Step, WaitReason,
 };
 use crate::progress::{self, Progress};
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,12 +27,12 @@ pub(crate) trait Operation {
     fn is_exclusive(&self) -> bool;
 
     /// Whether a controller may start this step meanwhile.
-    fn allows_step(&self, _cx: Context<'_>, _step: &SideStep) -> bool {
+    fn allows_step(&self, _cx: Context<'_>, _step: &Step) -> bool {
         true
     }
 
     /// Why a membership change of this kind may not begin meanwhile. A change that has begun is always completed.
-    fn change_blocker(&self, _kind: ChangeKind) -> Option<WaitingOn> {
+    fn change_blocker(&self, _kind: ChangeKind) -> Option<WaitReason> {
         None
     }
 
@@ -54,13 +54,13 @@ pub(crate) trait Operation {
 pub(crate) struct Planned<'a> {
     /// The operation's own decision.
     pub decision: &'a Decision,
-    pub membership: &'a Membership,
+    pub membership: &'a MembershipDecision,
     /// The steps of the operation and of the controllers.
-    pub steps: &'a [SideStep],
+    pub steps: &'a [Step],
 }
 
 /// The only place that dispatches on the kind of operation.
-pub(crate) fn active(intent: &Intent) -> &dyn Operation {
+pub(crate) fn active(intent: &DesiredState) -> &dyn Operation {
     match &intent.operation {
         None => &NoOperation,
         Some(ActiveOperation::Recovery(it)) => it,
@@ -112,13 +112,14 @@ impl Planned<'_> {
 
     /// The outcome of an operation that removes an etcd member.
     fn removal_outcome(self, cx: Context<'_>) -> Outcome {
-        let locked = cx.facts.change.is_some() || matches!(self.membership, Membership::Begin(..));
+        let locked = cx.facts.membership_lock.is_some()
+            || matches!(self.membership, MembershipDecision::Begin(..));
         self.outcome(cx, locked, BTreeSet::from_iter(cx.facts.failed_nodes()))
     }
 
     /// The outcome of an operation that replaces certificates.
     fn certificate_outcome(self, cx: Context<'_>) -> Outcome {
-        let reconnecting = |wait: &WaitingOn| matches!(wait, WaitingOn::Reconnecting(_));
+        let reconnecting = |wait: &WaitReason| matches!(wait, WaitReason::Reconnecting(_));
         let progressing =
             self.decision.advance.is_some() || self.decision.waits.iter().any(reconnecting);
         self.outcome(cx, progressing, cx.facts.failed_nodes())

@@ -3,8 +3,8 @@
 mod effects;
 
 use crate::model::{
-    ActiveOperation, Advance, Facts, Intent, Marks, MembershipStep, NodeFacts, Observed, Outcome,
-    Rotation, SideStep, Time,
+    ActiveOperation, Advance, DesiredState, Facts, Markers, MembershipStep, NodeFacts, Observed,
+    Outcome, Rotation, Step, Time,
 };
 use crate::operations::rotation;
 use crate::round;
@@ -13,26 +13,26 @@ use effects::{apply_membership, apply_side};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Stage {
-    pub side: Vec<SideStep>,
+    pub steps: Vec<Step>,
     pub membership: Option<MembershipStep>,
     /// The number of voters after this stage, if it changes.
     pub voters: Option<usize>,
 }
 
 /// A longer plan would be a loop, since a node takes about ten stages.
-fn max_stages(intent: &Intent) -> usize {
+fn max_stages(intent: &DesiredState) -> usize {
     20 + 12 * intent.nodes.len()
 }
 
 /// The stages until the cluster is settled, or until no more progress is possible.
-pub fn unroll(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> {
+pub fn unroll(facts: &Facts, intent: &DesiredState, now: Time) -> Vec<Stage> {
     let (mut facts, mut intent) = (facts.clone(), intent.clone());
     let mut now = now;
     let mut stages = Vec::new();
     assume_unreachable(&mut facts);
     for _ in 0..max_stages(&intent) {
         // Assume that the connections to a removed node have ended.
-        facts.out_since = intent.removal().map(|_| Time(0));
+        facts.out_of_balancers_since = intent.removal().map(|_| Time(0));
         let round = round::next(&facts, &intent, now);
         if round.outcome == Outcome::Settled {
             break;
@@ -42,25 +42,25 @@ pub fn unroll(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> {
             continue;
         }
         let before = facts.voters();
-        let locked = facts.change.is_some();
+        let locked = facts.membership_lock.is_some();
         let step = apply_membership(&mut facts, round.membership, now);
-        for side in &round.side {
+        for side in &round.steps {
             apply_side(&mut facts, &intent, side);
             record_removal_step(&mut intent, side);
         }
         now = now.plus(STABLE_FOR_MS + 1);
         for node in facts.nodes.values_mut().filter(|node| node.connected) {
-            node.heard = now;
+            node.last_seen = now;
         }
         let after = facts.voters();
-        let quiet = step.is_none() && round.side.is_empty();
-        if quiet && locked == facts.change.is_some() {
+        let quiet = step.is_none() && round.steps.is_empty();
+        if quiet && locked == facts.membership_lock.is_some() {
             break; // no step can end this wait
         }
         if !quiet {
             let voters = (after != before).then_some(after);
             stages.push(Stage {
-                side: round.side,
+                steps: round.steps,
                 membership: step,
                 voters,
             });
@@ -72,30 +72,30 @@ pub fn unroll(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> {
 /// Assumes that disconnected nodes stay unreachable. Waiting for them to reconnect would end the plan.
 fn assume_unreachable(facts: &mut Facts) {
     for node in facts.nodes.values_mut().filter(|node| !node.connected) {
-        node.heard = Time(0);
+        node.last_seen = Time(0);
     }
 }
 
 /// Records a step of the removal, as the engine would.
-fn record_removal_step(intent: &mut Intent, step: &SideStep) {
+fn record_removal_step(intent: &mut DesiredState, step: &Step) {
     let Some(ActiveOperation::Removal(removal)) = &mut intent.operation else {
         return;
     };
     if &removal.node != step.subject() {
         return;
     }
-    removal.drained |= matches!(step, SideStep::Drain { .. });
-    removal.reset |= matches!(step, SideStep::Reset { .. });
-    removal.deleted |= matches!(step, SideStep::DeleteNode { .. });
+    removal.drained |= matches!(step, Step::Drain { .. });
+    removal.reset |= matches!(step, Step::Reset { .. });
+    removal.deleted |= matches!(step, Step::DeleteNode { .. });
 }
 
 /// Completes the removal, as the engine would.
-fn complete_removal(facts: &mut Facts, intent: &mut Intent) {
+fn complete_removal(facts: &mut Facts, intent: &mut DesiredState) {
     let Some(ActiveOperation::Removal(removal)) = intent.operation.take() else {
         return;
     };
     let connected = facts.node(&removal.node).connected;
-    if removal.successor.as_ref() != Some(&removal.node) {
+    if removal.replacement.as_ref() != Some(&removal.node) {
         intent.nodes.retain(|node| node.name != removal.node);
         facts.nodes.remove(&removal.node);
     } else if removal.reset || !connected {
@@ -103,7 +103,7 @@ fn complete_removal(facts: &mut Facts, intent: &mut Intent) {
         let machine = NodeFacts {
             enrolled: true,
             connected: true,
-            marks: Observed::Known(Marks::default()),
+            markers: Observed::Known(Markers::default()),
             etcd_running: Observed::Known(false),
             ..NodeFacts::default()
         };
@@ -112,12 +112,12 @@ fn complete_removal(facts: &mut Facts, intent: &mut Intent) {
 }
 
 /// Quorum and tolerance of a cluster of this many healthy voters.
-pub fn effect(voters: usize) -> (usize, i64) {
+pub fn quorum_and_tolerance(voters: usize) -> (usize, i64) {
     (quorum::quorum(voters), quorum::tolerance(voters, voters))
 }
 
 /// The stages of a rotation, until it completes or has to wait for an unreachable node. Load balancers are assumed to keep up.
-pub fn unroll_rotation(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> {
+pub fn unroll_rotation(facts: &Facts, intent: &DesiredState, now: Time) -> Vec<Stage> {
     let (mut facts, mut intent) = (facts.clone(), intent.clone());
     let mut stages = Vec::new();
     for node in facts.nodes.values_mut() {
@@ -130,7 +130,7 @@ pub fn unroll_rotation(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> 
         let Some(rotation) = intent.rotation().cloned() else {
             break;
         };
-        facts.quiet_since = Some(Time(0));
+        facts.old_endpoint_unused_since = Some(Time(0));
         let decision = rotation::next(&facts, &intent, now);
         for step in &decision.steps {
             apply_side(&mut facts, &intent, step);
@@ -143,7 +143,7 @@ pub fn unroll_rotation(facts: &Facts, intent: &Intent, now: Time) -> Vec<Stage> 
             }
             (Some(Advance::Complete), _) | (None, true) => break,
             (None, false) => stages.push(Stage {
-                side: decision.steps,
+                steps: decision.steps,
                 membership: None,
                 voters: None,
             }),

@@ -3,7 +3,8 @@
 use crate::controllers::nodes::{Gate, preflight_gate};
 use crate::health;
 use crate::model::{
-    ChangeKind, Facts, Intent, Membership, NodeIntent, NodeName, Phase, StepKind, Time, WaitingOn,
+    ChangeKind, DesiredNode, DesiredState, Facts, MembershipDecision, NodeName, Phase, StepKind,
+    Time, WaitReason,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -14,15 +15,15 @@ pub struct Progress {
     pub detail: String,
     /// The wait can end without the operator, for example when a node returns, etcd heals or a backoff ends.
     #[serde(rename = "may_pass")]
-    pub may_pass: bool,
+    pub transient: bool,
     /// No step is running on the node. This is often just the moment between two steps.
     pub idle: bool,
 }
 
 pub fn all(
     facts: &Facts,
-    intent: &Intent,
-    membership: &Membership,
+    intent: &DesiredState,
+    membership: &MembershipDecision,
     now: Time,
 ) -> BTreeMap<NodeName, Progress> {
     let gate = preflight_gate(facts, intent, now);
@@ -40,14 +41,18 @@ pub fn all(
 
 fn of_node(
     facts: &Facts,
-    node: &NodeIntent,
-    membership: &Membership,
+    node: &DesiredNode,
+    membership: &MembershipDecision,
     gate: Gate,
     now: Time,
 ) -> Progress {
     let name = &node.name;
     let known = facts.node(name);
-    if let Some(run) = facts.running.of(&name.0).find(|run| &run.subject == name) {
+    if let Some(run) = facts
+        .running
+        .by_name(&name.0)
+        .find(|run| &run.subject == name)
+    {
         let step = run.kind.properties();
         return Progress::new(step.phase, step.description);
     }
@@ -63,7 +68,7 @@ fn of_node(
     if !known.connected {
         return Progress::waiting("its agent is not connected");
     }
-    if let Some(failure) = facts.troubles.of(&name.0).find(|t| t.retry_at > now) {
+    if let Some(failure) = facts.failures.by_name(&name.0).find(|t| t.retry_at > now) {
         let seconds = failure.retry_at.since(now).div_ceil(1_000);
         return Progress::waiting(format!(
             "retrying in {seconds} s after: {}",
@@ -78,47 +83,57 @@ fn of_node(
     }
     if gate == Gate::Closed {
         let mut blocked = Progress::waiting("another node's preflight has fatal findings");
-        blocked.may_pass = false;
+        blocked.transient = false;
         return blocked;
     }
-    if node.member {
+    if node.control_plane {
         return of_control_plane(facts, node, membership);
     }
     Progress::waiting("waiting for the cluster's endpoint")
 }
 
-fn of_control_plane(facts: &Facts, node: &NodeIntent, membership: &Membership) -> Progress {
+fn of_control_plane(
+    facts: &Facts,
+    node: &DesiredNode,
+    membership: &MembershipDecision,
+) -> Progress {
     let reasons = Some(membership.waits())
         .filter(|it| !it.is_empty())
         .map(join);
-    if let Some(change) = facts.change.as_ref().filter(|it| it.node == node.name) {
+    if let Some(change) = facts
+        .membership_lock
+        .as_ref()
+        .filter(|it| it.node == node.name)
+    {
         let detail = reasons.unwrap_or_else(|| between_steps(change.kind).to_owned());
         return Progress::idle(Phase::Join, detail);
     }
-    Progress::waiting(if let Membership::Underway(kind, other) = membership {
-        match *kind == StepKind::RemoveMember {
-            true => format!("waiting for the removal of {other}"),
-            false => format!("waiting for {other} to join"),
-        }
-    } else {
-        reasons.unwrap_or_else(|| "waiting for the membership lock".to_owned())
-    })
+    Progress::waiting(
+        if let MembershipDecision::Running(kind, other) = membership {
+            match *kind == StepKind::RemoveMember {
+                true => format!("waiting for the removal of {other}"),
+                false => format!("waiting for {other} to join"),
+            }
+        } else {
+            reasons.unwrap_or_else(|| "waiting for the membership lock".to_owned())
+        },
+    )
 }
 
 /// The status of the node that holds the membership lock, while no step is running.
 fn between_steps(kind: ChangeKind) -> &'static str {
     match kind {
-        ChangeKind::Found => "bootstrapping the cluster",
+        ChangeKind::Bootstrap => "bootstrapping the cluster",
         ChangeKind::Join => "joining etcd",
-        ChangeKind::DropGhost => "cleaning up its failed join",
-        ChangeKind::DropStray => "removing the orphaned member",
-        ChangeKind::Leave => "removing its etcd member",
+        ChangeKind::RemoveStale => "cleaning up its failed join",
+        ChangeKind::RemoveOrphan => "removing the orphaned member",
+        ChangeKind::Remove => "removing its etcd member",
         ChangeKind::Recover => "recovering the cluster",
     }
 }
 
 /// The reasons for waiting, on one line.
-pub fn join(reasons: &[WaitingOn]) -> String {
+pub fn join(reasons: &[WaitReason]) -> String {
     reasons
         .iter()
         .map(ToString::to_string)
@@ -131,7 +146,7 @@ impl Progress {
         Progress {
             phase,
             detail: detail.into(),
-            may_pass: true,
+            transient: true,
             idle: false,
         }
     }

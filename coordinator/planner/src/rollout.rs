@@ -16,7 +16,7 @@ mod tests;
 
 use crate::health::{self, reachable};
 use crate::model::{
-    Advance, BalancerFacts, Context, Decision, NodeIntent, NodeName, SideStep, WaitingOn,
+    Advance, BalancerFacts, Context, Decision, DesiredNode, NodeName, Step, WaitReason,
 };
 use crate::safety::storage;
 use std::collections::BTreeSet;
@@ -33,65 +33,65 @@ pub enum NodeState {
     /// The node goes through the stages.
     Pending,
     /// The node cannot be handled now. Later batches go ahead, but the rollout does not complete.
-    Skipped(WaitingOn),
+    Skipped(WaitReason),
     /// The node cannot be handled now, and later batches wait for it.
-    Blocked(WaitingOn),
+    Blocked(WaitReason),
 }
 
 impl NodeState {
     /// The state of a node that is up to date or not. It is skipped while that is unknown.
-    pub fn of(node: &NodeIntent, up_to_date: Option<bool>) -> Self {
+    pub fn of(node: &DesiredNode, up_to_date: Option<bool>) -> Self {
         match up_to_date {
             Some(true) => NodeState::Done,
             Some(false) => NodeState::Pending,
-            None => NodeState::Skipped(WaitingOn::StateUnknown(node.name.clone())),
+            None => NodeState::Skipped(WaitReason::StateUnknown(node.name.clone())),
         }
     }
 }
 
 /// Nodes that are handled in parallel.
-pub type Batch<'a> = Vec<&'a NodeIntent>;
+pub type Batch<'a> = Vec<&'a DesiredNode>;
 
 /// The parts of a rollout that differ between operations. A stage that returns `None` is finished or does not apply.
 pub trait Rollout {
     /// The nodes, in the order in which they are handled.
     fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>>;
 
-    fn state(&self, cx: Context<'_>, node: &NodeIntent) -> NodeState;
+    fn state(&self, cx: Context<'_>, node: &DesiredNode) -> NodeState;
 
     /// Why a pending node may not be touched now. This is asked in every round, not only before the first step.
-    fn admission_blocker(&self, cx: Context<'_>, node: &NodeIntent) -> Option<WaitingOn> {
+    fn admission_blocker(&self, cx: Context<'_>, node: &DesiredNode) -> Option<WaitReason> {
         let other = disrupted_control_plane(cx).filter(|it| *it != node.name);
         other
-            .map(WaitingOn::OneAtATime)
+            .map(WaitReason::OneAtATime)
             .or_else(|| unhealthy_peer(cx, node))
     }
 
     /// Whether the load balancers must stop forwarding to an admitted node. They add it again once it is done and serves.
-    fn leaves_balancers(&self, _cx: Context<'_>, _node: &NodeIntent) -> bool {
+    fn leaves_balancers(&self, _cx: Context<'_>, _node: &DesiredNode) -> bool {
         false
     }
 
     /// Whether the node has yet to be drained.
-    fn needs_drain(&self, _cx: Context<'_>, _node: &NodeIntent) -> bool {
+    fn needs_drain(&self, _cx: Context<'_>, _node: &DesiredNode) -> bool {
         false
     }
 
     /// Whether the storage check must pass before the drain, and wherever `act` calls [`after_storage_check`].
-    fn checks_storage(&self, _node: &NodeIntent) -> bool {
+    fn checks_storage(&self, _node: &DesiredNode) -> bool {
         true
     }
 
     /// The operation's own work on the node.
-    fn act(&self, cx: Context<'_>, node: &NodeIntent) -> Option<Decision>;
+    fn act(&self, cx: Context<'_>, node: &DesiredNode) -> Option<Decision>;
 
     /// Why a batch that needs no more action is not healthy yet.
-    fn health_blockers(&self, _cx: Context<'_>, _batch: &[&NodeIntent]) -> Vec<WaitingOn> {
+    fn health_blockers(&self, _cx: Context<'_>, _batch: &[&DesiredNode]) -> Vec<WaitReason> {
         Vec::new()
     }
 
     /// Returns a node of a healthy batch to service, for example with [`wait_for_balancers`].
-    fn put_back(&self, _cx: Context<'_>, _node: &NodeIntent) -> Option<Decision> {
+    fn put_back(&self, _cx: Context<'_>, _node: &DesiredNode) -> Option<Decision> {
         None
     }
 }
@@ -135,7 +135,7 @@ pub fn next(rollout: &impl Rollout, cx: Context<'_>) -> Decision {
 fn next_stage(
     rollout: &impl Rollout,
     cx: Context<'_>,
-    node: &NodeIntent,
+    node: &DesiredNode,
     out_of_balancers: &mut BTreeSet<NodeName>,
 ) -> Option<Decision> {
     if let Some(wait) = rollout.admission_blocker(cx, node) {
@@ -149,7 +149,7 @@ fn next_stage(
     }
     if rollout.needs_drain(cx, node) {
         return Some(via_peer(cx, node, |via| {
-            let step = SideStep::Drain {
+            let step = Step::Drain {
                 node: node.name.clone(),
                 via,
             };
@@ -159,7 +159,7 @@ fn next_stage(
     rollout.act(cx, node)
 }
 
-pub fn one_at_a_time<'a>(nodes: impl IntoIterator<Item = &'a NodeIntent>) -> Vec<Batch<'a>> {
+pub fn one_at_a_time<'a>(nodes: impl IntoIterator<Item = &'a DesiredNode>) -> Vec<Batch<'a>> {
     nodes.into_iter().map(|node| vec![node]).collect()
 }
 
@@ -167,21 +167,24 @@ pub fn one_at_a_time<'a>(nodes: impl IntoIterator<Item = &'a NodeIntent>) -> Vec
 pub fn disrupted_control_plane(cx: Context<'_>) -> Option<NodeName> {
     let run = cx.facts.running.iter().find(|run| {
         run.kind.properties().disrupts_control_plane
-            && cx.intent.node(&run.subject).is_some_and(|node| node.member)
+            && cx
+                .intent
+                .node(&run.subject)
+                .is_some_and(|node| node.control_plane)
     })?;
     Some(run.subject.clone())
 }
 
 /// The problem of the first other control plane that can be reached but does not serve.
-pub fn unhealthy_peer(cx: Context<'_>, node: &NodeIntent) -> Option<WaitingOn> {
+pub fn unhealthy_peer(cx: Context<'_>, node: &DesiredNode) -> Option<WaitReason> {
     let Context { facts, intent, .. } = cx;
-    let mut peers = reachable::members(facts, intent).into_iter();
+    let mut peers = reachable::control_planes(facts, intent).into_iter();
     let peer =
         peers.find(|it| it.name != node.name && health::serves(facts, intent, it) != Some(true))?;
     Some(
         match health::has_expired_certificates(facts, intent, peer) {
-            true => WaitingOn::CertificatesEnded(peer.name.clone()),
-            false => WaitingOn::ApiNotReady(peer.name.clone()),
+            true => WaitReason::CertificatesExpired(peer.name.clone()),
+            false => WaitReason::ApiNotReady(peer.name.clone()),
         },
     )
 }
@@ -195,14 +198,19 @@ pub enum Backend {
 
 /// Waits until the other load balancers have added or removed the node. An unreachable one is not waited for, because its own health
 /// checks follow whether the node serves.
-pub fn wait_for_balancers(cx: Context<'_>, node: &NodeIntent, wanted: Backend) -> Option<Decision> {
-    let listed = wanted == Backend::Listed && node.member;
+pub fn wait_for_balancers(
+    cx: Context<'_>,
+    node: &DesiredNode,
+    wanted: Backend,
+) -> Option<Decision> {
+    let listed = wanted == Backend::Listed && node.control_plane;
     let differs = |it: &BalancerFacts| {
         !it.current || it.members.contains(&node.name) != (listed && !it.retired)
     };
-    let outdated = |balancer: &&NodeIntent| {
+    let outdated = |balancer: &&DesiredNode| {
         let known = cx.facts.node(&balancer.name);
-        (known.connected && known.balancer.known().is_none_or(differs)) || known.is_awaited(cx.now)
+        (known.connected && known.balancer.known().is_none_or(differs))
+            || known.may_reconnect(cx.now)
     };
     let others = cx
         .intent
@@ -211,19 +219,19 @@ pub fn wait_for_balancers(cx: Context<'_>, node: &NodeIntent, wanted: Backend) -
     Decision::blocked_by(
         others
             .filter(outdated)
-            .map(|it| WaitingOn::BalancerOutdated(it.name.clone())),
+            .map(|it| WaitReason::BalancerOutdated(it.name.clone())),
     )
 }
 
 /// Decides on a step about `node` that another control plane runs, or waits until one can.
 pub fn via_peer(
     cx: Context<'_>,
-    node: &NodeIntent,
+    node: &DesiredNode,
     decide: impl FnOnce(NodeName) -> Decision,
 ) -> Decision {
     match health::api_member_where(cx.facts, cx.intent, |via| *via != node.name) {
         Some(via) => decide(via),
-        None => Decision::wait([WaitingOn::NoHealthyMember]),
+        None => Decision::wait([WaitReason::NoHealthyMember]),
     }
 }
 
@@ -231,7 +239,7 @@ pub fn via_peer(
 pub fn after_storage_check(
     rollout: &impl Rollout,
     cx: Context<'_>,
-    node: &NodeIntent,
+    node: &DesiredNode,
     decision: Decision,
 ) -> Decision {
     if !node.runs_workloads() || !rollout.checks_storage(node) {
@@ -241,9 +249,9 @@ pub fn after_storage_check(
 }
 
 /// Starts all of the steps, or none if one of them is running or in backoff, or if its node has failed permanently.
-pub fn attempt(cx: Context<'_>, steps: Vec<SideStep>) -> Decision {
+pub fn attempt(cx: Context<'_>, steps: Vec<Step>) -> Decision {
     let Context { facts, now, .. } = cx;
-    let backoff = |step: &SideStep| facts.backoff(step.kind(), step.subject(), now);
+    let backoff = |step: &Step| facts.backoff(step.kind(), step.subject(), now);
     Decision::blocked_by(steps.iter().filter_map(backoff)).unwrap_or_else(|| {
         let startable = steps.iter().all(|step| cx.can_start(step));
         Decision::run(steps.into_iter().filter(|_| startable))

@@ -11,8 +11,8 @@ use crate::controllers::{
 use crate::health;
 use crate::membership::{self, bootstrap};
 use crate::model::{
-    Context, Decision, Facts, Intent, Membership, NodeName, Outcome, Phase, SideStep, StepKind,
-    Time, Trouble,
+    Context, Decision, DesiredState, Facts, MembershipDecision, NodeName, Outcome, Phase, Step,
+    StepFailure, StepKind, Time,
 };
 use crate::operations::{self, Operation, Planned};
 use crate::progress::{self, Progress};
@@ -20,9 +20,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Round {
-    pub membership: Membership,
+    pub membership: MembershipDecision,
     /// Every other step to start, including those of `operation` and `dead`.
-    pub side: Vec<SideStep>,
+    pub steps: Vec<Step>,
     /// The decision of the active operation. It is empty if there is none.
     pub operation: Decision,
     pub dead: Dead,
@@ -30,12 +30,15 @@ pub struct Round {
     pub outcome: Outcome,
 }
 
-pub fn next(facts: &Facts, intent: &Intent, now: Time) -> Round {
+pub fn next(facts: &Facts, intent: &DesiredState, now: Time) -> Round {
     let cx = Context { facts, intent, now };
     let operation = operations::active(intent);
     let decision = operation.next(cx);
     let (membership, side, dead) = if operation.is_exclusive() {
-        let membership = decision.membership.clone().unwrap_or(Membership::Settled);
+        let membership = decision
+            .membership
+            .clone()
+            .unwrap_or(MembershipDecision::Settled);
         (membership, decision.steps.clone(), Dead::default())
     } else {
         with_controllers(cx, operation, &decision)
@@ -52,7 +55,7 @@ pub fn next(facts: &Facts, intent: &Intent, now: Time) -> Round {
         .unwrap_or_else(|| convergence(facts, intent, &membership, &side, &progress));
     Round {
         membership,
-        side,
+        steps: side,
         operation: decision,
         dead,
         progress,
@@ -65,15 +68,15 @@ fn with_controllers(
     cx: Context<'_>,
     operation: &dyn Operation,
     decision: &Decision,
-) -> (Membership, Vec<SideStep>, Dead) {
+) -> (MembershipDecision, Vec<Step>, Dead) {
     let Context { facts, intent, now } = cx;
     let mut steps = controllers::steps(cx, &decision.out_of_balancers);
     let membership = membership::with_request(cx, decision.membership.clone());
     let mut membership = images::before_membership_change(membership, &steps);
-    if let Membership::Begin(change, _) = &membership
+    if let MembershipDecision::Begin(change, _) = &membership
         && let Some(wait) = operation.change_blocker(change.kind)
     {
-        membership = Membership::Wait(vec![wait]);
+        membership = MembershipDecision::Wait(vec![wait]);
     }
     steps.retain(|step| operation.allows_step(cx, step));
     let dead = dead::next(facts, intent, now);
@@ -86,22 +89,22 @@ fn with_controllers(
 /// Whether the cluster has reached its desired state, is getting there, or cannot.
 fn convergence(
     facts: &Facts,
-    intent: &Intent,
-    membership: &Membership,
-    side: &[SideStep],
+    intent: &DesiredState,
+    membership: &MembershipDecision,
+    side: &[Step],
     progress: &BTreeMap<NodeName, Progress>,
 ) -> Outcome {
-    let fatal = || facts.troubles.iter().filter(|it| it.is_fatal());
+    let fatal = || facts.failures.iter().filter(|it| it.is_fatal());
     // A learner that cannot start is removed first, which takes seconds.
-    let rolls_back = |failure: &Trouble| {
-        let holder = facts.change.as_ref().map(|it| &it.node);
+    let rolls_back = |failure: &StepFailure| {
+        let holder = facts.membership_lock.as_ref().map(|it| &it.node);
         failure.kind == StepKind::StartMember && holder == Some(&failure.subject)
     };
     if fatal().next().is_some() && !fatal().any(rolls_back) {
         let nodes: BTreeSet<&NodeName> = fatal().map(|it| &it.subject).collect();
         return Outcome::Stuck(nodes.into_iter().cloned().collect());
     }
-    let steps = side.iter().map(SideStep::kind);
+    let steps = side.iter().map(Step::kind);
     let mut work = steps.chain(facts.running.iter().map(|run| run.kind));
     if work.any(|kind| !kind.properties().background) {
         return Outcome::Working;
@@ -112,10 +115,13 @@ fn convergence(
     if let Some(node) = bootstrapping.filter(|it| facts.failed(it).is_some()) {
         return Outcome::Stuck(vec![node]);
     }
-    if facts.change.is_some() {
+    if facts.membership_lock.is_some() {
         return Outcome::Working;
     }
-    if !matches!(membership, Membership::Settled | Membership::Wait(_)) {
+    if !matches!(
+        membership,
+        MembershipDecision::Settled | MembershipDecision::Wait(_)
+    ) {
         return Outcome::Working;
     }
     let failed: Vec<NodeName> = progress
@@ -124,7 +130,7 @@ fn convergence(
         .map(|(name, _)| name.clone())
         .collect();
     // Once a node has failed, some others wait for the operator, and not for time to pass.
-    let blocked = |it: &Progress| it.phase == Phase::Waiting && !failed.is_empty() && !it.may_pass;
+    let blocked = |it: &Progress| it.phase == Phase::Waiting && !failed.is_empty() && !it.transient;
     let others_rest = progress
         .values()
         .all(|it| matches!(it.phase, Phase::Ready | Phase::Failed) || blocked(it));
@@ -133,7 +139,7 @@ fn convergence(
         .next()
         .is_none();
     match (failed.is_empty(), others_rest) {
-        (true, true) if proven && *membership == Membership::Settled => Outcome::Settled,
+        (true, true) if proven && *membership == MembershipDecision::Settled => Outcome::Settled,
         (false, true) => Outcome::Stuck(failed),
         _ => Outcome::Working,
     }

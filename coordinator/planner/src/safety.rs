@@ -3,7 +3,7 @@
 pub mod quorum;
 pub mod storage;
 
-use crate::model::{Facts, Member, MemberHealth, NodeIntent, Time, WaitingOn};
+use crate::model::{DesiredNode, Facts, Member, MemberHealth, Time, WaitReason};
 
 /// etcd refuses to add a member unless all voters have been connected for 5 s (its `HealthInterval`). The planner measures from its own
 /// first observation, which is later than etcd's, so the call is never refused.
@@ -17,7 +17,7 @@ pub const DEFAULT_DB_QUOTA: u64 = 2 * 1024 * 1024 * 1024;
 const MAX_DB_PERCENT: u64 = 80;
 
 /// Every reason not to add `joiner` now.
-pub fn addition_blockers(facts: &Facts, joiner: &NodeIntent, now: Time) -> Vec<WaitingOn> {
+pub fn addition_blockers(facts: &Facts, joiner: &DesiredNode, now: Time) -> Vec<WaitReason> {
     let members = match facts.member_list() {
         Ok(members) => members,
         Err(wait) => return vec![wait],
@@ -27,7 +27,7 @@ pub fn addition_blockers(facts: &Facts, joiner: &NodeIntent, now: Time) -> Vec<W
         blockers.extend(member.problems());
         blockers.extend(near_quota(member));
         if member.peer_url == joiner.peer_url {
-            blockers.push(WaitingOn::AlreadyVoter {
+            blockers.push(WaitReason::AlreadyVoter {
                 peer_url: member.peer_url.clone(),
             });
         }
@@ -37,7 +37,7 @@ pub fn addition_blockers(facts: &Facts, joiner: &NodeIntent, now: Time) -> Vec<W
     let voters = facts.voters();
     let healthy = healthy_voters(members);
     if !quorum::can_add(voters, healthy) {
-        blockers.push(WaitingOn::AddingRisksQuorum {
+        blockers.push(WaitReason::AddingRisksQuorum {
             voters: voters + 1,
             healthy,
             needed: quorum::quorum(voters + 1),
@@ -51,7 +51,7 @@ pub fn addition_blockers(facts: &Facts, joiner: &NodeIntent, now: Time) -> Vec<W
 
 /// Every reason not to remove `target` now. A learner can always be removed. A serving voter requires all others to be healthy, since
 /// there is no hurry. A failed one only requires that the others keep their quorum.
-pub fn removal_blockers(facts: &Facts, target: &Member, now: Time) -> Vec<WaitingOn> {
+pub fn removal_blockers(facts: &Facts, target: &Member, now: Time) -> Vec<WaitReason> {
     let members = match facts.member_list() {
         Ok(members) => members,
         Err(wait) => return vec![wait],
@@ -61,32 +61,32 @@ pub fn removal_blockers(facts: &Facts, target: &Member, now: Time) -> Vec<Waitin
     }
     let voters = facts.voters();
     if voters <= 1 {
-        return vec![WaitingOn::LastVoter];
+        return vec![WaitReason::LastVoter];
     }
     let others: Vec<Member> = members
         .iter()
         .filter(|m| m.id != target.id)
         .cloned()
         .collect();
-    let mut blockers: Vec<WaitingOn> = others
+    let mut blockers: Vec<WaitReason> = others
         .iter()
-        .filter(|m| m.learner || able(target))
+        .filter(|m| m.learner || can_vote(target))
         .flat_map(Member::problems)
         .collect();
-    let healthy = able_others(members, target.id);
+    let healthy = other_live_voters(members, target.id);
     if !quorum::can_remove(voters, healthy) {
-        blockers.push(WaitingOn::WouldLoseQuorum {
+        blockers.push(WaitReason::WouldLoseQuorum {
             voters: voters - 1,
             healthy,
             needed: quorum::quorum(voters - 1),
         });
     }
-    let able: Vec<Member> = others.iter().filter(|m| able(m)).cloned().collect();
+    let able: Vec<Member> = others.iter().filter(|m| can_vote(m)).cloned().collect();
     blockers.extend(disagreement(&able));
-    if !self::able(target) {
+    if !self::can_vote(target) {
         let follows_it = |h: &MemberHealth| h.leader == target.id;
         let gone = able.iter().filter_map(|m| m.health.known()).any(follows_it);
-        blockers.extend(gone.then_some(WaitingOn::LeaderGone));
+        blockers.extend(gone.then_some(WaitReason::LeaderGone));
     } else if blockers.is_empty() {
         blockers.extend(not_stable(facts, now));
     }
@@ -94,27 +94,27 @@ pub fn removal_blockers(facts: &Facts, target: &Member, now: Time) -> Vec<Waitin
 }
 
 /// Every problem of the members, individually or as a group.
-pub fn problems(members: &[Member]) -> Vec<WaitingOn> {
-    let mut problems: Vec<WaitingOn> = members.iter().flat_map(Member::problems).collect();
+pub fn problems(members: &[Member]) -> Vec<WaitReason> {
+    let mut problems: Vec<WaitReason> = members.iter().flat_map(Member::problems).collect();
     problems.extend(disagreement(members));
     problems
 }
 
 /// Whether this is a voter that can take part in a quorum now. An alarm does not prevent that.
-pub fn able(member: &Member) -> bool {
+pub fn can_vote(member: &Member) -> bool {
     let health = member.health.known();
     !member.learner && member.started() && health.is_some_and(|h| h.serving && h.leader != 0)
 }
 
-pub fn able_others(members: &[Member], id: u64) -> usize {
+pub fn other_live_voters(members: &[Member], id: u64) -> usize {
     let others = members.iter().filter(|m| m.id != id);
-    others.filter(|m| able(m)).count()
+    others.filter(|m| can_vote(m)).count()
 }
 
 /// Whether the others have a quorum while `target` still counts as a voter, so that it can be stopped before it is removed.
 pub fn can_stop(members: &[Member], target: &Member) -> bool {
     let voters = members.iter().filter(|m| !m.learner).count();
-    quorum::tolerance(voters, able_others(members, target.id)) >= 0
+    quorum::tolerance(voters, other_live_voters(members, target.id)) >= 0
 }
 
 pub fn healthy_voters(members: &[Member]) -> usize {
@@ -122,10 +122,10 @@ pub fn healthy_voters(members: &[Member]) -> usize {
 }
 
 /// A nearly full database blocks joins, but the member still serves and can be removed.
-fn near_quota(member: &Member) -> Option<WaitingOn> {
+fn near_quota(member: &Member) -> Option<WaitReason> {
     let health = member.health.known()?;
     let limit = health.db_quota / 100 * MAX_DB_PERCENT;
-    (health.db_size > limit).then(|| WaitingOn::DatabaseNearQuota {
+    (health.db_size > limit).then(|| WaitReason::DatabaseNearQuota {
         name: member.name.clone().unwrap_or_default(),
         bytes: health.db_size,
         quota: health.db_quota,
@@ -133,7 +133,7 @@ fn near_quota(member: &Member) -> Option<WaitingOn> {
 }
 
 /// Requires one leader, one term, and no voter that lags far behind.
-fn disagreement(members: &[Member]) -> Vec<WaitingOn> {
+fn disagreement(members: &[Member]) -> Vec<WaitReason> {
     let known: Vec<(&Member, &MemberHealth)> = members
         .iter()
         .filter(|m| !m.learner)
@@ -144,25 +144,25 @@ fn disagreement(members: &[Member]) -> Vec<WaitingOn> {
         return blockers;
     };
     if known.iter().any(|(_, h)| h.leader != first.leader) {
-        blockers.push(WaitingOn::LeadersDisagree);
+        blockers.push(WaitReason::LeadersDisagree);
     }
     if known.iter().any(|(_, h)| h.term != first.term) {
-        blockers.push(WaitingOn::TermsDisagree);
+        blockers.push(WaitReason::TermsDisagree);
     }
     let newest = known.iter().map(|(_, h)| h.applied).max().unwrap_or(0);
     for (member, health) in known {
         let entries = newest.saturating_sub(health.applied);
         if entries > MAX_LAG_ENTRIES {
             let name = member.name.clone().unwrap_or_default();
-            blockers.push(WaitingOn::Lagging { name, entries });
+            blockers.push(WaitReason::Lagging { name, entries });
         }
     }
     blockers
 }
 
-fn not_stable(facts: &Facts, now: Time) -> Option<WaitingOn> {
+fn not_stable(facts: &Facts, now: Time) -> Option<WaitReason> {
     let stable_ms = facts.etcd.stable_since.map_or(0, |since| now.since(since));
-    (stable_ms < STABLE_FOR_MS).then(|| WaitingOn::NotStableYet {
+    (stable_ms < STABLE_FOR_MS).then(|| WaitReason::NotStableYet {
         remaining_ms: STABLE_FOR_MS - stable_ms,
     })
 }

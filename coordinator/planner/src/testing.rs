@@ -16,41 +16,41 @@ pub fn peer_url(n: usize) -> String {
     format!("https://10.0.0.{n}:2380")
 }
 
-pub fn node_intent(n: usize) -> NodeIntent {
-    NodeIntent {
+pub fn node_intent(n: usize) -> DesiredNode {
+    DesiredNode {
         name: name(&format!("n{n}")),
         address: format!("10.0.0.{n}"),
-        member: true,
+        control_plane: true,
         worker: false,
         balancer: false,
         peer_url: peer_url(n),
         zone: None,
-        wants: Wants {
+        markers: DesiredMarkers {
             preflight: Digest("p".into()),
             install: Digest("i".into()),
-            ..Wants::default()
+            ..DesiredMarkers::default()
         },
     }
 }
 
-pub fn joiner() -> NodeIntent {
+pub fn joiner() -> DesiredNode {
     node_intent(9)
 }
 
-pub fn intent(members: usize) -> Intent {
-    Intent {
+pub fn intent(members: usize) -> DesiredState {
+    DesiredState {
         distribution: Distribution::Etcd,
         balancing: Balancing::None,
         nodes: (1..=members).map(node_intent).collect(),
         manifests: None,
-        endpoint: EndpointIntent::default(),
+        endpoint: DesiredEndpoint::default(),
         operation: None,
         suspended_rotation: None,
-        dead_nodes: DeadNodes::default(),
+        dead_nodes: DeadNodeSettings::default(),
 
         storage: false,
 
-        orphans_after_ms: crate::membership::orphans::AFTER_MS,
+        orphans_after_ms: crate::membership::orphans::DEFAULT_DELAY_MS,
     }
 }
 
@@ -87,9 +87,9 @@ pub fn fresh_node() -> NodeFacts {
         enrolled: true,
         connected: true,
         // The node counts as unreachable as soon as a test disconnects it.
-        heard: Time(0),
-        met: true,
-        marks: Observed::Known(Marks::default()),
+        last_seen: Time(0),
+        seen_since_start: true,
+        markers: Observed::Known(Markers::default()),
         etcd_running: Observed::Known(false),
         ..NodeFacts::default()
     }
@@ -99,19 +99,19 @@ pub fn fresh_node() -> NodeFacts {
 pub fn reconnecting_node() -> NodeFacts {
     NodeFacts {
         enrolled: true,
-        heard: NOW,
+        last_seen: NOW,
         ..NodeFacts::default()
     }
 }
 
 pub fn prepared_node() -> NodeFacts {
     NodeFacts {
-        marks: Observed::Known(Marks {
+        markers: Observed::Known(Markers {
             preflight: Digest("p".into()),
             install: Digest("i".into()),
             claimed: true,
             prepared: true,
-            ..Marks::default()
+            ..Markers::default()
         }),
         ..fresh_node()
     }
@@ -121,9 +121,9 @@ pub fn member_node(founder: bool) -> NodeFacts {
     let mut node = prepared_node();
     node.etcd_running = Observed::Known(true);
     node.api_ready = Observed::Known(true);
-    if let Observed::Known(marks) = &mut node.marks {
-        marks.authority = founder;
-        marks.founded = founder;
+    if let Observed::Known(marks) = &mut node.markers {
+        marks.ca = founder;
+        marks.bootstrapped = founder;
         marks.finished = true;
     }
     node
@@ -132,7 +132,7 @@ pub fn member_node(founder: bool) -> NodeFacts {
 /// A cluster of healthy voters that has long been stable.
 pub fn healthy(voters: usize) -> Facts {
     let mut facts = Facts {
-        founder: Some(name("n1")),
+        bootstrap_node: Some(name("n1")),
         etcd: EtcdFacts {
             list: MemberList::Known((1..=voters).map(voter).collect()),
             stable_since: Some(Time(0)),
@@ -148,17 +148,17 @@ pub fn healthy(voters: usize) -> Facts {
     facts
 }
 
-pub fn worker(n: usize) -> NodeIntent {
-    NodeIntent {
-        member: false,
+pub fn worker(n: usize) -> DesiredNode {
+    DesiredNode {
+        control_plane: false,
         worker: true,
         ..node_intent(n)
     }
 }
 
-pub fn balancer(n: usize) -> NodeIntent {
-    NodeIntent {
-        member: false,
+pub fn balancer(n: usize) -> DesiredNode {
+    DesiredNode {
+        control_plane: false,
         balancer: true,
         ..node_intent(n)
     }
@@ -172,28 +172,28 @@ pub fn address(host: &str, port: u16) -> Address {
 }
 
 /// A rotation to an external load balancer.
-pub fn rotation(from: Address, to: Address, stage: Stage) -> Rotation {
+pub fn rotation(from: Address, to: Address, stage: RotationStage) -> Rotation {
     Rotation {
         target: to,
-        other: Some(from),
+        previous: Some(from),
         stage,
         drop: BTreeSet::new(),
         soak_ms: SOAK_MS,
         without_absent: false,
-        hurry: false,
+        skip_soak: false,
         rolling_back: false,
         external: true,
-        other_external: false,
+        previous_external: false,
     }
 }
 
 /// A removal that has just begun.
-pub fn removal(node: &str) -> Leaving {
-    Leaving {
+pub fn removal(node: &str) -> Removal {
+    Removal {
         node: name(node),
         identity: "id".into(),
         dead: false,
-        successor: None,
+        replacement: None,
         without_storage: false,
         drained: false,
         removed: false,
@@ -204,16 +204,16 @@ pub fn removal(node: &str) -> Leaving {
 }
 
 /// The membership lock, taken just now for node `n`.
-pub fn lock(kind: ChangeKind, n: usize) -> Change {
-    Change::new(kind, &name(&format!("n{n}")), &peer_url(n), NOW)
+pub fn lock(kind: ChangeKind, n: usize) -> MembershipChange {
+    MembershipChange::new(kind, &name(&format!("n{n}")), &peer_url(n), NOW)
 }
 
-pub fn running(node: &str, kind: StepKind) -> Running {
+pub fn running(node: &str, kind: StepKind) -> RunningStep {
     running_via(node, kind, node)
 }
 
-pub fn running_via(on: &str, kind: StepKind, subject: &str) -> Running {
-    Running {
+pub fn running_via(on: &str, kind: StepKind, subject: &str) -> RunningStep {
+    RunningStep {
         on: name(on),
         kind,
         subject: name(subject),
@@ -221,8 +221,8 @@ pub fn running_via(on: &str, kind: StepKind, subject: &str) -> Running {
 }
 
 /// A step failure whose backoff has just ended.
-pub fn failure(node: &str, kind: StepKind, attempts: u32) -> Trouble {
-    Trouble {
+pub fn failure(node: &str, kind: StepKind, attempts: u32) -> StepFailure {
+    StepFailure {
         subject: name(node),
         kind,
         attempts,
@@ -243,8 +243,8 @@ pub fn known_mut<T>(observed: &mut Observed<T>) -> &mut T {
     value
 }
 
-pub fn markers_mut(node: &mut NodeFacts) -> &mut Marks {
-    known_mut(&mut node.marks)
+pub fn markers_mut(node: &mut NodeFacts) -> &mut Markers {
+    known_mut(&mut node.markers)
 }
 
 pub fn members_mut(facts: &mut Facts) -> &mut Vec<Member> {
@@ -264,19 +264,19 @@ pub fn set_leader(facts: &mut Facts, id: u64) {
     }
 }
 
-pub fn kinds(steps: &[SideStep]) -> Vec<StepKind> {
-    steps.iter().map(SideStep::kind).collect()
+pub fn kinds(steps: &[Step]) -> Vec<StepKind> {
+    steps.iter().map(Step::kind).collect()
 }
 
-pub fn context<'a>(facts: &'a Facts, intent: &'a Intent, now: Time) -> Context<'a> {
+pub fn context<'a>(facts: &'a Facts, intent: &'a DesiredState, now: Time) -> Context<'a> {
     Context { facts, intent, now }
 }
 
 /// The decision of the active operation.
-pub fn decide(facts: &Facts, intent: &Intent, now: Time) -> Decision {
+pub fn decide(facts: &Facts, intent: &DesiredState, now: Time) -> Decision {
     operations::active(intent).next(context(facts, intent, now))
 }
 
-pub fn controller_steps(facts: &Facts, intent: &Intent, now: Time) -> Vec<SideStep> {
+pub fn controller_steps(facts: &Facts, intent: &DesiredState, now: Time) -> Vec<Step> {
     controllers::steps(context(facts, intent, now), &BTreeSet::new())
 }

@@ -13,7 +13,7 @@ pub const HEADER: usize = E_MACHINE.end;
 
 /// Whether a machine can use the artifact. An unknown architecture matches any, because earlier releases did not record one for binaries
 /// and images.
-pub fn suits(artifact: &ArtifactRef, architecture: &str) -> bool {
+pub fn supports_architecture(artifact: &ArtifactRef, architecture: &str) -> bool {
     let wanted = debian(architecture);
     let own = artifact.architecture.as_str();
     wanted.is_empty()
@@ -69,7 +69,7 @@ mod tests {
                 ..ArtifactRef::default()
             };
             assert_eq!(
-                suits(&artifact, machine),
+                supports_architecture(&artifact, machine),
                 expected,
                 "{artifact:?} {machine}"
             );

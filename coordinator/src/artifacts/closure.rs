@@ -1,7 +1,7 @@
 //! Selects the packages to send to a node: the requested ones and those of their dependencies that are among the artifacts. Other
 //! dependencies must already be installed, which apt checks on the node.
 
-use super::suits;
+use super::supports_architecture;
 use quorate_proto::debian::relation::{self, Relation};
 use quorate_proto::debian::version;
 use quorate_proto::v1::{ArtifactKind, ArtifactRef};
@@ -60,8 +60,9 @@ struct Pool<'a> {
 
 impl<'a> Pool<'a> {
     fn new(available: &'a [ArtifactRef], architecture: &str) -> Self {
-        let usable =
-            |deb: &&ArtifactRef| deb.kind() == ArtifactKind::Deb && suits(deb, architecture);
+        let usable = |deb: &&ArtifactRef| {
+            deb.kind() == ArtifactKind::Deb && supports_architecture(deb, architecture)
+        };
         let mut debs: Vec<_> = available.iter().filter(usable).collect();
         // Sort by descending version. Among equal versions, the most recently added comes first.
         debs.sort_by(|a, b| {

@@ -251,7 +251,10 @@ mod tests {
             assert_eq!(program.architecture, expected, "{content:?}");
         }
         let real = describe(Path::new("/bin/sh")).unwrap();
-        assert!(super::super::suits(&real, std::env::consts::ARCH));
+        assert!(super::super::supports_architecture(
+            &real,
+            std::env::consts::ARCH
+        ));
     }
 
     #[test]

@@ -7,7 +7,7 @@
 //! sha256 <hex of everything before this line>
 //! ```
 
-use super::Place;
+use super::Installation;
 use crate::clock;
 use crate::store::{Copy, Revision, json_line};
 use quorate_proto::v1::Problem;
@@ -31,7 +31,7 @@ struct Header {
     host: String,
     revision: Revision,
     records: usize,
-    place: Place,
+    place: Installation,
 }
 
 #[derive(Debug)]
@@ -40,11 +40,11 @@ pub struct Backup {
     pub version: String,
     /// The host on which the backup was taken.
     pub host: String,
-    pub place: Place,
+    pub place: Installation,
     pub records: Copy,
 }
 
-pub fn write(place: Place, copy: &Copy, to: impl Write) -> Result<(), Problem> {
+pub fn write(place: Installation, copy: &Copy, to: impl Write) -> Result<(), Problem> {
     let mut out = Hashing {
         to,
         hash: Sha256::new(),
@@ -193,7 +193,7 @@ mod tests {
             store.commit(put).await.unwrap();
         }
         let config = "advertise: a:1\nlisten: 127.0.0.1:7443\nstate_dir: /x\n";
-        let place = Place {
+        let place = Installation {
             config: Config::parse(config).unwrap(),
             ca_cert_pem: "cert".to_owned(),
             ca_key_pem: "key".to_owned(),

@@ -5,14 +5,14 @@ use crate::auth::{Files, TokenRecord};
 use crate::cli::context::Context;
 use crate::clock;
 use crate::engine::state::records::{
-    ClusterRecord, IsolationRecord, OperationRecord, OperationState, SlotRecord,
+    ClusterRecord, IsolationRecord, MembershipLockRecord, OperationRecord, OperationState,
 };
 use crate::epoch::{machine, restored_key, superseded_key};
 use crate::files::{make_folder, problem, write_atomic};
 use crate::init::{as_owner, chown_to_daemon, config_for, config_text, first_admin};
 use crate::serve::Config;
 use crate::store::{GAP, Key, Kind, Prefix, Store, StoreError, Transaction};
-use quorate_planner::model::{ActiveOperation, ChangeKind, Wanted};
+use quorate_planner::model::{ActiveOperation, ChangeKind, ShutdownTarget};
 use quorate_proto::v1::{ArtifactRef, Problem};
 use std::path::{Path, PathBuf};
 
@@ -20,7 +20,7 @@ const WHO: &str = "restore";
 /// The subdirectories that belong to one coordinator. Artifacts are content-addressed and can stay.
 const PARTS: [&str; 3] = ["ca", "store", "tls"];
 
-pub struct Restoring<'a> {
+pub struct RestoreOptions<'a> {
     pub file: &'a Path,
     pub state_dir: &'a Path,
     pub config_dir: &'a Path,
@@ -54,7 +54,7 @@ pub struct RestoreReport {
     pub stopped: Vec<String>,
 }
 
-pub async fn restore(wanted: Restoring<'_>) -> Result<RestoreReport, Problem> {
+pub async fn restore(wanted: RestoreOptions<'_>) -> Result<RestoreReport, Problem> {
     // Validate all input before changing anything.
     let backup = check(wanted.file)?;
     let config = config(&wanted, &backup)?;
@@ -87,7 +87,7 @@ pub async fn restore(wanted: Restoring<'_>) -> Result<RestoreReport, Problem> {
     })
 }
 
-fn config(wanted: &Restoring<'_>, backup: &Backup) -> Result<Config, Problem> {
+fn config(wanted: &RestoreOptions<'_>, backup: &Backup) -> Result<Config, Problem> {
     let before = &backup.place.config;
     let config = match wanted.advertise {
         [] => Config {
@@ -104,7 +104,7 @@ fn config(wanted: &Restoring<'_>, backup: &Backup) -> Result<Config, Problem> {
 }
 
 /// Lists the files of an existing coordinator. Fails if there are any and `force` is not set.
-fn present(wanted: &Restoring<'_>) -> Result<Vec<PathBuf>, Problem> {
+fn present(wanted: &RestoreOptions<'_>) -> Result<Vec<PathBuf>, Problem> {
     let state = PARTS.iter().map(|part| wanted.state_dir.join(part));
     let config = ["coordinator.yaml", "context.yaml"].map(|name| wanted.config_dir.join(name));
     let present: Vec<PathBuf> = state.chain(config).filter(|path| path.exists()).collect();
@@ -201,7 +201,7 @@ async fn invalidate_stale(
         clock::rfc3339(backup.made_unix_ms),
         backup.host
     );
-    let discarded = forget(store, now.saturating_mul(1_000))?;
+    let discarded = discard_work_in_progress(store, now.saturating_mul(1_000))?;
     let mut change = discarded
         .change
         .put(restored_key(), &restored)
@@ -243,14 +243,14 @@ pub struct Discarded {
 }
 
 /// Discards all work in progress. Running operations are marked as failed, so that waiting clients start them again.
-pub fn forget(store: &Store, now_ms: u64) -> Result<Discarded, StoreError> {
+pub fn discard_work_in_progress(store: &Store, now_ms: u64) -> Result<Discarded, StoreError> {
     // Agents may have executed these orders long ago and no longer remember them.
     let mut change = Transaction::new().delete_all(Prefix::all(Kind::Order));
     let mut clusters = Vec::new();
     let mut stopped = Vec::new();
     for (_, cluster) in store.scan::<ClusterRecord>(&Prefix::all(Kind::Cluster))? {
         let desired = cluster.active.shutdown().map(|it| it.wanted);
-        if desired == Some(Wanted::Stopped) {
+        if desired == Some(ShutdownTarget::Stopped) {
             stopped.push(cluster.name.clone());
         }
         let cluster = reset_cluster(cluster);
@@ -258,7 +258,7 @@ pub fn forget(store: &Store, now_ms: u64) -> Result<Discarded, StoreError> {
         change = change.put(Key::cluster(&cluster.name), &cluster);
     }
     // The other membership locks are reconciled against etcd's member list.
-    for (cluster, slot) in store.scan::<SlotRecord>(&Prefix::all(Kind::Slot))? {
+    for (cluster, slot) in store.scan::<MembershipLockRecord>(&Prefix::all(Kind::Slot))? {
         if slot.change.kind == ChangeKind::Recover {
             change = change.delete(Key::slot(&cluster));
         }
@@ -267,7 +267,7 @@ pub fn forget(store: &Store, now_ms: u64) -> Result<Discarded, StoreError> {
     for (id, mut operation) in store.scan::<OperationRecord>(&Prefix::all(Kind::Operation))? {
         if operation.finished_ms == 0 {
             operation.problem = Some(aborted_by_restore(&operation.cluster));
-            let ended = operation.ended(OperationState::Failed, now_ms);
+            let ended = operation.into_finished(OperationState::Failed, now_ms);
             operations += 1;
             change = change.put(Key::operation(&id), &ended);
         }
@@ -294,7 +294,7 @@ fn reset_cluster(mut cluster: ClusterRecord) -> ClusterRecord {
     let unsure = cluster.spec.members().filter(|_| !cluster.formed);
     let may_hold = unsure.map(|it| it.config.name.clone()).collect();
     ClusterRecord {
-        may_hold,
+        may_hold_data: may_hold,
         // Agents may have seen later revisions of the cluster file, and they reject older ones.
         revision: cluster.revision.saturating_add(GAP),
         // Nodes may have accepted newer isolation settings since the backup.

@@ -12,7 +12,7 @@ pub struct AgentState {
     pub name: String,
     pub connected: bool,
     /// When its last message and its last report arrived, in Unix milliseconds. 0 if this coordinator has received none.
-    pub heard_ms: u64,
+    pub last_seen_ms: u64,
     pub reported_ms: u64,
     pub report: Option<Arc<NodeReport>>,
     /// The node's clock minus ours, measured when a message arrived. Latency can make a clock seem behind, but never ahead.

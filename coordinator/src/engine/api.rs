@@ -15,8 +15,10 @@ use crate::engine::operations::{
 };
 use crate::engine::reconcile::{cluster, router};
 use crate::engine::shared::{Clock, Shared};
-use crate::engine::state::node_index::Homes;
-use crate::engine::state::{ArtifactChoice, OperationRecord, history, stored, unknown_operation};
+use crate::engine::state::node_index::NodePlacements;
+use crate::engine::state::{
+    ArtifactChoice, OperationRecord, history, store_error, unknown_operation,
+};
 use crate::engine::{clock, controllers};
 use crate::store::{Kind, Prefix, Store};
 use quorate_proto::v1::*;
@@ -35,7 +37,7 @@ const EVENT_BUFFER: usize = 16;
 pub type EventStream = Pin<Box<dyn Stream<Item = Result<OperationEvent, Problem>> + Send>>;
 
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Figures {
+pub struct EngineGauges {
     /// Events queued for the loops of all clusters.
     pub events_waiting: usize,
     pub status_watchers: usize,
@@ -110,7 +112,7 @@ impl Engine {
             .shared
             .store
             .scan::<OperationRecord>(&Prefix::all(Kind::Operation))
-            .map_err(stored)?;
+            .map_err(store_error)?;
         let operations = found
             .iter()
             .rev()
@@ -142,7 +144,7 @@ impl Engine {
     pub fn show_operation(&self, id: &str) -> Result<ShowOperationResponse, Problem> {
         let operation = self.shared.operation(id)?;
         let operation = operation.ok_or_else(|| unknown_operation(id))?;
-        let pending = self.shared.pending(&operation.cluster)?;
+        let pending = self.shared.pending_orders(&operation.cluster)?;
         Ok(history::show(&self.shared.store, &operation, &pending))
     }
 
@@ -171,12 +173,12 @@ impl Engine {
     }
 
     /// The cluster that each node belongs to.
-    pub fn homes(&self) -> Arc<Homes> {
-        self.shared.homes()
+    pub fn node_placements(&self) -> Arc<NodePlacements> {
+        self.shared.node_placements()
     }
 
-    pub fn figures(&self) -> Figures {
-        Figures {
+    pub fn gauges(&self) -> EngineGauges {
+        EngineGauges {
             events_waiting: self.shared.events_waiting(),
             status_watchers: self.shared.status_events.watchers(),
             operation_watchers: self.shared.operation_events.count(),
@@ -262,7 +264,7 @@ impl Engine {
         caller: &str,
         request: DropEndpointRequest,
     ) -> Result<ApplyResponse, Problem> {
-        rotation::admit::drop_old(&self.admission(caller), &request).await
+        rotation::admit::drop_old_address(&self.admission(caller), &request).await
     }
 
     pub async fn repair_endpoint(

@@ -10,15 +10,15 @@ use crate::engine::events::status::StatusEvents;
 use crate::engine::mutex::lock;
 use crate::engine::state::artifacts::ArtifactChoice;
 use crate::engine::state::cache::{CachedCluster, ClusterCache};
-use crate::engine::state::node_index::{Homes, NodeIndex};
+use crate::engine::state::node_index::{NodeIndex, NodePlacements};
 use crate::engine::state::{
-    ClusterRecord, OperationRecord, OrderRecord, SlotRecord, stored, unknown_cluster,
+    ClusterRecord, MembershipLockRecord, OperationRecord, OrderRecord, store_error, unknown_cluster,
 };
 use crate::instruments::INSTRUMENTS;
 use crate::store::{Entry, Key, Kind, Prefix, Revision, Store, Transaction};
 use inbox::LoopEvent;
 use per_cluster::PerCluster;
-use quorate_planner::model::{Answer, Facts, Intent, Time};
+use quorate_planner::model::{DesiredState, Facts, StorageCheck, Time};
 use quorate_planner::round;
 use quorate_planner::round::Round;
 use quorate_proto::v1::{
@@ -38,17 +38,17 @@ const ANSWER_MARGIN: Duration = Duration::from_secs(5);
 pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;
 
 /// Generates IDs that sort by age. A simulation derives them from its seed.
-pub type Ids = Arc<dyn Fn() -> ulid::Ulid + Send + Sync>;
+pub type IdGenerator = Arc<dyn Fn() -> ulid::Ulid + Send + Sync>;
 
 /// The planner. A simulation substitutes a faulty one to prove that its checks detect the fault.
-pub type Decide = Arc<dyn Fn(&Facts, &Intent, Time) -> Round + Send + Sync>;
+pub type Decide = Arc<dyn Fn(&Facts, &DesiredState, Time) -> Round + Send + Sync>;
 
 pub struct Shared {
     pub store: Arc<Store>,
     pub clock: Clock,
     /// When this coordinator started listening to agents.
     pub started_ms: u64,
-    pub ids: Ids,
+    pub ids: IdGenerator,
     pub decide: Decide,
     tasks: Mutex<JoinSet<()>>,
     pub agents: Arc<dyn Agents>,
@@ -60,11 +60,11 @@ pub struct Shared {
     pub operation_events: OperationEvents,
     pub status_events: StatusEvents,
     queries: Mutex<BTreeMap<String, PendingQuery>>,
-    homes: Mutex<NodeIndex>,
+    node_placements: Mutex<NodeIndex>,
     pub cache: ClusterCache,
     pub timers: PerCluster<Timers>,
     /// The last answer to a storage check.
-    pub storage: PerCluster<Answer>,
+    pub storage: PerCluster<StorageCheck>,
     /// Why the last snapshot failed, by node.
     pub snapshot_failures: PerCluster<BTreeMap<String, Problem>>,
 }
@@ -111,7 +111,7 @@ impl Shared {
             operation_events: OperationEvents::default(),
             status_events: StatusEvents::default(),
             queries: Mutex::default(),
-            homes: Mutex::default(),
+            node_placements: Mutex::default(),
             cache: ClusterCache::default(),
             timers: PerCluster::default(),
             storage: PerCluster::default(),
@@ -119,7 +119,7 @@ impl Shared {
         }
     }
 
-    pub fn with_ids(mut self, ids: Ids) -> Self {
+    pub fn with_ids(mut self, ids: IdGenerator) -> Self {
         self.ids = ids;
         self
     }
@@ -158,12 +158,12 @@ impl Shared {
     // ---- records
 
     pub fn cluster(&self, name: &str) -> Result<Option<ClusterRecord>, Problem> {
-        self.store.read(&Key::cluster(name)).map_err(stored)
+        self.store.read(&Key::cluster(name)).map_err(store_error)
     }
 
     /// The cached record, for frequent read-only access.
     pub fn cached_cluster(&self, name: &str) -> Result<Option<CachedCluster>, Problem> {
-        self.cache.get(&self.store, name).map_err(stored)
+        self.cache.get(&self.store, name).map_err(store_error)
     }
 
     /// The cached records of all readable clusters.
@@ -179,19 +179,19 @@ impl Shared {
 
     /// The record with its revision in the store. It is an error if the cluster does not exist.
     pub fn cluster_entry(&self, name: &str) -> Result<Entry<ClusterRecord>, Problem> {
-        let entry = self.store.entry(&Key::cluster(name)).map_err(stored)?;
+        let entry = self.store.entry(&Key::cluster(name)).map_err(store_error)?;
         entry.ok_or_else(|| unknown_cluster(name))
     }
 
     pub async fn commit(&self, transaction: Transaction) -> Result<Revision, Problem> {
-        self.store.commit(transaction).await.map_err(stored)
+        self.store.commit(transaction).await.map_err(store_error)
     }
 
     pub fn clusters(&self) -> Result<Vec<ClusterRecord>, Problem> {
         let found = self
             .store
             .scan(&Prefix::all(Kind::Cluster))
-            .map_err(stored)?;
+            .map_err(store_error)?;
         Ok(found.into_iter().map(|(_, record)| record).collect())
     }
 
@@ -204,7 +204,7 @@ impl Shared {
     }
 
     pub fn operation(&self, id: &str) -> Result<Option<OperationRecord>, Problem> {
-        self.store.read(&Key::operation(id)).map_err(stored)
+        self.store.read(&Key::operation(id)).map_err(store_error)
     }
 
     /// The running operation, unless it was cancelled. Repeating a cancelled request starts a new operation.
@@ -217,15 +217,15 @@ impl Shared {
         Ok(operation.map(|it| it.id))
     }
 
-    pub fn slot(&self, cluster: &str) -> Result<Option<SlotRecord>, Problem> {
-        self.store.read(&Key::slot(cluster)).map_err(stored)
+    pub fn membership_lock(&self, cluster: &str) -> Result<Option<MembershipLockRecord>, Problem> {
+        self.store.read(&Key::slot(cluster)).map_err(store_error)
     }
 
-    pub fn pending(&self, cluster: &str) -> Result<Vec<OrderRecord>, Problem> {
+    pub fn pending_orders(&self, cluster: &str) -> Result<Vec<OrderRecord>, Problem> {
         let found = self
             .store
             .scan(&Prefix::under(Kind::Order, &[cluster]))
-            .map_err(stored)?;
+            .map_err(store_error)?;
         Ok(found.into_iter().map(|(_, record)| record).collect())
     }
 
@@ -283,14 +283,14 @@ impl Shared {
 
     /// The cluster that this node belongs to. This is called for every event of every agent.
     pub fn cluster_of(&self, node: &str) -> Option<String> {
-        let mut index = lock(&self.homes);
-        let placement = index.look(&self.store, &self.cache).get(node);
+        let mut index = lock(&self.node_placements);
+        let placement = index.refresh(&self.store, &self.cache).get(node);
         placement.map(|placement| placement.cluster.clone())
     }
 
     /// The cluster and roles of every node that belongs to a cluster.
-    pub fn homes(&self) -> Arc<Homes> {
-        Arc::clone(lock(&self.homes).look(&self.store, &self.cache))
+    pub fn node_placements(&self) -> Arc<NodePlacements> {
+        Arc::clone(lock(&self.node_placements).refresh(&self.store, &self.cache))
     }
 
     // ---- orders
@@ -325,13 +325,13 @@ impl Shared {
     }
 
     /// Sends the report interval. Returns false if it must be sent again.
-    pub fn pace(&self, node: &str, pace: quorate_proto::v1::Pace) -> bool {
+    pub fn send_pace(&self, node: &str, pace: quorate_proto::v1::Pace) -> bool {
         self.send(node, coordinator_message::Message::Pace(pace))
             .is_ok()
     }
 
     /// Sends a short order and waits for its result, which is not stored. Used for reads and for secrets.
-    pub async fn ask(&self, node: &str, order: Order) -> Result<OrderDone, Problem> {
+    pub async fn query(&self, node: &str, order: Order) -> Result<OrderDone, Problem> {
         let timeout = Duration::from_secs(order.timeout_seconds.into()) + ANSWER_MARGIN;
         let id = order.id.clone();
         let kind = order

@@ -15,9 +15,9 @@ pub mod pending_settings;
 pub mod records;
 
 pub use artifacts::ArtifactChoice;
-pub use errors::{stored, unknown_cluster, unknown_operation};
+pub use errors::{store_error, unknown_cluster, unknown_operation};
 pub use kind::OperationKind;
 pub use records::{
-    COORDINATOR, ClusterRecord, FindingsRecord, IsolationRecord, OperationRecord, OperationState,
-    OrderRecord, SlotRecord,
+    COORDINATOR, ClusterRecord, FindingsRecord, IsolationRecord, MembershipLockRecord,
+    OperationRecord, OperationState, OrderRecord,
 };

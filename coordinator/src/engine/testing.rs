@@ -230,7 +230,7 @@ impl Agents for World {
             node_id: node.identity.clone(),
             name: name.to_owned(),
             connected: is_heard(node) || node.lingers,
-            heard_ms: node.heard_ms,
+            last_seen_ms: node.heard_ms,
             reported_ms: node.heard_ms,
             report: node.report.clone(),
             clock_offset_ms: node.clock_offset_ms,

@@ -8,7 +8,7 @@ use crate::engine::shared::{Decide, Shared};
 use crate::engine::state::{ClusterRecord, OperationRecord};
 use crate::engine::testing::World;
 use crate::store::{Key, Store, Transaction};
-use quorate_planner::model::{NodeName, StepKind, Time, Trouble};
+use quorate_planner::model::{NodeName, StepFailure, StepKind, Time};
 use quorate_planner::round;
 use quorate_proto::v1::{ApplyRequest, PlanRequest, Problem, StatusRequest};
 use std::sync::Arc;
@@ -33,7 +33,7 @@ mod starting_over;
 async fn restore(world: &World, store: &Store, record: &ClusterRecord) {
     let put = Transaction::new().put(Key::cluster(&record.name), record);
     store.commit(put).await.expect("written");
-    let forgotten = crate::backup::forget(store, world.now_ms()).expect("store");
+    let forgotten = crate::backup::discard_work_in_progress(store, world.now_ms()).expect("store");
     store.commit(forgotten.change).await.expect("written");
 }
 
@@ -91,7 +91,7 @@ async fn a_briefly_unreachable_peer_does_not_fail_an_operation() {
         let engine = start(&world, &store);
         let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
         let record = end(&engine, &operation).await;
-        assert_eq!(record.state.word(), word, "{times}: {:?}", record.problem);
+        assert_eq!(record.state.as_str(), word, "{times}: {:?}", record.problem);
         let cause = record.problem.unwrap_or_default().cause;
         assert_eq!(cause.contains("n9 is not reachable"), times == 3, "{cause}");
     }
@@ -109,7 +109,7 @@ async fn a_permanent_preflight_failure_does_not_wait_for_retries() {
     let engine = start(&world, &Arc::new(Store::in_memory()));
     let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
     let record = end(&engine, &operation).await;
-    assert_eq!(record.state.word(), "failed");
+    assert_eq!(record.state.as_str(), "failed");
     let cause = record.problem.unwrap_or_default().cause;
     for part in ["port 2380 is in use", "n9 is not reachable"] {
         assert!(cause.contains(part), "no {part:?} in: {cause}");
@@ -131,7 +131,7 @@ async fn members_check_the_ports_of_a_new_node() {
         }
         let (operation, _) = apply(&engine, file(4, false)).await.expect("applied");
         let record = end(&engine, &operation).await;
-        assert_eq!(record.state.word(), word, "{times}: {:?}", record.problem);
+        assert_eq!(record.state.as_str(), word, "{times}: {:?}", record.problem);
         let cause = record.problem.unwrap_or_default().cause;
         let reported = cause.contains("from n2, n4 is not reachable");
         assert_eq!(reported, times == 3, "{cause}");
@@ -185,7 +185,7 @@ async fn a_joiner_that_dies_leaves_nothing_and_joins_when_it_is_back() {
             tick().await;
         }
     };
-    let joined = tokio::time::timeout(PATIENCE, others).await;
+    let joined = tokio::time::timeout(OPERATION_DEADLINE, others).await;
     assert!(joined.is_ok(), "the others wait for the dead one");
     {
         let mut state = world.state();
@@ -228,7 +228,7 @@ async fn a_killed_engine_resumes_from_the_store() {
         let record = end(&engine, &operation).await;
         let problem = record.problem;
         assert_eq!(
-            record.state.word(),
+            record.state.as_str(),
             "done",
             "killed after {kill_after}: {problem:?}"
         );
@@ -252,9 +252,9 @@ async fn a_stored_backoff_is_capped_after_a_restart() {
     engine.stop();
     let record = engine.shared.operation(&operation).expect("store");
     let mut record = record.expect("operation");
-    record.troubles = vec![Trouble {
+    record.failures = vec![StepFailure {
         subject: NodeName("n1".to_owned()),
-        kind: StepKind::Found,
+        kind: StepKind::Bootstrap,
         attempts: 1,
         last_error: "no".to_owned(),
         retry_at: Time(world.now_ms() + 7_200_000),

@@ -1,7 +1,7 @@
 //! Collects metrics from in-memory state. The number of series depends on the number of clusters, not of nodes.
 
 use super::process;
-use crate::engine::state::node_index::Homes;
+use crate::engine::state::node_index::NodePlacements;
 use crate::instruments::INSTRUMENTS;
 use crate::serve::VERSION;
 use crate::server::Components;
@@ -32,7 +32,7 @@ pub fn collect(parts: &Components) -> Result<Registry, Problem> {
         Info::new(version),
     );
     nodes(parts, &mut registry)?;
-    let figures = parts.engine.figures();
+    let figures = parts.engine.gauges();
     let waiting = Family::<[(&str, &str); 1], Gauge>::default();
     for (queue, length) in [
         ("store", parts.store.waiting()),
@@ -69,7 +69,7 @@ pub fn collect(parts: &Components) -> Result<Registry, Problem> {
 fn nodes(parts: &Components, registry: &mut Registry) -> Result<(), Problem> {
     let mut nodes = parts.auth.nodes()?;
     nodes.retain(|node| node.revoked_unix.is_none());
-    let homes = parts.engine.homes();
+    let homes = parts.engine.node_placements();
     let mut certificates = Certificates::new(&homes);
     for own in parts.auth.own_certificates()? {
         certificates.add_expiry("", &format!("coordinator-{}", own.kind), own.not_after_unix);
@@ -102,7 +102,7 @@ fn nodes(parts: &Components, registry: &mut Registry) -> Result<(), Problem> {
 }
 
 struct Certificates<'a> {
-    homes: &'a Homes,
+    homes: &'a NodePlacements,
     /// The earliest expiry by cluster and kind.
     expiries: BTreeMap<(String, String), i64>,
     kinds: BTreeMap<String, usize>,
@@ -111,7 +111,7 @@ struct Certificates<'a> {
 }
 
 impl<'a> Certificates<'a> {
-    fn new(homes: &'a Homes) -> Self {
+    fn new(homes: &'a NodePlacements) -> Self {
         Certificates {
             homes,
             expiries: BTreeMap::new(),

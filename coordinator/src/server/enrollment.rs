@@ -29,7 +29,7 @@ impl EnrollmentService {
         request: EnrollRequest,
     ) -> Result<EnrollResponse, Problem> {
         let alive = |node: &NodeView| node.is_alive(Instant::now());
-        let connected = self.sessions.look(&request.node_name, alive);
+        let connected = self.sessions.with_view(&request.node_name, alive);
         let enrolled = self
             .auth
             .enroll(peer.ip(), &request, connected.unwrap_or_default())

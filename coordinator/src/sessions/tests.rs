@@ -1,5 +1,5 @@
 use super::*;
-use quorate_proto::limits::REPORT_AT_WORK_MS;
+use quorate_proto::limits::ACTIVE_REPORT_MS;
 use quorate_proto::v1::{Acknowledge, Isolation, OrderProgress, Pace};
 
 fn node(id: &str) -> Node {
@@ -208,12 +208,12 @@ async fn an_unchanged_report_causes_no_event_while_idle() {
     };
     events.recv().await;
     for (sequence, report_ms, installed, sent) in [
-        (1, REPORT_AT_REST_MS, "", true),
-        (2, REPORT_AT_REST_MS, "", false),
-        (3, WATCHED_AT_REST_MS, "x", true),
-        (4, WATCHED_AT_REST_MS, "x", false),
-        (5, REPORT_AT_WORK_MS, "x", true),
-        (6, REPORT_AT_REST_MS, "x", false),
+        (1, IDLE_REPORT_MS, "", true),
+        (2, IDLE_REPORT_MS, "", false),
+        (3, WATCHED_IDLE_REPORT_MS, "x", true),
+        (4, WATCHED_IDLE_REPORT_MS, "x", false),
+        (5, ACTIVE_REPORT_MS, "x", true),
+        (6, IDLE_REPORT_MS, "x", false),
     ] {
         let pace = Pace {
             report_ms,

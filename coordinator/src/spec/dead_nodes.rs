@@ -3,8 +3,8 @@
 use super::FieldError;
 use super::duration::seconds_in;
 use super::file::{ClusterFile, DeadPolicy, DistributionField, Role};
-use quorate_planner::controllers::dead::AFTER_FENCED_MS;
-use quorate_planner::model::{DeadNodes, Policy};
+use quorate_planner::controllers::dead::MIN_FENCED_AFTER_MS;
+use quorate_planner::model::{DeadNodePolicy, DeadNodeSettings};
 use std::ops::RangeInclusive;
 
 /// A kubelet renews its lease every 10 s, so a shorter time would mistake one late renewal for a dead node. After five minutes Kubernetes
@@ -14,25 +14,25 @@ const AFTER: RangeInclusive<u32> = 15..=3_600;
 /// A slow boot or a file system check must not get a machine purged.
 const PURGE_AFTER: RangeInclusive<u32> = 300..=30 * 24 * 3_600;
 
-pub fn resolve(file: &ClusterFile) -> Result<DeadNodes, FieldError> {
+pub fn resolve(file: &ClusterFile) -> Result<DeadNodeSettings, FieldError> {
     let section = &file.dead_nodes;
-    let mut resolved = DeadNodes {
+    let mut resolved = DeadNodeSettings {
         policy: match section.policy {
-            DeadPolicy::Off => Policy::Off,
-            DeadPolicy::Taint => Policy::Taint,
-            DeadPolicy::Fence => Policy::Fence,
-            DeadPolicy::Purge => Policy::Purge,
+            DeadPolicy::Off => DeadNodePolicy::Off,
+            DeadPolicy::Taint => DeadNodePolicy::Taint,
+            DeadPolicy::Fence => DeadNodePolicy::Fence,
+            DeadPolicy::Purge => DeadNodePolicy::Purge,
         },
-        ..DeadNodes::default()
+        ..DeadNodeSettings::default()
     };
     let min_after = match resolved.policy {
-        Policy::Off | Policy::Taint => *AFTER.start(),
-        Policy::Fence | Policy::Purge => {
-            resolved.after_ms = AFTER_FENCED_MS;
-            u32::try_from(AFTER_FENCED_MS / 1_000).unwrap_or(*AFTER.end())
+        DeadNodePolicy::Off | DeadNodePolicy::Taint => *AFTER.start(),
+        DeadNodePolicy::Fence | DeadNodePolicy::Purge => {
+            resolved.after_ms = MIN_FENCED_AFTER_MS;
+            u32::try_from(MIN_FENCED_AFTER_MS / 1_000).unwrap_or(*AFTER.end())
         }
     };
-    if file.distribution == DistributionField::Etcd && resolved.policy != Policy::Off {
+    if file.distribution == DistributionField::Etcd && resolved.policy != DeadNodePolicy::Off {
         let wrong = "a standalone etcd cluster has no pods to evict, so the policy must be `off`";
         return Err(("deadNodes.policy", wrong.to_owned()));
     }
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
     use crate::spec::file;
 
-    fn resolved(distribution: &str, policy: &str) -> Result<DeadNodes, &'static str> {
+    fn resolved(distribution: &str, policy: &str) -> Result<DeadNodeSettings, &'static str> {
         let role = match distribution {
             "etcd" => "etcd",
             _ => "control-plane",
@@ -102,19 +102,19 @@ mod tests {
 
     #[test]
     fn policies_times_and_numbers() {
-        assert_eq!(resolved("kubeadm", "{}"), Ok(DeadNodes::default()));
+        assert_eq!(resolved("kubeadm", "{}"), Ok(DeadNodeSettings::default()));
         let all = "{policy: taint, after: 1m, minHealthyControlPlanes: 1, minHealthyWorkers: 0}";
-        let expected = DeadNodes {
-            policy: Policy::Taint,
+        let expected = DeadNodeSettings {
+            policy: DeadNodePolicy::Taint,
             after_ms: 60_000,
             min_healthy_control_planes: Some(1),
             min_healthy_workers: Some(0),
-            ..DeadNodes::default()
+            ..DeadNodeSettings::default()
         };
         assert_eq!(resolved("kubeadm", all), Ok(expected));
         let purge = resolved("kubeadm", "{policy: purge, purgeAfter: 5m}").expect("a policy");
         let times = (purge.policy, purge.after_ms, purge.purge_after_ms);
-        assert_eq!(times, (Policy::Purge, 18_000, 300_000));
+        assert_eq!(times, (DeadNodePolicy::Purge, 18_000, 300_000));
         for (distribution, policy, field) in [
             ("etcd", "{policy: taint}", "deadNodes.policy"),
             ("kubeadm", "{after: 14s}", "deadNodes.after"),

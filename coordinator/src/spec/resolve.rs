@@ -13,7 +13,7 @@ use super::kubeadm::Findings;
 use super::snapshots::{self, Snapshots};
 use super::storage::{self, Storage};
 use super::{FieldError, addon_subnets, address, dead_nodes, images, orphans, probes};
-use quorate_planner::model::{DeadNodes, Has, Named};
+use quorate_planner::model::{DeadNodeSettings, IndexedVec, Keyed};
 use quorate_proto::v1::{
     AptSource, ClusterConfig, ContainerdConfig, Distribution, Manifest, NodeConfig, Problem,
 };
@@ -32,7 +32,7 @@ pub struct Spec {
     pub mode: Mode,
     pub stats_port: u16,
     pub frontends: Vec<SpecFrontend>,
-    pub nodes: Named<SpecNode>,
+    pub nodes: IndexedVec<SpecNode>,
     pub manifests: Vec<Manifest>,
     pub containerd: Option<ContainerdConfig>,
     pub apt: Option<AptSource>,
@@ -42,7 +42,7 @@ pub struct Spec {
     #[serde(default)]
     pub storage: Option<Storage>,
     #[serde(default)]
-    pub dead_nodes: DeadNodes,
+    pub dead_nodes: DeadNodeSettings,
     /// How often an external load balancer is probed.
     #[serde(default = "probes::default_probes")]
     pub probes: u32,
@@ -78,7 +78,7 @@ pub struct SpecNode {
     pub config: NodeConfig,
 }
 
-impl Has for SpecNode {
+impl Keyed for SpecNode {
     fn names(&self) -> impl Iterator<Item = &str> {
         std::iter::once(self.config.name.as_str())
     }

@@ -98,7 +98,7 @@ impl Subnets {
 
     /// Returns the field whose subnet size kubeadm would reject, and a message. kubeadm itself would fail only after all machines are
     /// installed. `documents` are the user's kubeadm documents.
-    pub fn odd_size(&self, documents: &[String]) -> Option<(&'static str, String)> {
+    pub fn invalid_size(&self, documents: &[String]) -> Option<(&'static str, String)> {
         if let Some(what) = outside(&self.services, Family::of_services) {
             return Some(("kubernetes.serviceSubnet", what));
         }
@@ -197,7 +197,7 @@ mod tests {
             let expected = (PODS[at], SERVICES[at]);
             assert_eq!((&*subnets.pods, &*subnets.services), expected);
             assert_eq!(subnets.mismatch(&nodes), None, "{address}");
-            assert_eq!(subnets.odd_size(&[]), None, "{address}");
+            assert_eq!(subnets.invalid_size(&[]), None, "{address}");
         }
     }
 
@@ -225,7 +225,7 @@ mod tests {
             ),
         ] {
             let found = Subnets::new(&spec(subnets.0, subnets.1), &[]);
-            let found = found.odd_size(&[document.to_owned()]);
+            let found = found.invalid_size(&[document.to_owned()]);
             assert_eq!(found.map(|it| it.0), field, "{subnets:?} {document}");
         }
     }

@@ -30,12 +30,12 @@ impl<T: DeserializeOwned> RecordCache<T> {
     }
 
     /// Adds a value that was just written, by its key suffix.
-    pub fn know(&mut self, rest: String, revision: Revision, value: Arc<T>) {
+    pub fn insert_written(&mut self, rest: String, revision: Revision, value: Arc<T>) {
         self.known.insert(rest, (revision, value));
     }
 
     /// Returns the same records as [`Store::scan`].
-    pub fn look(&mut self, store: &Store) -> Result<Arc<BTreeMap<String, Arc<T>>>, StoreError> {
+    pub fn read(&mut self, store: &Store) -> Result<Arc<BTreeMap<String, Arc<T>>>, StoreError> {
         // Read the counter first, so that a concurrent write causes another scan next time.
         let changes = store.changes(self.kind);
         if self.changes == Some(changes) {
@@ -77,7 +77,7 @@ mod tests {
         let mut held = RecordCache::<u32>::new(Kind::Finding, &["a"]);
         let put = |node: &str, value: u32| Transaction::new().put(Key::finding("a", node), &value);
         let values = |held: &mut RecordCache<u32>| -> Vec<(String, u32)> {
-            let seen = held.look(&store).unwrap();
+            let seen = held.read(&store).unwrap();
             seen.iter()
                 .map(|(key, value)| (key.clone(), **value))
                 .collect()
@@ -90,15 +90,15 @@ mod tests {
             values(&mut held),
             [("x".to_owned(), 1), ("y".to_owned(), 2)]
         );
-        let kept = Arc::clone(&held.look(&store).unwrap()["y"]);
+        let kept = Arc::clone(&held.read(&store).unwrap()["y"]);
         store.commit(put("x", 3)).await.unwrap();
-        let seen = held.look(&store).unwrap();
+        let seen = held.read(&store).unwrap();
         assert_eq!(*seen["x"], 3);
         assert!(
             Arc::ptr_eq(&kept, &seen["y"]),
             "an unchanged record was decoded again"
         );
-        let again = held.look(&store).unwrap();
+        let again = held.read(&store).unwrap();
         assert!(
             Arc::ptr_eq(&seen, &again),
             "an unchanged store was scanned again"
@@ -108,12 +108,12 @@ mod tests {
         assert_eq!(values(&mut held), [("y".to_owned(), 2)]);
         let mine = Arc::new(5);
         let revision = store.commit(put("z", 5)).await.unwrap();
-        held.know("z".to_owned(), revision, Arc::clone(&mine));
-        let seen = held.look(&store).unwrap();
+        held.insert_written("z".to_owned(), revision, Arc::clone(&mine));
+        let seen = held.read(&store).unwrap();
         assert!(Arc::ptr_eq(&mine, &seen["z"]), "a known value was decoded");
-        held.know("z".to_owned(), revision, Arc::new(6));
+        held.insert_written("z".to_owned(), revision, Arc::new(6));
         store.commit(put("z", 7)).await.unwrap();
-        assert_eq!(*held.look(&store).unwrap()["z"], 7, "the stored value wins");
+        assert_eq!(*held.read(&store).unwrap()["z"], 7, "the stored value wins");
         assert_eq!(store.changes(Kind::Finding), none + 6);
         assert_eq!(store.changes(Kind::Cluster), 0);
     }

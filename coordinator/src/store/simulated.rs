@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 /// The phase of a write. A crash in the first loses the write; after a crash in the second it is durable but unacknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Half {
+pub enum WritePhase {
     ToDisk,
     ToCaller,
 }
@@ -23,7 +23,7 @@ pub enum Half {
 pub type Written<'a> = [(&'a str, Option<&'a [u8]>)];
 
 /// Returns the duration of one phase of a write.
-pub type Latency = Box<dyn Fn(Half, &Written<'_>) -> Duration + Send + Sync>;
+pub type Latency = Box<dyn Fn(WritePhase, &Written<'_>) -> Duration + Send + Sync>;
 
 pub struct SimulatedDisk {
     latency: Latency,
@@ -52,7 +52,7 @@ impl SimulatedDisk {
     }
 
     /// Copies the other disk's durable records, as a backup and restore would.
-    pub fn take_over(&self, other: &SimulatedDisk) {
+    pub fn copy_from(&self, other: &SimulatedDisk) {
         let records = other.lock().records.clone();
         self.lock().records = records;
     }
@@ -104,7 +104,7 @@ impl SimulatedBackend {
             Change::Delete(key) => (key.as_str(), None),
             Change::DeleteAll(prefix) => (prefix.as_str(), None),
         });
-        (self.disk.latency)(Half::ToDisk, &written.collect::<Vec<_>>())
+        (self.disk.latency)(WritePhase::ToDisk, &written.collect::<Vec<_>>())
     }
 
     fn ack_latency(&mut self) -> Duration {
@@ -113,7 +113,7 @@ impl SimulatedBackend {
             let value = record.as_ref().map(|it| it.value.as_slice());
             (&**key, value)
         });
-        (self.disk.latency)(Half::ToCaller, &written.collect::<Vec<_>>())
+        (self.disk.latency)(WritePhase::ToCaller, &written.collect::<Vec<_>>())
     }
 }
 

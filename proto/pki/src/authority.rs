@@ -234,7 +234,9 @@ impl Authority {
             }
         }
         if self.of_cluster {
-            params.custom_extensions.push(der::generated(now)?);
+            params
+                .custom_extensions
+                .push(der::issue_time_extension(now)?);
         }
         params.serial_number = Some(random_serial()?);
         params.not_before = der::calendar_time("start of validity", begin)?;

@@ -13,9 +13,9 @@ use crate::{PkiError, Result, tls};
 
 /// What a server presented in a handshake that used [`look_config`].
 #[derive(Clone, Debug, Default)]
-pub struct Presented(Arc<Mutex<Option<CertificateDer<'static>>>>);
+pub struct CapturedCertificate(Arc<Mutex<Option<CertificateDer<'static>>>>);
 
-impl Presented {
+impl CapturedCertificate {
     /// The server's leaf certificate in DER. It is available even if the handshake failed later, as it does when etcd
     /// receives no client certificate.
     pub fn certificate(&self) -> Option<Vec<u8>> {
@@ -27,8 +27,8 @@ impl Presented {
 /// A configuration for one handshake that captures the server's certificate. It accepts any certificate, which the
 /// caller checks afterwards, but the server must still hold the key. Never send data over such a connection; it
 /// presents no client certificate.
-pub fn look_config() -> Result<(ClientConfig, Presented)> {
-    let presented = Presented::default();
+pub fn capture_config() -> Result<(ClientConfig, CapturedCertificate)> {
+    let presented = CapturedCertificate::default();
     let verifier = CapturingVerifier {
         presented: presented.clone(),
         provider: tls::provider(),
@@ -45,7 +45,7 @@ pub fn look_config() -> Result<(ClientConfig, Presented)> {
 
 #[derive(Debug)]
 struct CapturingVerifier {
-    presented: Presented,
+    presented: CapturedCertificate,
     provider: Arc<CryptoProvider>,
 }
 

@@ -20,10 +20,10 @@ pub struct CsrContents {
     pub common_name: String,
     pub organization: Vec<String>,
     /// The number of other subject attributes.
-    pub further_subject: usize,
+    pub other_attributes: usize,
     pub names: Vec<Name>,
     /// The number of SANs that are neither DNS names nor IP addresses.
-    pub further_names: usize,
+    pub other_names: usize,
 }
 
 /// Reads a request in PEM form.
@@ -38,7 +38,7 @@ pub fn inspect_request(csr_pem: &str) -> Result<CsrContents> {
     let common: Vec<String> = subject.iter_common_name().map(text).collect();
     let organization: Vec<String> = subject.iter_organization().map(text).collect();
     let mut contents = CsrContents {
-        further_subject: subject.iter_attributes().count()
+        other_attributes: subject.iter_attributes().count()
             - organization.len()
             - common.len().min(1),
         common_name: common.into_iter().next().unwrap_or_default(),
@@ -72,7 +72,7 @@ impl CsrContents {
         };
         match read {
             Some(name) => self.names.push(name),
-            None => self.further_names += 1,
+            None => self.other_names += 1,
         }
     }
 }

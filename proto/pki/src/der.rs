@@ -130,7 +130,7 @@ pub(crate) fn calendar_time(what: &'static str, at: SystemTime) -> Result<Offset
 }
 
 /// The `DateOfCertGen` extension for this time of issue.
-pub(crate) fn generated(at: SystemTime) -> Result<CustomExtension> {
+pub(crate) fn issue_time_extension(at: SystemTime) -> Result<CustomExtension> {
     let at = calendar_time("time of issue", at)?;
     let text = format!(
         "{:04}{:02}{:02}{:02}{:02}{:02}Z",
@@ -150,7 +150,7 @@ pub(crate) fn generated(at: SystemTime) -> Result<CustomExtension> {
 }
 
 /// The time in the `DateOfCertGen` extension, if it is present and valid.
-pub(crate) fn generated_at(cert: &X509Certificate<'_>) -> Option<SystemTime> {
+pub(crate) fn issue_time(cert: &X509Certificate<'_>) -> Option<SystemTime> {
     let oid = Oid::from(&DATE_OF_CERT_GEN).ok()?;
     let extension = cert.extensions().iter().find(|it| it.oid == oid)?;
     let (_, at) = ASN1Time::from_der(extension.value).ok()?;

@@ -82,7 +82,7 @@ pub fn inspect_der(bytes: &[u8]) -> Result<CertificateInfo> {
         serial: der::format_serial(cert.raw_serial()),
         fingerprint: hex::encode(der::sha256(bytes)),
         not_before,
-        issued: der::generated_at(&cert).unwrap_or(not_before + SKEW),
+        issued: der::issue_time(&cert).unwrap_or(not_before + SKEW),
         not_after: der::system_time(cert.validity().not_after),
         names,
         uris,

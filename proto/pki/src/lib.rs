@@ -25,7 +25,7 @@ mod seal;
 mod tls;
 
 pub use authority::{Authority, SKEW, spki_pin_of_cert_der, spki_pin_of_cert_pem};
-pub use capture::{Presented, look_config};
+pub use capture::{CapturedCertificate, capture_config};
 pub use csr::{CsrContents, inspect_request};
 pub use error::{PkiError, Result};
 pub use identity::{Identity, Role};
@@ -34,7 +34,7 @@ pub use inspect::{
 };
 pub use leaf::{Issued, IssuedWithKey, Leaf, Usage};
 pub use name::Name;
-pub use reloadable::Hot;
+pub use reloadable::Reloadable;
 pub use renewal::{is_due, renew_at};
 pub use request::KeyRequest;
 pub use tls::{

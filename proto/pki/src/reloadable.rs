@@ -8,9 +8,9 @@ use arc_swap::ArcSwap;
 /// Holds a TLS configuration (or anything else) that is swapped as a whole on reload.
 ///
 /// Readers take the current value once per connection and keep it; a swap never disturbs them.
-pub struct Hot<T>(ArcSwap<T>);
+pub struct Reloadable<T>(ArcSwap<T>);
 
-impl<T> Hot<T> {
+impl<T> Reloadable<T> {
     /// Starts with `value`.
     pub fn new(value: T) -> Self {
         Self(ArcSwap::from_pointee(value))
@@ -27,7 +27,7 @@ impl<T> Hot<T> {
     }
 }
 
-impl<T> fmt::Debug for Hot<T> {
+impl<T> fmt::Debug for Reloadable<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // The value may contain keys that its own Debug would print.
         f.debug_struct("Hot").finish_non_exhaustive()
@@ -40,7 +40,7 @@ mod tests {
 
     #[test]
     fn a_swap_does_not_affect_a_loaded_value() {
-        let hot = Hot::new(1);
+        let hot = Reloadable::new(1);
         let before = hot.load();
         assert_eq!(*hot.swap(2), 1);
         assert_eq!((*before, *hot.load()), (1, 2));

@@ -74,6 +74,6 @@ fn debug_output_hides_keys() {
 fn cas_can_be_shared_between_threads() {
     fn shared<T: Send + Sync + 'static>() {}
     shared::<Authority>();
-    shared::<quorate_pki::Hot<Authority>>();
+    shared::<quorate_pki::Reloadable<Authority>>();
     shared::<quorate_pki::PkiError>();
 }

@@ -5,9 +5,9 @@ use std::cmp::Ordering;
 /// Compares two versions as `dpkg --compare-versions` does.
 pub fn compare(a: &str, b: &str) -> Ordering {
     let (a, b) = (Version::split(a), Version::split(b));
-    number(a.epoch, b.epoch)
-        .then_with(|| part(a.upstream, b.upstream))
-        .then_with(|| part(a.revision, b.revision))
+    compare_number(a.epoch, b.epoch)
+        .then_with(|| compare_part(a.upstream, b.upstream))
+        .then_with(|| compare_part(a.revision, b.revision))
 }
 
 /// Whether `version` equals the requested version, or has it as its upstream part.
@@ -35,13 +35,13 @@ impl<'a> Version<'a> {
 }
 
 /// Compares alternating runs of non-digits and digits.
-fn part(mut a: &str, mut b: &str) -> Ordering {
+fn compare_part(mut a: &str, mut b: &str) -> Ordering {
     while !a.is_empty() || !b.is_empty() {
         let (word_a, rest_a) = a.split_at(prefix(a, |c| !c.is_ascii_digit()));
         let (word_b, rest_b) = b.split_at(prefix(b, |c| !c.is_ascii_digit()));
         let (digits_a, next_a) = rest_a.split_at(prefix(rest_a, |c| c.is_ascii_digit()));
         let (digits_b, next_b) = rest_b.split_at(prefix(rest_b, |c| c.is_ascii_digit()));
-        let order = word(word_a, word_b).then_with(|| number(digits_a, digits_b));
+        let order = compare_text(word_a, word_b).then_with(|| compare_number(digits_a, digits_b));
         if order != Ordering::Equal {
             return order;
         }
@@ -55,7 +55,7 @@ fn prefix(text: &str, of: impl Fn(char) -> bool) -> usize {
 }
 
 /// '~' sorts first, then the end of the text, then letters, then all other characters.
-fn word(a: &str, b: &str) -> Ordering {
+fn compare_text(a: &str, b: &str) -> Ordering {
     let weigh = |text: &str, at: usize| match text.as_bytes().get(at) {
         None => 0,
         Some(b'~') => -1,
@@ -69,7 +69,7 @@ fn word(a: &str, b: &str) -> Ordering {
 }
 
 /// Compares numbers of any length.
-fn number(a: &str, b: &str) -> Ordering {
+fn compare_number(a: &str, b: &str) -> Ordering {
     let (a, b) = (a.trim_start_matches('0'), b.trim_start_matches('0'));
     a.len().cmp(&b.len()).then_with(|| a.cmp(b))
 }

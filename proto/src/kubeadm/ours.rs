@@ -8,18 +8,18 @@ use serde_json::{Value, json};
 /// kubeadm's default directory. The configuration stored in the cluster never names another one.
 pub const CERTIFICATES: &str = "/etc/kubernetes/pki";
 /// An ECDSA key takes microseconds to generate and an RSA key hundreds of milliseconds. Each control plane needs a dozen keys.
-const KEYS: &str = "ECDSA-P256";
+const KEY_ALGORITHM: &str = "ECDSA-P256";
 
 pub fn document(kind: Kind, cluster: &ClusterConfig, node: &NodeConfig) -> Value {
     match kind {
-        Kind::Init => of_init(node),
-        Kind::Cluster => of_cluster(cluster),
-        Kind::Join => of_join(cluster, node),
+        Kind::Init => init_config(node),
+        Kind::Cluster => cluster_config(cluster),
+        Kind::Join => join_config(cluster, node),
         Kind::Kubelet | Kind::KubeProxy => kind.document(),
     }
 }
 
-fn of_init(node: &NodeConfig) -> Value {
+fn init_config(node: &NodeConfig) -> Value {
     let mut document = Kind::Init.document();
     document["nodeRegistration"] = registration(node);
     if node.worker {
@@ -30,7 +30,7 @@ fn of_init(node: &NodeConfig) -> Value {
     document
 }
 
-fn of_join(cluster: &ClusterConfig, node: &NodeConfig) -> Value {
+fn join_config(cluster: &ClusterConfig, node: &NodeConfig) -> Value {
     let mut document = Kind::Join.document();
     document["nodeRegistration"] = registration(node);
     if !cluster.ignore_preflight_errors.is_empty() {
@@ -49,16 +49,16 @@ fn registration(node: &NodeConfig) -> Value {
     })
 }
 
-fn of_cluster(cluster: &ClusterConfig) -> Value {
+fn cluster_config(cluster: &ClusterConfig) -> Value {
     let mut document = Kind::Cluster.document();
     document["kubernetesVersion"] = json!(cluster.version);
     document["certificatesDir"] = json!(CERTIFICATES);
-    document["encryptionAlgorithm"] = json!(KEYS);
+    document["encryptionAlgorithm"] = json!(KEY_ALGORITHM);
     let endpoint = endpoint(cluster);
     if !endpoint.is_empty() {
         document["controlPlaneEndpoint"] = json!(endpoint);
     }
-    let names = names(cluster);
+    let names = cert_sans(cluster);
     if !names.is_empty() {
         document["apiServer"] = json!({"certSANs": names});
     }
@@ -85,7 +85,7 @@ fn endpoint(cluster: &ClusterConfig) -> String {
     }
 }
 
-fn names(cluster: &ClusterConfig) -> Vec<&String> {
+fn cert_sans(cluster: &ClusterConfig) -> Vec<&String> {
     let mut names: Vec<&String> = Vec::new();
     let host = cluster.endpoint.as_ref().map(|endpoint| &endpoint.host);
     for name in host.into_iter().chain(&cluster.extra_names) {

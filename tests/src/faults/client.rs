@@ -83,7 +83,7 @@ impl Client {
     fn connect(&self) -> Option<EtcdClient> {
         let host = self.hosts.first()?;
         let access = EtcdAccess::locate(&Paths::under(host.disk())).ok()??;
-        let access = access.at(&format!("https://{}:{CLIENT_PORT}", host.ip()))?;
+        let access = access.for_url(&format!("https://{}:{CLIENT_PORT}", host.ip()))?;
         let _inside = self.runtime.enter();
         Some(EtcdClient::new(&access, TIMEOUT))
     }

@@ -6,7 +6,7 @@ use super::testbed::Testbed;
 use crate::lab::{Host, eventually};
 use anyhow::{Context, Result, anyhow, ensure};
 use quorate_agent::paths::Paths;
-use quorate_agent::state::identity::{AgentIdentity, Granted};
+use quorate_agent::state::identity::{AgentIdentity, IssuedCertificate};
 use quorate_pki::{Identity, Leaf, Role, Usage};
 use quorate_proto::v1::Problem;
 use std::time::{Duration, SystemTime};
@@ -61,7 +61,7 @@ fn expire(testbed: &Testbed, host: &Host) -> Result<()> {
         validity: VALIDITY,
     };
     let issued = authority.issue(&leaf, SystemTime::now())?;
-    let granted = Granted {
+    let granted = IssuedCertificate {
         certificate_pem: issued.issued.cert_pem,
         ca_bundle_pem: identity.material.ca_bundle_pem.clone(),
     };

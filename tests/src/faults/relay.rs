@@ -12,7 +12,7 @@ use proxy::{Proxy, Recorder};
 use quorate_agent::link::dial::Dialer;
 use quorate_agent::paths::Paths;
 use quorate_agent::state::identity::AgentIdentity;
-use quorate_pki::{Authority, Hot, Leaf, Name, TlsMaterial, Usage};
+use quorate_pki::{Authority, Leaf, Name, Reloadable, TlsMaterial, Usage};
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
 use quorate_proto::v1::agent_server::AgentServer;
 use rustls::ServerConfig;
@@ -54,7 +54,7 @@ impl Relay {
             let identity = AgentIdentity::load(&Paths::under(node.disk()));
             let identity = identity.map_err(|problem| anyhow::anyhow!("{node}: {problem}"))?;
             let material = identity.context("the node has no identity")?.material;
-            let dialer = Dialer::new(Arc::new(Hot::new(material)));
+            let dialer = Dialer::new(Arc::new(Reloadable::new(material)));
             proxies.push((
                 port,
                 Proxy::new(dialer, upstream.clone(), Arc::clone(&recorder)),

@@ -7,7 +7,7 @@ use prost::Message;
 use quorate_agent::link::outbox::Outbox;
 use quorate_agent::link::{Handler, LinkState};
 use quorate_agent::runner::admission::Decision;
-use quorate_agent::runner::{IN_PLACE_AT_ONCE, IN_PLACE_QUEUE, UNIT_QUEUE, admission};
+use quorate_agent::runner::{IN_PROCESS_CONCURRENCY, IN_PROCESS_QUEUE, UNIT_QUEUE, admission};
 use quorate_agent::state::fence::Fence;
 use quorate_agent::state::journal::{Entry, State};
 use quorate_proto::v1::{
@@ -59,7 +59,7 @@ impl Agent {
             connected: AtomicBool::new(false),
             journal: Mutex::default(),
             units: Arc::new(Semaphore::new(1)),
-            short: Arc::new(Semaphore::new(IN_PLACE_AT_ONCE)),
+            short: Arc::new(Semaphore::new(IN_PROCESS_CONCURRENCY)),
             this: this.clone(),
         })
     }
@@ -156,7 +156,7 @@ impl Journal {
         });
         let room = match in_unit(order) {
             true => UNIT_QUEUE,
-            false => IN_PLACE_QUEUE,
+            false => IN_PROCESS_QUEUE,
         };
         if waiting.count() < room {
             return Ok(());
@@ -214,7 +214,7 @@ impl Handler for Agent {
         journal.fence.admit_epoch(welcome.epoch)?;
         journal
             .fence
-            .raise_proven(welcome.epoch, &welcome.epoch_proof);
+            .raise_with_proof(welcome.epoch, &welcome.epoch_proof);
         Ok(())
     }
 

@@ -16,7 +16,7 @@ const ENROLL_AT_ONCE: usize = 32;
 
 /// The cost of enrolling agents, from the dial to the certificate. Tokens and keys are created beforehand.
 #[derive(Clone, Copy, Debug)]
-pub struct Enrolment {
+pub struct Enrollment {
     pub wall: Duration,
     /// The coordinator's CPU time.
     pub cpu: Duration,
@@ -24,14 +24,14 @@ pub struct Enrolment {
 
 impl Fleet {
     /// Enrolls the nodes without opening sessions.
-    pub fn enrol(&self, nodes: &[Node]) -> Result<(Vec<AgentIdentity>, Enrolment)> {
+    pub fn enroll(&self, nodes: &[Node]) -> Result<(Vec<AgentIdentity>, Enrollment)> {
         let asked = nodes
             .iter()
             .map(|it| (self.operator.clone(), it.name.clone()));
         let ready = self.block_on(concurrently(asked.collect(), prepare))??;
         let (begun, before) = (Instant::now(), self.coordinator.usage()?.cpu);
         let answered = self.block_on(concurrently(ready, ask))??;
-        let enrolment = Enrolment {
+        let enrolment = Enrollment {
             wall: begun.elapsed(),
             cpu: self.coordinator.usage()?.cpu.saturating_sub(before),
         };
@@ -49,7 +49,7 @@ async fn ask(
     (token, key): (JoinToken, KeyRequest),
 ) -> Result<(JoinToken, KeyRequest, EnrollResponse)> {
     // Each machine needs a unique machine ID, and the token's ID serves as one.
-    let answer = enroll::ask(&token, &token.node, &token.id, &key.csr_pem).await?;
+    let answer = enroll::request_with_retries(&token, &token.node, &token.id, &key.csr_pem).await?;
     Ok((token, key, answer))
 }
 

@@ -4,7 +4,7 @@ use super::agent::Agent;
 use super::cluster_state::{Role, World};
 use super::coordinator::Coordinator;
 use super::durations::Durations;
-use super::enrollment::Enrolment;
+use super::enrollment::Enrollment;
 use super::operator::Operator;
 use super::presence::Presence;
 use anyhow::{Context, Result, ensure};
@@ -13,7 +13,7 @@ use quorate_agent::link::Link;
 use quorate_agent::link::dial::Dialer;
 use quorate_agent::link::outbox::Outbox;
 use quorate_agent::state::identity::AgentIdentity;
-use quorate_pki::Hot;
+use quorate_pki::Reloadable;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::path::PathBuf;
@@ -94,13 +94,13 @@ impl Fleet {
     }
 
     /// Enrolls and connects more nodes.
-    pub fn add(&mut self, nodes: &[Node]) -> Result<Enrolment> {
+    pub fn add(&mut self, nodes: &[Node]) -> Result<Enrollment> {
         let world = Arc::clone(&self.world);
         self.add_to(&[(world, nodes)])
     }
 
     /// Enrolls and connects nodes of several clusters, each of which has its own model.
-    pub fn add_to(&mut self, worlds: &[(Arc<World>, &[Node])]) -> Result<Enrolment> {
+    pub fn add_to(&mut self, worlds: &[(Arc<World>, &[Node])]) -> Result<Enrollment> {
         let mut placement = BTreeMap::new();
         let mut nodes = Vec::new();
         for (world, theirs) in worlds {
@@ -116,7 +116,7 @@ impl Fleet {
             files <= allowed,
             "{files} open files are needed and {allowed} allowed: raise the hard limit (ulimit -Hn)"
         );
-        let (identities, enrolment) = self.enrol(&nodes)?;
+        let (identities, enrolment) = self.enroll(&nodes)?;
         for identity in identities {
             let name = identity.node_name.clone();
             let (world, role) = placement
@@ -260,7 +260,7 @@ fn link(
     );
     let (redial, asked) = watch::channel(());
     let link = Link {
-        dialer: Dialer::new(Arc::new(Hot::new(identity.material))),
+        dialer: Dialer::new(Arc::new(Reloadable::new(identity.material))),
         endpoints: identity.endpoints,
         handler,
         outbox,

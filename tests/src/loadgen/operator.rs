@@ -5,7 +5,7 @@ mod actions;
 use super::coordinator::Coordinator;
 use anyhow::{Context, Result, anyhow};
 use quorate_agent::link::dial::Dialer;
-use quorate_pki::{Hot, TlsMaterial};
+use quorate_pki::{Reloadable, TlsMaterial};
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
 use quorate_proto::token::JoinToken;
 use quorate_proto::v1::operator_client::OperatorClient;
@@ -30,7 +30,7 @@ impl Operator {
     }
 
     pub async fn dial(address: &str, access: TlsMaterial) -> Result<Self> {
-        let dialer = Dialer::new(Arc::new(Hot::new(access)));
+        let dialer = Dialer::new(Arc::new(Reloadable::new(access)));
         let channel = dialer.channel(address).await;
         let channel = channel.map_err(|failure| anyhow!("{}", failure.problem))?;
         Ok(Operator(

@@ -7,13 +7,13 @@ use super::network::{InFlight, Reader};
 use super::orders::Worker;
 use super::state::World;
 use quorate_agent::link::Handler;
-use quorate_agent::link::backoff::{Backoff, Ended};
+use quorate_agent::link::backoff::{AttemptEnd, Backoff};
 use quorate_agent::link::outbox::Outbox;
 use quorate_agent::paths::Paths;
-use quorate_agent::runner::{Ending, Job, Launcher, Runner, Settings, sealed};
+use quorate_agent::runner::{Job, JobOutcome, Launcher, Runner, Settings, sealed};
 use quorate_agent::state::journal;
 use quorate_agent::state::journal::{Entry, State as Recorded};
-use quorate_proto::limits::{HEARTBEAT_SECONDS, REPORT_AT_REST_MS};
+use quorate_proto::limits::{HEARTBEAT_SECONDS, IDLE_REPORT_MS};
 use quorate_proto::v1::agent_message::Message as Ours;
 use quorate_proto::v1::coordinator_message::Message as Theirs;
 use quorate_proto::v1::*;
@@ -101,7 +101,7 @@ async fn run(process: Process) {
     let mut backoff = Backoff::default();
     let mut at = 0;
     loop {
-        let mut ended = Ended::default();
+        let mut ended = AttemptEnd::default();
         if process.world.reaches(&process.name, at) {
             let began = Instant::now();
             session(&process, at, &runner, &outbox).await;
@@ -208,7 +208,7 @@ impl Line {
 
 async fn serve(process: &Process, runner: &Arc<Runner>, outbox: &Arc<Outbox>, line: &mut Line) {
     let mut pace = Pace {
-        report_ms: REPORT_AT_REST_MS,
+        report_ms: IDLE_REPORT_MS,
         ..Pace::default()
     };
     let beat = Duration::from_secs(HEARTBEAT_SECONDS.into());
@@ -283,20 +283,20 @@ struct InProcess(Process);
 
 #[tonic::async_trait]
 impl Launcher for InProcess {
-    async fn run(&self, job: &Job) -> Ending {
+    async fn run(&self, job: &Job) -> JobOutcome {
         let process = &self.0;
         let material = match sealed::take(&process.paths, &job.order.id) {
             Ok(material) => material,
-            Err(problem) => return Ending::NotStarted(problem),
+            Err(problem) => return JobOutcome::NotStarted(problem),
         };
         let worker = process.worker(Some(process.incarnation));
         match worker.run(&job.order, material).await {
-            Some((result, material)) => Ending::Finished(Box::new(result), material),
+            Some((result, material)) => JobOutcome::Finished(Box::new(result), material),
             None => std::future::pending().await,
         }
     }
 
-    async fn attach(&self, job: &Job) -> Ending {
+    async fn attach(&self, job: &Job) -> JobOutcome {
         self.run(job).await
     }
 
@@ -340,7 +340,7 @@ impl Process {
     }
 
     /// Waits for the unit to end, as the agent does, and reads its result from the journal.
-    async fn end(&self, job: &Job) -> Ending {
+    async fn end(&self, job: &Job) -> JobOutcome {
         let changed = self.machine(|it| Arc::clone(&it.units_changed));
         while self.runs(&job.unit) {
             changed.notified().await;
@@ -352,15 +352,15 @@ impl Process {
             Ok(Some(Entry {
                 state: Recorded::Finished { result },
                 ..
-            })) => Ending::Finished(result, None),
-            Ok(_) | Err(_) => Ending::Lost(Problem::new("order-interrupted", "no result")),
+            })) => JobOutcome::Finished(result, None),
+            Ok(_) | Err(_) => JobOutcome::Lost(Problem::new("order-interrupted", "no result")),
         }
     }
 }
 
 #[tonic::async_trait]
 impl Launcher for Units {
-    async fn run(&self, job: &Job) -> Ending {
+    async fn run(&self, job: &Job) -> JobOutcome {
         let process = self.0.clone();
         if process.is_dead() {
             return std::future::pending().await;
@@ -370,7 +370,7 @@ impl Launcher for Units {
         self.0.end(job).await
     }
 
-    async fn attach(&self, job: &Job) -> Ending {
+    async fn attach(&self, job: &Job) -> JobOutcome {
         self.0.end(job).await
     }
 

@@ -6,7 +6,8 @@ use quorate_planner::controllers::dead;
 use quorate_planner::controllers::dead::Dead;
 use quorate_planner::membership::{self};
 use quorate_planner::model::{
-    Change, ChangeKind, Facts, Intent, MemberList, Membership, MembershipStep, Time,
+    ChangeKind, DesiredState, Facts, MemberList, MembershipChange, MembershipDecision,
+    MembershipStep, Time,
 };
 use quorate_planner::round::{self, Round};
 use std::sync::Arc;
@@ -34,18 +35,18 @@ impl Missing {
     }
 }
 
-fn without_serialization(facts: &Facts, intent: &Intent, now: Time) -> Round {
+fn without_serialization(facts: &Facts, intent: &DesiredState, now: Time) -> Round {
     let mut round = round::next(facts, intent, now);
-    let Some(Change {
+    let Some(MembershipChange {
         kind: ChangeKind::Join,
         node,
         ..
-    }) = &facts.change
+    }) = &facts.membership_lock
     else {
         return round;
     };
     let mut blind = facts.clone();
-    blind.change = None;
+    blind.membership_lock = None;
     blind
         .running
         .retain(|run| !run.kind.properties().changes_membership);
@@ -54,32 +55,32 @@ fn without_serialization(facts: &Facts, intent: &Intent, now: Time) -> Round {
     }
     let mut others = intent.clone();
     others.nodes.retain(|other| &other.name != node);
-    if let Membership::Begin(_, step) = membership::next(&blind, &others, now) {
-        round.membership = Membership::Continue(step);
+    if let MembershipDecision::Begin(_, step) = membership::next(&blind, &others, now) {
+        round.membership = MembershipDecision::Continue(step);
     }
     round
 }
 
-fn without_cleanup(facts: &Facts, intent: &Intent, now: Time) -> Round {
+fn without_cleanup(facts: &Facts, intent: &DesiredState, now: Time) -> Round {
     let mut round = round::next(facts, intent, now);
     let removes = matches!(
         &round.membership,
-        Membership::Begin(_, MembershipStep::Remove { .. })
-            | Membership::Continue(MembershipStep::Remove { .. })
+        MembershipDecision::Begin(_, MembershipStep::Remove { .. })
+            | MembershipDecision::Continue(MembershipStep::Remove { .. })
     );
     if removes {
-        round.membership = Membership::Wait(Vec::new());
+        round.membership = MembershipDecision::Wait(Vec::new());
     }
     round
 }
 
-fn without_storage(facts: &Facts, intent: &Intent, now: Time) -> Round {
+fn without_storage(facts: &Facts, intent: &DesiredState, now: Time) -> Round {
     let mut unchecked = intent.clone();
     unchecked.storage = false;
     round::next(facts, &unchecked, now)
 }
 
-fn without_target(facts: &Facts, intent: &Intent, now: Time) -> Round {
+fn without_target(facts: &Facts, intent: &DesiredState, now: Time) -> Round {
     let mut optimistic = facts.clone();
     if let MemberList::Known(members) = &mut optimistic.etcd.list {
         let sample = members
@@ -99,7 +100,7 @@ fn without_target(facts: &Facts, intent: &Intent, now: Time) -> Round {
 }
 
 /// For the simulation of pods: it does not wait until a silent node must have stopped its pods.
-pub fn without_fence_time(facts: &Facts, intent: &Intent, now: Time) -> Dead {
+pub fn without_fence_time(facts: &Facts, intent: &DesiredState, now: Time) -> Dead {
     let mut impatient = intent.clone();
     impatient.dead_nodes.after_ms = 0;
     dead::next(facts, &impatient, now)

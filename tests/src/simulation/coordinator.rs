@@ -3,12 +3,12 @@
 use super::network::Network;
 use super::site::{SITES, Site};
 use super::state::World;
-use quorate::backup::forget;
+use quorate::backup::discard_work_in_progress;
 use quorate::engine::Engine;
 use quorate::engine::agents::AgentEvent;
 use quorate::engine::shared::{Decide, Shared};
 use quorate::engine::state::ArtifactChoice;
-use quorate::engine::state::desired::Needs;
+use quorate::engine::state::desired::ArtifactNeeds;
 use quorate::store::{Store, StoreError};
 use quorate_proto::v1::ArtifactRef;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -66,7 +66,7 @@ impl Coordinators {
 struct NoArtifacts;
 
 impl ArtifactChoice for NoArtifacts {
-    fn choose(&self, _: &Needs) -> Vec<ArtifactRef> {
+    fn choose(&self, _: &ArtifactNeeds) -> Vec<ArtifactRef> {
         Vec::new()
     }
 }
@@ -171,7 +171,7 @@ impl Coordinator {
     /// Restores the backup on this site's disk, so that the coordinator can be started.
     pub async fn restore(&self) -> Result<(), StoreError> {
         let store = Store::simulated(&self.site().disk);
-        let forgotten = forget(&store, self.world.now_ms())?;
+        let forgotten = discard_work_in_progress(&store, self.world.now_ms())?;
         store.commit(forgotten.change).await?;
         // A restored coordinator starts a cluster that was shut down, unless the shutdown is requested again.
         self.world.lock().checks.expect_shutdown(false);

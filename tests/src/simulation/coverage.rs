@@ -2,7 +2,7 @@
 //! after the fields that it changes.
 
 use super::random::Random;
-use quorate::store::{Half, Written};
+use quorate::store::{WritePhase, Written};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -90,14 +90,14 @@ pub struct Recorder {
     pub coverage: Coverage,
     seed: u64,
     /// The marked changes that have been written.
-    hit: BTreeSet<(Half, String)>,
+    hit: BTreeSet<(WritePhase, String)>,
     /// The durable records, to compare the next write with.
     known: BTreeMap<String, Value>,
     write: Option<Write>,
 }
 
 struct Write {
-    half: Half,
+    half: WritePhase,
     until: Instant,
     changes: BTreeSet<String>,
 }
@@ -119,21 +119,21 @@ impl Recorder {
     }
 
     /// Names the changes in this write.
-    pub fn changes(&mut self, half: Half, written: &Written<'_>) -> BTreeSet<String> {
+    pub fn changes(&mut self, half: WritePhase, written: &Written<'_>) -> BTreeSet<String> {
         let mut changes = BTreeSet::new();
         for (key, value) in written {
             let after = value.and_then(|it| serde_json::from_slice::<Value>(it).ok());
             let none = Value::Null;
             let before = self.known.get(*key).unwrap_or(&none);
             changes.extend(named(key, before, after.as_ref().unwrap_or(&none)));
-            if half == Half::ToCaller {
+            if half == WritePhase::ToCaller {
                 match after {
                     Some(after) => self.known.insert((*key).to_owned(), after),
                     None => self.known.remove(*key),
                 };
             }
         }
-        if half == Half::ToCaller {
+        if half == WritePhase::ToCaller {
             for change in &changes {
                 self.coverage.0.entry(change.clone()).or_default().written += 1;
             }
@@ -142,7 +142,7 @@ impl Recorder {
     }
 
     /// Whether a crash is to hit this write. Each marked change is hit once, so rare changes are hit as often as common ones.
-    pub fn marks(&mut self, half: Half, changes: &BTreeSet<String>) -> bool {
+    pub fn marks(&mut self, half: WritePhase, changes: &BTreeSet<String>) -> bool {
         let seed = self.seed ^ half as u64;
         let is_marked = |change: &&String| {
             let bytes = change.bytes().map(u64::from);
@@ -156,7 +156,7 @@ impl Recorder {
         self.hit.len() > before
     }
 
-    pub fn writes(&mut self, half: Half, changes: BTreeSet<String>, lasts: Duration) {
+    pub fn writes(&mut self, half: WritePhase, changes: BTreeSet<String>, lasts: Duration) {
         self.write = Some(Write {
             half,
             until: Instant::now() + lasts,
@@ -175,8 +175,8 @@ impl Recorder {
         for change in write.changes {
             let crashes = self.coverage.0.entry(change).or_default();
             match write.half {
-                Half::ToDisk => crashes.before += 1,
-                Half::ToCaller => crashes.after += 1,
+                WritePhase::ToDisk => crashes.before += 1,
+                WritePhase::ToCaller => crashes.after += 1,
             }
         }
     }

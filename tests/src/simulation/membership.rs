@@ -56,7 +56,7 @@ impl Client<'_> {
     async fn add(&mut self, order: &AddMember) -> Result<u64, Abort> {
         loop {
             match add::decide(&self.members().await?, order) {
-                add::Decision::AlreadyThere(id) => return Ok(id),
+                add::Decision::AlreadyAdded(id) => return Ok(id),
                 add::Decision::AddressTaken(_) => {
                     return Err(refused("peer-url-taken", "a voter has the peer URL"));
                 }
@@ -183,7 +183,7 @@ impl Client<'_> {
         let now = self.worker.world.now_ms();
         let since = *self.failing_since.get_or_insert(now);
         let is_transient =
-            EtcdRefusal::classify(&refusal.to_string()).is_some_and(|it| it.passes());
+            EtcdRefusal::classify(&refusal.to_string()).is_some_and(|it| it.is_transient());
         if !is_transient || now - since > RETRY_DEADLINE_MS {
             return Err(Abort::Failed(refusal.into()));
         }

@@ -251,7 +251,7 @@ impl Agents for Network {
             None => known,
             Some(view) => AgentState {
                 connected: view.line.is_some(),
-                heard_ms: view.heard_ms,
+                last_seen_ms: view.heard_ms,
                 reported_ms: view.reported_ms,
                 report: view.report.clone(),
                 ..known

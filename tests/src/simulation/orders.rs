@@ -190,8 +190,8 @@ impl Worker {
     /// Uses the real agent's decision in place of the model's.
     fn check_data_directory(&self, order: &Order, start: Start) -> Result<(), Problem> {
         let real = |start| match start {
-            Start::New => environment::Start::New,
-            Start::Join(id) => environment::Start::Join(id),
+            Start::New => environment::StartMode::New,
+            Start::Join(id) => environment::StartMode::Join(id),
         };
         let decision = {
             let etcd = &self.world.lock().model.nodes[&self.name].etcd;

@@ -81,7 +81,7 @@ impl Site {
 
     /// Copies the other site's disk, as a backup does. The coordinator is not started yet.
     pub fn take_over(&self, other: &Site) {
-        self.disk.take_over(&other.disk);
+        self.disk.copy_from(&other.disk);
         self.recorder().follow(&other.recorder());
     }
 }

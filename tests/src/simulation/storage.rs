@@ -2,7 +2,7 @@
 
 use super::orders::{Abort, Worker};
 use super::state::World;
-use quorate_agent::orders::storage::NO;
+use quorate_agent::orders::storage::UNHEALTHY_CODE;
 use quorate_proto::v1::{CheckStorage, Problem};
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ pub async fn check(worker: &Worker, order: &CheckStorage) -> Result<(), Abort> {
     (state.checks).storage_answered(&order.node, world.now_ms(), yes);
     match yes {
         true => Ok(()),
-        false => Err(Problem::new(NO, "data would be on too few machines").into()),
+        false => Err(Problem::new(UNHEALTHY_CODE, "data would be on too few machines").into()),
     }
 }
 

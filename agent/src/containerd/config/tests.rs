@@ -107,7 +107,7 @@ fn drop_ins_are_merged_in_order_and_win() {
     ]);
     let text = render(&settings("1.6.20"), &files).expect("text");
     let merged: DocumentMut = text.parse().expect("parses again");
-    let cri = &merged["plugins"][CRI_ONE];
+    let cri = &merged["plugins"][CRI_V1];
     assert_eq!(
         cri["sandbox_image"].as_str(),
         Some("registry.k8s.io/pause:3.10")
@@ -154,7 +154,7 @@ fn a_drop_in_that_would_have_no_effect_is_refused() {
 
 #[test]
 fn mirrors_turn_the_default_config_path_off() {
-    let mirror = format!("[plugins.'{IMAGES_TWO}'.registry.mirrors.'a.example']\nendpoint = ['b']");
+    let mirror = format!("[plugins.'{IMAGES_V2}'.registry.mirrors.'a.example']\nendpoint = ['b']");
     for (drop_in, expected) in [(mirror.as_str(), true), ("", false)] {
         let files = drop_ins(&[("x.toml", drop_in)]);
         let text = render(&settings("v2.2.1"), &files).expect("text");

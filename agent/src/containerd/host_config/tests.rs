@@ -106,7 +106,12 @@ fn the_files_of_dockers_and_debians_packages_change_nothing() {
             let files = [(CONFIG, text)];
             assert_eq!(settings(&files, generation), settings(&[], generation));
             let (_root, paths) = host(&files);
-            assert!(load(&paths).unwrap().overridden(generation).is_empty());
+            assert!(
+                load(&paths)
+                    .unwrap()
+                    .overridden_settings(generation)
+                    .is_empty()
+            );
         }
     }
 }
@@ -171,8 +176,8 @@ fn settings_that_cannot_be_kept_are_reported() {
     let (_root, paths) = host(&[(CONFIG, text)]);
     let config = load(&paths).unwrap();
     assert_eq!(config.other_socket().as_deref(), Some("/run/other.sock"));
-    assert_eq!(config.overridden(ONE), [r#"bin_dir = "/srv/cni""#]);
-    assert!(config.overridden(TWO).is_empty());
+    assert_eq!(config.overridden_settings(ONE), [r#"bin_dir = "/srv/cni""#]);
+    assert!(config.overridden_settings(TWO).is_empty());
 
     let (_root, paths) = host(&[(CONFIG, "version = 2\npassword = secret\n")]);
     let problem = load(&paths).unwrap_err().to_string();

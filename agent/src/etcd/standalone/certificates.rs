@@ -2,7 +2,7 @@
 //!
 //! Each member holds the CA key and signs for itself, so a member's key never leaves its node.
 
-use super::data::show_to_etcd;
+use super::data::set_etcd_group;
 use crate::host::files;
 use crate::host::key_pair::{Pair, first_certificate};
 use crate::paths::Paths;
@@ -42,7 +42,7 @@ pub fn load(paths: &Paths, cluster: &ClusterConfig) -> Result<Option<Authority>,
     };
     let key = Zeroizing::new(files::read_text(&folder.join("ca.key"))?);
     let certificate = String::from_utf8_lossy(&certificate);
-    of_cluster(&certificate, &key, cluster)
+    parse_cluster_ca(&certificate, &key, cluster)
         .map(Some)
         .map_err(|problem| problem.at(folder.display().to_string()))
 }
@@ -61,7 +61,7 @@ pub fn required(paths: &Paths, cluster: &ClusterConfig) -> Result<Authority, Pro
 }
 
 /// Reads a CA and refuses another cluster's.
-pub fn of_cluster(
+pub fn parse_cluster_ca(
     certificate: &str,
     key: &str,
     cluster: &ClusterConfig,
@@ -104,7 +104,7 @@ pub fn ensure(
     node: &NodeConfig,
     address: IpAddr,
 ) -> Result<(), Problem> {
-    let names = names(cluster, node, address)?;
+    let names = member_sans(cluster, node, address)?;
     let leaf = |common_name: &str, names: &[Name], usage| Leaf {
         common_name: common_name.to_owned(),
         organization: Vec::new(),
@@ -141,7 +141,7 @@ fn ensure_pair(
     }
     let IssuedWithKey { issued, key_pem } = authority.issue(leaf, now).map_err(unusable)?;
     pair.install(paths, &issued.cert_pem, &key_pem, |key| match readers {
-        KeyReaders::Etcd => show_key_to_etcd(key),
+        KeyReaders::Etcd => let_etcd_read_key(key),
         KeyReaders::Root => Ok(()),
     })
 }
@@ -166,7 +166,7 @@ fn is_current(
 }
 
 /// The SANs of a member: every name that peers and clients use, directly or through the cluster endpoint.
-fn names(
+fn member_sans(
     cluster: &ClusterConfig,
     node: &NodeConfig,
     address: IpAddr,
@@ -194,13 +194,13 @@ fn names(
 fn make_folder(paths: &Paths) -> Result<std::path::PathBuf, Problem> {
     let folder = paths.etcd_pki();
     files::make_folder(&folder, 0o750)?;
-    show_to_etcd(&folder)?;
+    set_etcd_group(&folder)?;
     Ok(folder)
 }
 
 /// Makes a key readable by etcd. Root remains its owner.
-pub fn show_key_to_etcd(key: &Path) -> Result<(), Problem> {
-    show_to_etcd(key)?;
+pub fn let_etcd_read_key(key: &Path) -> Result<(), Problem> {
+    set_etcd_group(key)?;
     set_permissions(key, Permissions::from_mode(0o640)).map_err(|error| {
         Problem::new("file", format!("cannot set a file's mode: {error}"))
             .at(key.display().to_string())

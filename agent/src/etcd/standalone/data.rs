@@ -1,6 +1,6 @@
 //! Checks who owns the data in the data directory. etcd uses any data that it finds, and another member's or cluster's data corrupts it.
 
-use super::environment::{self, Identity, Start};
+use super::environment::{self, Identity, StartMode};
 use super::{data_folder, environment_file, unit};
 use crate::context::Context;
 use crate::host::{files, service};
@@ -28,7 +28,12 @@ pub enum Decision {
     Refuse(&'static str),
 }
 
-pub fn decide(has_data: bool, owner: Option<&Identity>, cluster: &str, start: Start) -> Decision {
+pub fn decide(
+    has_data: bool,
+    owner: Option<&Identity>,
+    cluster: &str,
+    start: StartMode,
+) -> Decision {
     if !has_data {
         return Decision::Use;
     }
@@ -44,18 +49,18 @@ pub fn decide(has_data: bool, owner: Option<&Identity>, cluster: &str, start: St
         return Decision::Use;
     }
     match start {
-        Start::New => {
+        StartMode::New => {
             Decision::Refuse("this node has etcd data from an earlier join of the cluster")
         }
-        Start::Join(_) if owner.member == Start::New.identity() => {
+        StartMode::Join(_) if owner.member == StartMode::New.identity() => {
             Decision::Refuse("this node has etcd data from bootstrapping the cluster")
         }
-        Start::Join(_) => Decision::Discard,
+        StartMode::Join(_) => Decision::Discard,
     }
 }
 
 /// Prepares the data directory so that etcd can start in it.
-pub async fn settle(context: &Context, cluster: &str, start: Start) -> Result<(), Problem> {
+pub async fn prepare(context: &Context, cluster: &str, start: StartMode) -> Result<(), Problem> {
     let folder = data_folder(&context.paths);
     let owner = files::read_optional(&environment_file(&context.paths))?
         .and_then(|bytes| String::from_utf8(bytes).ok())
@@ -89,12 +94,12 @@ pub fn make_folder(folder: &Path) -> Result<(), Problem> {
 }
 
 /// Lets etcd's group read a file or directory. Root remains its owner.
-pub fn show_to_etcd(path: &Path) -> Result<(), Problem> {
+pub fn set_etcd_group(path: &Path) -> Result<(), Problem> {
     change_owner(path, false)
 }
 
 /// Makes etcd the owner of a directory tree. The etcd user can write there, so the tree may contain symlinks to anywhere.
-pub fn give_tree_to_etcd(path: &Path) -> Result<(), Problem> {
+pub fn chown_tree_to_etcd(path: &Path) -> Result<(), Problem> {
     chown_to_etcd(path)?;
     let Some(owner) = account()? else {
         return Ok(());
@@ -201,17 +206,17 @@ mod tests {
         };
         let refused = |decision: &Decision| matches!(decision, Decision::Refuse(_));
         for (has_data, owner, start, expected) in [
-            (false, None, Start::New, "use"),
-            (false, of("other", "first"), Start::Join(7), "use"),
-            (true, None, Start::New, "refuse"),
-            (true, None, Start::Join(7), "refuse"),
-            (true, of("other", "first"), Start::New, "refuse"),
-            (true, of("other", "7"), Start::Join(7), "refuse"),
-            (true, of("c", "first"), Start::New, "use"),
-            (true, of("c", "first"), Start::Join(7), "refuse"),
-            (true, of("c", "7"), Start::Join(7), "use"),
-            (true, of("c", "7"), Start::New, "refuse"),
-            (true, of("c", "6"), Start::Join(7), "discard"),
+            (false, None, StartMode::New, "use"),
+            (false, of("other", "first"), StartMode::Join(7), "use"),
+            (true, None, StartMode::New, "refuse"),
+            (true, None, StartMode::Join(7), "refuse"),
+            (true, of("other", "first"), StartMode::New, "refuse"),
+            (true, of("other", "7"), StartMode::Join(7), "refuse"),
+            (true, of("c", "first"), StartMode::New, "use"),
+            (true, of("c", "first"), StartMode::Join(7), "refuse"),
+            (true, of("c", "7"), StartMode::Join(7), "use"),
+            (true, of("c", "7"), StartMode::New, "refuse"),
+            (true, of("c", "6"), StartMode::Join(7), "discard"),
         ] {
             let decision = decide(has_data, owner.as_ref(), "c", start);
             let got = match &decision {

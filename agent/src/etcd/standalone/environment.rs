@@ -18,19 +18,19 @@ const COMPACTION: &str = "8h";
 
 /// How the member enters its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Start {
+pub enum StartMode {
     /// It bootstraps a new cluster.
     New,
     /// It joins an existing cluster with this member ID.
     Join(u64),
 }
 
-impl Start {
+impl StartMode {
     /// The member identity that is written into the file.
     pub fn identity(self) -> String {
         match self {
-            Start::New => "first".to_owned(),
-            Start::Join(id) => format!("{id:x}"),
+            StartMode::New => "first".to_owned(),
+            StartMode::Join(id) => format!("{id:x}"),
         }
     }
 }
@@ -50,7 +50,7 @@ pub fn render(
     cluster: &ClusterConfig,
     node: &NodeConfig,
     address: IpAddr,
-    start: Start,
+    start: StartMode,
     initial: &[MemberAddress],
 ) -> Result<String, Problem> {
     let loopback = IpAddr::from([127, 0, 0, 1]);
@@ -67,8 +67,8 @@ pub fn render(
         .map(|member| format!("{}={}", member.name, member.peer_url))
         .collect();
     let state = match start {
-        Start::New => "new",
-        Start::Join(_) => "existing",
+        StartMode::New => "new",
+        StartMode::Join(_) => "existing",
     };
     let mut options = vec![
         ("ETCD_NAME", node.name.clone()),
@@ -130,7 +130,7 @@ pub fn identity(text: &str) -> Option<Identity> {
 
 /// Rewrites the file for a member that has its data, by removing the other initial members. If the data is lost, etcd then refuses
 /// to start. It would otherwise rejoin without the writes that it has acknowledged, and corrupt the cluster.
-pub fn settled(text: &str) -> String {
+pub fn without_initial_peers(text: &str) -> String {
     let value = |name: &str| {
         text.lines()
             .find_map(|line| line.strip_prefix(name))
@@ -152,7 +152,7 @@ pub fn settled(text: &str) -> String {
 
 /// The progress of this member's recovery, according to its file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Recovered {
+pub enum RecoveryState {
     No,
     /// Every start forces a new single-member cluster from the data.
     Forced,
@@ -163,34 +163,34 @@ pub enum Recovered {
 const RECOVERY: &str = "# recovery ";
 const FORCE: &str = "ETCD_FORCE_NEW_CLUSTER=true";
 
-pub fn recovered(text: &str, recovery: &str) -> Recovered {
+pub fn recovery_state(text: &str, recovery: &str) -> RecoveryState {
     let begun = text
         .lines()
         .any(|line| line.strip_prefix(RECOVERY) == Some(recovery));
     match (begun, text.lines().any(|line| line == FORCE)) {
-        (false, _) => Recovered::No,
-        (true, true) => Recovered::Forced,
-        (true, false) => Recovered::Done,
+        (false, _) => RecoveryState::No,
+        (true, true) => RecoveryState::Forced,
+        (true, false) => RecoveryState::Done,
     }
 }
 
 /// Rewrites the file to force a new single-member cluster, and records the recovery's ID in it.
-pub fn forced(text: &str, recovery: &str) -> String {
-    format!("{}{FORCE}\n", restored(text, recovery))
+pub fn with_force_flag(text: &str, recovery: &str) -> String {
+    format!("{}{FORCE}\n", as_restored(text, recovery))
 }
 
 /// Rewrites the file for a member whose data already is a single-member cluster, as after a snapshot restore.
-pub fn restored(text: &str, recovery: &str) -> String {
-    let kept = unforced(text);
+pub fn as_restored(text: &str, recovery: &str) -> String {
+    let kept = without_force_flag(text);
     let kept: String = kept
         .lines()
         .filter(|line| !line.starts_with(RECOVERY))
         .flat_map(|line| [line, "\n"])
         .collect();
-    format!("{}{RECOVERY}{recovery}\n", settled(&kept))
+    format!("{}{RECOVERY}{recovery}\n", without_initial_peers(&kept))
 }
 
-pub fn unforced(text: &str) -> String {
+pub fn without_force_flag(text: &str) -> String {
     let kept = text
         .lines()
         .filter(|line| !line.starts_with("ETCD_FORCE_NEW_CLUSTER="));
@@ -252,7 +252,7 @@ mod tests {
             &cluster(),
             &node("n2"),
             address,
-            Start::Join(0xab),
+            StartMode::Join(0xab),
             &initial,
         )
         .unwrap();
@@ -280,7 +280,7 @@ mod tests {
     fn renders_the_bootstrap_member() {
         let address = "10.0.0.1".parse().unwrap();
         let initial = [member("n1", &peer_url(address))];
-        let text = render(&cluster(), &node("n1"), address, Start::New, &initial).unwrap();
+        let text = render(&cluster(), &node("n1"), address, StartMode::New, &initial).unwrap();
         assert!(text.contains("\nETCD_INITIAL_CLUSTER_STATE=new\n"));
         assert_eq!(identity(&text).unwrap().member, "first");
         assert_eq!(identity("ETCD_NAME=n1\n"), None);
@@ -293,8 +293,15 @@ mod tests {
             member("n1", "https://10.0.0.1:2380"),
             member("n2", "https://10.0.0.2:2380"),
         ];
-        let text = render(&cluster(), &node("n2"), address, Start::Join(7), &initial).unwrap();
-        let after = settled(&text);
+        let text = render(
+            &cluster(),
+            &node("n2"),
+            address,
+            StartMode::Join(7),
+            &initial,
+        )
+        .unwrap();
+        let after = without_initial_peers(&text);
         for line in [
             "ETCD_INITIAL_CLUSTER=n2=https://10.0.0.2:2380",
             "ETCD_INITIAL_CLUSTER_STATE=existing",
@@ -303,26 +310,36 @@ mod tests {
         }
         assert_eq!(after.lines().count(), text.lines().count());
         assert_eq!(identity(&after), identity(&text));
-        assert_eq!(settled(&after), after);
+        assert_eq!(without_initial_peers(&after), after);
     }
 
     #[test]
     fn a_recovery_is_forced_once() {
         let address = "10.0.0.2".parse().unwrap();
         let initial = [member("n2", "https://10.0.0.2:2380")];
-        let text = render(&cluster(), &node("n2"), address, Start::Join(7), &initial).unwrap();
-        assert_eq!(recovered(&text, "r1"), Recovered::No);
-        let first = forced(&text, "r1");
-        assert_eq!(recovered(&first, "r1"), Recovered::Forced);
+        let text = render(
+            &cluster(),
+            &node("n2"),
+            address,
+            StartMode::Join(7),
+            &initial,
+        )
+        .unwrap();
+        assert_eq!(recovery_state(&text, "r1"), RecoveryState::No);
+        let first = with_force_flag(&text, "r1");
+        assert_eq!(recovery_state(&first, "r1"), RecoveryState::Forced);
         assert_eq!(identity(&first), identity(&text));
-        let done = unforced(&first);
-        assert_eq!(recovered(&done, "r1"), Recovered::Done);
+        let done = without_force_flag(&first);
+        assert_eq!(recovery_state(&done, "r1"), RecoveryState::Done);
         // A restart or another order does not force it again, and a later recovery has a different ID.
-        assert_eq!(recovered(&settled(&done), "r1"), Recovered::Done);
-        assert_eq!(recovered(&done, "r2"), Recovered::No);
-        let second = forced(&done, "r2");
-        assert_eq!(recovered(&second, "r2"), Recovered::Forced);
-        assert_eq!(recovered(&second, "r1"), Recovered::No);
+        assert_eq!(
+            recovery_state(&without_initial_peers(&done), "r1"),
+            RecoveryState::Done
+        );
+        assert_eq!(recovery_state(&done, "r2"), RecoveryState::No);
+        let second = with_force_flag(&done, "r2");
+        assert_eq!(recovery_state(&second, "r2"), RecoveryState::Forced);
+        assert_eq!(recovery_state(&second, "r1"), RecoveryState::No);
         assert_eq!(second.matches(FORCE).count(), 1);
     }
 
@@ -341,18 +358,24 @@ mod tests {
             "n\u{e9}",
         ] {
             let initial = [member("n1", "https://10.0.0.1:2380")];
-            let refused = render(&cluster(), &node(hostile), address, Start::New, &initial);
+            let refused = render(
+                &cluster(),
+                &node(hostile),
+                address,
+                StartMode::New,
+                &initial,
+            );
             assert_eq!(refused.unwrap_err().code, "option-invalid", "{hostile:?}");
             if !hostile.is_empty() {
                 let initial = [member(hostile, "https://10.0.0.1:2380")];
-                let refused = render(&cluster(), &node("n1"), address, Start::New, &initial);
+                let refused = render(&cluster(), &node("n1"), address, StartMode::New, &initial);
                 assert_eq!(refused.unwrap_err().code, "option-invalid", "{hostile:?}");
             }
             let cluster = ClusterConfig {
                 id: hostile.into(),
                 ..ClusterConfig::default()
             };
-            let refused = render(&cluster, &node("n1"), address, Start::New, &[]);
+            let refused = render(&cluster, &node("n1"), address, StartMode::New, &[]);
             assert_eq!(refused.unwrap_err().code, "option-invalid", "{hostile:?}");
         }
     }

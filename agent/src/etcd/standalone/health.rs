@@ -14,21 +14,21 @@ const POLL: Duration = Duration::from_millis(100);
 /// The unit is polled less often, because each poll starts processes.
 const UNIT_POLL: Duration = Duration::from_secs(1);
 /// The timeout of one call to the local member.
-const CALL_WITHIN: Duration = Duration::from_secs(2);
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub fn client(context: &Context) -> Result<EtcdClient, Problem> {
     let access = EtcdAccess::required(&context.paths)?;
-    Ok(EtcdClient::new(&access, CALL_WITHIN))
+    Ok(EtcdClient::new(&access, CALL_TIMEOUT))
 }
 
 /// Waits until the member, which may be a learner, responds or has a leader. Receiving a large database takes minutes, and the
 /// promotion waits for that.
-pub async fn starts(context: &Context, client: &EtcdClient) -> Result<(), Problem> {
-    until(context, || async {
+pub async fn wait_started(context: &Context, client: &EtcdClient) -> Result<(), Problem> {
+    poll_until(context, || async {
         let Err(failure) = client.status().await else {
             return Ok(());
         };
-        match metrics::follows().await {
+        match metrics::knows_leader().await {
             true => Ok(()),
             false => Err(failure.problem()),
         }
@@ -37,8 +37,8 @@ pub async fn starts(context: &Context, client: &EtcdClient) -> Result<(), Proble
 }
 
 /// Waits until the member takes part in the quorum and its load balancers see it healthy.
-pub async fn serves(context: &Context, client: &EtcdClient) -> Result<(), Problem> {
-    until(context, || async {
+pub async fn wait_serving(context: &Context, client: &EtcdClient) -> Result<(), Problem> {
+    poll_until(context, || async {
         client.linearizable_read().await?;
         health_endpoint().await
     })
@@ -46,8 +46,8 @@ pub async fn serves(context: &Context, client: &EtcdClient) -> Result<(), Proble
 }
 
 /// Waits until the member has a leader, regardless of alarms.
-pub async fn has_leader(context: &Context, client: &EtcdClient) -> Result<(), Problem> {
-    until(context, || async {
+pub async fn wait_for_leader(context: &Context, client: &EtcdClient) -> Result<(), Problem> {
+    poll_until(context, || async {
         let alarms = client.alarms().await;
         alarms.map(drop).map_err(|failure| failure.problem())
     })
@@ -56,7 +56,7 @@ pub async fn has_leader(context: &Context, client: &EtcdClient) -> Result<(), Pr
 
 /// Probes the health endpoint that load balancers use.
 async fn health_endpoint() -> Result<(), Problem> {
-    let answer = plain_get("127.0.0.1", METRICS_PORT, "/health", CALL_WITHIN).await?;
+    let answer = plain_get("127.0.0.1", METRICS_PORT, "/health", CALL_TIMEOUT).await?;
     if answer.success() && is_healthy(&answer.body) {
         return Ok(());
     }
@@ -76,7 +76,7 @@ fn is_healthy(body: &[u8]) -> bool {
         .is_ok_and(|value: serde_json::Value| value.get("health").is_some_and(|h| h == "true"))
 }
 
-async fn until<F>(context: &Context, probe: impl Fn() -> F) -> Result<(), Problem>
+async fn poll_until<F>(context: &Context, probe: impl Fn() -> F) -> Result<(), Problem>
 where
     F: Future<Output = Result<(), Problem>>,
 {

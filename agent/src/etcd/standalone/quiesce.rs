@@ -12,12 +12,12 @@ use super::unit;
 use crate::context::Context;
 use crate::etcd::{CLIENT_PORT, metrics};
 use crate::host::service;
-use crate::net::traffic_pause::{Gate, Service};
+use crate::net::traffic_pause::{Gate, ServiceMode};
 use quorate_proto::v1::Problem;
 use std::time::{Duration, Instant};
 
 /// Paused clients wait this long too, and they time out after a few seconds. Even a busy member needs only a fraction of it.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time between two reads of the metrics. etcd may not have read a request yet, and it counts a response before sending it.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
@@ -31,7 +31,7 @@ pub async fn stop(context: &Context) -> Result<(), Problem> {
         }
     };
     let stopping = async {
-        context.say(match all_answered().await {
+        context.say(match wait_until_idle().await {
             Ok(after) => format!("all requests were answered after {} ms", after.as_millis()),
             Err(problem) => format!("requests in flight may be lost: {problem}"),
         });
@@ -48,26 +48,26 @@ pub async fn stop(context: &Context) -> Result<(), Problem> {
 }
 
 async fn pause_clients() -> Result<Gate, Problem> {
-    let gate = Gate::open(CLIENT_PORT, Service::Ends).await?;
+    let gate = Gate::open(CLIENT_PORT, ServiceMode::Stops).await?;
     gate.hold().await?;
     Ok(gate)
 }
 
 /// Waits until no request is in flight and none has started since the previous poll. Returns how long that took.
-async fn all_answered() -> Result<Duration, Problem> {
+async fn wait_until_idle() -> Result<Duration, Problem> {
     let since = Instant::now();
     let mut before = None;
     loop {
         // A busy member may miss one poll.
         let now = metrics::requests().await;
-        let idle = now.as_ref().ok().filter(|it| it.answered >= it.begun);
+        let idle = now.as_ref().ok().filter(|it| it.handled >= it.started);
         if idle.is_some() && idle == before.as_ref() {
             return Ok(since.elapsed());
         }
         before = idle.copied();
-        if since.elapsed() >= ANSWERED_WITHIN {
+        if since.elapsed() >= DRAIN_TIMEOUT {
             now?;
-            let what = format!("etcd still has requests in flight after {ANSWERED_WITHIN:?}");
+            let what = format!("etcd still has requests in flight after {DRAIN_TIMEOUT:?}");
             return Err(Problem::new("etcd-busy", what).because(
                 "the disk is slow, or local clients connect through the loopback address",
             ));

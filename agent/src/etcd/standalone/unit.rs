@@ -1,6 +1,6 @@
 //! Manages the Debian package's etcd.service and quorate's drop-in for it.
 
-use super::environment::settled;
+use super::environment::without_initial_peers;
 use super::{data_folder, environment_file};
 use crate::host::{files, logs, service};
 use crate::paths::Paths;
@@ -30,7 +30,7 @@ Restart=on-failure
 RestartSec=1s
 ";
 
-pub async fn place_drop_in(paths: &Paths) -> Result<(), Problem> {
+pub async fn write_drop_in(paths: &Paths) -> Result<(), Problem> {
     let file = paths.at("/etc/systemd/system/etcd.service.d/quorate.conf");
     let changed = files::write_if_changed(&file, DROP_IN.as_bytes(), 0o644)?;
     // Also reload if an earlier run was interrupted after it wrote the file.
@@ -55,22 +55,23 @@ pub async fn run(paths: &Paths, options: &str) -> Result<(), Problem> {
 
 /// Enables and starts the unit with the existing options.
 pub async fn start(paths: &Paths) -> Result<(), Problem> {
-    place_drop_in(paths).await?;
+    write_drop_in(paths).await?;
     service::enable(NAME).await?;
     service::reset_failed(NAME).await?;
     service::start_no_wait(NAME).await
 }
 
 /// Rewrites the options with [`settled`], once the member has its data.
-pub fn settle(paths: &Paths) -> Result<(), Problem> {
+pub fn remove_initial_peers(paths: &Paths) -> Result<(), Problem> {
     let file = environment_file(paths);
-    let text = settled(&files::read_text(&file)?);
+    let text = without_initial_peers(&files::read_text(&file)?);
     files::write_if_changed(&file, text.as_bytes(), 0o644).map(|_| ())
 }
 
 /// Whether the file already has the requested options.
 fn options_match(present: &str, requested: &str, has_data: bool) -> bool {
-    present == requested || (has_data && settled(present) == settled(requested))
+    present == requested
+        || (has_data && without_initial_peers(present) == without_initial_peers(requested))
 }
 
 /// An error with the last log lines, if the unit has failed or keeps restarting.
@@ -94,8 +95,11 @@ pub async fn failure() -> Result<Option<Problem>, Problem> {
 
 /// A few restarts are tolerated, because an address may not be up yet at boot, or the member may be added a moment later.
 fn has_failed(state: &str, restarts: &str) -> bool {
-    const TOLERATED: u32 = 3;
-    state == "failed" || restarts.parse().is_ok_and(|count: u32| count > TOLERATED)
+    const MAX_RESTARTS: u32 = 3;
+    state == "failed"
+        || restarts
+            .parse()
+            .is_ok_and(|count: u32| count > MAX_RESTARTS)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Recursive deletes. Every one of them goes through [`remove_tree`], which stays on one mount and follows no symbolic link.
 
-use super::{io, sync_folder};
+use super::{io_problem, sync_folder};
 #[cfg(test)]
 use crate::host::fault_injection;
 use nix::dir::Dir;
@@ -22,7 +22,7 @@ pub fn remove_tree(path: &Path) -> Result<(), Problem> {
     #[cfg(test)]
     fault_injection::removal(path)?;
     let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
-        return Err(io("remove", path, &ErrorKind::InvalidInput.into()));
+        return Err(io_problem("remove", path, &ErrorKind::InvalidInput.into()));
     };
     if path
         .symlink_metadata()
@@ -30,7 +30,7 @@ pub fn remove_tree(path: &Path) -> Result<(), Problem> {
     {
         return Ok(());
     }
-    let folder = File::open(parent).map_err(|error| io("open", parent, &error))?;
+    let folder = File::open(parent).map_err(|error| io_problem("open", parent, &error))?;
     let mount = mount_id(folder.as_fd(), parent)?;
     remove_at(folder.as_fd(), name, mount, path)?;
     sync_folder(parent)
@@ -49,11 +49,11 @@ pub fn entries(folder: &Path) -> Result<Vec<String>, Problem> {
     let listed = match fs::read_dir(folder) {
         Ok(listed) => listed,
         Err(error) if is_absent(&error) => return Ok(Vec::new()),
-        Err(error) => return Err(io("read", folder, &error)),
+        Err(error) => return Err(io_problem("read", folder, &error)),
     };
     let mut names = Vec::new();
     for entry in listed {
-        let entry = entry.map_err(|error| io("read", folder, &error))?;
+        let entry = entry.map_err(|error| io_problem("read", folder, &error))?;
         names.extend(entry.file_name().into_string());
     }
     names.sort();
@@ -71,7 +71,7 @@ pub fn is_relocated(path: &Path) -> Result<bool, Problem> {
         return Ok(false);
     };
     let mount = |path: &Path| {
-        let file = File::open(path).map_err(|error| io("open", path, &error))?;
+        let file = File::open(path).map_err(|error| io_problem("open", path, &error))?;
         mount_id(file.as_fd(), path)
     };
     Ok(meta.is_symlink() || mount(path)? != mount(parent)?)
@@ -82,7 +82,7 @@ fn remove_at(parent: BorrowedFd<'_>, name: &OsStr, mount: u64, path: &Path) -> R
     let outcome = |result: Result<(), Errno>| match result {
         Ok(()) | Err(Errno::ENOENT) => Ok(()),
         Err(Errno::EBUSY) => Err(mounted(path)),
-        Err(errno) => Err(io("remove", path, &errno.into())),
+        Err(errno) => Err(io_problem("remove", path, &errno.into())),
     };
     match unlinkat(parent, name, UnlinkatFlags::NoRemoveDir) {
         Err(Errno::EISDIR) => {}
@@ -100,7 +100,7 @@ fn remove_at(parent: BorrowedFd<'_>, name: &OsStr, mount: u64, path: &Path) -> R
         .iter()
         .map(|entry| Ok(OsStr::from_bytes(entry?.file_name().to_bytes()).to_owned()))
         .collect::<Result<Vec<OsString>, Errno>>()
-        .map_err(|errno| io("read", path, &errno.into()))?;
+        .map_err(|errno| io_problem("read", path, &errno.into()))?;
     for name in names.iter().filter(|name| *name != "." && *name != "..") {
         remove_at(folder.as_fd(), name, mount, &path.join(name))?;
     }

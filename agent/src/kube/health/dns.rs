@@ -1,7 +1,7 @@
 //! Queries the cluster DNS for the `kubernetes` Service, at the address that pods use.
 
 use super::workload::{Workload, items};
-use crate::kube::api::{Api, cached, escaped};
+use crate::kube::api::{Api, cached, percent_encode};
 use crate::paths::Paths;
 use quorate_proto::problem::DNS_UNAVAILABLE;
 use quorate_proto::v1::Problem;
@@ -44,7 +44,7 @@ pub async fn resolve(api: &mut Api, paths: &Paths) -> Result<Resolution, Problem
     };
     let slices = format!(
         "/apis/discovery.k8s.io/v1/namespaces/kube-system/endpointslices?labelSelector={}",
-        escaped("kubernetes.io/service-name=kube-dns")
+        percent_encode("kubernetes.io/service-name=kube-dns")
     );
     let slices = api.get(&cached(&slices)).await?.unwrap_or_default();
     let (Some(address), Some(pod)) = (service_address(&service), ready_pod(&slices)) else {

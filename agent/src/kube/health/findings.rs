@@ -19,31 +19,31 @@ pub const CONTROLLERS: [(&str, &str); 2] = [
 type Verdict = (Severity, Problem);
 
 /// DNS, kube-proxy and the add-ons.
-pub async fn of_cluster(api: &mut Api, paths: &Paths) -> Result<Vec<Finding>, Problem> {
+pub async fn check_cluster(api: &mut Api, paths: &Paths) -> Result<Vec<Finding>, Problem> {
     let proxy = assess(api, &Workload::kube_proxy()).await?;
     let mut findings = vec![
-        finding("DNS", of_dns(api, paths).await?),
+        finding("DNS", check_dns(api, paths).await?),
         finding("KubeProxy", proxy.unwrap_or_else(|| ok(NOT_INSTALLED))),
     ];
     if let Some(addons) = workload::recorded_addons(api).await? {
-        findings.push(finding("Addons", of_addons(api, &addons).await?));
+        findings.push(finding("Addons", check_addons(api, &addons).await?));
     }
     Ok(findings)
 }
 
 /// The controller manager and the scheduler of a control plane.
-pub async fn of_node(api: &mut Api, paths: &Paths, node: &str) -> Result<Vec<Finding>, Problem> {
+pub async fn check_node(api: &mut Api, paths: &Paths, node: &str) -> Result<Vec<Finding>, Problem> {
     let mut findings = Vec::new();
     for (name, component) in CONTROLLERS {
         findings.push(finding(
             name,
-            of_static_pod(api, paths, component, node).await?,
+            check_static_pod(api, paths, component, node).await?,
         ));
     }
     Ok(findings)
 }
 
-async fn of_static_pod(
+async fn check_static_pod(
     api: &mut Api,
     paths: &Paths,
     component: &str,
@@ -83,7 +83,7 @@ async fn of_static_pod(
     })
 }
 
-async fn of_dns(api: &mut Api, paths: &Paths) -> Result<Verdict, Problem> {
+async fn check_dns(api: &mut Api, paths: &Paths) -> Result<Verdict, Problem> {
     let pods = assess(api, &Workload::coredns()).await?;
     let pods = pods.filter(|(severity, _)| *severity != Severity::Ok);
     Ok(match (dns::resolve(api, paths).await?, pods) {
@@ -140,7 +140,7 @@ pub fn no_network() -> Problem {
 }
 
 /// The most severe verdict among the add-ons.
-async fn of_addons(api: &mut Api, addons: &[Workload]) -> Result<Verdict, Problem> {
+async fn check_addons(api: &mut Api, addons: &[Workload]) -> Result<Verdict, Problem> {
     let mut worst = ok(format!("{0} of {0} workloads available", addons.len()));
     for addon in addons {
         let verdict = assess(api, addon).await?.unwrap_or_else(|| {
@@ -215,8 +215,8 @@ mod tests {
 
     async fn found(api: &FakeApi, name: &str) -> (Severity, String) {
         let mut client = Api::new(&api.paths).unwrap();
-        let mut all = of_cluster(&mut client, &api.paths).await.unwrap();
-        all.extend(of_node(&mut client, &api.paths, "n1").await.unwrap());
+        let mut all = check_cluster(&mut client, &api.paths).await.unwrap();
+        all.extend(check_node(&mut client, &api.paths, "n1").await.unwrap());
         let finding = all.into_iter().find(|it| it.name == name).unwrap();
         (finding.severity(), finding.problem.unwrap().to_string())
     }

@@ -41,14 +41,14 @@ pub enum State {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    pub kind: Kind,
+    pub kind: FailureKind,
     /// Grows with each failed attempt, where Kubernetes counts them.
     pub attempt: u64,
     pub message: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum FailureKind {
     /// If `restarted` is set, the container is running again, so the crash is in the previous log.
     Crash {
         container: String,
@@ -61,10 +61,10 @@ pub enum Kind {
     Sandbox,
 }
 
-impl Kind {
+impl FailureKind {
     /// Whether this failure never occurs in a normal start. Mounts and sandboxes fail briefly on a node that has just joined.
     pub fn is_definite(&self) -> bool {
-        matches!(self, Kind::Crash { .. } | Kind::Image)
+        matches!(self, FailureKind::Crash { .. } | FailureKind::Image)
     }
 }
 
@@ -151,10 +151,10 @@ fn failure(container: &Value, now: Timestamp) -> Option<Failure> {
     };
     let (exit, attempt, restarted) = match reason {
         "ErrImagePull" | "ImagePullBackOff" | "ErrImageNeverPull" | "InvalidImageName" => {
-            return Some(blocked(Kind::Image));
+            return Some(blocked(FailureKind::Image));
         }
         "CreateContainerConfigError" | "CreateContainerError" => {
-            return Some(blocked(Kind::Create));
+            return Some(blocked(FailureKind::Create));
         }
         "CrashLoopBackOff" | "RunContainerError" => (previous, restarts, false),
         // A completed init container is ready. "Unknown" is an exit that a reboot caused.
@@ -172,7 +172,7 @@ fn failure(container: &Value, now: Timestamp) -> Option<Failure> {
     }
     let details = [text(&exit["reason"]), text(&exit["message"])];
     Some(Failure {
-        kind: Kind::Crash {
+        kind: FailureKind::Crash {
             container: text(&container["name"]),
             restarted,
         },
@@ -193,8 +193,8 @@ pub fn failure_in_events(events: &Value) -> Option<Failure> {
         .max_by_key(|event| (event["lastTimestamp"].as_str(), event["type"] == "Normal"))?;
     let reason = newest["reason"].as_str()?;
     let kind = match reason {
-        "FailedMount" => Kind::Mount,
-        "FailedCreatePodSandBox" => Kind::Sandbox,
+        "FailedMount" => FailureKind::Mount,
+        "FailedCreatePodSandBox" => FailureKind::Sandbox,
         _ => return None,
     };
     // Each sandbox has a new ID, so its events are not always merged into one with a count.
@@ -266,7 +266,7 @@ mod tests {
     fn a_pull_error_is_a_failure_and_a_slow_pull_is_not() {
         assert_eq!(state_of(waiting("ContainerCreating")), State::Creating);
         let state = state_of(waiting("ImagePullBackOff"));
-        assert!(matches!(state, State::Failing(it) if it.kind == Kind::Image));
+        assert!(matches!(state, State::Failing(it) if it.kind == FailureKind::Image));
     }
 
     #[test]

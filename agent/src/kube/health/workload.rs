@@ -1,10 +1,10 @@
 //! Deployments, DaemonSets and StatefulSets: how far they have rolled out, and why their pods do not run.
 
-use super::pod::{Failure, Kind, Pod, State, failure_in_events};
+use super::pod::{Failure, FailureKind, Pod, State, failure_in_events};
 use super::quote;
 use crate::host::logs::redact;
 use crate::json::array;
-use crate::kube::api::{Api, cached, escaped};
+use crate::kube::api::{Api, cached, percent_encode};
 use jiff::Timestamp;
 use quorate_proto::problem::{CRASH_LOOP, POD_CANNOT_START};
 use quorate_proto::v1::Problem;
@@ -71,7 +71,7 @@ impl Workload {
     }
 
     /// The workload that an object of a manifest defines, if it is one.
-    pub fn defined_by(object: &Value) -> Option<Self> {
+    pub fn from_object(object: &Value) -> Option<Self> {
         // Custom resources of other API groups reuse these kinds.
         if object["apiVersion"]
             .as_str()
@@ -91,7 +91,7 @@ impl Workload {
 
     pub fn path(&self) -> String {
         let resource = format!("{:?}s", self.kind).to_lowercase();
-        let (namespace, name) = (escaped(&self.namespace), escaped(&self.name));
+        let (namespace, name) = (percent_encode(&self.namespace), percent_encode(&self.name));
         format!("/apis/apps/v1/namespaces/{namespace}/{resource}/{name}")
     }
 
@@ -102,7 +102,10 @@ impl Workload {
     }
 
     pub async fn pods(&self, api: &mut Api, rollout: &Rollout) -> Result<Vec<Pod>, Problem> {
-        let (namespace, selector) = (escaped(&self.namespace), escaped(&rollout.selector));
+        let (namespace, selector) = (
+            percent_encode(&self.namespace),
+            percent_encode(&rollout.selector),
+        );
         let path = format!("/api/v1/namespaces/{namespace}/pods?labelSelector={selector}");
         let list = api.get(&cached(&path)).await?.unwrap_or_default();
         read_pods(api, items(&list)).await
@@ -234,7 +237,7 @@ pub async fn read_pods(api: &mut Api, objects: &[Value]) -> Result<Vec<Pod>, Pro
 
 /// The last lines of a crashed container. Empty for other failures, and if the log cannot be read.
 pub async fn last_lines(api: &mut Api, pod: &Pod, failure: &Failure) -> Vec<String> {
-    let Kind::Crash {
+    let FailureKind::Crash {
         container,
         restarted,
     } = &failure.kind
@@ -258,34 +261,35 @@ pub async fn log_lines(api: &mut Api, pod: &Pod, container: &str, previous: bool
 pub fn explain(pod: &Pod, failure: &Failure, lines: &[String]) -> Problem {
     let name = format!("pod {}/{}", pod.namespace, pod.name);
     let (code, what) = match &failure.kind {
-        Kind::Crash { container, .. } => (
+        FailureKind::Crash { container, .. } => (
             CRASH_LOOP,
             format!("container {container} of {name} is in a crash loop"),
         ),
-        Kind::Image => (
+        FailureKind::Image => (
             POD_CANNOT_START,
             format!("the image of {name} cannot be pulled"),
         ),
-        Kind::Create => (
+        FailureKind::Create => (
             POD_CANNOT_START,
             format!("a container of {name} cannot be created"),
         ),
-        Kind::Mount => (
+        FailureKind::Mount => (
             POD_CANNOT_START,
             format!("a volume of {name} cannot be mounted"),
         ),
-        Kind::Sandbox => (
+        FailureKind::Sandbox => (
             POD_CANNOT_START,
             format!("the sandbox of {name} cannot be created"),
         ),
     };
     let next = match failure.kind {
-        Kind::Image => {
+        FailureKind::Image => {
             "correct the image name, or add the image with `quorate artifacts add`, then apply the cluster file again"
         }
-        Kind::Crash { .. } | Kind::Create | Kind::Mount | Kind::Sandbox => {
-            "correct the cause, then apply the cluster file again"
-        }
+        FailureKind::Crash { .. }
+        | FailureKind::Create
+        | FailureKind::Mount
+        | FailureKind::Sandbox => "correct the cause, then apply the cluster file again",
     };
     let lines = [lines, &[redact(&failure.message)]].concat();
     Problem::new(code, what)

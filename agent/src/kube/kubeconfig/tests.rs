@@ -83,7 +83,7 @@ fn changes_the_current_contexts_server_only() {
             .unwrap()
             .unwrap();
         assert_eq!(current_server(&changed).unwrap(), "https://[fd00::1]:6443");
-        assert_eq!(others(&changed), others(text));
+        assert_eq!(other_clusters(&changed), other_clusters(text));
         assert_eq!(changed.lines().count(), text.lines().count());
         let same = changed
             .lines()

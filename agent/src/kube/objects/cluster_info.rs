@@ -28,7 +28,7 @@ pub fn endpoint(object: &Value) -> Option<(String, u16)> {
 
 /// A patch that sets the server and removes all signatures. A stale signature would make a join fail permanently, while a missing one
 /// only makes it wait.
-pub fn change(object: &Value, wanted: &str) -> Result<Option<Value>, Problem> {
+pub fn server_patch(object: &Value, wanted: &str) -> Result<Option<Value>, Problem> {
     if server(object)? == wanted {
         return Ok(None);
     }
@@ -41,14 +41,14 @@ pub fn change(object: &Value, wanted: &str) -> Result<Option<Value>, Problem> {
     }
     let mut data = Map::new();
     data.insert(KEY.to_owned(), changed.into());
-    for id in signed(object) {
+    for id in signer_ids(object) {
         data.insert(format!("{SIGNATURE}{id}"), Value::Null);
     }
     Ok(Some(patch(object, Value::Object(data))))
 }
 
 /// The IDs of the tokens that have signed the ConfigMap.
-pub fn signed(object: &Value) -> Vec<String> {
+pub fn signer_ids(object: &Value) -> Vec<String> {
     let keys = object["data"].as_object().into_iter().flatten();
     keys.filter_map(|(key, _)| key.strip_prefix(SIGNATURE))
         .map(str::to_owned)
@@ -87,11 +87,16 @@ users: null
             KEY: TEXT, "jws-kubeconfig-aaaaaa": "x", "jws-kubeconfig-bbbbbb": "y", "other": "z",
         }});
         assert_eq!(endpoint(&object), Some(("10.77.0.50".to_owned(), 6443)));
-        assert_eq!(signed(&object), ["aaaaaa", "bbbbbb"]);
-        assert_eq!(change(&object, "https://10.77.0.50:6443").unwrap(), None);
-        let six = change(&object, "https://[fd00::50]:6443").unwrap().unwrap();
+        assert_eq!(signer_ids(&object), ["aaaaaa", "bbbbbb"]);
+        assert_eq!(
+            server_patch(&object, "https://10.77.0.50:6443").unwrap(),
+            None
+        );
+        let six = server_patch(&object, "https://[fd00::50]:6443")
+            .unwrap()
+            .unwrap();
         assert_eq!(endpoint(&six), Some(("fd00::50".to_owned(), 6443)));
-        let patch = change(&object, "https://lb:6443").unwrap().unwrap();
+        let patch = server_patch(&object, "https://lb:6443").unwrap().unwrap();
         assert_eq!(patch["metadata"]["resourceVersion"], "9");
         let data = patch["data"].as_object().unwrap();
         assert_eq!(data["jws-kubeconfig-aaaaaa"], Value::Null);

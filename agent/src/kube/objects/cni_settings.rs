@@ -43,7 +43,7 @@ pub fn find(path: &str, object: &Value) -> Option<Carrier> {
     let namespace = words.next()?;
     Some(Carrier {
         place: format!("{namespace}/{kind}/{name}"),
-        value: endpoint::text(&(host, port)),
+        value: endpoint::format_host_port(&(host, port)),
         kind: CarrierKind::Outside as i32,
     })
 }

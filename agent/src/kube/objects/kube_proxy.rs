@@ -24,7 +24,7 @@ pub fn endpoint(object: &Value) -> Option<(String, u16)> {
 }
 
 /// A patch that sets the server. kubeadm's hash is updated only if it matched, because a mismatch records a manual edit.
-pub fn change(object: &Value, wanted: &str) -> Result<Option<Value>, Problem> {
+pub fn server_patch(object: &Value, wanted: &str) -> Result<Option<Value>, Problem> {
     let text = text(object, KEY).ok_or_else(|| unusable(PATH, format!("it has no {KEY}")))?;
     let changed = with_endpoint(text, wanted).map_err(|reason| unusable(PATH, reason))?;
     let Some(changed) = changed else {
@@ -54,7 +54,7 @@ fn hash(object: &Value) -> String {
 }
 
 /// The endpoint annotation of the pod template.
-pub fn template(daemon_set: &Value) -> &str {
+pub fn template_endpoint(daemon_set: &Value) -> &str {
     annotation(&daemon_set["spec"]["template"])
 }
 
@@ -87,18 +87,18 @@ pub struct Pod {
     pub node: String,
     pub endpoint: String,
     pub ready: bool,
-    pub ending: bool,
+    pub terminating: bool,
 }
 
 pub fn pods(list: &Value) -> Vec<Pod> {
     let items = array(&list["items"]).iter();
     items
         .map(|item| Pod {
-            name: word(&item["metadata"]["name"]),
-            node: word(&item["spec"]["nodeName"]),
+            name: string_of(&item["metadata"]["name"]),
+            node: string_of(&item["spec"]["nodeName"]),
             endpoint: annotation(item).to_owned(),
             ready: is_ready(item),
-            ending: item["metadata"]["deletionTimestamp"].is_string(),
+            terminating: item["metadata"]["deletionTimestamp"].is_string(),
         })
         .collect()
 }
@@ -106,7 +106,7 @@ pub fn pods(list: &Value) -> Vec<Pod> {
 /// Maps each node to the endpoint of its ready pod. Terminating pods are ignored.
 pub fn ready_by_node(pods: &[Pod]) -> BTreeMap<String, String> {
     pods.iter()
-        .filter(|pod| pod.ready && !pod.ending && !pod.node.is_empty())
+        .filter(|pod| pod.ready && !pod.terminating && !pod.node.is_empty())
         .map(|pod| (pod.node.clone(), pod.endpoint.clone()))
         .collect()
 }
@@ -117,7 +117,7 @@ fn annotation(object: &Value) -> &str {
         .unwrap_or_default()
 }
 
-fn word(value: &Value) -> String {
+fn string_of(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_owned()
 }
 
@@ -173,7 +173,9 @@ users:
         let right = hash(&object(""));
         let by_hand = Sha256::digest(format!("mode: nftables\n{CONF}"));
         assert_eq!(right, format!("sha256:{}", hex::encode(by_hand)));
-        let patch = change(&object(&right), "https://lb:6443").unwrap().unwrap();
+        let patch = server_patch(&object(&right), "https://lb:6443")
+            .unwrap()
+            .unwrap();
         let moved = CONF.replace("10.77.0.50", "lb");
         assert_eq!(patch["data"], json!({KEY: moved}));
         let mut after = object("");
@@ -181,13 +183,13 @@ users:
         assert_eq!(patch["metadata"]["annotations"][HASH], hash(&after));
         assert_eq!(endpoint(&after), Some(("lb".to_owned(), 6443)));
 
-        let six = change(&object(&right), "https://[fd00::50]:6443").unwrap();
+        let six = server_patch(&object(&right), "https://[fd00::50]:6443").unwrap();
         let six = endpoint(&six.unwrap());
         assert_eq!(six, Some(("fd00::50".to_owned(), 6443)));
 
-        let edited = change(&object("sha256:0"), "https://lb:6443").unwrap();
+        let edited = server_patch(&object("sha256:0"), "https://lb:6443").unwrap();
         assert!(edited.unwrap()["metadata"]["annotations"].is_null());
-        let same = change(&object(&right), "https://10.77.0.50:6443");
+        let same = server_patch(&object(&right), "https://10.77.0.50:6443");
         assert_eq!(same.unwrap(), None);
     }
 
@@ -216,7 +218,7 @@ users:
             ready,
             expected.map(|(a, b)| (a.to_owned(), b.to_owned())).into()
         );
-        assert_eq!(template(&template_patch("lb:1")), "lb:1");
-        assert_eq!(template(&json!({})), "");
+        assert_eq!(template_endpoint(&template_patch("lb:1")), "lb:1");
+        assert_eq!(template_endpoint(&json!({})), "");
     }
 }

@@ -22,12 +22,12 @@ pub fn read(object: &Value) -> Result<View, Problem> {
             .as_str()
             .unwrap_or_default()
             .to_owned(),
-        names: names_of(&configuration),
+        names: cert_sans(&configuration),
     })
 }
 
 /// A patch that sets the endpoint, if one is given, and adds and drops certificate SANs. `None` if nothing would change.
-pub fn change(
+pub fn endpoint_patch(
     object: &Value,
     endpoint: Option<&str>,
     add: &[String],
@@ -38,8 +38,8 @@ pub fn change(
     if let Some(endpoint) = endpoint {
         configuration["controlPlaneEndpoint"] = json!(endpoint);
     }
-    let names = union(&names_of(&configuration), add, drop);
-    if names != names_of(&configuration) {
+    let names = union(&cert_sans(&configuration), add, drop);
+    if names != cert_sans(&configuration) {
         if !configuration["apiServer"].is_object() {
             configuration["apiServer"] = json!({});
         }
@@ -81,7 +81,7 @@ fn key(name: &str) -> Result<Name, String> {
     Name::parse(name).map_err(|_| name.to_ascii_lowercase())
 }
 
-fn names_of(configuration: &Value) -> Vec<String> {
+fn cert_sans(configuration: &Value) -> Vec<String> {
     let names = array(&configuration["apiServer"]["certSANs"]).iter();
     names.filter_map(Value::as_str).map(str::to_owned).collect()
 }
@@ -127,7 +127,7 @@ networking:
     #[test]
     fn moves_the_endpoint_and_keeps_the_rest() {
         let add = strings(&["10.77.0.50", "LB.example", "fd00:0::1"]);
-        let changed = change(&object(TEXT), Some("lb.example:6443"), &add, &[]).unwrap();
+        let changed = endpoint_patch(&object(TEXT), Some("lb.example:6443"), &add, &[]).unwrap();
         let patch = changed.unwrap();
         assert_eq!(patch["metadata"]["resourceVersion"], "7");
         let text = patch["data"][KEY].as_str().unwrap();
@@ -144,9 +144,9 @@ networking:
         assert_eq!(parse(&object(text)).unwrap(), expected);
 
         let again = strings(&["lb.example", "fd00::1"]);
-        let settled = change(&object(text), Some("lb.example:6443"), &again, &[]);
+        let settled = endpoint_patch(&object(text), Some("lb.example:6443"), &again, &[]);
         assert_eq!(settled.unwrap(), None);
-        let pruned = change(
+        let pruned = endpoint_patch(
             &object(text),
             None,
             &[],
@@ -163,7 +163,9 @@ networking:
     fn ipv6_addresses_stay_strings() {
         let (endpoint, names) = ("[fd00::50]:6443", strings(&["fd00::50", "::5"]));
         let bare = object("kind: ClusterConfiguration\n");
-        let patch = change(&bare, Some(endpoint), &names, &[]).unwrap().unwrap();
+        let patch = endpoint_patch(&bare, Some(endpoint), &names, &[])
+            .unwrap()
+            .unwrap();
         let view = read(&object(patch["data"][KEY].as_str().unwrap())).unwrap();
         assert_eq!((view.endpoint.as_str(), &view.names), (endpoint, &names));
     }
@@ -171,10 +173,13 @@ networking:
     #[test]
     fn a_cluster_without_endpoint_or_names_gets_them() {
         let bare = object("kind: ClusterConfiguration\n");
-        let patch = change(&bare, Some("lb:1"), &strings(&["lb"]), &[]).unwrap();
+        let patch = endpoint_patch(&bare, Some("lb:1"), &strings(&["lb"]), &[]).unwrap();
         let view = read(&object(patch.unwrap()["data"][KEY].as_str().unwrap())).unwrap();
         assert_eq!((view.endpoint.as_str(), view.names.len()), ("lb:1", 1));
-        assert_eq!(change(&bare, None, &[], &strings(&["lb"])).unwrap(), None);
+        assert_eq!(
+            endpoint_patch(&bare, None, &[], &strings(&["lb"])).unwrap(),
+            None
+        );
     }
 
     #[test]

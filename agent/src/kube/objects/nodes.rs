@@ -12,7 +12,7 @@ const EFFECT: &str = "NoExecute";
 /// The value from the Kubernetes documentation. It has no effect.
 const VALUE: &str = "nodeshutdown";
 /// A Node annotation that records that quorate set the taint. A taint that someone else set is never removed.
-pub const OURS: &str = "quorate.dev/out-of-service";
+pub const TAINT_ANNOTATION: &str = "quorate.dev/out-of-service";
 
 pub fn node_path(name: &str) -> String {
     format!("/api/v1/nodes/{name}")
@@ -28,7 +28,7 @@ pub fn pods_path(name: &str) -> String {
 
 /// Returns `None` if the Node does not exist or its kubelet has never sent a heartbeat.
 pub async fn read(api: &mut Api, name: &str) -> Result<Option<NodeLife>, Problem> {
-    let Some(lease_unix_us) = renewed(api, name).await? else {
+    let Some(lease_unix_us) = lease_renew_time(api, name).await? else {
         return Ok(None);
     };
     let Some(node) = api.get(&node_path(name)).await? else {
@@ -37,7 +37,7 @@ pub async fn read(api: &mut Api, name: &str) -> Result<Option<NodeLife>, Problem
     let tainted = is_tainted(&node);
     let (terminating, to_free) = match tainted {
         false => (0, 0),
-        true => counts(&api.get(&pods_path(name)).await?.unwrap_or_default()),
+        true => pod_counts(&api.get(&pods_path(name)).await?.unwrap_or_default()),
     };
     Ok(Some(NodeLife {
         name: name.to_owned(),
@@ -51,7 +51,7 @@ pub async fn read(api: &mut Api, name: &str) -> Result<Option<NodeLife>, Problem
 
 /// The time of the kubelet's last Lease renewal, in Unix microseconds. The kubelet creates the Lease ten seconds after its first start,
 /// so the heartbeat in the Node's status is used for a node that fails earlier.
-pub async fn renewed(api: &mut Api, name: &str) -> Result<Option<i64>, Problem> {
+pub async fn lease_renew_time(api: &mut Api, name: &str) -> Result<Option<i64>, Problem> {
     let lease = api.get(&lease_path(name)).await?;
     match lease.as_ref().and_then(renewed_us) {
         Some(renewed) => Ok(Some(renewed)),
@@ -79,11 +79,11 @@ pub fn is_tainted(node: &Value) -> bool {
 }
 
 /// Counts the terminating pods, and the pods that still have to be force-deleted.
-fn counts(list: &Value) -> (u32, u32) {
+fn pod_counts(list: &Value) -> (u32, u32) {
     let pods = array(&list["items"]).iter();
     let terminating = pods.filter(|pod| pod["metadata"]["deletionTimestamp"].is_string());
-    let to_free = pods::to_free(list, &out_of_service());
-    let to_free = to_free.iter().filter(|pod| !pods::is_forced(pod));
+    let to_free = pods::to_force_delete(list, &out_of_service());
+    let to_free = to_free.iter().filter(|pod| !pods::is_force_deleted(pod));
     let count = |it: usize| u32::try_from(it).unwrap_or(u32::MAX);
     (count(terminating.count()), count(to_free.count()))
 }
@@ -112,7 +112,7 @@ pub fn taint(node: &Value) -> Option<Value> {
 
 /// A merge patch that removes the taint, or `None` if quorate did not set it.
 pub fn untaint(node: &Value) -> Option<Value> {
-    if node["metadata"]["annotations"][OURS].is_null() {
+    if node["metadata"]["annotations"][TAINT_ANNOTATION].is_null() {
         return None;
     }
     let mut taints = taints(node);
@@ -124,7 +124,7 @@ fn patch(node: &Value, taints: &[Value], ours: Value) -> Value {
     json!({
         "metadata": {
             "resourceVersion": node["metadata"]["resourceVersion"],
-            "annotations": {OURS: ours},
+            "annotations": {TAINT_ANNOTATION: ours},
         },
         "spec": {"taints": taints},
     })
@@ -154,6 +154,6 @@ mod tests {
             {"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 0}},
             {"metadata": {}},
         ]});
-        assert_eq!(counts(&pods), (2, 2));
+        assert_eq!(pod_counts(&pods), (2, 2));
     }
 }

@@ -15,7 +15,7 @@ pub fn path(pod: &Value) -> Option<String> {
 }
 
 /// The pods that do not tolerate the taint, and the terminating ones, which would otherwise remain until the node returns.
-pub fn to_free<'a>(pods: &'a Value, taint: &Value) -> Vec<&'a Value> {
+pub fn to_force_delete<'a>(pods: &'a Value, taint: &Value) -> Vec<&'a Value> {
     let pods = array(&pods["items"]).iter();
     pods.filter(|pod| {
         let terminating = pod["metadata"]["deletionTimestamp"].is_string();
@@ -30,7 +30,7 @@ fn is_static(pod: &Value) -> bool {
 }
 
 /// Whether the pod has been force-deleted, so that only finalizers keep it.
-pub fn is_forced(pod: &Value) -> bool {
+pub fn is_force_deleted(pod: &Value) -> bool {
     pod["metadata"]["deletionTimestamp"].is_string()
         && pod["metadata"]["deletionGracePeriodSeconds"] == 0
 }
@@ -49,7 +49,7 @@ fn tolerates(pod: &Value, taint: &Value) -> bool {
 }
 
 /// A status patch that marks the pod as failed, so that Jobs count it and it no longer appears to run. `None` if it has finished.
-pub fn failed(pod: &Value, now: &str) -> Option<Value> {
+pub fn failed_patch(pod: &Value, now: &str) -> Option<Value> {
     if matches!(
         pod["status"]["phase"].as_str(),
         Some("Succeeded" | "Failed")
@@ -68,7 +68,7 @@ pub fn failed(pod: &Value, now: &str) -> Option<Value> {
 }
 
 /// Options that delete this pod immediately. The UID precondition protects a newer pod with the same name.
-pub fn deletion(pod: &Value) -> Value {
+pub fn delete_options(pod: &Value) -> Value {
     json!({
         "apiVersion": "v1", "kind": "DeleteOptions", "gracePeriodSeconds": 0,
         "preconditions": {"uid": pod["metadata"]["uid"]},
@@ -119,14 +119,18 @@ mod tests {
         ];
         for (pod, goes) in rows {
             let pods = json!({"items": [pod]});
-            assert_eq!(to_free(&pods, &taint).len(), usize::from(goes), "{pod}");
+            assert_eq!(
+                to_force_delete(&pods, &taint).len(),
+                usize::from(goes),
+                "{pod}"
+            );
         }
     }
 
     #[test]
     fn a_pod_is_marked_failed_and_deleted_by_uid() {
         let pod = json!({"metadata": {"uid": "u"}, "status": {"phase": "Running", "conditions": [{"type": "Ready"}]}});
-        let patch = failed(&pod, "now").unwrap();
+        let patch = failed_patch(&pod, "now").unwrap();
         assert_eq!(patch["status"]["phase"], "Failed");
         assert_eq!(patch["status"]["conditions"][0]["type"], "Ready");
         assert_eq!(
@@ -134,8 +138,11 @@ mod tests {
             "now"
         );
         for phase in ["Failed", "Succeeded"] {
-            assert_eq!(failed(&json!({"status": {"phase": phase}}), "now"), None);
+            assert_eq!(
+                failed_patch(&json!({"status": {"phase": phase}}), "now"),
+                None
+            );
         }
-        assert_eq!(deletion(&pod)["preconditions"]["uid"], "u");
+        assert_eq!(delete_options(&pod)["preconditions"]["uid"], "u");
     }
 }

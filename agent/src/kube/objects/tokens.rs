@@ -11,10 +11,10 @@ pub const TOKENS: &str =
     "/api/v1/namespaces/kube-system/secrets?fieldSelector=type%3Dbootstrap.kubernetes.io%2Ftoken";
 
 /// The prefix of the description of each token that quorate creates for a join.
-pub const OURS: &str = "made by quorate for the join of node";
+pub const DESCRIPTION_PREFIX: &str = "made by quorate for the join of node";
 
 /// The IDs of the unexpired signing tokens in a list of Secrets. The token secrets are not read.
-pub fn signing(list: &Value, now: Timestamp) -> Vec<String> {
+pub fn signing_ids(list: &Value, now: Timestamp) -> Vec<String> {
     let signing = unexpired(list, now, "usage-bootstrap-signing");
     signing
         .filter_map(|secret| field(secret, "token-id"))
@@ -22,10 +22,10 @@ pub fn signing(list: &Value, now: Timestamp) -> Vec<String> {
 }
 
 /// The IDs of the unexpired tokens that let nodes join, except those that quorate created.
-pub fn joining(list: &Value, now: Timestamp) -> Vec<String> {
+pub fn foreign_join_ids(list: &Value, now: Timestamp) -> Vec<String> {
     let ours = |secret: &&Value| {
         let text = field(secret, "description");
-        text.is_some_and(|text| text.starts_with(OURS))
+        text.is_some_and(|text| text.starts_with(DESCRIPTION_PREFIX))
     };
     let joining = unexpired(list, now, "usage-bootstrap-authentication");
     joining
@@ -82,10 +82,10 @@ mod tests {
             secret("broken", "true", Some("soon")),
             other,
         ]});
-        assert_eq!(signing(&list, now), ["alive1", "always"]);
-        assert!(signing(&json!({}), now).is_empty());
+        assert_eq!(signing_ids(&list, now), ["alive1", "always"]);
+        assert!(signing_ids(&json!({}), now).is_empty());
         assert!(
-            joining(&list, now).is_empty(),
+            foreign_join_ids(&list, now).is_empty(),
             "signing tokens cannot join nodes"
         );
         let joins = |id: &str, description: &str| {
@@ -95,8 +95,8 @@ mod tests {
             secret["data"]["description"] = encode(description);
             secret
         };
-        let ours = format!("{OURS} w1");
+        let ours = format!("{DESCRIPTION_PREFIX} w1");
         let list = json!({"items": [joins("theirs", "for Bob"), joins("ours01", &ours)]});
-        assert_eq!(joining(&list, now), ["theirs"]);
+        assert_eq!(foreign_join_ids(&list, now), ["theirs"]);
     }
 }

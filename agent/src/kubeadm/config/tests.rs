@@ -266,7 +266,7 @@ fn a_worker_joins_through_the_endpoint() {
 fn control_plane_taints_depend_on_roles_and_user_settings() {
     let default =
         vec![json!({"key": "node-role.kubernetes.io/control-plane", "effect": "NoSchedule"})];
-    assert_eq!(default_config().member_taints(), default);
+    assert_eq!(default_config().control_plane_taints(), default);
     let both = NodeConfig {
         worker: true,
         ..node()
@@ -274,14 +274,14 @@ fn control_plane_taints_depend_on_roles_and_user_settings() {
     assert!(
         Config::build(&cluster(), &both)
             .unwrap()
-            .member_taints()
+            .control_plane_taints()
             .is_empty()
     );
     let own = with_documents(&[
         "apiVersion: kubeadm.k8s.io/v1beta4\nkind: InitConfiguration\nnodeRegistration: {taints: [{key: a, effect: NoExecute}]}\n",
     ]);
     assert_eq!(
-        own.unwrap().member_taints(),
+        own.unwrap().control_plane_taints(),
         [json!({"key": "a", "effect": "NoExecute"})]
     );
 }
@@ -301,7 +301,9 @@ fn a_control_plane_that_is_a_worker_keeps_only_the_users_other_taints() {
         ..node()
     };
     assert_eq!(
-        Config::build(&cluster, &both).unwrap().member_taints(),
+        Config::build(&cluster, &both)
+            .unwrap()
+            .control_plane_taints(),
         [json!({"key": "a", "effect": "NoExecute"})]
     );
 }

@@ -4,15 +4,15 @@ use super::*;
 use crate::host::fault_injection::{self, Programs};
 use crate::host::tool::Output;
 use crate::paths::Paths;
-use crate::testing::context::{Folder, context_under};
+use crate::testing::context::{FakeArtifacts, context_under};
 
 const SINCE_MS: i64 = 1_000_000;
 const BAD_FLAG: &str = "Error: unknown flag: --nope";
 
 /// A one-second run that started `second` seconds after the watch began.
-fn exited(restarts: u64, second: i64, line: &str) -> Stopped {
+fn exited(restarts: u64, second: i64, line: &str) -> StoppedPod {
     let first_ms = SINCE_MS + second * 1_000;
-    Stopped {
+    StoppedPod {
         run: Some(Run {
             restarts,
             first_ms,
@@ -24,9 +24,11 @@ fn exited(restarts: u64, second: i64, line: &str) -> Stopped {
     }
 }
 
-fn verdict(polls: &[Stopped]) -> Option<&'static str> {
+fn verdict(polls: &[StoppedPod]) -> Option<&'static str> {
     let mut history = PodHistory::default();
-    polls.iter().find_map(|it| history.judge(it, SINCE_MS))
+    polls
+        .iter()
+        .find_map(|it| history.permanent_failure(it, SINCE_MS))
 }
 
 #[test]
@@ -46,7 +48,7 @@ fn waiting_for_etcd_or_losing_a_lease_is_not_a_crash_loop() {
         "Error creating leases: context deadline exceeded",
         "leaderelection lost",
     ] {
-        let polls: Vec<Stopped> = (0..6).map(|n| exited(n, n as i64 * 30, line)).collect();
+        let polls: Vec<StoppedPod> = (0..6).map(|n| exited(n, n as i64 * 30, line)).collect();
         assert_eq!(verdict(&polls), None, "{line}");
     }
 }
@@ -58,9 +60,9 @@ fn an_api_server_that_cannot_connect_to_a_healthy_etcd_is_in_a_crash_loop() {
     let judged = |polls: &[(i64, bool)], restarts: u64| {
         let mut history = PodHistory::default();
         for (second, healthy) in polls {
-            history.note_etcd(*healthy, SINCE_MS + second * 1_000);
+            history.record_etcd_health(*healthy, SINCE_MS + second * 1_000);
         }
-        history.judge(&exited(restarts, 21, line), SINCE_MS)
+        history.permanent_failure(&exited(restarts, 21, line), SINCE_MS)
     };
     assert_eq!(judged(&[(2, true), (42, true)], 1), Some(CRASH_LOOP));
     assert_eq!(judged(&[(2, true), (42, true)], 0), None);
@@ -81,7 +83,7 @@ fn crashes_from_before_a_correction_do_not_fail_the_next_attempt() {
 fn a_mount_that_keeps_failing_is_permanent() {
     let text = r#"Error: MountVolume.SetUp failed for volume "audit" pod "kube-apiserver-n1" : hostPath type check failed"#;
     assert!(is_start_error(text, "kube-apiserver-n1") && !is_start_error(text, "etcd-n1"));
-    let failing_at = |seconds: &[i64]| Stopped {
+    let failing_at = |seconds: &[i64]| StoppedPod {
         run: None,
         errors: seconds
             .iter()
@@ -112,14 +114,14 @@ fn the_kubelet_loops_after_three_exits_during_the_watch() {
 #[tokio::test]
 async fn a_wait_ends_with_the_last_lines_of_the_crashing_container() {
     let root = tempfile::tempdir().unwrap();
-    let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
+    let (context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
     let write = |place: &str, text: &str| {
         crate::host::files::write_atomic(&context.paths.at(place), text.as_bytes(), 0o600).unwrap();
     };
     write("/etc/kubernetes/manifests/kube-apiserver.yaml", "kind: Pod");
     // Neither containerd nor the journal lists anything.
     let programs = Programs {
-        only_reads: |_| true,
+        is_read_only: |_| true,
         play: Box::new(|_, _| Some(Output::default())),
     };
     fault_injection::begin(programs, None);

@@ -11,7 +11,7 @@ type Offsets = Arc<Mutex<Vec<u64>>>;
 
 struct Fixture {
     _folder: tempfile::TempDir,
-    artifacts: FromCoordinator,
+    artifacts: ArtifactClient,
     coordinator: Coordinator,
 }
 
@@ -29,7 +29,7 @@ async fn fixture(fetch: Fetch) -> Fixture {
         .expect("saved");
     Fixture {
         _folder: folder,
-        artifacts: FromCoordinator::new(paths),
+        artifacts: ArtifactClient::new(paths),
         coordinator,
     }
 }

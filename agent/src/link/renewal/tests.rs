@@ -38,7 +38,7 @@ async fn renewal_uses_a_new_key_and_triggers_a_reconnect() {
         Duration::from_secs(30),
     );
     old.save(&paths).expect("saved");
-    let material = Arc::new(Hot::new(old.material.clone()));
+    let material = Arc::new(Reloadable::new(old.material.clone()));
     let (redial, mut redialled) = watch::channel(());
     let (announce, announced) = watch::channel(Vec::new());
     let renewal = Renewal {

@@ -1,6 +1,6 @@
 //! Reads one certificate and decides whether it is usable.
 
-use super::locations::{Key, Source};
+use super::locations::{KeyLocation, Source};
 use crate::host::files;
 use crate::kube::kubeconfig::Kubeconfig;
 use crate::net::tls_probe::unix;
@@ -16,7 +16,7 @@ struct Pems {
 
 pub fn inspect(source: &Source) -> CertificateInfo {
     let named = CertificateInfo {
-        place: source.place.clone(),
+        place: source.location.clone(),
         kind: source.kind.to_owned(),
         renewable: source.renewable,
         ..CertificateInfo::default()
@@ -31,7 +31,7 @@ pub fn inspect(source: &Source) -> CertificateInfo {
 }
 
 fn read(source: &Source) -> Result<Pems, Problem> {
-    if source.key == Key::Kubeconfig {
+    if source.key == KeyLocation::Kubeconfig {
         let config = Kubeconfig::read(&source.path)?;
         return Ok(Pems {
             certificate: config.certificate_pem,
@@ -40,10 +40,10 @@ fn read(source: &Source) -> Result<Pems, Problem> {
     }
     let text = Zeroizing::new(files::read_text(&source.path)?);
     let key = match &source.key {
-        Key::Unchecked => None,
-        Key::SameFile => Some(text.clone()),
-        Key::File(path) => Some(Zeroizing::new(files::read_text(path)?)),
-        Key::Kubeconfig => None,
+        KeyLocation::Unchecked => None,
+        KeyLocation::SameFile => Some(text.clone()),
+        KeyLocation::File(path) => Some(Zeroizing::new(files::read_text(path)?)),
+        KeyLocation::Kubeconfig => None,
     };
     Ok(Pems {
         certificate: text.as_str().to_owned(),
@@ -56,7 +56,7 @@ fn describe(
     named: CertificateInfo,
     pems: &Pems,
 ) -> Result<CertificateInfo, Problem> {
-    let invalid = |what: String| Problem::new("certificate", what).at(&source.place);
+    let invalid = |what: String| Problem::new("certificate", what).at(&source.location);
     let first = inspect_pem(&pems.certificate)
         .map_err(|error| invalid(format!("cannot parse the certificate: {error}")))?
         .into_iter()
@@ -78,7 +78,7 @@ fn describe(
 
 /// Checks that the certificate matches its key and is signed by its CA.
 fn verify(source: &Source, pems: &Pems) -> Option<Problem> {
-    let invalid = |what: &str| Problem::new("certificate", what).at(&source.place);
+    let invalid = |what: &str| Problem::new("certificate", what).at(&source.location);
     if let Some(key) = &pems.key
         && !pair_matches(&pems.certificate, key)
     {

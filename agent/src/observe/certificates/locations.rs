@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 /// Where the key of a certificate is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Key {
+pub enum KeyLocation {
     /// The key is not checked. This applies to CAs, whose keys may be stored elsewhere.
     Unchecked,
     File(PathBuf),
@@ -20,9 +20,9 @@ pub enum Key {
 pub struct Source {
     pub path: PathBuf,
     /// The path on the host, as shown to users.
-    pub place: String,
+    pub location: String,
     pub kind: &'static str,
-    pub key: Key,
+    pub key: KeyLocation,
     /// The CA bundle that must have signed the certificate.
     pub authority: Option<PathBuf>,
     pub renewable: bool,
@@ -32,8 +32,8 @@ impl Source {
     /// The files that the result depends on, starting with the certificate.
     pub fn inputs(&self) -> Vec<&Path> {
         let key = match &self.key {
-            Key::File(path) => Some(path.as_path()),
-            Key::Unchecked | Key::SameFile | Key::Kubeconfig => None,
+            KeyLocation::File(path) => Some(path.as_path()),
+            KeyLocation::Unchecked | KeyLocation::SameFile | KeyLocation::Kubeconfig => None,
         };
         let authority = self.authority.as_deref();
         [Some(self.path.as_path()), key, authority]
@@ -84,30 +84,30 @@ const ETCD: [(&str, &str); 3] = [
 ];
 const KUBELET: &str = "/var/lib/kubelet/pki";
 
-pub fn of_node(paths: &Paths) -> Vec<Source> {
-    let mut all = of_kubeadm(paths);
-    all.extend(of_kubelet(paths));
-    all.extend(of_etcd(paths));
+pub fn node_sources(paths: &Paths) -> Vec<Source> {
+    let mut all = kubeadm_sources(paths);
+    all.extend(kubelet_sources(paths));
+    all.extend(etcd_sources(paths));
     let identity = paths.identity();
     all.push(Source {
-        key: Key::File(identity.join("key.pem")),
+        key: KeyLocation::File(identity.join("key.pem")),
         authority: Some(identity.join("ca.pem")),
         ..source(paths, identity.join("cert.pem"), "agent")
     });
     all
 }
 
-fn of_kubeadm(paths: &Paths) -> Vec<Source> {
+fn kubeadm_sources(paths: &Paths) -> Vec<Source> {
     let pki = paths.kubernetes().join("pki");
     let leaves = KUBEADM.map(|(name, kind, authority)| Source {
-        key: Key::File(pki.join(format!("{name}.key"))),
+        key: KeyLocation::File(pki.join(format!("{name}.key"))),
         authority: Some(pki.join(authority)),
         renewable: true,
         ..source(paths, pki.join(format!("{name}.crt")), kind)
     });
     let authorities = CAS.map(|name| source(paths, pki.join(name), "ca"));
     let kubeconfigs = KUBECONFIGS.map(|name| Source {
-        key: Key::Kubeconfig,
+        key: KeyLocation::Kubeconfig,
         authority: Some(pki.join("ca.crt")),
         renewable: true,
         ..source(paths, paths.kubernetes().join(name), "kubeconfig")
@@ -120,11 +120,11 @@ fn of_kubeadm(paths: &Paths) -> Vec<Source> {
 }
 
 /// The kubelet rotates its client certificate itself. Unless the cluster's CA issued one, its serving certificate is self-signed.
-fn of_kubelet(paths: &Paths) -> Vec<Source> {
+fn kubelet_sources(paths: &Paths) -> Vec<Source> {
     let folder = paths.at(KUBELET);
     let authority = Some(paths.kubernetes().join("pki/ca.crt"));
     let client = Source {
-        key: Key::SameFile,
+        key: KeyLocation::SameFile,
         authority: authority.clone(),
         ..source(
             paths,
@@ -135,22 +135,22 @@ fn of_kubelet(paths: &Paths) -> Vec<Source> {
     let issued = folder.join("kubelet-server-current.pem");
     let serving = match issued.exists() {
         true => Source {
-            key: Key::SameFile,
+            key: KeyLocation::SameFile,
             authority,
             ..source(paths, issued, "kubelet-serving")
         },
         false => Source {
-            key: Key::File(folder.join("kubelet.key")),
+            key: KeyLocation::File(folder.join("kubelet.key")),
             ..source(paths, folder.join("kubelet.crt"), "kubelet-serving")
         },
     };
     vec![client, serving]
 }
 
-fn of_etcd(paths: &Paths) -> Vec<Source> {
+fn etcd_sources(paths: &Paths) -> Vec<Source> {
     let folder = paths.etcd_pki();
     let leaves = ETCD.map(|(name, kind)| Source {
-        key: Key::File(folder.join(format!("{name}.key"))),
+        key: KeyLocation::File(folder.join(format!("{name}.key"))),
         authority: Some(folder.join("ca.crt")),
         renewable: true,
         ..source(paths, folder.join(format!("{name}.crt")), kind)
@@ -161,10 +161,10 @@ fn of_etcd(paths: &Paths) -> Vec<Source> {
 
 fn source(paths: &Paths, path: PathBuf, kind: &'static str) -> Source {
     Source {
-        place: paths.on_host(&path),
+        location: paths.on_host(&path),
         path,
         kind,
-        key: Key::Unchecked,
+        key: KeyLocation::Unchecked,
         authority: None,
         renewable: false,
     }

@@ -36,7 +36,7 @@ fn of<'a>(all: &'a [CertificateInfo], place: &str) -> &'a CertificateInfo {
 fn reports_certificates_and_their_problems() {
     let root = tempfile::tempdir().unwrap();
     let paths = Paths::under(root.path());
-    let mut memory = Memory::default();
+    let mut memory = CertificateCache::default();
     assert!(memory.view(&paths).is_empty());
     let (ours, other) = (authority(), authority());
     let pki = "/etc/kubernetes/pki";
@@ -85,7 +85,7 @@ fn reports_certificates_and_their_problems() {
 fn a_changed_key_or_ca_is_detected() {
     let root = tempfile::tempdir().unwrap();
     let paths = Paths::under(root.path());
-    let mut memory = Memory::default();
+    let mut memory = CertificateCache::default();
     let (ours, other) = (authority(), authority());
     let (certificate, key) = issue(&ours);
     write(&paths, "/etc/quorate/etcd/pki/ca.crt", ours.cert_pem());

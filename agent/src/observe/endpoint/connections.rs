@@ -1,7 +1,7 @@
 //! Finds this machine's connections to watched endpoints. Connections in pod network namespaces are not visible.
 
-use super::sockets::{Socket, to};
-use crate::kube::endpoint::Place;
+use super::sockets::{Socket, connected_to};
+use crate::kube::endpoint::HostPort;
 use crate::paths::Paths;
 use nix::unistd::User;
 use quorate_proto::v1::{DialCount, Endpoint, Marks, Pace};
@@ -44,7 +44,7 @@ impl Connections {
         paths: &Paths,
         marks: &Marks,
         pace: &Pace,
-        own: Option<&Place>,
+        own: Option<&HostPort>,
     ) -> Vec<DialCount> {
         if pace.watch.is_empty() {
             *self = Connections::default();
@@ -74,7 +74,9 @@ impl Connections {
         let found: Vec<(&Endpoint, Vec<Socket>)> = targets
             .into_iter()
             .map(|(endpoint, addresses)| {
-                let all = tables.iter().flat_map(|table| to(table, &addresses));
+                let all = tables
+                    .iter()
+                    .flat_map(|table| connected_to(table, &addresses));
                 let others = all
                     .filter(|it| !mine.contains(&it.inode) && Some(it.user) != balancer)
                     .collect();
@@ -143,7 +145,7 @@ fn summary(
     endpoint: &Endpoint,
     sockets: &[Socket],
     programs: &BTreeMap<u64, String>,
-    own: Option<&Place>,
+    own: Option<&HostPort>,
 ) -> DialCount {
     // Compare addresses, because the endpoint may be a name that resolves to this node.
     let own = own.and_then(|(host, port)| Some(SocketAddr::new(host.parse().ok()?, *port)));

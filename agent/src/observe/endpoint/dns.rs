@@ -1,6 +1,6 @@
 //! Resolves the endpoint's host name on this node.
 
-use crate::kube::endpoint::Place;
+use crate::kube::endpoint::HostPort;
 use quorate_proto::v1::ResolvedName;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -22,7 +22,7 @@ pub struct DnsCache {
 }
 
 impl DnsCache {
-    pub async fn view(&mut self, places: &[Place]) -> Vec<ResolvedName> {
+    pub async fn view(&mut self, places: &[HostPort]) -> Vec<ResolvedName> {
         let names = names(places);
         let same = self.known.iter().map(|it| &it.host).eq(&names);
         if !same || self.resolved_at.is_none_or(|at| at.elapsed() >= CACHE_TTL) {
@@ -38,7 +38,7 @@ impl DnsCache {
     }
 }
 
-fn names(places: &[Place]) -> BTreeSet<String> {
+fn names(places: &[HostPort]) -> BTreeSet<String> {
     let names = places.iter().map(|(host, _)| host.to_ascii_lowercase());
     let names: BTreeSet<String> = names
         .filter(|host| host.parse::<IpAddr>().is_err())

@@ -25,7 +25,7 @@ const TTL_FACTOR: u32 = 4;
 const OPERATION_TTL: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
-pub struct Objects {
+pub struct ObjectCache {
     cache: Option<Cached>,
 }
 
@@ -36,7 +36,7 @@ struct Cached {
     view: ClusterObjects,
 }
 
-impl Objects {
+impl ObjectCache {
     /// Returns no objects if there is no API server or it does not respond. An expired cache is never used as a fallback.
     pub async fn view(
         &mut self,
@@ -112,7 +112,7 @@ async fn read(paths: &Paths) -> Result<ClusterObjects, Problem> {
             let list = api.get(TOKENS).await?.unwrap_or_default();
             view.info_endpoint = text(cluster_info::endpoint(&info));
             view.info_signed = is_signed(&info, &list);
-            view.join_tokens = tokens::joining(&list, Timestamp::now());
+            view.join_tokens = tokens::foreign_join_ids(&list, Timestamp::now());
         }
         Ok::<(), Problem>(())
     };
@@ -147,13 +147,15 @@ async fn read(paths: &Paths) -> Result<ClusterObjects, Problem> {
 }
 
 fn is_signed(info: &Value, tokens: &Value) -> bool {
-    let signed = cluster_info::signed(info);
-    let wanted = tokens::signing(tokens, Timestamp::now());
+    let signed = cluster_info::signer_ids(info);
+    let wanted = tokens::signing_ids(tokens, Timestamp::now());
     wanted.iter().all(|id| signed.contains(id))
 }
 
 fn text(place: Option<(String, u16)>) -> String {
-    place.map(|it| endpoint::text(&it)).unwrap_or_default()
+    place
+        .map(|it| endpoint::format_host_port(&it))
+        .unwrap_or_default()
 }
 
 #[cfg(test)]

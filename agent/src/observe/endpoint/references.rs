@@ -1,7 +1,9 @@
 //! Finds the files on this node that refer to an API server.
 
 use crate::host::files;
-use crate::kube::endpoint::{KUBECONFIGS, Place, USERS, kind, names, text};
+use crate::kube::endpoint::{
+    HostPort, KUBECONFIGS, ROOT_KUBECONFIG, format_host_port, kind, mentions,
+};
 use crate::kube::kubeconfig::{current_server, split_url};
 use crate::kubeadm::pending_restarts;
 use crate::paths::Paths;
@@ -19,20 +21,20 @@ const RESTART_PENDING: &str = "changed since it was last read";
 /// Returns the references and the first read error. Manifests are searched for `watched` and for the endpoints in the kubeconfigs.
 pub fn find(
     paths: &Paths,
-    own: Option<&Place>,
-    watched: &[Place],
+    own: Option<&HostPort>,
+    watched: &[HostPort],
 ) -> (Vec<Carrier>, Option<Problem>) {
     let mut found = Vec::new();
     let mut problem = None;
     for file in kubeconfigs(paths) {
-        match of_kubeconfig(paths, &file, own) {
+        match kubeconfig_reference(paths, &file, own) {
             Ok(carrier) => found.extend(carrier),
             Err(unreadable) => {
                 problem.get_or_insert(unreadable);
             }
         }
     }
-    let mut wanted: Vec<Place> = watched.to_vec();
+    let mut wanted: Vec<HostPort> = watched.to_vec();
     let follows = found.iter().filter(|it| it.kind() == CarrierKind::Follows);
     wanted.extend(follows.filter_map(|it| split_url(&format!("https://{}", it.value))));
     // The node's own address is expected in its manifests.
@@ -60,19 +62,19 @@ fn restart_pending(name: &str) -> Carrier {
 fn kubeconfigs(paths: &Paths) -> Vec<PathBuf> {
     let folder = paths.kubernetes();
     let mut files: Vec<PathBuf> = KUBECONFIGS.iter().map(|name| folder.join(name)).collect();
-    for file in listed(&folder, "conf") {
+    for file in list_files(&folder, "conf") {
         if !files.contains(&file) {
             files.push(file);
         }
     }
-    files.push(paths.at(USERS));
+    files.push(paths.at(ROOT_KUBECONFIG));
     files
 }
 
-fn of_kubeconfig(
+fn kubeconfig_reference(
     paths: &Paths,
     file: &Path,
-    own: Option<&Place>,
+    own: Option<&HostPort>,
 ) -> Result<Option<Carrier>, Problem> {
     let place = paths.on_host(file);
     let Some(bytes) = files::read_optional(file)? else {
@@ -83,7 +85,7 @@ fn of_kubeconfig(
         .file_name()
         .and_then(|it| it.to_str())
         .unwrap_or_default();
-    let user = place == USERS;
+    let user = place == ROOT_KUBECONFIG;
     let server = std::str::from_utf8(&bytes)
         .map_err(|_| "it is not valid UTF-8".to_owned())
         .and_then(current_server);
@@ -105,23 +107,23 @@ fn of_kubeconfig(
             true => CarrierKind::User,
             false => kind(name, &server, own),
         } as i32,
-        value: text(&server),
+        value: format_host_port(&server),
     }))
 }
 
-fn in_manifests(paths: &Paths, wanted: &[Place]) -> Vec<Carrier> {
+fn in_manifests(paths: &Paths, wanted: &[HostPort]) -> Vec<Carrier> {
     if wanted.is_empty() {
         return Vec::new();
     }
     let mut found = Vec::new();
-    for file in listed(&paths.kubernetes().join("manifests"), "yaml") {
+    for file in list_files(&paths.kubernetes().join("manifests"), "yaml") {
         let Ok(manifest) = fs::read_to_string(&file) else {
             continue;
         };
-        for place in wanted.iter().filter(|place| names(&manifest, place)) {
+        for place in wanted.iter().filter(|place| mentions(&manifest, place)) {
             found.push(Carrier {
                 place: paths.on_host(&file),
-                value: text(place),
+                value: format_host_port(place),
                 kind: CarrierKind::Outside as i32,
             });
         }
@@ -130,7 +132,7 @@ fn in_manifests(paths: &Paths, wanted: &[Place]) -> Vec<Carrier> {
 }
 
 /// The sorted regular files with this extension, except hidden ones.
-fn listed(folder: &Path, suffix: &str) -> Vec<PathBuf> {
+fn list_files(folder: &Path, suffix: &str) -> Vec<PathBuf> {
     let Ok(entries) = fs::read_dir(folder) else {
         return Vec::new();
     };
@@ -152,7 +154,7 @@ fn listed(folder: &Path, suffix: &str) -> Vec<PathBuf> {
 mod tests {
     use super::*;
     use crate::kube::testing::kubeconfig_for;
-    use crate::testing::context::{Folder, context_under};
+    use crate::testing::context::{FakeArtifacts, context_under};
     use CarrierKind::{Follows, Local, Outside};
 
     #[test]
@@ -231,7 +233,7 @@ mod tests {
             follows.map(|it| it.value.clone()).collect()
         };
         assert_eq!(held(&paths), ["lb:6443"]);
-        let (context, _) = context_under(paths.clone(), Folder::of(&[]));
+        let (context, _) = context_under(paths.clone(), FakeArtifacts::of(&[]));
         pending_restarts::record(&context, [file.as_path()].into_iter()).unwrap();
         assert_eq!(held(&paths), ["lb:6443", RESTART_PENDING]);
     }

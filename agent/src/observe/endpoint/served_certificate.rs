@@ -1,8 +1,8 @@
 //! Reads the certificate that the local API server or etcd member presents on the node's own address.
 
 use crate::etcd::EtcdAccess;
-use crate::kube::endpoint::Place;
-use crate::net::tls_probe::{look_as, reported};
+use crate::kube::endpoint::HostPort;
+use crate::net::tls_probe::{probe_as, to_proto};
 use quorate_proto::v1::{Problem, ServingCertificate};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -12,7 +12,7 @@ const TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Returns `None` if the node runs neither server. Pass `etcd` for etcd, which logs a warning for each client without a certificate.
 pub async fn view(
-    server: Option<&Place>,
+    server: Option<&HostPort>,
     etcd: Option<&EtcdAccess>,
 ) -> Result<Option<ServingCertificate>, Problem> {
     let Some((host, port)) = server else {
@@ -23,14 +23,14 @@ pub async fn view(
             .because("the configuration of kube-apiserver or etcd was edited by hand")
     })?;
     let client = etcd.map(EtcdAccess::tls);
-    let served = look_as(
+    let served = probe_as(
         client.as_deref(),
         SocketAddr::new(address, *port),
         host,
         TIMEOUT,
     )
     .await?;
-    Ok(Some(reported(&served.info)))
+    Ok(Some(to_proto(&served.info)))
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ pub struct Socket {
 }
 
 /// The established connections to any of the targets. Malformed lines are skipped.
-pub fn to(table: &str, targets: &[SocketAddr]) -> Vec<Socket> {
+pub fn connected_to(table: &str, targets: &[SocketAddr]) -> Vec<Socket> {
     table
         .lines()
         .skip(1)
@@ -90,14 +90,14 @@ mod tests {
     #[test]
     fn finds_connections_to_an_endpoint() {
         let target = "10.77.0.50:6443".parse().unwrap();
-        let found = to(TABLE, &[target]);
+        let found = connected_to(TABLE, &[target]);
         let inodes: Vec<u64> = found.iter().map(|it| it.inode).collect();
         assert_eq!(inodes, [12, 15]);
         assert_eq!(found[0].local, "10.77.0.11:40000".parse().unwrap());
         assert_eq!(found[1].user, 106);
 
         let six = "[fd00::1]:6443".parse().unwrap();
-        let found = to(TABLE6, &[target, six]);
+        let found = connected_to(TABLE6, &[target, six]);
         let seen: Vec<_> = found
             .iter()
             .map(|it| (it.inode, it.local.to_string()))

@@ -1,7 +1,7 @@
 //! Finds the kubeconfigs of this machine's users that point to this cluster. They are reported and never changed.
 
-use crate::kube::endpoint::text;
-use crate::kube::kubeconfig::{server_under, split_url};
+use crate::kube::endpoint::format_host_port;
+use crate::kube::kubeconfig::{server_with_ca, split_url};
 use crate::paths::Paths;
 use nix::fcntl::OFlag;
 use quorate_proto::v1::{Carrier, CarrierKind};
@@ -67,7 +67,7 @@ fn find(paths: &Paths) -> Vec<Carrier> {
             let (host, port) = server(&home.path(), &authority)?;
             Some(Carrier {
                 place: format!("/home/{}/.kube/config", home.file_name().to_string_lossy()),
-                value: text(&(host, port)),
+                value: format_host_port(&(host, port)),
                 kind: CarrierKind::Outside as i32,
             })
         })
@@ -84,7 +84,7 @@ fn server(home: &Path, authority: &str) -> Option<(String, u16)> {
         return None;
     }
     let text = read(&folder.join("config"))?;
-    let place = split_url(&server_under(&text, authority)?)?;
+    let place = split_url(&server_with_ca(&text, authority)?)?;
     (place.0.len() <= MAX_HOST).then_some(place)
 }
 

@@ -10,7 +10,7 @@ const DEFAULT: u64 = 2 * 1024 * 1024 * 1024;
 /// The option in an environment file and in a static pod manifest.
 const OPTIONS: [&str; 2] = ["ETCD_QUOTA_BACKEND_BYTES=", "--quota-backend-bytes="];
 
-pub fn of_member(paths: &Paths) -> u64 {
+pub fn local_quota(paths: &Paths) -> u64 {
     let files = [environment_file(paths), Layout::of(paths).etcd_manifest()];
     let texts = files.iter().filter_map(|file| files::read_text(file).ok());
     texts
@@ -40,13 +40,13 @@ mod tests {
     fn reads_the_quota_from_the_manifest_or_the_environment_file() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
-        assert_eq!(of_member(&paths), DEFAULT);
+        assert_eq!(local_quota(&paths), DEFAULT);
         let pod = "    - etcd\n    - --quota-backend-bytes=4294967296\n    - --name=n1\n";
         files::write_atomic(&Layout::of(&paths).etcd_manifest(), pod.as_bytes(), 0o600).unwrap();
-        assert_eq!(of_member(&paths), 4 << 30);
+        assert_eq!(local_quota(&paths), 4 << 30);
         let unit = b"ETCD_NAME=n1\nETCD_QUOTA_BACKEND_BYTES=8589934592\nETCD_PRE_VOTE=true\n";
         files::write_atomic(&environment_file(&paths), unit, 0o600).unwrap();
-        assert_eq!(of_member(&paths), 8 << 30);
+        assert_eq!(local_quota(&paths), 8 << 30);
         for (text, expected) in [
             ("--quota-backend-bytes=-1\n", Some(u64::MAX)),
             ("--quota-backend-bytes=0\n", None),

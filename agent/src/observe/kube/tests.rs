@@ -3,8 +3,8 @@
 use super::*;
 use serde_json::json;
 
-fn answer(status: u16, body: &'static str) -> Answer {
-    Answer {
+fn answer(status: u16, body: &'static str) -> Response {
+    Response {
         status,
         body: body.into(),
     }

@@ -33,7 +33,7 @@ fn is_older(info: &CertificateInfo, since: SystemTime) -> bool {
 }
 
 /// Returns the pair's certificate if it exists and was issued before `since`.
-fn old(pair: &Pair, since: SystemTime) -> Result<Option<CertificateInfo>, Problem> {
+fn issued_before(pair: &Pair, since: SystemTime) -> Result<Option<CertificateInfo>, Problem> {
     let (certificate, _) = pair.read()?;
     if certificate.is_empty() {
         return Ok(None);

@@ -10,17 +10,17 @@ use crate::context::{Context, Done, Outcome};
 use crate::host::key_pair::first_certificate;
 use quorate_pki::{Name, PkiError, pair_matches, signed_by};
 use quorate_proto::v1::{Problem, SetServingNames};
-use servers::{Serving, Subject};
+use servers::{ServerSpec, ServingPair};
 use std::time::SystemTime;
 
 pub async fn run(context: &Context, order: &SetServingNames) -> Done {
-    let subject = Subject::of(context, context.distro()?)?;
+    let subject = ServerSpec::of(context, context.distro()?)?;
     let (add, drop) = (parse(&order.names)?, parse(&order.drop)?);
     for serving in &subject.serving {
         update_sans(context, &subject, serving, &add, &drop)?;
     }
     for serving in &subject.serving {
-        verify::served(context, serving).await?;
+        verify::wait_until_served(context, serving).await?;
     }
     Ok(Outcome::done())
 }
@@ -28,15 +28,15 @@ pub async fn run(context: &Context, order: &SetServingNames) -> Done {
 /// Reissues one certificate with the desired SANs, unless it already has them.
 fn update_sans(
     context: &Context,
-    subject: &Subject,
-    serving: &Serving,
+    subject: &ServerSpec,
+    serving: &ServingPair,
     add: &[Name],
     drop: &[Name],
 ) -> Result<(), Problem> {
     let (certificate, key) = serving.pair.read()?;
     let place = serving.pair.certificate().display().to_string();
     let present = first_certificate(&certificate).ok_or_else(|| missing(&place))?;
-    let wanted = names::wanted(&present.names, add, drop, &subject.own);
+    let wanted = names::desired_sans(&present.names, add, drop, &subject.own);
     let valid = pair_matches(&certificate, &key)
         && signed_by(&certificate, subject.authority.cert_pem()).unwrap_or(false);
     if valid && names::same(&present.names, &wanted) {

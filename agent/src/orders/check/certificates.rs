@@ -44,7 +44,7 @@ pub fn check(paths: &Paths, now: SystemTime) -> Vec<Finding> {
             certificates.push(read_kubeconfig(&file));
         }
     }
-    judge(&certificates, now)
+    evaluate(&certificates, now)
 }
 
 /// Returns the sorted paths of the `.crt` files below `folder`.
@@ -95,10 +95,10 @@ fn earliest_expiry(pem: &str) -> Result<SystemTime, String> {
 }
 
 /// Returns one finding for all valid certificates, and one for each certificate with a problem.
-fn judge(certificates: &[Certificate], now: SystemTime) -> Vec<Finding> {
+fn evaluate(certificates: &[Certificate], now: SystemTime) -> Vec<Finding> {
     let mut findings: Vec<Finding> = certificates
         .iter()
-        .filter_map(|certificate| judge_one(certificate, now))
+        .filter_map(|certificate| evaluate_one(certificate, now))
         .collect();
     let good = certificates.len() - findings.len();
     let first = certificates
@@ -120,7 +120,7 @@ fn judge(certificates: &[Certificate], now: SystemTime) -> Vec<Finding> {
     findings
 }
 
-fn judge_one(certificate: &Certificate, now: SystemTime) -> Option<Finding> {
+fn evaluate_one(certificate: &Certificate, now: SystemTime) -> Option<Finding> {
     let file = certificate.location.rsplit('/').next().unwrap_or_default();
     let name = format!("Certificate-{file}");
     let problem = |what: String| {
@@ -175,7 +175,7 @@ mod tests {
             (Ok(now - DAY), vec![Fatal]),
             (Err("not PEM".to_owned()), vec![Warning]),
         ] {
-            let findings = judge(&[of(expiry.clone())], now);
+            let findings = evaluate(&[of(expiry.clone())], now);
             let severities: Vec<_> = findings.iter().map(Finding::severity).collect();
             assert_eq!(severities, expected, "{expiry:?}");
             for finding in findings.iter().filter(|one| one.severity() != Good) {
@@ -184,8 +184,8 @@ mod tests {
                 assert!(explained, "{problem}");
             }
         }
-        assert!(judge(&[], now).is_empty());
-        let mixed = judge(&[of(Ok(now + 90 * DAY)), of(Ok(now + DAY))], now);
+        assert!(evaluate(&[], now).is_empty());
+        let mixed = evaluate(&[of(Ok(now + 90 * DAY)), of(Ok(now + DAY))], now);
         assert_eq!(mixed.len(), 2);
         let what = mixed[0].problem.clone().expect("problem").what;
         assert_eq!(what, "1 valid; the earliest expiry is in 1 days");

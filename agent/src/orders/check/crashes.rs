@@ -11,7 +11,9 @@ const TIMEOUT: Duration = Duration::from_secs(8);
 
 pub async fn find(context: &Context, kubelet: bool, etcd: bool) -> Vec<Finding> {
     let of_pod = async |name: &str, pod: &str| {
-        let problem = crash_loop::pod_down(context, pod).await.filter(|_| etcd)?;
+        let problem = crash_loop::pod_failure(context, pod)
+            .await
+            .filter(|_| etcd)?;
         Some(fatal(name, problem))
     };
     let all = async {
@@ -19,7 +21,12 @@ pub async fn find(context: &Context, kubelet: bool, etcd: bool) -> Vec<Finding> 
             return Vec::new();
         }
         let found = tokio::join!(
-            async { Some(fatal("Kubelet", crash_loop::kubelet_down(context).await?)) },
+            async {
+                Some(fatal(
+                    "Kubelet",
+                    crash_loop::kubelet_failure(context).await?,
+                ))
+            },
             of_pod("EtcdContainer", crash_loop::ETCD),
             of_pod("ApiServer", crash_loop::API_SERVER),
             of_pod("ControllerManager", crash_loop::CONTROLLER_MANAGER),

@@ -14,21 +14,21 @@ const WORTH_DEFRAGMENTING: u64 = 512 * 1024 * 1024;
 /// A healthy member applies committed entries within milliseconds.
 const MAX_APPLY_LAG: u64 = 5000;
 
-pub fn judge(view: &EtcdView) -> Vec<Finding> {
-    let mut findings = vec![judge_member(view)];
+pub fn evaluate(view: &EtcdView) -> Vec<Finding> {
+    let mut findings = vec![evaluate_member(view)];
     if view.running {
-        findings.push(judge_alarms(view));
-        findings.push(judge_size(view));
+        findings.push(evaluate_alarms(view));
+        findings.push(evaluate_size(view));
     }
     findings
 }
 
 /// Checks that etcd's static pod has the data guard. Returns `None` while the manifest is moved aside.
-pub fn judge_pod(paths: &Paths) -> Option<Finding> {
+pub fn evaluate_pod(paths: &Paths) -> Option<Finding> {
     const NAME: &str = "EtcdData";
     let file = Layout::of(paths).etcd_manifest();
     let manifest = files::read_optional(&file).ok()??;
-    if etcd_data_guard::is_kept(&String::from_utf8_lossy(&manifest)) {
+    if etcd_data_guard::has_data_guard(&String::from_utf8_lossy(&manifest)) {
         return Some(ok(NAME, "etcd does not start without its data"));
     }
     let what = "etcd would start even if its data were lost, which could corrupt the cluster";
@@ -43,7 +43,7 @@ pub fn judge_pod(paths: &Paths) -> Option<Finding> {
     ))
 }
 
-fn judge_member(view: &EtcdView) -> Finding {
+fn evaluate_member(view: &EtcdView) -> Finding {
     const NAME: &str = "EtcdMember";
     if !view.running {
         let problem = view.problem.clone().unwrap_or_else(|| {
@@ -103,7 +103,7 @@ fn judge_member(view: &EtcdView) -> Finding {
     )
 }
 
-fn judge_alarms(view: &EtcdView) -> Finding {
+fn evaluate_alarms(view: &EtcdView) -> Finding {
     const NAME: &str = "EtcdAlarms";
     if !view.alarms_known && !view.learner {
         return warning(
@@ -133,7 +133,7 @@ fn judge_alarms(view: &EtcdView) -> Finding {
     )
 }
 
-fn judge_size(view: &EtcdView) -> Finding {
+fn evaluate_size(view: &EtcdView) -> Finding {
     const NAME: &str = "EtcdDatabase";
     let mebibytes = |bytes: u64| bytes / (1024 * 1024);
     let percent = view
@@ -176,12 +176,12 @@ mod tests {
     fn a_manifest_without_the_data_guard_is_a_warning() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
-        assert_eq!(judge_pod(&paths), None, "the manifest was moved aside");
+        assert_eq!(evaluate_pod(&paths), None, "the manifest was moved aside");
         let file = Layout::of(&paths).etcd_manifest();
         files::write_atomic(&file, SAMPLE.as_bytes(), 0o600).unwrap();
-        let severity = || judge_pod(&paths).map(|it| it.severity());
+        let severity = || evaluate_pod(&paths).map(|it| it.severity());
         assert_eq!(severity(), Some(Warning));
-        etcd_data_guard::put_back(&paths).unwrap();
+        etcd_data_guard::restore(&paths).unwrap();
         assert_eq!(severity(), Some(Good));
     }
 
@@ -282,7 +282,7 @@ mod tests {
             ),
         ];
         for (name, view, expected) in table {
-            let severities: Vec<_> = judge(&view).iter().map(Finding::severity).collect();
+            let severities: Vec<_> = evaluate(&view).iter().map(Finding::severity).collect();
             assert_eq!(severities, expected, "{name}");
         }
         let large = EtcdView {
@@ -291,6 +291,6 @@ mod tests {
             db_quota: 8 << 30,
             ..healthy()
         };
-        assert_eq!(judge(&large)[2].severity(), Good);
+        assert_eq!(evaluate(&large)[2].severity(), Good);
     }
 }

@@ -2,13 +2,13 @@
 
 use crate::containerd::host_config;
 use crate::context::Context;
-use crate::findings::{fatal, is_ignored, of_path, ok, warning};
+use crate::findings::{fatal, is_ignored, ok, path_check_name, warning};
 use crate::host::kernel::{MODULES, SYSCTLS};
 use crate::host::tool::Tool;
 use crate::host::{files, swap};
 use crate::kubeadm::user_settings::Documents;
 use crate::orders::install::images;
-use crate::orders::preflight::disk::{self, Holds};
+use crate::orders::preflight::disk::{self, DiskPurpose};
 use crate::orders::preflight::machine;
 use crate::paths::Paths;
 use crate::state::markers;
@@ -24,10 +24,10 @@ pub async fn clock() -> Finding {
         .timeout(TIMEDATECTL_TIMEOUT)
         .ok()
         .await;
-    judge_clock(output.map(|output| output.stdout.trim().to_owned()))
+    evaluate_clock(output.map(|output| output.stdout.trim().to_owned()))
 }
 
-fn judge_clock(answer: Result<String, Problem>) -> Finding {
+fn evaluate_clock(answer: Result<String, Problem>) -> Finding {
     const NAME: &str = "ClockSync";
     let next = "install and start chrony or systemd-timesyncd";
     match answer.as_deref() {
@@ -65,9 +65,9 @@ pub async fn disks(
     findings.push(match containers {
         true => {
             let root = host_config::current(&context.paths).root();
-            disk::check_space(context.paths.at(&root), Holds::Images)
+            disk::check_space(context.paths.at(&root), DiskPurpose::Images)
         }
-        false => disk::check_space(data, Holds::Etcd),
+        false => disk::check_space(data, DiskPurpose::Etcd),
     });
     findings
 }
@@ -89,10 +89,12 @@ fn kernel(paths: &Paths, cluster: &ClusterConfig) -> Vec<Finding> {
     const NEXT: &str = "on the node: quorate-agent prepare-host";
     let mut findings = Vec::new();
     for module in MODULES {
-        if !module.active(paths) && !is_ignored(&cluster.ignore_preflight_errors, module.check()) {
+        if !module.is_active(paths)
+            && !is_ignored(&cluster.ignore_preflight_errors, module.check_name())
+        {
             let what = format!("the kernel module {} is not loaded", module.name());
             findings.push(fatal(
-                module.check(),
+                module.check_name(),
                 Problem::new("kernel-module", what).next(NEXT),
             ));
         }
@@ -113,7 +115,7 @@ fn kernel(paths: &Paths, cluster: &ClusterConfig) -> Vec<Finding> {
             .at(&path)
             .because("something changed it after the kubelet started, such as `sysctl -p` with another value in /etc/sysctl.conf")
             .next(NEXT);
-        let name = of_path("FileContent", &path);
+        let name = path_check_name("FileContent", &path);
         let unused = key.contains('6') && !cluster.pod_subnet.contains(':');
         findings.push(match unused || key.contains("bridge") {
             true => warning(name, problem),
@@ -129,7 +131,7 @@ fn kernel(paths: &Paths, cluster: &ClusterConfig) -> Vec<Finding> {
 /// If images are missing, changes the images marker so that the next apply imports them again.
 async fn imported_images(paths: &Paths) -> Option<Finding> {
     const NAME: &str = "Images";
-    let lost = images::lost(paths).await?;
+    let lost = images::missing_tags(paths).await?;
     if lost.is_empty() {
         return Some(ok(NAME, "containerd has every image from the artifacts"));
     }
@@ -149,8 +151,8 @@ async fn imported_images(paths: &Paths) -> Option<Finding> {
 }
 
 fn swap(context: &Context, documents: &Documents) -> Finding {
-    match swap::active(&context.paths) {
-        Ok(devices) => machine::judge_swap(&devices, documents.allow_swap(), true),
+    match swap::active_devices(&context.paths) {
+        Ok(devices) => machine::evaluate_swap(&devices, documents.allow_swap(), true),
         Err(problem) => warning("Swap", problem),
     }
 }
@@ -168,7 +170,7 @@ mod tests {
             (Ok(""), Warning),
             (Err(Problem::new("tool-missing", "x")), Warning),
         ] {
-            let finding = judge_clock(answer.clone().map(str::to_owned));
+            let finding = evaluate_clock(answer.clone().map(str::to_owned));
             assert_eq!(finding.severity(), expected, "{answer:?}");
         }
     }

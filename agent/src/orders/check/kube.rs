@@ -4,16 +4,16 @@ use crate::findings::{fatal, ok, warning};
 use quorate_proto::v1::{Finding, KubeView, Problem};
 
 /// `control_plane`: whether this node runs an API server.
-pub fn judge(view: &KubeView, node: &str, control_plane: bool) -> Vec<Finding> {
-    let mut findings = vec![judge_kubelet(view)];
+pub fn evaluate(view: &KubeView, node: &str, control_plane: bool) -> Vec<Finding> {
+    let mut findings = vec![evaluate_kubelet(view)];
     if control_plane {
-        findings.push(judge_api(view));
-        findings.extend(judge_node(view, node));
+        findings.push(evaluate_api(view));
+        findings.extend(evaluate_node(view, node));
     }
     findings
 }
 
-fn judge_kubelet(view: &KubeView) -> Finding {
+fn evaluate_kubelet(view: &KubeView) -> Finding {
     const NAME: &str = "Kubelet";
     if view.kubelet_healthy {
         return ok(NAME, "healthy");
@@ -27,7 +27,7 @@ fn judge_kubelet(view: &KubeView) -> Finding {
     )
 }
 
-fn judge_api(view: &KubeView) -> Finding {
+fn evaluate_api(view: &KubeView) -> Finding {
     const NAME: &str = "ApiServer";
     if view.api_ready {
         return ok(NAME, format!("ready, {}", view.api_version));
@@ -46,7 +46,7 @@ fn judge_api(view: &KubeView) -> Finding {
     fatal(NAME, problem)
 }
 
-fn judge_node(view: &KubeView, name: &str) -> Option<Finding> {
+fn evaluate_node(view: &KubeView, name: &str) -> Option<Finding> {
     const NAME: &str = "NodeReady";
     if !view.nodes_known {
         return None;
@@ -125,7 +125,7 @@ mod tests {
             (KubeView::default(), vec![Fatal, Fatal]),
         ];
         for (view, expected) in table {
-            let severities: Vec<_> = judge(&view, "n1", true)
+            let severities: Vec<_> = evaluate(&view, "n1", true)
                 .iter()
                 .map(Finding::severity)
                 .collect();
@@ -135,7 +135,7 @@ mod tests {
             kubelet_healthy: true,
             ..KubeView::default()
         };
-        assert_eq!(judge(&worker, "n1", false).len(), 1);
+        assert_eq!(evaluate(&worker, "n1", false).len(), 1);
     }
 
     #[test]
@@ -145,7 +145,7 @@ mod tests {
         let absent = view(KubeNode::default());
         for finding in [cordoned, down, absent]
             .iter()
-            .flat_map(|view| judge(view, "n1", true))
+            .flat_map(|view| evaluate(view, "n1", true))
             .filter(|finding| finding.severity() != Good)
         {
             let problem = finding.problem.expect("problem");

@@ -4,7 +4,7 @@ use crate::findings::{fatal, ok, warning};
 use quorate_proto::v1::{BackendState, Finding, LoadBalancerView, Problem};
 use std::collections::BTreeMap;
 
-pub fn judge(view: Option<&LoadBalancerView>) -> Vec<Finding> {
+pub fn evaluate(view: Option<&LoadBalancerView>) -> Vec<Finding> {
     const NAME: &str = "LoadBalancer";
     let Some(view) = view else {
         return vec![warning(
@@ -39,12 +39,12 @@ pub fn judge(view: Option<&LoadBalancerView>) -> Vec<Finding> {
     findings.extend(
         frontends
             .iter()
-            .map(|(name, backends)| judge_frontend(name, backends)),
+            .map(|(name, backends)| evaluate_frontend(name, backends)),
     );
     findings
 }
 
-fn judge_frontend(frontend: &str, backends: &[&BackendState]) -> Finding {
+fn evaluate_frontend(frontend: &str, backends: &[&BackendState]) -> Finding {
     let name = format!("Backends-{frontend}");
     let down: Vec<String> = backends
         .iter()
@@ -118,7 +118,10 @@ mod tests {
             ),
         ];
         for (view, expected) in table {
-            let severities: Vec<_> = judge(view.as_ref()).iter().map(Finding::severity).collect();
+            let severities: Vec<_> = evaluate(view.as_ref())
+                .iter()
+                .map(Finding::severity)
+                .collect();
             assert_eq!(severities, expected, "{view:?}");
         }
     }

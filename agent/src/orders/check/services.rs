@@ -19,7 +19,7 @@ pub async fn check(distribution: Distribution, marks: &Marks, voter: bool) -> Ve
     let mut findings = Vec::new();
     for name in expected(distribution, marks, voter) {
         findings.push(match read(name).await {
-            Ok(unit) => judge(name, &unit),
+            Ok(unit) => evaluate(name, &unit),
             Err(problem) => fatal(format!("Service-{name}"), problem),
         });
     }
@@ -55,7 +55,7 @@ async fn read(name: &str) -> Result<Unit, Problem> {
     })
 }
 
-fn judge(name: &str, unit: &Unit) -> Finding {
+fn evaluate(name: &str, unit: &Unit) -> Finding {
     let check = format!("Service-{name}");
     let problem = |what: String| {
         Problem::new("service", what)
@@ -148,13 +148,13 @@ mod tests {
             (unit("failed", true), Fatal),
             (unit("inactive", true), Fatal),
         ] {
-            let finding = judge("kubelet", &unit);
+            let finding = evaluate("kubelet", &unit);
             assert_eq!(finding.severity(), expected, "{unit:?}");
             let problem = finding.problem.expect("problem");
             let explained = !problem.cause.is_empty() && !problem.next.is_empty();
             assert!(expected == Good || explained, "{problem}");
         }
-        let cause = judge("kubelet", &unit("failed", true))
+        let cause = evaluate("kubelet", &unit("failed", true))
             .problem
             .expect("problem")
             .cause;

@@ -43,7 +43,7 @@ impl Client {
         match context.distro()? {
             Distro::Kubeadm => {
                 let paths = context.paths.clone();
-                let api = Api::through(&paths, &address.0, address.1)?;
+                let api = Api::via_endpoint(&paths, &address.0, address.1)?;
                 let client = Client::Kubernetes {
                     paths,
                     address: address.clone(),
@@ -56,15 +56,17 @@ impl Client {
             }
             Distro::Etcd => {
                 let local = EtcdAccess::required(&context.paths)?;
-                Self::of_etcd(local, &endpoint::text(address), &id).await
+                Self::for_etcd(local, &endpoint::format_host_port(address), &id).await
             }
         }
     }
 
-    pub async fn of_etcd(local: EtcdAccess, address: &str, id: &str) -> Result<Self, Problem> {
-        let endpoint = local.at(&format!("https://{address}"));
+    pub async fn for_etcd(local: EtcdAccess, address: &str, id: &str) -> Result<Self, Problem> {
+        let endpoint = local.for_url(&format!("https://{address}"));
         let endpoint = endpoint.ok_or_else(|| malformed(&(address.to_owned(), 0)))?;
-        let lease = EtcdClient::new(&local, BULK_TIMEOUT).lease(LEASE_TTL).await;
+        let lease = EtcdClient::new(&local, BULK_TIMEOUT)
+            .grant_lease(LEASE_TTL)
+            .await;
         Ok(Client::Etcd {
             client: EtcdClient::new(&endpoint, WRITE_TIMEOUT),
             lease: lease?,
@@ -87,7 +89,7 @@ impl Client {
                     paths,
                     address,
                     ..
-                } => *api = Api::through(paths, &address.0, address.1)?,
+                } => *api = Api::via_endpoint(paths, &address.0, address.1)?,
             }
         }
         written
@@ -119,7 +121,7 @@ impl Client {
     }
 
     /// Returns the numbers of all stored writes, using a linearizable read.
-    pub async fn written(&self) -> Result<BTreeSet<u32>, Problem> {
+    pub async fn stored_writes(&self) -> Result<BTreeSet<u32>, Problem> {
         let names: Vec<String> = match self {
             Client::Etcd {
                 endpoint, prefix, ..
@@ -130,7 +132,7 @@ impl Client {
             Client::Kubernetes {
                 paths, address, id, ..
             } => {
-                let mut api = Api::through(paths, &address.0, address.1)?;
+                let mut api = Api::via_endpoint(paths, &address.0, address.1)?;
                 let path = format!("{OBJECTS}?labelSelector={LABEL}={id}");
                 let list = api.get(&path).await?.unwrap_or_default();
                 let items = array(&list["items"]).to_vec();
@@ -160,5 +162,6 @@ impl Client {
 }
 
 fn malformed(address: &(String, u16)) -> Problem {
-    context::malformed("the order names no endpoint to measure").at(endpoint::text(address))
+    context::malformed("the order names no endpoint to measure")
+        .at(endpoint::format_host_port(address))
 }

@@ -43,7 +43,7 @@ pub(super) async fn measure(
 ) -> Done {
     let mut stats = WriteStats::default();
     let downtime = tokio::select! {
-        downtime = watch::until_back(context, watched, settles) => downtime,
+        downtime = watch::wait_for_recovery(context, watched, settles) => downtime,
         never = write(context, client, &mut stats) => match never {},
     };
     if stats.writes() < MIN_WRITES {
@@ -56,7 +56,7 @@ pub(super) async fn measure(
     }
     let downtime = downtime?;
     context.say(stats.line());
-    let stored = client.written().await?;
+    let stored = client.stored_writes().await?;
     let mut outcome = Outcome::done();
     outcome.result.measured = Some(stats.measured(&stored, downtime));
     Ok(outcome)
@@ -72,7 +72,7 @@ async fn write(context: &Context, client: &mut Client, stats: &mut WriteStats) -
         pace.tick().await;
         number += 1;
         match client.write(number).await {
-            Ok(()) => stats.answered(number, since.elapsed()),
+            Ok(()) => stats.acknowledged(number, since.elapsed()),
             Err(problem) => stats.failed(&problem.what, since.elapsed()),
         }
         if stats.writes() >= MIN_WRITES

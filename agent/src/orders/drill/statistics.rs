@@ -6,7 +6,7 @@ use std::time::Duration;
 
 #[derive(Debug, Default)]
 pub struct WriteStats {
-    answered: BTreeSet<u32>,
+    acknowledged: BTreeSet<u32>,
     failed: u32,
     /// The time of the last acknowledged write, or zero.
     last: Duration,
@@ -16,8 +16,8 @@ pub struct WriteStats {
 }
 
 impl WriteStats {
-    pub fn answered(&mut self, write: u32, at: Duration) {
-        self.answered.insert(write);
+    pub fn acknowledged(&mut self, write: u32, at: Duration) {
+        self.acknowledged.insert(write);
         self.update_longest_gap(at);
         self.last = at;
     }
@@ -33,7 +33,7 @@ impl WriteStats {
     }
 
     pub fn writes(&self) -> usize {
-        self.answered.len()
+        self.acknowledged.len()
     }
 
     pub fn reason(&self) -> &str {
@@ -44,7 +44,7 @@ impl WriteStats {
     pub fn line(&self) -> String {
         format!(
             "{} writes answered, {} failed; longest gap {:.1} s",
-            self.answered.len(),
+            self.acknowledged.len(),
             self.failed,
             self.longest.as_secs_f64()
         )
@@ -55,11 +55,11 @@ impl WriteStats {
         let count = |it: usize| u32::try_from(it).unwrap_or(u32::MAX);
         let ms = |it: Duration| u64::try_from(it.as_millis()).unwrap_or(u64::MAX);
         Measured {
-            writes: count(self.answered.len()),
+            writes: count(self.acknowledged.len()),
             failed: self.failed,
             longest_gap_ms: ms(self.longest),
             away_ms: ms(downtime),
-            lost: count(self.answered.difference(stored).count()),
+            lost: count(self.acknowledged.difference(stored).count()),
             detail: self.reason.clone(),
             volumes: 0,
         }
@@ -74,12 +74,12 @@ mod tests {
     fn reports_the_longest_gap_and_lost_writes() {
         let ms = Duration::from_millis;
         let mut stats = WriteStats::default();
-        stats.answered(1, ms(100));
-        stats.answered(2, ms(200));
+        stats.acknowledged(1, ms(100));
+        stats.acknowledged(2, ms(200));
         stats.failed("cut off", ms(250));
         stats.failed("no answer", ms(1_250));
-        stats.answered(5, ms(1_700));
-        stats.answered(6, ms(1_800));
+        stats.acknowledged(5, ms(1_700));
+        stats.acknowledged(6, ms(1_800));
         // Write 3 was stored without an acknowledgement, which is harmless. Write 6 was lost.
         let measured = stats.measured(&[1, 2, 3, 5].into(), ms(900));
         assert_eq!((measured.writes, measured.failed), (4, 2));

@@ -1,7 +1,7 @@
 //! Kills a component of this node as a crash would, and restarts it. A systemd timer is set first, so the component also restarts if
 //! the agent dies. Nothing is disabled, so a reboot restores it too.
 
-use crate::containerd::containers::{self, Whose};
+use crate::containerd::containers::{self, ContainerScope};
 use crate::context::{Context, Distro, Done, Outcome};
 use crate::etcd::standalone::{health, ownership, unit};
 use crate::haproxy;
@@ -24,7 +24,7 @@ enum Role {
     Balancer,
     Etcd,
     /// These containers and the kubelet, which would otherwise restart them.
-    Kubernetes(Whose),
+    Kubernetes(ContainerScope),
 }
 
 pub async fn run(context: &Context, order: &TakeDown) -> Done {
@@ -51,7 +51,7 @@ fn managed_roles(context: &Context, part: DrillPart) -> Result<Vec<Role>, Proble
     }
     for role in &roles {
         match role {
-            Role::Balancer if load_balancer::is_ours(context)? => {}
+            Role::Balancer if load_balancer::is_managed(context)? => {}
             Role::Balancer => {
                 return Err(nothing(
                     "the load balancer on this node is not managed by quorate",
@@ -71,12 +71,12 @@ fn roles(part: DrillPart, node: &NodeConfig, distribution: Distro) -> Vec<Role> 
     };
     let balancer = node.load_balancer.then_some(Role::Balancer);
     match part {
-        DrillPart::ControlPlane if node.member => {
-            of_cluster(Whose::ControlPlane).into_iter().collect()
-        }
+        DrillPart::ControlPlane if node.member => of_cluster(ContainerScope::ControlPlane)
+            .into_iter()
+            .collect(),
         DrillPart::LoadBalancer => balancer.into_iter().collect(),
         DrillPart::Node => {
-            let rest = of_cluster(Whose::All).filter(|_| node.member || node.worker);
+            let rest = of_cluster(ContainerScope::All).filter(|_| node.member || node.worker);
             balancer.into_iter().chain(rest).collect()
         }
         DrillPart::ControlPlane | DrillPart::Pod | DrillPart::Unspecified => Vec::new(),
@@ -116,12 +116,12 @@ async fn restore(context: &Context, role: Role) -> Result<(), Problem> {
         Role::Balancer => load_balancer::start(context).await,
         Role::Etcd => {
             etcd::start(context).await?;
-            health::serves(context, &health::client(context)?).await
+            health::wait_serving(context, &health::client(context)?).await
         }
         Role::Kubernetes(_) => {
             kubeadm::start(context).await?;
             match context.node()?.member {
-                true => wait::api(context).await,
+                true => wait::api_ready(context).await,
                 false => Ok(()),
             }
         }
@@ -189,14 +189,19 @@ mod tests {
                 ControlPlane,
                 &member,
                 Kubeadm,
-                vec![Role::Kubernetes(Whose::ControlPlane)],
+                vec![Role::Kubernetes(ContainerScope::ControlPlane)],
             ),
             (ControlPlane, &worker, Kubeadm, vec![]),
             (LoadBalancer, &both, Etcd, vec![Role::Balancer]),
             (LoadBalancer, &member, Etcd, vec![]),
             (Node, &both, Etcd, vec![Role::Balancer, Role::Etcd]),
             (Node, &balancer, Kubeadm, vec![Role::Balancer]),
-            (Node, &worker, Kubeadm, vec![Role::Kubernetes(Whose::All)]),
+            (
+                Node,
+                &worker,
+                Kubeadm,
+                vec![Role::Kubernetes(ContainerScope::All)],
+            ),
             (Pod, &worker, Kubeadm, vec![]),
         ] {
             assert_eq!(
@@ -224,7 +229,7 @@ mod tests {
         markers::update(&paths, |marks| marks.cluster_id = "c".to_owned()).expect("marks");
         assert_eq!(refused(DrillPart::Node), Err("drill-nothing".to_owned()));
         markers::update(&paths, |marks| marks.load_balancer = "d".to_owned()).expect("marks");
-        let all = [Role::Balancer, Role::Kubernetes(Whose::All)];
+        let all = [Role::Balancer, Role::Kubernetes(ContainerScope::All)];
         assert_eq!(refused(DrillPart::Node), Ok(all.to_vec()));
     }
 

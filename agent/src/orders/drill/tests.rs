@@ -8,7 +8,7 @@ use crate::etcd::testing::TestCluster;
 use crate::kube::testing::FakeApi;
 use crate::paths::Paths;
 use crate::state::markers;
-use crate::testing::context::{Folder, context_under};
+use crate::testing::context::{FakeArtifacts, context_under};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
     ClusterConfig, Distribution, Measure, Measured, NodeConfig, Order, Problem, ReplacePod,
@@ -26,7 +26,7 @@ const SETTLE_TIME: Option<Duration> = Some(Duration::from_millis(500));
 const PODS: &str = "/api/v1/namespaces/shop/pods";
 
 pub fn context(paths: &Paths, id: &str, action: Action) -> Context {
-    let (mut context, _) = context_under(paths.clone(), Folder::of(&[]));
+    let (mut context, _) = context_under(paths.clone(), FakeArtifacts::of(&[]));
     context.deadline += EXTRA_TIME;
     context.order = Arc::new(Order {
         id: id.to_owned(),
@@ -56,7 +56,7 @@ async fn a_killed_etcd_shows_as_a_gap() {
         "01A",
         Action::Measure(Measure::default()),
     );
-    let client = Client::of_etcd(access.clone(), &place, "01a").await;
+    let client = Client::for_etcd(access.clone(), &place, "01a").await;
     let mut client = client.expect("a lease");
     let down = async {
         tokio::time::sleep(Duration::from_secs(2)).await;

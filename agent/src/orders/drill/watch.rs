@@ -18,14 +18,14 @@ const SETTLE_TIME: Duration = Duration::from_secs(10);
 const DEADLINE_MARGIN: Duration = Duration::from_secs(40);
 
 /// Returns how long the component was down, after waiting for it to settle.
-pub async fn until_back(
+pub async fn wait_for_recovery(
     context: &Context,
     address: &(String, u16),
     settles: Option<Duration>,
 ) -> Result<Duration, Problem> {
     let problem = |code: &str, what: &str| {
         Problem::new(code, what)
-            .at(crate::kube::endpoint::text(address))
+            .at(crate::kube::endpoint::format_host_port(address))
             .next("quorate status; then repeat the drill")
     };
     if !is_listening(address).await {
@@ -56,7 +56,7 @@ pub async fn until_back(
     let downtime = since.elapsed();
     context.say(format!(
         "{} is back after {:.1} s",
-        crate::kube::endpoint::text(address),
+        crate::kube::endpoint::format_host_port(address),
         downtime.as_secs_f64()
     ));
     tokio::time::sleep(settles.unwrap_or(SETTLE_TIME)).await;

@@ -7,8 +7,8 @@ use quorate_proto::v1::FinishMember;
 
 pub async fn run(context: &Context, order: &FinishMember) -> Done {
     ownership::require(context)?;
-    health::serves(context, &health::client(context)?).await?;
-    unit::settle(&context.paths)?;
+    health::wait_serving(context, &health::client(context)?).await?;
+    unit::remove_initial_peers(&context.paths)?;
     markers::update(&context.paths, |marks| {
         marks.finished.clone_from(&order.digest);
     })?;

@@ -1,7 +1,7 @@
 //! Prepares a join before the membership change: installs the CA, the certificates and the unit. It does not start etcd.
 
 use super::join_material::{CA_CERTIFICATE, CA_KEY};
-use super::subject;
+use super::order_target;
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::standalone::ownership::claim;
 use crate::etcd::standalone::{certificates, unit};
@@ -12,20 +12,20 @@ use quorate_proto::v1::{ClusterConfig, JoinMaterial, PrepareMember, Problem};
 use zeroize::Zeroizing;
 
 pub async fn run(context: &Context, order: &PrepareMember) -> Done {
-    let (cluster, node, address) = subject(context)?;
+    let (cluster, node, address) = order_target(context)?;
     version::require_installed().await?;
     claim(context)?;
     let authority = match certificates::load(&context.paths, cluster)? {
         Some(present) => present,
         None => {
-            let received = received(context.material()?, cluster)?;
+            let received = received_ca(context.material()?, cluster)?;
             certificates::store(&context.paths, &received)?;
             received
         }
     };
     context.say("signing this member's certificates");
     certificates::ensure(&context.paths, &authority, cluster, node, address)?;
-    unit::place_drop_in(&context.paths).await?;
+    unit::write_drop_in(&context.paths).await?;
     markers::update(&context.paths, |marks| {
         marks.prepared.clone_from(&order.digest);
     })?;
@@ -33,11 +33,11 @@ pub async fn run(context: &Context, order: &PrepareMember) -> Done {
 }
 
 /// Returns the CA from the sealed part of the order, if it is complete and belongs to this cluster.
-fn received(material: &JoinMaterial, cluster: &ClusterConfig) -> Result<Authority, Problem> {
+fn received_ca(material: &JoinMaterial, cluster: &ClusterConfig) -> Result<Authority, Problem> {
     let text = |name: &str| {
         let bytes = material.files.get(name).cloned().unwrap_or_default();
         Zeroizing::new(String::from_utf8(bytes).unwrap_or_default())
     };
-    certificates::of_cluster(&text(CA_CERTIFICATE), &text(CA_KEY), cluster)
+    certificates::parse_cluster_ca(&text(CA_CERTIFICATE), &text(CA_KEY), cluster)
         .map_err(|problem| problem.at("sealed part of the order"))
 }

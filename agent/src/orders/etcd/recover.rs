@@ -4,11 +4,11 @@
 //! The member's environment file records the progress ([`environment::recovered`]), so a second delivery never forces a new cluster after
 //! others may have joined. Nothing is deleted: the data is backed up before etcd can modify it.
 
-use super::subject;
+use super::order_target;
 use crate::context::{Context, Done, Outcome};
-use crate::etcd::recovery::{alone, checked};
+use crate::etcd::recovery::{ensure_sole_member, validate_id};
 use crate::etcd::restore::{self, Member, Restorer};
-use crate::etcd::standalone::environment::{self, Recovered};
+use crate::etcd::standalone::environment::{self, RecoveryState};
 use crate::etcd::standalone::{data, data_folder, environment_file, health, ownership, unit};
 use crate::etcd::{EtcdAccess, alarms};
 use crate::host::{files, service};
@@ -17,16 +17,16 @@ use quorate_proto::v1::{Problem, RecoverMember};
 use std::path::{Path, PathBuf};
 
 pub async fn run(context: &Context, order: &RecoverMember) -> Done {
-    let (cluster, node, address) = subject(context)?;
+    let (cluster, node, address) = order_target(context)?;
     ownership::require(context)?;
-    let recovery = checked(&order.recovery)?;
+    let recovery = validate_id(&order.recovery)?;
     let paths = &context.paths;
     let text = files::read_text(&environment_file(paths))?;
     let own_url = environment::peer_url(address);
-    match environment::recovered(&text, recovery) {
-        Recovered::Done => {}
-        Recovered::Forced => context.say("resuming the recovery as a single-member cluster"),
-        Recovered::No if order.snapshot.is_empty() => {
+    match environment::recovery_state(&text, recovery) {
+        RecoveryState::Done => {}
+        RecoveryState::Forced => context.say("resuming the recovery as a single-member cluster"),
+        RecoveryState::No if order.snapshot.is_empty() => {
             service::stop(unit::NAME).await?;
             context.say(format!(
                 "keeping a copy of this member's data in {}",
@@ -34,7 +34,7 @@ pub async fn run(context: &Context, order: &RecoverMember) -> Done {
             ));
             force_new_cluster(paths, recovery)?;
         }
-        Recovered::No => {
+        RecoveryState::No => {
             let subject = (cluster.id.as_str(), node.name.as_str(), own_url.as_str());
             restore_snapshot(context, subject, order).await?;
         }
@@ -42,10 +42,10 @@ pub async fn run(context: &Context, order: &RecoverMember) -> Done {
     context.say("starting etcd as the only member of its cluster");
     unit::start(paths).await?;
     let client = health::client(context)?;
-    health::has_leader(context, &client).await?;
+    health::wait_for_leader(context, &client).await?;
     alarms::clear(context, &EtcdAccess::required(paths)?).await?;
-    if environment::recovered(&text, recovery) != Recovered::Done {
-        alone(&client, &own_url).await?;
+    if environment::recovery_state(&text, recovery) != RecoveryState::Done {
+        ensure_sole_member(&client, &own_url).await?;
         stop_forcing(paths)?;
     }
     Ok(Outcome::done())
@@ -62,9 +62,9 @@ fn backup_dir(paths: &Paths, recovery: &str) -> Result<PathBuf, Problem> {
 
 /// Backs up the data and makes every later start force a new cluster. etcd must be stopped.
 pub(super) fn force_new_cluster(paths: &Paths, recovery: &str) -> Result<(), Problem> {
-    restore::keep_copy(&data_folder(paths), &backup_dir(paths, recovery)?)?;
+    restore::back_up_once(&data_folder(paths), &backup_dir(paths, recovery)?)?;
     let file = environment_file(paths);
-    let text = environment::forced(&files::read_text(&file)?, recovery);
+    let text = environment::with_force_flag(&files::read_text(&file)?, recovery);
     files::write_atomic(&file, text.as_bytes(), 0o644)
 }
 
@@ -74,12 +74,12 @@ async fn restore_snapshot(
     order: &RecoverMember,
 ) -> Result<(), Problem> {
     let restorer = Restorer::find(&restore::programs()).await?;
-    let info = restore::of_shelf(&context.paths, cluster, &order.snapshot)?;
+    let info = restore::verified_snapshot(&context.paths, cluster, &order.snapshot)?;
     context.say(format!(
         "restoring snapshot {} at revision {}",
         info.id, info.revision
     ));
-    if !restorer.bumps {
+    if !restorer.can_bump {
         context.say(
             "this etcd version cannot bump the revision: restart all clients that use watches",
         );
@@ -105,18 +105,18 @@ pub(super) async fn from_snapshot(
     restored: impl AsyncFnOnce(&Path) -> Result<(), Problem>,
 ) -> Result<(), Problem> {
     let data = data_folder(paths);
-    restore::swap(&data, &backup_dir(paths, recovery)?, restored).await?;
+    restore::swap_data(&data, &backup_dir(paths, recovery)?, restored).await?;
     data::make_folder(&data)?;
-    data::give_tree_to_etcd(&data.join("member"))?;
+    data::chown_tree_to_etcd(&data.join("member"))?;
     let file = environment_file(paths);
-    let text = environment::restored(&files::read_text(&file)?, recovery);
+    let text = environment::as_restored(&files::read_text(&file)?, recovery);
     files::write_atomic(&file, text.as_bytes(), 0o644)
 }
 
 /// Stops forcing a new cluster on each start. This must happen before another member joins.
 pub(super) fn stop_forcing(paths: &Paths) -> Result<(), Problem> {
     let file = environment_file(paths);
-    let text = environment::unforced(&files::read_text(&file)?);
+    let text = environment::without_force_flag(&files::read_text(&file)?);
     files::write_atomic(&file, text.as_bytes(), 0o644)
 }
 
@@ -127,7 +127,7 @@ mod tests {
     #[test]
     fn a_recovery_id_cannot_be_a_path() {
         for (id, good) in [("01K9", true), ("", false), ("../x", false), ("a/b", false)] {
-            assert_eq!(checked(id).is_ok(), good, "{id:?}");
+            assert_eq!(validate_id(id).is_ok(), good, "{id:?}");
         }
     }
 

@@ -37,7 +37,7 @@ fn remove_files(paths: &Paths) -> Result<(), Problem> {
         matches!(
             parts,
             Some(("ca" | "server" | "peer" | "client", "crt" | "key"))
-        ) || name.starts_with(files::TEMPORARY)
+        ) || name.starts_with(files::TEMP_PREFIX)
     })?;
     files::remove_if_empty(&paths.etcd_pki());
     Ok(())

@@ -1,25 +1,25 @@
 //! Starts etcd on a joining node as a learner. Another member promotes it later.
 
-use super::subject;
+use super::order_target;
 use crate::context::{Context, Done, Outcome};
-use crate::etcd::standalone::environment::{self, Start};
+use crate::etcd::standalone::environment::{self, StartMode};
 use crate::etcd::standalone::{certificates, data, health, ownership, unit};
 use crate::state::markers;
 use quorate_proto::v1::{MemberAddress, Problem, StartMember};
 
 pub async fn run(context: &Context, order: &StartMember) -> Done {
-    let (cluster, node, address) = subject(context)?;
+    let (cluster, node, address) = order_target(context)?;
     ownership::require(context)?;
     certificates::required(&context.paths, cluster)?;
     let own_url = environment::peer_url(address);
     check_members(&order.initial_cluster, &node.name, &own_url)?;
-    let start = Start::Join(order.member_id);
+    let start = StartMode::Join(order.member_id);
     let options = environment::render(cluster, node, address, start, &order.initial_cluster)?;
-    markers::begins_anew(&context.paths)?;
-    data::settle(context, &cluster.id, start).await?;
+    markers::clear_finished(&context.paths)?;
+    data::prepare(context, &cluster.id, start).await?;
     context.say("starting etcd as a learner");
     unit::run(&context.paths, &options).await?;
-    health::starts(context, &health::client(context)?).await?;
+    health::wait_started(context, &health::client(context)?).await?;
     Ok(Outcome::done())
 }
 

@@ -4,7 +4,7 @@
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::standalone::{ownership, quiesce, unit};
 use crate::host::service;
-use crate::orders::membership::{Via, before_stop};
+use crate::orders::membership::{LocalMember, before_stop};
 use quorate_proto::v1::StopServing;
 
 pub async fn run(context: &Context, order: &StopServing) -> Done {
@@ -12,7 +12,7 @@ pub async fn run(context: &Context, order: &StopServing) -> Done {
     context.say(format!("stopping etcd on this node: {}", order.reason));
     // A member that is not running cannot be the leader.
     if !order.for_good && service::active_state(unit::NAME).await? == "active" {
-        let via = Via::local(context)?;
+        let via = LocalMember::local(context)?;
         before_stop::require_quorum_of_others(&via).await?;
         before_stop::give_up_leadership(&via).await?;
         quiesce::stop(context).await?;

@@ -2,7 +2,7 @@
 
 use super::recover;
 use crate::etcd::restore::{self, Restorer};
-use crate::etcd::standalone::environment::{self, METRICS_PORT, Recovered, Start};
+use crate::etcd::standalone::environment::{self, METRICS_PORT, RecoveryState, StartMode};
 use crate::etcd::standalone::{certificates, data_folder, environment_file};
 use crate::etcd::testing::{ETCD, require_etcd, unique_network};
 use crate::etcd::{EtcdAccess, EtcdClient, recovery};
@@ -119,7 +119,7 @@ fn nodes<const N: usize>() -> [Node; N] {
     nodes
 }
 
-fn render(node: &Node, start: Start, initial: &[MemberAddress]) -> String {
+fn render(node: &Node, start: StartMode, initial: &[MemberAddress]) -> String {
     environment::render(&cluster(), &node.config, node.address, start, initial).unwrap()
 }
 
@@ -127,7 +127,7 @@ fn render(node: &Node, start: Start, initial: &[MemberAddress]) -> String {
 async fn a_member_joins_and_refuses_to_restart_without_its_data() {
     let [first, second] = nodes();
 
-    let options = render(&first, Start::New, &[first.member()]);
+    let options = render(&first, StartMode::New, &[first.member()]);
     let mut first_process = first.start(&options);
     first.wait_until_it_answers().await;
     let host = first.address.to_string();
@@ -136,7 +136,7 @@ async fn a_member_joins_and_refuses_to_restart_without_its_data() {
 
     // The first member also restarts with the options of an established member.
     drop(first_process);
-    first_process = first.start(&environment::settled(&options));
+    first_process = first.start(&environment::without_initial_peers(&options));
     first.wait_until_it_answers().await;
 
     let through_first = first.client();
@@ -144,7 +144,7 @@ async fn a_member_joins_and_refuses_to_restart_without_its_data() {
     let added = through_first.add_learner(&url).await.unwrap();
     let id = added.member.unwrap().id;
     let both = [first.member(), second.member()];
-    let options = render(&second, Start::Join(id), &both);
+    let options = render(&second, StartMode::Join(id), &both);
     let second_process = second.start(&options);
     second.wait_until_it_answers().await;
     let since = Instant::now();
@@ -158,7 +158,7 @@ async fn a_member_joins_and_refuses_to_restart_without_its_data() {
     // After losing its data, the member exits at once instead of rejoining without its voting history.
     drop(second_process);
     std::fs::remove_dir_all(data_folder(&second.paths())).unwrap();
-    let mut wiped = second.start(&environment::settled(&options));
+    let mut wiped = second.start(&environment::without_initial_peers(&options));
     let ended = tokio::task::spawn_blocking(move || wiped.0.wait());
     let status = tokio::time::timeout(STARTS_WITHIN, ended).await;
     assert!(!status.unwrap().unwrap().unwrap().success());
@@ -169,10 +169,15 @@ async fn a_member_joins_and_refuses_to_restart_without_its_data() {
 #[tokio::test]
 pub async fn a_survivor_forms_a_cluster_of_one_from_its_data() {
     let [first, second] = nodes();
-    let options = render(&first, Start::New, &[first.member()]);
+    let options = render(&first, StartMode::New, &[first.member()]);
     let paths = first.paths();
     let file = environment_file(&paths);
-    files::write_atomic(&file, environment::settled(&options).as_bytes(), 0o644).unwrap();
+    files::write_atomic(
+        &file,
+        environment::without_initial_peers(&options).as_bytes(),
+        0o644,
+    )
+    .unwrap();
     let text = || files::read_text(&file).unwrap();
     let refused = recover::force_new_cluster(&paths, "r1").unwrap_err();
     assert_eq!(refused.code, "etcd-data-missing");
@@ -184,7 +189,7 @@ pub async fn a_survivor_forms_a_cluster_of_one_from_its_data() {
     let added = client.add_learner(&second.member().peer_url).await.unwrap();
     let id = added.member.unwrap().id;
     let both = [first.member(), second.member()];
-    let other = second.start(&render(&second, Start::Join(id), &both));
+    let other = second.start(&render(&second, StartMode::Join(id), &both));
     second.wait_until_it_answers().await;
     let since = Instant::now();
     while client.promote(id).await.is_err() {
@@ -201,18 +206,26 @@ pub async fn a_survivor_forms_a_cluster_of_one_from_its_data() {
     let copy = paths.at("/var/lib/etcd/quorate.before-r1");
     recover::force_new_cluster(&paths, "r1").unwrap();
     assert!(copy.join("member/snap/db").exists() && data_folder(&paths).join("member").exists());
-    assert_eq!(environment::recovered(&text(), "r1"), Recovered::Forced);
+    assert_eq!(
+        environment::recovery_state(&text(), "r1"),
+        RecoveryState::Forced
+    );
     // If killed before the last step, it forces a new cluster again. That is harmless until another member joins.
     let own_url = first.member().peer_url;
     for _ in 0..2 {
         let process = first.start(&text());
         serves(&first).await;
-        recovery::alone(&first.client(), &own_url).await.unwrap();
+        recovery::ensure_sole_member(&first.client(), &own_url)
+            .await
+            .unwrap();
         drop(process);
     }
     recover::stop_forcing(&paths).unwrap();
     recover::stop_forcing(&paths).unwrap();
-    assert_eq!(environment::recovered(&text(), "r1"), Recovered::Done);
+    assert_eq!(
+        environment::recovery_state(&text(), "r1"),
+        RecoveryState::Done
+    );
     let process = first.start(&text());
     serves(&first).await;
     let members = first.client().member_list(false).await.unwrap();
@@ -225,9 +238,14 @@ pub async fn a_survivor_forms_a_cluster_of_one_from_its_data() {
 async fn a_member_is_restored_from_a_snapshot() {
     let [node] = nodes();
     let paths = node.paths();
-    let options = render(&node, Start::New, &[node.member()]);
+    let options = render(&node, StartMode::New, &[node.member()]);
     let file = environment_file(&paths);
-    files::write_atomic(&file, environment::settled(&options).as_bytes(), 0o644).unwrap();
+    files::write_atomic(
+        &file,
+        environment::without_initial_peers(&options).as_bytes(),
+        0o644,
+    )
+    .unwrap();
     let text = || files::read_text(&file).unwrap();
 
     let process = node.start(&options);
@@ -261,19 +279,27 @@ async fn a_member_is_restored_from_a_snapshot() {
     });
     assert_eq!(refused.await.unwrap_err().code, "snapshot-not-restored");
     assert!(data_folder(&paths).join("member").exists());
-    assert_eq!(environment::recovered(&text(), "r1"), Recovered::No);
+    assert_eq!(
+        environment::recovery_state(&text(), "r1"),
+        RecoveryState::No
+    );
 
     for _ in 0..2 {
         let restoring = recover::from_snapshot(&paths, "r1", async |folder: &std::path::Path| {
             restorer.restore(&saved, &member, folder).await
         });
         restoring.await.unwrap();
-        assert_eq!(environment::recovered(&text(), "r1"), Recovered::Done);
+        assert_eq!(
+            environment::recovery_state(&text(), "r1"),
+            RecoveryState::Done
+        );
         let process = node.start(&text());
         serves(&node).await;
         let now = node.client().status().await.unwrap().header.unwrap();
         assert_ne!(now.cluster_id, before.cluster_id);
-        recovery::alone(&node.client(), &url).await.unwrap();
+        recovery::ensure_sole_member(&node.client(), &url)
+            .await
+            .unwrap();
         drop(process);
     }
     assert!(

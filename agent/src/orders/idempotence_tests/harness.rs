@@ -3,14 +3,14 @@
 use super::fake_machine::{self, Machine, below};
 use crate::context::Done;
 use crate::haproxy::socket::SOCKET;
-use crate::host::fault_injection::{self, Programs, Seen};
+use crate::host::fault_injection::{self, EffectLog, Programs};
 use crate::host::files;
 use crate::host::key_pair::first_certificate;
 use crate::kube::testing::FakeApi;
 use crate::orders;
 use crate::paths::Paths;
 use crate::state::markers;
-use crate::testing::context::{Folder, context_under};
+use crate::testing::context::{FakeArtifacts, context_under};
 use quorate_pki::pair_matches;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
@@ -158,13 +158,13 @@ impl<'a> TestEnv<'a> {
     }
 
     /// `killed_at` is the index of the effect before which the order is killed.
-    pub async fn run(&self, case: &Case, killed_at: Option<usize>) -> (Seen, RunResult) {
+    pub async fn run(&self, case: &Case, killed_at: Option<usize>) -> (EffectLog, RunResult) {
         let artifacts = self.artifacts(&case.action);
         let artifacts: Vec<(&str, &str)> = artifacts
             .iter()
             .map(|(digest, path)| (digest.as_str(), path.as_str()))
             .collect();
-        let (mut context, _) = context_under(self.paths.clone(), Folder::of(&artifacts));
+        let (mut context, _) = context_under(self.paths.clone(), FakeArtifacts::of(&artifacts));
         context.material = case.material.clone().map(Arc::new);
         context.order = Arc::new(Order {
             id: "01JD0000000000000000000001".into(),
@@ -179,7 +179,7 @@ impl<'a> TestEnv<'a> {
             machine.play(words, input)
         };
         let programs = Programs {
-            only_reads: fake_machine::only_reads,
+            is_read_only: fake_machine::only_reads,
             play: Box::new(play),
         };
         fault_injection::begin(programs, killed_at);

@@ -139,7 +139,7 @@ pub fn untaint_node() -> Case {
     case(Kubeadm, Action::UntaintNode(order), |env| {
         is_control_plane(env);
         let node = json!({
-            "metadata": {"name": NODE, "annotations": {nodes::OURS: "true"}},
+            "metadata": {"name": NODE, "annotations": {nodes::TAINT_ANNOTATION: "true"}},
             "spec": {"taints": [nodes::out_of_service()]},
         });
         env.api.put(&nodes::node_path(NODE), node);

@@ -2,10 +2,10 @@
 
 mod digests;
 
-use super::downloads::Fetches;
+use super::downloads::Downloads;
 use super::packages::origin::{PROGRAMS, program};
 use crate::context::Context;
-use crate::host::files::{self, TEMPORARY, write_config};
+use crate::host::files::{self, TEMP_PREFIX, write_config};
 use crate::host::{backups, service};
 use crate::kubeadm::kubelet;
 use crate::paths::Paths;
@@ -63,7 +63,7 @@ ExecStart=/usr/local/bin/kubelet $KUBELET_KUBECONFIG_ARGS $KUBELET_CONFIG_ARGS $
 "#;
 
 /// Returns the binary artifacts to install as plain files, leaving out those that come as packages.
-pub fn chosen<'a>(
+pub fn select<'a>(
     action: &'a Install,
     cluster: &ClusterConfig,
     packaged: impl Fn(&str) -> bool,
@@ -116,18 +116,18 @@ async fn digest(digests: &mut Digests, path: PathBuf) -> Result<Option<String>, 
     Ok(Some(digest))
 }
 
-pub async fn bring(
+pub async fn install(
     context: &Context,
     changed: &[ArtifactRef],
-    fetches: &mut Fetches,
+    fetches: &mut Downloads,
 ) -> Result<(), Problem> {
     let mut digests = Digests::load(&context.paths);
     remove_partial_copies(&context.paths.at(FOLDER))?;
     for artifact in changed {
-        let cached = fetches.take(artifact).await?;
+        let cached = fetches.wait_for(artifact).await?;
         let target = install_path(&context.paths, artifact);
         if !digests.is_installed(&target) {
-            backups::keep(context, &target)?;
+            backups::back_up(context, &target)?;
         }
         let metadata = copy(&cached, &target)?;
         digests.remember(&target, &metadata, &artifact.digest, Origin::Installed)?;
@@ -140,7 +140,7 @@ pub async fn bring(
 fn remove_partial_copies(folder: &Path) -> Result<(), Problem> {
     for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
         let name = entry.file_name();
-        if name.as_encoded_bytes().starts_with(TEMPORARY.as_bytes()) {
+        if name.as_encoded_bytes().starts_with(TEMP_PREFIX.as_bytes()) {
             files::remove(&entry.path())?;
         }
     }
@@ -154,7 +154,7 @@ fn copy(from: &Path, to: &Path) -> Result<Metadata, Problem> {
     let write = || -> io::Result<Metadata> {
         let mut source = File::open(from)?;
         let mut file = tempfile::Builder::new()
-            .prefix(TEMPORARY)
+            .prefix(TEMP_PREFIX)
             .tempfile_in(folder)?;
         io::copy(&mut source, &mut file)?;
         file.as_file()
@@ -172,14 +172,14 @@ fn copy(from: &Path, to: &Path) -> Result<Metadata, Problem> {
 
 /// Enables the kubelet's unit so that it starts at boot, but does not start it before it is configured. If `packaged`, the kubelet's
 /// package provides and enables the unit.
-pub async fn kubelet_unit(
+pub async fn ensure_kubelet_unit(
     context: &Context,
     chosen: &[&ArtifactRef],
     packaged: bool,
 ) -> Result<(), Problem> {
     let plain = chosen.iter().any(|artifact| artifact.name == "kubelet");
     let changed = match (plain, packaged) {
-        (true, _) => plain_unit(context)?,
+        (true, _) => write_plain_unit(context)?,
         (false, true) => ensure_kubeadm_drop_in(context)?,
         (false, false) => return Ok(()),
     };
@@ -194,7 +194,7 @@ pub async fn kubelet_unit(
 }
 
 /// A unit or drop-in that the administrator wrote stays as it is. Returns whether anything changed.
-fn plain_unit(context: &Context) -> Result<bool, Problem> {
+fn write_plain_unit(context: &Context) -> Result<bool, Problem> {
     let has_unit = context.paths.at(UNIT).symlink_metadata().is_ok();
     let unit = !has_unit && write_config(context, UNIT, UNIT_TEXT)?;
     let drop_in = match has_foreign_drop_in(context)? {
@@ -240,7 +240,7 @@ pub async fn enable(context: &Context, unit: &str) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::context::{Folder, context_under};
+    use crate::testing::context::{FakeArtifacts, context_under};
     use quorate_proto::v1::ArtifactKind;
     use sha2::{Digest, Sha256};
     use std::fs;
@@ -272,7 +272,7 @@ mod tests {
             ..ClusterConfig::default()
         };
         let digests = |packaged: &str| -> Vec<String> {
-            chosen(&action, &cluster, |name| name == packaged)
+            select(&action, &cluster, |name| name == packaged)
                 .iter()
                 .map(|artifact| artifact.digest.clone())
                 .collect()
@@ -288,7 +288,7 @@ mod tests {
         fs::write(&cached, "program").expect("write");
         let digest = format!("sha256:{}", hex::encode(Sha256::digest("program")));
         let path = cached.display().to_string();
-        let folder = Folder::of(&[(digest.as_str(), path.as_str())]);
+        let folder = FakeArtifacts::of(&[(digest.as_str(), path.as_str())]);
         let (context, _) = context_under(Paths::under(root.path()), folder);
         let artifact = binary("kubeadm", "", &digest);
         let chosen = [&artifact];
@@ -296,8 +296,10 @@ mod tests {
         assert_eq!(first, std::slice::from_ref(&artifact));
         let half = root.path().join("usr/local/bin/.quorate-x1y2");
         files::write_atomic(&half, b"pro", 0o600).expect("left by a kill");
-        let mut fetches = Fetches::start(&context, &first);
-        bring(&context, &first, &mut fetches).await.expect("placed");
+        let mut fetches = Downloads::start(&context, &first);
+        install(&context, &first, &mut fetches)
+            .await
+            .expect("placed");
         assert!(!half.exists());
         assert_eq!(changed(&context.paths, &chosen).await.expect("compare"), []);
         let placed = root.path().join("usr/local/bin/kubeadm");
@@ -348,7 +350,7 @@ mod tests {
                 let packaged = paths.at(PACKAGED_DROPINS[0]);
                 files::write_if_changed(&packaged, b"[Service]", 0o644).expect("written");
             }
-            let (context, _) = context_under(paths, Folder::of(&[]));
+            let (context, _) = context_under(paths, FakeArtifacts::of(&[]));
             assert_eq!(ensure_kubeadm_drop_in(&context), Ok(changes), "{name}");
             assert_eq!(fs::read_to_string(&file).ok().as_deref(), after, "{name}");
         }
@@ -363,15 +365,16 @@ mod tests {
         let cached = root.path().join("cached").display().to_string();
         for digest in ["sha256:1", "sha256:2"] {
             fs::write(&cached, digest).expect("written");
-            let (context, _) = context_under(paths.clone(), Folder::of(&[(digest, &cached)]));
+            let (context, _) =
+                context_under(paths.clone(), FakeArtifacts::of(&[(digest, &cached)]));
             let artifact = binary("kubectl", "", digest);
             let changed = changed(&paths, &[&artifact]).await.expect("compared");
-            let mut fetches = Fetches::start(&context, &changed);
-            bring(&context, &changed, &mut fetches)
+            let mut fetches = Downloads::start(&context, &changed);
+            install(&context, &changed, &mut fetches)
                 .await
                 .expect("placed");
         }
-        let kept = backups::Series::Permanent
+        let kept = backups::BackupKind::Permanent
             .list(&target)
             .expect("listed")
             .into_iter()
@@ -384,13 +387,13 @@ mod tests {
     #[test]
     fn the_administrators_unit_and_drop_in_stay() {
         let root = tempfile::tempdir().expect("folder");
-        let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
+        let (context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
         let read = |path| files::read_text(&context.paths.at(path)).expect("there");
         for path in [UNIT, UNIT_DROPIN] {
             write_config(&context, path, "[Service]\nNice=-5\n").expect("written");
         }
-        assert_eq!(plain_unit(&context), Ok(true));
-        assert_eq!(plain_unit(&context), Ok(false));
+        assert_eq!(write_plain_unit(&context), Ok(true));
+        assert_eq!(write_plain_unit(&context), Ok(false));
         assert_eq!([UNIT, UNIT_DROPIN].map(read), ["[Service]\nNice=-5\n"; 2]);
         assert_eq!(read(SECOND_DROPIN), UNIT_DROPIN_TEXT);
     }

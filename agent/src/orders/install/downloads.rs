@@ -15,14 +15,14 @@ type Download = AbortOnDropHandle<Result<PathBuf, Problem>>;
 
 /// Running downloads, by digest. Dropping this cancels them.
 #[derive(Default)]
-pub struct Fetches(BTreeMap<String, Download>);
+pub struct Downloads(BTreeMap<String, Download>);
 
-impl Fetches {
+impl Downloads {
     pub fn start<'a>(
         context: &Context,
         artifacts: impl IntoIterator<Item = &'a ArtifactRef>,
     ) -> Self {
-        let mut fetches = Fetches::default();
+        let mut fetches = Downloads::default();
         fetches.add(context, artifacts);
         fetches
     }
@@ -57,7 +57,7 @@ impl Fetches {
     }
 
     /// Waits for one of the artifacts that were started.
-    pub async fn take(&mut self, artifact: &ArtifactRef) -> Result<PathBuf, Problem> {
+    pub async fn wait_for(&mut self, artifact: &ArtifactRef) -> Result<PathBuf, Problem> {
         match self.0.remove(&artifact.digest) {
             Some(download) => download.await.map_err(stopped)?,
             None => Err(stopped("the artifact was not requested")),
@@ -79,11 +79,11 @@ fn stopped(reason: impl std::fmt::Display) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::context::{Folder, context};
+    use crate::testing::context::{FakeArtifacts, context};
 
     #[tokio::test]
     async fn each_artifact_is_fetched_once_and_failures_name_it() {
-        let (context, said) = context(Folder::of(&[("sha256:a", "/cache/a")]));
+        let (context, said) = context(FakeArtifacts::of(&[("sha256:a", "/cache/a")]));
         let good = ArtifactRef {
             digest: "sha256:a".into(),
             name: "a".into(),
@@ -95,14 +95,17 @@ mod tests {
             name: "b".into(),
             ..ArtifactRef::default()
         };
-        let mut fetches = Fetches::start(&context, [&good, &bad, &good]);
+        let mut fetches = Downloads::start(&context, [&good, &bad, &good]);
         assert_eq!(
-            fetches.take(&good).await.expect("there"),
+            fetches.wait_for(&good).await.expect("there"),
             PathBuf::from("/cache/a")
         );
-        assert_eq!(fetches.take(&bad).await.expect_err("absent").r#where, "b");
+        assert_eq!(
+            fetches.wait_for(&bad).await.expect_err("absent").r#where,
+            "b"
+        );
         assert!(
-            fetches.take(&good).await.is_err(),
+            fetches.wait_for(&good).await.is_err(),
             "an artifact can be taken only once"
         );
         assert_eq!(said.lines(), ["fetching 2 artifacts, 1 MiB"]);

@@ -3,9 +3,9 @@
 
 mod backoff;
 
-use super::downloads::Fetches;
+use super::downloads::Downloads;
 use super::packages::origin::of_kind;
-use crate::containerd::images::{Listing, listing};
+use crate::containerd::images::{ImageDigests, list};
 use crate::containerd::{CONTROL_PLANE, ctr, host_config};
 use crate::context::Context;
 use crate::host::files;
@@ -57,11 +57,7 @@ pub fn for_role(artifacts: &[ArtifactRef], member: bool) -> Vec<&ArtifactRef> {
 
 /// The archives that have to be imported.
 pub async fn needed(paths: &Paths, archives: &[&ArtifactRef]) -> Vec<ArtifactRef> {
-    outdated(
-        archives,
-        &imports(paths),
-        &listing().await.unwrap_or_default(),
-    )
+    outdated(archives, &imports(paths), &list().await.unwrap_or_default())
 }
 
 /// Maps each tag to the digest of the archive that should provide it.
@@ -73,7 +69,11 @@ fn sources<'a>(archives: &[&'a ArtifactRef]) -> BTreeMap<&'a String, &'a String>
     archives.iter().flat_map(tags).collect()
 }
 
-fn outdated(archives: &[&ArtifactRef], imports: &Imports, listed: &Listing) -> Vec<ArtifactRef> {
+fn outdated(
+    archives: &[&ArtifactRef],
+    imports: &Imports,
+    listed: &ImageDigests,
+) -> Vec<ArtifactRef> {
     let sources = sources(archives);
     let mut needed: Vec<ArtifactRef> = Vec::new();
     for archive in archives {
@@ -93,9 +93,9 @@ fn outdated(archives: &[&ArtifactRef], imports: &Imports, listed: &Listing) -> V
 }
 
 /// The imported tags that containerd no longer has, or has with other content. `None` if nothing was imported or containerd is down.
-pub async fn lost(paths: &Paths) -> Option<Vec<String>> {
+pub async fn missing_tags(paths: &Paths) -> Option<Vec<String>> {
     let mut imports = Some(imports(paths)).filter(|it| !it.is_empty())?;
-    let listed = listing().await.ok()?;
+    let listed = list().await.ok()?;
     imports.retain(|tag, imported| listed.get(tag) != Some(&imported.digest));
     Some(imports.into_keys().collect())
 }
@@ -112,17 +112,17 @@ fn base_name(image: &str) -> &str {
 }
 
 /// Imports what is outdated, pins it, and records it last, so that an interrupted run is repeated.
-pub async fn bring(
+pub async fn ensure_imported(
     context: &Context,
     archives: &[&ArtifactRef],
-    fetches: &mut Fetches,
+    fetches: &mut Downloads,
 ) -> Result<(), Problem> {
     let paths = &context.paths;
-    let (recorded, before) = (imports(paths), listing().await?);
+    let (recorded, before) = (imports(paths), list().await?);
     let needed = outdated(archives, &recorded, &before);
     fetches.add(context, &needed);
     import_all(context, &needed, fetches).await?;
-    let after = listing().await?;
+    let after = list().await?;
     let (mut imports, mut replaced) = (Imports::new(), Vec::new());
     for (tag, archive) in sources(archives) {
         let digest = after.get(tag).ok_or_else(|| absent(tag))?.clone();
@@ -151,13 +151,13 @@ pub async fn bring(
 async fn import_all(
     context: &Context,
     needed: &[ArtifactRef],
-    fetches: &mut Fetches,
+    fetches: &mut Downloads,
 ) -> Result<(), Problem> {
     let snapshotter = host_config::current(&context.paths).snapshotter();
     let mut running = JoinSet::new();
     let mut tags = BTreeSet::new();
     for archive in needed {
-        let path = fetches.take(archive).await?;
+        let path = fetches.wait_for(archive).await?;
         let overlaps = archive.images.iter().any(|tag| tags.contains(tag));
         wait(
             context,
@@ -198,7 +198,7 @@ async fn import(
             .because("the archive is not an OCI or Docker archive for this machine's architecture, or the disk is full")
             .next("check the archive with `ctr images import` on a machine with containerd and add it again")
     };
-    let _copies = Copies(&path);
+    let _copies = TempFiles(&path);
     let plain = decompressed(&path).await.map_err(failed)?;
     ctr(&["images", "import"])
         .args(snapshotter.map(|name| format!("--snapshotter={name}")))
@@ -211,9 +211,9 @@ async fn import(
 }
 
 /// Removes what [`decompressed`] creates beside an archive, also when the import fails or is cancelled.
-struct Copies<'a>(&'a Path);
+struct TempFiles<'a>(&'a Path);
 
-impl Drop for Copies<'_> {
+impl Drop for TempFiles<'_> {
     fn drop(&mut self) {
         for suffix in ["plain", "plain.gz"] {
             let _ = std::fs::remove_file(format!("{}.{suffix}", self.0.display()));

@@ -9,14 +9,14 @@ pub mod installed;
 pub mod origin;
 pub mod required;
 
-use super::downloads::Fetches;
+use super::downloads::Downloads;
 use crate::context::Context;
 use crate::host::files;
 use crate::host::tool::Tool;
 use apt::Request;
 use dependencies::{Closure, Control, closure, parse_control};
 use installed::Installed;
-use origin::{Offer, Way, candidates, way};
+use origin::{Available, Origin, candidates, choose_origin};
 use quorate_proto::v1::{ArtifactRef, ClusterConfig, Install, Problem};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -24,36 +24,40 @@ use std::path::{Path, PathBuf};
 /// The source of each package that an order requires.
 #[derive(Debug)]
 pub struct Plan {
-    pub ways: BTreeMap<String, Way>,
+    pub origins: BTreeMap<String, Origin>,
     /// The .deb files to choose from; empty when none of the wanted packages needs one.
     pub files: Vec<ArtifactRef>,
 }
 
 /// Fails before anything is changed if a package has no source, and lists all such packages.
-pub fn plan(names: &[String], cluster: &ClusterConfig, offer: &Offer<'_>) -> Result<Plan, Problem> {
-    let ways: BTreeMap<String, Way> = names
+pub fn plan(
+    names: &[String],
+    cluster: &ClusterConfig,
+    offer: &Available<'_>,
+) -> Result<Plan, Problem> {
+    let ways: BTreeMap<String, Origin> = names
         .iter()
-        .map(|name| (name.clone(), way(name, cluster, offer)))
+        .map(|name| (name.clone(), choose_origin(name, cluster, offer)))
         .collect();
     let missing: Vec<&Problem> = ways.values().filter_map(as_missing).collect();
     if let Some(problem) = merge_problems(&missing) {
         return Err(problem);
     }
-    let any = ways.values().any(|way| matches!(way, Way::Artifact(_)));
+    let any = ways.values().any(|way| matches!(way, Origin::Artifact(_)));
     let files = match any {
         true => candidates(offer.artifacts, cluster, offer.installed),
         false => Vec::new(),
     };
     Ok(Plan {
-        ways,
+        origins: ways,
         files: files.into_iter().cloned().collect(),
     })
 }
 
-fn as_missing(way: &Way) -> Option<&Problem> {
+fn as_missing(way: &Origin) -> Option<&Problem> {
     match way {
-        Way::Missing(problem) => Some(problem),
-        Way::Present | Way::Artifact(_) | Way::Binary | Way::Source(_) => None,
+        Origin::Missing(problem) => Some(problem),
+        Origin::Present | Origin::Artifact(_) | Origin::Binary | Origin::Source(_) => None,
     }
 }
 
@@ -81,44 +85,52 @@ fn merge_problems(problems: &[&Problem]) -> Option<Problem> {
 
 impl Plan {
     pub fn comes_as_package(&self, name: &str) -> bool {
-        match self.ways.get(name) {
-            Some(Way::Present | Way::Artifact(_) | Way::Source(_)) => true,
-            Some(Way::Binary | Way::Missing(_)) | None => false,
+        match self.origins.get(name) {
+            Some(Origin::Present | Origin::Artifact(_) | Origin::Source(_)) => true,
+            Some(Origin::Binary | Origin::Missing(_)) | None => false,
         }
     }
 
     /// The packages of the chosen artifacts, which may only provide the wanted names.
     fn wanted_files(&self) -> Vec<String> {
         let is_chosen = |file: &&ArtifactRef| {
-            let way = Way::Artifact(file.digest.clone());
-            self.ways.values().any(|it| *it == way)
+            let way = Origin::Artifact(file.digest.clone());
+            self.origins.values().any(|it| *it == way)
         };
         let chosen = self.files.iter().filter(is_chosen);
         chosen.map(|file| file.package.clone()).collect()
     }
 
     fn names(&self) -> Vec<String> {
-        self.ways.values().filter_map(as_source).cloned().collect()
+        self.origins
+            .values()
+            .filter_map(as_source)
+            .cloned()
+            .collect()
     }
 }
 
-fn as_source(way: &Way) -> Option<&String> {
+fn as_source(way: &Origin) -> Option<&String> {
     match way {
-        Way::Source(name) => Some(name),
-        Way::Present | Way::Artifact(_) | Way::Binary | Way::Missing(_) => None,
+        Origin::Source(name) => Some(name),
+        Origin::Present | Origin::Artifact(_) | Origin::Binary | Origin::Missing(_) => None,
     }
 }
 
 /// Installs the planned packages. Does nothing if all are present.
-pub async fn bring(
+pub async fn ensure_installed(
     context: &Context,
     action: &Install,
     plan: &Plan,
     installed: &Installed,
-    fetches: &mut Fetches,
+    fetches: &mut Downloads,
 ) -> Result<(), Problem> {
-    let named = match action.apt.as_ref().filter(|apt| apt_source::is_named(apt)) {
-        Some(apt) => apt_source::place(context, apt)?,
+    let named = match action
+        .apt
+        .as_ref()
+        .filter(|apt| apt_source::is_specified(apt))
+    {
+        Some(apt) => apt_source::configure(context, apt)?,
         None => false,
     };
     dpkg_repair::repair(context, &installed.broken).await?;
@@ -131,7 +143,7 @@ pub async fn bring(
         let closure = closure(&wanted, &controls, installed);
         let request = request(action, &debs, &closure, names, installed);
         if etcd_guard::needed(&request.packages) {
-            etcd_guard::place(&context.paths).await?;
+            etcd_guard::install(&context.paths).await?;
         }
         context.say(format!("installing {}", request.packages.join(", ")));
         let done = match action.apt {
@@ -169,10 +181,10 @@ fn explain(problem: Problem, closure: &Closure, apt: bool) -> Problem {
     if !problem.next.is_empty() {
         return problem; // A package source error has its own next step.
     }
-    if closure.lacking.is_empty() || apt {
+    if closure.missing.is_empty() || apt {
         return problem.next("fix the error that apt-get reports; it is safe to retry");
     }
-    let lacking: Vec<&str> = closure.lacking.iter().map(String::as_str).collect();
+    let lacking: Vec<&str> = closure.missing.iter().map(String::as_str).collect();
     let lacking = lacking.join(", ");
     problem
         .because(format!(
@@ -186,11 +198,14 @@ fn explain(problem: Problem, closure: &Closure, apt: bool) -> Problem {
 /// Verifies that every package is installed, and holds them if requested. For a virtual package, its provider is held.
 async fn hold(context: &Context, action: &Install, plan: &Plan) -> Result<(), Problem> {
     let now = Installed::read().await?;
-    let packaged = plan.ways.keys().filter(|name| plan.comes_as_package(name));
+    let packaged = plan
+        .origins
+        .keys()
+        .filter(|name| plan.comes_as_package(name));
     let packaged: Vec<&str> = packaged.map(String::as_str).collect();
     let absent: Vec<&str> = packaged
         .iter()
-        .filter(|name| now.answers_to(name).is_none())
+        .filter(|name| now.provided_version(name).is_none())
         .copied()
         .collect();
     if !absent.is_empty() {
@@ -238,11 +253,11 @@ impl StagingDir {
     async fn fill(
         &self,
         artifacts: &[ArtifactRef],
-        fetches: &mut Fetches,
+        fetches: &mut Downloads,
     ) -> Result<Vec<Deb>, Problem> {
         let mut debs = Vec::new();
         for (number, artifact) in artifacts.iter().enumerate() {
-            let cached = fetches.take(artifact).await?;
+            let cached = fetches.wait_for(artifact).await?;
             let path = self.0.join(format!("{number}.deb"));
             link(&cached, &path)?;
             let control = read_control(&path).await.map_err(|problem| {

@@ -30,8 +30,8 @@ pub async fn prepare_host(paths: Paths) -> Result<(), Problem> {
     };
     // A module that cannot be loaded must not keep the sysctls from being set. `quorate check` reports it.
     let kernel = kernel::prepare(&context, &["all".to_owned()]).await;
-    match !swap::stays_off(&context.paths) && refuses_swap(&context.paths) {
-        true => kernel.and(swap::off(&context).await),
+    match !swap::is_disabled(&context.paths) && refuses_swap(&context.paths) {
+        true => kernel.and(swap::disable(&context).await),
         false => kernel,
     }
 }

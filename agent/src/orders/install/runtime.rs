@@ -3,11 +3,11 @@
 pub mod sandbox_image;
 
 use crate::containerd::config::{
-    CNI_ADDONS, CNI_DEBIAN, Generation, HostConfig, Settings, is_generated, render,
+    CNI_ADDONS_DIR, CNI_DEBIAN_DIR, Generation, HostConfig, Settings, is_generated, render,
 };
 use crate::containerd::{CONFIG, UNIT};
 use crate::context::Context;
-use crate::host::backups::{self, Series};
+use crate::host::backups::{self, BackupKind};
 use crate::host::tool::{Output, Tool};
 use crate::host::{files, service};
 use quorate_proto::v1::{ContainerdConfig, Problem};
@@ -70,7 +70,7 @@ async fn roll_back(
         return problem;
     };
     let back = async {
-        Series::Permanent.put_back(&context.paths.at(CONFIG), &text, mode)?;
+        BackupKind::Permanent.restore(&context.paths.at(CONFIG), &text, mode)?;
         restart().await?;
         files::remove(&context.paths.at(DRAFT))
     };
@@ -115,7 +115,7 @@ async fn write(context: &Context, text: &str, mode: u32) -> Result<Option<Vec<u8
         return Err(problem);
     }
     if file.is_symlink() || current.as_deref().is_some_and(|text| !is_generated(text)) {
-        backups::keep(context, &file)?;
+        backups::back_up(context, &file)?;
     }
     files::write_atomic(&file, text.as_bytes(), mode)?;
     context.say(format!("wrote {CONFIG}"));
@@ -143,7 +143,7 @@ fn last_lines(output: &Output) -> String {
 /// Add-ons install their plugins in /opt/cni/bin. If containerd supports only one directory, Debian's plugins are copied there.
 /// Symlinks would not work, because add-ons see that directory from inside a container.
 fn cni_plugins(context: &Context, generation: Generation) -> Result<(), Problem> {
-    let from = context.paths.at(CNI_DEBIAN);
+    let from = context.paths.at(CNI_DEBIAN_DIR);
     if generation
         == (Generation::Two {
             many_cni_folders: true,
@@ -154,7 +154,7 @@ fn cni_plugins(context: &Context, generation: Generation) -> Result<(), Problem>
     let Ok(entries) = std::fs::read_dir(&from) else {
         return Ok(());
     };
-    let to = context.paths.at(CNI_ADDONS);
+    let to = context.paths.at(CNI_ADDONS_DIR);
     let mut copied = 0;
     for entry in entries.flatten() {
         let target = to.join(entry.file_name());
@@ -165,7 +165,7 @@ fn cni_plugins(context: &Context, generation: Generation) -> Result<(), Problem>
         copied += 1;
     }
     if copied > 0 {
-        context.say(format!("copied {copied} CNI plugins to {CNI_ADDONS}"));
+        context.say(format!("copied {copied} CNI plugins to {CNI_ADDONS_DIR}"));
     }
     Ok(())
 }
@@ -230,7 +230,7 @@ fn crictl(context: &Context) -> Result<(), Problem> {
 mod tests {
     use super::*;
     use crate::paths::Paths;
-    use crate::testing::context::{Folder, context_under};
+    use crate::testing::context::{FakeArtifacts, context_under};
 
     #[test]
     fn parses_the_state_of_the_cri_plugin() {
@@ -263,7 +263,7 @@ mod tests {
             std::fs::create_dir_all(folder).expect("folder");
             std::fs::write(folder.join(name), text).expect("write");
         }
-        let (context, said) = context_under(Paths::under(root.path()), Folder::of(&[]));
+        let (context, said) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
         cni_plugins(&context, Generation::One).expect("first");
         cni_plugins(&context, Generation::One).expect("second");
         assert_eq!(said.lines(), ["copied 1 CNI plugins to /opt/cni/bin"]);
@@ -277,7 +277,7 @@ mod tests {
     #[test]
     fn the_hosts_crictl_configuration_stays() {
         let root = tempfile::tempdir().expect("folder");
-        let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
+        let (context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
         let file = context.paths.at(CRICTL);
         files::write_atomic(&context.paths.at("/usr/bin/crictl"), b"", 0o755).expect("written");
         crictl(&context).expect("first");

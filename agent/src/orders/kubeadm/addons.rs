@@ -15,7 +15,7 @@ use crate::kubeadm::{crash_loop, ownership};
 use crate::state::markers;
 use quorate_proto::problem::{MANIFESTS_REFUSED, WARNING};
 use quorate_proto::v1::{ApplyManifests, Manifest, Problem};
-use rollouts::{Failures, Seen};
+use rollouts::{Failures, WorkloadStatus};
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
@@ -29,7 +29,7 @@ const ROUTING_GRACE: Duration = Duration::from_secs(20);
 /// How long the cluster DNS may fail continuously while its pods run and nothing else is starting.
 const DNS_GRACE: Duration = Duration::from_secs(120);
 /// kubectl errors that go away once another add-on has started.
-const NOT_YET: [&str; 5] = [
+const TRANSIENT_ERRORS: [&str; 5] = [
     "no matches for kind",
     "ensure CRDs are installed",
     "failed calling webhook",
@@ -68,7 +68,7 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
     let (files, addons) = parse(&action.manifests)?;
     let mut api = Api::new(&context.paths)?;
     workload::record_addons(&mut api, &addons).await?;
-    let mut wait = Wait {
+    let mut wait = AddonWaiter {
         context,
         api,
         expected_nodes: action.nodes as usize,
@@ -80,16 +80,16 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
         addons,
         failures: Failures::default(),
         rolled_out: None,
-        pod_answers: None,
-        dns_fails: None,
+        pod_responds_since: None,
+        dns_failing_since: None,
     };
     let mut deferred = apply(context, &files).await?;
-    let seen = rollouts::look(&mut wait.api, &wait.workloads).await?;
+    let seen = rollouts::read_workloads(&mut wait.api, &wait.workloads).await?;
     rollouts::replace_failing(&mut wait.api, &seen).await?;
     let mut said = String::new();
     loop {
         let began = Instant::now();
-        let waiting_for = match wait.look(deferred.is_some()).await {
+        let waiting_for = match wait.poll(deferred.is_some()).await {
             Ok(waiting_for) => waiting_for,
             Err(problem) if problem.is_permanent() => return Err(problem),
             // The API server may be busy while other control planes join.
@@ -141,7 +141,7 @@ fn parse(manifests: &[Manifest]) -> Result<(Vec<&Manifest>, Vec<Workload>), Prob
             });
         let objects: Vec<&Value> = objects.filter(|it| !it.is_null()).collect();
         files.extend((!objects.is_empty()).then_some(manifest));
-        workloads.extend(objects.into_iter().filter_map(Workload::defined_by));
+        workloads.extend(objects.into_iter().filter_map(Workload::from_object));
     }
     Ok((files, workloads))
 }
@@ -179,7 +179,7 @@ async fn apply<'a>(context: &Context, files: &'a [&'a Manifest]) -> Result<Defer
             .map(crate::host::logs::redact)
             .collect();
         let mentions = |signs: &[&str]| signs.iter().any(|sign| output.stderr.contains(sign));
-        let (not_yet, unavailable) = (mentions(&NOT_YET), mentions(&UNAVAILABLE));
+        let (not_yet, unavailable) = (mentions(&TRANSIENT_ERRORS), mentions(&UNAVAILABLE));
         let code = if unavailable && !not_yet {
             "api-unavailable"
         } else {
@@ -196,7 +196,7 @@ async fn apply<'a>(context: &Context, files: &'a [&'a Manifest]) -> Result<Defer
     Ok(deferred)
 }
 
-struct Wait<'a> {
+struct AddonWaiter<'a> {
     context: &'a Context,
     api: Api,
     expected_nodes: usize,
@@ -207,22 +207,22 @@ struct Wait<'a> {
     /// When the add-ons' workloads finished rolling out.
     rolled_out: Option<Instant>,
     /// When a DNS pod started to answer on its pod IP but not on the Service IP.
-    pod_answers: Option<Instant>,
+    pod_responds_since: Option<Instant>,
     /// When DNS started to fail continuously with nothing left to start.
-    dns_fails: Option<Instant>,
+    dns_failing_since: Option<Instant>,
 }
 
-impl Wait<'_> {
+impl AddonWaiter<'_> {
     fn grace_is_over(&self) -> bool {
         self.rolled_out
             .is_some_and(|it| it.elapsed() >= OPERATOR_GRACE)
     }
 
     /// Returns what is still pending. A permanent error ends the wait.
-    async fn look(&mut self, applying: bool) -> Result<Option<Problem>, Problem> {
+    async fn poll(&mut self, applying: bool) -> Result<Option<Problem>, Problem> {
         // A poll that ends early, as with an overloaded API server, restarts the grace period.
-        let dns_fails = self.dns_fails.take();
-        let seen = rollouts::look(&mut self.api, &self.workloads).await?;
+        let dns_fails = self.dns_failing_since.take();
+        let seen = rollouts::read_workloads(&mut self.api, &self.workloads).await?;
         let nodes = self
             .api
             .get(&cached("/api/v1/nodes"))
@@ -259,7 +259,7 @@ impl Wait<'_> {
                 return Ok(self.finish(format!("the cluster DNS at {sentence}")));
             }
             Resolution::PodOnly(problem) => {
-                let since = self.pod_answers.get_or_insert_with(Instant::now);
+                let since = self.pod_responds_since.get_or_insert_with(Instant::now);
                 return Ok(match since.elapsed() < ROUTING_GRACE {
                     true => Some(problem),
                     // Some replacements of kube-proxy route Service addresses for pods only.
@@ -273,7 +273,7 @@ impl Wait<'_> {
             if since.elapsed() >= DNS_GRACE {
                 return Err(self.with_dns_log(&seen, problem).await);
             }
-            self.dns_fails = Some(since);
+            self.dns_failing_since = Some(since);
         }
         match lacks_network(items(&nodes)) {
             true => self.network().await,
@@ -285,7 +285,7 @@ impl Wait<'_> {
     }
 
     /// Adds the last lines of a CoreDNS pod that runs but is not ready. They say what it waits for.
-    async fn with_dns_log(&mut self, seen: &Seen, mut problem: Problem) -> Problem {
+    async fn with_dns_log(&mut self, seen: &WorkloadStatus, mut problem: Problem) -> Problem {
         let pods = coredns_pods(seen).unwrap_or_default();
         let unready = State::Running { ready: false };
         if let Some(pod) = pods.iter().find(|it| it.state == unready) {
@@ -335,7 +335,7 @@ impl Wait<'_> {
     /// Waits for CoreDNS, unless no node of the cluster file accepts its pods.
     async fn dns_pods(
         &mut self,
-        seen: &Seen,
+        seen: &WorkloadStatus,
         nodes: &[Value],
         nodes_missing: bool,
         unresolved: Problem,
@@ -351,8 +351,10 @@ impl Wait<'_> {
             .pods
             .iter()
             .all(|it| matches!(it.state, State::Unschedulable(_)));
-        let no_node =
-            unscheduled && !nodes_missing && !nodes.is_empty() && nodes.iter().all(repels_coredns);
+        let no_node = unscheduled
+            && !nodes_missing
+            && !nodes.is_empty()
+            && nodes.iter().all(excludes_coredns);
         Ok(match no_node {
             true => self.finish(format!(
                 "{WARNING}every node has a taint that CoreDNS does not tolerate: {problem}"
@@ -363,13 +365,13 @@ impl Wait<'_> {
 }
 
 /// `None` if the cluster has no CoreDNS.
-fn coredns_pods(seen: &Seen) -> Option<&[Pod]> {
+fn coredns_pods(seen: &WorkloadStatus) -> Option<&[Pod]> {
     let (_, rollout) = seen.iter().find(|(it, _)| *it == Workload::coredns())?;
     Some(&rollout.pods)
 }
 
 /// Whether CoreDNS runs, and neither a pod nor the network of a node is still being set up.
-fn dns_has_started(seen: &Seen, nodes: &[Value]) -> bool {
+fn dns_has_started(seen: &WorkloadStatus, nodes: &[Value]) -> bool {
     let runs = |pod: &Pod| matches!(pod.state, State::Ready | State::Running { .. });
     let mut pods = seen.iter().flat_map(|(_, rollout)| &rollout.pods);
     coredns_pods(seen).is_none_or(|it| it.iter().any(runs))
@@ -402,7 +404,7 @@ fn network_plugin(pod: &Value) -> Option<Workload> {
 }
 
 /// Whether a node has a taint that keeps CoreDNS off it, and that does not go away by itself.
-fn repels_coredns(node: &Value) -> bool {
+fn excludes_coredns(node: &Value) -> bool {
     let harmless = [
         "node.kubernetes.io/not-ready",
         "node.kubernetes.io/network-unavailable",

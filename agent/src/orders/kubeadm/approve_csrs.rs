@@ -34,7 +34,7 @@ pub async fn run(context: &Context, order: &ApproveServing) -> Done {
         let Some(config) = config else { continue };
         let object = api.get(&node_path(&config.name)).await?.unwrap_or_default();
         let name = request["metadata"]["name"].as_str().unwrap_or_default();
-        let foreign = foreign(context.cluster()?, order, config);
+        let foreign = reserved_names(context.cluster()?, order, config);
         match validate(request, config, &object, &foreign) {
             Err(reasons) => {
                 let finding = format!("KubeletServing-{}", config.name);
@@ -77,23 +77,23 @@ fn validate(
         .ok_or_else(|| vec!["it cannot be decoded".to_owned()])?;
     let asked = inspect_request(&asked).map_err(|error| vec![error.to_string()])?;
     let subject = format!("system:node:{}", config.name);
-    if asked.common_name != subject || asked.organization != [GROUP] || asked.further_subject > 0 {
+    if asked.common_name != subject || asked.organization != [GROUP] || asked.other_attributes > 0 {
         wrong.push(format!("its subject is not CN={subject}, O={GROUP}"));
     }
-    let allowed = allowed(config, object);
+    let allowed = allowed_names(config, object);
     for name in &asked.names {
         if !allowed.contains(name) || foreign.contains(name) {
             wrong.push(format!("{name} is not a name or address of this node"));
         }
     }
-    if asked.names.is_empty() || asked.further_names > 0 {
+    if asked.names.is_empty() || asked.other_names > 0 {
         wrong.push("it has no SANs, or a SAN that is not a DNS name or IP address".to_owned());
     }
     if wrong.is_empty() { Ok(()) } else { Err(wrong) }
 }
 
 /// The node's configured name and address, and the addresses in its Node's status.
-fn allowed(config: &NodeConfig, object: &Value) -> Vec<Name> {
+fn allowed_names(config: &NodeConfig, object: &Value) -> Vec<Name> {
     let reported = array(&object["status"]["addresses"])
         .iter()
         .filter(|it| {
@@ -110,7 +110,11 @@ fn allowed(config: &NodeConfig, object: &Value) -> Vec<Name> {
 }
 
 /// The names of the endpoint and of other nodes. They are never allowed, because a kubelet can write any address into its Node's status.
-fn foreign(cluster: &ClusterConfig, order: &ApproveServing, config: &NodeConfig) -> Vec<Name> {
+fn reserved_names(
+    cluster: &ClusterConfig,
+    order: &ApproveServing,
+    config: &NodeConfig,
+) -> Vec<Name> {
     let endpoint = cluster.endpoint.iter().map(|it| &it.host);
     let others = order.nodes.iter().filter(|it| it.name != config.name);
     let others = others.flat_map(|it| [&it.name, &it.address]);

@@ -45,7 +45,7 @@ fn remove_files(context: &Context) -> Result<Vec<String>, Problem> {
     let backups = layout.kubernetes("tmp");
     files::remove_entries(&backups, |name| name.starts_with("kubeadm-"))?;
     files::remove_if_empty(&backups);
-    files::remove(&pending_restarts::place(paths))?;
+    files::remove(&pending_restarts::record_file(paths))?;
     files::remove_tree(&paths.runtime().join("kubeadm"))?;
     Ok(networks)
 }
@@ -63,9 +63,9 @@ fn remove_control_plane(context: &Context) -> Result<(), Problem> {
     let layout = Layout::of(paths);
     // The data goes before the manifest that says where it is.
     files::remove_entries(&paths.at(&etcd_data(context)), |name| {
-        name == "member" || recover::is_copy(name)
+        name == "member" || recover::is_backup(name)
     })?;
-    if let Some(wal) = etcd_manifest::wal(&recover::manifest(paths).unwrap_or_default()) {
+    if let Some(wal) = etcd_manifest::wal_dir(&recover::manifest(paths).unwrap_or_default()) {
         files::remove_entries(&paths.at(&wal), is_wal)?;
     }
     files::remove(&layout.member_record())?;
@@ -89,7 +89,9 @@ fn is_wal(name: &str) -> bool {
 /// The data directory of etcd's static pod, or the configured one if there is no pod yet.
 fn etcd_data(context: &Context) -> String {
     let manifest = recover::manifest(&context.paths);
-    let in_use = manifest.and_then(|text| etcd_manifest::data(&text)).ok();
+    let in_use = manifest
+        .and_then(|text| etcd_manifest::data_dir(&text))
+        .ok();
     let configured = || {
         let config = Config::build(context.cluster().ok()?, context.node().ok()?).ok()?;
         Some(config.etcd_data().to_owned())
@@ -103,7 +105,7 @@ mod tests {
     use super::*;
     use crate::host::files::testing::{bind, in_mount_namespace, touch};
     use crate::paths::Paths;
-    use crate::testing::context::{Folder, context_under};
+    use crate::testing::context::{FakeArtifacts, context_under};
     use std::fs::{self, File};
     use std::time::{Duration, SystemTime};
 
@@ -153,7 +155,7 @@ mod tests {
 
     /// Resets twice, and returns those of the files that still exist.
     fn survivors<'a>(paths: &Paths, lists: &[&[&'a str]]) -> Vec<&'a str> {
-        let (context, _) = context_under(paths.clone(), Folder::of(&[]));
+        let (context, _) = context_under(paths.clone(), FakeArtifacts::of(&[]));
         for _ in 0..2 {
             remove_files(&context).unwrap();
         }
@@ -207,7 +209,7 @@ mod tests {
         create(&paths, &[&data]);
         let text = etcd_manifest::SAMPLE.replace("/var/lib/etcd", "/srv/etcd");
         files::write_atomic(&Layout::of(&paths).etcd_manifest(), text.as_bytes(), 0o600).unwrap();
-        let (context, _) = context_under(paths.clone(), Folder::of(&[]));
+        let (context, _) = context_under(paths.clone(), FakeArtifacts::of(&[]));
         remove_files(&context).unwrap();
         assert_eq!(data.map(|file| paths.at(file).exists()), [false, true]);
     }

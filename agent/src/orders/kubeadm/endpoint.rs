@@ -9,10 +9,10 @@ pub mod restart_proxy;
 mod tests;
 
 use crate::context::malformed;
-use crate::kube::endpoint::{Place, text};
+use crate::kube::endpoint::{HostPort, format_host_port};
 use quorate_proto::v1::{Endpoint, Problem};
 
-fn place(endpoint: Option<&Endpoint>) -> Result<Option<Place>, Problem> {
+fn host_port(endpoint: Option<&Endpoint>) -> Result<Option<HostPort>, Problem> {
     let Some(endpoint) = endpoint else {
         return Ok(None);
     };
@@ -21,11 +21,11 @@ fn place(endpoint: Option<&Endpoint>) -> Result<Option<Place>, Problem> {
     Ok(Some((endpoint.host.clone(), port)))
 }
 
-fn required(endpoint: Option<&Endpoint>) -> Result<Place, Problem> {
-    place(endpoint)?.ok_or_else(|| malformed("the order has no endpoint"))
+fn required(endpoint: Option<&Endpoint>) -> Result<HostPort, Problem> {
+    host_port(endpoint)?.ok_or_else(|| malformed("the order has no endpoint"))
 }
 
 /// The endpoint as a kubeconfig server URL.
-fn url(place: &Place) -> String {
-    format!("https://{}", text(place))
+fn url(place: &HostPort) -> String {
+    format!("https://{}", format_host_port(place))
 }

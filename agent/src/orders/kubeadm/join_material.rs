@@ -14,7 +14,7 @@ use quorate_proto::v1::{ExportJoinMaterial, JoinMaterial, Problem};
 use std::time::Duration;
 
 /// The controller manager signs within a second. A timeout is not a failure, because the joining node retries every 5 s.
-const SIGNED_WITHIN: Duration = Duration::from_secs(10);
+const SIGNING_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub async fn run(context: &Context, action: &ExportJoinMaterial) -> Done {
     ownership::require(context)?;
@@ -27,7 +27,7 @@ pub async fn run(context: &Context, action: &ExportJoinMaterial) -> Done {
         ..JoinMaterial::default()
     };
     if action.member {
-        let shared = pki::shared(&layout)?.ok_or_else(|| {
+        let shared = pki::read_shared(&layout)?.ok_or_else(|| {
             Problem::new("no-authority", "this node does not have the cluster's CAs")
                 .at(layout.pki().display().to_string())
         })?;
@@ -36,7 +36,7 @@ pub async fn run(context: &Context, action: &ExportJoinMaterial) -> Done {
             .map(|(name, bytes)| (name.clone(), bytes.to_vec()))
             .collect();
     } else {
-        material.token = mint(context, &action.for_node).await?;
+        material.token = create_token(context, &action.for_node).await?;
     }
     Ok(Outcome {
         sealed: Some(material),
@@ -45,11 +45,11 @@ pub async fn run(context: &Context, action: &ExportJoinMaterial) -> Done {
 }
 
 /// Creates a bootstrap token for the node, and revokes those of earlier attempts.
-async fn mint(context: &Context, node: &str) -> Result<String, Problem> {
+async fn create_token(context: &Context, node: &str) -> Result<String, Problem> {
     let lifetime = bootstrap_token::lifetime(&context.cluster()?.token_ttl)?;
     let mut api = Api::new(&context.paths)?;
     let list = api.get(TOKENS).await?.unwrap_or_default();
-    for name in bootstrap_token::made_for(node, &list) {
+    for name in bootstrap_token::secrets_for_node(node, &list) {
         api.delete(&format!("{SECRETS}/{name}")).await?;
     }
     let token = Token::random();
@@ -65,7 +65,7 @@ async fn mint(context: &Context, node: &str) -> Result<String, Problem> {
     let signed = until(
         context,
         "the token's signature",
-        SIGNED_WITHIN,
+        SIGNING_TIMEOUT,
         async || {
             let info = api.get(cluster_info::PATH).await?.unwrap_or_default();
             match info["data"][&key].is_string() {

@@ -10,7 +10,7 @@ use crate::kubeadm::config::Config;
 use crate::kubeadm::kubelet::{self, kubelet_target};
 use crate::kubeadm::layout::{BOOTSTRAP_KUBELET, Layout};
 use crate::kubeadm::{crash_loop, ownership, wait};
-use crate::net::http::{Answer, Call, Connection, Content};
+use crate::net::http::{Call, Connection, ContentType, Response};
 use crate::state::markers;
 use hyper::Method;
 use quorate_proto::kubeadm::CRI_SOCKET;
@@ -19,9 +19,9 @@ use serde_json::json;
 use std::time::Duration;
 
 /// Timeout of one call through the endpoint.
-const ANSWER: Duration = Duration::from_secs(10);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// After a boot, systemd starts the kubelet along with the agent, and retries every ten seconds until the container runtime is up.
-const STARTS_WITHIN: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub async fn run(context: &Context, action: &JoinWorker) -> Done {
     let layout = Layout::of(&context.paths);
@@ -62,8 +62,8 @@ async fn already_joined(context: &Context) -> Result<bool, Problem> {
     let Some(target) = kubelet_target(&layout) else {
         return Ok(false);
     };
-    if !kubelet_starts(context, async || {
-        kubelet_probe::kubelet_health(ANSWER).await
+    if !wait_for_kubelet(context, async || {
+        kubelet_probe::kubelet_health(CALL_TIMEOUT).await
     })
     .await
     {
@@ -73,12 +73,12 @@ async fn already_joined(context: &Context) -> Result<bool, Problem> {
     let patch = json!({"metadata": {"annotations": {"kubeadm.alpha.kubernetes.io/cri-socket": CRI_SOCKET}}});
     let call = Call {
         method: Method::PATCH,
-        body: Some((Content::MergePatch, patch.to_string().into())),
+        body: Some((ContentType::MergePatch, patch.to_string().into())),
         ..Call::get(&path)
     };
-    let answer = Connection::open(&target, ANSWER)
+    let answer = Connection::open(&target, CALL_TIMEOUT)
         .await?
-        .call(call, ANSWER)
+        .call(call, CALL_TIMEOUT)
         .await?;
     if !accepted(&answer)? {
         return Ok(false);
@@ -89,16 +89,16 @@ async fn already_joined(context: &Context) -> Result<bool, Problem> {
 
 /// Waits for a kubelet that already has its certificate. kubeadm refuses to join again while the Node is Ready, which lasts for most of a
 /// minute after the kubelet stops.
-async fn kubelet_starts(
+async fn wait_for_kubelet(
     context: &Context,
     health: impl AsyncFnMut() -> Result<(), Problem>,
 ) -> bool {
-    let up = wait::until(context, "the kubelet", STARTS_WITHIN, health);
+    let up = wait::until(context, "the kubelet", START_TIMEOUT, health);
     up.await.is_ok()
 }
 
 /// The join is incomplete if the Node does not exist or the cluster rejects the kubelet's credentials.
-fn accepted(answer: &Answer) -> Result<bool, Problem> {
+fn accepted(answer: &Response) -> Result<bool, Problem> {
     match answer.status {
         200..=299 => Ok(true),
         401 | 403 | 404 => Ok(false),
@@ -113,11 +113,11 @@ fn accepted(answer: &Answer) -> Result<bool, Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::context::{Folder, context};
+    use crate::testing::context::{FakeArtifacts, context};
 
     #[tokio::test]
     async fn a_kubelet_that_starts_after_the_order_is_waited_for() {
-        let (context, _) = context(Folder::of(&[]));
+        let (context, _) = context(FakeArtifacts::of(&[]));
         let mut asked = 0;
         let health = async || {
             asked += 1;
@@ -126,12 +126,12 @@ mod tests {
                 false => Ok(()),
             }
         };
-        assert!(kubelet_starts(&context, health).await);
+        assert!(wait_for_kubelet(&context, health).await);
     }
 
     #[test]
     fn recognizes_a_completed_join() {
-        let answer = |status| Answer {
+        let answer = |status| Response {
             status,
             body: bytes::Bytes::new(),
         };

@@ -6,7 +6,7 @@ use crate::context::{Context, Done, Outcome};
 use crate::kube::api::Api;
 use crate::kube::health::workload::Workload;
 use crate::kube::objects::{kube_proxy, kubeadm_config};
-use crate::kubeadm::command::{ask, phase};
+use crate::kubeadm::command::{capture_stdout, phase};
 use crate::kubeadm::config::Config;
 use crate::kubeadm::documents::{self, Kind};
 use crate::kubeadm::ownership;
@@ -47,7 +47,7 @@ async fn update_coredns(context: &Context, config: &str) -> Result<(), Problem> 
     let Some(mut deployment) = api.get(&path).await? else {
         return phase(context, &["addon", "coredns"], config).await;
     };
-    let listed = ask(context, &["config", "images", "list"], config).await?;
+    let listed = capture_stdout(context, &["config", "images", "list"], config).await?;
     let image = listed.lines().find(|it| it.contains("/coredns:"));
     let field = deployment.pointer_mut("/spec/template/spec/containers/0/image");
     let (Some(image), Some(field)) = (image, field) else {
@@ -121,7 +121,7 @@ mod tests {
     use crate::host::fault_injection::{self, Programs};
     use crate::host::tool::Output;
     use crate::kube::testing::FakeApi;
-    use crate::testing::context::{Folder, context_under};
+    use crate::testing::context::{FakeArtifacts, context_under};
 
     fn document(kind: Kind, body: &str) -> Vec<String> {
         let (api_version, kind) = (kind.api_version(), kind.name());
@@ -168,7 +168,7 @@ mod tests {
     #[tokio::test]
     async fn a_running_coredns_gets_only_a_new_image() {
         let api = FakeApi::start().await;
-        let (context, _) = context_under(api.paths.clone(), Folder::of(&[]));
+        let (context, _) = context_under(api.paths.clone(), FakeArtifacts::of(&[]));
         let spec = |image: &str| json!({"replicas": 5, "template": {"spec": {"containers": [{"image": image, "args": ["edited"]}]}}});
         let path = Workload::coredns().path();
         api.put(&path, json!({"metadata": {}, "spec": spec("old")}));
@@ -180,7 +180,7 @@ mod tests {
             ))
         };
         let programs = Programs {
-            only_reads: |_| true,
+            is_read_only: |_| true,
             play: Box::new(play),
         };
         fault_injection::begin(programs, None);

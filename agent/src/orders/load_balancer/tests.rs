@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::etcd::testing::unique_network;
-use crate::haproxy::config::{Family, intact_digest, render};
+use crate::haproxy::config::{IpFamily, intact_digest, render};
 use crate::haproxy::{CONFIG_FILE, server_state};
 use crate::observe::load_balancer::view;
 use quorate_proto::v1::{Backend, Frontend, HealthCheck, Marks};
@@ -102,7 +102,7 @@ fn require_haproxy() {
 
 #[test]
 fn renders_each_kind_of_health_check() {
-    let text = render(&full(), Family::Both).unwrap();
+    let text = render(&full(), IpFamily::Both).unwrap();
     for line in [
         "    bind :::6443 v4v6",
         "    option httpchk GET /readyz",
@@ -114,13 +114,13 @@ fn renders_each_kind_of_health_check() {
     ] {
         assert!(text.lines().any(|l| l == line), "{line} not in\n{text}");
     }
-    let v4 = render(&full(), Family::V4).unwrap();
+    let v4 = render(&full(), IpFamily::V4).unwrap();
     assert!(v4.contains("bind 0.0.0.0:6443\n") && !v4.contains("v4v6"));
 }
 
 #[test]
 fn a_manual_edit_is_detected() {
-    let text = render(&full(), Family::Both).unwrap();
+    let text = render(&full(), IpFamily::Both).unwrap();
     assert_eq!(intact_digest(&text), Some("sha256:0a"));
     assert_eq!(intact_digest(&text.replace("fall 2", "fall 9")), None);
     assert_eq!(intact_digest("global\n"), None);
@@ -150,7 +150,7 @@ fn values_cannot_inject_configuration_lines() {
     let with = |change: &dyn Fn(&mut ConfigureLoadBalancer)| {
         let mut order = full();
         change(&mut order);
-        render(&order, Family::Both)
+        render(&order, IpFamily::Both)
     };
     for hostile in HOSTILE {
         let long = "x".repeat(64);
@@ -198,12 +198,12 @@ async fn haproxy_accepts_valid_and_explains_invalid_configurations() {
     require_haproxy();
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("haproxy.cfg");
-    for family in [Family::Both, Family::V4] {
+    for family in [IpFamily::Both, IpFamily::V4] {
         check(&file, &render(&full(), family).unwrap())
             .await
             .unwrap();
     }
-    let broken = render(&full(), Family::Both).unwrap() + "    servre n9 10.0.0.9:1\n";
+    let broken = render(&full(), IpFamily::Both).unwrap() + "    servre n9 10.0.0.9:1\n";
     let problem = check(&file, &broken).await.unwrap_err();
     assert_eq!(problem.code, "load-balancer-invalid");
     assert!(problem.cause.contains("servre"), "{problem}");
@@ -249,7 +249,7 @@ async fn the_running_process_is_observed() {
         .collect();
     let mut order = order(vec![frontend("etcd", 23790, HealthCheck::Etcd, servers)]);
     order.stats_port = 0;
-    let text = render(&order, Family::V4).unwrap();
+    let text = render(&order, IpFamily::V4).unwrap();
     files::write_atomic(&paths.at(CONFIG_FILE), text.as_bytes(), 0o644).unwrap();
     let marks = Marks {
         load_balancer: order.digest.clone(),
@@ -293,11 +293,11 @@ async fn the_running_process_is_observed() {
     assert_eq!(seen.problem, None);
     assert_eq!(seen.backends[2].frontend, "etcd");
     assert!(seen.backends[2].detail.contains("L4CON"), "{seen:?}");
-    assert!(serves(&paths, &order).await);
-    assert!(socket::process(&paths).await.unwrap() > 0);
+    assert!(is_serving(&paths, &order).await);
+    assert!(socket::process_id(&paths).await.unwrap() > 0);
 
     // A draining server accepts no new connections and keeps its existing ones.
-    socket::ask(&paths, "set server etcd/n1 state drain")
+    socket::send_command(&paths, "set server etcd/n1 state drain")
         .await
         .unwrap();
     let seen = view(&paths, &marks).await.unwrap();
@@ -326,7 +326,7 @@ async fn a_new_process_loads_the_saved_server_state() {
     let mut order = order(vec![frontend("etcd", 23790, HealthCheck::Etcd, servers)]);
     order.stats_port = 0;
     let config = root.path().join("run.cfg");
-    let text = render(&order, Family::V4).unwrap();
+    let text = render(&order, IpFamily::V4).unwrap();
     let own = text.replace("bind 0.0.0.0:", &format!("bind {}:", address(9)));
     std::fs::write(&config, in_folder(&own, root.path())).unwrap();
     std::fs::create_dir_all(root.path().join("run/haproxy")).unwrap();
@@ -343,7 +343,9 @@ async fn a_new_process_loads_the_saved_server_state() {
     };
     // HAProxy's operational state and health counter for the server.
     let health = async || {
-        let known = socket::ask(&paths, "show servers state").await.ok()?;
+        let known = socket::send_command(&paths, "show servers state")
+            .await
+            .ok()?;
         let server: Vec<&str> = known.lines().nth(2)?.split(' ').collect();
         Some(format!("{} {}", server.get(5)?, server.get(12)?))
     };
@@ -355,10 +357,10 @@ async fn a_new_process_loads_the_saved_server_state() {
         }
     };
 
-    server_state::forget(&paths).unwrap();
+    server_state::clear(&paths).unwrap();
     let first = start();
     until("2 3").await;
-    server_state::keep(&paths, &order).await;
+    server_state::save(&paths, &order).await;
     let kept = std::fs::read_to_string(paths.at(haproxy::STATE_FILE)).unwrap();
     let (head, server) = kept.trim_end().rsplit_once('\n').unwrap();
     let mut server: Vec<&str> = server.split(' ').collect();

@@ -1,6 +1,6 @@
 //! Adds a member as a learner, which does not affect the quorum while it catches up.
 
-use super::{Abort, Retries, Via, describe, has_peer_url, outcome, voters, voters_differ};
+use super::{Abort, LocalMember, Retries, describe, has_peer_url, outcome, voters, voters_differ};
 use crate::context::{Context, Done};
 use crate::etcd::{EtcdRefusal, version};
 use quorate_proto::etcd::{Member, MemberAddResponse};
@@ -8,7 +8,7 @@ use quorate_proto::v1::{AddMember, MemberAddress, OrderResult, Problem};
 use std::collections::BTreeSet;
 
 pub async fn run(context: &Context, order: &AddMember) -> Done {
-    let via = Via::local(context)?;
+    let via = LocalMember::local(context)?;
     let mut tries = Retries::default();
     let ending = add(&via, order, &mut tries).await;
     Ok(outcome(ending, &tries))
@@ -19,7 +19,7 @@ pub async fn run(context: &Context, order: &AddMember) -> Done {
 pub enum Decision {
     Add,
     /// An earlier delivery of this order added it.
-    AlreadyThere(u64),
+    AlreadyAdded(u64),
     /// Its peer URL belongs to one of the expected existing voters, whose data is either lost or in use.
     AddressTaken(u64),
     /// The order was planned for different voters.
@@ -34,7 +34,7 @@ pub fn decide(members: &[Member], order: &AddMember) -> Decision {
         let counted = !member.is_learner && order.expected_voters.contains(&member.id);
         return match counted {
             true => Decision::AddressTaken(member.id),
-            false => Decision::AlreadyThere(member.id),
+            false => Decision::AlreadyAdded(member.id),
         };
     }
     let expected: BTreeSet<u64> = order.expected_voters.iter().copied().collect();
@@ -45,14 +45,14 @@ pub fn decide(members: &[Member], order: &AddMember) -> Decision {
 }
 
 pub(super) async fn add(
-    via: &Via,
+    via: &LocalMember,
     order: &AddMember,
     tries: &mut Retries,
 ) -> Result<OrderResult, Abort> {
     loop {
         let members = tries.members(via).await?;
         match decide(&members, order) {
-            Decision::AlreadyThere(id) => return Ok(added(&members, id, &order.name)),
+            Decision::AlreadyAdded(id) => return Ok(added(&members, id, &order.name)),
             Decision::AddressTaken(id) => return Err(Abort::Refused(address_taken(id, order))),
             Decision::VotersDiffer => {
                 let problem = voters_differ(&members, &order.expected_voters, &order.peer_url);
@@ -63,7 +63,7 @@ pub(super) async fn add(
         match via.client.status().await {
             Ok(status) => version::require_learners(&status.version).map_err(Abort::Failed)?,
             Err(failure) => {
-                tries.after(via, &failure).await?;
+                tries.after_failure(via, &failure).await?;
                 continue;
             }
         }
@@ -86,7 +86,7 @@ pub(super) async fn add(
                     return Err(Abort::Failed(failure.problem()));
                 }
                 Some(_) | None => {
-                    tries.after(via, &failure).await?;
+                    tries.after_failure(via, &failure).await?;
                     continue;
                 }
             },
@@ -189,9 +189,9 @@ mod tests {
             (vec![], vec![], Decision::Add),
             // etcd decides whether a second learner is allowed. Newer versions allow several.
             (with(learner(3, "")), vec![1, 2], Decision::Add),
-            (with(learner(4, "")), vec![1, 2], Decision::AlreadyThere(4)),
-            (with(learner(4, "n4")), vec![1], Decision::AlreadyThere(4)),
-            (with(voter(4)), vec![1, 2], Decision::AlreadyThere(4)),
+            (with(learner(4, "")), vec![1, 2], Decision::AlreadyAdded(4)),
+            (with(learner(4, "n4")), vec![1], Decision::AlreadyAdded(4)),
+            (with(voter(4)), vec![1, 2], Decision::AlreadyAdded(4)),
             (with(voter(4)), vec![1, 2, 4], Decision::AddressTaken(4)),
         ] {
             assert_eq!(decide(&members, &order(&expected)), decision, "{members:?}");

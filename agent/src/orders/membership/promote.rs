@@ -1,6 +1,6 @@
 //! Promotes a learner to a voter once it has caught up.
 
-use super::{Abort, Retries, Via, describe, has_peer_url, outcome};
+use super::{Abort, LocalMember, Retries, describe, has_peer_url, outcome};
 use crate::context::{Context, Done};
 use crate::etcd::EtcdRefusal;
 use quorate_proto::etcd::Member;
@@ -11,7 +11,7 @@ use std::time::Duration;
 const POLL: Duration = Duration::from_millis(100);
 
 pub async fn run(context: &Context, order: &PromoteMember) -> Done {
-    let via = Via::local(context)?;
+    let via = LocalMember::local(context)?;
     let mut tries = Retries::default();
     let ending = promote(&via, order, &mut tries).await;
     Ok(outcome(ending, &tries))
@@ -40,7 +40,7 @@ pub fn decide(members: &[Member], order: &PromoteMember) -> Decision {
 }
 
 pub(super) async fn promote(
-    via: &Via,
+    via: &LocalMember,
     order: &PromoteMember,
     tries: &mut Retries,
 ) -> Result<OrderResult, Abort> {
@@ -70,7 +70,7 @@ pub(super) async fn promote(
                 via.pause(POLL, &failure.problem()).await?;
             }
             Some(_) | None => {
-                tries.after(via, &failure).await?;
+                tries.after_failure(via, &failure).await?;
                 continue;
             }
         }

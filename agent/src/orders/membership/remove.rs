@@ -1,6 +1,6 @@
 //! Removes a member by ID and peer URL, but only if a quorum of started, healthy voters remains.
 
-use super::{Abort, Retries, Via, describe, has_peer_url, outcome};
+use super::{Abort, LocalMember, Retries, describe, has_peer_url, outcome};
 use crate::context::{Context, Done};
 use crate::etcd::{EtcdClient, EtcdRefusal};
 use quorate_proto::etcd::{Member, StatusResponse};
@@ -8,13 +8,13 @@ use quorate_proto::v1::{OrderResult, Problem, RemoveMember};
 use std::time::{Duration, Instant};
 
 /// A healthy member responds at once. A slower one does not count toward the quorum.
-const PROBE_WITHIN: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// etcd transfers leadership within an election timeout (1 s). The other second allows for a slow disk.
-const LEADER_MOVES_WITHIN: Duration = Duration::from_secs(2);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(100);
 
 pub async fn run(context: &Context, order: &RemoveMember) -> Done {
-    let via = Via::local(context)?;
+    let via = LocalMember::local(context)?;
     if order.dead || order.learner_only {
         super::close_connections(context, &order.peer_url).await;
     }
@@ -79,7 +79,7 @@ pub fn keeps_quorum(rest: usize, healthy: usize) -> bool {
 }
 
 pub(super) async fn remove(
-    via: &Via,
+    via: &LocalMember,
     order: &RemoveMember,
     tries: &mut Retries,
 ) -> Result<OrderResult, Abort> {
@@ -109,7 +109,7 @@ pub(super) async fn remove(
                 tries.rejected(via, &failure).await?;
             }
             Some(_) | None => {
-                tries.after(via, &failure).await?;
+                tries.after_failure(via, &failure).await?;
                 continue;
             }
         }
@@ -119,7 +119,7 @@ pub(super) async fn remove(
 
 /// Checks that the other voters keep a quorum without this one, and transfers leadership away from it.
 async fn prepare_removal(
-    via: &Via,
+    via: &LocalMember,
     target: &Member,
     rest: &[Member],
     dead: bool,
@@ -136,10 +136,13 @@ async fn prepare_removal(
     let cluster = header.map(|header| header.cluster_id).unwrap_or_default();
     let declared_dead = dead.then_some(target);
     let declared_dead: Vec<Member> = declared_dead.into_iter().cloned().collect();
-    if !healthy_of(via, &declared_dead, cluster).await.is_empty() {
+    if !healthy_members(via, &declared_dead, cluster)
+        .await
+        .is_empty()
+    {
         return Err(Abort::Refused(alive(target)));
     }
-    let healthy = healthy_of(via, rest, cluster).await;
+    let healthy = healthy_members(via, rest, cluster).await;
     if !keeps_quorum(rest.len(), healthy.len()) {
         return Err(Abort::Refused(would_lose_quorum(target, rest, &healthy)));
     }
@@ -150,14 +153,18 @@ async fn prepare_removal(
 }
 
 /// Returns the ID and applied index of each member that is healthy now.
-pub(super) async fn healthy_of(via: &Via, rest: &[Member], cluster: u64) -> Vec<(u64, u64)> {
+pub(super) async fn healthy_members(
+    via: &LocalMember,
+    rest: &[Member],
+    cluster: u64,
+) -> Vec<(u64, u64)> {
     let mut probes = tokio::task::JoinSet::new();
     for member in rest {
         for url in &member.client_ur_ls {
-            let Some(access) = via.access.at(url) else {
+            let Some(access) = via.access.for_url(url) else {
                 continue;
             };
-            let client = EtcdClient::new(&access, PROBE_WITHIN);
+            let client = EtcdClient::new(&access, PROBE_TIMEOUT);
             let id = member.id;
             probes.spawn(async move {
                 let status = client.status().await.ok()?;
@@ -181,21 +188,21 @@ fn is_healthy(status: &StatusResponse, id: u64, cluster: u64) -> bool {
 }
 
 /// A leadership transfer avoids an election. An unreachable leader steps down when it is removed.
-async fn move_leader(via: &Via, target: &Member, healthy: &[(u64, u64)]) {
+async fn move_leader(via: &LocalMember, target: &Member, healthy: &[(u64, u64)]) {
     let Some((heir, _)) = healthy.iter().max_by_key(|(_, applied)| *applied) else {
         return;
     };
     for url in &target.client_ur_ls {
-        let Some(access) = via.access.at(url) else {
+        let Some(access) = via.access.for_url(url) else {
             continue;
         };
-        let leader = EtcdClient::new(&access, PROBE_WITHIN);
+        let leader = EtcdClient::new(&access, PROBE_TIMEOUT);
         if let Err(failure) = leader.move_leader(*heir).await {
             tracing::warn!(member = %describe(target), "cannot transfer leadership before the removal: {}", failure.problem());
             continue;
         }
         let since = Instant::now();
-        while since.elapsed() < LEADER_MOVES_WITHIN {
+        while since.elapsed() < TRANSFER_TIMEOUT {
             match via.client.status().await {
                 Ok(status) if status.leader != 0 && status.leader != target.id => return,
                 Ok(_) | Err(_) => tokio::time::sleep(POLL).await,

@@ -25,8 +25,8 @@ pub(super) fn learner(id: u64, name: &str) -> Member {
     }
 }
 
-fn via(cluster: &TestCluster, number: u8, within: Duration) -> Via {
-    Via::new(cluster.access(number), Instant::now() + within)
+fn via(cluster: &TestCluster, number: u8, within: Duration) -> LocalMember {
+    LocalMember::new(cluster.access(number), Instant::now() + within)
 }
 
 async fn voters(cluster: &TestCluster) -> Vec<u64> {
@@ -50,13 +50,13 @@ async fn add(cluster: &TestCluster, order: &AddMember) -> Outcome {
     outcome(ending, &tries)
 }
 
-async fn promote(via: &Via, order: &PromoteMember) -> Outcome {
+async fn promote(via: &LocalMember, order: &PromoteMember) -> Outcome {
     let mut tries = Retries::default();
     let ending = promote::promote(via, order, &mut tries).await;
     outcome(ending, &tries)
 }
 
-async fn remove(via: &Via, order: &RemoveMember) -> Outcome {
+async fn remove(via: &LocalMember, order: &RemoveMember) -> Outcome {
     let mut tries = Retries::default();
     let ending = remove::remove(via, order, &mut tries).await;
     outcome(ending, &tries)
@@ -272,7 +272,7 @@ async fn quorum_is_kept() {
 
     // The first member is the leader, so leadership is transferred before the removal.
     let first = RemoveMember {
-        member_id: EtcdClient::new(&cluster.access(1), CALL_WITHIN)
+        member_id: EtcdClient::new(&cluster.access(1), CALL_TIMEOUT)
             .status()
             .await
             .unwrap()

@@ -10,10 +10,10 @@
 //!
 //! Every wait is bounded: a pause expires by itself, and after a few rounds the leader proceeds without the voters that are missing.
 
-use super::Via;
+use super::LocalMember;
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::{CLIENT_PORT, EtcdAccess, metrics};
-use crate::net::traffic_pause::{self, Gate, Hold, Service, Sign};
+use crate::net::traffic_pause::{self, Gate, Hold, PeerSignal, ServiceMode};
 use quorate_proto::etcd::Member;
 use quorate_proto::v1::{HandOver, Problem};
 use std::net::SocketAddr;
@@ -25,9 +25,9 @@ const ROUNDS: u32 = 3;
 /// The interval between calls. Half of it is left for the paused clients, which retransmit within a second and must get through.
 const ROUND_INTERVAL: Duration = Duration::from_secs(2);
 /// The orders of all voters start within some hundred milliseconds, on a busy machine within some seconds.
-const MEET_WITHIN: Duration = Duration::from_secs(5);
+const RENDEZVOUS_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a call is visible. It is shorter than a pause, so that no voter answers it twice.
-const CALLS_FOR: Duration = Duration::from_millis(500);
+const CALL_DURATION: Duration = Duration::from_millis(500);
 /// The interval for polling the other voters and etcd's metrics.
 const POLL: Duration = Duration::from_millis(10);
 /// How many consecutive reads must show no pending proposal. etcd may not yet have read a request that has arrived.
@@ -35,7 +35,7 @@ const IDLE_READS: u32 = 2;
 
 pub async fn run(context: &Context, order: &HandOver) -> Done {
     let access = EtcdAccess::required(&context.paths)?.from(traffic_pause::EXEMPT);
-    let via = Via::new(access, context.deadline);
+    let via = LocalMember::new(access, context.deadline);
     let status = via.client.status().await?;
     if status.leader != order.leader {
         context.say("another member is already the leader");
@@ -70,7 +70,7 @@ async fn follow(context: &Context, leader: &[Vec<SocketAddr>]) {
 /// Returns how long clients were paused until the leader changed, or `None` if it did not change.
 async fn answer_calls(leader: &[Vec<SocketAddr>]) -> Result<Option<Duration>, Problem> {
     let before = metrics::read().await?.leaders;
-    let gate = Gate::open(CLIENT_PORT, Service::Pauses).await?;
+    let gate = Gate::open(CLIENT_PORT, ServiceMode::Pauses).await?;
     let held = pause_in_rounds(&gate, leader, before).await;
     gate.close().await?;
     held
@@ -81,9 +81,9 @@ async fn pause_in_rounds(
     leader: &[Vec<SocketAddr>],
     before: u64,
 ) -> Result<Option<Duration>, Problem> {
-    gate.show(Sign::Ready, MEET_WITHIN).await?;
+    gate.raise(PeerSignal::Ready, RENDEZVOUS_TIMEOUT).await?;
     for _ in 0..ROUNDS {
-        if !called(leader, before).await? {
+        if !wait_for_call(leader, before).await? {
             break;
         }
         if let Some(held) = pause_once(gate, before).await? {
@@ -94,10 +94,10 @@ async fn pause_in_rounds(
 }
 
 /// Waits for the leader's call. Returns false on timeout or once the leader has changed.
-async fn called(leader: &[Vec<SocketAddr>], before: u64) -> Result<bool, Problem> {
+async fn wait_for_call(leader: &[Vec<SocketAddr>], before: u64) -> Result<bool, Problem> {
     let since = Instant::now();
-    while since.elapsed() < MEET_WITHIN {
-        if all_show(Sign::Call, leader).await {
+    while since.elapsed() < RENDEZVOUS_TIMEOUT {
+        if all_signal(PeerSignal::Call, leader).await {
             return Ok(true);
         }
         if metrics::read().await?.leaders > before {
@@ -110,22 +110,22 @@ async fn called(leader: &[Vec<SocketAddr>], before: u64) -> Result<bool, Problem
 
 async fn pause_once(gate: &Gate, before: u64) -> Result<Option<Duration>, Problem> {
     let hold = gate.hold().await?;
-    let led = leader_changes(gate, &hold, before).await;
+    let led = wait_for_new_leader(gate, &hold, before).await;
     gate.release().await?;
     Ok(led?.then(|| hold.elapsed()))
 }
 
 /// Signals when no request is in flight. Returns whether the leader changed before the pause expired.
-async fn leader_changes(gate: &Gate, hold: &Hold, before: u64) -> Result<bool, Problem> {
+async fn wait_for_new_leader(gate: &Gate, hold: &Hold, before: u64) -> Result<bool, Problem> {
     let mut idle = 0;
-    while !hold.over() {
+    while !hold.is_expired() {
         let now = metrics::read().await?;
         if now.has_leader && now.leaders > before {
             return Ok(true);
         }
         idle = if now.pending == 0 { idle + 1 } else { 0 };
-        if idle == IDLE_READS && hold.lasts() {
-            gate.show(Sign::Holds, hold.rest()).await?;
+        if idle == IDLE_READS && hold.can_start() {
+            gate.raise(PeerSignal::Holds, hold.remaining()).await?;
         }
         tokio::time::sleep(POLL).await;
     }
@@ -135,11 +135,11 @@ async fn leader_changes(gate: &Gate, hold: &Hold, before: u64) -> Result<bool, P
 /// Runs on the leader. It transfers leadership even if pausing fails, because a possibly lost write must not block a removal.
 async fn transfer(
     context: &Context,
-    via: &Via,
+    via: &LocalMember,
     heir: u64,
     others: &[Vec<SocketAddr>],
 ) -> Result<(), Problem> {
-    let gate = Gate::open(CLIENT_PORT, Service::Pauses).await;
+    let gate = Gate::open(CLIENT_PORT, ServiceMode::Pauses).await;
     let held = match &gate {
         Ok(gate) => call_until_all_hold(gate, others).await,
         Err(problem) => Err(problem.clone()),
@@ -171,7 +171,7 @@ async fn call_until_all_hold(
     };
     loop {
         let next = tokio::time::Instant::now() + ROUND_INTERVAL;
-        gate.show(Sign::Call, CALLS_FOR).await?;
+        gate.raise(PeerSignal::Call, CALL_DURATION).await?;
         let hold = gate.hold().await?;
         let all = all_hold(&hold, others).await?;
         left -= 1;
@@ -185,8 +185,8 @@ async fn call_until_all_hold(
 
 async fn all_are_ready(others: &[Vec<SocketAddr>]) -> bool {
     let since = Instant::now();
-    while !all_show(Sign::Ready, others).await {
-        if since.elapsed() >= MEET_WITHIN {
+    while !all_signal(PeerSignal::Ready, others).await {
+        if since.elapsed() >= RENDEZVOUS_TIMEOUT {
             return false;
         }
         tokio::time::sleep(POLL).await;
@@ -196,10 +196,10 @@ async fn all_are_ready(others: &[Vec<SocketAddr>]) -> bool {
 
 async fn all_hold(hold: &Hold, others: &[Vec<SocketAddr>]) -> Result<bool, Problem> {
     let mut idle = 0;
-    while hold.lasts() {
+    while hold.can_start() {
         let pending = metrics::read().await?.pending;
         idle = if pending == 0 { idle + 1 } else { 0 };
-        if idle >= IDLE_READS && all_show(Sign::Holds, others).await {
+        if idle >= IDLE_READS && all_signal(PeerSignal::Holds, others).await {
             return Ok(true);
         }
         tokio::time::sleep(POLL).await;
@@ -208,13 +208,13 @@ async fn all_hold(hold: &Hold, others: &[Vec<SocketAddr>]) -> Result<bool, Probl
 }
 
 /// Whether every member shows the signal on at least one of its addresses.
-async fn all_show(sign: Sign, members: &[Vec<SocketAddr>]) -> bool {
+async fn all_signal(sign: PeerSignal, members: &[Vec<SocketAddr>]) -> bool {
     let mut looks = JoinSet::new();
     for addresses in members {
         let addresses = addresses.clone();
         looks.spawn(async move {
             for address in addresses {
-                if sign.is_shown(address).await {
+                if sign.is_raised(address).await {
                     return true;
                 }
             }

@@ -7,7 +7,7 @@ use quorate_proto::v1::Problem;
 use std::time::{Duration, Instant};
 
 /// A member with running peers responds within seconds. The wait is short, because this member may be the first to start.
-const SHOWS_WITHIN: Duration = Duration::from_secs(15);
+const START_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(500);
 
 pub async fn stop(context: &Context) -> Result<(), Problem> {
@@ -23,7 +23,7 @@ pub async fn start(context: &Context) -> Result<(), Problem> {
     unit::start(&context.paths).await?;
     let client = health::client(context)?;
     let since = Instant::now();
-    while since.elapsed() < SHOWS_WITHIN && client.status().await.is_err() {
+    while since.elapsed() < START_TIMEOUT && client.status().await.is_err() {
         if let Some(failure) = unit::failure().await? {
             return Err(failure);
         }

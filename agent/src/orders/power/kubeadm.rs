@@ -16,7 +16,7 @@ pub async fn stop(context: &Context) -> Result<(), Problem> {
         return Ok(());
     }
     for stage in Stage::ALL {
-        containers::end(context, stage).await?;
+        containers::stop(context, stage).await?;
     }
     Ok(())
 }

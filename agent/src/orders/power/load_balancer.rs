@@ -7,7 +7,7 @@ use crate::state::markers;
 use quorate_proto::v1::Problem;
 
 pub async fn stop(context: &Context) -> Result<(), Problem> {
-    if is_ours(context)? {
+    if is_managed(context)? {
         context.say("stopping HAProxy");
         service::stop_and_disable(UNIT).await?;
     }
@@ -15,7 +15,7 @@ pub async fn stop(context: &Context) -> Result<(), Problem> {
 }
 
 pub async fn start(context: &Context) -> Result<(), Problem> {
-    if is_ours(context)? {
+    if is_managed(context)? {
         context.say("starting HAProxy");
         service::enable(UNIT).await?;
         service::reset_failed(UNIT).await?;
@@ -25,6 +25,6 @@ pub async fn start(context: &Context) -> Result<(), Problem> {
 }
 
 /// HAProxy belongs to quorate only if quorate has configured it.
-pub fn is_ours(context: &Context) -> Result<bool, Problem> {
+pub fn is_managed(context: &Context) -> Result<bool, Problem> {
     Ok(!markers::load(&context.paths)?.load_balancer.is_empty())
 }

@@ -24,10 +24,10 @@ pub fn check(action: &Preflight, arrived: SystemTime) -> Finding {
         i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
     });
     let behind = action.coordinator_unix_ms.saturating_sub(arrived);
-    judge(behind, action.clock_ahead_ms)
+    evaluate(behind, action.clock_ahead_ms)
 }
 
-fn judge(behind: i64, ahead: i64) -> Finding {
+fn evaluate(behind: i64, ahead: i64) -> Finding {
     let (offset, direction) = match behind > ahead {
         true => (behind, "behind"),
         false => (ahead, "ahead of"),
@@ -69,7 +69,7 @@ mod tests {
             (-3_600_000, 7_200_000, Fatal),
             (i64::MIN, i64::MAX, Fatal),
         ] {
-            let found = judge(behind, ahead).severity();
+            let found = evaluate(behind, ahead).severity();
             assert_eq!(found, expected, "{behind} {ahead}");
         }
     }

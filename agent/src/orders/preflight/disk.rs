@@ -22,41 +22,41 @@ const EVICTION_PERCENT: u64 = 15;
 
 /// What the disk will store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Holds {
+pub enum DiskPurpose {
     Images,
     Etcd,
 }
 
-impl Holds {
+impl DiskPurpose {
     /// Enough for the unpacked control plane images plus a copy during import, or for a database and its snapshots.
     fn minimum(self) -> u64 {
         match self {
-            Holds::Images => 2 * GIB,
-            Holds::Etcd => GIB,
+            DiskPurpose::Images => 2 * GIB,
+            DiskPurpose::Etcd => GIB,
         }
     }
 
     fn recommended(self) -> u64 {
         match self {
-            Holds::Images => 10 * GIB,
-            Holds::Etcd => 4 * GIB,
+            DiskPurpose::Images => 10 * GIB,
+            DiskPurpose::Etcd => 4 * GIB,
         }
     }
 
     fn recommended_percent(self) -> u64 {
         match self {
-            Holds::Images => EVICTION_PERCENT,
-            Holds::Etcd => 0,
+            DiskPurpose::Images => EVICTION_PERCENT,
+            DiskPurpose::Etcd => 0,
         }
     }
 
     fn consequence(self) -> String {
         let recommended = self.recommended() / GIB;
         match self {
-            Holds::Images => format!(
+            DiskPurpose::Images => format!(
                 "images and logs need {recommended} GiB; below {EVICTION_PERCENT} % the kubelet removes images and evicts pods"
             ),
-            Holds::Etcd => {
+            DiskPurpose::Etcd => {
                 format!("etcd stops on a full disk; {recommended} GiB leave time to act")
             }
         }
@@ -73,7 +73,7 @@ pub async fn check_latency(folder: PathBuf) -> Finding {
     let place = folder.display().to_string();
     let measured = tokio::task::spawn_blocking(move || measure(&folder)).await;
     match measured {
-        Ok(Ok(latency)) => judge_latency(latency, &place),
+        Ok(Ok(latency)) => evaluate_latency(latency, &place),
         Ok(Err(error)) => unmeasured(&place, error.to_string()),
         Err(error) => unmeasured(&place, error.to_string()),
     }
@@ -121,7 +121,7 @@ fn unmeasured(place: &str, reason: String) -> Finding {
     )
 }
 
-fn judge_latency(latency: Latency, place: &str) -> Finding {
+fn evaluate_latency(latency: Latency, place: &str) -> Finding {
     let milliseconds = latency.p99.as_secs_f64() * 1000.0;
     let seen = format!(
         "fdatasync takes {milliseconds:.1} ms at the 99th percentile of {} writes",
@@ -144,14 +144,14 @@ fn judge_latency(latency: Latency, place: &str) -> Finding {
     }
 }
 
-pub fn check_space(folder: PathBuf, holds: Holds) -> Finding {
+pub fn check_space(folder: PathBuf, holds: DiskPurpose) -> Finding {
     let folder = nearest_existing(folder);
     let place = folder.display().to_string();
     match statvfs(&folder) {
         Ok(stat) => {
             let free = stat.blocks_available().saturating_mul(stat.fragment_size());
             let size = stat.blocks().saturating_mul(stat.fragment_size());
-            judge_space(holds, &place, free, size)
+            evaluate_space(holds, &place, free, size)
         }
         Err(error) => warning(
             SPACE,
@@ -168,7 +168,7 @@ pub fn check_space(folder: PathBuf, holds: Holds) -> Finding {
 
 const SPACE: &str = "DiskSpace";
 
-fn judge_space(holds: Holds, place: &str, free: u64, size: u64) -> Finding {
+fn evaluate_space(holds: DiskPurpose, place: &str, free: u64, size: u64) -> Finding {
     let percent = free.saturating_mul(100).checked_div(size).unwrap_or(0);
     let tenths = free.saturating_mul(10) / GIB;
     let seen = format!(
@@ -208,7 +208,7 @@ mod tests {
                 p99: Duration::from_micros(micros),
                 writes: 100,
             };
-            let finding = judge_latency(latency, "/var/lib/etcd");
+            let finding = evaluate_latency(latency, "/var/lib/etcd");
             assert_eq!(finding.severity(), expected, "{micros}");
             let what = finding.problem.expect("problem").what;
             assert!(
@@ -243,19 +243,19 @@ mod tests {
     #[test]
     fn space_is_judged_by_amount_and_share() {
         for (holds, free, size, expected) in [
-            (Holds::Images, 50 * GIB, 100 * GIB, Good),
-            (Holds::Images, 11 * GIB, 100 * GIB, Warning),
-            (Holds::Images, 5 * GIB, 20 * GIB, Warning),
-            (Holds::Images, GIB, 20 * GIB, Fatal),
-            (Holds::Images, 0, 0, Fatal),
-            (Holds::Etcd, 5 * GIB, 100 * GIB, Good),
-            (Holds::Etcd, 3 * GIB, 100 * GIB, Warning),
-            (Holds::Etcd, GIB - 1, 2 * GIB, Fatal),
+            (DiskPurpose::Images, 50 * GIB, 100 * GIB, Good),
+            (DiskPurpose::Images, 11 * GIB, 100 * GIB, Warning),
+            (DiskPurpose::Images, 5 * GIB, 20 * GIB, Warning),
+            (DiskPurpose::Images, GIB, 20 * GIB, Fatal),
+            (DiskPurpose::Images, 0, 0, Fatal),
+            (DiskPurpose::Etcd, 5 * GIB, 100 * GIB, Good),
+            (DiskPurpose::Etcd, 3 * GIB, 100 * GIB, Warning),
+            (DiskPurpose::Etcd, GIB - 1, 2 * GIB, Fatal),
         ] {
-            let finding = judge_space(holds, "/", free, size);
+            let finding = evaluate_space(holds, "/", free, size);
             assert_eq!(finding.severity(), expected, "{holds:?} {free} of {size}");
         }
-        let shown = judge_space(Holds::Images, "/", 33 * GIB + GIB / 2, 100 * GIB);
+        let shown = evaluate_space(DiskPurpose::Images, "/", 33 * GIB + GIB / 2, 100 * GIB);
         assert_eq!(
             shown.problem.expect("problem").what,
             "33.5 GiB free at /, 33 %"

@@ -25,21 +25,21 @@ pub async fn check(
     );
     let ufw = ufw && ufw_enabled(context);
     let mut findings = vec![
-        judge_firewall("Firewalld", firewalld),
-        judge_firewall("Ufw", ufw),
+        evaluate_firewall("Firewalld", firewalld),
+        evaluate_firewall("Ufw", ufw),
     ];
     // The rules of firewalld and ufw are already reported under those names.
     if !firewalld && !ufw {
-        findings.push(packet_filter::judge(rules.as_ref()));
+        findings.push(packet_filter::evaluate(rules.as_ref()));
     }
-    if role.containers() {
+    if role.runs_containers() {
         let file = std::fs::read_to_string(context.paths.at("/etc/environment"));
         let mut variables = parse(&file.unwrap_or_default());
         let own = std::env::vars_os().filter_map(|(name, value)| {
             Some((name.into_string().ok()?, value.into_string().ok()?))
         });
         variables.extend(own);
-        findings.push(judge_proxy(&variables, &addresses(cluster, node)));
+        findings.push(evaluate_proxy(&variables, &addresses(cluster, node)));
         let resolved = active("systemd-resolved.service").await;
         findings.extend(resolver::check(&context.paths, cluster, resolved));
     }
@@ -57,7 +57,7 @@ fn ufw_enabled(context: &Context) -> bool {
     config.is_ok_and(|text| text.lines().any(|line| line.trim() == "ENABLED=yes"))
 }
 
-fn judge_firewall(name: &str, active: bool) -> Finding {
+fn evaluate_firewall(name: &str, active: bool) -> Finding {
     if !active {
         return ok(name, "not active");
     }
@@ -105,7 +105,10 @@ fn addresses(cluster: &ClusterConfig, node: &NodeConfig) -> Vec<String> {
 }
 
 /// kubeadm writes the proxy's variables into the control plane's pods, and the kubelet and kubectl read them too.
-pub(crate) fn judge_proxy(variables: &BTreeMap<String, String>, addresses: &[String]) -> Finding {
+pub(crate) fn evaluate_proxy(
+    variables: &BTreeMap<String, String>,
+    addresses: &[String],
+) -> Finding {
     const NAME: &str = "HTTPProxy";
     let value = |name: &str| {
         let lower = name.to_lowercase();
@@ -121,7 +124,7 @@ pub(crate) fn judge_proxy(variables: &BTreeMap<String, String>, addresses: &[Str
     let through: Vec<&str> = addresses
         .iter()
         .map(String::as_str)
-        .filter(|address| !excepted(address, &exceptions))
+        .filter(|address| !is_proxy_exempt(address, &exceptions))
         .collect();
     if through.is_empty() {
         return ok(
@@ -144,7 +147,7 @@ pub(crate) fn judge_proxy(variables: &BTreeMap<String, String>, addresses: &[Str
 }
 
 /// Whether an exception matches the address by name, by domain, or as a CIDR block that contains it.
-fn excepted(address: &str, exceptions: &[&str]) -> bool {
+fn is_proxy_exempt(address: &str, exceptions: &[&str]) -> bool {
     let block =
         |text: &str| cidr::parse(text).or_else(|| Some(text.parse::<IpAddr>().ok()?.into()));
     exceptions.iter().any(|exception| {
@@ -183,7 +186,7 @@ mod tests {
                 Warning,
             ),
         ] {
-            let finding = judge_proxy(&parse(environment), &addresses);
+            let finding = evaluate_proxy(&parse(environment), &addresses);
             assert_eq!(finding.severity(), expected, "{environment}");
         }
     }
@@ -191,13 +194,13 @@ mod tests {
     #[test]
     fn a_proxys_password_is_not_shown() {
         let variables = parse("https_proxy=http://user:geheim@proxy:3128\n");
-        let finding = judge_proxy(&variables, &["10.80.0.11".to_owned()]);
+        let finding = evaluate_proxy(&variables, &["10.80.0.11".to_owned()]);
         assert!(!format!("{finding:?}").contains("geheim"));
     }
 
     #[test]
     fn firewalls_only_warn() {
-        assert_eq!(judge_firewall("Firewalld", true).severity(), Warning);
-        assert_eq!(judge_firewall("Ufw", false).severity(), Good);
+        assert_eq!(evaluate_firewall("Firewalld", true).severity(), Warning);
+        assert_eq!(evaluate_firewall("Ufw", false).severity(), Good);
     }
 }

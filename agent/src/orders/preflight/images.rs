@@ -1,8 +1,8 @@
 //! Checks that each container image without an artifact is already on the node or has a reachable registry.
 
-use super::reachability::{Answer, connect};
+use super::reachability::{DialResult, connect};
 use crate::containerd::host_config;
-use crate::containerd::images::listed;
+use crate::containerd::images::list_or_empty;
 use crate::findings::{fatal, ok, warning};
 use crate::paths::Paths;
 use quorate_proto::kubeadm::is_image;
@@ -27,13 +27,13 @@ const PROXY_HINTS: [&str; 2] = ["_proxy=", "environmentfile="];
 pub async fn check(paths: &Paths, images: &[String], registries: bool) -> Finding {
     let absent = match images {
         [] => BTreeSet::new(),
-        images => absent(images, &listed().await),
+        images => absent(images, &list_or_empty().await),
     };
     let named: BTreeSet<&str> = absent.iter().map(|image| registry(image)).collect();
     let named = named.into_iter().map(str::to_owned);
     let tries: JoinSet<_> = named.map(probe_registry).collect();
     let failures: BTreeMap<_, _> = tries.join_all().await.into_iter().collect();
-    judge(&absent, &failures, |registry| {
+    evaluate(&absent, &failures, |registry| {
         registries || has_mirror_or_proxy(paths, registry)
     })
 }
@@ -42,9 +42,9 @@ pub async fn check(paths: &Paths, images: &[String], registries: bool) -> Findin
 async fn probe_registry(registry: String) -> (String, Option<String>) {
     let (host, port) = address(&registry);
     let reason = match connect(host, port).await {
-        Answer::Accepted => None,
-        Answer::Refused => Some("it refuses connections".to_owned()),
-        Answer::Silent(reason) => Some(reason),
+        DialResult::Accepted => None,
+        DialResult::Refused => Some("it refuses connections".to_owned()),
+        DialResult::NoResponse(reason) => Some(reason),
     };
     (registry, reason)
 }
@@ -81,7 +81,7 @@ fn has_mirror_or_proxy(paths: &Paths, registry: &str) -> bool {
         named.any(|name| paths.at(folder).join(name).is_dir())
     };
     let mirrored = config
-        .mirrored()
+        .mirrored_registries()
         .iter()
         .any(|it| it == registry || it == "*");
     mirrored || folders.split(':').any(describes) || has_proxy(paths)
@@ -98,7 +98,7 @@ fn has_proxy(paths: &Paths) -> bool {
 }
 
 /// `failures`: each registry and, if it is unreachable, the reason.
-fn judge(
+fn evaluate(
     absent: &BTreeSet<&str>,
     failures: &BTreeMap<String, Option<String>>,
     has_mirror_or_proxy: impl Fn(&str) -> bool,
@@ -169,7 +169,7 @@ mod tests {
             let failures = failures.map(|(registry, why)| (registry.to_owned(), why));
             let failures = BTreeMap::from(failures);
             let absent = absent.iter().copied().collect();
-            let finding = judge(&absent, &failures, |registry| registry == around);
+            let finding = evaluate(&absent, &failures, |registry| registry == around);
             assert_eq!(finding.severity(), expected, "{absent:?} {failures:?}");
             let what = finding.problem.expect("problem").what;
             assert!(named.iter().all(|image| what.contains(image)), "{what}");

@@ -2,7 +2,7 @@
 
 use super::role::Role;
 use crate::context::Context;
-use crate::findings::{fatal, of_path, ok, warning};
+use crate::findings::{fatal, ok, path_check_name, warning};
 use crate::haproxy::{self, config};
 use crate::host::{files, service};
 use crate::kubeadm::ownership::RESET_WARNING;
@@ -44,33 +44,37 @@ pub async fn check(
     documents: &Documents,
 ) -> Vec<Finding> {
     let paths = &context.paths;
-    let mut findings = vec![judge_marker(&marks.cluster_id, &cluster.id, &paths.marks())];
+    let mut findings = vec![evaluate_marker(
+        &marks.cluster_id,
+        &cluster.id,
+        &paths.marks(),
+    )];
     if role.load_balancer && marks.load_balancer.is_empty() {
         let config = files::read(&paths.at(haproxy::CONFIG_FILE)).unwrap_or_default();
         let state = service::active_state(haproxy::UNIT).await;
         let active = state.is_ok_and(|state| state == "active");
-        findings.push(judge_haproxy(&String::from_utf8_lossy(&config), active));
+        findings.push(evaluate_haproxy(&String::from_utf8_lossy(&config), active));
     }
-    if role.ours {
+    if role.managed {
         findings.push(ok("Leftovers", "this node is part of the cluster already"));
         return findings;
     }
-    for place in places(role, documents) {
-        let found = found(paths, &place);
-        findings.push(judge_leftover(&place, &found));
+    for place in candidates(role, documents) {
+        let found = conflicts(paths, &place);
+        findings.push(evaluate_leftover(&place, &found));
     }
-    if role.containers() {
-        findings.push(judge_cni(&networks(paths)));
-        findings.push(judge_sockets(&existing(paths, &SOCKETS)));
+    if role.runs_containers() {
+        findings.push(evaluate_cni(&networks(paths)));
+        findings.push(evaluate_sockets(&existing(paths, &SOCKETS)));
         let active = service::active_state("kubelet.service").await;
         let active = active.is_ok_and(|state| state == "active");
-        findings.push(judge_kubelet(active, paths.at(KUBELET_CONF).exists()));
+        findings.push(evaluate_kubelet(active, paths.at(KUBELET_CONF).exists()));
     }
     findings
 }
 
 /// `file` holds the marker. Only a reset by quorate removes it, so it must be removed by hand if that cluster no longer exists.
-fn judge_marker(mark: &str, cluster: &str, file: &Path) -> Finding {
+fn evaluate_marker(mark: &str, cluster: &str, file: &Path) -> Finding {
     const NAME: &str = "OtherCluster";
     if mark.is_empty() || mark == cluster {
         return ok(NAME, "this node is not part of another cluster");
@@ -89,11 +93,11 @@ fn judge_marker(mark: &str, cluster: &str, file: &Path) -> Finding {
     )
 }
 
-fn places(role: Role, documents: &Documents) -> Vec<Leftover> {
+fn candidates(role: Role, documents: &Documents) -> Vec<Leftover> {
     let file = |path: &str| Leftover::File(path.to_owned());
     let folder = |path: &str, names| Leftover::Folder(path.to_owned(), names);
     let mut places = Vec::new();
-    if role.containers() {
+    if role.runs_containers() {
         places.push(file(KUBELET_CONF));
         places.push(file("/etc/kubernetes/bootstrap-kubelet.conf"));
     }
@@ -108,7 +112,7 @@ fn places(role: Role, documents: &Documents) -> Vec<Leftover> {
             .map(|pod| Leftover::File(format!("/etc/kubernetes/manifests/{pod}.yaml"))),
         );
         places.push(folder(documents.etcd_data(), MEMBER));
-    } else if role.containers() {
+    } else if role.runs_containers() {
         places.push(file("/etc/kubernetes/pki/ca.crt"));
     }
     if role.member && role.distribution == Distribution::Etcd {
@@ -119,7 +123,7 @@ fn places(role: Role, documents: &Documents) -> Vec<Leftover> {
 }
 
 /// Returns the conflicting file, or the conflicting entries of the directory.
-fn found(paths: &Paths, place: &Leftover) -> Vec<String> {
+fn conflicts(paths: &Paths, place: &Leftover) -> Vec<String> {
     match place {
         Leftover::File(path) => existing(paths, &[path]),
         Leftover::Folder(path, names) => existing(&Paths::under(paths.at(path)), names),
@@ -137,16 +141,16 @@ fn networks(paths: &Paths) -> Vec<String> {
     names
 }
 
-fn judge_leftover(place: &Leftover, found: &[String]) -> Finding {
+fn evaluate_leftover(place: &Leftover, found: &[String]) -> Finding {
     let (name, path, what) = match place {
         Leftover::File(path) => (
-            of_path("FileAvailable", path),
+            path_check_name("FileAvailable", path),
             path,
             format!("{path} exists"),
         ),
         Leftover::Folder(path, _) => {
             let what = format!("{path} is not empty: {}", found.join(", "));
-            (of_path("DirAvailable", path), path, what)
+            (path_check_name("DirAvailable", path), path, what)
         }
     };
     if found.is_empty() {
@@ -162,7 +166,7 @@ fn judge_leftover(place: &Leftover, found: &[String]) -> Finding {
 }
 
 /// quorate replaces the whole file. The one from HAProxy's package has no frontends.
-fn judge_haproxy(config: &str, active: bool) -> Finding {
+fn evaluate_haproxy(config: &str, active: bool) -> Finding {
     const NAME: &str = "HAProxyConfig";
     let frontends = config.lines().filter_map(|line| {
         let mut words = line.split_whitespace();
@@ -183,7 +187,7 @@ fn judge_haproxy(config: &str, active: bool) -> Finding {
     }
 }
 
-fn judge_cni(files: &[String]) -> Finding {
+fn evaluate_cni(files: &[String]) -> Finding {
     const NAME: &str = "CNIConfig";
     if files.is_empty() {
         return ok(NAME, format!("{CNI} is empty"));
@@ -200,7 +204,7 @@ fn judge_cni(files: &[String]) -> Finding {
     )
 }
 
-fn judge_sockets(sockets: &[String]) -> Finding {
+fn evaluate_sockets(sockets: &[String]) -> Finding {
     const NAME: &str = "CRISocket";
     let sockets_text = sockets.join(", ");
     match sockets.len() {
@@ -219,7 +223,7 @@ fn judge_sockets(sockets: &[String]) -> Finding {
     }
 }
 
-fn judge_kubelet(active: bool, configured: bool) -> Finding {
+fn evaluate_kubelet(active: bool, configured: bool) -> Finding {
     const NAME: &str = "RunningKubelet";
     if !(active && configured) {
         return ok(NAME, "no kubelet of another cluster is running");
@@ -249,10 +253,10 @@ mod tests {
     use std::fs;
 
     fn names(role: Role) -> Vec<String> {
-        let places = places(role, &Documents::default());
+        let places = candidates(role, &Documents::default());
         places
             .iter()
-            .map(|place| judge_leftover(place, &[]).name)
+            .map(|place| evaluate_leftover(place, &[]).name)
             .collect()
     }
 
@@ -286,7 +290,7 @@ mod tests {
         let root = tempfile::tempdir().expect("folder");
         let paths = Paths::under(root.path());
         let place = Leftover::Folder("/var/lib/etcd".into(), MEMBER);
-        let severity = || judge_leftover(&place, &found(&paths, &place)).severity();
+        let severity = || evaluate_leftover(&place, &conflicts(&paths, &place)).severity();
         assert_eq!(severity(), Good);
         for other in ["lost+found", "default/member", "backups"] {
             fs::create_dir_all(paths.at("/var/lib/etcd").join(other)).expect("folder");
@@ -313,7 +317,7 @@ mod tests {
         let paths = Paths::under(root.path());
         let judge = || {
             let mark = markers::load(&paths).expect("marks").cluster_id;
-            judge_marker(&mark, "ours", &paths.marks())
+            evaluate_marker(&mark, "ours", &paths.marks())
         };
         markers::update(&paths, |marks| marks.cluster_id = "theirs".into()).expect("marked");
         let next = judge().problem.expect("a problem").next;
@@ -326,24 +330,28 @@ mod tests {
     }
 
     #[test]
-    fn judges_markers_runtimes_networks_and_kubelets() {
+    fn evaluates_markers_runtimes_networks_and_kubelets() {
         for (mark, expected) in [("", Good), ("ours", Good), ("theirs", Fatal)] {
-            let finding = judge_marker(mark, "ours", Path::new("marks.json"));
+            let finding = evaluate_marker(mark, "ours", Path::new("marks.json"));
             assert_eq!(finding.severity(), expected, "{mark}");
         }
         let some = |count: usize| vec!["x".to_owned(); count];
         for (count, expected) in [(0, Good), (1, Good), (2, Warning)] {
-            assert_eq!(judge_sockets(&some(count)).severity(), expected, "{count}");
+            assert_eq!(
+                evaluate_sockets(&some(count)).severity(),
+                expected,
+                "{count}"
+            );
         }
         for (count, expected) in [(0, Good), (1, Warning)] {
-            assert_eq!(judge_cni(&some(count)).severity(), expected, "{count}");
+            assert_eq!(evaluate_cni(&some(count)).severity(), expected, "{count}");
         }
         for (active, configured, expected) in [
             (false, true, Good),
             (true, false, Good),
             (true, true, Fatal),
         ] {
-            assert_eq!(judge_kubelet(active, configured).severity(), expected);
+            assert_eq!(evaluate_kubelet(active, configured).severity(), expected);
         }
     }
 
@@ -351,9 +359,9 @@ mod tests {
     fn a_haproxy_that_serves_something_else_stops_the_preflight() {
         let packaged = "global\n\tdaemon\ndefaults\n\tmode http\n# frontend old\n";
         let own = format!("{packaged}frontend shop\n\tbind :80\nlisten mail\n");
-        assert_eq!(judge_haproxy(packaged, true).severity(), Good);
-        assert_eq!(judge_haproxy(&own, false).severity(), Warning);
-        let finding = judge_haproxy(&own, true);
+        assert_eq!(evaluate_haproxy(packaged, true).severity(), Good);
+        assert_eq!(evaluate_haproxy(&own, false).severity(), Warning);
+        let finding = evaluate_haproxy(&own, true);
         assert_eq!(finding.severity(), Fatal);
         let what = finding.problem.expect("a problem").what;
         assert!(what.ends_with("shop, mail"), "{what}");

@@ -15,23 +15,23 @@ pub fn check(context: &Context, role: Role, documents: &Documents) -> Vec<Findin
     let read = |path: &str| std::fs::read_to_string(context.paths.at(path)).unwrap_or_default();
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
     let mut findings = vec![
-        judge_user(nix::unistd::geteuid().is_root()),
-        judge_os(&read("/etc/os-release")),
+        evaluate_user(nix::unistd::geteuid().is_root()),
+        evaluate_os(&read("/etc/os-release")),
     ];
     if role.control_plane() {
-        findings.push(judge_cpus(cpus));
-        findings.push(judge_memory(memory_mb(&read("/proc/meminfo"))));
+        findings.push(evaluate_cpus(cpus));
+        findings.push(evaluate_memory(memory_mb(&read("/proc/meminfo"))));
     }
-    if role.containers() {
-        findings.push(match swap::active(&context.paths) {
-            Ok(devices) => judge_swap(&devices, documents.allow_swap(), role.installed),
+    if role.runs_containers() {
+        findings.push(match swap::active_devices(&context.paths) {
+            Ok(devices) => evaluate_swap(&devices, documents.allow_swap(), role.installed),
             Err(problem) => warning("Swap", problem),
         });
     }
     findings
 }
 
-fn judge_user(root: bool) -> Finding {
+fn evaluate_user(root: bool) -> Finding {
     const NAME: &str = "IsPrivilegedUser";
     if root {
         return ok(NAME, "runs as root");
@@ -44,7 +44,7 @@ fn judge_user(root: bool) -> Finding {
     )
 }
 
-fn judge_cpus(cpus: usize) -> Finding {
+fn evaluate_cpus(cpus: usize) -> Finding {
     const NAME: &str = "NumCPU";
     if cpus >= MIN_CPUS {
         return ok(NAME, format!("{cpus} CPUs"));
@@ -67,7 +67,7 @@ fn memory_mb(meminfo: &str) -> Option<u64> {
     Some(kib / 1024)
 }
 
-fn judge_memory(megabytes: Option<u64>) -> Finding {
+fn evaluate_memory(megabytes: Option<u64>) -> Finding {
     const NAME: &str = "Mem";
     match megabytes {
         None => warning(
@@ -88,7 +88,7 @@ fn judge_memory(megabytes: Option<u64>) -> Finding {
 }
 
 /// Swap is a warning before the installation, which turns it off. Afterwards it is fatal, because something turned it on again.
-pub fn judge_swap(devices: &[String], allowed: bool, installed: bool) -> Finding {
+pub fn evaluate_swap(devices: &[String], allowed: bool, installed: bool) -> Finding {
     const NAME: &str = "Swap";
     if devices.is_empty() {
         return ok(NAME, "no swap");
@@ -120,7 +120,7 @@ pub fn judge_swap(devices: &[String], allowed: bool, installed: bool) -> Finding
     }
 }
 
-fn judge_os(release: &str) -> Finding {
+fn evaluate_os(release: &str) -> Finding {
     const NAME: &str = "OperatingSystem";
     let field = |key: &str| {
         release
@@ -161,9 +161,9 @@ mod tests {
     }
 
     #[test]
-    fn judges_cpus_memory_and_user() {
+    fn evaluates_cpus_memory_and_user() {
         for (cpus, expected) in [(1, Fatal), (2, Good), (64, Good)] {
-            assert_eq!(severity(&judge_cpus(cpus)), expected, "{cpus}");
+            assert_eq!(severity(&evaluate_cpus(cpus)), expected, "{cpus}");
         }
         for (meminfo, expected) in [
             ("MemTotal:       16384000 kB\n", Good),
@@ -172,11 +172,11 @@ mod tests {
             ("MemFree: 1 kB\n", Warning),
             ("MemTotal: much\n", Warning),
         ] {
-            let finding = judge_memory(memory_mb(meminfo));
+            let finding = evaluate_memory(memory_mb(meminfo));
             assert_eq!(severity(&finding), expected, "{meminfo}");
         }
-        assert_eq!(severity(&judge_user(false)), Fatal);
-        assert_eq!(severity(&judge_user(true)), Good);
+        assert_eq!(severity(&evaluate_user(false)), Fatal);
+        assert_eq!(severity(&evaluate_user(true)), Good);
     }
 
     #[test]
@@ -188,7 +188,7 @@ mod tests {
             (&on[..], false, true, Fatal),
             (&on[..], true, true, Good),
         ] {
-            let finding = judge_swap(devices, allowed, installed);
+            let finding = evaluate_swap(devices, allowed, installed);
             assert_eq!(
                 severity(&finding),
                 expected,
@@ -206,7 +206,7 @@ mod tests {
             ("ID=\"rocky\"\nID_LIKE=\"rhel centos fedora\"\n", Warning),
             ("", Warning),
         ] {
-            assert_eq!(severity(&judge_os(release)), expected, "{release}");
+            assert_eq!(severity(&evaluate_os(release)), expected, "{release}");
         }
     }
 }

@@ -18,8 +18,8 @@ pub async fn check(cluster: &ClusterConfig, node: &NodeConfig) -> Vec<Finding> {
         .unwrap_or_default();
     let (own, endpoint) = tokio::join!(resolve(&node.name), check_endpoint(cluster));
     let mut findings = vec![
-        judge_address(&node.address, &addresses),
-        judge_hostname(&node.name, &host, &own, &addresses),
+        evaluate_address(&node.address, &addresses),
+        evaluate_hostname(&node.name, &host, &own, &addresses),
     ];
     findings.extend(endpoint);
     findings
@@ -55,10 +55,10 @@ async fn check_endpoint(cluster: &ClusterConfig) -> Option<Finding> {
         Ok(address) => vec![address],
         Err(_) => resolve(&endpoint.host).await,
     };
-    Some(judge_endpoint(&endpoint.host, &found))
+    Some(evaluate_endpoint(&endpoint.host, &found))
 }
 
-fn judge_endpoint(host: &str, found: &[IpAddr]) -> Finding {
+fn evaluate_endpoint(host: &str, found: &[IpAddr]) -> Finding {
     const NAME: &str = "ControlPlaneEndpoint";
     if !found.is_empty() {
         return ok(NAME, format!("{host} is {}", join(found)));
@@ -83,7 +83,7 @@ fn join(addresses: &[IpAddr]) -> String {
     texts.join(", ")
 }
 
-fn judge_address(address: &str, own: &[IpAddr]) -> Finding {
+fn evaluate_address(address: &str, own: &[IpAddr]) -> Finding {
     const NAME: &str = "NodeAddress";
     let parsed: Option<IpAddr> = address.parse().ok();
     if parsed.is_some_and(|parsed| own.contains(&parsed)) {
@@ -101,7 +101,7 @@ fn judge_address(address: &str, own: &[IpAddr]) -> Finding {
     )
 }
 
-fn judge_hostname(node: &str, host: &str, found: &[IpAddr], own: &[IpAddr]) -> Finding {
+fn evaluate_hostname(node: &str, host: &str, found: &[IpAddr], own: &[IpAddr]) -> Finding {
     const NAME: &str = "Hostname";
     if !is_dns_name(node) {
         return fatal(
@@ -171,7 +171,7 @@ mod tests {
             ("n1", Fatal),
         ] {
             assert_eq!(
-                judge_address(address, &own).severity(),
+                evaluate_address(address, &own).severity(),
                 expected,
                 "{address}"
             );
@@ -188,11 +188,11 @@ mod tests {
             ("-n1", "-n1", &here, Fatal),
             ("", "", &here, Fatal),
         ] {
-            let finding = judge_hostname(node, host, found, &own);
+            let finding = evaluate_hostname(node, host, found, &own);
             assert_eq!(finding.severity(), expected, "{node} {host} {found:?}");
         }
-        assert_eq!(judge_endpoint("api", &[]).severity(), Fatal);
-        assert_eq!(judge_endpoint("api", &here).severity(), Good);
+        assert_eq!(evaluate_endpoint("api", &[]).severity(), Fatal);
+        assert_eq!(evaluate_endpoint("api", &here).severity(), Good);
     }
 
     #[tokio::test]

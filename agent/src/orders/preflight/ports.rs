@@ -3,13 +3,13 @@
 use super::role::Role;
 use crate::context::Context;
 use crate::findings::{fatal, ok, warning};
-use crate::net::listeners::{HAPROXY, holders};
+use crate::net::listeners::{HAPROXY, port_owners};
 use quorate_proto::ports;
 use quorate_proto::v1::{ClusterConfig, Finding, OwnPort, Problem};
 use std::collections::BTreeMap;
 
 /// The purpose of each required port.
-type Wanted = BTreeMap<u16, Purpose>;
+type RequiredPorts = BTreeMap<u16, Purpose>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Purpose {
@@ -33,17 +33,17 @@ pub fn check(
     cluster: &ClusterConfig,
     balancer: &[OwnPort],
 ) -> Vec<Finding> {
-    let wanted = wanted(role, cluster, balancer);
-    if role.ours {
+    let wanted = required_ports(role, cluster, balancer);
+    if role.managed {
         return wanted
             .iter()
             .map(|(port, purpose)| ok(name(*port), format!("{purpose}: used by this cluster")))
             .collect();
     }
-    let holder = holders(&context.paths);
+    let holder = port_owners(&context.paths);
     wanted
         .iter()
-        .map(|(port, purpose)| judge(*port, purpose, holder(*port)))
+        .map(|(port, purpose)| evaluate(*port, purpose, holder(*port)))
         .collect()
 }
 
@@ -51,9 +51,9 @@ fn name(port: u16) -> String {
     format!("Port-{port}")
 }
 
-fn wanted(role: Role, cluster: &ClusterConfig, balancer: &[OwnPort]) -> Wanted {
-    let own = ports::of(role.distribution, role.member, role.worker);
-    let mut wanted: Wanted = own
+fn required_ports(role: Role, cluster: &ClusterConfig, balancer: &[OwnPort]) -> RequiredPorts {
+    let own = ports::for_roles(role.distribution, role.member, role.worker);
+    let mut wanted: RequiredPorts = own
         .into_iter()
         .map(|(port, name)| (port, Purpose::Member(name)))
         .collect();
@@ -71,7 +71,7 @@ fn wanted(role: Role, cluster: &ClusterConfig, balancer: &[OwnPort]) -> Wanted {
     wanted
 }
 
-fn judge(port: u16, purpose: &Purpose, holder: Option<String>) -> Finding {
+fn evaluate(port: u16, purpose: &Purpose, holder: Option<String>) -> Finding {
     let Some(holder) = holder else {
         return ok(name(port), format!("free for {purpose}"));
     };
@@ -119,7 +119,11 @@ mod tests {
                 port,
                 purpose: purpose.to_owned(),
             });
-        let ports = |role| wanted(role, &cluster, &own).into_keys().collect::<Vec<_>>();
+        let ports = |role| {
+            required_ports(role, &cluster, &own)
+                .into_keys()
+                .collect::<Vec<_>>()
+        };
         assert_eq!(ports(control_plane()).len(), 10);
         assert_eq!(ports(worker()), [10248, 10249, 10250, 10256]);
         assert_eq!(ports(etcd_member()), [2379, 2380, 2381]);
@@ -140,7 +144,7 @@ mod tests {
             // Its configuration is replaced.
             (&balancer, Some("haproxy (process 7)"), Severity::Warning),
         ] {
-            let found = judge(6443, purpose, holder.map(str::to_owned));
+            let found = evaluate(6443, purpose, holder.map(str::to_owned));
             assert_eq!(found.severity(), expected, "{purpose} {holder:?}");
             assert_eq!(found.name, "Port-6443");
             let what = found.problem.expect("problem").what;

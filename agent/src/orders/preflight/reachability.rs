@@ -20,10 +20,10 @@ const RESOLVE_TIMEOUT: Duration = Duration::from_secs(8);
 const MAX_CONCURRENT: usize = 32;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Answer {
+pub enum DialResult {
     Accepted,
     Refused,
-    Silent(String),
+    NoResponse(String),
 }
 
 pub async fn check(peers: &[PeerPort]) -> Vec<Finding> {
@@ -35,7 +35,7 @@ pub async fn check(peers: &[PeerPort]) -> Vec<Finding> {
             let permit = semaphore.acquire_owned().await;
             let answer = connect(&peer.address, peer.port).await;
             drop(permit);
-            judge(&peer, &answer)
+            evaluate(&peer, &answer)
         });
     }
     let mut findings = tries.join_all().await;
@@ -44,40 +44,42 @@ pub async fn check(peers: &[PeerPort]) -> Vec<Finding> {
 }
 
 /// Tries all of the host's addresses concurrently, as real clients do, because IPv4 may work where IPv6 does not.
-pub async fn connect(host: &str, port: u32) -> Answer {
+pub async fn connect(host: &str, port: u32) -> DialResult {
     let Ok(port) = u16::try_from(port) else {
-        return Answer::Silent(format!("{port} is not a valid port"));
+        return DialResult::NoResponse(format!("{port} is not a valid port"));
     };
     let addresses = match timeout(RESOLVE_TIMEOUT, lookup_host((host, port))).await {
         Ok(Ok(addresses)) => addresses,
-        Ok(Err(error)) => return Answer::Silent(error.to_string()),
+        Ok(Err(error)) => return DialResult::NoResponse(error.to_string()),
         Err(_) => {
             let within = RESOLVE_TIMEOUT.as_secs();
-            return Answer::Silent(format!("{host} did not resolve within {within} s"));
+            return DialResult::NoResponse(format!("{host} did not resolve within {within} s"));
         }
     };
-    let mut tries: JoinSet<Answer> = addresses.map(dial).collect();
-    let mut answer = Answer::Silent(format!("{host} has no address"));
+    let mut tries: JoinSet<DialResult> = addresses.map(dial).collect();
+    let mut answer = DialResult::NoResponse(format!("{host} has no address"));
     while let Some(tried) = tries.join_next().await {
         match tried {
-            Ok(Answer::Accepted) => return Answer::Accepted,
-            Ok(other) if answer != Answer::Refused => answer = other,
+            Ok(DialResult::Accepted) => return DialResult::Accepted,
+            Ok(other) if answer != DialResult::Refused => answer = other,
             Ok(_) | Err(_) => {}
         }
     }
     answer
 }
 
-async fn dial(address: SocketAddr) -> Answer {
+async fn dial(address: SocketAddr) -> DialResult {
     match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
-        Ok(Ok(_)) => Answer::Accepted,
-        Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Answer::Refused,
-        Ok(Err(error)) => Answer::Silent(error.to_string()),
-        Err(_) => Answer::Silent(format!("no answer within {} s", CONNECT_TIMEOUT.as_secs())),
+        Ok(Ok(_)) => DialResult::Accepted,
+        Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => DialResult::Refused,
+        Ok(Err(error)) => DialResult::NoResponse(error.to_string()),
+        Err(_) => {
+            DialResult::NoResponse(format!("no answer within {} s", CONNECT_TIMEOUT.as_secs()))
+        }
     }
 }
 
-fn judge(peer: &PeerPort, answer: &Answer) -> Finding {
+fn evaluate(peer: &PeerPort, answer: &DialResult) -> Finding {
     let name = format!("Reach-{}-{}", peer.node, peer.port);
     let place = match u16::try_from(peer.port) {
         Ok(port) => authority(&peer.address, port),
@@ -85,18 +87,18 @@ fn judge(peer: &PeerPort, answer: &Answer) -> Finding {
     };
     let target = format!("{place} ({}) of {}", peer.purpose, peer.node);
     match answer {
-        Answer::Accepted => ok(name, format!("{target} accepts connections")),
-        Answer::Refused if !peer.required => {
+        DialResult::Accepted => ok(name, format!("{target} accepts connections")),
+        DialResult::Refused if !peer.required => {
             ok(name, format!("{target} is reachable, nothing listens there yet"))
         }
-        Answer::Refused => fatal(
+        DialResult::Refused => fatal(
             name,
             Problem::new("peer-refused", format!("{target} refuses connections"))
                 .at(target)
                 .because("the service there is down or listens on another address, or a firewall rejects the connection")
                 .next("start the service on that node"),
         ),
-        Answer::Silent(reason) => {
+        DialResult::NoResponse(reason) => {
             let problem = Problem::new("peer-unreachable", format!("{target} is not reachable: {reason}"))
                 .at(target);
             match peer.may_be_away {
@@ -136,13 +138,13 @@ mod tests {
     #[test]
     fn a_refusal_proves_reachability_but_a_timeout_does_not() {
         for (required, answer, expected) in [
-            (false, Answer::Accepted, Good),
-            (true, Answer::Accepted, Good),
-            (false, Answer::Refused, Good),
-            (true, Answer::Refused, Fatal),
-            (false, Answer::Silent("x".into()), Fatal),
+            (false, DialResult::Accepted, Good),
+            (true, DialResult::Accepted, Good),
+            (false, DialResult::Refused, Good),
+            (true, DialResult::Refused, Fatal),
+            (false, DialResult::NoResponse("x".into()), Fatal),
         ] {
-            let finding = judge(&peer(2380, required), &answer);
+            let finding = evaluate(&peer(2380, required), &answer);
             assert_eq!(finding.severity(), expected, "{required} {answer:?}");
             assert_eq!(finding.name, "Reach-n2-2380");
         }
@@ -150,13 +152,13 @@ mod tests {
             may_be_away: true,
             ..peer(2380, false)
         };
-        let finding = judge(&away, &Answer::Silent("x".into()));
+        let finding = evaluate(&away, &DialResult::NoResponse("x".into()));
         assert_eq!(finding.severity(), Warning);
         let six = PeerPort {
             address: "fd00::2".into(),
             ..away
         };
-        let told = judge(&six, &Answer::Silent("x".into())).problem;
+        let told = evaluate(&six, &DialResult::NoResponse("x".into())).problem;
         let told = told.expect("problem").what;
         assert!(told.starts_with("[fd00::2]:2380 (etcd peers)"), "{told}");
     }
@@ -169,12 +171,12 @@ mod tests {
         let shut = u32::from(closed.local_addr().expect("address").port());
         drop(closed);
         for host in ["127.0.0.1", "localhost"] {
-            assert_eq!(connect(host, open).await, Answer::Accepted, "{host}");
-            assert_eq!(connect(host, shut).await, Answer::Refused, "{host}");
+            assert_eq!(connect(host, open).await, DialResult::Accepted, "{host}");
+            assert_eq!(connect(host, shut).await, DialResult::Refused, "{host}");
         }
         for (host, port) in [("127.0.0.1", 70_000), ("no-such-host.invalid", open)] {
             let answer = connect(host, port).await;
-            assert!(matches!(answer, Answer::Silent(_)), "{host}:{port}");
+            assert!(matches!(answer, DialResult::NoResponse(_)), "{host}:{port}");
         }
         let findings = check(&[peer(shut, true), peer(open, true)]).await;
         let fatal = findings

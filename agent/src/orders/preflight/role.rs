@@ -9,7 +9,7 @@ pub struct Role {
     pub worker: bool,
     pub load_balancer: bool,
     /// The node already belongs to this cluster, so its own files and ports are not conflicts.
-    pub ours: bool,
+    pub managed: bool,
     /// The installation has run, so its settings must be in effect.
     pub installed: bool,
 }
@@ -21,13 +21,13 @@ impl Role {
             member: node.member,
             worker: node.worker,
             load_balancer: node.load_balancer,
-            ours: !cluster.id.is_empty() && marks.cluster_id == cluster.id,
+            managed: !cluster.id.is_empty() && marks.cluster_id == cluster.id,
             installed: !marks.install.is_empty(),
         }
     }
 
     /// Runs a kubelet and a container runtime.
-    pub fn containers(&self) -> bool {
+    pub fn runs_containers(&self) -> bool {
         match self.distribution {
             Distribution::Kubeadm => self.member || self.worker,
             Distribution::Etcd | Distribution::Unspecified => false,
@@ -35,7 +35,7 @@ impl Role {
     }
 
     pub fn control_plane(&self) -> bool {
-        self.containers() && self.member
+        self.runs_containers() && self.member
     }
 }
 
@@ -49,7 +49,7 @@ pub mod testing {
             member: true,
             worker: false,
             load_balancer: false,
-            ours: false,
+            managed: false,
             installed: false,
         }
     }

@@ -7,10 +7,10 @@ use crate::containerd::config::{Generation, HostConfig};
 use crate::containerd::{CONFIG, host_config};
 use crate::findings::{fatal, ok, warning};
 use crate::host::tool::Tool;
-use crate::host::version::numbers;
+use crate::host::version::parse_version;
 use crate::orders::install::images::for_role;
 use crate::orders::install::packages::installed::Installed;
-use crate::orders::install::packages::origin::{Offer, Way, way};
+use crate::orders::install::packages::origin::{Available, Origin, choose_origin};
 use crate::orders::install::packages::required;
 use crate::paths::Paths;
 use quorate_proto::debian::version::compare;
@@ -34,7 +34,7 @@ pub async fn check(
         Ok(installed) => (installed, None),
         Err(problem) => (Installed::default(), Some(problem)),
     };
-    let offer = Offer {
+    let offer = Available {
         installed: &installed,
         artifacts: &action.artifacts,
         apt: action.apt,
@@ -46,28 +46,29 @@ pub async fn check(
             problem.because("this is not a Debian-based system"),
         )],
     };
-    if role.containers() {
+    if role.runs_containers() {
         let (kubelet, containerd) = tokio::join!(
             version_of("kubelet", &["--version"], 1),
             future_containerd(cluster, &offer)
         );
         let stays = !replaces_kubelet(cluster, &offer);
-        findings.push(judge_kubelet(
+        findings.push(evaluate_kubelet(
             kubelet.filter(|_| stays),
-            numbers(&cluster.version),
+            parse_version(&cluster.version),
         ));
         let archives = !for_role(&action.artifacts, role.member).is_empty();
-        findings.push(judge_containerd(
+        findings.push(evaluate_containerd(
             containerd,
-            numbers(&cluster.version),
+            parse_version(&cluster.version),
             archives,
         ));
         let generation = containerd
             .and_then(Generation::of)
             .unwrap_or(Generation::One);
-        let unit = containerd_unit::check(paths, role.ours).await;
-        findings
-            .push(unit.unwrap_or_else(|| judge_host_config(host_config::load(paths), generation)));
+        let unit = containerd_unit::check(paths, role.managed).await;
+        findings.push(
+            unit.unwrap_or_else(|| evaluate_host_config(host_config::load(paths), generation)),
+        );
     }
     findings
 }
@@ -76,70 +77,75 @@ async fn check_packages(
     role: Role,
     cluster: &ClusterConfig,
     packages: &[String],
-    offer: &Offer<'_>,
+    offer: &Available<'_>,
 ) -> Vec<Finding> {
-    let names = required::names(packages, role.containers(), cluster, offer).await;
+    let names = required::names(packages, role.runs_containers(), cluster, offer).await;
     names
         .iter()
-        .map(|name| judge_package(name, way(name, cluster, offer)))
+        .map(|name| evaluate_package(name, choose_origin(name, cluster, offer)))
         .collect()
 }
 
 /// Whether the installation replaces the current kubelet with the cluster's version. A binary replaces a binary, and a package
 /// replaces an older package.
-fn replaces_kubelet(cluster: &ClusterConfig, offer: &Offer<'_>) -> bool {
+fn replaces_kubelet(cluster: &ClusterConfig, offer: &Available<'_>) -> bool {
     const NAME: &str = "kubelet";
     let package = offer.installed.version(NAME);
     let wanted = cluster.version.trim_start_matches('v');
-    match way(NAME, cluster, offer) {
-        Way::Binary => true,
-        Way::Artifact(_) | Way::Source(_) => {
+    match choose_origin(NAME, cluster, offer) {
+        Origin::Binary => true,
+        Origin::Artifact(_) | Origin::Source(_) => {
             package.is_some_and(|there| compare(there, wanted) == Ordering::Less)
         }
-        Way::Present | Way::Missing(_) => false,
+        Origin::Present | Origin::Missing(_) => false,
     }
 }
 
 /// A missing source is fatal here, because the installation would fail after other nodes had already been changed.
-fn judge_package(package: &str, way: Way) -> Finding {
+fn evaluate_package(package: &str, way: Origin) -> Finding {
     let name = format!("Package-{package}");
     match way {
-        Way::Present => ok(name, "installed"),
-        Way::Artifact(_) => ok(name, "among the artifacts"),
-        Way::Binary => ok(name, "among the artifacts, as a binary"),
-        Way::Source(source) => ok(name, format!("from the apt source: {source}")),
-        Way::Missing(problem) => fatal(name, problem),
+        Origin::Present => ok(name, "installed"),
+        Origin::Artifact(_) => ok(name, "among the artifacts"),
+        Origin::Binary => ok(name, "among the artifacts, as a binary"),
+        Origin::Source(source) => ok(name, format!("from the apt source: {source}")),
+        Origin::Missing(problem) => fatal(name, problem),
     }
 }
 
 /// Parses word number `word` of the tool's version output. Returns `None` if the tool is missing.
 async fn version_of(tool: &str, arguments: &[&str], word: usize) -> Option<(u32, u32, u32)> {
     let run = Tool::new(tool).args(arguments.iter().copied()).ok().await;
-    numbers(run.ok()?.stdout.split_whitespace().nth(word)?)
+    parse_version(run.ok()?.stdout.split_whitespace().nth(word)?)
 }
 
 /// The version of containerd that the node will have after the installation, if that can be known.
-async fn future_containerd(cluster: &ClusterConfig, offer: &Offer<'_>) -> Option<(u32, u32, u32)> {
+async fn future_containerd(
+    cluster: &ClusterConfig,
+    offer: &Available<'_>,
+) -> Option<(u32, u32, u32)> {
     const NAME: &str = "containerd";
-    match way(NAME, cluster, offer) {
-        Way::Artifact(digest) => upstream(
+    match choose_origin(NAME, cluster, offer) {
+        Origin::Artifact(digest) => upstream(
             &offer
                 .artifacts
                 .iter()
                 .find(|it| it.digest == digest)?
                 .version,
         ),
-        Way::Source(_) => {
+        Origin::Source(_) => {
             let policy = Tool::new("apt-cache").args(["policy", NAME]);
             let policy = policy.env("LC_ALL", "C").ok().await.ok()?.stdout;
             candidate(&policy)
         }
-        Way::Present | Way::Binary | Way::Missing(_) => version_of(NAME, &["--version"], 2).await,
+        Origin::Present | Origin::Binary | Origin::Missing(_) => {
+            version_of(NAME, &["--version"], 2).await
+        }
     }
 }
 
 fn upstream(version: &str) -> Option<(u32, u32, u32)> {
-    numbers(version.rsplit(':').next()?)
+    parse_version(version.rsplit(':').next()?)
 }
 
 /// A candidate that is too old proves nothing, because the installation refreshes the package lists first. Ubuntu 22.04 was released
@@ -150,7 +156,7 @@ fn candidate(policy: &str) -> Option<(u32, u32, u32)> {
 }
 
 /// The installation keeps the host's containerd settings. This names those that it cannot keep.
-fn judge_host_config(host: Result<HostConfig, Problem>, generation: Generation) -> Finding {
+fn evaluate_host_config(host: Result<HostConfig, Problem>, generation: Generation) -> Finding {
     const NAME: &str = "ContainerdConfig";
     let host = match host {
         Ok(host) => host,
@@ -165,7 +171,7 @@ fn judge_host_config(host: Result<HostConfig, Problem>, generation: Generation) 
             .next("remove the address from the file, or add ContainerdConfig to ignorePreflightErrors to have it replaced");
         return fatal(NAME, problem);
     }
-    let overridden = host.overridden(generation);
+    let overridden = host.overridden_settings(generation);
     if overridden.is_empty() {
         return ok(NAME, "the host's containerd settings are kept");
     }
@@ -180,7 +186,7 @@ fn judge_host_config(host: Result<HostConfig, Problem>, generation: Generation) 
     warning(NAME, problem)
 }
 
-fn judge_kubelet(kubelet: Option<(u32, u32, u32)>, cluster: Option<(u32, u32, u32)>) -> Finding {
+fn evaluate_kubelet(kubelet: Option<(u32, u32, u32)>, cluster: Option<(u32, u32, u32)>) -> Finding {
     const NAME: &str = "KubeletVersion";
     let (Some(kubelet), Some(cluster)) = (kubelet, cluster) else {
         return ok(NAME, "installed with the cluster's version");
@@ -205,7 +211,7 @@ fn judge_kubelet(kubelet: Option<(u32, u32, u32)>, cluster: Option<(u32, u32, u3
     )
 }
 
-fn judge_containerd(
+fn evaluate_containerd(
     containerd: Option<(u32, u32, u32)>,
     cluster: Option<(u32, u32, u32)>,
     archives: bool,
@@ -260,7 +266,7 @@ mod tests {
             (Some((1, 34, 0)), Fatal),
         ] {
             assert_eq!(
-                judge_kubelet(kubelet, cluster).severity(),
+                evaluate_kubelet(kubelet, cluster).severity(),
                 expected,
                 "{kubelet:?}"
             );
@@ -303,7 +309,7 @@ mod tests {
             if let Some(version) = package {
                 installed.add("kubelet", version, false);
             }
-            let offer = Offer {
+            let offer = Available {
                 installed: &installed,
                 artifacts,
                 apt,
@@ -324,7 +330,7 @@ mod tests {
             (Some((2, 1, 0)), Some((1, 38, 0)), Good),
         ] {
             assert_eq!(
-                judge_containerd(containerd, cluster, false).severity(),
+                evaluate_containerd(containerd, cluster, false).severity(),
                 expected
             );
         }
@@ -335,7 +341,7 @@ mod tests {
         let installed = Installed::parse("runc\t1.1\tinstall\tinstalled\t\n");
         let cluster = ClusterConfig::default();
         for (apt, socat) in [(false, Fatal), (true, Good)] {
-            let offer = Offer {
+            let offer = Available {
                 installed: &installed,
                 artifacts: &[],
                 apt,
@@ -359,7 +365,7 @@ mod tests {
             ((2, 0, 0), Good),
         ] {
             assert_eq!(
-                judge_containerd(Some(version), None, true).severity(),
+                evaluate_containerd(Some(version), None, true).severity(),
                 expected
             );
         }
@@ -373,7 +379,7 @@ mod tests {
             kind: ArtifactKind::Deb as i32,
             ..ArtifactRef::default()
         }];
-        let offer = Offer {
+        let offer = Available {
             installed: &Installed::default(),
             artifacts: &artifacts,
             apt: false,

@@ -37,7 +37,7 @@ pub fn check(
     cluster: &ClusterConfig,
     node: &NodeConfig,
 ) -> Vec<Finding> {
-    if !role.containers() {
+    if !role.runs_containers() {
         return Vec::new();
     }
     let read = |path: &str| std::fs::read_to_string(context.paths.at(path)).unwrap_or_default();
@@ -52,14 +52,14 @@ pub fn check(
     let addresses = std::iter::once(node.address.as_str()).chain(endpoint);
     let addresses: Vec<IpAddr> = addresses.filter_map(|it| it.parse().ok()).collect();
     vec![
-        judge_subnet("PodSubnet", pods, &addresses, &routes),
-        judge_subnet("ServiceSubnet", services, &addresses, &routes),
-        judge_subnets(pods, services),
+        evaluate_subnet("PodSubnet", pods, &addresses, &routes),
+        evaluate_subnet("ServiceSubnet", services, &addresses, &routes),
+        evaluate_subnets(pods, services),
     ]
 }
 
 /// `addresses`: the node's own and the endpoint's.
-fn judge_subnet(name: &str, subnet: &str, addresses: &[IpAddr], routes: &[Route]) -> Finding {
+fn evaluate_subnet(name: &str, subnet: &str, addresses: &[IpAddr], routes: &[Route]) -> Finding {
     let blocks = match parse_list(subnet) {
         Ok(blocks) => blocks,
         Err(wrong) => {
@@ -134,7 +134,7 @@ fn overlap(block: &IpNet, with: String, harm: &str) -> Problem {
         .next("choose another kubernetes.podSubnet or kubernetes.serviceSubnet in the cluster file")
 }
 
-fn judge_subnets(pods: &str, services: &str) -> Finding {
+fn evaluate_subnets(pods: &str, services: &str) -> Finding {
     const NAME: &str = "Subnets";
     let (Ok(pods), Ok(services)) = (parse_list(pods), parse_list(services)) else {
         return ok(NAME, "see PodSubnet and ServiceSubnet");
@@ -186,7 +186,7 @@ mod tests {
             ("192.0.2.0/24", Fatal),
             ("ten", Fatal),
         ] {
-            let finding = judge_subnet("PodSubnet", subnet, &addresses, &routes);
+            let finding = evaluate_subnet("PodSubnet", subnet, &addresses, &routes);
             assert_eq!(finding.severity(), expected, "{subnet}");
         }
     }
@@ -204,7 +204,7 @@ mod tests {
             ("", "10.96.0.0/12", Good),
         ] {
             assert_eq!(
-                judge_subnets(pods, services).severity(),
+                evaluate_subnets(pods, services).severity(),
                 expected,
                 "{pods} {services}"
             );
@@ -222,7 +222,7 @@ mod tests {
             ("10.244.8.0/24", "vxlan7", Fatal),
         ] {
             let routes = [route(block, interface, true)];
-            let finding = judge_subnet("PodSubnet", "10.244.0.0/16", &[], &routes);
+            let finding = evaluate_subnet("PodSubnet", "10.244.0.0/16", &[], &routes);
             assert_eq!(finding.severity(), expected, "{block} {interface}");
         }
     }

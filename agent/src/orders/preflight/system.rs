@@ -4,9 +4,9 @@ mod kernel_config;
 
 use super::role::Role;
 use crate::context::Context;
-use crate::findings::{fatal, of_path, ok, warning};
+use crate::findings::{fatal, ok, path_check_name, warning};
 use crate::host::kernel::{MODULES, Module, unavailable};
-use crate::host::version::numbers;
+use crate::host::version::parse_version;
 use crate::kubeadm::user_settings::Documents;
 use crate::paths::Paths;
 use quorate_proto::v1::{ClusterConfig, Finding, Problem};
@@ -33,16 +33,16 @@ pub fn check(
     cluster: &ClusterConfig,
     documents: &Documents,
 ) -> Vec<Finding> {
-    if !role.containers() {
+    if !role.runs_containers() {
         return Vec::new();
     }
     let paths = &context.paths;
     let kernel = read(paths, "/proc/sys/kernel/osrelease").trim().to_owned();
     let mut findings = vec![worst(vec![
-        judge_kernel(&kernel),
-        judge_groups(
-            &groups(paths),
-            numbers(&cluster.version),
+        evaluate_kernel(&kernel),
+        evaluate_groups(
+            &read_cgroups(paths),
+            parse_version(&cluster.version),
             documents.allow_cgroup_v1(),
         ),
         kernel_config::check(paths, &kernel),
@@ -50,13 +50,13 @@ pub fn check(
     let six = cluster.pod_subnet.contains(':').then_some(FORWARDING_V6);
     findings.extend(std::iter::once(FORWARDING).chain(six).map(|key| {
         let value = read(paths, key);
-        judge_forwarding(key, value.trim(), role.installed)
+        evaluate_forwarding(key, value.trim(), role.installed)
     }));
     findings.extend(MODULES.map(|module| {
         let stored = ["modules.dep", "modules.builtin"]
             .map(|list| read(paths, &format!("/lib/modules/{kernel}/{list}")))
             .concat();
-        judge_module(module, module.active(paths), &stored)
+        evaluate_module(module, module.is_active(paths), &stored)
     }));
     findings
 }
@@ -81,8 +81,8 @@ fn worst(mut findings: Vec<Finding>) -> Finding {
     first
 }
 
-fn judge_kernel(release: &str) -> Finding {
-    let fine = numbers(release).is_some_and(|(major, minor, _)| (major, minor) >= MIN_KERNEL);
+fn evaluate_kernel(release: &str) -> Finding {
+    let fine = parse_version(release).is_some_and(|(major, minor, _)| (major, minor) >= MIN_KERNEL);
     if fine {
         return ok(NAME, format!("kernel {release}"));
     }
@@ -97,7 +97,7 @@ fn judge_kernel(release: &str) -> Finding {
     )
 }
 
-fn groups(paths: &Paths) -> Cgroups {
+fn read_cgroups(paths: &Paths) -> Cgroups {
     let unified = read(paths, "/sys/fs/cgroup/cgroup.controllers");
     if !unified.is_empty() {
         return Cgroups::V2(unified.split_whitespace().map(str::to_owned).collect());
@@ -114,7 +114,11 @@ fn groups(paths: &Paths) -> Cgroups {
     Cgroups::V1(table.lines().filter_map(enabled).collect())
 }
 
-fn judge_groups(groups: &Cgroups, version: Option<(u32, u32, u32)>, v1_allowed: bool) -> Finding {
+fn evaluate_groups(
+    groups: &Cgroups,
+    version: Option<(u32, u32, u32)>,
+    v1_allowed: bool,
+) -> Finding {
     let (number, needed, enabled_controllers) = match groups {
         Cgroups::V1(enabled_controllers) => (1, GROUPS_V1.as_slice(), enabled_controllers),
         Cgroups::V2(enabled_controllers) => (2, GROUPS_V2.as_slice(), enabled_controllers),
@@ -159,8 +163,8 @@ fn judge_groups(groups: &Cgroups, version: Option<(u32, u32, u32)>, v1_allowed: 
     }
 }
 
-fn judge_forwarding(key: &str, value: &str, installed: bool) -> Finding {
-    let name = of_path("FileContent", key);
+fn evaluate_forwarding(key: &str, value: &str, installed: bool) -> Finding {
+    let name = path_check_name("FileContent", key);
     match (value, installed) {
         ("1", _) => ok(name, "packets are forwarded"),
         (_, false) => ok(
@@ -177,16 +181,19 @@ fn judge_forwarding(key: &str, value: &str, installed: bool) -> Finding {
     }
 }
 
-fn judge_module(module: Module, active: bool, stored: &str) -> Finding {
+fn evaluate_module(module: Module, active: bool, stored: &str) -> Finding {
     if active {
-        return ok(module.check(), format!("{} is active", module.name()));
+        return ok(module.check_name(), format!("{} is active", module.name()));
     }
     let file = format!("/{}.ko", module.name());
     if stored.contains(&file) {
-        return ok(module.check(), format!("{} can be loaded", module.name()));
+        return ok(
+            module.check_name(),
+            format!("{} can be loaded", module.name()),
+        );
     }
     fatal(
-        module.check(),
+        module.check_name(),
         unavailable(module).because("it is neither loaded nor among the running kernel's modules"),
     )
 }
@@ -208,7 +215,7 @@ mod tests {
             ("4.18.0-553.el8", Fatal),
             ("", Fatal),
         ] {
-            assert_eq!(judge_kernel(release).severity(), expected, "{release}");
+            assert_eq!(evaluate_kernel(release).severity(), expected, "{release}");
         }
         for (value, installed, expected) in [
             ("1", true, Good),
@@ -217,13 +224,13 @@ mod tests {
             ("", true, Fatal),
         ] {
             assert_eq!(
-                judge_forwarding(FORWARDING, value, installed).severity(),
+                evaluate_forwarding(FORWARDING, value, installed).severity(),
                 expected,
                 "{value}"
             );
         }
         assert_eq!(
-            judge_forwarding(FORWARDING, "1", true).name,
+            evaluate_forwarding(FORWARDING, "1", true).name,
             "FileContent--proc-sys-net-ipv4-ip_forward"
         );
     }
@@ -241,7 +248,7 @@ mod tests {
             (&one, None, false, Warning),
             (&no_memory, None, true, Fatal),
         ] {
-            let finding = judge_groups(groups, version, allowed);
+            let finding = evaluate_groups(groups, version, allowed);
             assert_eq!(finding.severity(), expected, "{groups:?} {version:?}");
         }
     }
@@ -255,7 +262,7 @@ mod tests {
             (false, stored, Good),
             (false, "kernel/net/bridge/bridge.ko:", Fatal),
         ] {
-            assert_eq!(judge_module(module, active, stored).severity(), expected);
+            assert_eq!(evaluate_module(module, active, stored).severity(), expected);
         }
     }
 

@@ -27,11 +27,11 @@ pub fn check(paths: &Paths) -> Vec<Finding> {
     };
     TOOLS
         .iter()
-        .map(|(tool, package)| judge(tool, package, is_installed(tool)))
+        .map(|(tool, package)| evaluate(tool, package, is_installed(tool)))
         .collect()
 }
 
-fn judge(tool: &str, package: &str, is_installed: bool) -> Finding {
+fn evaluate(tool: &str, package: &str, is_installed: bool) -> Finding {
     let name = format!("FileExisting-{tool}");
     if is_installed {
         return ok(name, format!("{tool} is installed"));

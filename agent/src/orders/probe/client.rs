@@ -39,7 +39,7 @@ pub enum Requests {
 }
 
 #[derive(Clone)]
-pub struct Caller {
+pub struct ProbeClient {
     pub host: String,
     /// The name that server certificates must cover: the endpoint's, or one that all of them already cover.
     pub expected: String,
@@ -48,7 +48,7 @@ pub struct Caller {
     pub paths: Paths,
 }
 
-impl Caller {
+impl ProbeClient {
     pub async fn of(
         context: &Context,
         target: &(String, u16),
@@ -60,7 +60,7 @@ impl Caller {
             Distro::Kubeadm => kubernetes(context).await?,
             Distro::Etcd => etcd(paths)?,
         };
-        Ok(Caller {
+        Ok(ProbeClient {
             host: target.0.clone(),
             expected: match distribution {
                 Distro::Kubeadm | Distro::Etcd if !pending => target.0.clone(),
@@ -72,7 +72,7 @@ impl Caller {
         })
     }
 
-    pub fn sees_servers(&self) -> bool {
+    pub fn identifies_servers(&self) -> bool {
         self.as_client.is_some()
     }
 
@@ -85,8 +85,8 @@ impl Caller {
             Some((_, Requests::Cluster { .. } | Requests::Node { .. })) | None => return Ok(()),
         }
         let local = EtcdAccess::required(&self.paths)?;
-        let url = format!("https://{}", endpoint::text(target));
-        let through = local.at(&url).ok_or_else(|| {
+        let url = format!("https://{}", endpoint::format_host_port(target));
+        let through = local.for_url(&url).ok_or_else(|| {
             Problem::new(
                 "order-malformed",
                 "the endpoint is not a valid host and port",
@@ -103,7 +103,7 @@ impl Caller {
             true => Ok(()),
             false => Err(
                 super::verdict::other_cluster("its etcd has a different cluster ID")
-                    .at(endpoint::text(target)),
+                    .at(endpoint::format_host_port(target)),
             ),
         }
     }

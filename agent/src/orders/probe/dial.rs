@@ -1,9 +1,9 @@
 //! Opens one connection through the endpoint and classifies the result.
 
-use super::client::{Caller, Credentials, KUBE_SYSTEM, Requests};
-use super::verdict::{Attempt, Certificate};
-use crate::net::http::{Answer, Call, Connection, authority};
-use crate::net::tls_probe::look;
+use super::client::{Credentials, KUBE_SYSTEM, ProbeClient, Requests};
+use super::verdict::{Attempt, RejectedCertificate};
+use crate::net::http::{Call, Connection, Response, authority};
+use crate::net::tls_probe::probe;
 use quorate_pki::{Name, der_signed_by, inspect_der};
 use quorate_proto::v1::Problem;
 use rustls_pki_types::ServerName;
@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const ETCD_HEALTH: &str = "/health";
 
 /// Also returns the connection, so that the caller can keep it open.
-pub async fn dial(caller: &Caller, address: SocketAddr) -> (Attempt, Option<Connection>) {
+pub async fn dial(caller: &ProbeClient, address: SocketAddr) -> (Attempt, Option<Connection>) {
     let tcp = match timeout(TIMEOUT, TcpStream::connect(address)).await {
         Err(_) => return (Attempt::Unreachable(timed_out()), None),
         Ok(Err(error)) => return (Attempt::Unreachable(connect_failure(&error)), None),
@@ -37,7 +37,7 @@ pub async fn dial(caller: &Caller, address: SocketAddr) -> (Attempt, Option<Conn
 }
 
 async fn tls_handshake(
-    caller: &Caller,
+    caller: &ProbeClient,
     credentials: &Credentials,
     tcp: TcpStream,
 ) -> Result<TlsStream<TcpStream>, Error> {
@@ -52,7 +52,7 @@ async fn tls_handshake(
 
 /// Inspects the presented certificate to explain why it was rejected.
 async fn untrusted(
-    caller: &Caller,
+    caller: &ProbeClient,
     credentials: &Credentials,
     address: SocketAddr,
     error: &Error,
@@ -64,14 +64,14 @@ async fn untrusted(
     if !of_certificate {
         return Attempt::NoTls(error.to_string());
     }
-    let Ok(served) = look(address, &caller.host, TIMEOUT).await else {
+    let Ok(served) = probe(address, &caller.host, TIMEOUT).await else {
         return Attempt::NoTls(error.to_string());
     };
     let info = served.info;
     let ours = der_signed_by(&served.der, &credentials.authority_pem).unwrap_or(false);
     let covered = Name::parse(&caller.expected).is_ok_and(|name| info.covers(&name));
     let now = SystemTime::now();
-    Attempt::Untrusted(Certificate {
+    Attempt::Untrusted(RejectedCertificate {
         ours,
         covered,
         expired: now > info.not_after || now < info.not_before,
@@ -99,7 +99,7 @@ fn is_cluster_certificate(issuer: &str, common_name: &str, names: &[Name]) -> bo
 }
 
 async fn query(
-    caller: &Caller,
+    caller: &ProbeClient,
     requests: &Requests,
     address: SocketAddr,
     tls: TlsStream<TcpStream>,
@@ -111,7 +111,7 @@ async fn query(
         .map(|info| info.fingerprint)
         .unwrap_or_default();
     let host = authority(&caller.host, address.port());
-    let mut connection = match Connection::over(tls, host).await {
+    let mut connection = match Connection::from_stream(tls, host).await {
         Ok(connection) => connection,
         Err(problem) => return (Attempt::NoTls(problem.what), None),
     };
@@ -148,7 +148,7 @@ async fn check_server(
     }
 }
 
-fn unready(answer: &Answer) -> Option<Attempt> {
+fn unready(answer: &Response) -> Option<Attempt> {
     match answer.status {
         200 => None,
         401 | 403 => Some(Attempt::Anonymous(answer.status)),
@@ -156,11 +156,11 @@ fn unready(answer: &Answer) -> Option<Attempt> {
     }
 }
 
-fn anonymous(answer: &Answer) -> Option<Attempt> {
+fn anonymous(answer: &Response) -> Option<Attempt> {
     matches!(answer.status, 401 | 403).then_some(Attempt::Anonymous(answer.status))
 }
 
-fn other(answer: &Answer, uid: &str) -> Option<Attempt> {
+fn other(answer: &Response, uid: &str) -> Option<Attempt> {
     if !answer.success() {
         return Some(Attempt::Unready(answer.status));
     }

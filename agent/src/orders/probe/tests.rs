@@ -8,7 +8,7 @@ use quorate_pki::{Leaf, Usage, inspect_pem};
 use std::time::SystemTime;
 
 /// Returns a caller with the credentials of a member of `cluster`.
-fn caller(cluster: &TestCluster, host: &str) -> Caller {
+fn caller(cluster: &TestCluster, host: &str) -> ProbeClient {
     let leaf = Leaf {
         common_name: "agent".into(),
         organization: vec![],
@@ -21,7 +21,7 @@ fn caller(cluster: &TestCluster, host: &str) -> Caller {
     let pair = authority.issue(&leaf, SystemTime::now()).unwrap();
     let pem = Some((pair.issued.cert_pem.as_str(), pair.key_pem.as_str()));
     let credentials = with_pair(authority.cert_pem().to_owned(), pem).unwrap();
-    Caller {
+    ProbeClient {
         host: host.to_owned(),
         expected: host.to_owned(),
         as_client: Some((credentials, Requests::Etcd)),
@@ -42,12 +42,13 @@ fn server(cluster: &TestCluster) -> ServingMember {
 }
 
 async fn probe(
-    caller: &Caller,
+    caller: &ProbeClient,
     at: SocketAddr,
     servers: &[ServingMember],
 ) -> Result<Vec<String>, String> {
     let attempts = dial_all(caller, &[at], servers).await;
-    verdict::judge(&attempts, servers, caller.sees_servers()).map_err(|problem| problem.code)
+    verdict::evaluate(&attempts, servers, caller.identifies_servers())
+        .map_err(|problem| problem.code)
 }
 
 #[tokio::test]
@@ -78,7 +79,7 @@ async fn detects_where_an_endpoint_leads() {
         code(probe(&caller, closed, &servers).await),
         "endpoint-unreachable"
     );
-    let misnamed = Caller {
+    let misnamed = ProbeClient {
         host: "lb.example".into(),
         expected: "lb.example".into(),
         ..caller.clone()
@@ -88,7 +89,7 @@ async fn detects_where_an_endpoint_leads() {
         "endpoint-name-not-covered"
     );
     // Until the members' certificates cover the endpoint's name, another of their names is accepted.
-    let pending = Caller {
+    let pending = ProbeClient {
         expected: here.ip().to_string(),
         ..misnamed.clone()
     };
@@ -96,14 +97,14 @@ async fn detects_where_an_endpoint_leads() {
         probe(&pending, here, &servers).await,
         Ok(vec!["n1".to_owned()])
     );
-    let anonymous = Caller {
+    let anonymous = ProbeClient {
         as_client: None,
         ..caller.clone()
     };
     assert_eq!(probe(&anonymous, here, &servers).await, Ok(vec![]));
     // One of two addresses is dead.
     let attempts = dial_all(&caller, &[here, closed], &servers).await;
-    let problem = verdict::judge(&attempts, &servers, true).unwrap_err();
+    let problem = verdict::evaluate(&attempts, &servers, true).unwrap_err();
     assert_eq!(problem.code, "endpoint-fails-sometimes");
     assert!(attempts.len() <= MIN_CONNECTIONS, "{}", attempts.len());
 }

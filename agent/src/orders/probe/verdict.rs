@@ -11,7 +11,7 @@ pub enum Attempt {
     Connected,
     /// The TLS handshake failed.
     NoTls(String),
-    Untrusted(Certificate),
+    Untrusted(RejectedCertificate),
     /// The TLS handshake succeeded, but the request failed.
     Broken(String),
     /// The client certificate did not reach the server.
@@ -26,7 +26,7 @@ pub enum Attempt {
 
 /// A certificate that was rejected.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Certificate {
+pub struct RejectedCertificate {
     pub ours: bool,
     pub covered: bool,
     pub expired: bool,
@@ -46,7 +46,7 @@ pub fn is_conclusive(attempts: &[Attempt], servers: &[ServingMember], enough: us
 }
 
 /// Returns the names of the servers that were reached, or the most serious problem.
-pub fn judge(
+pub fn evaluate(
     attempts: &[Attempt],
     servers: &[ServingMember],
     sees_servers: bool,
@@ -135,27 +135,27 @@ fn missing(attempts: &[Attempt], servers: &[ServingMember]) -> Vec<String> {
     absent.map(|server| server.name.clone()).collect()
 }
 
-fn untrusted(certificate: &Certificate) -> Problem {
+fn untrusted(certificate: &RejectedCertificate) -> Problem {
     let presented = format!(
         "it presents {:?}, issued by {:?}",
         certificate.subject, certificate.issuer
     );
     match certificate {
-        Certificate { ours: true, covered: false, names, .. } => Problem::new(
+        RejectedCertificate { ours: true, covered: false, names, .. } => Problem::new(
             "endpoint-name-not-covered",
             "the certificate behind the endpoint belongs to this cluster, but does not cover the endpoint's name",
         )
         .because(format!("it covers {}", names.join(", ")))
         .next("add the endpoint's name to the SANs of the serving certificates first"),
-        Certificate { ours: true, expired: true, .. } => Problem::new(
+        RejectedCertificate { ours: true, expired: true, .. } => Problem::new(
             "endpoint-certificate-ended",
             "a certificate behind the endpoint belongs to this cluster, but has expired or is not yet valid",
         )
         .because(format!("{presented}; it was not renewed, or this node's clock is wrong"))
         .next("renew the serving certificates"),
-        Certificate { ours: false, from_cluster: true, .. } => other_cluster(&presented),
-        Certificate { ours: false, .. } => terminates_tls(presented),
-        Certificate { ours: true, error, .. } => terminates_tls(format!("{presented}: {error}")),
+        RejectedCertificate { ours: false, from_cluster: true, .. } => other_cluster(&presented),
+        RejectedCertificate { ours: false, .. } => terminates_tls(presented),
+        RejectedCertificate { ours: true, error, .. } => terminates_tls(format!("{presented}: {error}")),
     }
 }
 
@@ -223,12 +223,12 @@ mod tests {
     }
 
     fn certificate(ours: bool, covered: bool, expired: bool, from_cluster: bool) -> Attempt {
-        Attempt::Untrusted(Certificate {
+        Attempt::Untrusted(RejectedCertificate {
             ours,
             covered,
             expired,
             from_cluster,
-            ..Certificate::default()
+            ..RejectedCertificate::default()
         })
     }
 
@@ -292,7 +292,7 @@ mod tests {
             (vec![member("1"), member("1")], "endpoint-member-missing"),
             (vec![member("1"), member("3")], "endpoint-member-missing"),
         ] {
-            let problem = judge(&attempts, &servers(&["1", "2"]), true).unwrap_err();
+            let problem = evaluate(&attempts, &servers(&["1", "2"]), true).unwrap_err();
             assert_eq!(problem.code, expected, "{attempts:?}");
             assert!(
                 !problem.cause.is_empty() && !problem.next.is_empty(),
@@ -305,14 +305,18 @@ mod tests {
     fn reports_the_servers_that_were_reached() {
         let all = [member("2"), member("1"), member("9")];
         assert_eq!(
-            judge(&all, &servers(&["1", "2"]), true).unwrap(),
+            evaluate(&all, &servers(&["1", "2"]), true).unwrap(),
             ["1", "2"]
         );
-        assert!(judge(&all, &[], true).unwrap().is_empty());
+        assert!(evaluate(&all, &[], true).unwrap().is_empty());
         // Without credentials no server can be identified, so none counts as missing.
         let blind = [Attempt::Connected, Attempt::Connected];
-        assert!(judge(&blind, &servers(&["1"]), false).unwrap().is_empty());
-        let problem = judge(&all[..1], &servers(&["1", "2", "3"]), true).unwrap_err();
+        assert!(
+            evaluate(&blind, &servers(&["1"]), false)
+                .unwrap()
+                .is_empty()
+        );
+        let problem = evaluate(&all[..1], &servers(&["1", "2", "3"]), true).unwrap_err();
         assert!(problem.what.ends_with("leads to 1, 3"), "{problem}");
     }
 

@@ -6,7 +6,7 @@ use crate::host::clock::now_ms;
 use crate::host::files;
 use crate::paths::Paths;
 use crate::state::markers;
-use crate::state::snapshot_store::{self, Shelf};
+use crate::state::snapshot_store::{self, SnapshotStore};
 use quorate_proto::v1::{Problem, SnapshotInfo};
 use std::fs::{self, File, OpenOptions};
 use std::io::{Read, Write};
@@ -26,8 +26,8 @@ pub async fn add(paths: &Paths, file: &Path) -> Result<SnapshotInfo, Problem> {
                 .next("form the cluster first: quorate apply; then add the file on a member"),
         );
     }
-    let store = Shelf::open(paths, &cluster)?;
-    let part = store.added();
+    let store = SnapshotStore::open(paths, &cluster)?;
+    let part = store.import_path();
     let added = put(paths, &cluster, &store, file, &part).await;
     if added.is_err() {
         files::remove(&part)?;
@@ -38,7 +38,7 @@ pub async fn add(paths: &Paths, file: &Path) -> Result<SnapshotInfo, Problem> {
 async fn put(
     paths: &Paths,
     cluster: &str,
-    store: &Shelf,
+    store: &SnapshotStore,
     file: &Path,
     part: &Path,
 ) -> Result<SnapshotInfo, Problem> {
@@ -87,7 +87,7 @@ fn copy(file: &Path, part: &Path) -> Result<super::stream::Saved, Problem> {
         if read == 0 {
             break;
         }
-        verifier.take(&chunk[..read]);
+        verifier.update(&chunk[..read]);
         to.write_all(&chunk[..read]).map_err(fail(part))?;
     }
     let saved = verifier

@@ -6,7 +6,7 @@ use crate::link::failure::Failure;
 use crate::paths::Paths;
 use crate::state::identity::{AgentIdentity, not_enrolled};
 use crate::state::order_id::is_order_id;
-use crate::state::snapshot_store::{Shelf, is_cluster_id, unknown};
+use crate::state::snapshot_store::{SnapshotStore, is_cluster_id, unknown};
 use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
 use quorate_proto::v1::agent_client::AgentClient;
 use quorate_proto::v1::snapshot_part::Part;
@@ -36,11 +36,11 @@ async fn send(paths: &Paths, cluster: &str, order: &SendSnapshot) -> Result<(), 
     if !is_order_id(&order.snapshot) || !is_cluster_id(cluster) {
         return Err(unknown(&order.snapshot));
     }
-    let info = Shelf::open(paths, cluster)?
+    let info = SnapshotStore::open(paths, cluster)?
         .get(&order.snapshot)
         .ok_or_else(|| unknown(&order.snapshot))?;
     let identity = AgentIdentity::load(paths)?.ok_or_else(not_enrolled)?;
-    let (endpoint, channel) = dial::beside(&identity)
+    let (endpoint, channel) = dial::side_channel(&identity)
         .await
         .map_err(|failure| failure.problem)?;
     let (sender, parts) = mpsc::channel(READ_AHEAD);
@@ -56,7 +56,7 @@ async fn send(paths: &Paths, cluster: &str, order: &SendSnapshot) -> Result<(), 
     }
     answer
         .map(|_| ())
-        .map_err(|status| Failure::of_status(&endpoint, &status).problem)
+        .map_err(|status| Failure::from_status(&endpoint, &status).problem)
 }
 
 /// A read error truncates the stream. The receiver detects that by comparing the digest.

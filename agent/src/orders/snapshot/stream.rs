@@ -41,9 +41,9 @@ pub async fn save(client: &EtcdClient, path: &Path) -> Result<Saved, Problem> {
         let chunk = tokio::time::timeout(STALL_TIMEOUT, stream.message())
             .await
             .map_err(|_| stalled())?
-            .map_err(|status| client.broken(&status).problem())?;
+            .map_err(|status| client.stream_error(&status).problem())?;
         let Some(chunk) = chunk else { break };
-        verifier.take(&chunk.blob);
+        verifier.update(&chunk.blob);
         file.write_all(&chunk.blob).await.map_err(fail)?;
     }
     let saved = verifier.finish()?;
@@ -61,7 +61,7 @@ pub struct Verifier {
 }
 
 impl Verifier {
-    pub fn take(&mut self, chunk: &[u8]) {
+    pub fn update(&mut self, chunk: &[u8]) {
         self.whole.update(chunk);
         self.bytes += chunk.len() as u64;
         self.last.extend_from_slice(chunk);
@@ -106,7 +106,7 @@ mod tests {
     fn checked(chunks: &[&[u8]]) -> Result<u64, String> {
         let mut verifier = Verifier::default();
         for chunk in chunks {
-            verifier.take(chunk);
+            verifier.update(chunk);
         }
         verifier
             .finish()

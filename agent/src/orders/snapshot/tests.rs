@@ -16,7 +16,7 @@ fn order(number: u32, keep: u32) -> TakeSnapshot {
 }
 
 #[tokio::test]
-pub async fn a_members_database_is_saved_once_and_whole() {
+pub async fn a_snapshot_is_verified_and_saved_once() {
     let mut cluster = TestCluster::start().await;
     let root = tempfile::tempdir().unwrap();
     let paths = Paths::under(root.path());
@@ -83,9 +83,9 @@ async fn invalid_ids_and_retention_counts_are_refused() {
 #[test]
 fn free_space_must_cover_the_snapshot_and_the_reserve() {
     const MIB: u64 = 1024 * 1024;
-    assert!(judge_space(1024 * MIB, 0).is_ok());
-    assert!(judge_space(1024 * MIB, 1).is_err());
-    assert!(judge_space(3 * 1024 * MIB, 2048 * MIB).is_ok());
-    assert!(judge_space(u64::MAX, u64::MAX).is_ok());
-    assert!(judge_space(u64::MAX - 1, u64::MAX).is_err());
+    assert!(evaluate_space(1024 * MIB, 0).is_ok());
+    assert!(evaluate_space(1024 * MIB, 1).is_err());
+    assert!(evaluate_space(3 * 1024 * MIB, 2048 * MIB).is_ok());
+    assert!(evaluate_space(u64::MAX, u64::MAX).is_ok());
+    assert!(evaluate_space(u64::MAX - 1, u64::MAX).is_err());
 }

@@ -11,16 +11,16 @@ pub const TOOLBOX: &str = "deployment/rook-ceph-tools";
 const UNKNOWN_HOST: i32 = 2;
 
 /// An empty `node` means that all nodes will stop, which requires every placement group to be active and clean.
-pub async fn ask(
+pub async fn run_check(
     node: &str,
     toolbox: impl AsyncFn(&[&str]) -> Result<Output, Problem>,
 ) -> Result<(), Problem> {
-    let status = answer(toolbox(&["ceph", "status", "--format", "json"]).await?)?;
-    health_objection(&status, node.is_empty()).map_or(Ok(()), |why| Err(unhealthy(&why)))?;
+    let status = parse_output(toolbox(&["ceph", "status", "--format", "json"]).await?)?;
+    health_blocker(&status, node.is_empty()).map_or(Ok(()), |why| Err(unhealthy(&why)))?;
     if node.is_empty() {
         return Ok(());
     }
-    let hosts = answer(toolbox(&["ceph", "node", "ls", "mon", "--format", "json"]).await?)?;
+    let hosts = parse_output(toolbox(&["ceph", "node", "ls", "mon", "--format", "json"]).await?)?;
     may_stop(node, "mon", &monitors(&hosts, node), &toolbox).await?;
     // Rook replaces the dots in host names.
     let host = node.replace('.', "-");
@@ -28,7 +28,7 @@ pub async fn ask(
     if tree.code == UNKNOWN_HOST {
         return Ok(());
     }
-    may_stop(node, "osd", &osds(&answer(tree)?), &toolbox).await
+    may_stop(node, "osd", &osds(&parse_output(tree)?), &toolbox).await
 }
 
 async fn may_stop(
@@ -53,7 +53,7 @@ async fn may_stop(
 }
 
 /// Parses a command's JSON output. A failed command or invalid JSON is an error.
-fn answer(output: Output) -> Result<Value, Problem> {
+fn parse_output(output: Output) -> Result<Value, Problem> {
     let parsed = serde_json::from_str(&output.stdout).ok();
     parsed.filter(|_| output.success()).ok_or_else(|| {
         Problem::new(
@@ -66,7 +66,7 @@ fn answer(output: Output) -> Result<Value, Problem> {
     })
 }
 
-fn health_objection(status: &Value, all: bool) -> Option<String> {
+fn health_blocker(status: &Value, all: bool) -> Option<String> {
     let health = status["health"]["status"].as_str().unwrap_or("unknown");
     let checks = status["health"]["checks"].as_object();
     let names: Vec<&str> = checks
@@ -142,18 +142,18 @@ mod tests {
         ] {
             let status = status(health, clean);
             assert_eq!(
-                health_objection(&status, false).is_none(),
+                health_blocker(&status, false).is_none(),
                 one,
                 "{health} {clean}"
             );
             assert_eq!(
-                health_objection(&status, true).is_none(),
+                health_blocker(&status, true).is_none(),
                 all,
                 "{health} {clean}"
             );
         }
         assert!(
-            health_objection(&Value::Null, false).is_some(),
+            health_blocker(&Value::Null, false).is_some(),
             "an empty status is not healthy"
         );
         assert!(!all_pgs_clean(&Value::Null));
@@ -182,7 +182,7 @@ mod tests {
             ("n3", true),
             ("n4", true),
         ] {
-            assert_eq!(ask(node, toolbox).await.is_ok(), may, "{node}");
+            assert_eq!(run_check(node, toolbox).await.is_ok(), may, "{node}");
         }
     }
 
@@ -210,7 +210,7 @@ mod tests {
                     _ => stop.clone(),
                 })
             };
-            let answer = ask("n3.example", toolbox).await.map_err(|it| it.code);
+            let answer = run_check("n3.example", toolbox).await.map_err(|it| it.code);
             assert_eq!(answer, expected.map_err(str::to_owned), "{tree:?}");
             let calls = calls.into_inner();
             assert_eq!(calls[2], "ceph osd ls-tree n3-example --format json");

@@ -54,6 +54,6 @@ async fn logs_are_read_while_an_order_runs_and_are_not_journaled() {
 fn advice_names_the_node() {
     let problem = Problem::new("failed", "it failed").next("quorate logs NODE etcd");
     let mut result = executor::failed(problem);
-    executor::name_node(&mut result, "cp1");
+    executor::insert_node_name(&mut result, "cp1");
     assert_eq!(result.problem.unwrap().next, "quorate logs cp1 etcd");
 }

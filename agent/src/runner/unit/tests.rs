@@ -6,7 +6,7 @@ use crate::host::files::write_atomic;
 use crate::runner::executor::Execute;
 use crate::state::journal::{Entry, Journal, path_of};
 use crate::state::order_id::is_order_id;
-use crate::testing::context::Folder;
+use crate::testing::context::FakeArtifacts;
 use crate::testing::fake_coordinator::soon;
 use quorate_proto::v1::agent_message::Message;
 use quorate_proto::v1::order::Action;
@@ -94,7 +94,7 @@ fn fixture() -> Fixture {
     let executor = Arc::new(Executor {
         paths: paths.clone(),
         execute,
-        artifacts: Arc::new(Folder::of(&[])),
+        artifacts: Arc::new(FakeArtifacts::of(&[])),
     });
     Fixture {
         _folder: folder,
@@ -109,8 +109,8 @@ fn fixture() -> Fixture {
 }
 
 impl Fixture {
-    fn launcher(&self, behavior: Behavior) -> Unit<FakeSystemd> {
-        Unit {
+    fn launcher(&self, behavior: Behavior) -> UnitLauncher<FakeSystemd> {
+        UnitLauncher {
             paths: self.paths.clone(),
             units: FakeSystemd {
                 behavior,
@@ -133,10 +133,10 @@ impl Fixture {
     }
 }
 
-fn status(ending: &Ending) -> Option<OrderStatus> {
+fn status(ending: &JobOutcome) -> Option<OrderStatus> {
     match ending {
-        Ending::Finished(result, _) => Some(result.status()),
-        Ending::NotStarted(_) | Ending::Lost(_) => None,
+        JobOutcome::Finished(result, _) => Some(result.status()),
+        JobOutcome::NotStarted(_) | JobOutcome::Lost(_) => None,
     }
 }
 
@@ -167,7 +167,7 @@ async fn secrets_are_read_once_and_never_stored() {
         fixture.launcher(Behavior::Works).run(&fixture.job),
     )
     .await;
-    let Ending::Finished(result, None) = ending else {
+    let JobOutcome::Finished(result, None) = ending else {
         panic!("no result");
     };
     assert_eq!(result.authority_pem, "11 bytes");
@@ -188,7 +188,7 @@ async fn a_unit_that_dies_is_noticed_with_its_cause() {
         fixture.launcher(Behavior::Dies).run(&fixture.job),
     )
     .await;
-    let Ending::Lost(problem) = ending else {
+    let JobOutcome::Lost(problem) = ending else {
         panic!("not lost");
     };
     assert_eq!(
@@ -206,7 +206,7 @@ async fn a_unit_that_does_not_start_had_no_effect() {
         fixture.launcher(Behavior::DoesNotStart).run(&fixture.job),
     )
     .await;
-    assert!(matches!(ending, Ending::NotStarted(_)));
+    assert!(matches!(ending, JobOutcome::NotStarted(_)));
 }
 
 #[tokio::test]
@@ -215,7 +215,7 @@ async fn a_restarted_agent_gets_the_result_and_all_progress() {
     let launcher = fixture.launcher(Behavior::Works);
     launcher.units.active.store(true, Ordering::SeqCst);
     // The unit keeps running while the agent is down, and writes one line before the agent restarts.
-    ToFile::create(&fixture.paths, ID)
+    FileProgress::create(&fixture.paths, ID)
         .expect("created")
         .line("before");
     let unit = async {

@@ -37,7 +37,7 @@ pub enum State {
 
 /// What a journal file contains. A failed read is an error instead, because it does not show that the file is damaged.
 #[derive(Debug)]
-pub(super) enum Found {
+pub(super) enum FileContent {
     Nothing,
     Entry(Box<Entry>),
     Damaged(Problem),
@@ -66,9 +66,9 @@ pub fn read(paths: &Paths, id: &str) -> Result<Option<Entry>, Problem> {
         return Err(missing(id));
     }
     match find(&path_of(&paths.journal(), id))? {
-        Found::Nothing => Ok(None),
-        Found::Entry(entry) => Ok(Some(*entry)),
-        Found::Damaged(problem) => Err(problem),
+        FileContent::Nothing => Ok(None),
+        FileContent::Entry(entry) => Ok(Some(*entry)),
+        FileContent::Damaged(problem) => Err(problem),
     }
 }
 
@@ -91,7 +91,7 @@ pub fn unfinished(paths: &Paths) -> Result<Vec<String>, Problem> {
     };
     let mut ids = Vec::new();
     for file in listing.flatten() {
-        if let Ok(Found::Entry(entry)) = find(&file.path())
+        if let Ok(FileContent::Entry(entry)) = find(&file.path())
             && !matches!(entry.state, State::Finished { .. })
         {
             ids.push(entry.order.id);
@@ -107,23 +107,23 @@ pub(super) fn write(folder: &Path, entry: &Entry) -> Result<(), Problem> {
     files::write_atomic(&path_of(folder, &entry.order.id), &bytes, 0o600)
 }
 
-pub(super) fn find(file: &Path) -> Result<Found, Problem> {
+pub(super) fn find(file: &Path) -> Result<FileContent, Problem> {
     let Some(bytes) = files::read_optional(file)? else {
-        return Ok(Found::Nothing);
+        return Ok(FileContent::Nothing);
     };
     let entry: Entry = match serde_json::from_slice(&bytes) {
         Ok(entry) => entry,
         Err(error) => {
             let cause = format!("cannot parse the file: {error}");
-            return Ok(Found::Damaged(unusable(file, &cause)));
+            return Ok(FileContent::Damaged(unusable(file, &cause)));
         }
     };
     let id = &entry.order.id;
     if !is_order_id(id) || file.file_stem().and_then(|stem| stem.to_str()) != Some(id) {
         let cause = "the order ID in the file does not match the file name";
-        return Ok(Found::Damaged(unusable(file, cause)));
+        return Ok(FileContent::Damaged(unusable(file, cause)));
     }
-    Ok(Found::Entry(Box::new(entry)))
+    Ok(FileContent::Entry(Box::new(entry)))
 }
 
 pub(super) fn quarantine(file: &Path) -> Result<(), Problem> {

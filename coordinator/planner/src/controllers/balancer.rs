@@ -1,16 +1,16 @@
 //! Keeps the backends of managed load balancers up to date, and verifies external ones.
 
 use crate::health::{joined, sans, serves};
-use crate::model::{Balancing, Facts, Intent, NodeIntent, NodeName, SideStep, StepKind, Time};
+use crate::model::{Balancing, DesiredNode, DesiredState, Facts, NodeName, Step, StepKind, Time};
 use std::collections::BTreeSet;
 
 pub fn step(
     facts: &Facts,
-    intent: &Intent,
-    node: &NodeIntent,
+    intent: &DesiredState,
+    node: &DesiredNode,
     excluded: &BTreeSet<NodeName>,
     now: Time,
-) -> Option<SideStep> {
+) -> Option<Step> {
     if !node.balancer || is_abandoned(facts, intent, &node.name) {
         return None;
     }
@@ -18,7 +18,7 @@ pub fn step(
     let members = wanted_backends(facts, intent, &balancer.members, excluded, now);
     let pool = balancer.retired || balancer.members == members;
     let current = balancer.running && balancer.current && pool;
-    (!current).then(|| SideStep::ConfigureBalancer {
+    (!current).then(|| Step::ConfigureBalancer {
         node: node.name.clone(),
         members,
     })
@@ -26,23 +26,23 @@ pub fn step(
 
 /// Whether this load balancer is no longer repaired: HAProxy is down, a repair has failed, and no client is meant to use it any more.
 /// Further attempts would only delay the removal or the rotation.
-pub fn is_abandoned(facts: &Facts, intent: &Intent, node: &NodeName) -> bool {
+pub fn is_abandoned(facts: &Facts, intent: &DesiredState, node: &NodeName) -> bool {
     let balancer = facts.node(node).balancer.known();
     let broken = balancer.is_some_and(|it| !it.running)
-        && facts.trouble(StepKind::ConfigureBalancer, node).is_some();
-    broken && (intent.is_leaving(node) || !may_route_through(intent, node))
+        && facts.failure(StepKind::ConfigureBalancer, node).is_some();
+    broken && (intent.is_being_removed(node) || !may_route_through(intent, node))
 }
 
 /// The control planes that serve, and the current backends that do not or may not. HAProxy's health checks deal with those.
 fn wanted_backends(
     facts: &Facts,
-    intent: &Intent,
+    intent: &DesiredState,
     present: &BTreeSet<NodeName>,
     excluded: &BTreeSet<NodeName>,
     now: Time,
 ) -> BTreeSet<NodeName> {
     intent
-        .members()
+        .control_planes()
         .filter(|node| !lacks_endpoint_name(facts, intent, node, present, now))
         .filter(|node| !excluded.contains(&node.name))
         .filter(|node| match serves(facts, intent, node) {
@@ -61,27 +61,27 @@ fn wanted_backends(
 /// each step on the node and after a coordinator restart, a node that has returned is neither added nor removed.
 fn lacks_endpoint_name(
     facts: &Facts,
-    intent: &Intent,
-    node: &NodeIntent,
+    intent: &DesiredState,
+    node: &DesiredNode,
     present: &BTreeSet<NodeName>,
     now: Time,
 ) -> bool {
     let known = facts.node(&node.name);
     let reachable = known.connected || known.reconnect_grace_ms(now) > 0;
     let stays = || reachable && present.contains(&node.name);
-    facts.behind.contains(&node.name)
+    facts.missed_rotation.contains(&node.name)
         && !sans::has_wanted(facts, intent, node).unwrap_or_else(stays)
 }
 
 /// Whether clients reach the rotation's target through managed load balancers. If they do not, all of those may be down.
-pub fn needs_balancer(intent: &Intent) -> bool {
+pub fn needs_balancer(intent: &DesiredState) -> bool {
     let rotation = intent.rotation();
-    rotation.is_some_and(|it| !it.external && intent.member_at(&it.target.host).is_none())
+    rotation.is_some_and(|it| !it.external && intent.control_plane_at(&it.target.host).is_none())
 }
 
 /// Whether clients may reach the rotation's target through this load balancer. The name or address of a load balancer leads only to that
 /// one; any other name may lead to all of them.
-fn may_route_through(intent: &Intent, balancer: &NodeName) -> bool {
+fn may_route_through(intent: &DesiredState, balancer: &NodeName) -> bool {
     let Some(rotation) = intent.rotation() else {
         return true;
     };
@@ -92,25 +92,28 @@ fn may_route_through(intent: &Intent, balancer: &NodeName) -> bool {
 }
 
 /// Once all control planes serve, each one probes the others through the external load balancer.
-pub fn verification(facts: &Facts, intent: &Intent) -> Vec<SideStep> {
+pub fn verification(facts: &Facts, intent: &DesiredState) -> Vec<Step> {
     let all_serve = || {
         intent
-            .members()
+            .control_planes()
             .all(|node| joined(facts, node) && serves(facts, intent, node) == Some(true))
     };
     if !all_serve() {
         return Vec::new();
     }
     unproven(facts, intent)
-        .map(|node| SideStep::Probe {
+        .map(|node| Step::Probe {
             node: node.name.clone(),
         })
         .collect()
 }
 
 /// The control planes that have yet to probe the external load balancer.
-pub fn unproven<'a>(facts: &'a Facts, intent: &'a Intent) -> impl Iterator<Item = &'a NodeIntent> {
-    let verify = facts.verify && intent.balancing == Balancing::External;
-    let members = intent.members().filter(move |_| verify);
-    members.filter(|node| !facts.proven.contains(&node.name))
+pub fn unproven<'a>(
+    facts: &'a Facts,
+    intent: &'a DesiredState,
+) -> impl Iterator<Item = &'a DesiredNode> {
+    let verify = facts.verify_balancer && intent.balancing == Balancing::External;
+    let members = intent.control_planes().filter(move |_| verify);
+    members.filter(|node| !facts.probed.contains(&node.name))
 }

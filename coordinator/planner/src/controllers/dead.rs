@@ -12,8 +12,8 @@ mod tests;
 
 use crate::health;
 use crate::model::{
-    Context, Distribution, Facts, Intent, NodeIntent, NodeName, OutOfService, Policy, Role,
-    Running, SideStep, StepKind, Time, WaitingOn,
+    Context, DeadNodePolicy, DesiredNode, DesiredState, Distribution, Facts, NodeName,
+    OutOfService, Role, RunningStep, Step, StepKind, Time, WaitReason,
 };
 use crate::safety::{quorum, storage};
 use signals::doubts;
@@ -28,10 +28,10 @@ pub const SUSPECT_MS: u64 = 3_000;
 /// load.
 const FENCE_MARGIN_MS: u64 = 6_000;
 /// With `fence`, a node first needs several attempts to be sure that it is isolated.
-pub const AFTER_FENCED_MS: u64 = 18_000;
+pub const MIN_FENCED_AFTER_MS: u64 = 18_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum State {
+pub enum NodeLiveness {
     /// Its agent is silent.
     Silent,
     Dead,
@@ -41,16 +41,16 @@ pub enum State {
 /// The controller's decision for one round.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Dead {
-    pub steps: Vec<SideStep>,
-    pub states: Vec<(NodeName, State)>,
-    pub waits: Vec<WaitingOn>,
+    pub steps: Vec<Step>,
+    pub states: Vec<(NodeName, NodeLiveness)>,
+    pub waits: Vec<WaitReason>,
     /// A node to remove from the cluster, as `quorate node remove --dead` would.
     pub purge: Option<NodeName>,
     /// The storage check for a purge. It runs at rest, because a removal that waits for storage would block every other operation.
-    pub asks: Option<SideStep>,
+    pub storage_check: Option<Step>,
 }
 
-pub fn next(facts: &Facts, intent: &Intent, now: Time) -> Dead {
+pub fn next(facts: &Facts, intent: &DesiredState, now: Time) -> Dead {
     let mut dead = Dead::default();
     if intent.distribution != Distribution::Kubeadm {
         return dead;
@@ -59,12 +59,14 @@ pub fn next(facts: &Facts, intent: &Intent, now: Time) -> Dead {
     let mut tainted = Vec::new();
     for node in kubernetes_nodes(intent) {
         if let Some(out) = facts.out_of_service.get(&node.name) {
-            dead.states.push((node.name.clone(), State::OutOfService));
+            dead.states
+                .push((node.name.clone(), NodeLiveness::OutOfService));
             match comeback(facts, node, out) {
                 Comeback::Absent => {
-                    let object = facts.node(&node.name).life.object.known();
-                    let unfinished = object.is_some_and(|it| !it.tainted || it.to_free > 0);
-                    let still_dead = acts(intent) && doubts(facts, intent, node, now).is_empty();
+                    let object = facts.node(&node.name).liveness.object.known();
+                    let unfinished = object.is_some_and(|it| !it.tainted || it.to_force_delete > 0);
+                    let still_dead =
+                        is_enabled(intent) && doubts(facts, intent, node, now).is_empty();
                     if unfinished && still_dead {
                         to_taint.push(node);
                     } else if object.is_some() && still_dead {
@@ -73,14 +75,17 @@ pub fn next(facts: &Facts, intent: &Intent, now: Time) -> Dead {
                 }
                 Comeback::Pending(wait) => dead.waits.push(wait),
                 Comeback::Complete => dead.schedule(facts, intent, now, node, |node, via| {
-                    SideStep::UntaintNode { node, via }
+                    Step::UntaintNode { node, via }
                 }),
             }
-        } else if acts(intent) && is_silent(facts, node) && !intent.is_leaving(&node.name) {
+        } else if is_enabled(intent)
+            && is_silent(facts, node)
+            && !intent.is_being_removed(&node.name)
+        {
             let doubts = doubts(facts, intent, node, now);
             let state = match doubts.is_empty() {
-                true => State::Dead,
-                false => State::Silent,
+                true => NodeLiveness::Dead,
+                false => NodeLiveness::Silent,
             };
             if doubts.is_empty() {
                 to_taint.push(node);
@@ -89,7 +94,7 @@ pub fn next(facts: &Facts, intent: &Intent, now: Time) -> Dead {
             dead.waits.extend(doubts);
         } else if is_unarmed(facts, intent, node) {
             dead.waits
-                .push(WaitingOn::FencingNotArmed(node.name.clone()));
+                .push(WaitReason::FencingNotArmed(node.name.clone()));
         }
     }
     let to_purge = tainted
@@ -106,7 +111,7 @@ pub fn next(facts: &Facts, intent: &Intent, now: Time) -> Dead {
         // Taint one node per round, so that the healthy nodes are counted again after each.
         for node in to_taint {
             if dead.steps.is_empty() {
-                dead.schedule(facts, intent, now, node, |node, via| SideStep::TaintNode {
+                dead.schedule(facts, intent, now, node, |node, via| Step::TaintNode {
                     node,
                     via,
                 });
@@ -118,21 +123,21 @@ pub fn next(facts: &Facts, intent: &Intent, now: Time) -> Dead {
 }
 
 /// Only silence that this coordinator has observed counts, so a restart resets the timer.
-fn is_due_for_purge(facts: &Facts, intent: &Intent, node: &NodeIntent, now: Time) -> bool {
+fn is_due_for_purge(facts: &Facts, intent: &DesiredState, node: &DesiredNode, now: Time) -> bool {
     let policy = &intent.dead_nodes;
-    let silent = facts.node(&node.name).life.silent_since.known();
+    let silent = facts.node(&node.name).liveness.silent_since.known();
     let silent_ms = silent.copied().flatten().map(|since| now.since(since));
-    policy.policy == Policy::Purge
-        && !intent.is_leaving(&node.name)
+    policy.policy == DeadNodePolicy::Purge
+        && !intent.is_being_removed(&node.name)
         && silent_ms.is_some_and(|it| it >= policy.after_ms + policy.purge_after_ms)
 }
 
 impl Dead {
-    fn request_purge(&mut self, facts: &Facts, intent: &Intent, node: &NodeName, now: Time) {
+    fn request_purge(&mut self, facts: &Facts, intent: &DesiredState, node: &NodeName, now: Time) {
         match storage::check(Context { facts, intent, now }, node) {
             None => self.purge = Some(node.clone()),
             Some(mut check) => {
-                self.asks = check.steps.pop();
+                self.storage_check = check.steps.pop();
                 self.waits.extend(check.waits);
             }
         }
@@ -141,13 +146,13 @@ impl Dead {
     fn schedule(
         &mut self,
         facts: &Facts,
-        intent: &Intent,
+        intent: &DesiredState,
         now: Time,
-        node: &NodeIntent,
-        step: impl FnOnce(NodeName, NodeName) -> SideStep,
+        node: &DesiredNode,
+        step: impl FnOnce(NodeName, NodeName) -> Step,
     ) {
         let Some(via) = via(facts, intent, node) else {
-            self.waits.push(WaitingOn::NoHealthyMember);
+            self.waits.push(WaitReason::NoHealthyMember);
             return;
         };
         let step = step(node.name.clone(), via);
@@ -160,22 +165,27 @@ impl Dead {
 }
 
 /// A control plane that can run API calls and is not a suspect itself.
-fn via(facts: &Facts, intent: &Intent, node: &NodeIntent) -> Option<NodeName> {
-    let usable = |it: &&NodeIntent| {
+fn via(facts: &Facts, intent: &DesiredState, node: &DesiredNode) -> Option<NodeName> {
+    let usable = |it: &&DesiredNode| {
         it.name != node.name && is_reporting(facts, it) && health::is_usable(facts, intent, it)
     };
-    intent.members().find(usable).map(|it| it.name.clone())
+    intent
+        .control_planes()
+        .find(usable)
+        .map(|it| it.name.clone())
 }
 
 /// The nodes whose leases the control planes should watch: those that are silent or out of service.
-pub fn watched(facts: &Facts, intent: &Intent) -> Vec<NodeName> {
+pub fn watched(facts: &Facts, intent: &DesiredState) -> Vec<NodeName> {
     if intent.distribution != Distribution::Kubeadm || intent.shutdown().is_some() {
         return Vec::new();
     }
     kubernetes_nodes(intent)
         .filter(|node| {
             let out = facts.out_of_service.contains_key(&node.name);
-            out || (acts(intent) && is_silent(facts, node) && !intent.is_leaving(&node.name))
+            out || (is_enabled(intent)
+                && is_silent(facts, node)
+                && !intent.is_being_removed(&node.name))
         })
         .map(|node| node.name.clone())
         .take(MAX_WATCHED)
@@ -183,58 +193,61 @@ pub fn watched(facts: &Facts, intent: &Intent) -> Vec<NodeName> {
 }
 
 /// Whether a policy for dead nodes is in effect.
-pub fn acts(intent: &Intent) -> bool {
-    intent.distribution == Distribution::Kubeadm && intent.dead_nodes.policy != Policy::Off
+pub fn is_enabled(intent: &DesiredState) -> bool {
+    intent.distribution == Distribution::Kubeadm && intent.dead_nodes.policy != DeadNodePolicy::Off
 }
 
 /// How long a node may be isolated before it stops its own pods, if the policy requires fencing.
-pub fn fence_ms(intent: &Intent) -> Option<u64> {
+pub fn fence_ms(intent: &DesiredState) -> Option<u64> {
     let fences = match intent.dead_nodes.policy {
-        Policy::Off | Policy::Taint => false,
-        Policy::Fence | Policy::Purge => true,
+        DeadNodePolicy::Off | DeadNodePolicy::Taint => false,
+        DeadNodePolicy::Fence | DeadNodePolicy::Purge => true,
     };
     let before = intent.dead_nodes.after_ms.saturating_sub(FENCE_MARGIN_MS);
-    (fences && acts(intent)).then_some(before)
+    (fences && is_enabled(intent)).then_some(before)
 }
 
-fn kubernetes_nodes(intent: &Intent) -> impl Iterator<Item = &NodeIntent> {
+fn kubernetes_nodes(intent: &DesiredState) -> impl Iterator<Item = &DesiredNode> {
     intent.nodes.iter().filter(|it| it.runs_workloads())
 }
 
 /// Whether the node has joined and is connected, but has not confirmed that it will fence itself.
-fn is_unarmed(facts: &Facts, intent: &Intent, node: &NodeIntent) -> bool {
+fn is_unarmed(facts: &Facts, intent: &DesiredState, node: &DesiredNode) -> bool {
     let known = facts.node(&node.name);
     let joined = known.is_marked(|marks| marks.finished || marks.worker);
-    fence_ms(intent).is_some() && joined && known.connected && !facts.armed.contains(&node.name)
+    fence_ms(intent).is_some()
+        && joined
+        && known.connected
+        && !facts.fencing_armed.contains(&node.name)
 }
 
 /// A node that is not enrolled does not count as silent.
-fn is_silent(facts: &Facts, node: &NodeIntent) -> bool {
-    let silent = facts.node(&node.name).life.silent_since.known();
+fn is_silent(facts: &Facts, node: &DesiredNode) -> bool {
+    let silent = facts.node(&node.name).liveness.silent_since.known();
     silent.is_some_and(Option::is_some)
 }
 
 /// The cluster-wide reasons not to act on any dead node.
-fn cluster_blockers(facts: &Facts, intent: &Intent) -> Vec<WaitingOn> {
+fn cluster_blockers(facts: &Facts, intent: &DesiredState) -> Vec<WaitReason> {
     let mut reasons = Vec::new();
     let nodes = kubernetes_nodes(intent).count();
     let silent = kubernetes_nodes(intent)
         .filter(|node| facts.out_of_service.contains_key(&node.name) || !is_reporting(facts, node))
         .count();
     if !quorum::is_minority(silent, nodes) {
-        reasons.push(WaitingOn::TooManySilent { silent, nodes });
+        reasons.push(WaitReason::TooManySilent { silent, nodes });
     }
-    let healthy = |of: fn(&NodeIntent) -> bool| {
+    let healthy = |of: fn(&DesiredNode) -> bool| {
         let nodes = kubernetes_nodes(intent).filter(|node| of(node));
         nodes.filter(|node| is_healthy(facts, node)).count()
     };
     let policy = &intent.dead_nodes;
-    let control_planes = intent.members().count();
+    let control_planes = intent.control_planes().count();
     let workers = kubernetes_nodes(intent).any(|node| node.worker);
     for (role, healthy, needed) in [
         (
             Role::ControlPlane,
-            healthy(|node| node.member),
+            healthy(|node| node.control_plane),
             policy
                 .min_healthy_control_planes
                 .unwrap_or_else(|| quorum::quorum(control_planes)),
@@ -246,7 +259,7 @@ fn cluster_blockers(facts: &Facts, intent: &Intent) -> Vec<WaitingOn> {
         ),
     ] {
         if healthy < needed {
-            reasons.push(WaitingOn::TooFewHealthy {
+            reasons.push(WaitReason::TooFewHealthy {
                 role,
                 healthy,
                 needed,
@@ -256,11 +269,11 @@ fn cluster_blockers(facts: &Facts, intent: &Intent) -> Vec<WaitingOn> {
     reasons
 }
 
-fn is_reporting(facts: &Facts, node: &NodeIntent) -> bool {
-    facts.node(&node.name).life.silent_since.is(&None)
+fn is_reporting(facts: &Facts, node: &DesiredNode) -> bool {
+    facts.node(&node.name).liveness.silent_since.is(&None)
 }
 
-fn is_healthy(facts: &Facts, node: &NodeIntent) -> bool {
+fn is_healthy(facts: &Facts, node: &DesiredNode) -> bool {
     let known = facts.node(&node.name);
     let out = facts.out_of_service.contains_key(&node.name);
     known.connected && is_reporting(facts, node) && known.node_ready.is(&true) && !out
@@ -268,13 +281,13 @@ fn is_healthy(facts: &Facts, node: &NodeIntent) -> bool {
 
 enum Comeback {
     Absent,
-    Pending(WaitingOn),
+    Pending(WaitReason),
     Complete,
 }
 
 /// A node has returned once its agent is connected, its kubelet has renewed its lease, and its old pods have terminated.
-fn comeback(facts: &Facts, node: &NodeIntent, out: &OutOfService) -> Comeback {
-    let life = &facts.node(&node.name).life;
+fn comeback(facts: &Facts, node: &DesiredNode, out: &OutOfService) -> Comeback {
+    let life = &facts.node(&node.name).liveness;
     let renewed = life
         .lease
         .known()
@@ -286,14 +299,14 @@ fn comeback(facts: &Facts, node: &NodeIntent, out: &OutOfService) -> Comeback {
         return Comeback::Absent;
     }
     // The node could restart a pod that is about to be force-deleted and rescheduled elsewhere.
-    let mut orders = facts.running.of(&node.name.0);
-    let evicts = |it: &&Running| it.kind == StepKind::TaintNode && it.subject == node.name;
+    let mut orders = facts.running.by_name(&node.name.0);
+    let evicts = |it: &&RunningStep| it.kind == StepKind::TaintNode && it.subject == node.name;
     if let Some(order) = orders.find(evicts) {
-        return Comeback::Pending(WaitingOn::StepRunning(order.on.clone()));
+        return Comeback::Pending(WaitReason::StepRunning(order.on.clone()));
     }
     match object.terminating {
         0 => Comeback::Complete,
-        pods => Comeback::Pending(WaitingOn::PodsTerminating {
+        pods => Comeback::Pending(WaitReason::PodsTerminating {
             node: node.name.clone(),
             pods,
         }),

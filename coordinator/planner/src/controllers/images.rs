@@ -2,33 +2,34 @@
 
 use crate::health::{installed, joined};
 use crate::model::{
-    Facts, Intent, Membership, MembershipStep, NodeIntent, SideStep, Skill, WaitingOn,
+    Capability, DesiredNode, DesiredState, Facts, MembershipDecision, MembershipStep, Step,
+    WaitReason,
 };
 
 /// Whether the node has imported another set of archives than the desired one.
-fn are_outdated(facts: &Facts, node: &NodeIntent) -> bool {
+fn are_outdated(facts: &Facts, node: &DesiredNode) -> bool {
     node.runs_workloads()
         && facts
             .node(&node.name)
-            .is_marked(|marks| marks.images != node.wants.images)
+            .is_marked(|marks| marks.images != node.markers.images)
         && (installed(facts, node) || joined(facts, node))
 }
 
 /// An older agent would repeat the whole installation on a running node, and import nothing.
-pub(super) fn step(facts: &Facts, node: &NodeIntent) -> Option<SideStep> {
+pub(super) fn step(facts: &Facts, node: &DesiredNode) -> Option<Step> {
     let known = facts.node(&node.name);
-    let able = known.connected && !known.lacks.contains(&Skill::Images);
-    (able && are_outdated(facts, node)).then(|| SideStep::Install {
+    let able = known.connected && !known.missing_capabilities.contains(&Capability::Images);
+    (able && are_outdated(facts, node)).then(|| Step::Install {
         node: node.name.clone(),
         images_only: true,
     })
 }
 
 /// An import runs even if another step of the node has failed permanently, since a broken image may be the cause.
-pub(super) fn is_import(step: &SideStep) -> bool {
+pub(super) fn is_import(step: &Step) -> bool {
     matches!(
         step,
-        SideStep::Install {
+        Step::Install {
             images_only: true,
             ..
         }
@@ -36,27 +37,33 @@ pub(super) fn is_import(step: &SideStep) -> bool {
 }
 
 /// Whether a node has yet to get its images. Add-ons wait for that, since a corrected image may be what they need.
-pub(super) fn are_pending(facts: &Facts, intent: &Intent) -> bool {
+pub(super) fn are_pending(facts: &Facts, intent: &DesiredState) -> bool {
     intent.nodes.iter().any(|node| {
         step(facts, node).is_some()
-            && !intent.is_leaving(&node.name)
+            && !intent.is_being_removed(&node.name)
             && facts.failed(&node.name).is_none()
     })
 }
 
 /// A node gets its images before its etcd is started from them.
-pub fn before_membership_change(membership: Membership, side: &[SideStep]) -> Membership {
-    let (Membership::Begin(_, MembershipStep::Found { node } | MembershipStep::Add { node, .. })
-    | Membership::Continue(MembershipStep::Found { node })) = &membership
+pub fn before_membership_change(
+    membership: MembershipDecision,
+    side: &[Step],
+) -> MembershipDecision {
+    let (MembershipDecision::Begin(
+        _,
+        MembershipStep::Bootstrap { node } | MembershipStep::Add { node, .. },
+    )
+    | MembershipDecision::Continue(MembershipStep::Bootstrap { node })) = &membership
     else {
         return membership;
     };
-    let import = SideStep::Install {
+    let import = Step::Install {
         node: node.clone(),
         images_only: true,
     };
     match side.contains(&import) {
-        true => Membership::Wait(vec![WaitingOn::NotPrepared(node.clone())]),
+        true => MembershipDecision::Wait(vec![WaitReason::NotPrepared(node.clone())]),
         false => membership,
     }
 }
@@ -68,16 +75,16 @@ mod tests {
     use crate::round;
     use crate::testing::*;
 
-    fn with_new_images(members: usize) -> Intent {
+    fn with_new_images(members: usize) -> DesiredState {
         let mut intent = intent(members);
         for node in intent.nodes.iter_mut() {
-            node.wants.images = Digest("new".into());
+            node.markers.images = Digest("new".into());
         }
         intent
     }
 
-    fn import(node: &str) -> SideStep {
-        SideStep::Install {
+    fn import(node: &str) -> Step {
+        Step::Install {
             node: name(node),
             images_only: true,
         }
@@ -86,10 +93,14 @@ mod tests {
     #[test]
     fn running_nodes_import_new_archives_once_unless_their_agent_is_too_old() {
         let (mut facts, intent) = (healthy(3), with_new_images(3));
-        facts.nodes.get_mut(&name("n3")).expect("n3").lacks = [Skill::Images].into();
+        facts
+            .nodes
+            .get_mut(&name("n3"))
+            .expect("n3")
+            .missing_capabilities = [Capability::Images].into();
         assert_eq!(round::next(&facts, &intent, NOW).outcome, Outcome::Working);
         let stages = unroll(&facts, &intent, NOW).into_iter();
-        let steps = Vec::from_iter(stages.map(|stage| stage.side));
+        let steps = Vec::from_iter(stages.map(|stage| stage.steps));
         assert_eq!(steps, [[import("n1"), import("n2")]]);
     }
 
@@ -98,21 +109,21 @@ mod tests {
         let (mut facts, intent) = (healthy(1), with_new_images(1));
         facts.formed = false;
         facts.etcd.list = MemberList::Unknown;
-        facts.change = Some(Change {
-            kind: ChangeKind::Found,
+        facts.membership_lock = Some(MembershipChange {
+            kind: ChangeKind::Bootstrap,
             node: name("n1"),
             peer_url: peer_url(1),
             since: NOW,
             started: false,
         });
         let node = facts.nodes.get_mut(&name("n1")).expect("n1");
-        if let Observed::Known(marks) = &mut node.marks {
-            (marks.founded, marks.finished) = (false, false);
+        if let Observed::Known(marks) = &mut node.markers {
+            (marks.bootstrapped, marks.finished) = (false, false);
         }
         let stages = unroll(&facts, &intent, NOW);
-        assert_eq!(stages[0].side, [import("n1")]);
+        assert_eq!(stages[0].steps, [import("n1")]);
         assert_eq!(stages[0].membership, None);
-        let again = MembershipStep::Found { node: name("n1") };
+        let again = MembershipStep::Bootstrap { node: name("n1") };
         assert_eq!(stages[1].membership, Some(again));
     }
 }

@@ -1,6 +1,6 @@
 //! Limits on how many steps run in parallel.
 
-use crate::model::{Facts, NodeName, SideStep, StepKind};
+use crate::model::{Facts, NodeName, Step, StepKind};
 use std::collections::BTreeMap;
 
 /// An agent accepts a few dozen orders at a time, but a control plane may have to run one for each of a thousand nodes.
@@ -13,7 +13,7 @@ const JOIN_WAVES: usize = 10;
 pub const MAX_PARALLEL_INSTALLS: usize = 1_000;
 
 /// The steps that fit within the limits. The others are decided again in a later round.
-pub fn apply(facts: &Facts, steps: Vec<SideStep>) -> Vec<SideStep> {
+pub fn apply(facts: &Facts, steps: Vec<Step>) -> Vec<Step> {
     let mut load_by_node: BTreeMap<&NodeName, usize> = BTreeMap::new();
     for run in &facts.running {
         *load_by_node.entry(&run.on).or_default() += 1;

@@ -1,15 +1,15 @@
 //! Takes each node from preflight to joined, with at most one step per node and round.
 
 use super::{balancer, images, objects};
-use crate::health::{self, api_member, installed, joined};
+use crate::health::{self, api_control_plane, installed, joined};
 use crate::membership::{bootstrap, join::JOINER_DOWN_MS};
 use crate::model::{
-    Balancing, ChangeKind, Context, Distribution, Facts, Intent, Marks, MemberList, NodeIntent,
-    NodeName, SideStep, StepKind, Time,
+    Balancing, ChangeKind, Context, DesiredNode, DesiredState, Distribution, Facts, Markers,
+    MemberList, NodeName, Step, StepKind, Time,
 };
 use std::collections::BTreeSet;
 
-pub fn steps(cx: Context<'_>, out_of_balancers: &BTreeSet<NodeName>) -> Vec<SideStep> {
+pub fn steps(cx: Context<'_>, out_of_balancers: &BTreeSet<NodeName>) -> Vec<Step> {
     let Context { facts, intent, now } = cx;
     let shared = Shared {
         now,
@@ -45,11 +45,11 @@ pub enum Gate {
 
 /// No node is installed until every new, reachable node has passed its preflight checks. After a coordinator restart, nodes that may
 /// still reconnect count as reachable.
-pub fn preflight_gate(facts: &Facts, intent: &Intent, now: Time) -> Gate {
+pub fn preflight_gate(facts: &Facts, intent: &DesiredState, now: Time) -> Gate {
     let mut gate = Gate::Open;
     for node in &intent.nodes {
         let known = facts.node(&node.name);
-        let removing = intent.is_leaving(&node.name);
+        let removing = intent.is_being_removed(&node.name);
         let unreachable = !known.connected && known.reconnect_grace_ms(now) == 0;
         if removing || joined(facts, node) || is_provisioning(facts, node) || unreachable {
             continue;
@@ -66,17 +66,21 @@ pub fn preflight_gate(facts: &Facts, intent: &Intent, now: Time) -> Gate {
 
 fn node_step(
     facts: &Facts,
-    intent: &Intent,
-    node: &NodeIntent,
+    intent: &DesiredState,
+    node: &DesiredNode,
     shared: &Shared<'_>,
-) -> Option<SideStep> {
+) -> Option<Step> {
     let name = &node.name;
     let known = facts.node(name);
-    let marks = known.marks.known()?;
+    let marks = known.markers.known()?;
     if !known.connected || facts.busy(name) {
         return None;
     }
-    if facts.change.as_ref().is_some_and(|it| &it.node == name) {
+    if facts
+        .membership_lock
+        .as_ref()
+        .is_some_and(|it| &it.node == name)
+    {
         // Its membership change cannot complete while its etcd is down, so corrections must reach it in the meantime.
         let stalled = is_stalled(facts, intent, node, shared.now);
         let repairs = stalled || bootstrap::lock_holder(facts).as_ref() == Some(name);
@@ -84,22 +88,22 @@ fn node_step(
             return install_step(facts, node, shared);
         }
         let import = images::step(facts, node).filter(|_| repairs);
-        return import.or_else(|| stalled.then(|| SideStep::Finish { node: name.clone() }));
+        return import.or_else(|| stalled.then(|| Step::Finish { node: name.clone() }));
     }
     let balancer_step = || balancer::step(facts, intent, node, shared.out_of_balancers, shared.now);
-    if intent.is_leaving(name) {
+    if intent.is_being_removed(name) {
         // Its replacement cannot be promoted until the bootstrap has finished.
         if health::unfinished_bootstrap(facts, intent).as_ref() == Some(name) {
-            return Some(SideStep::Finish { node: name.clone() });
+            return Some(Step::Finish { node: name.clone() });
         }
         return balancer_step();
     }
     if facts.dirty.contains(name) {
-        return (!facts.is_clean(name)).then(|| SideStep::Reset { node: name.clone() });
+        return (!facts.is_clean(name)).then(|| Step::Reset { node: name.clone() });
     }
     // The node was unreachable when the cluster was started.
     if marks.stopped {
-        return Some(SideStep::StartNode { node: name.clone() });
+        return Some(Step::StartNode { node: name.clone() });
     }
     let set_up = preflight_done(facts, node) && installed(facts, node);
     if !set_up && !joined(facts, node) {
@@ -108,12 +112,12 @@ fn node_step(
     if let Some(step) = balancer_step().or_else(|| images::step(facts, node)) {
         return Some(step);
     }
-    if node.member {
+    if node.control_plane {
         return control_plane_step(facts, intent, node, marks, shared);
     }
     if node.worker && !marks.worker {
         let via = shared.via.clone()?;
-        return Some(SideStep::JoinWorker {
+        return Some(Step::JoinWorker {
             node: name.clone(),
             via,
         });
@@ -121,39 +125,43 @@ fn node_step(
     None
 }
 
-fn preflight_done(facts: &Facts, node: &NodeIntent) -> bool {
+fn preflight_done(facts: &Facts, node: &DesiredNode) -> bool {
     is_provisioning(facts, node) || passed_preflight(facts, node)
 }
 
 /// The preflight checks, and then the installation.
-fn install_step(facts: &Facts, node: &NodeIntent, shared: &Shared<'_>) -> Option<SideStep> {
+fn install_step(facts: &Facts, node: &DesiredNode, shared: &Shared<'_>) -> Option<Step> {
     let name = node.name.clone();
     if preflight_done(facts, node) {
-        return (shared.gate == Gate::Open).then_some(SideStep::Install {
+        return (shared.gate == Gate::Open).then_some(Step::Install {
             node: name,
             images_only: false,
         });
     }
     let failed = !facts.node(&name).preflight_fatal.is_empty();
-    (!failed).then_some(SideStep::Preflight { node: name })
+    (!failed).then_some(Step::Preflight { node: name })
 }
 
 /// An unfinished control plane whose etcd was started, stays down, and cannot be dropped as a learner. Waiting for it would reveal
 /// nothing. The finish step applies a corrected configuration, or fails with the reason why etcd does not run.
-fn is_stalled(facts: &Facts, intent: &Intent, node: &NodeIntent, now: Time) -> bool {
+fn is_stalled(facts: &Facts, intent: &DesiredState, node: &DesiredNode, now: Time) -> bool {
     let known = facts.node(&node.name);
-    let Some(marks) = known.marks.known().filter(|it| !it.finished) else {
+    let Some(marks) = known.markers.known().filter(|it| !it.finished) else {
         return false;
     };
     let since = known.etcd_down_since;
     let down = since.is_some_and(|since| now.since(since) >= JOINER_DOWN_MS);
-    let change = facts.change.as_ref().filter(|it| it.node == node.name);
+    let change = facts
+        .membership_lock
+        .as_ref()
+        .filter(|it| it.node == node.name);
     let joins = change.is_some_and(|it| it.kind == ChangeKind::Join && it.started);
     let votes = match facts.member(&node.peer_url) {
         Some(member) => !member.learner && member.started(),
         // Without its vote there may be no quorum, and so no member list.
         None => {
-            facts.etcd.list == MemberList::Unknown && (joins || (marks.founded && !facts.formed))
+            facts.etcd.list == MemberList::Unknown
+                && (joins || (marks.bootstrapped && !facts.formed))
         }
     };
     intent.distribution == Distribution::Kubeadm && down && votes
@@ -161,24 +169,24 @@ fn is_stalled(facts: &Facts, intent: &Intent, node: &NodeIntent, now: Time) -> b
 
 fn control_plane_step(
     facts: &Facts,
-    intent: &Intent,
-    node: &NodeIntent,
-    marks: &Marks,
+    intent: &DesiredState,
+    node: &DesiredNode,
+    marks: &Markers,
     shared: &Shared<'_>,
-) -> Option<SideStep> {
+) -> Option<Step> {
     let name = &node.name;
     let bootstraps = shared.bootstrap_node.as_ref() == Some(name);
     // The step records the bootstrap node, and keeps any CAs that exist.
-    if bootstraps && (!marks.authority || facts.founder.is_none()) {
+    if bootstraps && (!marks.ca || facts.bootstrap_node.is_none()) {
         // A machine that was installed for an earlier cluster skips the installation, so check the gate here too.
-        let open = marks.authority || (shared.gate == Gate::Open && facts.may_hold.is_empty());
-        return open.then(|| SideStep::CreateAuthority { node: name.clone() });
+        let open = marks.ca || (shared.gate == Gate::Open && facts.may_hold_data.is_empty());
+        return open.then(|| Step::CreateCa { node: name.clone() });
     }
     let voter = facts
         .member(&node.peer_url)
         .is_some_and(|m| !m.learner && m.started());
     if voter || is_stalled(facts, intent, node, shared.now) {
-        return (!marks.finished).then(|| SideStep::Finish { node: name.clone() });
+        return (!marks.finished).then(|| Step::Finish { node: name.clone() });
     }
     // A learner is removed and its node reset before it is prepared again.
     let unlisted = !facts.members().is_empty() && facts.member(&node.peer_url).is_none();
@@ -186,48 +194,48 @@ fn control_plane_step(
         return None; // the membership change comes next
     }
     // The member list is briefly unknown after each change. That must not turn the bootstrap node into a joiner.
-    if (marks.finished || marks.founded) && facts.members().is_empty() {
+    if (marks.finished || marks.bootstrapped) && facts.members().is_empty() {
         return None;
     }
     let from = ca_source(facts, intent)?;
-    Some(SideStep::Prepare {
+    Some(Step::Prepare {
         node: name.clone(),
         from,
     })
 }
 
 /// A node that can provide the cluster's CAs.
-fn ca_source(facts: &Facts, intent: &Intent) -> Option<NodeName> {
+fn ca_source(facts: &Facts, intent: &DesiredState) -> Option<NodeName> {
     let has_cas = |name: &NodeName| {
         let known = facts.node(name);
-        known.connected && known.is_marked(|m| m.authority || m.finished)
+        known.connected && known.is_marked(|m| m.ca || m.finished)
     };
-    let stays = |name: &NodeName| has_cas(name) && !intent.is_leaving(name);
-    let founder = facts.founder.clone().filter(stays);
+    let stays = |name: &NodeName| has_cas(name) && !intent.is_being_removed(name);
+    let founder = facts.bootstrap_node.clone().filter(stays);
     founder
         .or_else(|| facts.nodes.keys().find(|name| stays(name)).cloned())
         .or_else(|| facts.nodes.keys().find(|name| has_cas(name)).cloned())
 }
 
-fn joins_via(facts: &Facts, intent: &Intent) -> Option<NodeName> {
-    let via = api_member(facts, intent).filter(|_| endpoint_serves(facts, intent));
+fn joins_via(facts: &Facts, intent: &DesiredState) -> Option<NodeName> {
+    let via = api_control_plane(facts, intent).filter(|_| endpoint_serves(facts, intent));
     via.filter(|via| !objects::uploads_config(facts, intent, via))
 }
 
-fn endpoint_serves(facts: &Facts, intent: &Intent) -> bool {
+fn endpoint_serves(facts: &Facts, intent: &DesiredState) -> bool {
     match intent.balancing {
         Balancing::Managed => intent.balancers().any(|it| health::forwards(facts, it)),
-        Balancing::None | Balancing::External => api_member(facts, intent).is_some(),
+        Balancing::None | Balancing::External => api_control_plane(facts, intent).is_some(),
     }
 }
 
 /// Whether the node is installed and claimed by this cluster. An installation left by another cluster needs new preflight checks.
-fn is_provisioning(facts: &Facts, node: &NodeIntent) -> bool {
+fn is_provisioning(facts: &Facts, node: &DesiredNode) -> bool {
     facts.node(&node.name).is_marked(|marks| marks.claimed) && installed(facts, node)
 }
 
-fn passed_preflight(facts: &Facts, node: &NodeIntent) -> bool {
+fn passed_preflight(facts: &Facts, node: &DesiredNode) -> bool {
     facts
         .node(&node.name)
-        .is_marked(|m| m.preflight == node.wants.preflight)
+        .is_marked(|m| m.preflight == node.markers.preflight)
 }

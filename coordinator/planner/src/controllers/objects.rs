@@ -1,21 +1,23 @@
 //! Steps that change objects in the Kubernetes API: kubeadm's ConfigMaps, add-ons, certificate requests, and the nodes' labels and taints.
 
 use super::images;
-use crate::health::{api_member, joined, serves};
-use crate::model::{Distribution, Facts, Intent, Marks, NodeIntent, NodeName, SideStep, Skill};
+use crate::health::{api_control_plane, joined, serves};
+use crate::model::{
+    Capability, DesiredNode, DesiredState, Distribution, Facts, Markers, NodeName, Step,
+};
 
-pub fn steps(facts: &Facts, intent: &Intent) -> Vec<SideStep> {
+pub fn steps(facts: &Facts, intent: &DesiredState) -> Vec<Step> {
     let mut steps = Vec::new();
     if intent.distribution == Distribution::Etcd {
         return steps;
     }
-    let Some(via) = api_member(facts, intent) else {
+    let Some(via) = api_control_plane(facts, intent) else {
         return steps;
     };
     // Wait for every connected control plane's markers. Otherwise a completed step could be repeated.
-    if intent.members().any(|node| {
+    if intent.control_planes().any(|node| {
         let known = facts.node(&node.name);
-        known.connected && known.marks.known().is_none()
+        known.connected && known.markers.known().is_none()
     }) {
         return steps;
     }
@@ -24,10 +26,10 @@ pub fn steps(facts: &Facts, intent: &Intent) -> Vec<SideStep> {
         .known()
         .is_some_and(|it| !it.serving_requests.is_empty());
     if pending {
-        steps.push(SideStep::ApproveServing { via: via.clone() });
+        steps.push(Step::ApproveServing { via: via.clone() });
     }
     if uploads_config(facts, intent, &via) {
-        steps.push(SideStep::UploadConfig { via: via.clone() });
+        steps.push(Step::UploadConfig { via: via.clone() });
     } else if let Some(wanted) = &intent.manifests
         && !facts
             .nodes
@@ -35,16 +37,16 @@ pub fn steps(facts: &Facts, intent: &Intent) -> Vec<SideStep> {
             .any(|it| it.is_marked(|marks| &marks.manifests == wanted))
         && !images::are_pending(facts, intent)
     {
-        steps.push(SideStep::ApplyManifests { via: via.clone() });
+        steps.push(Step::ApplyManifests { via: via.clone() });
     }
     // Only control planes hold these markers. Collect them once, to avoid a pass over all nodes for each node.
     let markers = facts.nodes.iter().filter_map(|(name, node)| {
-        let marks = node.marks.known()?;
+        let marks = node.markers.known()?;
         (!marks.configured.is_empty()).then_some((name, marks))
     });
-    let markers: Vec<(&NodeName, &Marks)> = markers.collect();
+    let markers: Vec<(&NodeName, &Markers)> = markers.collect();
     for node in &intent.nodes {
-        let leaves = intent.is_leaving(&node.name);
+        let leaves = intent.is_being_removed(&node.name);
         if leaves || !joined(facts, node) || !node.runs_workloads() {
             continue;
         }
@@ -57,12 +59,12 @@ pub fn steps(facts: &Facts, intent: &Intent) -> Vec<SideStep> {
 /// again.
 fn configure_node(
     facts: &Facts,
-    intent: &Intent,
-    node: &NodeIntent,
-    markers: &[(&NodeName, &Marks)],
+    intent: &DesiredState,
+    node: &DesiredNode,
+    markers: &[(&NodeName, &Markers)],
     via: &NodeName,
-) -> Option<SideStep> {
-    let wanted = node.wants.configure.as_ref();
+) -> Option<Step> {
+    let wanted = node.markers.configure.as_ref();
     let recorded = || {
         let recorded = markers
             .iter()
@@ -80,22 +82,24 @@ fn configure_node(
         None if done => return None,
         None => via,
     };
-    Some(SideStep::ConfigureNode {
+    Some(Step::ConfigureNode {
         node: node.name.clone(),
         via: via.clone(),
     })
 }
 
 /// Whether kubeadm's ConfigMaps are updated now: only ahead of a join or an add-on, which may depend on them.
-pub fn uploads_config(facts: &Facts, intent: &Intent, via: &NodeName) -> bool {
-    let joins = |node: &NodeIntent| {
+pub fn uploads_config(facts: &Facts, intent: &DesiredState, via: &NodeName) -> bool {
+    let joins = |node: &DesiredNode| {
         facts
             .node(&node.name)
             .is_marked(|it| !it.finished && !it.worker)
             && node.runs_workloads()
-            && !intent.is_leaving(&node.name)
+            && !intent.is_being_removed(&node.name)
     };
     facts.config_changed
-        && facts.too_old(via, Skill::UploadConfig).is_none()
+        && facts
+            .missing_capability(via, Capability::UploadConfig)
+            .is_none()
         && (intent.manifests.is_some() || intent.nodes.iter().any(joins))
 }

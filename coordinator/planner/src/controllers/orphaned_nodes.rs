@@ -5,25 +5,29 @@
 
 use super::limits::MAX_ORDERS_PER_NODE;
 use crate::health;
-use crate::membership::orphans::Fate;
-use crate::model::{Distribution, Facts, Intent, NodeName, SideStep, Skill, StepKind, Time};
+use crate::membership::orphans::Disposition;
+use crate::model::{Capability, DesiredState, Distribution, Facts, NodeName, Step, StepKind, Time};
 
 /// The orphaned Node objects, and what happens to each.
-pub fn objects<'a>(facts: &'a Facts, intent: &Intent, now: Time) -> Vec<(&'a NodeName, Fate)> {
+pub fn objects<'a>(
+    facts: &'a Facts,
+    intent: &DesiredState,
+    now: Time,
+) -> Vec<(&'a NodeName, Disposition)> {
     let orphans = facts
-        .strangers
+        .orphaned_nodes
         .iter()
         .filter(|(name, _)| intent.node(name).is_none());
     orphans
         .map(|(name, object)| match object.ready || object.reported {
-            true => (name, Fate::Shown),
-            false => (name, Fate::after(object.seen_since, intent, now)),
+            true => (name, Disposition::Reported),
+            false => (name, Disposition::after(object.seen_since, intent, now)),
         })
         .collect()
 }
 
 /// Deletes the orphaned Node objects that are due, and those left by a failed join.
-pub fn steps(facts: &Facts, intent: &Intent, now: Time) -> Vec<SideStep> {
+pub fn steps(facts: &Facts, intent: &DesiredState, now: Time) -> Vec<Step> {
     let due = objects(facts, intent, now)
         .into_iter()
         .filter(|(_, fate)| fate.is_due());
@@ -32,7 +36,7 @@ pub fn steps(facts: &Facts, intent: &Intent, now: Time) -> Vec<SideStep> {
             && facts.backoff(StepKind::DeleteNode, name, now).is_none()
     };
     // Up to Kubernetes 1.32 a joiner's kubelet uses the endpoint, and so registers before its etcd member is added.
-    let failed_join = |name: &&NodeName| facts.trouble(StepKind::AddMember, name).is_some();
+    let failed_join = |name: &&NodeName| facts.failure(StepKind::AddMember, name).is_some();
     let names: Vec<&NodeName> = due
         .map(|(name, _)| name)
         .chain(facts.dirty_objects.iter().filter(failed_join))
@@ -42,11 +46,15 @@ pub fn steps(facts: &Facts, intent: &Intent, now: Time) -> Vec<SideStep> {
     if names.is_empty() || intent.distribution == Distribution::Etcd {
         return Vec::new();
     }
-    let via = health::api_member(facts, intent);
-    let Some(via) = via.filter(|via| facts.too_old(via, Skill::Unstarted).is_none()) else {
+    let via = health::api_control_plane(facts, intent);
+    let Some(via) = via.filter(|via| {
+        facts
+            .missing_capability(via, Capability::RemoveUnstarted)
+            .is_none()
+    }) else {
         return Vec::new();
     };
-    let step = |name: &NodeName| SideStep::DeleteNode {
+    let step = |name: &NodeName| Step::DeleteNode {
         node: name.clone(),
         via: via.clone(),
         unwritten: !facts.dirty_objects.contains(name),

@@ -7,24 +7,24 @@ use crate::testing::*;
 const WORKERS: usize = MAX_PARALLEL_INSTALLS + 1;
 
 /// One control plane, and many unlabelled workers that are either installed or joined.
-fn large_cluster(joined: bool) -> (Facts, Intent) {
+fn large_cluster(joined: bool) -> (Facts, DesiredState) {
     let (mut facts, mut intent) = (healthy(1), intent(1));
     intent.distribution = Distribution::Kubeadm;
     for n in 2..WORKERS + 2 {
         let mut node = node_intent(n);
-        (node.member, node.worker) = (false, true);
-        node.wants = Wants {
+        (node.control_plane, node.worker) = (false, true);
+        node.markers = DesiredMarkers {
             configure: Some(Digest("labels".into())),
-            ..node.wants
+            ..node.markers
         };
         let mut known = fresh_node();
-        let marks = Marks {
-            preflight: node.wants.preflight.clone(),
-            install: node.wants.install.clone(),
+        let marks = Markers {
+            preflight: node.markers.preflight.clone(),
+            install: node.markers.install.clone(),
             worker: joined,
             ..Default::default()
         };
-        known.marks = Observed::Known(marks);
+        known.markers = Observed::Known(marks);
         facts.nodes.insert(node.name.clone(), known);
         intent.nodes.push(node);
     }
@@ -32,11 +32,11 @@ fn large_cluster(joined: bool) -> (Facts, Intent) {
 }
 
 /// Starts one round's steps and checks that no more of this kind follow. Returns the number of this kind, and the total.
-fn start_round(facts: &mut Facts, intent: &Intent, kind: StepKind) -> (usize, usize) {
+fn start_round(facts: &mut Facts, intent: &DesiredState, kind: StepKind) -> (usize, usize) {
     let now = controller_steps(facts, intent, NOW);
     facts.running = now
         .iter()
-        .map(|step| Running {
+        .map(|step| RunningStep {
             on: step.nodes().0.clone(),
             kind: step.kind(),
             subject: step.subject().clone(),
@@ -76,8 +76,8 @@ fn parallel_joins_are_limited() {
 #[test]
 fn parallel_installs_are_limited() {
     let (mut facts, mut intent) = large_cluster(false);
-    for node in intent.nodes.iter_mut().filter(|it| !it.member) {
-        node.wants.install = Digest("other".into());
+    for node in intent.nodes.iter_mut().filter(|it| !it.control_plane) {
+        node.markers.install = Digest("other".into());
     }
     let (installs, _) = start_round(&mut facts, &intent, StepKind::Install);
     assert_eq!(installs, MAX_PARALLEL_INSTALLS);
@@ -88,13 +88,13 @@ fn the_bootstrap_node_is_not_prepared_to_join_while_the_list_is_unknown() {
     let (mut facts, intent) = (healthy(2), intent(2));
     facts.formed = true;
     facts.etcd.list = MemberList::Unknown;
-    let marks = Marks {
-        authority: true,
-        founded: true,
+    let marks = Markers {
+        ca: true,
+        bootstrapped: true,
         finished: true,
-        ..Marks::default()
+        ..Markers::default()
     };
-    node_mut(&mut facts, "n1").marks = Observed::Known(marks);
+    node_mut(&mut facts, "n1").markers = Observed::Known(marks);
     assert_eq!(controller_steps(&facts, &intent, NOW), []);
 }
 
@@ -103,14 +103,14 @@ fn the_bootstrap_node_is_not_prepared_to_join_while_the_list_is_unknown() {
 fn installed_machines_pass_preflight_before_the_bootstrap() {
     let intent = intent(2);
     let machine = |preflight: &str, claimed: bool| {
-        let marks = Marks {
+        let marks = Markers {
             preflight: Digest(preflight.into()),
             install: Digest("i".into()),
             claimed,
             ..Default::default()
         };
         let mut known = fresh_node();
-        known.marks = Observed::Known(marks);
+        known.markers = Observed::Known(marks);
         known
     };
     let now = |other| {
@@ -121,8 +121,8 @@ fn installed_machines_pass_preflight_before_the_bootstrap() {
         };
         controller_steps(&facts, &intent, NOW)
     };
-    let examine = [SideStep::Preflight { node: name("n2") }];
-    let form = [SideStep::CreateAuthority { node: name("n1") }];
+    let examine = [Step::Preflight { node: name("n2") }];
+    let form = [Step::CreateCa { node: name("n1") }];
     assert_eq!(now(machine("another", false)), examine);
     let mut unfit = machine("another", false);
     unfit.preflight_fatal.push("Port-2379: in use".into());
@@ -135,7 +135,7 @@ fn installed_machines_pass_preflight_before_the_bootstrap() {
 fn only_a_node_with_state_of_this_cluster_is_reset() {
     let (mut facts, intent) = (healthy(2), intent(3));
     facts.dirty = [name("n3")].into();
-    let reset = SideStep::Reset { node: name("n3") };
+    let reset = Step::Reset { node: name("n3") };
     for (found, resets) in [
         (prepared_node(), true),
         (fresh_node(), false),
@@ -154,22 +154,20 @@ fn only_a_node_with_state_of_this_cluster_is_reset() {
 fn a_bootstrap_node_that_is_missing_from_the_record_is_recorded_again() {
     let intent = intent(3);
     let mut facts = Facts {
-        founder: None,
+        bootstrap_node: None,
         ..healthy(2)
     };
     facts.nodes.insert(name("n3"), fresh_node());
     let forms = |facts: &Facts| -> Vec<NodeName> {
         let steps = controller_steps(facts, &intent, NOW);
-        let bootstrap_lock = steps
-            .iter()
-            .filter(|it| it.kind() == StepKind::CreateAuthority);
+        let bootstrap_lock = steps.iter().filter(|it| it.kind() == StepKind::CreateCa);
         bootstrap_lock.map(|it| it.subject().clone()).collect()
     };
     assert_eq!(forms(&facts), [name("n1")]);
     let mut away = facts.clone();
     away.nodes.insert(name("n1"), reconnecting_node());
     assert_eq!(forms(&away), [], "n1 is waited for");
-    facts.founder = Some(name("n1"));
+    facts.bootstrap_node = Some(name("n1"));
     assert_eq!(forms(&facts), [], "it is on record");
 }
 
@@ -179,17 +177,14 @@ fn a_pending_csr_does_not_unsettle_the_cluster() {
     intent
         .nodes
         .iter_mut()
-        .for_each(|node| node.wants.configure = None);
+        .for_each(|node| node.markers.configure = None);
     let objects = ObjectFacts {
         serving_requests: [intent.nodes[0].name.clone()].into(),
         ..Default::default()
     };
     facts.objects = Observed::Known(objects);
     let now = controller_steps(&facts, &intent, NOW);
-    assert!(
-        matches!(now[..], [SideStep::ApproveServing { .. }]),
-        "{now:?}"
-    );
+    assert!(matches!(now[..], [Step::ApproveServing { .. }]), "{now:?}");
     let round = round::next(&facts, &intent, NOW);
     assert_eq!(round.outcome, Outcome::Settled);
     assert_eq!(crate::predict::unroll(&facts, &intent, NOW), []);
@@ -197,17 +192,20 @@ fn a_pending_csr_does_not_unsettle_the_cluster() {
 
 #[test]
 fn an_apply_waits_until_the_external_balancer_is_verified() {
-    let outcome = |facts: &Facts, intent: &Intent| round::next(facts, intent, NOW).outcome;
+    let outcome = |facts: &Facts, intent: &DesiredState| round::next(facts, intent, NOW).outcome;
     let (mut facts, mut intent) = (healthy(3), intent(3));
     intent.balancing = Balancing::External;
     assert_eq!(outcome(&facts, &intent), Outcome::Settled);
-    facts.verify = true;
+    facts.verify_balancer = true;
     assert_eq!(outcome(&facts, &intent), Outcome::Working);
     // A member that was just promoted is not known to serve yet.
     members_mut(&mut facts)[2].health = Observed::Unknown;
     assert_eq!(controller_steps(&facts, &intent, NOW), []);
     assert_eq!(outcome(&facts, &intent), Outcome::Working);
-    facts.proven = intent.members().map(|node| node.name.clone()).collect();
+    facts.probed = intent
+        .control_planes()
+        .map(|node| node.name.clone())
+        .collect();
     assert_eq!(outcome(&facts, &intent), Outcome::Settled);
 }
 
@@ -227,16 +225,16 @@ fn labels_can_be_reverted_and_removed() {
         let (mut facts, mut intent) = (healthy(2), intent(2));
         intent.distribution = Distribution::Kubeadm;
         let digest = |it: &str| Digest(it.to_owned());
-        intent.nodes[1].wants.configure = wanted.map(digest);
+        intent.nodes[1].markers.configure = wanted.map(digest);
         let of = intent.nodes[1].name.clone();
         for (node, mark) in intent.nodes.iter().zip(marks) {
             let known = facts.nodes.get_mut(&node.name).expect("a node");
-            if let (Observed::Known(marks), Some(mark)) = (&mut known.marks, mark) {
+            if let (Observed::Known(marks), Some(mark)) = (&mut known.markers, mark) {
                 marks.configured.insert(of.clone(), digest(mark));
             }
         }
         let now = controller_steps(&facts, &intent, NOW);
-        let expected = through.map(|via| SideStep::ConfigureNode {
+        let expected = through.map(|via| Step::ConfigureNode {
             node: of.clone(),
             via: name(via),
         });
@@ -249,7 +247,7 @@ fn labels_can_be_reverted_and_removed() {
 fn nothing_is_installed_while_a_node_may_reconnect() {
     let (mut facts, intent) = (Facts::default(), intent(2));
     let mut passed = fresh_node();
-    known_mut(&mut passed.marks).preflight = Digest("p".into());
+    known_mut(&mut passed.markers).preflight = Digest("p".into());
     facts.nodes.insert(name("n1"), passed);
     facts.nodes.insert(name("n2"), reconnecting_node());
     let gate = |facts: &Facts, ms: u64| preflight_gate(facts, &intent, NOW.plus(ms));

@@ -1,26 +1,26 @@
 //! Which nodes of the cluster can be reached.
 
-use crate::model::{Context, Facts, Intent, NodeIntent, NodeName, WaitingOn};
+use crate::model::{Context, DesiredNode, DesiredState, Facts, NodeName, WaitReason};
 use std::collections::BTreeSet;
 
 /// Whether the node has joined as a control plane or a worker. A node without a report is assumed to have.
-pub fn belongs(facts: &Facts, node: &NodeIntent) -> bool {
+pub fn belongs(facts: &Facts, node: &DesiredNode) -> bool {
     if !node.runs_workloads() {
         return false;
     }
-    match facts.node(&node.name).marks.known() {
-        Some(marks) => (node.member && marks.finished) || (node.worker && marks.worker),
+    match facts.node(&node.name).markers.known() {
+        Some(marks) => (node.control_plane && marks.finished) || (node.worker && marks.worker),
         None => true,
     }
 }
 
-pub fn present(facts: &Facts, node: &NodeIntent) -> bool {
+pub fn present(facts: &Facts, node: &DesiredNode) -> bool {
     belongs(facts, node) && facts.node(&node.name).connected
 }
 
 /// The reachable control planes and workers.
-pub fn nodes(facts: &Facts, intent: &Intent) -> Vec<NodeName> {
-    let present = |node: &&NodeIntent| present(facts, node);
+pub fn nodes(facts: &Facts, intent: &DesiredState) -> Vec<NodeName> {
+    let present = |node: &&DesiredNode| present(facts, node);
     intent
         .nodes
         .iter()
@@ -29,20 +29,20 @@ pub fn nodes(facts: &Facts, intent: &Intent) -> Vec<NodeName> {
         .collect()
 }
 
-pub fn members<'a>(facts: &Facts, intent: &'a Intent) -> Vec<&'a NodeIntent> {
+pub fn control_planes<'a>(facts: &Facts, intent: &'a DesiredState) -> Vec<&'a DesiredNode> {
     intent
-        .members()
+        .control_planes()
         .filter(|node| present(facts, node))
         .collect()
 }
 
-pub fn workers<'a>(facts: &Facts, intent: &'a Intent) -> Vec<&'a NodeIntent> {
-    let workers = intent.nodes.iter().filter(|node| !node.member);
+pub fn workers<'a>(facts: &Facts, intent: &'a DesiredState) -> Vec<&'a DesiredNode> {
+    let workers = intent.nodes.iter().filter(|node| !node.control_plane);
     workers.filter(|node| present(facts, node)).collect()
 }
 
 /// The unreachable nodes of the cluster, including load balancers.
-pub fn away(facts: &Facts, intent: &Intent) -> BTreeSet<NodeName> {
+pub fn unreachable(facts: &Facts, intent: &DesiredState) -> BTreeSet<NodeName> {
     intent
         .nodes
         .iter()
@@ -52,11 +52,11 @@ pub fn away(facts: &Facts, intent: &Intent) -> BTreeSet<NodeName> {
 }
 
 /// A wait for each control plane that may still reconnect. Treating it as unreachable would take it out of the load balancers.
-pub fn reconnecting(cx: Context<'_>) -> impl Iterator<Item = WaitingOn> {
-    let names = cx.intent.members().map(|node| &node.name);
+pub fn reconnecting(cx: Context<'_>) -> impl Iterator<Item = WaitReason> {
+    let names = cx.intent.control_planes().map(|node| &node.name);
     names
         .filter(move |name| {
-            !cx.facts.behind.contains(name) && cx.facts.node(name).is_awaited(cx.now)
+            !cx.facts.missed_rotation.contains(name) && cx.facts.node(name).may_reconnect(cx.now)
         })
-        .map(|name| WaitingOn::Reconnecting(name.clone()))
+        .map(|name| WaitReason::Reconnecting(name.clone()))
 }

@@ -1,19 +1,19 @@
 //! Compares the SANs that control planes present in TLS handshakes with the desired ones.
 
 use super::serves;
-use crate::model::{Facts, Intent, NodeIntent};
+use crate::model::{DesiredNode, DesiredState, Facts};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 /// Whether the certificate has all wanted names and no unwanted ones, or `None` if that is unknown.
-pub fn covers(facts: &Facts, intent: &Intent, node: &NodeIntent) -> Option<bool> {
+pub fn is_current(facts: &Facts, intent: &DesiredState, node: &DesiredNode) -> Option<bool> {
     let served = served(facts, intent, node)?;
     let (missing, surplus) = difference(&served, intent, node);
     Some(missing.is_empty() && surplus.is_empty())
 }
 
 /// Whether the certificate has all wanted names, or `None` if that is unknown.
-pub fn has_wanted(facts: &Facts, intent: &Intent, node: &NodeIntent) -> Option<bool> {
+pub fn has_wanted(facts: &Facts, intent: &DesiredState, node: &DesiredNode) -> Option<bool> {
     let served = served(facts, intent, node)?;
     Some(difference(&served, intent, node).0.is_empty())
 }
@@ -21,19 +21,21 @@ pub fn has_wanted(facts: &Facts, intent: &Intent, node: &NodeIntent) -> Option<b
 /// The missing and the surplus names of a certificate.
 pub fn difference(
     served: &BTreeSet<String>,
-    intent: &Intent,
-    node: &NodeIntent,
+    intent: &DesiredState,
+    node: &DesiredNode,
 ) -> (BTreeSet<String>, BTreeSet<String>) {
-    let own = |name: &String| name == &node.name.0 || name == &node.address || stays(intent, name);
-    let missing = intent.wanted_names();
+    let own = |name: &String| {
+        name == &node.name.0 || name == &node.address || is_always_kept(intent, name)
+    };
+    let missing = intent.required_sans();
     let missing = missing.difference(served).cloned().collect();
-    let surplus = intent.unwanted_names();
+    let surplus = intent.forbidden_sans();
     let surplus = surplus.intersection(served).cloned();
     (missing, surplus.filter(|name| !own(name)).collect())
 }
 
 /// Whether agents always keep this name: it is a loopback name, or one by which pods reach the API server.
-pub fn stays(intent: &Intent, name: &str) -> bool {
+pub fn is_always_kept(intent: &DesiredState, name: &str) -> bool {
     let loopback = name.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
     let service = ["kubernetes", "kubernetes.default", "kubernetes.default.svc"];
     loopback
@@ -45,7 +47,7 @@ pub fn stays(intent: &Intent, name: &str) -> bool {
 
 /// A control plane that does not serve counts as having no names, so that it is updated before it serves again. For one that serves but
 /// has no observed handshake, the names are unknown.
-fn served(facts: &Facts, intent: &Intent, node: &NodeIntent) -> Option<BTreeSet<String>> {
+fn served(facts: &Facts, intent: &DesiredState, node: &DesiredNode) -> Option<BTreeSet<String>> {
     let known = &facts.node(&node.name).endpoint;
     match known.known()?.serving.clone() {
         Some(serving) => Some(serving.names),

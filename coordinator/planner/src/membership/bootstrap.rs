@@ -2,140 +2,159 @@
 
 use crate::health;
 use crate::model::{
-    Change, ChangeKind, Facts, Intent, Marks, Member, Membership, MembershipStep, NodeFacts,
-    NodeIntent, NodeName, StepKind, Time, WaitingOn,
+    ChangeKind, DesiredNode, DesiredState, Facts, Markers, Member, MembershipChange,
+    MembershipDecision, MembershipStep, NodeFacts, NodeName, StepKind, Time, WaitReason,
 };
 
 /// The node that should bootstrap the cluster: the recorded one, or else the first connected control plane in the cluster file.
-pub fn candidate(facts: &Facts, intent: &Intent) -> Option<NodeName> {
+pub fn candidate(facts: &Facts, intent: &DesiredState) -> Option<NodeName> {
     if facts.formed {
         return None;
     }
-    if facts.founder.is_some() {
-        return facts.founder.clone();
+    if facts.bootstrap_node.is_some() {
+        return facts.bootstrap_node.clone();
     }
     // Without a recorded bootstrap node, a running etcd belongs to another cluster, which preflight reports. But this cluster's markers
     // show a bootstrap after the backup from which the coordinator was restored. Then no other node may bootstrap, even while that one
     // is unreachable.
-    let marks = |node: &NodeIntent| facts.node(&node.name).marks.known();
-    let is_part = |marks: &Marks| marks.authority || marks.prepared || marks.finished;
-    let formed = intent.members().any(|it| marks(it).is_some_and(is_part));
-    let bootstraps = |node: &&NodeIntent| match formed {
-        true => marks(node).is_some_and(|it| it.authority),
+    let marks = |node: &DesiredNode| facts.node(&node.name).markers.known();
+    let is_part = |marks: &Markers| marks.ca || marks.prepared || marks.finished;
+    let formed = intent
+        .control_planes()
+        .any(|it| marks(it).is_some_and(is_part));
+    let bootstraps = |node: &&DesiredNode| match formed {
+        true => marks(node).is_some_and(|it| it.ca),
         false => facts.node(&node.name).connected,
     };
-    intent.members().find(bootstraps).map(|it| it.name.clone())
+    intent
+        .control_planes()
+        .find(bootstraps)
+        .map(|it| it.name.clone())
 }
 
 /// A control plane whose markers show that it joined an existing cluster. If there is one, no node may bootstrap.
-pub fn joiner(facts: &Facts, intent: &Intent) -> Option<NodeName> {
-    let joined = |node: &&NodeIntent| {
+pub fn joined_control_plane(facts: &Facts, intent: &DesiredState) -> Option<NodeName> {
+    let joined = |node: &&DesiredNode| {
         facts
             .node(&node.name)
             .is_marked(|it| it.prepared && it.finished)
     };
-    intent.members().find(joined).map(|it| it.name.clone())
+    intent
+        .control_planes()
+        .find(joined)
+        .map(|it| it.name.clone())
 }
 
 /// The node that holds the membership lock for the bootstrap.
 pub fn lock_holder(facts: &Facts) -> Option<NodeName> {
-    let change = facts.change.as_ref()?;
-    (change.kind == ChangeKind::Found).then(|| change.node.clone())
+    let change = facts.membership_lock.as_ref()?;
+    (change.kind == ChangeKind::Bootstrap).then(|| change.node.clone())
 }
 
 /// Whether the node is known to hold no etcd data. Certificates do not count, since they can be created again.
-pub fn holds_nothing(node: &NodeFacts) -> bool {
-    node.etcd_running.is(&false) && node.is_marked(|it| !it.founded && !it.finished)
+pub fn holds_no_data(node: &NodeFacts) -> bool {
+    node.etcd_running.is(&false) && node.is_marked(|it| !it.bootstrapped && !it.finished)
 }
 
 /// The nodes that block a bootstrap after a restore of the coordinator, because they have not reported or have lost the cluster that
 /// they bootstrapped. The list is empty while a connected node may hold the cluster, so that the operator is not told to give it up.
-fn possible_data_holders(facts: &Facts) -> Vec<WaitingOn> {
-    let lost = |it: &NodeName| facts.founder.as_ref() == Some(it) && holds_nothing(facts.node(it));
-    let mut members = facts.may_hold.iter();
+fn possible_data_holders(facts: &Facts) -> Vec<WaitReason> {
+    let lost =
+        |it: &NodeName| facts.bootstrap_node.as_ref() == Some(it) && holds_no_data(facts.node(it));
+    let mut members = facts.may_hold_data.iter();
     if members.any(|it| facts.node(it).connected && !lost(it)) {
         return Vec::new();
     }
     let waits = |it: &NodeName| match lost(it) {
-        true => WaitingOn::BootstrapDataLost(it.clone()),
-        false => WaitingOn::MayHoldData(it.clone()),
+        true => WaitReason::BootstrapDataLost(it.clone()),
+        false => WaitReason::MayHoldData(it.clone()),
     };
-    facts.may_hold.iter().map(waits).collect()
+    facts.may_hold_data.iter().map(waits).collect()
 }
 
 /// Begins the bootstrap, or waits for it. `None` once the cluster exists.
-pub fn begin(facts: &Facts, intent: &Intent, now: Time) -> Option<Membership> {
-    let Some(name) = &facts.founder else {
+pub fn begin(facts: &Facts, intent: &DesiredState, now: Time) -> Option<MembershipDecision> {
+    let Some(name) = &facts.bootstrap_node else {
         // The bootstrap node is recorded when it creates the CAs.
-        return Some(Membership::Wait(possible_data_holders(facts)));
+        return Some(MembershipDecision::Wait(possible_data_holders(facts)));
     };
-    let bootstrapped = facts.node(name).is_marked(|it| it.founded);
+    let bootstrapped = facts.node(name).is_marked(|it| it.bootstrapped);
     let exists = bootstrapped || facts.formed || !facts.members().is_empty();
     (!exists).then(|| begin_on(facts, intent, name, now))
 }
 
-fn begin_on(facts: &Facts, intent: &Intent, name: &NodeName, now: Time) -> Membership {
+fn begin_on(
+    facts: &Facts,
+    intent: &DesiredState,
+    name: &NodeName,
+    now: Time,
+) -> MembershipDecision {
     let Some(node) = intent.node(name) else {
-        return Membership::Wait(vec![WaitingOn::NotEnrolled(name.clone())]);
+        return MembershipDecision::Wait(vec![WaitReason::NotEnrolled(name.clone())]);
     };
     let known = facts.node(name);
     if !known.connected {
-        return Membership::Wait(vec![WaitingOn::MayHoldData(name.clone())]);
+        return MembershipDecision::Wait(vec![WaitReason::MayHoldData(name.clone())]);
     }
-    let has_cas = known.is_marked(|m| m.authority);
+    let has_cas = known.is_marked(|m| m.ca);
     let holders = possible_data_holders(facts);
     if !has_cas && !holders.is_empty() {
-        return Membership::Wait(holders);
+        return MembershipDecision::Wait(holders);
     }
     if !has_cas || facts.busy(name) || !health::installed(facts, node) {
-        return Membership::Wait(vec![WaitingOn::NotPrepared(name.clone())]);
+        return MembershipDecision::Wait(vec![WaitReason::NotPrepared(name.clone())]);
     }
-    if let Some(wait) = facts.backoff(StepKind::Found, name, now) {
-        return Membership::Wait(vec![wait]);
+    if let Some(wait) = facts.backoff(StepKind::Bootstrap, name, now) {
+        return MembershipDecision::Wait(vec![wait]);
     }
-    Membership::Begin(
-        Change::new(ChangeKind::Found, name, &node.peer_url, now),
-        MembershipStep::Found { node: name.clone() },
+    MembershipDecision::Begin(
+        MembershipChange::new(ChangeKind::Bootstrap, name, &node.peer_url, now),
+        MembershipStep::Bootstrap { node: name.clone() },
     )
 }
 
-pub fn resume(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Membership {
+pub fn resume(
+    facts: &Facts,
+    intent: &DesiredState,
+    change: &MembershipChange,
+    now: Time,
+) -> MembershipDecision {
     let node = &change.node;
     // A restored coordinator has learned that other nodes joined. The bootstrap node may be gone by now.
     if facts.formed {
-        return Membership::Complete(node.clone());
+        return MembershipDecision::Complete(node.clone());
     }
     let known = facts.node(node);
     // A serving member is not enough: a power failure may have lost the bootstrap's other files.
-    let bootstrapped = known.is_marked(|marks| marks.founded);
+    let bootstrapped = known.is_marked(|marks| marks.bootstrapped);
     if bootstrapped
         && facts
             .member(&change.peer_url)
             .is_some_and(Member::is_healthy)
     {
-        return Membership::Complete(node.clone());
+        return MembershipDecision::Complete(node.clone());
     }
     if !known.connected {
-        return Membership::Wait(vec![WaitingOn::MayHoldData(node.clone())]);
+        return MembershipDecision::Wait(vec![WaitReason::MayHoldData(node.clone())]);
     }
     // The last attempt has either succeeded or has no known result yet. The member list will show which.
-    let Some(marks) = known.marks.known().filter(|marks| !marks.founded) else {
-        return Membership::Wait(vec![WaitingOn::MemberListUnknown]);
+    let Some(marks) = known.markers.known().filter(|marks| !marks.bootstrapped) else {
+        return MembershipDecision::Wait(vec![WaitReason::MemberListUnknown]);
     };
     // The disk was replaced. It only held the CAs, which are created again.
-    if !marks.authority && known.etcd_running.is(&false) && !facts.busy(node) {
-        return Membership::Abandon(node.clone());
+    if !marks.ca && known.etcd_running.is(&false) && !facts.busy(node) {
+        return MembershipDecision::Abandon(node.clone());
     }
     // A corrected package or image is installed before the next attempt.
     let installs = intent
         .node(node)
         .is_some_and(|it| !health::installed(facts, it));
-    match facts.backoff(StepKind::Found, node, now) {
-        Some(wait) => Membership::Wait(vec![wait]),
+    match facts.backoff(StepKind::Bootstrap, node, now) {
+        Some(wait) => MembershipDecision::Wait(vec![wait]),
         None if facts.busy(node) || installs => {
-            Membership::Wait(vec![WaitingOn::NotPrepared(node.clone())])
+            MembershipDecision::Wait(vec![WaitReason::NotPrepared(node.clone())])
         }
-        None => Membership::Continue(MembershipStep::Found { node: node.clone() }),
+        None => MembershipDecision::Continue(MembershipStep::Bootstrap { node: node.clone() }),
     }
 }
 

@@ -9,8 +9,8 @@
 
 use super::removal::awaited_replacement;
 use crate::model::{
-    Change, ChangeKind, Facts, Intent, Member, Membership, MembershipStep, NodeIntent, NodeName,
-    StepKind, Time, WaitingOn,
+    ChangeKind, DesiredNode, DesiredState, Facts, Member, MembershipChange, MembershipDecision,
+    MembershipStep, NodeName, StepKind, Time, WaitReason,
 };
 use crate::{health, safety};
 use std::fmt;
@@ -25,22 +25,22 @@ pub const JOINER_DOWN_MS: u64 = 30_000;
 pub const JOINER_SYNC_MS: u64 = 30 * 60 * 1_000;
 
 /// Begins the join of the first node that is ready. Nodes that are not ready do not delay it.
-pub fn begin(facts: &Facts, intent: &Intent, now: Time) -> Membership {
-    let candidates: Vec<&NodeIntent> = intent
-        .members()
-        .filter(|node| !intent.is_leaving(&node.name))
+pub fn begin(facts: &Facts, intent: &DesiredState, now: Time) -> MembershipDecision {
+    let candidates: Vec<&DesiredNode> = intent
+        .control_planes()
+        .filter(|node| !intent.is_being_removed(&node.name))
         .filter(|node| facts.member(&node.peer_url).is_none() && facts.failed(&node.name).is_none())
         .collect();
     if candidates.is_empty() {
         return match facts.member_list() {
-            Ok(_) => Membership::Settled,
-            Err(wait) => Membership::Wait(vec![wait]),
+            Ok(_) => MembershipDecision::Settled,
+            Err(wait) => MembershipDecision::Wait(vec![wait]),
         };
     }
     if let Some(removal) = intent.removal()
         && awaited_replacement(facts, intent, removal, now).is_none()
     {
-        return Membership::Wait(vec![WaitingOn::RemovalInProgress(removal.node.clone())]);
+        return MembershipDecision::Wait(vec![WaitReason::RemovalInProgress(removal.node.clone())]);
     }
     let mut reasons = Vec::new();
     for node in candidates {
@@ -51,29 +51,29 @@ pub fn begin(facts: &Facts, intent: &Intent, now: Time) -> Membership {
         }
         let blockers = safety::addition_blockers(facts, node, now);
         if !blockers.is_empty() {
-            return Membership::Wait(blockers);
+            return MembershipDecision::Wait(blockers);
         }
         let Some(via) = health::etcd_member(facts, intent) else {
-            return Membership::Wait(vec![WaitingOn::NoHealthyMember]);
+            return MembershipDecision::Wait(vec![WaitReason::NoHealthyMember]);
         };
-        let change = Change::new(ChangeKind::Join, &node.name, &node.peer_url, now);
+        let change = MembershipChange::new(ChangeKind::Join, &node.name, &node.peer_url, now);
         let step = add(facts, node, via);
-        return Membership::Begin(change, step);
+        return MembershipDecision::Begin(change, step);
     }
-    Membership::Wait(reasons)
+    MembershipDecision::Wait(reasons)
 }
 
-fn not_ready(facts: &Facts, node: &NodeIntent, now: Time) -> Vec<WaitingOn> {
+fn not_ready(facts: &Facts, node: &DesiredNode, now: Time) -> Vec<WaitReason> {
     let known = facts.node(&node.name);
     if !known.enrolled {
-        return vec![WaitingOn::NotEnrolled(node.name.clone())];
+        return vec![WaitReason::NotEnrolled(node.name.clone())];
     }
     if !known.connected {
-        return vec![WaitingOn::Offline(node.name.clone())];
+        return vec![WaitReason::Offline(node.name.clone())];
     }
     let prepared = known.is_marked(|m| m.prepared && !m.outdated);
     if !prepared || facts.dirty.contains(&node.name) || facts.busy(&node.name) {
-        return vec![WaitingOn::NotPrepared(node.name.clone())];
+        return vec![WaitReason::NotPrepared(node.name.clone())];
     }
     facts
         .backoff(StepKind::AddMember, &node.name, now)
@@ -81,10 +81,15 @@ fn not_ready(facts: &Facts, node: &NodeIntent, now: Time) -> Vec<WaitingOn> {
         .collect()
 }
 
-pub fn resume(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Membership {
+pub fn resume(
+    facts: &Facts,
+    intent: &DesiredState,
+    change: &MembershipChange,
+    now: Time,
+) -> MembershipDecision {
     let members = match facts.member_list() {
         Ok(members) => members,
-        Err(wait) => return Membership::Wait(vec![wait]),
+        Err(wait) => return MembershipDecision::Wait(vec![wait]),
     };
     let dead = failure(facts, intent, change, now).is_some();
     match members.iter().find(|m| m.peer_url == change.peer_url) {
@@ -98,65 +103,65 @@ pub fn resume(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Mem
 
 fn resume_adding(
     facts: &Facts,
-    intent: &Intent,
-    change: &Change,
+    intent: &DesiredState,
+    change: &MembershipChange,
     dead: bool,
     now: Time,
-) -> Membership {
+) -> MembershipDecision {
     let Some(node) = intent.node(&change.node).filter(|_| !dead) else {
-        return Membership::Abandon(change.node.clone());
+        return MembershipDecision::Abandon(change.node.clone());
     };
     if let Some(wait) = facts.backoff(StepKind::AddMember, &change.node, now) {
-        return Membership::Wait(vec![wait]);
+        return MembershipDecision::Wait(vec![wait]);
     }
     // Check the rules before each attempt, since the cluster may have changed. Release the lock if they fail: removing the blocker, such
     // as a foreign learner, may need it.
     if !safety::addition_blockers(facts, node, now).is_empty() {
-        return Membership::Release(change.node.clone());
+        return MembershipDecision::Release(change.node.clone());
     }
     match health::etcd_member(facts, intent) {
-        Some(via) => Membership::Continue(add(facts, node, via)),
-        None => Membership::Wait(vec![WaitingOn::NoHealthyMember]),
+        Some(via) => MembershipDecision::Continue(add(facts, node, via)),
+        None => MembershipDecision::Wait(vec![WaitReason::NoHealthyMember]),
     }
 }
 
 fn resume_with_learner(
     facts: &Facts,
-    intent: &Intent,
-    change: &Change,
+    intent: &DesiredState,
+    change: &MembershipChange,
     member: &Member,
     dead: bool,
     now: Time,
-) -> Membership {
+) -> MembershipDecision {
     let Some(via) = health::etcd_member(facts, intent) else {
-        return Membership::Wait(vec![WaitingOn::NoHealthyMember]);
+        return MembershipDecision::Wait(vec![WaitReason::NoHealthyMember]);
     };
     if dead {
         // Retry with backoff but without a limit, because no other node can join until the learner is gone.
-        let failure = facts.trouble(StepKind::RemoveMember, &change.node);
+        let failure = facts.failure(StepKind::RemoveMember, &change.node);
         if failure.is_some_and(|it| it.retry_at > now) {
             let wait = facts.backoff(StepKind::RemoveMember, &change.node, now);
-            return Membership::Wait(wait.into_iter().collect());
+            return MembershipDecision::Wait(wait.into_iter().collect());
         }
-        return Membership::Continue(remove(&change.node, via, member));
+        return MembershipDecision::Continue(remove(&change.node, via, member));
     }
     let node = change.node.clone();
     let running = facts.node(&node).etcd_running.is(&true);
     if !change.started && !running && !member.started() {
         return match facts.backoff(StepKind::StartMember, &node, now) {
-            Some(wait) => Membership::Wait(vec![wait]),
-            None => Membership::Continue(MembershipStep::Start {
+            Some(wait) => MembershipDecision::Wait(vec![wait]),
+            None => MembershipDecision::Continue(MembershipStep::Start {
                 node,
                 member: member.id,
             }),
         };
     }
     if let Some(bootstrapping) = health::unfinished_bootstrap(facts, intent) {
-        return Membership::Wait(vec![WaitingOn::ApiNotReady(bootstrapping)]);
+        return MembershipDecision::Wait(vec![WaitReason::ApiNotReady(bootstrapping)]);
     }
     match facts.backoff(StepKind::PromoteMember, &node, now) {
-        Some(wait) => Membership::Wait(vec![wait]),
-        None => Membership::Continue(MembershipStep::Promote {
+        Some(wait) => MembershipDecision::Wait(vec![wait]),
+        None => MembershipDecision::Continue(MembershipStep::Promote {
             node,
             via,
             member: member.id,
@@ -166,7 +171,12 @@ fn resume_with_learner(
 }
 
 /// Adopts a join that is not on record, if its node was prepared for this cluster and runs etcd.
-pub fn adopt(facts: &Facts, intent: &Intent, learner: &Member, now: Time) -> Option<Membership> {
+pub fn adopt(
+    facts: &Facts,
+    intent: &DesiredState,
+    learner: &Member,
+    now: Time,
+) -> Option<MembershipDecision> {
     let node = intent.by_peer_url(&learner.peer_url)?;
     let known = facts.node(&node.name);
     let runs = known.connected && known.etcd_running.is(&true);
@@ -175,23 +185,27 @@ pub fn adopt(facts: &Facts, intent: &Intent, learner: &Member, now: Time) -> Opt
     if !runs || !prepared || held || facts.failed(&node.name).is_some() {
         return None;
     }
-    let change = Change {
+    let change = MembershipChange {
         started: true,
-        ..Change::new(ChangeKind::Join, &node.name, &node.peer_url, now)
+        ..MembershipChange::new(ChangeKind::Join, &node.name, &node.peer_url, now)
     };
     let next = resume_with_learner(facts, intent, &change, learner, false, now);
-    let Membership::Continue(step) = next else {
+    let MembershipDecision::Continue(step) = next else {
         return Some(next);
     };
-    Some(Membership::Begin(change, step))
+    Some(MembershipDecision::Begin(change, step))
 }
 
 /// A promoted joiner is never rolled back. Removing a voter is a separate change that the operator must request.
-fn resume_with_voter(intent: &Intent, change: &Change, member: &Member) -> Membership {
-    if member.is_healthy() || intent.is_leaving(&change.node) {
-        return Membership::Complete(change.node.clone());
+fn resume_with_voter(
+    intent: &DesiredState,
+    change: &MembershipChange,
+    member: &Member,
+) -> MembershipDecision {
+    if member.is_healthy() || intent.is_being_removed(&change.node) {
+        return MembershipDecision::Complete(change.node.clone());
     }
-    Membership::Wait(vec![WaitingOn::VoterUnhealthy {
+    MembershipDecision::Wait(vec![WaitReason::VoterUnhealthy {
         node: change.node.clone(),
     }])
 }
@@ -231,7 +245,12 @@ impl fmt::Display for Failure {
     }
 }
 
-pub fn failure(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Option<Failure> {
+pub fn failure(
+    facts: &Facts,
+    intent: &DesiredState,
+    change: &MembershipChange,
+    now: Time,
+) -> Option<Failure> {
     let steps = [
         StepKind::AddMember,
         StepKind::StartMember,
@@ -239,8 +258,8 @@ pub fn failure(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Op
     ];
     let mut failures = steps
         .iter()
-        .filter_map(|it| facts.trouble(*it, &change.node));
-    if let Some(failure) = failures.find(|it| it.given_up()) {
+        .filter_map(|it| facts.failure(*it, &change.node));
+    if let Some(failure) = failures.find(|it| it.is_exhausted()) {
         return Some(Failure::Step(failure.last_error.clone()));
     }
     let known = facts.node(&change.node);
@@ -262,7 +281,7 @@ pub fn failure(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Op
     }
 }
 
-fn add(facts: &Facts, node: &NodeIntent, via: NodeName) -> MembershipStep {
+fn add(facts: &Facts, node: &DesiredNode, via: NodeName) -> MembershipStep {
     MembershipStep::Add {
         node: node.name.clone(),
         via,

@@ -13,44 +13,49 @@
 use super::join::adopt;
 use super::removal::release_or_wait;
 use crate::model::{
-    Change, ChangeKind, Facts, Intent, Member, MemberList, Membership, MembershipStep, NodeName,
-    Skill, StepKind, Time, UNREACHABLE_AFTER_MS, VoterRemoval, WaitingOn,
+    Capability, ChangeKind, DesiredState, Facts, Member, MemberList, MembershipChange,
+    MembershipDecision, MembershipStep, NodeName, StepKind, Time, UNREACHABLE_AFTER_MS,
+    VoterRemoval, WaitReason,
 };
 use crate::{health, safety};
 
 /// The default delay before an orphan is removed. It may belong to a manual `kubeadm join` that is still pulling images.
-pub const AFTER_MS: u64 = 5 * 60 * 1_000;
+pub const DEFAULT_DELAY_MS: u64 = 5 * 60 * 1_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum Disposition {
     /// It is removed automatically after this time, if the others keep their quorum.
-    Cleaned { remaining_ms: u64 },
+    Removed { remaining_ms: u64 },
     /// It is reported, and removed only at the operator's request.
-    Shown,
+    Reported,
 }
 
-impl Fate {
+impl Disposition {
     pub fn is_due(self) -> bool {
-        self == Fate::Cleaned { remaining_ms: 0 }
+        self == Disposition::Removed { remaining_ms: 0 }
     }
 
-    pub fn after(since: Time, intent: &Intent, now: Time) -> Self {
-        Fate::Cleaned {
+    pub fn after(since: Time, intent: &DesiredState, now: Time) -> Self {
+        Disposition::Removed {
             remaining_ms: intent.orphans_after_ms.saturating_sub(now.since(since)),
         }
     }
 }
 
 /// The orphaned members and what happens to each, except one that is being removed.
-pub fn members<'a>(facts: &'a Facts, intent: &Intent, now: Time) -> Vec<(&'a Member, Fate)> {
+pub fn members<'a>(
+    facts: &'a Facts,
+    intent: &DesiredState,
+    now: Time,
+) -> Vec<(&'a Member, Disposition)> {
     let orphans = facts.members().iter().filter(|member| {
-        let change = facts.change.as_ref();
+        let change = facts.membership_lock.as_ref();
         intent.by_peer_url(&member.peer_url).is_none()
             && change.is_none_or(|change| change.peer_url != member.peer_url)
     });
     let fate = |member: &Member| match member.started() {
-        true => Fate::Shown,
-        false => Fate::after(member.seen_since, intent, now),
+        true => Disposition::Reported,
+        false => Disposition::after(member.seen_since, intent, now),
     };
     orphans.map(|member| (member, fate(member))).collect()
 }
@@ -61,23 +66,25 @@ pub fn subject(member: u64) -> NodeName {
 }
 
 /// The change that an orphaned or stale member is due for. Learners go first, because a learner blocks all joins.
-pub fn begin(facts: &Facts, intent: &Intent, now: Time) -> Option<Membership> {
+pub fn begin(facts: &Facts, intent: &DesiredState, now: Time) -> Option<MembershipDecision> {
     if let Some(orphan) = intent.orphan_removal()
         && let Some(member) = facts.members().iter().find(|it| it.id == orphan.member)
     {
-        return Some(begin_removal(facts, intent, member, now).unwrap_or_else(Membership::Wait));
+        return Some(
+            begin_removal(facts, intent, member, now).unwrap_or_else(MembershipDecision::Wait),
+        );
     }
     // The learner of a node that is being removed is left to that removal.
     let stays = |member: &Member| {
         let node = intent.by_peer_url(&member.peer_url);
-        node.is_none_or(|node| !intent.is_leaving(&node.name))
+        node.is_none_or(|node| !intent.is_being_removed(&node.name))
     };
     let mut learners = facts.members().iter().filter(|member| member.learner);
     if let Some(learner) = learners.find(|member| stays(member)) {
         if let Some(join) = adopt(facts, intent, learner, now) {
             return Some(join);
         }
-        let mut waits = vec![WaitingOn::LearnerPresent {
+        let mut waits = vec![WaitReason::LearnerPresent {
             peer_url: learner.peer_url.clone(),
         }];
         if is_due(facts, intent, learner, now) {
@@ -86,7 +93,7 @@ pub fn begin(facts: &Facts, intent: &Intent, now: Time) -> Option<Membership> {
                 Err(blockers) => waits.extend(blockers),
             }
         }
-        return Some(Membership::Wait(waits));
+        return Some(MembershipDecision::Wait(waits));
     }
     let mut unstarted = facts.members().iter().filter(|member| !member.started());
     let voter = unstarted.find(|member| is_due(facts, intent, member, now))?;
@@ -95,7 +102,7 @@ pub fn begin(facts: &Facts, intent: &Intent, now: Time) -> Option<Membership> {
 
 /// Whether the member may be removed automatically. A listed node's member is dead if its agent is connected and sees no etcd. An orphan
 /// is dead only if it never started, and so is the learner of a silent node, whose join may not be on record.
-fn is_due(facts: &Facts, intent: &Intent, member: &Member, now: Time) -> bool {
+fn is_due(facts: &Facts, intent: &DesiredState, member: &Member, now: Time) -> bool {
     let Some(node) = intent.by_peer_url(&member.peer_url) else {
         let orphans = members(facts, intent, now);
         return orphans
@@ -113,15 +120,15 @@ fn is_due(facts: &Facts, intent: &Intent, member: &Member, now: Time) -> bool {
 
 fn begin_removal(
     facts: &Facts,
-    intent: &Intent,
+    intent: &DesiredState,
     member: &Member,
     now: Time,
-) -> Result<Membership, Vec<WaitingOn>> {
+) -> Result<MembershipDecision, Vec<WaitReason>> {
     let node = intent.by_peer_url(&member.peer_url);
-    let change = Change {
+    let change = MembershipChange {
         kind: match node {
-            Some(_) => ChangeKind::DropGhost,
-            None => ChangeKind::DropStray,
+            Some(_) => ChangeKind::RemoveStale,
+            None => ChangeKind::RemoveOrphan,
         },
         node: node.map_or_else(|| subject(member.id), |node| node.name.clone()),
         peer_url: member.peer_url.clone(),
@@ -129,51 +136,61 @@ fn begin_removal(
         started: false,
     };
     let step = removal_step(facts, intent, &change.node, member, now)?;
-    Ok(Membership::Begin(change, step))
+    Ok(MembershipDecision::Begin(change, step))
 }
 
 /// Continues the removal of an orphan. One that has started meanwhile stays, unless the operator requested its removal.
-pub fn resume(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Membership {
+pub fn resume(
+    facts: &Facts,
+    intent: &DesiredState,
+    change: &MembershipChange,
+    now: Time,
+) -> MembershipDecision {
     let node = &change.node;
     let MemberList::Known(members) = &facts.etcd.list else {
-        return Membership::Wait(vec![WaitingOn::MemberListUnknown]);
+        return MembershipDecision::Wait(vec![WaitReason::MemberListUnknown]);
     };
     let Some(member) = members.iter().find(|it| it.peer_url == change.peer_url) else {
-        return Membership::Complete(node.clone());
+        return MembershipDecision::Complete(node.clone());
     };
     if facts.is_given_up(StepKind::RemoveMember, node)
         || (member.started() && !is_requested(intent, member))
     {
-        return Membership::Release(node.clone());
+        return MembershipDecision::Release(node.clone());
     }
     match removal_step(facts, intent, node, member, now) {
-        Ok(step) => Membership::Continue(step),
+        Ok(step) => MembershipDecision::Continue(step),
         Err(blockers) => release_or_wait(node, blockers),
     }
 }
 
 /// Continues the removal of a listed node's stale member.
-pub fn resume_stale(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Membership {
+pub fn resume_stale(
+    facts: &Facts,
+    intent: &DesiredState,
+    change: &MembershipChange,
+    now: Time,
+) -> MembershipDecision {
     let MemberList::Known(members) = &facts.etcd.list else {
-        return Membership::Wait(vec![WaitingOn::MemberListUnknown]);
+        return MembershipDecision::Wait(vec![WaitReason::MemberListUnknown]);
     };
     match members.iter().find(|m| m.peer_url == change.peer_url) {
-        None => Membership::Abandon(change.node.clone()),
+        None => MembershipDecision::Abandon(change.node.clone()),
         Some(member) if !member.learner && member.started() => {
-            Membership::Complete(change.node.clone())
+            MembershipDecision::Complete(change.node.clone())
         }
         // Leave the member for the operator to investigate, and let other membership changes proceed.
         Some(_) if facts.is_given_up(StepKind::RemoveMember, &change.node) => {
-            Membership::Release(change.node.clone())
+            MembershipDecision::Release(change.node.clone())
         }
         Some(member) => match removal_step(facts, intent, &change.node, member, now) {
-            Ok(step) => Membership::Continue(step),
+            Ok(step) => MembershipDecision::Continue(step),
             Err(blockers) => release_or_wait(&change.node, blockers),
         },
     }
 }
 
-fn is_requested(intent: &Intent, member: &Member) -> bool {
+fn is_requested(intent: &DesiredState, member: &Member) -> bool {
     intent
         .orphan_removal()
         .is_some_and(|it| it.member == member.id)
@@ -182,25 +199,26 @@ fn is_requested(intent: &Intent, member: &Member) -> bool {
 /// The rules are checked before each attempt.
 fn removal_step(
     facts: &Facts,
-    intent: &Intent,
+    intent: &DesiredState,
     node: &NodeName,
     member: &Member,
     now: Time,
-) -> Result<MembershipStep, Vec<WaitingOn>> {
+) -> Result<MembershipStep, Vec<WaitReason>> {
     if let Some(wait) = facts.backoff(StepKind::RemoveMember, node, now) {
         return Err(vec![wait]);
     }
     let mut blockers = safety::removal_blockers(facts, member, now);
     // An orphan that leads has no agent, so the agent that removes it transfers the leadership first.
-    blockers.retain(|it| *it != WaitingOn::LeaderGone);
+    blockers.retain(|it| *it != WaitReason::LeaderGone);
     if !blockers.is_empty() {
         return Err(blockers);
     }
-    let via = health::etcd_member(facts, intent).ok_or_else(|| vec![WaitingOn::NoHealthyMember])?;
+    let via =
+        health::etcd_member(facts, intent).ok_or_else(|| vec![WaitReason::NoHealthyMember])?;
     // The learner of a failed join may have started.
     let orphaned = intent.by_peer_url(&member.peer_url).is_none();
     let unstarted = !is_requested(intent, member) && (orphaned || !member.learner);
-    let old = facts.too_old(&via, Skill::Unstarted);
+    let old = facts.missing_capability(&via, Capability::RemoveUnstarted);
     if let Some(old) = old.filter(|_| unstarted) {
         return Err(vec![old]);
     }

@@ -1,11 +1,16 @@
 //! Explains why the membership lock is released before its change is complete, or why a member is dropped. Used for logs only.
 
 use super::join;
-use crate::model::{Change, ChangeKind, Facts, Intent, StepKind, Time, WaitingOn};
+use crate::model::{ChangeKind, DesiredState, Facts, MembershipChange, StepKind, Time, WaitReason};
 use crate::safety;
 
 /// Why the change is undone: its member is removed from etcd, or its node is reset.
-pub fn undone(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> String {
+pub fn undone(
+    facts: &Facts,
+    intent: &DesiredState,
+    change: &MembershipChange,
+    now: Time,
+) -> String {
     let requested = intent.orphan_removal();
     let requested = requested.is_some_and(|it| it.peer_url == change.peer_url);
     let reason = match change.kind {
@@ -13,15 +18,15 @@ pub fn undone(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Str
             Some(failure) => return failure.to_string(),
             None => "its join was interrupted",
         },
-        ChangeKind::Found => "its disk is empty",
-        ChangeKind::DropGhost if facts.node(&change.node).connected => {
+        ChangeKind::Bootstrap => "its disk is empty",
+        ChangeKind::RemoveStale if facts.node(&change.node).connected => {
             "no join was under way for its member, and no etcd runs on the node"
         }
-        ChangeKind::DropGhost => "its member never started, and its agent is not connected",
-        ChangeKind::DropStray if !requested => {
+        ChangeKind::RemoveStale => "its member never started, and its agent is not connected",
+        ChangeKind::RemoveOrphan if !requested => {
             "the member never started and belongs to no node of the cluster file"
         }
-        ChangeKind::DropStray | ChangeKind::Leave | ChangeKind::Recover => {
+        ChangeKind::RemoveOrphan | ChangeKind::Remove | ChangeKind::Recover => {
             "an operator requested it"
         }
     };
@@ -29,16 +34,21 @@ pub fn undone(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Str
 }
 
 /// Why the lock is released with the members unchanged.
-pub fn released(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> String {
+pub fn released(
+    facts: &Facts,
+    intent: &DesiredState,
+    change: &MembershipChange,
+    now: Time,
+) -> String {
     let blockers = if change.kind == ChangeKind::Join {
         let node = intent.node(&change.node);
         node.map(|node| safety::addition_blockers(facts, node, now))
     } else {
-        let failure = facts.trouble(StepKind::RemoveMember, &change.node);
-        if let Some(failure) = failure.filter(|it| it.given_up()) {
+        let failure = facts.failure(StepKind::RemoveMember, &change.node);
+        if let Some(failure) = failure.filter(|it| it.is_exhausted()) {
             return format!("its removal failed: {}", failure.last_error);
         }
-        if change.kind == ChangeKind::Leave && !intent.is_leaving(&change.node) {
+        if change.kind == ChangeKind::Remove && !intent.is_being_removed(&change.node) {
             return "its removal is no longer requested".to_owned();
         }
         let member = facts.member(&change.peer_url);
@@ -47,7 +57,7 @@ pub fn released(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> S
     let blockers: Vec<String> = blockers
         .iter()
         .flatten()
-        .map(WaitingOn::to_string)
+        .map(WaitReason::to_string)
         .collect();
     match blockers.is_empty() {
         true => "its member has started in the meantime".to_owned(),

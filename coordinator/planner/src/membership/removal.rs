@@ -3,8 +3,9 @@
 use super::restart;
 use crate::health;
 use crate::model::{
-    Change, ChangeKind, Facts, Intent, Leaving, Member, MemberList, Membership, MembershipStep,
-    NodeIntent, NodeName, StepKind, Time, VoterRemoval, WaitingOn,
+    ChangeKind, DesiredNode, DesiredState, Facts, Member, MemberList, MembershipChange,
+    MembershipDecision, MembershipStep, NodeName, Removal, StepKind, Time, VoterRemoval,
+    WaitReason,
 };
 use crate::safety::{
     self,
@@ -12,76 +13,89 @@ use crate::safety::{
 };
 
 /// Takes the lock and removes the node's member, if that is safe now.
-pub fn begin(facts: &Facts, intent: &Intent, node: &NodeIntent, now: Time) -> Membership {
+pub fn begin(
+    facts: &Facts,
+    intent: &DesiredState,
+    node: &DesiredNode,
+    now: Time,
+) -> MembershipDecision {
     let Some(member) = facts.member(&node.peer_url) else {
-        return Membership::Wait(vec![WaitingOn::MemberListUnknown]);
+        return MembershipDecision::Wait(vec![WaitReason::MemberListUnknown]);
     };
     if let Some(wait) = facts.backoff(StepKind::RemoveMember, &node.name, now) {
-        return Membership::Wait(vec![wait]);
+        return MembershipDecision::Wait(vec![wait]);
     }
-    let change = Change::new(ChangeKind::Leave, &node.name, &node.peer_url, now);
+    let change = MembershipChange::new(ChangeKind::Remove, &node.name, &node.peer_url, now);
     match removal_step(facts, intent, &node.name, member, now) {
-        Ok(step) => Membership::Begin(change, step),
-        Err(blockers) => Membership::Wait(blockers),
+        Ok(step) => MembershipDecision::Begin(change, step),
+        Err(blockers) => MembershipDecision::Wait(blockers),
     }
 }
 
 /// Continues the removal. If it is no longer requested, the lock is released and the member stays.
-pub fn resume(facts: &Facts, intent: &Intent, change: &Change, now: Time) -> Membership {
+pub fn resume(
+    facts: &Facts,
+    intent: &DesiredState,
+    change: &MembershipChange,
+    now: Time,
+) -> MembershipDecision {
     let MemberList::Known(members) = &facts.etcd.list else {
-        return Membership::Wait(vec![WaitingOn::MemberListUnknown]);
+        return MembershipDecision::Wait(vec![WaitReason::MemberListUnknown]);
     };
     let Some(member) = members.iter().find(|m| m.peer_url == change.peer_url) else {
-        return Membership::Complete(change.node.clone());
+        return MembershipDecision::Complete(change.node.clone());
     };
 
-    if !intent.is_leaving(&change.node) || facts.is_given_up(StepKind::RemoveMember, &change.node) {
-        return Membership::Release(change.node.clone());
+    if !intent.is_being_removed(&change.node)
+        || facts.is_given_up(StepKind::RemoveMember, &change.node)
+    {
+        return MembershipDecision::Release(change.node.clone());
     }
     if let Some(wait) = facts.backoff(StepKind::RemoveMember, &change.node, now) {
-        return Membership::Wait(vec![wait]);
+        return MembershipDecision::Wait(vec![wait]);
     }
-    let restarted = restart::runs(facts, intent) || restart::is_starting(facts, &change.node);
+    let restarted =
+        restart::is_running_again(facts, intent) || restart::is_starting(facts, &change.node);
     match removal_step(facts, intent, &change.node, member, now) {
         // The member was restarted and has clients again, so it must be stopped first.
         Ok(_) if restarted && safety::can_stop(members, member) => {
-            Membership::Release(change.node.clone())
+            MembershipDecision::Release(change.node.clone())
         }
-        Err(_) if restarted => Membership::Release(change.node.clone()),
-        Ok(step) => Membership::Continue(step),
+        Err(_) if restarted => MembershipDecision::Release(change.node.clone()),
+        Ok(step) => MembershipDecision::Continue(step),
         Err(blockers) => release_or_wait(&change.node, blockers),
     }
 }
 
 /// An unstarted member or a learner blocks other removals, and removing it needs the lock. Waiting for it with the lock held would
 /// deadlock.
-pub fn release_or_wait(node: &NodeName, blockers: Vec<WaitingOn>) -> Membership {
-    let needs_lock = |it: &WaitingOn| {
+pub fn release_or_wait(node: &NodeName, blockers: Vec<WaitReason>) -> MembershipDecision {
+    let needs_lock = |it: &WaitReason| {
         matches!(
             it,
-            WaitingOn::LearnerPresent { .. } | WaitingOn::MemberNotStarted { .. }
+            WaitReason::LearnerPresent { .. } | WaitReason::MemberNotStarted { .. }
         )
     };
     match blockers.iter().any(needs_lock) {
-        true => Membership::Release(node.clone()),
-        false => Membership::Wait(blockers),
+        true => MembershipDecision::Release(node.clone()),
+        false => MembershipDecision::Wait(blockers),
     }
 }
 
 /// The rules are checked before each attempt, since the cluster may have changed while the lock was held.
 fn removal_step(
     facts: &Facts,
-    intent: &Intent,
+    intent: &DesiredState,
     node: &NodeName,
     member: &Member,
     now: Time,
-) -> Result<MembershipStep, Vec<WaitingOn>> {
+) -> Result<MembershipStep, Vec<WaitReason>> {
     let blockers = safety::removal_blockers(facts, member, now);
     if !blockers.is_empty() {
         return Err(blockers);
     }
     let via = health::etcd_member(facts, intent).filter(|via| via != node);
-    let via = via.ok_or_else(|| vec![WaitingOn::NoHealthyMember])?;
+    let via = via.ok_or_else(|| vec![WaitReason::NoHealthyMember])?;
     let dead = intent.removal().is_some_and(|it| it.dead) && !facts.node(node).connected;
     Ok(MembershipStep::Remove {
         node: node.clone(),
@@ -97,11 +111,16 @@ fn removal_step(
 }
 
 /// Whether the replacement joins before or after the old node is removed.
-fn replacement_order(facts: &Facts, removal: &Leaving, old: &NodeIntent, now: Time) -> Replacement {
+fn replacement_order(
+    facts: &Facts,
+    removal: &Removal,
+    old: &DesiredNode,
+    now: Time,
+) -> Replacement {
     let known = facts.node(&old.name);
     // A node counts as serving until it is known to be unreachable.
-    let awaited = !removal.dead && known.is_awaited(now);
-    if !old.member {
+    let awaited = !removal.dead && known.may_reconnect(now);
+    if !old.control_plane {
         return match known.connected || awaited {
             true => Replacement::JoinFirst,
             false => Replacement::RemoveFirst,
@@ -114,23 +133,23 @@ fn replacement_order(facts: &Facts, removal: &Leaving, old: &NodeIntent, now: Ti
         return Replacement::RemoveFirst; // its member is already gone
     };
     let voters = facts.voters();
-    let others = safety::able_others(members, target.id);
-    quorum::replacement(voters, others, safety::able(target) || awaited)
+    let others = safety::other_live_voters(members, target.id);
+    quorum::replacement(voters, others, safety::can_vote(target) || awaited)
 }
 
 /// The replacement that has yet to join before the removal may go on, if joining first is the safer order.
 pub fn awaited_replacement(
     facts: &Facts,
-    intent: &Intent,
-    removal: &Leaving,
+    intent: &DesiredState,
+    removal: &Removal,
     now: Time,
 ) -> Option<NodeName> {
     let replacement = removal
-        .successor
+        .replacement
         .as_ref()
         .filter(|it| **it != removal.node)?;
     let (old, new) = (intent.node(&removal.node)?, intent.node(replacement)?);
-    let serves = !new.member || health::serves(facts, intent, new) == Some(true);
+    let serves = !new.control_plane || health::serves(facts, intent, new) == Some(true);
     if health::joined(facts, new) && serves {
         return None;
     }

@@ -5,27 +5,27 @@
 
 use crate::health::{Presence, presence};
 use crate::model::{
-    Distribution, Facts, Intent, NodeIntent, NodeName, Observed, SideStep, StepKind, Time,
+    DesiredNode, DesiredState, Distribution, Facts, NodeName, Observed, Step, StepKind, Time,
 };
 
 /// The member list is briefly unknown after each membership change, and for seconds during an election.
 pub const AFTER_MS: u64 = 10_000;
 
 /// This applies whatever the state of the removal is, including one that has failed or is waiting for storage.
-pub fn step(facts: &Facts, intent: &Intent, now: Time) -> Option<SideStep> {
+pub fn step(facts: &Facts, intent: &DesiredState, now: Time) -> Option<Step> {
     let node = removed_member(intent)?;
     let name = &node.name;
     let stopped = intent.removal()?.stopped
-        && presence(facts, node) == Presence::Here
+        && presence(facts, node) == Presence::Present
         && facts.node(name).etcd_running == Observed::Known(false);
     // If no other member is connected, the coordinator itself may be partitioned.
-    let mut others = intent.members().filter(|it| it.name != *name);
+    let mut others = intent.control_planes().filter(|it| it.name != *name);
     let quorum_lost = now.since(facts.etcd.unknown_since?) >= AFTER_MS
         && others.any(|it| facts.node(&it.name).connected);
     let kinds = [StepKind::StopServing, StepKind::StartNode, StepKind::Reset];
     let startable = !kinds.into_iter().any(|kind| facts.is_running(kind, name))
         && facts.backoff(StepKind::StartNode, name, now).is_none();
-    (stopped && quorum_lost && startable).then(|| SideStep::StartNode { node: name.clone() })
+    (stopped && quorum_lost && startable).then(|| Step::StartNode { node: name.clone() })
 }
 
 pub fn is_starting(facts: &Facts, node: &NodeName) -> bool {
@@ -33,14 +33,14 @@ pub fn is_starting(facts: &Facts, node: &NodeName) -> bool {
 }
 
 /// Whether the member runs again, for example after a reboot. Its removal can then be cancelled in favour of removing the failed voter.
-pub fn runs(facts: &Facts, intent: &Intent) -> bool {
+pub fn is_running_again(facts: &Facts, intent: &DesiredState) -> bool {
     removed_member(intent)
         .is_some_and(|it| facts.node(&it.name).etcd_running == Observed::Known(true))
 }
 
 /// The member that is being removed. A Kubernetes control plane is exempt, since its etcd runs until it is removed.
-fn removed_member(intent: &Intent) -> Option<&NodeIntent> {
+fn removed_member(intent: &DesiredState) -> Option<&DesiredNode> {
     let removal = intent.removal().filter(|it| !it.removed && !it.reset)?;
     let node = intent.node(&removal.node)?;
-    (node.member && intent.distribution == Distribution::Etcd).then_some(node)
+    (node.control_plane && intent.distribution == Distribution::Etcd).then_some(node)
 }

@@ -1,7 +1,8 @@
 //! What a decision is based on, and what it consists of.
 
 use super::{
-    Change, Facts, Intent, MembershipStep, NodeName, SideStep, Stage, StepKind, Time, WaitingOn,
+    DesiredState, Facts, MembershipChange, MembershipStep, NodeName, RotationStage, Step, StepKind,
+    Time, WaitReason,
 };
 use std::collections::BTreeSet;
 
@@ -9,13 +10,13 @@ use std::collections::BTreeSet;
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
     pub facts: &'a Facts,
-    pub intent: &'a Intent,
+    pub intent: &'a DesiredState,
     pub now: Time,
 }
 
 impl Context<'_> {
     /// Whether the step is neither running nor in backoff, and its node has not failed permanently.
-    pub fn can_start(&self, step: &SideStep) -> bool {
+    pub fn can_start(&self, step: &Step) -> bool {
         let (kind, subject) = (step.kind(), step.subject());
         !self.facts.is_running(kind, subject)
             && self.facts.backoff(kind, subject, self.now).is_none()
@@ -26,11 +27,11 @@ impl Context<'_> {
 /// What an operation, or one part of it, does in this round.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Decision {
-    pub steps: Vec<SideStep>,
-    pub waits: Vec<WaitingOn>,
+    pub steps: Vec<Step>,
+    pub waits: Vec<WaitReason>,
     pub advance: Option<Advance>,
     /// The membership change that the operation requests, if that is its next action.
-    pub membership: Option<Membership>,
+    pub membership: Option<MembershipDecision>,
     /// Nodes that the load balancers must not forward to.
     pub out_of_balancers: BTreeSet<NodeName>,
 }
@@ -39,20 +40,20 @@ pub struct Decision {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Advance {
     /// A rotation enters this stage.
-    To(Stage),
+    To(RotationStage),
     /// The operation has nothing left to do.
     Complete,
 }
 
 impl Decision {
-    pub fn run(steps: impl IntoIterator<Item = SideStep>) -> Self {
+    pub fn run(steps: impl IntoIterator<Item = Step>) -> Self {
         Decision {
             steps: steps.into_iter().collect(),
             ..Decision::default()
         }
     }
 
-    pub fn wait(waits: impl IntoIterator<Item = WaitingOn>) -> Self {
+    pub fn wait(waits: impl IntoIterator<Item = WaitReason>) -> Self {
         Decision {
             waits: waits.into_iter().collect(),
             ..Decision::default()
@@ -60,11 +61,11 @@ impl Decision {
     }
 
     /// Waits if there is any reason to.
-    pub fn blocked_by(waits: impl IntoIterator<Item = WaitingOn>) -> Option<Self> {
+    pub fn blocked_by(waits: impl IntoIterator<Item = WaitReason>) -> Option<Self> {
         Some(Decision::wait(waits)).filter(|it| !it.is_idle())
     }
 
-    pub fn change(membership: Membership) -> Self {
+    pub fn change(membership: MembershipDecision) -> Self {
         Decision {
             membership: Some(membership),
             ..Decision::default()
@@ -104,17 +105,17 @@ impl Decision {
 
 /// A round's membership decision. There is exactly one, so at most one change is in flight.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Membership {
+pub enum MembershipDecision {
     /// The members match the cluster file.
     Settled,
     /// Persist the membership lock, then run the change's first step.
-    Begin(Change, MembershipStep),
+    Begin(MembershipChange, MembershipStep),
     /// Run the next step of the change that holds the lock.
     Continue(MembershipStep),
     /// A step of the change is running.
-    Underway(StepKind, NodeName),
+    Running(StepKind, NodeName),
     /// Nothing may be done now, for these reasons.
-    Wait(Vec<WaitingOn>),
+    Wait(Vec<WaitReason>),
     /// Release the lock: the change was observed to be complete.
     Complete(NodeName),
     /// Release the lock and reset the node: nothing of its join is left in etcd.
@@ -123,10 +124,10 @@ pub enum Membership {
     Release(NodeName),
 }
 
-impl Membership {
+impl MembershipDecision {
     /// The reasons for waiting, if any.
-    pub fn waits(&self) -> &[WaitingOn] {
-        let Membership::Wait(waits) = self else {
+    pub fn waits(&self) -> &[WaitReason] {
+        let MembershipDecision::Wait(waits) = self else {
             return &[];
         };
         waits

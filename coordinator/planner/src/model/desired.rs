@@ -1,25 +1,25 @@
 //! The desired state: the resolved cluster file, and the active operation.
 
 use super::{
-    ActiveOperation, Address, Digest, Distribution, Has, Leaving, Named, NodeName, Renewal,
-    Rotation, Shutdown, Stage, Stray,
+    ActiveOperation, Address, Digest, Distribution, IndexedVec, Keyed, NodeName, OrphanRemoval,
+    Removal, Renewal, Rotation, RotationStage, Shutdown,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Intent {
+pub struct DesiredState {
     pub distribution: Distribution,
     pub balancing: Balancing,
-    pub nodes: Named<NodeIntent>,
+    pub nodes: IndexedVec<DesiredNode>,
     /// The digest of the add-on manifests, unless they are recorded as applied.
     pub manifests: Option<Digest>,
-    pub endpoint: EndpointIntent,
+    pub endpoint: DesiredEndpoint,
     pub operation: Option<ActiveOperation>,
     /// A rotation that `quorate cluster forget` has preempted. It takes no more steps, but still determines the certificates' SANs.
     pub suspended_rotation: Option<Rotation>,
     #[serde(default)]
-    pub dead_nodes: DeadNodes,
+    pub dead_nodes: DeadNodeSettings,
     /// Whether a storage check must pass before a node is taken down.
     #[serde(default)]
     pub storage: bool,
@@ -39,20 +39,20 @@ pub enum Balancing {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct NodeIntent {
+pub struct DesiredNode {
     pub name: NodeName,
     pub address: String,
-    pub member: bool,
+    pub control_plane: bool,
     pub worker: bool,
     pub balancer: bool,
     pub peer_url: String,
     pub zone: Option<String>,
-    pub wants: Wants,
+    pub markers: DesiredMarkers,
 }
 
 /// The completion markers that the node has when it is in its desired state.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Wants {
+pub struct DesiredMarkers {
     pub preflight: Digest,
     pub install: Digest,
     /// The image archives; empty if there are none.
@@ -63,7 +63,7 @@ pub struct Wants {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct EndpointIntent {
+pub struct DesiredEndpoint {
     /// The address that every endpoint reference should hold now.
     pub address: Address,
     /// Additional SANs of the serving certificates.
@@ -73,7 +73,7 @@ pub struct EndpointIntent {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Policy {
+pub enum DeadNodePolicy {
     #[default]
     Off,
     /// Taint the node as out of service, which frees its pods and volumes. The taint is removed when it returns.
@@ -85,8 +85,8 @@ pub enum Policy {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DeadNodes {
-    pub policy: Policy,
+pub struct DeadNodeSettings {
+    pub policy: DeadNodePolicy,
     pub after_ms: u64,
     #[serde(default)]
     pub purge_after_ms: u64,
@@ -96,11 +96,11 @@ pub struct DeadNodes {
     pub min_healthy_workers: Option<usize>,
 }
 
-impl Default for DeadNodes {
+impl Default for DeadNodeSettings {
     /// Leaves dead nodes to Kubernetes, which evicts their pods after five minutes.
     fn default() -> Self {
-        DeadNodes {
-            policy: Policy::Off,
+        DeadNodeSettings {
+            policy: DeadNodePolicy::Off,
             after_ms: 15_000,
             purge_after_ms: 3_600_000,
             min_healthy_control_planes: None,
@@ -109,44 +109,44 @@ impl Default for DeadNodes {
     }
 }
 
-impl Has for NodeIntent {
+impl Keyed for DesiredNode {
     fn names(&self) -> impl Iterator<Item = &str> {
         std::iter::once(self.name.0.as_str())
     }
 
     fn is_central(&self) -> bool {
-        self.member || self.balancer
+        self.control_plane || self.balancer
     }
 }
 
-impl NodeIntent {
+impl DesiredNode {
     /// Whether the node is a control plane or a worker, and not only a load balancer.
     pub fn runs_workloads(&self) -> bool {
-        self.member || self.worker
+        self.control_plane || self.worker
     }
 }
 
-impl Intent {
-    pub fn node(&self, name: &NodeName) -> Option<&NodeIntent> {
+impl DesiredState {
+    pub fn node(&self, name: &NodeName) -> Option<&DesiredNode> {
         self.nodes.first(&name.0)
     }
 
-    pub fn members(&self) -> impl Iterator<Item = &NodeIntent> {
-        self.nodes.central().filter(|node| node.member)
+    pub fn control_planes(&self) -> impl Iterator<Item = &DesiredNode> {
+        self.nodes.central().filter(|node| node.control_plane)
     }
 
-    pub fn balancers(&self) -> impl Iterator<Item = &NodeIntent> {
+    pub fn balancers(&self) -> impl Iterator<Item = &DesiredNode> {
         self.nodes.central().filter(|node| node.balancer)
     }
 
     /// The control plane with this address, unless a load balancer listens there too.
-    pub fn member_at(&self, host: &str) -> Option<&NodeIntent> {
-        self.members()
+    pub fn control_plane_at(&self, host: &str) -> Option<&DesiredNode> {
+        self.control_planes()
             .find(|node| node.address == host && !node.balancer)
     }
 
-    pub fn by_peer_url(&self, peer_url: &str) -> Option<&NodeIntent> {
-        self.members().find(|node| node.peer_url == peer_url)
+    pub fn by_peer_url(&self, peer_url: &str) -> Option<&DesiredNode> {
+        self.control_planes().find(|node| node.peer_url == peer_url)
     }
 
     /// The active or suspended rotation.
@@ -164,14 +164,14 @@ impl Intent {
         Some(renewal)
     }
 
-    pub fn removal(&self) -> Option<&Leaving> {
+    pub fn removal(&self) -> Option<&Removal> {
         let Some(ActiveOperation::Removal(removal)) = &self.operation else {
             return None;
         };
         Some(removal)
     }
 
-    pub fn orphan_removal(&self) -> Option<&Stray> {
+    pub fn orphan_removal(&self) -> Option<&OrphanRemoval> {
         let Some(ActiveOperation::OrphanRemoval(orphan_removal)) = &self.operation else {
             return None;
         };
@@ -185,18 +185,18 @@ impl Intent {
         Some(shutdown)
     }
 
-    pub fn is_leaving(&self, name: &NodeName) -> bool {
+    pub fn is_being_removed(&self, name: &NodeName) -> bool {
         self.removal().is_some_and(|it| &it.node == name)
     }
 
     /// The SANs that every serving certificate must have now.
-    pub fn wanted_names(&self) -> BTreeSet<String> {
+    pub fn required_sans(&self) -> BTreeSet<String> {
         let mut names = self.endpoint.extra_names.clone();
         names.insert(self.endpoint.address.host.clone());
         if let Some(rotation) = self.rotation() {
             names.insert(rotation.target.host.clone());
-            if let Some(other) = &rotation.other
-                && rotation.stage < Stage::Drop
+            if let Some(other) = &rotation.previous
+                && rotation.stage < RotationStage::Drop
             {
                 names.insert(other.host.clone());
             }
@@ -206,12 +206,12 @@ impl Intent {
     }
 
     /// The SANs that no serving certificate may have now, unless they name its own node.
-    pub fn unwanted_names(&self) -> BTreeSet<String> {
-        let Some(rotation) = self.rotation().filter(|r| r.stage >= Stage::Drop) else {
+    pub fn forbidden_sans(&self) -> BTreeSet<String> {
+        let Some(rotation) = self.rotation().filter(|r| r.stage >= RotationStage::Drop) else {
             return BTreeSet::new();
         };
-        let other = rotation.other.iter().map(|other| other.host.clone());
-        let wanted = self.wanted_names();
+        let other = rotation.previous.iter().map(|other| other.host.clone());
+        let wanted = self.required_sans();
         let unwanted = rotation.drop.iter().cloned().chain(other);
         unwanted.filter(|name| !wanted.contains(name)).collect()
     }
@@ -229,11 +229,11 @@ mod tests {
     #[test]
     fn the_old_name_is_wanted_until_the_drop_stage() {
         for (stage, current, wanted, unwanted) in [
-            (Stage::Accept, "a", vec!["a", "b", "x"], vec![]),
-            (Stage::Switch, "b", vec!["a", "b", "x"], vec![]),
-            (Stage::Soak, "b", vec!["a", "b", "x"], vec![]),
-            (Stage::Drop, "b", vec!["b", "x"], vec!["a", "y"]),
-            (Stage::Retire, "b", vec!["b", "x"], vec!["a", "y"]),
+            (RotationStage::Accept, "a", vec!["a", "b", "x"], vec![]),
+            (RotationStage::Switch, "b", vec!["a", "b", "x"], vec![]),
+            (RotationStage::Soak, "b", vec!["a", "b", "x"], vec![]),
+            (RotationStage::Drop, "b", vec!["b", "x"], vec!["a", "y"]),
+            (RotationStage::Retire, "b", vec!["b", "x"], vec!["a", "y"]),
         ] {
             let mut active = intent(1);
             active.endpoint.address = address(current, 1);
@@ -244,8 +244,8 @@ mod tests {
             suspended.suspended_rotation = Some(rotation.clone());
             active.operation = Some(ActiveOperation::Rotation(rotation));
             for intent in [active, suspended] {
-                assert_eq!(intent.wanted_names(), set(&wanted), "{stage:?}");
-                assert_eq!(intent.unwanted_names(), set(&unwanted), "{stage:?}");
+                assert_eq!(intent.required_sans(), set(&wanted), "{stage:?}");
+                assert_eq!(intent.forbidden_sans(), set(&unwanted), "{stage:?}");
             }
         }
     }
@@ -254,8 +254,8 @@ mod tests {
     fn a_host_that_only_changes_its_port_is_never_unwanted() {
         let mut intent = intent(1);
         intent.endpoint.address = address("a", 2);
-        let rotation = rotation(address("a", 1), address("a", 2), Stage::Drop);
+        let rotation = rotation(address("a", 1), address("a", 2), RotationStage::Drop);
         intent.operation = Some(ActiveOperation::Rotation(rotation));
-        assert!(intent.unwanted_names().is_empty());
+        assert!(intent.forbidden_sans().is_empty());
     }
 }

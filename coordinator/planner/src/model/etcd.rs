@@ -1,6 +1,6 @@
 //! Observed etcd membership, and the membership lock.
 
-use super::{NodeName, Observed, Time, WaitingOn};
+use super::{NodeName, Observed, Time, WaitReason};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -50,24 +50,24 @@ pub struct MemberHealth {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ChangeKind {
     #[serde(rename = "Found")]
-    Found,
+    Bootstrap,
     Join,
     /// Removes a listed node's stale member: a learner without a join, or a voter that never started.
     #[serde(rename = "DropGhost")]
-    DropGhost,
+    RemoveStale,
     /// Removes an orphaned member.
     #[serde(rename = "DropStray")]
-    DropStray,
+    RemoveOrphan,
     /// Removes the member of a node that is being removed.
     #[serde(rename = "Leave")]
-    Leave,
+    Remove,
     /// Rebuilds a cluster that has lost its quorum from one survivor.
     Recover,
 }
 
 /// The membership lock. It is persisted from before the change's first order until the change is observed to have ended.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Change {
+pub struct MembershipChange {
     pub kind: ChangeKind,
     pub node: NodeName,
     pub peer_url: String,
@@ -87,36 +87,36 @@ impl Member {
     }
 
     /// Every reason why this member is not a healthy voter.
-    pub fn problems(&self) -> Vec<WaitingOn> {
+    pub fn problems(&self) -> Vec<WaitReason> {
         let peer_url = self.peer_url.clone();
         if self.learner {
-            return vec![WaitingOn::LearnerPresent { peer_url }];
+            return vec![WaitReason::LearnerPresent { peer_url }];
         }
         if !self.started() {
-            return vec![WaitingOn::MemberNotStarted { peer_url }];
+            return vec![WaitReason::MemberNotStarted { peer_url }];
         }
         let name = self.name.clone().unwrap_or_default();
         let Observed::Known(health) = &self.health else {
-            return vec![WaitingOn::MemberHealthUnknown { name }];
+            return vec![WaitReason::MemberHealthUnknown { name }];
         };
         let mut problems = Vec::new();
         if health.leader == 0 {
-            problems.push(WaitingOn::NoLeader { name: name.clone() });
+            problems.push(WaitReason::NoLeader { name: name.clone() });
         }
         if !health.serving {
-            problems.push(WaitingOn::MemberNotServing { name: name.clone() });
+            problems.push(WaitReason::MemberNotServing { name: name.clone() });
         }
-        problems.extend(health.alarms.iter().map(|alarm| WaitingOn::Alarm {
+        problems.extend(health.alarms.iter().map(|alarm| WaitReason::Alarm {
             alarm: format!("{alarm} on {name}"),
         }));
         problems
     }
 }
 
-impl Change {
+impl MembershipChange {
     /// A change that begins now.
     pub fn new(kind: ChangeKind, node: &NodeName, peer_url: &str, now: Time) -> Self {
-        Change {
+        MembershipChange {
             kind,
             node: node.clone(),
             peer_url: peer_url.to_owned(),

@@ -3,12 +3,12 @@
 mod failure;
 mod silence;
 
-pub use failure::Trouble;
+pub use failure::StepFailure;
 pub use silence::*;
 
 use super::{
-    Change, Digest, EtcdFacts, Has, Member, MemberList, Named, NodeName, Observed, Skill, StepKind,
-    Time, WaitingOn,
+    Capability, Digest, EtcdFacts, IndexedVec, Keyed, Member, MemberList, MembershipChange,
+    NodeName, Observed, StepKind, Time, WaitReason,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,49 +19,49 @@ pub struct Facts {
     pub nodes: BTreeMap<NodeName, NodeFacts>,
     pub etcd: EtcdFacts,
     /// The node that was ordered to create the CAs. No other node may ever bootstrap this cluster.
-    pub founder: Option<NodeName>,
+    pub bootstrap_node: Option<NodeName>,
     /// The change that holds the membership lock.
-    pub change: Option<Change>,
+    pub membership_lock: Option<MembershipChange>,
     /// Nodes that may hold stale state of this cluster. If they do, they are reset before any other step.
     pub dirty: BTreeSet<NodeName>,
     /// The dirty nodes that have a Node object.
     pub dirty_objects: BTreeSet<NodeName>,
-    pub running: Named<Running>,
-    pub troubles: Named<Trouble>,
+    pub running: IndexedVec<RunningStep>,
+    pub failures: IndexedVec<StepFailure>,
     /// The cluster's API objects, as a control plane last read them.
     pub objects: Observed<ObjectFacts>,
     /// Nodes that missed a rotation. Load balancers do not forward to them until they have caught up. This is persisted.
-    pub behind: BTreeSet<NodeName>,
+    pub missed_rotation: BTreeSet<NodeName>,
     /// Whether an external load balancer must be probed before the operation ends.
-    pub verify: bool,
+    pub verify_balancer: bool,
     /// Nodes from which a probe of the endpoint, or of the rotation's target, has reached this cluster.
-    pub proven: BTreeSet<NodeName>,
+    pub probed: BTreeSet<NodeName>,
     /// Since when no client has used the old endpoint. `None` while one does.
-    pub quiet_since: Option<Time>,
+    pub old_endpoint_unused_since: Option<Time>,
     /// The clients that use the old endpoint.
-    pub dialers: Vec<String>,
+    pub old_endpoint_clients: Vec<String>,
     /// Nodes whose kube-proxy uses the old endpoint whatever its pod says, because it restarted while its ConfigMap held that address.
-    pub stray_proxies: BTreeSet<NodeName>,
+    pub stale_proxies: BTreeSet<NodeName>,
     /// The cluster has, or once had, a second member. It must never be bootstrapped again or get new CAs.
     pub formed: bool,
     /// Control planes that may hold a cluster that the restored coordinator does not know of. They block a bootstrap.
-    pub may_hold: BTreeSet<NodeName>,
+    pub may_hold_data: BTreeSet<NodeName>,
     /// Since when no load balancer has listed the node that is being removed. `None` while one does or may.
-    pub out_since: Option<Time>,
+    pub out_of_balancers_since: Option<Time>,
     pub out_of_service: BTreeMap<NodeName, OutOfService>,
     /// The latest result of the storage check. It is not persisted, so the check is repeated after a restart.
-    pub storage: Option<Answer>,
+    pub storage: Option<StorageCheck>,
     /// Nodes that have accepted the current fencing settings, and so stop their own pods when isolated.
-    pub armed: BTreeSet<NodeName>,
+    pub fencing_armed: BTreeSet<NodeName>,
     /// The orphaned Node objects in the latest list. It is empty while no control plane lists them.
-    pub strangers: BTreeMap<NodeName, Stranger>,
+    pub orphaned_nodes: BTreeMap<NodeName, OrphanedNode>,
     /// `kubernetes.config` has changed since kubeadm's ConfigMaps were written.
     pub config_changed: bool,
 }
 
 /// A Node object that belongs to no node of the cluster file.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Stranger {
+pub struct OrphanedNode {
     pub ready: bool,
     /// A kubelet has written its status at least once.
     pub reported: bool,
@@ -75,10 +75,10 @@ pub struct NodeFacts {
     /// Its agent has a session and has reported recently.
     pub connected: bool,
     /// When it was last heard of; the coordinator's start, if that was before (see [`NodeFacts::is_silent`]).
-    pub heard: Time,
+    pub last_seen: Time,
     /// Its agent has reported since the coordinator started.
-    pub met: bool,
-    pub marks: Observed<Marks>,
+    pub seen_since_start: bool,
+    pub markers: Observed<Markers>,
     /// Fatal preflight findings for the current desired state.
     pub preflight_fatal: Vec<String>,
     pub etcd_running: Observed<bool>,
@@ -91,21 +91,21 @@ pub struct NodeFacts {
     /// When its oldest renewable certificate was issued. `None` if it has none.
     pub oldest_issue_unix: Observed<Option<i64>>,
     /// Whether a renewable certificate has expired.
-    pub ended: Observed<bool>,
-    pub life: Life,
+    pub expired: Observed<bool>,
+    pub liveness: Liveness,
     /// The capabilities that its agent is too old to have.
-    pub lacks: BTreeSet<Skill>,
+    pub missing_capabilities: BTreeSet<Capability>,
     pub agent_version: String,
 }
 
 /// Independent signals of whether the node is alive.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Life {
+pub struct Liveness {
     /// Since when its agent has been silent. `None` while it reports.
     pub silent_since: Observed<Option<Time>>,
     pub lease: Observed<Lease>,
     /// Since when no other etcd member has been connected to this node's member. `None` while one is.
-    pub peer_away_since: Observed<Option<Time>>,
+    pub peer_disconnected_since: Observed<Option<Time>>,
     pub object: Observed<NodeObject>,
 }
 
@@ -124,7 +124,7 @@ pub struct NodeObject {
     /// Pods that are terminating.
     pub terminating: u32,
     /// Pods that the taint evicts and that have not been force-deleted yet.
-    pub to_free: u32,
+    pub to_force_delete: u32,
 }
 
 /// The record of an out-of-service node. It is persisted from before the taint is added until after it is removed.
@@ -139,7 +139,7 @@ pub struct OutOfService {
 pub struct EndpointFacts {
     /// The certificate that the control plane presents. `None` while it does not answer.
     pub serving: Option<ServingFacts>,
-    pub carriers: Vec<CarrierFacts>,
+    pub references: Vec<EndpointReference>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -149,8 +149,8 @@ pub struct ServingFacts {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct CarrierFacts {
-    pub place: String,
+pub struct EndpointReference {
+    pub location: String,
     pub value: String,
     /// Whether this reference should hold the cluster's endpoint.
     pub follows: bool,
@@ -171,15 +171,15 @@ pub struct ObjectFacts {
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Marks {
+pub struct Markers {
     pub preflight: Digest,
     pub install: Digest,
     pub images: Digest,
     /// The node holds some state of this cluster, possibly from an unfinished step.
     pub claimed: bool,
     /// The node has created this cluster's CAs. Another cluster's marker counts as absent here, and preflight reports it.
-    pub authority: bool,
-    pub founded: bool,
+    pub ca: bool,
+    pub bootstrapped: bool,
     pub prepared: bool,
     /// It has not finished joining, and was prepared with a `kubernetes.config` that has changed since.
     pub outdated: bool,
@@ -204,7 +204,7 @@ pub struct BalancerFacts {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Running {
+pub struct RunningStep {
     /// The node that runs the step.
     pub on: NodeName,
     pub kind: StepKind,
@@ -213,25 +213,25 @@ pub struct Running {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum StorageVerdict {
     /// The node may be taken down.
-    Yes,
-    No(String),
+    Approved,
+    Refused(String),
     Unanswered(String),
 }
 
 /// The result of a storage check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct StorageCheck {
     pub node: NodeName,
     pub at: Time,
-    pub verdict: Verdict,
+    pub verdict: StorageVerdict,
 }
 
 /// The facts of a node that has never reported.
 static UNKNOWN: LazyLock<NodeFacts> = LazyLock::new(NodeFacts::default);
 
-impl Has for Running {
+impl Keyed for RunningStep {
     fn names(&self) -> impl Iterator<Item = &str> {
         [self.on.0.as_str(), self.subject.0.as_str()].into_iter()
     }
@@ -239,8 +239,8 @@ impl Has for Running {
 
 impl NodeFacts {
     /// Whether the node's markers are known and satisfy `predicate`.
-    pub fn is_marked(&self, predicate: impl FnOnce(&Marks) -> bool) -> bool {
-        self.marks.known().is_some_and(predicate)
+    pub fn is_marked(&self, predicate: impl FnOnce(&Markers) -> bool) -> bool {
+        self.markers.known().is_some_and(predicate)
     }
 }
 
@@ -254,11 +254,11 @@ impl Facts {
     }
 
     /// The member list, or the reason why there is none.
-    pub fn member_list(&self) -> Result<&[Member], WaitingOn> {
+    pub fn member_list(&self) -> Result<&[Member], WaitReason> {
         match &self.etcd.list {
             MemberList::Known(members) => Ok(members),
-            MemberList::Unknown => Err(WaitingOn::MemberListUnknown),
-            MemberList::Conflict(detail) => Err(WaitingOn::MemberListConflict(detail.clone())),
+            MemberList::Unknown => Err(WaitReason::MemberListUnknown),
+            MemberList::Conflict(detail) => Err(WaitReason::MemberListConflict(detail.clone())),
         }
     }
 
@@ -277,17 +277,17 @@ impl Facts {
 
     pub fn is_running(&self, kind: StepKind, subject: &NodeName) -> bool {
         self.running
-            .of(&subject.0)
+            .by_name(&subject.0)
             .any(|run| run.kind == kind && &run.subject == subject)
     }
 
     /// The reason to wait, if the node's agent lacks this capability.
-    pub fn too_old(&self, node: &NodeName, skill: Skill) -> Option<WaitingOn> {
+    pub fn missing_capability(&self, node: &NodeName, skill: Capability) -> Option<WaitReason> {
         let known = self.node(node);
         known
-            .lacks
+            .missing_capabilities
             .contains(&skill)
-            .then(|| WaitingOn::AgentTooOld {
+            .then(|| WaitReason::AgentTooOld {
                 node: node.clone(),
                 version: known.agent_version.clone(),
                 skill,
@@ -296,7 +296,7 @@ impl Facts {
 
     pub fn busy(&self, node: &NodeName) -> bool {
         self.running
-            .of(&node.0)
+            .by_name(&node.0)
             .any(|run| &run.on == node && run.kind.properties().occupies_node)
     }
 
@@ -306,20 +306,21 @@ impl Facts {
         self.node(node).is_marked(|it| !it.claimed) && !self.busy(node)
     }
 
-    pub fn trouble(&self, kind: StepKind, subject: &NodeName) -> Option<&Trouble> {
-        self.troubles.of(&subject.0).find(|t| t.kind == kind)
+    pub fn failure(&self, kind: StepKind, subject: &NodeName) -> Option<&StepFailure> {
+        self.failures.by_name(&subject.0).find(|t| t.kind == kind)
     }
 
     /// Whether this step has failed and will not be retried.
     pub fn is_given_up(&self, kind: StepKind, subject: &NodeName) -> bool {
-        self.trouble(kind, subject).is_some_and(Trouble::given_up)
+        self.failure(kind, subject)
+            .is_some_and(StepFailure::is_exhausted)
     }
 
     /// The reason to wait, if this step has failed and is in backoff or will not be retried.
-    pub fn backoff(&self, kind: StepKind, node: &NodeName, now: Time) -> Option<WaitingOn> {
-        let failure = self.trouble(kind, node)?;
+    pub fn backoff(&self, kind: StepKind, node: &NodeName, now: Time) -> Option<WaitReason> {
+        let failure = self.failure(kind, node)?;
         let remaining_ms = failure.retry_at.since(now);
-        (remaining_ms > 0 || failure.given_up()).then(|| WaitingOn::RetryLater {
+        (remaining_ms > 0 || failure.is_exhausted()).then(|| WaitReason::RetryLater {
             node: node.clone(),
             remaining_ms,
             last_error: failure.last_error.clone(),
@@ -328,14 +329,14 @@ impl Facts {
 
     /// The subject of each step that will not be retried.
     pub fn failed_nodes(&self) -> impl Iterator<Item = &NodeName> {
-        self.troubles
+        self.failures
             .iter()
-            .filter(|it| it.given_up())
+            .filter(|it| it.is_exhausted())
             .map(|it| &it.subject)
     }
 
     /// A step of this node that will not be retried.
-    pub fn failed(&self, subject: &NodeName) -> Option<&Trouble> {
-        self.troubles.of(&subject.0).find(|t| t.given_up())
+    pub fn failed(&self, subject: &NodeName) -> Option<&StepFailure> {
+        self.failures.by_name(&subject.0).find(|t| t.is_exhausted())
     }
 }

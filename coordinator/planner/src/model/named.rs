@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::{Deref, DerefMut};
 use std::sync::OnceLock;
 
-pub trait Has {
+pub trait Keyed {
     /// The names under which the entry is indexed.
     fn names(&self) -> impl Iterator<Item = &str>;
 
@@ -17,7 +17,7 @@ pub trait Has {
 
 /// A `Vec` with lookup by name in logarithmic time.
 #[derive(Clone, Debug)]
-pub struct Named<T> {
+pub struct IndexedVec<T> {
     list: Vec<T>,
     /// Sorted pairs of a name's hash and the entry's position. It is built on first use and dropped on mutation.
     index: OnceLock<Vec<(u64, usize)>>,
@@ -25,9 +25,9 @@ pub struct Named<T> {
     central: OnceLock<Vec<usize>>,
 }
 
-impl<T: Has> Named<T> {
+impl<T: Keyed> IndexedVec<T> {
     /// The entries with this name, in list order.
-    pub fn of(&self, name: &str) -> impl Iterator<Item = &T> {
+    pub fn by_name(&self, name: &str) -> impl Iterator<Item = &T> {
         let hash = hash(name);
         let index = self.index.get_or_init(|| index(&self.list));
         let from = index.partition_point(|(other, _)| *other < hash);
@@ -37,7 +37,7 @@ impl<T: Has> Named<T> {
     }
 
     pub fn first(&self, name: &str) -> Option<&T> {
-        self.of(name).next()
+        self.by_name(name).next()
     }
 
     /// The central entries, in list order.
@@ -54,7 +54,7 @@ impl<T: Has> Named<T> {
     }
 }
 
-fn index<T: Has>(list: &[T]) -> Vec<(u64, usize)> {
+fn index<T: Keyed>(list: &[T]) -> Vec<(u64, usize)> {
     let entries = list.iter().enumerate();
     let mut index: Vec<(u64, usize)> = entries
         .flat_map(|(at, entry)| entry.names().map(move |name| (hash(name), at)))
@@ -70,7 +70,7 @@ fn hash(name: &str) -> u64 {
     hasher.finish()
 }
 
-impl<T> Deref for Named<T> {
+impl<T> Deref for IndexedVec<T> {
     type Target = Vec<T>;
 
     fn deref(&self) -> &Vec<T> {
@@ -78,7 +78,7 @@ impl<T> Deref for Named<T> {
     }
 }
 
-impl<T> DerefMut for Named<T> {
+impl<T> DerefMut for IndexedVec<T> {
     fn deref_mut(&mut self) -> &mut Vec<T> {
         self.index.take();
         self.central.take();
@@ -86,9 +86,9 @@ impl<T> DerefMut for Named<T> {
     }
 }
 
-impl<T> From<Vec<T>> for Named<T> {
+impl<T> From<Vec<T>> for IndexedVec<T> {
     fn from(list: Vec<T>) -> Self {
-        Named {
+        IndexedVec {
             list,
             index: OnceLock::new(),
             central: OnceLock::new(),
@@ -96,19 +96,19 @@ impl<T> From<Vec<T>> for Named<T> {
     }
 }
 
-impl<T> FromIterator<T> for Named<T> {
+impl<T> FromIterator<T> for IndexedVec<T> {
     fn from_iter<I: IntoIterator<Item = T>>(entries: I) -> Self {
         Vec::from_iter(entries).into()
     }
 }
 
-impl<T> Default for Named<T> {
+impl<T> Default for IndexedVec<T> {
     fn default() -> Self {
         Vec::new().into()
     }
 }
 
-impl<'a, T> IntoIterator for &'a Named<T> {
+impl<'a, T> IntoIterator for &'a IndexedVec<T> {
     type Item = &'a T;
     type IntoIter = std::slice::Iter<'a, T>;
 
@@ -117,19 +117,19 @@ impl<'a, T> IntoIterator for &'a Named<T> {
     }
 }
 
-impl<T: PartialEq> PartialEq for Named<T> {
+impl<T: PartialEq> PartialEq for IndexedVec<T> {
     fn eq(&self, other: &Self) -> bool {
         self.list == other.list
     }
 }
 
-impl<T: Serialize> Serialize for Named<T> {
+impl<T: Serialize> Serialize for IndexedVec<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self.list.serialize(serializer)
     }
 }
 
-impl<'de, T: Deserialize<'de>> Deserialize<'de> for Named<T> {
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for IndexedVec<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Vec::deserialize(deserializer).map(Self::from)
     }
@@ -140,7 +140,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    impl Has for (String, String) {
+    impl Keyed for (String, String) {
         fn names(&self) -> impl Iterator<Item = &str> {
             [self.0.as_str(), self.1.as_str()].into_iter()
         }
@@ -153,10 +153,10 @@ mod tests {
             more in ("[a-e]", "[a-e]"),
             name in "[a-e]",
         ) {
-            let mut named = Named::from(entries.clone());
+            let mut named = IndexedVec::from(entries.clone());
             let mut list = entries;
             for _ in 0..2 {
-                let found: Vec<_> = named.of(&name).cloned().collect();
+                let found: Vec<_> = named.by_name(&name).cloned().collect();
                 let through = list.iter().filter(|it| it.0 == name || it.1 == name);
                 prop_assert_eq!(&found, &through.cloned().collect::<Vec<_>>());
                 prop_assert_eq!(named.first(&name), found.first());

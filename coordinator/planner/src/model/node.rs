@@ -18,11 +18,11 @@ pub struct Digest(pub String);
 
 /// A capability that older agents lack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Skill {
+pub enum Capability {
     /// Transfers etcd's leadership while holding clients' requests.
-    HandOver,
+    TransferLeadership,
     /// Removes a member, or a Node object, only if it never started.
-    Unstarted,
+    RemoveUnstarted,
     Drill,
     UploadConfig,
     /// Imports images without repeating the installation.

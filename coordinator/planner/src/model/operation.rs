@@ -18,8 +18,8 @@ pub enum ActiveOperation {
     Drill(Drill),
     Rotation(Rotation),
     Renewal(Renewal),
-    Removal(Leaving),
-    OrphanRemoval(Stray),
+    Removal(Removal),
+    OrphanRemoval(OrphanRemoval),
 }
 
 /// A recovery from the loss of quorum, or the restore of a snapshot.
@@ -34,23 +34,23 @@ pub struct Recovery {
     pub snapshot: Option<String>,
     /// Machines that the operator has declared lost.
     #[serde(rename = "gone")]
-    pub gone: BTreeSet<NodeName>,
+    pub lost: BTreeSet<NodeName>,
     /// Machines that the operator named as lost, but whose agents still seemed to answer. They count as gone once they fall silent.
     #[serde(default, rename = "expendable")]
-    pub expendable: BTreeSet<NodeName>,
+    pub lost_when_silent: BTreeSet<NodeName>,
     /// Members whose etcd the recovery has stopped.
     #[serde(default)]
     pub stopped: BTreeSet<NodeName>,
     /// The single-member cluster has been created.
     #[serde(default, rename = "made")]
-    pub made: bool,
+    pub forced: bool,
 }
 
 impl Recovery {
     /// The expendable machines that have fallen silent and are not yet recorded as gone.
-    pub fn newly_gone(&self, facts: &Facts, now: Time) -> Vec<NodeName> {
+    pub fn newly_lost(&self, facts: &Facts, now: Time) -> Vec<NodeName> {
         let silent = |name: &&NodeName| facts.node(name).is_silent(UNREACHABLE_AFTER_MS, now);
-        let pending = self.expendable.difference(&self.gone);
+        let pending = self.lost_when_silent.difference(&self.lost);
         pending.filter(silent).cloned().collect()
     }
 }
@@ -58,13 +58,13 @@ impl Recovery {
 /// A request to stop, start or forget the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shutdown {
-    pub wanted: Wanted,
+    pub wanted: ShutdownTarget,
     /// When it was requested.
     pub since: Time,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Wanted {
+pub enum ShutdownTarget {
     Stopped,
     Running,
     /// The cluster's record is deleted once the nodes in [`Facts::dirty`] have been reset.
@@ -74,7 +74,7 @@ pub enum Wanted {
 /// A drill, which takes one part of the cluster down and measures the effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Drill {
-    pub part: Part,
+    pub part: DrillTarget,
     /// The node whose part is taken down. In a pod drill it is the observer.
     pub node: NodeName,
     /// NAMESPACE/NAME, in a pod drill.
@@ -93,7 +93,7 @@ pub struct Drill {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Part {
+pub enum DrillTarget {
     ControlPlane,
     LoadBalancer,
     /// All of the cluster's services on the node.
@@ -111,7 +111,7 @@ pub struct Renewal {
 
 /// The removal or replacement of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Leaving {
+pub struct Removal {
     pub node: NodeName,
     /// The agent identity to revoke at the end. It is empty if the machine has already enrolled again.
     pub identity: String,
@@ -119,7 +119,7 @@ pub struct Leaving {
     pub dead: bool,
     /// The replacement. It has the same name if it is a new or reinstalled machine that takes over that name.
     #[serde(rename = "successor")]
-    pub successor: Option<NodeName>,
+    pub replacement: Option<NodeName>,
     /// The operator has overridden the storage check.
     #[serde(default)]
     pub without_storage: bool,
@@ -136,16 +136,16 @@ pub struct Leaving {
     pub deleted: bool,
 }
 
-impl Leaving {
+impl Removal {
     /// Whether the removal has passed the point where it can be cancelled.
-    pub fn serves_no_more(&self) -> bool {
+    pub fn is_irreversible(&self) -> bool {
         self.stopped || self.removed || self.reset || self.deleted
     }
 }
 
 /// The removal of an orphaned etcd member at the operator's request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stray {
+pub struct OrphanRemoval {
     pub member: u64,
     pub peer_url: String,
 }

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 /// A step that does not change etcd's membership. Any number of these may run in parallel.
 #[derive(Clone, Debug, PartialEq)]
-pub enum SideStep {
+pub enum Step {
     Preflight {
         node: NodeName,
     },
@@ -24,7 +24,7 @@ pub enum SideStep {
         node: NodeName,
         members: BTreeSet<NodeName>,
     },
-    CreateAuthority {
+    CreateCa {
         node: NodeName,
     },
     /// Does everything of a control plane's join that needs no membership lock. The CAs are copied from `from`.
@@ -54,13 +54,13 @@ pub enum SideStep {
         node: NodeName,
         via: NodeName,
         /// Delete the object only if no kubelet has ever updated it.
-        unwritten: bool,
+        only_if_unused: bool,
     },
     Reset {
         node: NodeName,
     },
     /// Sets the SANs of a control plane's serving certificate.
-    SetNames {
+    SetSans {
         node: NodeName,
     },
     /// Checks from this node that the endpoint, or the rotation's target, leads to this cluster.
@@ -68,11 +68,11 @@ pub enum SideStep {
         node: NodeName,
     },
     /// Updates the API objects that refer to the endpoint.
-    SetObjects {
+    UpdateEndpointObjects {
         via: NodeName,
     },
     /// Updates the node's files that refer to the endpoint.
-    SetCarriers {
+    UpdateKubeconfigs {
         node: NodeName,
     },
     RestartProxies {
@@ -102,10 +102,10 @@ pub enum SideStep {
         via: NodeName,
     },
     /// Holds this voter's client requests while the leadership is transferred. Every voter runs this step.
-    HandOver {
+    TransferLeadership {
         node: NodeName,
         leader: u64,
-        heir: u64,
+        transferee: u64,
     },
     /// Gracefully stops a control plane from serving before its removal.
     StopServing {
@@ -134,38 +134,38 @@ pub enum SideStep {
     },
 }
 
-impl SideStep {
+impl Step {
     pub fn kind(&self) -> StepKind {
         match self {
-            SideStep::Preflight { .. } => StepKind::Preflight,
-            SideStep::Install { .. } => StepKind::Install,
-            SideStep::ConfigureBalancer { .. } => StepKind::ConfigureBalancer,
-            SideStep::CreateAuthority { .. } => StepKind::CreateAuthority,
-            SideStep::Prepare { .. } => StepKind::Prepare,
-            SideStep::Finish { .. } => StepKind::Finish,
-            SideStep::JoinWorker { .. } => StepKind::JoinWorker,
-            SideStep::ApplyManifests { .. } => StepKind::ApplyManifests,
-            SideStep::UploadConfig { .. } => StepKind::UploadConfig,
-            SideStep::ConfigureNode { .. } => StepKind::ConfigureNode,
-            SideStep::DeleteNode { .. } => StepKind::DeleteNode,
-            SideStep::Reset { .. } => StepKind::Reset,
-            SideStep::SetNames { .. } => StepKind::SetNames,
-            SideStep::Probe { .. } => StepKind::Probe,
-            SideStep::SetObjects { .. } => StepKind::SetObjects,
-            SideStep::SetCarriers { .. } => StepKind::SetCarriers,
-            SideStep::RestartProxies { .. } => StepKind::RestartProxies,
-            SideStep::Renew { .. } => StepKind::Renew,
-            SideStep::ApproveServing { .. } => StepKind::ApproveServing,
-            SideStep::Drain { .. } => StepKind::Drain,
-            SideStep::HandOver { .. } => StepKind::HandOver,
-            SideStep::StopServing { .. } => StepKind::StopServing,
-            SideStep::TaintNode { .. } => StepKind::TaintNode,
-            SideStep::UntaintNode { .. } => StepKind::UntaintNode,
-            SideStep::StopNode { .. } => StepKind::StopNode,
-            SideStep::StartNode { .. } => StepKind::StartNode,
-            SideStep::CheckStorage { .. } => StepKind::CheckStorage,
-            SideStep::Measure { .. } => StepKind::Measure,
-            SideStep::TakeDown { .. } => StepKind::TakeDown,
+            Step::Preflight { .. } => StepKind::Preflight,
+            Step::Install { .. } => StepKind::Install,
+            Step::ConfigureBalancer { .. } => StepKind::ConfigureBalancer,
+            Step::CreateCa { .. } => StepKind::CreateCa,
+            Step::Prepare { .. } => StepKind::Prepare,
+            Step::Finish { .. } => StepKind::Finish,
+            Step::JoinWorker { .. } => StepKind::JoinWorker,
+            Step::ApplyManifests { .. } => StepKind::ApplyManifests,
+            Step::UploadConfig { .. } => StepKind::UploadConfig,
+            Step::ConfigureNode { .. } => StepKind::ConfigureNode,
+            Step::DeleteNode { .. } => StepKind::DeleteNode,
+            Step::Reset { .. } => StepKind::Reset,
+            Step::SetSans { .. } => StepKind::SetSans,
+            Step::Probe { .. } => StepKind::Probe,
+            Step::UpdateEndpointObjects { .. } => StepKind::UpdateEndpointObjects,
+            Step::UpdateKubeconfigs { .. } => StepKind::UpdateKubeconfigs,
+            Step::RestartProxies { .. } => StepKind::RestartProxies,
+            Step::Renew { .. } => StepKind::Renew,
+            Step::ApproveServing { .. } => StepKind::ApproveServing,
+            Step::Drain { .. } => StepKind::Drain,
+            Step::TransferLeadership { .. } => StepKind::TransferLeadership,
+            Step::StopServing { .. } => StepKind::StopServing,
+            Step::TaintNode { .. } => StepKind::TaintNode,
+            Step::UntaintNode { .. } => StepKind::UntaintNode,
+            Step::StopNode { .. } => StepKind::StopNode,
+            Step::StartNode { .. } => StepKind::StartNode,
+            Step::CheckStorage { .. } => StepKind::CheckStorage,
+            Step::Measure { .. } => StepKind::Measure,
+            Step::TakeDown { .. } => StepKind::TakeDown,
         }
     }
 
@@ -182,8 +182,8 @@ impl SideStep {
             AtRest::OnKubeadm => distribution == Distribution::Kubeadm,
             AtRest::ForOrphans => matches!(
                 self,
-                SideStep::DeleteNode {
-                    unwritten: true,
+                Step::DeleteNode {
+                    only_if_unused: true,
                     ..
                 }
             ),
@@ -193,35 +193,35 @@ impl SideStep {
     /// The node that runs the step, and its subject.
     pub fn nodes(&self) -> (&NodeName, &NodeName) {
         match self {
-            SideStep::Preflight { node }
-            | SideStep::Install { node, .. }
-            | SideStep::ConfigureBalancer { node, .. }
-            | SideStep::CreateAuthority { node }
-            | SideStep::Prepare { node, .. }
-            | SideStep::Finish { node }
-            | SideStep::JoinWorker { node, .. }
-            | SideStep::Reset { node }
-            | SideStep::SetNames { node }
-            | SideStep::Probe { node }
-            | SideStep::SetCarriers { node }
-            | SideStep::HandOver { node, .. }
-            | SideStep::StopServing { node }
-            | SideStep::StopNode { node }
-            | SideStep::StartNode { node }
-            | SideStep::TakeDown { node }
-            | SideStep::Renew { node } => (node, node),
-            SideStep::ConfigureNode { node, via }
-            | SideStep::DeleteNode { node, via, .. }
-            | SideStep::TaintNode { node, via }
-            | SideStep::UntaintNode { node, via }
-            | SideStep::CheckStorage { node, via }
-            | SideStep::Measure { node, via }
-            | SideStep::Drain { node, via } => (via, node),
-            SideStep::ApplyManifests { via }
-            | SideStep::UploadConfig { via }
-            | SideStep::SetObjects { via }
-            | SideStep::RestartProxies { via, .. }
-            | SideStep::ApproveServing { via } => (via, via),
+            Step::Preflight { node }
+            | Step::Install { node, .. }
+            | Step::ConfigureBalancer { node, .. }
+            | Step::CreateCa { node }
+            | Step::Prepare { node, .. }
+            | Step::Finish { node }
+            | Step::JoinWorker { node, .. }
+            | Step::Reset { node }
+            | Step::SetSans { node }
+            | Step::Probe { node }
+            | Step::UpdateKubeconfigs { node }
+            | Step::TransferLeadership { node, .. }
+            | Step::StopServing { node }
+            | Step::StopNode { node }
+            | Step::StartNode { node }
+            | Step::TakeDown { node }
+            | Step::Renew { node } => (node, node),
+            Step::ConfigureNode { node, via }
+            | Step::DeleteNode { node, via, .. }
+            | Step::TaintNode { node, via }
+            | Step::UntaintNode { node, via }
+            | Step::CheckStorage { node, via }
+            | Step::Measure { node, via }
+            | Step::Drain { node, via } => (via, node),
+            Step::ApplyManifests { via }
+            | Step::UploadConfig { via }
+            | Step::UpdateEndpointObjects { via }
+            | Step::RestartProxies { via, .. }
+            | Step::ApproveServing { via } => (via, via),
         }
     }
 }
@@ -230,7 +230,7 @@ impl SideStep {
 #[derive(Clone, Debug, PartialEq)]
 pub enum MembershipStep {
     /// Bootstraps a single-member cluster.
-    Found {
+    Bootstrap {
         node: NodeName,
     },
     Add {
@@ -276,7 +276,7 @@ pub struct VoterRemoval {
 impl MembershipStep {
     pub fn kind(&self) -> StepKind {
         match self {
-            MembershipStep::Found { .. } => StepKind::Found,
+            MembershipStep::Bootstrap { .. } => StepKind::Bootstrap,
             MembershipStep::Add { .. } => StepKind::AddMember,
             MembershipStep::Start { .. } => StepKind::StartMember,
             MembershipStep::Promote { .. } => StepKind::PromoteMember,
@@ -287,7 +287,7 @@ impl MembershipStep {
 
     pub fn nodes(&self) -> (&NodeName, &NodeName) {
         match self {
-            MembershipStep::Found { node }
+            MembershipStep::Bootstrap { node }
             | MembershipStep::Recover { node }
             | MembershipStep::Start { node, .. } => (node, node),
             MembershipStep::Add { node, via, .. }

@@ -2,10 +2,10 @@
 
 mod messages;
 
-use super::node::{NodeName, Skill};
+use super::node::{Capability, NodeName};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum WaitingOn {
+pub enum WaitReason {
     NotEnrolled(NodeName),
     Offline(NodeName),
     /// The node is unreachable, and may have bootstrapped or joined the cluster.
@@ -56,7 +56,7 @@ pub enum WaitingOn {
     },
     NotPrepared(NodeName),
     ApiNotReady(NodeName),
-    CertificatesEnded(NodeName),
+    CertificatesExpired(NodeName),
     NoHealthyMember,
     VoterUnhealthy {
         node: NodeName,
@@ -148,7 +148,7 @@ pub enum WaitingOn {
         needed: usize,
     },
     /// The cluster's endpoint is this node's address.
-    EndpointIs(NodeName),
+    NodeIsEndpoint(NodeName),
     LastBalancer(NodeName),
     /// The node was unreachable when the cluster was stopped.
     StoppedOnReturn(NodeName),
@@ -157,7 +157,7 @@ pub enum WaitingOn {
     AgentTooOld {
         node: NodeName,
         version: String,
-        skill: Skill,
+        skill: Capability,
     },
     /// A dead node has returned, and its old pods have not terminated yet.
     PodsTerminating {

@@ -13,8 +13,8 @@ mod tests;
 use super::{Operation, Planned};
 use crate::health;
 use crate::model::{
-    Advance, Balancing, Context, Decision, Distribution, Drill, Facts, Intent, Member, NodeIntent,
-    NodeName, Outcome, Part, SideStep, Skill, StepKind, WaitingOn,
+    Advance, Balancing, Capability, Context, Decision, DesiredNode, DesiredState, Distribution,
+    Drill, DrillTarget, Facts, Member, NodeName, Outcome, Step, StepKind, WaitReason,
 };
 use crate::safety::{self, quorum, storage};
 
@@ -31,18 +31,18 @@ impl Operation for Drill {
         match (measuring, down) {
             (Pending, Pending) => {
                 let via = self.observer.clone();
-                let mut decision = if_safe(cx, self, SideStep::Measure { node, via });
+                let mut decision = if_safe(cx, self, Step::Measure { node, via });
                 if cx.now.since(self.since) >= START_DEADLINE_MS {
                     decision.steps.clear();
                     decision.advance = Some(Advance::Complete);
                 }
                 decision
             }
-            (Running, Pending) if self.answered && self.part != Part::Pod => {
-                if_safe(cx, self, SideStep::TakeDown { node })
+            (Running, Pending) if self.answered && self.part != DrillTarget::Pod => {
+                if_safe(cx, self, Step::TakeDown { node })
             }
-            (Running, _) => Decision::wait([WaitingOn::StepRunning(self.observer.clone())]),
-            (_, Running) => Decision::wait([WaitingOn::StepRunning(node)]),
+            (Running, _) => Decision::wait([WaitReason::StepRunning(self.observer.clone())]),
+            (_, Running) => Decision::wait([WaitReason::StepRunning(node)]),
             (Ended, Pending | Ended) | (Pending, Ended) => {
                 Decision::default().advance_if_idle(Advance::Complete)
             }
@@ -69,30 +69,30 @@ enum Status {
 fn status(facts: &Facts, drill: &Drill, kind: StepKind, done: bool) -> Status {
     if facts.is_running(kind, &drill.node) {
         Status::Running
-    } else if done || facts.trouble(kind, &drill.node).is_some() {
+    } else if done || facts.failure(kind, &drill.node).is_some() {
         Status::Ended
     } else {
         Status::Pending
     }
 }
 
-fn if_safe(cx: Context<'_>, drill: &Drill, step: SideStep) -> Decision {
-    Decision::blocked_by(against(cx.facts, cx.intent, drill))
-        .or_else(|| storage::check(cx, &drill.node).filter(|_| drill.part == Part::Node))
+fn if_safe(cx: Context<'_>, drill: &Drill, step: Step) -> Decision {
+    Decision::blocked_by(blockers(cx.facts, cx.intent, drill))
+        .or_else(|| storage::check(cx, &drill.node).filter(|_| drill.part == DrillTarget::Node))
         .unwrap_or_else(|| Decision::run([step]))
 }
 
 /// Every reason not to run the drill now. A drill is optional, so it requires all members to be healthy.
-pub fn against(facts: &Facts, intent: &Intent, drill: &Drill) -> Vec<WaitingOn> {
+pub fn blockers(facts: &Facts, intent: &DesiredState, drill: &Drill) -> Vec<WaitReason> {
     let Some(node) = intent.node(&drill.node) else {
-        return vec![WaitingOn::NodeLost(drill.node.clone())];
+        return vec![WaitReason::NodeLost(drill.node.clone())];
     };
     let mut blockers = Vec::new();
     for name in [&drill.node, &drill.observer] {
         if !facts.node(name).connected {
-            blockers.push(WaitingOn::Offline(name.clone()));
+            blockers.push(WaitReason::Offline(name.clone()));
         }
-        blockers.extend(facts.too_old(name, Skill::Drill));
+        blockers.extend(facts.missing_capability(name, Capability::Drill));
     }
     blockers.dedup();
     let members = match facts.member_list() {
@@ -113,46 +113,51 @@ pub fn against(facts: &Facts, intent: &Intent, drill: &Drill) -> Vec<WaitingOn> 
     blockers
 }
 
-fn takes_member(drill: &Drill, node: &NodeIntent) -> bool {
+fn takes_member(drill: &Drill, node: &DesiredNode) -> bool {
     match drill.part {
-        Part::ControlPlane | Part::Node => node.member,
-        Part::LoadBalancer | Part::Pod => false,
+        DrillTarget::ControlPlane | DrillTarget::Node => node.control_plane,
+        DrillTarget::LoadBalancer | DrillTarget::Pod => false,
     }
 }
 
-fn takes_balancer(drill: &Drill, node: &NodeIntent) -> bool {
+fn takes_balancer(drill: &Drill, node: &DesiredNode) -> bool {
     match drill.part {
-        Part::LoadBalancer | Part::Node => node.balancer,
-        Part::ControlPlane | Part::Pod => false,
+        DrillTarget::LoadBalancer | DrillTarget::Node => node.balancer,
+        DrillTarget::ControlPlane | DrillTarget::Pod => false,
     }
 }
 
-fn costs_quorum(members: &[Member], node: &NodeIntent) -> Option<WaitingOn> {
+fn costs_quorum(members: &[Member], node: &DesiredNode) -> Option<WaitReason> {
     let target = members.iter().find(|it| it.peer_url == node.peer_url)?;
     let voters = members.iter().filter(|it| !it.learner).count();
-    (!target.learner && !safety::can_stop(members, target)).then(|| WaitingOn::DownCostsQuorum {
+    (!target.learner && !safety::can_stop(members, target)).then(|| WaitReason::DownCostsQuorum {
         node: node.name.clone(),
         voters,
-        healthy: safety::able_others(members, target.id),
+        healthy: safety::other_live_voters(members, target.id),
         needed: quorum::quorum(voters),
     })
 }
 
 /// The control planes whose API server does not serve, which can happen while etcd is healthy.
-fn unready_api_servers(facts: &Facts, intent: &Intent) -> Vec<WaitingOn> {
+fn unready_api_servers(facts: &Facts, intent: &DesiredState) -> Vec<WaitReason> {
     if intent.distribution == Distribution::Etcd {
         return Vec::new();
     }
     let silent = intent
-        .members()
+        .control_planes()
         .filter(|it| health::serves(facts, intent, it) != Some(true));
     silent
-        .map(|it| WaitingOn::ApiNotReady(it.name.clone()))
+        .map(|it| WaitReason::ApiNotReady(it.name.clone()))
         .collect()
 }
 
 /// Whether clients would have no way to reach the cluster during the drill.
-fn downtime(facts: &Facts, intent: &Intent, drill: &Drill, node: &NodeIntent) -> Option<WaitingOn> {
+fn downtime(
+    facts: &Facts,
+    intent: &DesiredState,
+    drill: &Drill,
+    node: &DesiredNode,
+) -> Option<WaitReason> {
     let host = &intent.endpoint.address.host;
     let own = *host == node.address || *host == node.name.0;
     let serves = match intent.balancing {
@@ -160,16 +165,16 @@ fn downtime(facts: &Facts, intent: &Intent, drill: &Drill, node: &NodeIntent) ->
         Balancing::None | Balancing::External => takes_member(drill, node),
     };
     if own && serves {
-        return Some(WaitingOn::EndpointIs(node.name.clone()));
+        return Some(WaitReason::NodeIsEndpoint(node.name.clone()));
     }
-    let forwards = |it: &NodeIntent| it.name != node.name && health::forwards(facts, it);
+    let forwards = |it: &DesiredNode| it.name != node.name && health::forwards(facts, it);
     let balances = intent.balancing == Balancing::Managed && takes_balancer(drill, node);
     (balances && !intent.balancers().any(forwards))
-        .then(|| WaitingOn::LastBalancer(node.name.clone()))
+        .then(|| WaitReason::LastBalancer(node.name.clone()))
 }
 
 /// The node whose loss affects clients most, which is etcd's leader.
-pub fn hardest(facts: &Facts, intent: &Intent) -> Option<NodeName> {
+pub fn default_target(facts: &Facts, intent: &DesiredState) -> Option<NodeName> {
     let members = facts.members();
     let leader = members
         .iter()
@@ -181,10 +186,10 @@ pub fn hardest(facts: &Facts, intent: &Intent) -> Option<NodeName> {
 }
 
 /// A serving control plane other than `node`. Load balancers and etcd's leader are busier, and are chosen last.
-pub fn observer(facts: &Facts, intent: &Intent, node: Option<&NodeName>) -> Option<NodeName> {
-    let leader = hardest(facts, intent);
-    let serves = |it: &&NodeIntent| Some(&it.name) != node && health::is_usable(facts, intent, it);
-    let load = |it: &&NodeIntent| (it.balancer, Some(&it.name) == leader.as_ref());
-    let observer = intent.members().filter(serves).min_by_key(load)?;
+pub fn observer(facts: &Facts, intent: &DesiredState, node: Option<&NodeName>) -> Option<NodeName> {
+    let leader = default_target(facts, intent);
+    let serves = |it: &&DesiredNode| Some(&it.name) != node && health::is_usable(facts, intent, it);
+    let load = |it: &&DesiredNode| (it.balancer, Some(&it.name) == leader.as_ref());
+    let observer = intent.control_planes().filter(serves).min_by_key(load)?;
     Some(observer.name.clone())
 }

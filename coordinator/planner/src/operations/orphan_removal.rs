@@ -2,9 +2,9 @@
 //! that are removed automatically; this operation waits for its end.
 
 use super::{Operation, Planned};
-use crate::model::{Advance, Context, Decision, Facts, Member, Outcome, Stray};
+use crate::model::{Advance, Context, Decision, Facts, Member, OrphanRemoval, Outcome};
 
-impl Operation for Stray {
+impl Operation for OrphanRemoval {
     fn next(&self, cx: Context<'_>) -> Decision {
         Decision {
             advance: is_gone(cx.facts, self).then_some(Advance::Complete),
@@ -22,7 +22,7 @@ impl Operation for Stray {
 }
 
 /// Whether the member is no longer listed and the membership lock has been released.
-pub fn is_gone(facts: &Facts, orphan: &Stray) -> bool {
+pub fn is_gone(facts: &Facts, orphan: &OrphanRemoval) -> bool {
     let unlisted = |members: &[Member]| members.iter().all(|it| it.id != orphan.member);
-    facts.change.is_none() && facts.member_list().is_ok_and(unlisted)
+    facts.membership_lock.is_none() && facts.member_list().is_ok_and(unlisted)
 }

@@ -13,8 +13,8 @@ mod tests;
 use super::{Operation, Planned};
 use crate::membership;
 use crate::model::{
-    Advance, Context, Decision, Membership, MembershipStep, NodeIntent, NodeName, Observed,
-    Outcome, Recovery, SideStep, StepKind, WaitingOn,
+    Advance, Context, Decision, DesiredNode, MembershipDecision, MembershipStep, NodeName,
+    Observed, Outcome, Recovery, Step, StepKind, WaitReason,
 };
 use crate::rollout::{self, Batch, NodeState, Rollout};
 use std::collections::BTreeSet;
@@ -24,12 +24,12 @@ impl Operation for Recovery {
         if let Some(running) = membership::running(cx.facts) {
             return Decision::change(running);
         }
-        if self.made {
+        if self.forced {
             let complete = is_sole_member(cx, self);
-            let waits = Vec::from_iter((!complete).then_some(WaitingOn::MemberListUnknown));
+            let waits = Vec::from_iter((!complete).then_some(WaitReason::MemberListUnknown));
             return Decision {
                 advance: complete.then_some(Advance::Complete),
-                ..Decision::change(Membership::Wait(waits))
+                ..Decision::change(MembershipDecision::Wait(waits))
             };
         }
         let stopping = rollout::next(&StopOthers(self), cx);
@@ -38,7 +38,7 @@ impl Operation for Recovery {
         }
         Decision {
             steps: stopping.steps,
-            ..Decision::change(Membership::Wait(stopping.waits))
+            ..Decision::change(MembershipDecision::Wait(stopping.waits))
         }
     }
 
@@ -47,8 +47,8 @@ impl Operation for Recovery {
     }
 
     fn outcome(&self, cx: Context<'_>, planned: Planned<'_>) -> Option<Outcome> {
-        let progressing =
-            !matches!(planned.membership, Membership::Wait(_)) || planned.decision.is_complete();
+        let progressing = !matches!(planned.membership, MembershipDecision::Wait(_))
+            || planned.decision.is_complete();
         Some(planned.outcome(
             cx,
             progressing,
@@ -64,51 +64,51 @@ impl Rollout for StopOthers<'_> {
     fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
         vec![
             cx.intent
-                .members()
+                .control_planes()
                 .filter(|it| it.name != self.0.node)
                 .collect(),
         ]
     }
 
-    fn state(&self, cx: Context<'_>, node: &NodeIntent) -> NodeState {
+    fn state(&self, cx: Context<'_>, node: &DesiredNode) -> NodeState {
         let (name, known) = (&node.name, cx.facts.node(&node.name));
         // A node that was reset or never prepared has nothing that could start, and would refuse the order.
         let stays_down = self.0.stopped.contains(name) || cx.facts.is_clean(name);
         match known.etcd_running {
-            _ if !known.connected && self.0.gone.contains(name) => NodeState::Done,
-            _ if !known.connected => NodeState::Blocked(WaitingOn::Offline(name.clone())),
-            Observed::Unknown => NodeState::Blocked(WaitingOn::StateUnknown(name.clone())),
+            _ if !known.connected && self.0.lost.contains(name) => NodeState::Done,
+            _ if !known.connected => NodeState::Blocked(WaitReason::Offline(name.clone())),
+            Observed::Unknown => NodeState::Blocked(WaitReason::StateUnknown(name.clone())),
             Observed::Known(false) if stays_down => NodeState::Done,
             Observed::Known(_) => NodeState::Pending,
         }
     }
 
-    fn admission_blocker(&self, cx: Context<'_>, node: &NodeIntent) -> Option<WaitingOn> {
+    fn admission_blocker(&self, cx: Context<'_>, node: &DesiredNode) -> Option<WaitReason> {
         unavailable(cx, StepKind::StopServing, &node.name)
     }
 
-    fn act(&self, _: Context<'_>, node: &NodeIntent) -> Option<Decision> {
+    fn act(&self, _: Context<'_>, node: &DesiredNode) -> Option<Decision> {
         let node = node.name.clone();
-        Some(Decision::run([SideStep::StopServing { node }]))
+        Some(Decision::run([Step::StopServing { node }]))
     }
 }
 
-fn force_new_cluster(cx: Context<'_>, node: &NodeName) -> Membership {
+fn force_new_cluster(cx: Context<'_>, node: &NodeName) -> MembershipDecision {
     if !cx.facts.node(node).connected {
-        return Membership::Wait(vec![WaitingOn::Offline(node.clone())]);
+        return MembershipDecision::Wait(vec![WaitReason::Offline(node.clone())]);
     }
     match unavailable(cx, StepKind::Recover, node) {
-        Some(wait) => Membership::Wait(vec![wait]),
-        None => Membership::Continue(MembershipStep::Recover { node: node.clone() }),
+        Some(wait) => MembershipDecision::Wait(vec![wait]),
+        None => MembershipDecision::Continue(MembershipStep::Recover { node: node.clone() }),
     }
 }
 
 /// Why the node cannot take this step now.
-fn unavailable(cx: Context<'_>, kind: StepKind, node: &NodeName) -> Option<WaitingOn> {
+fn unavailable(cx: Context<'_>, kind: StepKind, node: &NodeName) -> Option<WaitReason> {
     let busy = cx
         .facts
         .busy(node)
-        .then(|| WaitingOn::StateUnknown(node.clone()));
+        .then(|| WaitReason::StateUnknown(node.clone()));
     cx.facts.backoff(kind, node, cx.now).or(busy)
 }
 

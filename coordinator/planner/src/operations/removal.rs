@@ -14,15 +14,15 @@ use super::{Operation, Planned};
 use crate::health::{self, Presence, presence};
 use crate::membership::{removal, restart};
 use crate::model::{
-    Balancing, Context, Decision, Distribution, Facts, Intent, Leaving, Member, NodeIntent,
-    NodeName, Observed, Outcome, Phase, SideStep, Skill, StepKind, WaitingOn,
+    Balancing, Capability, Context, Decision, DesiredNode, DesiredState, Distribution, Facts,
+    Member, NodeName, Observed, Outcome, Phase, Removal, Step, StepKind, WaitReason,
 };
 use crate::progress::{self, Progress};
 use crate::rollout::{self, Batch, CONNECTIONS_END_MS, NodeState, Rollout, attempt};
 use crate::safety;
 use std::collections::BTreeMap;
 
-impl Operation for Leaving {
+impl Operation for Removal {
     fn next(&self, cx: Context<'_>) -> Decision {
         let mut decision = rollout::next(self, cx);
         // The node also stays out of the load balancers while it is not admitted, for example because it is unreachable.
@@ -46,7 +46,7 @@ impl Operation for Leaving {
         planned: Planned<'_>,
         progress: &mut BTreeMap<NodeName, Progress>,
     ) {
-        let mut running = cx.facts.running.of(&self.node.0);
+        let mut running = cx.facts.running.by_name(&self.node.0);
         if running.any(|run| run.subject == self.node) || cx.facts.failed(&self.node).is_some() {
             return;
         }
@@ -56,7 +56,7 @@ impl Operation for Leaving {
         };
         progress.insert(
             self.node.clone(),
-            Progress::new(Phase::Leave, progress::join(waits)),
+            Progress::new(Phase::Removal, progress::join(waits)),
         );
     }
 
@@ -65,42 +65,42 @@ impl Operation for Leaving {
     }
 }
 
-impl Rollout for Leaving {
+impl Rollout for Removal {
     fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
         rollout::one_at_a_time(cx.intent.node(&self.node))
     }
 
     /// The node stays in the load balancers for as long as its replacement is awaited.
-    fn state(&self, cx: Context<'_>, _: &NodeIntent) -> NodeState {
+    fn state(&self, cx: Context<'_>, _: &DesiredNode) -> NodeState {
         match removal::awaited_replacement(cx.facts, cx.intent, self, cx.now) {
-            Some(replacement) => NodeState::Blocked(WaitingOn::ReplacementPending(replacement)),
+            Some(replacement) => NodeState::Blocked(WaitReason::ReplacementPending(replacement)),
             None => NodeState::Pending,
         }
     }
 
     /// The health of the other members is checked later, by the rules for removing an etcd member.
-    fn admission_blocker(&self, cx: Context<'_>, node: &NodeIntent) -> Option<WaitingOn> {
+    fn admission_blocker(&self, cx: Context<'_>, node: &DesiredNode) -> Option<WaitReason> {
         match presence(cx.facts, node) {
             _ if self.reset => None,
-            Presence::Away if !self.dead => Some(WaitingOn::NodeLost(node.name.clone())),
-            Presence::Unknown => Some(WaitingOn::StateUnknown(node.name.clone())),
-            Presence::Away | Presence::Here | Presence::Clean => None,
+            Presence::Unreachable if !self.dead => Some(WaitReason::NodeLost(node.name.clone())),
+            Presence::Unknown => Some(WaitReason::StateUnknown(node.name.clone())),
+            Presence::Unreachable | Presence::Present | Presence::Clean => None,
         }
     }
 
-    fn leaves_balancers(&self, _: Context<'_>, _: &NodeIntent) -> bool {
+    fn leaves_balancers(&self, _: Context<'_>, _: &DesiredNode) -> bool {
         true
     }
 
-    fn needs_drain(&self, cx: Context<'_>, node: &NodeIntent) -> bool {
+    fn needs_drain(&self, cx: Context<'_>, node: &DesiredNode) -> bool {
         !self.drained && has_node_object(cx.intent, node) && is_live(self, cx.facts, node)
     }
 
-    fn checks_storage(&self, _: &NodeIntent) -> bool {
+    fn checks_storage(&self, _: &DesiredNode) -> bool {
         !self.without_storage
     }
 
-    fn act(&self, cx: Context<'_>, node: &NodeIntent) -> Option<Decision> {
+    fn act(&self, cx: Context<'_>, node: &DesiredNode) -> Option<Decision> {
         let teardown = Teardown {
             removal: self,
             cx,
@@ -114,32 +114,32 @@ impl Rollout for Leaving {
 }
 
 /// Whether the node can be reached and still holds a part of the cluster.
-fn is_live(removal: &Leaving, facts: &Facts, node: &NodeIntent) -> bool {
-    !removal.reset && presence(facts, node) == Presence::Here
+fn is_live(removal: &Removal, facts: &Facts, node: &DesiredNode) -> bool {
+    !removal.reset && presence(facts, node) == Presence::Present
 }
 
-fn has_node_object(intent: &Intent, node: &NodeIntent) -> bool {
+fn has_node_object(intent: &DesiredState, node: &DesiredNode) -> bool {
     intent.distribution == Distribution::Kubeadm && node.runs_workloads()
 }
 
 /// The stages after the drain. Each returns `None` when it is finished or does not apply.
 struct Teardown<'a> {
-    removal: &'a Leaving,
+    removal: &'a Removal,
     cx: Context<'a>,
-    node: &'a NodeIntent,
+    node: &'a DesiredNode,
 }
 
 impl Teardown<'_> {
     fn remove_member(&self) -> Option<Decision> {
         let Context { facts, intent, now } = self.cx;
-        if !self.node.member {
+        if !self.node.control_plane {
             return None;
         }
         if let Err(wait) = facts.member_list() {
             return Some(Decision::wait([wait]));
         }
         let request = || Decision::change(removal::begin(facts, intent, self.node, now));
-        if facts.change.is_some() {
+        if facts.membership_lock.is_some() {
             // The change that holds the lock completes first. If it is this removal, storage has agreed already.
             return Some(request());
         }
@@ -156,7 +156,7 @@ impl Teardown<'_> {
             return None;
         }
         let (name, known) = (&self.node.name, facts.node(&self.node.name));
-        let stop = || self.disrupt(vec![SideStep::StopServing { node: name.clone() }]);
+        let stop = || self.disrupt(vec![Step::StopServing { node: name.clone() }]);
         // A terminating API server is not ready but answers for some seconds. Without its etcd member it would answer with errors.
         if facts.is_running(StepKind::StopServing, name) {
             return Some(stop());
@@ -166,7 +166,7 @@ impl Teardown<'_> {
             Distribution::Kubeadm => &known.api_ready,
         };
         if restart::is_starting(facts, name) || *serving == Observed::Unknown {
-            return Some(Decision::wait([WaitingOn::StateUnknown(name.clone())]));
+            return Some(Decision::wait([WaitReason::StateUnknown(name.clone())]));
         }
         if serving.is(&false) {
             return None;
@@ -180,9 +180,11 @@ impl Teardown<'_> {
     /// The storage check runs during this wait, so that the two delays overlap.
     fn wait_for_connections(&self) -> Option<Decision> {
         let Context { facts, intent, now } = self.cx;
-        let elapsed_ms = facts.out_since.map_or(0, |since| now.since(since));
+        let elapsed_ms = facts
+            .out_of_balancers_since
+            .map_or(0, |since| now.since(since));
         (intent.balancing == Balancing::Managed && elapsed_ms < CONNECTIONS_END_MS).then(|| {
-            self.after_storage_check(Decision::wait([WaitingOn::ConnectionsDraining {
+            self.after_storage_check(Decision::wait([WaitReason::ConnectionsDraining {
                 node: self.node.name.clone(),
                 remaining_ms: CONNECTIONS_END_MS - elapsed_ms,
             }]))
@@ -196,26 +198,28 @@ impl Teardown<'_> {
         member.health.known().filter(|it| it.leader == member.id)?;
         let applied = |it: &&Member| it.health.known().map(|health| health.applied);
         let others = facts.members().iter().filter(|it| it.id != member.id);
-        let transferee = others.filter(|it| safety::able(it)).max_by_key(applied)?;
+        let transferee = others
+            .filter(|it| safety::can_vote(it))
+            .max_by_key(applied)?;
         let voters = facts.members().iter().filter(|it| !it.learner);
-        let steps: Vec<SideStep> = voters
+        let steps: Vec<Step> = voters
             .filter_map(|voter| intent.by_peer_url(&voter.peer_url))
-            .map(|node| SideStep::HandOver {
+            .map(|node| Step::TransferLeadership {
                 node: node.name.clone(),
                 leader: member.id,
                 heir: transferee.id,
             })
             .collect();
-        let too_old = steps
-            .iter()
-            .filter_map(|step| facts.too_old(step.subject(), Skill::HandOver));
+        let too_old = steps.iter().filter_map(|step| {
+            facts.missing_capability(step.subject(), Capability::TransferLeadership)
+        });
         Some(Decision::blocked_by(too_old).unwrap_or_else(|| self.disrupt(steps)))
     }
 
     fn reset(&self) -> Option<Decision> {
         let node = self.node.name.clone();
         is_live(self.removal, self.cx.facts, self.node)
-            .then(|| self.disrupt(vec![SideStep::Reset { node }]))
+            .then(|| self.disrupt(vec![Step::Reset { node }]))
     }
 
     /// The step also runs on every serving control plane that has a marker for the node's labels, since that marker must not apply to a
@@ -226,9 +230,9 @@ impl Teardown<'_> {
             return None;
         }
         // For a dead worker this is the only step, so the storage check has not run yet.
-        let unchecked = !node.member && !removal.reset && !removal.deleted;
+        let unchecked = !node.control_plane && !removal.reset && !removal.deleted;
         let delete = |via: NodeName| {
-            let steps = vec![SideStep::DeleteNode {
+            let steps = vec![Step::DeleteNode {
                 node: node.name.clone(),
                 via,
                 unwritten: false,
@@ -239,7 +243,7 @@ impl Teardown<'_> {
                 attempt(cx, steps)
             }
         };
-        let has_marker = |peer: &&NodeIntent| {
+        let has_marker = |peer: &&DesiredNode| {
             peer.name != node.name
                 && health::is_usable(cx.facts, cx.intent, peer)
                 && cx
@@ -247,14 +251,14 @@ impl Teardown<'_> {
                     .node(&peer.name)
                     .is_marked(|it| it.configured.contains_key(&node.name))
         };
-        match cx.intent.members().find(has_marker) {
+        match cx.intent.control_planes().find(has_marker) {
             Some(peer) => Some(delete(peer.name.clone())),
             None => (!removal.deleted).then(|| rollout::via_peer(cx, node, delete)),
         }
     }
 
     /// Starts steps that take the node down.
-    fn disrupt(&self, steps: Vec<SideStep>) -> Decision {
+    fn disrupt(&self, steps: Vec<Step>) -> Decision {
         self.after_storage_check(attempt(self.cx, steps))
     }
 

@@ -8,8 +8,8 @@ mod tests;
 use super::{Operation, Planned};
 use crate::health::{has_expired_certificates, reachable};
 use crate::model::{
-    Context, Decision, Facts, Intent, NodeIntent, NodeName, Outcome, Renewal, SideStep, StepKind,
-    WaitingOn,
+    Context, Decision, DesiredNode, DesiredState, Facts, NodeName, Outcome, Renewal, Step,
+    StepKind, WaitReason,
 };
 use crate::progress::Progress;
 use crate::rollout::{self, Batch, NodeState, Rollout};
@@ -43,16 +43,16 @@ impl Rollout for Renewal {
     /// Nodes with expired certificates go first, because the others wait for them.
     fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
         let nodes = self.nodes.iter().filter_map(|name| cx.intent.node(name));
-        let mut nodes: Vec<_> = nodes.filter(|node| node.member).collect();
+        let mut nodes: Vec<_> = nodes.filter(|node| node.control_plane).collect();
         nodes.sort_by_key(|node| !has_expired_certificates(cx.facts, cx.intent, node));
         rollout::one_at_a_time(nodes)
     }
 
-    fn state(&self, cx: Context<'_>, node: &NodeIntent) -> NodeState {
+    fn state(&self, cx: Context<'_>, node: &DesiredNode) -> NodeState {
         let Context { facts, intent, .. } = cx;
         let (name, known) = (&node.name, facts.node(&node.name));
         if !known.connected {
-            return NodeState::Skipped(WaitingOn::Unreachable(name.clone()));
+            return NodeState::Skipped(WaitReason::Unreachable(name.clone()));
         }
         let issued = known.oldest_issue_unix.known();
         // The others may regain their quorum without this node.
@@ -60,41 +60,41 @@ impl Rollout for Renewal {
             && facts.failed(name).is_some()
             && has_expired_certificates(facts, intent, node)
         {
-            return NodeState::Skipped(WaitingOn::CertificatesEnded(name.clone()));
+            return NodeState::Skipped(WaitReason::CertificatesExpired(name.clone()));
         }
         // New files are not enough: a failed step has not shown that they are served and that their readers were restarted.
-        let failed = facts.trouble(StepKind::Renew, name).is_some();
+        let failed = facts.failure(StepKind::Renew, name).is_some();
         NodeState::of(
             node,
             issued.map(|at| !failed && at.is_none_or(|at| at >= self.since_unix)),
         )
     }
 
-    fn admission_blocker(&self, cx: Context<'_>, node: &NodeIntent) -> Option<WaitingOn> {
+    fn admission_blocker(&self, cx: Context<'_>, node: &DesiredNode) -> Option<WaitReason> {
         let expired = has_expired_certificates(cx.facts, cx.intent, node);
-        let disrupted = rollout::disrupted_control_plane(cx).map(WaitingOn::OneAtATime);
+        let disrupted = rollout::disrupted_control_plane(cx).map(WaitReason::OneAtATime);
         disrupted.or_else(|| rollout::unhealthy_peer(cx, node).filter(|_| !expired))
     }
 
-    fn act(&self, cx: Context<'_>, node: &NodeIntent) -> Option<Decision> {
+    fn act(&self, cx: Context<'_>, node: &DesiredNode) -> Option<Decision> {
         let node = node.name.clone();
-        Some(rollout::attempt(cx, vec![SideStep::Renew { node }]))
+        Some(rollout::attempt(cx, vec![Step::Renew { node }]))
     }
 }
 
 /// The reachable control planes whose certificates have expired.
-pub fn ended(facts: &Facts, intent: &Intent) -> Vec<NodeName> {
-    let nodes = reachable::members(facts, intent).into_iter();
+pub fn expired(facts: &Facts, intent: &DesiredState) -> Vec<NodeName> {
+    let nodes = reachable::control_planes(facts, intent).into_iter();
     let expired = nodes.filter(|node| has_expired_certificates(facts, intent, node));
     expired.map(|node| node.name.clone()).collect()
 }
 
 /// Whether etcd may still lack a quorum once this node is renewed, because too many others have expired certificates or are unreachable.
-pub fn lacks_quorum(facts: &Facts, intent: &Intent, renewed: &NodeName) -> bool {
+pub fn lacks_quorum(facts: &Facts, intent: &DesiredState, renewed: &NodeName) -> bool {
     let all = intent
-        .members()
+        .control_planes()
         .filter(|node| reachable::belongs(facts, node));
-    let nodes = reachable::members(facts, intent).into_iter();
+    let nodes = reachable::control_planes(facts, intent).into_iter();
     let valid =
         nodes.filter(|it| &it.name == renewed || !has_expired_certificates(facts, intent, it));
     valid.count() < quorum::quorum(all.count())

@@ -12,15 +12,15 @@ use super::{Operation, Planned};
 use crate::controllers::balancer;
 use crate::health::{reachable, sans};
 use crate::model::{
-    Advance, ChangeKind, Context, Decision, Facts, Intent, NodeIntent, NodeName, Outcome, Rotation,
-    SideStep, Stage, Time, WaitingOn,
+    Advance, ChangeKind, Context, Decision, DesiredNode, DesiredState, Facts, NodeName, Outcome,
+    Rotation, RotationStage, Step, Time, WaitReason,
 };
 use crate::progress::Progress;
 use crate::safety::quorum;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The decision of the active or suspended rotation. It is empty if there is none.
-pub fn next(facts: &Facts, intent: &Intent, now: Time) -> Decision {
+pub fn next(facts: &Facts, intent: &DesiredState, now: Time) -> Decision {
     let cx = Context { facts, intent, now };
     intent.rotation().map(|it| it.next(cx)).unwrap_or_default()
 }
@@ -31,12 +31,14 @@ impl Operation for Rotation {
             return wait;
         }
         let (decision, advance) = match self.stage {
-            Stage::Accept => (accept(cx, self), Advance::To(Stage::Switch)),
-            Stage::Switch if self.other.is_some() => (switch(cx), Advance::To(Stage::Soak)),
-            Stage::Switch => (switch(cx), Advance::To(Stage::Drop)),
-            Stage::Soak => (soak(cx, self), Advance::To(Stage::Drop)),
-            Stage::Drop => (drop_names(cx), Advance::To(Stage::Retire)),
-            Stage::Retire => (Decision::wait(balancer_blockers(cx)), Advance::Complete),
+            RotationStage::Accept => (accept(cx, self), Advance::To(RotationStage::Switch)),
+            RotationStage::Switch if self.previous.is_some() => {
+                (switch(cx), Advance::To(RotationStage::Soak))
+            }
+            RotationStage::Switch => (switch(cx), Advance::To(RotationStage::Drop)),
+            RotationStage::Soak => (soak(cx, self), Advance::To(RotationStage::Drop)),
+            RotationStage::Drop => (drop_names(cx), Advance::To(RotationStage::Retire)),
+            RotationStage::Retire => (Decision::wait(balancer_blockers(cx)), Advance::Complete),
         };
         let mut decision = decision.advance_if_idle(advance);
         // The effect of a running step has not been observed yet. That includes a step from before a rollback.
@@ -57,18 +59,18 @@ impl Operation for Rotation {
     }
 
     /// A dedicated load balancer that came back empty is reinstalled, because the rotation may depend on it.
-    fn allows_step(&self, cx: Context<'_>, step: &SideStep) -> bool {
-        let installs = matches!(step, SideStep::Preflight { .. } | SideStep::Install { .. });
-        let dedicated = |node: &NodeIntent| node.balancer && !node.runs_workloads();
+    fn allows_step(&self, cx: Context<'_>, step: &Step) -> bool {
+        let installs = matches!(step, Step::Preflight { .. } | Step::Install { .. });
+        let dedicated = |node: &DesiredNode| node.balancer && !node.runs_workloads();
         step.kind().properties().during_rotation
             || (installs && cx.intent.node(step.subject()).is_some_and(dedicated))
     }
 
-    fn change_blocker(&self, kind: ChangeKind) -> Option<WaitingOn> {
+    fn change_blocker(&self, kind: ChangeKind) -> Option<WaitReason> {
         match kind {
-            ChangeKind::DropGhost | ChangeKind::DropStray => None,
-            ChangeKind::Found | ChangeKind::Join | ChangeKind::Leave | ChangeKind::Recover => {
-                Some(WaitingOn::RotationInProgress)
+            ChangeKind::RemoveStale | ChangeKind::RemoveOrphan => None,
+            ChangeKind::Bootstrap | ChangeKind::Join | ChangeKind::Remove | ChangeKind::Recover => {
+                Some(WaitReason::RotationInProgress)
             }
         }
     }
@@ -80,7 +82,7 @@ impl Operation for Rotation {
         progress: &mut BTreeMap<NodeName, Progress>,
     ) {
         planned.report_waits(progress);
-        for node in reachable::away(cx.facts, cx.intent) {
+        for node in reachable::unreachable(cx.facts, cx.intent) {
             progress.insert(
                 node,
                 Progress::waiting("cannot be reached; it is updated when it returns"),
@@ -104,15 +106,15 @@ fn prepare(cx: Context<'_>) -> Decision {
 fn accept(cx: Context<'_>, rotation: &Rotation) -> Decision {
     let Context { facts, intent, .. } = cx;
     prepare(cx).then(|| {
-        let present = reachable::members(facts, intent).len();
-        let needed = quorum::quorum(intent.members().count());
+        let present = reachable::control_planes(facts, intent).len();
+        let needed = quorum::quorum(intent.control_planes().count());
         if present < needed {
-            return Decision::wait([WaitingOn::TooFewControlPlanes { present, needed }]);
+            return Decision::wait([WaitReason::TooFewControlPlanes { present, needed }]);
         }
         let nodes = reachable::nodes(facts, intent).into_iter();
         let unprobed =
-            nodes.filter(|node| rotation.other.is_some() && !facts.proven.contains(node));
-        Decision::run(unprobed.map(|node| SideStep::Probe { node }))
+            nodes.filter(|node| rotation.previous.is_some() && !facts.probed.contains(node));
+        Decision::run(unprobed.map(|node| Step::Probe { node }))
     })
 }
 
@@ -123,24 +125,24 @@ fn switch(cx: Context<'_>) -> Decision {
 
 fn soak(cx: Context<'_>, rotation: &Rotation) -> Decision {
     switch(cx).then(|| {
-        let away = reachable::away(cx.facts, cx.intent).into_iter();
+        let away = reachable::unreachable(cx.facts, cx.intent).into_iter();
         let away = away
             .filter(|_| !rotation.without_absent)
-            .map(WaitingOn::Unreachable);
+            .map(WaitReason::Unreachable);
         Decision::wait(
-            away.chain(soak_blocker(cx.facts, rotation, cx.now).filter(|_| !rotation.hurry)),
+            away.chain(soak_blocker(cx.facts, rotation, cx.now).filter(|_| !rotation.skip_soak)),
         )
     })
 }
 
-fn soak_blocker(facts: &Facts, rotation: &Rotation, now: Time) -> Option<WaitingOn> {
-    let address = rotation.other.as_ref()?.to_string();
-    match facts.quiet_since {
-        None => Some(WaitingOn::OldEndpointInUse {
+fn soak_blocker(facts: &Facts, rotation: &Rotation, now: Time) -> Option<WaitReason> {
+    let address = rotation.previous.as_ref()?.to_string();
+    match facts.old_endpoint_unused_since {
+        None => Some(WaitReason::OldEndpointInUse {
             address,
-            by: facts.dialers.clone(),
+            by: facts.old_endpoint_clients.clone(),
         }),
-        Some(since) if now.since(since) < rotation.soak_ms => Some(WaitingOn::Soaking {
+        Some(since) if now.since(since) < rotation.soak_ms => Some(WaitReason::Soaking {
             remaining_ms: rotation.soak_ms - now.since(since),
         }),
         Some(_) => None,
@@ -158,7 +160,7 @@ fn drop_names(cx: Context<'_>) -> Decision {
 }
 
 /// Why the load balancers are not ready for the current stage. Their own controller configures them.
-fn balancer_blockers(cx: Context<'_>) -> Vec<WaitingOn> {
+fn balancer_blockers(cx: Context<'_>) -> Vec<WaitReason> {
     let Context { facts, intent, .. } = cx;
     let mut waits = Vec::new();
     let mut served = intent.balancers().next().is_none() || !balancer::needs_balancer(intent);
@@ -169,17 +171,17 @@ fn balancer_blockers(cx: Context<'_>) -> Vec<WaitingOn> {
         match facts.node(&node.name).balancer.known() {
             Some(balancer) if balancer.running && balancer.current => served = true,
             Some(_) if balancer::is_abandoned(facts, intent, &node.name) => {}
-            Some(_) | None => waits.push(WaitingOn::BalancerOutdated(node.name.clone())),
+            Some(_) | None => waits.push(WaitReason::BalancerOutdated(node.name.clone())),
         }
     }
     if !served && waits.is_empty() {
-        waits.push(WaitingOn::BalancerNotReady);
+        waits.push(WaitReason::BalancerNotReady);
     }
     waits
 }
 
 /// The nodes that missed a rotation and have been updated since.
-pub fn caught_up(facts: &Facts, intent: &Intent) -> BTreeSet<NodeName> {
+pub fn caught_up(facts: &Facts, intent: &DesiredState) -> BTreeSet<NodeName> {
     let wanted = intent.endpoint.address.to_string();
     let proxy = |name: &NodeName| {
         let objects = facts.objects.known();
@@ -192,21 +194,26 @@ pub fn caught_up(facts: &Facts, intent: &Intent) -> BTreeSet<NodeName> {
         None => true,
         Some(node) => {
             facts.node(name).connected
-                && (!node.member || sans::has_wanted(facts, intent, node) == Some(true))
+                && (!node.control_plane || sans::has_wanted(facts, intent, node) == Some(true))
                 && references::node_is_current(facts, intent, name) == Some(true)
                 && proxy(name)
         }
     };
-    facts.behind.iter().filter(caught_up).cloned().collect()
+    facts
+        .missed_rotation
+        .iter()
+        .filter(caught_up)
+        .cloned()
+        .collect()
 }
 
 /// Whether a node that missed a rotation is reachable again and still part of the cluster. A machine that came back empty must join
 /// again; a repair would find nothing to do there and would restart forever.
-pub fn returned(facts: &Facts, intent: &Intent) -> bool {
+pub fn needs_repair(facts: &Facts, intent: &DesiredState) -> bool {
     let has_joined = |name: &NodeName| {
         let node = intent.node(name);
-        facts.node(name).marks.known().is_some()
+        facts.node(name).markers.known().is_some()
             && node.is_some_and(|node| reachable::present(facts, node))
     };
-    facts.behind.iter().any(has_joined)
+    facts.missed_rotation.iter().any(has_joined)
 }

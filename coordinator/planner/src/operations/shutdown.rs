@@ -15,14 +15,14 @@ mod tests;
 use super::{Operation, Planned};
 use crate::health;
 use crate::model::{
-    BalancerFacts, Balancing, Context, Decision, Distribution, Facts, Intent, NodeIntent, Observed,
-    Outcome, Shutdown, SideStep, StepKind, Time, WaitingOn, Wanted,
+    BalancerFacts, Balancing, Context, Decision, DesiredNode, DesiredState, Distribution, Facts,
+    Observed, Outcome, Shutdown, ShutdownTarget, Step, StepKind, Time, WaitReason,
 };
 use crate::rollout::{self, Batch, NodeState, Rollout};
 
 /// How long a start waits for unreachable nodes and for control planes that do not serve. A server with much memory takes minutes to
 /// boot. After that the operator has to investigate, and the start must not block other operations.
-pub const AWAITED_MS: u64 = 10 * 60 * 1_000;
+pub const BOOT_DEADLINE_MS: u64 = 10 * 60 * 1_000;
 
 impl Operation for Shutdown {
     fn next(&self, cx: Context<'_>) -> Decision {
@@ -33,13 +33,13 @@ impl Operation for Shutdown {
         let names = cx.intent.nodes.iter().map(|it| &it.name);
         let offline = names.filter(|it| !cx.facts.node(it).connected).cloned();
         match self.wanted {
-            Wanted::Stopped => decision
+            ShutdownTarget::Stopped => decision
                 .waits
-                .extend(offline.map(WaitingOn::StoppedOnReturn)),
-            Wanted::Running if within_deadline(self, cx.now) => {
-                return Decision::blocked_by(offline.map(WaitingOn::Offline)).unwrap_or(decision);
+                .extend(offline.map(WaitReason::StoppedOnReturn)),
+            ShutdownTarget::Running if within_deadline(self, cx.now) => {
+                return Decision::blocked_by(offline.map(WaitReason::Offline)).unwrap_or(decision);
             }
-            Wanted::Running | Wanted::Forgotten => {}
+            ShutdownTarget::Running | ShutdownTarget::Forgotten => {}
         }
         decision
     }
@@ -51,7 +51,7 @@ impl Operation for Shutdown {
     /// Only a reset can fail. Stops and starts are retried indefinitely.
     fn outcome(&self, cx: Context<'_>, planned: Planned<'_>) -> Option<Outcome> {
         let failed = cx.intent.nodes.iter().map(|it| &it.name).filter(|name| {
-            self.wanted == Wanted::Forgotten
+            self.wanted == ShutdownTarget::Forgotten
                 && cx.facts.dirty.contains(name)
                 && cx.facts.is_given_up(StepKind::Reset, name)
         });
@@ -64,61 +64,66 @@ impl Rollout for Shutdown {
         order(cx.intent, self.wanted)
     }
 
-    fn state(&self, cx: Context<'_>, node: &NodeIntent) -> NodeState {
+    fn state(&self, cx: Context<'_>, node: &DesiredNode) -> NodeState {
         let Context { facts, now, .. } = cx;
         let (name, known) = (&node.name, facts.node(&node.name));
         let done = match self.wanted {
-            Wanted::Stopped if known.is_awaited(now) => {
-                return NodeState::Blocked(WaitingOn::Reconnecting(name.clone()));
+            ShutdownTarget::Stopped if known.may_reconnect(now) => {
+                return NodeState::Blocked(WaitReason::Reconnecting(name.clone()));
             }
             // An unreachable node is most likely powered off. It is waited for only while it is being stopped.
-            Wanted::Stopped if !known.connected && !facts.is_running(StepKind::StopNode, name) => {
+            ShutdownTarget::Stopped
+                if !known.connected && !facts.is_running(StepKind::StopNode, name) =>
+            {
                 Some(true)
             }
-            Wanted::Stopped => is_down(facts, node)
+            ShutdownTarget::Stopped => is_down(facts, node)
                 .known()
                 .map(|down| *down && !facts.busy(name)),
-            Wanted::Running if !known.connected => Some(true),
-            Wanted::Running => known
-                .marks
+            ShutdownTarget::Running if !known.connected => Some(true),
+            ShutdownTarget::Running => known
+                .markers
                 .known()
                 .map(|it| !it.stopped && !facts.busy(name)),
-            Wanted::Forgotten if !facts.dirty.contains(name) => Some(true),
-            Wanted::Forgotten if known.connected => {
-                known.marks.known().map(|_| facts.is_clean(name))
+            ShutdownTarget::Forgotten if !facts.dirty.contains(name) => Some(true),
+            ShutdownTarget::Forgotten if known.connected => {
+                known.markers.known().map(|_| facts.is_clean(name))
             }
             // The node was connected when the reset was requested. If it has died since, the deadline ends the wait.
-            Wanted::Forgotten if within_deadline(self, now) || known.is_awaited(now) => {
-                return NodeState::Blocked(WaitingOn::Offline(name.clone()));
+            ShutdownTarget::Forgotten if within_deadline(self, now) || known.may_reconnect(now) => {
+                return NodeState::Blocked(WaitReason::Offline(name.clone()));
             }
-            Wanted::Forgotten => Some(true),
+            ShutdownTarget::Forgotten => Some(true),
         };
         match done {
             Some(true) => NodeState::Done,
             Some(false) => NodeState::Pending,
-            None => NodeState::Blocked(WaitingOn::StateUnknown(name.clone())),
+            None => NodeState::Blocked(WaitReason::StateUnknown(name.clone())),
         }
     }
 
     /// The other nodes need not be healthy, since the whole cluster goes down or comes up.
-    fn admission_blocker(&self, cx: Context<'_>, node: &NodeIntent) -> Option<WaitingOn> {
+    fn admission_blocker(&self, cx: Context<'_>, node: &DesiredNode) -> Option<WaitReason> {
         let name = &node.name;
         let busy = cx
             .facts
             .busy(name)
-            .then(|| WaitingOn::StepRunning(name.clone()));
+            .then(|| WaitReason::StepRunning(name.clone()));
         cx.facts
             .backoff(step(self.wanted, node).kind(), name, cx.now)
             .or(busy)
     }
 
-    fn act(&self, _: Context<'_>, node: &NodeIntent) -> Option<Decision> {
+    fn act(&self, _: Context<'_>, node: &DesiredNode) -> Option<Decision> {
         Some(Decision::run([step(self.wanted, node)]))
     }
 
     /// A start waits for a quorum indefinitely, and for everything else until its deadline.
-    fn health_blockers(&self, cx: Context<'_>, batch: &[&NodeIntent]) -> Vec<WaitingOn> {
-        let Some(first) = batch.first().filter(|_| self.wanted == Wanted::Running) else {
+    fn health_blockers(&self, cx: Context<'_>, batch: &[&DesiredNode]) -> Vec<WaitReason> {
+        let Some(first) = batch
+            .first()
+            .filter(|_| self.wanted == ShutdownTarget::Running)
+        else {
             return Vec::new();
         };
         let Context { facts, intent, now } = cx;
@@ -139,15 +144,15 @@ impl Rollout for Shutdown {
 }
 
 fn within_deadline(shutdown: &Shutdown, now: Time) -> bool {
-    now.since(shutdown.since) < AWAITED_MS
+    now.since(shutdown.since) < BOOT_DEADLINE_MS
 }
 
-fn step(wanted: Wanted, node: &NodeIntent) -> SideStep {
+fn step(wanted: ShutdownTarget, node: &DesiredNode) -> Step {
     let node = node.name.clone();
     match wanted {
-        Wanted::Stopped => SideStep::StopNode { node },
-        Wanted::Running => SideStep::StartNode { node },
-        Wanted::Forgotten => SideStep::Reset { node },
+        ShutdownTarget::Stopped => Step::StopNode { node },
+        ShutdownTarget::Running => Step::StartNode { node },
+        ShutdownTarget::Forgotten => Step::Reset { node },
     }
 }
 
@@ -159,8 +164,8 @@ enum Tier {
 }
 
 /// A node with several roles is in the tier that others depend on most.
-fn tier(node: &NodeIntent) -> Tier {
-    if node.member {
+fn tier(node: &DesiredNode) -> Tier {
+    if node.control_plane {
         Tier::ControlPlane
     } else if node.balancer {
         Tier::Balancer
@@ -171,7 +176,7 @@ fn tier(node: &NodeIntent) -> Tier {
 
 /// The batches in which nodes are stopped or started. Control planes stop one at a time in reverse order, so the first in the cluster
 /// file has the most recent data.
-pub fn order(intent: &Intent, wanted: Wanted) -> Vec<Batch<'_>> {
+pub fn order(intent: &DesiredState, wanted: ShutdownTarget) -> Vec<Batch<'_>> {
     let of = |wanted: Tier| intent.nodes.iter().filter(move |it| tier(it) == wanted);
     let (control_planes, balancers, workers): (Vec<_>, Vec<_>, Vec<_>) = (
         of(Tier::ControlPlane).collect(),
@@ -179,9 +184,9 @@ pub fn order(intent: &Intent, wanted: Wanted) -> Vec<Batch<'_>> {
         of(Tier::Worker).collect(),
     );
     let groups = match wanted {
-        Wanted::Running => vec![control_planes, balancers, workers],
-        Wanted::Forgotten => vec![intent.nodes.iter().collect()],
-        Wanted::Stopped => {
+        ShutdownTarget::Running => vec![control_planes, balancers, workers],
+        ShutdownTarget::Forgotten => vec![intent.nodes.iter().collect()],
+        ShutdownTarget::Stopped => {
             let reversed = control_planes.into_iter().rev().map(|it| vec![it]);
             [workers, balancers].into_iter().chain(reversed).collect()
         }
@@ -190,9 +195,9 @@ pub fn order(intent: &Intent, wanted: Wanted) -> Vec<Batch<'_>> {
 }
 
 /// Whether the node was stopped, and nothing on it has been started by hand since.
-pub fn is_down(facts: &Facts, node: &NodeIntent) -> Observed<bool> {
+pub fn is_down(facts: &Facts, node: &DesiredNode) -> Observed<bool> {
     let known = facts.node(&node.name);
-    let Observed::Known(marks) = &known.marks else {
+    let Observed::Known(marks) = &known.markers else {
         return Observed::Unknown;
     };
     let runs = known.etcd_running.is(&true) || known.api_ready.is(&true);
@@ -201,36 +206,36 @@ pub fn is_down(facts: &Facts, node: &NodeIntent) -> Observed<bool> {
 }
 
 /// The member list is read linearizably, so a known list proves a quorum.
-fn quorum_blockers(facts: &Facts, intent: &Intent) -> Option<Vec<WaitingOn>> {
+fn quorum_blockers(facts: &Facts, intent: &DesiredState) -> Option<Vec<WaitReason>> {
     if facts.member_list().is_err() {
         let offline = intent
-            .members()
+            .control_planes()
             .filter(|it| !facts.node(&it.name).connected);
-        let offline = offline.map(|it| WaitingOn::Offline(it.name.clone()));
+        let offline = offline.map(|it| WaitReason::Offline(it.name.clone()));
         return Some(
-            [WaitingOn::MemberListUnknown]
+            [WaitReason::MemberListUnknown]
                 .into_iter()
                 .chain(offline)
                 .collect(),
         );
     }
-    health::api_member(facts, intent)
+    health::api_control_plane(facts, intent)
         .is_none()
-        .then(|| vec![WaitingOn::NoHealthyMember])
+        .then(|| vec![WaitReason::NoHealthyMember])
 }
 
-fn control_planes_not_serving(facts: &Facts, intent: &Intent) -> Vec<WaitingOn> {
+fn control_planes_not_serving(facts: &Facts, intent: &DesiredState) -> Vec<WaitReason> {
     intent
-        .members()
+        .control_planes()
         .filter(|it| facts.node(&it.name).connected && !health::is_usable(facts, intent, it))
-        .map(|it| WaitingOn::MemberNotServing {
+        .map(|it| WaitReason::MemberNotServing {
             name: it.name.0.clone(),
         })
         .collect()
 }
 
-fn balancers_not_ready(facts: &Facts, intent: &Intent) -> Option<WaitingOn> {
-    let not_ready = |node: &NodeIntent| {
+fn balancers_not_ready(facts: &Facts, intent: &DesiredState) -> Option<WaitReason> {
+    let not_ready = |node: &DesiredNode| {
         let known = facts.node(&node.name);
         let forwards = |it: &BalancerFacts| it.running && (it.retired || !it.up.is_empty());
         // A reinstalled machine has nothing to start. Only the next apply makes it a load balancer again.
@@ -239,11 +244,11 @@ fn balancers_not_ready(facts: &Facts, intent: &Intent) -> Option<WaitingOn> {
             && !known.balancer.known().is_some_and(forwards)
     };
     (intent.balancing == Balancing::Managed && intent.balancers().any(not_ready))
-        .then_some(WaitingOn::BalancerNotReady)
+        .then_some(WaitReason::BalancerNotReady)
 }
 
-fn nodes_not_ready(facts: &Facts, intent: &Intent) -> Vec<WaitingOn> {
-    let not_ready = |node: &&NodeIntent| {
+fn nodes_not_ready(facts: &Facts, intent: &DesiredState) -> Vec<WaitReason> {
+    let not_ready = |node: &&DesiredNode| {
         let known = facts.node(&node.name);
         intent.distribution == Distribution::Kubeadm
             && node.runs_workloads()
@@ -252,6 +257,6 @@ fn nodes_not_ready(facts: &Facts, intent: &Intent) -> Vec<WaitingOn> {
     };
     let nodes = intent.nodes.iter().filter(not_ready);
     nodes
-        .map(|it| WaitingOn::NodeNotReady(it.name.clone()))
+        .map(|it| WaitReason::NodeNotReady(it.name.clone()))
         .collect()
 }

@@ -6,36 +6,38 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub fn apply_membership(
     facts: &mut Facts,
-    membership: Membership,
+    membership: MembershipDecision,
     now: Time,
 ) -> Option<MembershipStep> {
     let step = match membership {
-        Membership::Begin(change, step) => {
-            facts.change = Some(change);
+        MembershipDecision::Begin(change, step) => {
+            facts.membership_lock = Some(change);
             step
         }
-        Membership::Continue(step) => step,
-        Membership::Complete(_) | Membership::Release(_) => {
-            facts.change = None;
+        MembershipDecision::Continue(step) => step,
+        MembershipDecision::Complete(_) | MembershipDecision::Release(_) => {
+            facts.membership_lock = None;
             return None;
         }
-        Membership::Abandon(node) => {
-            facts.change = None;
+        MembershipDecision::Abandon(node) => {
+            facts.membership_lock = None;
             facts.dirty.insert(node);
             return None;
         }
-        Membership::Settled | Membership::Underway(..) | Membership::Wait(_) => return None,
+        MembershipDecision::Settled
+        | MembershipDecision::Running(..)
+        | MembershipDecision::Wait(_) => return None,
     };
     match &step {
-        MembershipStep::Found { node } => {
+        MembershipStep::Bootstrap { node } => {
             let url = facts
-                .change
+                .membership_lock
                 .as_ref()
                 .map(|c| c.peer_url.clone())
                 .unwrap_or_default();
             facts.etcd.list = MemberList::Known(vec![new_member(facts, 1, node, &url, false, now)]);
             edit(facts, node, |known, marks| {
-                marks.founded = true;
+                marks.bootstrapped = true;
                 known.etcd_running = Observed::Known(true);
                 known.api_ready = Observed::Known(true);
             });
@@ -50,7 +52,7 @@ pub fn apply_membership(
             }
         }
         MembershipStep::Start { node, .. } => {
-            if let Some(change) = &mut facts.change {
+            if let Some(change) = &mut facts.membership_lock {
                 change.started = true;
             }
             edit(facts, node, |known, _| {
@@ -98,7 +100,7 @@ fn new_member(
     learner: bool,
     now: Time,
 ) -> Member {
-    let others = facts.members().iter().filter(|m| safety::able(m));
+    let others = facts.members().iter().filter(|m| safety::can_vote(m));
     let health = others.filter_map(|m| m.health.known()).next().cloned();
     let health = health.unwrap_or(MemberHealth {
         serving: true,
@@ -119,20 +121,20 @@ fn new_member(
     }
 }
 
-pub fn apply_side(facts: &mut Facts, intent: &Intent, step: &SideStep) {
+pub fn apply_side(facts: &mut Facts, intent: &DesiredState, step: &Step) {
     let endpoint = || intent.endpoint.address.to_string();
     let wants = |name: &NodeName| {
         intent
             .node(name)
-            .map(|n| n.wants.clone())
+            .map(|n| n.markers.clone())
             .unwrap_or_default()
     };
     match step {
-        SideStep::Preflight { node } => {
+        Step::Preflight { node } => {
             let want = wants(node).preflight;
             edit(facts, node, |_, marks| marks.preflight = want);
         }
-        SideStep::Install { node, images_only } => {
+        Step::Install { node, images_only } => {
             let want = wants(node);
             let kubernetes = intent.distribution == Distribution::Kubeadm;
             edit(facts, node, |known, marks| {
@@ -148,7 +150,7 @@ pub fn apply_side(facts: &mut Facts, intent: &Intent, step: &SideStep) {
                 }
             });
         }
-        SideStep::ConfigureBalancer { node, members } => {
+        Step::ConfigureBalancer { node, members } => {
             let members = members.clone();
             edit(facts, node, |known, _| {
                 known.balancer = Observed::Known(BalancerFacts {
@@ -160,63 +162,63 @@ pub fn apply_side(facts: &mut Facts, intent: &Intent, step: &SideStep) {
                 });
             });
         }
-        SideStep::CreateAuthority { node } => {
-            facts.founder = Some(node.clone());
-            edit(facts, node, |_, marks| marks.authority = true);
+        Step::CreateCa { node } => {
+            facts.bootstrap_node = Some(node.clone());
+            edit(facts, node, |_, marks| marks.ca = true);
         }
-        SideStep::Prepare { node, .. } => edit(facts, node, |_, marks| {
+        Step::Prepare { node, .. } => edit(facts, node, |_, marks| {
             (marks.prepared, marks.outdated) = (true, false);
         }),
-        SideStep::Finish { node } => {
+        Step::Finish { node } => {
             // The bootstrap node creates the ConfigMaps.
-            facts.config_changed &= facts.formed || facts.founder.as_ref() != Some(node);
+            facts.config_changed &= facts.formed || facts.bootstrap_node.as_ref() != Some(node);
             edit(facts, node, |known, marks| {
                 marks.finished = true;
                 known.api_ready = Observed::Known(true);
             });
         }
-        SideStep::UploadConfig { .. } => facts.config_changed = false,
-        SideStep::JoinWorker { node, .. } => edit(facts, node, |_, marks| marks.worker = true),
-        SideStep::ApplyManifests { via } => {
+        Step::UploadConfig { .. } => facts.config_changed = false,
+        Step::JoinWorker { node, .. } => edit(facts, node, |_, marks| marks.worker = true),
+        Step::ApplyManifests { via } => {
             let want = intent.manifests.clone().unwrap_or_default();
             edit(facts, via, |_, marks| marks.manifests = want);
         }
-        SideStep::ConfigureNode { node, via } => {
+        Step::ConfigureNode { node, via } => {
             let want = wants(node).configure.unwrap_or_default();
             let node = node.clone();
             edit(facts, via, |_, marks| {
                 marks.configured.insert(node, want);
             });
         }
-        SideStep::DeleteNode { node, via, .. } => {
+        Step::DeleteNode { node, via, .. } => {
             let node = node.clone();
             edit(facts, via, |_, marks| {
                 marks.configured.remove(&node);
             });
         }
-        SideStep::Drain { .. }
-        | SideStep::TaintNode { .. }
-        | SideStep::UntaintNode { .. }
-        | SideStep::StopNode { .. }
-        | SideStep::StartNode { .. }
-        | SideStep::Measure { .. }
-        | SideStep::TakeDown { .. } => {}
+        Step::Drain { .. }
+        | Step::TaintNode { .. }
+        | Step::UntaintNode { .. }
+        | Step::StopNode { .. }
+        | Step::StartNode { .. }
+        | Step::Measure { .. }
+        | Step::TakeDown { .. } => {}
         // Assume an approval that does not expire.
-        SideStep::CheckStorage { node, .. } => {
-            facts.storage = Some(Answer {
+        Step::CheckStorage { node, .. } => {
+            facts.storage = Some(StorageCheck {
                 node: node.clone(),
                 at: Time(u64::MAX),
-                verdict: Verdict::Yes,
+                verdict: StorageVerdict::Approved,
             });
         }
-        SideStep::HandOver { leader, .. } => {
+        Step::TransferLeadership { leader, .. } => {
             if let MemberList::Known(members) = &mut facts.etcd.list {
                 let url = members.iter().find(|it| it.id == *leader);
                 let url = url.map(|it| it.peer_url.clone()).unwrap_or_default();
                 move_leadership(members, &url, true);
             }
         }
-        SideStep::StopServing { node } => {
+        Step::StopServing { node } => {
             let url = intent.node(node).map(|it| it.peer_url.clone());
             let kubernetes = intent.distribution == Distribution::Kubeadm;
             if let (MemberList::Known(members), Some(url)) = (&mut facts.etcd.list, url) {
@@ -227,26 +229,26 @@ pub fn apply_side(facts: &mut Facts, intent: &Intent, step: &SideStep) {
                 known.api_ready = Observed::Known(false);
             });
         }
-        SideStep::SetNames { node } => {
-            let unwanted = intent.unwanted_names();
-            let names = intent.wanted_names();
+        Step::SetSans { node } => {
+            let unwanted = intent.forbidden_sans();
+            let names = intent.required_sans();
             edit_endpoint(facts, node, |known| {
                 let serving = known.serving.get_or_insert_default();
                 serving.names.retain(|name| !unwanted.contains(name));
                 serving.names.extend(names);
             });
         }
-        SideStep::Probe { node } => {
-            facts.proven.insert(node.clone());
+        Step::Probe { node } => {
+            facts.probed.insert(node.clone());
         }
-        SideStep::SetObjects { .. } => {
+        Step::UpdateEndpointObjects { .. } => {
             let proxies = match &facts.objects {
                 Observed::Known(objects) => objects.proxies.clone(),
                 Observed::Unknown => BTreeMap::default(),
             };
             facts.objects = Observed::Known(ObjectFacts {
                 kubeadm: endpoint(),
-                names: intent.wanted_names(),
+                names: intent.required_sans(),
                 info: endpoint(),
                 info_signed: true,
                 proxy: endpoint(),
@@ -254,38 +256,38 @@ pub fn apply_side(facts: &mut Facts, intent: &Intent, step: &SideStep) {
                 serving_requests: BTreeSet::default(),
             });
         }
-        SideStep::SetCarriers { node } => edit_endpoint(facts, node, |known| {
-            for carrier in known.carriers.iter_mut().filter(|it| it.follows) {
+        Step::UpdateKubeconfigs { node } => edit_endpoint(facts, node, |known| {
+            for carrier in known.references.iter_mut().filter(|it| it.follows) {
                 carrier.value = endpoint();
             }
         }),
-        SideStep::RestartProxies { nodes, .. } => {
-            facts.stray_proxies.retain(|it| !nodes.contains(it));
+        Step::RestartProxies { nodes, .. } => {
+            facts.stale_proxies.retain(|it| !nodes.contains(it));
             if let Observed::Known(objects) = &mut facts.objects {
                 for node in nodes {
                     objects.proxies.insert(node.clone(), endpoint());
                 }
             }
         }
-        SideStep::Renew { node } => {
+        Step::Renew { node } => {
             let since = intent.renewal().map(|it| it.since_unix);
             let known = facts.nodes.entry(node.clone()).or_default();
             known.oldest_issue_unix = Observed::Known(since);
-            known.ended = Observed::Known(false);
+            known.expired = Observed::Known(false);
         }
-        SideStep::ApproveServing { .. } => {
+        Step::ApproveServing { .. } => {
             if let Observed::Known(objects) = &mut facts.objects {
                 objects.serving_requests.clear();
             }
         }
-        SideStep::Reset { node } => {
+        Step::Reset { node } => {
             facts.dirty.remove(node);
             edit(facts, node, |known, marks| {
                 known.etcd_running = Observed::Known(false);
-                *marks = Marks {
+                *marks = Markers {
                     preflight: std::mem::take(&mut marks.preflight),
                     install: std::mem::take(&mut marks.install),
-                    ..Marks::default()
+                    ..Markers::default()
                 };
             });
         }
@@ -319,9 +321,9 @@ fn edit_endpoint(facts: &mut Facts, node: &NodeName, change: impl FnOnce(&mut En
     known.endpoint = Observed::Known(endpoint);
 }
 
-fn edit(facts: &mut Facts, node: &NodeName, change: impl FnOnce(&mut NodeFacts, &mut Marks)) {
+fn edit(facts: &mut Facts, node: &NodeName, change: impl FnOnce(&mut NodeFacts, &mut Markers)) {
     let known = facts.nodes.entry(node.clone()).or_default();
-    let mut marks = known.marks.known().cloned().unwrap_or_default();
+    let mut marks = known.markers.known().cloned().unwrap_or_default();
     change(known, &mut marks);
-    known.marks = Observed::Known(marks);
+    known.markers = Observed::Known(marks);
 }

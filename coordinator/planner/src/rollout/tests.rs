@@ -12,47 +12,47 @@ struct Reboot {
 
 impl Rollout for Reboot {
     fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
-        one_at_a_time(cx.intent.members())
+        one_at_a_time(cx.intent.control_planes())
     }
 
-    fn state(&self, cx: Context<'_>, node: &NodeIntent) -> NodeState {
+    fn state(&self, cx: Context<'_>, node: &DesiredNode) -> NodeState {
         let known = cx.facts.node(&node.name);
         if !known.connected {
-            return NodeState::Blocked(WaitingOn::Offline(node.name.clone()));
+            return NodeState::Blocked(WaitReason::Offline(node.name.clone()));
         }
         let rebooted = self.rebooted.contains(&node.name);
-        NodeState::of(node, known.marks.known().map(|_| rebooted))
+        NodeState::of(node, known.markers.known().map(|_| rebooted))
     }
 
-    fn leaves_balancers(&self, _: Context<'_>, _: &NodeIntent) -> bool {
+    fn leaves_balancers(&self, _: Context<'_>, _: &DesiredNode) -> bool {
         true
     }
 
-    fn needs_drain(&self, _: Context<'_>, node: &NodeIntent) -> bool {
+    fn needs_drain(&self, _: Context<'_>, node: &DesiredNode) -> bool {
         !self.drained.contains(&node.name)
     }
 
-    fn act(&self, cx: Context<'_>, node: &NodeIntent) -> Option<Decision> {
+    fn act(&self, cx: Context<'_>, node: &DesiredNode) -> Option<Decision> {
         let node = node.name.clone();
-        Some(attempt(cx, vec![SideStep::StopServing { node }]))
+        Some(attempt(cx, vec![Step::StopServing { node }]))
     }
 
-    fn health_blockers(&self, cx: Context<'_>, batch: &[&NodeIntent]) -> Vec<WaitingOn> {
+    fn health_blockers(&self, cx: Context<'_>, batch: &[&DesiredNode]) -> Vec<WaitReason> {
         let not_ready = batch
             .iter()
             .filter(|it| !cx.facts.node(&it.name).node_ready.is(&true));
         not_ready
-            .map(|it| WaitingOn::NodeNotReady(it.name.clone()))
+            .map(|it| WaitReason::NodeNotReady(it.name.clone()))
             .collect()
     }
 
-    fn put_back(&self, cx: Context<'_>, node: &NodeIntent) -> Option<Decision> {
+    fn put_back(&self, cx: Context<'_>, node: &DesiredNode) -> Option<Decision> {
         wait_for_balancers(cx, node, Backend::Listed)
     }
 }
 
 /// The control planes n1 to n3, behind the load balancer n8.
-fn cluster() -> (Facts, Intent) {
+fn cluster() -> (Facts, DesiredState) {
     let (mut facts, mut intent) = (healthy(3), intent(3));
     intent.distribution = Distribution::Kubeadm;
     intent.nodes.push(balancer(8));
@@ -74,7 +74,7 @@ fn set_backends(facts: &mut Facts, nodes: &[&str]) {
 }
 
 /// The decision on one line, such as "out(n1) Drain(n1)".
-fn summary(reboot: &Reboot, facts: &Facts, intent: &Intent) -> String {
+fn summary(reboot: &Reboot, facts: &Facts, intent: &DesiredState) -> String {
     let decision = next(reboot, context(facts, intent, NOW));
     let out = decision
         .out_of_balancers
@@ -132,7 +132,7 @@ fn a_node_goes_through_every_stage_before_the_next_one_begins() {
 
 #[test]
 fn each_rule_holds_back_the_drain() {
-    type Row = (fn(&mut Facts, &mut Intent), &'static str);
+    type Row = (fn(&mut Facts, &mut DesiredState), &'static str);
     let rows: [Row; 9] = [
         (|_, _| {}, "out(n2) Drain(n2)"),
         (
@@ -145,7 +145,7 @@ fn each_rule_holds_back_the_drain() {
         ),
         (|f, _| node_mut(f, "n1").connected = false, "Offline(n1)"),
         (
-            |f, _| node_mut(f, "n1").marks = Observed::Unknown,
+            |f, _| node_mut(f, "n1").markers = Observed::Unknown,
             "out(n2) Drain(n2) StateUnknown(n1)",
         ),
         (
@@ -162,7 +162,7 @@ fn each_rule_holds_back_the_drain() {
         ),
         (
             |f, _| {
-                f.troubles
+                f.failures
                     .push(failure("n2", StepKind::Install, MAX_ATTEMPTS))
             },
             "out(n2)",
@@ -183,7 +183,7 @@ fn each_rule_holds_back_the_drain() {
 #[test]
 fn a_skipped_node_keeps_the_rollout_from_completing() {
     let (mut facts, intent) = cluster();
-    node_mut(&mut facts, "n1").marks = Observed::Unknown;
+    node_mut(&mut facts, "n1").markers = Observed::Unknown;
     let reboot = Reboot {
         rebooted: ["n2", "n3"].map(name).into(),
         ..Reboot::default()

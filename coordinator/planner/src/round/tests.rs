@@ -5,12 +5,12 @@
 mod invariants;
 
 use crate::membership::join::{JOINER_DOWN_MS, JOINER_SILENT_MS, JOINER_SYNC_MS};
-use crate::membership::{orphans::AFTER_MS, reason};
+use crate::membership::{orphans::DEFAULT_DELAY_MS, reason};
 use crate::model::*;
 use crate::testing::*;
 use crate::{predict, round};
 
-fn fresh(members: usize) -> (Facts, Intent) {
+fn fresh(members: usize) -> (Facts, DesiredState) {
     let mut facts = Facts::default();
     for n in 1..=members {
         facts.nodes.insert(name(&format!("n{n}")), fresh_node());
@@ -19,18 +19,18 @@ fn fresh(members: usize) -> (Facts, Intent) {
 }
 
 /// Two voters and a prepared third node.
-fn two_and_a_joiner() -> (Facts, Intent) {
+fn two_and_a_joiner() -> (Facts, DesiredState) {
     let mut facts = healthy(2);
     facts.nodes.insert(name("n3"), prepared_node());
     (facts, intent(3))
 }
 
-fn joining(stage: Option<Member>, started: bool) -> (Facts, Intent) {
+fn joining(stage: Option<Member>, started: bool) -> (Facts, DesiredState) {
     let (mut facts, intent) = two_and_a_joiner();
     if let (MemberList::Known(members), Some(member)) = (&mut facts.etcd.list, stage) {
         members.push(member);
     }
-    facts.change = Some(Change {
+    facts.membership_lock = Some(MembershipChange {
         since: Time(NOW.0 - 1_000),
         started,
         ..lock(ChangeKind::Join, 3)
@@ -44,12 +44,12 @@ fn a_fresh_cluster_is_planned_to_its_end() {
         let (facts, intent) = fresh(members);
         let stages = predict::unroll(&facts, &intent, NOW);
         assert_eq!(
-            kinds(&stages[0].side),
+            kinds(&stages[0].steps),
             vec![StepKind::Preflight; members],
             "all at once"
         );
         assert_eq!(
-            kinds(&stages[1].side),
+            kinds(&stages[1].steps),
             vec![StepKind::Install; members],
             "all at once"
         );
@@ -70,7 +70,7 @@ fn the_first_join_does_not_wait_for_the_others_to_be_prepared() {
 
     intent.nodes.push(node_intent(4));
     match round::next(&facts, &intent, NOW).membership {
-        Membership::Begin(change, MembershipStep::Add { .. }) => {
+        MembershipDecision::Begin(change, MembershipStep::Add { .. }) => {
             assert_eq!(change.node, name("n4"))
         }
         other => panic!("{other:?}"),
@@ -88,7 +88,7 @@ fn one_fatal_preflight_stops_installs_everywhere() {
         }
     }
     let round = round::next(&facts, &intent, NOW);
-    assert_eq!(round.side, vec![], "nothing is touched");
+    assert_eq!(round.steps, vec![], "nothing is touched");
     assert!(matches!(round.outcome, Outcome::Stuck(nodes) if nodes == vec![name("n1")]));
 }
 
@@ -98,23 +98,23 @@ fn a_join_goes_step_by_step() {
     let next = |facts: &Facts| round::next(facts, &intent, NOW).membership;
     assert!(matches!(
         next(&facts),
-        Membership::Continue(MembershipStep::Add { .. })
+        MembershipDecision::Continue(MembershipStep::Add { .. })
     ));
 
     let (facts, _) = joining(Some(learner(3, false)), false);
     assert!(matches!(
         next(&facts),
-        Membership::Continue(MembershipStep::Start { member: 3, .. })
+        MembershipDecision::Continue(MembershipStep::Start { member: 3, .. })
     ));
 
     let (facts, _) = joining(Some(learner(3, false)), true);
     assert!(matches!(
         next(&facts),
-        Membership::Continue(MembershipStep::Promote { member: 3, .. })
+        MembershipDecision::Continue(MembershipStep::Promote { member: 3, .. })
     ));
 
     let (facts, _) = joining(Some(voter(3)), true);
-    assert_eq!(next(&facts), Membership::Complete(name("n3")));
+    assert_eq!(next(&facts), MembershipDecision::Complete(name("n3")));
 }
 
 #[test]
@@ -122,16 +122,19 @@ fn a_dead_joiner_is_removed_reset_and_may_join_again() {
     let (mut facts, intent) = joining(Some(learner(3, false)), true);
     let dead = node_mut(&mut facts, "n3");
     dead.connected = false;
-    dead.heard = Time(NOW.0 - JOINER_SILENT_MS + 1);
+    dead.last_seen = Time(NOW.0 - JOINER_SILENT_MS + 1);
     let early = round::next(&facts, &intent, NOW).membership;
     assert!(
-        matches!(early, Membership::Continue(MembershipStep::Promote { .. })),
+        matches!(
+            early,
+            MembershipDecision::Continue(MembershipStep::Promote { .. })
+        ),
         "{early:?}"
     );
 
     let later = NOW.plus(1);
     match round::next(&facts, &intent, later).membership {
-        Membership::Continue(MembershipStep::Remove {
+        MembershipDecision::Continue(MembershipStep::Remove {
             member: 3,
             peer_url: url,
             ..
@@ -141,17 +144,17 @@ fn a_dead_joiner_is_removed_reset_and_may_join_again() {
     members_mut(&mut facts).pop();
     assert_eq!(
         round::next(&facts, &intent, later).membership,
-        Membership::Abandon(name("n3"))
+        MembershipDecision::Abandon(name("n3"))
     );
 
     // Apply `Abandon` as the engine does. Then the machine comes back.
-    facts.change = None;
+    facts.membership_lock = None;
     facts.dirty.insert(name("n3"));
     facts.nodes.insert(name("n3"), prepared_node());
     let round = round::next(&facts, &intent, later);
-    assert_eq!(round.side, vec![SideStep::Reset { node: name("n3") }]);
+    assert_eq!(round.steps, vec![Step::Reset { node: name("n3") }]);
     assert!(
-        matches!(round.membership, Membership::Wait(reasons) if reasons == vec![WaitingOn::NotPrepared(name("n3"))])
+        matches!(round.membership, MembershipDecision::Wait(reasons) if reasons == vec![WaitReason::NotPrepared(name("n3"))])
     );
 }
 
@@ -163,12 +166,18 @@ fn a_joiner_that_may_reconnect_is_not_dead() {
     let next = |ms: u64| round::next(&facts, &intent, NOW.plus(ms)).membership;
     let early = next(RECONNECT_WITHIN_MS - 1);
     assert!(
-        matches!(early, Membership::Continue(MembershipStep::Promote { .. })),
+        matches!(
+            early,
+            MembershipDecision::Continue(MembershipStep::Promote { .. })
+        ),
         "{early:?}"
     );
     let late = next(RECONNECT_WITHIN_MS);
     assert!(
-        matches!(late, Membership::Continue(MembershipStep::Remove { .. })),
+        matches!(
+            late,
+            MembershipDecision::Continue(MembershipStep::Remove { .. })
+        ),
         "{late:?}"
     );
 }
@@ -182,14 +191,17 @@ fn a_joiner_without_its_etcd_is_removed() {
     down.etcd_down_since = Some(Time(NOW.0 - JOINER_DOWN_MS + 1));
     let early = round::next(&facts, &intent, NOW).membership;
     assert!(
-        matches!(early, Membership::Continue(MembershipStep::Promote { .. })),
+        matches!(
+            early,
+            MembershipDecision::Continue(MembershipStep::Promote { .. })
+        ),
         "{early:?}"
     );
     let gone = round::next(&facts, &intent, NOW.plus(1)).membership;
     assert!(
         matches!(
             gone,
-            Membership::Continue(MembershipStep::Remove { member: 3, .. })
+            MembershipDecision::Continue(MembershipStep::Remove { member: 3, .. })
         ),
         "{gone:?}"
     );
@@ -201,10 +213,16 @@ fn a_joiner_that_receives_its_data_is_waited_for() {
     let (mut facts, intent) = joining(Some(learner(3, false)), true);
     let joiner = node_mut(&mut facts, "n3");
     joiner.etcd_running = Observed::Known(false);
-    let begun = facts.change.as_ref().map_or(NOW, |change| change.since);
+    let begun = facts
+        .membership_lock
+        .as_ref()
+        .map_or(NOW, |change| change.since);
     for (ms, waited_for) in [(JOINER_SYNC_MS - 1, true), (JOINER_SYNC_MS, false)] {
         let next = round::next(&facts, &intent, begun.plus(ms)).membership;
-        let promotes = matches!(next, Membership::Continue(MembershipStep::Promote { .. }));
+        let promotes = matches!(
+            next,
+            MembershipDecision::Continue(MembershipStep::Promote { .. })
+        );
         assert_eq!(promotes, waited_for, "{next:?}");
     }
 }
@@ -216,7 +234,10 @@ fn a_voter_that_failed_right_after_its_promotion_is_not_removed() {
     let (mut facts, intent) = joining(Some(broken), true);
     node_mut(&mut facts, "n3").connected = false;
     let membership = round::next(&facts, &intent, NOW.plus(10 * JOINER_SILENT_MS)).membership;
-    assert!(matches!(membership, Membership::Wait(_)), "{membership:?}");
+    assert!(
+        matches!(membership, MembershipDecision::Wait(_)),
+        "{membership:?}"
+    );
 }
 
 #[test]
@@ -224,9 +245,9 @@ fn an_unhealthy_member_blocks_joins() {
     let (mut facts, intent) = two_and_a_joiner();
     members_mut(&mut facts)[1].health = Observed::Unknown;
     match round::next(&facts, &intent, NOW).membership {
-        Membership::Wait(reasons) => {
+        MembershipDecision::Wait(reasons) => {
             assert!(
-                reasons.contains(&WaitingOn::MemberHealthUnknown { name: "n2".into() }),
+                reasons.contains(&WaitReason::MemberHealthUnknown { name: "n2".into() }),
                 "{reasons:?}"
             );
         }
@@ -238,23 +259,23 @@ fn an_unhealthy_member_blocks_joins() {
 fn a_foreign_learner_is_left_alone_until_it_is_proven_dead() {
     let (mut facts, intent) = two_and_a_joiner();
     let node = node_mut(&mut facts, "n3");
-    node.marks = Observed::Known(Marks::default());
+    node.markers = Observed::Known(Markers::default());
     if let MemberList::Known(members) = &mut facts.etcd.list {
         let mut stale = learner(3, false);
         stale.seen_since = NOW;
         members.push(stale);
     }
-    let wait = round::next(&facts, &intent, NOW.plus(AFTER_MS - 1)).membership;
-    assert!(matches!(wait, Membership::Wait(_)), "{wait:?}");
-    let drop = round::next(&facts, &intent, NOW.plus(AFTER_MS)).membership;
+    let wait = round::next(&facts, &intent, NOW.plus(DEFAULT_DELAY_MS - 1)).membership;
+    assert!(matches!(wait, MembershipDecision::Wait(_)), "{wait:?}");
+    let drop = round::next(&facts, &intent, NOW.plus(DEFAULT_DELAY_MS)).membership;
     assert!(
-        matches!(&drop, Membership::Begin(change, MembershipStep::Remove { .. }) if change.kind == ChangeKind::DropGhost),
+        matches!(&drop, MembershipDecision::Begin(change, MembershipStep::Remove { .. }) if change.kind == ChangeKind::RemoveStale),
         "{drop:?}"
     );
     node_mut(&mut facts, "n3").etcd_running = Observed::Unknown;
-    let unsure = round::next(&facts, &intent, NOW.plus(AFTER_MS)).membership;
+    let unsure = round::next(&facts, &intent, NOW.plus(DEFAULT_DELAY_MS)).membership;
     assert!(
-        matches!(unsure, Membership::Wait(_)),
+        matches!(unsure, MembershipDecision::Wait(_)),
         "unknown is not dead: {unsure:?}"
     );
 }
@@ -266,13 +287,13 @@ fn a_foreign_learner_ends_a_join_that_has_added_no_member() {
     orphan.seen_since = NOW;
     let (mut facts, intent) = joining(Some(orphan), false);
     let back = round::next(&facts, &intent, NOW).membership;
-    assert_eq!(back, Membership::Release(name("n3")));
-    facts.change = None;
+    assert_eq!(back, MembershipDecision::Release(name("n3")));
+    facts.membership_lock = None;
     let wait = round::next(&facts, &intent, NOW).membership;
-    assert!(matches!(wait, Membership::Wait(_)), "{wait:?}");
-    let drop = round::next(&facts, &intent, NOW.plus(AFTER_MS)).membership;
+    assert!(matches!(wait, MembershipDecision::Wait(_)), "{wait:?}");
+    let drop = round::next(&facts, &intent, NOW.plus(DEFAULT_DELAY_MS)).membership;
     assert!(
-        matches!(&drop, Membership::Begin(_, MembershipStep::Remove { peer_url: gone, .. }) if *gone == peer_url(9)),
+        matches!(&drop, MembershipDecision::Begin(_, MembershipStep::Remove { peer_url: gone, .. }) if *gone == peer_url(9)),
         "{drop:?}"
     );
 }
@@ -286,14 +307,14 @@ fn a_bootstrap_node_that_comes_back_empty_starts_over() {
         (
             "it still has its CAs",
             |n| {
-                n.marks = Observed::Known(Marks {
-                    authority: true,
-                    ..Marks::default()
+                n.markers = Observed::Known(Markers {
+                    ca: true,
+                    ..Markers::default()
                 });
             },
             false,
         ),
-        ("not reported yet", |n| n.marks = Observed::Unknown, false),
+        ("not reported yet", |n| n.markers = Observed::Unknown, false),
         (
             "etcd runs there",
             |n| n.etcd_running = Observed::Known(true),
@@ -307,8 +328,8 @@ fn a_bootstrap_node_that_comes_back_empty_starts_over() {
     ];
     for (what, change, starts_over) in rows {
         let mut facts = Facts {
-            founder: Some(name("n1")),
-            change: Some(lock(ChangeKind::Found, 1)),
+            bootstrap_node: Some(name("n1")),
+            membership_lock: Some(lock(ChangeKind::Bootstrap, 1)),
             ..Facts::default()
         };
         let mut node = fresh_node();
@@ -316,7 +337,7 @@ fn a_bootstrap_node_that_comes_back_empty_starts_over() {
         facts.nodes.insert(name("n1"), node);
         let membership = round::next(&facts, &intent(3), NOW).membership;
         assert_eq!(
-            membership == Membership::Abandon(name("n1")),
+            membership == MembershipDecision::Abandon(name("n1")),
             starts_over,
             "{what}: {membership:?}"
         );
@@ -331,11 +352,11 @@ fn a_second_cluster_is_never_bootstrapped() {
     facts.nodes.insert(name("n4"), prepared_node());
     let round = round::next(&facts, &intent(4), NOW);
     assert!(
-        matches!(round.membership, Membership::Wait(_)),
+        matches!(round.membership, MembershipDecision::Wait(_)),
         "{:?}",
         round.membership
     );
-    assert!(!kinds(&round.side).contains(&StepKind::CreateAuthority));
+    assert!(!kinds(&round.steps).contains(&StepKind::CreateCa));
 }
 
 #[test]
@@ -347,8 +368,8 @@ fn the_load_balancer_follows_its_members() {
     let mut node = prepared_node();
     node.balancer = Observed::Known(BalancerFacts::default());
     facts.nodes.insert(name("n8"), node);
-    let steps = round::next(&facts, &desired, NOW).side;
-    let expected = SideStep::ConfigureBalancer {
+    let steps = round::next(&facts, &desired, NOW).steps;
+    let expected = Step::ConfigureBalancer {
         node: name("n8"),
         members: [name("n1"), name("n2")].into(),
     };
@@ -358,14 +379,14 @@ fn the_load_balancer_follows_its_members() {
 #[test]
 fn a_released_lock_and_a_dropped_learner_have_a_reason() {
     let (facts, intent) = joining(Some(learner(9, false)), false);
-    let change = facts.change.as_ref().expect("a join");
+    let change = facts.membership_lock.as_ref().expect("a join");
     let reason = reason::released(&facts, &intent, change, NOW);
     assert!(reason.contains(&peer_url(9)), "{reason}");
 
     let (mut facts, intent) = joining(Some(learner(3, true)), true);
     let joiner = node_mut(&mut facts, "n3");
     joiner.etcd_down_since = Some(NOW);
-    let change = facts.change.as_ref().expect("a join");
+    let change = facts.membership_lock.as_ref().expect("a join");
     let later = NOW.plus(JOINER_DOWN_MS);
     let reason = reason::undone(&facts, &intent, change, later);
     assert_eq!(reason, "its etcd was started but has not run for 30 s");

@@ -5,7 +5,7 @@
 mod tests;
 
 use crate::health;
-use crate::model::{Context, Decision, NodeName, SideStep, StepKind, Verdict, WaitingOn};
+use crate::model::{Context, Decision, NodeName, Step, StepKind, StorageVerdict, WaitReason};
 
 /// How long an approval is valid. The next step starts within seconds, but a drain may take minutes, after which the check is repeated.
 const APPROVAL_VALID_MS: u64 = 30_000;
@@ -21,17 +21,19 @@ pub fn check(cx: Context<'_>, node: &NodeName) -> Option<Decision> {
     let answer = facts.storage.as_ref().filter(|it| &it.node == node);
     let age = answer.map_or(u64::MAX, |it| now.since(it.at));
     let (wait, due) = match answer.map(|it| it.verdict.clone()) {
-        Some(Verdict::Yes) if age < APPROVAL_VALID_MS => return None,
-        Some(Verdict::Yes) | None => (WaitingOn::StorageCheckPending(node.clone()), true),
-        Some(Verdict::No(detail)) => (
-            WaitingOn::StorageUnhealthy {
+        Some(StorageVerdict::Approved) if age < APPROVAL_VALID_MS => return None,
+        Some(StorageVerdict::Approved) | None => {
+            (WaitReason::StorageCheckPending(node.clone()), true)
+        }
+        Some(StorageVerdict::Refused(detail)) => (
+            WaitReason::StorageUnhealthy {
                 node: node.clone(),
                 detail,
             },
             age >= RECHECK_AFTER_MS,
         ),
-        Some(Verdict::Unanswered(detail)) => (
-            WaitingOn::StorageUnanswered {
+        Some(StorageVerdict::Unanswered(detail)) => (
+            WaitReason::StorageUnanswered {
                 node: node.clone(),
                 detail,
             },
@@ -44,14 +46,14 @@ pub fn check(cx: Context<'_>, node: &NodeName) -> Option<Decision> {
     }
     // The node runs its own check only if no other control plane can.
     let usable = intent
-        .members()
+        .control_planes()
         .filter(|it| health::is_usable(facts, intent, it));
     match usable.min_by_key(|it| &it.name == node) {
-        Some(via) => decision.steps.push(SideStep::CheckStorage {
+        Some(via) => decision.steps.push(Step::CheckStorage {
             node: node.clone(),
             via: via.name.clone(),
         }),
-        None => decision.waits = vec![WaitingOn::NoHealthyMember],
+        None => decision.waits = vec![WaitReason::NoHealthyMember],
     }
     Some(decision)
 }

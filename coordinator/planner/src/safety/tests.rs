@@ -5,72 +5,72 @@ use crate::testing::*;
 /// Each row has a change to a healthy cluster of three, and the blocker that it must cause.
 #[test]
 fn each_rule_blocks_a_join() {
-    type Row = (&'static str, fn(&mut Facts), fn(&WaitingOn) -> bool);
+    type Row = (&'static str, fn(&mut Facts), fn(&WaitReason) -> bool);
     let rows: Vec<Row> = vec![
         (
             "list unknown",
             |f| f.etcd.list = MemberList::Unknown,
-            |w| matches!(w, WaitingOn::MemberListUnknown),
+            |w| matches!(w, WaitReason::MemberListUnknown),
         ),
         (
             "lists differ",
             |f| f.etcd.list = MemberList::Conflict("two".into()),
-            |w| matches!(w, WaitingOn::MemberListConflict(_)),
+            |w| matches!(w, WaitReason::MemberListConflict(_)),
         ),
         (
             "voter not started",
             |f| members_mut(f)[2].name = None,
-            |w| matches!(w, WaitingOn::MemberNotStarted { .. }),
+            |w| matches!(w, WaitReason::MemberNotStarted { .. }),
         ),
         (
             "voter with an empty name",
             |f| members_mut(f)[2].name = Some(String::new()),
-            |w| matches!(w, WaitingOn::MemberNotStarted { .. }),
+            |w| matches!(w, WaitReason::MemberNotStarted { .. }),
         ),
         (
             "learner in the list",
             |f| members_mut(f)[2].learner = true,
-            |w| matches!(w, WaitingOn::LearnerPresent { .. }),
+            |w| matches!(w, WaitReason::LearnerPresent { .. }),
         ),
         (
             "health unknown",
             |f| members_mut(f)[2].health = Observed::Unknown,
-            |w| matches!(w, WaitingOn::MemberHealthUnknown { .. }),
+            |w| matches!(w, WaitReason::MemberHealthUnknown { .. }),
         ),
         (
             "not serving",
             |f| health_mut(f, 2).serving = false,
-            |w| matches!(w, WaitingOn::MemberNotServing { .. }),
+            |w| matches!(w, WaitReason::MemberNotServing { .. }),
         ),
         (
             "no leader",
             |f| health_mut(f, 2).leader = 0,
-            |w| matches!(w, WaitingOn::NoLeader { .. }),
+            |w| matches!(w, WaitReason::NoLeader { .. }),
         ),
         (
             "another leader",
             |f| health_mut(f, 2).leader = 99,
-            |w| matches!(w, WaitingOn::LeadersDisagree),
+            |w| matches!(w, WaitReason::LeadersDisagree),
         ),
         (
             "another term",
             |f| health_mut(f, 2).term = 99,
-            |w| matches!(w, WaitingOn::TermsDisagree),
+            |w| matches!(w, WaitReason::TermsDisagree),
         ),
         (
             "alarm",
             |f| health_mut(f, 2).alarms.push("NOSPACE".into()),
-            |w| matches!(w, WaitingOn::Alarm { .. }),
+            |w| matches!(w, WaitReason::Alarm { .. }),
         ),
         (
             "lag",
             |f| health_mut(f, 2).applied = 0,
-            |w| matches!(w, WaitingOn::Lagging { .. }),
+            |w| matches!(w, WaitReason::Lagging { .. }),
         ),
         (
             "large database",
             |f| health_mut(f, 2).db_size = DEFAULT_DB_QUOTA / 100 * 81,
-            |w| matches!(w, WaitingOn::DatabaseNearQuota { .. }),
+            |w| matches!(w, WaitReason::DatabaseNearQuota { .. }),
         ),
         (
             "one of three dead",
@@ -78,7 +78,7 @@ fn each_rule_blocks_a_join() {
             |w| {
                 matches!(
                     w,
-                    WaitingOn::AddingRisksQuorum {
+                    WaitReason::AddingRisksQuorum {
                         voters: 4,
                         healthy: 2,
                         needed: 3
@@ -89,17 +89,17 @@ fn each_rule_blocks_a_join() {
         (
             "never seen stable",
             |f| f.etcd.stable_since = None,
-            |w| matches!(w, WaitingOn::NotStableYet { .. }),
+            |w| matches!(w, WaitReason::NotStableYet { .. }),
         ),
         (
             "stable too short",
             |f| f.etcd.stable_since = Some(Time(NOW.0 - STABLE_FOR_MS + 1)),
-            |w| matches!(w, WaitingOn::NotStableYet { remaining_ms: 1 }),
+            |w| matches!(w, WaitReason::NotStableYet { remaining_ms: 1 }),
         ),
         (
             "peer URL in use",
             |f| members_mut(f)[2].peer_url = joiner().peer_url,
-            |w| matches!(w, WaitingOn::AlreadyVoter { .. }),
+            |w| matches!(w, WaitReason::AlreadyVoter { .. }),
         ),
     ];
     for (what, change, expected) in rows {
@@ -113,37 +113,37 @@ fn each_rule_blocks_a_join() {
 /// The third member is the one to remove, and most rows break the second.
 #[test]
 fn each_rule_blocks_a_removal() {
-    type Row = (&'static str, fn(&mut Facts), fn(&WaitingOn) -> bool);
+    type Row = (&'static str, fn(&mut Facts), fn(&WaitReason) -> bool);
     let rows: Vec<Row> = vec![
         (
             "list unknown",
             |f| f.etcd.list = MemberList::Unknown,
-            |w| matches!(w, WaitingOn::MemberListUnknown),
+            |w| matches!(w, WaitReason::MemberListUnknown),
         ),
         (
             "lists differ",
             |f| f.etcd.list = MemberList::Conflict("two".into()),
-            |w| matches!(w, WaitingOn::MemberListConflict(_)),
+            |w| matches!(w, WaitReason::MemberListConflict(_)),
         ),
         (
             "another is not started",
             |f| members_mut(f)[1].name = None,
-            |w| matches!(w, WaitingOn::MemberNotStarted { .. }),
+            |w| matches!(w, WaitReason::MemberNotStarted { .. }),
         ),
         (
             "another is a learner",
             |f| members_mut(f)[1].learner = true,
-            |w| matches!(w, WaitingOn::LearnerPresent { .. }),
+            |w| matches!(w, WaitReason::LearnerPresent { .. }),
         ),
         (
             "another's health is unknown",
             |f| members_mut(f)[1].health = Observed::Unknown,
-            |w| matches!(w, WaitingOn::MemberHealthUnknown { .. }),
+            |w| matches!(w, WaitReason::MemberHealthUnknown { .. }),
         ),
         (
             "another does not serve",
             |f| health_mut(f, 1).serving = false,
-            |w| matches!(w, WaitingOn::MemberNotServing { .. }),
+            |w| matches!(w, WaitReason::MemberNotServing { .. }),
         ),
         (
             "one of the two that stay is dead",
@@ -151,7 +151,7 @@ fn each_rule_blocks_a_removal() {
             |w| {
                 matches!(
                     w,
-                    WaitingOn::WouldLoseQuorum {
+                    WaitReason::WouldLoseQuorum {
                         voters: 2,
                         healthy: 1,
                         needed: 2
@@ -165,22 +165,22 @@ fn each_rule_blocks_a_removal() {
                 health_mut(f, 1).serving = false;
                 members_mut(f)[2].health = Observed::Unknown;
             },
-            |w| matches!(w, WaitingOn::WouldLoseQuorum { .. }),
+            |w| matches!(w, WaitReason::WouldLoseQuorum { .. }),
         ),
         (
             "those that stay see different leaders",
             |f| health_mut(f, 1).leader = 2,
-            |w| matches!(w, WaitingOn::LeadersDisagree),
+            |w| matches!(w, WaitReason::LeadersDisagree),
         ),
         (
             "those that stay are in different terms",
             |f| health_mut(f, 1).term = 99,
-            |w| matches!(w, WaitingOn::TermsDisagree),
+            |w| matches!(w, WaitReason::TermsDisagree),
         ),
         (
             "one of them lags",
             |f| health_mut(f, 1).applied = 0,
-            |w| matches!(w, WaitingOn::Lagging { .. }),
+            |w| matches!(w, WaitReason::Lagging { .. }),
         ),
         (
             "they follow the one that is dead",
@@ -189,19 +189,19 @@ fn each_rule_blocks_a_removal() {
                 health_mut(f, 0).leader = 3;
                 health_mut(f, 1).leader = 3;
             },
-            |w| matches!(w, WaitingOn::LeaderGone),
+            |w| matches!(w, WaitReason::LeaderGone),
         ),
         (
             "not stable yet",
             |f| f.etcd.stable_since = Some(Time(NOW.0 - STABLE_FOR_MS + 1)),
-            |w| matches!(w, WaitingOn::NotStableYet { remaining_ms: 1 }),
+            |w| matches!(w, WaitReason::NotStableYet { remaining_ms: 1 }),
         ),
         (
             "the last voter",
             |f| {
                 members_mut(f).drain(..2);
             },
-            |w| matches!(w, WaitingOn::LastVoter),
+            |w| matches!(w, WaitReason::LastVoter),
         ),
     ];
     for (what, change, expected) in rows {

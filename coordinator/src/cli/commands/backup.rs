@@ -2,7 +2,7 @@
 
 use super::local::{start, suggest_root};
 use super::{Session, download};
-use crate::backup::{self, Backup, RestoreReport, Restoring};
+use crate::backup::{self, Backup, RestoreOptions, RestoreReport};
 use crate::cli::args::{BackupArgs, RestoreArgs};
 use crate::cli::connect::{SHORT, call};
 use crate::cli::console::Console;
@@ -61,7 +61,7 @@ fn backup_summary(verified: &Backup, path: &Path) -> String {
 }
 
 pub async fn restore(console: &Console, args: &RestoreArgs) -> Outcome<Exit> {
-    let report = backup::restore(Restoring {
+    let report = backup::restore(RestoreOptions {
         file: &args.file,
         state_dir: &args.setup.state_dir,
         config_dir: &args.setup.config_dir,

@@ -6,7 +6,7 @@ use crate::cli::context::SYSTEM_CONTEXT;
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
 use crate::files::problem;
-use crate::init::{InitReport, initialise};
+use crate::init::{InitReport, initialize};
 use crate::serve::{self, Config};
 use clap::CommandFactory;
 use clap_complete::Shell;
@@ -21,7 +21,7 @@ const UNIT: &str = "quorate-coordinator.service";
 const SYSTEMD: &str = "/run/systemd/system";
 
 pub async fn init(console: &Console, args: &InitArgs) -> Outcome<Exit> {
-    let report = initialise(
+    let report = initialize(
         &args.setup.state_dir,
         &args.setup.config_dir,
         &args.advertise,

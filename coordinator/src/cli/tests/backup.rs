@@ -1,8 +1,8 @@
 //! `quorate backup`, `quorate restore` and `quorate snapshot`.
 
 use super::harness::Harness;
-use crate::backup::{self, Place};
-use crate::init::initialise;
+use crate::backup::{self, Installation};
+use crate::init::initialize;
 use crate::serve::Config;
 use crate::store::{Key, Store, Transaction};
 use nix::unistd::{User, geteuid};
@@ -12,10 +12,10 @@ use std::os::unix::fs::{PermissionsExt, chown, symlink};
 /// Initializes a coordinator and returns its backup.
 async fn initialized(cli: &Harness) -> Vec<u8> {
     let (state, etc) = (cli.path("state"), cli.path("etc"));
-    let report = initialise(&state, &etc, &["10.0.0.1:7443".to_owned()])
+    let report = initialize(&state, &etc, &["10.0.0.1:7443".to_owned()])
         .await
         .unwrap();
-    let place = Place::of(&Config::load(&report.config).unwrap()).unwrap();
+    let place = Installation::of(&Config::load(&report.config).unwrap()).unwrap();
     let store = Store::in_memory();
     let put = Transaction::new().put(Key::meta("x"), &1);
     store.commit(put).await.unwrap();

@@ -10,15 +10,15 @@ use quorate_proto::v1::{CoordinatorMessage, OrderDone, Problem};
 use std::sync::Arc;
 use std::time::Instant;
 
-pub struct Bridge {
+pub struct SessionAgents {
     sessions: Arc<Sessions>,
     store: Arc<Store>,
     authority: Arc<Auth>,
 }
 
-impl Bridge {
+impl SessionAgents {
     pub fn new(sessions: Arc<Sessions>, store: Arc<Store>, authority: Arc<Auth>) -> Self {
-        Bridge {
+        SessionAgents {
             sessions,
             store,
             authority,
@@ -37,7 +37,7 @@ impl Bridge {
             let same = view.id == id;
             same.then(|| connected(name.clone(), id.clone(), view))
         };
-        match self.sessions.look(&name, known).flatten() {
+        match self.sessions.with_view(&name, known).flatten() {
             Some(state) => state,
             None => AgentState {
                 node_id: id,
@@ -53,7 +53,7 @@ fn connected(name: String, id: String, view: &NodeView) -> AgentState {
         node_id: id,
         name,
         connected: view.connected,
-        heard_ms: ms_of(view.last_heard),
+        last_seen_ms: ms_of(view.last_heard),
         reported_ms: view.reported.map(ms_of).unwrap_or_default(),
         report: view.report.clone(),
         clock_offset_ms: view.clock_offset_ms,
@@ -69,7 +69,7 @@ fn after(at: Instant) -> u64 {
 }
 
 #[tonic::async_trait]
-impl Agents for Bridge {
+impl Agents for SessionAgents {
     fn all(&self) -> Vec<AgentState> {
         self.enrolled()
             .into_iter()

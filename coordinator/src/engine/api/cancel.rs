@@ -6,9 +6,9 @@ mod tests;
 
 use crate::engine::execute::interrupt;
 use crate::engine::operations::{self, CancelRefusal};
-use crate::engine::reconcile::failure::NAMED;
+use crate::engine::reconcile::failure::MAX_NAMED;
 use crate::engine::shared::Shared;
-use crate::engine::state::{ClusterRecord, OperationRecord, stored, unknown_operation};
+use crate::engine::state::{ClusterRecord, OperationRecord, store_error, unknown_operation};
 use crate::store::{Key, Transaction};
 use quorate_planner::model::ChangeKind;
 use quorate_proto::v1::{CancelOperationResponse, Problem};
@@ -46,14 +46,16 @@ fn finishing(shared: &Shared, operation: &OperationRecord) -> Result<Vec<String>
         return Ok(Vec::new());
     }
     let mut lines = Vec::new();
-    let change = shared.slot(&operation.cluster)?.map(|it| it.change);
-    if let Some(change) = change.filter(|it| it.kind != ChangeKind::Found) {
+    let change = shared
+        .membership_lock(&operation.cluster)?
+        .map(|it| it.change);
+    if let Some(change) = change.filter(|it| it.kind != ChangeKind::Bootstrap) {
         let node = change.node;
         lines.push(format!(
             "{node}: its etcd membership change, as far as it can proceed"
         ));
     }
-    for pending in shared.pending(&operation.cluster)? {
+    for pending in shared.pending_orders(&operation.cluster)? {
         let agent = shared.agents.get(&pending.on).filter(|it| it.connected);
         let Some(agent) = agent.filter(|_| !pending.step.properties().background) else {
             continue;
@@ -69,8 +71,8 @@ fn finishing(shared: &Shared, operation: &OperationRecord) -> Result<Vec<String>
             ));
         }
     }
-    let more = lines.len().saturating_sub(NAMED);
-    lines.truncate(NAMED);
+    let more = lines.len().saturating_sub(MAX_NAMED);
+    lines.truncate(MAX_NAMED);
     lines.extend((more > 0).then(|| format!("and {more} more steps")));
     Ok(lines)
 }
@@ -83,7 +85,7 @@ async fn store_request(
     let key = Key::operation(id);
     let entry = shared.store.entry::<OperationRecord>(&key);
     let entry = entry
-        .map_err(stored)?
+        .map_err(store_error)?
         .ok_or_else(|| unknown_operation(id))?;
     let operation = entry.value;
     if operation.finished_ms != 0 || operation.cancelled_by.is_some() {

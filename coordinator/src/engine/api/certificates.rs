@@ -2,7 +2,7 @@
 
 use crate::auth::{AGENT_VALIDITY, NodeRecord};
 use crate::engine::agents::AgentState;
-use crate::engine::observe::certificates::{AGENT, judge};
+use crate::engine::observe::certificates::{AGENT, classify};
 use crate::engine::shared::Shared;
 use crate::engine::state::{COORDINATOR, ClusterRecord};
 use crate::pagination;
@@ -16,7 +16,7 @@ pub fn show(
     request: &ShowCertificatesRequest,
 ) -> Result<ShowCertificatesResponse, Problem> {
     let records = shared.clusters_named(&request.cluster)?;
-    let after = pagination::place(&request.page_token);
+    let after = pagination::parse_token(&request.page_token);
     let size = pagination::size(request.page_size, pagination::CERTIFICATES);
     let now = i64::try_from(shared.now_ms() / 1_000).unwrap_or(i64::MAX);
     let mut certificates = Vec::new();
@@ -29,8 +29,9 @@ pub fn show(
             .map(|it| &*it.config.name)
             .collect();
         names.sort_unstable();
-        names
-            .retain(|name| (&*record.name, *name) > after && pagination::fits(&request.node, name));
+        names.retain(|name| {
+            (&*record.name, *name) > after && pagination::matches_pattern(&request.node, name)
+        });
         for name in names {
             if certificates.len() >= size {
                 return Ok(ShowCertificatesResponse {
@@ -74,7 +75,7 @@ fn node_certificates(
     now: i64,
 ) -> Vec<NodeCertificate> {
     let reported = agent.report.iter().flat_map(|report| &report.certificates);
-    let reported = reported.map(|it| judge(&record.name, &agent.name, it.clone(), now));
+    let reported = reported.map(|it| classify(&record.name, &agent.name, it.clone(), now));
     let found: Vec<NodeCertificate> = reported.collect();
     match found.is_empty() {
         true => issued_to_agent(shared, record, agent, now)
@@ -101,10 +102,10 @@ fn issued_to_agent(
         not_after_unix: expires,
         ..CertificateInfo::default()
     };
-    Some(judge(&record.name, &agent.name, certificate, now))
+    Some(classify(&record.name, &agent.name, certificate, now))
 }
 
 /// Classifies one of the coordinator's own certificates.
-pub fn of_coordinator(certificate: CertificateInfo, now: i64) -> NodeCertificate {
-    judge("", COORDINATOR, certificate, now)
+pub fn coordinator_certificate(certificate: CertificateInfo, now: i64) -> NodeCertificate {
+    classify("", COORDINATOR, certificate, now)
 }

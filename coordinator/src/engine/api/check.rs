@@ -103,7 +103,7 @@ pub fn voters(agents: &BTreeMap<String, AgentState>) -> BTreeSet<String> {
 }
 
 async fn check_node(shared: Arc<Shared>, node: String, order: Order) -> Vec<CheckLine> {
-    let answer = shared.ask(&node, order).await;
+    let answer = shared.query(&node, order).await;
     let line = |finding| CheckLine {
         category: "node".into(),
         node: node.clone(),
@@ -124,7 +124,7 @@ async fn check_node(shared: Arc<Shared>, node: String, order: Order) -> Vec<Chec
 }
 
 fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLine>, Problem> {
-    let status = status::one(shared, record, &desired::intent(record))?;
+    let status = status::cluster_status(shared, record, &desired::desired_state(record))?;
     let etcd = status.etcd.unwrap_or_default();
     let line = |finding| CheckLine {
         category: "cluster".into(),
@@ -214,8 +214,12 @@ fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLin
 
 /// Control planes with expired certificates. These can cause other findings, such as an unknown etcd state.
 fn expiry_findings(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Finding>, Problem> {
-    let Observation { intent, facts, .. } = Observation::of(shared, record)?;
-    let found = renewal::ended(&facts, &intent).into_iter().map(|node| {
+    let Observation {
+        desired: intent,
+        facts,
+        ..
+    } = Observation::of(shared, record)?;
+    let found = renewal::expired(&facts, &intent).into_iter().map(|node| {
         let what =
             format!("the certificates of {node} have expired, so clients cannot connect to it");
         let problem = Problem::new("certificates-ended", what)
@@ -245,7 +249,7 @@ fn endpoint_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Finding
         let inventory = Problem::new("endpoint-in-line", what);
         findings.push(finding("Endpoint", Severity::Ok, Some(inventory)));
     }
-    let found = |it| carrier_finding(it, &record.name, &repair);
+    let found = |it| reference_finding(it, &record.name, &repair);
     findings.extend(response.carriers.iter().filter_map(found));
     for member in response
         .members
@@ -272,7 +276,7 @@ fn endpoint_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Finding
 }
 
 /// The finding for a reference that is not current. An unmanaged one may belong to another cluster, so it is listed without a warning.
-fn carrier_finding(carrier: &EndpointCarrier, cluster: &str, repair: &str) -> Option<Finding> {
+fn reference_finding(carrier: &EndpointCarrier, cluster: &str, repair: &str) -> Option<Finding> {
     let describe = || format!("{} points to {:?}", carrier.place, carrier.value);
     let (severity, problem) = match carrier.state.as_str() {
         "stray" => (

@@ -8,7 +8,7 @@ use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired};
 use crate::spec::file::Mode;
 use quorate_planner::health::{reachable, sans};
-use quorate_planner::model::{Facts, Intent, NodeIntent, NodeName, Observed, Stage};
+use quorate_planner::model::{DesiredNode, DesiredState, Facts, NodeName, Observed, RotationStage};
 use quorate_planner::operations::rotation;
 use quorate_planner::operations::rotation::references;
 use quorate_proto::v1::*;
@@ -16,23 +16,25 @@ use std::collections::BTreeMap;
 
 pub fn show(shared: &Shared, cluster: &str) -> Result<ShowEndpointResponse, Problem> {
     let record = shared.cluster_entry(cluster)?.value;
-    let intent = desired::intent(&record);
+    let intent = desired::desired_state(&record);
     let now = shared.now();
     let mut agents = shared.agents_of(&record);
     pace::disconnect_silent(&mut agents, &intent, now);
     let facts = facts_from(shared, &record, &intent, &agents, now)?;
     let decision = rotation::next(&facts, &intent, now);
     let rotation = record.active.rotation().map(|rotation| {
-        let (from, to) = (rotation.other.as_ref(), &rotation.target);
-        let quiet = facts.quiet_since.filter(|_| rotation.stage == Stage::Soak);
+        let (from, to) = (rotation.previous.as_ref(), &rotation.target);
+        let quiet = facts
+            .old_endpoint_unused_since
+            .filter(|_| rotation.stage == RotationStage::Soak);
         RotationInfo {
             operation: record.operation.clone().unwrap_or_default(),
             from: from.map(desired::endpoint),
             to: Some(desired::endpoint(to)),
-            stage: rotation.stage.word().to_owned(),
+            stage: rotation.stage.as_str().to_owned(),
             rolling_back: rotation.rolling_back,
             waiting_on: decision.waits.iter().map(ToString::to_string).collect(),
-            behind: reachable::away(&facts, &intent)
+            behind: reachable::unreachable(&facts, &intent)
                 .iter()
                 .map(|node| node.0.clone())
                 .collect(),
@@ -46,7 +48,7 @@ pub fn show(shared: &Shared, cluster: &str) -> Result<ShowEndpointResponse, Prob
         endpoint: record.spec.cluster.endpoint.clone(),
         served_by: served_by(&record).to_owned(),
         rotation,
-        carriers: carriers(&record, &intent, &facts, &agents),
+        carriers: references(&record, &intent, &facts, &agents),
         members: members(&intent, &facts),
     })
 }
@@ -68,8 +70,8 @@ fn served_by(record: &ClusterRecord) -> &'static str {
     }
 }
 
-fn members(intent: &Intent, facts: &Facts) -> Vec<MemberNames> {
-    let one = |node: &NodeIntent| {
+fn members(intent: &DesiredState, facts: &Facts) -> Vec<MemberNames> {
+    let one = |node: &DesiredNode| {
         let known = facts.node(&node.name);
         let serving = known.endpoint.known().and_then(|it| it.serving.as_ref());
         let served = serving.map(|it| it.names.clone()).unwrap_or_default();
@@ -81,7 +83,7 @@ fn members(intent: &Intent, facts: &Facts) -> Vec<MemberNames> {
             known: serving.is_some(),
         }
     };
-    intent.members().map(one).collect()
+    intent.control_planes().map(one).collect()
 }
 
 struct Classifier {
@@ -108,7 +110,13 @@ impl Classifier {
         }
     }
 
-    fn carrier(&self, node: &str, place: &str, value: &str, kind: CarrierKind) -> EndpointCarrier {
+    fn reference(
+        &self,
+        node: &str,
+        place: &str,
+        value: &str,
+        kind: CarrierKind,
+    ) -> EndpointCarrier {
         let state = self.state(kind, value);
         let next = match state {
             "stray" => "quorate endpoint repair",
@@ -125,14 +133,14 @@ impl Classifier {
     }
 }
 
-fn carriers(
+fn references(
     record: &ClusterRecord,
-    intent: &Intent,
+    intent: &DesiredState,
     facts: &Facts,
     agents: &BTreeMap<String, AgentState>,
 ) -> Vec<EndpointCarrier> {
     let other = record.active.rotation().and_then(|it| {
-        let other = it.other.as_ref()?;
+        let other = it.previous.as_ref()?;
         let present = &intent.endpoint.address;
         Some(if present == other { &it.target } else { other }.to_string())
     });
@@ -144,7 +152,7 @@ fn carriers(
     for node in intent
         .nodes
         .iter()
-        .filter(|node| node.member || node.worker)
+        .filter(|node| node.control_plane || node.worker)
     {
         let reported = facts.node(&node.name).connected;
         let report = agents.get(&node.name.0).and_then(|it| it.report.as_ref());
@@ -161,7 +169,7 @@ fn carriers(
             Some(view) => carriers.extend(
                 view.carriers
                     .iter()
-                    .map(|it| classifier.carrier(&node.name.0, &it.place, &it.value, it.kind())),
+                    .map(|it| classifier.reference(&node.name.0, &it.place, &it.value, it.kind())),
             ),
         }
     }
@@ -175,9 +183,9 @@ fn carriers(
     );
     hosts.dedup();
     for host in hosts {
-        carriers.extend(dns::carriers(host, agents));
+        carriers.extend(dns::references(host, agents));
     }
-    carriers.extend(join_tokens::carriers(record, agents));
+    carriers.extend(join_tokens::endpoint_references(record, agents));
     carriers
 }
 
@@ -191,15 +199,15 @@ fn objects(
         return Vec::new();
     };
     let follows = CarrierKind::Follows;
-    let mut carriers = vec![classifier.carrier(
+    let mut carriers = vec![classifier.reference(
         "",
         "ConfigMap kube-system/kubeadm-config",
         &objects.kubeadm,
         follows,
     )];
-    let has_info = references::has_info(objects);
+    let has_info = references::has_cluster_info(objects);
     if has_info {
-        carriers.push(classifier.carrier(
+        carriers.push(classifier.reference(
             "",
             "ConfigMap kube-public/cluster-info",
             &objects.info,
@@ -217,7 +225,7 @@ fn objects(
         });
     }
     if !objects.proxy.is_empty() {
-        carriers.push(classifier.carrier(
+        carriers.push(classifier.reference(
             "",
             "ConfigMap kube-system/kube-proxy",
             &objects.proxy,
@@ -231,7 +239,7 @@ fn objects(
         } else {
             value
         };
-        carriers.push(classifier.carrier(node, "kube-proxy's pod", value, follows));
+        carriers.push(classifier.reference(node, "kube-proxy's pod", value, follows));
     }
     let outside = agents
         .values()
@@ -240,7 +248,7 @@ fn objects(
     let mut seen = std::collections::BTreeSet::new();
     for carrier in outside {
         if seen.insert(&carrier.place) {
-            carriers.push(classifier.carrier(
+            carriers.push(classifier.reference(
                 "",
                 &carrier.place,
                 &carrier.value,

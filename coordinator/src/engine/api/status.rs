@@ -16,10 +16,10 @@ use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, unknown_cluster};
 use crate::pagination;
 use crate::store::{Key, Kind, Prefix};
-use cache::{Parts, StatusCache};
+use cache::{CachedStatus, StatusCache};
 
 use quorate_planner::model::{
-    Facts, Intent, Member, MemberList, Membership, Observed, Phase, Time, WaitingOn,
+    DesiredState, Facts, Member, MemberList, MembershipDecision, Observed, Phase, Time, WaitReason,
 };
 use quorate_planner::operations::renewal;
 use quorate_planner::safety::quorum;
@@ -37,7 +37,7 @@ pub async fn status(
     cache: &StatusCache,
     request: &StatusRequest,
 ) -> Result<StatusResponse, Problem> {
-    let (at, offset) = pagination::place(&request.page_token);
+    let (at, offset) = pagination::parse_token(&request.page_token);
     let mut remaining = pagination::size(request.page_size, pagination::STATUS_NODES);
     let mut answer = coordinator(shared);
     for name in names(shared, &request.cluster)? {
@@ -79,7 +79,7 @@ fn cached_or_build(
     shared: &Shared,
     cache: &StatusCache,
     cluster: &str,
-) -> Result<Option<Arc<Parts>>, Problem> {
+) -> Result<Option<Arc<CachedStatus>>, Problem> {
     let revision = shared.store.revision();
     if let Some(cached_status) = cache.get(cluster, revision, shared.now_ms()) {
         return Ok(Some(cached_status));
@@ -87,7 +87,7 @@ fn cached_or_build(
     let Some(cached) = shared.cached_cluster(cluster)? else {
         return Ok(None);
     };
-    let status = one(shared, &cached.record, &cached.intent)?;
+    let status = cluster_status(shared, &cached.record, &cached.desired)?;
     Ok(Some(cache.insert(status, revision, shared.now_ms())))
 }
 
@@ -113,10 +113,10 @@ pub fn coordinator(shared: &Shared) -> StatusResponse {
     }
 }
 
-pub fn one(
+pub fn cluster_status(
     shared: &Shared,
     record: &ClusterRecord,
-    intent: &Intent,
+    intent: &DesiredState,
 ) -> Result<ClusterStatus, Problem> {
     let now = shared.now();
     let mut agents = shared.agents_of(record);
@@ -124,7 +124,7 @@ pub fn one(
     let mut facts = facts_from(shared, record, intent, &agents, now)?;
     let operation = record.operation.as_ref().map(|id| shared.operation(id));
     let operation = operation.transpose()?.flatten();
-    facts.troubles = operation.map(|it| it.troubles).unwrap_or_default().into();
+    facts.failures = operation.map(|it| it.failures).unwrap_or_default().into();
     let round = round::next(&facts, intent, now);
     let etcd = etcd(&facts, &agents);
     let down = match record.active.shutdown() {
@@ -142,7 +142,7 @@ pub fn one(
         version: record.spec.cluster.version.clone(),
         endpoint: record.spec.cluster.endpoint.clone(),
         health: health.to_owned(),
-        nodes: nodes::all(record, &facts, &round, &agents, now),
+        nodes: nodes::node_statuses(record, &facts, &round, &agents, now),
         etcd: Some(etcd),
         load_balancers: load_balancers(record, &agents, now),
         certificates: certificates(shared, &agents),
@@ -153,7 +153,7 @@ pub fn one(
             record.active.shutdown().is_some(),
         ),
         waiting_on: [waiting_on(&facts, intent, &round, now), down].concat(),
-        orphans: orphans::shown(record, &facts, intent, now),
+        orphans: orphans::describe(record, &facts, intent, now),
         shutdown_unix: record
             .active
             .shutdown()
@@ -165,13 +165,18 @@ pub fn one(
 
 /// Lists what the membership change, the active operation and the dead node policy wait for, and the pending retries. Expired certificates
 /// come first, because they can block all of these.
-fn waiting_on(facts: &Facts, intent: &Intent, round: &round::Round, now: Time) -> Vec<String> {
-    let ended = renewal::ended(facts, intent).into_iter();
-    let ended: Vec<WaitingOn> = ended.map(WaitingOn::CertificatesEnded).collect();
+fn waiting_on(
+    facts: &Facts,
+    intent: &DesiredState,
+    round: &round::Round,
+    now: Time,
+) -> Vec<String> {
+    let ended = renewal::expired(facts, intent).into_iter();
+    let ended: Vec<WaitReason> = ended.map(WaitReason::CertificatesExpired).collect();
     let operation = intent.operation.as_ref().map(operations::of);
     let shown = operation.is_none_or(|it| it.shows_waits());
-    let retries = facts.troubles.iter().filter(|it| !it.given_up());
-    let retries: Vec<WaitingOn> = retries
+    let retries = facts.failures.iter().filter(|it| !it.is_exhausted());
+    let retries: Vec<WaitReason> = retries
         .filter_map(|it| facts.backoff(it.kind, &it.subject, now))
         .collect();
     let mut lines: Vec<String> = ended
@@ -188,11 +193,11 @@ fn waiting_on(facts: &Facts, intent: &Intent, round: &round::Round, now: Time) -
     lines
 }
 
-fn membership_line(facts: &Facts, membership: &Membership, in_shutdown: bool) -> String {
+fn membership_line(facts: &Facts, membership: &MembershipDecision, in_shutdown: bool) -> String {
     if in_shutdown {
         return String::new();
     }
-    if let Some(change) = &facts.change {
+    if let Some(change) = &facts.membership_lock {
         return format!(
             "{:?} of {} holds the membership lock",
             change.kind, change.node
@@ -201,21 +206,23 @@ fn membership_line(facts: &Facts, membership: &Membership, in_shutdown: bool) ->
     }
     // The fixed words are values of the JSON output (schema 1).
     match membership {
-        Membership::Settled => "settled".into(),
-        Membership::Underway(kind, node) => format!("{node}: {}", kind.properties().description),
-        Membership::Wait(reasons) if reasons.is_empty() => "not formed yet".into(),
-        Membership::Wait(_) => "waits".into(),
-        Membership::Begin(change, _) => format!("{} is next", change.node),
-        Membership::Continue(_)
-        | Membership::Complete(_)
-        | Membership::Abandon(_)
-        | Membership::Release(_) => "under way".into(),
+        MembershipDecision::Settled => "settled".into(),
+        MembershipDecision::Running(kind, node) => {
+            format!("{node}: {}", kind.properties().description)
+        }
+        MembershipDecision::Wait(reasons) if reasons.is_empty() => "not formed yet".into(),
+        MembershipDecision::Wait(_) => "waits".into(),
+        MembershipDecision::Begin(change, _) => format!("{} is next", change.node),
+        MembershipDecision::Continue(_)
+        | MembershipDecision::Complete(_)
+        | MembershipDecision::Abandon(_)
+        | MembershipDecision::Release(_) => "under way".into(),
     }
 }
 
 fn health(
     record: &ClusterRecord,
-    intent: &Intent,
+    intent: &DesiredState,
     facts: &Facts,
     round: &round::Round,
     etcd: &EtcdStatus,
@@ -223,7 +230,7 @@ fn health(
     if let Some(health) = operations::current(record).and_then(|it| it.health(record)) {
         return health;
     }
-    if record.founder.is_none() || (record.operation.is_some() && etcd.voters == 0) {
+    if record.bootstrap_node.is_none() || (record.operation.is_some() && etcd.voters == 0) {
         return "forming";
     }
     if !etcd.known {
@@ -234,7 +241,7 @@ fn health(
     }
     let all_ready = round.progress.values().all(|p| p.phase == Phase::Ready);
     let all_serve = intent
-        .members()
+        .control_planes()
         .all(|node| health::serves(facts, intent, node) == Some(true));
     if all_ready && all_serve && etcd.healthy_voters == etcd.voters {
         "healthy"

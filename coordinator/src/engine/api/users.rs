@@ -20,8 +20,12 @@ pub async fn sign_user(
     request: SignUserRequest,
 ) -> Result<SignUserResponse, Problem> {
     let record = shared.cluster_entry(&request.cluster)?.value;
-    let Observation { intent, facts, .. } = Observation::of(shared, &record)?;
-    let signer: NodeName = health::api_member(&facts, &intent).ok_or_else(|| {
+    let Observation {
+        desired: intent,
+        facts,
+        ..
+    } = Observation::of(shared, &record)?;
+    let signer: NodeName = health::api_control_plane(&facts, &intent).ok_or_else(|| {
         Problem::new(
             "cluster-not-ready",
             "no healthy control plane can sign the certificate",

@@ -4,7 +4,7 @@
 mod tests;
 
 use super::status;
-use crate::engine::events::status::{Count, StatusSnapshot, difference};
+use crate::engine::events::status::{StatusSnapshot, StatusVersion, difference};
 use crate::engine::shared::Shared;
 use crate::store::{Kind, Prefix};
 use quorate_proto::v1::{Problem, StatusEvent, StatusResponse};
@@ -52,7 +52,7 @@ struct Watcher {
     filter: String,
     /// The state last sent to this watcher.
     coordinator: Option<StatusResponse>,
-    clusters: BTreeMap<String, (Count, Arc<StatusSnapshot>)>,
+    clusters: BTreeMap<String, (StatusVersion, Arc<StatusSnapshot>)>,
 }
 
 impl Watcher {
@@ -121,10 +121,14 @@ impl Watcher {
             let status = || {
                 let cached = shared.cached_cluster(&cluster)?;
                 cached
-                    .map(|it| status::one(shared, &it.record, &it.intent))
+                    .map(|it| status::cluster_status(shared, &it.record, &it.desired))
                     .transpose()
             };
-            let Some(look) = shared.status_events.look(&cluster, count, status).await? else {
+            let Some(look) = shared
+                .status_events
+                .shared_snapshot(&cluster, count, status)
+                .await?
+            else {
                 continue;
             };
             let none = StatusSnapshot::default();
@@ -139,7 +143,7 @@ impl Watcher {
         Ok(events)
     }
 
-    fn counts(&self) -> BTreeMap<String, Count> {
+    fn counts(&self) -> BTreeMap<String, StatusVersion> {
         let records = self.shared.store.revisions(&Prefix::all(Kind::Cluster));
 
         let watched = records

@@ -26,11 +26,11 @@ impl Maintenance {
     /// Starts the operation that is due, if the cluster is idle. Returns whether it started one.
     pub async fn start_due(&self, admission: &Admission<'_>, view: &View) -> Result<bool, Problem> {
         let is_recent = |failed_ms| view.now.since(Time(failed_ms)) < BACKOFF_MS;
-        if view.at_work() || self.failed_ms.is_some_and(is_recent) {
+        if view.is_busy() || self.failed_ms.is_some_and(is_recent) {
             return Ok(false);
         }
-        let (kind, operation) = if rotation::returned(&view.facts, &view.intent) {
-            let repair = admit::repair_state(&view.record);
+        let (kind, operation) = if rotation::needs_repair(&view.facts, &view.desired) {
+            let repair = admit::repair_rotation(&view.record);
             (
                 OperationKind::EndpointRepair,
                 ActiveOperation::Rotation(repair),

@@ -1,7 +1,7 @@
 //! Takes etcd snapshots on a schedule. Recent requests are kept in memory, because a new snapshot shows only in the
 //! member's next report.
 
-use crate::engine::execute::snapshots::{self, MemberView, at_work, due, take};
+use crate::engine::execute::snapshots::{self, MemberView, due, is_busy, take};
 use crate::engine::shared::Shared;
 use quorate_proto::v1::{Problem, SnapshotInfo};
 use std::collections::BTreeMap;
@@ -49,7 +49,7 @@ pub async fn run(shared: Arc<Shared>) {
             let Some(every) = record.spec.snapshots.every_seconds else {
                 continue;
             };
-            if tasks.len() >= MAX_CONCURRENT_CLUSTERS || at_work(&shared, &record) {
+            if tasks.len() >= MAX_CONCURRENT_CLUSTERS || is_busy(&shared, &record) {
                 continue;
             }
             let members =
@@ -100,7 +100,7 @@ fn with_requests(
     for member in &mut members {
         match recent.get(&(cluster.to_owned(), member.node.clone())) {
             None => {}
-            Some(request) if request.failed => member.able = false,
+            Some(request) if request.failed => member.can_snapshot = false,
             Some(request) => member.newest_ms = member.newest_ms.max(Some(request.at_ms)),
         }
     }
@@ -117,7 +117,7 @@ mod tests {
         const NOW: u64 = 1_000_000_000;
         let member = |node: &str| MemberView {
             node: node.to_owned(),
-            able: true,
+            can_snapshot: true,
             leader: node == "a",
             newest_ms: None,
         };

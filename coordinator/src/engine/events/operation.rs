@@ -167,7 +167,7 @@ fn is_finished(operation: &OperationInfo) -> bool {
 fn wire(name: &NodeName, progress: &Progress) -> NodeProgress {
     NodeProgress {
         node: name.0.clone(),
-        phase: progress.phase.word().to_owned(),
+        phase: progress.phase.as_str().to_owned(),
         detail: progress.detail.clone(),
         problem: None,
     }
@@ -187,7 +187,7 @@ mod tests {
             let progress = Progress {
                 phase,
                 detail: String::new(),
-                may_pass: true,
+                transient: true,
                 idle: false,
             };
             (NodeName(format!("w{n:05}")), progress)

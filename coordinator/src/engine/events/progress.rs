@@ -78,7 +78,7 @@ mod tests {
         Progress {
             phase,
             detail: detail.into(),
-            may_pass: true,
+            transient: true,
             idle,
         }
     }

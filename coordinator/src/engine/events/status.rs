@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 /// The limit on watchers. Each one compares all of its nodes whenever one changes.
-pub const WATCHERS: usize = 64;
+pub const MAX_WATCHERS: usize = 64;
 
 /// A cluster's status, split into its nodes and the rest.
 #[derive(Default)]
@@ -20,13 +20,13 @@ pub struct StatusSnapshot {
 }
 
 /// The version of a cluster's status: the record's revision and the number of rounds.
-pub type Count = (Revision, u64);
+pub type StatusVersion = (Revision, u64);
 
 pub struct StatusEvents {
     counts: Mutex<BTreeMap<String, u64>>,
     any: watch::Sender<()>,
     /// The latest snapshot of each cluster, which all watchers share. It lives for as long as one of them holds it.
-    snapshots: tokio::sync::Mutex<BTreeMap<String, (Count, Weak<StatusSnapshot>)>>,
+    snapshots: tokio::sync::Mutex<BTreeMap<String, (StatusVersion, Weak<StatusSnapshot>)>>,
     permits: Arc<Semaphore>,
 }
 
@@ -36,14 +36,14 @@ impl Default for StatusEvents {
             counts: Mutex::default(),
             any: watch::Sender::default(),
             snapshots: tokio::sync::Mutex::default(),
-            permits: Arc::new(Semaphore::new(WATCHERS)),
+            permits: Arc::new(Semaphore::new(MAX_WATCHERS)),
         }
     }
 }
 
 impl StatusEvents {
     /// Notifies the watchers. Called after each round of a cluster.
-    pub fn moved(&self, cluster: &str) {
+    pub fn notify_changed(&self, cluster: &str) {
         let mut counts = lock(&self.counts);
         match counts.get_mut(cluster) {
             Some(count) => *count += 1,
@@ -71,20 +71,20 @@ impl StatusEvents {
     /// A watcher holds its permit for as long as it watches.
     pub fn admit_watcher(&self) -> Result<OwnedSemaphorePermit, Problem> {
         Arc::clone(&self.permits).try_acquire_owned().map_err(|_| {
-            let what = format!("the limit of {WATCHERS} status watchers is reached");
+            let what = format!("the limit of {MAX_WATCHERS} status watchers is reached");
             Problem::new("exhausted-watchers", what).next("run quorate status without --watch")
         })
     }
 
     pub fn watchers(&self) -> usize {
-        WATCHERS - self.permits.available_permits()
+        MAX_WATCHERS - self.permits.available_permits()
     }
 
     /// Returns a snapshot that is at least as new as `count`, or `None` if the cluster was just forgotten.
-    pub async fn look(
+    pub async fn shared_snapshot(
         &self,
         cluster: &str,
-        count: Count,
+        count: StatusVersion,
         status: impl FnOnce() -> Result<Option<ClusterStatus>, Problem>,
     ) -> Result<Option<Arc<StatusSnapshot>>, Problem> {
         let mut snapshots = self.snapshots.lock().await;

@@ -43,8 +43,8 @@ pub async fn end(
 /// The final record of the running operation, if there is one.
 pub fn ended(cx: &Context, view: &View, state: OperationState) -> Option<OperationRecord> {
     let mut operation = view.operation.clone()?;
-    operation.troubles.clone_from(&cx.troubles);
-    Some(operation.ended(state, view.now.0))
+    operation.failures.clone_from(&cx.failures);
+    Some(operation.into_finished(state, view.now.0))
 }
 
 /// Stores the final record of an operation together with the cluster's record.
@@ -55,7 +55,7 @@ pub async fn store(
     operation: OperationRecord,
 ) -> Result<(), Problem> {
     record.operation = None;
-    let detail = format!("{}: {}", operation.id, operation.state.word());
+    let detail = format!("{}: {}", operation.id, operation.state.as_str());
     let transaction = view
         .if_unchanged()
         .put(Key::operation(&operation.id), &operation)
@@ -65,11 +65,11 @@ pub async fn store(
         .await?;
     report_end(cx, &operation);
     // A step that has just failed permanently, or was cancelled, is not retried in the background. The next operation retries it.
-    cx.troubles.retain(|it| {
-        let exhausted = it.kind == StepKind::Finish && it.given_up();
+    cx.failures.retain(|it| {
+        let exhausted = it.kind == StepKind::Finish && it.is_exhausted();
         exhausted || (it.permanent && it.kind.properties().starts_control_plane)
     });
-    cx.observer.proven.clear();
+    cx.observer.probed.clear();
     Ok(())
 }
 
@@ -78,14 +78,14 @@ pub fn report_end(cx: &mut Context, operation: &OperationRecord) {
         operation = %operation.id,
         cluster = %operation.cluster,
         kind = %operation.kind,
-        outcome = %operation.state.word(),
+        outcome = %operation.state.as_str(),
         duration_ms = operation.finished_ms.saturating_sub(operation.started_ms),
         reason = operation.problem.as_ref().map(Problem::reason),
         "operation finished"
     );
     let mut nodes = Arc::default();
     if let Ok(Some(view)) = cx.observe() {
-        let round = round::next(&view.facts, &view.intent, view.now);
+        let round = round::next(&view.facts, &view.desired, view.now);
         nodes = Arc::new(round.progress);
     }
     cx.shared.operation_events.state(&operation.info(), nodes);

@@ -8,7 +8,7 @@ use crate::engine::shared::Shared;
 use crate::engine::shared::inbox::LoopEvent;
 use crate::engine::state::ClusterRecord;
 use crate::store::Transaction;
-use quorate_planner::model::{MAX_ATTEMPTS, NodeName, Running, StepKind, Time, Trouble};
+use quorate_planner::model::{MAX_ATTEMPTS, NodeName, RunningStep, StepFailure, StepKind, Time};
 use quorate_proto::v1::Problem;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use tokio::sync::{Semaphore, mpsc};
 /// The backoff after each failed attempt. Most transient errors clear within seconds.
 const BACKOFF_MS: [u64; MAX_ATTEMPTS as usize] = [2_000, 10_000, 10_000];
 /// The limit on concurrent queries to members. Their agents accept a few dozen orders, and have other work.
-pub const ASKED_AT_ONCE: u32 = 16;
+pub const MAX_CONCURRENT_QUERIES: u32 = 16;
 
 pub struct Context {
     pub shared: Arc<Shared>,
@@ -28,9 +28,9 @@ pub struct Context {
     pub reporter: ProgressReporter,
     /// The ID of the operation to which `troubles` belong.
     pub operation: String,
-    pub troubles: Vec<Trouble>,
+    pub failures: Vec<StepFailure>,
     /// The steps whose prerequisites are being fetched.
-    pub fetching: Vec<Running>,
+    pub fetching: Vec<RunningStep>,
     /// Limits how many prerequisites are fetched at once.
     pub fetch_permits: Arc<Semaphore>,
     /// The nodes that may lack a stored order, because they have reconnected or their queue was full.
@@ -47,9 +47,9 @@ impl Context {
             pacer: Pacer::default(),
             reporter: ProgressReporter::default(),
             operation: String::new(),
-            troubles: Vec::new(),
+            failures: Vec::new(),
             fetching: Vec::new(),
-            fetch_permits: Arc::new(Semaphore::new(ASKED_AT_ONCE as usize)),
+            fetch_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_QUERIES as usize)),
             undelivered: BTreeSet::new(),
         }
     }
@@ -64,11 +64,11 @@ impl Context {
             && operation.id != self.operation
         {
             self.operation.clone_from(&operation.id);
-            self.observer.proxies.clear();
-            self.troubles = resumed(&operation.troubles, durable.now);
+            self.observer.restarted_proxies.clear();
+            self.failures = resumed(&operation.failures, durable.now);
         }
         if durable.cancelled_by().is_some() {
-            for failure in &mut self.troubles {
+            for failure in &mut self.failures {
                 failure.permanent |= failure.kind.properties().starts_control_plane;
             }
         }
@@ -82,7 +82,7 @@ impl Context {
         };
         let view = self
             .observer
-            .observe(&self.shared, durable, &self.troubles, &self.fetching)?;
+            .observe(&self.shared, durable, &self.failures, &self.fetching)?;
         Ok(Some(view))
     }
 
@@ -119,17 +119,17 @@ impl Context {
         subject: &NodeName,
         error: String,
         now: Time,
-    ) -> &mut Trouble {
+    ) -> &mut StepFailure {
         let attempts = match self
-            .troubles
+            .failures
             .iter()
             .position(|t| t.kind == kind && &t.subject == subject)
         {
-            Some(at) => self.troubles.remove(at).attempts + 1,
+            Some(at) => self.failures.remove(at).attempts + 1,
             None => 1,
         };
         let backoff = BACKOFF_MS[(attempts as usize - 1).min(BACKOFF_MS.len() - 1)];
-        self.troubles.push(Trouble {
+        self.failures.push(StepFailure {
             subject: subject.clone(),
             kind,
             attempts,
@@ -137,16 +137,16 @@ impl Context {
             retry_at: now.plus(backoff),
             permanent: false,
         });
-        let last = self.troubles.len() - 1;
-        &mut self.troubles[last]
+        let last = self.failures.len() - 1;
+        &mut self.failures[last]
     }
 }
 
 /// Caps the retry times of stored failures at the longest backoff, because the clock may have been set back across a restart.
-fn resumed(troubles: &[Trouble], now: Time) -> Vec<Trouble> {
+fn resumed(troubles: &[StepFailure], now: Time) -> Vec<StepFailure> {
     let latest = now.plus(BACKOFF_MS.into_iter().max().unwrap_or_default());
     let known = troubles.iter().cloned();
-    let known = known.map(|it| Trouble {
+    let known = known.map(|it| StepFailure {
         retry_at: it.retry_at.min(latest),
         ..it
     });

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// The limit on orders in one transaction. A cluster of thousands of nodes then needs a few writes of at most a megabyte or two, and each
 /// batch is sent while the next is written.
-pub const ORDERS_TOGETHER: usize = 512;
+pub const ORDER_BATCH: usize = 512;
 
 /// Stores the orders and then sends them. After a crash they are delivered again with the same IDs.
 pub async fn write_and_send(
@@ -38,7 +38,9 @@ pub async fn write_orders(
     let revision = cx.shared.commit(transaction).await?;
     for record in orders {
         let id = record.order.id.clone();
-        cx.observer.orders.know(id, revision, Arc::clone(record));
+        cx.observer
+            .orders
+            .insert_written(id, revision, Arc::clone(record));
         cx.log(view, &record.subject, record.step.properties().description);
     }
     Ok(())

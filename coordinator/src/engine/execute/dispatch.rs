@@ -1,19 +1,19 @@
 //! Starts the steps that do not change etcd's membership. Their orders are stored and sent in batches.
 
 use super::context::Context;
-use super::delivery::{self, ORDERS_TOGETHER};
+use super::delivery::{self, ORDER_BATCH};
 use super::orders::OrderBuilder;
 use super::preflight::DuplicateMachines;
 use super::{out_of_service, prerequisites};
 use crate::engine::observe::View;
 use crate::engine::state::{ClusterRecord, OrderRecord};
 use crate::store::Transaction;
-use quorate_planner::model::{NodeName, SideStep};
+use quorate_planner::model::{NodeName, Step};
 use quorate_proto::v1::Problem;
 use std::sync::Arc;
 
 /// Starts `steps`. Returns whether the cluster's record was written, so that the next round should follow at once.
-pub async fn start(cx: &mut Context, view: &View, steps: &[&SideStep]) -> Result<bool, Problem> {
+pub async fn start(cx: &mut Context, view: &View, steps: &[&Step]) -> Result<bool, Problem> {
     let mut written = false;
     let mut orders = Vec::new();
     let mut new_nodes = Vec::new();
@@ -23,28 +23,33 @@ pub async fn start(cx: &mut Context, view: &View, steps: &[&SideStep]) -> Result
             reason = "most steps need nothing but their order"
         )]
         match step {
-            SideStep::Prepare { from, .. } => {
+            Step::Prepare { from, .. } => {
                 prerequisites::fetch_join_material(cx, view, step, from, true)
             }
-            SideStep::JoinWorker { via, .. } => {
+            Step::JoinWorker { via, .. } => {
                 prerequisites::fetch_join_material(cx, view, step, via, false)
             }
-            SideStep::Preflight { node } => new_nodes.push(node.clone()),
-            SideStep::CreateAuthority { node } => {
+            Step::Preflight { node } => new_nodes.push(node.clone()),
+            Step::CreateCa { node } => {
                 if let Some(transaction) = choose_bootstrap_node(view, node) {
                     written |= send_with(cx, view, step, transaction).await?;
                 }
             }
-            SideStep::TaintNode { node, .. } => {
-                written |= send_with(cx, view, step, out_of_service::take_out(view, node)).await?;
+            Step::TaintNode { node, .. } => {
+                written |=
+                    send_with(cx, view, step, out_of_service::record_tainted(view, node)).await?;
             }
-            _ => orders.extend(OrderBuilder::new(&cx.shared, view).side(step).map(Arc::new)),
+            _ => orders.extend(
+                OrderBuilder::new(&cx.shared, view)
+                    .for_step(step)
+                    .map(Arc::new),
+            ),
         }
     }
     send_in_batches(cx, view, &orders).await?;
     let duplicates = DuplicateMachines::among(&view.agents);
     // The first orders are already on their way while the next ones are built.
-    for nodes in new_nodes.chunks(ORDERS_TOGETHER) {
+    for nodes in new_nodes.chunks(ORDER_BATCH) {
         let orders = prerequisites::start_preflights(cx, view, nodes, &duplicates);
         send_in_batches(cx, view, &orders).await?;
     }
@@ -56,7 +61,7 @@ async fn send_in_batches(
     view: &View,
     orders: &[Arc<OrderRecord>],
 ) -> Result<(), Problem> {
-    for batch in orders.chunks(ORDERS_TOGETHER) {
+    for batch in orders.chunks(ORDER_BATCH) {
         delivery::write_and_send(cx, view, batch, Transaction::new()).await?;
     }
     Ok(())
@@ -66,10 +71,10 @@ async fn send_in_batches(
 async fn send_with(
     cx: &mut Context,
     view: &View,
-    step: &SideStep,
+    step: &Step,
     transaction: Transaction,
 ) -> Result<bool, Problem> {
-    let Some(order) = OrderBuilder::new(&cx.shared, view).side(step) else {
+    let Some(order) = OrderBuilder::new(&cx.shared, view).for_step(step) else {
         return Ok(false);
     };
     delivery::write_and_send(cx, view, &[Arc::new(order)], transaction).await?;
@@ -79,15 +84,15 @@ async fn send_with(
 /// Records `node` as the only node that may bootstrap the cluster. Returns `None` if another node was chosen before.
 fn choose_bootstrap_node(view: &View, node: &NodeName) -> Option<Transaction> {
     let mut record = ClusterRecord::clone(&view.record);
-    if record.founder.is_some() {
+    if record.bootstrap_node.is_some() {
         // The CAs are created again, so members that may hold certificates of the lost ones must be reset.
-        let others = view.intent.members().map(|it| &it.name);
+        let others = view.desired.control_planes().map(|it| &it.name);
         let outdated = others.filter(|it| *it != node && !view.facts.is_clean(it));
         record.dirty.extend(outdated.map(|it| it.0.clone()));
     }
-    let marks = view.facts.node(node).marks.known();
-    record.founded = marks.is_some_and(|it| it.founded);
-    if *record.founder.get_or_insert_with(|| node.0.clone()) != node.0 {
+    let marks = view.facts.node(node).markers.known();
+    record.bootstrapped = marks.is_some_and(|it| it.bootstrapped);
+    if *record.bootstrap_node.get_or_insert_with(|| node.0.clone()) != node.0 {
         return None;
     }
     let detail = format!("{}: on {node}", record.name);

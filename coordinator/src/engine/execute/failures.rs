@@ -3,10 +3,10 @@
 use super::context::Context;
 use crate::engine::observe::{StoredView, View};
 use crate::engine::state::OrderRecord;
-use crate::engine::state::history::{self, Step, is_not_yet};
+use crate::engine::state::history::{self, Step, is_not_ready};
 use crate::store::{Key, Transaction};
 use quorate_planner::membership::join::JOINER_SILENT_MS;
-use quorate_planner::model::{LostWhen, NodeName, StepKind, Trouble};
+use quorate_planner::model::{LostWhen, NodeName, StepFailure, StepKind};
 use quorate_proto::problem::ORDER_CANCELLED;
 use quorate_proto::v1::{OrderResult, Problem};
 
@@ -20,7 +20,7 @@ pub fn failed(cx: &mut Context, view: &StoredView, pending: &OrderRecord, result
         .problem
         .clone()
         .unwrap_or_else(|| Problem::new("order-failed", "the order failed"));
-    if is_not_yet(pending.step, &problem) {
+    if is_not_ready(pending.step, &problem) {
         return;
     }
     let step = pending.step.properties().description;
@@ -47,7 +47,7 @@ pub fn failed(cx: &mut Context, view: &StoredView, pending: &OrderRecord, result
 /// Makes a probe failure permanent after the number of attempts in the cluster file. Each node is counted separately.
 fn limit_probe_attempts(cx: &mut Context, tries: u32) {
     let probes = cx
-        .troubles
+        .failures
         .iter_mut()
         .filter(|it| it.kind == StepKind::Probe);
     for failure in probes {
@@ -58,11 +58,11 @@ fn limit_probe_attempts(cx: &mut Context, tries: u32) {
 /// Records an abandoned join as one failure, however many of its orders failed.
 pub fn join_failed(cx: &mut Context, view: &View, node: &NodeName, reason: &str) -> Step {
     let parts = [StepKind::StartMember, StepKind::PromoteMember];
-    let is_part = |it: &Trouble| &it.subject == node && parts.contains(&it.kind);
-    let last = cx.troubles.iter().rfind(|it| is_part(it));
+    let is_part = |it: &StepFailure| &it.subject == node && parts.contains(&it.kind);
+    let last = cx.failures.iter().rfind(|it| is_part(it));
     let error = last.map_or(reason, |it| &it.last_error).to_owned();
     let permanent = last.is_some_and(|it| it.permanent);
-    cx.troubles.retain(|it| !is_part(it));
+    cx.failures.retain(|it| !is_part(it));
     let problem = Problem::new("join-abandoned", "the join was abandoned").because(&error);
     cx.record_failure(StepKind::AddMember, node, error, view.now)
         .permanent = permanent;
@@ -121,7 +121,7 @@ fn is_lost(view: &View, pending: &OrderRecord, started_ms: u64) -> bool {
         LostWhen::NodeGivenUp if node.connected => age > overdue,
         LostWhen::NodeGivenUp => {
             let recovery = view.record.active.recovery();
-            recovery.is_some_and(|it| it.gone.iter().any(|gone| gone.0 == pending.on))
+            recovery.is_some_and(|it| it.lost.iter().any(|gone| gone.0 == pending.on))
         }
         LostWhen::SilentForLong => node.is_silent(LONG_SILENCE_MS, view.now) || age > overdue,
     }

@@ -4,11 +4,12 @@ use super::context::Context;
 use super::orders::OrderBuilder;
 use super::{delivery, failures};
 use crate::engine::observe::View;
-use crate::engine::state::{ClusterRecord, SlotRecord, history};
+use crate::engine::state::{ClusterRecord, MembershipLockRecord, history};
 use crate::store::{Key, Transaction};
 use quorate_planner::membership::reason;
 use quorate_planner::model::{
-    Change, ChangeKind, Facts, Intent, Membership, MembershipStep, NodeName, Time,
+    ChangeKind, DesiredState, Facts, MembershipChange, MembershipDecision, MembershipStep,
+    NodeName, Time,
 };
 use quorate_proto::v1::Problem;
 use std::sync::Arc;
@@ -17,19 +18,25 @@ use std::sync::Arc;
 pub async fn carry_out(
     cx: &mut Context,
     view: &View,
-    decision: &Membership,
+    decision: &MembershipDecision,
 ) -> Result<bool, Problem> {
     let mut lock = MembershipLock { cx, view };
     match decision {
-        Membership::Settled | Membership::Underway(..) | Membership::Wait(_) => return Ok(false),
-        Membership::Begin(change, step) => lock.acquire(change, step).await?,
-        Membership::Continue(step) => {
-            lock.order(view.facts.change.as_ref(), step, Transaction::new())
-                .await?
+        MembershipDecision::Settled
+        | MembershipDecision::Running(..)
+        | MembershipDecision::Wait(_) => return Ok(false),
+        MembershipDecision::Begin(change, step) => lock.acquire(change, step).await?,
+        MembershipDecision::Continue(step) => {
+            lock.order(
+                view.facts.membership_lock.as_ref(),
+                step,
+                Transaction::new(),
+            )
+            .await?
         }
-        Membership::Complete(node) => lock.complete(node).await?,
-        Membership::Abandon(node) => lock.abandon(node).await?,
-        Membership::Release(node) => lock.release_only(node).await?,
+        MembershipDecision::Complete(node) => lock.complete(node).await?,
+        MembershipDecision::Abandon(node) => lock.abandon(node).await?,
+        MembershipDecision::Release(node) => lock.release_only(node).await?,
     }
     Ok(true)
 }
@@ -41,9 +48,13 @@ struct MembershipLock<'a> {
 
 impl MembershipLock<'_> {
     /// Writes the lock and the first order in one transaction, which fails if the lock is held.
-    async fn acquire(&mut self, change: &Change, step: &MembershipStep) -> Result<(), Problem> {
+    async fn acquire(
+        &mut self,
+        change: &MembershipChange,
+        step: &MembershipStep,
+    ) -> Result<(), Problem> {
         let cluster = &self.view.record.name;
-        let slot = SlotRecord {
+        let slot = MembershipLockRecord {
             change: change.clone(),
         };
         let transaction = Transaction::new()
@@ -59,7 +70,7 @@ impl MembershipLock<'_> {
 
     async fn order(
         &mut self,
-        change: Option<&Change>,
+        change: Option<&MembershipChange>,
         step: &MembershipStep,
         transaction: Transaction,
     ) -> Result<(), Problem> {
@@ -70,40 +81,43 @@ impl MembershipLock<'_> {
         delivery::write_and_send(self.cx, self.view, &[Arc::new(order)], transaction).await
     }
 
-    fn explain_removal(&self, change: &Change, step: &MembershipStep) {
+    fn explain_removal(&self, change: &MembershipChange, step: &MembershipStep) {
         let view = self.view;
         if let MembershipStep::Remove { member, voter, .. } = step {
             let role = if voter.is_some() { "voter" } else { "learner" };
-            let reason = reason::undone(&view.facts, &view.intent, change, view.now);
+            let reason = reason::undone(&view.facts, &view.desired, change, view.now);
             let line = format!("removing etcd {role} {member:x}: {reason}");
             self.cx.log(view, &change.node.0, &line);
         }
     }
 
-    fn reason(&self, of: fn(&Facts, &Intent, &Change, Time) -> String) -> String {
+    fn reason(&self, of: fn(&Facts, &DesiredState, &MembershipChange, Time) -> String) -> String {
         let view = self.view;
-        let change = view.facts.change.as_ref();
+        let change = view.facts.membership_lock.as_ref();
         change.map_or_else(String::new, |it| {
-            of(&view.facts, &view.intent, it, view.now)
+            of(&view.facts, &view.desired, it, view.now)
         })
     }
 
     async fn complete(&mut self, node: &NodeName) -> Result<(), Problem> {
         let mut transaction = self.release("membership-complete", node);
-        let kind = self.view.facts.change.as_ref().map(|it| it.kind);
+        let kind = self.view.facts.membership_lock.as_ref().map(|it| it.kind);
         let before = &self.view.record;
         let mut record = ClusterRecord::clone(before);
-        record.founded |= kind == Some(ChangeKind::Found);
+        record.bootstrapped |= kind == Some(ChangeKind::Bootstrap);
         // From now on a bootstrap node with an empty disk joins like any other node.
         record.formed |= kind == Some(ChangeKind::Join);
-        if (record.founded, record.formed) != (before.founded, before.formed) {
+        if (record.bootstrapped, record.formed) != (before.bootstrapped, before.formed) {
             transaction = transaction.put(Key::cluster(&record.name), &record);
         }
         self.cx.commit(transaction).await?;
         let line = match kind {
-            Some(ChangeKind::Leave | ChangeKind::DropStray) => "is no longer a member",
+            Some(ChangeKind::Remove | ChangeKind::RemoveOrphan) => "is no longer a member",
             Some(
-                ChangeKind::Found | ChangeKind::Join | ChangeKind::DropGhost | ChangeKind::Recover,
+                ChangeKind::Bootstrap
+                | ChangeKind::Join
+                | ChangeKind::RemoveStale
+                | ChangeKind::Recover,
             )
             | None => "is a member",
         };
@@ -115,7 +129,7 @@ impl MembershipLock<'_> {
     async fn release_only(&mut self, node: &NodeName) -> Result<(), Problem> {
         let transaction = self.release("membership-release", node);
         self.cx.commit(transaction).await?;
-        let change = self.view.facts.change.as_ref();
+        let change = self.view.facts.membership_lock.as_ref();
         let line = match change.is_some_and(|it| it.kind == ChangeKind::Join) {
             true => "waits for its turn again",
             false => "is still a member",
@@ -129,7 +143,7 @@ impl MembershipLock<'_> {
     async fn abandon(&mut self, node: &NodeName) -> Result<(), Problem> {
         let mut record = ClusterRecord::clone(&self.view.record);
         record.dirty.insert(node.0.clone());
-        let kind = self.view.facts.change.as_ref().map(|it| it.kind);
+        let kind = self.view.facts.membership_lock.as_ref().map(|it| it.kind);
         let reason = self.reason(reason::undone);
         let failed = (kind == Some(ChangeKind::Join))
             .then(|| failures::join_failed(self.cx, self.view, node, &reason));
@@ -138,7 +152,7 @@ impl MembershipLock<'_> {
             .put(Key::cluster(&record.name), &record);
         let transaction = history::record(&self.cx.shared.store, transaction, failed);
         self.cx.commit(transaction).await?;
-        let line = match kind == Some(ChangeKind::Found) {
+        let line = match kind == Some(ChangeKind::Bootstrap) {
             true => "the bootstrap starts again",
             false => "its join was abandoned, and it is not an etcd member",
         };
@@ -154,13 +168,13 @@ impl MembershipLock<'_> {
             what,
             format!("{cluster}: {node}"),
         );
-        let change = self.view.facts.change.as_ref();
+        let change = self.view.facts.membership_lock.as_ref();
         let held = change.map_or(0, |it| self.view.now.since(it.since));
         match &self.view.operation {
             Some(operation) => {
                 let mut operation = operation.clone();
                 operation.membership_held_ms += held;
-                operation.troubles = self.cx.troubles.clone();
+                operation.failures = self.cx.failures.clone();
                 transaction.put(Key::operation(&operation.id), &operation)
             }
             None => transaction,

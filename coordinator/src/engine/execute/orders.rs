@@ -12,8 +12,8 @@ use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, OrderRecord, desired, load_balancer};
 
 use quorate_planner::model::{
-    Address, DRAIN_SECONDS, Facts, Intent, MANIFEST_WAIT_SECONDS, MembershipStep, NodeName,
-    SideStep, StepKind,
+    Address, DRAIN_SECONDS, DesiredState, Facts, MANIFEST_WAIT_SECONDS, MembershipStep, NodeName,
+    Step, StepKind,
 };
 use quorate_planner::operations::renewal;
 use quorate_proto::v1::order::Action;
@@ -24,7 +24,7 @@ pub struct OrderBuilder<'a> {
     shared: &'a Shared,
     view: &'a View,
     record: &'a ClusterRecord,
-    intent: &'a Intent,
+    intent: &'a DesiredState,
     facts: &'a Facts,
 }
 
@@ -56,14 +56,14 @@ impl<'a> OrderBuilder<'a> {
             shared,
             view,
             record: &view.record,
-            intent: &view.intent,
+            intent: &view.desired,
             facts: &view.facts,
         }
     }
 
     /// Returns `None` if the step's node is no longer in the cluster file.
-    pub fn side(&self, step: &SideStep) -> Option<OrderRecord> {
-        Some(self.stored(step.kind(), step.nodes(), self.side_action(step)?))
+    pub fn for_step(&self, step: &Step) -> Option<OrderRecord> {
+        Some(self.stored(step.kind(), step.nodes(), self.step_action(step)?))
     }
 
     pub fn membership(&self, step: &MembershipStep) -> OrderRecord {
@@ -101,68 +101,72 @@ impl<'a> OrderBuilder<'a> {
         }
     }
 
-    fn other(&self) -> Option<&Address> {
-        self.record.active.rotation()?.other.as_ref()
+    fn previous_address(&self) -> Option<&Address> {
+        self.record.active.rotation()?.previous.as_ref()
     }
 
-    fn side_action(&self, step: &SideStep) -> Option<Action> {
+    fn step_action(&self, step: &Step) -> Option<Action> {
         let spec = &self.record.spec;
         let name = |node: &NodeName| node.0.clone();
-        let digest = |node: &NodeName| desired::once(self.record, node);
+        let digest = |node: &NodeName| desired::once_marker(self.record, node);
         let intent = self.intent;
         Some(match step {
-            SideStep::Preflight { node } => {
-                self.preflight(spec.node(&node.0)?, &intent.node(node)?.wants.preflight.0)
+            Step::Preflight { node } => {
+                self.preflight(spec.node(&node.0)?, &intent.node(node)?.markers.preflight.0)
             }
-            SideStep::Install { node, images_only } => {
-                self.install(spec.node(&node.0)?, &intent.node(node)?.wants, *images_only)
-            }
-            SideStep::ConfigureBalancer { node, members } => {
+            Step::Install { node, images_only } => self.install(
+                spec.node(&node.0)?,
+                &intent.node(node)?.markers,
+                *images_only,
+            ),
+            Step::ConfigureBalancer { node, members } => {
                 Action::ConfigureLoadBalancer(load_balancer::action(self.record, &node.0, members))
             }
-            SideStep::CreateAuthority { node } => Action::CreateAuthority(CreateAuthority {
+            Step::CreateCa { node } => Action::CreateAuthority(CreateAuthority {
                 digest: digest(node),
             }),
-            SideStep::Prepare { node, .. } => Action::PrepareMember(PrepareMember {
-                digest: desired::prepared(self.record, node),
+            Step::Prepare { node, .. } => Action::PrepareMember(PrepareMember {
+                digest: desired::prepare_marker(self.record, node),
             }),
-            SideStep::Finish { node } => Action::FinishMember(FinishMember {
+            Step::Finish { node } => Action::FinishMember(FinishMember {
                 digest: digest(node),
             }),
-            SideStep::JoinWorker { node, .. } => Action::JoinWorker(JoinWorker {
+            Step::JoinWorker { node, .. } => Action::JoinWorker(JoinWorker {
                 digest: digest(node),
             }),
-            SideStep::ApplyManifests { .. } => Action::ApplyManifests(ApplyManifests {
+            Step::ApplyManifests { .. } => Action::ApplyManifests(ApplyManifests {
                 digest: intent.manifests.clone()?.0,
                 manifests: spec.manifests.clone(),
                 wait_seconds: MANIFEST_WAIT_SECONDS,
                 nodes: intent
                     .nodes
                     .iter()
-                    .filter(|it| it.member || it.worker)
+                    .filter(|it| it.control_plane || it.worker)
                     .count() as u32,
             }),
-            SideStep::UploadConfig { .. } => Action::UploadConfig(UploadConfig {
+            Step::UploadConfig { .. } => Action::UploadConfig(UploadConfig {
                 previous_documents: self.record.uploaded_documents.clone()?,
             }),
-            SideStep::ConfigureNode { node, .. } => Action::ConfigureNode(ConfigureNode {
+            Step::ConfigureNode { node, .. } => Action::ConfigureNode(ConfigureNode {
                 digest: intent
                     .node(node)?
-                    .wants
+                    .markers
                     .configure
                     .clone()
                     .unwrap_or_default()
                     .0,
                 target: Some(spec.node(&node.0)?.config.clone()),
             }),
-            SideStep::DeleteNode {
-                node, unwritten, ..
+            Step::DeleteNode {
+                node,
+                only_if_unused: unwritten,
+                ..
             } => Action::DeleteNode(DeleteNode {
                 name: name(node),
                 unwritten_only: *unwritten,
             }),
-            SideStep::Reset { node } => {
-                let leaves = intent.is_leaving(node);
+            Step::Reset { node } => {
+                let leaves = intent.is_being_removed(node);
                 let forgotten = intent.shutdown().is_some();
                 let reason = match (forgotten, leaves) {
                     (true, _) => "the cluster is being forgotten",
@@ -175,22 +179,24 @@ impl<'a> OrderBuilder<'a> {
                     load_balancer: balances && (leaves || forgotten),
                 })
             }
-            SideStep::TaintNode { node, .. } => Action::TaintNode(TaintNode {
+            Step::TaintNode { node, .. } => Action::TaintNode(TaintNode {
                 name: name(node),
-                lease_unix_us: self.facts.node(node).life.lease.known()?.renewed_us,
+                lease_unix_us: self.facts.node(node).liveness.lease.known()?.renewed_us,
             }),
-            SideStep::UntaintNode { node, .. } => {
-                Action::UntaintNode(UntaintNode { name: name(node) })
-            }
-            SideStep::Drain { node, .. } => Action::DrainNode(DrainNode {
+            Step::UntaintNode { node, .. } => Action::UntaintNode(UntaintNode { name: name(node) }),
+            Step::Drain { node, .. } => Action::DrainNode(DrainNode {
                 name: name(node),
                 within_seconds: DRAIN_SECONDS,
             }),
-            SideStep::HandOver { leader, heir, .. } => Action::HandOver(HandOver {
+            Step::TransferLeadership {
+                leader,
+                transferee: heir,
+                ..
+            } => Action::HandOver(HandOver {
                 leader: *leader,
                 heir: *heir,
             }),
-            SideStep::StopServing { .. } => match self.record.active.recovery() {
+            Step::StopServing { .. } => match self.record.active.recovery() {
                 None => Action::StopServing(StopServing {
                     reason: "the node is being removed".into(),
                     for_good: false,
@@ -200,20 +206,20 @@ impl<'a> OrderBuilder<'a> {
                     for_good: true,
                 }),
             },
-            SideStep::StopNode { .. } => Action::StopNode(StopNode {
+            Step::StopNode { .. } => Action::StopNode(StopNode {
                 reason: "the cluster is being stopped".into(),
             }),
-            SideStep::StartNode { .. } => Action::StartNode(StartNode {}),
-            SideStep::Measure { .. } => drill::measure(self.record, self.record.active.drill()?)?,
-            SideStep::TakeDown { .. } => drill::take_down(self.record.active.drill()?),
-            SideStep::CheckStorage { node, .. } => {
+            Step::StartNode { .. } => Action::StartNode(StartNode {}),
+            Step::Measure { .. } => drill::measure(self.record, self.record.active.drill()?)?,
+            Step::TakeDown { .. } => drill::take_down(self.record.active.drill()?),
+            Step::CheckStorage { node, .. } => {
                 Action::CheckStorage(storage::action(spec.storage.as_ref()?, &node.0))
             }
-            SideStep::SetNames { .. } => Action::SetServingNames(SetServingNames {
-                names: intent.wanted_names().into_iter().collect(),
-                drop: intent.unwanted_names().into_iter().collect(),
+            Step::SetSans { .. } => Action::SetServingNames(SetServingNames {
+                names: intent.required_sans().into_iter().collect(),
+                drop: intent.forbidden_sans().into_iter().collect(),
             }),
-            SideStep::Probe { node } => Action::ProbeEndpoint(ProbeEndpoint {
+            Step::Probe { node } => Action::ProbeEndpoint(ProbeEndpoint {
                 endpoint: Some(desired::endpoint(&self.target())),
                 servers: if spec.node(&node.0)?.config.member {
                     servers_behind_target(self.facts, intent)
@@ -222,27 +228,27 @@ impl<'a> OrderBuilder<'a> {
                 },
                 names_pending: false,
             }),
-            SideStep::SetObjects { .. } => Action::SetClusterEndpoint(SetClusterEndpoint {
+            Step::UpdateEndpointObjects { .. } => Action::SetClusterEndpoint(SetClusterEndpoint {
                 endpoint: spec.cluster.endpoint.clone(),
-                names: intent.wanted_names().into_iter().collect(),
-                drop: intent.unwanted_names().into_iter().collect(),
+                names: intent.required_sans().into_iter().collect(),
+                drop: intent.forbidden_sans().into_iter().collect(),
             }),
-            SideStep::SetCarriers { .. } => Action::SetNodeEndpoint(SetNodeEndpoint {
+            Step::UpdateKubeconfigs { .. } => Action::SetNodeEndpoint(SetNodeEndpoint {
                 endpoint: spec.cluster.endpoint.clone(),
-                from: self.other().map(desired::endpoint),
+                from: self.previous_address().map(desired::endpoint),
             }),
-            SideStep::RestartProxies { nodes, .. } => {
-                let strays = &self.facts.stray_proxies;
+            Step::RestartProxies { nodes, .. } => {
+                let strays = &self.facts.stale_proxies;
                 Action::RestartKubeProxy(RestartKubeProxy {
                     endpoint: spec.cluster.endpoint.clone(),
                     nodes: nodes.iter().map(name).collect(),
                     strays: nodes.intersection(strays).map(name).collect(),
                 })
             }
-            SideStep::ApproveServing { .. } => Action::ApproveServing(ApproveServing {
+            Step::ApproveServing { .. } => Action::ApproveServing(ApproveServing {
                 nodes: spec.nodes.iter().map(|node| node.config.clone()).collect(),
             }),
-            SideStep::Renew { node } => Action::RenewCertificates(RenewCertificates {
+            Step::Renew { node } => Action::RenewCertificates(RenewCertificates {
                 not_before_unix: intent.renewal()?.since_unix,
                 without_quorum: renewal::lacks_quorum(self.facts, intent, node),
             }),
@@ -251,9 +257,9 @@ impl<'a> OrderBuilder<'a> {
 
     fn membership_action(&self, step: &MembershipStep) -> Action {
         match step {
-            MembershipStep::Found { node } => Action::Init(Init {
+            MembershipStep::Bootstrap { node } => Action::Init(Init {
                 until_etcd: true,
-                digest: desired::once(self.record, node),
+                digest: desired::once_marker(self.record, node),
             }),
             MembershipStep::Add {
                 node,

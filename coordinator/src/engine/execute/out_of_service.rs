@@ -6,9 +6,9 @@ use crate::store::Transaction;
 use quorate_planner::model::{NodeName, OutOfService};
 
 /// Stored together with the taint order, so that the taint is removed when the node returns, whatever the order's result.
-pub fn take_out(view: &View, node: &NodeName) -> Transaction {
+pub fn record_tainted(view: &View, node: &NodeName) -> Transaction {
     let mut record = ClusterRecord::clone(&view.record);
-    let lease = view.facts.node(node).life.lease.known().copied();
+    let lease = view.facts.node(node).liveness.lease.known().copied();
     let lease_us = lease.unwrap_or_default().renewed_us;
     let since = view.now;
     let out = record.out_of_service.entry(node.0.clone());
@@ -21,7 +21,11 @@ pub fn take_out(view: &View, node: &NodeName) -> Transaction {
 }
 
 /// Records that the taint was removed.
-pub fn put_back(record: &mut ClusterRecord, node: &str, transaction: Transaction) -> Transaction {
+pub fn record_untainted(
+    record: &mut ClusterRecord,
+    node: &str,
+    transaction: Transaction,
+) -> Transaction {
     record.out_of_service.remove(node);
     let detail = format!("{}: {node} is back", record.name);
     transaction.audit(COORDINATOR, "node-in-service", detail)

@@ -4,7 +4,7 @@ use crate::engine::observe::pace::{heartbeat_ms, is_watched, watched_ms, worker_
 use crate::engine::observe::{StoredView, View, endpoint, isolation, liveness};
 use crate::engine::shared::Shared;
 use quorate_planner::controllers::dead;
-use quorate_planner::model::NodeIntent;
+use quorate_planner::model::DesiredNode;
 use quorate_proto::v1::Pace;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,43 +31,43 @@ impl Pacer {
             self.paced.remove(&name);
             // If the node has joined another cluster, that cluster sets its interval.
             if shared.cluster_of(&name).is_none() {
-                shared.pace(&name, crate::sessions::at_rest());
+                shared.send_pace(&name, crate::sessions::at_rest());
             }
         }
     }
 
     /// Makes the members report now, because the next step waits for fresh reports. An agent reports whenever it is sent its pace.
     pub fn request_member_reports(&mut self, view: &StoredView) {
-        for member in view.intent.members() {
+        for member in view.desired.control_planes() {
             self.paced.remove(&member.name.0);
         }
     }
 
     /// Sends each agent its pace, once for each session and for each change.
     pub fn set_pace(&mut self, shared: &Shared, view: &View) {
-        let at_work = view.at_work();
-        let pace = watched_ms(&view.intent, at_work);
+        let at_work = view.is_busy();
+        let pace = watched_ms(&view.desired, at_work);
         let watch = endpoint::watched(&view.record);
-        let suspects = dead::watched(&view.facts, &view.intent);
-        self.handles_dead_nodes = dead::acts(&view.intent);
+        let suspects = dead::watched(&view.facts, &view.desired);
+        self.handles_dead_nodes = dead::is_enabled(&view.desired);
         self.has_suspects = !suspects.is_empty();
         let workers = Pace {
-            report_ms: worker_ms(&view.intent, at_work),
+            report_ms: worker_ms(&view.desired, at_work),
             watch,
             suspects: Vec::new(),
-            heartbeat_ms: heartbeat_ms(&view.intent, false),
+            heartbeat_ms: heartbeat_ms(&view.desired, false),
             isolation: isolation::terms(&view.record),
         };
         let balancers = Pace {
             report_ms: pace,
-            heartbeat_ms: heartbeat_ms(&view.intent, true),
+            heartbeat_ms: heartbeat_ms(&view.desired, true),
             ..workers.clone()
         };
-        let names = |of: fn(&NodeIntent) -> bool| -> BTreeSet<&str> {
-            let nodes = view.intent.nodes.iter().filter(|node| of(node));
+        let names = |of: fn(&DesiredNode) -> bool| -> BTreeSet<&str> {
+            let nodes = view.desired.nodes.iter().filter(|node| of(node));
             nodes.map(|node| node.name.0.as_str()).collect()
         };
-        let (control, watched) = (names(|node| node.member), names(is_watched));
+        let (control, watched) = (names(|node| node.control_plane), names(is_watched));
         let members = Pace {
             report_ms: liveness::watch_interval_ms(&view.facts, &suspects, pace),
             suspects: suspects.into_iter().map(|node| node.0).collect(),
@@ -88,7 +88,7 @@ impl Pacer {
             };
             if agent.connected
                 && self.paced.get(name) != Some(wanted)
-                && shared.pace(name, wanted.clone())
+                && shared.send_pace(name, wanted.clone())
             {
                 self.paced.insert(name.clone(), wanted.clone());
             }

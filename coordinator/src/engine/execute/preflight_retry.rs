@@ -2,7 +2,7 @@
 //! not fail because a machine is still booting.
 
 use crate::engine::state::FindingsRecord;
-use quorate_planner::model::{Intent, MAX_ATTEMPTS, NodeIntent, StepKind, Trouble};
+use quorate_planner::model::{DesiredNode, DesiredState, MAX_ATTEMPTS, StepFailure, StepKind};
 use quorate_proto::v1::{Finding, Severity};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,11 @@ use std::sync::Arc;
 const TRANSIENT: [&str; 3] = ["peer-unreachable", "peer-refused", "images-missing"];
 
 /// Describes the fatal findings if all of them are transient and this was not the last attempt.
-pub fn may_pass(findings: &[Finding], subject: &str, troubles: &[Trouble]) -> Option<String> {
+pub fn transient_failure(
+    findings: &[Finding],
+    subject: &str,
+    troubles: &[StepFailure],
+) -> Option<String> {
     let fatal = findings
         .iter()
         .filter(|finding| finding.severity() == Severity::Fatal)
@@ -31,13 +35,13 @@ pub fn may_pass(findings: &[Finding], subject: &str, troubles: &[Trouble]) -> Op
 
 /// Whether a node that stays in the cluster has failed its preflight checks permanently. The operator must then act anyway, so transient
 /// failures on other nodes are not retried.
-pub fn is_refused(intent: &Intent, findings: &BTreeMap<String, Arc<FindingsRecord>>) -> bool {
-    let unfit = |node: &NodeIntent| {
+pub fn is_refused(intent: &DesiredState, findings: &BTreeMap<String, Arc<FindingsRecord>>) -> bool {
+    let unfit = |node: &DesiredNode| {
         let record = findings.get(&node.name.0);
-        record.is_some_and(|it| it.digest == node.wants.preflight.0 && !it.fatal().is_empty())
+        record.is_some_and(|it| it.digest == node.markers.preflight.0 && !it.fatal().is_empty())
     };
     let mut nodes = intent.nodes.iter();
-    nodes.any(|node| !intent.is_leaving(&node.name) && unfit(node))
+    nodes.any(|node| !intent.is_being_removed(&node.name) && unfit(node))
 }
 
 #[cfg(test)]
@@ -54,8 +58,8 @@ mod tests {
         }
     }
 
-    fn tried(kind: StepKind, subject: &str, attempts: u32) -> Trouble {
-        Trouble {
+    fn tried(kind: StepKind, subject: &str, attempts: u32) -> StepFailure {
+        StepFailure {
             subject: NodeName(subject.to_owned()),
             kind,
             attempts,
@@ -88,7 +92,7 @@ mod tests {
             (vec![wrong.clone()], vec![], false),
             (vec![away, wrong], vec![], false),
         ] {
-            let found = may_pass(&findings, "n1", &troubles);
+            let found = transient_failure(&findings, "n1", &troubles);
             assert_eq!(found.is_some(), passes, "{findings:?} {troubles:?}");
         }
     }

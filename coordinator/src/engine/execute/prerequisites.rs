@@ -2,8 +2,8 @@
 //! ports. Meanwhile the step counts as running, in memory only. All steps of a round queue here, because a round is too
 //! expensive to run just to admit the next few.
 
-use super::context::{ASKED_AT_ONCE, Context};
-use super::delivery::{self, ORDERS_TOGETHER};
+use super::context::{Context, MAX_CONCURRENT_QUERIES};
+use super::delivery::{self, ORDER_BATCH};
 use super::orders::OrderBuilder;
 use super::orders::ports::{self, Peer};
 use super::preflight::{DuplicateMachines, findings_from};
@@ -15,7 +15,7 @@ use crate::engine::state::OrderRecord;
 use crate::engine::state::history::{self, Step};
 use crate::store::Transaction;
 use quorate_planner::health;
-use quorate_planner::model::{NodeIntent, NodeName, Running, SideStep};
+use quorate_planner::model::{DesiredNode, NodeName, RunningStep, Step};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
     ExportJoinMaterial, Finding, Order, OrderDone, Problem, Severity, TryPorts,
@@ -30,7 +30,7 @@ const PORT_CHECK_BATCH: usize = 128;
 /// An agent checks 32 ports at a time, with a timeout of three seconds each.
 const PORT_CHECK_SECONDS: u32 = 20;
 /// Allows two port checks at a time. An agent runs four short orders at once, and membership changes need some of them.
-const PORT_CHECK_PERMITS: u32 = ASKED_AT_ONCE / 2;
+const PORT_CHECK_PERMITS: u32 = MAX_CONCURRENT_QUERIES / 2;
 /// A fetch that waits longer for its permits is dropped, because the chosen member may be the cause.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Creating join material takes a file read or one API call.
@@ -40,7 +40,7 @@ const EXPORT_SECONDS: u32 = 30;
 pub fn fetch_join_material(
     cx: &mut Context,
     view: &View,
-    step: &SideStep,
+    step: &Step,
     from: &NodeName,
     member: bool,
 ) {
@@ -49,7 +49,7 @@ pub fn fetch_join_material(
     let order = OrderBuilder::new(&cx.shared, view).order(&from.0, EXPORT_SECONDS, action);
     let (shared, from) = (Arc::clone(&cx.shared), from.0.clone());
     fetch(cx, vec![step.clone()], 1, async move {
-        vec![shared.ask(&from, order).await.and_then(join_material)]
+        vec![shared.query(&from, order).await.and_then(join_material)]
     });
 }
 
@@ -66,7 +66,7 @@ pub fn start_preflights(
     nodes: &[NodeName],
     duplicates: &DuplicateMachines<'_>,
 ) -> Vec<Arc<OrderRecord>> {
-    let step = |node: &NodeName| SideStep::Preflight { node: node.clone() };
+    let step = |node: &NodeName| Step::Preflight { node: node.clone() };
     let mut orders = Vec::new();
     for nodes in nodes.chunks(PORT_CHECK_BATCH) {
         let checks = port_checks(&cx.shared, view, nodes);
@@ -81,7 +81,7 @@ pub fn start_preflights(
             continue;
         }
         for node in nodes {
-            if let Some(mut record) = OrderBuilder::new(&cx.shared, view).side(&step(node)) {
+            if let Some(mut record) = OrderBuilder::new(&cx.shared, view).for_step(&step(node)) {
                 duplicates.add_findings(&mut record.order, node, Vec::new());
                 orders.push(Arc::new(record));
             }
@@ -93,25 +93,30 @@ pub fn start_preflights(
 /// One order for each serving member that must be able to reach a port of `nodes`.
 fn port_checks(shared: &Shared, view: &View, nodes: &[NodeName]) -> Vec<(String, Order)> {
     let spec = &view.record.spec;
-    let serves = |it: &&NodeIntent| {
+    let serves = |it: &&DesiredNode| {
         health::joined(&view.facts, it)
             && view.facts.node(&it.name).connected
-            && !view.intent.is_leaving(&it.name)
+            && !view.desired.is_being_removed(&it.name)
     };
-    let checks = view.intent.members().filter(serves).filter_map(|member| {
-        let caller = &spec.node(&member.name.0)?.config;
-        let ports: Vec<_> = nodes
-            .iter()
-            .filter_map(|node| spec.node(&node.0))
-            .flat_map(|to| ports::ports_of(spec, caller, &to.config, Peer::There))
-            .collect();
-        if ports.is_empty() {
-            return None;
-        }
-        let action = Action::TryPorts(TryPorts { ports });
-        let order = OrderBuilder::new(shared, view).order(&caller.name, PORT_CHECK_SECONDS, action);
-        Some((caller.name.clone(), order))
-    });
+    let checks = view
+        .desired
+        .control_planes()
+        .filter(serves)
+        .filter_map(|member| {
+            let caller = &spec.node(&member.name.0)?.config;
+            let ports: Vec<_> = nodes
+                .iter()
+                .filter_map(|node| spec.node(&node.0))
+                .flat_map(|to| ports::ports_of(spec, caller, &to.config, Peer::Connected))
+                .collect();
+            if ports.is_empty() {
+                return None;
+            }
+            let action = Action::TryPorts(TryPorts { ports });
+            let order =
+                OrderBuilder::new(shared, view).order(&caller.name, PORT_CHECK_SECONDS, action);
+            Some((caller.name.clone(), order))
+        });
     checks.collect()
 }
 
@@ -125,7 +130,7 @@ async fn check_ports(
     for (member, order) in asks {
         let shared = Arc::clone(&shared);
         tries.spawn(async move {
-            let done = shared.ask(&member, order).await;
+            let done = shared.query(&member, order).await;
             let result = done.ok().and_then(|done| done.result);
             let mut findings = result.unwrap_or_default().findings;
             findings.retain(|it| it.severity() == Severity::Fatal);
@@ -148,13 +153,13 @@ async fn check_ports(
 /// Runs `ask` once `permits` of the [`ASKED_AT_ONCE`] permits are free. It returns one answer for each step.
 fn fetch(
     cx: &mut Context,
-    steps: Vec<SideStep>,
+    steps: Vec<Step>,
     permits: u32,
     ask: impl Future<Output = Vec<Result<Prerequisites, Problem>>> + Send + 'static,
 ) {
     cx.fetching.extend(steps.iter().map(|step| {
         let (_, node) = step.nodes();
-        Running {
+        RunningStep {
             on: node.clone(),
             kind: step.kind(),
             subject: node.clone(),
@@ -189,7 +194,7 @@ pub async fn send_orders(cx: &mut Context, mut fetched: Vec<Fetched>) -> Result<
         return Ok(());
     };
     let duplicates = DuplicateMachines::among(&view.agents);
-    for batch in fetched.chunks_mut(ORDERS_TOGETHER) {
+    for batch in fetched.chunks_mut(ORDER_BATCH) {
         send_batch(cx, &view, &duplicates, batch).await?;
     }
     Ok(())
@@ -227,7 +232,7 @@ async fn send_batch(
                 continue;
             }
         };
-        let Some(mut record) = OrderBuilder::new(&cx.shared, view).side(step) else {
+        let Some(mut record) = OrderBuilder::new(&cx.shared, view).for_step(step) else {
             continue;
         };
         duplicates.add_findings(&mut record.order, subject, given.findings);

@@ -15,7 +15,7 @@ pub async fn run(
     action: Action,
 ) -> Result<OrderResult, Problem> {
     let order = orders::standalone(shared, record, node, seconds, action);
-    Ok(shared.ask(node, order).await?.result.unwrap_or_default())
+    Ok(shared.query(node, order).await?.result.unwrap_or_default())
 }
 
 /// Turns any status but success into the result's problem.

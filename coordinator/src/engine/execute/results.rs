@@ -4,7 +4,7 @@
 use super::context::Context;
 use super::{failures, out_of_service, preflight_retry, storage};
 use crate::engine::observe::StoredView;
-use crate::engine::observe::sources::Ended;
+use crate::engine::observe::sources::OrderEnd;
 use crate::engine::state::history::{self, Step};
 use crate::engine::state::{ClusterRecord, FindingsRecord, OrderRecord, pending_settings};
 use crate::sessions::Share;
@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The limit on results in one transaction, so that it stays small and agents get their acknowledgements soon.
-pub const RESULTS_TOGETHER: usize = 1_024;
+pub const RESULT_BATCH: usize = 1_024;
 /// Attempts after a write conflict. Conflicts with an operator's request are rare, and the next read sees that write.
 const COMMIT_ATTEMPTS: u32 = 5;
 
@@ -62,7 +62,7 @@ pub async fn record_all(
     received: Vec<ReceivedResult>,
     after_step: AfterStep,
 ) -> Result<(), Problem> {
-    for batch in received.chunks(RESULTS_TOGETHER) {
+    for batch in received.chunks(RESULT_BATCH) {
         record_batch(cx, batch, after_step).await?;
     }
     Ok(())
@@ -83,12 +83,12 @@ async fn record_batch(
             break;
         }
         tries += 1;
-        let before = cx.troubles.clone();
+        let before = cx.failures.clone();
         match commit_batch(cx, &view, &matched, after_step).await {
             Ok(()) => break,
             // An operator wrote the cluster's record in the same moment.
             Err(problem) if problem.code == "refused-conflict" && tries < COMMIT_ATTEMPTS => {
-                cx.troubles = before;
+                cx.failures = before;
             }
             Err(problem) => return Err(problem),
         }
@@ -118,7 +118,7 @@ fn match_orders<'a>(
         let Some(pending) = pending.filter(|_| seen.insert(&result.id)) else {
             continue;
         };
-        let ended = Ended {
+        let ended = OrderEnd {
             at_ms: it.at_ms,
             report: it.done.report,
         };
@@ -157,7 +157,7 @@ async fn commit_batch(
             && pending.step == StepKind::Preflight
             && !refused
             && let Some(error) =
-                preflight_retry::may_pass(&result.findings, &pending.subject, &cx.troubles)
+                preflight_retry::transient_failure(&result.findings, &pending.subject, &cx.failures)
         {
             cx.log(view, &pending.subject, &error);
             let subject = NodeName(pending.subject.clone());
@@ -166,7 +166,7 @@ async fn commit_batch(
             // Any earlier failure on the node may have come from a broken image, so an import clears them all.
             let is_import =
                 matches!(&pending.order.action, Some(Action::Install(it)) if it.images_only);
-            cx.troubles.retain(|t| {
+            cx.failures.retain(|t| {
                 t.subject.0 != pending.subject || !(is_import || t.kind == pending.step)
             });
             changes = succeeded(cx, view, pending, result, changes);
@@ -186,12 +186,12 @@ async fn commit_batch(
         transaction = transaction.put(cluster, record);
     }
     if let Some(operation) = &view.operation
-        && (operation.troubles != cx.troubles
+        && (operation.failures != cx.failures
             || changes.rejected_calls > 0
             || changes.measured.is_some())
     {
         let mut operation = operation.clone();
-        operation.troubles = cx.troubles.clone();
+        operation.failures = cx.failures.clone();
         operation.rejected_calls += changes.rejected_calls;
         operation.measured = changes.measured.or(operation.measured);
         transaction = transaction.put(Key::operation(&operation.id), &operation);
@@ -209,7 +209,7 @@ pub fn is_refused(
         return Ok(false);
     }
     let findings = cx.observer.findings(&cx.shared)?;
-    Ok(preflight_retry::is_refused(&view.intent, &findings))
+    Ok(preflight_retry::is_refused(&view.desired, &findings))
 }
 
 /// Adds the effects of a successful order to `changes`.
@@ -223,10 +223,10 @@ fn succeeded(
     let subject = &pending.subject;
     match (pending.step, &pending.order.action) {
         (StepKind::Preflight, _) => {
-            let node = view.intent.node(&NodeName(subject.clone()));
+            let node = view.desired.node(&NodeName(subject.clone()));
             let findings = FindingsRecord {
                 digest: node
-                    .map(|it| it.wants.preflight.0.clone())
+                    .map(|it| it.markers.preflight.0.clone())
                     .unwrap_or_default(),
                 findings: result.findings.clone(),
             };
@@ -234,7 +234,11 @@ fn succeeded(
             changes.transaction = changes.transaction.put(key, &findings);
         }
         (StepKind::StartMember, _) => {
-            if let Some(mut slot) = view.slot.clone().filter(|it| it.change.node.0 == *subject) {
+            if let Some(mut slot) = view
+                .membership_lock
+                .clone()
+                .filter(|it| it.change.node.0 == *subject)
+            {
                 slot.change.started = true;
                 changes.transaction = changes.transaction.put(Key::slot(&cx.cluster), &slot);
             }
@@ -245,13 +249,13 @@ fn succeeded(
         (StepKind::UntaintNode, _) => {
             let transaction = std::mem::take(&mut changes.transaction);
             changes.transaction =
-                out_of_service::put_back(changes.record_mut(view), subject, transaction);
+                out_of_service::record_untainted(changes.record_mut(view), subject, transaction);
         }
         (StepKind::Measure, _) => changes.measured.clone_from(&result.measured),
         (StepKind::Finish | StepKind::UploadConfig, _) => {
             // The bootstrap node creates the ConfigMaps when it finishes.
             let record = &view.record;
-            let bootstraps = !record.formed && record.founder.as_ref() == Some(subject);
+            let bootstraps = !record.formed && record.bootstrap_node.as_ref() == Some(subject);
             if record.spec.is_kubeadm() && (bootstraps || pending.step == StepKind::UploadConfig) {
                 let cluster = pending.order.cluster.as_ref();
                 changes.record_mut(view).uploaded_documents =
@@ -259,19 +263,19 @@ fn succeeded(
             }
         }
         (StepKind::Probe, _) => {
-            cx.observer.proven.insert(NodeName(subject.clone()));
+            cx.observer.probed.insert(NodeName(subject.clone()));
         }
         (_, Some(Action::ApplyManifests(order))) => {
-            changes.record_mut(view).applied = Some(order.digest.clone())
+            changes.record_mut(view).applied_addons = Some(order.digest.clone())
         }
         (_, Some(Action::RestartKubeProxy(order))) => {
             let nodes = order.nodes.iter().cloned().map(NodeName);
-            cx.observer.proxies.extend(nodes);
+            cx.observer.restarted_proxies.extend(nodes);
         }
         _ => {}
     }
     let record = changes.record(view);
-    if let Some(in_effect) = pending_settings::after_step(record, &view.intent, pending) {
+    if let Some(in_effect) = pending_settings::after_step(record, &view.desired, pending) {
         changes.record_mut(view).in_effect = in_effect;
     }
     let (step, seconds) = (

@@ -25,14 +25,14 @@ const SEND_SECONDS: u32 = 3_600;
 pub struct MemberView {
     pub node: String,
     /// It is a connected voter that has quorum.
-    pub able: bool,
+    pub can_snapshot: bool,
     pub leader: bool,
     pub newest_ms: Option<u64>,
 }
 
 /// Whether an operation, a membership change or a shutdown is in progress. The members may then change, and their machines are busy.
-pub fn at_work(shared: &Shared, record: &ClusterRecord) -> bool {
-    let slot = shared.slot(&record.name).ok().flatten();
+pub fn is_busy(shared: &Shared, record: &ClusterRecord) -> bool {
+    let slot = shared.membership_lock(&record.name).ok().flatten();
     record.operation.is_some() || slot.is_some() || record.active.shutdown().is_some()
 }
 
@@ -44,7 +44,8 @@ pub fn members(shared: &Shared, record: &ClusterRecord) -> Vec<MemberView> {
         let etcd = report.etcd.as_ref().filter(|etcd| etcd.running);
         Some(MemberView {
             node: node.to_owned(),
-            able: agent.connected && etcd.is_some_and(|etcd| !etcd.learner && etcd.linearizable),
+            can_snapshot: agent.connected
+                && etcd.is_some_and(|etcd| !etcd.learner && etcd.linearizable),
             leader: etcd.is_some_and(|etcd| etcd.leader != 0 && etcd.leader == etcd.member_id),
             newest_ms: report
                 .snapshots
@@ -69,7 +70,7 @@ pub fn due(members: &[MemberView], every_ms: u64, now_ms: u64) -> Vec<String> {
             .is_some_and(|at| now_ms.abs_diff(at) < every_ms)
     };
     let held = members.iter().filter(|member| recent(member)).count();
-    let free = members.iter().filter(|it| it.able && !recent(it));
+    let free = members.iter().filter(|it| it.can_snapshot && !recent(it));
     choose(free.collect(), COPIES.saturating_sub(held))
 }
 
@@ -96,7 +97,7 @@ pub async fn take(
         let order = orders::standalone(shared, record, &node, TAKE_SECONDS, action);
         let shared = Arc::clone(shared);
         tasks.spawn(async move {
-            let answer = shared.ask(&node, order).await;
+            let answer = shared.query(&node, order).await;
             (node, answer.and_then(taken))
         });
     }
@@ -122,8 +123,8 @@ fn taken(done: OrderDone) -> Result<SnapshotInfo, Problem> {
 // ---- operators' requests
 
 /// Whether any member can take a snapshot now.
-pub fn possible(shared: &Shared, record: &ClusterRecord) -> bool {
-    members(shared, record).iter().any(|it| it.able)
+pub fn can_take_snapshot(shared: &Shared, record: &ClusterRecord) -> bool {
+    members(shared, record).iter().any(|it| it.can_snapshot)
 }
 
 pub async fn create(
@@ -134,7 +135,7 @@ pub async fn create(
     let name = &request.cluster;
     let record = shared.cluster_entry(name)?.value;
     let mut left = members(shared, &record);
-    left.retain(|it| it.able);
+    left.retain(|it| it.can_snapshot);
     if left.is_empty() {
         return Err(Problem::new(
             "refused-no-quorum",

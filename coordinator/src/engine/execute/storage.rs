@@ -7,7 +7,7 @@ use crate::engine::observe::StoredView;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, OrderRecord, desired};
 use quorate_planner::health;
-use quorate_planner::model::{Answer, Facts, NodeName, Verdict};
+use quorate_planner::model::{Facts, NodeName, StorageCheck, StorageVerdict};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use std::sync::Arc;
@@ -17,29 +17,29 @@ const REFUSED: &str = "storage-unhealthy";
 /// The Rook check runs three commands in the toolbox.
 const MAX_COMMANDS: u32 = 3;
 
-fn verdict(result: &OrderResult) -> Verdict {
+fn verdict(result: &OrderResult) -> StorageVerdict {
     let problem = result.problem.clone().unwrap_or_default();
     match result.status() {
-        OrderStatus::Succeeded => Verdict::Yes,
-        OrderStatus::Failed if problem.code == REFUSED => Verdict::No(problem.what),
+        OrderStatus::Succeeded => StorageVerdict::Approved,
+        OrderStatus::Failed if problem.code == REFUSED => StorageVerdict::Refused(problem.what),
         OrderStatus::Failed
         | OrderStatus::Refused
         | OrderStatus::Interrupted
-        | OrderStatus::Unspecified => Verdict::Unanswered(problem.what),
+        | OrderStatus::Unspecified => StorageVerdict::Unanswered(problem.what),
     }
 }
 
 /// A refusal is not a step failure. The check is repeated for as long as the node is to be taken down.
 pub fn record_answer(cx: &Context, view: &StoredView, pending: &OrderRecord, result: &OrderResult) {
-    let answer = Answer {
+    let answer = StorageCheck {
         node: NodeName(pending.subject.clone()),
         at: view.now,
         verdict: verdict(result),
     };
     let line = match &answer.verdict {
-        Verdict::Yes => "the storage check allows taking it down".to_owned(),
-        Verdict::No(why) => format!("the storage check refuses to take it down: {why}"),
-        Verdict::Unanswered(why) => format!("the storage check gave no answer: {why}"),
+        StorageVerdict::Approved => "the storage check allows taking it down".to_owned(),
+        StorageVerdict::Refused(why) => format!("the storage check refuses to take it down: {why}"),
+        StorageVerdict::Unanswered(why) => format!("the storage check gave no answer: {why}"),
     };
     let before = cx.shared.storage.set(&cx.cluster, answer.clone());
     if before.map(|it| (it.node, it.verdict)) != Some((answer.node, answer.verdict)) {
@@ -54,14 +54,14 @@ pub async fn check_before_stop(
     facts: &Facts,
 ) -> Option<Problem> {
     let storage = record.spec.storage.as_ref()?;
-    let intent = desired::intent(record);
+    let intent = desired::desired_state(record);
     let refused = |what: String| {
         Problem::new("refused-storage", what)
             .at(record.name.clone())
             .because("the cluster file requires a storage check first (storage.check)")
             .next("repair the storage system, or apply the cluster file without `storage`")
     };
-    let Some(via) = health::api_member(facts, &intent) else {
+    let Some(via) = health::api_control_plane(facts, &intent) else {
         let what = "no healthy control plane can run the storage check";
         return Some(refused(what.to_owned()));
     };
@@ -69,12 +69,14 @@ pub async fn check_before_stop(
     let check = Action::CheckStorage(action(storage, ""));
     let answer = match query::run(shared, record, &via.0, seconds, check).await {
         Ok(result) => verdict(&result),
-        Err(problem) => Verdict::Unanswered(problem.what),
+        Err(problem) => StorageVerdict::Unanswered(problem.what),
     };
     match answer {
-        Verdict::Yes => None,
-        Verdict::No(why) => Some(refused(format!("the storage system is unhealthy: {why}"))),
-        Verdict::Unanswered(why) => {
+        StorageVerdict::Approved => None,
+        StorageVerdict::Refused(why) => {
+            Some(refused(format!("the storage system is unhealthy: {why}")))
+        }
+        StorageVerdict::Unanswered(why) => {
             Some(refused(format!("the storage check gave no answer: {why}")))
         }
     }

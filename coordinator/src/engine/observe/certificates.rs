@@ -20,7 +20,12 @@ const SPREAD_DIVISOR: i64 = 20;
 /// No warning is shown until less than this fraction is left, because agents renew at a random time around one third.
 const WARNING_DIVISOR: i64 = 4;
 
-pub fn judge(cluster: &str, node: &str, certificate: CertificateInfo, now: i64) -> NodeCertificate {
+pub fn classify(
+    cluster: &str,
+    node: &str,
+    certificate: CertificateInfo,
+    now: i64,
+) -> NodeCertificate {
     let state = state(&certificate, now);
     let next = match state {
         OK => String::new(),
@@ -179,7 +184,7 @@ mod tests {
             (0, 30, 22, "ok"),
             (0, 30, 23, "ends-soon"),
         ] {
-            let judged = judge("c", "n", certificate(from, to), at * DAY);
+            let judged = classify("c", "n", certificate(from, to), at * DAY);
             assert_eq!(judged.state, state, "{from}-{to} at {at}");
             assert_eq!(judged.next.is_empty(), state == "ok");
         }

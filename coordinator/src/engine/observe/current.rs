@@ -8,7 +8,7 @@ use super::{facts, observer};
 use crate::engine::agents::AgentState;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired};
-use quorate_planner::model::{Facts, Intent, Time};
+use quorate_planner::model::{DesiredState, Facts, Time};
 use quorate_proto::v1::Problem;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,16 +16,20 @@ use std::sync::Arc;
 /// A record's desired state, and the facts that were observed for it.
 #[derive(Clone)]
 pub struct Observation {
-    pub intent: Intent,
+    pub desired: DesiredState,
     pub facts: Facts,
     pub now: Time,
 }
 
 impl Observation {
     pub fn of(shared: &Shared, record: &ClusterRecord) -> Result<Self, Problem> {
-        let (intent, now) = (desired::intent(record), shared.now());
+        let (intent, now) = (desired::desired_state(record), shared.now());
         let facts = facts_from(shared, record, &intent, &shared.agents_of(record), now)?;
-        Ok(Observation { intent, facts, now })
+        Ok(Observation {
+            desired: intent,
+            facts,
+            now,
+        })
     }
 }
 
@@ -33,20 +37,20 @@ impl Observation {
 pub fn facts_from(
     shared: &Shared,
     record: &ClusterRecord,
-    intent: &Intent,
+    intent: &DesiredState,
     agents: &BTreeMap<String, AgentState>,
     now: Time,
 ) -> Result<Facts, Problem> {
-    let slot = shared.slot(&record.name)?;
-    let pending = shared.pending(&record.name)?;
+    let slot = shared.membership_lock(&record.name)?;
+    let pending = shared.pending_orders(&record.name)?;
     let pending: Vec<_> = pending.into_iter().map(Arc::new).collect();
     let findings = BTreeMap::new();
     let sources = Sources {
         record,
-        intent,
+        desired: intent,
         agents,
-        change: slot.map(|slot| slot.change),
-        troubles: &[],
+        membership_lock: slot.map(|slot| slot.change),
+        failures: &[],
         running: observer::running(&pending, &[]),
         findings: &findings,
         fresh_ms: FRESH_AT_REST_MS,
@@ -55,9 +59,9 @@ pub fn facts_from(
         membership_ended_ms: 0,
         objects_ended_ms: 0,
         approved_ms: 0,
-        proven: &BTreeSet::new(),
-        proxies: &BTreeSet::new(),
-        verify: false,
+        probed: &BTreeSet::new(),
+        restarted_proxies: &BTreeSet::new(),
+        verify_balancer: false,
         started_ms: shared.started_ms,
         storage: shared.storage.get(&record.name),
         now,

@@ -25,11 +25,11 @@ pub fn endpoint(report: &NodeReport) -> Observed<EndpointFacts> {
             names: canonical(&serving.names),
             fingerprint: serving.fingerprint.clone(),
         }),
-        carriers: view
+        references: view
             .carriers
             .iter()
-            .map(|carrier| CarrierFacts {
-                place: carrier.place.clone(),
+            .map(|carrier| EndpointReference {
+                location: carrier.place.clone(),
                 value: carrier.value.clone(),
                 follows: carrier.kind() == CarrierKind::Follows,
             })
@@ -53,7 +53,7 @@ pub fn oldest_issue(report: &NodeReport) -> Observed<Option<i64>> {
 }
 
 /// Whether a renewable certificate has expired.
-pub fn ended(report: &NodeReport, now: Time) -> Observed<bool> {
+pub fn has_expired(report: &NodeReport, now: Time) -> Observed<bool> {
     if report.certificates.is_empty() {
         return Observed::Unknown;
     }
@@ -104,7 +104,7 @@ fn is_due(reviewed: Time, ordered: Option<Time>, now: Time) -> bool {
 }
 
 fn newest_objects<'a>(sources: &Sources<'a>) -> Option<&'a ClusterObjects> {
-    let reports = sources.intent.members().filter_map(|node| {
+    let reports = sources.desired.control_planes().filter_map(|node| {
         let agent = sources.agents.get(&node.name.0)?;
         let objects = fresh_report(sources, agent)?
             .endpoint
@@ -123,7 +123,7 @@ fn newest_objects<'a>(sources: &Sources<'a>) -> Option<&'a ClusterObjects> {
 pub fn servers(facts: &Facts) -> Vec<ServingMember> {
     let answering = facts.nodes.iter().filter_map(|(name, node)| {
         let serving = node.endpoint.known()?.serving.as_ref()?;
-        (node.connected && !facts.behind.contains(name)).then(|| ServingMember {
+        (node.connected && !facts.missed_rotation.contains(name)).then(|| ServingMember {
             name: name.0.clone(),
             fingerprint: serving.fingerprint.clone(),
         })
@@ -132,10 +132,10 @@ pub fn servers(facts: &Facts) -> Vec<ServingMember> {
 }
 
 /// The control planes that are expected behind the endpoint or the rotation's target. A node's own address leads only to that node.
-pub fn servers_behind_target(facts: &Facts, intent: &Intent) -> Vec<ServingMember> {
+pub fn servers_behind_target(facts: &Facts, intent: &DesiredState) -> Vec<ServingMember> {
     let rotation = intent.rotation();
     let target = rotation.filter(|it| !it.external).map(|it| &it.target.host);
-    let alone = target.and_then(|host| intent.member_at(host));
+    let alone = target.and_then(|host| intent.control_plane_at(host));
     let mut servers = servers(facts);
     servers.retain(|it| alone.is_none_or(|node| node.name.0 == it.name));
     servers
@@ -146,7 +146,7 @@ pub fn watched(record: &ClusterRecord) -> Vec<Endpoint> {
     let Some(rotation) = record.active.rotation() else {
         return Vec::new();
     };
-    let other = rotation.other.iter();
+    let other = rotation.previous.iter();
     other
         .chain([&rotation.target])
         .map(desired::endpoint)
@@ -155,26 +155,26 @@ pub fn watched(record: &ClusterRecord) -> Vec<Endpoint> {
 
 /// The clients that still connect to the old address.
 #[derive(Default)]
-pub struct Dialers {
+pub struct OldEndpointClients {
     /// Whether all reachable nodes have reported.
     pub known: bool,
     pub by: Vec<String>,
     /// The total number of connections through frontends that serve only the old address.
-    pub so_far: u64,
+    pub total_connections: u64,
 }
 
-pub fn dialers(sources: &Sources<'_>) -> Dialers {
+pub fn old_endpoint_clients(sources: &Sources<'_>) -> OldEndpointClients {
     let record = sources.record;
-    let other = record.active.rotation().and_then(|it| it.other.clone());
+    let other = record.active.rotation().and_then(|it| it.previous.clone());
     let Some(other) = other else {
-        return Dialers::default();
+        return OldEndpointClients::default();
     };
-    let mut dialers = Dialers {
+    let mut dialers = OldEndpointClients {
         known: true,
-        ..Dialers::default()
+        ..OldEndpointClients::default()
     };
     let watched = desired::endpoint(&other);
-    for node in &sources.intent.nodes {
+    for node in &sources.desired.nodes {
         let Some(agent) = sources.agents.get(&node.name.0).filter(|it| it.connected) else {
             continue; // The planner waits for disconnected nodes.
         };
@@ -186,7 +186,7 @@ pub fn dialers(sources: &Sources<'_>) -> Dialers {
             count_clients(record, &node.name.0, report, &mut dialers);
         }
         // A control plane keeps connecting to its own address, regardless of the endpoint.
-        if !(node.member || node.worker) || node.address == other.host {
+        if !(node.control_plane || node.worker) || node.address == other.host {
             continue;
         }
         let dials = report.endpoint.iter().flat_map(|view| &view.dials);
@@ -209,18 +209,19 @@ pub fn dialers(sources: &Sources<'_>) -> Dialers {
 
 /// The nodes whose kube-proxy connects to the old address and has not been restarted yet. If it still connects after a restart, it was
 /// configured elsewhere, and more restarts would not help.
-pub fn stray_proxies(sources: &Sources<'_>) -> BTreeSet<NodeName> {
+pub fn stale_proxies(sources: &Sources<'_>) -> BTreeSet<NodeName> {
     let rotation = sources.record.active.rotation();
-    let Some(other) = rotation.and_then(|it| it.other.as_ref()) else {
+    let Some(other) = rotation.and_then(|it| it.previous.as_ref()) else {
         return BTreeSet::new();
     };
     let old_address = desired::endpoint(other);
     let is_stale = |name: &&NodeName| {
         let agent = sources.agents.get(&name.0);
         let report = agent.and_then(|agent| fresh_report(sources, agent));
-        !sources.proxies.contains(*name) && report.is_some_and(|it| proxy_dials(it, &old_address))
+        !sources.restarted_proxies.contains(*name)
+            && report.is_some_and(|it| proxy_dials(it, &old_address))
     };
-    let nodes = sources.intent.nodes.iter().map(|node| &node.name);
+    let nodes = sources.desired.nodes.iter().map(|node| &node.name);
     nodes.filter(is_stale).cloned().collect()
 }
 
@@ -239,11 +240,16 @@ fn programs(programs: &[String]) -> String {
     format!(": {}", list.join(", "))
 }
 
-fn count_clients(record: &ClusterRecord, node: &str, report: &NodeReport, dialers: &mut Dialers) {
-    let leaving = load_balancer::leaving_frontends(record, node);
+fn count_clients(
+    record: &ClusterRecord,
+    node: &str,
+    report: &NodeReport,
+    dialers: &mut OldEndpointClients,
+) {
+    let leaving = load_balancer::retiring_frontends(record, node);
     let view = report.load_balancer.iter().flat_map(|view| &view.frontends);
     for frontend in view.filter(|it| leaving.contains(&it.name)) {
-        dialers.so_far += frontend.total;
+        dialers.total_connections += frontend.total;
         if frontend.current > 0 {
             dialers.by.push(format!(
                 "{} clients of the front end {} on {node}",
@@ -288,7 +294,7 @@ mod tests {
                 certificates: certificates.to_vec(),
                 ..NodeReport::default()
             };
-            ended(&report, Time(100_000))
+            has_expired(&report, Time(100_000))
         };
         for (certificates, expected) in [
             (vec![], Observed::Unknown),

@@ -1,6 +1,6 @@
 //! Builds etcd's member list and each member's health from the members' reports.
 
-use super::sources::{Ended, Sources, is_fresh};
+use super::sources::{OrderEnd, Sources, is_fresh};
 use crate::engine::agents::AgentState;
 use quorate_planner::model::Time;
 use quorate_planner::model::{Member, MemberHealth, MemberList, Observed};
@@ -16,7 +16,7 @@ pub struct Added {
     pub member: u64,
     /// The node that made the call, and the end of its order.
     pub via: String,
-    pub ended: Ended,
+    pub ended: OrderEnd,
 }
 
 impl Added {
@@ -50,7 +50,7 @@ pub fn etcd_view<'a>(sources: &Sources<'_>, agent: &'a AgentState) -> Option<&'a
 }
 
 /// Whether etcd is running, or is still receiving its data and cannot answer yet.
-pub fn is_there(view: Option<&EtcdView>) -> bool {
+pub fn is_present(view: Option<&EtcdView>) -> bool {
     view.is_some_and(|view| view.running || view.receives)
 }
 

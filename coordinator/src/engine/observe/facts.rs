@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use super::etcd::{etcd_view, is_there, member_list};
+use super::etcd::{etcd_view, is_present, member_list};
 use super::sources::{Sources, fresh_report, is_fresh};
 use super::tracker::Tracker;
 use super::{endpoint, isolation, liveness, orphans};
@@ -17,14 +17,14 @@ use std::collections::{BTreeMap, BTreeSet};
 pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
     let mut nodes = BTreeMap::new();
     let mut views: Vec<(&str, &EtcdView)> = Vec::new();
-    for node in &sources.intent.nodes {
+    for node in &sources.desired.nodes {
         let agent = sources.agents.get(&node.name.0);
         if let Some(view) = agent.and_then(|agent| etcd_view(sources, agent)) {
             views.push((&node.name.0, view));
         }
         let mut known = node_facts(sources, &node.name, agent);
         let report = agent.and_then(|agent| fresh_report(sources, agent));
-        let present = report.map(|it| is_there(it.etcd.as_ref()));
+        let present = report.map(|it| is_present(it.etcd.as_ref()));
         let ended = sources.ended.get(&node.name.0).copied().unwrap_or_default();
         known.etcd_down_since =
             tracker.observe_etcd(&node.name, present.as_ref(), Time(ended.at_ms), sources.now);
@@ -34,14 +34,14 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
         added.discard_older(sources, &mut views);
     }
     tracker.keep_nodes(|name| nodes.contains_key(name));
-    let dialers = endpoint::dialers(sources);
-    tracker.observe_dialers(&dialers, sources.now);
+    let dialers = endpoint::old_endpoint_clients(sources);
+    tracker.observe_old_endpoint_clients(&dialers, sources.now);
     let dialers = dialers.by;
-    tracker.observe_pools(is_out_of_balancers(sources, &nodes), sources.now);
+    tracker.observe_balancers(is_out_of_balancers(sources, &nodes), sources.now);
     let follow = views.iter().filter(|(_, it)| it.running && it.leader != 0);
     tracker.observe_followers(follow.map(|(_, it)| it.member_id), sources.now);
     let list = tracker.observe(member_list(&views), sources.now);
-    liveness::observe(sources, &list, &mut nodes, &mut tracker.lives);
+    liveness::observe(sources, &list, &mut nodes, &mut tracker.liveness);
     let names = |set: &BTreeSet<String>| set.iter().cloned().map(NodeName).collect();
     Facts {
         nodes,
@@ -50,21 +50,21 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
             stable_since: tracker.stable_since(),
             unknown_since: tracker.unknown_since(),
         },
-        founder: sources.record.founder.clone().map(NodeName),
-        change: sources.change.clone(),
+        bootstrap_node: sources.record.bootstrap_node.clone().map(NodeName),
+        membership_lock: sources.membership_lock.clone(),
         dirty: names(&sources.record.dirty),
         running: sources.running.clone().into(),
-        troubles: sources.troubles.to_vec().into(),
+        failures: sources.failures.to_vec().into(),
         objects: endpoint::objects(sources),
-        behind: names(&sources.record.behind),
-        verify: sources.verify,
-        proven: sources.proven.clone(),
-        quiet_since: tracker.quiet_since(),
-        dialers,
-        stray_proxies: endpoint::stray_proxies(sources),
+        missed_rotation: names(&sources.record.missed_rotation),
+        verify_balancer: sources.verify_balancer,
+        probed: sources.probed.clone(),
+        old_endpoint_unused_since: tracker.old_endpoint_unused_since(),
+        old_endpoint_clients: dialers,
+        stale_proxies: endpoint::stale_proxies(sources),
         formed: sources.record.formed,
-        may_hold: names(&sources.record.may_hold),
-        out_since: tracker.out_since(),
+        may_hold_data: names(&sources.record.may_hold_data),
+        out_of_balancers_since: tracker.out_of_balancers_since(),
         out_of_service: sources
             .record
             .out_of_service
@@ -72,9 +72,9 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
             .map(|(name, out)| (NodeName(name.clone()), out.clone()))
             .collect(),
         storage: sources.storage.clone(),
-        armed: isolation::armed(sources.record, sources.intent),
+        fencing_armed: isolation::armed(sources.record, sources.desired),
         dirty_objects: orphans::dirty_objects(sources),
-        strangers: orphans::observe(sources, tracker),
+        orphaned_nodes: orphans::observe(sources, tracker),
         config_changed: (sources.record.uploaded_documents.as_ref())
             .is_some_and(|it| *it != sources.record.spec.cluster.kubeadm_documents),
     }
@@ -87,9 +87,9 @@ fn is_out_of_balancers(
 ) -> Option<bool> {
     let leaving = &sources.record.active.removal()?.node;
     let mut out = true;
-    for balancer in sources.intent.nodes.iter().filter(|it| it.balancer) {
+    for balancer in sources.desired.nodes.iter().filter(|it| it.balancer) {
         let known = nodes.get(&balancer.name)?;
-        if known.connected || known.is_awaited(sources.now) {
+        if known.connected || known.may_reconnect(sources.now) {
             out &= !known.balancer.known()?.members.contains(leaving);
         }
     }
@@ -102,11 +102,11 @@ fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>
     };
     let mut facts = NodeFacts {
         enrolled: true,
-        connected: agent.connected && is_fresh(sources, agent, agent.heard_ms),
-        heard: Time(agent.heard_ms.max(sources.started_ms)),
-        met: agent.heard_ms >= sources.started_ms,
+        connected: agent.connected && is_fresh(sources, agent, agent.last_seen_ms),
+        last_seen: Time(agent.last_seen_ms.max(sources.started_ms)),
+        seen_since_start: agent.last_seen_ms >= sources.started_ms,
         preflight_fatal: preflight_fatal(sources, name),
-        lacks: lacks(agent),
+        missing_capabilities: missing_capabilities(agent),
         agent_version: agent.version.clone(),
         ..NodeFacts::default()
     };
@@ -117,51 +117,51 @@ fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>
     facts.etcd_running = Observed::Known(report.etcd.as_ref().is_some_and(|view| view.running));
     facts.api_ready = Observed::Known(report.kube.as_ref().is_some_and(|it| it.api_ready));
     facts.balancer = Observed::Known(balancer(sources, name, report));
-    facts.marks = Observed::Known(marks);
+    facts.markers = Observed::Known(marks);
     facts.endpoint = endpoint::endpoint(report);
     facts.oldest_issue_unix = endpoint::oldest_issue(report);
-    facts.ended = endpoint::ended(report, sources.now);
+    facts.expired = endpoint::has_expired(report, sources.now);
     facts
 }
 
 /// The protocol version that introduced each capability.
-const SINCE: [(Skill, u32); 5] = [
-    (Skill::HandOver, 1),
-    (Skill::Unstarted, 1),
-    (Skill::Drill, 2),
-    (Skill::UploadConfig, 3),
-    (Skill::Images, 3),
+const SINCE: [(Capability, u32); 5] = [
+    (Capability::TransferLeadership, 1),
+    (Capability::RemoveUnstarted, 1),
+    (Capability::Drill, 2),
+    (Capability::UploadConfig, 3),
+    (Capability::Images, 3),
 ];
 
-fn lacks(agent: &AgentState) -> BTreeSet<Skill> {
+fn missing_capabilities(agent: &AgentState) -> BTreeSet<Capability> {
     let newer = SINCE.iter().filter(|(_, since)| agent.protocol < *since);
     newer.map(|(skill, _)| *skill).collect()
 }
 
 fn preflight_fatal(sources: &Sources<'_>, name: &NodeName) -> Vec<String> {
     let wanted = sources
-        .intent
+        .desired
         .node(name)
-        .map(|node| node.wants.preflight.0.clone());
+        .map(|node| node.markers.preflight.0.clone());
     match sources.findings.get(&name.0) {
         Some(record) if Some(&record.digest) == wanted.as_ref() => record.fatal(),
         Some(_) | None => Vec::new(),
     }
 }
 
-fn marks(sources: &Sources<'_>, name: &NodeName, report: &NodeReport) -> Marks {
+fn marks(sources: &Sources<'_>, name: &NodeName, report: &NodeReport) -> Markers {
     let none = quorate_proto::v1::Marks::default();
     let wire = report.marks.as_ref().unwrap_or(&none);
     let ours = !wire.cluster_id.is_empty() && wire.cluster_id == sources.record.id;
     let set = |mark: &str| ours && !mark.is_empty();
-    Marks {
+    Markers {
         preflight: Digest(wire.preflight.clone()),
         install: Digest(wire.install.clone()),
         images: Digest(wire.images.clone()),
         // A dedicated load balancer has no cluster ID marker.
         claimed: ours || !wire.load_balancer.is_empty(),
-        authority: set(&wire.authority),
-        founded: set(&wire.init),
+        ca: set(&wire.authority),
+        bootstrapped: set(&wire.init),
         prepared: set(&wire.prepared),
         outdated: set(&wire.prepared)
             && !set(&wire.finished)

@@ -5,15 +5,15 @@ use crate::engine::agents::AgentState;
 use crate::engine::state::{ClusterRecord, IsolationRecord};
 use crate::spec::{Spec, SpecNode};
 use quorate_planner::controllers::dead;
-use quorate_planner::model::{Intent, NodeName};
+use quorate_planner::model::{DesiredState, NodeName};
 use quorate_proto::v1::{Endpoint, Isolation};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The heartbeat interval of all nodes under a dead node policy, which must notice silence quickly. A heartbeat is only a few bytes.
 const HEARTBEAT_MS: u32 = 1_000;
 
-pub fn heartbeat_ms(intent: &Intent) -> u32 {
-    match dead::acts(intent) {
+pub fn heartbeat_ms(intent: &DesiredState) -> u32 {
+    match dead::is_enabled(intent) {
         true => HEARTBEAT_MS,
         false => 0,
     }
@@ -46,7 +46,7 @@ fn api_servers(spec: &Spec) -> Vec<Endpoint> {
 }
 
 /// The nodes that have confirmed the fencing settings of the current cluster file.
-pub fn armed(record: &ClusterRecord, intent: &Intent) -> BTreeSet<NodeName> {
+pub fn armed(record: &ClusterRecord, intent: &DesiredState) -> BTreeSet<NodeName> {
     let known = &record.isolation;
     let current = dead::fence_ms(intent) == Some(known.fence_ms);
     let armed = known.armed.iter().filter(|_| current);
@@ -56,7 +56,7 @@ pub fn armed(record: &ClusterRecord, intent: &Intent) -> BTreeSet<NodeName> {
 /// The new fencing record, if it has changed. It is stored before it is sent to the nodes.
 pub fn next(
     record: &ClusterRecord,
-    intent: &Intent,
+    intent: &DesiredState,
     agents: &BTreeMap<String, AgentState>,
 ) -> Option<IsolationRecord> {
     let fence_ms = dead::fence_ms(intent).unwrap_or_default();

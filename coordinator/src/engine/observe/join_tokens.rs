@@ -7,10 +7,10 @@ use quorate_proto::v1::EndpointCarrier;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The command that prints a new join command on a control plane.
-pub const NEW_LINE: &str = "kubeadm token create --print-join-command";
+pub const PRINT_JOIN_COMMAND: &str = "kubeadm token create --print-join-command";
 
 /// The IDs of the valid tokens, from the newest list that a control plane has reported.
-pub fn alive(agents: &BTreeMap<String, AgentState>) -> BTreeSet<String> {
+pub fn valid_tokens(agents: &BTreeMap<String, AgentState>) -> BTreeSet<String> {
     let lists = agents.values().filter_map(|agent| {
         let report = agent.report.as_ref().filter(|_| agent.connected)?;
         let objects = report.endpoint.as_ref()?.objects.as_ref()?;
@@ -27,7 +27,7 @@ fn issued_before_move(
     record: &ClusterRecord,
     agents: &BTreeMap<String, AgentState>,
 ) -> Vec<String> {
-    let alive = alive(agents);
+    let alive = valid_tokens(agents);
     alive.intersection(&record.join_tokens).cloned().collect()
 }
 
@@ -35,11 +35,11 @@ fn issued_before_move(
 fn update_hint(record: &ClusterRecord) -> String {
     let endpoint = desired::address(record.spec.cluster.endpoint.as_ref());
     format!(
-        "change them to start with `kubeadm join {endpoint}`, or run on a control plane: {NEW_LINE}"
+        "change them to start with `kubeadm join {endpoint}`, or run on a control plane: {PRINT_JOIN_COMMAND}"
     )
 }
 
-pub fn carriers(
+pub fn endpoint_references(
     record: &ClusterRecord,
     agents: &BTreeMap<String, AgentState>,
 ) -> Vec<EndpointCarrier> {

@@ -7,9 +7,10 @@ use super::sources::Sources;
 use crate::engine::agents::AgentState;
 use quorate_planner::controllers::dead;
 use quorate_planner::model::{
-    Distribution, Facts, Lease, Life, MemberList, NodeFacts, NodeName, NodeObject, Observed, Time,
+    Distribution, Facts, Lease, Liveness, MemberList, NodeFacts, NodeName, NodeObject, Observed,
+    Time,
 };
-use quorate_proto::limits::REPORT_AT_WORK_MS;
+use quorate_proto::limits::ACTIVE_REPORT_MS;
 use quorate_proto::v1::{EtcdView, KubeView};
 use std::collections::BTreeMap;
 
@@ -20,7 +21,7 @@ const MAX_REPORT_AGE_MS: u64 = 7_500;
 
 /// Since when each lease and peer connection has shown no sign of life. This is observed again after the coordinator restarts.
 #[derive(Default)]
-pub struct Witnesses {
+pub struct SilenceTimers {
     leases: BTreeMap<NodeName, Lease>,
     peers: BTreeMap<NodeName, Time>,
 }
@@ -30,28 +31,28 @@ pub fn observe(
     sources: &Sources<'_>,
     list: &MemberList,
     nodes: &mut BTreeMap<NodeName, NodeFacts>,
-    witnesses: &mut Witnesses,
+    witnesses: &mut SilenceTimers,
 ) {
     witnesses.leases.retain(|name, _| nodes.contains_key(name));
     witnesses.peers.retain(|name, _| nodes.contains_key(name));
-    let off = !dead::acts(sources.intent) && sources.record.out_of_service.is_empty();
+    let off = !dead::is_enabled(sources.desired) && sources.record.out_of_service.is_empty();
     // A cluster start waits until the nodes are Ready, regardless of the dead node policy.
     let off = off && sources.record.active.shutdown().is_none();
-    if off || sources.intent.distribution != Distribution::Kubeadm {
+    if off || sources.desired.distribution != Distribution::Kubeadm {
         return;
     }
     let views: Vec<&AgentState> = sources
-        .intent
-        .members()
+        .desired
+        .control_planes()
         .filter_map(|node| sources.agents.get(&node.name.0))
         .filter(|agent| is_current(agent, sources.now))
         .collect();
     let ready = ready(&views);
     for node in sources
-        .intent
+        .desired
         .nodes
         .iter()
-        .filter(|it| it.member || it.worker)
+        .filter(|it| it.control_plane || it.worker)
     {
         let Some(facts) = nodes.get_mut(&node.name) else {
             continue;
@@ -63,7 +64,7 @@ pub fn observe(
             (None, _) => Observed::Unknown,
             (Some(_), known) => Observed::Known(known.copied().unwrap_or_default()),
         };
-        facts.life = Life {
+        facts.liveness = Liveness {
             silent_since: silent_since(facts, sources.now),
             ..witnesses.liveness(&node.name, &views, sources)
         };
@@ -72,7 +73,7 @@ pub fn observe(
             MemberList::Unknown | MemberList::Conflict(_) => None,
         };
         let away = member.and_then(|member| is_peer_disconnected(&views, member.id));
-        facts.life.peer_away_since = witnesses.peer(&node.name, away, sources.now);
+        facts.liveness.peer_disconnected_since = witnesses.peer(&node.name, away, sources.now);
     }
 }
 
@@ -108,8 +109,8 @@ fn silent_since(node: &NodeFacts, now: Time) -> Observed<Option<Time>> {
     if !node.enrolled {
         return Observed::Unknown;
     }
-    let silent = !node.connected || now.since(node.heard) >= dead::SUSPECT_MS;
-    Observed::Known(silent.then_some(node.heard))
+    let silent = !node.connected || now.since(node.last_seen) >= dead::SUSPECT_MS;
+    Observed::Known(silent.then_some(node.last_seen))
 }
 
 /// `None` if no member reports on its peers. The leader does. With older agents every member does, and one connection proves liveness.
@@ -123,9 +124,14 @@ fn is_peer_disconnected(views: &[&AgentState], id: u64) -> Option<bool> {
     (!reported.is_empty()).then(|| reported.iter().all(|away| *away))
 }
 
-impl Witnesses {
+impl SilenceTimers {
     /// A lease only moves forward. An API server with a stale cache may show an older one.
-    fn liveness(&mut self, name: &NodeName, views: &[&AgentState], sources: &Sources<'_>) -> Life {
+    fn liveness(
+        &mut self,
+        name: &NodeName,
+        views: &[&AgentState],
+        sources: &Sources<'_>,
+    ) -> Liveness {
         let now = sources.now;
         let reported = views.iter().filter_map(|agent| {
             let lives = &kube(agent)?.lives;
@@ -134,7 +140,7 @@ impl Witnesses {
         });
         let newest = reported.max_by_key(|(life, at)| (life.lease_unix_us, *at));
         let Some((reported, at)) = newest else {
-            return Life::default();
+            return Liveness::default();
         };
         let lease = self.leases.entry(name.clone()).or_insert(Lease {
             renewed_us: reported.lease_unix_us,
@@ -158,14 +164,14 @@ impl Witnesses {
                 ready: reported.ready,
                 tainted: reported.tainted,
                 terminating: reported.terminating,
-                to_free: reported.to_free,
+                to_force_delete: reported.to_free,
             }),
             false => Observed::Unknown,
         };
-        Life {
+        Liveness {
             lease: Observed::Known(*lease),
             object,
-            ..Life::default()
+            ..Liveness::default()
         }
     }
 
@@ -193,6 +199,6 @@ pub fn watch_interval_ms(facts: &Facts, suspects: &[NodeName], usual: u32) -> u3
     } else if suspects.iter().all(known) {
         OUT_OF_SERVICE_REPORT_MS.min(usual)
     } else {
-        REPORT_AT_WORK_MS.min(usual)
+        ACTIVE_REPORT_MS.min(usual)
     }
 }

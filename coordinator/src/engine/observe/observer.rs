@@ -4,14 +4,16 @@
 use super::etcd::Added;
 use super::facts;
 use super::pace::{self, FRESH_AT_REST_MS, FRESH_AT_WORK_MS};
-use super::sources::{Ended, Sources};
+use super::sources::{OrderEnd, Sources};
 use super::tracker::Tracker;
 use super::view::{StoredView, View};
 use crate::engine::shared::Shared;
 use crate::engine::shared::timers::Timers;
-use crate::engine::state::{FindingsRecord, OperationKind, OperationRecord, OrderRecord, stored};
+use crate::engine::state::{
+    FindingsRecord, OperationKind, OperationRecord, OrderRecord, store_error,
+};
 use crate::store::{Entry, Key, Kind, RecordCache};
-use quorate_planner::model::{NodeName, Running, StepKind, Trouble};
+use quorate_planner::model::{NodeName, RunningStep, StepFailure, StepKind};
 use quorate_proto::v1::{OrderResult, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,7 +25,7 @@ pub struct Observer {
     findings: RecordCache<FindingsRecord>,
     tracker: Tracker,
     /// When the last order of each node ended.
-    ended: BTreeMap<String, Ended>,
+    ended: BTreeMap<String, OrderEnd>,
     /// When the last membership order of any node ended.
     membership_ended_ms: u64,
     /// When an order last wrote the cluster's Kubernetes objects.
@@ -31,9 +33,9 @@ pub struct Observer {
     /// When the requests for serving certificates were last reviewed.
     approved_ms: u64,
     /// The nodes that have verified the rotation's target. They verify it again after a restart.
-    pub proven: BTreeSet<NodeName>,
+    pub probed: BTreeSet<NodeName>,
     /// The nodes on which this operation has restarted kube-proxy. A restart of the coordinator allows one more.
-    pub proxies: BTreeSet<NodeName>,
+    pub restarted_proxies: BTreeSet<NodeName>,
 }
 
 impl Observer {
@@ -48,8 +50,8 @@ impl Observer {
             membership_ended_ms: 0,
             objects_ended_ms: 0,
             approved_ms: 0,
-            proven: BTreeSet::new(),
-            proxies: BTreeSet::new(),
+            probed: BTreeSet::new(),
+            restarted_proxies: BTreeSet::new(),
         }
     }
 
@@ -64,11 +66,11 @@ impl Observer {
         };
         Ok(Some(StoredView {
             record: cached.record,
-            intent: cached.intent,
+            desired: cached.desired,
             stored: cached.stored,
             operation,
-            pending: self.orders.look(&shared.store).map_err(stored)?,
-            slot: shared.slot(&self.cluster)?,
+            pending: self.orders.read(&shared.store).map_err(store_error)?,
+            membership_lock: shared.membership_lock(&self.cluster)?,
             now: shared.now(),
         }))
     }
@@ -78,7 +80,7 @@ impl Observer {
         let newest = shared.store.revision_of(&key);
         let held = self.operation.as_ref().filter(|it| it.value.id == id);
         if newest.is_none() || newest != held.map(|it| it.revision) {
-            self.operation = shared.store.entry(&key).map_err(stored)?;
+            self.operation = shared.store.entry(&key).map_err(store_error)?;
         }
         Ok(self.operation.as_ref().map(|it| it.value.clone()))
     }
@@ -88,7 +90,7 @@ impl Observer {
         &mut self,
         shared: &Shared,
     ) -> Result<Arc<BTreeMap<String, Arc<FindingsRecord>>>, Problem> {
-        self.findings.look(&shared.store).map_err(stored)
+        self.findings.read(&shared.store).map_err(store_error)
     }
 
     /// Adds the agents' reports to the records. `unordered` are the steps that have started but have no order yet.
@@ -96,10 +98,10 @@ impl Observer {
         &mut self,
         shared: &Shared,
         durable: StoredView,
-        troubles: &[Trouble],
-        unordered: &[Running],
+        troubles: &[StepFailure],
+        unordered: &[RunningStep],
     ) -> Result<View, Problem> {
-        let at_work = durable.at_work();
+        let at_work = durable.is_busy();
         let agents = shared.agents_of(&durable.record);
         // A removed node that returns has a new session with new report numbers, and no cluster is notified of that session.
         self.ended.retain(|name, _| agents.contains_key(name));
@@ -107,10 +109,13 @@ impl Observer {
         let is_apply = |it: &OperationRecord| it.kind == OperationKind::Apply;
         let sources = Sources {
             record: &durable.record,
-            intent: &durable.intent,
+            desired: &durable.desired,
             agents: &agents,
-            change: durable.slot.as_ref().map(|slot| slot.change.clone()),
-            troubles,
+            membership_lock: durable
+                .membership_lock
+                .as_ref()
+                .map(|slot| slot.change.clone()),
+            failures: troubles,
             running: running(durable.pending.values(), unordered),
             findings: &findings,
             fresh_ms: if at_work {
@@ -118,14 +123,14 @@ impl Observer {
             } else {
                 FRESH_AT_REST_MS
             },
-            workers_fresh_ms: pace::fresh_ms(pace::worker_ms(&durable.intent, at_work)),
+            workers_fresh_ms: pace::fresh_ms(pace::worker_ms(&durable.desired, at_work)),
             ended: &self.ended,
             objects_ended_ms: self.objects_ended_ms,
             approved_ms: self.approved_ms,
             membership_ended_ms: self.membership_ended_ms,
-            proven: &self.proven,
-            proxies: &self.proxies,
-            verify: durable.operation.as_ref().is_some_and(is_apply),
+            probed: &self.probed,
+            restarted_proxies: &self.restarted_proxies,
+            verify_balancer: durable.operation.as_ref().is_some_and(is_apply),
             started_ms: shared.started_ms,
             storage: shared.storage.get(&self.cluster),
             now: durable.now,
@@ -133,7 +138,7 @@ impl Observer {
         let facts = facts::facts(&sources, &mut self.tracker);
         shared.timers.set(&self.cluster, Timers::of(&facts));
         Ok(View {
-            durable,
+            records: durable,
             agents,
             facts,
         })
@@ -147,7 +152,7 @@ impl Observer {
     }
 
     /// Marks the reports from before the end of this order as outdated.
-    pub fn order_ended(&mut self, order: &OrderRecord, result: &OrderResult, ended: Ended) {
+    pub fn order_ended(&mut self, order: &OrderRecord, result: &OrderResult, ended: OrderEnd) {
         let step = order.step;
         self.ended.insert(order.on.clone(), ended);
         if step.properties().changes_membership {
@@ -171,9 +176,9 @@ impl Observer {
 /// The running orders, and the steps that wait for their prerequisites and have no order yet.
 pub fn running<'a>(
     pending: impl IntoIterator<Item = &'a Arc<OrderRecord>>,
-    setting_up: &[Running],
-) -> Vec<Running> {
-    let orders = pending.into_iter().map(|pending| Running {
+    setting_up: &[RunningStep],
+) -> Vec<RunningStep> {
+    let orders = pending.into_iter().map(|pending| RunningStep {
         on: NodeName(pending.on.clone()),
         kind: pending.step,
         subject: NodeName(pending.subject.clone()),
@@ -196,7 +201,7 @@ mod tests {
             "name: c\ndistribution: etcd\nnodes: [{name: n1, address: 10.0.0.1, roles: [etcd]}]\n";
         apply(&engine, file.to_owned()).await.expect("applied");
         let mut own = Observer::new("c");
-        let ended = Ended {
+        let ended = OrderEnd {
             at_ms: 1,
             report: 100,
         };

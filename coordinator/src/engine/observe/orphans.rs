@@ -2,27 +2,27 @@
 
 use super::sources::{Sources, fresh_report};
 use super::tracker::Tracker;
-use quorate_planner::model::{NodeName, Stranger};
+use quorate_planner::model::{NodeName, OrphanedNode};
 use quorate_proto::v1::KubeNode;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Uses the newest list of Node objects. Returns nothing while no control plane lists them.
-pub fn observe(sources: &Sources<'_>, tracker: &mut Tracker) -> BTreeMap<NodeName, Stranger> {
+pub fn observe(sources: &Sources<'_>, tracker: &mut Tracker) -> BTreeMap<NodeName, OrphanedNode> {
     let Some(list) = node_objects(sources) else {
         return BTreeMap::new();
     };
-    let is_orphan = |node: &&KubeNode| sources.intent.node(&NodeName(node.name.clone())).is_none();
+    let is_orphan = |node: &&KubeNode| sources.desired.node(&NodeName(node.name.clone())).is_none();
     let orphans: BTreeMap<NodeName, &KubeNode> = list
         .iter()
         .filter(is_orphan)
         .map(|node| (NodeName(node.name.clone()), node))
         .collect();
     let names: BTreeSet<NodeName> = orphans.keys().cloned().collect();
-    tracker.observe_strangers(&names, sources.now);
-    let orphan = |name: &NodeName, node: &KubeNode| Stranger {
+    tracker.observe_orphans(&names, sources.now);
+    let orphan = |name: &NodeName, node: &KubeNode| OrphanedNode {
         ready: node.ready,
         reported: !node.kubelet_version.is_empty(),
-        seen_since: tracker.stranger_since(name).unwrap_or(sources.now),
+        seen_since: tracker.orphan_since(name).unwrap_or(sources.now),
     };
     orphans
         .iter()
@@ -42,7 +42,7 @@ pub fn dirty_objects(sources: &Sources<'_>) -> BTreeSet<NodeName> {
 
 /// The newest list of Node objects that a control plane has reported.
 fn node_objects<'a>(sources: &Sources<'a>) -> Option<&'a [KubeNode]> {
-    let lists = sources.intent.members().filter_map(|node| {
+    let lists = sources.desired.control_planes().filter_map(|node| {
         let agent = sources.agents.get(&node.name.0)?;
         let kube = fresh_report(sources, agent)?.kube.as_ref()?;
         kube.nodes_known.then_some((agent.reported_ms, &kube.nodes))

@@ -3,9 +3,9 @@
 
 use super::isolation;
 use crate::engine::agents::AgentState;
-use quorate_planner::model::{Intent, NodeIntent, Time};
+use quorate_planner::model::{DesiredNode, DesiredState, Time};
 use quorate_proto::limits::{
-    HEARTBEAT_SECONDS, REPORT_AT_REST_MS, REPORT_AT_WORK_MS, WATCHED_AT_REST_MS,
+    ACTIVE_REPORT_MS, HEARTBEAT_SECONDS, IDLE_REPORT_MS, WATCHED_IDLE_REPORT_MS,
 };
 use std::collections::BTreeMap;
 
@@ -23,25 +23,25 @@ const MISSED: u64 = 3;
 const WATCHED_HEARTBEAT_MS: u32 = 2_000;
 
 /// Decisions wait for the reports of members and load balancers, but never for those of workers.
-pub fn is_watched(node: &NodeIntent) -> bool {
-    node.member || node.balancer
+pub fn is_watched(node: &DesiredNode) -> bool {
+    node.control_plane || node.balancer
 }
 
-pub fn worker_ms(intent: &Intent, at_work: bool) -> u32 {
+pub fn worker_ms(intent: &DesiredState, at_work: bool) -> u32 {
     let workers = intent.nodes.iter().filter(|node| !is_watched(node)).count();
     let workers = u32::try_from(workers).unwrap_or(u32::MAX);
     let spread = workers.saturating_mul(1_000 / WORKER_REPORTS_A_SECOND);
     match at_work {
-        true => spread.clamp(REPORT_AT_WORK_MS, REPORT_AT_REST_MS),
-        false => REPORT_AT_REST_MS,
+        true => spread.clamp(ACTIVE_REPORT_MS, IDLE_REPORT_MS),
+        false => IDLE_REPORT_MS,
     }
 }
 
 /// Each control plane lists all nodes, so in a large idle cluster it reports as rarely as workers do during an operation.
-pub fn watched_ms(intent: &Intent, at_work: bool) -> u32 {
+pub fn watched_ms(intent: &DesiredState, at_work: bool) -> u32 {
     match at_work {
-        true => REPORT_AT_WORK_MS,
-        false => worker_ms(intent, true).max(WATCHED_AT_REST_MS),
+        true => ACTIVE_REPORT_MS,
+        false => worker_ms(intent, true).max(WATCHED_IDLE_REPORT_MS),
     }
 }
 
@@ -51,7 +51,7 @@ pub fn fresh_ms(report_ms: u32) -> u64 {
 }
 
 /// 0 means the agent's default.
-pub fn heartbeat_ms(intent: &Intent, watched: bool) -> u32 {
+pub fn heartbeat_ms(intent: &DesiredState, watched: bool) -> u32 {
     match isolation::heartbeat_ms(intent) {
         0 if watched => WATCHED_HEARTBEAT_MS,
         asked => asked,
@@ -59,14 +59,18 @@ pub fn heartbeat_ms(intent: &Intent, watched: bool) -> u32 {
 }
 
 /// Marks agents that have missed their heartbeats as disconnected, for requests that observe only once.
-pub fn disconnect_silent(agents: &mut BTreeMap<String, AgentState>, intent: &Intent, now: Time) {
+pub fn disconnect_silent(
+    agents: &mut BTreeMap<String, AgentState>,
+    intent: &DesiredState,
+    now: Time,
+) {
     for node in &intent.nodes {
         let beat_ms = match heartbeat_ms(intent, is_watched(node)) {
             0 => HEARTBEAT_SECONDS * 1_000,
             asked => asked,
         };
         if let Some(agent) = agents.get_mut(&node.name.0) {
-            agent.connected &= now.since(Time(agent.heard_ms)) <= fresh_ms(beat_ms);
+            agent.connected &= now.since(Time(agent.last_seen_ms)) <= fresh_ms(beat_ms);
         }
     }
 }
@@ -82,9 +86,9 @@ mod tests {
     #[test]
     fn a_report_stays_valid_for_several_intervals() {
         for (report_ms, holds_ms) in [
-            (REPORT_AT_WORK_MS, FRESH_AT_WORK_MS),
+            (ACTIVE_REPORT_MS, FRESH_AT_WORK_MS),
             (5_000, 15_000),
-            (REPORT_AT_REST_MS, FRESH_AT_REST_MS),
+            (IDLE_REPORT_MS, FRESH_AT_REST_MS),
         ] {
             assert_eq!(fresh_ms(report_ms), holds_ms);
         }
@@ -117,24 +121,24 @@ mod tests {
     async fn nodes_report_often_only_during_an_operation() {
         assert_eq!(
             report_intervals(3).await,
-            (REPORT_AT_WORK_MS, WATCHED_AT_REST_MS)
+            (ACTIVE_REPORT_MS, WATCHED_IDLE_REPORT_MS)
         );
     }
 
     /// A desired state with one member, n0, and `workers` workers.
-    fn intent(workers: usize) -> Intent {
-        use quorate_planner::model::{Digest, NodeName, Wants};
-        let node = |n: usize| NodeIntent {
+    fn intent(workers: usize) -> DesiredState {
+        use quorate_planner::model::{DesiredMarkers, Digest, NodeName};
+        let node = |n: usize| DesiredNode {
             name: NodeName(format!("n{n}")),
             address: String::new(),
-            member: n == 0,
+            control_plane: n == 0,
             worker: n != 0,
             balancer: false,
             peer_url: String::new(),
             zone: None,
-            wants: Wants {
+            markers: DesiredMarkers {
                 preflight: Digest::default(),
-                ..Wants::default()
+                ..DesiredMarkers::default()
             },
         };
         let record = serde_json::json!({
@@ -142,7 +146,7 @@ mod tests {
             "endpoint": {"address": {"host": "x", "port": 1}, "extra_names": [], "rotation": null, "renewal": null},
             "leaving": null, "recovery": null
         });
-        let mut intent: Intent = serde_json::from_value(record).expect("an intent");
+        let mut intent: DesiredState = serde_json::from_value(record).expect("an intent");
         *intent.nodes = (0..=workers).map(node).collect();
         intent
     }
@@ -157,7 +161,7 @@ mod tests {
         ] {
             let agent = AgentState {
                 connected: true,
-                heard_ms: 1_000_000,
+                last_seen_ms: 1_000_000,
                 ..AgentState::default()
             };
             let mut agents = BTreeMap::from([(node.to_owned(), agent)]);
@@ -169,15 +173,15 @@ mod tests {
     #[test]
     fn workers_report_less_often_in_large_clusters() {
         for (workers, at_work, members_at_rest) in [
-            (1, REPORT_AT_WORK_MS, WATCHED_AT_REST_MS),
-            (100, REPORT_AT_WORK_MS, WATCHED_AT_REST_MS),
-            (1_000, 5_000, WATCHED_AT_REST_MS),
+            (1, ACTIVE_REPORT_MS, WATCHED_IDLE_REPORT_MS),
+            (100, ACTIVE_REPORT_MS, WATCHED_IDLE_REPORT_MS),
+            (1_000, 5_000, WATCHED_IDLE_REPORT_MS),
             (2_000, 10_000, 10_000),
-            (10_000, REPORT_AT_REST_MS, REPORT_AT_REST_MS),
+            (10_000, IDLE_REPORT_MS, IDLE_REPORT_MS),
         ] {
             let intent = intent(workers);
             assert_eq!(worker_ms(&intent, true), at_work, "{workers} workers");
-            assert_eq!(worker_ms(&intent, false), REPORT_AT_REST_MS);
+            assert_eq!(worker_ms(&intent, false), IDLE_REPORT_MS);
             assert_eq!(watched_ms(&intent, false), members_at_rest);
         }
     }

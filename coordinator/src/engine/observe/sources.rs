@@ -3,8 +3,8 @@
 use super::pace;
 use crate::engine::agents::AgentState;
 use crate::engine::state::{ClusterRecord, FindingsRecord};
-use quorate_planner::model::{Answer, Intent, NodeName, Time};
-use quorate_planner::model::{Change, Running, Trouble};
+use quorate_planner::model::{DesiredState, NodeName, StorageCheck, Time};
+use quorate_planner::model::{MembershipChange, RunningStep, StepFailure};
 use quorate_proto::v1::NodeReport;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,44 +12,44 @@ use std::sync::Arc;
 /// The inputs from which facts are built.
 pub struct Sources<'a> {
     pub record: &'a ClusterRecord,
-    pub intent: &'a Intent,
+    pub desired: &'a DesiredState,
     pub agents: &'a BTreeMap<String, AgentState>,
-    pub change: Option<Change>,
-    pub troubles: &'a [Trouble],
-    pub running: Vec<Running>,
+    pub membership_lock: Option<MembershipChange>,
+    pub failures: &'a [StepFailure],
+    pub running: Vec<RunningStep>,
     pub findings: &'a BTreeMap<String, Arc<FindingsRecord>>,
     pub fresh_ms: u64,
     /// Like `fresh_ms`, for nodes that are only workers. They report less often in large clusters.
     pub workers_fresh_ms: u64,
     /// When each node's last order ended, and when the last membership order of any node ended. Earlier reports are outdated.
-    pub ended: &'a BTreeMap<String, Ended>,
+    pub ended: &'a BTreeMap<String, OrderEnd>,
     pub membership_ended_ms: u64,
     /// When an order last wrote the cluster's API objects.
     pub objects_ended_ms: u64,
     /// When the requests for serving certificates were last reviewed. Those that were not approved are left to the operator.
     pub approved_ms: u64,
     /// The nodes that have verified the rotation's target since the coordinator started.
-    pub proven: &'a BTreeSet<NodeName>,
+    pub probed: &'a BTreeSet<NodeName>,
     /// The nodes on which this operation has restarted kube-proxy.
-    pub proxies: &'a BTreeSet<NodeName>,
+    pub restarted_proxies: &'a BTreeSet<NodeName>,
     /// Whether the running operation must verify an external load balancer.
-    pub verify: bool,
+    pub verify_balancer: bool,
     /// When this coordinator started listening to agents.
     pub started_ms: u64,
     /// The last answer to a storage check.
-    pub storage: Option<Answer>,
+    pub storage: Option<StorageCheck>,
     pub now: Time,
 }
 
 /// When an order ended, which decides whether its node's reports are outdated.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Ended {
+pub struct OrderEnd {
     pub at_ms: u64,
     /// The number of the first report that was started after the order ended, or 0 if unknown. Earlier reports may arrive later.
     pub report: u64,
 }
 
-impl Ended {
+impl OrderEnd {
     pub fn is_before(self, agent: &AgentState) -> bool {
         let report = agent.report.as_deref();
         // A fast agent reports in the same millisecond as the result, which is just before `at_ms`. The report's number then decides.
@@ -59,7 +59,7 @@ impl Ended {
 }
 
 pub fn is_fresh(sources: &Sources<'_>, agent: &AgentState, at_ms: u64) -> bool {
-    let node = sources.intent.nodes.first(&agent.name);
+    let node = sources.desired.nodes.first(&agent.name);
     let fresh_ms = match node.is_none_or(pace::is_watched) {
         true => sources.fresh_ms,
         false => sources.workers_fresh_ms,

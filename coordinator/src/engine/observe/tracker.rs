@@ -1,9 +1,9 @@
 //! Tracks since when each condition has been true. This is kept in memory, so stability is observed again after a
 //! restart.
 
-use super::endpoint::Dialers;
+use super::endpoint::OldEndpointClients;
 use super::etcd::Added;
-use super::liveness::Witnesses;
+use super::liveness::SilenceTimers;
 use quorate_planner::model::{Member, MemberList, NodeName, Time};
 use quorate_planner::safety;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,7 +31,7 @@ pub struct Tracker {
     out: Option<Time>,
     /// The learner that was added last, unless a member has been removed since.
     pub added: Option<Added>,
-    pub lives: Witnesses,
+    pub liveness: SilenceTimers,
     /// Since when each orphaned Node object has been seen.
     orphans: BTreeMap<NodeName, Time>,
 }
@@ -153,8 +153,9 @@ impl Tracker {
     }
 
     /// A short connection between two observations shows in the load balancers' total count.
-    pub fn observe_dialers(&mut self, dialers: &Dialers, now: Time) {
-        let more = self.dialed.replace(dialers.so_far) != Some(dialers.so_far);
+    pub fn observe_old_endpoint_clients(&mut self, dialers: &OldEndpointClients, now: Time) {
+        let more =
+            self.dialed.replace(dialers.total_connections) != Some(dialers.total_connections);
         self.quiet = if dialers.known && dialers.by.is_empty() && !more {
             self.quiet.or(Some(now))
         } else {
@@ -163,7 +164,7 @@ impl Tracker {
     }
 
     /// A missing report does not mean that the node is back in a load balancer.
-    pub fn observe_pools(&mut self, out: Option<bool>, now: Time) {
+    pub fn observe_balancers(&mut self, out: Option<bool>, now: Time) {
         self.out = match out {
             Some(true) => self.out.or(Some(now)),
             Some(false) => None,
@@ -172,14 +173,14 @@ impl Tracker {
     }
 
     /// Records since when each of the `listed` orphans has been seen.
-    pub fn observe_strangers(&mut self, listed: &BTreeSet<NodeName>, now: Time) {
+    pub fn observe_orphans(&mut self, listed: &BTreeSet<NodeName>, now: Time) {
         self.orphans.retain(|name, _| listed.contains(name));
         for name in listed {
             self.orphans.entry(name.clone()).or_insert(now);
         }
     }
 
-    pub fn stranger_since(&self, name: &NodeName) -> Option<Time> {
+    pub fn orphan_since(&self, name: &NodeName) -> Option<Time> {
         self.orphans.get(name).copied()
     }
 
@@ -187,11 +188,11 @@ impl Tracker {
         self.unknown
     }
 
-    pub fn out_since(&self) -> Option<Time> {
+    pub fn out_of_balancers_since(&self) -> Option<Time> {
         self.out
     }
 
-    pub fn quiet_since(&self) -> Option<Time> {
+    pub fn old_endpoint_unused_since(&self) -> Option<Time> {
         self.quiet
     }
 }

@@ -1,9 +1,11 @@
 //! The snapshot of a cluster that one round of its loop works on.
 
 use crate::engine::agents::AgentState;
-use crate::engine::state::{COORDINATOR, ClusterRecord, OperationRecord, OrderRecord, SlotRecord};
+use crate::engine::state::{
+    COORDINATOR, ClusterRecord, MembershipLockRecord, OperationRecord, OrderRecord,
+};
 use crate::store::{Key, Revision, Transaction};
-use quorate_planner::model::{Facts, Intent, Time};
+use quorate_planner::model::{DesiredState, Facts, Time};
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -12,11 +14,11 @@ use std::sync::Arc;
 pub struct StoredView {
     pub record: Arc<ClusterRecord>,
     /// The desired state that is derived from the record.
-    pub intent: Arc<Intent>,
+    pub desired: Arc<DesiredState>,
     /// The record's revision in the store. Operators' requests write the record too.
     pub stored: Revision,
     pub operation: Option<OperationRecord>,
-    pub slot: Option<SlotRecord>,
+    pub membership_lock: Option<MembershipLockRecord>,
     /// The running orders, by ID.
     pub pending: Arc<BTreeMap<String, Arc<OrderRecord>>>,
     pub now: Time,
@@ -24,8 +26,8 @@ pub struct StoredView {
 
 impl StoredView {
     /// Whether an operation or a membership change is in progress.
-    pub fn at_work(&self) -> bool {
-        self.operation.is_some() || self.slot.is_some()
+    pub fn is_busy(&self) -> bool {
+        self.operation.is_some() || self.membership_lock.is_some()
     }
 
     /// The caller to whom the audit log attributes a change.
@@ -57,7 +59,7 @@ impl StoredView {
 
 /// The stored records together with the observed facts.
 pub struct View {
-    pub durable: StoredView,
+    pub records: StoredView,
     pub agents: BTreeMap<String, AgentState>,
     pub facts: Facts,
 }
@@ -66,6 +68,6 @@ impl Deref for View {
     type Target = StoredView;
 
     fn deref(&self) -> &StoredView {
-        &self.durable
+        &self.records
     }
 }

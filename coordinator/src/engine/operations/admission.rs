@@ -5,7 +5,8 @@ use super::operation::Operation;
 use super::refusals::{self, busy};
 use crate::engine::shared::Shared;
 use crate::engine::state::{
-    ClusterRecord, OperationKind, OperationRecord, OperationState, SlotRecord, history, stored,
+    ClusterRecord, MembershipLockRecord, OperationKind, OperationRecord, OperationState, history,
+    store_error,
 };
 use crate::store::{Entry, Key, Revision, StoreError, Transaction};
 use quorate_planner::model::ChangeKind;
@@ -50,16 +51,21 @@ impl Admission<'_> {
             );
             return Err(busy(&entry.value, "another operation is in progress").next(next));
         }
-        let joins =
-            |it: &SlotRecord| it.change.kind == ChangeKind::Join && it.change.node.0 == joiner;
-        if self.shared.slot(name)?.is_some_and(|slot| !joins(&slot)) {
+        let joins = |it: &MembershipLockRecord| {
+            it.change.kind == ChangeKind::Join && it.change.node.0 == joiner
+        };
+        if self
+            .shared
+            .membership_lock(name)?
+            .is_some_and(|slot| !joins(&slot))
+        {
             return Err(
                 busy(&entry.value, "an etcd membership change is in progress")
                     .next(format!("retry when it has finished: quorate status {name}")),
             );
         }
-        if entry.value.founder.is_none() {
-            return Err(refusals::unformed(name));
+        if entry.value.bootstrap_node.is_none() {
+            return Err(refusals::not_bootstrapped(name));
         }
         Ok(entry)
     }
@@ -89,7 +95,7 @@ impl Admission<'_> {
                 Some(_) => OperationState::Cancelled,
                 None => OperationState::Superseded,
             };
-            it.ended(state, operation.started_ms)
+            it.into_finished(state, operation.started_ms)
         });
         if let Some(previous) = &previous {
             transaction = transaction.put(Key::operation(&previous.id), previous);
@@ -106,14 +112,18 @@ impl Admission<'_> {
             .audit(self.caller, &operation.kind.to_string(), detail);
         // Prune here too, because an operation can end by being superseded.
         let transaction = history::prune_operations(&shared.store, transaction)?;
-        let written = shared.store.submit(transaction).await.map_err(stored)?;
+        let written = shared
+            .store
+            .submit(transaction)
+            .await
+            .map_err(store_error)?;
         let (sender, receiver) = oneshot::channel();
         let committed = after_commit(Arc::clone(shared), written, record, previous, self.notify);
         // Use a separate task: the commit stands even if the caller disconnects, so the loop must still be notified.
         shared.spawn(async move { drop(sender.send(committed.await)) });
         receiver
             .await
-            .unwrap_or_else(|_| Err(stored(StoreError::Closed)))?;
+            .unwrap_or_else(|_| Err(store_error(StoreError::Closed)))?;
         Ok(running(operation.id))
     }
 }
@@ -140,7 +150,7 @@ async fn after_commit(
     previous: Option<OperationRecord>,
     notify: Notify,
 ) -> Result<(), Problem> {
-    let revision = written.await.map_err(stored)?;
+    let revision = written.await.map_err(store_error)?;
     let record = shared.cache.insert(record, revision).record;
     if let Some(previous) = previous {
         shared.operation_events.end(&previous.id);
@@ -164,7 +174,7 @@ fn new(
         started_ms: shared.now_ms(),
         finished_ms: 0,
         problem: None,
-        troubles: Vec::new(),
+        failures: Vec::new(),
         rejected_calls: 0,
         membership_held_ms: 0,
         measured: None,

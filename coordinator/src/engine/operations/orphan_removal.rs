@@ -9,11 +9,11 @@ use super::operation::{Effect, OnFailure, Operation, finish_if_complete};
 use crate::engine::execute::Context;
 use crate::engine::observe::View;
 use crate::engine::state::ClusterRecord;
-use quorate_planner::model::{Decision, Stray};
+use quorate_planner::model::{Decision, OrphanRemoval};
 use quorate_proto::v1::Problem;
 
 #[tonic::async_trait]
-impl Operation for Stray {
+impl Operation for OrphanRemoval {
     fn conflict(&self, _record: &ClusterRecord) -> Option<Problem> {
         None
     }

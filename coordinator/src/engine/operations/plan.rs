@@ -2,14 +2,14 @@
 
 use crate::engine::observe::Observation;
 use crate::engine::state::{ClusterRecord, desired};
-use quorate_planner::model::{MembershipStep, SideStep};
+use quorate_planner::model::{MembershipStep, Step};
 use quorate_planner::predict;
 use quorate_planner::predict::Stage;
 use quorate_proto::v1::*;
 
 /// Predicts the stages that lead to the desired state, and the quorum after each membership change.
 pub fn predict(record: &ClusterRecord, seen: &Observation) -> (Vec<PlanStage>, Vec<QuorumEffect>) {
-    let stages = predict::unroll(&seen.facts, &seen.intent, seen.now);
+    let stages = predict::unroll(&seen.facts, &seen.desired, seen.now);
     let converted = stages.iter().map(|stage| wire_stage(stage, record));
     (
         converted.collect(),
@@ -28,7 +28,7 @@ fn quorum_effects(before: usize, stages: &[Stage]) -> Vec<QuorumEffect> {
             let change_text = match step {
                 MembershipStep::Remove { .. } => "is removed",
                 MembershipStep::Recover { .. } => "is the only member",
-                MembershipStep::Found { .. }
+                MembershipStep::Bootstrap { .. }
                 | MembershipStep::Add { .. }
                 | MembershipStep::Start { .. }
                 | MembershipStep::Promote { .. } => "votes",
@@ -40,7 +40,7 @@ fn quorum_effects(before: usize, stages: &[Stage]) -> Vec<QuorumEffect> {
 }
 
 fn quorum_effect(change: String, voters: usize) -> QuorumEffect {
-    let (quorum, tolerance) = predict::effect(voters);
+    let (quorum, tolerance) = predict::quorum_and_tolerance(voters);
     QuorumEffect {
         change,
         voters: voters as u32,
@@ -60,7 +60,7 @@ pub fn step(node: &str, action: &str, detail: String) -> PlanStep {
 
 pub fn wire_stage(stage: &Stage, record: &ClusterRecord) -> PlanStage {
     let mut steps: Vec<PlanStep> = stage
-        .side
+        .steps
         .iter()
         .map(|step| wire_step(step, record))
         .collect();
@@ -81,24 +81,23 @@ pub fn wire_stage(stage: &Stage, record: &ClusterRecord) -> PlanStage {
     PlanStage { steps }
 }
 
-fn wire_step(step: &SideStep, record: &ClusterRecord) -> PlanStep {
+fn wire_step(step: &Step, record: &ClusterRecord) -> PlanStep {
     let (_, subject) = step.nodes();
     let what = step.kind().properties().description;
     #[expect(clippy::wildcard_enum_match_arm, reason = "most steps have no details")]
     let detail = match step {
-        SideStep::Install {
+        Step::Install {
             images_only: true, ..
         } => "importing the image archives that have changed".to_owned(),
-        SideStep::Install { node, .. } => {
+        Step::Install { node, .. } => {
             let node = record.spec.node(&node.0);
             let packages = node.map(|it| desired::packages(&record.spec, it).join(", "));
             format!("{what}: {}", packages.unwrap_or_default())
         }
-        SideStep::ConfigureBalancer { members, .. } if members.is_empty() => {
+        Step::ConfigureBalancer { members, .. } if members.is_empty() => {
             format!("{what}: no backends yet")
         }
-        SideStep::ConfigureBalancer { members: nodes, .. }
-        | SideStep::RestartProxies { nodes, .. } => {
+        Step::ConfigureBalancer { members: nodes, .. } | Step::RestartProxies { nodes, .. } => {
             let nodes: Vec<&str> = nodes.iter().map(|node| node.0.as_str()).collect();
             format!("{what}: {}", nodes.join(", "))
         }

@@ -61,7 +61,7 @@ impl Operation for Recovery {
         if order.step == StepKind::StopServing {
             recovery.stopped.insert(NodeName(order.subject.clone()));
         }
-        recovery.made |= order.step == StepKind::Recover && order.subject == self.node.0;
+        recovery.forced |= order.step == StepKind::Recover && order.subject == self.node.0;
         Some(ActiveOperation::Recovery(recovery))
     }
 }

@@ -6,13 +6,13 @@ use crate::spec::Spec;
 use quorate_proto::v1::Problem;
 
 /// The CLI maps this code to its own exit code.
-pub const QUORUM: &str = "refused-quorum-loss";
+pub const QUORUM_LOSS: &str = "refused-quorum-loss";
 
 pub fn busy(record: &ClusterRecord, what: &str) -> Problem {
     Problem::new("refused-busy", what).at(record.name.clone())
 }
 
-pub fn unformed(cluster: &str) -> Problem {
+pub fn not_bootstrapped(cluster: &str) -> Problem {
     Problem::new("refused-unformed", format!("{cluster} is not bootstrapped yet"))
         .at(cluster)
         .next(format!(
@@ -21,7 +21,7 @@ pub fn unformed(cluster: &str) -> Problem {
         ))
 }
 
-pub fn taken_nodes(shared: &Shared, spec: &Spec) -> Vec<Problem> {
+pub fn nodes_in_other_clusters(shared: &Shared, spec: &Spec) -> Vec<Problem> {
     let names = spec.nodes.iter().map(|node| &node.config.name);
     let taken = names.filter_map(|name| {
         let other = shared.cluster_of(name)?;

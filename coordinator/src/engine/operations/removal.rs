@@ -15,14 +15,18 @@ use super::refusals::busy;
 use crate::engine::execute::Context;
 use crate::engine::observe::View;
 use crate::engine::state::{ClusterRecord, OrderRecord};
-use quorate_planner::model::{ActiveOperation, Decision, Leaving, StepKind};
+use quorate_planner::model::{ActiveOperation, Decision, Removal, StepKind};
 use quorate_proto::v1::Problem;
 
 #[tonic::async_trait]
-impl Operation for Leaving {
+impl Operation for Removal {
     fn conflict(&self, record: &ClusterRecord) -> Option<Problem> {
         let (name, node, resume_command) = (&record.name, &self.node, command::resume(self));
-        let cancel_hint = match record.operation.as_ref().filter(|_| !self.serves_no_more()) {
+        let cancel_hint = match record
+            .operation
+            .as_ref()
+            .filter(|_| !self.is_irreversible())
+        {
             Some(id) => format!("\nor keep the node: quorate operation cancel {id}"),
             None => String::new(),
         };
@@ -34,7 +38,7 @@ impl Operation for Leaving {
 
     fn cancel_refusal(&self, _cluster: &str) -> Option<CancelRefusal> {
         let resume_command = command::resume(self);
-        self.serves_no_more().then(|| CancelRefusal {
+        self.is_irreversible().then(|| CancelRefusal {
             cause: format!("{} has stopped serving, so its removal must be completed", self.node),
             next: format!("to continue: {resume_command}; if the machine will not come back: {resume_command} --dead"),
         })
@@ -46,7 +50,7 @@ impl Operation for Leaving {
         }
         // A node that was drained, or whose drain was cancelled, is still cordoned.
         let node = &self.node;
-        let drain = view.facts.trouble(StepKind::Drain, node);
+        let drain = view.facts.failure(StepKind::Drain, node);
         if self.drained || drain.is_some_and(|it| it.permanent) {
             let hint = format!("{node} is still cordoned: kubectl uncordon {node}");
             return OnFailure::DiscardWithHint(hint);

@@ -21,7 +21,7 @@ use quorate_proto::v1::Problem;
 impl Operation for Rotation {
     fn conflict(&self, record: &ClusterRecord) -> Option<Problem> {
         let (name, target) = (&record.name, &self.target);
-        let Some(previous) = &self.other else {
+        let Some(previous) = &self.previous else {
             let what = "certificate SANs and kubeconfigs are being updated";
             return Some(busy(record, what).next(format!("quorate status {name}, then retry")));
         };
@@ -32,9 +32,9 @@ impl Operation for Rotation {
     }
 
     fn cancel_refusal(&self, cluster: &str) -> Option<CancelRefusal> {
-        self.other.as_ref()?;
+        self.previous.as_ref()?;
         let cause = format!("the endpoint is being moved to {}", self.target);
-        let next = match self.reversed().is_some() && !self.rolling_back {
+        let next = match self.rollback().is_some() && !self.rolling_back {
             true => format!("quorate endpoint rollback --cluster {cluster}"),
             false => {
                 format!("wait until it has finished: quorate endpoint show --cluster {cluster}")
@@ -44,15 +44,15 @@ impl Operation for Rotation {
     }
 
     fn yields_to_recovery(&self) -> bool {
-        self.other.is_none()
+        self.previous.is_none()
     }
 
     fn has_progress_deadline(&self) -> bool {
-        self.other.is_none()
+        self.previous.is_none()
     }
 
     fn on_failure(&self, _view: &View) -> OnFailure {
-        match self.other {
+        match self.previous {
             Some(_) => OnFailure::Keep,
             // No command continues a repair, so it would only block other operations.
             None => OnFailure::Discard,

@@ -12,7 +12,7 @@ use super::operation::{CancelRefusal, Effect, OnFailure, Operation};
 use crate::engine::execute::Context;
 use crate::engine::observe::View;
 use crate::engine::state::ClusterRecord;
-use quorate_planner::model::{Decision, Shutdown, Wanted};
+use quorate_planner::model::{Decision, Shutdown, ShutdownTarget};
 use quorate_proto::v1::Problem;
 
 #[tonic::async_trait]
@@ -20,15 +20,15 @@ impl Operation for Shutdown {
     fn conflict(&self, record: &ClusterRecord) -> Option<Problem> {
         let name = &record.name;
         let (what, next) = match self.wanted {
-            Wanted::Stopped => (
+            ShutdownTarget::Stopped => (
                 "the cluster is stopped",
                 format!("start it first: quorate cluster start {name}"),
             ),
-            Wanted::Running => (
+            ShutdownTarget::Running => (
                 "the cluster is being started",
                 format!("see its progress: quorate status {name}"),
             ),
-            Wanted::Forgotten => (
+            ShutdownTarget::Forgotten => (
                 "the cluster is being forgotten",
                 format!(
                     "see its progress: quorate status {name}; to continue: quorate cluster forget {name}"
@@ -45,15 +45,15 @@ impl Operation for Shutdown {
 
     fn cancel_refusal(&self, name: &str) -> Option<CancelRefusal> {
         let (cause, next) = match self.wanted {
-            Wanted::Stopped => (
+            ShutdownTarget::Stopped => (
                 "some nodes are already stopped, and stay stopped until the cluster is started",
                 format!("quorate cluster start {name}"),
             ),
-            Wanted::Running => (
+            ShutdownTarget::Running => (
                 "some nodes are already running, and keep running until the cluster is stopped",
                 format!("quorate cluster stop {name}"),
             ),
-            Wanted::Forgotten => (
+            ShutdownTarget::Forgotten => (
                 "forgetting a cluster and resetting its machines cannot be undone",
                 format!("to leave the other machines as they are: quorate cluster forget {name}"),
             ),
@@ -64,7 +64,7 @@ impl Operation for Shutdown {
 
     fn yields_to_recovery(&self) -> bool {
         // A start may never reach a quorum.
-        self.wanted == Wanted::Running
+        self.wanted == ShutdownTarget::Running
     }
 
     fn has_progress_deadline(&self) -> bool {
@@ -86,11 +86,11 @@ impl Operation for Shutdown {
 
     fn health(&self, record: &ClusterRecord) -> Option<&'static str> {
         Some(match self.wanted {
-            Wanted::Running => "starting",
-            Wanted::Forgotten => "being forgotten",
+            ShutdownTarget::Running => "starting",
+            ShutdownTarget::Forgotten => "being forgotten",
             // The cluster stays stopped when its machines are switched off afterwards.
-            Wanted::Stopped if record.operation.is_none() => "stopped",
-            Wanted::Stopped => "stopping",
+            ShutdownTarget::Stopped if record.operation.is_none() => "stopped",
+            ShutdownTarget::Stopped => "stopping",
         })
     }
 }

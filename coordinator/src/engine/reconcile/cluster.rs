@@ -3,7 +3,7 @@
 use super::panics;
 use super::round::Reconciler;
 use crate::engine::agents::AgentState;
-use crate::engine::execute::results::{self, RESULTS_TOGETHER, ReceivedResult};
+use crate::engine::execute::results::{self, RESULT_BATCH, ReceivedResult};
 use crate::engine::execute::{Context, prerequisites};
 use crate::engine::operations;
 use crate::engine::shared::Shared;
@@ -12,7 +12,7 @@ use crate::engine::state::ClusterRecord;
 use crate::instruments::INSTRUMENTS;
 use quorate_planner::controllers::dead;
 use quorate_planner::model::Time;
-use quorate_proto::limits::{REPORT_AT_REST_MS, REPORT_AT_WORK_MS};
+use quorate_proto::limits::{ACTIVE_REPORT_MS, IDLE_REPORT_MS};
 use quorate_proto::v1::{OrderProgress, Problem};
 use std::sync::Arc;
 use std::time::Duration;
@@ -92,7 +92,7 @@ impl ClusterLoop {
             }
             INSTRUMENTS.round(started.elapsed());
             let cx = &self.reconciler.cx;
-            cx.shared.status_events.moved(&cx.cluster);
+            cx.shared.status_events.notify_changed(&cx.cluster);
             if cx.shared.retire(&cx.cluster) {
                 return;
             }
@@ -122,14 +122,14 @@ impl ClusterLoop {
     ) -> Result<Option<LoopEvent>, Elapsed> {
         let at_work = self.at_work();
         let pause = if at_work {
-            REPORT_AT_WORK_MS
+            ACTIVE_REPORT_MS
         } else if self.reconciler.cx.pacer.handles_dead_nodes {
             DEAD_NODE_POLL_MS
         } else {
-            REPORT_AT_REST_MS
+            IDLE_REPORT_MS
         };
         let pause = Duration::from_millis(pause.into());
-        let latest = from + Duration::from_millis(REPORT_AT_REST_MS.into());
+        let latest = from + Duration::from_millis(IDLE_REPORT_MS.into());
         let never_skip = at_work || self.reconciler.cx.pacer.has_suspects;
         let mut until = from + pause;
         loop {
@@ -146,7 +146,7 @@ impl ClusterLoop {
         let Ok(Some(durable)) = self.reconciler.cx.read_records() else {
             return false;
         };
-        let silent_ms = |agent: &AgentState| durable.now.since(Time(agent.heard_ms));
+        let silent_ms = |agent: &AgentState| durable.now.since(Time(agent.last_seen_ms));
         let agents = self.reconciler.cx.shared.agents_of(&durable.record);
         let mut agents = agents.values();
         agents.all(|agent| agent.connected && silent_ms(agent) < dead::SUSPECT_MS)
@@ -177,7 +177,7 @@ impl ClusterLoop {
 
     fn at_work(&mut self) -> bool {
         let durable = self.reconciler.cx.read_records().ok().flatten();
-        durable.is_some_and(|it| it.at_work())
+        durable.is_some_and(|it| it.is_busy())
     }
 
     async fn write_results(&mut self) {
@@ -197,7 +197,7 @@ impl ClusterLoop {
 
     /// Queues results for a batched write, and flushes them before any event that depends on them.
     async fn handle_event(&mut self, event: LoopEvent) {
-        if self.results.len() >= RESULTS_TOGETHER || event.needs_recorded_results() {
+        if self.results.len() >= RESULT_BATCH || event.needs_recorded_results() {
             self.write_results().await;
         }
         let cx = &mut self.reconciler.cx;

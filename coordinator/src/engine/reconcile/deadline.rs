@@ -4,8 +4,8 @@
 
 use crate::engine::observe::View;
 use crate::engine::operations;
-use quorate_planner::model::{Membership, Outcome, SideStep, Time};
-use quorate_planner::operations::shutdown::AWAITED_MS;
+use quorate_planner::model::{MembershipDecision, Outcome, Step, Time};
+use quorate_planner::operations::shutdown::BOOT_DEADLINE_MS;
 use quorate_planner::round::Round;
 
 /// The deadline while a node is not enrolled yet. Installing a machine may take until the next working day.
@@ -23,7 +23,7 @@ pub struct ProgressDeadline {
 
 impl ProgressDeadline {
     /// Whether the operation has stalled for too long. The usual limit is the time allowed for a machine to reboot.
-    pub fn is_over(&mut self, view: &View, round: &Round) -> bool {
+    pub fn is_exceeded(&mut self, view: &View, round: &Round) -> bool {
         let progressing = makes_progress(view, round);
         if self.operation != view.record.operation || progressing {
             self.operation.clone_from(&view.record.operation);
@@ -38,16 +38,16 @@ impl ProgressDeadline {
 /// How long the operation may make no progress.
 fn limit_ms(view: &View, round: &Round) -> u64 {
     if view.cancelled_by().is_some() {
-        let may_complete = view.slot.is_some() && round.outcome == Outcome::Working;
+        let may_complete = view.membership_lock.is_some() && round.outcome == Outcome::Working;
         return if may_complete {
             CANCELLED_CHANGE_DEADLINE_MS
         } else {
             0
         };
     }
-    let mut nodes = view.intent.nodes.iter();
+    let mut nodes = view.desired.nodes.iter();
     match nodes.all(|node| view.facts.node(&node.name).enrolled) {
-        true => AWAITED_MS,
+        true => BOOT_DEADLINE_MS,
         false => ENROLLMENT_DEADLINE_MS,
     }
 }
@@ -55,16 +55,18 @@ fn limit_ms(view: &View, round: &Round) -> u64 {
 /// An order to a disconnected node is not progress. Neither is a step that a cancelled operation will not start.
 fn makes_progress(view: &View, round: &Round) -> bool {
     let may_start = view.may_start_steps();
-    let steps = round.side.iter().filter(|_| may_start).map(SideStep::kind);
+    let steps = round.steps.iter().filter(|_| may_start).map(Step::kind);
     let running = view.facts.running.iter();
     let running = running.filter(|run| view.facts.node(&run.on).connected);
     let membership = match &round.membership {
-        Membership::Settled | Membership::Wait(_) | Membership::Underway(..) => false,
-        Membership::Begin(..) => may_start,
-        Membership::Continue(_)
-        | Membership::Complete(_)
-        | Membership::Abandon(_)
-        | Membership::Release(_) => true,
+        MembershipDecision::Settled
+        | MembershipDecision::Wait(_)
+        | MembershipDecision::Running(..) => false,
+        MembershipDecision::Begin(..) => may_start,
+        MembershipDecision::Continue(_)
+        | MembershipDecision::Complete(_)
+        | MembershipDecision::Abandon(_)
+        | MembershipDecision::Release(_) => true,
     };
     membership
         || steps

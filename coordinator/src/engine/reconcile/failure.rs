@@ -10,7 +10,7 @@ use quorate_proto::v1::Problem;
 use std::collections::BTreeSet;
 
 /// The most nodes that an error names. Thousands may fail for the same reason.
-pub const NAMED: usize = 20;
+pub const MAX_NAMED: usize = 20;
 
 pub enum Failure<'a> {
     /// Holds the caller who cancelled the operation.
@@ -49,7 +49,7 @@ pub async fn fail(cx: &mut Context, view: &View, failure: Failure<'_>) -> Result
 
 /// The error that names the failed nodes and their causes.
 fn stuck(view: &View, nodes: &[NodeName]) -> Problem {
-    let named = &nodes[..nodes.len().min(NAMED)];
+    let named = &nodes[..nodes.len().min(MAX_NAMED)];
     let each = nodes.iter().map(|node| {
         let cause = match view.facts.failed(node) {
             Some(trouble) => trouble.last_error.clone(),
@@ -80,7 +80,7 @@ fn deadline_exceeded(view: &View, round: &Round) -> Problem {
         }
     }
 
-    nodes.truncate(NAMED);
+    nodes.truncate(MAX_NAMED);
     Problem::new(
         "operation-waited",
         "the operation made no progress before its deadline",
@@ -100,7 +100,7 @@ fn cancelled(view: &View, after: &ClusterRecord, caller: &str) -> Problem {
         None => "finished steps are kept, and are not repeated if you run the command again\nto remove a node that should no longer join: quorate node remove NAME"
             .to_owned(),
     };
-    let stopped = view.facts.troubles.iter().filter(|it| it.permanent);
+    let stopped = view.facts.failures.iter().filter(|it| it.permanent);
     let stopped = stopped.map(|it| {
         format!(
             "{}: not finished: {}",
@@ -110,7 +110,12 @@ fn cancelled(view: &View, after: &ClusterRecord, caller: &str) -> Problem {
     });
     Problem::new("operation-cancelled", format!("cancelled by {caller}"))
         .at(view.record.name.clone())
-        .because(stopped.take(NAMED).collect::<Vec<_>>().join("\n         "))
+        .because(
+            stopped
+                .take(MAX_NAMED)
+                .collect::<Vec<_>>()
+                .join("\n         "),
+        )
         .next(next)
 }
 
@@ -133,8 +138,8 @@ fn conflict_after(record: &ClusterRecord) -> Option<Problem> {
 
 /// Joins the first [`NAMED`] causes, and counts the rest.
 fn causes(all: impl ExactSizeIterator<Item = String>) -> String {
-    let more = all.len().saturating_sub(NAMED);
+    let more = all.len().saturating_sub(MAX_NAMED);
     let more = (more > 0).then(|| format!("and {more} more: quorate status"));
-    let lines: Vec<String> = all.take(NAMED).chain(more).collect();
+    let lines: Vec<String> = all.take(MAX_NAMED).chain(more).collect();
     lines.join("\n         ")
 }

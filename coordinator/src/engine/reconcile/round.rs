@@ -15,7 +15,7 @@ use crate::engine::operations::{self, Effect};
 use crate::engine::shared::Shared;
 use crate::engine::shared::inbox::LoopEvent;
 use crate::engine::state::COORDINATOR;
-use quorate_planner::model::{ChangeKind, Membership, NodeName, Outcome, SideStep, Time};
+use quorate_planner::model::{ChangeKind, MembershipDecision, NodeName, Outcome, Step, Time};
 use quorate_planner::round::Round;
 use quorate_proto::v1::Problem;
 use std::sync::Arc;
@@ -68,7 +68,7 @@ impl Reconciler {
             cx.pacer.set_pace(&cx.shared, &view);
             failures::expire_lost_orders(cx, &mut view).await?;
             let started = Instant::now();
-            let round = (cx.shared.decide)(&view.facts, &view.intent, view.now);
+            let round = (cx.shared.decide)(&view.facts, &view.desired, view.now);
             self.busy += started.elapsed();
             if !self.act(&view, &round).await? {
                 return Ok(());
@@ -88,12 +88,16 @@ impl Reconciler {
         if allowed_membership(view, &round.membership) {
             changed |= membership::carry_out(&mut self.cx, view, &round.membership).await?;
         }
-        let allowed = |step: &&SideStep| {
+        let allowed = |step: &&Step| {
             view.may_start_steps()
-                || (step.is_allowed_at_rest(view.intent.distribution) && !is_cancelled(view, step))
+                || (step.is_allowed_at_rest(view.desired.distribution) && !is_cancelled(view, step))
         };
-        let at_rest = round.dead.asks.iter().filter(|_| view.operation.is_none());
-        let steps: Vec<_> = round.side.iter().filter(allowed).chain(at_rest).collect();
+        let at_rest = round
+            .dead
+            .storage_check
+            .iter()
+            .filter(|_| view.operation.is_none());
+        let steps: Vec<_> = round.steps.iter().filter(allowed).chain(at_rest).collect();
         changed |= dispatch::start(&mut self.cx, view, &steps).await?;
         if view.operation.is_some() && !changed {
             self.end_if_over(view, round).await?;
@@ -126,7 +130,7 @@ impl Reconciler {
     }
 
     async fn end_if_over(&mut self, view: &View, round: &Round) -> Result<(), Problem> {
-        let overdue = self.deadline.is_over(view, round);
+        let overdue = self.deadline.is_exceeded(view, round);
         let failure = match (&round.outcome, view.cancelled_by()) {
             (Outcome::Settled, _) => return advance::settled(&mut self.cx, view).await,
             (Outcome::Stuck(_) | Outcome::Working, Some(who)) if overdue => Failure::Cancelled(who),
@@ -159,18 +163,18 @@ async fn record_observations(cx: &mut Context, view: &View) -> Result<bool, Prob
 
 /// Without an operation, a membership change may finish, but only the removal of a stale learner or an orphan may start. During a
 /// cancellation nothing starts, because the member that the operation was removing may look like one of those.
-fn allowed_membership(view: &View, membership: &Membership) -> bool {
-    let Membership::Begin(change, _) = membership else {
+fn allowed_membership(view: &View, membership: &MembershipDecision) -> bool {
+    let MembershipDecision::Begin(change, _) = membership else {
         return true;
     };
-    let leftover = [ChangeKind::DropGhost, ChangeKind::DropStray];
+    let leftover = [ChangeKind::RemoveStale, ChangeKind::RemoveOrphan];
     view.may_start_steps() || (view.operation.is_none() && leftover.contains(&change.kind))
 }
 
 /// Whether the step targets a node whose removal was cancelled. Steps that restart it, and steps on other nodes, still run.
-fn is_cancelled(view: &View, step: &SideStep) -> bool {
-    let restarts_node = matches!(step, SideStep::StartNode { .. });
-    view.cancelled_by().is_some() && !restarts_node && view.intent.is_leaving(step.nodes().1)
+fn is_cancelled(view: &View, step: &Step) -> bool {
+    let restarts_node = matches!(step, Step::StartNode { .. });
+    view.cancelled_by().is_some() && !restarts_node && view.desired.is_being_removed(step.nodes().1)
 }
 
 /// Sends the nodes' progress to the operation's watchers, skipping short-lived changes.
@@ -195,7 +199,7 @@ fn report_progress(cx: &mut Context, view: &View, round: &Round) {
 fn awaits_first_reports(view: &View, started: Time) -> bool {
     view.now.since(started) < FRESH_AT_WORK_MS
         && view.agents.iter().any(|(name, agent)| {
-            let marks = &view.facts.node(&NodeName(name.clone())).marks;
+            let marks = &view.facts.node(&NodeName(name.clone())).markers;
             agent.connected && agent.reported_ms <= started.0 && marks.known().is_none()
         })
 }

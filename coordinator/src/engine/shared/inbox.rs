@@ -1,7 +1,7 @@
 //! The events that a cluster's loop receives.
 
 use crate::sessions::Share;
-use quorate_planner::model::SideStep;
+use quorate_planner::model::Step;
 use quorate_proto::v1::{Finding, OrderDone, OrderProgress, Problem};
 use std::fmt;
 
@@ -52,4 +52,4 @@ impl fmt::Debug for Prerequisites {
 }
 
 /// The result is `None` if no member was asked. The next round then decides again.
-pub type Fetched = (SideStep, Option<Result<Prerequisites, Problem>>);
+pub type Fetched = (Step, Option<Result<Prerequisites, Problem>>);

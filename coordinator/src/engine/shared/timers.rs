@@ -1,13 +1,13 @@
 //! The durations that a cluster's loop has measured. Requests such as `status` observe only once, so they borrow these.
 
-use quorate_planner::model::{Facts, Life, NodeName, Time};
+use quorate_planner::model::{Facts, Liveness, NodeName, Time};
 use std::collections::BTreeMap;
 
 /// The fields of [`Facts`] that say since when something has been true.
 #[derive(Clone)]
 pub struct Timers {
     /// Only silent nodes have an entry.
-    lives: BTreeMap<NodeName, Life>,
+    lives: BTreeMap<NodeName, Liveness>,
     quiet: Option<Time>,
     out: Option<Time>,
     stable: Option<Time>,
@@ -16,27 +16,29 @@ pub struct Timers {
 impl Timers {
     pub fn of(facts: &Facts) -> Self {
         let nodes = facts.nodes.iter();
-        let silent = nodes.filter(|(_, node)| node.life.lease.known().is_some());
+        let silent = nodes.filter(|(_, node)| node.liveness.lease.known().is_some());
         Timers {
             lives: silent
-                .map(|(name, node)| (name.clone(), node.life.clone()))
+                .map(|(name, node)| (name.clone(), node.liveness.clone()))
                 .collect(),
-            quiet: facts.quiet_since,
-            out: facts.out_since,
+            quiet: facts.old_endpoint_unused_since,
+            out: facts.out_of_balancers_since,
             stable: facts.etcd.stable_since,
         }
     }
 
     /// Corrects the facts of a single observation, in which everything seems to have just started.
     pub fn apply(self, facts: &mut Facts) {
-        facts.quiet_since = self.quiet;
-        facts.out_since = facts.out_since.map(|now| self.out.unwrap_or(now));
+        facts.old_endpoint_unused_since = self.quiet;
+        facts.out_of_balancers_since = facts
+            .out_of_balancers_since
+            .map(|now| self.out.unwrap_or(now));
         let stable = &mut facts.etcd.stable_since;
         *stable = stable.map(|now| self.stable.unwrap_or(now));
         for (name, life) in self.lives {
             if let Some(node) = facts.nodes.get_mut(&name) {
-                let silent_since = node.life.silent_since.clone();
-                node.life = Life {
+                let silent_since = node.liveness.silent_since.clone();
+                node.liveness = Liveness {
                     silent_since,
                     ..life
                 };

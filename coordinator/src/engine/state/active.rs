@@ -6,7 +6,7 @@ mod tests;
 use std::mem::discriminant;
 
 use quorate_planner::model::{
-    ActiveOperation, Drill, Leaving, Recovery, Renewal, Rotation, Shutdown, Stray,
+    ActiveOperation, Drill, OrphanRemoval, Recovery, Removal, Renewal, Rotation, Shutdown,
 };
 use serde::{Deserialize, Serialize};
 
@@ -108,6 +108,6 @@ stored_operations! {
     "drill" => drill: Drill(Drill),
     "rotation" => rotation: Rotation(Rotation),
     "renewal" => renewal: Renewal(Renewal),
-    "leaving" => removal: Removal(Leaving),
-    "stray" => orphan_removal: OrphanRemoval(Stray),
+    "leaving" => removal: Removal(Removal),
+    "stray" => orphan_removal: OrphanRemoval(OrphanRemoval),
 }

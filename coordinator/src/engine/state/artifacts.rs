@@ -1,7 +1,7 @@
 //! Chooses the artifacts for a node. The choice is cached, because all nodes with the same roles and architecture get
 //! the same ones.
 
-use super::desired::Needs;
+use super::desired::ArtifactNeeds;
 use crate::artifacts::{self, Artifacts};
 use crate::engine::mutex::lock;
 use crate::store::{Kind, Store};
@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 /// The cache size. There is one entry for each combination of roles, architecture and version, and a plan may ask for any version.
 const MAX_CACHED: usize = 100;
 
-pub struct Choices {
+pub struct ArtifactChooser {
     artifacts: Arc<Artifacts>,
     store: Arc<Store>,
     cache: Mutex<Cache>,
@@ -22,12 +22,12 @@ pub struct Choices {
 #[derive(Default)]
 struct Cache {
     changes: Option<u64>,
-    chosen: HashMap<Needs, Vec<ArtifactRef>>,
+    chosen: HashMap<ArtifactNeeds, Vec<ArtifactRef>>,
 }
 
-impl Choices {
+impl ArtifactChooser {
     pub fn new(artifacts: Arc<Artifacts>, store: Arc<Store>) -> Self {
-        Choices {
+        ArtifactChooser {
             artifacts,
             store,
             cache: Mutex::default(),
@@ -35,8 +35,8 @@ impl Choices {
     }
 }
 
-impl ArtifactChoice for Choices {
-    fn choose(&self, needs: &Needs) -> Vec<ArtifactRef> {
+impl ArtifactChoice for ArtifactChooser {
+    fn choose(&self, needs: &ArtifactNeeds) -> Vec<ArtifactRef> {
         let mut cache = lock(&self.cache);
         let changes = self.store.changes(Kind::Artifact);
         if cache.changes != Some(changes) || cache.chosen.len() >= MAX_CACHED {
@@ -64,9 +64,11 @@ impl ArtifactChoice for Choices {
 }
 
 /// `all` and the returned programs and archives are ordered oldest first, because on a node the last one with a name or tag wins.
-fn choose(mut all: Vec<ArtifactRef>, needs: &Needs) -> Vec<ArtifactRef> {
+fn choose(mut all: Vec<ArtifactRef>, needs: &ArtifactNeeds) -> Vec<ArtifactRef> {
     let mut chosen = artifacts::closure(&needs.packages, &all, &needs.architecture).debs;
-    all.retain(|it| is_needed(it, needs) && artifacts::suits(it, &needs.architecture));
+    all.retain(|it| {
+        is_needed(it, needs) && artifacts::supports_architecture(it, &needs.architecture)
+    });
     let (with_architecture, mut legacy): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|it| !it.architecture.is_empty());
     // An earlier release stored these without an architecture, so they are used only if no other artifact has the same content.
@@ -92,7 +94,7 @@ fn is_superseded(archive: &ArtifactRef, newer: &[ArtifactRef]) -> bool {
     !archive.images.is_empty() && archive.images.iter().all(is_replaced)
 }
 
-fn is_needed(artifact: &ArtifactRef, needs: &Needs) -> bool {
+fn is_needed(artifact: &ArtifactRef, needs: &ArtifactNeeds) -> bool {
     match artifact.kind() {
         ArtifactKind::Binary => needs.programs.iter().any(|it| is_program(artifact, it)),
         ArtifactKind::Image => needs.images,
@@ -118,7 +120,7 @@ fn is_program(artifact: &ArtifactRef, wanted: &str) -> bool {
 
 /// Chooses a node's artifacts: packages with their dependencies, programs and images.
 pub trait ArtifactChoice: Send + Sync + 'static {
-    fn choose(&self, needs: &Needs) -> Vec<ArtifactRef>;
+    fn choose(&self, needs: &ArtifactNeeds) -> Vec<ArtifactRef>;
 }
 
 #[cfg(test)]
@@ -131,10 +133,10 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let store = Arc::new(Store::in_memory());
         let artifacts = Artifacts::open(folder.path().join("artifacts"), Arc::clone(&store));
-        let choices = Choices::new(Arc::new(artifacts.unwrap()), Arc::clone(&store));
+        let choices = ArtifactChooser::new(Arc::new(artifacts.unwrap()), Arc::clone(&store));
         let unreadable = Transaction::new().put(Key::artifact("sha256:a"), &5);
         store.commit(unreadable).await.unwrap();
-        assert!(choices.choose(&Needs::default()).is_empty());
+        assert!(choices.choose(&ArtifactNeeds::default()).is_empty());
         let notices = store.notices();
         assert!(
             notices.len() == 1 && notices[0].contains("cannot decode artifact/"),
@@ -222,7 +224,7 @@ mod tests {
         ] {
             let names =
                 |all: &[&str]| -> Vec<String> { all.iter().map(|it| (*it).to_owned()).collect() };
-            let needs = Needs {
+            let needs = ArtifactNeeds {
                 architecture: machine.to_owned(),
                 packages: names(&["socat", "ethtool", "kubelet"]),
                 programs: names(&["kubelet", "kubeadm"]),
@@ -266,10 +268,10 @@ mod tests {
             archive(4, "arm64", &["a", "b"]),
         ];
         for (machine, expected) in [("amd64", &[1, 3][..]), ("", &[1, 3, 4])] {
-            let needs = Needs {
+            let needs = ArtifactNeeds {
                 architecture: machine.to_owned(),
                 images: true,
-                ..Needs::default()
+                ..ArtifactNeeds::default()
             };
             let chosen = choose(all.clone(), &needs).into_iter();
             assert_eq!(Vec::from_iter(chosen.map(|it| it.sequence)), expected);

@@ -5,7 +5,7 @@ use super::desired;
 use super::records::ClusterRecord;
 use crate::engine::mutex::lock;
 use crate::store::{Key, Revision, Store, StoreError};
-use quorate_planner::model::Intent;
+use quorate_planner::model::DesiredState;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex};
 pub struct CachedCluster {
     pub stored: Revision,
     pub record: Arc<ClusterRecord>,
-    pub intent: Arc<Intent>,
+    pub desired: Arc<DesiredState>,
 }
 
 #[derive(Default)]
@@ -42,7 +42,7 @@ impl ClusterCache {
     pub fn insert(&self, record: ClusterRecord, stored: Revision) -> CachedCluster {
         let cached = CachedCluster {
             stored,
-            intent: Arc::new(desired::intent(&record)),
+            desired: Arc::new(desired::desired_state(&record)),
             record: Arc::new(record),
         };
         lock(&self.0).insert(cached.record.name.clone(), cached.clone());

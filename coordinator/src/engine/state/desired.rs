@@ -4,7 +4,8 @@ use super::records::ClusterRecord;
 use crate::spec::file::Mode;
 use crate::spec::{Spec, SpecNode};
 use quorate_planner::model::{
-    Address, Balancing, Digest, Distribution, EndpointIntent, Intent, NodeIntent, NodeName, Wants,
+    Address, Balancing, DesiredEndpoint, DesiredMarkers, DesiredNode, DesiredState, Digest,
+    Distribution, NodeName,
 };
 use quorate_proto::kubeadm::first_service;
 use quorate_proto::v1::Endpoint;
@@ -13,14 +14,14 @@ use serde_json::value::{RawValue, to_raw_value};
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
 
-pub fn intent(record: &ClusterRecord) -> Intent {
+pub fn desired_state(record: &ClusterRecord) -> DesiredState {
     let spec = &record.spec;
     let kubeadm = spec.is_kubeadm();
     let mut inputs = SharedInputs {
         cluster: to_raw_value(&spec.cluster).unwrap_or_default(),
         installs: BTreeMap::new(),
     };
-    Intent {
+    DesiredState {
         distribution: if kubeadm {
             Distribution::Kubeadm
         } else {
@@ -35,12 +36,12 @@ pub fn intent(record: &ClusterRecord) -> Intent {
         nodes: spec
             .nodes
             .iter()
-            .map(|node| node_intent(record, node, &mut inputs))
+            .map(|node| desired_node(record, node, &mut inputs))
             .collect(),
         manifests: (kubeadm && !spec.manifests.is_empty())
             .then(|| digest(&spec.manifests))
-            .filter(|it| record.applied.as_ref() != Some(&it.0)),
-        endpoint: EndpointIntent {
+            .filter(|it| record.applied_addons.as_ref() != Some(&it.0)),
+        endpoint: DesiredEndpoint {
             address: address(spec.cluster.endpoint.as_ref()),
             extra_names: spec.cluster.extra_names.iter().cloned().collect(),
             service: first_service(&spec.cluster.service_subnet)
@@ -80,7 +81,7 @@ struct SharedInputs {
     installs: BTreeMap<(bool, bool, bool), Digest>,
 }
 
-fn node_intent(record: &ClusterRecord, node: &SpecNode, inputs: &mut SharedInputs) -> NodeIntent {
+fn desired_node(record: &ClusterRecord, node: &SpecNode, inputs: &mut SharedInputs) -> DesiredNode {
     let (spec, config) = (&record.spec, &node.config);
     let balancer = config.load_balancer;
     let listens = balancer.then_some((spec.stats_port, &spec.frontends));
@@ -97,15 +98,15 @@ fn node_intent(record: &ClusterRecord, node: &SpecNode, inputs: &mut SharedInput
             &spec.apt,
         ))
     });
-    NodeIntent {
+    DesiredNode {
         name: NodeName(config.name.clone()),
         address: config.address.clone(),
-        member: config.member,
+        control_plane: config.member,
         worker: config.worker,
         balancer: config.load_balancer,
         peer_url: node.peer_url(),
         zone: (!config.zone.is_empty()).then(|| config.zone.clone()),
-        wants: Wants {
+        markers: DesiredMarkers {
             // The ID is included so that another cluster from the same file checks the machine again.
             preflight: digest(&(&record.id, &inputs.cluster, config, listens)),
             install: install.clone(),
@@ -116,21 +117,21 @@ fn node_intent(record: &ClusterRecord, node: &SpecNode, inputs: &mut SharedInput
 }
 
 /// The completion marker of a step that a node runs once for its cluster.
-pub fn once(record: &ClusterRecord, node: &NodeName) -> String {
+pub fn once_marker(record: &ClusterRecord, node: &NodeName) -> String {
     digest(&(&record.id, &node.0)).0
 }
 
 /// The completion marker of a control plane's preparation, which is repeated if `kubernetes.config` changes before the node has joined.
-pub fn prepared(record: &ClusterRecord, node: &NodeName) -> String {
+pub fn prepare_marker(record: &ClusterRecord, node: &NodeName) -> String {
     match record.spec.is_kubeadm() {
         true => digest(&(&record.id, &node.0, &record.spec.cluster.kubeadm_documents)).0,
-        false => once(record, node),
+        false => once_marker(record, node),
     }
 }
 
 /// A marker that an earlier release wrote does not identify the configuration, and counts as current.
 pub fn is_outdated(record: &ClusterRecord, node: &NodeName, marker: &str) -> bool {
-    marker != prepared(record, node) && marker != once(record, node)
+    marker != prepare_marker(record, node) && marker != once_marker(record, node)
 }
 
 /// The digest of a Kubernetes node's labels, taints and zone. `None` if it has none.
@@ -139,7 +140,7 @@ fn configure_digest(record: &ClusterRecord, node: &SpecNode) -> Option<Digest> {
     let any = !config.labels.is_empty() || !config.taints.is_empty() || !config.zone.is_empty();
     let kubernetes = spec.is_kubeadm() && (config.member || config.worker);
     let wanted = (&config.labels, &config.taints, &config.zone);
-    (kubernetes && any).then(|| match record.remembered.get(&config.name) {
+    (kubernetes && any).then(|| match record.removed_at_revision.get(&config.name) {
         None => digest(&wanted),
         Some(left) => digest(&(wanted, left)),
     })
@@ -172,7 +173,7 @@ pub fn packages(spec: &Spec, node: &SpecNode) -> Vec<&'static str> {
 
 /// What a node needs from the artifacts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Needs {
+pub struct ArtifactNeeds {
     /// The node's architecture. Empty if it is unknown or irrelevant.
     pub architecture: String,
     /// "socat", or "kubelet=1.33.13" if the version matters. Includes the Kubernetes programs, which may come in either form.
@@ -181,14 +182,14 @@ pub struct Needs {
     pub images: bool,
 }
 
-pub fn needs(spec: &Spec, node: &SpecNode, architecture: &str) -> Needs {
+pub fn needs(spec: &Spec, node: &SpecNode, architecture: &str) -> ArtifactNeeds {
     let kubernetes = spec.is_kubeadm() && (node.config.member || node.config.worker);
     let asked = |name: &&str| with_version(spec, name);
     let programs: &[&str] = if kubernetes { &PROGRAMS } else { &[] };
     let programs: Vec<String> = programs.iter().map(asked).collect();
     let mut packages: Vec<String> = packages(spec, node).iter().map(asked).collect();
     packages.extend_from_slice(&programs);
-    Needs {
+    ArtifactNeeds {
         architecture: architecture.to_owned(),
         packages,
         programs,

@@ -3,7 +3,7 @@
 use crate::store::StoreError;
 use quorate_proto::v1::Problem;
 
-pub fn stored(error: StoreError) -> Problem {
+pub fn store_error(error: StoreError) -> Problem {
     if error.is_conflict() {
         return Problem::new(
             "refused-conflict",

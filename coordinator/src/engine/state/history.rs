@@ -4,7 +4,7 @@
 #[cfg(test)]
 mod tests;
 
-use super::errors::stored;
+use super::errors::store_error;
 use super::records::{OperationRecord, OrderRecord};
 use crate::store::{FINISHED_OPERATIONS_KEPT, Key, Kind, Prefix, Store, Transaction};
 use quorate_planner::model::{StepKind, Time};
@@ -109,7 +109,7 @@ impl Step {
     pub fn finished(pending: &OrderRecord, result: &OrderResult, now: Time) -> Self {
         let problem = problem_of(result);
         let not_ready = pending.step == StepKind::CheckStorage
-            || (problem.as_ref()).is_some_and(|it| is_not_yet(pending.step, it));
+            || (problem.as_ref()).is_some_and(|it| is_not_ready(pending.step, it));
         let outcome = match result.status() {
             OrderStatus::Succeeded if problem.is_none() => Outcome::Succeeded,
             OrderStatus::Failed if not_ready => Outcome::NotReady,
@@ -290,7 +290,7 @@ pub fn show(
 
 /// Earlier releases recorded only the last failure of each step, without a time.
 fn from_legacy_failures(operation: &OperationRecord) -> Vec<Step> {
-    let troubles = operation.troubles.iter().take(FAILURES_KEPT);
+    let troubles = operation.failures.iter().take(FAILURES_KEPT);
     let steps = troubles.map(|failure| {
         let problem = Problem::new("order-failed", &failure.last_error);
         Step {
@@ -344,7 +344,7 @@ fn shorten(text: &mut String, bytes: usize) {
 }
 
 /// Whether a failure only means that the step is to be repeated.
-pub fn is_not_yet(step: StepKind, problem: &Problem) -> bool {
+pub fn is_not_ready(step: StepKind, problem: &Problem) -> bool {
     step == StepKind::PromoteMember && NOT_READY_CODES.contains(&problem.code.as_str())
 }
 
@@ -356,7 +356,7 @@ pub fn prune_operations(store: &Store, transaction: Transaction) -> Result<Trans
     }
     let ended = |operation: &OperationRecord| operation.finished_ms != 0;
     let old = store.surplus(&all, FINISHED_OPERATIONS_KEPT, ended);
-    let keys = old.map_err(stored)?.into_iter();
+    let keys = old.map_err(store_error)?.into_iter();
     Ok(keys.fold(transaction, |transaction, id| {
         transaction
             .delete(Key::operation(&id))

@@ -2,12 +2,12 @@
 //! pull them from a registry.
 
 use super::artifacts::ArtifactChoice;
-use super::desired::{self, Needs};
+use super::desired::{self, ArtifactNeeds};
 use crate::artifacts::compare_versions;
 use crate::spec::Spec;
 use crate::spec::images::full_name;
 use quorate_proto::kubeadm::documents::{Kind, parse};
-use quorate_proto::kubeadm::{is_image, tells_registries};
+use quorate_proto::kubeadm::{configures_registries, is_image};
 use quorate_proto::v1::{ArtifactRef, NodeConfig};
 use serde_json::Value;
 
@@ -17,9 +17,9 @@ const REPOSITORY: &str = "registry.k8s.io";
 /// Identifies the image archives that the cluster's nodes should have. Archives that an older release stored are ignored, so that upgrading
 /// the coordinator changes no plan. Empty if there are no others.
 pub fn digest(spec: &Spec, artifacts: &dyn ArtifactChoice) -> String {
-    let archives = artifacts.choose(&Needs {
+    let archives = artifacts.choose(&ArtifactNeeds {
         images: spec.is_kubeadm(),
-        ..Needs::default()
+        ..ArtifactNeeds::default()
     });
     let counted = archives.iter().filter(|it| it.sequence > 0);
     let digests: Vec<&String> = counted.map(|it| &it.digest).collect();
@@ -45,7 +45,7 @@ pub fn has_registries(spec: &Spec) -> bool {
     let containerd = spec.containerd.iter();
     containerd
         .flat_map(|it| it.drop_ins.values())
-        .any(|settings| tells_registries(settings))
+        .any(|settings| configures_registries(settings))
 }
 
 /// The images that `node` needs. Those whose version kubeadm chooses have no tag, because kubeadm is not installed yet.
@@ -243,7 +243,7 @@ mod tests {
     fn the_digest_ignores_archives_of_earlier_releases() {
         struct Stored(&'static [(&'static str, u64)]);
         impl ArtifactChoice for Stored {
-            fn choose(&self, _: &Needs) -> Vec<ArtifactRef> {
+            fn choose(&self, _: &ArtifactNeeds) -> Vec<ArtifactRef> {
                 let archive = |(digest, sequence): &(&str, u64)| ArtifactRef {
                     digest: (*digest).to_owned(),
                     sequence: *sequence,
@@ -271,7 +271,7 @@ mod tests {
             - {name: n2, address: 10.0.0.2, roles: [worker]}\n";
         struct Archive(Mutex<&'static str>);
         impl ArtifactChoice for Archive {
-            fn choose(&self, _: &Needs) -> Vec<ArtifactRef> {
+            fn choose(&self, _: &ArtifactNeeds) -> Vec<ArtifactRef> {
                 vec![ArtifactRef {
                     digest: (*self.0.lock().unwrap()).to_owned(),
                     sequence: 1,
@@ -298,7 +298,7 @@ mod tests {
             let planned = steps.filter(|step| step.detail.starts_with("importing"));
             assert_eq!(planned.count(), imports, "{plan:?}");
             let (operation, _) = apply(&engine, FILE.to_owned()).await.unwrap();
-            assert_eq!(end(&engine, &operation).await.state.word(), "done");
+            assert_eq!(end(&engine, &operation).await.state.as_str(), "done");
             let done = world.state().done.clone();
             assert_eq!(done.iter().filter(|it| it.1 == "install").count(), installs);
             let (_, nothing_to_do) = apply(&engine, FILE.to_owned()).await.unwrap();

@@ -3,7 +3,7 @@
 use super::desired;
 use super::records::ClusterRecord;
 use crate::spec::SpecNode;
-use quorate_planner::model::{Address, NodeName, Rotation, Stage};
+use quorate_planner::model::{Address, NodeName, Rotation, RotationStage};
 use quorate_proto::v1::{Backend, ConfigureLoadBalancer, Frontend, HealthCheck};
 use std::collections::BTreeSet;
 
@@ -77,8 +77,8 @@ fn api_ports(record: &ClusterRecord, node: &str) -> BTreeSet<u16> {
     ports.insert(desired::address(record.spec.cluster.endpoint.as_ref()).port);
     if let Some(rotation) = record.active.rotation() {
         ports.insert(rotation.target.port);
-        if let Some(other) = &rotation.other
-            && rotation.stage < Stage::Retire
+        if let Some(other) = &rotation.previous
+            && rotation.stage < RotationStage::Retire
         {
             ports.insert(other.port);
         }
@@ -94,7 +94,7 @@ fn api_names(record: &ClusterRecord, node: &str) -> Vec<(u16, String)> {
         .rotation()
         .and_then(|it| match it.rolling_back {
             true => Some(it.target.port),
-            false => Some(it.other.as_ref()?.port),
+            false => Some(it.previous.as_ref()?.port),
         });
     let mut ports: Vec<u16> = api_ports(record, node).into_iter().collect();
     ports.sort_by_key(|port| Some(*port) != before);
@@ -107,11 +107,11 @@ fn api_names(record: &ClusterRecord, node: &str) -> Vec<(u16, String)> {
 }
 
 /// The frontends that serve only the old address: all of them on a load balancer that is being retired, or else those on the old port.
-pub fn leaving_frontends(record: &ClusterRecord, node: &str) -> BTreeSet<String> {
+pub fn retiring_frontends(record: &ClusterRecord, node: &str) -> BTreeSet<String> {
     let Some((rotation, other)) = record
         .active
         .rotation()
-        .and_then(|it| Some((it, it.other.as_ref()?)))
+        .and_then(|it| Some((it, it.previous.as_ref()?)))
     else {
         return BTreeSet::new();
     };
@@ -130,7 +130,7 @@ pub fn serves_api(record: &ClusterRecord, node: &str) -> bool {
         Some(rotation) => {
             let afterwards = !retired_after(record, rotation).contains(node);
             let until_then = at_rest || is_served_by(record, node, rotation);
-            afterwards || (until_then && rotation.stage < Stage::Retire)
+            afterwards || (until_then && rotation.stage < RotationStage::Retire)
         }
     }
 }
@@ -147,8 +147,8 @@ fn balancers_at(record: &ClusterRecord, address: &Address) -> BTreeSet<String> {
 
 /// Whether clients of the old address may use this load balancer. A rollback can move away from one that was retired earlier.
 fn is_served_by(record: &ClusterRecord, node: &str, rotation: &Rotation) -> bool {
-    match &rotation.other {
-        Some(other) if !rotation.other_external => {
+    match &rotation.previous {
+        Some(other) if !rotation.previous_external => {
             let balancers = balancers_at(record, other);
             balancers.is_empty() || balancers.contains(node)
         }
@@ -164,7 +164,7 @@ pub fn retired_after(record: &ClusterRecord, rotation: &Rotation) -> BTreeSet<St
     if rotation.external {
         return balancers().map(name).collect();
     }
-    let Some(other) = &rotation.other else {
+    let Some(other) = &rotation.previous else {
         return record.retired.clone();
     };
     let (old, new) = (

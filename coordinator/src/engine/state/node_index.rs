@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Home {
+pub struct NodePlacement {
     pub cluster: String,
     pub roles: String,
     pub zone: String,
@@ -16,7 +16,7 @@ pub struct Home {
 }
 
 /// Keyed by node name. Nodes with the same cluster, roles and zone share one value.
-pub type Homes = BTreeMap<String, Arc<Home>>;
+pub type NodePlacements = BTreeMap<String, Arc<NodePlacement>>;
 
 /// A cache that reads only the clusters that have changed, because there may be a thousand of them.
 #[derive(Default)]
@@ -25,11 +25,11 @@ pub struct NodeIndex {
     changes: Option<u64>,
     /// The indexed revision and the node names of each cluster.
     clusters: BTreeMap<String, (Revision, Vec<String>)>,
-    placements: Arc<Homes>,
+    placements: Arc<NodePlacements>,
 }
 
 impl NodeIndex {
-    pub fn look(&mut self, store: &Store, cache: &ClusterCache) -> &Arc<Homes> {
+    pub fn refresh(&mut self, store: &Store, cache: &ClusterCache) -> &Arc<NodePlacements> {
         // Read the count first, so that a concurrent write causes another refresh.
         let changes = store.changes(Kind::Cluster);
         if self.changes != Some(changes) {
@@ -79,10 +79,10 @@ impl NodeIndex {
     }
 }
 
-fn of(cluster: &ClusterRecord) -> Homes {
-    let mut kinds: BTreeMap<Home, Arc<Home>> = BTreeMap::new();
+fn of(cluster: &ClusterRecord) -> NodePlacements {
+    let mut kinds: BTreeMap<NodePlacement, Arc<NodePlacement>> = BTreeMap::new();
     let nodes = cluster.spec.nodes.iter().map(|node| {
-        let placement = Home {
+        let placement = NodePlacement {
             cluster: cluster.name.clone(),
             roles: roles(&node.config),
             zone: node.config.zone.clone(),
@@ -149,7 +149,7 @@ mod tests {
             store.commit(put).await.expect("written");
         }
         let mut index = NodeIndex::default();
-        let before = Arc::clone(index.look(&store, &ClusterCache::default()));
+        let before = Arc::clone(index.refresh(&store, &ClusterCache::default()));
         // Move one node to a cluster that sorts earlier, and one to a cluster that sorts later.
         for (from, to) in [
             (with("b", &[]), with("a", &["x", "y", "z"])),
@@ -157,17 +157,17 @@ mod tests {
         ] {
             store.commit(from).await.expect("written");
             store.commit(to).await.expect("written");
-            index.look(&store, &ClusterCache::default());
+            index.refresh(&store, &ClusterCache::default());
         }
         let gone = Transaction::new().delete(Key::cluster("d"));
         store.commit(with("d", &["w"])).await.expect("written");
         assert!(
             index
-                .look(&store, &ClusterCache::default())
+                .refresh(&store, &ClusterCache::default())
                 .contains_key("w")
         );
         store.commit(gone).await.expect("deleted");
-        let now = index.look(&store, &ClusterCache::default());
+        let now = index.refresh(&store, &ClusterCache::default());
         let places = now
             .iter()
             .map(|(node, placement)| (&**node, &*placement.cluster));

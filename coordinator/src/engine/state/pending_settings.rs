@@ -7,7 +7,7 @@ use super::in_effect::InEffect;
 use super::records::{ClusterRecord, OrderRecord};
 use crate::spec::Spec;
 use crate::spec::settings::{self, Settings};
-use quorate_planner::model::{Facts, Intent, NodeName, Skill, StepKind};
+use quorate_planner::model::{Capability, DesiredState, Facts, NodeName, StepKind};
 use quorate_proto::problem::NOT_INSTALLED;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{CheckLine, NodeConfig, PendingSettings};
@@ -29,7 +29,7 @@ const ADDONS_DISABLED: [(&str, &str); 2] = [
 
 /// What is in effect once `new` and the image archives with the digest `images` have replaced those of `old`.
 pub fn after_apply(old: &ClusterRecord, new: &Spec, images: &str, facts: &Facts) -> InEffect {
-    let Some(founder) = &old.founder else {
+    let Some(founder) = &old.bootstrap_node else {
         return InEffect::default();
     };
     let before = &old.in_effect;
@@ -38,9 +38,9 @@ pub fn after_apply(old: &ClusterRecord, new: &Spec, images: &str, facts: &Facts)
     let joined: Vec<&str> = joined.map(|node| node.name.as_str()).collect();
     let documents = |spec: &Spec| settings::of_documents(&spec.cluster.kubeadm_documents);
     let (old_documents, new_documents) = (documents(&old.spec), documents(new));
-    let marks = facts.node(&NodeName(founder.clone())).marks.known();
+    let marks = facts.node(&NodeName(founder.clone())).markers.known();
     let bootstrapping =
-        marks.is_some_and(|it| !it.finished && !it.prepared && (!old.formed || it.founded));
+        marks.is_some_and(|it| !it.finished && !it.prepared && (!old.formed || it.bootstrapped));
     let bootstrap = before.bootstrap.as_ref().unwrap_or(&old_documents);
     let differs = *bootstrap != new_documents;
     let mut keeping_images = joined.clone();
@@ -61,7 +61,7 @@ pub fn after_apply(old: &ClusterRecord, new: &Spec, images: &str, facts: &Facts)
 
 /// Whether a node runs containers and its agent is too old to replace their images.
 fn keeps_images(spec: &Spec, facts: &Facts, node: &str) -> bool {
-    let too_old = facts.too_old(&NodeName(node.to_owned()), Skill::Images);
+    let too_old = facts.missing_capability(&NodeName(node.to_owned()), Capability::Images);
     too_old.is_some()
         && spec
             .node(node)
@@ -73,22 +73,30 @@ fn may_have_joined(facts: &Facts, node: &NodeConfig) -> bool {
     let name = NodeName(node.name.clone());
     let last_steps = [StepKind::Finish, StepKind::JoinWorker];
     let joins = last_steps.iter().any(|it| facts.is_running(*it, &name));
-    let marks = facts.node(&name).marks.known();
+    let marks = facts.node(&name).markers.known();
     let balancer_only = !node.member && !node.worker;
     joins || marks.is_none_or(|it| it.finished || it.worker || (balancer_only && it.claimed))
 }
 
 /// What is in effect after `done` has succeeded, if that changes it.
-pub fn after_step(record: &ClusterRecord, intent: &Intent, done: &OrderRecord) -> Option<InEffect> {
+pub fn after_step(
+    record: &ClusterRecord,
+    intent: &DesiredState,
+    done: &OrderRecord,
+) -> Option<InEffect> {
     let joins = done.step.properties().completes_join;
-    let others = [StepKind::Install, StepKind::Found, StepKind::UploadConfig];
+    let others = [
+        StepKind::Install,
+        StepKind::Bootstrap,
+        StepKind::UploadConfig,
+    ];
     if !(joins || others.contains(&done.step)) || record.in_effect == InEffect::default() {
         return None;
     }
     let node = &done.subject;
     let mut after = record.in_effect.clone();
     if let Some(Action::Install(install)) = &done.order.action {
-        let wanted = &intent.node(&NodeName(node.clone()))?.wants.install;
+        let wanted = &intent.node(&NodeName(node.clone()))?.markers.install;
         if install.digest == wanted.0 && !install.images_only {
             after.install.remove(node);
         }
@@ -124,7 +132,7 @@ pub fn after_step(record: &ClusterRecord, intent: &Intent, done: &OrderRecord) -
         if let Some(used) = &outdated {
             after.kubeadm.add(node, used);
         }
-        if after.bootstrapping && record.founder.as_ref() == Some(node) {
+        if after.bootstrapping && record.bootstrap_node.as_ref() == Some(node) {
             after.bootstrapping = false;
             after.bootstrap = outdated;
         }

@@ -4,7 +4,9 @@ use super::active::ActiveOperations;
 use super::in_effect::InEffect;
 use super::kind::OperationKind;
 use crate::spec::Spec;
-use quorate_planner::model::{ActiveOperation, Change, OutOfService, StepKind, Trouble};
+use quorate_planner::model::{
+    ActiveOperation, MembershipChange, OutOfService, StepFailure, StepKind,
+};
 use quorate_proto::v1::{
     Finding, Measured, OperationInfo, Order, PendingSettings, Problem, Severity,
 };
@@ -23,7 +25,7 @@ pub struct ClusterRecord {
     pub spec: Spec,
     /// The only node that may ever bootstrap this cluster.
     #[serde(rename = "founder")]
-    pub founder: Option<String>,
+    pub bootstrap_node: Option<String>,
     /// Nodes that may hold leftovers of an abandoned join or of a former cluster. Those that do are reset before they are used again.
     pub dirty: BTreeSet<String>,
     /// The ID of the running [`OperationRecord`].
@@ -33,16 +35,16 @@ pub struct ClusterRecord {
     pub active: ActiveOperations,
     /// Nodes that were unreachable during an endpoint rotation and have not been updated since.
     #[serde(default, rename = "behind")]
-    pub behind: BTreeSet<String>,
+    pub missed_rotation: BTreeSet<String>,
     /// The SANs that were dropped while those nodes were unreachable.
     #[serde(default, rename = "gone")]
-    pub gone: BTreeSet<String>,
+    pub dropped_sans: BTreeSet<String>,
     /// The bootstrap tokens that were valid at the last rotation. Join commands with these tokens name an earlier endpoint.
     #[serde(default)]
     pub join_tokens: BTreeSet<String>,
     /// No apply has verified the external load balancer yet.
     #[serde(default, rename = "unproven")]
-    pub unproven: bool,
+    pub balancer_unverified: bool,
     /// The endpoint is an external load balancer, regardless of the mode in the cluster file.
     #[serde(default)]
     pub external: bool,
@@ -56,10 +58,10 @@ pub struct ClusterRecord {
     pub formed: bool,
     /// The bootstrap node has bootstrapped the cluster.
     #[serde(default, rename = "founded")]
-    pub founded: bool,
+    pub bootstrapped: bool,
     /// After a restore, the members that may have bootstrapped or joined the cluster since the backup, until they report otherwise.
     #[serde(default, rename = "may_hold")]
-    pub may_hold: BTreeSet<String>,
+    pub may_hold_data: BTreeSet<String>,
     /// Dead nodes, from just before they get the out-of-service taint until it is removed.
     #[serde(default)]
     pub out_of_service: BTreeMap<String, OutOfService>,
@@ -68,13 +70,13 @@ pub struct ClusterRecord {
     /// The digest of the last applied add-ons. It is stored here because the node that applied them may be removed, and users may edit
     /// them.
     #[serde(default, rename = "applied")]
-    pub applied: Option<String>,
+    pub applied_addons: Option<String>,
     /// The digest of the image archives at the last apply. Archives that were added since reach running nodes with the next one.
     #[serde(default)]
     pub images: String,
     /// Nodes that were removed, with the revision, while a control plane was unreachable. Its label markers do not apply to a replacement.
     #[serde(default, rename = "remembered")]
-    pub remembered: BTreeMap<String, u64>,
+    pub removed_at_revision: BTreeMap<String, u64>,
     /// Settings that joined nodes have kept although the file has changed.
     #[serde(default)]
     pub in_effect: InEffect,
@@ -91,24 +93,24 @@ impl ClusterRecord {
             name: spec.cluster.name.clone(),
             revision: 0,
             spec,
-            founder: None,
+            bootstrap_node: None,
             dirty: BTreeSet::new(),
             operation: None,
             active: ActiveOperations::default(),
-            behind: BTreeSet::new(),
-            gone: BTreeSet::new(),
+            missed_rotation: BTreeSet::new(),
+            dropped_sans: BTreeSet::new(),
             join_tokens: BTreeSet::new(),
-            unproven: false,
+            balancer_unverified: false,
             external: false,
             retired: BTreeSet::new(),
             formed: false,
-            founded: false,
-            may_hold: BTreeSet::new(),
+            bootstrapped: false,
+            may_hold_data: BTreeSet::new(),
             out_of_service: BTreeMap::new(),
             isolation: IsolationRecord::default(),
-            applied: None,
+            applied_addons: None,
             images: String::new(),
-            remembered: BTreeMap::new(),
+            removed_at_revision: BTreeMap::new(),
             in_effect: InEffect::default(),
             uploaded_documents: None,
         }
@@ -154,7 +156,7 @@ pub enum OperationState {
 }
 
 impl OperationState {
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             OperationState::Running => "running",
             OperationState::Done => "done",
@@ -179,7 +181,7 @@ pub struct OperationRecord {
     pub finished_ms: u64,
     pub problem: Option<Problem>,
     #[serde(rename = "troubles")]
-    pub troubles: Vec<Trouble>,
+    pub failures: Vec<StepFailure>,
     pub rejected_calls: u32,
     pub membership_held_ms: u64,
     /// The measurements of a drill.
@@ -199,7 +201,7 @@ impl OperationRecord {
             id: self.id.clone(),
             cluster: self.cluster.clone(),
             kind: self.kind.to_string(),
-            state: self.state.word().to_owned(),
+            state: self.state.as_str().to_owned(),
             ordered_by: self.ordered_by.clone(),
             started_unix_ms: self.started_ms as i64,
             finished_unix_ms: self.finished_ms as i64,
@@ -211,13 +213,13 @@ impl OperationRecord {
         }
     }
 
-    pub fn ended(self, state: OperationState, now_ms: u64) -> Self {
-        let mut troubles = self.troubles;
+    pub fn into_finished(self, state: OperationState, now_ms: u64) -> Self {
+        let mut troubles = self.failures;
         troubles.truncate(FAILURES_KEPT);
         OperationRecord {
             state,
             finished_ms: now_ms,
-            troubles,
+            failures: troubles,
             ..self
         }
     }
@@ -235,8 +237,8 @@ pub struct OrderRecord {
 
 /// The membership lock: the one etcd membership change that a cluster may have in progress.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct SlotRecord {
-    pub change: Change,
+pub struct MembershipLockRecord {
+    pub change: MembershipChange,
 }
 
 /// The findings of a node's last preflight check, with the digest of the desired state that it checked.

@@ -63,14 +63,14 @@ async fn a_cluster_is_created_although_the_coordinator_crashes_after_every_write
             }
         }
     };
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+    assert_eq!(record.state.as_str(), "done", "{:?}", record.problem);
     assert_eq!(voters(&world), NODES);
     assert!(starts > 10, "it died {starts} times only");
     let state = world.state();
     let abandoned = |kind: &str| kind == "remove-member" || kind == "reset";
     let abandoned = state.done.iter().any(|(_, kind)| abandoned(kind));
     assert!(!abandoned, "{:?}", state.done);
-    assert_eq!(record.troubles, []);
+    assert_eq!(record.failures, []);
 }
 
 /// The orders finished long ago, and their results are reported to the next coordinator.
@@ -81,7 +81,7 @@ async fn an_order_that_finishes_while_the_coordinator_is_down_is_not_lost() {
     let engine = start(&world, &store);
     let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
     let installs = || {
-        let pending = engine.shared.pending("c").expect("store");
+        let pending = engine.shared.pending_orders("c").expect("store");
         pending.iter().any(|it| it.step == StepKind::Install)
     };
     while !installs() {

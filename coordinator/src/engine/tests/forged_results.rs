@@ -39,7 +39,7 @@ async fn only_the_node_that_was_asked_answers() {
     };
     let id = order.id.clone();
     let shared = Arc::clone(&engine.shared);
-    let asked = tokio::spawn(async move { shared.ask("n1", order).await });
+    let asked = tokio::spawn(async move { shared.query("n1", order).await });
     // Well before n1 can have answered.
     tokio::time::sleep(Duration::from_millis(50)).await;
     let events = world.state().events.clone().expect("the engine listens");
@@ -70,7 +70,7 @@ async fn results_for_other_nodes_orders_are_ignored() {
         let events = liar.state().events.clone().expect("the engine listens");
         let mut sent = 0;
         loop {
-            for pending in shared.pending("c").expect("store") {
+            for pending in shared.pending_orders("c").expect("store") {
                 let other = if pending.on == "n1" { "n2" } else { "n1" };
                 let lie = forgery(&pending.order.id);
                 let event =
@@ -86,8 +86,8 @@ async fn results_for_other_nodes_orders_are_ignored() {
     let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
     let record = end(&engine, &operation).await;
     lies.abort();
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
-    assert!(record.troubles.is_empty(), "{:?}", record.troubles);
+    assert_eq!(record.state.as_str(), "done", "{:?}", record.problem);
+    assert!(record.failures.is_empty(), "{:?}", record.failures);
 }
 
 /// A report with every view filled in, as from a node that is a member, a load balancer and a worker.

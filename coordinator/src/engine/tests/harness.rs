@@ -3,7 +3,7 @@
 use crate::engine::agents::AgentEvent;
 use crate::engine::api::Engine;
 use crate::engine::shared::{Decide, Shared};
-use crate::engine::state::desired::Needs;
+use crate::engine::state::desired::ArtifactNeeds;
 use crate::engine::state::{ArtifactChoice, OperationRecord};
 use crate::engine::testing::{Node, World};
 use crate::store::Store;
@@ -18,13 +18,13 @@ pub type Cluster = (Arc<World>, Arc<Store>, Arc<Engine>);
 pub struct NoArtifacts;
 
 impl ArtifactChoice for NoArtifacts {
-    fn choose(&self, _: &Needs) -> Vec<ArtifactRef> {
+    fn choose(&self, _: &ArtifactNeeds) -> Vec<ArtifactRef> {
         Vec::new()
     }
 }
 
 /// Longer than any operation in these tests takes, even with three attempts of every step.
-pub const PATIENCE: Duration = Duration::from_secs(600);
+pub const OPERATION_DEADLINE: Duration = Duration::from_secs(600);
 
 pub fn start(world: &Arc<World>, store: &Arc<Store>) -> Arc<Engine> {
     start_with(world, store, Arc::new(round::next))
@@ -109,7 +109,7 @@ pub async fn end(engine: &Engine, operation: &str) -> OperationRecord {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
-    match tokio::time::timeout(PATIENCE, wait).await {
+    match tokio::time::timeout(OPERATION_DEADLINE, wait).await {
         Ok(record) => record,
         Err(_) => {
             let status = engine.status("admin/test", StatusRequest::default()).await;
@@ -130,7 +130,7 @@ pub fn voters(world: &World) -> Vec<String> {
 /// Waits for the operation, checks the state in which it ended, and returns its problem.
 pub async fn ends(engine: &Engine, operation: &str, state: &str) -> Problem {
     let record = end(engine, operation).await;
-    assert_eq!(record.state.word(), state, "{:?}", record.problem);
+    assert_eq!(record.state.as_str(), state, "{:?}", record.problem);
     record.problem.unwrap_or_default()
 }
 

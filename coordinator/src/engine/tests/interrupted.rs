@@ -27,7 +27,7 @@ async fn an_order_is_resent_in_the_same_session_after_a_full_queue() {
     let engine = start(&world, &Arc::new(Store::in_memory()));
     let (operation, _) = apply(&engine, file(1, false)).await.expect("applied");
     let ended = end(&engine, &operation).await;
-    assert_eq!(ended.state.word(), "done");
+    assert_eq!(ended.state.as_str(), "done");
     let took_ms = ended.finished_ms - ended.started_ms;
     assert!(took_ms < 30_000, "it waited to be overdue: {took_ms} ms");
 }

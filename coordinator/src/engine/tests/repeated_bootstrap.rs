@@ -1,8 +1,8 @@
 //! The bootstrap node loses its disk. The bootstrap is repeated only if the cluster does not exist yet.
 
 use super::*;
-use crate::engine::state::SlotRecord;
-use quorate_planner::model::{Change, ChangeKind};
+use crate::engine::state::MembershipLockRecord;
+use quorate_planner::model::{ChangeKind, MembershipChange};
 use quorate_proto::v1::RecoveryRequest;
 
 fn wipe_bootstrap_node(world: &World) {
@@ -133,12 +133,12 @@ async fn a_cluster_with_several_members_is_never_bootstrapped_again() {
 async fn a_restored_coordinator_sees_that_others_have_joined() {
     for founder in [None, Some("n1".to_owned())] {
         let (world, store, mut before) = formed().await;
-        (before.founder, before.formed) = (founder, false);
+        (before.bootstrap_node, before.formed) = (founder, false);
         restore(&world, &store, &before).await;
         let restored = start(&world, &store);
         tokio::time::sleep(Duration::from_secs(60)).await;
         let now = record(&restored);
-        assert!(now.formed && now.founder.is_some());
+        assert!(now.formed && now.bootstrap_node.is_some());
         restored.stop();
     }
 }
@@ -148,7 +148,7 @@ async fn a_restored_coordinator_sees_that_others_have_joined() {
 async fn a_restored_coordinator_does_not_bootstrap_while_members_are_unreachable() {
     for founder in [None, Some("n1".to_owned())] {
         let (world, store, mut before) = formed().await;
-        (before.founder, before.formed) = (founder, false);
+        (before.bootstrap_node, before.formed) = (founder, false);
         restore(&world, &store, &before).await;
         set_alive(&world, &["n2", "n3"], false);
         wipe_bootstrap_node(&world);
@@ -178,7 +178,7 @@ async fn a_restored_coordinator_does_not_bootstrap_while_members_are_unreachable
 async fn an_old_file_does_not_bootstrap_again_after_a_restore() {
     let (world, store, engine) = bootstrap(World::new(&["n1", "n2", "n3"]), file(1, false)).await;
     let before = record(&engine);
-    assert!(before.founded && !before.formed);
+    assert!(before.bootstrapped && !before.formed);
     converge(&engine, file(3, false)).await;
     engine.stop();
     restore(&world, &store, &before).await;
@@ -225,9 +225,9 @@ async fn a_restored_new_cluster_is_bootstrapped_once_all_members_have_reported()
 async fn a_restored_coordinator_recovers_without_the_bootstrap_node() {
     let (world, store, mut before) = formed().await;
     before.formed = false;
-    let slot = SlotRecord {
-        change: Change {
-            kind: ChangeKind::Found,
+    let slot = MembershipLockRecord {
+        change: MembershipChange {
+            kind: ChangeKind::Bootstrap,
             node: NodeName("n1".to_owned()),
             peer_url: "https://10.0.0.1:2380".to_owned(),
             since: Time(world.now_ms()),

@@ -9,7 +9,7 @@ async fn failed_preflight() -> (Arc<World>, Arc<Engine>) {
     world.state().nodes.get_mut("n2").expect("n2").peer_away = 3;
     let engine = start(&world, &Arc::new(Store::in_memory()));
     let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
-    assert_eq!(end(&engine, &operation).await.state.word(), "failed");
+    assert_eq!(end(&engine, &operation).await.state.as_str(), "failed");
     (world, engine)
 }
 
@@ -33,7 +33,7 @@ async fn a_file_can_be_corrected_during_preflight_checks() {
     let engine = start(&world, &Arc::new(Store::in_memory()));
     apply(&engine, file(3, false)).await.expect("applied");
     tokio::time::sleep(Duration::from_millis(50)).await;
-    assert!(!engine.shared.pending("c").expect("store").is_empty());
+    assert!(!engine.shared.pending_orders("c").expect("store").is_empty());
     world.state().nodes.get_mut("n3").expect("n3").alive = false;
     converge(&engine, file(2, false)).await;
 }
@@ -119,7 +119,7 @@ async fn a_failed_reset_is_reported() {
     for _ in 0..2 {
         let answer = forget(&engine, true).await.expect("taken");
         let record = end(&engine, &answer.operation).await;
-        assert_eq!(record.state.word(), "failed");
+        assert_eq!(record.state.as_str(), "failed");
         let cause = record.problem.unwrap_or_default().cause;
         assert!(cause.contains("n2") && !cause.contains("n1"), "{cause}");
         let refused = apply(&engine, file(3, false)).await.expect_err("refused");

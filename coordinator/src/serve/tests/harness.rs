@@ -1,8 +1,8 @@
 //! Test harness: a running coordinator, and clients for operators and agents.
 
-use crate::backup::{RestoreReport, Restoring, restore};
+use crate::backup::{RestoreOptions, RestoreReport, restore};
 use crate::cli::context::Context;
-use crate::init::initialise;
+use crate::init::initialize;
 use crate::serve::{Config, Daemon};
 use hyper_util::rt::TokioIo;
 use quorate_pki::{KeyRequest, TlsMaterial, client_config, pinned_client_config};
@@ -41,7 +41,7 @@ impl TestEnv {
     pub async fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let (state, etc) = (folder.path().join("state"), folder.path().join("etc"));
-        let report = initialise(&state, &etc, &["localhost:7443".to_owned()])
+        let report = initialize(&state, &etc, &["localhost:7443".to_owned()])
             .await
             .unwrap();
         TestEnv::start(folder, &report.context).await
@@ -90,7 +90,7 @@ impl TestEnv {
         let folder = tempfile::tempdir().unwrap();
         let (state, etc) = (folder.path().join("state"), folder.path().join("etc"));
         let advertise = ["localhost:7443", "127.0.0.1:7443"].map(str::to_owned);
-        let restored = restore(Restoring {
+        let restored = restore(RestoreOptions {
             file: backup,
             state_dir: &state,
             config_dir: &etc,

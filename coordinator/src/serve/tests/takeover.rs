@@ -1,7 +1,7 @@
 //! Tests of restoring a coordinator on another machine while the old one still runs.
 
 use super::harness::*;
-use crate::backup::{self, Restoring, restore};
+use crate::backup::{self, RestoreOptions, restore};
 use crate::engine::state::records::{ClusterRecord, OperationRecord, OrderRecord};
 use crate::store::{Key, Kind, Prefix, Transaction};
 use quorate_pki::KeyRequest;
@@ -232,11 +232,11 @@ async fn a_restore_discards_work_in_progress() {
     let (new, _) = TestEnv::restored(&old.backup().await).await;
     let store = &new.daemon.parts.store;
     let cluster: ClusterRecord = store.read(&Key::cluster("db")).unwrap().unwrap();
-    assert_eq!(cluster.founder.as_deref(), Some("n1"));
+    assert_eq!(cluster.bootstrap_node.as_deref(), Some("n1"));
     assert!(cluster.active.shutdown().is_none() && cluster.dirty.is_empty());
     assert_eq!(cluster.operation, None);
     let operation: OperationRecord = store.read(&Key::operation("o1")).unwrap().unwrap();
-    assert_eq!(operation.state.word(), "failed");
+    assert_eq!(operation.state.as_str(), "failed");
     assert!(store.revisions(&Prefix::all(Kind::Order)).is_empty());
 }
 
@@ -252,7 +252,7 @@ async fn a_failed_restore_changes_nothing() {
         let (file, advertise) = (file.to_owned(), [advertise.to_owned()]);
         let (state, etc) = (state.clone(), etc.clone());
         async move {
-            restore(Restoring {
+            restore(RestoreOptions {
                 file: &file,
                 state_dir: &state,
                 config_dir: &etc,

@@ -28,7 +28,7 @@ pub async fn start(parts: &Components, who: &str) -> Result<Chunks, Problem> {
     let audit = Transaction::new().audit(who, "backup", "including the CA key");
     parts.store.commit(audit).await?;
     let copy = parts.store.copy();
-    let place = backup::Place::clone(&parts.place);
+    let place = backup::Installation::clone(&parts.place);
     let (sender, chunks) = mpsc::channel(AHEAD);
     let sender = Arc::new(sender);
     tokio::task::spawn_blocking(move || {

@@ -133,7 +133,7 @@ impl Reader {
 
     async fn page(&mut self) -> Result<LogPage, Problem> {
         let (node, sessions) = (&self.node, &self.parts.sessions);
-        let too_old = sessions.look(node, |view| {
+        let too_old = sessions.with_view(node, |view| {
             view.connected && view.report.is_some() && !view.reads_logs
         });
         if too_old == Some(true) {

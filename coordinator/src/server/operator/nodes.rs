@@ -1,7 +1,7 @@
 //! Lists and revokes nodes.
 
 use crate::auth::NodeRecord;
-use crate::engine::state::node_index::Home;
+use crate::engine::state::node_index::NodePlacement;
 use crate::pagination;
 use crate::server::Components;
 use crate::sessions::NodeView;
@@ -27,21 +27,24 @@ impl State {
         let connected = |view: &NodeView| view.id == node.id && view.connected;
         match node.revoked_unix {
             Some(_) => State::Revoked,
-            None if parts.sessions.look(&node.name, connected) == Some(true) => State::Connected,
+            None if parts.sessions.with_view(&node.name, connected) == Some(true) => {
+                State::Connected
+            }
             None => State::Lost,
         }
     }
 }
 
 pub fn list(parts: &Components, request: &ListNodesRequest) -> Result<ListNodesResponse, Problem> {
-    let homes = parts.engine.homes();
+    let homes = parts.engine.node_placements();
     let home = |node: &NodeRecord| match node.revoked_unix {
         None => homes.get(&node.name).map(|home| &**home),
         Some(_) => None,
     };
     let mut nodes = parts.auth.nodes()?;
     nodes.retain(|node| {
-        pagination::fits(&request.name, &node.name) && matches_filter(request, home(node))
+        pagination::matches_pattern(&request.name, &node.name)
+            && matches_filter(request, home(node))
     });
     let mut counts = NodeCounts::default();
     nodes.retain(|node| {
@@ -55,7 +58,7 @@ pub fn list(parts: &Components, request: &ListNodesRequest) -> Result<ListNodesR
         wanted
     });
     nodes.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
-    let after = pagination::place(&request.page_token);
+    let after = pagination::parse_token(&request.page_token);
     nodes.retain(|node| (node.name.as_str(), node.id.as_str()) > after);
     let size = pagination::size(request.page_size, pagination::NODES);
     let more = nodes.len() > size;
@@ -73,8 +76,8 @@ pub fn list(parts: &Components, request: &ListNodesRequest) -> Result<ListNodesR
     })
 }
 
-fn matches_filter(request: &ListNodesRequest, home: Option<&Home>) -> bool {
-    let of = |home: &Home| {
+fn matches_filter(request: &ListNodesRequest, home: Option<&NodePlacement>) -> bool {
+    let of = |home: &NodePlacement| {
         (request.cluster.is_empty() || request.cluster == home.cluster)
             && (request.role.is_empty() || home.roles.split(',').any(|it| it == request.role))
     };
@@ -94,7 +97,7 @@ pub async fn revoke(
     Ok(RevokeNodeResponse {})
 }
 
-fn info(parts: &Components, home: Option<&Home>, node: NodeRecord) -> NodeInfo {
+fn info(parts: &Components, home: Option<&NodePlacement>, node: NodeRecord) -> NodeInfo {
     let home = home.cloned().unwrap_or_default();
     let view = parts.sessions.view(&node.name);
     let view = view.filter(|view| view.id == node.id);

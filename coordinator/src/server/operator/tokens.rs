@@ -42,8 +42,8 @@ pub fn list(
     let mut wanted = tokens.filter(|it| {
         it.id > request.page_token
             && (request.state.is_empty() || request.state == it.state)
-            && (pagination::fits(&request.node, &it.node)
-                || pagination::fits(&request.node, &it.used_by))
+            && (pagination::matches_pattern(&request.node, &it.node)
+                || pagination::matches_pattern(&request.node, &it.used_by))
     });
     let size = pagination::size(request.page_size, pagination::TOKENS);
     let tokens: Vec<TokenInfo> = wanted.by_ref().take(size).collect();

@@ -1,7 +1,7 @@
 //! Revokes users and lists certificates.
 
 use crate::auth::CertificateRecord;
-use crate::engine::{COORDINATOR, in_state, of_coordinator};
+use crate::engine::{COORDINATOR, coordinator_certificate, in_state};
 use crate::server::Components;
 use crate::{clock, pagination};
 use quorate_proto::v1::*;
@@ -23,9 +23,9 @@ pub async fn show_certificates(
 ) -> Result<ShowCertificatesResponse, Problem> {
     let first = request.cluster.is_empty() && request.page_token.is_empty();
     let mut own = Vec::new();
-    if first && pagination::fits(&request.node, COORDINATOR) {
+    if first && pagination::matches_pattern(&request.node, COORDINATOR) {
         let (all, now) = (parts.auth.own_certificates()?, clock::unix());
-        own.extend(all.into_iter().map(|one| of_coordinator(one, now)));
+        own.extend(all.into_iter().map(|one| coordinator_certificate(one, now)));
         own.retain(|one| in_state(&request.state, one));
     }
     let mut shown = parts.engine.show_certificates(who, request).await?;
@@ -39,12 +39,12 @@ pub fn certificates(
     request: &ListCertificatesRequest,
 ) -> Result<ListCertificatesResponse, Problem> {
     let now = clock::unix();
-    let (after_unix, after) = pagination::place(&request.page_token);
+    let (after_unix, after) = pagination::parse_token(&request.page_token);
     let after = (after_unix.parse().unwrap_or(i64::MIN), after);
     let mut found = parts.auth.certificates()?;
     found.retain(|one| {
         (one.expires_unix, one.serial.as_str()) > after
-            && pagination::fits(&request.identity, &one.identity)
+            && pagination::matches_pattern(&request.identity, &one.identity)
             && (request.state.is_empty() || request.state == state(one, now))
     });
     found.sort_by(|a, b| (a.expires_unix, &a.serial).cmp(&(b.expires_unix, &b.serial)));

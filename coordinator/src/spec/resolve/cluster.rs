@@ -96,7 +96,7 @@ impl Resolver<'_> {
             .collect();
         let subnets = Subnets::new(kubernetes, &addresses);
         let wrong = subnets.mismatch(&addresses);
-        if let Some((field, what)) = wrong.or_else(|| subnets.odd_size(documents)) {
+        if let Some((field, what)) = wrong.or_else(|| subnets.invalid_size(documents)) {
             self.report(field, what);
         }
         if kubeadm {

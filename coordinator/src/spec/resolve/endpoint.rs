@@ -72,7 +72,7 @@ impl Resolver<'_> {
         let extra = frontends.iter().map(|it| (FRONTENDS, u32::from(it.port)));
         let listens: Vec<(&str, u32)> = own.into_iter().chain(extra).collect();
 
-        for (port, purpose) in ports::of(self.distribution(), node.member, node.worker) {
+        for (port, purpose) in ports::for_roles(self.distribution(), node.member, node.worker) {
             for (field, _) in listens.iter().filter(|(_, it)| *it == u32::from(port)) {
                 let name = &node.name;
                 self.report(field, format!("port {port} conflicts with another role of load balancer {name}: {purpose}. Choose another port or another machine"));

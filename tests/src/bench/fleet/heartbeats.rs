@@ -10,7 +10,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use quorate_agent::host::clock::now_ms;
 use quorate_agent::link::dial::Dialer;
 use quorate_agent::state::identity::AgentIdentity;
-use quorate_pki::Hot;
+use quorate_pki::Reloadable;
 use quorate_proto::limits::{HEARTBEAT_SECONDS, PROTOCOL};
 use quorate_proto::v1::agent_client::AgentClient;
 use quorate_proto::v1::agent_message::Message;
@@ -80,7 +80,7 @@ pub fn enrol(fleet: &Fleet, name: &str, count: usize) -> Result<Vec<AgentIdentit
         address: "10.3.0.1".to_owned(),
         role: Role::Worker,
     };
-    Ok(fleet.enrol(&(0..count).map(node).collect::<Vec<_>>())?.0)
+    Ok(fleet.enroll(&(0..count).map(node).collect::<Vec<_>>())?.0)
 }
 
 /// A session that sends only heartbeats, each of which is echoed.
@@ -93,7 +93,7 @@ pub struct HeartbeatSession {
 impl HeartbeatSession {
     pub async fn open(identity: &AgentIdentity) -> Result<Self> {
         let endpoint = identity.endpoints.first().context("no endpoint")?;
-        let dialer = Dialer::new(Arc::new(Hot::new(identity.material.clone())));
+        let dialer = Dialer::new(Arc::new(Reloadable::new(identity.material.clone())));
         let channel = dialer.channel(endpoint).await;
         let channel = channel.map_err(|failure| anyhow!("{}", failure.problem))?;
         let (sender, outgoing) = mpsc::channel(QUEUE);

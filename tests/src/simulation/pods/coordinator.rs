@@ -15,7 +15,7 @@ use quorate::spec::resolve::resolve;
 use quorate_planner::controllers::dead;
 use quorate_planner::controllers::dead::Dead;
 use quorate_planner::model::{
-    Facts, Intent, NodeName, OutOfService, Policy, Running, SideStep, StepKind, Time,
+    DeadNodePolicy, DesiredState, Facts, NodeName, OutOfService, RunningStep, Step, StepKind, Time,
 };
 use quorate_proto::v1::EtcdMember;
 use serde_json::json;
@@ -37,7 +37,7 @@ const POLICIES: [&str; 6] = [
     "{policy: purge}",
 ];
 
-pub type Decide = fn(&Facts, &Intent, Time) -> Dead;
+pub type Decide = fn(&Facts, &DesiredState, Time) -> Dead;
 
 pub struct Coordinator {
     decide: Decide,
@@ -45,7 +45,7 @@ pub struct Coordinator {
     next: u64,
     started_ms: u64,
     record: ClusterRecord,
-    intent: Intent,
+    intent: DesiredState,
     members: Vec<EtcdMember>,
     agents: BTreeMap<String, AgentState>,
     tracker: Tracker,
@@ -63,18 +63,21 @@ impl Coordinator {
         let mut record: ClusterRecord = serde_json::from_value(json!({
             "id": "c", "name": "c", "revision": 1, "spec": spec, "founder": "n1", "dirty": [], "operation": null,
         }))?;
-        let intent = desired::intent(&record);
+        let intent = desired::desired_state(&record);
         record.isolation = IsolationRecord {
             fence_ms: dead::fence_ms(&intent).unwrap_or_default(),
             generation: 1,
             armed: intent.nodes.iter().map(|it| it.name.0.clone()).collect(),
         };
-        let members = intent.members().zip(1..).map(|(node, id)| EtcdMember {
-            id,
-            name: node.name.0.clone(),
-            peer_urls: vec![node.peer_url.clone()],
-            ..EtcdMember::default()
-        });
+        let members = intent
+            .control_planes()
+            .zip(1..)
+            .map(|(node, id)| EtcdMember {
+                id,
+                name: node.name.0.clone(),
+                peer_urls: vec![node.peer_url.clone()],
+                ..EtcdMember::default()
+            });
         let clock = Clock::new(run);
         Ok(Coordinator {
             decide,
@@ -91,7 +94,7 @@ impl Coordinator {
         })
     }
 
-    pub fn policy(&self) -> Policy {
+    pub fn policy(&self) -> DeadNodePolicy {
         self.intent.dead_nodes.policy
     }
 
@@ -106,7 +109,7 @@ impl Coordinator {
 
     pub fn hear(&mut self, machine: &Machine, now: u64) {
         if let Some(agent) = self.agents.get_mut(&machine.name) {
-            agent.heard_ms = self.clock.ms(now);
+            agent.last_seen_ms = self.clock.ms(now);
         }
     }
 
@@ -140,7 +143,7 @@ impl Coordinator {
             let Some(agent) = self.agents.get_mut(&machine.name) else {
                 continue;
             };
-            agent.connected = agent.heard_ms > 0 && now_ms - agent.heard_ms < SESSION_MS;
+            agent.connected = agent.last_seen_ms > 0 && now_ms - agent.last_seen_ms < SESSION_MS;
             if agent.connected && machine.is_member() && machine.reaches_coordinator(now) {
                 let api = api.filter(|_| machine.reaches_others(now));
                 let (members, suspects) = (&self.members, &self.suspects);
@@ -153,17 +156,17 @@ impl Coordinator {
 
     fn round(&mut self, run: &mut Run) {
         let now = Time(self.clock.ms(run.now));
-        let running = self.orders.iter().map(|order| Running {
+        let running = self.orders.iter().map(|order| RunningStep {
             on: NodeName(name_of(order.on + 1)),
             kind: order.kind,
             subject: NodeName(name_of(order.subject + 1)),
         });
         let sources = Sources {
             record: &self.record,
-            intent: &self.intent,
+            desired: &self.intent,
             agents: &self.agents,
-            change: None,
-            troubles: &[],
+            membership_lock: None,
+            failures: &[],
             running: running.collect(),
             findings: &BTreeMap::new(),
             fresh_ms: FRESH_AT_REST_MS,
@@ -172,9 +175,9 @@ impl Coordinator {
             membership_ended_ms: 0,
             objects_ended_ms: 0,
             approved_ms: 0,
-            proven: &BTreeSet::new(),
-            proxies: &BTreeSet::new(),
-            verify: false,
+            probed: &BTreeSet::new(),
+            restarted_proxies: &BTreeSet::new(),
+            verify_balancer: false,
             started_ms: self.started_ms,
             storage: None,
             now,
@@ -189,10 +192,10 @@ impl Coordinator {
     }
 
     /// A node is recorded as out of service before the order is sent.
-    fn begin(&mut self, run: &mut Run, step: &SideStep, facts: &Facts, now: Time) {
+    fn begin(&mut self, run: &mut Run, step: &Step, facts: &Facts, now: Time) {
         let (on, subject) = step.nodes();
         run.trace(&format!("{:?} {subject} through {on}", step.kind()));
-        let lease = facts.node(subject).life.lease.known().copied();
+        let lease = facts.node(subject).liveness.lease.known().copied();
         let lease_us = lease.unwrap_or_default().renewed_us;
         if step.kind() == StepKind::TaintNode {
             let out = self.record.out_of_service.entry(subject.0.clone());

@@ -4,7 +4,7 @@ use super::Run;
 use super::api::Api;
 use super::coordinator::Coordinator;
 use super::machine::Machine;
-use quorate_planner::model::Policy;
+use quorate_planner::model::DeadNodePolicy;
 
 const FIRST_MS: (u64, u64) = (15_000, 25_000);
 const PAUSE_MS: (u64, u64) = (500, 30_000);
@@ -24,7 +24,7 @@ enum Fault {
 }
 
 pub struct Faults {
-    policy: Policy,
+    policy: DeadNodePolicy,
     left: u64,
     next: u64,
     /// The lost machine of a calm schedule, and when it was lost.
@@ -32,7 +32,7 @@ pub struct Faults {
 }
 
 impl Faults {
-    pub fn new(policy: Policy, run: &mut Run) -> Self {
+    pub fn new(policy: DeadNodePolicy, run: &mut Run) -> Self {
         Faults {
             policy,
             left: if run.calm {
@@ -48,11 +48,11 @@ impl Faults {
     fn kinds(&self, run: &Run) -> &'static [Fault] {
         match self.policy {
             // This policy assumes that an unreachable machine has no power.
-            Policy::Taint => &[Fault::PowerCut],
-            Policy::Off | Policy::Fence | Policy::Purge if run.calm => {
+            DeadNodePolicy::Taint => &[Fault::PowerCut],
+            DeadNodePolicy::Off | DeadNodePolicy::Fence | DeadNodePolicy::Purge if run.calm => {
                 &[Fault::PowerCut, Fault::CutFromAll]
             }
-            Policy::Off | Policy::Fence | Policy::Purge => &[
+            DeadNodePolicy::Off | DeadNodePolicy::Fence | DeadNodePolicy::Purge => &[
                 Fault::PowerCut,
                 Fault::CutFromCoordinator,
                 Fault::CutFromMachines,
@@ -89,7 +89,7 @@ impl Faults {
         let machine = &mut machines[at];
         let seconds = (ends - run.now) / 1_000;
         run.trace(&format!("FAULT {fault:?} {} {seconds} s", machine.name));
-        if run.calm && self.policy != Policy::Off {
+        if run.calm && self.policy != DeadNodePolicy::Off {
             self.lost = Some((machine.name.clone(), run.now));
         }
         match fault {

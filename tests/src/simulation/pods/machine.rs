@@ -3,7 +3,7 @@
 use super::api::Api;
 use super::{CONTROL_PLANES, Run, START_MS};
 use crate::simulation::goals::name_of;
-use quorate_agent::isolation::decide::{self, Act, Known, Pods};
+use quorate_agent::isolation::decide::{self, Action, IsolationState, PodState};
 
 /// A node has two seconds for clock drift and for its other work (`STOPPED_AHEAD_MS` in the planner). One is for the drift: this many
 /// millionths over 18 s, with one clock fast and the other slow.
@@ -58,7 +58,7 @@ pub struct Machine {
     // What its agent knows
     coordinator_ms: Option<u64>,
     api_ms: Option<u64>,
-    pods: Pods,
+    pods: PodState,
     next_check: u64,
 
     /// The time from which the kubelet runs, or `None` while it is stopped.
@@ -79,7 +79,7 @@ impl Machine {
             machines_from: 0,
             coordinator_ms: None,
             api_ms: None,
-            pods: Pods::MayRun,
+            pods: PodState::MayRun,
             next_check: 0,
             kubelet_from: Some(START_MS),
             renews: run.later((0, RENEWS_MS)),
@@ -109,7 +109,7 @@ impl Machine {
     }
 
     pub fn may_run_pods(&self) -> bool {
-        self.pods == Pods::MayRun
+        self.pods == PodState::MayRun
     }
 
     // Faults
@@ -130,8 +130,8 @@ impl Machine {
         (self.coordinator_ms, self.api_ms) = (None, None);
         (self.runs, self.kubelet_from, self.next_check) = (None, None, boot);
         self.pods = match self.fence_ms.is_some() && !self.is_member() {
-            true => Pods::Stopped,
-            false => Pods::MayRun,
+            true => PodState::Stopped,
+            false => PodState::MayRun,
         };
         if self.may_run_pods() {
             self.start_kubelet(boot);
@@ -165,26 +165,26 @@ impl Machine {
 
     /// The agent decides whether pods may run.
     fn check(&mut self, run: &mut Run, api: Option<&mut Api>) {
-        let known = Known {
+        let known = IsolationState {
             now_ms: self.clock.ms(run.now),
             fence_ms: self.fence_ms,
             coordinator_ms: self.coordinator_ms,
             api_ms: self.api_ms,
             pods: self.pods,
-            remains: self.runs_pod(),
-            member: self.is_member(),
+            still_running: self.runs_pod(),
+            control_plane: self.is_member(),
         };
         match decide::next(&known) {
-            Act::Nothing => {}
-            Act::AskApi => self.renew(run.now, api),
-            Act::Start => {
+            Action::Nothing => {}
+            Action::RenewLease => self.renew(run.now, api),
+            Action::Start => {
                 run.trace(&format!("{} starts its kubelet", self.name));
-                self.pods = Pods::MayRun;
+                self.pods = PodState::MayRun;
                 self.start_kubelet(run.now);
             }
-            Act::Stop => {
+            Action::Stop => {
                 run.trace(&format!("{} stops its pods", self.name));
-                (self.pods, self.kubelet_from) = (Pods::Stopped, None);
+                (self.pods, self.kubelet_from) = (PodState::Stopped, None);
                 let stopped = run.later(STOPS_MS);
                 if let Some(running) = &mut self.runs {
                     running.until = running.until.min(stopped);
@@ -199,7 +199,7 @@ impl Machine {
     fn renew(&mut self, now: u64, api: Option<&mut Api>) {
         let well = self.kubelet_from.is_some_and(|from| now >= from);
         if let Some(api) = api
-            && (well || self.pods == Pods::Stopped)
+            && (well || self.pods == PodState::Stopped)
         {
             api.nodes[self.at].renewed = now;
             self.api_ms = Some(self.clock.ms(now));

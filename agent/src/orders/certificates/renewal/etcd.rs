@@ -1,19 +1,19 @@
 //! Renews the certificates of a standalone etcd member. Nothing restarts: etcd and the agent read them for each connection.
 
-use super::{is_verifiable, old, renew_pair};
+use super::{is_verifiable, issued_before, renew_pair};
 use crate::context::{Context, Distro, Done, Outcome};
 use crate::etcd::standalone::{certificates, health, ownership};
 use crate::host::key_pair::Pair;
-use crate::orders::certificates::serving::servers::Subject;
+use crate::orders::certificates::serving::servers::ServerSpec;
 use crate::orders::certificates::serving::verify;
 use std::time::SystemTime;
 
 pub async fn run(context: &Context, since: SystemTime, without_quorum: bool) -> Done {
     ownership::require(context)?;
-    let subject = Subject::of(context, Distro::Etcd)?;
+    let subject = ServerSpec::of(context, Distro::Etcd)?;
     let validity = Some(certificates::LEAF_VALIDITY);
     let client = Pair::new(context.paths.etcd_pki(), "client");
-    if old(&client, since)?.is_some() {
+    if issued_before(&client, since)?.is_some() {
         renew_pair(
             context,
             &subject.authority,
@@ -24,7 +24,7 @@ pub async fn run(context: &Context, since: SystemTime, without_quorum: bool) -> 
         )?;
     }
     for serving in &subject.serving {
-        if old(&serving.pair, since)?.is_some() {
+        if issued_before(&serving.pair, since)?.is_some() {
             let own = subject.grant_key_access;
             renew_pair(
                 context,
@@ -38,11 +38,11 @@ pub async fn run(context: &Context, since: SystemTime, without_quorum: bool) -> 
     }
     let serving = subject.serving.iter();
     for serving in serving.filter(|it| is_verifiable(it.address.port(), without_quorum)) {
-        verify::served(context, serving).await?;
+        verify::wait_until_served(context, serving).await?;
     }
     if !without_quorum {
         // Verify that etcd accepts the new client certificate.
-        health::serves(context, &health::client(context)?).await?;
+        health::wait_serving(context, &health::client(context)?).await?;
     }
     Ok(Outcome::done())
 }

@@ -1,7 +1,7 @@
 //! Renews the certificates that `kubeadm certs renew all` would. kubeadm is not used, because a kill between its writes of key and
 //! certificate leaves the API server with a mismatched pair. The kubelet renews its own certificate unless that has expired.
 
-use super::{is_older, is_verifiable, kubelet, old, reissue, renew_pair, unreadable};
+use super::{is_older, is_verifiable, issued_before, kubelet, reissue, renew_pair, unreadable};
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::PEER_PORT;
 use crate::host::files;
@@ -10,7 +10,7 @@ use crate::kube::kubeconfig::{Kubeconfig, with_pair};
 use crate::kubeadm::layout::{KUBECONFIGS, KUBELET_CONF, Layout, SUPER_ADMIN};
 use crate::kubeadm::pki::load_ca;
 use crate::kubeadm::{ownership, pending_restarts, root_kubeconfig, wait};
-use crate::orders::certificates::serving::servers::Serving;
+use crate::orders::certificates::serving::servers::ServingPair;
 use crate::orders::certificates::serving::verify;
 use quorate_pki::Authority;
 use quorate_proto::kubeadm::API_PORT;
@@ -63,22 +63,22 @@ pub async fn run(context: &Context, since: SystemTime, without_quorum: bool) -> 
     }
     root_kubeconfig::refresh(context);
     match without_quorum {
-        true => pending_restarts::begin(context, &due).await?,
-        false => pending_restarts::settle(context, &due).await?,
+        true => pending_restarts::trigger(context, &due).await?,
+        false => pending_restarts::restart_and_wait(context, &due).await?,
     }
     let address = context.node_address()?;
     for (stem, port) in SERVING {
         if !is_verifiable(port, without_quorum) {
             continue;
         }
-        let serving = Serving {
+        let serving = ServingPair {
             pair: pair(&layout, stem),
             address: SocketAddr::new(address, port),
         };
-        verify::served(context, &serving).await?;
+        verify::wait_until_served(context, &serving).await?;
     }
     if !without_quorum {
-        wait::api(context).await?;
+        wait::api_ready(context).await?;
     }
     Ok(Outcome::done())
 }
@@ -94,7 +94,7 @@ fn renew_pairs(
     let mut signer: Option<Authority> = None;
     for stem in stems {
         let pair = pair(&layout, stem);
-        if old(&pair, since)?.is_none() {
+        if issued_before(&pair, since)?.is_none() {
             continue;
         }
         let signer = match &signer {
@@ -157,7 +157,7 @@ fn pair(layout: &Layout<'_>, stem: &str) -> Pair {
 mod tests {
     use super::*;
     use crate::paths::Paths;
-    use crate::testing::context::{Folder, context_under};
+    use crate::testing::context::{FakeArtifacts, context_under};
     use base64::Engine;
     use base64::engine::general_purpose::STANDARD;
     use quorate_pki::{Leaf, Usage, pair_matches};
@@ -179,7 +179,7 @@ mod tests {
     #[test]
     fn renews_only_certificates_issued_before_the_cutoff() {
         let root = tempfile::tempdir().unwrap();
-        let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
+        let (context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
         let layout = Layout::of(&context.paths);
         let (now, then) = (SystemTime::now(), SystemTime::now() - 30 * DAY);
         let ca = Authority::create("kubernetes", 3650 * DAY, then).unwrap();

@@ -31,7 +31,7 @@ fn is_service(host: &str) -> bool {
 }
 
 /// Returns the current SANs that stay, in their order, followed by the missing ones.
-pub fn wanted(present: &[Name], add: &[Name], drop: &[Name], own: &NodeSans) -> Vec<Name> {
+pub fn desired_sans(present: &[Name], add: &[Name], drop: &[Name], own: &NodeSans) -> Vec<Name> {
     let mut wanted: Vec<Name> = Vec::new();
     let present = present.iter().map(lower);
     let stays = present.filter(|name| !drop.contains(name) || own.keeps(name));
@@ -120,7 +120,7 @@ mod tests {
                 with(&["fd00::1"]),
             ),
         ] {
-            let wanted = wanted(&present, &parse(&add), &parse(&drop), &own);
+            let wanted = desired_sans(&present, &parse(&add), &parse(&drop), &own);
             assert_eq!(wanted, expected, "{add:?} {drop:?}");
         }
     }

@@ -17,22 +17,22 @@ use std::path::Path;
 use std::time::Duration;
 
 /// A certificate and key pair, and the address that serves it.
-pub struct Serving {
+pub struct ServingPair {
     pub pair: Pair,
     pub address: SocketAddr,
 }
 
-pub struct Subject {
+pub struct ServerSpec {
     pub authority: Authority,
     pub own: NodeSans,
-    pub serving: Vec<Serving>,
+    pub serving: Vec<ServingPair>,
     /// Gives the server read access to a new key.
     pub grant_key_access: fn(&Path) -> Result<(), Problem>,
     /// `None` keeps the lifetime of the current certificate.
     validity: Option<Duration>,
 }
 
-impl Subject {
+impl ServerSpec {
     pub fn of(context: &Context, distribution: Distro) -> Result<Self, Problem> {
         match distribution {
             Distro::Kubeadm => kubeadm(context),
@@ -41,8 +41,8 @@ impl Subject {
     }
 
     #[cfg(test)]
-    pub fn test(authority: Authority, own: NodeSans, serving: Serving) -> Self {
-        Subject {
+    pub fn test(authority: Authority, own: NodeSans, serving: ServingPair) -> Self {
+        ServerSpec {
             authority,
             own,
             serving: vec![serving],
@@ -59,7 +59,7 @@ impl Subject {
     }
 }
 
-fn kubeadm(context: &Context) -> Result<Subject, Problem> {
+fn kubeadm(context: &Context) -> Result<ServerSpec, Problem> {
     kubeadm_claim::require(context)?;
     let layout = Layout::of(&context.paths);
     let (address, name) = node(context)?;
@@ -72,13 +72,13 @@ fn kubeadm(context: &Context) -> Result<Subject, Problem> {
                 .unwrap_or_default()
         });
     let service = first_service(&ranges).or_else(|| first_service(DEFAULT_SERVICE_SUBNET));
-    Ok(Subject {
+    Ok(ServerSpec {
         authority: pki::load_ca(&layout, "ca")?,
         own: NodeSans {
             required: vec![name, Name::Ip(address)],
             kept: service.map(Name::Ip).into_iter().collect(),
         },
-        serving: vec![Serving {
+        serving: vec![ServingPair {
             pair: Pair::new(layout.pki(), "apiserver"),
             address: SocketAddr::new(address, API_PORT),
         }],
@@ -87,15 +87,15 @@ fn kubeadm(context: &Context) -> Result<Subject, Problem> {
     })
 }
 
-fn etcd(context: &Context) -> Result<Subject, Problem> {
+fn etcd(context: &Context) -> Result<ServerSpec, Problem> {
     etcd_claim::require(context)?;
     let (address, name) = node(context)?;
     let folder = context.paths.etcd_pki();
-    let serving = |stem: &str, port| Serving {
+    let serving = |stem: &str, port| ServingPair {
         pair: Pair::new(&folder, stem),
         address: SocketAddr::new(address, port),
     };
-    Ok(Subject {
+    Ok(ServerSpec {
         authority: certificates::required(&context.paths, context.cluster()?)?,
         own: NodeSans {
             required: vec![
@@ -108,7 +108,7 @@ fn etcd(context: &Context) -> Result<Subject, Problem> {
             kept: Vec::new(),
         },
         serving: vec![serving("server", CLIENT_PORT), serving("peer", PEER_PORT)],
-        grant_key_access: certificates::show_key_to_etcd,
+        grant_key_access: certificates::let_etcd_read_key,
         validity: Some(certificates::LEAF_VALIDITY),
     })
 }

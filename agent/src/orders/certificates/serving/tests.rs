@@ -5,27 +5,27 @@ use super::*;
 use crate::etcd::testing::TestCluster;
 use crate::host::key_pair::Pair;
 use crate::paths::Paths;
-use crate::testing::context::{Folder, Said, context_under};
+use crate::testing::context::{FakeArtifacts, RecordedProgress, context_under};
 use std::time::Duration;
 
-fn subject(cluster: &TestCluster) -> Subject {
+fn subject(cluster: &TestCluster) -> ServerSpec {
     let address: std::net::SocketAddr = cluster.access(1).authority().parse().unwrap();
-    Subject::test(
+    ServerSpec::test(
         cluster.authority(),
         NodeSans {
             required: vec![Name::Ip(address.ip())],
             kept: Vec::new(),
         },
-        Serving {
+        ServingPair {
             pair: Pair::new(cluster.home(1), "both"),
             address,
         },
     )
 }
 
-fn context() -> (Context, Said, tempfile::TempDir) {
+fn context() -> (Context, RecordedProgress, tempfile::TempDir) {
     let root = tempfile::tempdir().unwrap();
-    let (context, said) = context_under(Paths::under(root.path()), Folder::of(&[]));
+    let (context, said) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
     (context, said, root)
 }
 
@@ -39,7 +39,7 @@ async fn etcd_serves_the_new_names_without_a_restart() {
         |texts: &[&str]| -> Vec<Name> { texts.iter().map(|it| Name::parse(it).unwrap()).collect() };
     let look = async || {
         let host = serving.address.ip().to_string();
-        crate::net::tls_probe::look(serving.address, &host, Duration::from_secs(5))
+        crate::net::tls_probe::probe(serving.address, &host, Duration::from_secs(5))
             .await
             .unwrap()
             .info
@@ -53,7 +53,7 @@ async fn etcd_serves_the_new_names_without_a_restart() {
         &[],
     )
     .unwrap();
-    verify::served(&context, serving).await.unwrap();
+    verify::wait_until_served(&context, serving).await.unwrap();
     let after = look().await;
     assert_ne!(after.fingerprint, before.fingerprint);
     assert_eq!(after.names.len(), before.names.len() + 2);
@@ -63,7 +63,7 @@ async fn etcd_serves_the_new_names_without_a_restart() {
     assert_eq!(look().await.fingerprint, after.fingerprint);
     let all = names(&["lb.example", "127.0.0.1", &serving.address.ip().to_string()]);
     update_sans(&context, &subject, serving, &[], &all).unwrap();
-    verify::served(&context, serving).await.unwrap();
+    verify::wait_until_served(&context, serving).await.unwrap();
     let pruned = look().await;
     assert!(!pruned.covers(&all[0]) && pruned.covers(&all[1]) && pruned.covers(&all[2]));
     assert!(pruned.covers(&Name::parse("10.9.9.9").unwrap()));
@@ -84,7 +84,7 @@ async fn verification_fails_if_the_old_certificate_is_served() {
     context.deadline = std::time::Instant::now() + Duration::from_millis(300);
     let name = [Name::parse("lb.example").unwrap()];
     update_sans(&context, &subject, &subject.serving[0], &name, &[]).unwrap();
-    let problem = verify::served(&context, &subject.serving[0])
+    let problem = verify::wait_until_served(&context, &subject.serving[0])
         .await
         .unwrap_err();
     assert_eq!(problem.code, "certificate-not-served");

@@ -1,27 +1,27 @@
 //! Waits until a server presents the certificate that is on disk.
 
-use super::servers::Serving;
+use super::servers::ServingPair;
 use crate::context::Context;
 use crate::host::key_pair::first_certificate;
-use crate::net::tls_probe::{Served, look};
+use crate::net::tls_probe::{ServedCertificate, probe};
 use quorate_proto::v1::Problem;
 use std::time::{Duration, Instant};
 
 /// kube-apiserver reloads a changed file at once, or at its next poll within 60 s. etcd reads its pair for each handshake.
-const SERVED_WITHIN: Duration = Duration::from_secs(90);
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(90);
 /// Timeout of one local TLS handshake.
-const HANDSHAKE: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause between handshakes. Most servers reload within this time.
 const POLL: Duration = Duration::from_millis(100);
 
-pub async fn served(context: &Context, serving: &Serving) -> Result<(), Problem> {
+pub async fn wait_until_served(context: &Context, serving: &ServingPair) -> Result<(), Problem> {
     let (text, _) = serving.pair.read()?;
     let wanted = first_certificate(&text)
         .ok_or_else(|| super::missing(&serving.pair.certificate().display().to_string()))?;
     let host = serving.address.ip().to_string();
-    let end = Instant::now() + SERVED_WITHIN.min(context.time_left());
+    let end = Instant::now() + RELOAD_TIMEOUT.min(context.time_left());
     loop {
-        let seen = look(serving.address, &host, HANDSHAKE).await;
+        let seen = probe(serving.address, &host, HANDSHAKE_TIMEOUT).await;
         if seen
             .as_ref()
             .is_ok_and(|it| it.info.fingerprint == wanted.fingerprint)
@@ -35,7 +35,7 @@ pub async fn served(context: &Context, serving: &Serving) -> Result<(), Problem>
     }
 }
 
-fn not_served(serving: &Serving, seen: Result<Served, Problem>) -> Problem {
+fn not_served(serving: &ServingPair, seen: Result<ServedCertificate, Problem>) -> Problem {
     let problem = Problem::new(
         "certificate-not-served",
         "the server does not present the new certificate that is on disk",

@@ -62,7 +62,7 @@ fn a_tag_is_current_only_with_the_digest_from_its_newest_archive() {
         (&[&fix], &[("a", "fix", "2")], &["fix"]),
     ];
     for (archives, tags, expected) in table {
-        let (mut imports, mut there) = (Imports::new(), Listing::new());
+        let (mut imports, mut there) = (Imports::new(), ImageDigests::new());
         for (tag, archive, now) in tags {
             let (archive, digest) = ((*archive).to_owned(), "1".to_owned());
             imports.insert((*tag).to_owned(), Imported { archive, digest });
@@ -75,7 +75,7 @@ fn a_tag_is_current_only_with_the_digest_from_its_newest_archive() {
             "{tags:?}"
         );
     }
-    let unrecorded = Listing::from([("a".to_owned(), "1".to_owned())]);
+    let unrecorded = ImageDigests::from([("a".to_owned(), "1".to_owned())]);
     assert_eq!(outdated(&[&fix], &Imports::new(), &unrecorded).len(), 1);
 }
 
@@ -103,7 +103,7 @@ async fn a_failed_import_leaves_only_the_archive() {
     std::fs::write(&file, [0x1f_u8, 0x8b]).unwrap();
     std::fs::write(file.with_extension("plain"), "layers").unwrap();
     let programs = Programs {
-        only_reads: |_| true,
+        is_read_only: |_| true,
         play: Box::new(|words: &[&str], _: &str| words.contains(&"gzip").then(Output::default)),
     };
     fault_injection::begin(programs, None);

@@ -17,7 +17,7 @@ const HOST_SOURCES_DIR: &str = "/etc/apt/sources.list.d";
 type SourceId = (String, String);
 
 /// Whether the cluster file specifies a source. Otherwise the host's own sources are used.
-pub fn is_named(source: &AptSource) -> bool {
+pub fn is_specified(source: &AptSource) -> bool {
     !source.line.is_empty()
 }
 
@@ -25,7 +25,7 @@ pub fn is_named(source: &AptSource) -> bool {
 ///
 /// If the host already lists the source, for example after following the Kubernetes installation guide, that entry is used. apt reads
 /// no source at all if one is listed twice with different keys.
-pub fn place(context: &Context, source: &AptSource) -> Result<bool, Problem> {
+pub fn configure(context: &Context, source: &AptSource) -> Result<bool, Problem> {
     let Some(file) = find_host_file(&context.paths, source) else {
         write(context, source)?;
         return Ok(true);
@@ -140,7 +140,7 @@ fn stanza(fields: &str, with_key: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::context::{Folder, context_under};
+    use crate::testing::context::{FakeArtifacts, context_under};
 
     const FIELDS: &str =
         "Types: deb\nURIs: https://pkgs.k8s.io/core:/stable:/v1.33/deb/\nSuites: /";
@@ -166,7 +166,7 @@ mod tests {
     #[test]
     fn a_second_run_writes_nothing() {
         let root = tempfile::tempdir().expect("folder");
-        let (context, said) = context_under(Paths::under(root.path()), Folder::of(&[]));
+        let (context, said) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
         let source = AptSource {
             line: FIELDS.into(),
             key_pem: "-----BEGIN PGP PUBLIC KEY BLOCK-----".into(),
@@ -182,7 +182,7 @@ mod tests {
     fn a_source_that_the_host_lists_is_not_duplicated() {
         const GUIDE: &str = "deb [arch=amd64 signed-by=/etc/apt/keyrings/k8s.gpg] https://pkgs.k8s.io/core:/stable:/v1.33/deb/ /\n";
         let root = tempfile::tempdir().expect("folder");
-        let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
+        let (context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
         let source = AptSource {
             line: FIELDS.into(),
             key_pem: "-----BEGIN PGP PUBLIC KEY BLOCK-----".into(),
@@ -206,7 +206,11 @@ mod tests {
         ] {
             let file = context.paths.at(HOST_SOURCES_DIR).join(name);
             files::write_atomic(&file, text.as_bytes(), 0o644).expect("written");
-            assert_eq!(place(&context, &source).expect("placed"), ours, "{text}");
+            assert_eq!(
+                configure(&context, &source).expect("placed"),
+                ours,
+                "{text}"
+            );
             assert_eq!(context.paths.at(SOURCES).exists(), ours, "{text}");
             files::remove(&file).expect("removed");
         }

@@ -19,7 +19,7 @@ pub struct Closure {
     /// The names of the available packages to install.
     pub packages: BTreeSet<String>,
     /// Dependencies that are neither installed nor available.
-    pub lacking: BTreeSet<String>,
+    pub missing: BTreeSet<String>,
 }
 
 /// Parses the output of `dpkg-deb --field`.
@@ -77,7 +77,7 @@ pub fn closure(wanted: &[String], available: &[Control], installed: &Installed) 
                 Some(control) => queue.push(control),
                 None => {
                     result
-                        .lacking
+                        .missing
                         .extend(alternatives.first().map(Relation::to_string));
                 }
             }
@@ -153,7 +153,7 @@ mod tests {
         for (installed, packages, lacking) in table {
             let closure = closure(&wanted, &available, &Installed::parse(installed));
             assert_eq!(names(&closure.packages), packages, "{installed:?}");
-            assert_eq!(names(&closure.lacking), lacking, "{installed:?}");
+            assert_eq!(names(&closure.missing), lacking, "{installed:?}");
         }
     }
 
@@ -166,6 +166,6 @@ mod tests {
         ];
         let closure = closure(&["kubelet".into()], &available, &Installed::default());
         assert_eq!(names(&closure.packages), ["kubelet", "nftables", "plugins"]);
-        assert_eq!(names(&closure.lacking), ["kubelet-extra"]);
+        assert_eq!(names(&closure.missing), ["kubelet-extra"]);
     }
 }

@@ -15,7 +15,7 @@ pub fn needed(packages: &[String]) -> bool {
 }
 
 /// An existing drop-in is left alone: it belongs to the member's configuration, which has the condition too.
-pub async fn place(paths: &Paths) -> Result<(), Problem> {
+pub async fn install(paths: &Paths) -> Result<(), Problem> {
     let file = paths.at(UNIT_DROPIN);
     if files::read_optional(&file)?.is_none() {
         files::write_atomic(&file, CONDITION.as_bytes(), 0o644)?;

@@ -79,13 +79,13 @@ impl Installed {
     }
 
     /// The version of the package with this name, or the version in which another package provides it.
-    pub fn answers_to(&self, name: &str) -> Option<&str> {
+    pub fn provided_version(&self, name: &str) -> Option<&str> {
         self.version(name)
             .or_else(|| self.provided.get(name).map(|it| it.1.as_str()))
     }
 
     pub fn satisfies(&self, relation: &Relation) -> bool {
-        let version = self.answers_to(&relation.package);
+        let version = self.provided_version(&relation.package);
         version.is_some_and(|it| relation.allows((!it.is_empty()).then_some(it)))
     }
 
@@ -124,13 +124,13 @@ dbus\t1.14\tinstall\ttriggers-pending\tdefault-dbus-system-bus (= 1.14), dbus-bi
     fn a_virtual_package_resolves_to_its_provider() {
         let installed = Installed::parse(LISTING);
         assert_eq!(installed.version("containerd"), None);
-        assert_eq!(installed.answers_to("containerd"), Some(""));
+        assert_eq!(installed.provided_version("containerd"), Some(""));
         assert_eq!(installed.provider("containerd"), Some("containerd.io"));
         assert_eq!(
-            installed.answers_to("default-dbus-system-bus"),
+            installed.provided_version("default-dbus-system-bus"),
             Some("1.14")
         );
-        assert_eq!(installed.answers_to("haproxy"), None);
+        assert_eq!(installed.provided_version("haproxy"), None);
     }
 
     #[test]

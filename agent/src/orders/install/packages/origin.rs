@@ -7,7 +7,7 @@ use quorate_proto::v1::{ArtifactKind, ArtifactRef, ClusterConfig, Distribution, 
 use std::cmp::Ordering;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Way {
+pub enum Origin {
     /// Installed, and at least as new as any artifact.
     Present,
     /// The .deb with this digest.
@@ -19,7 +19,7 @@ pub enum Way {
     Missing(Problem),
 }
 
-pub struct Offer<'a> {
+pub struct Available<'a> {
     pub installed: &'a Installed,
     pub artifacts: &'a [ArtifactRef],
     pub apt: bool,
@@ -34,10 +34,10 @@ fn is_package_name(name: &str) -> bool {
 }
 
 /// Chooses the source of one package. An artifact takes precedence over apt, because it needs no network and is one exact file.
-pub fn way(package: &str, cluster: &ClusterConfig, offer: &Offer<'_>) -> Way {
+pub fn choose_origin(package: &str, cluster: &ClusterConfig, offer: &Available<'_>) -> Origin {
     if !is_package_name(package) {
         let shown: String = package.chars().take(100).collect();
-        return Way::Missing(
+        return Origin::Missing(
             Problem::new(
                 "package-malformed",
                 format!("{shown:?} is not a valid package name"),
@@ -45,14 +45,14 @@ pub fn way(package: &str, cluster: &ClusterConfig, offer: &Offer<'_>) -> Way {
             .because("the coordinator and the agent have different versions"),
         );
     }
-    let asked = asked(package, cluster);
+    let asked = required_version(package, cluster);
     let artifact = newest(offer.artifacts, package, asked);
-    let present = offer.installed.answers_to(package);
+    let present = offer.installed.provided_version(package);
     if let Some(version) = present
         && asked.is_none_or(|asked| version::matches(version, asked))
-        && artifact.is_none_or(|artifact| not_older(version, &artifact.version))
+        && artifact.is_none_or(|artifact| is_new_enough(version, &artifact.version))
     {
-        return Way::Present;
+        return Origin::Present;
     }
     let provider = || {
         asked
@@ -60,27 +60,27 @@ pub fn way(package: &str, cluster: &ClusterConfig, offer: &Offer<'_>) -> Way {
             .then(|| provider(offer.artifacts, package))?
     };
     if let Some(artifact) = artifact.or_else(provider) {
-        return Way::Artifact(artifact.digest.clone());
+        return Origin::Artifact(artifact.digest.clone());
     }
     if program(offer.artifacts, package, cluster).is_some() {
         return match offer.installed.version(package) {
-            None => Way::Binary,
-            Some(there) => Way::Missing(packaged(package, there, cluster)),
+            None => Origin::Binary,
+            Some(there) => Origin::Missing(packaged(package, there, cluster)),
         };
     }
     if offer.apt {
-        return Way::Source(match asked {
+        return Origin::Source(match asked {
             // A version with a Debian revision is exact. Without one, any revision matches.
             Some(asked) if asked.contains('-') => format!("{package}={asked}"),
             Some(asked) => format!("{package}={asked}-*"),
             None => package.to_owned(),
         });
     }
-    Way::Missing(missing(package, asked, present))
+    Origin::Missing(missing(package, asked, present))
 }
 
 /// A virtual package may have no version, which counts as new enough.
-fn not_older(version: &str, than: &str) -> bool {
+fn is_new_enough(version: &str, than: &str) -> bool {
     version.is_empty() || compare(version, than) != Ordering::Less
 }
 
@@ -146,7 +146,7 @@ pub fn candidates<'a>(
             let best = newest(
                 artifacts,
                 &artifact.package,
-                asked(&artifact.package, cluster),
+                required_version(&artifact.package, cluster),
             );
             best.is_some_and(|best| best.digest == artifact.digest)
         })
@@ -200,7 +200,7 @@ fn packaged(package: &str, there: &str, cluster: &ClusterConfig) -> Problem {
 }
 
 /// The upstream version that a package must have, if it follows the cluster's version.
-pub fn asked<'a>(package: &str, cluster: &'a ClusterConfig) -> Option<&'a str> {
+pub fn required_version<'a>(package: &str, cluster: &'a ClusterConfig) -> Option<&'a str> {
     let follows = match cluster.distribution() {
         Distribution::Kubeadm => matches!(package, "kubeadm" | "kubelet" | "kubectl"),
         Distribution::Etcd => matches!(package, "etcd-server" | "etcd-client" | "etcd"),
@@ -249,13 +249,13 @@ mod tests {
         installed
     }
 
-    fn kind(way: &Way) -> &str {
+    fn kind(way: &Origin) -> &str {
         match way {
-            Way::Present => "present",
-            Way::Artifact(digest) => digest,
-            Way::Binary => "binary",
-            Way::Source(what) => what,
-            Way::Missing(_) => "missing",
+            Origin::Present => "present",
+            Origin::Artifact(digest) => digest,
+            Origin::Binary => "binary",
+            Origin::Source(what) => what,
+            Origin::Missing(_) => "missing",
         }
     }
 
@@ -322,12 +322,12 @@ mod tests {
         ];
         for (package, there, artifacts, apt, expected) in table {
             let there = installed(there);
-            let offer = Offer {
+            let offer = Available {
                 installed: &there,
                 artifacts,
                 apt,
             };
-            let way = way(package, &cluster(), &offer);
+            let way = choose_origin(package, &cluster(), &offer);
             assert_eq!(kind(&way), expected, "{package} with {there:?} apt {apt}");
         }
     }
@@ -343,12 +343,12 @@ mod tests {
             ("1.34.0-1.1", false, false),
         ] {
             for name in PROGRAMS {
-                let offer = Offer {
+                let offer = Available {
                     installed: &installed(&[(name, version)]),
                     artifacts: &programs,
                     apt,
                 };
-                let Way::Missing(problem) = way(name, &cluster(), &offer) else {
+                let Origin::Missing(problem) = choose_origin(name, &cluster(), &offer) else {
                     panic!("{name} {version} would stay");
                 };
                 let remove = format!("apt-get remove {name}");
@@ -371,24 +371,27 @@ mod tests {
                 version: version.into(),
                 ..ClusterConfig::default()
             };
-            let offer = Offer {
+            let offer = Available {
                 installed: &Installed::default(),
                 artifacts: &[],
                 apt: true,
             };
-            assert_eq!(kind(&way("etcd-server", &cluster, &offer)), expected);
+            assert_eq!(
+                kind(&choose_origin("etcd-server", &cluster, &offer)),
+                expected
+            );
         }
     }
 
     #[test]
     fn a_missing_package_is_reported_with_a_next_step() {
         let there = installed(&[("kubelet", "1.30.0-1.1")]);
-        let offer = Offer {
+        let offer = Available {
             installed: &there,
             artifacts: &[],
             apt: false,
         };
-        let Way::Missing(problem) = way("kubelet", &cluster(), &offer) else {
+        let Origin::Missing(problem) = choose_origin("kubelet", &cluster(), &offer) else {
             panic!("a kubelet of another version must count as missing");
         };
         assert!(problem.what.contains("kubelet 1.33.13"), "{problem}");
@@ -422,12 +425,15 @@ mod tests {
             (&[][..], "sha256:containerd.io1.7.25-1"),
             (&[("containerd", "1.6.20")], "present"),
         ] {
-            let offer = Offer {
+            let offer = Available {
                 installed: &installed(there),
                 artifacts: &artifacts,
                 apt: false,
             };
-            assert_eq!(kind(&way("containerd", &cluster(), &offer)), expected);
+            assert_eq!(
+                kind(&choose_origin("containerd", &cluster(), &offer)),
+                expected
+            );
         }
     }
 
@@ -438,10 +444,10 @@ mod tests {
             version: "v1.33.13".into(),
             ..ClusterConfig::default()
         };
-        assert_eq!(asked("kubeadm", &cluster), Some("1.33.13"));
-        assert_eq!(asked("containerd", &cluster), None);
+        assert_eq!(required_version("kubeadm", &cluster), Some("1.33.13"));
+        assert_eq!(required_version("containerd", &cluster), None);
         cluster.distribution = Distribution::Etcd as i32;
         cluster.version = String::new();
-        assert_eq!(asked("etcd-server", &cluster), None);
+        assert_eq!(required_version("etcd-server", &cluster), None);
     }
 }

@@ -1,7 +1,7 @@
 //! Lists what a node must have installed: the packages in the order and, for Kubernetes, its programs. Those may be packages, plain
 //! files, or present already.
 
-use super::origin::{Offer, PROGRAMS, Way, way};
+use super::origin::{Available, Origin, PROGRAMS, choose_origin};
 use crate::host::tool::Tool;
 use quorate_proto::v1::{ClusterConfig, Distribution};
 use std::time::Duration;
@@ -14,7 +14,7 @@ pub async fn names(
     packages: &[String],
     containers: bool,
     cluster: &ClusterConfig,
-    offer: &Offer<'_>,
+    offer: &Available<'_>,
 ) -> Vec<String> {
     let mut names = packages.to_vec();
     match cluster.distribution() {
@@ -26,16 +26,16 @@ pub async fn names(
         if packages.iter().any(|package| package == name) {
             continue;
         }
-        let way = way(name, cluster, offer);
+        let way = choose_origin(name, cluster, offer);
         let installed_version = match way {
             // Run the binary only when its version matters.
-            Way::Missing(_) | Way::Source(_) => version(name).await,
-            Way::Present | Way::Artifact(_) | Way::Binary => None,
+            Origin::Missing(_) | Origin::Source(_) => version(name).await,
+            Origin::Present | Origin::Artifact(_) | Origin::Binary => None,
         };
         let right = installed_version
             .is_some_and(|installed_version| same(&installed_version, &cluster.version));
         if is_wanted(name, &way, right, from_source) {
-            from_source |= matches!(way, Way::Source(_));
+            from_source |= matches!(way, Origin::Source(_));
             names.push(name.to_owned());
         }
     }
@@ -43,11 +43,11 @@ pub async fn names(
 }
 
 /// A binary that is already installed in the `right` version needs no source. kubectl is optional, and uses apt only if the others do.
-fn is_wanted(name: &str, way: &Way, right: bool, others_from_source: bool) -> bool {
+fn is_wanted(name: &str, way: &Origin, right: bool, others_from_source: bool) -> bool {
     match way {
-        Way::Present | Way::Artifact(_) | Way::Binary => true,
-        Way::Source(_) => !right && (name != "kubectl" || others_from_source),
-        Way::Missing(_) => !right && name != "kubectl",
+        Origin::Present | Origin::Artifact(_) | Origin::Binary => true,
+        Origin::Source(_) => !right && (name != "kubectl" || others_from_source),
+        Origin::Missing(_) => !right && name != "kubectl",
     }
 }
 
@@ -86,10 +86,10 @@ mod tests {
 
     #[test]
     fn a_binary_without_a_source_is_required_unless_installed() {
-        let missing = Way::Missing(Problem::new("x", "x"));
-        let source = Way::Source("x".into());
+        let missing = Origin::Missing(Problem::new("x", "x"));
+        let source = Origin::Source("x".into());
         for (name, way, right, from_source, wanted) in [
-            ("kubelet", &Way::Binary, true, false, true),
+            ("kubelet", &Origin::Binary, true, false, true),
             ("kubelet", &missing, false, false, true),
             ("kubelet", &missing, true, false, false),
             ("kubelet", &source, false, false, true),
@@ -127,7 +127,7 @@ mod tests {
         };
         let artifacts = PROGRAMS.map(program);
         let installed = Installed::default();
-        let offer = Offer {
+        let offer = Available {
             installed: &installed,
             artifacts: &artifacts,
             apt: false,

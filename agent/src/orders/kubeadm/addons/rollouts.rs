@@ -2,7 +2,7 @@
 
 use crate::kube::api::{Api, cached};
 use crate::kube::health::blames_dependency;
-use crate::kube::health::pod::{Failure, Kind, Pod, State};
+use crate::kube::health::pod::{Failure, FailureKind, Pod, State};
 use crate::kube::health::workload::{Rollout, Workload, explain, items, last_lines};
 use jiff::Timestamp;
 use quorate_proto::v1::Problem;
@@ -16,10 +16,13 @@ const STARTING_SECONDS: i64 = 20;
 /// Restarts after which a container that blames an unavailable service counts as looping too.
 const RESTARTS_FOR_DEPENDENCIES: u64 = 4;
 
-pub type Seen = Vec<(Workload, Rollout)>;
+pub type WorkloadStatus = Vec<(Workload, Rollout)>;
 
 /// Reads the workloads and their pods. Workloads that do not exist are skipped.
-pub async fn look(api: &mut Api, workloads: &[Workload]) -> Result<Seen, Problem> {
+pub async fn read_workloads(
+    api: &mut Api,
+    workloads: &[Workload],
+) -> Result<WorkloadStatus, Problem> {
     let mut seen = Vec::new();
     for workload in workloads {
         if let Some(mut rollout) = workload.rollout(api).await? {
@@ -32,7 +35,7 @@ pub async fn look(api: &mut Api, workloads: &[Workload]) -> Result<Seen, Problem
 
 /// Deletes failing pods, so that their controllers replace them at once. The kubelet would otherwise wait up to five minutes before it
 /// tries a corrected image, and a StatefulSet or an `OnDelete` DaemonSet would never give such a pod its corrected template.
-pub async fn replace_failing(api: &mut Api, seen: &Seen) -> Result<(), Problem> {
+pub async fn replace_failing(api: &mut Api, seen: &WorkloadStatus) -> Result<(), Problem> {
     for pod in seen.iter().flat_map(|(_, rollout)| &rollout.pods) {
         if pod.failure().is_some() {
             api.delete(&pod.path()).await?;
@@ -46,7 +49,7 @@ pub async fn replace_failing(api: &mut Api, seen: &Seen) -> Result<(), Problem> 
 pub struct Failures(BTreeMap<String, Record>);
 
 struct Record {
-    kind: Discriminant<Kind>,
+    kind: Discriminant<FailureKind>,
     since: Instant,
     /// The last attempt that failed while something else was still starting.
     excused: Option<u64>,
@@ -57,7 +60,7 @@ impl Failures {
     pub async fn permanent(
         &mut self,
         api: &mut Api,
-        seen: &Seen,
+        seen: &WorkloadStatus,
         nodes_missing: bool,
     ) -> Result<Option<Problem>, Problem> {
         let pods = || seen.iter().flat_map(|(_, rollout)| &rollout.pods);
@@ -80,7 +83,7 @@ impl Failures {
                 let Some(failure) = pod.failure() else {
                     continue;
                 };
-                let excused = may_be_cured(pod, own, seen, nodes_missing)
+                let excused = may_recover(pod, own, seen, nodes_missing)
                     || others
                         .iter()
                         .any(|it| it.node == pod.node && is_starting(it));
@@ -108,10 +111,10 @@ impl Failures {
             *record = first();
         }
         let grace = Duration::from_secs(match failure.kind {
-            Kind::Crash { .. } => 10,
-            Kind::Image | Kind::Create | Kind::Mount => 30,
+            FailureKind::Crash { .. } => 10,
+            FailureKind::Image | FailureKind::Create | FailureKind::Mount => 30,
             // A pod network reports errors while it starts.
-            Kind::Sandbox => 45,
+            FailureKind::Sandbox => 45,
         });
         if excused {
             record.excused = Some(failure.attempt);
@@ -127,9 +130,9 @@ impl Failures {
 
 /// Whether something that is still starting may be what a failing pod lacks: its own replacement, the pod network of its node, or a
 /// controller that creates a Secret. `own` is the index of the pod's workload.
-fn may_be_cured(failing: &Pod, own: usize, seen: &Seen, nodes_missing: bool) -> bool {
+fn may_recover(failing: &Pod, own: usize, seen: &WorkloadStatus, nodes_missing: bool) -> bool {
     let kind = failing.failure().map(|it| &it.kind);
-    let lacks_object = matches!(kind, Some(Kind::Mount | Kind::Create));
+    let lacks_object = matches!(kind, Some(FailureKind::Mount | FailureKind::Create));
     seen.iter().enumerate().any(|(index, (_, rollout))| {
         rollout.pods.iter().any(|pod| {
             if index == own {
@@ -138,7 +141,7 @@ fn may_be_cured(failing: &Pod, own: usize, seen: &Seen, nodes_missing: bool) -> 
             }
             let waits_for_node = nodes_missing && matches!(pod.state, State::Unschedulable(_));
             let matters = rollout.available == 0 || pod.node == failing.node;
-            kind != Some(&Kind::Image)
+            kind != Some(&FailureKind::Image)
                 && matters
                 && (is_starting(pod) || (lacks_object && waits_for_node))
         })
@@ -207,7 +210,7 @@ mod tests {
         ];
         put_workload(&fake, &workloads[0], &containers);
         let mut api = Api::new(&fake.paths).unwrap();
-        let seen = look(&mut api, &workloads).await.unwrap();
+        let seen = read_workloads(&mut api, &workloads).await.unwrap();
         let paths: Vec<String> = seen[0].1.pods.iter().map(Pod::path).collect();
         for path in &paths {
             fake.put(path, serde_json::json!({"metadata": {}}));
@@ -232,13 +235,13 @@ mod tests {
                 &[crashing(3), waiting("ContainerCreating")],
             );
             put_workload(&api, &workloads[1], &[proxy]);
-            let mut seen = look(&mut Api::new(&api.paths).unwrap(), &workloads)
+            let mut seen = read_workloads(&mut Api::new(&api.paths).unwrap(), &workloads)
                 .await
                 .unwrap();
             if new_revision {
                 seen[0].1.pods[1].revision = "new".to_owned();
             }
-            assert_eq!(may_be_cured(&seen[0].1.pods[0], 0, &seen, false), expected);
+            assert_eq!(may_recover(&seen[0].1.pods[0], 0, &seen, false), expected);
         }
     }
 }

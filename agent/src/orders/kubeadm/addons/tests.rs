@@ -5,7 +5,7 @@ use crate::host::fault_injection::{self, Programs};
 use crate::host::tool::Output;
 use crate::kube::health::fixtures::{crashing, put_workload, running, waiting};
 use crate::kube::testing::FakeApi;
-use crate::testing::context::{Folder, context_under};
+use crate::testing::context::{FakeArtifacts, context_under};
 use serde_json::json;
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -27,7 +27,7 @@ async fn installed(
     errors: &[&'static str],
     wait_seconds: u32,
 ) -> (Result<(), Problem>, Vec<String>, String) {
-    let (context, said) = context_under(api.paths.clone(), Folder::of(&[]));
+    let (context, said) = context_under(api.paths.clone(), FakeArtifacts::of(&[]));
     let applied = Rc::new(RefCell::new(Vec::new()));
     let (inputs, mut errors) = (Rc::clone(&applied), Vec::from(errors).into_iter());
     let play = move |words: &[&str], input: &str| {
@@ -41,7 +41,7 @@ async fn installed(
         })
     };
     let programs = Programs {
-        only_reads: |_| true,
+        is_read_only: |_| true,
         play: Box::new(play),
     };
     fault_injection::begin(programs, None);
@@ -124,7 +124,7 @@ async fn the_order_succeeds_only_when_dns_resolves() {
 #[tokio::test]
 async fn dns_fails_permanently_after_the_grace_period() {
     let api = FakeApi::start().await;
-    let (context, _said) = context_under(api.paths.clone(), Folder::of(&[]));
+    let (context, _said) = context_under(api.paths.clone(), FakeArtifacts::of(&[]));
     dns::serve(&api, 2).await;
     let log = "/api/v1/namespaces/kube-system/pods/coredns-0/log?container=coredns&previous=false&tailLines=100&limitBytes=262144";
     api.put(log, json!("Still waiting on: kubernetes"));
@@ -140,7 +140,7 @@ async fn dns_fails_permanently_after_the_grace_period() {
     ] {
         put_workload(&api, &Workload::coredns(), &[coredns]);
         put_workload(&api, &Workload::kube_proxy(), &[proxy]);
-        let mut wait = Wait {
+        let mut wait = AddonWaiter {
             context: &context,
             api: Api::new(&api.paths).unwrap(),
             expected_nodes: 0,
@@ -148,10 +148,10 @@ async fn dns_fails_permanently_after_the_grace_period() {
             workloads: vec![Workload::kube_proxy(), Workload::coredns()],
             failures: Failures::default(),
             rolled_out: None,
-            pod_answers: None,
-            dns_fails: Instant::now().checked_sub(failing_for),
+            pod_responds_since: None,
+            dns_failing_since: Instant::now().checked_sub(failing_for),
         };
-        let result = wait.look(false).await;
+        let result = wait.poll(false).await;
         if let Some(cause) = cause {
             let problem = result.unwrap_err();
             assert!(
@@ -216,6 +216,6 @@ fn only_a_lasting_taint_means_that_no_node_can_run_coredns() {
         ("dedicated", true),
     ] {
         let node = json!({"spec": {"taints": [{"key": key, "effect": "NoSchedule"}]}});
-        assert_eq!(repels_coredns(&node), expected, "{key}");
+        assert_eq!(excludes_coredns(&node), expected, "{key}");
     }
 }

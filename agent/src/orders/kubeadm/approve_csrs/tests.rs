@@ -68,7 +68,7 @@ fn allows_only_the_nodes_own_names() {
         }),
         ..ClusterConfig::default()
     };
-    let foreign = foreign(&cluster, &order, &order.nodes[0]);
+    let foreign = reserved_names(&cluster, &order, &order.nodes[0]);
     let judged = |request: &Value| validate(request, &order.nodes[0], &object(), &foreign);
     for (subject, names, reason) in [
         (SUBJECT, NAMES, None),

@@ -16,7 +16,7 @@ const STATE: &str = "/var/lib/cni";
 /// The suffixes of the files that containerd reads. It uses the first by name.
 const SUFFIXES: [&str; 3] = [".conf", ".conflist", ".json"];
 const RETIRED: &str = ".quorate-removed";
-const OF_ADDONS: [&str; 16] = [
+const ADDON_FILES: [&str; 16] = [
     "00-multus.conf",
     "00-multus.conflist",
     "01-kube-ovn.conflist",
@@ -40,7 +40,7 @@ pub fn retire(context: &Context) -> Result<Vec<String>, Problem> {
     let folder = context.paths.at(CONFIGURATION);
     let is_new = |name: &str| written_since_join(context, &folder.join(name));
     let first = networks(&folder)?.into_iter().next();
-    if let Some(name) = first.filter(|name| is_new(name) && !OF_ADDONS.contains(&name.as_str())) {
+    if let Some(name) = first.filter(|name| is_new(name) && !ADDON_FILES.contains(&name.as_str())) {
         let (file, retired) = (folder.join(&name), folder.join(name + RETIRED));
         release_addresses(context, &file)?;
         files::rename(&file, &retired)?;
@@ -49,7 +49,7 @@ pub fn retire(context: &Context) -> Result<Vec<String>, Problem> {
             retired.display()
         ));
     }
-    for name in OF_ADDONS.into_iter().filter(|name| is_new(name)) {
+    for name in ADDON_FILES.into_iter().filter(|name| is_new(name)) {
         release_addresses(context, &folder.join(name))?;
         files::remove_tree(&folder.join(name))?;
     }

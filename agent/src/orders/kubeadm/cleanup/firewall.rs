@@ -5,7 +5,7 @@ use crate::host::files;
 use crate::host::tool::Tool;
 use std::time::Duration;
 
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// The chains of kube-proxy, the kubelet and the common network plugins.
 const PREFIXES: [&str; 7] = [
     "KUBE-",
@@ -64,20 +64,20 @@ pub async fn clean(context: &Context, networks: &[String]) {
     }
     for family in ["ip", "ip6"] {
         for table in NFT_TABLES {
-            quietly("nft", &["delete", "table", family, table]).await;
+            run_best_effort("nft", &["delete", "table", family, table]).await;
         }
     }
     remove_sets().await;
     for interface in INTERFACES {
         let quoted = format!("\"{interface}\"");
         if !networks.iter().any(|network| network.contains(&quoted)) {
-            quietly("ip", &["link", "delete", "dev", interface]).await;
+            run_best_effort("ip", &["link", "delete", "dev", interface]).await;
         }
     }
     let pod_subnets = context.cluster().map_or("", |it| it.pod_subnet.as_str());
     let lease = context.paths.at(FLANNEL_LEASE);
     for command in route_removal(pod_subnets, lease.exists()) {
-        quietly("ip", &command).await;
+        run_best_effort("ip", &command).await;
     }
     if let Err(problem) = files::remove(&lease) {
         context.say(format!("cannot remove Flannel's subnet lease: {problem}"));
@@ -85,17 +85,21 @@ pub async fn clean(context: &Context, networks: &[String]) {
 }
 
 async fn remove_chains(context: &Context, tool: &str, prefixes: &[&str]) {
-    let Ok(saved) = Tool::new(format!("{tool}-save")).timeout(LIMIT).ok().await else {
+    let Ok(saved) = Tool::new(format!("{tool}-save"))
+        .timeout(TIMEOUT)
+        .ok()
+        .await
+    else {
         return;
     };
-    let removal = removal(&saved.stdout, prefixes);
+    let removal = removal_script(&saved.stdout, prefixes);
     if removal.is_empty() {
         return;
     }
     let done = Tool::new(format!("{tool}-restore"))
         .args(["--noflush", "--wait"])
         .input(removal)
-        .timeout(LIMIT)
+        .timeout(TIMEOUT)
         .ok()
         .await;
     if let Err(problem) = done {
@@ -106,11 +110,11 @@ async fn remove_chains(context: &Context, tool: &str, prefixes: &[&str]) {
 }
 
 async fn remove_sets() {
-    let list = Tool::new("ipset").args(["list", "-name"]).timeout(LIMIT);
+    let list = Tool::new("ipset").args(["list", "-name"]).timeout(TIMEOUT);
     let listed = list.ok().await.unwrap_or_default().stdout;
     let is_ours = |name: &&str| SET_PREFIXES.iter().any(|it| name.starts_with(it));
     for name in listed.lines().filter(is_ours) {
-        quietly("ipset", &["destroy", name]).await;
+        run_best_effort("ipset", &["destroy", name]).await;
     }
 }
 
@@ -141,16 +145,16 @@ fn route_removal(pod_subnets: &str, flannel: bool) -> Vec<Vec<&str>> {
 }
 
 /// Runs a deletion and ignores errors, because the object usually does not exist.
-async fn quietly(program: &str, arguments: &[&str]) {
+async fn run_best_effort(program: &str, arguments: &[&str]) {
     let _ = Tool::new(program)
         .args(arguments.iter().copied())
-        .timeout(LIMIT)
+        .timeout(TIMEOUT)
         .run()
         .await;
 }
 
 /// Builds input for `iptables-restore --noflush` that removes the chains of Kubernetes and all jumps to them, atomically per table.
-fn removal(saved: &str, prefixes: &[&str]) -> String {
+fn removal_script(saved: &str, prefixes: &[&str]) -> String {
     let is_ours = |chain: &str| prefixes.iter().any(|prefix| chain.starts_with(prefix));
     let mut result = String::new();
     let mut table = "";
@@ -220,7 +224,7 @@ COMMIT
 -X CNI-HOSTPORT-DNAT
 COMMIT
 ";
-        let removal = |saved| removal(saved, &["KUBE-", CNI_PREFIX]);
+        let removal = |saved| removal_script(saved, &["KUBE-", CNI_PREFIX]);
         assert_eq!(removal(saved), expected);
         assert_eq!(removal("*filter\n:INPUT ACCEPT [0:0]\nCOMMIT\n"), "");
         assert_eq!(removal(""), "");
@@ -246,7 +250,7 @@ COMMIT
 -X cali-FORWARD
 COMMIT
 ";
-        assert_eq!(removal(saved, &PREFIXES), expected);
+        assert_eq!(removal_script(saved, &PREFIXES), expected);
     }
 
     #[test]

@@ -93,7 +93,7 @@ fn remove_state(context: &Context, root: &Path) -> Result<(), Problem> {
 fn is_certificate(name: &str) -> bool {
     let rotated = name.starts_with("kubelet-client-") || name.starts_with("kubelet-server-");
     rotated && (name.ends_with(".pem") || name.ends_with(".new"))
-        || name.starts_with(files::TEMPORARY)
+        || name.starts_with(files::TEMP_PREFIX)
 }
 
 /// Detaches lazily, so that a volume that a process still uses leaves the tree with its data intact.
@@ -165,7 +165,7 @@ fn unescape(mut field: &[u8]) -> PathBuf {
 mod tests {
     use super::*;
     use crate::host::files::testing::{bind, in_mount_namespace, touch};
-    use crate::testing::context::{Folder, context_under};
+    use crate::testing::context::{FakeArtifacts, context_under};
     use std::fs::{File, create_dir_all};
     use std::os::unix::fs::symlink;
 
@@ -189,7 +189,7 @@ mod tests {
             }
             bind(&at("srv/pv/data"), &at("data/kubelet/pods/a/subpaths/0"));
             let _busy = File::open(at("data/kubelet/plugins/demo/globalmount/data")).unwrap();
-            let (context, said) = context_under(Paths::under(root), Folder::of(&[]));
+            let (context, said) = context_under(Paths::under(root), FakeArtifacts::of(&[]));
             remove(&context).unwrap();
             assert!(at("srv/pv/data").exists() && at("var/lib/kubelet/mine/data").exists());
             let left = files::entries(&at("var/lib/kubelet")).unwrap();
@@ -214,7 +214,7 @@ mod tests {
     fn a_serving_certificate_from_before_the_join_stays() {
         for provided in [true, false] {
             let root = tempfile::tempdir().unwrap();
-            let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
+            let (context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
             let layout = Layout::of(&context.paths);
             touch(&layout.pki().join("ca.crt"));
             let key = layout.kubelet("pki/kubelet.key");
@@ -243,7 +243,7 @@ mod tests {
                 }
                 bind(&paths.at("/srv/pv"), &paths.at("/data/pods/a/volumes/pv"));
                 files::write_atomic(&paths.at(place), b"ARGS=--root-dir=/data", 0o644).unwrap();
-                let (context, _) = context_under(paths.clone(), Folder::of(&[]));
+                let (context, _) = context_under(paths.clone(), FakeArtifacts::of(&[]));
                 remove(&context).unwrap();
                 assert!(paths.at("/srv/pv/data").exists());
                 assert_eq!(files::entries(&paths.at("/data")).unwrap(), ["config.yaml"]);

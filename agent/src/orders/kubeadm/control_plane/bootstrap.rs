@@ -20,17 +20,17 @@ use serde_json::{Value, json};
 
 pub async fn run(context: &Context, config: &Config) -> Result<(), Problem> {
     if calls_local_api_server(config.version()) {
-        return objects(context, config).await;
+        return create_objects(context, config).await;
     }
     set_admin_server(context, &local_url(context)?)?;
-    objects(context, config).await?;
+    create_objects(context, config).await?;
     let endpoint = endpoint_url(context)?;
     correct_cluster_info(context, &endpoint).await?;
     set_admin_server(context, &endpoint)
 }
 
 /// These objects are independent of each other, except that some need the Node to exist.
-async fn objects(context: &Context, config: &Config) -> Result<(), Problem> {
+async fn create_objects(context: &Context, config: &Config) -> Result<(), Problem> {
     let token = Token::random();
     let text = config.for_cluster_objects(&token.full());
     // The first phase also authorizes the administrator's certificate, which the later phases and the agent use.
@@ -39,7 +39,7 @@ async fn objects(context: &Context, config: &Config) -> Result<(), Problem> {
         wait::registered(context).await?;
         phase(context, &["upload-config", "all"], &text).await
     };
-    tokio::try_join!(node, addons(context, &text))?;
+    tokio::try_join!(node, install_addons(context, &text))?;
     if !config.has_user_tokens() {
         Api::new(&context.paths)?
             .delete(&token.secret_path())
@@ -48,7 +48,7 @@ async fn objects(context: &Context, config: &Config) -> Result<(), Problem> {
     Ok(())
 }
 
-async fn addons(context: &Context, config: &str) -> Result<(), Problem> {
+async fn install_addons(context: &Context, config: &str) -> Result<(), Problem> {
     if let Some(addon) = addon_phase(&Documents::of(context.cluster()?)?) {
         phase(context, &["addon", addon], config).await?;
     }

@@ -11,14 +11,14 @@ use quorate_proto::v1::CreateAuthority;
 pub async fn run(context: &Context, action: &CreateAuthority) -> Done {
     let layout = Layout::of(&context.paths);
     ownership::claim(context)?;
-    let present = pki::shared(&layout)?;
+    let present = pki::read_shared(&layout)?;
     let done = markers::load(&context.paths)?.authority == action.digest;
     // A running control plane keeps its certificates. A separate order changes them.
     if present.is_none() || !(done || layout.etcd_manifest().exists()) {
         let config = Config::build(context.cluster()?, context.node()?)?;
         tokio::try_join!(
-            pki::make(context, &config, present.as_ref()),
-            images::complete(context, &config)
+            pki::issue(context, &config, present.as_ref()),
+            images::ensure_present(context, &config)
         )?;
         reconfigure::record(context, &config)?;
     }

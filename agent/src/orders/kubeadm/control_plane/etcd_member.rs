@@ -6,7 +6,7 @@ use crate::etcd::metrics::METRICS_PORT;
 use crate::host::files;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::crash_loop::ETCD;
-use crate::kubeadm::etcd_probe::{ANSWER, health, running_member};
+use crate::kubeadm::etcd_probe::{TIMEOUT, health, running_member};
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::wait::{until, until_started};
 use crate::net::http::plain_get;
@@ -18,7 +18,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// The kubelet gives a static pod 30 s to stop, and needs some time to notice that the manifest is gone.
-const STOP_LIMIT: Duration = Duration::from_secs(60);
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Record {
@@ -27,7 +27,7 @@ struct Record {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Data {
+enum DataState {
     /// There is no data, or it belongs to the member that is about to start.
     Usable,
     /// The data belongs to an earlier attempt with another ID, or to an unknown member.
@@ -48,10 +48,10 @@ pub async fn prepare_data(
     let folder = context.paths.at(config.etcd_data()).join("member");
     let recorded = read(&layout.member_record())?;
     let running = running_member(config).await;
-    if classify(folder.exists(), recorded.as_ref(), running, &wanted) == Data::Stale {
+    if classify(folder.exists(), recorded.as_ref(), running, &wanted) == DataState::Stale {
         context.say("removing the etcd data of an earlier join attempt");
         files::remove(&layout.etcd_manifest())?;
-        stopped(context, config).await?;
+        wait_stopped(context, config).await?;
         files::remove_tree(&folder)?;
     }
     if recorded.as_ref() != Some(&wanted) {
@@ -60,13 +60,18 @@ pub async fn prepare_data(
     Ok(())
 }
 
-fn classify(data: bool, recorded: Option<&Record>, running: Option<u64>, wanted: &Record) -> Data {
+fn classify(
+    data: bool,
+    recorded: Option<&Record>,
+    running: Option<u64>,
+    wanted: &Record,
+) -> DataState {
     match (recorded, running) {
-        (_, Some(id)) if id == wanted.member_id => Data::Usable,
-        (_, Some(_)) => Data::Stale,
-        (Some(record), None) if record == wanted => Data::Usable,
-        (_, None) if !data => Data::Usable,
-        (_, None) => Data::Stale,
+        (_, Some(id)) if id == wanted.member_id => DataState::Usable,
+        (_, Some(_)) => DataState::Stale,
+        (Some(record), None) if record == wanted => DataState::Usable,
+        (_, None) if !data => DataState::Usable,
+        (_, None) => DataState::Stale,
     }
 }
 
@@ -76,7 +81,7 @@ fn read(file: &Path) -> Result<Option<Record>, Problem> {
 }
 
 /// Waits until this node's etcd is healthy.
-pub async fn healthy(context: &Context, config: &Config) -> Result<(), Problem> {
+pub async fn wait_healthy(context: &Context, config: &Config) -> Result<(), Problem> {
     until_started(context, "etcd on this node", &[ETCD], async || {
         health(config).await
     })
@@ -84,13 +89,13 @@ pub async fn healthy(context: &Context, config: &Config) -> Result<(), Problem> 
 }
 
 /// Waits until this node's etcd has stopped responding and has unlocked its database.
-pub async fn stopped(context: &Context, config: &Config) -> Result<(), Problem> {
+pub async fn wait_stopped(context: &Context, config: &Config) -> Result<(), Problem> {
     let database = context.paths.at(config.etcd_data()).join("member/snap/db");
     until(
         context,
         "etcd on this node to stop",
-        STOP_LIMIT,
-        async || match plain_get(config.loopback(), METRICS_PORT, "/health", ANSWER).await {
+        STOP_TIMEOUT,
+        async || match plain_get(config.loopback(), METRICS_PORT, "/health", TIMEOUT).await {
             Err(_) => released(&database),
             Ok(_) => Err(Problem::new("etcd-running", "etcd is still responding")
                 .at(format!("port {METRICS_PORT}"))),
@@ -127,17 +132,17 @@ mod tests {
         };
         let wanted = record(1);
         for (data, recorded, running, expected) in [
-            (false, None, None, Data::Usable),
-            (true, None, None, Data::Stale),
-            (true, Some(record(1)), None, Data::Usable),
-            (false, Some(record(1)), None, Data::Usable),
-            (true, Some(record(2)), None, Data::Stale),
-            (false, Some(record(2)), None, Data::Usable),
-            (true, Some(other_cluster), None, Data::Stale),
-            (true, None, Some(1), Data::Usable),
-            (true, Some(record(2)), Some(1), Data::Usable),
-            (true, Some(record(1)), Some(2), Data::Stale),
-            (true, None, Some(2), Data::Stale),
+            (false, None, None, DataState::Usable),
+            (true, None, None, DataState::Stale),
+            (true, Some(record(1)), None, DataState::Usable),
+            (false, Some(record(1)), None, DataState::Usable),
+            (true, Some(record(2)), None, DataState::Stale),
+            (false, Some(record(2)), None, DataState::Usable),
+            (true, Some(other_cluster), None, DataState::Stale),
+            (true, None, Some(1), DataState::Usable),
+            (true, Some(record(2)), Some(1), DataState::Usable),
+            (true, Some(record(1)), Some(2), DataState::Stale),
+            (true, None, Some(2), DataState::Stale),
         ] {
             let judged = classify(data, recorded.as_ref(), running, &wanted);
             assert_eq!(judged, expected, "{data} {recorded:?} {running:?}");

@@ -18,7 +18,7 @@ use quorate_proto::v1::{FinishMember, Problem};
 use std::time::Duration;
 
 /// Other clients also write to a new Node, and an API server that has just started rejects some requests.
-const MARK_LIMIT: Duration = Duration::from_secs(60);
+const MARK_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub async fn run(context: &Context, action: &FinishMember) -> Done {
     ownership::require(context)?;
@@ -39,7 +39,7 @@ pub async fn run(context: &Context, action: &FinishMember) -> Done {
         true => bootstrap_cluster(context, &config).await?,
         false => join_cluster(context, &config).await?,
     }
-    controllers::started(context).await?;
+    controllers::wait_started(context).await?;
     wait::kubelet(context).await?;
     kubelet::flush(&Layout::of(&context.paths))?;
     root_kubeconfig::refresh(context);
@@ -51,10 +51,10 @@ pub async fn run(context: &Context, action: &FinishMember) -> Done {
 
 /// Starts the controllers as soon as the API server responds. Any earlier, they would fail to get their lease and retry seconds later.
 pub async fn bootstrap_cluster(context: &Context, config: &Config) -> Result<(), Problem> {
-    wait::answers(context).await?;
-    kubelet::freshen(context).await?;
+    wait::api_responding(context).await?;
+    kubelet::restart_if_backed_off(context).await?;
     start_controllers(context, config).await?;
-    wait::api(context).await?;
+    wait::api_ready(context).await?;
     context.say("the first API server is ready");
     bootstrap::run(context, config).await?;
     mark_control_plane(context, config).await
@@ -63,9 +63,9 @@ pub async fn bootstrap_cluster(context: &Context, config: &Config) -> Result<(),
 async fn join_cluster(context: &Context, config: &Config) -> Result<(), Problem> {
     phase(context, &["control-plane", "apiserver"], &config.for_init()).await?;
     // The API server responds some seconds before it is ready, so restarting the kubelet now costs no time.
-    wait::answers(context).await?;
-    kubelet::freshen(context).await?;
-    wait::api(context).await?;
+    wait::api_responding(context).await?;
+    kubelet::restart_if_backed_off(context).await?;
+    wait::api_ready(context).await?;
     context.say("the API server on this node is ready");
     wait::registered(context).await?;
     mark_control_plane(context, config).await?;
@@ -77,9 +77,10 @@ async fn mark_control_plane(context: &Context, config: &Config) -> Result<(), Pr
     let path = nodes::node_path(&context.node()?.name);
     let worker = context.node()?.worker;
     let mut api = Api::new(&context.paths)?;
-    wait::until(context, "the Node's role label", MARK_LIMIT, async || {
+    wait::until(context, "the Node's role label", MARK_TIMEOUT, async || {
         let node = api.get(&path).await?.unwrap_or_default();
-        let Some(patch) = control_plane_role::patch(&node, &config.member_taints(), worker) else {
+        let Some(patch) = control_plane_role::patch(&node, &config.control_plane_taints(), worker)
+        else {
             return Ok(());
         };
         match api.merge(&path, &patch).await? {

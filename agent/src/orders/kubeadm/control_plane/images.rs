@@ -5,7 +5,7 @@
 //! DaemonSets, and only once etcd is a learner, which gets half a minute to start.
 
 use crate::containerd::host_config;
-use crate::containerd::images::listed as there;
+use crate::containerd::images::list_or_empty as there;
 use crate::context::Context;
 use crate::findings;
 use crate::kubeadm::command;
@@ -17,8 +17,8 @@ use std::collections::BTreeSet;
 const LIST: [&str; 3] = ["config", "images", "list"];
 const PULL: [&str; 3] = ["config", "images", "pull"];
 
-pub async fn complete(context: &Context, config: &Config) -> Result<(), Problem> {
-    let listed = command::ask(context, &LIST, &config.for_init()).await?;
+pub async fn ensure_present(context: &Context, config: &Config) -> Result<(), Problem> {
+    let listed = command::capture_stdout(context, &LIST, &config.for_init()).await?;
     let mut wanted = wanted(&listed);
     // Require the exact tag, because containerd uses no other.
     wanted.extend(
@@ -33,7 +33,7 @@ pub async fn complete(context: &Context, config: &Config) -> Result<(), Problem>
 /// Pulls the missing images.
 pub async fn pull(context: &Context, config: &Config) -> Result<(), Problem> {
     let text = config.for_init();
-    let listed = command::ask(context, &LIST, &text).await?;
+    let listed = command::capture_stdout(context, &LIST, &text).await?;
     if !lacks_any(&listed, &there().await) {
         return Ok(());
     }

@@ -25,7 +25,7 @@ pub async fn run(context: &Context, action: &Init) -> Done {
     }
     start(context, &config).await?;
     reconfigure::record(context, &config)?;
-    etcd_member::healthy(context, &config).await?;
+    etcd_member::wait_healthy(context, &config).await?;
     if !action.until_etcd {
         finish::bootstrap_cluster(context, &config).await?;
     }
@@ -37,8 +37,8 @@ pub async fn run(context: &Context, action: &Init) -> Done {
 async fn start(context: &Context, config: &Config) -> Result<(), Problem> {
     let text = config.for_init();
     files::make_folder(&Layout::of(&context.paths).manifests(), 0o700)?;
-    kubelet::kubeconfigs(context, config, true).await?;
-    let of_etcd = etcd_data_guard::keep(context, config)?.for_init();
+    kubelet::write_kubeconfigs(context, config, true).await?;
+    let of_etcd = etcd_data_guard::prepare(context, config)?.for_init();
     tokio::try_join!(
         phase(context, &["etcd", "local"], &of_etcd),
         phase(context, &["control-plane", "apiserver"], &text),

@@ -17,7 +17,7 @@ pub async fn run(context: &Context, action: &PrepareMember) -> Done {
     // A member that has already started is past this step, and its certificates are in use.
     if !done && !layout.etcd_manifest().exists() {
         let config = Config::build(context.cluster()?, context.node()?)?;
-        let shared = pki::received(&context.material()?.files)?;
+        let shared = pki::validate_shared(&context.material()?.files)?;
         // Kubeconfigs from an earlier attempt may be signed by other CAs.
         for name in crate::kubeadm::layout::KUBECONFIGS
             .iter()
@@ -26,10 +26,10 @@ pub async fn run(context: &Context, action: &PrepareMember) -> Done {
             files::remove(&layout.kubernetes(name))?;
         }
         tokio::try_join!(
-            pki::make(context, &config, Some(&shared)),
+            pki::issue(context, &config, Some(&shared)),
             images::pull(context, &config)
         )?;
-        kubelet::kubeconfigs(context, &config, false).await?;
+        kubelet::write_kubeconfigs(context, &config, false).await?;
         kubelet::start(context, &config).await?;
         reconfigure::record(context, &config)?;
     }

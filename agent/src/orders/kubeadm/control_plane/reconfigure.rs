@@ -79,7 +79,7 @@ pub async fn serving_certificates(
 
 async fn static_pods(context: &Context, config: &Config, role: Role) -> Result<(), Problem> {
     let layout = Layout::of(&context.paths);
-    containers::end(context, Stage::ApiServer).await?;
+    containers::stop(context, Stage::ApiServer).await?;
     // They are written again once the API server answers.
     for name in CONTROLLERS {
         files::remove(&layout.manifests().join(name))?;
@@ -89,7 +89,7 @@ async fn static_pods(context: &Context, config: &Config, role: Role) -> Result<(
         context.say("etcd keeps its settings, because this member already votes");
         return Ok(());
     }
-    let data = etcd_manifest::data(&files::read_text(&layout.etcd_manifest())?)?;
+    let data = etcd_manifest::data_dir(&files::read_text(&layout.etcd_manifest())?)?;
     if data != config.etcd_data() {
         context.say(format!("etcd keeps its data in {data}"));
     }
@@ -97,7 +97,7 @@ async fn static_pods(context: &Context, config: &Config, role: Role) -> Result<(
     if !context.paths.at(&data).join("member").is_dir() {
         return Ok(());
     }
-    let config = etcd_data_guard::keep(context, &config.clone().with_etcd_data(&data))?;
+    let config = etcd_data_guard::prepare(context, &config.clone().with_etcd_data(&data))?;
     phase(context, &["etcd", "local"], &config.for_init()).await
 }
 
@@ -128,7 +128,7 @@ mod tests {
     use crate::host::fault_injection::{self, Programs};
     use crate::host::tool::Output;
     use crate::paths::Paths;
-    use crate::testing::context::{Folder, context_under};
+    use crate::testing::context::{FakeArtifacts, context_under};
     use quorate_proto::v1::{ClusterConfig, NodeConfig};
     use std::time::SystemTime;
 
@@ -145,7 +145,7 @@ mod tests {
     /// A control plane that was set up with an empty configuration.
     fn node() -> (tempfile::TempDir, Context) {
         let root = tempfile::tempdir().unwrap();
-        let (context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
+        let (context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
         let layout = Layout::of(&context.paths);
         let data = context.paths.at("/var/lib/etcd/member/db");
         for file in [
@@ -162,7 +162,7 @@ mod tests {
     /// The kubeadm phases and service restarts that it ran.
     async fn commands(context: &Context, config: &Config, role: Role) -> Vec<String> {
         let programs = Programs {
-            only_reads: |words| words[0] == "ctr" || words[1] == "show",
+            is_read_only: |words| words[0] == "ctr" || words[1] == "show",
             play: Box::new(|_, _| Some(Output::default())),
         };
         fault_injection::begin(programs, None);

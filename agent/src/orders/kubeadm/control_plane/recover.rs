@@ -7,13 +7,13 @@
 use super::{etcd_member, stop};
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::image_tool::{EtcdTool, Purpose};
-use crate::etcd::recovery::{alone, checked};
+use crate::etcd::recovery::{ensure_sole_member, validate_id};
 use crate::etcd::restore::{self, Member};
 use crate::etcd::{EtcdAccess, EtcdClient, alarms};
 use crate::host::files;
 use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
-use crate::kubeadm::etcd_manifest::{self, Start};
+use crate::kubeadm::etcd_manifest::{self, StartMode};
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::{crash_loop, ownership, wait};
 use crate::paths::Paths;
@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Timeout of one call to the local member.
-const CALL_WITHIN: Duration = Duration::from_secs(5);
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Stage {
@@ -42,31 +42,31 @@ struct Record {
 
 pub async fn run(context: &Context, order: &RecoverMember) -> Done {
     ownership::require(context)?;
-    let recovery = checked(&order.recovery)?;
+    let recovery = validate_id(&order.recovery)?;
     let paths = &context.paths;
     // The cluster file may by now specify another directory for nodes that join later.
-    let data = etcd_manifest::data(&manifest(paths)?)?;
+    let data = etcd_manifest::data_dir(&manifest(paths)?)?;
     let config = Config::build(context.cluster()?, context.node()?)?.with_etcd_data(&data);
     if stage(paths, recovery)?.is_none() {
-        place(context, &config, order).await?;
+        prepare_data(context, &config, order).await?;
         record(paths, recovery, Stage::Placed)?;
     }
-    let own = etcd_manifest::own_member(&manifest(paths)?)?;
+    let own = etcd_manifest::local_member(&manifest(paths)?)?;
     if stage(paths, recovery)? == Some(Stage::Placed) {
         context.say("starting etcd as the only member of its cluster");
         let start = match order.snapshot.is_empty() {
-            true => Start::Forced,
-            false => Start::Settled,
+            true => StartMode::Forced,
+            false => StartMode::Normal,
         };
         write_manifest(paths, start)?;
-        serves(context, &config).await?;
-        let client = EtcdClient::new(&EtcdAccess::required(paths)?, CALL_WITHIN);
-        alone(&client, &own.peer_url).await?;
+        wait_serving(context, &config).await?;
+        let client = EtcdClient::new(&EtcdAccess::required(paths)?, CALL_TIMEOUT);
+        ensure_sole_member(&client, &own.peer_url).await?;
         record(paths, recovery, Stage::Alone)?;
     }
     if stage(paths, recovery)? == Some(Stage::Alone) {
-        unforce(context, &config).await?;
-        serves(context, &config).await?;
+        stop_forcing(context, &config).await?;
+        wait_serving(context, &config).await?;
         stop::restore_manifests(paths)?;
         context.say("starting the API server");
         // A voter whose join was interrupted has no API server manifest yet.
@@ -77,31 +77,35 @@ pub async fn run(context: &Context, order: &RecoverMember) -> Done {
         {
             phase(context, &["control-plane", "apiserver"], &config.for_init()).await?;
         }
-        wait::api(context).await?;
+        wait::api_ready(context).await?;
         record(paths, recovery, Stage::Done)?;
     }
     Ok(Outcome::done())
 }
 
 /// Waits for etcd, and clears the alarms that would fail its health check.
-async fn serves(context: &Context, config: &Config) -> Result<(), Problem> {
+async fn wait_serving(context: &Context, config: &Config) -> Result<(), Problem> {
     let access = EtcdAccess::required(&context.paths)?;
-    let client = EtcdClient::new(&access, CALL_WITHIN);
+    let client = EtcdClient::new(&access, CALL_TIMEOUT);
     let has_leader = async || client.alarms().await.map_err(|failure| failure.problem());
     let pods = [crash_loop::ETCD];
     wait::until_started(context, "an etcd leader", &pods, has_leader).await?;
     alarms::clear(context, &access).await?;
-    etcd_member::healthy(context, config).await
+    etcd_member::wait_healthy(context, config).await
 }
 
 /// Stops the control plane, backs up the data and restores the snapshot, if any. Every step is safe to repeat.
-async fn place(context: &Context, config: &Config, order: &RecoverMember) -> Result<(), Problem> {
+async fn prepare_data(
+    context: &Context,
+    config: &Config,
+    order: &RecoverMember,
+) -> Result<(), Problem> {
     let paths = &context.paths;
     let restoring = match order.snapshot.is_empty() {
         true => None,
         false => {
             let cluster = &context.cluster()?.id;
-            let info = restore::of_shelf(paths, cluster, &order.snapshot)?;
+            let info = restore::verified_snapshot(paths, cluster, &order.snapshot)?;
             let image = etcd_manifest::image(&manifest(paths)?)?;
             Some((
                 info,
@@ -112,23 +116,23 @@ async fn place(context: &Context, config: &Config, order: &RecoverMember) -> Res
     stop::all(context, config).await?;
     let (data, aside) = (
         paths.at(config.etcd_data()),
-        aside(paths, config, &order.recovery),
+        backup_dir(paths, config, &order.recovery),
     );
     context.say(format!("keeping the old data in {}", aside.display()));
     match restoring {
-        None => restore::keep_copy(&data, &aside),
+        None => restore::back_up_once(&data, &aside),
         Some((info, tool)) => {
             context.say(format!(
                 "restoring snapshot {} at revision {}",
                 info.id, info.revision
             ));
-            let own = etcd_manifest::own_member(&manifest(paths)?)?;
+            let own = etcd_manifest::local_member(&manifest(paths)?)?;
             let member = Member {
                 name: &own.name,
                 peer_url: &own.peer_url,
                 token: &format!("{}-{}", context.cluster()?.id, order.recovery),
             };
-            restore::swap(&data, &aside, async |folder: &Path| {
+            restore::swap_data(&data, &aside, async |folder: &Path| {
                 let file = Path::new(&info.place);
                 tool.restorer.restore(file, &member, folder).await
             })
@@ -138,14 +142,14 @@ async fn place(context: &Context, config: &Config, order: &RecoverMember) -> Res
 }
 
 /// The backup goes inside the data directory, which is often a separate disk. etcd ignores it.
-fn aside(paths: &Paths, config: &Config, recovery: &str) -> PathBuf {
+fn backup_dir(paths: &Paths, config: &Config, recovery: &str) -> PathBuf {
     paths
         .at(config.etcd_data())
         .join(format!("before-{recovery}"))
 }
 
 /// Whether an entry of the data directory is a copy that a recovery made, complete or not.
-pub fn is_copy(name: &str) -> bool {
+pub fn is_backup(name: &str) -> bool {
     let id = name.trim_end_matches("-part").strip_prefix("before-");
     id.is_some_and(|id| ulid::Ulid::from_string(id).is_ok())
 }
@@ -153,30 +157,30 @@ pub fn is_copy(name: &str) -> bool {
 /// Reads etcd's manifest, preferring a copy that was set aside.
 pub fn manifest(paths: &Paths) -> Result<String, Problem> {
     let layout = Layout::of(paths);
-    let aside_path = stop::waiting(paths, etcd_manifest::MANIFEST);
+    let aside_path = stop::parked_path(paths, etcd_manifest::MANIFEST);
     match files::read_optional(&aside_path)? {
         Some(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
         None => files::read_text(&layout.etcd_manifest()),
     }
 }
 
-fn write_manifest(paths: &Paths, start: Start) -> Result<(), Problem> {
-    let text = etcd_manifest::starting(&manifest(paths)?, start)?;
+fn write_manifest(paths: &Paths, start: StartMode) -> Result<(), Problem> {
+    let text = etcd_manifest::with_start_mode(&manifest(paths)?, start)?;
     let file = Layout::of(paths).etcd_manifest();
     files::write_if_changed(&file, text.as_bytes(), 0o600)?;
-    files::remove(&stop::waiting(paths, etcd_manifest::MANIFEST))
+    files::remove(&stop::parked_path(paths, etcd_manifest::MANIFEST))
 }
 
 /// Restarts etcd without `--force-new-cluster`. The old pod stops before the manifest returns, so only the new pod can answer afterwards.
-async fn unforce(context: &Context, config: &Config) -> Result<(), Problem> {
+async fn stop_forcing(context: &Context, config: &Config) -> Result<(), Problem> {
     let paths = &context.paths;
     let file = Layout::of(paths).etcd_manifest();
     if file.exists() && !etcd_manifest::is_forced(&files::read_text(&file)?) {
         return Ok(());
     }
     stop::set_aside(paths, etcd_manifest::MANIFEST)?;
-    etcd_member::stopped(context, config).await?;
-    write_manifest(paths, Start::Settled)
+    etcd_member::wait_stopped(context, config).await?;
+    write_manifest(paths, StartMode::Normal)
 }
 
 fn record_file(paths: &Paths) -> PathBuf {
@@ -224,15 +228,15 @@ mod tests {
         let paths = Paths::under(root.path());
         let (file, aside_path) = (
             Layout::of(&paths).etcd_manifest(),
-            stop::waiting(&paths, etcd_manifest::MANIFEST),
+            stop::parked_path(&paths, etcd_manifest::MANIFEST),
         );
         files::write_atomic(&file, etcd_manifest::SAMPLE.as_bytes(), 0o600).unwrap();
-        for start in [Start::Forced, Start::Forced, Start::Settled] {
+        for start in [StartMode::Forced, StartMode::Forced, StartMode::Normal] {
             stop::set_aside(&paths, etcd_manifest::MANIFEST).unwrap();
             assert!(!file.exists() && aside_path.exists());
             write_manifest(&paths, start).unwrap();
             let text = files::read_text(&file).unwrap();
-            assert_eq!(etcd_manifest::is_forced(&text), start == Start::Forced);
+            assert_eq!(etcd_manifest::is_forced(&text), start == StartMode::Forced);
             assert!(!aside_path.exists());
             // The manifest was written, but the copy was not yet removed.
             files::write_atomic(&aside_path, text.as_bytes(), 0o600).unwrap();

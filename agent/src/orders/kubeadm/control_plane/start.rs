@@ -14,9 +14,9 @@ use quorate_proto::v1::{Problem, StartMember};
 use std::time::Duration;
 
 /// If its image is present, etcd follows the leader within a second.
-const FOLLOWS_SOON: Duration = Duration::from_secs(3);
+const LEADER_WAIT: Duration = Duration::from_secs(3);
 /// Long enough to detect a crash loop or a failing mount, and shorter than the order's timeout.
-const STARTS_WITHIN: Duration = Duration::from_secs(40);
+const START_TIMEOUT: Duration = Duration::from_secs(40);
 
 pub async fn run(context: &Context, action: &StartMember) -> Done {
     ownership::require(context)?;
@@ -33,14 +33,14 @@ pub async fn run(context: &Context, action: &StartMember) -> Done {
         )
         .because("the member has been removed, or was never added"));
     }
-    markers::begins_anew(&context.paths)?;
+    markers::clear_finished(&context.paths)?;
     etcd_member::prepare_data(context, &config, action.member_id).await?;
     // The kubelet may have been prepared with settings that have since been corrected in the cluster file.
-    if crash_loop::kubelet_down(context).await.is_some() {
+    if crash_loop::kubelet_failure(context).await.is_some() {
         kubelet::start(context, &config).await?;
     }
     let of_etcd =
-        etcd_data_guard::keep(context, &config)?.for_existing_etcd(&action.initial_cluster);
+        etcd_data_guard::prepare(context, &config)?.for_existing_etcd(&action.initial_cluster);
     phase(context, &["etcd", "local"], &of_etcd).await?;
     // Flush to disk, because the quorum depends on this member once it is promoted.
     files::flush(&Layout::of(&context.paths).manifests())?;
@@ -49,16 +49,16 @@ pub async fn run(context: &Context, action: &StartMember) -> Done {
     let _ = wait::until(
         context,
         "etcd",
-        FOLLOWS_SOON,
-        async || match metrics::follows().await {
+        LEADER_WAIT,
+        async || match metrics::knows_leader().await {
             true => Ok(()),
             false => Err(Problem::new("not-ready", "etcd has no leader")),
         },
     )
     .await;
     // An etcd that is only slow is left to the promotion, but one that cannot start is reported with its cause.
-    let runs = wait::until(context, "etcd", STARTS_WITHIN, async || {
-        etcd_probe::answers(&config).await
+    let runs = wait::until(context, "etcd", START_TIMEOUT, async || {
+        etcd_probe::check_responds(&config).await
     });
     if let Err(problem) = crash_loop::guard(context, &[crash_loop::ETCD], runs).await {
         if problem.is_permanent() {

@@ -27,14 +27,14 @@ const CLIENTS: [&str; 3] = [
     "kube-scheduler.yaml",
 ];
 /// The kubelet notices within 20 s and gives the pod 30 s.
-const STOPS_WITHIN: Duration = Duration::from_secs(75);
+const STOP_TIMEOUT: Duration = Duration::from_secs(75);
 /// A process that is still listening accepts a connection at once.
-const ANSWER: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The API server's process name in /proc.
 const PROCESS: &str = "kube-apiserver";
 /// The API server closes its port and then finishes the requests in flight. With open watches, it runs until the kubelet kills it after 30
 /// s, long after all other clients have left.
-const DRAIN_WITHIN: Duration = Duration::from_secs(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub async fn run(context: &Context, order: &StopServing) -> Done {
     ownership::require(context)?;
@@ -46,8 +46,8 @@ pub async fn run(context: &Context, order: &StopServing) -> Done {
     }
     context.say(format!("stopping kube-apiserver: {}", order.reason));
     set_aside(&context.paths, MANIFEST)?;
-    api_server_stopped(context).await?;
-    requests_finished(context).await;
+    wait_api_server_stopped(context).await?;
+    wait_for_requests(context).await;
     Ok(Outcome::done())
 }
 
@@ -56,16 +56,16 @@ pub async fn all(context: &Context, config: &Config) -> Result<(), Problem> {
     for manifest in CLIENTS {
         set_aside(&context.paths, manifest)?;
     }
-    api_server_stopped(context).await?;
+    wait_api_server_stopped(context).await?;
     set_aside(&context.paths, etcd_manifest::MANIFEST)?;
     stop_if_kubelet_down(context, Stage::Etcd).await;
-    etcd_member::stopped(context, config).await
+    etcd_member::wait_stopped(context, config).await
 }
 
 /// Restores all manifests except etcd's, which is restored earlier with different flags.
 pub fn restore_manifests(paths: &Paths) -> Result<(), Problem> {
     for manifest in CLIENTS {
-        let from = waiting(paths, manifest);
+        let from = parked_path(paths, manifest);
         if from.exists() {
             files::rename(&from, &Layout::of(paths).manifests().join(manifest))?;
         }
@@ -75,23 +75,23 @@ pub fn restore_manifests(paths: &Paths) -> Result<(), Problem> {
 
 /// Stops the containers directly if the kubelet is down. That is a common reason for a removal, and nothing else would stop them.
 async fn stop_if_kubelet_down(context: &Context, stage: Stage) {
-    if kubelet_health(ANSWER).await.is_err()
-        && let Err(problem) = containers::end(context, stage).await
+    if kubelet_health(CONNECT_TIMEOUT).await.is_err()
+        && let Err(problem) = containers::stop(context, stage).await
     {
         // The containers may already have stopped, which the caller checks next.
         context.say(format!("the kubelet is not responding, and {problem}"));
     }
 }
 
-async fn api_server_stopped(context: &Context) -> Result<(), Problem> {
+async fn wait_api_server_stopped(context: &Context) -> Result<(), Problem> {
     stop_if_kubelet_down(context, Stage::ApiServer).await;
     let target = api::target(&context.paths)?;
     let what = "the API server on this node to stop";
     until(
         context,
         what,
-        STOPS_WITHIN,
-        async || match Connection::open(&target, ANSWER).await {
+        STOP_TIMEOUT,
+        async || match Connection::open(&target, CONNECT_TIMEOUT).await {
             Err(_) => Ok(()),
             Ok(_) => Err(
                 Problem::new("api-still-serves", "it still accepts connections").at(target.url()),
@@ -102,11 +102,11 @@ async fn api_server_stopped(context: &Context) -> Result<(), Problem> {
 }
 
 /// Waits for the API server to finish its requests in flight, because this node's etcd member is removed next.
-async fn requests_finished(context: &Context) {
+async fn wait_for_requests(context: &Context) {
     let gone = until(
         context,
         "the kube-apiserver process to exit",
-        DRAIN_WITHIN,
+        DRAIN_TIMEOUT,
         async || match is_running(&context.paths) {
             true => Err(Problem::new("api-still-serves", "it is still running")),
             false => Ok(()),
@@ -128,7 +128,7 @@ fn is_running(paths: &Paths) -> bool {
 }
 
 /// The path of a manifest that was set aside.
-pub fn waiting(paths: &Paths, manifest: &str) -> PathBuf {
+pub fn parked_path(paths: &Paths, manifest: &str) -> PathBuf {
     Layout::of(paths).kubernetes("tmp").join(manifest)
 }
 
@@ -140,7 +140,7 @@ pub fn set_aside(paths: &Paths, manifest: &str) -> Result<(), Problem> {
         return Ok(());
     }
     files::make_folder(&layout.kubernetes("tmp"), 0o700)?;
-    files::rename(&from, &waiting(paths, manifest))
+    files::rename(&from, &parked_path(paths, manifest))
 }
 
 #[cfg(test)]
@@ -185,7 +185,7 @@ mod tests {
         for _ in 0..2 {
             restore_manifests(&paths).unwrap();
             assert_eq!(files::read(&manifest).unwrap(), b"kind: Pod");
-            assert!(!waiting(&paths, MANIFEST).exists() && other.exists());
+            assert!(!parked_path(&paths, MANIFEST).exists() && other.exists());
         }
     }
 }

@@ -1,9 +1,9 @@
 //! Updates the endpoint and SANs in the cluster's ConfigMaps. kubeadm-config goes first: `kubeadm upgrade` derives the others from it.
 
-use super::{place, url};
+use super::{host_port, url};
 use crate::context::{Context, Done, Outcome};
 use crate::kube::api::Api;
-use crate::kube::endpoint::text;
+use crate::kube::endpoint::format_host_port;
 use crate::kube::objects::tokens::{self, TOKENS};
 use crate::kube::objects::{cluster_info, kube_proxy, kubeadm_config};
 use crate::kubeadm::ownership;
@@ -16,15 +16,15 @@ use std::time::Duration;
 /// Other clients rarely write to these objects. Each conflict costs one attempt.
 const ATTEMPTS: usize = 10;
 /// The controller manager signs whenever the object or a token changes. A new leader takes over within 15 s.
-const SIGNED_WITHIN: Duration = Duration::from_secs(60);
+const SIGNING_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub async fn run(context: &Context, order: &SetClusterEndpoint) -> Done {
     ownership::require(context)?;
-    let endpoint = place(order.endpoint.as_ref())?;
-    let wanted = endpoint.as_ref().map(text);
+    let endpoint = host_port(order.endpoint.as_ref())?;
+    let wanted = endpoint.as_ref().map(format_host_port);
     let mut api = Api::new(&context.paths)?;
     let found = update(&mut api, kubeadm_config::PATH, |object| {
-        kubeadm_config::change(object, wanted.as_deref(), &order.names, &order.drop)
+        kubeadm_config::endpoint_patch(object, wanted.as_deref(), &order.names, &order.drop)
     })
     .await?;
     if !found {
@@ -38,12 +38,12 @@ pub async fn run(context: &Context, order: &SetClusterEndpoint) -> Done {
     }
     if let Some(endpoint) = &endpoint {
         let server = url(endpoint);
-        let info = |object: &Value| cluster_info::change(object, &server);
+        let info = |object: &Value| cluster_info::server_patch(object, &server);
         // Some administrators delete cluster-info because it is public. Nodes then cannot join with a token.
         if update(&mut api, cluster_info::PATH, info).await? {
-            signed(context, &mut api).await?;
+            wait_until_signed(context, &mut api).await?;
         }
-        let proxy = |object: &Value| kube_proxy::change(object, &server);
+        let proxy = |object: &Value| kube_proxy::server_patch(object, &server);
         update(&mut api, kube_proxy::PATH, proxy).await?;
     }
     Ok(Outcome::done())
@@ -74,16 +74,16 @@ async fn update(
 }
 
 /// Waits until cluster-info is signed for every signing token. Until then, a join would hang and fail.
-async fn signed(context: &Context, api: &mut Api) -> Result<(), Problem> {
+async fn wait_until_signed(context: &Context, api: &mut Api) -> Result<(), Problem> {
     until(
         context,
         "signatures of cluster-info",
-        SIGNED_WITHIN,
+        SIGNING_TIMEOUT,
         async || {
             let list = api.get(TOKENS).await?.unwrap_or_default();
             let info = api.get(cluster_info::PATH).await?.unwrap_or_default();
-            let signed = cluster_info::signed(&info);
-            let mut wanted = tokens::signing(&list, Timestamp::now());
+            let signed = cluster_info::signer_ids(&info);
+            let mut wanted = tokens::signing_ids(&list, Timestamp::now());
             wanted.retain(|id| !signed.contains(id));
             match wanted.is_empty() {
                 true => Ok(()),

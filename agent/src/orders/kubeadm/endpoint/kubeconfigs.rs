@@ -1,16 +1,16 @@
 //! Decides which kubeconfigs of a node must use the endpoint, and computes their new content.
 
 use super::url;
-use crate::kube::endpoint::{Place, kind};
+use crate::kube::endpoint::{HostPort, kind};
 use crate::kube::kubeconfig::{current_server, split_url, with_endpoint};
 use quorate_proto::v1::CarrierKind;
 
 /// Returns the new text of a kubeadm kubeconfig, or `None` if it is unchanged. `own` is the address of this node's API server, if any.
-pub fn of_kubeadm(
+pub fn rewrite_kubeadm(
     name: &str,
     text: &str,
-    endpoint: &Place,
-    own: Option<&Place>,
+    endpoint: &HostPort,
+    own: Option<&HostPort>,
 ) -> Result<Option<String>, String> {
     let server = split_url(&current_server(text)?).ok_or("its server is not https://HOST:PORT")?;
     match kind(name, &server, own) {
@@ -23,7 +23,7 @@ pub fn of_kubeadm(
 }
 
 /// A user's kubeconfig may point anywhere, so it is updated only if it points to the previous endpoint.
-pub fn of_user(text: &str, endpoint: &Place, from: Option<&Place>) -> Option<String> {
+pub fn rewrite_user(text: &str, endpoint: &HostPort, from: Option<&HostPort>) -> Option<String> {
     let server = split_url(&current_server(text).ok()?)?;
     match from.is_some_and(|from| *from == server) {
         true => with_endpoint(text, &url(endpoint)).ok().flatten(),
@@ -55,11 +55,11 @@ mod tests {
             ("admin.conf", "https://lb:6443", None, false),
         ] {
             let text = kubeconfig_for(server);
-            let changed = of_kubeadm(name, &text, &lb, own).unwrap();
+            let changed = rewrite_kubeadm(name, &text, &lb, own).unwrap();
             let expected = moves.then(|| kubeconfig_for("https://lb:6443"));
             assert_eq!(changed, expected, "{name} {server}");
         }
-        assert!(of_kubeadm("admin.conf", "users: []", &lb, None).is_err());
+        assert!(rewrite_kubeadm("admin.conf", "users: []", &lb, None).is_err());
     }
 
     #[test]
@@ -68,7 +68,7 @@ mod tests {
         let (lb, old) = (place("lb"), place("old"));
         let moved = Some(kubeconfig_for("https://lb:6443"));
         assert_eq!(
-            of_user(&kubeconfig_for("https://old:6443"), &lb, Some(&old)),
+            rewrite_user(&kubeconfig_for("https://old:6443"), &lb, Some(&old)),
             moved
         );
         for (text, from) in [
@@ -77,7 +77,7 @@ mod tests {
             (kubeconfig_for("https://old:443"), Some(&old)),
             ("nonsense".to_owned(), Some(&old)),
         ] {
-            assert_eq!(of_user(&text, &lb, from), None, "{text}");
+            assert_eq!(rewrite_user(&text, &lb, from), None, "{text}");
         }
     }
 }

@@ -2,10 +2,10 @@
 //!
 //! The pending restarts are recorded before the first file changes, so the next run completes them after a kill.
 
-use super::{kubeconfigs as rules, place, required};
+use super::{host_port, kubeconfigs as rules, required};
 use crate::context::{Context, Done, Outcome};
 use crate::host::files;
-use crate::kube::endpoint::{KUBECONFIGS, Place, USERS};
+use crate::kube::endpoint::{HostPort, KUBECONFIGS, ROOT_KUBECONFIG};
 use crate::kube::kubeconfig::Kubeconfig;
 use crate::kube::local_api_server;
 use crate::kubeadm::layout::{BOOTSTRAP_KUBELET, KUBELET_CONF, Layout};
@@ -21,7 +21,7 @@ type Change = (PathBuf, Option<Zeroizing<String>>);
 pub async fn run(context: &Context, order: &SetNodeEndpoint) -> Done {
     ownership::require(context)?;
     let endpoint = required(order.endpoint.as_ref())?;
-    let from = place(order.from.as_ref())?;
+    let from = host_port(order.from.as_ref())?;
     let changes = plan(context, &endpoint, from.as_ref())?;
     let due = pending_restarts::record(context, changes.iter().map(|(file, _)| file.as_path()))?;
     for (file, text) in &changes {
@@ -34,11 +34,15 @@ pub async fn run(context: &Context, order: &SetNodeEndpoint) -> Done {
     if context.node()?.member {
         root_kubeconfig::refresh(context);
     }
-    pending_restarts::settle(context, &due).await?;
+    pending_restarts::restart_and_wait(context, &due).await?;
     Ok(Outcome::done())
 }
 
-fn plan(context: &Context, endpoint: &Place, from: Option<&Place>) -> Result<Vec<Change>, Problem> {
+fn plan(
+    context: &Context,
+    endpoint: &HostPort,
+    from: Option<&HostPort>,
+) -> Result<Vec<Change>, Problem> {
     let layout = Layout::of(&context.paths);
     let own = local_api_server::api_server(&context.paths).or_else(|| {
         let node = context.node().ok().filter(|node| node.member)?;
@@ -54,20 +58,21 @@ fn plan(context: &Context, endpoint: &Place, from: Option<&Place>) -> Result<Vec
             changes.push((file, None));
             continue;
         }
-        let changed = rules::of_kubeadm(name, &text, endpoint, own.as_ref()).map_err(|reason| {
-            Problem::new(
-                "kubeconfig",
-                format!("cannot update the kubeconfig: {reason}"),
-            )
-            .at(file.display().to_string())
-            .because("kubeadm did not write the file, or it was edited by hand")
-            .next("correct the file, or restore it with `kubeadm init phase kubeconfig`")
-        })?;
+        let changed =
+            rules::rewrite_kubeadm(name, &text, endpoint, own.as_ref()).map_err(|reason| {
+                Problem::new(
+                    "kubeconfig",
+                    format!("cannot update the kubeconfig: {reason}"),
+                )
+                .at(file.display().to_string())
+                .because("kubeadm did not write the file, or it was edited by hand")
+                .next("correct the file, or restore it with `kubeadm init phase kubeconfig`")
+            })?;
         changes.extend(changed.map(|text| (file, Some(Zeroizing::new(text)))));
     }
-    let file = context.paths.at(USERS);
-    if let Some(text) = read(&file)?.filter(|_| !root_kubeconfig::is_ours(&file)) {
-        let changed = rules::of_user(&text, endpoint, from);
+    let file = context.paths.at(ROOT_KUBECONFIG);
+    if let Some(text) = read(&file)?.filter(|_| !root_kubeconfig::is_managed(&file)) {
+        let changed = rules::rewrite_user(&text, endpoint, from);
         // If root's kubeconfig is a symbolic link, keep the link.
         let file = file.canonicalize().unwrap_or(file);
         changes.extend(changed.map(|text| (file, Some(Zeroizing::new(text)))));
@@ -85,13 +90,13 @@ mod tests {
     use super::*;
     use crate::kube::testing::kubeconfig_for;
     use crate::paths::Paths;
-    use crate::testing::context::{Folder, context_under};
+    use crate::testing::context::{FakeArtifacts, context_under};
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
     fn updates_kubeconfigs_and_keeps_their_modes() {
         let root = tempfile::tempdir().unwrap();
-        let (mut context, _) = context_under(Paths::under(root.path()), Folder::of(&[]));
+        let (mut context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
         context.order = std::sync::Arc::new(quorate_proto::v1::Order {
             node: Some(quorate_proto::v1::NodeConfig {
                 member: true,
@@ -110,7 +115,7 @@ mod tests {
             )
             .unwrap();
         }
-        let user = context.paths.at(USERS);
+        let user = context.paths.at(ROOT_KUBECONFIG);
         files::write_atomic(&user, kubeconfig_for(own).as_bytes(), 0o640).unwrap();
         let endpoint = ("lb".to_owned(), 6443);
         let from = ("10.0.0.1".to_owned(), 6443);

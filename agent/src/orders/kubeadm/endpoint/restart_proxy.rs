@@ -4,7 +4,7 @@
 use super::required;
 use crate::context::{Context, Done, Outcome};
 use crate::kube::api::{Api, cached};
-use crate::kube::endpoint::text;
+use crate::kube::endpoint::format_host_port;
 use crate::kube::objects::kube_proxy::{self, DAEMON_SET, PODS, Pod};
 use crate::kubeadm::ownership;
 use crate::kubeadm::wait::until;
@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 /// The DaemonSet controller observes a new template almost at once, unless the controller manager has no leader.
-const OBSERVED_WITHIN: Duration = Duration::from_secs(60);
+const OBSERVE_TIMEOUT: Duration = Duration::from_secs(60);
 const POD: &str = "/api/v1/namespaces/kube-system/pods";
 /// kube-proxy exits at once and its rules stay in the kernel. The new pod therefore need not wait the seconds that the kubelet takes to
 /// clean up the old one and report it.
@@ -23,45 +23,45 @@ const NO_GRACE_PERIOD: &str = "gracePeriodSeconds=0";
 
 pub async fn run(context: &Context, order: &RestartKubeProxy) -> Done {
     ownership::require(context)?;
-    let wanted = text(&required(order.endpoint.as_ref())?);
+    let wanted = format_host_port(&required(order.endpoint.as_ref())?);
     let mut api = Api::new(&context.paths)?;
     let Some(present) = api.get(DAEMON_SET).await? else {
         context.say("this cluster has no kube-proxy");
         return Ok(Outcome::done());
     };
-    if kube_proxy::template(&present) != wanted {
+    if kube_proxy::template_endpoint(&present) != wanted {
         let patch = kube_proxy::template_patch(&wanted);
         api.merge(DAEMON_SET, &patch).await?;
     }
     template_observed(context, &mut api, &wanted).await?;
     let strays = match order.strays.is_empty() {
         true => BTreeSet::new(),
-        false => on(&api.get(PODS).await?.unwrap_or_default(), &order.strays),
+        false => pods_on(&api.get(PODS).await?.unwrap_or_default(), &order.strays),
     };
-    let wanted = Wanted {
+    let wanted = DesiredPods {
         endpoint: wanted,
-        strays,
+        stale_pods: strays,
     };
-    replaced(context, &mut api, &wanted, &order.nodes).await?;
+    wait_until_replaced(context, &mut api, &wanted, &order.nodes).await?;
     Ok(Outcome::done())
 }
 
 /// Distinguishes new pods from old ones.
-struct Wanted {
+struct DesiredPods {
     endpoint: String,
     /// Pods whose annotation names the endpoint, but whose container has since restarted and read another address. They are tracked by
     /// name, because any replacement is up to date.
-    strays: BTreeSet<String>,
+    stale_pods: BTreeSet<String>,
 }
 
-impl Wanted {
-    fn is(&self, pod: &Pod) -> bool {
-        pod.endpoint == self.endpoint && !self.strays.contains(&pod.name)
+impl DesiredPods {
+    fn matches(&self, pod: &Pod) -> bool {
+        pod.endpoint == self.endpoint && !self.stale_pods.contains(&pod.name)
     }
 }
 
 /// The names of the pods on these nodes.
-fn on(list: &Value, nodes: &[String]) -> BTreeSet<String> {
+fn pods_on(list: &Value, nodes: &[String]) -> BTreeSet<String> {
     let pods = kube_proxy::pods(list).into_iter();
     let there = pods.filter(|pod| nodes.contains(&pod.node));
     there.map(|pod| pod.name).collect()
@@ -72,12 +72,12 @@ async fn template_observed(context: &Context, api: &mut Api, wanted: &str) -> Re
     until(
         context,
         "the kube-proxy DaemonSet to be updated",
-        OBSERVED_WITHIN,
+        OBSERVE_TIMEOUT,
         async || {
             let present = api.get(&cached(DAEMON_SET)).await?.unwrap_or_default();
             let seen = present["status"]["observedGeneration"].as_i64();
             let current = present["metadata"]["generation"].as_i64();
-            match kube_proxy::template(&present) == wanted && seen >= current {
+            match kube_proxy::template_endpoint(&present) == wanted && seen >= current {
                 true => Ok(()),
                 false => Err(Problem::new(
                     "daemon-set-unnoticed",
@@ -90,10 +90,10 @@ async fn template_observed(context: &Context, api: &mut Api, wanted: &str) -> Re
     .await
 }
 
-async fn replaced(
+async fn wait_until_replaced(
     context: &Context,
     api: &mut Api,
-    wanted: &Wanted,
+    wanted: &DesiredPods,
     nodes: &[String],
 ) -> Result<(), Problem> {
     let mut deleted: BTreeSet<String> = BTreeSet::new();
@@ -129,12 +129,12 @@ async fn replaced(
 
 /// Returns the pods to delete and the nodes without a ready new pod. Terminating pods are included, because the controller deletes one
 /// itself when the template changes, with the full grace period.
-fn outdated(list: &Value, wanted: &Wanted, nodes: &[String]) -> (Vec<Pod>, Vec<String>) {
+fn outdated(list: &Value, wanted: &DesiredPods, nodes: &[String]) -> (Vec<Pod>, Vec<String>) {
     let pods = kube_proxy::pods(list);
     let ready = kube_proxy::ready_by_node(
         &pods
             .iter()
-            .filter(|pod| wanted.is(pod))
+            .filter(|pod| wanted.matches(pod))
             .cloned()
             .collect::<Vec<_>>(),
     );
@@ -142,7 +142,7 @@ fn outdated(list: &Value, wanted: &Wanted, nodes: &[String]) -> (Vec<Pod>, Vec<S
     let waiting = waiting.cloned().collect();
     let old = pods
         .into_iter()
-        .filter(|pod| nodes.contains(&pod.node) && !wanted.is(pod))
+        .filter(|pod| nodes.contains(&pod.node) && !wanted.matches(pod))
         .collect();
     (old, waiting)
 }
@@ -179,9 +179,9 @@ mod tests {
             ),
         ] {
             let strays: Vec<String> = strays.into_iter().map(str::to_owned).collect();
-            let wanted = Wanted {
+            let wanted = DesiredPods {
                 endpoint: "b:1".into(),
-                strays: on(&list, &strays),
+                stale_pods: pods_on(&list, &strays),
             };
             let (old, waiting) = outdated(&list, &wanted, &nodes);
             let old: Vec<&str> = old.iter().map(|pod| pod.name.as_str()).collect();

@@ -83,13 +83,13 @@ async fn updates_every_object_and_waits_for_signatures() {
     let order = move_all();
     let work = cluster::run(&context, &order);
     let signing = async {
-        while !cluster_info::signed(&api.get(cluster_info::PATH)).is_empty() {
+        while !cluster_info::signer_ids(&api.get(cluster_info::PATH)).is_empty() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         // The order must not proceed without the signature.
         tokio::time::sleep(Duration::from_millis(300)).await;
         let proxy = kube_proxy::endpoint(&api.get(kube_proxy::PATH)).unwrap();
-        assert_eq!(text(&proxy), OLD);
+        assert_eq!(format_host_port(&proxy), OLD);
         sign(&api);
     };
     let (done, ()) = tokio::join!(work, signing);
@@ -101,7 +101,7 @@ async fn updates_every_object_and_waits_for_signatures() {
         cluster_info::endpoint(&api.get(cluster_info::PATH)),
         kube_proxy::endpoint(&api.get(kube_proxy::PATH)),
     ] {
-        assert_eq!(text(&place.unwrap()), "lb.example:6443");
+        assert_eq!(format_host_port(&place.unwrap()), "lb.example:6443");
     }
     // A repeated order writes nothing.
     api.before(Box::new(|method, path, _| panic!("{method} {path}")));
@@ -134,7 +134,7 @@ async fn a_concurrent_change_is_kept() {
     );
     // Without an endpoint, the other objects are unchanged.
     let proxy = kube_proxy::endpoint(&api.get(kube_proxy::PATH)).unwrap();
-    assert_eq!(text(&proxy), OLD);
+    assert_eq!(format_host_port(&proxy), OLD);
 }
 
 #[tokio::test]
@@ -186,7 +186,10 @@ async fn kube_proxy_restarts_on_the_given_nodes() {
     }));
     restart_proxy::run(&context, &order).await.unwrap();
     let daemon_set = api.get(kube_proxy::DAEMON_SET);
-    assert_eq!(kube_proxy::template(&daemon_set), "lb.example:6443");
+    assert_eq!(
+        kube_proxy::template_endpoint(&daemon_set),
+        "lb.example:6443"
+    );
     assert_eq!(api.get(path), Value::Null);
     api.before(Box::new(|method, path, _| panic!("{method} {path}")));
     restart_proxy::run(&context, &order).await.unwrap();

@@ -4,7 +4,7 @@ use crate::context::{Context, Done, Outcome};
 use crate::kube::api::Api;
 use crate::kube::kubectl::kubectl;
 use crate::kube::objects::{self, nodes};
-use crate::kubeadm::command::say_line;
+use crate::kubeadm::command::report_line;
 use crate::kubeadm::ownership;
 use quorate_proto::v1::{DrainNode, Problem};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use std::time::Duration;
 /// Added to kubectl's own timeout, so that it can print its reasons before it is killed.
 const MARGIN: Duration = Duration::from_secs(15);
 /// Uncordoning is a single write.
-const UNCORDON_WITHIN: Duration = Duration::from_secs(15);
+const UNCORDON_TIMEOUT: Duration = Duration::from_secs(15);
 /// An unreachable kubelet never confirms that a pod has stopped. One second after its grace period, the pod is left to the reset.
 const WITHOUT_KUBELET: &str = "--skip-wait-for-delete-timeout=1";
 /// How many lines of kubectl's output to quote. They name the pods that were not evicted.
@@ -26,7 +26,7 @@ pub async fn run(context: &Context, order: &DrainNode) -> Done {
         return Ok(Outcome::done());
     };
     let within = Duration::from_secs(order.within_seconds.into());
-    let say = |line: &str| say_line(context, line);
+    let say = |line: &str| report_line(context, line);
     let drained = kubectl(&context.paths)?
         .args(arguments(order))
         .args((!objects::is_ready(&node)).then_some(WITHOUT_KUBELET))
@@ -42,7 +42,7 @@ pub async fn run(context: &Context, order: &DrainNode) -> Done {
     // The node stays in the cluster, so make it schedulable again.
     let uncordon = kubectl(&context.paths)?
         .args(["uncordon", &order.name])
-        .timeout(UNCORDON_WITHIN);
+        .timeout(UNCORDON_TIMEOUT);
     if let Err(other) = uncordon.ok().await {
         context.say(format!("cannot uncordon {}: {other}", order.name));
     }

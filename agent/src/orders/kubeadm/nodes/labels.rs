@@ -22,8 +22,8 @@ struct Applied {
 
 /// Returns a merge patch that makes `node` match `target`, or `None` if it already does. The patch is bound to the resourceVersion.
 pub fn patch(node: &Value, target: &NodeConfig) -> Option<Value> {
-    let before = remembered(node);
-    let labels = wanted_labels(target);
+    let before = last_applied(node);
+    let labels = desired_labels(target);
     let taints: Vec<Value> = target.taints.iter().map(taint).collect();
     let after = Applied {
         labels: labels.keys().cloned().collect(),
@@ -45,14 +45,14 @@ pub fn patch(node: &Value, target: &NodeConfig) -> Option<Value> {
     Some(patch)
 }
 
-fn remembered(node: &Value) -> Applied {
+fn last_applied(node: &Value) -> Applied {
     node["metadata"]["annotations"][APPLIED]
         .as_str()
         .and_then(|text| serde_json::from_str(text).ok())
         .unwrap_or_default()
 }
 
-fn wanted_labels(target: &NodeConfig) -> BTreeMap<String, String> {
+fn desired_labels(target: &NodeConfig) -> BTreeMap<String, String> {
     let mut labels = target.labels.clone();
     if !target.zone.is_empty() {
         labels.insert(ZONE.to_owned(), target.zone.clone());

@@ -60,7 +60,7 @@ async fn delete_unwritten(api: &mut Api, path: &str) -> Result<bool, Problem> {
             "resourceVersion": metadata["resourceVersion"],
         },
     });
-    api.delete_as(path, &options).await
+    api.delete_with_options(path, &options).await
 }
 
 pub async fn delete(context: &Context, action: &DeleteNode) -> Done {

@@ -19,20 +19,20 @@ pub async fn taint(context: &Context, order: &TaintNode) -> Done {
             context.say(format!("node {} not found", order.name));
             return Ok(Outcome::done());
         };
-        still_dead(&mut api, order).await?;
+        verify_still_dead(&mut api, order).await?;
         let Some(patch) = nodes::taint(&node) else {
             return force_delete_pods(context, &mut api, order).await;
         };
         if api.merge(&path, &patch).await?.is_some() {
-            still_dead(&mut api, order).await?;
+            verify_still_dead(&mut api, order).await?;
             return force_delete_pods(context, &mut api, order).await;
         }
     }
     Err(conflict(&path))
 }
 
-async fn still_dead(api: &mut Api, order: &TaintNode) -> Result<(), Problem> {
-    let renewed = nodes::renewed(api, &order.name).await?;
+async fn verify_still_dead(api: &mut Api, order: &TaintNode) -> Result<(), Problem> {
+    let renewed = nodes::lease_renew_time(api, &order.name).await?;
     match renewed == Some(order.lease_unix_us) {
         true => Ok(()),
         false => Err(alive(&order.name, renewed.is_some())),
@@ -45,19 +45,22 @@ async fn force_delete_pods(context: &Context, api: &mut Api, order: &TaintNode) 
     let pods = api.get(&nodes::pods_path(&order.name)).await?;
     let pods = pods.unwrap_or_default();
     let taint = nodes::out_of_service();
-    let all = pods::to_free(&pods, &taint);
+    let all = pods::to_force_delete(&pods, &taint);
     let mut freed = 0;
-    for pod in all.into_iter().filter(|pod| !pods::is_forced(pod)) {
+    for pod in all.into_iter().filter(|pod| !pods::is_force_deleted(pod)) {
         let Some(path) = pods::path(pod) else {
             continue;
         };
-        if let Some(patch) = pods::failed(pod, &Timestamp::now().to_string()) {
+        if let Some(patch) = pods::failed_patch(pod, &Timestamp::now().to_string()) {
             // This fails if the pod is gone or was replaced. The deletion handles both cases.
             if let Err(problem) = api.merge(&format!("{path}/status"), &patch).await {
                 context.say(format!("cannot update the status of {path}: {problem}"));
             }
         }
-        freed += usize::from(api.delete_as(&path, &pods::deletion(pod)).await?);
+        freed += usize::from(
+            api.delete_with_options(&path, &pods::delete_options(pod))
+                .await?,
+        );
     }
     context.say(format!("force-deleted {freed} pods on {}", order.name));
     Ok(Outcome::done())

@@ -17,7 +17,7 @@ pub async fn rules() -> Option<Value> {
     serde_json::from_str(&listed.stdout).ok()
 }
 
-pub fn judge(rules: Option<&Value>) -> Finding {
+pub fn evaluate(rules: Option<&Value>) -> Finding {
     const NAME: &str = "PacketFilter";
     let default_deny_chains: Vec<String> = rules.map(default_deny_chains).unwrap_or_default();
     if default_deny_chains.is_empty() {
@@ -101,9 +101,9 @@ mod tests {
             (vec![chain("input", "accept"), rule("other", rest)], Good),
         ] {
             let rules = json!({"nftables": items});
-            assert_eq!(judge(Some(&rules)).severity(), expected, "{rules}");
+            assert_eq!(evaluate(Some(&rules)).severity(), expected, "{rules}");
         }
-        assert_eq!(judge(None).severity(), Good);
-        assert_eq!(judge(Some(&json!("x"))).severity(), Good);
+        assert_eq!(evaluate(None).severity(), Good);
+        assert_eq!(evaluate(Some(&json!("x"))).severity(), Good);
     }
 }

@@ -23,10 +23,10 @@ pub fn check(paths: &Paths, cluster: &ClusterConfig, resolved: bool) -> Option<F
         None => "/etc/resolv.conf",
     };
     let text = std::fs::read_to_string(paths.at(file)).unwrap_or_default();
-    Some(judge(file, &text))
+    Some(evaluate(file, &text))
 }
 
-fn judge(file: &str, text: &str) -> Finding {
+fn evaluate(file: &str, text: &str) -> Finding {
     let servers = text.lines().filter_map(|line| {
         let mut words = line.split_whitespace();
         (words.next()? == "nameserver").then(|| words.next())?

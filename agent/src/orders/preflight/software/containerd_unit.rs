@@ -9,10 +9,10 @@ use quorate_proto::v1::{Finding, Problem};
 /// Returns a finding only if the unit names another file. For a node that has joined already, it is a warning.
 pub async fn check(paths: &Paths, joined: bool) -> Option<Finding> {
     let start = service::property("containerd.service", "ExecStart").await;
-    judge(paths, &start.ok()?, joined)
+    evaluate(paths, &start.ok()?, joined)
 }
 
-fn judge(paths: &Paths, start: &str, joined: bool) -> Option<Finding> {
+fn evaluate(paths: &Paths, start: &str, joined: bool) -> Option<Finding> {
     const NAME: &str = "ContainerdConfig";
     // A shell that starts containerd has a `-c` of its own.
     let (_, arguments) = start.split_once("argv[]=")?.1.split_once("containerd")?;
@@ -49,9 +49,9 @@ mod tests {
             ("containerd --config=/srv/c.toml", true, Some(Warning)),
         ] {
             let start = format!("{{ path=/usr/bin/containerd ; argv[]={command} ; pid=0 }}");
-            let severity = judge(&paths, &start, joined).map(|it| it.severity());
+            let severity = evaluate(&paths, &start, joined).map(|it| it.severity());
             assert_eq!(severity, expected, "{command}");
         }
-        assert!(judge(&paths, "", false).is_none());
+        assert!(evaluate(&paths, "", false).is_none());
     }
 }

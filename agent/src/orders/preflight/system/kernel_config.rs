@@ -21,7 +21,7 @@ const OPTIONS: [&str; 12] = [
 ];
 
 pub fn check(paths: &Paths, kernel: &str) -> Finding {
-    judge(config(paths, kernel))
+    evaluate(config(paths, kernel))
 }
 
 /// The first configuration that is found. A compressed one is accepted without being read.
@@ -48,7 +48,7 @@ fn config(paths: &Paths, kernel: &str) -> Config {
     present.next().map_or(Config::Absent, Config::Text)
 }
 
-fn judge(config: Config) -> Finding {
+fn evaluate(config: Config) -> Finding {
     let text = match config {
         Config::Absent => {
             return fatal(
@@ -103,7 +103,7 @@ mod tests {
             (Config::Text(module), Good),
             (Config::Text(lacking), Fatal),
         ] {
-            assert_eq!(judge(config).severity(), expected);
+            assert_eq!(evaluate(config).severity(), expected);
         }
     }
 }

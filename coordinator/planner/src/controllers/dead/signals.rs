@@ -1,10 +1,17 @@
 //! Decides from three independent signals whether a node is dead.
 
 use super::fence_ms;
-use crate::model::{Facts, Intent, MemberList, NodeIntent, Observed, Signal, Time, WaitingOn};
+use crate::model::{
+    DesiredNode, DesiredState, Facts, MemberList, Observed, Signal, Time, WaitReason,
+};
 
 /// Every reason not to consider the node dead. The rules are the same for control planes and workers.
-pub fn doubts(facts: &Facts, intent: &Intent, node: &NodeIntent, now: Time) -> Vec<WaitingOn> {
+pub fn doubts(
+    facts: &Facts,
+    intent: &DesiredState,
+    node: &DesiredNode,
+    now: Time,
+) -> Vec<WaitReason> {
     let after = intent.dead_nodes.after_ms;
     let mut reasons = Vec::new();
     let mut remaining_ms = 0;
@@ -15,9 +22,9 @@ pub fn doubts(facts: &Facts, intent: &Intent, node: &NodeIntent, now: Time) -> V
     ] {
         let name = node.name.clone();
         match since {
-            Observed::Unknown => reasons.push(WaitingOn::SignalUnknown { node: name, signal }),
+            Observed::Unknown => reasons.push(WaitReason::SignalUnknown { node: name, signal }),
             Observed::Known(Absence::Present) => {
-                reasons.push(WaitingOn::SignalAlive { node: name, signal })
+                reasons.push(WaitReason::SignalAlive { node: name, signal })
             }
             Observed::Known(Absence::NotApplicable) => {}
             Observed::Known(Absence::Since(since)) => {
@@ -33,11 +40,11 @@ pub fn doubts(facts: &Facts, intent: &Intent, node: &NodeIntent, now: Time) -> V
                 .reconnect_grace_ms(now)
                 .max(remaining_ms)
         }
-        Some(_) if facts.armed.contains(&node.name) => {}
-        Some(_) => reasons.push(WaitingOn::NotFenced(node.name.clone())),
+        Some(_) if facts.fencing_armed.contains(&node.name) => {}
+        Some(_) => reasons.push(WaitReason::NotFenced(node.name.clone())),
     }
     if reasons.is_empty() && remaining_ms > 0 {
-        reasons.push(WaitingOn::NotDeadYet {
+        reasons.push(WaitReason::NotDeadYet {
             node: node.name.clone(),
             remaining_ms,
         });
@@ -61,12 +68,12 @@ fn absence(observed: &Observed<Option<Time>>) -> Observed<Absence> {
     }
 }
 
-fn agent(facts: &Facts, node: &NodeIntent) -> Observed<Absence> {
-    absence(&facts.node(&node.name).life.silent_since)
+fn agent(facts: &Facts, node: &DesiredNode) -> Observed<Absence> {
+    absence(&facts.node(&node.name).liveness.silent_since)
 }
 
-fn kubelet(facts: &Facts, node: &NodeIntent) -> Observed<Absence> {
-    let life = &facts.node(&node.name).life;
+fn kubelet(facts: &Facts, node: &DesiredNode) -> Observed<Absence> {
+    let life = &facts.node(&node.name).liveness;
     match life.lease.known().zip(life.object.known()) {
         Some((lease, _)) => Observed::Known(Absence::Since(lease.unchanged_since)),
         // Without a lease or a Node object, the node has not joined yet or cannot be observed.
@@ -74,8 +81,8 @@ fn kubelet(facts: &Facts, node: &NodeIntent) -> Observed<Absence> {
     }
 }
 
-fn etcd(facts: &Facts, node: &NodeIntent) -> Observed<Absence> {
-    if !node.member {
+fn etcd(facts: &Facts, node: &DesiredNode) -> Observed<Absence> {
+    if !node.control_plane {
         return Observed::Known(Absence::NotApplicable);
     }
     match &facts.etcd.list {
@@ -83,6 +90,6 @@ fn etcd(facts: &Facts, node: &NodeIntent) -> Observed<Absence> {
         MemberList::Known(_) if facts.member(&node.peer_url).is_none() => {
             Observed::Known(Absence::NotApplicable)
         }
-        MemberList::Known(_) => absence(&facts.node(&node.name).life.peer_away_since),
+        MemberList::Known(_) => absence(&facts.node(&node.name).liveness.peer_disconnected_since),
     }
 }

@@ -7,10 +7,10 @@ use crate::testing::*;
 const AFTER: u64 = 15_000;
 
 /// A healthy cluster with control planes n1 to n3 and workers n4 and n5.
-fn cluster() -> (Facts, Intent) {
+fn cluster() -> (Facts, DesiredState) {
     let mut intent = intent(3);
     intent.distribution = Distribution::Kubeadm;
-    intent.dead_nodes.policy = Policy::Taint;
+    intent.dead_nodes.policy = DeadNodePolicy::Taint;
     intent.dead_nodes.after_ms = AFTER;
     let mut facts = healthy(3);
     for n in 4..=5 {
@@ -19,13 +19,13 @@ fn cluster() -> (Facts, Intent) {
     }
     for known in facts.nodes.values_mut() {
         known.node_ready = Observed::Known(true);
-        known.life.silent_since = Observed::Known(None);
+        known.liveness.silent_since = Observed::Known(None);
     }
     (facts, intent)
 }
 
-fn life<'a>(facts: &'a mut Facts, node: &str) -> &'a mut Life {
-    &mut node_mut(facts, node).life
+fn life<'a>(facts: &'a mut Facts, node: &str) -> &'a mut Liveness {
+    &mut node_mut(facts, node).liveness
 }
 
 fn dies(facts: &mut Facts, node: &str) {
@@ -33,19 +33,19 @@ fn dies(facts: &mut Facts, node: &str) {
     let known = node_mut(facts, node);
     known.connected = false;
     known.node_ready = Observed::Known(false);
-    known.life = Life {
+    known.liveness = Liveness {
         silent_since: Observed::Known(Some(long_ago)),
         lease: Observed::Known(Lease {
             renewed_us: 7,
             unchanged_since: long_ago,
         }),
-        peer_away_since: Observed::Known(Some(long_ago)),
+        peer_disconnected_since: Observed::Known(Some(long_ago)),
         object: Observed::Known(NodeObject::default()),
     };
 }
 
-fn taint(node: &str) -> SideStep {
-    SideStep::TaintNode {
+fn taint(node: &str) -> Step {
+    Step::TaintNode {
         node: name(node),
         via: name("n1"),
     }
@@ -65,19 +65,19 @@ fn a_dead_node_is_tainted() {
         dies(&mut facts, node);
         let dead = next(&facts, &intent, NOW);
         assert_eq!(dead.steps, [taint(node)], "{dead:?}");
-        assert_eq!(dead.states, [(name(node), State::Dead)]);
+        assert_eq!(dead.states, [(name(node), NodeLiveness::Dead)]);
         assert!(dead.waits.is_empty(), "{dead:?}");
         assert_eq!(watched(&facts, &intent), [name(node)]);
     }
 }
 
-type Edit = fn(&mut Facts, &mut Intent);
+type Edit = fn(&mut Facts, &mut DesiredState);
 
 #[test]
 fn each_rule_blocks_the_taint() {
     let rows: [(&str, &str, Edit); 17] = [
         ("", "the policy is off", |_, i| {
-            i.dead_nodes.policy = Policy::Off
+            i.dead_nodes.policy = DeadNodePolicy::Off
         }),
         ("", "another distribution", |_, i| {
             i.distribution = Distribution::Etcd
@@ -97,7 +97,8 @@ fn each_rule_blocks_the_taint() {
         ),
         ("in 1 s", "its agent may still reconnect", |f, _| {
             let node = node_mut(f, "n3");
-            (node.met, node.heard) = (false, Time(NOW.0 - RECONNECT_WITHIN_MS + 1));
+            (node.seen_since_start, node.last_seen) =
+                (false, Time(NOW.0 - RECONNECT_WITHIN_MS + 1));
         }),
         (
             "no control plane reports",
@@ -116,13 +117,13 @@ fn each_rule_blocks_the_taint() {
             });
         }),
         ("no etcd member reports", "its peer is unknown", |f, _| {
-            life(f, "n3").peer_away_since = Observed::Unknown;
+            life(f, "n3").peer_disconnected_since = Observed::Unknown;
         }),
         (
             "its etcd member responds to the leader",
             "its peer is connected",
             |f, _| {
-                life(f, "n3").peer_away_since = Observed::Known(None);
+                life(f, "n3").peer_disconnected_since = Observed::Known(None);
             },
         ),
         (
@@ -147,7 +148,7 @@ fn each_rule_blocks_the_taint() {
             i.dead_nodes.min_healthy_workers = Some(3);
         }),
         ("fences itself", "it may run its pods", |_, i| {
-            i.dead_nodes.policy = Policy::Fence;
+            i.dead_nodes.policy = DeadNodePolicy::Fence;
         }),
         ("no healthy etcd member", "no API server", |f, _| {
             for node in f.nodes.values_mut() {
@@ -199,7 +200,7 @@ fn a_silent_control_plane_does_not_run_the_step() {
     dies(&mut facts, "n5");
     life(&mut facts, "n1").silent_since = Observed::Known(Some(NOW));
     let steps = next(&facts, &intent, NOW).steps;
-    let via = SideStep::TaintNode {
+    let via = Step::TaintNode {
         node: name("n5"),
         via: name("n2"),
     };
@@ -222,7 +223,7 @@ fn the_taint_is_repeated_only_while_it_is_incomplete() {
         ..NodeObject::default()
     };
     life(&mut facts, "n5").object = Observed::Known(NodeObject {
-        to_free: 1,
+        to_force_delete: 1,
         ..tainted
     });
     let steps = next(&facts, &intent, NOW).steps;
@@ -236,29 +237,29 @@ fn the_taint_is_removed_when_every_signal_has_returned() {
     let back = |change: Edit| {
         let (mut facts, mut intent) = cluster();
         facts.out_of_service.insert(name("n5"), out());
-        *life(&mut facts, "n5") = Life {
+        *life(&mut facts, "n5") = Liveness {
             silent_since: Observed::Known(None),
             lease: Observed::Known(Lease {
                 renewed_us: 8,
                 unchanged_since: NOW,
             }),
-            peer_away_since: Observed::Unknown,
+            peer_disconnected_since: Observed::Unknown,
             object: Observed::Known(NodeObject {
                 ready: true,
                 tainted: true,
                 terminating: 0,
-                to_free: 0,
+                to_force_delete: 0,
             }),
         };
         change(&mut facts, &mut intent);
         next(&facts, &intent, NOW)
     };
-    let untaint = [SideStep::UntaintNode {
+    let untaint = [Step::UntaintNode {
         node: name("n5"),
         via: name("n1"),
     }];
     assert_eq!(back(|_, _| {}).steps, untaint);
-    let off = back(|_, i| i.dead_nodes.policy = Policy::Off);
+    let off = back(|_, i| i.dead_nodes.policy = DeadNodePolicy::Off);
     assert_eq!(off.steps, untaint, "the policy was turned off meanwhile");
     let rows: [(&str, Edit); 6] = [
         ("its pods are still being freed", |f, _| {
@@ -287,7 +288,7 @@ fn the_taint_is_removed_when_every_signal_has_returned() {
                 ready: true,
                 tainted: true,
                 terminating: 2,
-                to_free: 0,
+                to_force_delete: 0,
             });
         }),
     ];
@@ -299,11 +300,11 @@ fn the_taint_is_removed_when_every_signal_has_returned() {
 
 #[test]
 fn a_fenced_node_is_tainted_after_it_has_stopped_its_pods() {
-    for policy in [Policy::Fence, Policy::Purge] {
+    for policy in [DeadNodePolicy::Fence, DeadNodePolicy::Purge] {
         let (mut facts, mut intent) = cluster();
         intent.dead_nodes.policy = policy;
         dies(&mut facts, "n5");
-        facts.armed.insert(name("n5"));
+        facts.fencing_armed.insert(name("n5"));
         assert_eq!(next(&facts, &intent, NOW).steps, [taint("n5")]);
         let ahead = fence_ms(&intent).map(|it| AFTER - it);
         assert_eq!(ahead, Some(FENCE_MARGIN_MS), "the node fences itself first");
@@ -317,10 +318,10 @@ fn each_rule_blocks_a_purge() {
     const LATER: u64 = 600_000;
     let purged = |change: Edit| {
         let (mut facts, mut intent) = cluster();
-        intent.dead_nodes.policy = Policy::Purge;
+        intent.dead_nodes.policy = DeadNodePolicy::Purge;
         intent.dead_nodes.purge_after_ms = LATER;
         dies(&mut facts, "n5");
-        facts.armed.insert(name("n5"));
+        facts.fencing_armed.insert(name("n5"));
         facts.out_of_service.insert(name("n5"), out());
         let long_ago = Time(NOW.0 - AFTER - LATER);
         let life = life(&mut facts, "n5");
@@ -334,10 +335,10 @@ fn each_rule_blocks_a_purge() {
     };
     let agreed: Edit = |f, i| {
         i.storage = true;
-        f.storage = Some(Answer {
+        f.storage = Some(StorageCheck {
             node: name("n5"),
             at: NOW,
-            verdict: Verdict::Yes,
+            verdict: StorageVerdict::Approved,
         });
     };
     let free: [Edit; 2] = [|_, _| {}, agreed];
@@ -346,7 +347,9 @@ fn each_rule_blocks_a_purge() {
     }
     let rows: [(&str, Edit); 12] = [
         ("the storage check has not run", |_, i| i.storage = true),
-        ("another policy", |_, i| i.dead_nodes.policy = Policy::Fence),
+        ("another policy", |_, i| {
+            i.dead_nodes.policy = DeadNodePolicy::Fence
+        }),
         ("not for long enough", |_, i| {
             i.dead_nodes.purge_after_ms = LATER + 1;
         }),
@@ -354,7 +357,7 @@ fn each_rule_blocks_a_purge() {
         ("its pods are not freed", |f, _| {
             let tainted = NodeObject {
                 tainted: true,
-                to_free: 1,
+                to_force_delete: 1,
                 ..NodeObject::default()
             };
             life(f, "n5").object = Observed::Known(tainted);
@@ -371,7 +374,7 @@ fn each_rule_blocks_a_purge() {
                 unchanged_since: NOW,
             });
         }),
-        ("it never stopped its pods", |f, _| f.armed.clear()),
+        ("it never stopped its pods", |f, _| f.fencing_armed.clear()),
         ("too few workers", |_, i| {
             i.dead_nodes.min_healthy_workers = Some(2);
         }),

@@ -7,7 +7,7 @@ use crate::testing::*;
 /// A node that has been silent for longer than an agent needs to reconnect to a restarted coordinator.
 fn away() -> NodeFacts {
     NodeFacts {
-        heard: Time(0),
+        last_seen: Time(0),
         ..reconnecting_node()
     }
 }
@@ -15,10 +15,10 @@ fn away() -> NodeFacts {
 /// An installed machine that holds nothing of the cluster.
 fn empty() -> NodeFacts {
     let mut node = fresh_node();
-    node.marks = Observed::Known(Marks {
+    node.markers = Observed::Known(Markers {
         preflight: Digest("p".into()),
         install: Digest("i".into()),
-        ..Marks::default()
+        ..Markers::default()
     });
     node
 }
@@ -32,32 +32,32 @@ fn first(node: NodeFacts, founder: Option<&str>, may_hold: &[&str]) -> Facts {
     ];
     Facts {
         nodes: nodes.into(),
-        founder: founder.map(name),
-        may_hold: may_hold.iter().copied().map(name).collect(),
+        bootstrap_node: founder.map(name),
+        may_hold_data: may_hold.iter().copied().map(name).collect(),
         ..Facts::default()
     }
 }
 
 /// The membership lock while the first node bootstraps.
-fn bootstrap_lock() -> Change {
-    lock(ChangeKind::Found, 1)
+fn bootstrap_lock() -> MembershipChange {
+    lock(ChangeKind::Bootstrap, 1)
 }
 
 fn creates_cas(facts: &Facts) -> bool {
-    let step = SideStep::CreateAuthority { node: name("n1") };
+    let step = Step::CreateCa { node: name("n1") };
     controller_steps(facts, &intent(3), NOW).contains(&step)
 }
 
-fn next(facts: &Facts) -> Membership {
+fn next(facts: &Facts) -> MembershipDecision {
     membership::next(facts, &intent(3), NOW)
 }
 
 /// The first node was reinstalled, and the coordinator was restored from a backup that predates the other joins.
 #[test]
 fn an_unreachable_node_that_may_hold_data_blocks_the_bootstrap() {
-    let silent = |of: &str| WaitingOn::MayHoldData(name(of));
-    let lost = WaitingOn::BootstrapDataLost(name("n1"));
-    let unprepared = WaitingOn::NotPrepared(name("n1"));
+    let silent = |of: &str| WaitReason::MayHoldData(name(of));
+    let lost = WaitReason::BootstrapDataLost(name("n1"));
+    let unprepared = WaitReason::NotPrepared(name("n1"));
     // recorded bootstrap node, possible data holders, whether the CAs are created, expected waits
     for (founder, may_hold, forms, waits) in [
         (None, vec![], true, vec![]),
@@ -86,7 +86,7 @@ fn an_unreachable_node_that_may_hold_data_blocks_the_bootstrap() {
         let facts = first(empty(), founder, &may_hold);
         let case = format!("{founder:?} {may_hold:?}");
         assert_eq!(creates_cas(&facts), forms, "{case}");
-        assert_eq!(next(&facts), Membership::Wait(waits), "{case}");
+        assert_eq!(next(&facts), MembershipDecision::Wait(waits), "{case}");
     }
 }
 
@@ -94,13 +94,13 @@ fn an_unreachable_node_that_may_hold_data_blocks_the_bootstrap() {
 fn the_node_with_the_cas_bootstraps_although_others_are_silent() {
     let mut node = prepared_node();
     let marks = markers_mut(&mut node);
-    (marks.prepared, marks.authority) = (false, true);
+    (marks.prepared, marks.ca) = (false, true);
     let unnamed = first(node.clone(), None, &["n2", "n3"]);
     assert!(creates_cas(&unnamed), "it is recorded");
     let decision = next(&first(node, Some("n1"), &["n2", "n3"]));
-    let expected = MembershipStep::Found { node: name("n1") };
+    let expected = MembershipStep::Bootstrap { node: name("n1") };
     assert!(
-        matches!(&decision, Membership::Begin(_, step) if *step == expected),
+        matches!(&decision, MembershipDecision::Begin(_, step) if *step == expected),
         "{decision:?}"
     );
 }
@@ -120,43 +120,43 @@ fn only_a_report_shows_that_a_node_holds_no_data() {
         ("not reported yet", runs(Observed::Unknown), false),
         ("silent", away(), false),
     ] {
-        assert_eq!(holds_nothing(&node), nothing, "{what}");
+        assert_eq!(holds_no_data(&node), nothing, "{what}");
     }
     let mut stopped = member_node(false);
     stopped.etcd_running = Observed::Known(false);
-    assert!(!holds_nothing(&stopped), "its etcd is down");
+    assert!(!holds_no_data(&stopped), "its etcd is down");
 }
 
 /// The backup was taken during the bootstrap.
 #[test]
 fn a_lost_bootstrap_node_holds_the_lock_until_others_are_seen_to_have_joined() {
     let mut facts = first(away(), Some("n1"), &[]);
-    facts.change = Some(bootstrap_lock());
-    let waits = Membership::Wait(vec![WaitingOn::MayHoldData(name("n1"))]);
+    facts.membership_lock = Some(bootstrap_lock());
+    let waits = MembershipDecision::Wait(vec![WaitReason::MayHoldData(name("n1"))]);
     assert_eq!(next(&facts), waits);
     facts.formed = true;
-    assert_eq!(next(&facts), Membership::Complete(name("n1")));
+    assert_eq!(next(&facts), MembershipDecision::Complete(name("n1")));
 }
 
 /// A power failure interrupted the bootstrap and outlasted its order. etcd started again by itself.
 #[test]
 fn an_interrupted_bootstrap_is_repeated_although_etcd_serves() {
     let mut facts = healthy(1);
-    facts.change = Some(bootstrap_lock());
+    facts.membership_lock = Some(bootstrap_lock());
     let next = |facts: &Facts| membership::next(facts, &intent(1), NOW);
-    assert_eq!(next(&facts), Membership::Complete(name("n1")));
+    assert_eq!(next(&facts), MembershipDecision::Complete(name("n1")));
     let node = node_mut(&mut facts, "n1");
     let marks = markers_mut(node);
-    (marks.founded, marks.finished) = (false, false);
-    let again = MembershipStep::Found { node: name("n1") };
-    assert_eq!(next(&facts), Membership::Continue(again));
-    node_mut(&mut facts, "n1").marks = Observed::Unknown;
-    assert!(matches!(next(&facts), Membership::Wait(_)));
+    (marks.bootstrapped, marks.finished) = (false, false);
+    let again = MembershipStep::Bootstrap { node: name("n1") };
+    assert_eq!(next(&facts), MembershipDecision::Continue(again));
+    node_mut(&mut facts, "n1").markers = Observed::Unknown;
+    assert!(matches!(next(&facts), MembershipDecision::Wait(_)));
 }
 
 #[test]
 fn a_second_control_plane_is_promoted_only_when_the_first_has_finished() {
-    let intent = Intent {
+    let intent = DesiredState {
         distribution: Distribution::Kubeadm,
         ..intent(2)
     };
@@ -164,14 +164,14 @@ fn a_second_control_plane_is_promoted_only_when_the_first_has_finished() {
     let next = |started: bool, finished: bool| {
         let mut facts = Facts::default();
         facts.etcd.list = MemberList::Known(vec![voter(1), learner(2, started)]);
-        let marks = Observed::Known(Marks {
+        let marks = Observed::Known(Markers {
             finished,
-            ..Marks::default()
+            ..Markers::default()
         });
         facts.nodes.insert(
             name("n1"),
             NodeFacts {
-                marks,
+                markers: marks,
                 ..prepared_node()
             },
         );
@@ -180,29 +180,29 @@ fn a_second_control_plane_is_promoted_only_when_the_first_has_finished() {
     };
     assert!(matches!(
         next(false, false),
-        Membership::Continue(MembershipStep::Start { .. })
+        MembershipDecision::Continue(MembershipStep::Start { .. })
     ));
     assert_eq!(
         next(true, false),
-        Membership::Wait(vec![WaitingOn::ApiNotReady(name("n1"))])
+        MembershipDecision::Wait(vec![WaitReason::ApiNotReady(name("n1"))])
     );
     assert!(matches!(
         next(true, true),
-        Membership::Continue(MembershipStep::Promote { .. })
+        MembershipDecision::Continue(MembershipStep::Promote { .. })
     ));
 }
 
 #[test]
 fn everything_waits_for_an_unfinished_bootstrap() {
-    let intent = Intent {
+    let intent = DesiredState {
         distribution: Distribution::Kubeadm,
         manifests: Some(Digest("add-ons".into())),
         ..intent(1)
     };
     let mut facts = healthy(1);
     let marks = markers_mut(node_mut(&mut facts, "n1"));
-    (marks.finished, marks.founded, marks.authority) = (false, true, true);
-    let finish = [SideStep::Finish { node: name("n1") }];
+    (marks.finished, marks.bootstrapped, marks.ca) = (false, true, true);
+    let finish = [Step::Finish { node: name("n1") }];
     assert_eq!(
         controller_steps(&facts, &intent, NOW),
         finish,
@@ -210,17 +210,17 @@ fn everything_waits_for_an_unfinished_bootstrap() {
     );
 
     let mut replaced = intent.clone();
-    replaced.operation = Some(ActiveOperation::Removal(Leaving {
-        successor: Some(name("n2")),
+    replaced.operation = Some(ActiveOperation::Removal(Removal {
+        replacement: Some(name("n2")),
         ..removal("n1")
     }));
     assert_eq!(controller_steps(&facts, &replaced, NOW), finish);
 
-    facts.change = Some(Change {
+    facts.membership_lock = Some(MembershipChange {
         started: true,
         ..lock(ChangeKind::Join, 2)
     });
-    facts.troubles.push(Trouble {
+    facts.failures.push(StepFailure {
         permanent: true,
         ..failure("n1", StepKind::Finish, 1)
     });

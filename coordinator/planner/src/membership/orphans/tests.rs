@@ -30,17 +30,17 @@ fn with(voters: usize, member: Member) -> Facts {
     facts
 }
 
-fn request_removal(intent: &mut Intent) {
-    intent.operation = Some(ActiveOperation::OrphanRemoval(Stray {
+fn request_removal(intent: &mut DesiredState) {
+    intent.operation = Some(ActiveOperation::OrphanRemoval(OrphanRemoval {
         member: ORPHAN as u64,
         peer_url: peer_url(ORPHAN),
     }));
 }
 
 /// The removal that begins: its kind, the member, whether the member must be unstarted, and whether it votes.
-fn begun(facts: &Facts, intent: &Intent) -> Option<(ChangeKind, u64, bool, bool)> {
+fn begun(facts: &Facts, intent: &DesiredState) -> Option<(ChangeKind, u64, bool, bool)> {
     match round::next(facts, intent, NOW).membership {
-        Membership::Begin(
+        MembershipDecision::Begin(
             change,
             MembershipStep::Remove {
                 member,
@@ -55,10 +55,10 @@ fn begun(facts: &Facts, intent: &Intent) -> Option<(ChangeKind, u64, bool, bool)
 
 #[test]
 fn only_an_old_unstarted_orphan_is_removed_automatically() {
-    const OLD: u64 = AFTER_MS;
-    const YOUNG: u64 = AFTER_MS - 1;
+    const OLD: u64 = DEFAULT_DELAY_MS;
+    const YOUNG: u64 = DEFAULT_DELAY_MS - 1;
     let id = ORPHAN as u64;
-    let gone = |voter| Some((ChangeKind::DropStray, id, true, voter));
+    let gone = |voter| Some((ChangeKind::RemoveOrphan, id, true, voter));
     // listed voters, how many of them respond, the orphan (learner, started, age), the expected removal
     for (voters, answer, (learner, started, age), expected) in [
         (3, 3, (true, false, OLD), gone(false)),
@@ -84,7 +84,7 @@ fn only_an_old_unstarted_orphan_is_removed_automatically() {
 #[test]
 fn any_orphan_that_the_quorum_does_not_need_is_removed_on_request() {
     let id = ORPHAN as u64;
-    let gone = |voter| Some((ChangeKind::DropStray, id, false, voter));
+    let gone = |voter| Some((ChangeKind::RemoveOrphan, id, false, voter));
     for (voters, answer, learner, expected) in [
         (3, 3, false, gone(true)),
         (3, 3, true, gone(false)),
@@ -115,7 +115,7 @@ fn an_unrecorded_join_is_adopted_if_its_etcd_runs() {
     let mut facts = with(2, learner(3, true));
     facts.nodes.insert(name("n3"), member_node(false));
     let takes_up = |facts: &Facts| match round::next(facts, &intent(3), NOW).membership {
-        Membership::Begin(change, MembershipStep::Promote { member, .. }) => {
+        MembershipDecision::Begin(change, MembershipStep::Promote { member, .. }) => {
             Some((change.kind, change.node, member))
         }
         _ => None,
@@ -141,20 +141,20 @@ fn a_requested_removal_never_costs_the_quorum() {
     let round = round::next(&facts, &desired, NOW);
     assert_eq!(
         round.membership,
-        Membership::Wait(vec![WaitingOn::LastVoter])
+        MembershipDecision::Wait(vec![WaitReason::LastVoter])
     );
     assert_eq!(round.outcome, Outcome::Working);
 }
 
 #[test]
 fn an_unstarted_voter_is_removed_if_its_agent_sees_no_etcd() {
-    let dropped = Some((ChangeKind::DropGhost, 3, true, true));
+    let dropped = Some((ChangeKind::RemoveStale, 3, true, true));
     type Row = (&'static str, fn(&mut Facts), bool);
     let rows: [Row; 5] = [
         ("no etcd runs there", |_| {}, true),
         (
             "it was added a moment ago",
-            |f| members_mut(f)[2].seen_since = Time(NOW.0 - AFTER_MS + 1),
+            |f| members_mut(f)[2].seen_since = Time(NOW.0 - DEFAULT_DELAY_MS + 1),
             false,
         ),
         (
@@ -192,10 +192,10 @@ fn an_unstarted_voter_is_removed_if_its_agent_sees_no_etcd() {
 fn an_old_agent_removes_no_orphan_automatically() {
     let old = |facts: &mut Facts| {
         for known in facts.nodes.values_mut() {
-            known.lacks = [Skill::Unstarted].into();
+            known.missing_capabilities = [Capability::RemoveUnstarted].into();
         }
     };
-    let mut facts = with(3, orphan(false, false, AFTER_MS));
+    let mut facts = with(3, orphan(false, false, DEFAULT_DELAY_MS));
     old(&mut facts);
     assert_eq!(begun(&facts, &intent(3)), None);
     // At the operator's request a started member may be removed too.
@@ -204,8 +204,8 @@ fn an_old_agent_removes_no_orphan_automatically() {
     assert!(begun(&facts, &desired).is_some());
     let mut facts = healthy(3);
     old(&mut facts);
-    let blank = Stranger::default();
-    facts.strangers.insert(name("gone"), blank);
+    let blank = OrphanedNode::default();
+    facts.orphaned_nodes.insert(name("gone"), blank);
     let mut desired = intent(3);
     desired.distribution = Distribution::Kubeadm;
     assert_eq!(steps(&facts, &desired, NOW), []);
@@ -214,44 +214,44 @@ fn an_old_agent_removes_no_orphan_automatically() {
 /// The lock is released when the member is gone, or should no longer be removed.
 #[test]
 fn an_orphan_removal_resumes_or_releases_the_lock() {
-    let lock = Some(Change {
-        kind: ChangeKind::DropStray,
+    let lock = Some(MembershipChange {
+        kind: ChangeKind::RemoveOrphan,
         node: subject(ORPHAN as u64),
         peer_url: peer_url(ORPHAN),
         since: NOW,
         started: false,
     });
     let node = subject(ORPHAN as u64);
-    let next = |facts: &mut Facts, desired: &Intent| {
-        facts.change.clone_from(&lock);
+    let next = |facts: &mut Facts, desired: &DesiredState| {
+        facts.membership_lock.clone_from(&lock);
         round::next(facts, desired, NOW).membership
     };
     let mut requested = intent(3);
     request_removal(&mut requested);
-    let unstarted = || with(3, orphan(false, false, AFTER_MS));
-    let started = || with(3, orphan(false, true, AFTER_MS));
+    let unstarted = || with(3, orphan(false, false, DEFAULT_DELAY_MS));
+    let started = || with(3, orphan(false, true, DEFAULT_DELAY_MS));
     assert!(matches!(
         next(&mut unstarted(), &intent(3)),
-        Membership::Continue(MembershipStep::Remove {
+        MembershipDecision::Continue(MembershipStep::Remove {
             unstarted: true,
             ..
         })
     ));
-    let release = Membership::Release(node.clone());
+    let release = MembershipDecision::Release(node.clone());
     assert_eq!(next(&mut started(), &intent(3)), release);
     assert!(matches!(
         next(&mut started(), &requested),
-        Membership::Continue(MembershipStep::Remove {
+        MembershipDecision::Continue(MembershipStep::Remove {
             unstarted: false,
             ..
         })
     ));
     assert_eq!(
         next(&mut healthy(3), &requested),
-        Membership::Complete(node.clone())
+        MembershipDecision::Complete(node.clone())
     );
     let mut failed = started();
-    failed.troubles.push(Trouble {
+    failed.failures.push(StepFailure {
         subject: node,
         kind: StepKind::RemoveMember,
         attempts: MAX_ATTEMPTS,
@@ -260,7 +260,7 @@ fn an_orphan_removal_resumes_or_releases_the_lock() {
         permanent: false,
     });
     assert_eq!(next(&mut failed, &requested), release);
-    failed.change = None;
+    failed.membership_lock = None;
     let round = round::next(&failed, &requested, NOW);
     assert!(matches!(round.outcome, Outcome::Stuck(_)), "{round:?}");
 }
@@ -270,26 +270,26 @@ fn a_stale_learner_that_cannot_be_removed_releases_the_lock() {
     let mut facts = healthy(3);
     facts.nodes.insert(name("n3"), prepared_node());
     members_mut(&mut facts)[2] = learner(3, false);
-    facts.change = Some(lock(ChangeKind::DropGhost, 3));
+    facts.membership_lock = Some(lock(ChangeKind::RemoveStale, 3));
     let next = |facts: &Facts| round::next(facts, &intent(3), NOW).membership;
-    assert!(matches!(next(&facts), Membership::Continue(_)));
+    assert!(matches!(next(&facts), MembershipDecision::Continue(_)));
     facts
-        .troubles
+        .failures
         .push(failure("n3", StepKind::RemoveMember, MAX_ATTEMPTS));
-    assert_eq!(next(&facts), Membership::Release(name("n3")));
+    assert_eq!(next(&facts), MembershipDecision::Release(name("n3")));
 }
 
 /// The removal is retried with backoff, and is never given up.
 #[test]
 fn the_learner_of_a_dead_join_is_removed_however_often_that_fails() {
     let mut facts = with(3, learner(4, true));
-    facts.change = Some(Change {
+    facts.membership_lock = Some(MembershipChange {
         since: Time(0),
         started: true,
         ..lock(ChangeKind::Join, 4)
     });
     for (retry_ms, proceeds) in [(1, false), (0, true)] {
-        facts.troubles = vec![Trouble {
+        facts.failures = vec![StepFailure {
             retry_at: NOW.plus(retry_ms),
             ..failure("n4", StepKind::RemoveMember, 9)
         }]
@@ -297,7 +297,7 @@ fn the_learner_of_a_dead_join_is_removed_however_often_that_fails() {
         let membership = round::next(&facts, &intent(4), NOW).membership;
         let removed = matches!(
             membership,
-            Membership::Continue(MembershipStep::Remove { member: 4, .. })
+            MembershipDecision::Continue(MembershipStep::Remove { member: 4, .. })
         );
         assert_eq!(removed, proceeds, "{membership:?}");
     }
@@ -305,7 +305,7 @@ fn the_learner_of_a_dead_join_is_removed_however_often_that_fails() {
 
 #[test]
 fn a_requested_removal_completes_when_the_member_is_unlisted() {
-    let requested = Stray {
+    let requested = OrphanRemoval {
         member: ORPHAN as u64,
         peer_url: peer_url(ORPHAN),
     };
@@ -318,30 +318,30 @@ fn a_requested_removal_completes_when_the_member_is_unlisted() {
 
 #[test]
 fn only_an_old_unused_node_object_is_deleted() {
-    let object = |ready, reported, age_ms| Stranger {
+    let object = |ready, reported, age_ms| OrphanedNode {
         ready,
         reported,
         seen_since: Time(NOW.0 - age_ms),
     };
     for (stranger, node, removed) in [
-        (object(false, false, AFTER_MS), "gone", true),
-        (object(false, false, AFTER_MS - 1), "gone", false),
-        (object(false, true, AFTER_MS), "gone", false), // its pods may still run
-        (object(true, true, AFTER_MS), "gone", false),
-        (object(true, false, AFTER_MS), "gone", false),
-        (object(false, false, AFTER_MS), "n2", false), // it is in the cluster file
+        (object(false, false, DEFAULT_DELAY_MS), "gone", true),
+        (object(false, false, DEFAULT_DELAY_MS - 1), "gone", false),
+        (object(false, true, DEFAULT_DELAY_MS), "gone", false), // its pods may still run
+        (object(true, true, DEFAULT_DELAY_MS), "gone", false),
+        (object(true, false, DEFAULT_DELAY_MS), "gone", false),
+        (object(false, false, DEFAULT_DELAY_MS), "n2", false), // it is in the cluster file
     ] {
         let (mut facts, mut desired) = (healthy(3), intent(3));
         desired.distribution = Distribution::Kubeadm;
-        facts.strangers.insert(name(node), stranger.clone());
-        let step = SideStep::DeleteNode {
+        facts.orphaned_nodes.insert(name(node), stranger.clone());
+        let step = Step::DeleteNode {
             node: name(node),
             via: name("n1"),
             unwritten: true,
         };
         let expected = if removed { vec![step] } else { vec![] };
         let round = round::next(&facts, &desired, NOW);
-        assert_eq!(round.side, expected, "{node}: {stranger:?}");
+        assert_eq!(round.steps, expected, "{node}: {stranger:?}");
         assert_eq!(round.outcome, Outcome::Settled, "no operation waits for it");
         node_mut(&mut facts, "n1").api_ready = Observed::Unknown;
         node_mut(&mut facts, "n2").api_ready = Observed::Unknown;
@@ -356,8 +356,8 @@ fn a_dead_join_leaves_no_node_object() {
     intent.distribution = Distribution::Kubeadm;
     facts.dirty_objects.insert(name("n3"));
     assert_eq!(steps(&facts, &intent, NOW), [], "reset for another reason");
-    facts.troubles.push(failure("n3", StepKind::AddMember, 1));
-    let deletion = SideStep::DeleteNode {
+    facts.failures.push(failure("n3", StepKind::AddMember, 1));
+    let deletion = Step::DeleteNode {
         node: name("n3"),
         via: name("n1"),
         unwritten: false,

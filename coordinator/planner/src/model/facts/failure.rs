@@ -1,11 +1,11 @@
 //! Step failures, and when to stop retrying.
 
-use crate::model::{Has, NodeName, StepKind, Time};
+use crate::model::{Keyed, NodeName, StepKind, Time};
 use serde::{Deserialize, Serialize};
 
 /// The failed attempts of one step in the current operation.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Trouble {
+pub struct StepFailure {
     pub subject: NodeName,
     pub kind: StepKind,
     pub attempts: u32,
@@ -15,21 +15,21 @@ pub struct Trouble {
     pub permanent: bool,
 }
 
-impl Has for Trouble {
+impl Keyed for StepFailure {
     fn names(&self) -> impl Iterator<Item = &str> {
         std::iter::once(self.subject.0.as_str())
     }
 }
 
-impl Trouble {
+impl StepFailure {
     /// Whether the operation ends at once, without waiting for the other nodes.
     pub fn is_fatal(&self) -> bool {
         // Workers and add-ons would wait for the upload.
-        let blocks = self.kind == StepKind::UploadConfig && self.given_up();
+        let blocks = self.kind == StepKind::UploadConfig && self.is_exhausted();
         blocks || (self.permanent && self.kind.properties().fails_fast)
     }
 
-    pub fn given_up(&self) -> bool {
+    pub fn is_exhausted(&self) -> bool {
         self.permanent || self.attempts >= self.kind.properties().max_attempts
     }
 }

@@ -15,19 +15,19 @@ pub const UNREACHABLE_AFTER_MS: u64 = 20_000;
 impl NodeFacts {
     /// Whether the node is known to have been silent for this long.
     pub fn is_silent(&self, ms: u64, now: Time) -> bool {
-        !self.connected && self.reconnect_grace_ms(now) == 0 && now.since(self.heard) >= ms
+        !self.connected && self.reconnect_grace_ms(now) == 0 && now.since(self.last_seen) >= ms
     }
 
     /// How much longer its agent may take to reconnect to a restarted coordinator.
     pub fn reconnect_grace_ms(&self, now: Time) -> u64 {
-        match self.met {
+        match self.seen_since_start {
             true => 0,
-            false => RECONNECT_WITHIN_MS.saturating_sub(now.since(self.heard)),
+            false => RECONNECT_WITHIN_MS.saturating_sub(now.since(self.last_seen)),
         }
     }
 
     /// Whether the node is disconnected but not yet unreachable. Decisions that depend on the difference wait.
-    pub fn is_awaited(&self, now: Time) -> bool {
+    pub fn may_reconnect(&self, now: Time) -> bool {
         self.enrolled && !self.connected && !self.is_silent(UNREACHABLE_AFTER_MS, now)
     }
 }
@@ -52,15 +52,15 @@ mod tests {
         ] {
             let node = NodeFacts {
                 connected,
-                met,
-                heard: Time(NOW.0 - ms),
+                seen_since_start: met,
+                last_seen: Time(NOW.0 - ms),
                 ..fresh_node()
             };
-            let actual = (node.is_silent(8_000, NOW), node.is_awaited(NOW));
+            let actual = (node.is_silent(8_000, NOW), node.may_reconnect(NOW));
             assert_eq!(actual, (silent, awaited), "{connected} {met} {ms}");
         }
         assert!(
-            !NodeFacts::default().is_awaited(NOW),
+            !NodeFacts::default().may_reconnect(NOW),
             "a node that never enrolled is not awaited"
         );
     }

@@ -13,8 +13,8 @@ pub struct Rotation {
     pub target: Address,
     /// The old address, which is dropped at the end.
     #[serde(rename = "other")]
-    pub other: Option<Address>,
-    pub stage: Stage,
+    pub previous: Option<Address>,
+    pub stage: RotationStage,
     /// Additional names that are dropped at the end.
     pub drop: BTreeSet<String>,
     /// How long the old address must be unused before it is dropped.
@@ -23,18 +23,18 @@ pub struct Rotation {
     pub without_absent: bool,
     /// The operator has chosen to skip the rest of the soak.
     #[serde(rename = "hurry")]
-    pub hurry: bool,
+    pub skip_soak: bool,
     pub rolling_back: bool,
     /// Whether the target, and the old address, is an external load balancer.
     pub external: bool,
     #[serde(rename = "other_external")]
-    pub other_external: bool,
+    pub previous_external: bool,
 }
 
 /// The stages of a rotation, in order. Each is persisted before its steps start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Stage {
+pub enum RotationStage {
     /// All control planes get certificates for both addresses, and the new address is probed.
     Accept,
     /// Every endpoint reference gets the new address.
@@ -47,38 +47,38 @@ pub enum Stage {
     Retire,
 }
 
-impl Stage {
-    pub fn word(self) -> &'static str {
+impl RotationStage {
+    pub fn as_str(self) -> &'static str {
         match self {
-            Stage::Accept => "accept",
-            Stage::Switch => "switch",
-            Stage::Soak => "soak",
-            Stage::Drop => "drop",
-            Stage::Retire => "retire",
+            RotationStage::Accept => "accept",
+            RotationStage::Switch => "switch",
+            RotationStage::Soak => "soak",
+            RotationStage::Drop => "drop",
+            RotationStage::Retire => "retire",
         }
     }
 }
 
 impl Rotation {
     /// The rollback of this rotation, if it is still possible. Before the switch, a rollback only has to drop the new name.
-    pub fn reversed(&self) -> Option<Rotation> {
-        let back = self.other.clone()?;
+    pub fn rollback(&self) -> Option<Rotation> {
+        let back = self.previous.clone()?;
         let stage = match self.stage {
-            Stage::Accept => Stage::Drop,
-            Stage::Switch | Stage::Soak => Stage::Switch,
-            Stage::Drop | Stage::Retire => return None,
+            RotationStage::Accept => RotationStage::Drop,
+            RotationStage::Switch | RotationStage::Soak => RotationStage::Switch,
+            RotationStage::Drop | RotationStage::Retire => return None,
         };
         Some(Rotation {
             target: back,
-            other: Some(self.target.clone()),
+            previous: Some(self.target.clone()),
             stage,
             rolling_back: !self.rolling_back,
             // The operator's overrides applied to the other direction.
-            hurry: false,
+            skip_soak: false,
             without_absent: false,
             soak_ms: self.soak_ms.min(ROLLBACK_SOAK_MS),
-            external: self.other_external,
-            other_external: self.external,
+            external: self.previous_external,
+            previous_external: self.external,
             ..self.clone()
         })
     }
@@ -93,13 +93,13 @@ mod tests {
     fn a_rollback_drops_the_operators_overrides() {
         let forward = Rotation {
             without_absent: true,
-            hurry: true,
+            skip_soak: true,
             external: false,
-            other_external: true,
-            ..rotation(address("a", 1), address("b", 1), Stage::Switch)
+            previous_external: true,
+            ..rotation(address("a", 1), address("b", 1), RotationStage::Switch)
         };
-        let back = forward.reversed().unwrap();
+        let back = forward.rollback().unwrap();
         assert_eq!((back.target, back.external), (address("a", 1), true));
-        assert!(back.rolling_back && !back.hurry && !back.without_absent);
+        assert!(back.rolling_back && !back.skip_soak && !back.without_absent);
     }
 }

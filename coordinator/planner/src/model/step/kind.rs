@@ -18,7 +18,7 @@ pub enum StepKind {
     Install,
     ConfigureBalancer,
     #[serde(rename = "CreateAuthority")]
-    CreateAuthority,
+    CreateCa,
     Prepare,
     Finish,
     JoinWorker,
@@ -27,24 +27,24 @@ pub enum StepKind {
     DeleteNode,
     Reset,
     #[serde(rename = "Found")]
-    Found,
+    Bootstrap,
     AddMember,
     StartMember,
     PromoteMember,
     RemoveMember,
     #[serde(rename = "SetNames")]
-    SetNames,
+    SetSans,
     Probe,
     #[serde(rename = "SetObjects")]
-    SetObjects,
+    UpdateEndpointObjects,
     #[serde(rename = "SetCarriers")]
-    SetCarriers,
+    UpdateKubeconfigs,
     RestartProxies,
     Renew,
     ApproveServing,
     Drain,
     #[serde(rename = "HandOver")]
-    HandOver,
+    TransferLeadership,
     StopServing,
     TaintNode,
     UntaintNode,
@@ -163,7 +163,7 @@ impl StepKind {
                 during_rotation: true,
                 ..row("load-balancer", Phase::Finish, 60)
             },
-            StepKind::CreateAuthority => Properties {
+            StepKind::CreateCa => Properties {
                 description: "creating the cluster's CAs",
                 occupies_node: true,
                 ..row("authority", Phase::Prepare, 60)
@@ -211,7 +211,7 @@ impl StepKind {
                 at_rest: AtRest::ForOrphans,
                 during_rotation: true,
                 background: true,
-                ..row("delete-node", Phase::Leave, 60)
+                ..row("delete-node", Phase::Removal, 60)
             },
             StepKind::Reset => Properties {
                 description: "resetting the machine",
@@ -220,7 +220,7 @@ impl StepKind {
                 during_rotation: true,
                 ..row("reset", Phase::Reset, 300)
             },
-            StepKind::Found => Properties {
+            StepKind::Bootstrap => Properties {
                 description: "bootstrapping the cluster",
                 occupies_node: true,
                 changes_membership: true,
@@ -256,10 +256,10 @@ impl StepKind {
                 description: "removing it from etcd",
                 lost_when: LostWhen::SilentPastTimeout,
                 changes_membership: true,
-                ..row("remove", Phase::Leave, 20)
+                ..row("remove", Phase::Removal, 20)
             },
             // kube-apiserver reloads its certificate within a minute.
-            StepKind::SetNames => Properties {
+            StepKind::SetSans => Properties {
                 description: "updating the SANs of its serving certificate",
                 lost_when: LostWhen::SilentForLong,
                 occupies_node: true,
@@ -277,7 +277,7 @@ impl StepKind {
                 ..row("prove", Phase::Endpoint, 60)
             },
             // The timeout allows kube-controller-manager to sign the bootstrap tokens again.
-            StepKind::SetObjects => Properties {
+            StepKind::UpdateEndpointObjects => Properties {
                 description: "updating the endpoint in the cluster's API objects",
                 lost_when: LostWhen::SilentPastTimeout,
                 moves_endpoint: true,
@@ -285,7 +285,7 @@ impl StepKind {
                 writes_endpoint_objects: true,
                 ..row("objects", Phase::Endpoint, 120)
             },
-            StepKind::SetCarriers => Properties {
+            StepKind::UpdateKubeconfigs => Properties {
                 description: "updating the endpoint in its kubeconfigs",
                 lost_when: LostWhen::SilentForLong,
                 occupies_node: true,
@@ -323,14 +323,14 @@ impl StepKind {
                 description: "draining the node",
                 lost_when: LostWhen::SilentPastTimeout,
                 during_rotation: true,
-                ..row("drain", Phase::Leave, DRAIN_SECONDS + 30)
+                ..row("drain", Phase::Removal, DRAIN_SECONDS + 30)
             },
             // Holds clients a few times, for a second each.
-            StepKind::HandOver => Properties {
+            StepKind::TransferLeadership => Properties {
                 description: "transferring etcd's leadership",
                 lost_when: LostWhen::SilentForLong,
                 during_rotation: true,
-                ..row("hand-over", Phase::Leave, 20)
+                ..row("hand-over", Phase::Removal, 20)
             },
             // The timeout covers a pod's grace period and the time that the kubelet takes to notice.
             StepKind::StopServing => Properties {
@@ -339,7 +339,7 @@ impl StepKind {
                 occupies_node: true,
                 disrupts_control_plane: true,
                 during_rotation: true,
-                ..row("stop", Phase::Leave, 120)
+                ..row("stop", Phase::Removal, 120)
             },
             // Takes two writes for each pod. Retried for as long as the node is dead, since no operation depends on it.
             StepKind::TaintNode => Properties {
@@ -349,7 +349,7 @@ impl StepKind {
                 at_rest: AtRest::Always,
                 during_rotation: true,
                 background: true,
-                ..row("out-of-service", Phase::Leave, 60)
+                ..row("out-of-service", Phase::Removal, 60)
             },
             StepKind::UntaintNode => Properties {
                 description: "putting the node back into service",
@@ -358,7 +358,7 @@ impl StepKind {
                 at_rest: AtRest::Always,
                 during_rotation: true,
                 background: true,
-                ..row("in-service", Phase::Leave, 20)
+                ..row("in-service", Phase::Removal, 20)
             },
             // The timeout allows for copying the largest database at 20 MiB/s, and for etcd to read it.
             StepKind::Recover => Properties {
@@ -394,7 +394,7 @@ impl StepKind {
                 max_attempts: u32::MAX,
                 lost_when: LostWhen::SilentPastTimeout,
                 during_rotation: true,
-                ..row("storage", Phase::Leave, 330)
+                ..row("storage", Phase::Removal, 330)
             },
             // Lasts a few seconds longer than `TakeDown` at each end.
             StepKind::Measure => Properties {

@@ -18,14 +18,14 @@ pub enum Phase {
     Stopped,
     Start,
     #[serde(rename = "leave")]
-    Leave,
+    Removal,
     Drill,
     Ready,
     Failed,
 }
 
 impl Phase {
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Phase::Waiting => "waiting",
             Phase::Preflight => "preflight",
@@ -39,7 +39,7 @@ impl Phase {
             Phase::Stop => "stop",
             Phase::Stopped => "stopped",
             Phase::Start => "start",
-            Phase::Leave => "leave",
+            Phase::Removal => "leave",
             Phase::Drill => "drill",
             Phase::Ready => "ready",
             Phase::Failed => "failed",

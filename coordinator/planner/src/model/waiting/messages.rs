@@ -1,12 +1,12 @@
 //! The message for each reason to wait.
 
-use super::{Role, Signal, WaitingOn};
-use crate::model::node::Skill;
+use super::{Role, Signal, WaitReason};
+use crate::model::node::Capability;
 use std::fmt;
 
-impl fmt::Display for WaitingOn {
+impl fmt::Display for WaitReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        use WaitingOn::*;
+        use WaitReason::*;
         match self {
             NotEnrolled(node) => write!(f, "{node} is not enrolled"),
             Offline(node) => write!(f, "{node}'s agent is not connected"),
@@ -51,7 +51,7 @@ impl fmt::Display for WaitingOn {
             AlreadyVoter { peer_url } => write!(f, "{peer_url} is already a voter"),
             NotPrepared(node) => write!(f, "{node} is not prepared yet"),
             ApiNotReady(node) => write!(f, "kube-apiserver on {node} is not ready"),
-            CertificatesEnded(node) => write!(
+            CertificatesExpired(node) => write!(
                 f,
                 "the certificates of {node} have expired, so clients cannot connect to it: quorate certificates renew"
             ),
@@ -193,7 +193,7 @@ impl fmt::Display for WaitingOn {
                 f,
                 "without {node}, {healthy} of {voters} voters would be healthy, and the quorum is {needed}"
             ),
-            EndpointIs(node) => write!(
+            NodeIsEndpoint(node) => write!(
                 f,
                 "the cluster's endpoint is {node}'s own address, so clients cannot fail over"
             ),
@@ -215,11 +215,11 @@ impl fmt::Display for WaitingOn {
                 skill,
             } => {
                 let what = match skill {
-                    Skill::HandOver => "transfer etcd's leadership",
-                    Skill::Unstarted => "remove orphans safely",
-                    Skill::UploadConfig => "update kubeadm's ConfigMaps",
-                    Skill::Drill => "take part in a drill",
-                    Skill::Images => "update images",
+                    Capability::TransferLeadership => "transfer etcd's leadership",
+                    Capability::RemoveUnstarted => "remove orphans safely",
+                    Capability::UploadConfig => "update kubeadm's ConfigMaps",
+                    Capability::Drill => "take part in a drill",
+                    Capability::Images => "update images",
                 };
                 write!(
                     f,
@@ -277,7 +277,7 @@ mod tests {
     #[test]
     fn a_permanent_failure_promises_no_retry() {
         let message = |remaining_ms| {
-            let wait = WaitingOn::RetryLater {
+            let wait = WaitReason::RetryLater {
                 node: NodeName("n1".to_owned()),
                 remaining_ms,
                 last_error: "no".to_owned(),

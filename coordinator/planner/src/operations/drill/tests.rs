@@ -3,7 +3,7 @@ use crate::model::*;
 use crate::round;
 use crate::testing::*;
 
-fn drill(part: Part, node: &str) -> Drill {
+fn drill(part: DrillTarget, node: &str) -> Drill {
     Drill {
         part,
         node: name(node),
@@ -19,7 +19,7 @@ fn drill(part: Part, node: &str) -> Drill {
 }
 
 /// Three members behind two load balancers, with a DNS name as the endpoint.
-fn cluster() -> (Facts, Intent) {
+fn cluster() -> (Facts, DesiredState) {
     let (mut facts, mut intent) = (healthy(3), intent(3));
     intent.balancing = Balancing::Managed;
     intent.endpoint.address = Address {
@@ -40,12 +40,12 @@ fn cluster() -> (Facts, Intent) {
     (facts, intent)
 }
 
-type Edit = fn(&mut Facts, &mut Intent);
+type Edit = fn(&mut Facts, &mut DesiredState);
 
 /// Each row has a change to the cluster, the drill, and the expected blockers.
 #[test]
 fn each_rule_blocks_a_drill() {
-    use Part::{ControlPlane, LoadBalancer, Node, Pod};
+    use DrillTarget::{ControlPlane, LoadBalancer, Node, Pod};
     let dead: Edit = |f, _| health_mut(f, 1).serving = false;
     let own: Edit = |_, i| i.endpoint.address.host = "10.0.0.7".into();
     let lone: Edit = |f, _| {
@@ -56,15 +56,15 @@ fn each_rule_blocks_a_drill() {
         i.balancing = Balancing::None;
         i.endpoint.address.host = "10.0.0.1".into();
     };
-    let down = |n: &str, healthy| WaitingOn::DownCostsQuorum {
+    let down = |n: &str, healthy| WaitReason::DownCostsQuorum {
         node: name(n),
         voters: 3,
         healthy,
         needed: 2,
     };
-    let away = WaitingOn::Offline(name("n1"));
-    let silent = WaitingOn::MemberNotServing { name: "n2".into() };
-    let table: Vec<(Edit, Part, &str, Vec<WaitingOn>)> = vec![
+    let away = WaitReason::Offline(name("n1"));
+    let silent = WaitReason::MemberNotServing { name: "n2".into() };
+    let table: Vec<(Edit, DrillTarget, &str, Vec<WaitReason>)> = vec![
         (|_, _| {}, ControlPlane, "n1", vec![]),
         (|_, _| {}, LoadBalancer, "n7", vec![]),
         (|_, _| {}, Node, "n1", vec![]),
@@ -84,7 +84,7 @@ fn each_rule_blocks_a_drill() {
             |f, _| f.etcd.list = MemberList::Unknown,
             ControlPlane,
             "n1",
-            vec![WaitingOn::MemberListUnknown],
+            vec![WaitReason::MemberListUnknown],
         ),
         (
             |f, _| node_mut(f, "n1").connected = false,
@@ -96,7 +96,7 @@ fn each_rule_blocks_a_drill() {
             |f, _| health_mut(f, 2).alarms = vec!["NOSPACE".into()],
             ControlPlane,
             "n1",
-            vec![WaitingOn::Alarm {
+            vec![WaitReason::Alarm {
                 alarm: "NOSPACE on n3".into(),
             }],
         ),
@@ -104,47 +104,56 @@ fn each_rule_blocks_a_drill() {
             own,
             LoadBalancer,
             "n7",
-            vec![WaitingOn::EndpointIs(name("n7"))],
+            vec![WaitReason::NodeIsEndpoint(name("n7"))],
         ),
-        (own, Node, "n7", vec![WaitingOn::EndpointIs(name("n7"))]),
+        (
+            own,
+            Node,
+            "n7",
+            vec![WaitReason::NodeIsEndpoint(name("n7"))],
+        ),
         (own, LoadBalancer, "n8", vec![]),
         (own, ControlPlane, "n1", vec![]),
         (
             lone,
             LoadBalancer,
             "n7",
-            vec![WaitingOn::LastBalancer(name("n7"))],
+            vec![WaitReason::LastBalancer(name("n7"))],
         ),
         // Without a load balancer the first control plane is the endpoint.
         (
             first,
             ControlPlane,
             "n1",
-            vec![WaitingOn::EndpointIs(name("n1"))],
+            vec![WaitReason::NodeIsEndpoint(name("n1"))],
         ),
         (first, ControlPlane, "n2", vec![]),
         (
             |_, i| i.nodes.retain(|it| it.name != name("n1")),
             Node,
             "n1",
-            vec![WaitingOn::NodeLost(name("n1"))],
+            vec![WaitReason::NodeLost(name("n1"))],
         ),
     ];
     for (row, (change, part, node, expected)) in table.into_iter().enumerate() {
         let (mut facts, mut intent) = cluster();
         change(&mut facts, &mut intent);
         let drill = drill(part, node);
-        let found = against(&facts, &intent, &drill);
+        let found = blockers(&facts, &intent, &drill);
         assert_eq!(found, expected, "row {row}: {part:?} of {node}");
         // Accepting downtime overrides the availability checks and no others.
         let accepted = Drill {
             accept_downtime: true,
             ..drill
         };
-        let lifted =
-            |it: &WaitingOn| matches!(it, WaitingOn::EndpointIs(_) | WaitingOn::LastBalancer(_));
-        let left: Vec<WaitingOn> = expected.into_iter().filter(|it| !lifted(it)).collect();
-        assert_eq!(against(&facts, &intent, &accepted), left, "row {row}");
+        let lifted = |it: &WaitReason| {
+            matches!(
+                it,
+                WaitReason::NodeIsEndpoint(_) | WaitReason::LastBalancer(_)
+            )
+        };
+        let left: Vec<WaitReason> = expected.into_iter().filter(|it| !lifted(it)).collect();
+        assert_eq!(blockers(&facts, &intent, &accepted), left, "row {row}");
     }
 }
 
@@ -154,22 +163,22 @@ fn a_single_voter_is_never_taken_down() {
     let drill = Drill {
         observer: name("n1"),
         accept_downtime: true,
-        ..drill(Part::ControlPlane, "n1")
+        ..drill(DrillTarget::ControlPlane, "n1")
     };
-    let costs = WaitingOn::DownCostsQuorum {
+    let costs = WaitReason::DownCostsQuorum {
         node: name("n1"),
         voters: 1,
         healthy: 0,
         needed: 1,
     };
-    assert_eq!(against(&facts, &intent, &drill), [costs]);
+    assert_eq!(blockers(&facts, &intent, &drill), [costs]);
 }
 
 #[test]
 fn the_leader_is_taken_down_and_a_follower_measures() {
     let (mut facts, intent) = cluster();
     set_leader(&mut facts, 2);
-    let leader = hardest(&facts, &intent);
+    let leader = default_target(&facts, &intent);
     assert_eq!(leader, Some(name("n2")));
     assert_eq!(observer(&facts, &intent, leader.as_ref()), Some(name("n1")));
     // A follower is preferred.
@@ -179,11 +188,11 @@ fn the_leader_is_taken_down_and_a_follower_measures() {
 
 #[test]
 fn steps_run_in_order_and_only_once() {
-    let measure = SideStep::Measure {
+    let measure = Step::Measure {
         node: name("n1"),
         via: name("n3"),
     };
-    let take = SideStep::TakeDown { node: name("n1") };
+    let take = Step::TakeDown { node: name("n1") };
     let run = |kind| running_via("n3", kind, "n1");
     let failed = |kind| failure("n1", kind, 1);
     let (m, t) = (StepKind::Measure, StepKind::TakeDown);
@@ -191,7 +200,7 @@ fn steps_run_in_order_and_only_once() {
         &'a [StepKind],
         &'a [StepKind],
         [bool; 3],
-        Option<&'a SideStep>,
+        Option<&'a Step>,
         bool,
     );
     // running steps, failed steps, [answered, returned, measured], the expected step, whether the drill is complete
@@ -213,17 +222,17 @@ fn steps_run_in_order_and_only_once() {
     {
         let (mut facts, mut intent) = cluster();
         running.iter().for_each(|it| facts.running.push(run(*it)));
-        facts.troubles = troubles.iter().map(|it| failed(*it)).collect();
+        facts.failures = troubles.iter().map(|it| failed(*it)).collect();
         let drill = Drill {
             answered,
             returned,
             measured,
-            ..drill(Part::ControlPlane, "n1")
+            ..drill(DrillTarget::ControlPlane, "n1")
         };
         intent.operation = Some(ActiveOperation::Drill(drill));
         let round = round::next(&facts, &intent, NOW);
         assert_eq!(
-            round.side,
+            round.steps,
             step.cloned().into_iter().collect::<Vec<_>>(),
             "row {row}"
         );
@@ -236,7 +245,7 @@ fn steps_run_in_order_and_only_once() {
 fn preconditions_are_checked_again_before_the_takedown() {
     let (mut facts, mut intent) = cluster();
     health_mut(&mut facts, 1).serving = false;
-    let mut drill = drill(Part::ControlPlane, "n1");
+    let mut drill = drill(DrillTarget::ControlPlane, "n1");
     for (at, over) in [(NOW, false), (NOW.plus(START_DEADLINE_MS), true)] {
         let decision = drill.next(context(&facts, &intent, at));
         assert!(decision.steps.is_empty(), "{decision:?}");
@@ -253,7 +262,7 @@ fn preconditions_are_checked_again_before_the_takedown() {
     let (facts, _) = cluster();
     intent.storage = true;
     let node = Drill {
-        part: Part::Node,
+        part: DrillTarget::Node,
         ..drill.clone()
     };
     let asked = node.next(context(&facts, &intent, NOW));

@@ -8,10 +8,10 @@ fn recovery() -> Recovery {
         id: "r".into(),
         node: name("n1"),
         snapshot: None,
-        gone: [name("n3")].into(),
-        expendable: BTreeSet::new(),
+        lost: [name("n3")].into(),
+        lost_when_silent: BTreeSet::new(),
         stopped: BTreeSet::new(),
-        made: false,
+        forced: false,
     }
 }
 
@@ -20,7 +20,7 @@ fn lost() -> Facts {
     let mut facts = healthy(3);
     facts.etcd.list = MemberList::Unknown;
     facts.etcd.stable_since = None;
-    facts.change = Some(lock(ChangeKind::Recover, 1));
+    facts.membership_lock = Some(lock(ChangeKind::Recover, 1));
     node_mut(&mut facts, "n3").connected = false;
     facts
 }
@@ -36,16 +36,16 @@ fn done(facts: &Facts, recovery: &Recovery) -> String {
     let round = round::next(facts, &desired, NOW);
     assert_eq!(round.outcome, Outcome::Working);
     let membership = match &round.membership {
-        Membership::Continue(step) => format!("{:?}", step.kind()),
-        Membership::Wait(reasons) => reasons.iter().map(|it| format!("{it:?} ")).collect(),
-        Membership::Underway(kind, _) => format!("underway {kind:?}"),
-        other @ (Membership::Settled
-        | Membership::Begin(..)
-        | Membership::Complete(_)
-        | Membership::Abandon(_)
-        | Membership::Release(_)) => panic!("{other:?}"),
+        MembershipDecision::Continue(step) => format!("{:?}", step.kind()),
+        MembershipDecision::Wait(reasons) => reasons.iter().map(|it| format!("{it:?} ")).collect(),
+        MembershipDecision::Running(kind, _) => format!("underway {kind:?}"),
+        other @ (MembershipDecision::Settled
+        | MembershipDecision::Begin(..)
+        | MembershipDecision::Complete(_)
+        | MembershipDecision::Abandon(_)
+        | MembershipDecision::Release(_)) => panic!("{other:?}"),
     };
-    let side = round.side.iter().map(|step| {
+    let side = round.steps.iter().map(|step| {
         assert_eq!(step.kind(), StepKind::StopServing);
         format!("stop {} ", step.subject())
     });
@@ -119,7 +119,7 @@ fn each_rule_applies() {
             "forced but not observed yet",
             |f, r| {
                 stopped(f, r, "n2");
-                r.made = true;
+                r.forced = true;
             },
             "MemberListUnknown",
         ),
@@ -127,7 +127,7 @@ fn each_rule_applies() {
             "forced, with another member listed",
             |f, r| {
                 stopped(f, r, "n2");
-                r.made = true;
+                r.forced = true;
                 f.etcd.list = MemberList::Known(vec![voter(1), voter(2)]);
             },
             "MemberListUnknown",
@@ -135,7 +135,7 @@ fn each_rule_applies() {
         (
             "another node is the only member",
             |f, r| {
-                r.made = true;
+                r.forced = true;
                 f.etcd.list = MemberList::Known(vec![voter(2)]);
             },
             "MemberListUnknown",
@@ -151,7 +151,7 @@ fn each_rule_applies() {
         (
             "forced and observed",
             |f, r| {
-                r.made = true;
+                r.forced = true;
                 f.etcd.list = MemberList::Known(vec![voter(1)]);
             },
             "complete",
@@ -159,7 +159,7 @@ fn each_rule_applies() {
         (
             "beside a learner that was added by hand",
             |f, r| {
-                r.made = true;
+                r.forced = true;
                 let mut orphan = voter(9);
                 (orphan.learner, orphan.name) = (true, None);
                 f.etcd.list = MemberList::Known(vec![voter(1), orphan]);
@@ -179,7 +179,7 @@ fn a_permanent_failure_ends_the_recovery() {
     let (mut facts, mut recovery) = (lost(), recovery());
     stopped(&mut facts, &mut recovery, "n2");
     facts
-        .troubles
+        .failures
         .push(failure("n1", StepKind::Recover, MAX_ATTEMPTS));
     let mut desired = intent(3);
     desired.operation = Some(ActiveOperation::Recovery(recovery));

@@ -16,10 +16,10 @@ use crate::testing::*;
 use crate::{predict, round};
 
 /// Three control planes behind a load balancer with these backends. The third is being removed.
-fn cluster(distribution: Distribution, pool: &[&str]) -> (Facts, Intent) {
+fn cluster(distribution: Distribution, pool: &[&str]) -> (Facts, DesiredState) {
     let mut facts = healthy(3);
     facts.formed = true;
-    facts.out_since = Some(Time(0));
+    facts.out_of_balancers_since = Some(Time(0));
     let mut desired = intent(3);
     (desired.distribution, desired.balancing) = (distribution, Balancing::Managed);
     desired.operation = Some(ActiveOperation::Removal(removal("n3")));
@@ -36,24 +36,24 @@ fn cluster(distribution: Distribution, pool: &[&str]) -> (Facts, Intent) {
     (facts, desired)
 }
 
-fn removal_mut(intent: &mut Intent) -> &mut Leaving {
+fn removal_mut(intent: &mut DesiredState) -> &mut Removal {
     let Some(ActiveOperation::Removal(removal)) = &mut intent.operation else {
         panic!("no removal is active");
     };
     removal
 }
 
-fn steps(facts: &Facts, intent: &Intent) -> Vec<StepKind> {
+fn steps(facts: &Facts, intent: &DesiredState) -> Vec<StepKind> {
     let decision = decide(facts, intent, NOW);
     kinds(&decision.steps)
 }
 
-fn removes(facts: &Facts, intent: &Intent) -> bool {
+fn removes(facts: &Facts, intent: &DesiredState) -> bool {
     let membership = round::next(facts, intent, NOW).membership;
     matches!(
         membership,
-        Membership::Begin(change, MembershipStep::Remove { member: 3, voter: Some(_), .. })
-            if change.kind == ChangeKind::Leave
+        MembershipDecision::Begin(change, MembershipStep::Remove { member: 3, voter: Some(_), .. })
+            if change.kind == ChangeKind::Remove
     )
 }
 
@@ -61,33 +61,33 @@ fn removes(facts: &Facts, intent: &Intent) -> bool {
 fn first_out_of_the_load_balancer_then_drained_then_stopped_then_removed() {
     let (mut facts, mut desired) = cluster(Distribution::Kubeadm, &["n1", "n2", "n3"]);
     let round = round::next(&facts, &desired, NOW);
-    let expected = SideStep::ConfigureBalancer {
+    let expected = Step::ConfigureBalancer {
         node: name("n8"),
         members: [name("n1"), name("n2")].into(),
     };
-    assert!(round.side.contains(&expected), "{:?}", round.side);
+    assert!(round.steps.contains(&expected), "{:?}", round.steps);
     assert_eq!(
         round.operation.waits,
-        [WaitingOn::BalancerOutdated(name("n8"))]
+        [WaitReason::BalancerOutdated(name("n8"))]
     );
 
     let (gone, _) = cluster(Distribution::Kubeadm, &["n1", "n2"]);
     facts = gone;
     assert_eq!(steps(&facts, &desired), [StepKind::Drain]);
     removal_mut(&mut desired).drained = true;
-    facts.out_since = Some(Time(NOW.0 - CONNECTIONS_END_MS + 1));
+    facts.out_of_balancers_since = Some(Time(NOW.0 - CONNECTIONS_END_MS + 1));
     let waits = decide(&facts, &desired, NOW).waits;
     assert!(
         matches!(
             waits[..],
-            [WaitingOn::ConnectionsDraining {
+            [WaitReason::ConnectionsDraining {
                 remaining_ms: 1,
                 ..
             }]
         ),
         "{waits:?}"
     );
-    facts.out_since = Some(Time(NOW.0 - CONNECTIONS_END_MS));
+    facts.out_of_balancers_since = Some(Time(NOW.0 - CONNECTIONS_END_MS));
     assert_eq!(steps(&facts, &desired), [StepKind::StopServing]);
     // It is still answering its last clients, which would see errors without its etcd member.
     let stopping = running("n3", StepKind::StopServing);
@@ -104,7 +104,7 @@ fn first_out_of_the_load_balancer_then_drained_then_stopped_then_removed() {
     members_mut(&mut facts).pop();
     assert_eq!(steps(&facts, &desired), [StepKind::Reset]);
     removal_mut(&mut desired).reset = true;
-    node_mut(&mut facts, "n3").marks = Observed::Known(Marks::default());
+    node_mut(&mut facts, "n3").markers = Observed::Known(Markers::default());
     assert_eq!(steps(&facts, &desired), [StepKind::DeleteNode]);
     removal_mut(&mut desired).deleted = true;
     // Another control plane has a marker for the removed node's labels.
@@ -127,19 +127,23 @@ fn a_join_completes_when_its_node_is_being_removed() {
     removal_mut(&mut desired).dead = true;
     node_mut(&mut facts, "n3").connected = false;
     members_mut(&mut facts)[2].health = Observed::Unknown;
-    facts.change = Some(Change {
+    facts.membership_lock = Some(MembershipChange {
         since: Time(0),
         started: true,
         ..lock(ChangeKind::Join, 3)
     });
-    let membership = |facts: &Facts, desired: &Intent| round::next(facts, desired, NOW).membership;
+    let membership =
+        |facts: &Facts, desired: &DesiredState| round::next(facts, desired, NOW).membership;
     assert_eq!(
         membership(&facts, &desired),
-        Membership::Complete(name("n3"))
+        MembershipDecision::Complete(name("n3"))
     );
     let request_removal = desired.operation.take();
-    assert!(matches!(membership(&facts, &desired), Membership::Wait(_)));
-    (facts.change, desired.operation) = (None, request_removal);
+    assert!(matches!(
+        membership(&facts, &desired),
+        MembershipDecision::Wait(_)
+    ));
+    (facts.membership_lock, desired.operation) = (None, request_removal);
     assert!(removes(&facts, &desired));
 }
 
@@ -153,8 +157,8 @@ fn a_node_is_removed_with_its_learner() {
     let membership = round::next(&facts, &desired, NOW).membership;
     let removed = matches!(
         &membership,
-        Membership::Begin(change, MembershipStep::Remove { member: 3, voter: None, .. })
-            if change.kind == ChangeKind::Leave
+        MembershipDecision::Begin(change, MembershipStep::Remove { member: 3, voter: None, .. })
+            if change.kind == ChangeKind::Remove
     );
     assert!(removed, "{membership:?}");
 }
@@ -162,13 +166,13 @@ fn a_node_is_removed_with_its_learner() {
 /// In each row one precondition is unknown or false, and no step starts.
 #[test]
 fn an_unknown_precondition_blocks_the_removal() {
-    type Row = (&'static str, fn(&mut Facts, &mut Intent));
+    type Row = (&'static str, fn(&mut Facts, &mut DesiredState));
     let rows: [Row; 9] = [
         ("its agent is disconnected", |f, _| {
             node_mut(f, "n3").connected = false
         }),
         ("its markers are unknown", |f, _| {
-            node_mut(f, "n3").marks = Observed::Unknown
+            node_mut(f, "n3").markers = Observed::Unknown
         }),
         ("whether it serves is unknown", |f, _| {
             node_mut(f, "n3").etcd_running = Observed::Unknown
@@ -212,7 +216,7 @@ fn a_dead_node_is_not_drained_stopped_or_reset() {
         members_mut(&mut facts)[2].health = Observed::Unknown;
         facts.etcd.stable_since = None;
         match round::next(&facts, &desired, NOW).membership {
-            Membership::Begin(_, MembershipStep::Remove { voter, via, .. }) => {
+            MembershipDecision::Begin(_, MembershipStep::Remove { voter, via, .. }) => {
                 let voter = voter.expect("a voter");
                 assert!(voter.dead && voter.expected_voters == [1, 2, 3]);
                 assert_eq!(via, name("n1"));
@@ -233,7 +237,7 @@ fn removing_a_worker_or_a_load_balancer_changes_no_membership() {
     let (mut facts, mut desired) = cluster(Distribution::Kubeadm, &["n1", "n2", "n3"]);
     desired.nodes.push(worker(5));
     let mut node = prepared_node();
-    known_mut(&mut node.marks).worker = true;
+    known_mut(&mut node.markers).worker = true;
     facts.nodes.insert(name("n5"), node);
     for (node, expected) in [
         (
@@ -247,7 +251,7 @@ fn removing_a_worker_or_a_load_balancer_changes_no_membership() {
         assert!(stages.iter().all(|it| it.membership.is_none()));
         let kinds: Vec<StepKind> = stages
             .iter()
-            .flat_map(|stage| stage.side.iter().map(SideStep::kind))
+            .flat_map(|stage| stage.steps.iter().map(Step::kind))
             .filter(|kind| *kind != StepKind::ConfigureBalancer)
             .collect();
         assert_eq!(kinds, expected, "{node}");
@@ -257,34 +261,35 @@ fn removing_a_worker_or_a_load_balancer_changes_no_membership() {
 #[test]
 fn the_lock_is_released_when_the_removal_is_cancelled_or_fails() {
     let (mut facts, mut desired) = cluster(Distribution::Etcd, &["n1", "n2"]);
-    facts.change = Some(lock(ChangeKind::Leave, 3));
-    let membership = |facts: &Facts, desired: &Intent| round::next(facts, desired, NOW).membership;
+    facts.membership_lock = Some(lock(ChangeKind::Remove, 3));
+    let membership =
+        |facts: &Facts, desired: &DesiredState| round::next(facts, desired, NOW).membership;
     // The member is running again.
     assert_eq!(
         membership(&facts, &desired),
-        Membership::Release(name("n3"))
+        MembershipDecision::Release(name("n3"))
     );
     node_mut(&mut facts, "n3").etcd_running = Observed::Known(false);
     assert!(matches!(
         membership(&facts, &desired),
-        Membership::Continue(MembershipStep::Remove { member: 3, .. })
+        MembershipDecision::Continue(MembershipStep::Remove { member: 3, .. })
     ));
     // The rules are checked before each attempt.
     let mut unhealthy = facts.clone();
     members_mut(&mut unhealthy)[1].health = Observed::Unknown;
     assert!(matches!(
         membership(&unhealthy, &desired),
-        Membership::Wait(_)
+        MembershipDecision::Wait(_)
     ));
     let mut refused = facts.clone();
     refused
-        .troubles
+        .failures
         .push(failure("n3", StepKind::RemoveMember, MAX_ATTEMPTS));
     assert_eq!(
         membership(&refused, &desired),
-        Membership::Release(name("n3"))
+        MembershipDecision::Release(name("n3"))
     );
-    refused.change = None;
+    refused.membership_lock = None;
     assert_eq!(
         round::next(&refused, &desired, NOW).outcome,
         Outcome::Stuck(vec![name("n3")])
@@ -292,14 +297,14 @@ fn the_lock_is_released_when_the_removal_is_cancelled_or_fails() {
     members_mut(&mut facts).pop();
     assert_eq!(
         membership(&facts, &desired),
-        Membership::Complete(name("n3"))
+        MembershipDecision::Complete(name("n3"))
     );
     let (mut facts, _) = cluster(Distribution::Etcd, &["n1", "n2"]);
-    facts.change = Some(lock(ChangeKind::Leave, 3));
+    facts.membership_lock = Some(lock(ChangeKind::Remove, 3));
     desired.operation = None;
     assert_eq!(
         membership(&facts, &desired),
-        Membership::Release(name("n3"))
+        MembershipDecision::Release(name("n3"))
     );
 }
 
@@ -314,18 +319,15 @@ fn a_cluster_is_not_bootstrapped_again_after_a_removal() {
     let stages = predict::unroll(&facts, &desired, NOW);
     let kinds: Vec<StepKind> = stages
         .iter()
-        .flat_map(|stage| stage.side.iter().map(SideStep::kind))
+        .flat_map(|stage| stage.steps.iter().map(Step::kind))
         .collect();
-    assert!(!kinds.contains(&StepKind::CreateAuthority), "{kinds:?}");
+    assert!(!kinds.contains(&StepKind::CreateCa), "{kinds:?}");
     assert!(kinds.contains(&StepKind::Prepare), "{kinds:?}");
     assert_eq!(stages.iter().filter_map(|it| it.voters).max(), Some(3));
     // The same holds while the member list is unknown.
     facts.etcd.list = MemberList::Unknown;
     let round = round::next(&facts, &desired, NOW);
-    assert!(matches!(round.membership, Membership::Wait(_)));
-    let made = round
-        .side
-        .iter()
-        .any(|it| it.kind() == StepKind::CreateAuthority);
-    assert!(!made, "{:?}", round.side);
+    assert!(matches!(round.membership, MembershipDecision::Wait(_)));
+    let made = round.steps.iter().any(|it| it.kind() == StepKind::CreateCa);
+    assert!(!made, "{:?}", round.steps);
 }

@@ -5,7 +5,7 @@ use crate::round;
 use crate::testing::*;
 
 /// Three control planes, of which these are to get certificates that are issued at 100 s or later.
-fn renewing(nodes: &[&str]) -> (Facts, Intent) {
+fn renewing(nodes: &[&str]) -> (Facts, DesiredState) {
     let mut intent = intent(3);
     intent.distribution = Distribution::Kubeadm;
     intent.operation = Some(ActiveOperation::Renewal(Renewal {
@@ -28,7 +28,7 @@ fn control_planes_are_renewed_one_at_a_time() {
     }
     assert_eq!(
         current(&facts).steps,
-        vec![SideStep::Renew { node: name("n1") }]
+        vec![Step::Renew { node: name("n1") }]
     );
     facts.running = vec![running("n1", StepKind::Renew)].into();
     assert!(current(&facts).steps.is_empty(), "never two at once");
@@ -36,14 +36,14 @@ fn control_planes_are_renewed_one_at_a_time() {
     node_mut(&mut facts, "n1").oldest_issue_unix = Observed::Known(Some(100));
     assert_eq!(
         current(&facts).steps,
-        vec![SideStep::Renew { node: name("n2") }]
+        vec![Step::Renew { node: name("n2") }]
     );
     let mut restarted = facts.clone();
     restarted.nodes.insert(name("n3"), reconnecting_node());
     let decision = current(&restarted);
     assert_eq!(
         (decision.steps, decision.waits),
-        (vec![], vec![WaitingOn::Reconnecting(name("n3"))])
+        (vec![], vec![WaitReason::Reconnecting(name("n3"))])
     );
     node_mut(&mut facts, "n3").api_ready = Observed::Known(false);
     assert!(
@@ -63,20 +63,20 @@ fn a_failed_step_is_repeated_although_the_files_are_new() {
         node.oldest_issue_unix = Observed::Known(Some(100));
     }
     let failed = failure("n1", StepKind::Renew, 1);
-    facts.troubles = vec![failed].into();
+    facts.failures = vec![failed].into();
     let decision = decide(&facts, &intent, NOW);
-    let again = vec![SideStep::Renew { node: name("n1") }];
+    let again = vec![Step::Renew { node: name("n1") }];
     assert_eq!((decision.steps, decision.advance), (again, None));
 }
 
 /// Three control planes whose certificates were issued at 99 s and have expired. The member list is unknown.
-fn ended() -> (Facts, Intent) {
+fn ended() -> (Facts, DesiredState) {
     let (mut facts, intent) = renewing(&["n1", "n2", "n3"]);
     facts.etcd.list = MemberList::Unknown;
     for node in facts.nodes.values_mut() {
         node.api_ready = Observed::Known(false);
         node.oldest_issue_unix = Observed::Known(Some(99));
-        node.ended = Observed::Known(true);
+        node.expired = Observed::Known(true);
     }
     (facts, intent)
 }
@@ -87,7 +87,7 @@ fn nodes_with_expired_certificates_do_not_wait_for_each_other() {
     // Only the first renewed node lacks a quorum.
     for (node, lacks_quorum) in [("n1", true), ("n2", false), ("n3", false)] {
         let decision = decide(&facts, &intent, NOW);
-        let step = SideStep::Renew { node: name(node) };
+        let step = Step::Renew { node: name(node) };
         assert_eq!((decision.steps, decision.waits), (vec![step], vec![]));
         let lacks = super::lacks_quorum(&facts, &intent, &name(node));
         assert_eq!(lacks, lacks_quorum, "{node}");
@@ -97,7 +97,7 @@ fn nodes_with_expired_certificates_do_not_wait_for_each_other() {
         facts.running.clear();
         let known = node_mut(&mut facts, node);
         known.oldest_issue_unix = Observed::Known(Some(100));
-        known.ended = Observed::Known(false);
+        known.expired = Observed::Known(false);
     }
     assert!(decide(&facts, &intent, NOW).is_complete());
 }
@@ -106,13 +106,13 @@ fn nodes_with_expired_certificates_do_not_wait_for_each_other() {
 #[test]
 fn an_expired_node_that_fails_does_not_block_the_others() {
     let (mut facts, intent) = ended();
-    facts.troubles = vec![failure("n1", StepKind::Renew, MAX_ATTEMPTS)].into();
+    facts.failures = vec![failure("n1", StepKind::Renew, MAX_ATTEMPTS)].into();
     for node in ["n2", "n3"] {
         let decision = decide(&facts, &intent, NOW);
-        assert_eq!(decision.steps, [SideStep::Renew { node: name(node) }]);
+        assert_eq!(decision.steps, [Step::Renew { node: name(node) }]);
         let known = node_mut(&mut facts, node);
         known.oldest_issue_unix = Observed::Known(Some(100));
-        known.ended = Observed::Known(false);
+        known.expired = Observed::Known(false);
     }
     let round = round::next(&facts, &intent, NOW);
     assert!(!round.operation.is_complete());
@@ -122,18 +122,18 @@ fn an_expired_node_that_fails_does_not_block_the_others() {
 /// Only an observed expiry counts, and such a node goes before those that would wait for it.
 #[test]
 fn a_node_without_an_observed_expiry_waits_for_the_others() {
-    let step = |facts: &Facts, intent: &Intent| {
+    let step = |facts: &Facts, intent: &DesiredState| {
         let decision = decide(facts, intent, NOW);
         (decision.steps, decision.waits)
     };
     let (mut facts, intent) = ended();
     for n in ["n1", "n2"] {
-        node_mut(&mut facts, n).ended = Observed::Known(false);
+        node_mut(&mut facts, n).expired = Observed::Known(false);
     }
-    let third = SideStep::Renew { node: name("n3") };
+    let third = Step::Renew { node: name("n3") };
     assert_eq!(step(&facts, &intent), (vec![third], vec![]));
-    node_mut(&mut facts, "n3").ended = Observed::Unknown;
-    let wait = WaitingOn::ApiNotReady(name("n2"));
+    node_mut(&mut facts, "n3").expired = Observed::Unknown;
+    let wait = WaitReason::ApiNotReady(name("n2"));
     assert_eq!(step(&facts, &intent), (vec![], vec![wait]));
 
     // The coordinator's clock is wrong: it says that all have expired, but the first one serves.
@@ -143,7 +143,7 @@ fn a_node_without_an_observed_expiry_waits_for_the_others() {
         node.api_ready = Observed::Known(true);
     }
     node_mut(&mut facts, "n2").api_ready = Observed::Unknown;
-    node_mut(&mut facts, "n2").ended = Observed::Unknown;
-    let wait = WaitingOn::ApiNotReady(name("n2"));
+    node_mut(&mut facts, "n2").expired = Observed::Unknown;
+    let wait = WaitReason::ApiNotReady(name("n2"));
     assert_eq!(step(&facts, &intent), (vec![], vec![wait]));
 }

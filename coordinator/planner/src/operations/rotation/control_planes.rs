@@ -1,25 +1,25 @@
 //! Updates the reachable control planes, one at a time and only while the others serve.
 
 use crate::health::{reachable, sans};
-use crate::model::{Context, Decision, Facts, Intent, NodeIntent, NodeName, SideStep};
+use crate::model::{Context, Decision, DesiredNode, DesiredState, Facts, NodeName, Step};
 use crate::rollout::{self, Batch, NodeState, Rollout};
 
 pub struct Update {
     /// Whether the node is up to date, or `None` if that is unknown.
-    pub is_current: fn(&Facts, &Intent, &NodeIntent) -> Option<bool>,
-    pub step: fn(NodeName) -> SideStep,
+    pub is_current: fn(&Facts, &DesiredState, &DesiredNode) -> Option<bool>,
+    pub step: fn(NodeName) -> Step,
 }
 
 impl Rollout for Update {
     fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
-        rollout::one_at_a_time(reachable::members(cx.facts, cx.intent))
+        rollout::one_at_a_time(reachable::control_planes(cx.facts, cx.intent))
     }
 
-    fn state(&self, cx: Context<'_>, node: &NodeIntent) -> NodeState {
+    fn state(&self, cx: Context<'_>, node: &DesiredNode) -> NodeState {
         NodeState::of(node, (self.is_current)(cx.facts, cx.intent, node))
     }
 
-    fn act(&self, _: Context<'_>, node: &NodeIntent) -> Option<Decision> {
+    fn act(&self, _: Context<'_>, node: &DesiredNode) -> Option<Decision> {
         Some(Decision::run([(self.step)(node.name.clone())]))
     }
 }
@@ -27,8 +27,8 @@ impl Rollout for Update {
 /// Updates the SANs of the serving certificates, as agents observe them in TLS handshakes.
 pub fn update_sans(cx: Context<'_>) -> Decision {
     let update = Update {
-        is_current: sans::covers,
-        step: |node| SideStep::SetNames { node },
+        is_current: sans::is_current,
+        step: |node| Step::SetSans { node },
     };
     rollout::next(&update, cx)
 }

@@ -5,8 +5,8 @@
 use super::control_planes::Update;
 use crate::health::{self, reachable};
 use crate::model::{
-    CarrierFacts, Context, Decision, Distribution, Facts, Intent, NodeIntent, NodeName,
-    ObjectFacts, Observed, SideStep, StepKind, WaitingOn,
+    Context, Decision, DesiredNode, DesiredState, Distribution, EndpointReference, Facts, NodeName,
+    ObjectFacts, Observed, Step, StepKind, WaitReason,
 };
 use crate::rollout::{self, Batch, NodeState, Rollout};
 use std::collections::BTreeSet;
@@ -28,12 +28,14 @@ pub(super) fn update(cx: Context<'_>) -> Decision {
     update_objects(cx).then(|| {
         let control_planes = Update {
             is_current: |facts, intent, node| node_is_current(facts, intent, &node.name),
-            step: |node| SideStep::SetCarriers { node },
+            step: |node| Step::UpdateKubeconfigs { node },
         };
         let workers = update_workers(cx);
-        let restarts = |node: &NodeIntent| needs_restart(facts, intent, &node.name);
-        let no_restarts =
-            workers.is_idle() && !reachable::members(facts, intent).into_iter().any(restarts);
+        let restarts = |node: &DesiredNode| needs_restart(facts, intent, &node.name);
+        let no_restarts = workers.is_idle()
+            && !reachable::control_planes(facts, intent)
+                .into_iter()
+                .any(restarts);
         let mut decision = rollout::next(&control_planes, cx).then(|| workers);
         if decision.is_idle() || no_restarts {
             decision.merge(restart_proxies(cx));
@@ -45,48 +47,54 @@ pub(super) fn update(cx: Context<'_>) -> Decision {
 pub(super) fn update_objects(cx: Context<'_>) -> Decision {
     match &cx.facts.objects {
         _ if cx.intent.distribution == Distribution::Etcd => Decision::default(),
-        Observed::Unknown => Decision::wait([WaitingOn::ObjectsUnknown]),
+        Observed::Unknown => Decision::wait([WaitReason::ObjectsUnknown]),
         Observed::Known(objects) if objects_are_current(objects, cx.intent) => Decision::default(),
-        Observed::Known(_) => via_api(cx, StepKind::SetObjects, |via| SideStep::SetObjects { via }),
+        Observed::Known(_) => via_api(cx, StepKind::UpdateEndpointObjects, |via| {
+            Step::UpdateEndpointObjects { via }
+        }),
     }
 }
 
-fn objects_are_current(objects: &ObjectFacts, intent: &Intent) -> bool {
+fn objects_are_current(objects: &ObjectFacts, intent: &DesiredState) -> bool {
     let wanted = intent.endpoint.address.to_string();
-    let names = intent.wanted_names();
-    let unwanted = intent.unwanted_names();
+    let names = intent.required_sans();
+    let unwanted = intent.forbidden_sans();
     objects.kubeadm == wanted
         && names.is_subset(&objects.names)
         && unwanted.is_disjoint(&objects.names)
-        && (!has_info(objects) || (objects.info == wanted && objects.info_signed))
+        && (!has_cluster_info(objects) || (objects.info == wanted && objects.info_signed))
         && (objects.proxy.is_empty() || objects.proxy == wanted)
 }
 
 /// Some operators delete cluster-info because it is world-readable. Then there is nothing to sign either.
-pub fn has_info(objects: &ObjectFacts) -> bool {
+pub fn has_cluster_info(objects: &ObjectFacts) -> bool {
     !objects.info.is_empty() || objects.info_signed
 }
 
 /// The node's references to another address than the endpoint, or `None` if they are unknown.
 fn outdated<'a>(
     facts: &'a Facts,
-    intent: &Intent,
+    intent: &DesiredState,
     node: &NodeName,
-) -> Option<impl Iterator<Item = &'a CarrierFacts>> {
+) -> Option<impl Iterator<Item = &'a EndpointReference>> {
     let wanted = intent.endpoint.address.to_string();
-    let references = facts.node(node).endpoint.known()?.carriers.iter();
+    let references = facts.node(node).endpoint.known()?.references.iter();
     Some(references.filter(move |it| it.follows && it.value != wanted))
 }
 
 /// Whether all of the node's references are up to date, or `None` if that is unknown.
-pub(super) fn node_is_current(facts: &Facts, intent: &Intent, node: &NodeName) -> Option<bool> {
+pub(super) fn node_is_current(
+    facts: &Facts,
+    intent: &DesiredState,
+    node: &NodeName,
+) -> Option<bool> {
     Some(outdated(facts, intent, node)?.next().is_none())
 }
 
 /// Whether a controller or the kubelet, which starts kube-proxy's pod, may have yet to restart on this control plane.
-fn needs_restart(facts: &Facts, intent: &Intent, node: &NodeName) -> bool {
+fn needs_restart(facts: &Facts, intent: &DesiredState, node: &NodeName) -> bool {
     outdated(facts, intent, node)
-        .is_none_or(|mut all| all.any(|it| !it.place.ends_with(ADMIN_KUBECONFIG)))
+        .is_none_or(|mut all| all.any(|it| !it.location.ends_with(ADMIN_KUBECONFIG)))
 }
 
 fn batch_size(nodes: usize) -> usize {
@@ -100,7 +108,7 @@ fn update_workers(cx: Context<'_>) -> Decision {
     let running = facts
         .running
         .iter()
-        .filter(|run| run.kind == StepKind::SetCarriers);
+        .filter(|run| run.kind == StepKind::UpdateKubeconfigs);
     let mut free = running.count()..batch_size(intent.nodes.len());
     decision
         .steps
@@ -119,34 +127,34 @@ impl Rollout for Workers {
     }
 
     /// The step writes the files first and restarts the kubelet afterwards, so a node is not done while its step runs.
-    fn state(&self, cx: Context<'_>, node: &NodeIntent) -> NodeState {
-        let running = cx.facts.is_running(StepKind::SetCarriers, &node.name);
+    fn state(&self, cx: Context<'_>, node: &DesiredNode) -> NodeState {
+        let running = cx.facts.is_running(StepKind::UpdateKubeconfigs, &node.name);
         let current = node_is_current(cx.facts, cx.intent, &node.name);
         NodeState::of(node, current.map(|current| current && !running))
     }
 
-    fn admission_blocker(&self, _: Context<'_>, _: &NodeIntent) -> Option<WaitingOn> {
+    fn admission_blocker(&self, _: Context<'_>, _: &DesiredNode) -> Option<WaitReason> {
         None
     }
 
-    fn act(&self, _: Context<'_>, node: &NodeIntent) -> Option<Decision> {
+    fn act(&self, _: Context<'_>, node: &DesiredNode) -> Option<Decision> {
         let node = node.name.clone();
-        Some(Decision::run([SideStep::SetCarriers { node }]))
+        Some(Decision::run([Step::UpdateKubeconfigs { node }]))
     }
 }
 
 /// A pod without a recorded address is as kubeadm created it. It is outdated once the endpoint moves, or if its node missed a rotation.
 fn proxy_is_outdated(
     facts: &Facts,
-    intent: &Intent,
+    intent: &DesiredState,
     node: &NodeName,
     current: &str,
     wanted: &str,
 ) -> bool {
     let rotation = intent.rotation();
-    let moves = rotation.is_some_and(|it| it.other.is_some() && !it.rolling_back);
+    let moves = rotation.is_some_and(|it| it.previous.is_some() && !it.rolling_back);
     match current {
-        "" => moves || facts.behind.contains(node),
+        "" => moves || facts.missed_rotation.contains(node),
         current => current != wanted,
     }
 }
@@ -164,7 +172,7 @@ fn restart_proxies(cx: Context<'_>) -> Decision {
         .iter()
         .filter(|(node, address)| {
             let outdated = proxy_is_outdated(facts, intent, node, address, &wanted);
-            reachable.contains(*node) && (outdated || facts.stray_proxies.contains(*node))
+            reachable.contains(*node) && (outdated || facts.stale_proxies.contains(*node))
         })
         .map(|(node, _)| node.clone())
         .take(batch_size(intent.nodes.len()))
@@ -172,14 +180,15 @@ fn restart_proxies(cx: Context<'_>) -> Decision {
     if nodes.is_empty() {
         return Decision::default();
     }
-    via_api(cx, StepKind::RestartProxies, |via| {
-        SideStep::RestartProxies { via, nodes }
+    via_api(cx, StepKind::RestartProxies, |via| Step::RestartProxies {
+        via,
+        nodes,
     })
 }
 
 /// Runs the step on a control plane. One that is already running such a step is chosen again, so that no second one begins it: a control
 /// plane is briefly not known to serve after its own kubeconfigs have changed.
-fn via_api(cx: Context<'_>, kind: StepKind, step: impl FnOnce(NodeName) -> SideStep) -> Decision {
+fn via_api(cx: Context<'_>, kind: StepKind, step: impl FnOnce(NodeName) -> Step) -> Decision {
     let Context { facts, intent, .. } = cx;
     let running = facts
         .running
@@ -187,10 +196,10 @@ fn via_api(cx: Context<'_>, kind: StepKind, step: impl FnOnce(NodeName) -> SideS
         .find(|run| run.kind == kind && facts.node(&run.on).connected);
     match running
         .map(|run| run.on.clone())
-        .or_else(|| health::api_member(facts, intent))
+        .or_else(|| health::api_control_plane(facts, intent))
     {
         Some(via) => Decision::run([step(via)]),
-        None => Decision::wait([WaitingOn::NoHealthyMember]),
+        None => Decision::wait([WaitReason::NoHealthyMember]),
     }
 }
 

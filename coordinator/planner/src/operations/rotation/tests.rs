@@ -12,7 +12,7 @@ use crate::testing::*;
 use crate::{predict, round};
 
 /// From the first control plane's address to an external load balancer.
-fn rotation(stage: Stage) -> Rotation {
+fn rotation(stage: RotationStage) -> Rotation {
     crate::testing::rotation(address("10.0.0.1"), address("lb"), stage)
 }
 
@@ -29,7 +29,7 @@ fn add_new_name(facts: &mut Facts, node: &str) {
     serving.names.insert("lb".into());
 }
 
-fn rotation_mut(intent: &mut Intent) -> &mut Rotation {
+fn rotation_mut(intent: &mut DesiredState) -> &mut Rotation {
     let Some(ActiveOperation::Rotation(rotation)) = &mut intent.operation else {
         panic!("no rotation is active");
     };
@@ -37,17 +37,17 @@ fn rotation_mut(intent: &mut Intent) -> &mut Rotation {
 }
 
 /// Three control planes, and workers from n4 on. All use the first node's address, and the rotation has just begun.
-fn cluster(workers: usize) -> (Facts, Intent) {
+fn cluster(workers: usize) -> (Facts, DesiredState) {
     let (mut facts, mut intent) = (healthy(3), intent(3));
     intent.distribution = Distribution::Kubeadm;
     intent.nodes.extend((4..4 + workers).map(worker));
     intent.endpoint.address = address("10.0.0.1");
-    intent.operation = Some(ActiveOperation::Rotation(rotation(Stage::Accept)));
+    intent.operation = Some(ActiveOperation::Rotation(rotation(RotationStage::Accept)));
     for n in 4..4 + workers {
         let mut node = fresh_node();
-        node.marks = Observed::Known(Marks {
+        node.markers = Observed::Known(Markers {
             worker: true,
-            ..Marks::default()
+            ..Markers::default()
         });
         facts.nodes.insert(name(&format!("n{n}")), node);
     }
@@ -60,8 +60,8 @@ fn cluster(workers: usize) -> (Facts, Intent) {
                 names: ["10.0.0.1".to_owned(), format!("10.0.0.{n}")].into(),
                 fingerprint: format!("f{n}"),
             }),
-            carriers: vec![CarrierFacts {
-                place: "kubelet.conf".into(),
+            references: vec![EndpointReference {
+                location: "kubelet.conf".into(),
                 value: old.clone(),
                 follows: true,
             }],
@@ -89,24 +89,24 @@ fn a_rotation_accepts_probes_switches_and_drops_in_order() {
     let stages = predict::unroll_rotation(&facts, &intent, NOW);
     let found: Vec<(StepKind, usize)> = stages
         .iter()
-        .map(|stage| (stage.side[0].kind(), stage.side.len()))
+        .map(|stage| (stage.steps[0].kind(), stage.steps.len()))
         .collect();
     let expected = [
-        (StepKind::SetNames, 1),
-        (StepKind::SetNames, 1),
-        (StepKind::SetNames, 1),
+        (StepKind::SetSans, 1),
+        (StepKind::SetSans, 1),
+        (StepKind::SetSans, 1),
         (StepKind::Probe, 15),
-        (StepKind::SetObjects, 1),
-        (StepKind::SetCarriers, 1),
-        (StepKind::SetCarriers, 1),
-        (StepKind::SetCarriers, 1),
-        (StepKind::SetCarriers, 10),
-        (StepKind::SetCarriers, 2),
+        (StepKind::UpdateEndpointObjects, 1),
+        (StepKind::UpdateKubeconfigs, 1),
+        (StepKind::UpdateKubeconfigs, 1),
+        (StepKind::UpdateKubeconfigs, 1),
+        (StepKind::UpdateKubeconfigs, 10),
+        (StepKind::UpdateKubeconfigs, 2),
         (StepKind::RestartProxies, 1),
         (StepKind::RestartProxies, 1),
         // The first control plane keeps its own address as a SAN. The API objects drop it in parallel with the second.
-        (StepKind::SetNames, 2),
-        (StepKind::SetNames, 1),
+        (StepKind::SetSans, 2),
+        (StepKind::SetSans, 1),
     ];
     assert_eq!(found, expected);
 }
@@ -116,20 +116,20 @@ fn one_control_plane_is_updated_at_a_time_while_the_others_serve() {
     let (mut facts, intent) = cluster(0);
     assert_eq!(
         next(&facts, &intent, NOW).steps,
-        vec![SideStep::SetNames { node: name("n1") }]
+        vec![Step::SetSans { node: name("n1") }]
     );
-    facts.running = vec![running("n2", StepKind::SetNames)].into();
+    facts.running = vec![running("n2", StepKind::SetSans)].into();
     let decision = next(&facts, &intent, NOW);
     assert_eq!(
         (decision.steps, decision.waits),
-        (vec![], vec![WaitingOn::OneAtATime(name("n2"))])
+        (vec![], vec![WaitReason::OneAtATime(name("n2"))])
     );
     facts.running.clear();
     node_mut(&mut facts, "n3").api_ready = Observed::Known(false);
     let decision = next(&facts, &intent, NOW);
     assert_eq!(
         (decision.steps, decision.waits),
-        (vec![], vec![WaitingOn::ApiNotReady(name("n3"))])
+        (vec![], vec![WaitReason::ApiNotReady(name("n3"))])
     );
 }
 
@@ -138,22 +138,22 @@ fn one_control_plane_is_updated_at_a_time_while_the_others_serve() {
 fn a_rollback_undoes_a_step_that_was_running() {
     let (mut facts, mut intent) = cluster(0);
     let rotation = rotation_mut(&mut intent);
-    *rotation = rotation.reversed().unwrap();
+    *rotation = rotation.rollback().unwrap();
     assert_eq!(
         (rotation.stage, &rotation.target),
-        (Stage::Drop, &address("10.0.0.1"))
+        (RotationStage::Drop, &address("10.0.0.1"))
     );
     assert_eq!(
         next(&facts, &intent, NOW).advance,
-        Some(Advance::To(Stage::Retire))
+        Some(Advance::To(RotationStage::Retire))
     );
-    facts.running = vec![running("n1", StepKind::SetNames)].into();
+    facts.running = vec![running("n1", StepKind::SetSans)].into();
     assert_eq!(next(&facts, &intent, NOW).advance, None);
     facts.running.clear();
     add_new_name(&mut facts, "n1");
     assert_eq!(
         next(&facts, &intent, NOW).steps,
-        vec![SideStep::SetNames { node: name("n1") }]
+        vec![Step::SetSans { node: name("n1") }]
     );
 }
 
@@ -166,12 +166,12 @@ fn unknown_facts_block_the_rotation() {
     assert!(
         decision
             .waits
-            .contains(&WaitingOn::StateUnknown(name("n2")))
+            .contains(&WaitReason::StateUnknown(name("n2")))
             || !decision.steps.is_empty()
     );
     let (mut facts, _) = cluster(1);
     intent.endpoint.address = address("lb");
-    intent.operation = Some(ActiveOperation::Rotation(rotation(Stage::Switch)));
+    intent.operation = Some(ActiveOperation::Rotation(rotation(RotationStage::Switch)));
     for n in 1..=3 {
         add_new_name(&mut facts, &format!("n{n}"));
     }
@@ -179,7 +179,7 @@ fn unknown_facts_block_the_rotation() {
     let decision = next(&facts, &intent, NOW);
     assert_eq!(
         (decision.steps, decision.waits),
-        (vec![], vec![WaitingOn::ObjectsUnknown])
+        (vec![], vec![WaitReason::ObjectsUnknown])
     );
 }
 
@@ -191,23 +191,23 @@ fn a_missing_handshake_is_awaited_unless_the_api_server_is_down() {
     assert!(
         decision
             .waits
-            .contains(&WaitingOn::StateUnknown(name("n1")))
+            .contains(&WaitReason::StateUnknown(name("n1")))
     );
-    let of_n1 = vec![SideStep::SetNames { node: name("n1") }];
+    let of_n1 = vec![Step::SetSans { node: name("n1") }];
     assert_ne!(decision.steps, of_n1);
     node_mut(&mut facts, "n1").api_ready = Observed::Known(false);
     assert_eq!(next(&facts, &intent, NOW).steps, of_n1);
 }
 
 /// A rotation in the soak stage, with every reference up to date.
-fn soaking() -> (Facts, Intent) {
+fn soaking() -> (Facts, DesiredState) {
     let (mut facts, mut intent) = cluster(2);
     let new = address("lb").to_string();
     intent.endpoint.address = address("lb");
-    intent.operation = Some(ActiveOperation::Rotation(rotation(Stage::Soak)));
+    intent.operation = Some(ActiveOperation::Rotation(rotation(RotationStage::Soak)));
     for node in facts.nodes.values_mut() {
         if let Observed::Known(known) = &mut node.endpoint {
-            known.carriers[0].value = new.clone();
+            known.references[0].value = new.clone();
             if let Some(serving) = &mut known.serving {
                 serving.names.insert("lb".into());
             }
@@ -221,14 +221,14 @@ fn soaking() -> (Facts, Intent) {
             .values_mut()
             .for_each(|it| *it = new.clone());
     }
-    facts.quiet_since = Some(Time(NOW.0 - SOAK_MS));
+    facts.old_endpoint_unused_since = Some(Time(NOW.0 - SOAK_MS));
     (facts, intent)
 }
 
 /// A rotation in the switch stage, with only kube-proxy left to update.
-fn switching() -> (Facts, Intent) {
+fn switching() -> (Facts, DesiredState) {
     let (mut facts, mut intent) = soaking();
-    intent.operation = Some(ActiveOperation::Rotation(rotation(Stage::Switch)));
+    intent.operation = Some(ActiveOperation::Rotation(rotation(RotationStage::Switch)));
     known_mut(&mut facts.objects)
         .proxies
         .values_mut()
@@ -239,19 +239,22 @@ fn switching() -> (Facts, Intent) {
 #[test]
 fn the_drop_waits_for_the_soak_and_for_unreachable_nodes() {
     let (facts, intent) = soaking();
-    let drop = Some(Advance::To(Stage::Drop));
+    let drop = Some(Advance::To(RotationStage::Drop));
     assert_eq!(next(&facts, &intent, NOW).advance, drop);
 
     let mut early = facts.clone();
-    early.quiet_since = Some(Time(NOW.0 - SOAK_MS + 1));
+    early.old_endpoint_unused_since = Some(Time(NOW.0 - SOAK_MS + 1));
     let decision = next(&early, &intent, NOW);
     assert_eq!(
         (decision.advance, decision.waits),
-        (None, vec![WaitingOn::Soaking { remaining_ms: 1 }])
+        (None, vec![WaitReason::Soaking { remaining_ms: 1 }])
     );
 
     let mut dialed = facts.clone();
-    (dialed.quiet_since, dialed.dialers) = (None, vec!["n4".into()]);
+    (
+        dialed.old_endpoint_unused_since,
+        dialed.old_endpoint_clients,
+    ) = (None, vec!["n4".into()]);
     assert_eq!(next(&dialed, &intent, NOW).advance, None);
 
     let mut away = facts.clone();
@@ -259,11 +262,11 @@ fn the_drop_waits_for_the_soak_and_for_unreachable_nodes() {
     let decision = next(&away, &intent, NOW);
     assert_eq!(
         (decision.advance, decision.waits),
-        (None, vec![WaitingOn::Unreachable(name("n4"))])
+        (None, vec![WaitReason::Unreachable(name("n4"))])
     );
     let mut requested = intent.clone();
     let rotation = rotation_mut(&mut requested);
-    (rotation.without_absent, rotation.hurry) = (true, true);
+    (rotation.without_absent, rotation.skip_soak) = (true, true);
     assert_eq!(next(&away, &requested, NOW).advance, drop);
     assert_eq!(next(&dialed, &requested, NOW).advance, drop);
 }
@@ -271,11 +274,11 @@ fn the_drop_waits_for_the_soak_and_for_unreachable_nodes() {
 #[test]
 fn a_reference_that_drifts_during_the_soak_is_repaired_first() {
     let (mut facts, intent) = soaking();
-    endpoint_mut(&mut facts, "n5").carriers[0].value = "10.0.0.10:6443".into();
+    endpoint_mut(&mut facts, "n5").references[0].value = "10.0.0.10:6443".into();
     let decision = next(&facts, &intent, NOW);
     assert_eq!(
         (decision.steps, decision.advance),
-        (vec![SideStep::SetCarriers { node: name("n5") }], None)
+        (vec![Step::UpdateKubeconfigs { node: name("n5") }], None)
     );
 }
 
@@ -283,7 +286,7 @@ fn a_reference_that_drifts_during_the_soak_is_repaired_first() {
 #[test]
 fn kube_proxy_waits_for_the_last_kubelet() {
     let (mut facts, intent) = switching();
-    facts.running = vec![running("n5", StepKind::SetCarriers)].into();
+    facts.running = vec![running("n5", StepKind::UpdateKubeconfigs)].into();
     assert_eq!(kinds(&next(&facts, &intent, NOW).steps), []);
     facts.running.clear();
     let steps = next(&facts, &intent, NOW).steps;
@@ -298,17 +301,17 @@ fn joins_wait_for_a_rotation() {
     let round = round::next(&facts, &intent, NOW);
     assert_eq!(
         round.membership,
-        Membership::Wait(vec![WaitingOn::RotationInProgress])
+        MembershipDecision::Wait(vec![WaitReason::RotationInProgress])
     );
     assert!(
-        kinds(&round.side)
+        kinds(&round.steps)
             .iter()
-            .all(|kind| *kind == StepKind::SetNames)
+            .all(|kind| *kind == StepKind::SetSans)
     );
     intent.operation = None;
     assert!(matches!(
         round::next(&facts, &intent, NOW).membership,
-        Membership::Begin(..)
+        MembershipDecision::Begin(..)
     ));
 }
 
@@ -317,9 +320,9 @@ fn an_external_load_balancer_is_probed_with_bounded_retries() {
     let (mut facts, mut intent) = (healthy(3), intent(3));
     intent.balancing = Balancing::External;
     assert_eq!(round::next(&facts, &intent, NOW).outcome, Outcome::Settled);
-    facts.verify = true;
+    facts.verify_balancer = true;
     let round = round::next(&facts, &intent, NOW);
-    assert_eq!(kinds(&round.side), [StepKind::Probe; 3]);
+    assert_eq!(kinds(&round.steps), [StepKind::Probe; 3]);
     assert_eq!(round.outcome, Outcome::Working);
     // The probe is retried for as long as health checks may take to admit a new backend, but not forever.
     let all = ["n1", "n2", "n3"].map(name);
@@ -327,7 +330,7 @@ fn an_external_load_balancer_is_probed_with_bounded_retries() {
         (MAX_PROBES - 1, Outcome::Working),
         (MAX_PROBES, Outcome::Stuck(all.to_vec())),
     ] {
-        let tried = |subject: &NodeName| Trouble {
+        let tried = |subject: &NodeName| StepFailure {
             subject: subject.clone(),
             kind: StepKind::Probe,
             attempts,
@@ -335,14 +338,14 @@ fn an_external_load_balancer_is_probed_with_bounded_retries() {
             retry_at: NOW,
             permanent: false,
         };
-        facts.troubles = all.iter().map(tried).collect();
+        facts.failures = all.iter().map(tried).collect();
         assert_eq!(round::next(&facts, &intent, NOW).outcome, outcome);
     }
-    facts.troubles.clear();
-    facts.proven = all.into();
+    facts.failures.clear();
+    facts.probed = all.into();
     assert_eq!(round::next(&facts, &intent, NOW).outcome, Outcome::Settled);
     // No probe runs while a control plane is still joining, since the probe would not reach it.
-    facts.proven.clear();
+    facts.probed.clear();
     intent.nodes.push(node_intent(4));
-    assert!(!kinds(&round::next(&facts, &intent, NOW).side).contains(&StepKind::Probe));
+    assert!(!kinds(&round::next(&facts, &intent, NOW).steps).contains(&StepKind::Probe));
 }

@@ -6,16 +6,16 @@ use crate::model::*;
 use crate::round;
 use crate::testing::*;
 
-const LATER: Time = Time(NOW.0 + AWAITED_MS);
+const LATER: Time = Time(NOW.0 + BOOT_DEADLINE_MS);
 
 /// A running cluster with control planes n1 to n3, load balancer n4 and worker n5.
-fn cluster() -> (Facts, Intent) {
+fn cluster() -> (Facts, DesiredState) {
     let mut facts = healthy(3);
     let mut desired = intent(5);
     desired.distribution = Distribution::Kubeadm;
     desired.balancing = Balancing::Managed;
     for node in &mut desired.nodes[3..] {
-        node.member = false;
+        node.control_plane = false;
     }
     desired.nodes[3].balancer = true;
     desired.nodes[4].worker = true;
@@ -24,7 +24,7 @@ fn cluster() -> (Facts, Intent) {
         let node = node.or_insert_with(fresh_node);
         node.node_ready = Observed::Known(true);
         node.balancer = Observed::Known(BalancerFacts::default());
-        known_mut(&mut node.marks).claimed = true;
+        known_mut(&mut node.markers).claimed = true;
     }
     node_mut(&mut facts, "n4").balancer = Observed::Known(BalancerFacts {
         running: true,
@@ -39,7 +39,7 @@ fn cluster() -> (Facts, Intent) {
 /// Sets what the node's agent reports after a stop or a start.
 fn set(facts: &mut Facts, of: &str, stopped: bool) {
     let known = node_mut(facts, of);
-    known_mut(&mut known.marks).stopped = stopped;
+    known_mut(&mut known.markers).stopped = stopped;
     let member = ["n1", "n2", "n3"].contains(&of);
     known.etcd_running = Observed::Known(member && !stopped);
     known.api_ready = Observed::Known(member && !stopped);
@@ -61,7 +61,7 @@ fn set_all(facts: &mut Facts, nodes: &[&str], stopped: bool) {
     nodes.iter().for_each(|it| set(facts, it, stopped));
 }
 
-fn all_stopped() -> (Facts, Intent) {
+fn all_stopped() -> (Facts, DesiredState) {
     let (mut facts, desired) = cluster();
     for n in ["n1", "n2", "n3", "n4", "n5"] {
         set(&mut facts, n, true);
@@ -69,18 +69,18 @@ fn all_stopped() -> (Facts, Intent) {
     (facts, desired)
 }
 
-fn asked(wanted: Wanted) -> Shutdown {
+fn asked(wanted: ShutdownTarget) -> Shutdown {
     Shutdown { wanted, since: NOW }
 }
 
-fn done(facts: &Facts, desired: &Intent, wanted: Wanted, now: Time) -> String {
+fn done(facts: &Facts, desired: &DesiredState, wanted: ShutdownTarget, now: Time) -> String {
     let mut desired = desired.clone();
     desired.operation = Some(ActiveOperation::Shutdown(asked(wanted)));
     let round = round::next(facts, &desired, now);
-    assert_eq!(round.membership, Membership::Settled);
-    assert_eq!(round.side, round.operation.steps);
+    assert_eq!(round.membership, MembershipDecision::Settled);
+    assert_eq!(round.steps, round.operation.steps);
     assert_eq!(round.dead, Dead::default());
-    let step = |step: &SideStep| {
+    let step = |step: &Step| {
         let verbs = [
             (StepKind::StopNode, "stop"),
             (StepKind::StartNode, "start"),
@@ -129,7 +129,7 @@ fn each_rule_of_a_stop_applies() {
         ),
         (
             "the state of a node is unknown",
-            |f| node_mut(f, "n5").marks = Observed::Unknown,
+            |f| node_mut(f, "n5").markers = Observed::Unknown,
             r#"StateUnknown(NodeName("n5"))"#,
         ),
         (
@@ -171,7 +171,7 @@ fn each_rule_of_a_stop_applies() {
         let (mut facts, desired) = cluster();
         change(&mut facts);
         assert_eq!(
-            done(&facts, &desired, Wanted::Stopped, NOW),
+            done(&facts, &desired, ShutdownTarget::Stopped, NOW),
             expected,
             "{what}"
         );
@@ -188,7 +188,7 @@ fn a_node_with_several_roles_is_in_the_highest_tier() {
         ((false, false, true), Tier::Balancer),
         ((false, true, false), Tier::Worker),
     ] {
-        (both.member, both.worker, both.balancer) = roles;
+        (both.control_plane, both.worker, both.balancer) = roles;
         assert!(tier(&both) == expected, "{roles:?}");
     }
 }
@@ -207,7 +207,7 @@ fn each_rule_of_a_forget_applies() {
         ("no node is dirty", |f| f.dirty.clear(), NOW, "complete"),
         (
             "one holds nothing of the cluster",
-            |f| node_mut(f, "n1").marks = Observed::Known(Marks::default()),
+            |f| node_mut(f, "n1").markers = Observed::Known(Markers::default()),
             NOW,
             "reset n2 reset n3",
         ),
@@ -215,7 +215,7 @@ fn each_rule_of_a_forget_applies() {
             "unless a step is running on it",
             |f| {
                 f.dirty = [name("n1")].into();
-                node_mut(f, "n1").marks = Observed::Known(Marks::default());
+                node_mut(f, "n1").markers = Observed::Known(Markers::default());
                 f.running.push(running("n1", StepKind::Prepare));
             },
             NOW,
@@ -244,7 +244,7 @@ fn each_rule_of_a_forget_applies() {
             |f| {
                 f.dirty = [name("n1")].into();
                 *node_mut(f, "n1") = reconnecting_node();
-                node_mut(f, "n1").heard = LATER;
+                node_mut(f, "n1").last_seen = LATER;
             },
             LATER,
             r#"Offline(NodeName("n1"))"#,
@@ -257,7 +257,7 @@ fn each_rule_of_a_forget_applies() {
             markers_mut(node_mut(&mut facts, n)).claimed = true;
         }
         change(&mut facts);
-        let actual = done(&facts, &desired, Wanted::Forgotten, now);
+        let actual = done(&facts, &desired, ShutdownTarget::Forgotten, now);
         assert_eq!(actual, expected, "{what}");
     }
 }

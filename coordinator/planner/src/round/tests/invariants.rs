@@ -39,16 +39,16 @@ prop_compose! {
     ) -> Facts {
         let (a, b, c, large_cluster) = members;
         let list: Vec<Member> = [a, b, c].into_iter().take(large_cluster).collect();
-        let mut facts = Facts { founder: Some(name("n1")), ..Facts::default() };
+        let mut facts = Facts { bootstrap_node: Some(name("n1")), ..Facts::default() };
         facts.etcd.list = if list.is_empty() { MemberList::Unknown } else { MemberList::Known(list) };
         facts.etcd.stable_since = stable.map(Time);
         for n in 1..=4usize {
             let mut node = if n <= 3 { member_node(n == 1) } else { prepared_node() };
             node.connected = connected[n - 1];
-            node.heard = if node.connected { NOW } else { Time(NOW.0 - silent_ms) };
+            node.last_seen = if node.connected { NOW } else { Time(NOW.0 - silent_ms) };
             facts.nodes.insert(name(&format!("n{n}")), node);
         }
-        facts.change = lock.map(|(n, started)| Change {
+        facts.membership_lock = lock.map(|(n, started)| MembershipChange {
             kind: ChangeKind::Join,
             node: name(&format!("n{n}")),
             peer_url: peer_url(n),
@@ -78,20 +78,20 @@ proptest! {
         intent.operation = leaves.map(|(n, dead, drained, same)| {
             let removal = removal(&format!("n{n}"));
             let successor = same.then(|| removal.node.clone());
-            ActiveOperation::Removal(Leaving { dead, drained, successor, ..removal })
+            ActiveOperation::Removal(Removal { dead, drained, replacement: successor, ..removal })
         });
         facts.formed = leaves.is_some();
-        if let Some(change) = facts.change.as_mut().filter(|_| removal_lock) {
-            change.kind = ChangeKind::Leave;
+        if let Some(change) = facts.membership_lock.as_mut().filter(|_| removal_lock) {
+            change.kind = ChangeKind::Remove;
         }
         let round = round::next(&facts, &intent, NOW);
         let order = match &round.membership {
-            Membership::Begin(_, step) => {
-                prop_assert!(facts.change.is_none(), "begins while the lock is held");
+            MembershipDecision::Begin(_, step) => {
+                prop_assert!(facts.membership_lock.is_none(), "begins while the lock is held");
                 Some(step)
             }
-            Membership::Continue(step) => {
-                prop_assert!(facts.change.is_some(), "continues without the lock");
+            MembershipDecision::Continue(step) => {
+                prop_assert!(facts.membership_lock.is_some(), "continues without the lock");
                 Some(step)
             }
             _ => None,
@@ -105,30 +105,30 @@ proptest! {
                 prop_assert!(members.iter().all(|m| !m.learner && m.started()), "adds beside a learner or an unstarted member");
                 prop_assert_eq!(safety::healthy_voters(members), members.len());
                 prop_assert_eq!(expected_voters.len(), members.len());
-                prop_assert!(!facts.dirty.contains(node) || facts.change.is_some(), "adds a node that must be reset");
+                prop_assert!(!facts.dirty.contains(node) || facts.membership_lock.is_some(), "adds a node that must be reset");
             }
             Some(MembershipStep::Remove { node, via, member, voter: None, .. }) => {
                 prop_assert!(facts.members().iter().any(|m| m.id == *member && m.learner), "removes a voter");
                 prop_assert!(node != via || facts.members().len() > 1);
             }
             Some(MembershipStep::Remove { node, via, member, voter: Some(voter), .. }) => {
-                prop_assert!(intent.is_leaving(node), "removes a voter without a request");
+                prop_assert!(intent.is_being_removed(node), "removes a voter without a request");
                 prop_assert_ne!(node, via);
                 let members = facts.members();
                 let voters = members.iter().filter(|m| !m.learner).count();
-                let others = safety::able_others(members, *member);
+                let others = safety::other_live_voters(members, *member);
                 prop_assert!(safety::quorum::can_remove(voters, others), "costs the quorum");
                 prop_assert!(members.iter().all(|m| !m.learner), "removes beside a learner");
                 prop_assert_eq!(voter.expected_voters.len(), voters);
             }
             Some(MembershipStep::Recover { .. }) => prop_assert!(false, "gives up the quorum without a recovery"),
-            Some(MembershipStep::Found { .. }) => prop_assert!(facts.members().is_empty(), "bootstraps a second cluster"),
+            Some(MembershipStep::Bootstrap { .. }) => prop_assert!(facts.members().is_empty(), "bootstraps a second cluster"),
             Some(MembershipStep::Start { .. } | MembershipStep::Promote { .. }) | None => {}
         }
-        for step in &round.side {
+        for step in &round.steps {
             let on = step.nodes().0;
-            let leaves = intent.is_leaving(on);
-            let made_again = facts.formed && step.kind() == StepKind::CreateAuthority;
+            let leaves = intent.is_being_removed(on);
+            let made_again = facts.formed && step.kind() == StepKind::CreateCa;
             prop_assert!(!made_again, "creates the CAs again");
             if step.kind() == StepKind::Reset && leaves {
                 let url = intent.node(on).map(|n| n.peer_url.clone()).unwrap_or_default();
@@ -136,14 +136,14 @@ proptest! {
                 prop_assert!(known && facts.member(&url).is_none(), "resets a member");
             }
             prop_assert!(step.kind() != StepKind::StopServing || leaves);
-            if let SideStep::HandOver { leader, heir, .. } = step {
-                prop_assert!(facts.members().iter().any(|it| it.id == *heir && crate::safety::able(it)), "transfers to a member that cannot lead");
+            if let Step::TransferLeadership { leader, transferee: heir, .. } = step {
+                prop_assert!(facts.members().iter().any(|it| it.id == *heir && crate::safety::can_vote(it)), "transfers to a member that cannot lead");
                 let of = facts.members().iter().find(|member| member.id == *leader);
                 let node = of.and_then(|member| intent.by_peer_url(&member.peer_url));
-                prop_assert!(node.is_some_and(|node| intent.is_leaving(&node.name)), "moves a leader that stays");
+                prop_assert!(node.is_some_and(|node| intent.is_being_removed(&node.name)), "moves a leader that stays");
             }
         }
-        if let Membership::Abandon(node) = &round.membership {
+        if let MembershipDecision::Abandon(node) = &round.membership {
             let url = intent.node(node).map(|n| n.peer_url.clone()).unwrap_or_default();
             prop_assert!(facts.member(&url).is_none(), "abandons a join that left a member behind");
         }

@@ -2,12 +2,12 @@ use super::*;
 use crate::model::*;
 use crate::testing::*;
 
-fn asked() -> Running {
+fn asked() -> RunningStep {
     running_via("n1", StepKind::CheckStorage, "n3")
 }
 
-fn answer(verdict: Verdict, age: u64) -> Option<Answer> {
-    Some(Answer {
+fn answer(verdict: StorageVerdict, age: u64) -> Option<StorageCheck> {
+    Some(StorageCheck {
         node: name("n3"),
         at: Time(NOW.0 - age),
         verdict,
@@ -16,9 +16,14 @@ fn answer(verdict: Verdict, age: u64) -> Option<Answer> {
 
 #[test]
 fn each_rule_applies() {
-    let no = || Verdict::No("degraded".into());
-    let silent = || Verdict::Unanswered("timeout".into());
-    type Row = (&'static str, fn(&mut Facts), Option<Answer>, &'static str);
+    let no = || StorageVerdict::Refused("degraded".into());
+    let silent = || StorageVerdict::Unanswered("timeout".into());
+    type Row = (
+        &'static str,
+        fn(&mut Facts),
+        Option<StorageCheck>,
+        &'static str,
+    );
     let rows: Vec<Row> = vec![
         ("not checked yet", |_| {}, None, "ask through n1"),
         (
@@ -27,11 +32,16 @@ fn each_rule_applies() {
             None,
             "asked",
         ),
-        ("an approval", |_| {}, answer(Verdict::Yes, 0), "open"),
+        (
+            "an approval",
+            |_| {},
+            answer(StorageVerdict::Approved, 0),
+            "open",
+        ),
         (
             "an approval for another node",
             |_| {},
-            answer(Verdict::Yes, 0).map(|it| Answer {
+            answer(StorageVerdict::Approved, 0).map(|it| StorageCheck {
                 node: name("n2"),
                 ..it
             }),
@@ -40,7 +50,7 @@ fn each_rule_applies() {
         (
             "an expired approval",
             |_| {},
-            answer(Verdict::Yes, APPROVAL_VALID_MS),
+            answer(StorageVerdict::Approved, APPROVAL_VALID_MS),
             "ask through n1",
         ),
         (
@@ -98,16 +108,16 @@ fn each_rule_applies() {
                     .first()
                     .map(|step| format!("ask through {}", step.nodes().0));
                 let waits = waits.iter().filter_map(|wait| {
-                    if let WaitingOn::StorageUnhealthy { detail, .. } = wait {
+                    if let WaitReason::StorageUnhealthy { detail, .. } = wait {
                         return Some(format!("no: {detail}"));
                     }
-                    if let WaitingOn::StorageUnanswered { detail, .. } = wait {
+                    if let WaitReason::StorageUnanswered { detail, .. } = wait {
                         return Some(format!("silent: {detail}"));
                     }
-                    if matches!(wait, WaitingOn::StorageCheckPending(_)) {
+                    if matches!(wait, WaitReason::StorageCheckPending(_)) {
                         return step.is_none().then(|| "asked".to_owned());
                     }
-                    assert_eq!(wait, &WaitingOn::NoHealthyMember);
+                    assert_eq!(wait, &WaitReason::NoHealthyMember);
                     Some("no runner".to_owned())
                 });
                 let waits: Vec<String> = waits.collect();

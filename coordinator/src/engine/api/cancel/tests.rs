@@ -3,14 +3,14 @@
 use super::refusal;
 use crate::engine::agents::AgentEvent;
 use crate::engine::api::Engine;
-use crate::engine::operations::rotation::admit::repair_state;
+use crate::engine::operations::rotation::admit::repair_rotation;
 use crate::engine::state::ClusterRecord;
 use crate::engine::testing::World;
 use crate::engine::tests::{apply, end, ends, start, until, voters};
 use crate::store::Store;
 use quorate_planner::model::{
-    ActiveOperation, Address, Drill, Leaving, NodeName, Part, Recovery, Rotation, Shutdown, Stage,
-    Time, Wanted,
+    ActiveOperation, Address, Drill, DrillTarget, NodeName, Recovery, Removal, Rotation,
+    RotationStage, Shutdown, ShutdownTarget, Time,
 };
 use quorate_proto::v1::{
     CancelOperationRequest, OperationInfo, PowerRequest, Problem, RemovalRequest,
@@ -86,7 +86,7 @@ async fn cancel_stops_waiting_for_an_unreachable_node() {
 async fn cancel_completes_the_current_join_and_starts_no_other() {
     let (world, engine) = formed(2).await;
     let (operation, _) = apply(&engine, file(4)).await.expect("applied");
-    let is_locked = || engine.shared.slot("c").expect("store").is_some();
+    let is_locked = || engine.shared.membership_lock("c").expect("store").is_some();
     until("a join", is_locked).await;
     for _ in 0..2 {
         cancel(&engine, &operation).await.expect("accepted");
@@ -110,7 +110,7 @@ async fn no_order_is_sent_after_a_cancelled_operation_ends() {
         let (operation, _) = apply(&engine, file(3)).await.expect("applied");
         tokio::time::sleep(TICK * tick).await;
         cancel(&engine, &operation).await.expect("accepted");
-        let ended = end(&engine, &operation).await.state.word();
+        let ended = end(&engine, &operation).await.state.as_str();
         assert!(ended == "cancelled" || tick > 0, "{ended}");
         let before = orders();
         tokio::time::sleep(QUIET).await;
@@ -123,7 +123,7 @@ async fn no_order_is_sent_after_a_cancelled_operation_ends() {
 async fn apply_during_a_cancellation_starts_a_new_operation() {
     let (world, engine) = formed(2).await;
     let (operation, _) = apply(&engine, file(4)).await.expect("applied");
-    let is_locked = || engine.shared.slot("c").expect("store").is_some();
+    let is_locked = || engine.shared.membership_lock("c").expect("store").is_some();
     until("a join", is_locked).await;
     cancel(&engine, &operation).await.expect("accepted");
     let (again, _) = apply(&engine, file(4)).await.expect("applied");
@@ -198,16 +198,16 @@ fn recovery() -> Recovery {
         id: "r".to_owned(),
         node: NodeName("n1".to_owned()),
         snapshot: None,
-        gone: BTreeSet::new(),
-        expendable: BTreeSet::new(),
+        lost: BTreeSet::new(),
+        lost_when_silent: BTreeSet::new(),
         stopped: BTreeSet::new(),
-        made: false,
+        forced: false,
     }
 }
 
 fn drill() -> Drill {
     Drill {
-        part: Part::Node,
+        part: DrillTarget::Node,
         node: NodeName("n1".to_owned()),
         pod: String::new(),
         observer: NodeName("n2".to_owned()),
@@ -220,13 +220,13 @@ fn drill() -> Drill {
     }
 }
 
-fn removal_state(stopped: bool) -> Leaving {
-    Leaving {
+fn removal_state(stopped: bool) -> Removal {
+    Removal {
         removed: false,
         node: NodeName("n3".to_owned()),
         identity: String::new(),
         dead: false,
-        successor: None,
+        replacement: None,
         without_storage: false,
         drained: true,
         stopped,
@@ -254,8 +254,8 @@ async fn a_refused_cancel_names_the_command_to_use_instead() {
     let during_rotation = |stage, other: Option<Address>| {
         let rotation = Rotation {
             stage,
-            other,
-            ..repair_state(&plain)
+            previous: other,
+            ..repair_rotation(&plain)
         };
         with(&|it| it.active.set(ActiveOperation::Rotation(rotation.clone())))
     };
@@ -269,25 +269,25 @@ async fn a_refused_cancel_names_the_command_to_use_instead() {
             }),
             None,
         ),
-        (during_rotation(Stage::Switch, None), None),
+        (during_rotation(RotationStage::Switch, None), None),
         (
             with(&|it| it.active.set(ActiveOperation::Removal(removal_state(true)))),
             Some("quorate node remove n3"),
         ),
         (
-            during_rotation(Stage::Switch, other.clone()),
+            during_rotation(RotationStage::Switch, other.clone()),
             Some("quorate endpoint rollback --cluster c"),
         ),
         (
-            during_rotation(Stage::Drop, other),
+            during_rotation(RotationStage::Drop, other),
             Some("quorate endpoint show --cluster c"),
         ),
         (
-            during_shutdown(Wanted::Running),
+            during_shutdown(ShutdownTarget::Running),
             Some("quorate cluster stop c"),
         ),
         (
-            during_shutdown(Wanted::Forgotten),
+            during_shutdown(ShutdownTarget::Forgotten),
             Some("quorate cluster forget c"),
         ),
         (

@@ -6,7 +6,7 @@ use quorate_proto::v1::EndpointCarrier;
 use std::collections::BTreeMap;
 
 /// Empty for an IP address, or for a name that no node has looked up.
-pub fn carriers(host: &str, agents: &BTreeMap<String, AgentState>) -> Vec<EndpointCarrier> {
+pub fn references(host: &str, agents: &BTreeMap<String, AgentState>) -> Vec<EndpointCarrier> {
     let answers: Vec<(&str, String)> = agents
         .iter()
         .filter(|(_, agent)| agent.connected)
@@ -81,7 +81,7 @@ mod tests {
         ]
         .map(|(name, agent)| (name.to_owned(), agent))
         .into();
-        let found = carriers("API.example", &agents);
+        let found = references("API.example", &agents);
         let seen: Vec<_> = found
             .iter()
             .map(|it| (it.node.as_str(), it.value.as_str(), it.next.is_empty()))
@@ -93,6 +93,6 @@ mod tests {
             ("n4", "", false),
         ];
         assert_eq!(seen, expected);
-        assert!(carriers("10.0.0.5", &agents).is_empty());
+        assert!(references("10.0.0.5", &agents).is_empty());
     }
 }

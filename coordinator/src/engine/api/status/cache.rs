@@ -18,14 +18,14 @@ pub struct StatusCache(Mutex<VecDeque<Entry>>);
 struct Entry {
     revision: Revision,
     at_ms: u64,
-    status: Arc<Parts>,
+    status: Arc<CachedStatus>,
 }
 
 /// A status and its nodes, stored separately because a page holds only some of the nodes.
-pub type Parts = (ClusterStatus, Vec<ClusterNodeStatus>);
+pub type CachedStatus = (ClusterStatus, Vec<ClusterNodeStatus>);
 
 impl StatusCache {
-    pub fn get(&self, cluster: &str, revision: Revision, now_ms: u64) -> Option<Arc<Parts>> {
+    pub fn get(&self, cluster: &str, revision: Revision, now_ms: u64) -> Option<Arc<CachedStatus>> {
         let mut all = lock(&self.0);
         all.retain(|it| it.revision >= revision && now_ms < it.at_ms + TTL_MS);
         let found = all.iter().find(|it| it.status.0.name == cluster)?;
@@ -33,7 +33,12 @@ impl StatusCache {
     }
 
     /// `revision` is the store's revision from before the status was built.
-    pub fn insert(&self, mut status: ClusterStatus, revision: Revision, at_ms: u64) -> Arc<Parts> {
+    pub fn insert(
+        &self,
+        mut status: ClusterStatus,
+        revision: Revision,
+        at_ms: u64,
+    ) -> Arc<CachedStatus> {
         let nodes = std::mem::take(&mut status.nodes);
         let status = Arc::new((status, nodes));
         let mut all = lock(&self.0);

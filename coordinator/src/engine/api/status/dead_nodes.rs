@@ -3,7 +3,7 @@
 use crate::clock;
 use crate::engine::agents::AgentState;
 use crate::engine::state::ClusterRecord;
-use quorate_planner::controllers::dead::{Dead, State};
+use quorate_planner::controllers::dead::{Dead, NodeLiveness};
 use quorate_planner::model::{Facts, NodeName, Time};
 use quorate_proto::v1::Problem;
 use std::collections::BTreeMap;
@@ -19,12 +19,12 @@ pub fn detail(
         let stopped = agent.is_some_and(stopped);
         return stopped.then(|| "stopped its pods because it was isolated".to_owned());
     };
-    let silent = facts.node(node).life.silent_since.known();
+    let silent = facts.node(node).liveness.silent_since.known();
     let silent = since(silent.copied().flatten());
     Some(match state {
-        State::Silent => format!("its agent is silent{silent}"),
-        State::Dead => format!("dead: agent, kubelet and etcd are silent{silent}"),
-        State::OutOfService => {
+        NodeLiveness::Silent => format!("its agent is silent{silent}"),
+        NodeLiveness::Dead => format!("dead: agent, kubelet and etcd are silent{silent}"),
+        NodeLiveness::OutOfService => {
             let out = facts.out_of_service.get(node).map(|it| it.since);
             format!(
                 "dead: tainted out of service so that its pods move{}",

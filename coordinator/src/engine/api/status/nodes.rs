@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 /// Kubernetes takes up to 50 s to notice that a kubelet is gone. Until then, the Ready condition of a silent node may be stale.
 const NODE_MONITOR_GRACE_MS: u64 = 60_000;
 
-pub fn all(
+pub fn node_statuses(
     record: &ClusterRecord,
     facts: &Facts,
     round: &round::Round,
@@ -28,7 +28,7 @@ pub fn all(
             let name = NodeName(node.config.name.clone());
             let known = facts.node(&name);
             let silent = agents.get(&name.0).filter(|_| !known.connected);
-            let last_seen_ms = silent.map_or(0, |agent| agent.heard_ms);
+            let last_seen_ms = silent.map_or(0, |agent| agent.last_seen_ms);
             let may_be_stale =
                 silent.is_some() && now.since(Time(last_seen_ms)) < NODE_MONITOR_GRACE_MS;
             let progress = round.progress.get(&name);
@@ -50,7 +50,7 @@ pub fn all(
                 zone: node.config.zone.clone(),
                 connected: known.connected,
                 phase: progress
-                    .map(|p| p.phase.word().to_owned())
+                    .map(|p| p.phase.as_str().to_owned())
                     .unwrap_or_default(),
                 version: version.unwrap_or_default(),
                 ready: object.map_or(progress.is_some_and(|p| p.phase == Phase::Ready), |o| {

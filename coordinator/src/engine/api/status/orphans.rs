@@ -3,23 +3,28 @@
 use crate::engine::state::ClusterRecord;
 use quorate_planner::controllers::orphaned_nodes;
 use quorate_planner::membership::orphans;
-use quorate_planner::membership::orphans::Fate;
-use quorate_planner::model::{Facts, Intent, Member, NodeName, Time};
+use quorate_planner::membership::orphans::Disposition;
+use quorate_planner::model::{DesiredState, Facts, Member, NodeName, Time};
 use quorate_proto::v1::Problem;
 
 /// Describes each orphan for `quorate status` and `quorate check`: what it is, what happens to it, and how to remove it.
-pub fn shown(record: &ClusterRecord, facts: &Facts, intent: &Intent, now: Time) -> Vec<Problem> {
+pub fn describe(
+    record: &ClusterRecord,
+    facts: &Facts,
+    intent: &DesiredState,
+    now: Time,
+) -> Vec<Problem> {
     let members = orphans::members(facts, intent, now).into_iter();
     let members = members.map(|(member, disposition)| describe_member(record, member, disposition));
     let objects = orphaned_nodes::objects(facts, intent, now).into_iter();
     let objects = objects.map(|(name, disposition)| {
-        let ready = facts.strangers.get(name).is_some_and(|it| it.ready);
+        let ready = facts.orphaned_nodes.get(name).is_some_and(|it| it.ready);
         describe_node(record, name, disposition, ready)
     });
     members.chain(objects).collect()
 }
 
-fn describe_member(record: &ClusterRecord, member: &Member, disposition: Fate) -> Problem {
+fn describe_member(record: &ClusterRecord, member: &Member, disposition: Disposition) -> Problem {
     let kind = if member.learner { "learner" } else { "voter" };
     let state = if member.started() {
         "started"
@@ -39,13 +44,13 @@ fn describe_member(record: &ClusterRecord, member: &Member, disposition: Fate) -
     )
     .at(member.peer_url.clone());
     match disposition {
-        Fate::Cleaned { .. } => problem
+        Disposition::Removed { .. } => problem
             .because("it was added manually, or is left over from a machine that is gone")
             .next(format!(
                 "unless it starts, it is removed after {} if the other members keep their quorum; to remove it now: {remove}",
                 minutes(record.spec.orphans_after_ms)
             )),
-        Fate::Shown => problem
+        Disposition::Reported => problem
             .because("it was added manually; it holds the cluster's data, and a voter counts toward the quorum")
             .next(format!("add its machine to the cluster file, or: {remove}")),
     }
@@ -54,7 +59,7 @@ fn describe_member(record: &ClusterRecord, member: &Member, disposition: Fate) -
 fn describe_node(
     record: &ClusterRecord,
     name: &NodeName,
-    disposition: Fate,
+    disposition: Disposition,
     ready: bool,
 ) -> Problem {
     let problem = Problem::new(
@@ -63,18 +68,18 @@ fn describe_node(
     )
     .at(name.0.clone());
     match disposition {
-        Fate::Cleaned { .. } => problem
+        Disposition::Removed { .. } => problem
             .because("no kubelet has ever written its status")
             .next(format!(
                 "it is deleted after {}; to delete it now: kubectl delete node {name}",
                 minutes(record.spec.orphans_after_ms)
             )),
-        Fate::Shown if ready => problem
+        Disposition::Reported if ready => problem
             .because("a machine was joined manually")
             .next(format!(
                 "add it to the cluster file, or: kubectl drain {name} --ignore-daemonsets && kubectl delete node {name}"
             )),
-        Fate::Shown => problem
+        Disposition::Reported => problem
             .because("its machine is gone, or its kubelet is silent while its pods keep running")
             .next(format!(
                 "once you are sure that its machine is powered off: kubectl delete node {name}"

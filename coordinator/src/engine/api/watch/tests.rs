@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::engine::agents::AgentEvent;
-use crate::engine::events::status::WATCHERS;
+use crate::engine::events::status::MAX_WATCHERS;
 use crate::engine::testing::World;
 use crate::engine::tests::large_clusters::file;
 use crate::engine::tests::{apply, end, start};
@@ -96,7 +96,7 @@ async fn a_disconnect_sends_only_that_node() {
     }
     let forget = Transaction::new().delete(Key::cluster("c"));
     store.commit(forget).await.expect("deleted");
-    engine.shared.status_events.moved("c");
+    engine.shared.status_events.notify_changed("c");
     for events in &mut watches {
         let gone = loop {
             let event = events.next().await.expect("an event").expect("no problem");
@@ -119,7 +119,7 @@ async fn watchers_are_bounded() {
     let store = Arc::new(Store::in_memory());
     let engine = start(&world, &store);
     let mut watches = Vec::new();
-    for _ in 0..WATCHERS {
+    for _ in 0..MAX_WATCHERS {
         watches.push(watch(&engine.shared, String::new()).expect("admitted"));
     }
     let refused = watch(&engine.shared, String::new()).err();

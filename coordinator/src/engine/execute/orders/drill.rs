@@ -2,12 +2,12 @@
 
 use super::ports::KUBELET_PORT;
 use crate::engine::state::ClusterRecord;
-use quorate_planner::model::{Drill, Part};
+use quorate_planner::model::{Drill, DrillTarget};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{DrillPart, Endpoint, Measure, ReplacePod, TakeDown};
 
 pub fn measure(record: &ClusterRecord, drill: &Drill) -> Option<Action> {
-    if drill.part == Part::Pod {
+    if drill.part == DrillTarget::Pod {
         let (namespace, name) = drill.pod.split_once('/')?;
         return Some(Action::ReplacePod(ReplacePod {
             namespace: namespace.to_owned(),
@@ -35,10 +35,10 @@ fn watched(record: &ClusterRecord, drill: &Drill) -> Option<Endpoint> {
     let config = &spec.node(&drill.node.0)?.config;
     let balancer = || spec.cluster.endpoint.as_ref().map(|it| it.port);
     let port = match drill.part {
-        Part::LoadBalancer => balancer()?,
-        Part::ControlPlane | Part::Node if config.member => spec.api_port().into(),
-        Part::ControlPlane | Part::Node if config.worker => KUBELET_PORT,
-        Part::ControlPlane | Part::Node | Part::Pod => balancer()?,
+        DrillTarget::LoadBalancer => balancer()?,
+        DrillTarget::ControlPlane | DrillTarget::Node if config.member => spec.api_port().into(),
+        DrillTarget::ControlPlane | DrillTarget::Node if config.worker => KUBELET_PORT,
+        DrillTarget::ControlPlane | DrillTarget::Node | DrillTarget::Pod => balancer()?,
     };
     Some(Endpoint {
         host: config.address.clone(),
@@ -46,11 +46,11 @@ fn watched(record: &ClusterRecord, drill: &Drill) -> Option<Endpoint> {
     })
 }
 
-pub fn part(part: Part) -> DrillPart {
+pub fn part(part: DrillTarget) -> DrillPart {
     match part {
-        Part::ControlPlane => DrillPart::ControlPlane,
-        Part::LoadBalancer => DrillPart::LoadBalancer,
-        Part::Node => DrillPart::Node,
-        Part::Pod => DrillPart::Pod,
+        DrillTarget::ControlPlane => DrillPart::ControlPlane,
+        DrillTarget::LoadBalancer => DrillPart::LoadBalancer,
+        DrillTarget::Node => DrillPart::Node,
+        DrillTarget::Pod => DrillPart::Pod,
     }
 }

@@ -8,7 +8,7 @@ use crate::engine::state::desired::{self, PROGRAMS};
 use crate::engine::state::{images, load_balancer};
 use crate::spec::SpecNode;
 use quorate_planner::health;
-use quorate_planner::model::{NodeName, Wants};
+use quorate_planner::model::{DesiredMarkers, NodeName};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{ArtifactRef, Install, NodeConfig, OwnPort, Preflight};
 use std::collections::BTreeSet;
@@ -18,7 +18,7 @@ impl OrderBuilder<'_> {
         let spec = &self.record.spec;
         let founder = self
             .record
-            .founder
+            .bootstrap_node
             .clone()
             .or_else(|| spec.members().next().map(|n| n.config.name.clone()));
         let artifacts = self.artifacts(node);
@@ -27,7 +27,7 @@ impl OrderBuilder<'_> {
             reach: ports::ports(spec, &node.config, |name| self.peer(name))
                 .into_iter()
                 // A node that is being removed need not be reachable, and may be dead.
-                .filter(|peer| !self.intent.is_leaving(&NodeName(peer.node.clone())))
+                .filter(|peer| !self.intent.is_being_removed(&NodeName(peer.node.clone())))
                 .collect(),
             wanted_packages: self.packages(node, &artifacts),
             // Use the wall clock, because the engine's clock does not follow changes of the system time.
@@ -59,8 +59,8 @@ impl OrderBuilder<'_> {
         let joined = |node| health::joined(facts, node);
         match facts.node(&name).connected {
             true if self.intent.node(&name).is_some_and(joined) => Peer::Joined,
-            true => Peer::There,
-            false => Peer::Away,
+            true => Peer::Connected,
+            false => Peer::Unreachable,
         }
     }
 
@@ -94,7 +94,7 @@ impl OrderBuilder<'_> {
         packages.into_iter().map(str::to_owned).collect()
     }
 
-    pub fn install(&self, node: &SpecNode, wants: &Wants, images_only: bool) -> Action {
+    pub fn install(&self, node: &SpecNode, wants: &DesiredMarkers, images_only: bool) -> Action {
         let spec = &self.record.spec;
         let container = node.config.member || node.config.worker;
         let artifacts = self.artifacts(node);

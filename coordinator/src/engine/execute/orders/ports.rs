@@ -14,8 +14,8 @@ const ENDPOINT: &str = "endpoint";
 /// The state of the machine at the other end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Peer {
-    Away,
-    There,
+    Unreachable,
+    Connected,
     /// It has joined, so its ports must accept connections.
     Joined,
 }
@@ -50,7 +50,7 @@ pub fn ports_of(spec: &Spec, from: &NodeConfig, to: &NodeConfig, peer: Peer) -> 
             port,
             purpose: purpose.to_owned(),
             required: listens && peer == Peer::Joined,
-            may_be_away: peer == Peer::Away,
+            may_be_away: peer == Peer::Unreachable,
         })
         .collect()
 }
@@ -151,7 +151,7 @@ nodes:
             (ETCD, "n1", "lb:2379 n2:2379 n2:2380"),
             (ETCD, "lb", "n1:2379 n1:2381 n2:2379 n2:2381"),
         ] {
-            let found = reach(file, from, Peer::There);
+            let found = reach(file, from, Peer::Connected);
             let found: Vec<String> = found
                 .iter()
                 .map(|it| format!("{}:{}", it.node, it.port))
@@ -163,8 +163,8 @@ nodes:
     #[test]
     fn only_ports_of_joined_nodes_are_required() {
         for (peer, required, away) in [
-            (Peer::Away, "", "lb cp2 cp2 cp2 cp2 w endpoint"),
-            (Peer::There, "", "endpoint"),
+            (Peer::Unreachable, "", "lb cp2 cp2 cp2 cp2 w endpoint"),
+            (Peer::Connected, "", "endpoint"),
             (Peer::Joined, "cp2 cp2 cp2 cp2 w", "endpoint"),
         ] {
             let found = reach(KUBERNETES, "cp1", peer);

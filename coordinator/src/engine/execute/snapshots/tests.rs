@@ -36,7 +36,7 @@ const NOW: u64 = 1_000 * HOUR;
 fn member(node: &str, able: bool, leader: bool, age_hours: Option<u64>) -> MemberView {
     MemberView {
         node: node.to_owned(),
-        able,
+        can_snapshot: able,
         leader,
         newest_ms: age_hours.map(|age| NOW - age * HOUR),
     }

@@ -1,7 +1,7 @@
 //! Tests for building facts from reports.
 
 use super::*;
-use crate::engine::observe::sources::Ended;
+use crate::engine::observe::sources::OrderEnd;
 use quorate_proto::limits::PROTOCOL;
 use quorate_proto::v1::EtcdMember;
 
@@ -12,7 +12,7 @@ fn an_older_agent_lacks_newer_capabilities() {
             protocol,
             ..AgentState::default()
         };
-        assert_eq!(lacks(&agent).len(), count, "{protocol}");
+        assert_eq!(missing_capabilities(&agent).len(), count, "{protocol}");
     }
 }
 
@@ -61,14 +61,14 @@ fn an_etcd_that_is_receiving_its_data_counts_as_present() {
             receives,
             ..EtcdView::default()
         };
-        assert_eq!(is_there(Some(&view)), there, "{view:?}");
+        assert_eq!(is_present(Some(&view)), there, "{view:?}");
     }
-    assert!(!is_there(None));
+    assert!(!is_present(None));
 }
 
 #[test]
 fn a_report_started_before_an_order_ended_is_outdated() {
-    let ended = Ended {
+    let ended = OrderEnd {
         at_ms: 1_000,
         report: 7,
     };

@@ -4,7 +4,7 @@ use super::resolve::{self, Proposal};
 use crate::engine::observe::Observation;
 use crate::engine::operations::admission::{self, Admission};
 use crate::engine::operations::refusals::{combine, ensure_none};
-use crate::engine::state::{ClusterRecord, OperationKind, stored};
+use crate::engine::state::{ClusterRecord, OperationKind, store_error};
 use crate::spec::storage::{Check, Storage};
 use crate::store::{Key, Prefix, Transaction};
 use quorate_planner::model::{Balancing, Outcome};
@@ -16,7 +16,7 @@ pub async fn begin(
     request: ApplyRequest,
 ) -> Result<ApplyResponse, Problem> {
     let plan = request.plan.unwrap_or_default();
-    let proposal = match resolve::consider(admission, &plan)? {
+    let proposal = match resolve::evaluate(admission, &plan)? {
         Ok(proposal) => proposal,
         Err(problems) => return Err(combine(problems)),
     };
@@ -25,7 +25,7 @@ pub async fn begin(
         .shared
         .store
         .entry::<ClusterRecord>(&Key::cluster(&proposal.record.name))
-        .map_err(stored)?;
+        .map_err(store_error)?;
     let wanted = proposal.record.spec.storage.as_ref();
     let before = entry.as_ref().and_then(|it| it.value.spec.storage.as_ref());
     if let Some(problem) = check_storage_command(admission.caller, before, wanted) {
@@ -39,9 +39,13 @@ pub async fn begin(
         if let Some(operation) = running.transpose()?.flatten() {
             return Ok(admission::running(operation));
         }
-        let Observation { intent, facts, now } = &proposal.seen;
+        let Observation {
+            desired: intent,
+            facts,
+            now,
+        } = &proposal.observation;
         let outcome = round::next(facts, intent, *now).outcome;
-        if outcome == Outcome::Settled && !proposal.record.unproven {
+        if outcome == Outcome::Settled && !proposal.record.balancer_unverified {
             return Ok(admission::nothing_to_do());
         }
     }
@@ -72,7 +76,7 @@ async fn start(
     let mut record = proposal.record;
     // An operation without a conflict is superseded.
     record.active.clear();
-    record.unproven = proposal.seen.intent.balancing == Balancing::External;
+    record.balancer_unverified = proposal.observation.desired.balancing == Balancing::External;
     admission.begin(kind, record, expected, transaction).await
 }
 

@@ -1,7 +1,7 @@
 //! Warns when an artifact exists for some architectures, but not for that of a joining machine.
 
 use crate::engine::state::ArtifactChoice;
-use crate::engine::state::desired::{self, Needs};
+use crate::engine::state::desired::{self, ArtifactNeeds};
 use crate::spec::{Spec, SpecNode};
 use quorate_proto::v1::ArtifactRef;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,15 +15,15 @@ pub fn warnings(
     spec: &Spec,
     new_architecture: impl Fn(&SpecNode) -> Option<String>,
 ) -> Vec<String> {
-    let mut groups: BTreeMap<Needs, BTreeSet<&str>> = BTreeMap::new();
+    let mut groups: BTreeMap<ArtifactNeeds, BTreeSet<&str>> = BTreeMap::new();
     for node in &spec.nodes {
         if let Some(architecture) = new_architecture(node) {
             let needs = desired::needs(spec, node, &architecture);
             groups.entry(needs).or_default().insert(&node.config.name);
         }
     }
-    let warning = |needs: &Needs, nodes: &BTreeSet<&str>| {
-        let any = Needs {
+    let warning = |needs: &ArtifactNeeds, nodes: &BTreeSet<&str>| {
+        let any = ArtifactNeeds {
             architecture: String::new(),
             ..needs.clone()
         };
@@ -46,7 +46,7 @@ pub fn warnings(
 
 /// The artifacts that exist only for other architectures. Packages are skipped if an apt source provides them.
 fn missing<'a>(
-    needs: &'a Needs,
+    needs: &'a ArtifactNeeds,
     all: &'a [ArtifactRef],
     own: &[ArtifactRef],
     apt: bool,
@@ -89,7 +89,7 @@ mod tests {
     struct Amd64;
 
     impl ArtifactChoice for Amd64 {
-        fn choose(&self, needs: &Needs) -> Vec<ArtifactRef> {
+        fn choose(&self, needs: &ArtifactNeeds) -> Vec<ArtifactRef> {
             let fits = |package: &&str| {
                 *package == "etcd-client" || ["", "amd64"].contains(&needs.architecture.as_str())
             };

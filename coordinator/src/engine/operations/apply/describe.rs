@@ -1,7 +1,7 @@
 //! The output of `quorate plan`: the predicted steps, and their effect on the quorum and the zones.
 
 use super::architectures;
-use super::resolve::consider;
+use super::resolve::evaluate;
 use crate::engine::observe::{Observation, components};
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan;
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 pub fn plan(admission: &Admission<'_>, request: &PlanRequest) -> Result<PlanResponse, Problem> {
     let shared = admission.shared;
-    let proposal = match consider(admission, request)? {
+    let proposal = match evaluate(admission, request)? {
         Ok(proposal) => proposal,
         Err(refusals) => {
             return Ok(PlanResponse {
@@ -25,7 +25,11 @@ pub fn plan(admission: &Admission<'_>, request: &PlanRequest) -> Result<PlanResp
         }
     };
     let record = &proposal.record;
-    let Observation { intent, facts, now } = &proposal.seen;
+    let Observation {
+        desired: intent,
+        facts,
+        now,
+    } = &proposal.observation;
     let mut warnings = warnings(&record.spec, facts);
     warnings.extend_from_slice(&proposal.warnings);
     let lines = components::lines(record, &shared.agents_of(record), *now);
@@ -48,10 +52,10 @@ pub fn plan(admission: &Admission<'_>, request: &PlanRequest) -> Result<PlanResp
     ));
     let outcome = round::next(facts, intent, *now).outcome;
     // The prediction would wait forever for a step that is running, so that step is planned as if it had not started.
-    let mut idle = proposal.seen.clone();
+    let mut idle = proposal.observation.clone();
     idle.facts.running = Default::default();
     let (stages, quorum) = plan::predict(record, &idle);
-    let no_work = proposal.unchanged && outcome == Outcome::Settled && !record.unproven;
+    let no_work = proposal.unchanged && outcome == Outcome::Settled && !record.balancer_unverified;
     Ok(PlanResponse {
         cluster: record.name.clone(),
         revision: shared.cluster(&record.name)?.map_or(0, |r| r.revision),
@@ -84,7 +88,7 @@ fn warnings(spec: &Spec, facts: &Facts) -> Vec<String> {
     if voters == 1 {
         warnings.push("one voter tolerates no failure; three tolerate one".into());
     }
-    if spec.is_kubeadm() && spec.manifests.is_empty() && facts.founder.is_none() {
+    if spec.is_kubeadm() && spec.manifests.is_empty() && facts.bootstrap_node.is_none() {
         warnings.push(
             "kubernetes.addons is empty: nodes become Ready only after you apply a pod network"
                 .into(),

@@ -2,7 +2,7 @@
 
 use crate::engine::observe::Observation;
 use crate::engine::operations::admission::Admission;
-use crate::engine::operations::refusals::taken_nodes;
+use crate::engine::operations::refusals::nodes_in_other_clusters;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired, images, pending_settings};
 use crate::spec::resolve::{self, Examined};
@@ -18,13 +18,13 @@ pub struct Proposal {
     pub record: ClusterRecord,
     /// The file matches the current desired state.
     pub unchanged: bool,
-    pub seen: Observation,
+    pub observation: Observation,
     pub refusals: Vec<Problem>,
     /// Warnings about the file itself.
     pub warnings: Vec<String>,
 }
 
-pub fn consider(
+pub fn evaluate(
     admission: &Admission<'_>,
     request: &PlanRequest,
 ) -> Result<Result<Proposal, Vec<Problem>>, Problem> {
@@ -46,7 +46,7 @@ pub fn consider(
     // A running cluster stays manageable with the documents that an earlier release accepted for it.
     let accepted = existing.as_ref().is_some_and(|old| {
         let same = [&documents_as_written, &spec.cluster.kubeadm_documents];
-        old.founder.is_some() && same.contains(&&old.spec.cluster.kubeadm_documents)
+        old.bootstrap_node.is_some() && same.contains(&&old.spec.cluster.kubeadm_documents)
     });
     if !mistakes.is_empty() && !accepted {
         return Ok(Err(mistakes));
@@ -60,7 +60,7 @@ pub fn consider(
         return Ok(Err([vec![busy], remaining].concat()));
     }
     // Until the cluster is bootstrapped, every field may change.
-    let formed = existing.as_ref().filter(|old| old.founder.is_some());
+    let formed = existing.as_ref().filter(|old| old.bootstrap_node.is_some());
     let mut refusals = formed
         .map(|old| compare::refusals(&old.spec, &spec))
         .unwrap_or_default();
@@ -76,7 +76,7 @@ pub fn consider(
         .iter()
         .flat_map(|old| old.spec.nodes.iter().map(|node| node.config.name.clone()))
         .collect();
-    refusals.extend(taken_nodes(shared, &spec));
+    refusals.extend(nodes_in_other_clusters(shared, &spec));
     let mut record = match existing.clone() {
         Some(old) => ClusterRecord {
             spec,
@@ -96,7 +96,7 @@ pub fn consider(
     Ok(Ok(Proposal {
         record,
         unchanged,
-        seen,
+        observation: seen,
         refusals,
         warnings,
     }))
@@ -121,7 +121,7 @@ fn default_address(
 fn stored_addresses(shared: &Shared, file: &str) -> BTreeMap<String, String> {
     let name = crate::spec::file::parse(file).ok().map(|it| it.name);
     let record = name.and_then(|name| shared.cluster(&name).ok().flatten());
-    let formed = record.iter().filter(|it| it.founder.is_some());
+    let formed = record.iter().filter(|it| it.bootstrap_node.is_some());
     let nodes = formed.flat_map(|it| it.spec.nodes.iter().map(|node| &node.config));
     nodes
         .map(|it| (it.name.clone(), it.address.clone()))

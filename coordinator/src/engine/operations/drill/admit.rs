@@ -3,12 +3,12 @@
 use crate::engine::execute::{orders, query};
 use crate::engine::observe::Observation;
 use crate::engine::operations::admission::Admission;
-use crate::engine::operations::refusals::{QUORUM, ensure_none};
+use crate::engine::operations::refusals::{QUORUM_LOSS, ensure_none};
 use crate::engine::state::{ClusterRecord, OperationKind};
 use crate::store::{Entry, Key, Transaction};
 use quorate_planner::model::{
-    ActiveOperation, Balancing, Distribution, Drill, Facts, Intent, NodeIntent, NodeName, Part,
-    WaitingOn,
+    ActiveOperation, Balancing, DesiredNode, DesiredState, Distribution, Drill, DrillTarget, Facts,
+    NodeName, WaitReason,
 };
 use quorate_planner::operations::drill;
 use quorate_proto::v1::order::Action;
@@ -24,18 +24,18 @@ const POD_CHECK_SECONDS: u32 = 20;
 /// The result of evaluating a drill request.
 pub struct Proposal {
     pub entry: Entry<ClusterRecord>,
-    pub intent: Intent,
+    pub intent: DesiredState,
     pub drill: Drill,
     pub refusals: Vec<Problem>,
     /// The blockers that `--accept-downtime` overrides.
-    pub accepted: Vec<WaitingOn>,
+    pub accepted: Vec<WaitReason>,
 }
 
 pub async fn begin(
     admission: &Admission<'_>,
     request: &DrillRequest,
 ) -> Result<ApplyResponse, Problem> {
-    let proposal = consider_with_pods(admission, request).await?;
+    let proposal = evaluate_with_pod_check(admission, request).await?;
     ensure_none(proposal.refusals)?;
     let revision = Some(proposal.entry.revision);
     let mut updated = proposal.entry.value;
@@ -47,12 +47,12 @@ pub async fn begin(
 }
 
 /// Evaluates the request. For a pod drill it also queries a control plane, because the coordinator knows nothing about pods.
-pub async fn consider_with_pods(
+pub async fn evaluate_with_pod_check(
     admission: &Admission<'_>,
     request: &DrillRequest,
 ) -> Result<Proposal, Problem> {
-    let mut proposal = consider(admission, request)?;
-    if proposal.drill.part != Part::Pod || !proposal.refusals.is_empty() {
+    let mut proposal = evaluate(admission, request)?;
+    if proposal.drill.part != DrillTarget::Pod || !proposal.refusals.is_empty() {
         return Ok(proposal);
     }
     let record = &proposal.entry.value;
@@ -76,16 +76,20 @@ pub async fn consider_with_pods(
     Ok(proposal)
 }
 
-fn consider(admission: &Admission<'_>, request: &DrillRequest) -> Result<Proposal, Problem> {
+fn evaluate(admission: &Admission<'_>, request: &DrillRequest) -> Result<Proposal, Problem> {
     let entry = admission.idle(&request.cluster)?;
     let record = &entry.value;
-    let Observation { intent, facts, now } = Observation::of(admission.shared, record)?;
+    let Observation {
+        desired: intent,
+        facts,
+        now,
+    } = Observation::of(admission.shared, record)?;
     let part = part(request)?;
     let node = subject(request, part, record, &intent, &facts)?;
     let observer = drill::observer(&facts, &intent, node.as_ref())
         .or_else(|| drill::observer(&facts, &intent, None));
     // If no control plane is healthy, take the first one, so that the refusal reports what is wrong with them.
-    let first = || intent.members().next().map(|it| it.name.clone());
+    let first = || intent.control_planes().next().map(|it| it.name.clone());
     let observer = observer
         .or_else(first)
         .ok_or_else(|| invalid("the cluster has no control planes"))?;
@@ -93,8 +97,10 @@ fn consider(admission: &Admission<'_>, request: &DrillRequest) -> Result<Proposa
         part,
         node: node.unwrap_or_else(|| observer.clone()),
         pod: match part {
-            Part::Pod => request.subject.clone(),
-            Part::ControlPlane | Part::LoadBalancer | Part::Node => String::new(),
+            DrillTarget::Pod => request.subject.clone(),
+            DrillTarget::ControlPlane | DrillTarget::LoadBalancer | DrillTarget::Node => {
+                String::new()
+            }
         },
         observer,
         seconds: seconds(request, part)?,
@@ -104,12 +110,12 @@ fn consider(admission: &Admission<'_>, request: &DrillRequest) -> Result<Proposa
         returned: false,
         measured: false,
     };
-    let blockers = drill::against(&facts, &intent, &drill);
+    let blockers = drill::blockers(&facts, &intent, &drill);
     let strict = Drill {
         accept_downtime: false,
         ..drill.clone()
     };
-    let accepted = drill::against(&facts, &intent, &strict);
+    let accepted = drill::blockers(&facts, &intent, &strict);
     let accepted = accepted.into_iter().filter(|it| !blockers.contains(it));
     Ok(Proposal {
         accepted: accepted.collect(),
@@ -120,18 +126,18 @@ fn consider(admission: &Admission<'_>, request: &DrillRequest) -> Result<Proposa
     })
 }
 
-fn part(request: &DrillRequest) -> Result<Part, Problem> {
+fn part(request: &DrillRequest) -> Result<DrillTarget, Problem> {
     match request.part() {
-        DrillPart::ControlPlane => Ok(Part::ControlPlane),
-        DrillPart::LoadBalancer => Ok(Part::LoadBalancer),
-        DrillPart::Node => Ok(Part::Node),
-        DrillPart::Pod => Ok(Part::Pod),
+        DrillPart::ControlPlane => Ok(DrillTarget::ControlPlane),
+        DrillPart::LoadBalancer => Ok(DrillTarget::LoadBalancer),
+        DrillPart::Node => Ok(DrillTarget::Node),
+        DrillPart::Pod => Ok(DrillTarget::Pod),
         DrillPart::Unspecified => Err(invalid("the request does not name the drill's target")),
     }
 }
 
-fn seconds(request: &DrillRequest, part: Part) -> Result<u32, Problem> {
-    let valid = part == Part::Pod || SECONDS.contains(&request.seconds);
+fn seconds(request: &DrillRequest, part: DrillTarget) -> Result<u32, Problem> {
+    let valid = part == DrillTarget::Pod || SECONDS.contains(&request.seconds);
     valid.then_some(request.seconds).ok_or_else(|| {
         let (min, max) = (SECONDS.start(), SECONDS.end());
         invalid(format!("--for must be between {min} and {max} seconds"))
@@ -141,20 +147,20 @@ fn seconds(request: &DrillRequest, part: Part) -> Result<u32, Problem> {
 /// The node to take down, or `None` for a pod drill. The default is the node whose failure has the most impact.
 fn subject(
     request: &DrillRequest,
-    part: Part,
+    part: DrillTarget,
     record: &ClusterRecord,
-    intent: &Intent,
+    intent: &DesiredState,
     facts: &Facts,
 ) -> Result<Option<NodeName>, Problem> {
     let cluster = &record.name;
     let named = NodeName(request.subject.clone());
-    let has_role: fn(&NodeIntent) -> bool = match part {
-        Part::ControlPlane => |it| it.member,
-        Part::LoadBalancer => |it| it.balancer,
-        Part::Node => |_| true,
-        Part::Pod => return validate_pod(request, intent).map(|()| None),
+    let has_role: fn(&DesiredNode) -> bool = match part {
+        DrillTarget::ControlPlane => |it| it.control_plane,
+        DrillTarget::LoadBalancer => |it| it.balancer,
+        DrillTarget::Node => |_| true,
+        DrillTarget::Pod => return validate_pod(request, intent).map(|()| None),
     };
-    if part == Part::LoadBalancer && intent.balancing != Balancing::Managed {
+    if part == DrillTarget::LoadBalancer && intent.balancing != Balancing::Managed {
         return Err(invalid(format!("{cluster} has no managed load balancer")));
     }
     if request.subject.is_empty() {
@@ -162,7 +168,8 @@ fn subject(
             .nodes
             .iter()
             .find(|it| has_role(it) && !record.retired.contains(&it.name.0));
-        let leader = drill::hardest(facts, intent).filter(|_| part == Part::ControlPlane);
+        let leader =
+            drill::default_target(facts, intent).filter(|_| part == DrillTarget::ControlPlane);
         return Ok(leader.or_else(|| first.map(|it| it.name.clone())));
     }
     match intent.node(&named).filter(|it| has_role(it)) {
@@ -176,7 +183,7 @@ fn subject(
     }
 }
 
-fn validate_pod(request: &DrillRequest, intent: &Intent) -> Result<(), Problem> {
+fn validate_pod(request: &DrillRequest, intent: &DesiredState) -> Result<(), Problem> {
     if intent.distribution != Distribution::Kubeadm {
         return Err(invalid("a standalone etcd cluster has no pods"));
     }
@@ -195,17 +202,17 @@ fn invalid(what: impl Into<String>) -> Problem {
     Problem::new("invalid-drill", what).next("man 7 quorate-drill")
 }
 
-fn refusal(record: &ClusterRecord, blocker: &WaitingOn) -> Problem {
+fn refusal(record: &ClusterRecord, blocker: &WaitReason) -> Problem {
     let name = &record.name;
     let problem = |code: &str| Problem::new(code, blocker.to_string()).at(name.clone());
-    if matches!(blocker, WaitingOn::DownCostsQuorum { .. }) {
-        return problem(QUORUM).next(format!(
+    if matches!(blocker, WaitReason::DownCostsQuorum { .. }) {
+        return problem(QUORUM_LOSS).next(format!(
             "bring the other members up first: quorate status {name}"
         ));
     }
     if matches!(
         blocker,
-        WaitingOn::EndpointIs(_) | WaitingOn::LastBalancer(_)
+        WaitReason::NodeIsEndpoint(_) | WaitReason::LastBalancer(_)
     ) {
         return problem("refused-downtime")
             .because("clients could not reach the cluster during the drill")

@@ -33,7 +33,7 @@ pub async fn advance(
 fn failure(cx: &Context, view: &View, drill: &Drill, decision: &Decision) -> Option<Problem> {
     let name = &view.record.name;
     // A part that did not come back is more important than a failed measurement.
-    let failure_of = |kind| cx.troubles.iter().find(|it| it.kind == kind);
+    let failure_of = |kind| cx.failures.iter().find(|it| it.kind == kind);
     let failure = failure_of(StepKind::TakeDown).or_else(|| failure_of(StepKind::Measure));
     if let Some(failure) = failure {
         return Some(

@@ -1,18 +1,18 @@
 //! The plan of a drill.
 
-use super::admit::{Proposal, consider_with_pods};
+use super::admit::{Proposal, evaluate_with_pod_check};
 use crate::engine::execute::orders::drill;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan;
 use crate::spec::address::host_port;
-use quorate_planner::model::{Distribution, NodeIntent, Part};
+use quorate_planner::model::{DesiredNode, Distribution, DrillTarget};
 use quorate_proto::v1::{DrillRequest, PlanDrillResponse, PlanStage, Problem};
 
 pub async fn plan(
     admission: &Admission<'_>,
     request: &DrillRequest,
 ) -> Result<PlanDrillResponse, Problem> {
-    Ok(match consider_with_pods(admission, request).await {
+    Ok(match evaluate_with_pod_check(admission, request).await {
         Ok(proposal) => response(proposal),
         Err(problem) => PlanDrillResponse {
             cluster: request.cluster.clone(),
@@ -28,8 +28,10 @@ fn response(proposal: Proposal) -> PlanDrillResponse {
     let record = &proposal.entry.value;
     let drill = &proposal.drill;
     let subject = match drill.part {
-        Part::Pod => drill.pod.clone(),
-        Part::ControlPlane | Part::LoadBalancer | Part::Node => drill.node.0.clone(),
+        DrillTarget::Pod => drill.pod.clone(),
+        DrillTarget::ControlPlane | DrillTarget::LoadBalancer | DrillTarget::Node => {
+            drill.node.0.clone()
+        }
     };
     let stages = match proposal.refusals.is_empty() {
         true => stages(&proposal),
@@ -54,7 +56,7 @@ fn stages(proposal: &Proposal) -> Vec<PlanStage> {
         steps: vec![plan::step(node, action, detail)],
     };
     let observer = &drill.observer.0;
-    if drill.part == Part::Pod {
+    if drill.part == DrillTarget::Pod {
         let detail = format!("evicts {}, and waits for its replacement", drill.pod);
         return vec![step(observer, "measure", detail)];
     }
@@ -85,23 +87,23 @@ fn stages(proposal: &Proposal) -> Vec<PlanStage> {
 }
 
 /// Describes what the drill kills on the node, without a graceful shutdown.
-fn killed_services(proposal: &Proposal, node: &NodeIntent) -> String {
+fn killed_services(proposal: &Proposal, node: &DesiredNode) -> String {
     let kubernetes = proposal.intent.distribution == Distribution::Kubeadm;
     let control = match kubernetes {
         true => "its control plane and its kubelet",
         false => "its etcd",
     };
     let balancer = node.balancer.then_some("its load balancer");
-    let cluster_services = match (kubernetes, node.member || node.worker) {
+    let cluster_services = match (kubernetes, node.control_plane || node.worker) {
         (true, true) => Some("its kubelet and all containers"),
         (false, true) => Some(control),
         (true | false, false) => None,
     };
     let parts: Vec<&str> = match proposal.drill.part {
-        Part::ControlPlane => vec![control],
-        Part::LoadBalancer => balancer.into_iter().collect(),
-        Part::Node => balancer.into_iter().chain(cluster_services).collect(),
-        Part::Pod => Vec::new(),
+        DrillTarget::ControlPlane => vec![control],
+        DrillTarget::LoadBalancer => balancer.into_iter().collect(),
+        DrillTarget::Node => balancer.into_iter().chain(cluster_services).collect(),
+        DrillTarget::Pod => Vec::new(),
     };
     parts.join(" and ")
 }
@@ -112,8 +114,8 @@ fn warnings(proposal: &Proposal) -> Vec<String> {
     }
     let mut warnings: Vec<String> = proposal.accepted.iter().map(ToString::to_string).collect();
     match proposal.drill.part {
-        Part::Pod => {}
-        Part::ControlPlane | Part::LoadBalancer | Part::Node => warnings.push(
+        DrillTarget::Pod => {}
+        DrillTarget::ControlPlane | DrillTarget::LoadBalancer | DrillTarget::Node => warnings.push(
             "requests in flight on the node fail, and the cluster tolerates one failure fewer until it is back"
                 .to_owned(),
         ),

@@ -69,7 +69,7 @@ async fn the_leader_goes_down_while_another_measures() {
     assert_eq!(codes, ["refused-busy"]);
 
     let record = end(&engine, &operation).await;
-    assert_eq!(record.state.word(), "done", "{:?}", record.problem);
+    assert_eq!(record.state.as_str(), "done", "{:?}", record.problem);
     assert_eq!(record.measured.as_ref().map(|it| it.writes), Some(100));
     assert_restored(&world, &engine, &record).await;
     let state = world.state();
@@ -145,7 +145,12 @@ async fn ends_after_the_coordinator_is_killed() {
             events.send(event).await.expect("a router");
         }
         let record = end(&engine, &operation).await;
-        assert_eq!(record.state.word(), "done", "{ms} ms: {:?}", record.problem);
+        assert_eq!(
+            record.state.as_str(),
+            "done",
+            "{ms} ms: {:?}",
+            record.problem
+        );
         assert_restored(&world, &engine, &record).await;
         let state = world.state();
         let downs = state.done.iter().filter(|it| it.1 == "take-down").count();
@@ -162,7 +167,7 @@ async fn fails_when_writes_are_lost_or_the_measurement_fails() {
     let record = end(&engine, &operation).await;
     let problem = record.problem.clone().unwrap_or_default();
     assert_eq!(
-        (record.state.word(), problem.code.as_str()),
+        (record.state.as_str(), problem.code.as_str()),
         ("failed", "drill-lost")
     );
     assert_restored(&world, &engine, &record).await;
@@ -170,7 +175,7 @@ async fn fails_when_writes_are_lost_or_the_measurement_fails() {
     world.state().refused.insert("measure");
     let operation = start_drill(&engine, on(DrillPart::ControlPlane, "n1")).await;
     let record = end(&engine, &operation).await;
-    assert_eq!(record.state.word(), "failed");
+    assert_eq!(record.state.as_str(), "failed");
     assert_restored(&world, &engine, &record).await;
     let downs = world
         .state()

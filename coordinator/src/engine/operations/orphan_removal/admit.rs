@@ -2,10 +2,10 @@
 
 use crate::engine::observe::Observation;
 use crate::engine::operations::admission::Admission;
-use crate::engine::operations::refusals::{QUORUM, ensure_none};
+use crate::engine::operations::refusals::{QUORUM_LOSS, ensure_none};
 use crate::engine::state::{ClusterRecord, OperationKind, desired};
 use crate::store::{Entry, Transaction};
-use quorate_planner::model::{ActiveOperation, Intent, Member, MemberList, Stray};
+use quorate_planner::model::{ActiveOperation, DesiredState, Member, MemberList, OrphanRemoval};
 use quorate_planner::safety;
 use quorate_planner::safety::quorum;
 use quorate_proto::v1::{ApplyResponse, Problem, RemovalRequest};
@@ -13,7 +13,7 @@ use quorate_proto::v1::{ApplyResponse, Problem, RemovalRequest};
 pub struct Proposal {
     pub entry: Entry<ClusterRecord>,
     pub updated: ClusterRecord,
-    pub seen: Observation,
+    pub observation: Observation,
     pub refusals: Vec<Problem>,
 }
 
@@ -21,7 +21,7 @@ pub async fn begin(
     admission: &Admission<'_>,
     request: &RemovalRequest,
 ) -> Result<ApplyResponse, Problem> {
-    let proposal = consider(admission, request)?;
+    let proposal = evaluate(admission, request)?;
     ensure_none(proposal.refusals)?;
     let kind = OperationKind::MemberRemove;
     let known = Some(proposal.entry.revision);
@@ -30,7 +30,7 @@ pub async fn begin(
         .await
 }
 
-pub fn consider(admission: &Admission<'_>, request: &RemovalRequest) -> Result<Proposal, Problem> {
+pub fn evaluate(admission: &Admission<'_>, request: &RemovalRequest) -> Result<Proposal, Problem> {
     let entry = admission.idle(&request.cluster)?;
 
     let mut updated = entry.value.clone();
@@ -41,23 +41,25 @@ pub fn consider(admission: &Admission<'_>, request: &RemovalRequest) -> Result<P
     };
     let member = members.iter().find(|it| it.id == request.member);
     let member = member.ok_or_else(|| unknown_member(&updated, request.member))?;
-    updated.active.set(ActiveOperation::OrphanRemoval(Stray {
-        member: member.id,
-        peer_url: member.peer_url.clone(),
-    }));
-    seen.intent = desired::intent(&updated);
-    let refusals = refusals(&updated, &seen.intent, members, member);
+    updated
+        .active
+        .set(ActiveOperation::OrphanRemoval(OrphanRemoval {
+            member: member.id,
+            peer_url: member.peer_url.clone(),
+        }));
+    seen.desired = desired::desired_state(&updated);
+    let refusals = refusals(&updated, &seen.desired, members, member);
     Ok(Proposal {
         refusals,
         entry,
         updated,
-        seen,
+        observation: seen,
     })
 }
 
 fn no_quorum(record: &ClusterRecord) -> Problem {
     Problem::new(
-        QUORUM,
+        QUORUM_LOSS,
         "no etcd member returns a member list that a majority agrees on",
     )
     .at(record.name.clone())
@@ -81,7 +83,7 @@ fn unknown_member(record: &ClusterRecord, member: u64) -> Problem {
 
 fn refusals(
     record: &ClusterRecord,
-    intent: &Intent,
+    intent: &DesiredState,
     members: &[Member],
     member: &Member,
 ) -> Vec<Problem> {
@@ -97,14 +99,14 @@ fn refusals(
         ];
     }
     let voters = members.iter().filter(|it| !it.learner).count();
-    let healthy = safety::able_others(members, member.id);
+    let healthy = safety::other_live_voters(members, member.id);
     if member.learner || quorum::can_remove(voters, healthy) {
         return Vec::new();
     }
     let remaining = voters.saturating_sub(1);
     vec![
         Problem::new(
-            QUORUM,
+            QUORUM_LOSS,
             format!(
                 "without this member, {healthy} of {remaining} voters would be healthy; {} are needed",
                 quorum::quorum(remaining)

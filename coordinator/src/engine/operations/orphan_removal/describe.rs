@@ -1,13 +1,13 @@
 //! The plan for removing an orphaned etcd member.
 
-use super::admit::consider;
+use super::admit::evaluate;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan;
 use quorate_proto::v1::{PlanRemovalResponse, RemovalRequest};
 
 pub fn plan(admission: &Admission<'_>, request: &RemovalRequest) -> PlanRemovalResponse {
     let node = format!("the etcd member {:x}", request.member);
-    let proposal = match consider(admission, request) {
+    let proposal = match evaluate(admission, request) {
         Ok(proposal) => proposal,
         Err(problem) => {
             return PlanRemovalResponse {
@@ -26,7 +26,7 @@ pub fn plan(admission: &Admission<'_>, request: &RemovalRequest) -> PlanRemovalR
         ..PlanRemovalResponse::default()
     };
     if answer.refusals.is_empty() {
-        (answer.stages, answer.quorum) = plan::predict(&proposal.updated, &proposal.seen);
+        (answer.stages, answer.quorum) = plan::predict(&proposal.updated, &proposal.observation);
     }
     answer
 }

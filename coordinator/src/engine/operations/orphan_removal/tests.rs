@@ -5,9 +5,9 @@ use crate::engine::testing::World;
 use crate::engine::tests::{Cluster, apply, bootstrap, converge, done, status, voters};
 use quorate_model::etcd::Member;
 use quorate_model::kubernetes::NodeObject;
-use quorate_planner::membership::orphans::AFTER_MS;
+use quorate_planner::membership::orphans::DEFAULT_DELAY_MS;
 use quorate_planner::model::ChangeKind;
-use quorate_proto::limits::REPORT_AT_REST_MS;
+use quorate_proto::limits::IDLE_REPORT_MS;
 use quorate_proto::v1::{CheckRequest, KubeNode, OperationInfo, Problem, RemovalRequest};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -23,7 +23,7 @@ const URL: &str = "https://10.0.0.77:2380";
 
 /// Long enough for an orphan to be detected and removed.
 fn cleanup_time() -> Duration {
-    Duration::from_millis(AFTER_MS) + Duration::from_millis(u64::from(3 * REPORT_AT_REST_MS))
+    Duration::from_millis(DEFAULT_DELAY_MS) + Duration::from_millis(u64::from(3 * IDLE_REPORT_MS))
 }
 
 async fn formed(distribution: &str, role: &str) -> Cluster {
@@ -66,7 +66,7 @@ async fn an_unstarted_orphan_is_removed_automatically() {
     for learner in [true, false] {
         let (world, _store, engine) = formed("etcd", "etcd").await;
         add(&world, "", learner);
-        tokio::time::sleep(Duration::from_millis(AFTER_MS / 2)).await;
+        tokio::time::sleep(Duration::from_millis(DEFAULT_DELAY_MS / 2)).await;
         assert!(listed(&world), "it may be about to start");
         let reported = orphans(&engine).await;
         assert_eq!(reported[0].r#where, URL, "{reported:?}");
@@ -79,7 +79,7 @@ async fn an_unstarted_orphan_is_removed_automatically() {
         assert_eq!(orphans(&engine).await, []);
         assert_eq!(voters(&world), ["n1", "n2", "n3"]);
         assert_eq!(status(&engine).await.health, "healthy");
-        let slot = engine.shared.slot("c").expect("store");
+        let slot = engine.shared.membership_lock("c").expect("store");
         assert!(slot.is_none(), "{slot:?}");
     }
 }
@@ -128,7 +128,7 @@ async fn a_joining_node_releases_the_lock_for_an_orphan_removal() {
     let watch = engine.shared.operation_events.watch(&operation, false);
     tokio::spawn(watch.stream_to(OperationInfo::default(), to));
     let joins = || {
-        let slot = engine.shared.slot("c").expect("store");
+        let slot = engine.shared.membership_lock("c").expect("store");
         slot.is_some_and(|it| it.change.kind == ChangeKind::Join)
     };
     while !joins() {
@@ -162,7 +162,7 @@ async fn apply_supersedes_a_blocked_orphan_removal() {
         .expect("started");
     tokio::time::sleep(Duration::from_secs(5)).await;
     let record = engine.shared.operation(&started.operation).expect("store");
-    assert_eq!(record.expect("operation").state.word(), "running");
+    assert_eq!(record.expect("operation").state.as_str(), "running");
     world.state().refused.clear();
     converge(&engine, FILE.to_owned()).await;
     let record = engine.shared.cluster("c").expect("store").expect("cluster");
@@ -222,7 +222,7 @@ async fn a_node_object_without_kubelet_status_is_deleted_automatically() {
         let objects = &mut world.state().kubernetes.nodes;
         objects.insert(object.node.name.clone(), object);
     }
-    tokio::time::sleep(Duration::from_millis(AFTER_MS / 2)).await;
+    tokio::time::sleep(Duration::from_millis(DEFAULT_DELAY_MS / 2)).await;
     let next = |reported: &[Problem], name: &str| {
         let found = reported.iter().find(|it| it.r#where == name);
         found.map(|it| it.next.clone()).unwrap_or_default()

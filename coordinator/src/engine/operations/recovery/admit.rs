@@ -1,14 +1,14 @@
 //! Validates a request for a recovery, and starts or resumes the recovery.
 
-use super::precheck::{self, Survey, Wanted};
+use super::precheck::{self, RequestedSource, Survey};
 use crate::engine::observe::{facts_from, pace};
 use crate::engine::operations::admission::{self, Admission};
 use crate::engine::operations::refusals;
-use crate::engine::state::{ClusterRecord, OperationKind, SlotRecord, desired};
+use crate::engine::state::{ClusterRecord, MembershipLockRecord, OperationKind, desired};
 use crate::store::{Entry, Key, Revision, Transaction};
 
 use quorate_planner::model::{
-    ActiveOperation, Change, ChangeKind, Facts, MemberList, NodeName, Recovery,
+    ActiveOperation, ChangeKind, Facts, MemberList, MembershipChange, NodeName, Recovery,
 };
 
 use quorate_proto::v1::*;
@@ -29,7 +29,7 @@ pub async fn begin(
     admission: &Admission<'_>,
     request: &RecoveryRequest,
 ) -> Result<ApplyResponse, Problem> {
-    let proposal = consider(admission, request)?;
+    let proposal = evaluate(admission, request)?;
     let record = proposal.entry.value;
     let Some(recovery) = proposal.recovery else {
         return Err(refusals::combine(proposal.plan.refusals));
@@ -42,8 +42,8 @@ pub async fn begin(
     let node = recovery.node.clone();
     let source = record.spec.node(&node.0);
     let source = source.ok_or_else(|| not_a_member(&record.name, &node))?;
-    let lock = SlotRecord {
-        change: Change {
+    let lock = MembershipLockRecord {
+        change: MembershipChange {
             kind: ChangeKind::Recover,
             peer_url: source.peer_url(),
             node,
@@ -82,13 +82,13 @@ fn not_a_member(cluster: &str, node: &NodeName) -> Problem {
     .next(format!("list the members: quorate status {cluster}"))
 }
 
-pub fn consider(admission: &Admission<'_>, request: &RecoveryRequest) -> Result<Proposal, Problem> {
+pub fn evaluate(admission: &Admission<'_>, request: &RecoveryRequest) -> Result<Proposal, Problem> {
     let shared = admission.shared;
     let entry = shared.cluster_entry(&request.cluster)?;
     // Read first, so that a concurrent change makes the transaction fail.
     let lock_revision = shared.store.revision_of(&Key::slot(&request.cluster));
     let record = &entry.value;
-    let intent = desired::intent(record);
+    let intent = desired::desired_state(record);
     let now = shared.now();
     let mut agents = shared.agents_of(record);
     // A session stays open for half a minute after its machine loses power.
@@ -110,7 +110,7 @@ pub fn consider(admission: &Admission<'_>, request: &RecoveryRequest) -> Result<
     }
     let mut refusals: Vec<Problem> = conflict(admission, record, &facts).into_iter().collect();
     let survey = precheck::survey(shared, record, &facts, &without);
-    let requested = Wanted {
+    let requested = RequestedSource {
         member: &request.from_member,
         snapshot: &request.snapshot,
     };
@@ -124,10 +124,10 @@ pub fn consider(admission: &Admission<'_>, request: &RecoveryRequest) -> Result<
         id: shared.new_id().to_string(),
         node: NodeName(source.name.clone()),
         snapshot: snapshot.as_ref().map(|it| it.id.clone()),
-        gone: disconnected(&facts, &without),
-        expendable: &without - &disconnected(&facts, &without),
+        lost: disconnected(&facts, &without),
+        lost_when_silent: &without - &disconnected(&facts, &without),
         stopped: BTreeSet::new(),
-        made: false,
+        forced: false,
     });
     let applied = source.and_then(|it| it.applied);
     let mut warnings = Vec::new();
@@ -173,16 +173,16 @@ fn resumed(
     let same_snapshot =
         request.snapshot.is_empty() || recovery.snapshot.as_ref() == Some(&request.snapshot);
     let source_lost = without.contains(&recovery.node);
-    if !recovery.made && (!same_member || !same_snapshot || source_lost) {
+    if !recovery.forced && (!same_member || !same_snapshot || source_lost) {
         return None;
     }
     let mut declared_lost = without.clone();
     declared_lost.remove(&recovery.node);
     declared_lost.retain(|it| record.spec.node(&it.0).is_some());
-    let gone = &recovery.gone | &disconnected(facts, &declared_lost);
+    let gone = &recovery.lost | &disconnected(facts, &declared_lost);
     Some(Recovery {
-        expendable: &recovery.expendable | &(&declared_lost - &gone),
-        gone,
+        lost_when_silent: &recovery.lost_when_silent | &(&declared_lost - &gone),
+        lost: gone,
         ..recovery
     })
 }
@@ -191,9 +191,10 @@ fn resumed(
 /// rolled back first.
 fn conflict(admission: &Admission<'_>, record: &ClusterRecord, facts: &Facts) -> Option<Problem> {
     let name = &record.name;
-    let bootstrapping = facts.change.as_ref().map(|it| it.kind) == Some(ChangeKind::Found);
-    if bootstrapping || record.founder.is_none() {
-        return Some(refusals::unformed(name));
+    let bootstrapping =
+        facts.membership_lock.as_ref().map(|it| it.kind) == Some(ChangeKind::Bootstrap);
+    if bootstrapping || record.bootstrap_node.is_none() {
+        return Some(refusals::not_bootstrapped(name));
     }
     let active = (admission.current)(record).filter(|it| !it.yields_to_recovery())?;
     active.conflict(record)
@@ -233,7 +234,7 @@ fn snapshot_warnings(survey: &Survey<'_>, snapshot: &SnapshotInfo) -> Vec<String
 
 fn side_effect_warnings(survey: &Survey<'_>, recovery: &Recovery) -> Vec<String> {
     let mut warnings = Vec::new();
-    if let Some(change) = &survey.facts.change
+    if let Some(change) = &survey.facts.membership_lock
         && survey.record.active.recovery().is_none()
     {
         warnings.push(format!(
@@ -244,7 +245,7 @@ fn side_effect_warnings(survey: &Survey<'_>, recovery: &Recovery) -> Vec<String>
     if let Some(removal) = survey.record.active.removal() {
         warnings.push(format!("the removal of {} is abandoned", removal.node));
     }
-    for node in &recovery.gone {
+    for node in &recovery.lost {
         warnings.push(format!(
             "{node} must never start again with its old data: with other lost members, it could serve the old cluster beside the new one"
         ));

@@ -16,12 +16,12 @@ pub async fn record_lost_nodes(
     view: &View,
     recovery: &Recovery,
 ) -> Result<Effect, Problem> {
-    let lost = recovery.newly_gone(&view.facts, view.now);
+    let lost = recovery.newly_lost(&view.facts, view.now);
     if lost.is_empty() {
         return Ok(Effect::Unchanged);
     }
     let mut recovery = recovery.clone();
-    recovery.gone.extend(lost.iter().cloned());
+    recovery.lost.extend(lost.iter().cloned());
     let record = view.record.with(ActiveOperation::Recovery(recovery));
     cx.write(view, &record, "recovery-node-gone").await?;
     for node in lost {
@@ -35,7 +35,7 @@ pub async fn record_lost_nodes(
 pub async fn finish(cx: &mut Context, view: &View, recovery: &Recovery) -> Result<Effect, Problem> {
     let who = view.ordered_by();
     let agents = cx.shared.agents.clone();
-    for node in &recovery.gone {
+    for node in &recovery.lost {
         if let Some(agent) = agents.get(&node.0).filter(|agent| !agent.revoked) {
             agents.revoke(who, &node.0, &agent.node_id).await?;
         }
@@ -46,16 +46,16 @@ pub async fn finish(cx: &mut Context, view: &View, recovery: &Recovery) -> Resul
         "recovered",
         format!("{}: from {}", record.name, recovery.node),
     );
-    let is_lost = |name: &str| recovery.gone.contains(&NodeName(name.to_owned()));
+    let is_lost = |name: &str| recovery.lost.contains(&NodeName(name.to_owned()));
     for pending in view.pending.values().filter(|it| is_lost(&it.on)) {
         transaction = transaction.delete(Key::order(&cx.cluster, &pending.order.id));
     }
-    for node in &recovery.gone {
+    for node in &recovery.lost {
         transaction = transaction.delete(Key::finding(&cx.cluster, &node.0));
     }
     cx.commit(transaction).await?;
     // Earlier step failures belong to the old cluster.
-    cx.troubles.clear();
+    cx.failures.clear();
     cx.log(
         view,
         &recovery.node.0,
@@ -65,22 +65,22 @@ pub async fn finish(cx: &mut Context, view: &View, recovery: &Recovery) -> Resul
 }
 
 fn recovered_record(mut record: ClusterRecord, recovery: &Recovery) -> ClusterRecord {
-    let is_lost = |name: &String| recovery.gone.contains(&NodeName(name.clone()));
+    let is_lost = |name: &String| recovery.lost.contains(&NodeName(name.clone()));
 
     record.revision += 1;
-    record.founder = Some(recovery.node.0.clone());
+    record.bootstrap_node = Some(recovery.node.0.clone());
     record.spec.nodes.retain(|it| !is_lost(&it.config.name));
     record.retired.retain(|it| !is_lost(it));
-    record.behind.retain(|it| !is_lost(it));
+    record.missed_rotation.retain(|it| !is_lost(it));
     let others = record.spec.members().map(|it| it.config.name.clone());
     let others: Vec<String> = others.filter(|it| *it != recovery.node.0).collect();
     record
         .dirty
         .retain(|it| !is_lost(it) && *it != recovery.node.0);
     // Their Node objects are deleted manually, or may be newer than the recovered data.
-    let remembered = recovery.gone.iter().map(|it| &it.0).chain(&others);
+    let remembered = recovery.lost.iter().map(|it| &it.0).chain(&others);
     record
-        .remembered
+        .removed_at_revision
         .extend(remembered.map(|it| (it.clone(), record.revision)));
     record.dirty.extend(others);
     record

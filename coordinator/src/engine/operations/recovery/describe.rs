@@ -1,6 +1,6 @@
 //! The plan of a recovery.
 
-use super::admit::consider;
+use super::admit::evaluate;
 use crate::engine::operations::admission::Admission;
 use quorate_proto::v1::{PlanRecoveryResponse, Problem, RecoveryRequest};
 
@@ -8,7 +8,7 @@ pub fn plan(
     admission: &Admission<'_>,
     request: &RecoveryRequest,
 ) -> Result<PlanRecoveryResponse, Problem> {
-    let proposal = consider(admission, request)?;
+    let proposal = evaluate(admission, request)?;
     let record = &proposal.entry.value;
     let mut response = PlanRecoveryResponse {
         cluster: record.name.clone(),
@@ -18,7 +18,7 @@ pub fn plan(
     };
     if let Some(recovery) = proposal.recovery {
         response.source = recovery.node.0.clone();
-        response.lost = recovery.gone.iter().map(|it| it.0.clone()).collect();
+        response.lost = recovery.lost.iter().map(|it| it.0.clone()).collect();
         let rejoins = |name: &String| *name != recovery.node.0 && !response.lost.contains(name);
         let names = record.spec.members().map(|it| it.config.name.clone());
         response.rejoin = names.filter(rejoins).collect();

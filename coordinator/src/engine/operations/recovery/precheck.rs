@@ -31,7 +31,7 @@ impl Survivor {
 }
 
 /// The source that the operator requested. A field is empty if it was not given.
-pub struct Wanted<'a> {
+pub struct RequestedSource<'a> {
     pub member: &'a str,
     pub snapshot: &'a str,
 }
@@ -66,10 +66,10 @@ pub fn survey<'a>(
             let etcd = etcd.filter(|etcd| known.etcd_running.is(&true) && etcd.running);
             let voters = etcd.map_or(0, |it| it.members.iter().filter(|m| !m.learner).count());
             listed = listed.max(voters);
-            let clean = known.marks.known().is_some_and(|marks| {
-                !(marks.authority || marks.founded || marks.prepared || marks.finished)
+            let clean = known.markers.known().is_some_and(|marks| {
+                !(marks.ca || marks.bootstrapped || marks.prepared || marks.finished)
             });
-            let change = facts.change.as_ref();
+            let change = facts.membership_lock.as_ref();
             let joins = change.is_some_and(|it| it.kind == ChangeKind::Join && it.node.0 == name);
             Survivor {
                 connected: known.connected,
@@ -81,9 +81,9 @@ pub fn survey<'a>(
                 holds_no_data: clean || joins || etcd.is_some_and(|etcd| etcd.learner),
                 has_etcd: etcd.is_some()
                     || known
-                        .marks
+                        .markers
                         .known()
-                        .is_some_and(|it| it.founded || it.finished),
+                        .is_some_and(|it| it.bootstrapped || it.finished),
                 revision,
                 snapshots: snapshots.unwrap_or_default(),
                 name,
@@ -120,7 +120,7 @@ impl Survey<'_> {
     }
 
     /// The requested member or a holder of the requested snapshot. The default is the survivor with the highest applied index.
-    pub fn source(&self, requested: &Wanted<'_>) -> Option<&Survivor> {
+    pub fn source(&self, requested: &RequestedSource<'_>) -> Option<&Survivor> {
         let named = |it: &&Survivor| requested.member.is_empty() || it.name == requested.member;
         if !requested.snapshot.is_empty() {
             let holds = |it: &&Survivor| it.snapshot(requested.snapshot).is_some();
@@ -140,7 +140,7 @@ impl Survey<'_> {
         reporting.reduce(|best, it| if it.applied > best.applied { it } else { best })
     }
 
-    pub fn refusals(&self, requested: &Wanted<'_>) -> Vec<Problem> {
+    pub fn refusals(&self, requested: &RequestedSource<'_>) -> Vec<Problem> {
         let from_snapshot = !requested.snapshot.is_empty();
         // A snapshot may be restored despite a quorum, because bad data is replicated to every member.
         let quorum = self.quorum_refusal().filter(|_| !from_snapshot);
@@ -156,7 +156,7 @@ impl Survey<'_> {
     }
 
     /// Refuses unless a usable member holds the snapshot.
-    fn snapshot_refusal(&self, requested: &Wanted<'_>) -> Option<Problem> {
+    fn snapshot_refusal(&self, requested: &RequestedSource<'_>) -> Option<Problem> {
         if self.source(requested).is_some() {
             return None;
         }
@@ -270,7 +270,7 @@ impl Survey<'_> {
     }
 
     /// Refuses if there is no source, or if another member may have newer data.
-    fn source_refusals(&self, requested: &Wanted<'_>) -> Vec<Problem> {
+    fn source_refusals(&self, requested: &RequestedSource<'_>) -> Vec<Problem> {
         let (cluster, named) = (&self.record.name, requested.member);
         let from_snapshot = format!(
             "quorate snapshot list --cluster {cluster}; quorate recover --cluster {cluster} --snapshot ID"

@@ -75,9 +75,9 @@ fn assert_recovered(world: &World, engine: &Engine, members: &[&str], source: &s
         .iter()
         .map(|node| node.config.name.clone());
     assert_eq!(names.collect::<Vec<_>>(), members);
-    assert_eq!(record.founder.as_deref(), Some(source));
+    assert_eq!(record.bootstrap_node.as_deref(), Some(source));
     assert!(record.formed && record.active.recovery().is_none() && record.dirty.is_empty());
-    assert!(engine.shared.slot("c").expect("store").is_none());
+    assert!(engine.shared.membership_lock("c").expect("store").is_none());
 }
 
 #[tokio::test(start_paused = true)]
@@ -258,10 +258,10 @@ async fn a_join_interrupted_by_the_quorum_loss_is_abandoned() {
     // The learner stays in the member list, because removing it needs a quorum.
     world.state().nodes.get_mut("n2").expect("node").alive = false;
     tokio::time::sleep(SILENCE_TIMEOUT).await;
-    assert!(engine.shared.slot("c").expect("store").is_some());
+    assert!(engine.shared.membership_lock("c").expect("store").is_some());
     let begun = engine.recover(WHO, request("", &["n2", "n3"])).await;
     done(&engine, &begun.expect("begun").operation).await;
-    assert_eq!(end(&engine, &joining).await.state.word(), "superseded");
+    assert_eq!(end(&engine, &joining).await.state.as_str(), "superseded");
     assert_recovered(&world, &engine, &["n1"], "n1");
 }
 
@@ -320,7 +320,7 @@ async fn a_failed_recovery_blocks_other_operations_and_can_be_resumed() {
     let recovery = request("", &["n2", "n3"]);
     let begun = engine.recover(WHO, recovery.clone()).await.expect("begun");
     let record = end(&engine, &begun.operation).await;
-    assert_eq!(record.state.word(), "failed");
+    assert_eq!(record.state.as_str(), "failed");
     let busy = apply(&engine, file(&["n1"])).await.expect_err("busy");
     assert_eq!(busy.code, "refused-busy", "{busy}");
     world.state().refused.clear();

@@ -1,7 +1,7 @@
 //! Validates a request to remove or replace a node, and starts or resumes the removal.
 
 use super::precheck::{self, Case};
-use super::successor::{self, place_successor};
+use super::successor::{self, add_replacement};
 use crate::engine::observe::{Observation, facts_from, pace};
 use crate::engine::operations::admission::{self, Admission};
 use crate::engine::operations::refusals::ensure_none;
@@ -9,7 +9,7 @@ use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, OperationKind, desired};
 use crate::store::{Entry, Transaction};
 use quorate_planner::health::{Presence, presence};
-use quorate_planner::model::{ActiveOperation, Facts, Intent, Leaving, NodeName};
+use quorate_planner::model::{ActiveOperation, DesiredState, Facts, NodeName, Removal};
 use quorate_proto::v1::*;
 
 /// A validated removal request.
@@ -17,8 +17,8 @@ pub struct Proposal {
     pub entry: Entry<ClusterRecord>,
     /// The record to store if the request is admitted.
     pub updated: ClusterRecord,
-    pub removal: Leaving,
-    pub seen: Observation,
+    pub removal: Removal,
+    pub observation: Observation,
     pub refusals: Vec<Problem>,
 }
 
@@ -26,10 +26,10 @@ pub async fn begin(
     admission: &Admission<'_>,
     request: &RemovalRequest,
 ) -> Result<ApplyResponse, Problem> {
-    if let Some(awaited) = successor::awaited(admission, request)? {
+    if let Some(awaited) = successor::pending_replacement(admission, request)? {
         return awaited.begin(admission).await;
     }
-    let proposal = consider(admission, request)?;
+    let proposal = evaluate(admission, request)?;
     ensure_none(proposal.refusals)?;
     let current = &proposal.entry.value;
     if let Some(operation) = admission.shared.running_operation(current)?
@@ -37,7 +37,7 @@ pub async fn begin(
     {
         return Ok(admission::running(operation));
     }
-    let kind = match proposal.removal.successor {
+    let kind = match proposal.removal.replacement {
         None => OperationKind::NodeRemove,
         Some(_) => OperationKind::NodeReplace,
     };
@@ -47,7 +47,7 @@ pub async fn begin(
         .await
 }
 
-pub fn consider(admission: &Admission<'_>, request: &RemovalRequest) -> Result<Proposal, Problem> {
+pub fn evaluate(admission: &Admission<'_>, request: &RemovalRequest) -> Result<Proposal, Problem> {
     let shared = admission.shared;
     let cluster = shared
         .cluster_of(&request.node)
@@ -70,14 +70,14 @@ pub fn consider(admission: &Admission<'_>, request: &RemovalRequest) -> Result<P
     let node = updated.spec.node(&request.node).cloned();
     let node = node.ok_or_else(|| unknown_node(&request.node))?;
     if entry.value.active.removal().is_none() {
-        place_successor(shared, &mut updated, &node, request)?;
+        add_replacement(shared, &mut updated, &node, request)?;
     }
-    let intent = desired::intent(&updated);
+    let intent = desired::desired_state(&updated);
     let now = shared.now();
     let mut agents = shared.agents_of(&updated);
     if removal.dead {
         // A few seconds of silence confirm `--dead`, although the agent's session may stay open for half a minute.
-        pace::disconnect_silent(&mut agents, &desired::intent(&entry.value), now);
+        pace::disconnect_silent(&mut agents, &desired::desired_state(&entry.value), now);
     }
     let facts = facts_from(shared, &updated, &intent, &agents, now)?;
     let removal = match entry.value.active.removal() {
@@ -103,7 +103,11 @@ pub fn consider(admission: &Admission<'_>, request: &RemovalRequest) -> Result<P
         entry,
         updated,
         removal,
-        seen: Observation { intent, facts, now },
+        observation: Observation {
+            desired: intent,
+            facts,
+            now,
+        },
         refusals,
     })
 }
@@ -115,11 +119,11 @@ fn unknown_node(node: &str) -> Problem {
 }
 
 /// The active removal, if the request matches it. The request may add `--dead` or skip the storage check.
-fn resumed(record: &ClusterRecord, request: &RemovalRequest) -> Option<Leaving> {
+fn resumed(record: &ClusterRecord, request: &RemovalRequest) -> Option<Removal> {
     let removal = record.active.removal()?;
     let same =
-        removal.node.0 == request.node && removal.successor == requested_replacement(request);
-    same.then(|| Leaving {
+        removal.node.0 == request.node && removal.replacement == requested_replacement(request);
+    same.then(|| Removal {
         dead: removal.dead || request.dead,
         without_storage: removal.without_storage || request.without_storage,
         ..removal.clone()
@@ -134,13 +138,13 @@ fn requested_replacement(request: &RemovalRequest) -> Option<NodeName> {
     request.replace.then(|| NodeName(name.to_owned()))
 }
 
-fn new_removal(shared: &Shared, request: &RemovalRequest) -> Leaving {
+fn new_removal(shared: &Shared, request: &RemovalRequest) -> Removal {
     let agent = shared.agents.get(&request.node);
-    Leaving {
+    Removal {
         node: NodeName(request.node.clone()),
         identity: agent.map(|it| it.node_id).unwrap_or_default(),
         dead: request.dead,
-        successor: requested_replacement(request),
+        replacement: requested_replacement(request),
         without_storage: request.without_storage,
         drained: false,
         removed: false,
@@ -151,10 +155,10 @@ fn new_removal(shared: &Shared, request: &RemovalRequest) -> Leaving {
 }
 
 /// A clean machine that has enrolled again under the same name keeps its certificate.
-fn spare_reenrolled_node(mut removal: Leaving, facts: &Facts, intent: &Intent) -> Leaving {
+fn spare_reenrolled_node(mut removal: Removal, facts: &Facts, intent: &DesiredState) -> Removal {
     let node = intent.node(&removal.node);
     let clean = node.is_some_and(|node| presence(facts, node) == Presence::Clean);
-    if clean && removal.successor.as_ref() == Some(&removal.node) {
+    if clean && removal.replacement.as_ref() == Some(&removal.node) {
         removal.identity.clear();
     }
     removal

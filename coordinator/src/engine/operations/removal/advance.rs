@@ -7,7 +7,7 @@ use crate::engine::operations::operation::Effect;
 use crate::engine::state::ClusterRecord;
 use crate::store::{Key, Transaction};
 use quorate_planner::membership::restart;
-use quorate_planner::model::{ActiveOperation, Decision, Leaving};
+use quorate_planner::model::{ActiveOperation, Decision, Removal};
 use quorate_proto::v1::Problem;
 
 /// Completes the removal once every step is done, or skipped because of `--dead`. Each part is idempotent, because a crash leaves the
@@ -15,7 +15,7 @@ use quorate_proto::v1::Problem;
 pub async fn advance(
     cx: &mut Context,
     view: &View,
-    removal: &Leaving,
+    removal: &Removal,
     decision: &Decision,
 ) -> Result<Effect, Problem> {
     if view.operation.is_none() || !decision.is_complete() {
@@ -42,15 +42,17 @@ pub async fn advance(
         transaction = transaction.delete(Key::order(&cx.cluster, &pending.order.id));
     }
     cx.commit(transaction).await?;
-    cx.troubles
+    cx.failures
         .retain(|trouble| trouble.subject != removal.node);
     let mut record = without_node(view.record.idle(), removal);
     match may_have_stale_labels(view, removal) {
-        true => record.remembered.insert(node.to_owned(), record.revision),
-        false => record.remembered.remove(node),
+        true => record
+            .removed_at_revision
+            .insert(node.to_owned(), record.revision),
+        false => record.removed_at_revision.remove(node),
     };
     cx.log(view, node, "was removed from the cluster");
-    if removal.successor.is_some() {
+    if removal.replacement.is_some() {
         // The operation continues until the replacement has joined.
         cx.write(view, &record, "node-left").await?;
     } else {
@@ -60,29 +62,32 @@ pub async fn advance(
 }
 
 /// Whether another control plane may still record the node as labelled.
-fn may_have_stale_labels(view: &View, removal: &Leaving) -> bool {
-    let mut others = view.intent.members().filter(|it| it.name != removal.node);
+fn may_have_stale_labels(view: &View, removal: &Removal) -> bool {
+    let mut others = view
+        .desired
+        .control_planes()
+        .filter(|it| it.name != removal.node);
     view.record.spec.is_kubeadm()
         && others.any(|member| {
-            let marks = view.facts.node(&member.name).marks.known();
+            let marks = view.facts.node(&member.name).markers.known();
             marks.is_none_or(|it| it.configured.contains_key(&removal.node))
         })
 }
 
 /// Removes the node from the desired state. If a machine with the same name replaces it, it stays as a node that has not joined.
-fn without_node(mut record: ClusterRecord, removal: &Leaving) -> ClusterRecord {
+fn without_node(mut record: ClusterRecord, removal: &Removal) -> ClusterRecord {
     let node = &removal.node.0;
 
     record.revision += 1;
-    if removal.successor.as_ref() != Some(&removal.node) {
+    if removal.replacement.as_ref() != Some(&removal.node) {
         record.spec.nodes.retain(|it| &it.config.name != node);
-        if record.founder.as_ref() == Some(node) {
+        if record.bootstrap_node.as_ref() == Some(node) {
             let first = record.spec.members().next();
-            record.founder = first.map(|it| it.config.name.clone());
+            record.bootstrap_node = first.map(|it| it.config.name.clone());
         }
         record.retired.remove(node);
     }
-    record.behind.remove(node);
+    record.missed_rotation.remove(node);
     record.out_of_service.remove(node);
     // A machine that was declared dead may have been repaired and enrolled again with its old data.
     match removal.dead && !removal.reset && record.spec.node(node).is_some() {
@@ -94,13 +99,13 @@ fn without_node(mut record: ClusterRecord, removal: &Leaving) -> ClusterRecord {
 
 /// A stopped member that runs again may stay: its removal can be cancelled, and a failed removal is abandoned. Returns whether the
 /// record changed.
-pub async fn record_restart(cx: &Context, view: &View, removal: &Leaving) -> Result<bool, Problem> {
-    if !restart::runs(&view.facts, &view.intent) {
+pub async fn record_restart(cx: &Context, view: &View, removal: &Removal) -> Result<bool, Problem> {
+    if !restart::is_running_again(&view.facts, &view.desired) {
         return Ok(false);
     }
     let mut running = removal.clone();
     running.stopped = false;
-    let record = if !view.at_work() && can_stay(view, &running) {
+    let record = if !view.is_busy() && can_stay(view, &running) {
         view.record.idle()
     } else if removal.stopped {
         view.record.with(ActiveOperation::Removal(running))
@@ -112,9 +117,9 @@ pub async fn record_restart(cx: &Context, view: &View, removal: &Leaving) -> Res
 }
 
 /// Whether the node still serves as before, so that its removal can be abandoned.
-pub fn can_stay(view: &View, removal: &Leaving) -> bool {
+pub fn can_stay(view: &View, removal: &Removal) -> bool {
     let node = view.record.spec.node(&removal.node.0);
     let member = node.filter(|node| node.config.member);
     let listed = member.is_none_or(|node| view.facts.member(&node.peer_url()).is_some());
-    listed && !removal.serves_no_more()
+    listed && !removal.is_irreversible()
 }

@@ -1,13 +1,13 @@
 //! The plan of a removal or a replacement, with its warnings.
 
-use super::admit::{Proposal, consider};
+use super::admit::{Proposal, evaluate};
 use super::successor;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan;
 use crate::engine::shared::Shared;
 use crate::engine::state::ClusterRecord;
 use crate::spec::file::Mode;
-use quorate_planner::model::{Leaving, NodeName};
+use quorate_planner::model::{NodeName, Removal};
 use quorate_planner::safety::quorum;
 use quorate_proto::v1::{PlanRemovalResponse, Problem, QuorumEffect, RemovalRequest};
 use std::collections::BTreeSet;
@@ -29,10 +29,10 @@ fn try_plan(
     admission: &Admission<'_>,
     request: &RemovalRequest,
 ) -> Result<PlanRemovalResponse, Problem> {
-    if let Some(awaited) = successor::awaited(admission, request)? {
+    if let Some(awaited) = successor::pending_replacement(admission, request)? {
         return Ok(awaited.plan(request));
     }
-    let proposal = consider(admission, request)?;
+    let proposal = evaluate(admission, request)?;
     let mut answer = PlanRemovalResponse {
         cluster: proposal.updated.name.clone(),
         node: request.node.clone(),
@@ -42,14 +42,14 @@ fn try_plan(
         ..PlanRemovalResponse::default()
     };
     if answer.refusals.is_empty() {
-        (answer.stages, answer.quorum) = plan::predict(&proposal.updated, &proposal.seen);
+        (answer.stages, answer.quorum) = plan::predict(&proposal.updated, &proposal.observation);
         answer.warnings = warnings(admission.shared, &proposal, &answer.quorum);
     }
     Ok(answer)
 }
 
-fn successor(removal: &Leaving) -> String {
-    removal.successor.iter().map(|it| it.0.clone()).collect()
+fn successor(removal: &Removal) -> String {
+    removal.replacement.iter().map(|it| it.0.clone()).collect()
 }
 
 fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> Vec<String> {
@@ -74,7 +74,7 @@ fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> V
     }
     let lowest = effects.iter().min_by_key(|it| it.tolerance);
     if let Some(lowest) = lowest
-        && removal.successor.is_some()
+        && removal.replacement.is_some()
         && config.member
         && lowest.tolerance == 0
     {
@@ -103,13 +103,13 @@ fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> V
         .filter(|it| it.config.load_balancer)
     {
         let name = NodeName(balancer.config.name.clone());
-        if config.member && &name != node && !proposal.seen.facts.node(&name).connected {
+        if config.member && &name != node && !proposal.observation.facts.node(&name).connected {
             warnings.push(format!(
                 "{name} cannot be reached: if it is running, requests through it may fail until its health check notices the removal"
             ));
         }
     }
-    if let Some(new) = removal.successor.as_ref().filter(|it| *it != node)
+    if let Some(new) = removal.replacement.as_ref().filter(|it| *it != node)
         && shared.agents.get(&new.0).is_none()
     {
         warnings.push(format!(
@@ -120,14 +120,14 @@ fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> V
     warnings
 }
 
-fn even_voters_warning(updated: &ClusterRecord, removal: &Leaving) -> Option<String> {
+fn even_voters_warning(updated: &ClusterRecord, removal: &Removal) -> Option<String> {
     let names: BTreeSet<&str> = updated
         .spec
         .members()
         .map(|it| it.config.name.as_str())
         .collect();
     let left = names.len() - usize::from(names.contains(removal.node.0.as_str()));
-    let shrinks = removal.successor.is_none() && names.contains(removal.node.0.as_str());
+    let shrinks = removal.replacement.is_none() && names.contains(removal.node.0.as_str());
     (shrinks && left > 0 && left.is_multiple_of(2)).then(|| {
         format!(
             "an even number of voters remains: {left} tolerate {}, the same as {}",

@@ -1,12 +1,12 @@
 //! The reasons to refuse a removal before anything changes.
 
 use super::command;
-use crate::engine::operations::refusals::QUORUM;
+use crate::engine::operations::refusals::QUORUM_LOSS;
 use crate::engine::state::ClusterRecord;
 use crate::spec::SpecNode;
 use crate::spec::file::Mode;
 use quorate_planner::health::{Presence, presence};
-use quorate_planner::model::{Facts, Intent, Leaving, MemberList, NodeName};
+use quorate_planner::model::{DesiredState, Facts, MemberList, NodeName, Removal};
 use quorate_planner::safety;
 use quorate_planner::safety::quorum;
 use quorate_planner::safety::quorum::Replacement;
@@ -14,9 +14,9 @@ use quorate_proto::v1::Problem;
 
 pub struct Case<'a> {
     pub record: &'a ClusterRecord,
-    pub intent: &'a Intent,
+    pub intent: &'a DesiredState,
     pub facts: &'a Facts,
-    pub removal: &'a Leaving,
+    pub removal: &'a Removal,
     pub node: &'a SpecNode,
 }
 
@@ -38,12 +38,12 @@ fn reachability(case: &Case<'_>) -> Option<Problem> {
     let name = name(case);
     let node = case.intent.node(&case.removal.node)?;
     match (presence(case.facts, node), case.removal.dead) {
-        (Presence::Here | Presence::Unknown, true) => Some(
+        (Presence::Present | Presence::Unknown, true) => Some(
             Problem::new("refused-alive", format!("{name} is not dead: its agent is responding"))
                 .at(name)
                 .next(format!("remove it gracefully, without --dead: {}", command::resume(case.removal))),
         ),
-        (Presence::Away, false) => Some(
+        (Presence::Unreachable, false) => Some(
             Problem::new("refused-away", format!("{name} cannot be reached"))
                 .at(name)
                 .because("its agent is not connected, so it can be neither drained nor reset")
@@ -52,8 +52,8 @@ fn reachability(case: &Case<'_>) -> Option<Problem> {
                     command::resume(case.removal)
                 )),
         ),
-        (Presence::Here | Presence::Unknown, false)
-        | (Presence::Away, true)
+        (Presence::Present | Presence::Unknown, false)
+        | (Presence::Unreachable, true)
         | (Presence::Clean, _) => None,
     }
 }
@@ -82,7 +82,7 @@ fn balancer(case: &Case<'_>) -> Option<Problem> {
     let spec = &case.record.spec;
     let balancers = spec.nodes.iter().filter(|it| it.config.load_balancer);
     let last = case.node.config.load_balancer && balancers.count() == 1;
-    (spec.mode == Mode::Managed && last && case.removal.successor.is_none()).then(|| {
+    (spec.mode == Mode::Managed && last && case.removal.replacement.is_none()).then(|| {
         Problem::new(
             "refused-load-balancer",
             format!("{} is the last load balancer", name(case)),
@@ -106,11 +106,11 @@ fn quorum(case: &Case<'_>) -> Option<Problem> {
         return None;
     }
     let voters = members.iter().filter(|it| !it.learner).count();
-    let others = safety::able_others(members, target.id);
-    let another = case.removal.successor.as_ref() != Some(&case.removal.node);
-    let successor = case.removal.successor.is_some() && another;
+    let others = safety::other_live_voters(members, target.id);
+    let another = case.removal.replacement.as_ref() != Some(&case.removal.node);
+    let successor = case.removal.replacement.is_some() && another;
     let joins_first =
-        quorum::replacement(voters, others, safety::able(target)) == Replacement::JoinFirst;
+        quorum::replacement(voters, others, safety::can_vote(target)) == Replacement::JoinFirst;
     let joins = successor && joins_first && quorum::can_add(voters, others + 1);
     if quorum::can_remove(voters, others) || joins {
         return None;
@@ -131,7 +131,7 @@ fn quorum_loss(case: &Case<'_>, voters: usize, healthy: usize) -> Problem {
             quorum::quorum(remaining)
         ),
     };
-    Problem::new(QUORUM, what)
+    Problem::new(QUORUM_LOSS, what)
         .at(name(case))
         .next(match remaining {
             0 => format!(
@@ -154,7 +154,7 @@ fn no_quorum(case: &Case<'_>) -> Problem {
     };
     let answering = members.iter().filter(answers).count();
     Problem::new(
-        QUORUM,
+        QUORUM_LOSS,
         format!(
             "{answering} of {} voters respond; {} are needed to remove a member",
             members.len(),

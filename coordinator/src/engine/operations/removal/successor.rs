@@ -4,7 +4,7 @@
 use crate::engine::observe::Observation;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan;
-use crate::engine::operations::refusals::taken_nodes;
+use crate::engine::operations::refusals::nodes_in_other_clusters;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, OperationKind};
 use crate::spec::{SpecNode, resolve};
@@ -12,16 +12,16 @@ use crate::store::{Entry, Kind, Prefix, Transaction};
 use quorate_proto::v1::{ApplyResponse, NodeConfig, PlanRemovalResponse, Problem, RemovalRequest};
 use std::net::IpAddr;
 
-pub struct PendingSuccessor {
+pub struct PendingReplacement {
     entry: Entry<ClusterRecord>,
-    seen: Observation,
+    observation: Observation,
 }
 
 /// Returns `None` unless the request resumes a replacement whose old node is already gone.
-pub fn awaited(
+pub fn pending_replacement(
     admission: &Admission<'_>,
     request: &RemovalRequest,
-) -> Result<Option<PendingSuccessor>, Problem> {
+) -> Result<Option<PendingReplacement>, Problem> {
     let shared = admission.shared;
     let gone = request.replace && shared.cluster_of(&request.node).is_none();
     let Some(cluster) = shared.cluster_of(&request.successor).filter(|_| gone) else {
@@ -50,7 +50,10 @@ pub fn awaited(
             .next(next));
     }
     let seen = Observation::of(shared, &entry.value)?;
-    Ok(Some(PendingSuccessor { entry, seen }))
+    Ok(Some(PendingReplacement {
+        entry,
+        observation: seen,
+    }))
 }
 
 /// Decides from the node's last report, however old it is.
@@ -62,10 +65,10 @@ fn has_joined(shared: &Shared, record: &ClusterRecord, node: &str) -> bool {
     })
 }
 
-impl PendingSuccessor {
+impl PendingReplacement {
     pub fn plan(&self, request: &RemovalRequest) -> PlanRemovalResponse {
         let (record, old, new) = (&self.entry.value, &request.node, &request.successor);
-        let (stages, quorum) = plan::predict(record, &self.seen);
+        let (stages, quorum) = plan::predict(record, &self.observation);
         PlanRemovalResponse {
             cluster: record.name.clone(),
             node: old.clone(),
@@ -97,7 +100,7 @@ impl PendingSuccessor {
 }
 
 /// Adds the replacement to the desired state, with the old node's roles and its position in the cluster file.
-pub fn place_successor(
+pub fn add_replacement(
     shared: &Shared,
     updated: &mut ClusterRecord,
     old: &SpecNode,
@@ -122,7 +125,7 @@ pub fn place_successor(
     new.config.address = address(shared, updated, request)?;
     let at = updated.spec.nodes.iter().position(|it| it == old);
     updated.spec.nodes.insert(at.map_or(0, |at| at + 1), new);
-    let mut taken = taken_nodes(shared, &updated.spec);
+    let mut taken = nodes_in_other_clusters(shared, &updated.spec);
     match taken.is_empty() {
         true => Ok(()),
         false => Err(taken.remove(0)),

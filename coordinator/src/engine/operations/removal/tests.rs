@@ -1,14 +1,14 @@
 //! Tests removals and replacements against fake nodes, in virtual time.
 
 use crate::engine::api::Engine;
-use crate::engine::state::SlotRecord;
+use crate::engine::state::MembershipLockRecord;
 use crate::engine::testing::World;
 use crate::engine::tests::{
     Cluster, apply, bootstrap, converge, done, end, etcd_nodes, start, until, voters,
 };
 use crate::store::{Key, Store, Transaction};
-use quorate_planner::model::{Change, ChangeKind, NodeName, Time};
-use quorate_proto::limits::REPORT_AT_WORK_MS;
+use quorate_planner::model::{ChangeKind, MembershipChange, NodeName, Time};
+use quorate_proto::limits::ACTIVE_REPORT_MS;
 use quorate_proto::v1::*;
 use std::sync::Arc;
 use std::time::Duration;
@@ -147,7 +147,7 @@ async fn a_healthy_member_is_removed_gracefully_and_can_rejoin() {
     // The new session has to be told the report interval again.
     let paced = || world.state().nodes["n1"].paced_ms;
     until("n1 to use the faster report interval", || {
-        paced() == REPORT_AT_WORK_MS
+        paced() == ACTIVE_REPORT_MS
     })
     .await;
     done(&engine, &operation).await;
@@ -195,14 +195,14 @@ async fn a_dead_member_is_removed_with_the_dead_flag() {
 async fn a_node_that_died_after_promotion_can_be_removed() {
     let (world, store, engine) = formed(&THREE).await;
     power_off(&world, "n3").await;
-    let change = Change {
+    let change = MembershipChange {
         kind: ChangeKind::Join,
         node: NodeName("n3".into()),
         peer_url: "https://10.0.0.3:2380".into(),
         since: Time(0),
         started: true,
     };
-    let slot = Transaction::new().put(Key::slot("c"), &SlotRecord { change });
+    let slot = Transaction::new().put(Key::slot("c"), &MembershipLockRecord { change });
     store.commit(slot).await.expect("written");
     let request = RemovalRequest {
         dead: true,
@@ -303,7 +303,7 @@ async fn a_removal_that_fails_early_leaves_the_member_in_place() {
     world.state().refused.insert("stop-serving");
     let operation = begin(&engine, removal("n3")).await;
     let record = end(&engine, &operation).await;
-    assert_eq!(record.state.word(), "failed");
+    assert_eq!(record.state.as_str(), "failed");
     assert_eq!(voters(&world), THREE);
     assert_eq!(desired_nodes(&engine), ["n1", "n2", "n3", "lb"]);
     until("back in the pool", || in_pool(&world, "n3")).await;
@@ -319,8 +319,8 @@ async fn a_removal_that_etcd_refuses_releases_the_lock_and_can_be_resumed() {
     world.state().refused.insert("remove-member");
     let operation = begin(&engine, removal("n3")).await;
     let record = end(&engine, &operation).await;
-    assert_eq!(record.state.word(), "failed");
-    assert!(engine.shared.slot("c").expect("store").is_none());
+    assert_eq!(record.state.as_str(), "failed");
+    assert!(engine.shared.membership_lock("c").expect("store").is_none());
     let record = engine.shared.cluster("c").expect("store").expect("cluster");
     assert!(
         record.active.removal().is_some_and(|it| it.stopped),
@@ -348,7 +348,7 @@ async fn a_node_that_dies_during_removal_can_be_declared_dead() {
     let operation = begin(&engine, request).await;
     done(&engine, &operation).await;
     assert_eq!(desired_nodes(&engine), ["n1", "n2", "lb"]);
-    assert_eq!(engine.shared.pending("c").expect("store").len(), 0);
+    assert_eq!(engine.shared.pending_orders("c").expect("store").len(), 0);
 }
 
 /// A failing storage check blocks the removal and its reason is shown. The removal continues once the check passes.

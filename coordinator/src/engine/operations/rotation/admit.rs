@@ -7,7 +7,7 @@ use crate::engine::operations::refusals::ensure_none;
 use crate::engine::state::{ClusterRecord, OperationKind, desired};
 use crate::store::{Entry, Key, Transaction};
 use quorate_pki::Name;
-use quorate_planner::model::{ActiveOperation, Rotation, Stage};
+use quorate_planner::model::{ActiveOperation, Rotation, RotationStage};
 use quorate_proto::v1::*;
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ pub fn is_current_endpoint(
 }
 
 /// Returns the active rotation if it has the requested target, and otherwise a new one.
-pub fn wanted_rotation(
+pub fn requested_rotation(
     admission: &Admission<'_>,
     request: &RotateEndpointRequest,
 ) -> Result<(Entry<ClusterRecord>, Rotation), Problem> {
@@ -32,7 +32,7 @@ pub fn wanted_rotation(
     let target = validate::target(&entry.value, request.to.as_ref())?;
     if let Some(active) = entry.value.active.rotation()
         && active.target == target
-        && active.other.is_some()
+        && active.previous.is_some()
     {
         let rotation = active.clone();
         return Ok((entry, rotation));
@@ -59,15 +59,15 @@ pub fn wanted_rotation(
     }
     let rotation = Rotation {
         target,
-        other: Some(desired::address(record.spec.cluster.endpoint.as_ref())),
-        stage: Stage::Accept,
+        previous: Some(desired::address(record.spec.cluster.endpoint.as_ref())),
+        stage: RotationStage::Accept,
         drop: BTreeSet::new(),
         soak_ms: u64::from(request.soak_seconds) * 1_000,
         without_absent: false,
-        hurry: false,
+        skip_soak: false,
         rolling_back: false,
         external,
-        other_external: record.external,
+        previous_external: record.external,
     };
     Ok((entry, rotation))
 }
@@ -80,7 +80,7 @@ pub async fn rotate(
     if is_current_endpoint(&record, request)? {
         return Ok(admission::nothing_to_do());
     }
-    let (entry, rotation) = wanted_rotation(admission, request)?;
+    let (entry, rotation) = requested_rotation(admission, request)?;
     if entry.value.active.rotation().is_some()
         && let Some(operation) = &entry.value.operation
     {
@@ -130,24 +130,24 @@ pub async fn roll_back(admission: &Admission<'_>, cluster: &str) -> Result<Apply
         // Resume the failed rollback. Reversing it again would move the endpoint forward.
         return begin(admission, OperationKind::EndpointRollback, entry, |_| {}).await;
     }
-    let rollback = rotation.reversed().ok_or_else(|| {
+    let rollback = rotation.rollback().ok_or_else(|| {
         Problem::new(
             "refused-dropped",
             format!(
                 "the old address is already being removed from the certificates (stage {})",
-                rotation.stage.word()
+                rotation.stage.as_str()
             ),
         )
         .at(cluster)
         .next("wait until the rotation has finished, then run quorate endpoint rotate with the old address")
     })?;
-    let valid_tokens = join_tokens::alive(&admission.shared.agents_of(&entry.value));
+    let valid_tokens = join_tokens::valid_tokens(&admission.shared.agents_of(&entry.value));
     begin(
         admission,
         OperationKind::EndpointRollback,
         entry,
         |record| {
-            if rollback.stage >= Stage::Switch && rollback.stage < Stage::Drop {
+            if rollback.stage >= RotationStage::Switch && rollback.stage < RotationStage::Drop {
                 record.spec.cluster.endpoint = Some(desired::endpoint(&rollback.target));
                 record.external = rollback.external;
                 // Join commands from before the switch are valid again. Later ones name the address that is now dropped.
@@ -160,17 +160,15 @@ pub async fn roll_back(admission: &Admission<'_>, cluster: &str) -> Result<Apply
 }
 
 /// Skips the rest of the soak. With `--without-absent`, the rotation also stops waiting for unreachable nodes.
-pub async fn drop_old(
+pub async fn drop_old_address(
     admission: &Admission<'_>,
     request: &DropEndpointRequest,
 ) -> Result<ApplyResponse, Problem> {
     let shared = admission.shared;
     let entry = shared.cluster_entry(&request.cluster)?;
-    let ready = entry
-        .value
-        .active
-        .rotation()
-        .is_some_and(|rotation| rotation.other.is_some() && rotation.stage >= Stage::Switch);
+    let ready = entry.value.active.rotation().is_some_and(|rotation| {
+        rotation.previous.is_some() && rotation.stage >= RotationStage::Switch
+    });
     if !ready {
         return Err(
             Problem::new("refused-no-rotation", "there is no old address to drop")
@@ -186,7 +184,7 @@ pub async fn drop_old(
     }
     let skip_soak = |record: &mut ClusterRecord| {
         if let Some(mut rotation) = record.active.rotation().cloned() {
-            rotation.hurry = true;
+            rotation.skip_soak = true;
             rotation.without_absent |= request.without_absent;
             record.active.set(ActiveOperation::Rotation(rotation));
         }
@@ -208,18 +206,18 @@ pub async fn drop_old(
 }
 
 /// A rotation that keeps the endpoint and corrects outdated SANs and references. Unreachable nodes are updated when they return.
-pub fn repair_state(record: &ClusterRecord) -> Rotation {
+pub fn repair_rotation(record: &ClusterRecord) -> Rotation {
     Rotation {
         target: desired::address(record.spec.cluster.endpoint.as_ref()),
-        other: None,
-        stage: Stage::Accept,
-        drop: record.gone.clone(),
+        previous: None,
+        stage: RotationStage::Accept,
+        drop: record.dropped_sans.clone(),
         soak_ms: 0,
         without_absent: true,
-        hurry: true,
+        skip_soak: true,
         rolling_back: false,
         external: record.external,
-        other_external: record.external,
+        previous_external: record.external,
     }
 }
 
@@ -228,7 +226,7 @@ pub async fn repair(admission: &Admission<'_>, cluster: &str) -> Result<ApplyRes
     begin(admission, OperationKind::EndpointRepair, entry, |record| {
         record
             .active
-            .set(ActiveOperation::Rotation(repair_state(record)));
+            .set(ActiveOperation::Rotation(repair_rotation(record)));
     })
     .await
 }
@@ -274,7 +272,7 @@ pub async fn set_names(
         entry,
         |record| {
             record.spec.cluster.extra_names = updated.into_iter().collect();
-            let rotation = repair_state(record);
+            let rotation = repair_rotation(record);
             let drop = drop.union(&rotation.drop).cloned().collect();
             record
                 .active

@@ -5,7 +5,9 @@ use crate::engine::observe::{View, join_tokens};
 use crate::engine::operations::operation::{Effect, discard_leftover};
 use crate::engine::state::{desired, load_balancer};
 use quorate_planner::health::reachable;
-use quorate_planner::model::{ActiveOperation, Advance, Decision, NodeName, Rotation, Stage};
+use quorate_planner::model::{
+    ActiveOperation, Advance, Decision, NodeName, Rotation, RotationStage,
+};
 use quorate_proto::v1::Problem;
 
 pub async fn advance(
@@ -15,7 +17,7 @@ pub async fn advance(
     decision: &Decision,
 ) -> Result<Effect, Problem> {
     if view.operation.is_none() {
-        return match rotation.other {
+        return match rotation.previous {
             // The operator resumes it or rolls it back.
             Some(_) => Ok(Effect::Unchanged),
             None => discard_leftover(cx, view).await,
@@ -27,9 +29,9 @@ pub async fn advance(
         }
         Some(Advance::Complete) => {
             let mut record = view.record.idle();
-            if !record.behind.is_empty() {
-                let old = rotation.other.iter().map(|other| other.host.clone());
-                record.gone.extend(old.chain(rotation.drop.clone()));
+            if !record.missed_rotation.is_empty() {
+                let old = rotation.previous.iter().map(|other| other.host.clone());
+                record.dropped_sans.extend(old.chain(rotation.drop.clone()));
             }
             record.retired = load_balancer::retired_after(&view.record, rotation);
             completion::succeed(cx, view, record).await?;
@@ -43,7 +45,7 @@ async fn enter(
     cx: &mut Context,
     view: &View,
     rotation: &Rotation,
-    stage: Stage,
+    stage: RotationStage,
 ) -> Result<(), Problem> {
     let mut entered = rotation.clone();
     entered.stage = stage;
@@ -52,25 +54,27 @@ async fn enter(
         let node = record.spec.node(&name.0);
         node.is_some_and(|node| node.config.member || node.config.worker)
     };
-    let unreachable: Vec<String> = reachable::away(&view.facts, &view.intent)
+    let unreachable: Vec<String> = reachable::unreachable(&view.facts, &view.desired)
         .iter()
         .filter(is_cluster_node)
         .map(|name| name.0.clone())
         .collect();
     match stage {
-        Stage::Accept => {}
-        Stage::Switch => {
-            record.behind.extend(unreachable);
-            record.join_tokens = join_tokens::alive(&view.agents);
+        RotationStage::Accept => {}
+        RotationStage::Switch => {
+            record.missed_rotation.extend(unreachable);
+            record.join_tokens = join_tokens::valid_tokens(&view.agents);
             record.spec.cluster.endpoint = Some(desired::endpoint(&rotation.target));
             record.external = rotation.external;
         }
-        Stage::Soak | Stage::Drop | Stage::Retire => record.behind.extend(unreachable),
+        RotationStage::Soak | RotationStage::Drop | RotationStage::Retire => {
+            record.missed_rotation.extend(unreachable)
+        }
     }
-    cx.write(view, &record, &format!("endpoint-{}", stage.word()))
+    cx.write(view, &record, &format!("endpoint-{}", stage.as_str()))
         .await?;
     cx.log(view, "", &stage_message(rotation, stage));
-    if stage == Stage::Drop
+    if stage == RotationStage::Drop
         && let Some(warning) = join_tokens::drop_warning(&record, &view.agents)
     {
         cx.log(view, "", &warning);
@@ -78,20 +82,20 @@ async fn enter(
     Ok(())
 }
 
-fn stage_message(rotation: &Rotation, stage: Stage) -> String {
+fn stage_message(rotation: &Rotation, stage: RotationStage) -> String {
     let target = &rotation.target;
     match stage {
-        Stage::Accept => format!("adding {target} to the certificates"),
-        Stage::Switch => {
+        RotationStage::Accept => format!("adding {target} to the certificates"),
+        RotationStage::Switch => {
             format!("{target} leads to this cluster; switching all endpoint references to it")
         }
-        Stage::Soak => match &rotation.other {
+        RotationStage::Soak => match &rotation.previous {
             Some(previous) => {
                 format!("all references use {target}; waiting until no client uses {previous}")
             }
             None => format!("all references use {target}"),
         },
-        Stage::Drop => "removing obsolete SANs from the certificates".to_owned(),
-        Stage::Retire => "removing obsolete load balancer frontends".to_owned(),
+        RotationStage::Drop => "removing obsolete SANs from the certificates".to_owned(),
+        RotationStage::Retire => "removing obsolete load balancer frontends".to_owned(),
     }
 }

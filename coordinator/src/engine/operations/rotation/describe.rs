@@ -1,14 +1,14 @@
 //! The plan of a rotation, with its warnings.
 
-use super::admit::{is_current_endpoint, wanted_rotation};
+use super::admit::{is_current_endpoint, requested_rotation};
 use super::{precheck, validate};
 use crate::engine::observe::Observation;
-use crate::engine::observe::join_tokens::{self, NEW_LINE};
+use crate::engine::observe::join_tokens::{self, PRINT_JOIN_COMMAND};
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan::wire_stage;
 use crate::engine::state::{ClusterRecord, desired, load_balancer};
 use quorate_planner::health::reachable;
-use quorate_planner::model::{ActiveOperation, Facts, Intent};
+use quorate_planner::model::{ActiveOperation, DesiredState, Facts};
 use quorate_planner::predict;
 use quorate_proto::v1::{PlanRotationResponse, Problem, RotateEndpointRequest};
 use std::collections::BTreeSet;
@@ -32,7 +32,7 @@ pub async fn plan(
         response.nothing_to_do = true;
         return Ok(response);
     }
-    let rotation = match wanted_rotation(admission, request) {
+    let rotation = match requested_rotation(admission, request) {
         Ok((_, rotation)) => rotation,
         Err(problem) => {
             response.refusals.push(problem);
@@ -41,8 +41,12 @@ pub async fn plan(
     };
     response.refusals = precheck::refusals(shared, &record, &rotation).await?;
     let planned = record.with(ActiveOperation::Rotation(rotation));
-    let Observation { intent, facts, now } = Observation::of(shared, &planned)?;
-    let tokens = join_tokens::alive(&shared.agents_of(&planned));
+    let Observation {
+        desired: intent,
+        facts,
+        now,
+    } = Observation::of(shared, &planned)?;
+    let tokens = join_tokens::valid_tokens(&shared.agents_of(&planned));
     response.warnings = warnings(&planned, &facts, &intent, &tokens);
     let stages = predict::unroll_rotation(&facts, &intent, now);
     response.stages = stages.iter().map(|it| wire_stage(it, &planned)).collect();
@@ -53,10 +57,11 @@ pub async fn plan(
 fn unverified_health_check(
     record: &ClusterRecord,
     facts: &Facts,
-    intent: &Intent,
+    intent: &DesiredState,
 ) -> Option<String> {
     let rotation = record.active.rotation().filter(|it| it.external)?;
-    let all_alive = intent.members().count() == reachable::members(facts, intent).len();
+    let all_alive =
+        intent.control_planes().count() == reachable::control_planes(facts, intent).len();
     all_alive.then(|| {
         format!(
             "{} is an external load balancer: its health check can be verified only while a control plane is down",
@@ -69,17 +74,17 @@ fn unverified_health_check(
 pub fn warnings(
     record: &ClusterRecord,
     facts: &Facts,
-    intent: &Intent,
+    intent: &DesiredState,
     tokens: &BTreeSet<String>,
 ) -> Vec<String> {
     let mut warnings = Vec::new();
-    for node in reachable::away(facts, intent) {
+    for node in reachable::unreachable(facts, intent) {
         warnings.push(format!(
             "{node} cannot be reached: the other nodes switch without it, and the old address is kept until it has been updated"
         ));
     }
     warnings.extend(unverified_health_check(record, facts, intent));
-    let previous = record.active.rotation().and_then(|it| it.other.as_ref());
+    let previous = record.active.rotation().and_then(|it| it.previous.as_ref());
     if let Some(previous) = previous {
         warnings.push(format!(
             "update the kubeconfigs of users, CI and other machines that use {previous} before it is dropped"
@@ -91,7 +96,7 @@ pub fn warnings(
                 false => format!(" (tokens: {})", tokens.join(", ")),
             };
             warnings.push(format!(
-                "'kubeadm join' commands that were issued for {previous}{token_list} fail once it is dropped; print new ones after the switch: {NEW_LINE}"
+                "'kubeadm join' commands that were issued for {previous}{token_list} fail once it is dropped; print new ones after the switch: {PRINT_JOIN_COMMAND}"
             ));
         }
         let retired = record

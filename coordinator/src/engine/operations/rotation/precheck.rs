@@ -5,7 +5,7 @@ use crate::engine::observe::{Observation, endpoint};
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired, load_balancer};
 use quorate_planner::health::reachable;
-use quorate_planner::model::{Facts, Intent, MemberList, NodeName, Rotation, StepKind};
+use quorate_planner::model::{DesiredState, Facts, MemberList, NodeName, Rotation, StepKind};
 use quorate_planner::safety;
 use quorate_planner::safety::quorum;
 use quorate_proto::v1::order::Action;
@@ -23,7 +23,11 @@ pub async fn refusals(
     if record.active.rotation().is_some() {
         return Ok(Vec::new()); // A resumed rotation runs its own probes before it changes anything.
     }
-    let Observation { intent, facts, .. } = Observation::of(shared, record)?;
+    let Observation {
+        desired: intent,
+        facts,
+        ..
+    } = Observation::of(shared, record)?;
     let mut refusals = unhealthy(record, &facts, &intent);
     if !refusals.is_empty() {
         return Ok(refusals);
@@ -36,7 +40,7 @@ pub async fn refusals(
     Ok(refusals)
 }
 
-fn unhealthy(record: &ClusterRecord, facts: &Facts, intent: &Intent) -> Vec<Problem> {
+fn unhealthy(record: &ClusterRecord, facts: &Facts, intent: &DesiredState) -> Vec<Problem> {
     let status = format!("quorate status {}", record.name);
     let voters = match &facts.etcd.list {
         MemberList::Known(members) => members,
@@ -67,7 +71,7 @@ fn unhealthy(record: &ClusterRecord, facts: &Facts, intent: &Intent) -> Vec<Prob
             .next(status.clone()),
         );
     }
-    for node in reachable::members(facts, intent) {
+    for node in reachable::control_planes(facts, intent) {
         if facts.node(&node.name).endpoint.known().is_none() {
             problems.push(
                 Problem::new(
@@ -128,13 +132,13 @@ async fn probe_from_nodes(
     record: &ClusterRecord,
     rotation: &Rotation,
     facts: &Facts,
-    intent: &Intent,
+    intent: &DesiredState,
 ) -> Vec<Problem> {
     let probes: Vec<_> = reachable::nodes(facts, intent)
         .into_iter()
         .take(MAX_PROBING_NODES)
         .map(|node| {
-            let is_control_plane = intent.node(&node).is_some_and(|it| it.member);
+            let is_control_plane = intent.node(&node).is_some_and(|it| it.control_plane);
             let action = Action::ProbeEndpoint(ProbeEndpoint {
                 endpoint: Some(desired::endpoint(&rotation.target)),
                 servers: if is_control_plane {

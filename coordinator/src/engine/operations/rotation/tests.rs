@@ -166,7 +166,7 @@ async fn the_rotation_finishes_after_an_engine_restart() {
         let engine = restarted(&world, &store, &engine, &["n1", "n2", "n3", "lb"]).await;
         let record = end(&engine, &operation).await;
         assert_eq!(
-            record.state.word(),
+            record.state.as_str(),
             "done",
             "{kill_after}: {:?}",
             record.problem
@@ -222,7 +222,12 @@ async fn rolls_back_from_every_stage_before_the_drop() {
             .await
             .expect("begun");
         let record = end(&engine, &begun.operation).await;
-        assert_eq!(record.state.word(), "done", "{stage}: {:?}", record.problem);
+        assert_eq!(
+            record.state.as_str(),
+            "done",
+            "{stage}: {:?}",
+            record.problem
+        );
         let status = show(&engine).await;
         assert_eq!(
             status.endpoint.as_ref().map(|it| it.host.as_str()),

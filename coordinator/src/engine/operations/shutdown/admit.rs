@@ -6,15 +6,15 @@ use crate::engine::operations::admission::{self, Admission};
 use crate::engine::operations::refusals::{self, ensure_none};
 use crate::engine::state::{ClusterRecord, OperationKind};
 use crate::store::{Entry, Key, Transaction};
-use quorate_planner::model::{ActiveOperation, Facts, Intent, Shutdown, Wanted};
+use quorate_planner::model::{ActiveOperation, DesiredState, Facts, Shutdown, ShutdownTarget};
 use quorate_proto::v1::*;
 
 /// A validated request to stop or start a cluster.
 pub struct Proposal {
     pub entry: Entry<ClusterRecord>,
-    pub intent: Intent,
+    pub intent: DesiredState,
     pub facts: Facts,
-    pub wanted: Wanted,
+    pub wanted: ShutdownTarget,
     pub nothing_to_do: bool,
     pub refusals: Vec<Problem>,
 }
@@ -24,7 +24,7 @@ pub async fn begin(
     request: &PowerRequest,
 ) -> Result<ApplyResponse, Problem> {
     let shared = admission.shared;
-    let proposal = consider(admission, request)?;
+    let proposal = evaluate(admission, request)?;
     ensure_none(proposal.refusals)?;
     let record = proposal.entry.value;
     let same = record.active.shutdown().map(|it| it.wanted) == Some(proposal.wanted);
@@ -40,7 +40,7 @@ pub async fn begin(
     }
     let needs_snapshot =
         !request.on && !request.without_snapshot && record.active.shutdown().is_none();
-    if needs_snapshot && snapshots::possible(shared, &record) {
+    if needs_snapshot && snapshots::can_take_snapshot(shared, &record) {
         let request = CreateSnapshotRequest {
             cluster: record.name.clone(),
         };
@@ -69,32 +69,39 @@ fn snapshot_failed(problem: Problem) -> Problem {
     .next("fix the cause, or stop without a snapshot: --no-snapshot")
 }
 
-pub fn consider(admission: &Admission<'_>, request: &PowerRequest) -> Result<Proposal, Problem> {
+pub fn evaluate(admission: &Admission<'_>, request: &PowerRequest) -> Result<Proposal, Problem> {
     let shared = admission.shared;
     let wanted = if request.on {
-        Wanted::Running
+        ShutdownTarget::Running
     } else {
-        Wanted::Stopped
+        ShutdownTarget::Stopped
     };
     let entry = shared.cluster_entry(&request.cluster)?;
     // A stop or a start can be reversed at any time. A stopped cluster accepts no other change.
     let current = entry.value.active.shutdown().map(|it| it.wanted);
     let entry = match (current, wanted) {
-        (Some(Wanted::Stopped | Wanted::Running), _) | (None, Wanted::Running) => entry,
-        (Some(Wanted::Forgotten), _) | (None, Wanted::Stopped | Wanted::Forgotten) => {
+        (Some(ShutdownTarget::Stopped | ShutdownTarget::Running), _)
+        | (None, ShutdownTarget::Running) => entry,
+        (Some(ShutdownTarget::Forgotten), _)
+        | (None, ShutdownTarget::Stopped | ShutdownTarget::Forgotten) => {
             admission.idle(&request.cluster)?
         }
     };
     let record = &entry.value;
-    let Observation { intent, facts, .. } = Observation::of(shared, record)?;
+    let Observation {
+        desired: intent,
+        facts,
+        ..
+    } = Observation::of(shared, record)?;
     let nothing_to_do = match (record.active.shutdown(), wanted) {
-        (None, Wanted::Running) => true,
-        (None, Wanted::Stopped | Wanted::Forgotten) => false,
+        (None, ShutdownTarget::Running) => true,
+        (None, ShutdownTarget::Stopped | ShutdownTarget::Forgotten) => false,
         (Some(shutdown), wanted) => shutdown.wanted == wanted && record.operation.is_none(),
     };
     let refusals = match (record.active.shutdown(), wanted) {
-        (None, Wanted::Stopped) => unformed(record).into_iter().collect(),
-        (_, Wanted::Running | Wanted::Forgotten) | (Some(_), Wanted::Stopped) => Vec::new(),
+        (None, ShutdownTarget::Stopped) => unformed(record).into_iter().collect(),
+        (_, ShutdownTarget::Running | ShutdownTarget::Forgotten)
+        | (Some(_), ShutdownTarget::Stopped) => Vec::new(),
     };
     Ok(Proposal {
         entry,
@@ -108,6 +115,6 @@ pub fn consider(admission: &Admission<'_>, request: &PowerRequest) -> Result<Pro
 
 /// A cluster that is not bootstrapped could not be started again.
 fn unformed(record: &ClusterRecord) -> Option<Problem> {
-    let unformed = || refusals::unformed(&record.name);
-    record.founder.is_none().then(unformed)
+    let unformed = || refusals::not_bootstrapped(&record.name);
+    record.bootstrap_node.is_none().then(unformed)
 }

@@ -5,7 +5,7 @@ use crate::engine::observe::View;
 use crate::engine::operations::operation::Effect;
 use crate::engine::state::{ClusterRecord, OperationState};
 use crate::store::{Key, Kind, Prefix};
-use quorate_planner::model::{Decision, Shutdown, Wanted};
+use quorate_planner::model::{Decision, Shutdown, ShutdownTarget};
 use quorate_proto::v1::Problem;
 
 pub async fn advance(
@@ -18,14 +18,14 @@ pub async fn advance(
         return Ok(Effect::Unchanged);
     }
     match (shutdown.wanted, &view.operation) {
-        (Wanted::Forgotten, _) => return forget(cx, view).await,
-        (Wanted::Stopped, None) => return Ok(Effect::Unchanged),
-        (Wanted::Stopped, Some(_)) => {
+        (ShutdownTarget::Forgotten, _) => return forget(cx, view).await,
+        (ShutdownTarget::Stopped, None) => return Ok(Effect::Unchanged),
+        (ShutdownTarget::Stopped, Some(_)) => {
             cx.log(view, "", "the cluster is stopped");
             completion::succeed(cx, view, ClusterRecord::clone(&view.record)).await?;
         }
-        (Wanted::Running, operation) => {
-            cx.troubles.clear();
+        (ShutdownTarget::Running, operation) => {
+            cx.failures.clear();
             cx.log(view, "", "the cluster is running again");
             let record = view.record.idle();
             match operation {

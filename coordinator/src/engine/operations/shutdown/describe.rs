@@ -1,11 +1,11 @@
 //! The plan for stopping or starting a cluster.
 
-use super::admit::{Proposal, consider};
+use super::admit::{Proposal, evaluate};
 use crate::engine::execute::snapshots;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan;
 use crate::engine::shared::Shared;
-use quorate_planner::model::{MemberList, NodeIntent, Observed, StepKind, Wanted};
+use quorate_planner::model::{DesiredNode, MemberList, Observed, ShutdownTarget, StepKind};
 use quorate_planner::operations::shutdown;
 use quorate_proto::v1::{PlanPowerResponse, PlanStage, PowerRequest, Problem};
 
@@ -13,7 +13,7 @@ pub fn plan(
     admission: &Admission<'_>,
     request: &PowerRequest,
 ) -> Result<PlanPowerResponse, Problem> {
-    let proposal = consider(admission, request)?;
+    let proposal = evaluate(admission, request)?;
     let record = &proposal.entry.value;
     let stages = shutdown::order(&proposal.intent, proposal.wanted);
     Ok(PlanPowerResponse {
@@ -32,15 +32,15 @@ pub fn plan(
     })
 }
 
-fn stage(group: &[&NodeIntent], proposal: &Proposal) -> PlanStage {
+fn stage(group: &[&DesiredNode], proposal: &Proposal) -> PlanStage {
     let kind = match proposal.wanted {
-        Wanted::Stopped => StepKind::StopNode,
-        Wanted::Running => StepKind::StartNode,
-        Wanted::Forgotten => StepKind::Reset,
+        ShutdownTarget::Stopped => StepKind::StopNode,
+        ShutdownTarget::Running => StepKind::StartNode,
+        ShutdownTarget::Forgotten => StepKind::Reset,
     };
-    let stopped = |node: &NodeIntent| {
+    let stopped = |node: &DesiredNode| {
         let down = shutdown::is_down(&proposal.facts, node);
-        down == Observed::Known(proposal.wanted == Wanted::Stopped)
+        down == Observed::Known(proposal.wanted == ShutdownTarget::Stopped)
     };
     let steps = group.iter().filter(|node| !stopped(node)).map(|node| {
         let disconnected = !proposal.facts.node(&node.name).connected;
@@ -63,7 +63,7 @@ fn stage(group: &[&NodeIntent], proposal: &Proposal) -> PlanStage {
 
 fn warnings(shared: &Shared, proposal: &Proposal, request: &PowerRequest) -> Vec<String> {
     let record = &proposal.entry.value;
-    if proposal.nothing_to_do || proposal.wanted == Wanted::Running {
+    if proposal.nothing_to_do || proposal.wanted == ShutdownTarget::Running {
         return Vec::new();
     }
     let mut warnings = Vec::new();
@@ -72,7 +72,7 @@ fn warnings(shared: &Shared, proposal: &Proposal, request: &PowerRequest) -> Vec
             () if request.without_snapshot => {
                 "no etcd snapshot is taken before the stop".to_owned()
             }
-            () if snapshots::possible(shared, record) => {
+            () if snapshots::can_take_snapshot(shared, record) => {
                 "an etcd snapshot is saved on the members' disks first".to_owned()
             }
             () => "no etcd member reports a quorum, so no snapshot can be taken before the stop"

@@ -8,7 +8,7 @@ use crate::engine::operations::refusals::ensure_none;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, OperationKind};
 use crate::store::{Entry, Key, Transaction};
-use quorate_planner::model::{ActiveOperation, NodeName, Shutdown, StepKind, Wanted};
+use quorate_planner::model::{ActiveOperation, NodeName, Shutdown, ShutdownTarget, StepKind};
 use quorate_proto::v1::*;
 
 struct Proposal {
@@ -24,7 +24,7 @@ pub fn plan(
     admission: &Admission<'_>,
     request: &PowerRequest,
 ) -> Result<PlanPowerResponse, Problem> {
-    let proposal = consider(admission.shared, request)?;
+    let proposal = evaluate(admission.shared, request)?;
     let record = &proposal.entry.value;
     let reset = StepKind::Reset.properties();
     let steps = proposal
@@ -60,7 +60,7 @@ pub async fn begin(
                 .next("ask an admin; to list the admins: quorate certificates issued 'admin/*'"),
         );
     }
-    let proposal = consider(admission.shared, request)?;
+    let proposal = evaluate(admission.shared, request)?;
     ensure_none(proposal.refusals)?;
     let mut updated = proposal.entry.value;
     updated.dirty = proposal.reset.into_iter().collect();
@@ -70,7 +70,7 @@ pub async fn begin(
             ActiveOperation::Rotation(_) | ActiveOperation::Renewal(_) | ActiveOperation::Drill(_)
         )
     });
-    let (wanted, since) = (Wanted::Forgotten, admission.shared.now());
+    let (wanted, since) = (ShutdownTarget::Forgotten, admission.shared.now());
     updated
         .active
         .suspend_for(ActiveOperation::Shutdown(Shutdown { wanted, since }));
@@ -80,7 +80,7 @@ pub async fn begin(
     admission.begin(kind, updated, known, transaction).await
 }
 
-fn consider(shared: &Shared, request: &PowerRequest) -> Result<Proposal, Problem> {
+fn evaluate(shared: &Shared, request: &PowerRequest) -> Result<Proposal, Problem> {
     let entry = shared.cluster_entry(&request.forget)?;
     let record = &entry.value;
     let facts = Observation::of(shared, record)?.facts;
@@ -113,7 +113,7 @@ fn fencing_refusal(record: &ClusterRecord) -> Option<Problem> {
 fn warnings(proposal: &Proposal, request: &PowerRequest) -> Vec<String> {
     let record = &proposal.entry.value;
     let mut warnings = Vec::new();
-    if request.reset && record.founder.is_some() {
+    if request.reset && record.bootstrap_node.is_some() {
         warnings.push(format!(
             "all of the cluster's data will be lost; to save etcd first: quorate snapshot create --cluster {}",
             record.name
@@ -125,7 +125,7 @@ fn warnings(proposal: &Proposal, request: &PowerRequest) -> Vec<String> {
             proposal.disconnected.join(", ")
         ));
     }
-    if !request.reset && record.founder.is_some() {
+    if !request.reset && record.bootstrap_node.is_some() {
         warnings.push(
             "the machines keep running unmanaged, and must be reset before they can join another cluster"
                 .to_owned(),

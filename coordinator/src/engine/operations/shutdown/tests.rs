@@ -5,7 +5,7 @@ use crate::engine::api::Engine;
 use crate::engine::testing::World;
 use crate::engine::tests::{Cluster, apply, bootstrap, converge, done, file, start};
 use crate::store::Store;
-use quorate_planner::operations::shutdown::AWAITED_MS;
+use quorate_planner::operations::shutdown::BOOT_DEADLINE_MS;
 use quorate_proto::v1::*;
 use std::sync::Arc;
 use std::time::Duration;
@@ -162,7 +162,7 @@ async fn a_returning_node_follows_the_state_of_the_cluster() {
     alive("n3", false);
     tokio::time::sleep(DETECTION_TIME).await;
     let operation = set(&engine, true).await;
-    tokio::time::sleep(Duration::from_millis(AWAITED_MS)).await;
+    tokio::time::sleep(Duration::from_millis(BOOT_DEADLINE_MS)).await;
     done(&engine, &operation).await;
     assert_eq!(running_nodes(&world), ["lb", "n1", "n2"]);
     alive("n3", true);

@@ -3,7 +3,7 @@
 use super::{ARRIVES, Peer};
 use crate::loadgen::presence::Presence;
 use anyhow::{Context, Result};
-use quorate_agent::link::backoff::{Backoff, Ended};
+use quorate_agent::link::backoff::{AttemptEnd, Backoff};
 use std::sync::Arc;
 use std::time::Instant;
 use tokio::runtime::Handle;
@@ -65,7 +65,7 @@ async fn live<P: Peer>(
 ) {
     let mut backoff = Backoff::default();
     loop {
-        let mut ended = Ended::default();
+        let mut ended = AttemptEnd::default();
         if let Ok(mut stream) = peer.open(number).await {
             let begun = Instant::now();
             presence.enter();

@@ -14,13 +14,13 @@ use serde_json::Value;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-const HANDSHAKE: Duration = Duration::from_secs(2);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The controller manager creates it once all of its controllers have been initialized.
 const DEFAULT_ACCOUNT: &str = "/api/v1/namespaces/default/serviceaccounts/default";
 /// Allows three starts of the controller manager, each of which waits for the previous lease to expire.
-const CONTROLLERS_WITHIN: Duration = Duration::from_secs(90);
+const START_TIMEOUT: Duration = Duration::from_secs(90);
 
-pub async fn started(context: &Context) -> Result<(), Problem> {
+pub async fn wait_started(context: &Context) -> Result<(), Problem> {
     let pods = Component::ALL.map(Component::name);
     for component in Component::ALL {
         let manifest = Layout::of(&context.paths)
@@ -30,7 +30,7 @@ pub async fn started(context: &Context) -> Result<(), Problem> {
             continue;
         };
         let serves = async || {
-            tls_probe::look(address, "localhost", HANDSHAKE)
+            tls_probe::probe(address, "localhost", HANDSHAKE_TIMEOUT)
                 .await
                 .map(drop)
         };
@@ -45,7 +45,7 @@ pub async fn started(context: &Context) -> Result<(), Problem> {
         return Ok(());
     }
     let mut api = Api::new(&context.paths)?;
-    let works = wait::until(context, "the controllers", CONTROLLERS_WITHIN, async || {
+    let works = wait::until(context, "the controllers", START_TIMEOUT, async || {
         let account = api.get(DEFAULT_ACCOUNT).await?;
         account
             .ok_or_else(|| Problem::new("not-ready", "the default ServiceAccount does not exist"))

@@ -61,7 +61,10 @@ async fn a_dead_node_is_tainted_once_and_untainted_once() {
         let order = UntaintNode { name: NODE.into() };
         untaint(&on_control_plane(&api), &order).await.unwrap();
         assert_eq!(taints(&api), json!([foreign()]));
-        assert!(api.get(&nodes::node_path(NODE))["metadata"]["annotations"][nodes::OURS].is_null());
+        assert!(
+            api.get(&nodes::node_path(NODE))["metadata"]["annotations"][nodes::TAINT_ANNOTATION]
+                .is_null()
+        );
     }
 }
 

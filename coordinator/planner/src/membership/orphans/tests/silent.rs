@@ -5,18 +5,18 @@ use super::*;
 /// Its join began after the backup from which the coordinator was restored.
 #[test]
 fn the_unstarted_learner_of_a_silent_node_is_dropped() {
-    let dropped = Some((ChangeKind::DropGhost, 3, false, false));
+    let dropped = Some((ChangeKind::RemoveStale, 3, false, false));
     type Row = (&'static str, fn(&mut Facts), bool);
     let rows: [Row; 6] = [
         ("its machine is gone", |_| {}, true),
         (
             "it was added a moment ago",
-            |f| members_mut(f)[2].seen_since = Time(NOW.0 - AFTER_MS + 1),
+            |f| members_mut(f)[2].seen_since = Time(NOW.0 - DEFAULT_DELAY_MS + 1),
             false,
         ),
         (
             "its agent reported a moment ago",
-            |f| node_mut(f, "n3").heard = Time(NOW.0 - UNREACHABLE_AFTER_MS + 1),
+            |f| node_mut(f, "n3").last_seen = Time(NOW.0 - UNREACHABLE_AFTER_MS + 1),
             false,
         ),
         (
@@ -35,7 +35,7 @@ fn the_unstarted_learner_of_a_silent_node_is_dropped() {
         let mut facts = with(2, learner(3, false));
         let gone = NodeFacts {
             connected: false,
-            marks: Observed::Unknown,
+            markers: Observed::Unknown,
             etcd_running: Observed::Unknown,
             ..prepared_node()
         };

@@ -7,9 +7,9 @@ use super::*;
 fn a_broken_load_balancer_that_is_being_removed_gets_one_repair() {
     let (mut facts, mut desired) = cluster(Distribution::Kubeadm, &["n1", "n2"]);
     desired.nodes[2].balancer = true;
-    let repairs = |facts: &Facts, desired: &Intent| {
+    let repairs = |facts: &Facts, desired: &DesiredState| {
         let third = name("n3");
-        let side = round::next(facts, desired, NOW).side;
+        let side = round::next(facts, desired, NOW).steps;
         side.iter()
             .any(|it| it.kind() == StepKind::ConfigureBalancer && it.subject() == &third)
     };
@@ -21,7 +21,7 @@ fn a_broken_load_balancer_that_is_being_removed_gets_one_repair() {
     };
     node_mut(&mut facts, "n3").balancer = haproxy(false);
     assert!(repairs(&facts, &desired), "HAProxy may only need a start");
-    facts.troubles = vec![failure("n3", StepKind::ConfigureBalancer, 1)].into();
+    facts.failures = vec![failure("n3", StepKind::ConfigureBalancer, 1)].into();
     assert!(!repairs(&facts, &desired));
     node_mut(&mut facts, "n3").balancer = haproxy(true);
     assert!(repairs(&facts, &desired), "it is serving clients");

@@ -10,8 +10,8 @@ fn leadership_is_transferred_first_while_all_voters_hold_their_clients() {
         removal_mut(&mut desired).drained = true;
         set_leader(&mut facts, 3);
         known_mut(&mut members_mut(&mut facts)[1].health).applied += 1;
-        let expected: Vec<SideStep> = ["n1", "n2", "n3"]
-            .map(|node| SideStep::HandOver {
+        let expected: Vec<Step> = ["n1", "n2", "n3"]
+            .map(|node| Step::TransferLeadership {
                 node: name(node),
                 leader: 3,
                 heir: 2,
@@ -19,16 +19,16 @@ fn leadership_is_transferred_first_while_all_voters_hold_their_clients() {
             .into();
         assert_eq!(decide(&facts, &desired, NOW).steps, expected);
         // While one of the steps is running, the others are not repeated.
-        facts.running = vec![running("n1", StepKind::HandOver)].into();
+        facts.running = vec![running("n1", StepKind::TransferLeadership)].into();
         assert_eq!(steps(&facts, &desired), []);
         facts.running.clear();
-        facts.troubles = vec![Trouble {
+        facts.failures = vec![StepFailure {
             retry_at: NOW.plus(1),
-            ..failure("n3", StepKind::HandOver, 1)
+            ..failure("n3", StepKind::TransferLeadership, 1)
         }]
         .into();
         assert_eq!(steps(&facts, &desired), []);
-        facts.troubles.clear();
+        facts.failures.clear();
         // The old leader reports that the leadership has moved.
         set_leader(&mut facts, 1);
         assert_eq!(steps(&facts, &desired), [StepKind::StopServing]);
@@ -51,16 +51,16 @@ fn an_agent_that_is_too_old_for_the_transfer_is_named() {
         }
         if let Some(old) = old {
             let known = node_mut(&mut facts, old);
-            known.lacks = [Skill::HandOver].into();
+            known.missing_capabilities = [Capability::TransferLeadership].into();
             known.agent_version = "0.0.9".into();
         }
         let decision = decide(&facts, &desired, NOW);
-        let expected: Vec<WaitingOn> = old
+        let expected: Vec<WaitReason> = old
             .filter(|_| waits)
-            .map(|old| WaitingOn::AgentTooOld {
+            .map(|old| WaitReason::AgentTooOld {
                 node: name(old),
                 version: "0.0.9".into(),
-                skill: Skill::HandOver,
+                skill: Capability::TransferLeadership,
             })
             .into_iter()
             .collect();

@@ -10,14 +10,18 @@ fn a_removal_releases_the_lock_for_an_orphan_that_blocks_it() {
             learner: learns,
             ..learner(9, false)
         });
-        facts.change = Some(lock(ChangeKind::Leave, 3));
+        facts.membership_lock = Some(lock(ChangeKind::Remove, 3));
         let membership = round::next(&facts, &desired, NOW).membership;
-        assert_eq!(membership, Membership::Release(name("n3")), "{learns}");
-        facts.change = None;
+        assert_eq!(
+            membership,
+            MembershipDecision::Release(name("n3")),
+            "{learns}"
+        );
+        facts.membership_lock = None;
         let membership = round::next(&facts, &desired, NOW).membership;
         let removed = matches!(
             &membership,
-            Membership::Begin(change, _) if change.peer_url == peer_url(9)
+            MembershipDecision::Begin(change, _) if change.peer_url == peer_url(9)
         );
         assert!(removed, "{learns}: {membership:?}");
     }

@@ -4,11 +4,11 @@ use super::*;
 
 #[test]
 fn any_state_of_the_cluster_makes_a_machine_present() {
-    use Presence::{Away, Clean, Here, Unknown};
-    fn marked(known: &mut NodeFacts, set: fn(&mut Marks)) {
-        let mut marks = Marks::default();
+    use Presence::{Clean, Present, Unknown, Unreachable};
+    fn marked(known: &mut NodeFacts, set: fn(&mut Markers)) {
+        let mut marks = Markers::default();
         set(&mut marks);
-        known.marks = Observed::Known(marks);
+        known.markers = Observed::Known(marks);
     }
     fn balances(known: &mut NodeFacts, running: bool) {
         known.balancer = Observed::Known(BalancerFacts {
@@ -20,45 +20,45 @@ fn any_state_of_the_cluster_makes_a_machine_present() {
     // description, whether the node is a load balancer, its state, the expected presence
     let rows: [Row; 14] = [
         ("nothing", true, |_| {}, Clean),
-        (
-            "the CAs",
-            false,
-            |n| marked(n, |m| m.authority = true),
-            Here,
-        ),
+        ("the CAs", false, |n| marked(n, |m| m.ca = true), Present),
         (
             "it bootstrapped the cluster",
             false,
-            |n| marked(n, |m| m.founded = true),
-            Here,
+            |n| marked(n, |m| m.bootstrapped = true),
+            Present,
         ),
         (
             "a prepared join",
             false,
             |n| marked(n, |m| m.prepared = true),
-            Here,
+            Present,
         ),
         (
             "a member",
             false,
             |n| marked(n, |m| m.finished = true),
-            Here,
+            Present,
         ),
-        ("a worker", false, |n| marked(n, |m| m.worker = true), Here),
+        (
+            "a worker",
+            false,
+            |n| marked(n, |m| m.worker = true),
+            Present,
+        ),
         (
             "only packages and a preflight",
             false,
             |n| marked(n, |m| m.install = Digest("i".into())),
             Clean,
         ),
-        ("a load balancer", true, |n| balances(n, true), Here),
+        ("a load balancer", true, |n| balances(n, true), Present),
         ("one that is down", true, |n| balances(n, false), Clean),
         ("somebody's HAProxy", false, |n| balances(n, true), Clean),
         (
             "etcd without a marker",
             false,
             |n| n.etcd_running = Observed::Known(true),
-            Here,
+            Present,
         ),
         (
             "whether etcd runs is not known",
@@ -70,12 +70,12 @@ fn any_state_of_the_cluster_makes_a_machine_present() {
             "its agent is disconnected",
             false,
             |n| n.connected = false,
-            Away,
+            Unreachable,
         ),
         (
             "not reported yet",
             false,
-            |n| n.marks = Observed::Unknown,
+            |n| n.markers = Observed::Unknown,
             Unknown,
         ),
     ];

@@ -8,7 +8,7 @@ fn a_node_that_may_reconnect_stays_until_its_replacement_serves() {
     let (mut facts, mut desired) = cluster(Distribution::Etcd, &["n1", "n2", "n3"]);
     desired.nodes.push(node_intent(4));
     facts.nodes.insert(name("n4"), fresh_node());
-    removal_mut(&mut desired).successor = Some(name("n4"));
+    removal_mut(&mut desired).replacement = Some(name("n4"));
     facts.nodes.insert(name("n3"), reconnecting_node());
     members_mut(&mut facts)[2].health = Observed::Unknown;
     for (ms, leaves) in [
@@ -26,7 +26,7 @@ fn a_replacement_is_planned_in_the_safer_order() {
         let (mut facts, mut desired) = cluster(Distribution::Etcd, &["n1", "n2", "n3"]);
         desired.nodes.push(node_intent(4));
         facts.nodes.insert(name("n4"), fresh_node());
-        removal_mut(&mut desired).successor = Some(name("n4"));
+        removal_mut(&mut desired).replacement = Some(name("n4"));
         if !old_is_well {
             removal_mut(&mut desired).dead = true;
             node_mut(&mut facts, "n3").connected = false;

@@ -5,7 +5,7 @@ use crate::membership::restart::AFTER_MS;
 
 #[test]
 fn the_member_restarts_only_after_a_lasting_loss_of_quorum() {
-    type Edit = fn(&mut Facts, &mut Intent);
+    type Edit = fn(&mut Facts, &mut DesiredState);
     let rows: [(&str, Edit, bool); 8] = [
         ("no quorum", |_, _| {}, true),
         (

@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn next_action(facts: &Facts, desired: &Intent) -> (Vec<StepKind>, bool) {
+fn next_action(facts: &Facts, desired: &DesiredState) -> (Vec<StepKind>, bool) {
     let decision = decide(facts, desired, NOW);
     let kinds = kinds(&decision.steps);
     (kinds, decision.membership.is_some())
@@ -20,7 +20,11 @@ fn the_check_precedes_the_leadership_transfer_and_the_member_removal() {
     ) = (true, true);
     node_mut(&mut down, "n3").api_ready = Observed::Known(false);
     let cases = [
-        (&leads, &mut desired, (vec![StepKind::HandOver; 3], false)),
+        (
+            &leads,
+            &mut desired,
+            (vec![StepKind::TransferLeadership; 3], false),
+        ),
         (&down, &mut stopped, (vec![], true)),
     ];
     for (facts, desired, proceeds) in cases {

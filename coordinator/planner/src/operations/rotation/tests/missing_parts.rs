@@ -7,12 +7,12 @@ fn a_rotation_works_without_cluster_info() {
     let (mut facts, intent) = soaking();
     known_mut(&mut facts.objects).info_signed = false;
     let unsigned = next(&facts, &intent, NOW).steps;
-    assert_eq!(kinds(&unsigned), [StepKind::SetObjects]);
+    assert_eq!(kinds(&unsigned), [StepKind::UpdateEndpointObjects]);
     known_mut(&mut facts.objects).info.clear();
     let decision = next(&facts, &intent, NOW);
     assert_eq!(
         (decision.steps, decision.advance),
-        (vec![], Some(Advance::To(Stage::Drop)))
+        (vec![], Some(Advance::To(RotationStage::Drop)))
     );
 }
 
@@ -30,9 +30,9 @@ fn a_rotation_can_move_away_from_a_dead_load_balancer() {
         let mut intent = intent.clone();
         intent.operation = Some(ActiveOperation::Rotation(Rotation {
             target: address(host),
-            other: Some(address("10.0.0.9")),
+            previous: Some(address("10.0.0.9")),
             external,
-            ..rotation(Stage::Accept)
+            ..rotation(RotationStage::Accept)
         }));
         next(&facts, &intent, NOW).waits.is_empty()
     };
@@ -61,13 +61,13 @@ fn a_rotation_can_move_away_from_a_broken_load_balancer() {
         let mut intent = intent.clone();
         intent.operation = Some(ActiveOperation::Rotation(Rotation {
             target: address(host),
-            other: Some(address("10.0.0.9")),
+            previous: Some(address("10.0.0.9")),
             external,
-            ..rotation(Stage::Accept)
+            ..rotation(RotationStage::Accept)
         }));
         let round = round::next(facts, &intent, NOW);
-        let repairs = kinds(&round.side).contains(&StepKind::ConfigureBalancer);
-        let waits = round.operation.waits == [WaitingOn::BalancerOutdated(name("n9"))];
+        let repairs = kinds(&round.steps).contains(&StepKind::ConfigureBalancer);
+        let waits = round.operation.waits == [WaitReason::BalancerOutdated(name("n9"))];
         assert_eq!(repairs, waits, "{host}");
         waits
     };
@@ -75,7 +75,7 @@ fn a_rotation_can_move_away_from_a_broken_load_balancer() {
         waits(&facts, "foreign", true),
         "HAProxy may only need a start"
     );
-    facts.troubles = vec![failure("n9", StepKind::ConfigureBalancer, 1)].into();
+    facts.failures = vec![failure("n9", StepKind::ConfigureBalancer, 1)].into();
     assert!(!waits(&facts, "foreign", true));
     assert!(!waits(&facts, "10.0.0.2", false), "a control plane's own");
     assert!(!waits(&facts, "10.0.0.8", false), "the other load balancer");
@@ -96,7 +96,7 @@ fn names_that_agents_always_keep_do_not_block_the_drop() {
     ];
     intent.endpoint.service = Some(service.to_owned());
     let rotation = rotation_mut(&mut intent);
-    (rotation.other, rotation.stage) = (None, Stage::Drop);
+    (rotation.previous, rotation.stage) = (None, RotationStage::Drop);
     rotation.drop = kept.map(str::to_owned).into();
     for node in facts.nodes.values_mut() {
         if let Observed::Known(known) = &mut node.endpoint
@@ -108,6 +108,6 @@ fn names_that_agents_always_keep_do_not_block_the_drop() {
     let decision = next(&facts, &intent, NOW);
     assert_eq!(
         (decision.steps, decision.advance),
-        (vec![], Some(Advance::To(Stage::Retire)))
+        (vec![], Some(Advance::To(RotationStage::Retire)))
     );
 }

@@ -8,9 +8,9 @@ fn a_proxy_that_uses_the_old_address_is_restarted() {
     let rotation = rotation_mut(&mut intent);
     rotation.rolling_back = true;
     let settled = next(&facts, &intent, NOW);
-    assert_eq!(settled.advance, Some(Advance::To(Stage::Drop)));
-    facts.stray_proxies.insert(name("n5"));
-    let restarted = SideStep::RestartProxies {
+    assert_eq!(settled.advance, Some(Advance::To(RotationStage::Drop)));
+    facts.stale_proxies.insert(name("n5"));
+    let restarted = Step::RestartProxies {
         via: name("n1"),
         nodes: [name("n5")].into(),
     };
@@ -21,14 +21,14 @@ fn a_proxy_that_uses_the_old_address_is_restarted() {
     );
     // It is restarted only once.
     let stages = predict::unroll_rotation(&facts, &intent, NOW);
-    let steps = stages.iter().flat_map(|stage| &stage.side);
+    let steps = stages.iter().flat_map(|stage| &stage.steps);
     assert_eq!(steps.filter(|it| **it == restarted).count(), 1);
 }
 
 #[test]
 fn proxies_restart_in_parallel_with_admin_kubeconfigs_only() {
-    let alone = &[StepKind::SetCarriers][..];
-    let beside = &[StepKind::SetCarriers, StepKind::RestartProxies][..];
+    let alone = &[StepKind::UpdateKubeconfigs][..];
+    let beside = &[StepKind::UpdateKubeconfigs, StepKind::RestartProxies][..];
     for (node, file, expected) in [
         ("n2", "super-admin.conf", beside),
         ("n2", "kubelet.conf", alone),
@@ -39,8 +39,8 @@ fn proxies_restart_in_parallel_with_admin_kubeconfigs_only() {
         for (node, file) in [("n1", "admin.conf"), (node, file)] {
             let node = node_mut(&mut facts, node);
             if let Observed::Known(known) = &mut node.endpoint {
-                known.carriers[0].place = format!("/etc/kubernetes/{file}");
-                known.carriers[0].value = address("10.0.0.1").to_string();
+                known.references[0].location = format!("/etc/kubernetes/{file}");
+                known.references[0].value = address("10.0.0.1").to_string();
             }
         }
         let steps = next(&facts, &intent, NOW).steps;
@@ -68,9 +68,9 @@ fn a_running_object_update_is_not_started_on_another_node() {
     known_mut(&mut facts.objects).kubeadm.clear();
     assert_eq!(
         kinds(&next(&facts, &intent, NOW).steps),
-        [StepKind::SetObjects]
+        [StepKind::UpdateEndpointObjects]
     );
-    facts.running = vec![running("n1", StepKind::SetObjects)].into();
+    facts.running = vec![running("n1", StepKind::UpdateEndpointObjects)].into();
     node_mut(&mut facts, "n1").api_ready = Observed::Unknown;
     assert_eq!(next(&facts, &intent, NOW).steps, []);
 }

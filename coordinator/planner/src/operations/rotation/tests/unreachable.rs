@@ -6,7 +6,10 @@ use super::*;
 fn a_control_plane_without_the_new_name_is_no_backend() {
     let (mut facts, mut intent) = soaking();
     intent.nodes.push(balancer(9));
-    let all: BTreeSet<NodeName> = intent.members().map(|node| node.name.clone()).collect();
+    let all: BTreeSet<NodeName> = intent
+        .control_planes()
+        .map(|node| node.name.clone())
+        .collect();
     let mut balancer = fresh_node();
     balancer.balancer = Observed::Known(BalancerFacts {
         running: true,
@@ -15,18 +18,18 @@ fn a_control_plane_without_the_new_name_is_no_backend() {
         current: true,
         retired: false,
     });
-    balancer.marks = Observed::Known(Marks {
+    balancer.markers = Observed::Known(Markers {
         preflight: Digest("p".into()),
         install: Digest("i".into()),
-        ..Marks::default()
+        ..Markers::default()
     });
     facts.nodes.insert(name("n9"), balancer);
     let pool = |facts: &Facts| {
         round::next(facts, &intent, NOW)
-            .side
+            .steps
             .into_iter()
             .find_map(|step| match step {
-                SideStep::ConfigureBalancer { members, .. } => Some(members),
+                Step::ConfigureBalancer { members, .. } => Some(members),
                 _ => None,
             })
     };
@@ -38,7 +41,7 @@ fn a_control_plane_without_the_new_name_is_no_backend() {
         None,
         "HAProxy's health check handles a silent node"
     );
-    facts.behind.insert(name("n3"));
+    facts.missed_rotation.insert(name("n3"));
     let without = Some([name("n1"), name("n2")].into());
     assert_eq!(pool(&facts), without);
     assert!(caught_up(&facts, &intent).is_empty());
@@ -65,7 +68,7 @@ fn a_control_plane_without_the_new_name_is_no_backend() {
                 names: names.iter().map(|it| (*it).to_owned()).collect(),
                 fingerprint: "f3".into(),
             }),
-            carriers: Vec::new(),
+            references: Vec::new(),
         });
     };
     serves(&mut facts, &["10.0.0.1", "lb"]);
@@ -81,30 +84,30 @@ fn a_briefly_silent_control_plane_is_not_unreachable() {
     let (mut facts, intent) = soaking();
     for (met, returns_within) in [(true, UNREACHABLE_AFTER_MS), (false, RECONNECT_WITHIN_MS)] {
         let silent = node_mut(&mut facts, "n2");
-        (silent.connected, silent.heard, silent.met) = (false, NOW, met);
+        (silent.connected, silent.last_seen, silent.seen_since_start) = (false, NOW, met);
         let decision = |ms: u64| next(&facts, &intent, NOW.plus(ms));
         let early = decision(returns_within - 1);
         assert_eq!(
             (early.steps, early.advance, early.waits),
-            (vec![], None, vec![WaitingOn::Reconnecting(name("n2"))])
+            (vec![], None, vec![WaitReason::Reconnecting(name("n2"))])
         );
         let late = decision(returns_within);
         assert!(
-            late.waits.contains(&WaitingOn::Unreachable(name("n2"))),
+            late.waits.contains(&WaitReason::Unreachable(name("n2"))),
             "{late:?}"
         );
     }
     let mut known = facts.clone();
-    known.behind.insert(name("n2"));
+    known.missed_rotation.insert(name("n2"));
     let waits = next(&known, &intent, NOW).waits;
     assert!(
-        waits.contains(&WaitingOn::Unreachable(name("n2"))),
+        waits.contains(&WaitReason::Unreachable(name("n2"))),
         "{waits:?}"
     );
     // The plan proceeds without the node, as the rotation would.
     let mut accept = intent.clone();
-    accept.operation = Some(ActiveOperation::Rotation(rotation(Stage::Accept)));
-    facts.proven.clear();
+    accept.operation = Some(ActiveOperation::Rotation(rotation(RotationStage::Accept)));
+    facts.probed.clear();
     assert!(!predict::unroll_rotation(&facts, &accept, NOW).is_empty());
 }
 
@@ -112,17 +115,17 @@ fn a_briefly_silent_control_plane_is_not_unreachable() {
 fn a_repair_leaves_kubeadms_original_proxies_alone() {
     let (mut facts, mut intent) = cluster(1);
     let rotation = rotation_mut(&mut intent);
-    (rotation.other, rotation.target) = (None, address("10.0.0.1"));
+    (rotation.previous, rotation.target) = (None, address("10.0.0.1"));
     rotation.without_absent = true;
     assert_eq!(predict::unroll_rotation(&facts, &intent, NOW), vec![]);
-    facts.behind.insert(name("n4"));
+    facts.missed_rotation.insert(name("n4"));
     let stages = predict::unroll_rotation(&facts, &intent, NOW);
-    let restarted = SideStep::RestartProxies {
+    let restarted = Step::RestartProxies {
         via: name("n1"),
         nodes: [name("n4")].into(),
     };
     assert_eq!(
-        stages.iter().flat_map(|it| &it.side).collect::<Vec<_>>(),
+        stages.iter().flat_map(|it| &it.steps).collect::<Vec<_>>(),
         [&restarted]
     );
 }
@@ -132,26 +135,26 @@ fn a_repair_leaves_kubeadms_original_proxies_alone() {
 fn a_load_balancer_that_came_back_empty_is_reinstalled() {
     let (mut facts, mut intent) = cluster(1);
     let mut balancer = node_intent(6);
-    (balancer.member, balancer.balancer) = (false, true);
+    (balancer.control_plane, balancer.balancer) = (false, true);
     intent.nodes.extend([worker(5), balancer]);
     for n in [5, 6] {
         facts.nodes.insert(name(&format!("n{n}")), fresh_node());
     }
     let checked: Vec<_> = round::next(&facts, &intent, NOW)
-        .side
+        .steps
         .into_iter()
         .filter(|step| step.kind() == StepKind::Preflight)
         .collect();
-    assert_eq!(checked, [SideStep::Preflight { node: name("n6") }]);
+    assert_eq!(checked, [Step::Preflight { node: name("n6") }]);
 }
 
 #[test]
 fn a_machine_that_came_back_empty_triggers_no_repair() {
     let (mut facts, mut intent) = soaking();
     intent.operation = None;
-    facts.behind.insert(name("n3"));
-    assert!(returned(&facts, &intent));
+    facts.missed_rotation.insert(name("n3"));
+    assert!(needs_repair(&facts, &intent));
     facts.nodes.insert(name("n3"), fresh_node());
     assert!(caught_up(&facts, &intent).is_empty());
-    assert!(!returned(&facts, &intent));
+    assert!(!needs_repair(&facts, &intent));
 }

@@ -114,7 +114,7 @@ fn each_rule_of_a_start_applies() {
         let (mut facts, desired) = all_stopped();
         change(&mut facts);
         assert_eq!(
-            done(&facts, &desired, Wanted::Running, now),
+            done(&facts, &desired, ShutdownTarget::Running, now),
             expected,
             "{what}"
         );
@@ -126,8 +126,8 @@ fn a_node_that_returns_after_the_start_is_started() {
     let (mut facts, desired) = cluster();
     set(&mut facts, "n5", true);
     let round = round::next(&facts, &desired, NOW);
-    let step = SideStep::StartNode { node: name("n5") };
-    assert!(round.side.contains(&step), "{:?}", round.side);
+    let step = Step::StartNode { node: name("n5") };
+    assert!(round.steps.contains(&step), "{:?}", round.steps);
     assert_eq!(round.progress[&name("n5")].phase, Phase::Stopped);
 }
 
@@ -150,7 +150,7 @@ fn it_starts_in_whatever_order_machines_come_back() {
                 node_mut(&mut facts, back).connected = true;
             }
             let mut starting = desired.clone();
-            starting.operation = Some(ActiveOperation::Shutdown(asked(Wanted::Running)));
+            starting.operation = Some(ActiveOperation::Shutdown(asked(ShutdownTarget::Running)));
             let decision = round::next(&facts, &starting, NOW).operation;
             for (at, step) in decision.steps.iter().enumerate() {
                 let killed = (seed + round + at) % 3 == 0;
@@ -170,7 +170,7 @@ fn a_start_waits_until_every_load_balancer_forwards() {
     let (mut facts, mut desired) = cluster();
     desired.nodes[4].worker = false;
     desired.nodes[4].balancer = true;
-    let waits = |facts: &Facts| done(facts, &desired, Wanted::Running, NOW);
+    let waits = |facts: &Facts| done(facts, &desired, ShutdownTarget::Running, NOW);
     assert_eq!(waits(&facts), "BalancerNotReady");
     let first = facts.node(&name("n4")).balancer.clone();
     node_mut(&mut facts, "n5").balancer = first;
@@ -182,6 +182,9 @@ fn a_start_does_not_wait_for_a_reinstalled_load_balancer() {
     let (mut facts, mut desired) = cluster();
     desired.nodes[4].worker = false;
     desired.nodes[4].balancer = true;
-    node_mut(&mut facts, "n5").marks = Observed::Known(Default::default());
-    assert_eq!(done(&facts, &desired, Wanted::Running, NOW), "complete");
+    node_mut(&mut facts, "n5").markers = Observed::Known(Default::default());
+    assert_eq!(
+        done(&facts, &desired, ShutdownTarget::Running, NOW),
+        "complete"
+    );
 }

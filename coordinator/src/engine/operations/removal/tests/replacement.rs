@@ -127,7 +127,7 @@ async fn the_same_command_resumes_a_failed_replacement() {
     until("revoked", || world.state().revoked == ["n1"]).await;
     world.enroll("n4", "n4");
     world.state().nodes.get_mut("n4").expect("n4").unfit = true;
-    assert_eq!(end(&engine, &operation).await.state.word(), "failed");
+    assert_eq!(end(&engine, &operation).await.state.as_str(), "failed");
 
     world.state().nodes.get_mut("n4").expect("n4").unfit = false;
     let elsewhere = engine
@@ -161,7 +161,7 @@ async fn a_worker_that_failed_preflight_is_replaced() {
     world.state().nodes.get_mut("n2").expect("n2").unfit = true;
     let both = first + &node("n2", "worker");
     let (operation, _) = apply(&engine, both).await.expect("applied");
-    assert_eq!(end(&engine, &operation).await.state.word(), "failed");
+    assert_eq!(end(&engine, &operation).await.state.as_str(), "failed");
 
     world.state().nodes.get_mut("n3").expect("n3").peer_away = 1;
     let operation = begin(&engine, replacement("n2", "n3", "10.0.0.3")).await;

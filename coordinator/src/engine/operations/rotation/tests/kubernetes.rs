@@ -64,7 +64,7 @@ async fn a_kubernetes_rotation_finishes_after_an_engine_restart() {
         let engine = restarted(&world, &store, &engine, &NODES).await;
         let record = end(&engine, &operation).await;
         let problem = record.problem;
-        assert_eq!(record.state.word(), "done", "{kill_after}: {problem:?}");
+        assert_eq!(record.state.as_str(), "done", "{kill_after}: {problem:?}");
         assert_at(&world, &show(&engine).await, NEW, OLD);
         assert_references_updated(&world);
         assert_eq!(pools_changed(&world), pools, "killed after {kill_after}");
@@ -150,7 +150,7 @@ async fn a_failed_rollback_resumes_when_it_is_requested_again() {
         };
         let begun = engine.roll_back_endpoint(WHO, request).await;
         let record = end(&engine, &begun.expect("begun").operation).await;
-        assert_eq!(record.state.word(), expected, "{:?}", record.problem);
+        assert_eq!(record.state.as_str(), expected, "{:?}", record.problem);
     }
     assert_at(&world, &show(&engine).await, OLD, NEW);
 }
@@ -161,7 +161,7 @@ async fn a_rollback_restarts_a_kube_proxy_that_switched_on_its_own() {
     let (world, _store, engine) = formed().await;
     world.state().refused.insert("restart-kube-proxy");
     let operation = rotate(&engine, 600).await;
-    assert_eq!(end(&engine, &operation).await.state.word(), "failed");
+    assert_eq!(end(&engine, &operation).await.state.as_str(), "failed");
     {
         let mut state = world.state();
         state.refused.clear();

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::engine::state::load_balancer;
-use quorate_planner::model::{ActiveOperation, Rotation, Stage};
+use quorate_planner::model::{ActiveOperation, Rotation, RotationStage};
 use std::collections::BTreeSet;
 
 /// After a rename, HAProxy would mark the servers down at their first failed check and close their clients' connections.
@@ -21,10 +21,10 @@ async fn the_frontend_in_use_keeps_its_name() {
         let mut record = engine.shared.cluster_entry("c").expect("c").value;
         let rotation = record.active.rotation().cloned().expect("a rotation");
         let soaking = Rotation {
-            stage: Stage::Soak,
+            stage: RotationStage::Soak,
             ..rotation.clone()
         };
-        for rotation in [rotation, soaking.reversed().expect("a rollback")] {
+        for rotation in [rotation, soaking.rollback().expect("a rollback")] {
             record.active.set(ActiveOperation::Rotation(rotation));
             let found = load_balancer::action(&record, "lb", &BTreeSet::new()).frontends;
             let found: Vec<_> = found.into_iter().map(|it| (it.name, it.port)).collect();

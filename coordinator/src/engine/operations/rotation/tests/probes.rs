@@ -13,7 +13,9 @@ async fn a_control_planes_own_address_leads_only_to_that_node() {
     let shared = &engine.shared;
     let record = shared.cluster_entry("c").expect("c").value;
     let Observation {
-        mut intent, facts, ..
+        desired: mut intent,
+        facts,
+        ..
     } = Observation::of(shared, &record).expect("facts");
     let all = vec!["n1", "n2", "n3"];
     for (host, external, names) in [
