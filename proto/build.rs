@@ -1,4 +1,6 @@
-//! Generates the wire types with protox, so that a builder needs no protoc.
+//! Generates the wire types with protox, so that the build needs no protoc.
+
+use tonic_prost_build::{Builder, FileDescriptorSet};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=quorate");
@@ -23,7 +25,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let bytes = prost::Message::encode_to_vec(&ours);
     std::fs::write(out.join("descriptor.bin"), bytes)?;
 
-    tonic_prost_build::configure()
+    keep_json_names(tonic_prost_build::configure(), &ours)
         // BTreeMap keeps encodings, and so digests, the same from run to run.
         .btree_map(".")
         // Queues have room for dozens of messages, each as large as the largest kind.
@@ -31,9 +33,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".quorate.v1.AgentMessage.message.done")
         .boxed(".quorate.v1.AgentMessage.message.log_reply")
         .boxed(".quorate.v1.CoordinatorMessage.message.delivery")
-        .codec_path("crate::codec::Lean")
+        .codec_path("crate::codec::SmallBufferCodec")
         .type_attribute(".", "#[derive(serde::Serialize, serde::Deserialize)]")
-        // Orders and marks that are written down outlive the release that wrote them: it did not know the newest fields.
+        // Stored orders and markers may come from an earlier release, which lacked the newest fields.
         .message_attribute(".", "#[serde(default)]")
         .skip_debug([
             "quorate.v1.JoinMaterial",
@@ -52,4 +54,33 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .build_server(false)
         .compile_fds(etcd)?;
     Ok(())
+}
+
+/// A renamed field states its earlier name as `json_name`. JSON output and stored records keep using that name.
+fn keep_json_names(mut builder: Builder, files: &FileDescriptorSet) -> Builder {
+    let capitalize = |word: &str| word[..1].to_uppercase() + &word[1..];
+    for message in files.file.iter().flat_map(|file| &file.message_type) {
+        for field in &message.field {
+            // Without the option, `json_name` is the field's name in camelCase.
+            let json_name = field.json_name();
+            if json_name.eq_ignore_ascii_case(&field.name().replace('_', "")) {
+                continue;
+            }
+            // A field of a oneof becomes an enum variant.
+            let (scope, name) = match field.oneof_index {
+                Some(index) => (
+                    format!(
+                        "{}.{}",
+                        message.name(),
+                        message.oneof_decl[index as usize].name()
+                    ),
+                    json_name.split('_').map(capitalize).collect(),
+                ),
+                None => (message.name().to_owned(), json_name.to_owned()),
+            };
+            let path = format!(".quorate.v1.{scope}.{}", field.name());
+            builder = builder.field_attribute(path, format!("#[serde(rename = {name:?})]"));
+        }
+    }
+    builder
 }

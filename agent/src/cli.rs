@@ -192,7 +192,7 @@ async fn add_snapshot(paths: &Paths, file: &Path) -> Result<(), Problem> {
     let info = import::add(paths, file).await?;
     println!(
         "snapshot {} at revision {}: {}",
-        info.id, info.revision, info.place
+        info.id, info.revision, info.location
     );
     println!(
         "after the agent has reported the snapshot, run: quorate recover --cluster NAME --snapshot {}",

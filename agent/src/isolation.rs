@@ -251,7 +251,7 @@ impl Watchdog {
             api_ms: self.api_ms,
             pods,
             still_running: self.still_running,
-            control_plane: control_plane,
+            control_plane,
         }
     }
 
@@ -323,9 +323,9 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
         files::make_folder(&paths.runtime(), 0o700).unwrap();
-        markers::update(&paths, |marks| {
-            marks.cluster_id = "c".into();
-            marks.worker = "x".into();
+        markers::update(&paths, |markers| {
+            markers.cluster_id = "c".into();
+            markers.worker = "x".into();
         })
         .unwrap();
         (root, Arc::new(Isolation::new(paths)))

@@ -62,14 +62,14 @@ impl Observer {
         if changed == Changed::Objects {
             memory.endpoint.invalidate_objects();
         }
-        let marks = match markers::load(paths) {
-            Ok(marks) => Some(marks),
+        let markers = match markers::load(paths) {
+            Ok(markers) => Some(markers),
             Err(problem) => {
                 tracing::warn!(%problem, "cannot read the node's completion markers");
                 None
             }
         };
-        let known = marks.clone().unwrap_or_default();
+        let known = markers.clone().unwrap_or_default();
         let certificates = memory.certificates.view(paths);
         let api_probe = memory.api_startup.probe(paths).await;
         let (host, mut etcd, mut kube, load_balancer, endpoint) = tokio::join!(
@@ -100,7 +100,7 @@ impl Observer {
             sequence,
             unix_ms: now_ms(),
             host: Some(host),
-            marks,
+            markers,
             etcd,
             kube,
             load_balancer,

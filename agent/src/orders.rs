@@ -43,7 +43,9 @@ pub async fn execute(context: &Context) -> Done {
         Action::AddMember(order) => membership::add::run(context, order).await,
         Action::PromoteMember(order) => membership::promote::run(context, order).await,
         Action::RemoveMember(order) => membership::remove::run(context, order).await,
-        Action::HandOver(order) => membership::transfer_leadership::run(context, order).await,
+        Action::TransferLeadership(order) => {
+            membership::transfer_leadership::run(context, order).await
+        }
         Action::SignClient(order) => sign_client::run(context, order).await,
         Action::SetServingNames(order) => serving::run(context, order).await,
         Action::ProbeEndpoint(order) => probe::run(context, order).await,
@@ -56,7 +58,7 @@ pub async fn execute(context: &Context) -> Done {
         Action::CheckStorage(order) => storage::run(context, order).await,
         Action::TakeDown(order) => drill::take_down::run(context, order).await,
         Action::Measure(order) => drill::measure::run(context, order).await,
-        Action::CreateAuthority(order) => match context.distro()? {
+        Action::CreateCa(order) => match context.distro()? {
             Distro::Kubeadm => control_plane::create_ca::run(context, order).await,
             Distro::Etcd => etcd::create_ca::run(context, order).await,
         },
@@ -173,7 +175,7 @@ mod tests {
         for (owner, expected) in [("newer", "cluster newer"), ("", "no cluster")] {
             let root = tempfile::tempdir().unwrap();
             let paths = Paths::under(root.path());
-            markers::update(&paths, |marks| marks.cluster_id = owner.into()).unwrap();
+            markers::update(&paths, |markers| markers.cluster_id = owner.into()).unwrap();
             let kept = standalone::environment_file(&paths);
             files::write_atomic(&kept, b"# somebody's\n", 0o644).unwrap();
             let (mut context, said) = context_under(paths.clone(), FakeArtifacts::of(&[]));

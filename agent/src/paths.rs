@@ -55,7 +55,7 @@ impl Paths {
         self.state().join("snapshots")
     }
 
-    pub fn marks(&self) -> PathBuf {
+    pub fn markers(&self) -> PathBuf {
         self.state().join("marks.json")
     }
 

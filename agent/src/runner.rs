@@ -273,7 +273,7 @@ impl Handler for Runner {
             agent_version: env!("CARGO_PKG_VERSION").to_owned(),
             highest_epoch: records.fence.epoch,
             epoch_proof: records.fence.proof.clone(),
-            telling: false,
+            epoch_only: false,
             protocol: PROTOCOL,
             running_orders: records.journal.unfinished(),
             finished_unacknowledged: records.journal.unacknowledged(),

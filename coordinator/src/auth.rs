@@ -22,8 +22,8 @@ pub use tokens::NewToken;
 use crate::clock;
 use crate::store::{Entry, Key, Kind, Store, StoreError};
 use quorate_pki::{
-    Authority as Ca, CertificateInfo as Inspected, Identity, Issued, Leaf, Name, PkiError,
-    Reloadable, Role, TlsMaterial, Usage, enroll_server_config, inspect_pem, mutual_server_config,
+    Ca, CertificateInfo as Inspected, Identity, Issued, Leaf, Name, PkiError, Reloadable, Role,
+    TlsMaterial, Usage, enroll_server_config, inspect_pem, mutual_server_config,
 };
 use quorate_proto::v1::{CertificateInfo, Problem};
 use rate_limit::FailureLimit;
@@ -150,9 +150,9 @@ impl Auth {
 }
 
 /// Describes a certificate in the coordinator's state directory.
-fn certificate_info(kind: &str, place: &Path, info: &Inspected) -> CertificateInfo {
+fn certificate_info(kind: &str, location: &Path, info: &Inspected) -> CertificateInfo {
     CertificateInfo {
-        place: place.display().to_string(),
+        location: location.display().to_string(),
         kind: kind.to_owned(),
         subject: info.subject.clone(),
         issuer: info.issuer.clone(),
@@ -160,7 +160,7 @@ fn certificate_info(kind: &str, place: &Path, info: &Inspected) -> CertificateIn
         not_before_unix: clock::to_unix(info.not_before),
         not_after_unix: clock::to_unix(info.not_after),
         serial: info.serial.clone(),
-        authority: info.is_ca,
+        ca: info.is_ca,
         ..CertificateInfo::default()
     }
 }

@@ -8,7 +8,7 @@ pub mod machine;
 
 use crate::auth::Auth;
 use crate::store::{Key, Store, StoreError, Transaction};
-use quorate_proto::limits::EPOCH_TENURE_SHIFT;
+use quorate_proto::limits::EPOCH_RESTORE_SHIFT;
 use quorate_proto::v1::Problem;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -143,8 +143,8 @@ async fn next_epoch(store: &Store) -> Result<u64, StoreError> {
     let last: u64 = store.read(&key)?.unwrap_or_default();
     let restored: u64 = store.read(&restored_key())?.unwrap_or_default();
     let seconds = u64::try_from(crate::clock::unix()).unwrap_or_default();
-    let lower = seconds & ((1 << EPOCH_TENURE_SHIFT) - 1);
-    let epoch = (restored << EPOCH_TENURE_SHIFT | lower).max(last.saturating_add(1));
+    let lower = seconds & ((1 << EPOCH_RESTORE_SHIFT) - 1);
+    let epoch = (restored << EPOCH_RESTORE_SHIFT | lower).max(last.saturating_add(1));
     store.commit(Transaction::new().put(key, &epoch)).await?;
     Ok(epoch)
 }
@@ -185,12 +185,12 @@ mod tests {
         let restored = u64::try_from(crate::clock::unix()).unwrap();
         env.put(restored_key(), restored).await;
         let new = env.begin().await.current();
-        assert_eq!(new >> EPOCH_TENURE_SHIFT, restored);
-        assert_eq!(old >> EPOCH_TENURE_SHIFT, 0);
+        assert_eq!(new >> EPOCH_RESTORE_SHIFT, restored);
+        assert_eq!(old >> EPOCH_RESTORE_SHIFT, 0);
         let again = env.begin().await.current();
         assert!(again > new);
         env.put(restored_key(), restored + 1).await;
-        assert!(env.begin().await.current() >> EPOCH_TENURE_SHIFT > restored);
+        assert!(env.begin().await.current() >> EPOCH_RESTORE_SHIFT > restored);
     }
 
     #[tokio::test]

@@ -133,7 +133,7 @@ impl Daemon {
             engine: Arc::clone(&engine) as _,
             epoch,
             transfers: Arc::default(),
-            place: Arc::new(Installation::of(config)?),
+            installation: Arc::new(Installation::of(config)?),
             addresses: config.addresses()?,
         };
         let listeners = Listeners {

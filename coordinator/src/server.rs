@@ -76,7 +76,7 @@ pub struct Components {
     pub engine: Arc<Engine>,
     pub epoch: Arc<Epoch>,
     /// The configuration and CA, for backups.
-    pub place: Arc<Installation>,
+    pub installation: Arc<Installation>,
     pub transfers: Arc<Transfers>,
     /// The addresses at which agents reach this coordinator, the preferred one first.
     pub addresses: Vec<Address>,

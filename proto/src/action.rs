@@ -46,7 +46,7 @@ impl Action {
         match self {
             Action::Preflight(_) => Properties { kind: "preflight", read_only: true, ..UNIT },
             Action::Install(_) => Properties { kind: "install", ..UNIT },
-            Action::CreateAuthority(_) => Properties { kind: "create-authority", ..UNIT },
+            Action::CreateCa(_) => Properties { kind: "create-authority", ..UNIT },
             Action::Init(_) => Properties { kind: "init", cancellable: true, ..UNIT },
             Action::ExportJoinMaterial(_) => Properties { kind: "export-join-material", sealed_result: true, ..CALL },
             Action::PrepareMember(_) => Properties { kind: "prepare-member", cancellable: true, ..UNIT },
@@ -84,7 +84,7 @@ impl Action {
             Action::CheckStorage(_) => Properties { kind: "check-storage", cancellable: true, ..UNIT },
             Action::RecoverMember(_) => Properties { kind: "recover-member", ..UNIT },
             // The daemon lacks the privileges to change the packet filter.
-            Action::HandOver(_) => Properties { kind: "hand-over", ..UNIT },
+            Action::TransferLeadership(_) => Properties { kind: "hand-over", ..UNIT },
             Action::TakeDown(_) => Properties { kind: "take-down", ..UNIT },
             // An agent that restarts has missed part of the measurement, so the drill is repeated.
             Action::Measure(_) => Properties { kind: "measure", ..CALL },

@@ -11,15 +11,15 @@ const BUFFER: usize = 128;
 /// Bytes to buffer before yielding. This is tonic's default.
 const YIELD: usize = 32 * 1024;
 
-pub struct Lean<T, U>(PhantomData<(T, U)>);
+pub struct SmallBufferCodec<T, U>(PhantomData<(T, U)>);
 
-impl<T, U> Default for Lean<T, U> {
+impl<T, U> Default for SmallBufferCodec<T, U> {
     fn default() -> Self {
-        Lean(PhantomData)
+        SmallBufferCodec(PhantomData)
     }
 }
 
-impl<T, U> Codec for Lean<T, U>
+impl<T, U> Codec for SmallBufferCodec<T, U>
 where
     T: Message + Send + 'static,
     U: Message + Default + Send + 'static,

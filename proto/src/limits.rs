@@ -8,7 +8,7 @@ pub const PROTOCOL: u32 = 3;
 pub const MAX_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
 /// The upper bits of an epoch hold the time of the coordinator's last restore from a backup, or 0. The lower bits increase with each start.
 /// A coordinator that was restored later therefore always has the higher epoch, however often the old one restarts.
-pub const EPOCH_TENURE_SHIFT: u32 = 32;
+pub const EPOCH_RESTORE_SHIFT: u32 = 32;
 /// The largest enrollment message, which holds a token and one certificate signing request.
 pub const MAX_ENROLL_BYTES: usize = 16 * 1024;
 /// The size of an artifact chunk. It is large enough to saturate a link and small enough to share a connection with orders.

@@ -38,8 +38,8 @@ impl Problem {
         }
     }
 
-    pub fn at(mut self, place: impl Into<String>) -> Self {
-        self.r#where = place.into();
+    pub fn at(mut self, location: impl Into<String>) -> Self {
+        self.r#where = location.into();
         self
     }
 

@@ -5,7 +5,7 @@
 use crate::release::{Backup, Release, program, run};
 use anyhow::{Context, Result};
 use quorate::store::{Key, Store, Transaction};
-use quorate_pki::Authority;
+use quorate_pki::Ca;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::fs;
@@ -87,7 +87,7 @@ impl Drop for Coordinator {
 
 /// Puts a new CA into the backup's header, updates the checksums, and restores it.
 pub fn restore(release: &Release, backup: PathBuf, address: &str) -> Result<()> {
-    let ca = Authority::create("compat", 365 * DAY, SystemTime::now() - 355 * DAY)?;
+    let ca = Ca::create("compat", 365 * DAY, SystemTime::now() - 355 * DAY)?;
     let mut header = Backup::read(&backup)?.header;
     header["place"]["ca_cert_pem"] = ca.cert_pem().into();
     header["place"]["ca_key_pem"] = ca.key_pem().as_str().into();

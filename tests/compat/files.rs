@@ -10,7 +10,7 @@ use quorate::engine::state::records::{
 };
 use quorate::store::{AuditRecord, Key};
 use quorate_agent::daemon::status::Status;
-use quorate_agent::isolation::record::Terms;
+use quorate_agent::isolation::record::Policy;
 use quorate_agent::paths::Paths;
 use quorate_agent::state::fence::Fence;
 use quorate_agent::state::journal;
@@ -35,7 +35,10 @@ fn check_record(key: &str, old: &Value) -> Result<()> {
         ["node-name", id] => (Key::node_name(id), round_trip::<String>(old)),
         ["operation", id] => (Key::operation(id), round_trip::<OperationRecord>(old)),
         ["order", of, id] => (Key::order(of, id), round_trip::<OrderRecord>(old)),
-        ["slot", id] => (Key::slot(id), round_trip::<MembershipLockRecord>(old)),
+        ["slot", id] => (
+            Key::membership_lock(id),
+            round_trip::<MembershipLockRecord>(old),
+        ),
         ["token", id] => (Key::token(id), round_trip::<TokenRecord>(old)),
         ["user", id] => (Key::user(id), round_trip::<UserRecord>(old)),
         _ => bail!("unknown kind of record"),
@@ -133,7 +136,7 @@ fn agents_read_their_identity_snapshots_and_isolation_terms() -> Result<()> {
         }
     }
     let terms = release.path("agents/w1").join(AGENT).join("isolation.json");
-    round_trip::<Terms>(&json(&terms)?)
+    round_trip::<Policy>(&json(&terms)?)
 }
 
 /// If a digest changes, an upgrade repeats that step on every node of a running cluster.

@@ -3,7 +3,7 @@
 use crate::formation::{FORM, hosts};
 use crate::rotation::{ANSWERED, CLUSTER, MEMBERS, SOME};
 use anyhow::{Context, Result, ensure};
-use quorate_pki::{Authority, inspect_pem};
+use quorate_pki::{Ca, inspect_pem};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::load::{Access, Load, Target, ensure_no_failures, serves_as};
 use quorate_tests::product::{Fleet, endpoint};
@@ -37,11 +37,11 @@ pub fn ensure_all_renewed(
     before: &BTreeMap<(String, String), String>,
     after: &BTreeMap<(String, String), String>,
 ) -> Result<()> {
-    for (place, serial) in before {
+    for (location, serial) in before {
         let now = after
-            .get(place)
-            .with_context(|| format!("{place:?} is gone"))?;
-        ensure!(now != serial, "{place:?} was not renewed");
+            .get(location)
+            .with_context(|| format!("{location:?} is gone"))?;
+        ensure!(now != serial, "{location:?} was not renewed");
     }
     Ok(())
 }
@@ -83,11 +83,11 @@ const PKI: &str = "/etc/quorate/etcd/pki";
 /// Installs a serving certificate that expires in minutes, and returns its serial number.
 fn install_expiring_certificate(member: &Host) -> Result<String> {
     let text = |file: &str| member.read_text(&format!("{PKI}/{file}"));
-    let authority = Authority::load(&text("ca.crt")?, &text("ca.key")?)?.of_cluster();
+    let ca = Ca::load(&text("ca.crt")?, &text("ca.key")?)?.of_cluster();
     let (certificate, key) = (text("server.crt")?, text("server.key")?);
     let names = inspect_pem(&certificate)?.remove(0).names;
     let begun = SystemTime::now() + REMAINING - LIFETIME;
-    let short = authority.reissue(&certificate, &key, &names, LIFETIME, begun)?;
+    let short = ca.reissue(&certificate, &key, &names, LIFETIME, begun)?;
     // The key is kept, so that no handshake sees a mismatched pair.
     let path = format!("{PKI}/server.crt");
     member.write(&path, short.issued.cert_pem, 0o644)?;
@@ -98,18 +98,18 @@ fn install_expiring_certificate(member: &Host) -> Result<String> {
 fn renews_automatically(fleet: &Fleet) -> Result<()> {
     let before = serials(fleet, CLUSTER)?;
     let short = install_expiring_certificate(fleet.node("n2")?)?;
-    let place = ("n2".to_owned(), format!("{PKI}/server.crt"));
-    let old = before.get(&place).context("no such certificate")?;
+    let location = ("n2".to_owned(), format!("{PKI}/server.crt"));
+    let old = before.get(&location).context("no such certificate")?;
     let what = "the certificate to be renewed automatically";
     let after = eventually(AUTO_RENEWAL, what, || {
         let now = serials(fleet, CLUSTER)?;
-        let serial = now.get(&place).context("it is gone")?;
+        let serial = now.get(&location).context("it is gone")?;
         ensure!(serial != old && serial != &short, "it is {serial}");
         Ok(Some(now))
     })?;
-    for (place, serial) in &before {
-        let kept = after.get(place) == Some(serial);
-        ensure!(kept == (place.0 != "n2"), "{place:?}: kept: {kept}");
+    for (location, serial) in &before {
+        let kept = after.get(location) == Some(serial);
+        ensure!(kept == (location.0 != "n2"), "{location:?}: kept: {kept}");
     }
     Ok(())
 }

@@ -250,10 +250,10 @@ fn the_bootstrap_node_loses_power_while_its_api_server_starts() -> Result<()> {
     eventually(FORM, "a learner", || {
         Ok(etcd::members(n1)?.into_iter().find(|m| m.learner))
     })?;
-    let marks: serde_json::Value =
+    let markers: serde_json::Value =
         serde_json::from_slice(&n1.read("/var/lib/quorate-agent/marks.json")?)?;
     n1.power_cut()?;
-    let finished = marks["finished"].as_str().unwrap_or_default();
+    let finished = markers["finished"].as_str().unwrap_or_default();
     ensure!(
         finished.is_empty(),
         "the learner was added only after the API server was ready"

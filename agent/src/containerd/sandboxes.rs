@@ -8,7 +8,7 @@ use http::Uri;
 use http::uri::PathAndQuery;
 use hyper_util::rt::TokioIo;
 use prost::Message;
-use quorate_proto::codec::Lean;
+use quorate_proto::codec::SmallBufferCodec;
 use quorate_proto::kubeadm::CRI_SOCKET;
 use quorate_proto::v1::Problem;
 use std::cmp::Reverse;
@@ -100,7 +100,11 @@ where
     let exchange = async {
         cri.ready().await.map_err(|error| error.to_string())?;
         let path = PathAndQuery::from_static(method);
-        let answer = cri.unary(tonic::Request::new(request), path, Lean::<Q, R>::default());
+        let answer = cri.unary(
+            tonic::Request::new(request),
+            path,
+            SmallBufferCodec::<Q, R>::default(),
+        );
         let answer = answer.await.map_err(|status| status.message().to_owned())?;
         Ok(answer.into_inner())
     };

@@ -177,7 +177,7 @@ mod tests {
         let paths = Paths::under(folder.path());
         assert!(Status::gather(&paths).expect("readable").is_none());
         let identity =
-            fake_coordinator::agent_identity(&fake_coordinator::authority(), "n1", &["a:1", "b:1"]);
+            fake_coordinator::agent_identity(&fake_coordinator::ca(), "n1", &["a:1", "b:1"]);
         identity.save(&paths).expect("saved");
         let status = Status::gather(&paths).expect("readable").expect("enrolled");
         assert!(!status.is_connected());

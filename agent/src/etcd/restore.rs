@@ -68,16 +68,16 @@ impl Restorer {
 
     /// The revision of a snapshot's key space.
     pub async fn revision(&self, file: &Path) -> Result<u64, Problem> {
-        let place = file.display().to_string();
+        let location = file.display().to_string();
         let output = Tool::new(self.program.display().to_string())
             .env("ETCDCTL_API", "3")
-            .args(["snapshot", "status", &place, "--write-out", "json"])
+            .args(["snapshot", "status", &location, "--write-out", "json"])
             .timeout(RESTORE_TIMEOUT)
             .ok()
             .await?;
         let status: serde_json::Value = serde_json::from_str(&output.stdout).unwrap_or_default();
         status["revision"].as_u64().ok_or_else(|| {
-            Problem::new("snapshot-unreadable", "cannot read the snapshot's revision").at(place)
+            Problem::new("snapshot-unreadable", "cannot read the snapshot's revision").at(location)
         })
     }
 
@@ -133,18 +133,18 @@ pub fn verified_snapshot(paths: &Paths, cluster: &str, id: &str) -> Result<Snaps
     if !is_order_id(id) || !is_cluster_id(cluster) {
         return Err(crate::state::snapshot_store::unknown(id));
     }
-    let shelf = SnapshotStore::open(paths, cluster)?;
-    let info = shelf
+    let store = SnapshotStore::open(paths, cluster)?;
+    let info = store
         .get(id)
         .ok_or_else(|| crate::state::snapshot_store::unknown(id))?;
-    if digest(Path::new(&info.place))? == info.sha256 {
+    if digest(Path::new(&info.location))? == info.sha256 {
         return Ok(info);
     }
     Err(Problem::new(
         "snapshot-damaged",
         "the snapshot file does not match its checksum",
     )
-    .at(info.place)
+    .at(info.location)
     .because("the file was modified, or the disk is faulty")
     .next("choose another snapshot from `quorate snapshot list`"))
 }

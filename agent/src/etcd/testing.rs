@@ -1,7 +1,7 @@
 //! Runs real etcd processes for tests. The members share a CA, and each has its own 127.x.y.z address.
 
 use super::EtcdAccess;
-use quorate_pki::{Authority, Leaf, Name, Usage};
+use quorate_pki::{Ca, Leaf, Name, Usage};
 use quorate_proto::v1::MemberAddress;
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -19,7 +19,7 @@ static NEXT: AtomicU8 = AtomicU8::new(1);
 
 pub struct TestCluster {
     folder: tempfile::TempDir,
-    authority: Authority,
+    signer: Ca,
     network: (u8, u8),
     pub members: Vec<TestMember>,
 }
@@ -48,7 +48,7 @@ impl TestCluster {
         require_etcd();
         let mut cluster = TestCluster {
             folder: tempfile::tempdir().unwrap(),
-            authority: Authority::create("test etcd", HOUR, SystemTime::now()).unwrap(),
+            signer: Ca::create("test etcd", HOUR, SystemTime::now()).unwrap(),
             network: unique_network(),
             members: Vec::new(),
         };
@@ -83,13 +83,13 @@ impl TestCluster {
             usage: Usage::Both,
             validity: HOUR,
         };
-        let pair = self.authority.issue(&leaf, SystemTime::now()).unwrap();
+        let pair = self.signer.issue(&leaf, SystemTime::now()).unwrap();
         let file = |name: &str, text: &str| {
             let path = home.join(name);
             fs::write(&path, text).unwrap();
             path
         };
-        let ca = file("ca.crt", self.authority.cert_pem());
+        let ca = file("ca.crt", self.signer.cert_pem());
         let certificate = file("both.crt", &pair.issued.cert_pem);
         let key = file("both.key", &pair.key_pem);
         let state = if initial.len() > 1 { "existing" } else { "new" };
@@ -165,11 +165,11 @@ impl TestCluster {
             usage: Usage::Client,
             validity: HOUR,
         };
-        let pair = self.authority.issue(&leaf, SystemTime::now()).unwrap();
+        let pair = self.signer.issue(&leaf, SystemTime::now()).unwrap();
         let address = host(&self.address(number).peer_url);
         EtcdAccess::with_pem(
             format!("{address}:2379"),
-            self.authority.cert_pem(),
+            self.signer.cert_pem(),
             &pair.issued.cert_pem,
             &pair.key_pem,
         )
@@ -177,8 +177,8 @@ impl TestCluster {
     }
 
     /// The cluster's CA.
-    pub fn authority(&self) -> Authority {
-        Authority::load(self.authority.cert_pem(), self.authority.key_pem()).unwrap()
+    pub fn ca(&self) -> Ca {
+        Ca::load(self.signer.cert_pem(), self.signer.key_pem()).unwrap()
     }
 
     /// The directory with a member's `both.crt` and `both.key`.

@@ -163,13 +163,13 @@ fn server(frontend: &str, backend: &Backend, options: &str) -> Result<String, Pr
     let at = format!("{frontend}.{name}");
     let address = Name::parse(&backend.address).map_err(|error| invalid(&at, error.to_string()))?;
     let port = port(&at, backend.port)?;
-    let (place, resolve) = match &address {
+    let (location, resolve) = match &address {
         Name::Ip(ip) => (std::net::SocketAddr::new(*ip, port).to_string(), ""),
         // A name that does not resolve must not keep HAProxy from starting.
         Name::Dns(host) => (format!("{host}:{port}"), " init-addr last,libc,none"),
     };
     Ok(format!(
-        "server {name} {place} check{options} rise 2 on-marked-down shutdown-sessions{resolve}"
+        "server {name} {location} check{options} rise 2 on-marked-down shutdown-sessions{resolve}"
     ))
 }
 

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 /// How the backups of a file are named.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum BackupKind {
-    /// `NAME.quorate-backup`, `NAME.quorate-backup.2` and so on, made by [`keep`] and never deleted.
+    /// `NAME.quorate-backup`, `NAME.quorate-backup.2` and so on, made by [`back_up`] and never deleted.
     Permanent,
     /// `NAME.quorate-1`, `NAME.quorate-2` and so on. Old ones are deleted, so the numbers have gaps.
     Rotated,

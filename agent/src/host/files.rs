@@ -224,16 +224,16 @@ fn walk(path: &Path) -> Result<Vec<PathBuf>, Problem> {
 }
 
 /// Locks a file against all processes until the value is dropped. Hold it only for a few file operations: waiting has no timeout.
-pub fn lock(place: &Path) -> Result<Flock<File>, Problem> {
-    make_folder(place.parent().unwrap_or(Path::new("/")), 0o700)?;
+pub fn lock(location: &Path) -> Result<Flock<File>, Problem> {
+    make_folder(location.parent().unwrap_or(Path::new("/")), 0o700)?;
     let file = File::options()
         .create(true)
         .truncate(false)
         .write(true)
-        .open(place)
-        .map_err(|error| io_problem("open", place, &error))?;
+        .open(location)
+        .map_err(|error| io_problem("open", location, &error))?;
     Flock::lock(file, FlockArg::LockExclusive)
-        .map_err(|(_, errno)| io_problem("lock", place, &errno.into()))
+        .map_err(|(_, errno)| io_problem("lock", location, &errno.into()))
 }
 
 fn copy_owner(file: &File, like: &Path) -> Result<(), Problem> {

@@ -173,7 +173,7 @@ pub fn first_certificate(pem: &str) -> Option<CertificateInfo> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_pki::{Authority, IssuedWithKey, Leaf, Usage};
+    use quorate_pki::{Ca, IssuedWithKey, Leaf, Usage};
     use std::os::unix::fs::PermissionsExt;
     use std::time::{Duration, SystemTime};
 
@@ -186,7 +186,7 @@ mod tests {
     ];
 
     fn issue() -> IssuedWithKey {
-        let authority = Authority::create("ca", DAY, SystemTime::now()).unwrap();
+        let ca = Ca::create("ca", DAY, SystemTime::now()).unwrap();
         let leaf = Leaf {
             common_name: "n1".into(),
             organization: vec![],
@@ -195,7 +195,7 @@ mod tests {
             usage: Usage::Server,
             validity: DAY,
         };
-        authority.issue(&leaf, SystemTime::now()).unwrap()
+        ca.issue(&leaf, SystemTime::now()).unwrap()
     }
 
     fn mode(path: &Path) -> u32 {

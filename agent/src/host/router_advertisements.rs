@@ -59,9 +59,9 @@ mod tests {
             route("00450003", "eth2"),
         ];
         write(ROUTES, &table.concat());
-        let place = |interface: &str| format!("/proc/sys/net/ipv6/conf/{interface}/accept_ra");
+        let location = |interface: &str| format!("/proc/sys/net/ipv6/conf/{interface}/accept_ra");
         for (interface, value) in [("eth0.7", "1\n"), ("eth1", "1\n"), ("eth2", "0\n")] {
-            write(&place(interface), value);
+            write(&location(interface), value);
         }
         let (context, said) = context_under(paths.clone(), FakeArtifacts::of(&[]));
         for _ in 0..2 {
@@ -69,7 +69,7 @@ mod tests {
             assert_eq!(said.lines().len(), 2, "{:?}", said.lines());
         }
         for (interface, value) in [("eth0.7", "2"), ("eth1", "1\n"), ("eth2", "0\n")] {
-            let now = files::read_text(&paths.at(&place(interface))).expect("there");
+            let now = files::read_text(&paths.at(&location(interface))).expect("there");
             assert_eq!(now, value, "{interface}");
         }
         let kept = files::read_text(&paths.at("/etc/sysctl.d/99-quorate-eth0.7.conf"));

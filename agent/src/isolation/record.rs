@@ -54,9 +54,9 @@ pub fn load(paths: &Paths) -> Result<Option<Policy>, Problem> {
         .at(policy_file(paths).display().to_string())
         .next("remove the file; the coordinator sends the policy again")
     })?;
-    let marks = markers::load(paths)?;
-    let joined = !(marks.finished.is_empty() && marks.worker.is_empty());
-    Ok((joined && marks.cluster_id == terms.cluster).then_some(terms))
+    let markers = markers::load(paths)?;
+    let joined = !(markers.finished.is_empty() && markers.worker.is_empty());
+    Ok((joined && markers.cluster_id == terms.cluster).then_some(terms))
 }
 
 fn store(paths: &Paths, terms: &Policy) -> Result<(), Problem> {
@@ -133,9 +133,9 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
         files::make_folder(&paths.runtime(), 0o700).unwrap();
-        markers::update(&paths, |marks| {
-            marks.cluster_id = "c".into();
-            marks.worker = "x".into();
+        markers::update(&paths, |markers| {
+            markers.cluster_id = "c".into();
+            markers.worker = "x".into();
         })
         .unwrap();
         (root, paths)
@@ -177,7 +177,7 @@ mod tests {
     fn the_policy_of_another_cluster_is_ignored() {
         let (_root, paths) = joined();
         apply_policy(&paths, &policy(12_000, 1)).unwrap();
-        markers::update(&paths, |marks| marks.cluster_id = "other".into()).unwrap();
+        markers::update(&paths, |markers| markers.cluster_id = "other".into()).unwrap();
         assert_eq!(load(&paths).unwrap(), None);
     }
 }

@@ -144,7 +144,7 @@ mod tests {
                 files::make_folder(&folder, 0o700).unwrap();
             }
             files::write_atomic(&paths.kubernetes().join("kubelet.conf"), b"", 0o600).unwrap();
-            markers::update(&paths, |marks| marks.stopped = stopped.into()).unwrap();
+            markers::update(&paths, |markers| markers.stopped = stopped.into()).unwrap();
             let said = Output::fake(0, unit);
             let programs = fault_injection::Programs {
                 is_read_only: |words| !words.contains(&"start"),

@@ -1,7 +1,7 @@
 //! Decides which files of a node refer to the cluster's endpoint, and which to the node's own API server.
 
 use crate::net::http::authority;
-use quorate_proto::v1::CarrierKind;
+use quorate_proto::v1::EndpointRefKind;
 use std::net::IpAddr;
 
 /// The kubeconfigs that kubeadm writes in /etc/kubernetes.
@@ -20,18 +20,18 @@ pub const ROOT_KUBECONFIG: &str = "/root/.kube/config";
 pub type HostPort = (String, u16);
 
 /// Classifies a kubeconfig's endpoint reference. `own` is the address of this node's API server, if it has one.
-pub fn kind(file: &str, server: &HostPort, own: Option<&HostPort>) -> CarrierKind {
+pub fn kind(file: &str, server: &HostPort, own: Option<&HostPort>) -> EndpointRefKind {
     match file {
         // These always use the endpoint. If they hold the node's own address, that address was the endpoint and must change with it.
-        "admin.conf" | "super-admin.conf" | "bootstrap-kubelet.conf" => CarrierKind::Follows,
+        "admin.conf" | "super-admin.conf" | "bootstrap-kubelet.conf" => EndpointRefKind::Follows,
         "kubelet.conf" | "controller-manager.conf" | "scheduler.conf" => {
             if own.is_some_and(|own| is_own(server, own)) {
-                CarrierKind::Local
+                EndpointRefKind::Local
             } else {
-                CarrierKind::Follows
+                EndpointRefKind::Follows
             }
         }
-        _ => CarrierKind::Outside,
+        _ => EndpointRefKind::Outside,
     }
 }
 
@@ -53,8 +53,8 @@ pub fn same_host(one: &str, other: &str) -> bool {
 }
 
 /// Whether a text, such as a manifest, contains the host as a whole word, followed by the same port or by no port.
-pub fn mentions(text: &str, place: &HostPort) -> bool {
-    let host = place.0.as_str();
+pub fn mentions(text: &str, location: &HostPort) -> bool {
+    let host = location.0.as_str();
     if host.is_empty() {
         return false;
     }
@@ -66,7 +66,7 @@ pub fn mentions(text: &str, place: &HostPort) -> bool {
         let (before, after) = (text[..at].chars().next_back(), &text[end..]);
         // An IPv6 address needs brackets before a port. Without them, a colon continues the address.
         let continues = is_ipv6 && after.starts_with(':');
-        if !before.is_some_and(is_part) && !continues && ends_endpoint(after, place.1) {
+        if !before.is_some_and(is_part) && !continues && ends_endpoint(after, location.1) {
             return true;
         }
         from = end;
@@ -97,31 +97,31 @@ fn ends_endpoint(rest: &str, port: u16) -> bool {
     }
 }
 
-pub fn format_host_port(place: &HostPort) -> String {
-    authority(&place.0, place.1)
+pub fn format_host_port(location: &HostPort) -> String {
+    authority(&location.0, location.1)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use CarrierKind::{Follows, Local, Outside};
+    use EndpointRefKind::{Follows, Local, Outside};
 
     #[test]
     fn classifies_kubeconfigs_by_name_and_server() {
-        let place = |host: &str, port| (host.to_owned(), port);
-        let own = place("10.0.0.11", 6443);
+        let location = |host: &str, port| (host.to_owned(), port);
+        let own = location("10.0.0.11", 6443);
         for (file, server, member, expected) in [
-            ("admin.conf", place("10.0.0.50", 6443), true, Follows),
+            ("admin.conf", location("10.0.0.50", 6443), true, Follows),
             // The endpoint was the first control plane's address.
             ("admin.conf", own.clone(), true, Follows),
             ("super-admin.conf", own.clone(), true, Follows),
             ("kubelet.conf", own.clone(), true, Local),
             ("kubelet.conf", own.clone(), false, Follows),
-            ("kubelet.conf", place("127.0.0.1", 6443), true, Local),
-            ("kubelet.conf", place("::1", 6443), true, Local),
-            ("kubelet.conf", place("10.0.0.1", 6443), true, Follows),
-            ("kubelet.conf", place("10.0.0.11", 8443), true, Follows),
-            ("scheduler.conf", place("10.0.0.50", 6443), true, Follows),
+            ("kubelet.conf", location("127.0.0.1", 6443), true, Local),
+            ("kubelet.conf", location("::1", 6443), true, Local),
+            ("kubelet.conf", location("10.0.0.1", 6443), true, Follows),
+            ("kubelet.conf", location("10.0.0.11", 8443), true, Follows),
+            ("scheduler.conf", location("10.0.0.50", 6443), true, Follows),
             ("controller-manager.conf", own.clone(), true, Local),
             ("bootstrap-kubelet.conf", own.clone(), true, Follows),
             ("mine.conf", own.clone(), true, Outside),
@@ -129,16 +129,16 @@ mod tests {
             let own = member.then_some(&own);
             assert_eq!(kind(file, &server, own), expected, "{file} {server:?}");
         }
-        let long = place("fd00:0::1", 6443);
+        let long = location("fd00:0::1", 6443);
         assert_eq!(
-            kind("kubelet.conf", &long, Some(&place("fd00::1", 6443))),
+            kind("kubelet.conf", &long, Some(&location("fd00::1", 6443))),
             Local
         );
     }
 
     #[test]
     fn matches_an_endpoint_only_as_a_whole_word() {
-        let place = ("10.0.0.1".to_owned(), 6443);
+        let location = ("10.0.0.1".to_owned(), 6443);
         for (text, found) in [
             ("--endpoint=https://10.0.0.1:6443", true),
             ("--external-hostname=10.0.0.1", true),
@@ -153,7 +153,7 @@ mod tests {
             ("10.0.0.1:2380 and 10.0.0.1:6443", true),
             ("", false),
         ] {
-            assert_eq!(mentions(text, &place), found, "{text}");
+            assert_eq!(mentions(text, &location), found, "{text}");
         }
         let host = ("api.example".to_owned(), 6443);
         assert!(mentions("https://api.example:6443/x", &host));

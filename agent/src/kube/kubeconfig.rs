@@ -16,7 +16,7 @@ const HTTPS_PORT: u16 = 443;
 /// The current context's cluster and user.
 pub struct Kubeconfig {
     pub server: String,
-    pub authority_pem: String,
+    pub ca_pem: String,
     pub certificate_pem: String,
     pub key_pem: Zeroizing<String>,
 }
@@ -98,7 +98,7 @@ impl Kubeconfig {
     /// A TLS configuration that trusts the file's CA and presents its client certificate.
     pub fn tls(&self) -> Result<Arc<ClientConfig>, Problem> {
         let pair = Some((self.certificate_pem.as_str(), self.key_pem.as_str()));
-        let config = plain_https_client_config(&self.authority_pem, pair);
+        let config = plain_https_client_config(&self.ca_pem, pair);
         config
             .map(Arc::new)
             .map_err(|error| Problem::new("kubeconfig", error.to_string()))
@@ -127,7 +127,7 @@ fn parse(text: &str) -> Result<Kubeconfig, String> {
     let key = pem(&user.client_key_data, &user.client_key, "client key")?;
     Ok(Kubeconfig {
         server: cluster.server.clone(),
-        authority_pem: pem(
+        ca_pem: pem(
             &cluster.certificate_authority_data,
             &cluster.certificate_authority,
             "CA certificate",
@@ -211,12 +211,12 @@ pub fn current_server(text: &str) -> Result<String, String> {
 }
 
 /// The server of the current context, if its cluster embeds this CA certificate.
-pub fn server_with_ca(text: &str, authority_pem: &str) -> Option<String> {
+pub fn server_with_ca(text: &str, ca_pem: &str) -> Option<String> {
     let file = parse_clusters(text).ok()?;
     let cluster = current_cluster(&file).ok()?;
     let data = cluster.certificate_authority_data.as_ref()?;
     let authority = STANDARD.decode(data.trim()).ok()?;
-    let same = authority.trim_ascii() == authority_pem.as_bytes().trim_ascii();
+    let same = authority.trim_ascii() == ca_pem.as_bytes().trim_ascii();
     same.then(|| cluster.server.clone())
 }
 

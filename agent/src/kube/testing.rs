@@ -10,7 +10,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
-use quorate_pki::{Authority, Leaf, Name, TlsMaterial, Usage};
+use quorate_pki::{Ca, Leaf, Name, TlsMaterial, Usage};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -35,7 +35,7 @@ impl FakeApi {
     pub async fn start() -> Self {
         let root = tempfile::tempdir().expect("folder");
         let paths = Paths::under(root.path());
-        let authority = Authority::create("kubernetes", DAY, SystemTime::now()).expect("authority");
+        let ca = Ca::create("kubernetes", DAY, SystemTime::now()).expect("authority");
         let issue = |usage, names: &[&str]| {
             let leaf = Leaf {
                 common_name: "test".into(),
@@ -48,7 +48,7 @@ impl FakeApi {
                 usage,
                 validity: DAY,
             };
-            authority.issue(&leaf, SystemTime::now()).expect("issued")
+            ca.issue(&leaf, SystemTime::now()).expect("issued")
         };
         let (server, client) = (
             issue(Usage::Server, &["127.0.0.1"]),
@@ -57,7 +57,7 @@ impl FakeApi {
         let material = TlsMaterial {
             cert_chain_pem: server.issued.cert_pem,
             key_pem: server.key_pem,
-            ca_bundle_pem: authority.cert_pem().to_owned(),
+            ca_bundle_pem: ca.cert_pem().to_owned(),
         };
         let mut config = quorate_pki::mutual_server_config(&material, None).expect("tls");
         config.alpn_protocols.clear();
@@ -66,7 +66,7 @@ impl FakeApi {
         let encode = |text: &str| STANDARD.encode(text);
         let config_file = format!(
             "clusters:\n- cluster:\n    certificate-authority-data: {}\n    server: https://127.0.0.1:{port}\n  name: kubernetes\ncontexts:\n- context: {{cluster: kubernetes, user: u}}\n  name: c\ncurrent-context: c\nusers:\n- name: u\n  user:\n    client-certificate-data: {}\n    client-key-data: {}\n",
-            encode(authority.cert_pem()),
+            encode(ca.cert_pem()),
             encode(&client.issued.cert_pem),
             encode(&client.key_pem),
         );

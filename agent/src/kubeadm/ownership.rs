@@ -102,7 +102,7 @@ fn move_conflicts_aside(context: &Context, control_plane: bool) -> Result<(), Pr
     Ok(())
 }
 
-/// Undoes [`displace`], once the node belongs to no cluster.
+/// Undoes [`move_conflicts_aside`], once the node belongs to no cluster.
 pub fn restore_displaced(context: &Context) -> Result<(), Problem> {
     for file in written_by_kubeadm(context, true) {
         let kept = displaced(&file);

@@ -54,7 +54,7 @@ pub async fn restart_and_wait(context: &Context, due: &PendingRestarts) -> Resul
     files::remove(&record_file(&context.paths))
 }
 
-/// Like [`settle`], but does not wait, for when no API server is available. The kubelet completes the restarts.
+/// Like [`restart_and_wait`], but does not wait, for when no API server is available. The kubelet completes the restarts.
 pub async fn trigger(context: &Context, due: &PendingRestarts) -> Result<(), Problem> {
     if due.contains(KUBELET_CONF) {
         context.say("restarting the kubelet");

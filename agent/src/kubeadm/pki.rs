@@ -6,7 +6,7 @@ use super::config::Config;
 use super::layout::{Layout, SHARED_KEYS};
 use crate::context::Context;
 use crate::host::files;
-use quorate_pki::Authority;
+use quorate_pki::Ca;
 use quorate_proto::v1::Problem;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -126,21 +126,21 @@ fn mode(name: &str) -> u32 {
 }
 
 /// Loads a CA with its key. `name` is its path below the pki directory, without the extension.
-pub fn load_ca(layout: &Layout<'_>, name: &str) -> Result<Authority, Problem> {
+pub fn load_ca(layout: &Layout<'_>, name: &str) -> Result<Ca, Problem> {
     let file = |ending: &str| layout.pki().join(format!("{name}.{ending}"));
     let (certificate, key) = (&file("crt"), &file("key"));
-    let place = key.display().to_string();
+    let location = key.display().to_string();
     let Some(bytes) = files::read_optional(key)? else {
         return Err(
             Problem::new("authority-missing", "this node does not have the CA key")
-                .at(place)
+                .at(location)
                 .because("the node is not a control plane, or the cluster uses an external CA"),
         );
     };
     let text = Zeroizing::new(String::from_utf8(bytes).unwrap_or_default());
-    let authority = Authority::load(&files::read_text(certificate)?, &text);
-    authority.map(Authority::of_cluster).map_err(|error| {
-        Problem::new("certificates", format!("cannot sign with the CA: {error}")).at(place)
+    let ca = Ca::load(&files::read_text(certificate)?, &text);
+    ca.map(Ca::of_cluster).map_err(|error| {
+        Problem::new("certificates", format!("cannot sign with the CA: {error}")).at(location)
     })
 }
 

@@ -136,18 +136,18 @@ pub async fn side_channel(identity: &AgentIdentity) -> Result<(String, Channel),
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::fake_coordinator::{Answers, Coordinator, agent_identity, authority};
+    use crate::testing::fake_coordinator::{Answers, Coordinator, agent_identity, ca};
 
     #[tokio::test]
     async fn each_dial_presents_the_current_certificate() {
-        let ours = Arc::new(authority());
+        let ours = Arc::new(ca());
         let coordinator = Coordinator::start(Arc::clone(&ours), Answers::default()).await;
         let endpoint = &coordinator.endpoint;
         let own = agent_identity(&ours, "n1", &[endpoint]).material;
         let material = Arc::new(Reloadable::new(own));
         let dialer = Dialer::new(Arc::clone(&material));
         dialer.channel(endpoint).await.expect("let in");
-        let mut foreign = agent_identity(&authority(), "n1", &[endpoint]).material;
+        let mut foreign = agent_identity(&ca(), "n1", &[endpoint]).material;
         foreign.ca_bundle_pem = ours.cert_pem().to_owned();
         material.swap(foreign);
         dialer.channel(endpoint).await.expect_err("refused");
@@ -155,9 +155,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_rejected_certificate_suggests_enrolling_again() {
-        let ours = Arc::new(authority());
+        let ours = Arc::new(ca());
         let coordinator = Coordinator::start(Arc::clone(&ours), Answers::default()).await;
-        let mut untrusted = agent_identity(&authority(), "n1", &[&coordinator.endpoint]);
+        let mut untrusted = agent_identity(&ca(), "n1", &[&coordinator.endpoint]);
         untrusted.material.ca_bundle_pem = ours.cert_pem().to_owned();
         let problem = side_channel(&untrusted).await.expect_err("refused").problem;
         assert_eq!(problem.code, "certificate-refused");

@@ -4,7 +4,7 @@
 use super::dial::Dialer;
 use super::handshake::wrap;
 use super::{Handler, Link};
-use quorate_proto::limits::EPOCH_TENURE_SHIFT;
+use quorate_proto::limits::EPOCH_RESTORE_SHIFT;
 use quorate_proto::v1::Hello;
 use quorate_proto::v1::agent_client::AgentClient;
 use quorate_proto::v1::agent_message::Message as FromAgent;
@@ -17,7 +17,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Whether the coordinator was restored between the two epochs. A plain restart does not count, and neither does a first session.
 pub(super) fn was_restored(before: u64, now: u64) -> bool {
-    before != 0 && now >> EPOCH_TENURE_SHIFT > before >> EPOCH_TENURE_SHIFT
+    before != 0 && now >> EPOCH_RESTORE_SHIFT > before >> EPOCH_RESTORE_SHIFT
 }
 
 /// Tries each address once. An old coordinator that is unreachable now has no agents to send orders to either, and learns of the new epoch
@@ -35,7 +35,7 @@ pub(super) fn notify_others<H: Handler>(
         .collect();
     let dialer = link.dialer.clone();
     let hello = Hello {
-        telling: true,
+        epoch_only: true,
         ..link.handler.hello()
     };
     async move {
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn only_a_restore_triggers_a_notification() {
-        let restored = |at: u64, start: u64| at << EPOCH_TENURE_SHIFT | start;
+        let restored = |at: u64, start: u64| at << EPOCH_RESTORE_SHIFT | start;
         for (before, now, notified) in [
             (0, restored(9, 1), false),
             (1, 2, false),

@@ -146,7 +146,7 @@ impl Connection {
         call: Call<'_>,
         within: Duration,
     ) -> Result<(Response, Option<Duration>), Problem> {
-        let place = format!("{} {}{}", call.method, self.authority, call.path);
+        let location = format!("{} {}{}", call.method, self.authority, call.path);
         let mut request = Request::builder()
             .method(call.method)
             .uri(call.path)
@@ -162,12 +162,12 @@ impl Connection {
         };
         let request = request
             .body(Full::new(body))
-            .map_err(|error| unreachable(&place, &error.to_string()))?;
+            .map_err(|error| unreachable(&location, &error.to_string()))?;
         let work = async {
             let sent = self.sender.send_request(request).await;
             let answer = sent.map_err(|error| match error.is_canceled() || error.is_closed() {
-                true => Problem::new(CLOSED, "the server closed the connection").at(&place),
-                false => unreachable(&place, &error.to_string()),
+                true => Problem::new(CLOSED, "the server closed the connection").at(&location),
+                false => unreachable(&location, &error.to_string()),
             })?;
             let status = answer.status().as_u16();
             let retry_after = answer.headers().get(header::RETRY_AFTER);
@@ -177,13 +177,13 @@ impl Connection {
                 .collect()
                 .await
                 .map_err(|error| match error.is::<LengthLimitError>() {
-                    true => Problem::new(TOO_LARGE, "the response is too large").at(&place),
-                    false => unreachable(&place, &error.to_string()),
+                    true => Problem::new(TOO_LARGE, "the response is too large").at(&location),
+                    false => unreachable(&location, &error.to_string()),
                 })?
                 .to_bytes();
             Ok((Response { status, body }, retry_after))
         };
-        with_timeout(&place, within, work).await
+        with_timeout(&location, within, work).await
     }
 }
 
@@ -200,33 +200,33 @@ pub async fn plain_get(
             .map(Bytes::from)
             .map(|body| Response { status: 200, body });
     }
-    let place = format!("http://{}{path}", authority(host, port));
+    let location = format!("http://{}{path}", authority(host, port));
     let work = async {
         let tcp = TcpStream::connect((host, port))
             .await
-            .map_err(|error| unreachable(&place, &error.to_string()))?;
+            .map_err(|error| unreachable(&location, &error.to_string()))?;
         let mut connection = Connection::from_stream(tcp, authority(host, port)).await?;
         connection.call(Call::get(path), within).await
     };
-    with_timeout(&place, within, work).await
+    with_timeout(&location, within, work).await
 }
 
 async fn with_timeout<T>(
-    place: &str,
+    location: &str,
     within: Duration,
     work: impl Future<Output = Result<T, Problem>>,
 ) -> Result<T, Problem> {
     match timeout(within, work).await {
         Ok(result) => result,
         Err(_) => Err(unreachable(
-            place,
+            location,
             &format!("timed out after {} ms", within.as_millis()),
         )),
     }
 }
 
-fn unreachable(place: &str, cause: &str) -> Problem {
-    Problem::new("no-answer", format!("no response: {cause}")).at(place)
+fn unreachable(location: &str, cause: &str) -> Problem {
+    Problem::new("no-answer", format!("no response: {cause}")).at(location)
 }
 
 /// Formats `host:port`, with an IPv6 address in brackets.

@@ -4,7 +4,7 @@ use crate::paths::Paths;
 use std::collections::BTreeMap;
 use std::fs;
 
-/// The prefix of HAProxy's description in [`holders`].
+/// The prefix of HAProxy's description in [`port_owners`].
 pub const HAPROXY: &str = "haproxy (";
 
 /// Maps each port to the inode of its listening socket.

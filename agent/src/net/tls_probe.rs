@@ -28,7 +28,7 @@ pub async fn probe(
     probe_as(None, address, name, within).await
 }
 
-/// Like [`look`], but sends this client's certificate.
+/// Like [`probe`], but sends this client's certificate.
 pub async fn probe_as(
     client: Option<&ClientConfig>,
     address: SocketAddr,
@@ -40,9 +40,9 @@ pub async fn probe_as(
         let info = crate::host::key_pair::first_certificate(&pem?).expect("a certificate");
         return Ok(ServedCertificate { der: vec![], info });
     }
-    let place = authority(&address.ip().to_string(), address.port());
+    let location = authority(&address.ip().to_string(), address.port());
     let fail = |cause: String| {
-        Problem::new("no-handshake", format!("TLS handshake failed: {cause}")).at(&place)
+        Problem::new("no-handshake", format!("TLS handshake failed: {cause}")).at(&location)
     };
     let (mut config, presented) = capture_config().map_err(|error| fail(error.to_string()))?;
     if let Some(client) = client {

@@ -1,7 +1,7 @@
 //! Briefly pauses the clients of one local port. nftables drops their packets and TCP retransmits them, so no connection ends and no
 //! data is lost. The kernel expires each pause and each sign after a fixed time, even if the agent dies.
 //!
-//! Machines that pause together coordinate through [`Sign`]s. While a sign is shown, connections from its source port, which no real
+//! Machines that pause together coordinate through [`PeerSignal`]s. While a sign is shown, connections from its source port, which no real
 //! client uses, are refused.
 
 use crate::host::tool::Tool;
@@ -15,9 +15,9 @@ use tokio::time::timeout;
 
 /// A hold expires after this long. The clients and health checks of etcd and Kubernetes wait for at least two seconds.
 pub const MAX_HOLD: Duration = Duration::from_millis(1000);
-/// The action that needs the hold must start within this time. It has the rest of [`LONGEST`] to finish.
+/// The action that needs the hold must start within this time. It has the rest of [`MAX_HOLD`] to finish.
 const START_WINDOW: Duration = Duration::from_millis(700);
-/// The renewal interval of a hold. It leaves a busy machine the rest of [`LONGEST`] to run nft.
+/// The renewal interval of a hold. It leaves a busy machine the rest of [`MAX_HOLD`] to run nft.
 const RENEW_INTERVAL: Duration = Duration::from_millis(250);
 /// The size of a TCP segment that only acknowledges: header, timestamps and one selective acknowledgement. A segment with the shortest
 /// HTTP/2 frame in TLS has 51 bytes.
@@ -37,7 +37,7 @@ const NFT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A state that a machine signals to its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerSignal {
-    /// The machine is waiting for [`Sign::Call`].
+    /// The machine is waiting for [`PeerSignal::Call`].
     Ready,
     /// All machines must hold their clients now.
     Call,
@@ -90,7 +90,7 @@ pub struct Gate {
     port: u16,
 }
 
-/// An active hold, which lasts for at most [`LONGEST`].
+/// An active hold, which lasts for at most [`MAX_HOLD`].
 pub struct Hold {
     since: Instant,
 }

@@ -5,7 +5,7 @@ use crate::kube::api::Api;
 use crate::kube::health::findings;
 use crate::kube::kubeconfig::Kubeconfig;
 use crate::paths::Paths;
-use quorate_proto::v1::{Finding, KubeView, Marks, Problem, Severity};
+use quorate_proto::v1::{Finding, KubeView, Markers, Problem, Severity};
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
@@ -33,15 +33,15 @@ pub struct Components {
 
 impl Components {
     /// Fills in the components on a control plane that has joined and whose API server is ready.
-    pub async fn fill(&mut self, paths: &Paths, marks: &Marks, view: Option<&mut KubeView>) {
-        let Some(view) = view.filter(|it| it.api_ready && !marks.finished.is_empty()) else {
+    pub async fn fill(&mut self, paths: &Paths, markers: &Markers, view: Option<&mut KubeView>) {
+        let Some(view) = view.filter(|it| it.api_ready && !markers.finished.is_empty()) else {
             *self = Components::default();
             return;
         };
         // The status right after `apply` must not show the state from before it.
-        let applied = self.started.is_some() && self.manifests != marks.manifests;
+        let applied = self.started.is_some() && self.manifests != markers.manifests;
         if applied {
-            self.start(paths, marks);
+            self.start(paths, markers);
         }
         if let Some(task) = self.task.as_mut().filter(|it| applied || it.is_finished())
             && let Ok(reading) = timeout(WAIT_AFTER_APPLY, task).await
@@ -53,7 +53,7 @@ impl Components {
                 .started
                 .is_none_or(|it| it.elapsed() >= self.interval())
         {
-            self.start(paths, marks);
+            self.start(paths, markers);
         }
         view.own_components.clone_from(&self.last.own);
         view.cluster_components.clone_from(&self.last.cluster);
@@ -67,7 +67,7 @@ impl Components {
         }
     }
 
-    fn start(&mut self, paths: &Paths, marks: &Marks) {
+    fn start(&mut self, paths: &Paths, markers: &Markers) {
         let paths = paths.clone();
         self.task = Some(AbortOnDropHandle::new(tokio::spawn(async move {
             let late = |_| {
@@ -80,7 +80,7 @@ impl Components {
             reading.unwrap_or_else(late).unwrap_or_else(unknown)
         })));
         self.started = Some(Instant::now());
-        self.manifests.clone_from(&marks.manifests);
+        self.manifests.clone_from(&markers.manifests);
     }
 }
 
@@ -136,15 +136,15 @@ mod tests {
             api_ready: true,
             ..KubeView::default()
         };
-        let (mut components, mut marks) = (Components::default(), Marks::default());
-        components.fill(&api.paths, &marks, Some(&mut view)).await;
+        let (mut components, mut markers) = (Components::default(), Markers::default());
+        components.fill(&api.paths, &markers, Some(&mut view)).await;
         assert!(components.task.is_none());
 
-        marks.finished = "joined".to_owned();
-        components.fill(&api.paths, &marks, Some(&mut view)).await;
+        markers.finished = "joined".to_owned();
+        components.fill(&api.paths, &markers, Some(&mut view)).await;
         assert_eq!(view.own_components, [], "a report does not wait");
-        marks.manifests = "applied".to_owned();
-        components.fill(&api.paths, &marks, Some(&mut view)).await;
+        markers.manifests = "applied".to_owned();
+        components.fill(&api.paths, &markers, Some(&mut view)).await;
         assert_eq!(view.own_components[0].severity(), Severity::Warning);
     }
 }

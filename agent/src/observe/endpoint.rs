@@ -17,7 +17,7 @@ use crate::paths::Paths;
 use connections::Connections;
 use dns::DnsCache;
 use objects::ObjectCache;
-use quorate_proto::v1::{Carrier, CarrierKind, EndpointView, Marks, Pace, Problem};
+use quorate_proto::v1::{EndpointRef, EndpointRefKind, EndpointView, Markers, Pace, Problem};
 use user_kubeconfigs::UserKubeconfigs;
 
 /// State that is cached between reports.
@@ -38,7 +38,7 @@ impl EndpointCache {
 /// Always returns a view, since any node may connect to the endpoint. If `api_probe` is an error, the API server is not called.
 pub async fn view(
     paths: &Paths,
-    marks: &Marks,
+    markers: &Markers,
     pace: &Pace,
     changed: Changed,
     api_probe: &Result<(), Problem>,
@@ -48,8 +48,8 @@ pub async fn view(
     let local_server = own.clone().or_else(|| etcd_address(paths));
     let intended = local_api_server::intended_api_server(paths);
     let mut places = watched(pace);
-    let (mut carriers, unreadable) = references::find(paths, intended.as_ref(), &places);
-    places.extend(carriers.iter().filter_map(followed));
+    let (mut references, unreadable) = references::find(paths, intended.as_ref(), &places);
+    places.extend(references.iter().filter_map(followed));
     let (served, dials, objects, user_kubeconfigs, resolved) = tokio::join!(
         async {
             api_probe.clone()?;
@@ -58,21 +58,21 @@ pub async fn view(
         },
         memory
             .connections
-            .count(paths, marks, pace, local_server.as_ref()),
+            .count(paths, markers, pace, local_server.as_ref()),
         memory
             .objects
             .view(paths, own.is_some() && api_probe.is_ok(), pace, changed),
         memory.user_kubeconfigs.view(paths),
         memory.resolved.view(&places),
     );
-    carriers.extend(user_kubeconfigs);
+    references.extend(user_kubeconfigs);
     let (serving, silent) = match served {
         Ok(serving) => (serving, None),
         Err(problem) => (None, Some(problem)),
     };
     let (objects, unknown) = objects;
     EndpointView {
-        carriers,
+        references,
         serving,
         problem: unreadable.or(silent).or(unknown),
         dials,
@@ -82,9 +82,9 @@ pub async fn view(
 }
 
 /// The address in a reference that is supposed to follow the endpoint.
-fn followed(carrier: &Carrier) -> Option<HostPort> {
-    let follows = carrier.kind() == CarrierKind::Follows;
-    follows.then(|| split_url(&format!("https://{}", carrier.value)))?
+fn followed(reference: &EndpointRef) -> Option<HostPort> {
+    let follows = reference.kind() == EndpointRefKind::Follows;
+    follows.then(|| split_url(&format!("https://{}", reference.value)))?
 }
 
 fn watched(pace: &Pace) -> Vec<HostPort> {
@@ -104,11 +104,14 @@ mod tests {
     async fn the_kubeconfigs_of_a_prepared_control_plane_are_local() {
         // A prepared control plane has kubeconfigs but no static pods.
         let api = FakeApi::start().await;
-        let (marks, pace, mut memory) =
-            (Marks::default(), Pace::default(), EndpointCache::default());
+        let (markers, pace, mut memory) = (
+            Markers::default(),
+            Pace::default(),
+            EndpointCache::default(),
+        );
         let view = view(
             &api.paths,
-            &marks,
+            &markers,
             &pace,
             Changed::Nothing,
             &Ok(()),
@@ -116,9 +119,9 @@ mod tests {
         )
         .await;
         let found = view
-            .carriers
+            .references
             .iter()
-            .find(|it| it.place.ends_with("controller-manager.conf"));
-        assert_eq!(found.map(Carrier::kind), Some(CarrierKind::Local));
+            .find(|it| it.location.ends_with("controller-manager.conf"));
+        assert_eq!(found.map(EndpointRef::kind), Some(EndpointRefKind::Local));
     }
 }

@@ -5,21 +5,21 @@ mod quota;
 use crate::etcd::{EtcdAccess, EtcdClient, EtcdFailure, metrics};
 use crate::paths::Paths;
 use quorate_proto::etcd::{AlarmMember, AlarmType, Member, StatusResponse};
-use quorate_proto::v1::{EtcdAlarm, EtcdMember, EtcdView, Marks, Problem};
+use quorate_proto::v1::{EtcdAlarm, EtcdMember, EtcdView, Markers, Problem};
 use std::time::Duration;
 
 /// The timeout of the concurrent calls. An older view is useless for decisions.
 const TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Always returns a view, because the absence of a member is a known state.
-pub async fn view(paths: &Paths, marks: &Marks) -> Option<EtcdView> {
+pub async fn view(paths: &Paths, markers: &Markers) -> Option<EtcdView> {
     let view = match EtcdAccess::locate(paths) {
         Ok(Some(access)) => EtcdView {
             db_quota: quota::local_quota(paths),
             ..view_of(&access).await
         },
         Ok(None) => EtcdView {
-            problem: expects_member(marks).then(credentials_missing),
+            problem: expects_member(markers).then(credentials_missing),
             ..EtcdView::default()
         },
         Err(problem) => EtcdView {
@@ -115,8 +115,8 @@ fn alarm(alarm: AlarmMember) -> EtcdAlarm {
     }
 }
 
-fn expects_member(marks: &Marks) -> bool {
-    [&marks.init, &marks.prepared, &marks.finished]
+fn expects_member(markers: &Markers) -> bool {
+    [&markers.init, &markers.prepared, &markers.finished]
         .iter()
         .any(|mark| !mark.is_empty())
 }
@@ -183,11 +183,11 @@ mod tests {
     async fn missing_credentials_are_a_problem_only_after_a_join() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
-        let view_with = async |marks: Marks| view(&paths, &marks).await.unwrap();
-        assert_eq!(view_with(Marks::default()).await, EtcdView::default());
-        let joined = Marks {
+        let view_with = async |markers: Markers| view(&paths, &markers).await.unwrap();
+        assert_eq!(view_with(Markers::default()).await, EtcdView::default());
+        let joined = Markers {
             finished: "sha256:0".into(),
-            ..Marks::default()
+            ..Markers::default()
         };
         let problem = view_with(joined).await.problem.unwrap();
         assert_eq!(problem.code, "etcd-credentials-missing");

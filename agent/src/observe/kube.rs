@@ -6,7 +6,7 @@ use crate::kube::objects::nodes::node_path;
 use crate::kube::{api, objects};
 use crate::net::http::{Call, Connection, Response};
 use crate::paths::Paths;
-use quorate_proto::v1::{KubeNode, KubeView, Marks, Problem};
+use quorate_proto::v1::{KubeNode, KubeView, Markers, Problem};
 use serde_json::Value;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -21,12 +21,12 @@ const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
 /// Returns `None` if the node is not in a Kubernetes cluster. If `api_probe` is an error, the API server is not called.
 pub async fn view(
     paths: &Paths,
-    marks: &Marks,
+    markers: &Markers,
     api_probe: &Result<(), Problem>,
 ) -> Option<KubeView> {
     let control_plane = paths.kubernetes().join("admin.conf").exists();
     let kubelet_expected = paths.kubernetes().join("kubelet.conf").exists();
-    if marks.cluster_id.is_empty() || !(control_plane || kubelet_expected) {
+    if markers.cluster_id.is_empty() || !(control_plane || kubelet_expected) {
         return None;
     }
     let (kubelet, api) = tokio::join!(kubelet_health(TIMEOUT), async {

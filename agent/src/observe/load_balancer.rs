@@ -4,11 +4,11 @@ use crate::haproxy::stats::Row;
 use crate::haproxy::{self, config, socket};
 use crate::host::files;
 use crate::paths::Paths;
-use quorate_proto::v1::{BackendState, FrontendState, LoadBalancerView, Marks, Problem};
+use quorate_proto::v1::{BackendState, FrontendState, LoadBalancerView, Markers, Problem};
 
 /// Always returns a view, because not being a load balancer is a known state.
-pub async fn view(paths: &Paths, marks: &Marks) -> Option<LoadBalancerView> {
-    if marks.load_balancer.is_empty() {
+pub async fn view(paths: &Paths, markers: &Markers) -> Option<LoadBalancerView> {
+    if markers.load_balancer.is_empty() {
         return Some(LoadBalancerView::default());
     }
     let mut view = match socket::stats(paths).await {
@@ -23,7 +23,7 @@ pub async fn view(paths: &Paths, marks: &Marks) -> Option<LoadBalancerView> {
             ..LoadBalancerView::default()
         },
     };
-    match digest(paths, marks) {
+    match digest(paths, markers) {
         Ok(digest) => view.digest = digest,
         Err(problem) => {
             view.problem.get_or_insert(problem);
@@ -33,11 +33,11 @@ pub async fn view(paths: &Paths, marks: &Marks) -> Option<LoadBalancerView> {
 }
 
 /// The digest of the applied configuration. Fails if the file no longer matches it.
-fn digest(paths: &Paths, marks: &Marks) -> Result<String, Problem> {
+fn digest(paths: &Paths, markers: &Markers) -> Result<String, Problem> {
     let file = paths.at(haproxy::CONFIG_FILE);
     let text = files::read_text(&file)?;
-    if config::intact_digest(&text) == Some(&marks.load_balancer) {
-        return Ok(marks.load_balancer.clone());
+    if config::intact_digest(&text) == Some(&markers.load_balancer) {
+        return Ok(markers.load_balancer.clone());
     }
     Err(Problem::new(
         "load-balancer-changed",

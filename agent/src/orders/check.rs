@@ -13,16 +13,18 @@ use crate::findings::{ignore, ok, warning};
 use crate::kubeadm::user_settings::Documents;
 use crate::observe;
 use crate::state::markers;
-use quorate_proto::v1::{Check, ClusterConfig, Distribution, Finding, Marks, NodeConfig, Problem};
+use quorate_proto::v1::{
+    Check, ClusterConfig, Distribution, Finding, Markers, NodeConfig, Problem,
+};
 use std::time::SystemTime;
 
 pub async fn run(context: &Context, action: &Check) -> Done {
     // A node outside any cluster can be checked too.
     let cluster = context.order.cluster.clone().unwrap_or_default();
     let node = context.order.node.clone().unwrap_or_default();
-    let marks = markers::load(&context.paths)?;
+    let markers = markers::load(&context.paths)?;
     let documents = Documents::of(&cluster)?;
-    let mut findings = check_all(context, action, &cluster, &node, &marks, &documents).await;
+    let mut findings = check_all(context, action, &cluster, &node, &markers, &documents).await;
     // `all` applies only to preflight. A health check must be ignored by name, so that an unhealthy cluster is still reported.
     let named = |check: &&String| !check.eq_ignore_ascii_case("all");
     let ignored: Vec<String> = cluster
@@ -42,18 +44,18 @@ async fn check_all(
     action: &Check,
     cluster: &ClusterConfig,
     node: &NodeConfig,
-    marks: &Marks,
+    markers: &Markers,
     documents: &Documents,
 ) -> Vec<Finding> {
-    let roles = Roles::of(cluster.distribution(), marks, action.voter);
+    let roles = Roles::of(cluster.distribution(), markers, action.voter);
     let paths = &context.paths;
     let (services, clock, disks, etcd, kube, balancer, causes) = tokio::join!(
-        services::check(cluster.distribution(), marks, action.voter),
+        services::check(cluster.distribution(), markers, action.voter),
         host::clock(),
         host::disks(context, documents, roles.etcd, roles.containers),
-        observe::etcd::view(paths, marks),
-        observe::kube::view(paths, marks, &Ok(())),
-        observe::load_balancer::view(paths, marks),
+        observe::etcd::view(paths, markers),
+        observe::kube::view(paths, markers, &Ok(())),
+        observe::load_balancer::view(paths, markers),
         crashes::find(context, roles.containers, roles.etcd),
     );
     let mut findings = services;
@@ -61,7 +63,7 @@ async fn check_all(
         findings.push(ok("Role", "no cluster component runs on this node yet"));
     }
     if roles.etcd {
-        findings.extend(unfinished(&cluster.name, marks));
+        findings.extend(unfinished(&cluster.name, markers));
         findings.extend(etcd::evaluate(&etcd.unwrap_or_default()));
     }
     if roles.containers && roles.etcd {
@@ -86,8 +88,8 @@ async fn check_all(
 }
 
 /// A promoted member counts toward the quorum even if the rest of its join has not finished.
-fn unfinished(cluster: &str, marks: &Marks) -> Option<Finding> {
-    if !marks.finished.is_empty() {
+fn unfinished(cluster: &str, markers: &Markers) -> Option<Finding> {
+    if !markers.finished.is_empty() {
         return None;
     }
     let problem = Problem::new(
@@ -110,12 +112,12 @@ struct Roles {
 }
 
 impl Roles {
-    fn of(distribution: Distribution, marks: &Marks, voter: bool) -> Self {
-        let marked = [&marks.init, &marks.finished]
+    fn of(distribution: Distribution, markers: &Markers, voter: bool) -> Self {
+        let marked = [&markers.init, &markers.finished]
             .iter()
             .any(|mark| !mark.is_empty());
         let member = marked || voter;
-        let worker = !marks.worker.is_empty();
+        let worker = !markers.worker.is_empty();
         let (etcd, containers) = match distribution {
             Distribution::Kubeadm => (member, member || worker),
             Distribution::Etcd => (member, false),
@@ -124,7 +126,7 @@ impl Roles {
         Roles {
             etcd,
             containers,
-            load_balancer: !marks.load_balancer.is_empty(),
+            load_balancer: !markers.load_balancer.is_empty(),
         }
     }
 }
@@ -136,21 +138,21 @@ mod tests {
     #[test]
     fn roles_follow_from_markers_and_voter_status() {
         let mark = || "sha256:0".to_owned();
-        let member = Marks {
+        let member = Markers {
             finished: mark(),
-            ..Marks::default()
+            ..Markers::default()
         };
-        let worker = Marks {
+        let worker = Markers {
             worker: mark(),
             load_balancer: mark(),
-            ..Marks::default()
+            ..Markers::default()
         };
-        let prepared = Marks {
+        let prepared = Markers {
             prepared: mark(),
             install: mark(),
-            ..Marks::default()
+            ..Markers::default()
         };
-        for (distribution, marks, voter, expected) in [
+        for (distribution, markers, voter, expected) in [
             (Distribution::Kubeadm, &member, true, (true, true, false)),
             (Distribution::Kubeadm, &member, false, (true, true, false)),
             (Distribution::Kubeadm, &worker, false, (false, true, true)),
@@ -170,23 +172,23 @@ mod tests {
                 (false, false, false),
             ),
         ] {
-            let roles = Roles::of(distribution, marks, voter);
+            let roles = Roles::of(distribution, markers, voter);
             let seen = (roles.etcd, roles.containers, roles.load_balancer);
-            assert_eq!(seen, expected, "{distribution:?} {marks:?} {voter}");
+            assert_eq!(seen, expected, "{distribution:?} {markers:?} {voter}");
         }
     }
 
     #[test]
     fn an_unfinished_join_is_reported_with_a_next_step() {
-        let mut marks = Marks {
+        let mut markers = Markers {
             prepared: "sha256:0".to_owned(),
-            ..Marks::default()
+            ..Markers::default()
         };
-        let finding = unfinished("c1", &marks).expect("a finding");
+        let finding = unfinished("c1", &markers).expect("a finding");
         let problem = finding.problem.expect("problem");
         assert!(problem.what.contains("has not finished"), "{problem}");
         assert!(problem.next.contains("quorate status c1"), "{problem}");
-        marks.finished = "sha256:0".to_owned();
-        assert_eq!(unfinished("c1", &marks), None);
+        markers.finished = "sha256:0".to_owned();
+        assert_eq!(unfinished("c1", &markers), None);
     }
 }

@@ -53,13 +53,13 @@ tests! {
     change_membership: AddMember | PromoteMember | RemoveMember => Test(membership::tests::a_second_member_joins_and_leaves),
     take_snapshot: TakeSnapshot => Test(snapshot::tests::a_snapshot_is_verified_and_saved_once),
     recover_member: RecoverMember => Test(super::etcd::tests::a_survivor_forms_a_cluster_of_one_from_its_data),
-    hand_over: HandOver => Test(traffic_pause::tests::the_kernel_ends_every_hold),
+    transfer_leadership: TransferLeadership => Test(traffic_pause::tests::the_kernel_ends_every_hold),
     install: Install => Run(vec![
         kubeadm::install_beside_packages(),
         kubeadm::install_beside_swap_that_is_off(),
         kubeadm::install_artifacts(),
     ]),
-    create_authority: CreateAuthority => Run(vec![etcd::create_authority(), kubeadm::create_authority()]),
+    create_ca: CreateCa => Run(vec![etcd::create_ca(), kubeadm::create_ca()]),
     // For a standalone etcd, Init, StartMember and FinishMember need the real process, so only the host tests interrupt them.
     init: Init => Run(vec![kubeadm::init()]),
     export_join_material: ExportJoinMaterial => Run(vec![etcd::export()]),

@@ -36,10 +36,10 @@ pub async fn run(context: &Context, action: &Install) -> Done {
         tracing::warn!(%problem, "cannot clear the artifact cache; the next installation will retry");
     }
     files::remove_if_empty(&cache);
-    markers::update(&context.paths, |marks| {
-        marks.images.clone_from(&action.images_digest);
+    markers::update(&context.paths, |markers| {
+        markers.images.clone_from(&action.images_digest);
         if !action.images_only {
-            marks.install.clone_from(&action.digest);
+            markers.install.clone_from(&action.digest);
         }
     })?;
     Ok(Outcome::done())

@@ -50,7 +50,9 @@ pub async fn run(context: &Context, order: &ConfigureLoadBalancer) -> Done {
         restore(context, &file, present.as_deref()).await;
         return Err(problem);
     }
-    markers::update(paths, |marks| marks.load_balancer.clone_from(&order.digest))?;
+    markers::update(paths, |markers| {
+        markers.load_balancer.clone_from(&order.digest)
+    })?;
     Ok(Outcome::done())
 }
 

@@ -22,8 +22,8 @@ pub async fn stop(context: &Context, order: &StopNode) -> Done {
         }
     }
     // Write the marker last, so that the node still counts as running after an interrupted stop.
-    markers::update(&context.paths, |marks| {
-        marks.stopped.clone_from(&cluster.id)
+    markers::update(&context.paths, |markers| {
+        markers.stopped.clone_from(&cluster.id)
     })?;
     Ok(Outcome::done())
 }
@@ -40,6 +40,6 @@ pub async fn start(context: &Context) -> Done {
         load_balancer::start(context).await?;
     }
     // Clear the marker last, so that an interrupted start is resumed.
-    markers::update(&context.paths, |marks| marks.stopped.clear())?;
+    markers::update(&context.paths, |markers| markers.stopped.clear())?;
     Ok(Outcome::done())
 }

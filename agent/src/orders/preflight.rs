@@ -34,12 +34,12 @@ pub async fn run(context: &Context, action: &Preflight) -> Done {
     let cluster = context.cluster()?;
     let mut findings = vec![clock::check(action, arrived)];
     findings.extend(check_all(context, action).await?);
-    findings.extend(action.told.iter().cloned());
+    findings.extend(action.extra_findings.iter().cloned());
     findings::ignore(&mut findings, &cluster.ignore_preflight_errors);
     report_findings(context, &findings, &cluster.ignore_preflight_errors);
     if !findings::any_fatal(&findings) {
-        markers::update(&context.paths, |marks| {
-            marks.preflight = action.digest.clone();
+        markers::update(&context.paths, |markers| {
+            markers.preflight = action.digest.clone();
         })?;
     }
     let mut outcome = Outcome::done();
@@ -60,12 +60,12 @@ async fn check_all(
 ) -> Result<Vec<Finding>, quorate_proto::v1::Problem> {
     let cluster = context.cluster()?;
     let node = context.node()?;
-    let marks = markers::load(&context.paths)?;
+    let markers = markers::load(&context.paths)?;
     let documents = Documents::of(cluster)?;
-    let role = Role::of(cluster, node, &marks);
+    let role = Role::of(cluster, node, &markers);
     let (network, leftovers, environment, software, reach, latency, images) = tokio::join!(
         network::check(cluster, node),
-        leftovers::check(context, role, cluster, &marks, &documents),
+        leftovers::check(context, role, cluster, &markers, &documents),
         environment::check(context, role, cluster, node),
         software::check(&context.paths, role, cluster, action),
         reachability::check(&action.reach),

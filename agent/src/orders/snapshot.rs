@@ -75,7 +75,7 @@ async fn take(
         sha256: saved.sha256,
         revision: u64::try_from(header.revision).unwrap_or_default(),
         etcd_version: status.version,
-        place: String::new(),
+        location: String::new(),
     };
     let info = store.put(info)?;
     store.prune(kept)?;
@@ -84,16 +84,16 @@ async fn take(
 
 fn check_space(folder: &Path, size: u64) -> Result<(), Problem> {
     let folder = nearest_existing(folder.to_owned());
-    let place = folder.display().to_string();
+    let location = folder.display().to_string();
     let stat = statvfs(&folder).map_err(|error| {
         Problem::new(
             "disk-unknown",
             format!("cannot read the free space: {error}"),
         )
-        .at(&place)
+        .at(&location)
     })?;
     let free = stat.blocks_available().saturating_mul(stat.fragment_size());
-    evaluate_space(free, size).map_err(|problem| problem.at(place))
+    evaluate_space(free, size).map_err(|problem| problem.at(location))
 }
 
 fn evaluate_space(free: u64, size: u64) -> Result<(), Problem> {

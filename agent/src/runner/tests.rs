@@ -15,7 +15,7 @@ use crate::link::dial::Dialer;
 use crate::state::journal;
 use crate::testing::context::FakeArtifacts;
 use crate::testing::fake_coordinator::{self, Answers, Coordinator, Session, soon};
-use quorate_pki::{Authority, Reloadable};
+use quorate_pki::{Ca, Reloadable};
 use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
@@ -52,7 +52,7 @@ impl Script {
             }
             Some(Action::FinishMember(_)) => std::future::pending().await,
             Some(Action::JoinWorker(_)) => {
-                outcome.result.authority_pem = context.material()?.token.clone();
+                outcome.result.ca_pem = context.material()?.token.clone();
             }
             Some(Action::ExportJoinMaterial(_)) => {
                 outcome.sealed = Some(JoinMaterial {
@@ -68,7 +68,7 @@ impl Script {
 
 struct Node {
     folder: tempfile::TempDir,
-    authority: Arc<Authority>,
+    ca: Arc<Ca>,
     script: Arc<Script>,
     endpoints: Vec<String>,
 }
@@ -83,13 +83,13 @@ struct Agent {
 
 impl Node {
     async fn new() -> (Node, Coordinator) {
-        let authority = Arc::new(fake_coordinator::authority());
-        let coordinator = Coordinator::start(authority.clone(), Answers::default()).await;
+        let ca = Arc::new(fake_coordinator::ca());
+        let coordinator = Coordinator::start(ca.clone(), Answers::default()).await;
         let endpoints = vec![coordinator.endpoint.clone()];
         let folder = tempfile::tempdir().expect("folder");
         let node = Node {
             folder,
-            authority,
+            ca,
             script: Arc::default(),
             endpoints,
         };
@@ -102,7 +102,7 @@ impl Node {
 
     async fn start(&self) -> Agent {
         let endpoints: Vec<&str> = self.endpoints.iter().map(String::as_str).collect();
-        let identity = fake_coordinator::agent_identity(&self.authority, "n1", &endpoints);
+        let identity = fake_coordinator::agent_identity(&self.ca, "n1", &endpoints);
         let (paths, script) = (self.paths(), self.script.clone());
         let execute: Execute = Arc::new(move |context| {
             let script = script.clone();

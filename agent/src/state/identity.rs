@@ -213,11 +213,11 @@ mod tests {
     fn an_identity_is_replaced_atomically() {
         let folder = tempfile::tempdir().expect("folder");
         let paths = Paths::under(folder.path());
-        let authority = fake_coordinator::authority();
+        let ca = fake_coordinator::ca();
         assert!(AgentIdentity::load(&paths).expect("readable").is_none());
-        let first = fake_coordinator::agent_identity(&authority, "n1", &["127.0.0.1:1"]);
+        let first = fake_coordinator::agent_identity(&ca, "n1", &["127.0.0.1:1"]);
         first.save(&paths).expect("saved");
-        let second = fake_coordinator::agent_identity(&authority, "n1", &["127.0.0.1:2"]);
+        let second = fake_coordinator::agent_identity(&ca, "n1", &["127.0.0.1:2"]);
         second.save(&paths).expect("saved again");
         let loaded = AgentIdentity::load(&paths)
             .expect("readable")
@@ -239,8 +239,8 @@ mod tests {
     fn a_partial_or_mismatched_identity_is_not_used() {
         let folder = tempfile::tempdir().expect("folder");
         let paths = Paths::under(folder.path());
-        let authority = fake_coordinator::authority();
-        let first = fake_coordinator::agent_identity(&authority, "n1", &["127.0.0.1:1"]);
+        let ca = fake_coordinator::ca();
+        let first = fake_coordinator::agent_identity(&ca, "n1", &["127.0.0.1:1"]);
         first.save(&paths).expect("saved");
         // Simulate a crash during `save`.
         let fresh = sibling(&paths.identity());
@@ -248,7 +248,7 @@ mod tests {
         assert!(AgentIdentity::load(&paths).expect("readable").is_some());
         first.save(&paths).expect("leftovers do not block a save");
         // Replace the key with one that does not match the certificate.
-        let other = fake_coordinator::agent_identity(&authority, "n2", &["127.0.0.1:1"]);
+        let other = fake_coordinator::agent_identity(&ca, "n2", &["127.0.0.1:1"]);
         let key = paths.identity().join("key.pem");
         files::write_atomic(&key, other.material.key_pem.as_bytes(), 0o600).expect("written");
         let problem = AgentIdentity::load(&paths).expect_err("used");

@@ -3,12 +3,12 @@
 
 use crate::host::files;
 use crate::paths::Paths;
-use quorate_proto::v1::{Marks, Problem};
+use quorate_proto::v1::{Markers, Problem};
 
-pub fn load(paths: &Paths) -> Result<Marks, Problem> {
-    let file = paths.marks();
+pub fn load(paths: &Paths) -> Result<Markers, Problem> {
+    let file = paths.markers();
     match files::read_optional(&file)? {
-        None => Ok(Marks::default()),
+        None => Ok(Markers::default()),
         Some(bytes) => serde_json::from_slice(&bytes).map_err(|error| {
             Problem::new(
                 "marks-unreadable",
@@ -21,30 +21,30 @@ pub fn load(paths: &Paths) -> Result<Marks, Problem> {
 }
 
 /// Updates the markers durably. It takes a lock, because orders in the daemon and in a unit write concurrently.
-pub fn update(paths: &Paths, change: impl FnOnce(&mut Marks)) -> Result<(), Problem> {
+pub fn update(paths: &Paths, change: impl FnOnce(&mut Markers)) -> Result<(), Problem> {
     let _lock = files::lock(&paths.state().join("marks.lock"))?;
-    let mut marks = load(paths)?;
-    change(&mut marks);
-    let bytes = serde_json::to_vec_pretty(&marks)
+    let mut markers = load(paths)?;
+    change(&mut markers);
+    let bytes = serde_json::to_vec_pretty(&markers)
         .map_err(|error| Problem::new("marks-unwritable", error.to_string()))?;
-    files::write_atomic(&paths.marks(), &bytes, 0o600)
+    files::write_atomic(&paths.markers(), &bytes, 0o600)
 }
 
 /// Clears the `finished` marker. A node that starts with empty etcd data must be finished again, even if it was a member before.
 pub fn clear_finished(paths: &Paths) -> Result<(), Problem> {
     match load(paths)?.finished.is_empty() {
         true => Ok(()),
-        false => update(paths, |marks| marks.finished.clear()),
+        false => update(paths, |markers| markers.finished.clear()),
     }
 }
 
 /// Clears the cluster's markers. Keeps those of preflight, installation and the load balancer, which outlast membership.
-pub fn forget_cluster(marks: &mut Marks) {
-    *marks = Marks {
-        preflight: std::mem::take(&mut marks.preflight),
-        install: std::mem::take(&mut marks.install),
-        load_balancer: std::mem::take(&mut marks.load_balancer),
-        ..Marks::default()
+pub fn forget_cluster(markers: &mut Markers) {
+    *markers = Markers {
+        preflight: std::mem::take(&mut markers.preflight),
+        install: std::mem::take(&mut markers.install),
+        load_balancer: std::mem::take(&mut markers.load_balancer),
+        ..Markers::default()
     };
 }
 
@@ -57,14 +57,14 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
         clear_finished(&paths).unwrap();
-        assert!(!paths.marks().exists(), "nothing to write");
-        update(&paths, |marks| {
-            (marks.prepared, marks.finished) = ("p".into(), "f".into());
+        assert!(!paths.markers().exists(), "nothing to write");
+        update(&paths, |markers| {
+            (markers.prepared, markers.finished) = ("p".into(), "f".into());
         })
         .unwrap();
         clear_finished(&paths).unwrap();
-        let marks = load(&paths).unwrap();
-        assert_eq!((&*marks.prepared, &*marks.finished), ("p", ""));
+        let markers = load(&paths).unwrap();
+        assert_eq!((&*markers.prepared, &*markers.finished), ("p", ""));
     }
 
     #[test]
@@ -77,8 +77,8 @@ mod tests {
                 scope.spawn(move || {
                     for number in 0..5 {
                         let node = format!("{writer}-{number}");
-                        let add = |marks: &mut Marks| {
-                            marks.configured_nodes.insert(node, String::new());
+                        let add = |markers: &mut Markers| {
+                            markers.configured_nodes.insert(node, String::new());
                         };
                         update(paths, add).unwrap();
                     }
@@ -90,11 +90,11 @@ mod tests {
 
     #[test]
     fn forgetting_the_cluster_keeps_the_installation_markers() {
-        let mut marks = Marks {
+        let mut markers = Markers {
             cluster_id: "c".to_owned(),
             preflight: "p".to_owned(),
             install: "i".to_owned(),
-            authority: "a".to_owned(),
+            ca: "a".to_owned(),
             init: "n".to_owned(),
             prepared: "r".to_owned(),
             finished: "f".to_owned(),
@@ -105,13 +105,13 @@ mod tests {
             stopped: "c".to_owned(),
             images: "a".to_owned(),
         };
-        forget_cluster(&mut marks);
-        let expected = Marks {
+        forget_cluster(&mut markers);
+        let expected = Markers {
             preflight: "p".to_owned(),
             install: "i".to_owned(),
             load_balancer: "l".to_owned(),
-            ..Marks::default()
+            ..Markers::default()
         };
-        assert_eq!(marks, expected);
+        assert_eq!(markers, expected);
     }
 }

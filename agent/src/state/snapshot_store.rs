@@ -56,7 +56,7 @@ impl SnapshotStore {
 
     pub fn put_from(&self, part: &Path, mut info: SnapshotInfo) -> Result<SnapshotInfo, Problem> {
         let database = self.database(&info.id);
-        info.place = database.display().to_string();
+        info.location = database.display().to_string();
         let json = serde_json::to_vec_pretty(&info)
             .map_err(|error| Problem::new("snapshot-unwritable", error.to_string()))?;
         files::write_atomic(&self.metadata_file(&info.id), &json, 0o600)?;

@@ -3,7 +3,7 @@
 mod tls;
 
 use crate::state::identity::{AgentIdentity, IssuedCertificate};
-use quorate_pki::{Authority, Identity, KeyRequest, Leaf, Name, Role, TlsMaterial, Usage};
+use quorate_pki::{Ca, Identity, KeyRequest, Leaf, Name, Role, TlsMaterial, Usage};
 use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::agent_server::{Agent, AgentServer};
 use quorate_proto::v1::coordinator_message::Message as ToAgent;
@@ -27,8 +27,8 @@ use tonic::{Request, Response, Status, Streaming};
 pub const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-pub fn authority() -> Authority {
-    Authority::create("test authority", 10 * DAY, SystemTime::now()).expect("authority")
+pub fn ca() -> Ca {
+    Ca::create("test authority", 10 * DAY, SystemTime::now()).expect("authority")
 }
 
 fn leaf(usage: Usage, role: Role, id: &str, validity: Duration) -> Leaf {
@@ -45,34 +45,24 @@ fn leaf(usage: Usage, role: Role, id: &str, validity: Duration) -> Leaf {
     }
 }
 
-pub fn sign(
-    authority: &Authority,
-    csr_pem: &str,
-    id: &str,
-    validity: Duration,
-) -> IssuedCertificate {
+pub fn sign(ca: &Ca, csr_pem: &str, id: &str, validity: Duration) -> IssuedCertificate {
     let leaf = leaf(Usage::Client, Role::Agent, id, validity);
-    let issued = authority
+    let issued = ca
         .sign_request(csr_pem, &leaf, SystemTime::now())
         .expect("issued");
     IssuedCertificate {
         certificate_pem: issued.cert_pem,
-        ca_bundle_pem: authority.cert_pem().to_owned(),
+        ca_bundle_pem: ca.cert_pem().to_owned(),
     }
 }
 
-pub fn agent_identity(authority: &Authority, id: &str, endpoints: &[&str]) -> AgentIdentity {
-    identity_for(authority, id, endpoints, DAY)
+pub fn agent_identity(ca: &Ca, id: &str, endpoints: &[&str]) -> AgentIdentity {
+    identity_for(ca, id, endpoints, DAY)
 }
 
-pub fn identity_for(
-    authority: &Authority,
-    id: &str,
-    endpoints: &[&str],
-    validity: Duration,
-) -> AgentIdentity {
+pub fn identity_for(ca: &Ca, id: &str, endpoints: &[&str], validity: Duration) -> AgentIdentity {
     let request = KeyRequest::generate().expect("key");
-    let granted = sign(authority, &request.csr_pem, id, validity);
+    let granted = sign(ca, &request.csr_pem, id, validity);
     let endpoints = endpoints.iter().map(|e| (*e).to_owned()).collect();
     AgentIdentity::assemble(
         id.to_owned(),
@@ -122,10 +112,10 @@ pub struct Answers {
 }
 
 impl Coordinator {
-    pub async fn start(authority: Arc<Authority>, answers: Answers) -> Self {
+    pub async fn start(ca: Arc<Ca>, answers: Answers) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
         let endpoint = listener.local_addr().expect("address").to_string();
-        let issued = authority
+        let issued = ca
             .issue(
                 &leaf(Usage::Server, Role::Coordinator, "c1", DAY),
                 SystemTime::now(),
@@ -134,7 +124,7 @@ impl Coordinator {
         let material = TlsMaterial {
             cert_chain_pem: issued.issued.cert_pem,
             key_pem: issued.key_pem,
-            ca_bundle_pem: authority.cert_pem().to_owned(),
+            ca_bundle_pem: ca.cert_pem().to_owned(),
         };
         let config = if answers.enrollment {
             quorate_pki::enroll_server_config(&material)
@@ -145,7 +135,7 @@ impl Coordinator {
         let renewals = Arc::new(Mutex::new(Vec::new()));
         let enrollments = Arc::new(Mutex::new(Vec::new()));
         let service = Arc::new(Service {
-            authority: authority.clone(),
+            ca: ca.clone(),
             answers: Mutex::new(answers),
             sessions: sender,
             renewals: renewals.clone(),
@@ -258,7 +248,7 @@ impl Session {
 }
 
 struct Service {
-    authority: Arc<Authority>,
+    ca: Arc<Ca>,
     answers: Mutex<Answers>,
     sessions: mpsc::Sender<Session>,
     renewals: Arc<Mutex<Vec<String>>>,
@@ -335,7 +325,7 @@ impl Agent for Service {
     ) -> Result<Response<RenewResponse>, Status> {
         let csr = request.into_inner().csr_pem;
         self.renewals.lock().expect("lock").push(csr.clone());
-        let granted = sign(&self.authority, &csr, "n1", DAY);
+        let granted = sign(&self.ca, &csr, "n1", DAY);
         Ok(Response::new(RenewResponse {
             certificate_pem: granted.certificate_pem,
             ca_bundle_pem: granted.ca_bundle_pem,
@@ -363,7 +353,7 @@ impl Enrollment for Service {
             answers.lost -= 1;
             return Err(Status::unavailable("lost"));
         }
-        let granted = sign(&self.authority, &request.csr_pem, "n1", DAY);
+        let granted = sign(&self.ca, &request.csr_pem, "n1", DAY);
         Ok(Response::new(EnrollResponse {
             certificate_pem: granted.certificate_pem,
             ca_bundle_pem: granted.ca_bundle_pem,

@@ -16,10 +16,14 @@ use std::collections::BTreeSet;
 
 /// The steps that bring nodes, load balancers and API objects to their desired state, as far as the concurrency limits allow.
 pub fn steps(cx: Context<'_>, out_of_balancers: &BTreeSet<NodeName>) -> Vec<Step> {
-    let Context { facts, intent, now } = cx;
+    let Context {
+        facts,
+        desired,
+        now,
+    } = cx;
     let mut steps = nodes::steps(cx, out_of_balancers);
-    steps.extend(objects::steps(facts, intent));
-    steps.extend(balancer::verification(facts, intent));
+    steps.extend(objects::steps(facts, desired));
+    steps.extend(balancer::verification(facts, desired));
     steps.retain(|step| {
         let subject = step.subject();
         !facts.is_running(step.kind(), subject)

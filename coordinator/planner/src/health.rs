@@ -9,17 +9,17 @@ use crate::model::{
 };
 
 /// Whether this control plane answers clients, or `None` if that is unknown.
-pub fn serves(facts: &Facts, intent: &DesiredState, node: &DesiredNode) -> Option<bool> {
+pub fn serves(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> Option<bool> {
     let member = facts.member(&node.peer_url)?;
-    match intent.distribution {
+    match desired.distribution {
         Distribution::Etcd => Some(member.is_healthy()),
         Distribution::Kubeadm => facts.node(&node.name).api_ready.known().copied(),
     }
 }
 
 /// Whether this control plane serves and its agent is connected, so that it can run API calls.
-pub fn is_usable(facts: &Facts, intent: &DesiredState, node: &DesiredNode) -> bool {
-    facts.node(&node.name).connected && serves(facts, intent, node) == Some(true)
+pub fn is_usable(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> bool {
+    facts.node(&node.name).connected && serves(facts, desired, node) == Some(true)
 }
 
 /// Whether this load balancer runs and has a healthy backend.
@@ -29,31 +29,31 @@ pub fn forwards(facts: &Facts, node: &DesiredNode) -> bool {
 }
 
 /// A control plane that can run API calls. One that is being removed is the last resort.
-pub fn api_control_plane(facts: &Facts, intent: &DesiredState) -> Option<NodeName> {
-    api_member_where(facts, intent, |name| !intent.is_being_removed(name))
-        .or_else(|| api_member_where(facts, intent, |_| true))
+pub fn api_control_plane(facts: &Facts, desired: &DesiredState) -> Option<NodeName> {
+    api_member_where(facts, desired, |name| !desired.is_being_removed(name))
+        .or_else(|| api_member_where(facts, desired, |_| true))
 }
 
 /// The first control plane that can run API calls and is `eligible`.
 pub fn api_member_where(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     eligible: impl Fn(&NodeName) -> bool,
 ) -> Option<NodeName> {
     // The bootstrap node's API server may be ready before it authorizes administrators.
-    if unfinished_bootstrap(facts, intent).is_some() {
+    if unfinished_bootstrap(facts, desired).is_some() {
         return None;
     }
-    let node = intent
+    let node = desired
         .control_planes()
-        .find(|it| eligible(&it.name) && is_usable(facts, intent, it))?;
+        .find(|it| eligible(&it.name) && is_usable(facts, desired, it))?;
     Some(node.name.clone())
 }
 
 /// A healthy voter with a connected agent. The leader is preferred, because its view is the most recent. A node that is being removed is
 /// the last resort.
-pub fn etcd_member(facts: &Facts, intent: &DesiredState) -> Option<NodeName> {
-    healthy_member(facts, |name| !intent.is_being_removed(name))
+pub fn etcd_member(facts: &Facts, desired: &DesiredState) -> Option<NodeName> {
+    healthy_member(facts, |name| !desired.is_being_removed(name))
         .or_else(|| healthy_member(facts, |_| true))
 }
 
@@ -75,14 +75,14 @@ fn healthy_member(facts: &Facts, eligible: impl Fn(&NodeName) -> bool) -> Option
 
 /// The only voter, if it has yet to create Kubernetes' initial objects, which no other node would create. Until then others may join as
 /// learners but are not promoted.
-pub fn unfinished_bootstrap(facts: &Facts, intent: &DesiredState) -> Option<NodeName> {
+pub fn unfinished_bootstrap(facts: &Facts, desired: &DesiredState) -> Option<NodeName> {
     let mut voters = facts.members().iter().filter(|it| !it.learner);
     let (Distribution::Kubeadm, Some(only), None) =
-        (intent.distribution, voters.next(), voters.next())
+        (desired.distribution, voters.next(), voters.next())
     else {
         return None;
     };
-    let name = &intent.by_peer_url(&only.peer_url)?.name;
+    let name = &desired.by_peer_url(&only.peer_url)?.name;
     let finished = facts.node(name).is_marked(|it| it.finished);
     (!finished).then(|| name.clone())
 }
@@ -96,19 +96,19 @@ pub fn installed(facts: &Facts, node: &DesiredNode) -> bool {
 /// Whether the node is part of the cluster. Such a node gets no more preflight checks and is not reinstalled.
 pub fn joined(facts: &Facts, node: &DesiredNode) -> bool {
     let known = facts.node(&node.name);
-    let Some(marks) = known.markers.known() else {
+    let Some(markers) = known.markers.known() else {
         return false;
     };
     let as_member = match &facts.etcd.list {
         MemberList::Known(_) => {
-            marks.finished && facts.member(&node.peer_url).is_some_and(|m| !m.learner)
+            markers.finished && facts.member(&node.peer_url).is_some_and(|m| !m.learner)
         }
-        MemberList::Unknown | MemberList::Conflict(_) => marks.finished,
+        MemberList::Unknown | MemberList::Conflict(_) => markers.finished,
     };
     let balancer = known.balancer.known();
     let as_balancer = balancer.is_some_and(|b| b.running && b.current);
     // A control plane that is also a worker joins only as a control plane.
-    let as_worker = node.control_plane || marks.worker;
+    let as_worker = node.control_plane || markers.worker;
     (!node.control_plane || as_member)
         && (!node.worker || as_worker)
         && (!node.balancer || as_balancer)
@@ -116,8 +116,8 @@ pub fn joined(facts: &Facts, node: &DesiredNode) -> bool {
 
 /// Whether this control plane is unusable because its certificates have expired. The coordinator's clock may be wrong, so the node must
 /// also fail to serve.
-pub fn has_expired_certificates(facts: &Facts, intent: &DesiredState, node: &DesiredNode) -> bool {
-    facts.node(&node.name).expired.is(&true) && serves(facts, intent, node) != Some(true)
+pub fn has_expired_certificates(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> bool {
+    facts.node(&node.name).expired.is(&true) && serves(facts, desired, node) != Some(true)
 }
 
 /// The state of a node that is being removed.
@@ -137,13 +137,13 @@ pub fn presence(facts: &Facts, node: &DesiredNode) -> Presence {
     if !known.connected {
         return Presence::Unreachable;
     }
-    let Observed::Known(marks) = &known.markers else {
+    let Observed::Known(markers) = &known.markers else {
         return Presence::Unknown;
     };
-    let of_cluster = marks.ca || marks.bootstrapped || marks.prepared || marks.finished;
+    let of_cluster = markers.ca || markers.bootstrapped || markers.prepared || markers.finished;
     let runs_balancer = node.balancer && known.balancer.known().is_some_and(|it| it.running);
     match known.etcd_running {
-        _ if of_cluster || marks.worker || runs_balancer => Presence::Present,
+        _ if of_cluster || markers.worker || runs_balancer => Presence::Present,
         Observed::Known(true) => Presence::Present,
         Observed::Known(false) => Presence::Clean,
         Observed::Unknown => Presence::Unknown,

@@ -1,4 +1,4 @@
-//! Changes of etcd's membership. One lock per cluster ([`Change`]) allows one change at a time, and each step is
+//! Changes of etcd's membership. One lock per cluster ([`MembershipChange`]) allows one change at a time, and each step is
 //! decided from the current member list.
 
 pub mod bootstrap;
@@ -14,24 +14,35 @@ use crate::model::{
 };
 
 /// The next membership decision when no operation requests a change.
-pub fn next(facts: &Facts, intent: &DesiredState, now: Time) -> MembershipDecision {
-    with_request(Context { facts, intent, now }, None)
+pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> MembershipDecision {
+    with_request(
+        Context {
+            facts,
+            desired,
+            now,
+        },
+        None,
+    )
 }
 
 /// The next membership decision. In order of priority: the change that holds the lock, the bootstrap, the removal of an orphaned member,
 /// the operation's `request`, and joins.
 pub fn with_request(cx: Context<'_>, request: Option<MembershipDecision>) -> MembershipDecision {
-    let Context { facts, intent, now } = cx;
+    let Context {
+        facts,
+        desired,
+        now,
+    } = cx;
     if let Some(running) = running(facts) {
         return running;
     }
     if let Some(change) = &facts.membership_lock {
-        return resume(facts, intent, change, now);
+        return resume(facts, desired, change, now);
     }
-    bootstrap::begin(facts, intent, now)
-        .or_else(|| orphans::begin(facts, intent, now))
+    bootstrap::begin(facts, desired, now)
+        .or_else(|| orphans::begin(facts, desired, now))
         .or(request)
-        .unwrap_or_else(|| join::begin(facts, intent, now))
+        .unwrap_or_else(|| join::begin(facts, desired, now))
 }
 
 /// The membership step that has no result yet, if there is one.
@@ -45,16 +56,16 @@ pub fn running(facts: &Facts) -> Option<MembershipDecision> {
 
 fn resume(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     change: &MembershipChange,
     now: Time,
 ) -> MembershipDecision {
     match change.kind {
-        ChangeKind::Bootstrap => bootstrap::resume(facts, intent, change, now),
-        ChangeKind::Join => join::resume(facts, intent, change, now),
-        ChangeKind::RemoveStale => orphans::resume_stale(facts, intent, change, now),
-        ChangeKind::RemoveOrphan => orphans::resume(facts, intent, change, now),
-        ChangeKind::Remove => removal::resume(facts, intent, change, now),
+        ChangeKind::Bootstrap => bootstrap::resume(facts, desired, change, now),
+        ChangeKind::Join => join::resume(facts, desired, change, now),
+        ChangeKind::RemoveStale => orphans::resume_stale(facts, desired, change, now),
+        ChangeKind::RemoveOrphan => orphans::resume(facts, desired, change, now),
+        ChangeKind::Remove => removal::resume(facts, desired, change, now),
         // The recovery operation decides its own steps, and releases the lock when it ends.
         ChangeKind::Recover => MembershipDecision::Wait(vec![WaitReason::MemberListUnknown]),
     }

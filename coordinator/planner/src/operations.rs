@@ -60,8 +60,8 @@ pub(crate) struct Planned<'a> {
 }
 
 /// The only place that dispatches on the kind of operation.
-pub(crate) fn active(intent: &DesiredState) -> &dyn Operation {
-    match &intent.operation {
+pub(crate) fn active(desired: &DesiredState) -> &dyn Operation {
+    match &desired.operation {
         None => &NoOperation,
         Some(ActiveOperation::Recovery(it)) => it,
         Some(ActiveOperation::Shutdown(it)) => it,

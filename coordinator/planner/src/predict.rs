@@ -20,33 +20,33 @@ pub struct Stage {
 }
 
 /// A longer plan would be a loop, since a node takes about ten stages.
-fn max_stages(intent: &DesiredState) -> usize {
-    20 + 12 * intent.nodes.len()
+fn max_stages(desired: &DesiredState) -> usize {
+    20 + 12 * desired.nodes.len()
 }
 
 /// The stages until the cluster is settled, or until no more progress is possible.
-pub fn unroll(facts: &Facts, intent: &DesiredState, now: Time) -> Vec<Stage> {
-    let (mut facts, mut intent) = (facts.clone(), intent.clone());
+pub fn unroll(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<Stage> {
+    let (mut facts, mut desired) = (facts.clone(), desired.clone());
     let mut now = now;
     let mut stages = Vec::new();
     assume_unreachable(&mut facts);
-    for _ in 0..max_stages(&intent) {
+    for _ in 0..max_stages(&desired) {
         // Assume that the connections to a removed node have ended.
-        facts.out_of_balancers_since = intent.removal().map(|_| Time(0));
-        let round = round::next(&facts, &intent, now);
+        facts.out_of_balancers_since = desired.removal().map(|_| Time(0));
+        let round = round::next(&facts, &desired, now);
         if round.outcome == Outcome::Settled {
             break;
         }
-        if intent.removal().is_some() && round.operation.is_complete() {
-            complete_removal(&mut facts, &mut intent);
+        if desired.removal().is_some() && round.operation.is_complete() {
+            complete_removal(&mut facts, &mut desired);
             continue;
         }
         let before = facts.voters();
         let locked = facts.membership_lock.is_some();
         let step = apply_membership(&mut facts, round.membership, now);
         for side in &round.steps {
-            apply_side(&mut facts, &intent, side);
-            record_removal_step(&mut intent, side);
+            apply_side(&mut facts, &desired, side);
+            record_removal_step(&mut desired, side);
         }
         now = now.plus(STABLE_FOR_MS + 1);
         for node in facts.nodes.values_mut().filter(|node| node.connected) {
@@ -77,8 +77,8 @@ fn assume_unreachable(facts: &mut Facts) {
 }
 
 /// Records a step of the removal, as the engine would.
-fn record_removal_step(intent: &mut DesiredState, step: &Step) {
-    let Some(ActiveOperation::Removal(removal)) = &mut intent.operation else {
+fn record_removal_step(desired: &mut DesiredState, step: &Step) {
+    let Some(ActiveOperation::Removal(removal)) = &mut desired.operation else {
         return;
     };
     if &removal.node != step.subject() {
@@ -90,13 +90,13 @@ fn record_removal_step(intent: &mut DesiredState, step: &Step) {
 }
 
 /// Completes the removal, as the engine would.
-fn complete_removal(facts: &mut Facts, intent: &mut DesiredState) {
-    let Some(ActiveOperation::Removal(removal)) = intent.operation.take() else {
+fn complete_removal(facts: &mut Facts, desired: &mut DesiredState) {
+    let Some(ActiveOperation::Removal(removal)) = desired.operation.take() else {
         return;
     };
     let connected = facts.node(&removal.node).connected;
     if removal.replacement.as_ref() != Some(&removal.node) {
-        intent.nodes.retain(|node| node.name != removal.node);
+        desired.nodes.retain(|node| node.name != removal.node);
         facts.nodes.remove(&removal.node);
     } else if removal.reset || !connected {
         // Assume that the replacement enrolls, since the operator is waiting for that.
@@ -117,8 +117,8 @@ pub fn quorum_and_tolerance(voters: usize) -> (usize, i64) {
 }
 
 /// The stages of a rotation, until it completes or has to wait for an unreachable node. Load balancers are assumed to keep up.
-pub fn unroll_rotation(facts: &Facts, intent: &DesiredState, now: Time) -> Vec<Stage> {
-    let (mut facts, mut intent) = (facts.clone(), intent.clone());
+pub fn unroll_rotation(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<Stage> {
+    let (mut facts, mut desired) = (facts.clone(), desired.clone());
     let mut stages = Vec::new();
     for node in facts.nodes.values_mut() {
         if let Observed::Known(balancer) = &mut node.balancer {
@@ -126,20 +126,20 @@ pub fn unroll_rotation(facts: &Facts, intent: &DesiredState, now: Time) -> Vec<S
         }
     }
     assume_unreachable(&mut facts);
-    for _ in 0..max_stages(&intent) {
-        let Some(rotation) = intent.rotation().cloned() else {
+    for _ in 0..max_stages(&desired) {
+        let Some(rotation) = desired.rotation().cloned() else {
             break;
         };
         facts.old_endpoint_unused_since = Some(Time(0));
-        let decision = rotation::next(&facts, &intent, now);
+        let decision = rotation::next(&facts, &desired, now);
         for step in &decision.steps {
-            apply_side(&mut facts, &intent, step);
+            apply_side(&mut facts, &desired, step);
         }
         match (decision.advance, decision.steps.is_empty()) {
             (Some(Advance::To(stage)), _) => {
-                intent.endpoint.address = rotation.target.clone();
+                desired.endpoint.address = rotation.target.clone();
                 let rotation = Rotation { stage, ..rotation };
-                intent.operation = Some(ActiveOperation::Rotation(rotation));
+                desired.operation = Some(ActiveOperation::Rotation(rotation));
             }
             (Some(Advance::Complete), _) | (None, true) => break,
             (None, false) => stages.push(Stage {

@@ -22,12 +22,12 @@ pub struct Progress {
 
 pub fn all(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     membership: &MembershipDecision,
     now: Time,
 ) -> BTreeMap<NodeName, Progress> {
-    let gate = preflight_gate(facts, intent, now);
-    intent
+    let gate = preflight_gate(facts, desired, now);
+    desired
         .nodes
         .iter()
         .map(|node| {
@@ -75,7 +75,7 @@ fn of_node(
             failure.last_error
         ));
     }
-    if known.is_marked(|marks| marks.stopped) {
+    if known.is_marked(|markers| markers.stopped) {
         return Progress::new(Phase::Stopped, "");
     }
     if health::joined(facts, node) && !facts.dirty.contains(name) {

@@ -168,7 +168,7 @@ pub fn disrupted_control_plane(cx: Context<'_>) -> Option<NodeName> {
     let run = cx.facts.running.iter().find(|run| {
         run.kind.properties().disrupts_control_plane
             && cx
-                .intent
+                .desired
                 .node(&run.subject)
                 .is_some_and(|node| node.control_plane)
     })?;
@@ -177,12 +177,12 @@ pub fn disrupted_control_plane(cx: Context<'_>) -> Option<NodeName> {
 
 /// The problem of the first other control plane that can be reached but does not serve.
 pub fn unhealthy_peer(cx: Context<'_>, node: &DesiredNode) -> Option<WaitReason> {
-    let Context { facts, intent, .. } = cx;
-    let mut peers = reachable::control_planes(facts, intent).into_iter();
-    let peer =
-        peers.find(|it| it.name != node.name && health::serves(facts, intent, it) != Some(true))?;
+    let Context { facts, desired, .. } = cx;
+    let mut peers = reachable::control_planes(facts, desired).into_iter();
+    let peer = peers
+        .find(|it| it.name != node.name && health::serves(facts, desired, it) != Some(true))?;
     Some(
-        match health::has_expired_certificates(facts, intent, peer) {
+        match health::has_expired_certificates(facts, desired, peer) {
             true => WaitReason::CertificatesExpired(peer.name.clone()),
             false => WaitReason::ApiNotReady(peer.name.clone()),
         },
@@ -213,7 +213,7 @@ pub fn wait_for_balancers(
             || known.may_reconnect(cx.now)
     };
     let others = cx
-        .intent
+        .desired
         .balancers()
         .filter(|it| it.name != node.name && node.runs_workloads());
     Decision::blocked_by(
@@ -229,7 +229,7 @@ pub fn via_peer(
     node: &DesiredNode,
     decide: impl FnOnce(NodeName) -> Decision,
 ) -> Decision {
-    match health::api_member_where(cx.facts, cx.intent, |via| *via != node.name) {
+    match health::api_member_where(cx.facts, cx.desired, |via| *via != node.name) {
         Some(via) => decide(via),
         None => Decision::wait([WaitReason::NoHealthyMember]),
     }

@@ -30,9 +30,13 @@ pub struct Round {
     pub outcome: Outcome,
 }
 
-pub fn next(facts: &Facts, intent: &DesiredState, now: Time) -> Round {
-    let cx = Context { facts, intent, now };
-    let operation = operations::active(intent);
+pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
+    let cx = Context {
+        facts,
+        desired,
+        now,
+    };
+    let operation = operations::active(desired);
     let decision = operation.next(cx);
     let (membership, side, dead) = if operation.is_exclusive() {
         let membership = decision
@@ -48,11 +52,11 @@ pub fn next(facts: &Facts, intent: &DesiredState, now: Time) -> Round {
         membership: &membership,
         steps: &side,
     };
-    let mut progress = progress::all(facts, intent, &membership, now);
+    let mut progress = progress::all(facts, desired, &membership, now);
     operation.report(cx, planned, &mut progress);
     let outcome = operation
         .outcome(cx, planned)
-        .unwrap_or_else(|| convergence(facts, intent, &membership, &side, &progress));
+        .unwrap_or_else(|| convergence(facts, desired, &membership, &side, &progress));
     Round {
         membership,
         steps: side,
@@ -69,7 +73,11 @@ fn with_controllers(
     operation: &dyn Operation,
     decision: &Decision,
 ) -> (MembershipDecision, Vec<Step>, Dead) {
-    let Context { facts, intent, now } = cx;
+    let Context {
+        facts,
+        desired,
+        now,
+    } = cx;
     let mut steps = controllers::steps(cx, &decision.out_of_balancers);
     let membership = membership::with_request(cx, decision.membership.clone());
     let mut membership = images::before_membership_change(membership, &steps);
@@ -79,17 +87,17 @@ fn with_controllers(
         membership = MembershipDecision::Wait(vec![wait]);
     }
     steps.retain(|step| operation.allows_step(cx, step));
-    let dead = dead::next(facts, intent, now);
+    let dead = dead::next(facts, desired, now);
     steps.extend_from_slice(&decision.steps);
     steps.extend_from_slice(&dead.steps);
-    steps.extend(orphaned_nodes::steps(facts, intent, now));
+    steps.extend(orphaned_nodes::steps(facts, desired, now));
     (membership, steps, dead)
 }
 
 /// Whether the cluster has reached its desired state, is getting there, or cannot.
 fn convergence(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     membership: &MembershipDecision,
     side: &[Step],
     progress: &BTreeMap<NodeName, Progress>,
@@ -111,7 +119,7 @@ fn convergence(
     }
     // Every other node waits for the bootstrap node, whether that or a learner holds the lock.
     let bootstrapping =
-        bootstrap::lock_holder(facts).or_else(|| health::unfinished_bootstrap(facts, intent));
+        bootstrap::lock_holder(facts).or_else(|| health::unfinished_bootstrap(facts, desired));
     if let Some(node) = bootstrapping.filter(|it| facts.failed(it).is_some()) {
         return Outcome::Stuck(vec![node]);
     }
@@ -135,7 +143,7 @@ fn convergence(
         .values()
         .all(|it| matches!(it.phase, Phase::Ready | Phase::Failed) || blocked(it));
     // This is also false while the probes cannot start, because a control plane is not known to serve.
-    let proven = controllers::balancer::unproven(facts, intent)
+    let proven = controllers::balancer::unproven(facts, desired)
         .next()
         .is_none();
     match (failed.is_empty(), others_rest) {

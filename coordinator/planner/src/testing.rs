@@ -16,7 +16,7 @@ pub fn peer_url(n: usize) -> String {
     format!("https://10.0.0.{n}:2380")
 }
 
-pub fn node_intent(n: usize) -> DesiredNode {
+pub fn desired_node(n: usize) -> DesiredNode {
     DesiredNode {
         name: name(&format!("n{n}")),
         address: format!("10.0.0.{n}"),
@@ -34,14 +34,14 @@ pub fn node_intent(n: usize) -> DesiredNode {
 }
 
 pub fn joiner() -> DesiredNode {
-    node_intent(9)
+    desired_node(9)
 }
 
-pub fn intent(members: usize) -> DesiredState {
+pub fn desired(members: usize) -> DesiredState {
     DesiredState {
         distribution: Distribution::Etcd,
         balancing: Balancing::None,
-        nodes: (1..=members).map(node_intent).collect(),
+        nodes: (1..=members).map(desired_node).collect(),
         manifests: None,
         endpoint: DesiredEndpoint::default(),
         operation: None,
@@ -117,14 +117,14 @@ pub fn prepared_node() -> NodeFacts {
     }
 }
 
-pub fn member_node(founder: bool) -> NodeFacts {
+pub fn member_node(bootstrap_node: bool) -> NodeFacts {
     let mut node = prepared_node();
     node.etcd_running = Observed::Known(true);
     node.api_ready = Observed::Known(true);
-    if let Observed::Known(marks) = &mut node.markers {
-        marks.ca = founder;
-        marks.bootstrapped = founder;
-        marks.finished = true;
+    if let Observed::Known(markers) = &mut node.markers {
+        markers.ca = bootstrap_node;
+        markers.bootstrapped = bootstrap_node;
+        markers.finished = true;
     }
     node
 }
@@ -152,7 +152,7 @@ pub fn worker(n: usize) -> DesiredNode {
     DesiredNode {
         control_plane: false,
         worker: true,
-        ..node_intent(n)
+        ..desired_node(n)
     }
 }
 
@@ -160,7 +160,7 @@ pub fn balancer(n: usize) -> DesiredNode {
     DesiredNode {
         control_plane: false,
         balancer: true,
-        ..node_intent(n)
+        ..desired_node(n)
     }
 }
 
@@ -268,15 +268,19 @@ pub fn kinds(steps: &[Step]) -> Vec<StepKind> {
     steps.iter().map(Step::kind).collect()
 }
 
-pub fn context<'a>(facts: &'a Facts, intent: &'a DesiredState, now: Time) -> Context<'a> {
-    Context { facts, intent, now }
+pub fn context<'a>(facts: &'a Facts, desired: &'a DesiredState, now: Time) -> Context<'a> {
+    Context {
+        facts,
+        desired,
+        now,
+    }
 }
 
 /// The decision of the active operation.
-pub fn decide(facts: &Facts, intent: &DesiredState, now: Time) -> Decision {
-    operations::active(intent).next(context(facts, intent, now))
+pub fn decide(facts: &Facts, desired: &DesiredState, now: Time) -> Decision {
+    operations::active(desired).next(context(facts, desired, now))
 }
 
-pub fn controller_steps(facts: &Facts, intent: &DesiredState, now: Time) -> Vec<Step> {
-    controllers::steps(context(facts, intent, now), &BTreeSet::new())
+pub fn controller_steps(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<Step> {
+    controllers::steps(context(facts, desired, now), &BTreeSet::new())
 }

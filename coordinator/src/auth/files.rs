@@ -2,9 +2,7 @@
 
 use super::problem;
 use crate::files;
-use quorate_pki::{
-    Authority as Ca, Leaf, Name, TlsMaterial, Usage, inspect_pem, pair_matches, signed_by,
-};
+use quorate_pki::{Ca, Leaf, Name, TlsMaterial, Usage, inspect_pem, pair_matches, signed_by};
 use quorate_proto::v1::Problem;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};

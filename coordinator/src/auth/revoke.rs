@@ -4,7 +4,7 @@ use super::{Auth, CertificateRecord, NodeRecord, UserRecord, lock, problem};
 use crate::clock;
 use crate::sessions::Node;
 use crate::store::{Entry, Key, Kind, Prefix, Store, StoreError, Transaction};
-use quorate_pki::{Authority as Ca, Identity, mutual_server_config};
+use quorate_pki::{Ca, Identity, mutual_server_config};
 use quorate_proto::v1::Problem;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::PoisonError;

@@ -31,7 +31,8 @@ struct Header {
     host: String,
     revision: Revision,
     records: usize,
-    place: Installation,
+    #[serde(rename = "place")]
+    installation: Installation,
 }
 
 #[derive(Debug)]
@@ -40,11 +41,11 @@ pub struct Backup {
     pub version: String,
     /// The host on which the backup was taken.
     pub host: String,
-    pub place: Installation,
+    pub installation: Installation,
     pub records: Copy,
 }
 
-pub fn write(place: Installation, copy: &Copy, to: impl Write) -> Result<(), Problem> {
+pub fn write(installation: Installation, copy: &Copy, to: impl Write) -> Result<(), Problem> {
     let mut out = Hashing {
         to,
         hash: Sha256::new(),
@@ -61,7 +62,7 @@ pub fn write(place: Installation, copy: &Copy, to: impl Write) -> Result<(), Pro
         host: crate::files::hostname(),
         revision: copy.revision(),
         records: copy.len(),
-        place,
+        installation,
     };
     let header = json_line::encode(&header)
         .map_err(|error| Problem::new("backup-unwritable", error.to_string()))?;
@@ -104,7 +105,7 @@ pub fn read(from: impl BufRead) -> Result<Backup, Problem> {
         made_unix_ms: header.made_unix_ms,
         version: header.version,
         host: header.host,
-        place: header.place,
+        installation: header.installation,
         records,
     })
 }
@@ -193,13 +194,13 @@ mod tests {
             store.commit(put).await.unwrap();
         }
         let config = "advertise: a:1\nlisten: 127.0.0.1:7443\nstate_dir: /x\n";
-        let place = Installation {
+        let installation = Installation {
             config: Config::parse(config).unwrap(),
             ca_cert_pem: "cert".to_owned(),
             ca_key_pem: "key".to_owned(),
         };
         let mut bytes = Vec::new();
-        write(place, &store.copy(), &mut bytes).unwrap();
+        write(installation, &store.copy(), &mut bytes).unwrap();
         bytes
     }
 
@@ -216,8 +217,8 @@ mod tests {
         assert!(bytes.starts_with(b"quorate backup 1: holds private keys"));
         let backup = read(bytes.as_slice()).unwrap();
         assert_eq!((backup.records.len(), backup.records.revision().0), (5, 5));
-        assert_eq!(*backup.place.ca_key_pem(), "key");
-        assert_eq!(backup.place.config.advertise, "a:1");
+        assert_eq!(*backup.installation.ca_key_pem(), "key");
+        assert_eq!(backup.installation.config.advertise, "a:1");
         assert!(!format!("{backup:?}").contains("ca_key"));
     }
 

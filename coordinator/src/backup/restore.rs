@@ -88,7 +88,7 @@ pub async fn restore(wanted: RestoreOptions<'_>) -> Result<RestoreReport, Proble
 }
 
 fn config(wanted: &RestoreOptions<'_>, backup: &Backup) -> Result<Config, Problem> {
-    let before = &backup.place.config;
+    let before = &backup.installation.config;
     let config = match wanted.advertise {
         [] => Config {
             state_dir: wanted.state_dir.to_owned(),
@@ -169,8 +169,9 @@ async fn put_state(
     config: &Config,
     backup: &Backup,
 ) -> Result<(Invalidated, Context, String), Problem> {
-    let place = &backup.place;
-    Files::new(&config.state_dir).write_ca(&place.ca_cert_pem, &place.ca_key_pem())?;
+    let installation = &backup.installation;
+    Files::new(&config.state_dir)
+        .write_ca(&installation.ca_cert_pem, &installation.ca_key_pem())?;
     let folder = config.state_dir.join("store");
     Store::create(&folder, &backup.records)?;
     let store = Store::open(&folder)?;
@@ -258,9 +259,9 @@ pub fn discard_work_in_progress(store: &Store, now_ms: u64) -> Result<Discarded,
         change = change.put(Key::cluster(&cluster.name), &cluster);
     }
     // The other membership locks are reconciled against etcd's member list.
-    for (cluster, slot) in store.scan::<MembershipLockRecord>(&Prefix::all(Kind::Slot))? {
-        if slot.change.kind == ChangeKind::Recover {
-            change = change.delete(Key::slot(&cluster));
+    for (cluster, lock) in store.scan::<MembershipLockRecord>(&Prefix::all(Kind::MembershipLock))? {
+        if lock.change.kind == ChangeKind::Recover {
+            change = change.delete(Key::membership_lock(&cluster));
         }
     }
     let mut operations = 0;

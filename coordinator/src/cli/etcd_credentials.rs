@@ -27,7 +27,7 @@ pub fn write(folder: &Path, credentials: &Credentials, force: bool) -> Result<Pa
         .canonicalize()
         .map_err(|error| problem("read", folder, &error))?;
     for (name, content) in [
-        (CA, &credentials.authority_pem),
+        (CA, &credentials.ca_pem),
         (CERTIFICATE, &credentials.certificate_pem),
         (KEY, &*credentials.key_pem),
         (ENVIRONMENT, &environment(&folder, &credentials.server)),
@@ -67,7 +67,7 @@ mod tests {
         let folder = base.path().join("it's $(odd) `here`");
         let credentials = Credentials {
             server: "https://10.0.0.1:2379".into(),
-            authority_pem: "CA".into(),
+            ca_pem: "CA".into(),
             certificate_pem: "CERT".into(),
             key_pem: "KEY".to_owned().into(),
             ..Credentials::default()

@@ -184,7 +184,7 @@ pub fn snapshots() -> ListSnapshotsResponse {
             sha256: "d81c55f49c5bb0d36bc11e3966ec4efab66f8dfefbbc1761161ca9d230e5466a".into(),
             revision: 4711,
             etcd_version: "3.5.21".into(),
-            place: "/var/lib/quorate-agent/snapshots/c1/01K9SNAP.db".into(),
+            location: "/var/lib/quorate-agent/snapshots/c1/01K9SNAP.db".into(),
         }),
         connected,
     };

@@ -18,7 +18,7 @@ pub struct Credentials {
     pub cluster: String,
     pub user: String,
     pub server: String,
-    pub authority_pem: String,
+    pub ca_pem: String,
     pub certificate_pem: String,
     pub key_pem: Zeroizing<String>,
 }
@@ -34,7 +34,7 @@ impl Credentials {
             (
                 "clusters",
                 json!({"name": self.cluster, "cluster": {
-                    "certificate-authority-data": BASE64.encode(self.authority_pem.as_bytes()),
+                    "certificate-authority-data": BASE64.encode(self.ca_pem.as_bytes()),
                     "server": self.server,
                 }}),
             ),
@@ -194,7 +194,7 @@ mod tests {
             cluster: "prod".into(),
             user: "root".into(),
             server: server.into(),
-            authority_pem: "CA".into(),
+            ca_pem: "CA".into(),
             certificate_pem: "CERT".into(),
             key_pem: key.to_owned().into(),
         }

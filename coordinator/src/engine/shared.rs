@@ -218,7 +218,9 @@ impl Shared {
     }
 
     pub fn membership_lock(&self, cluster: &str) -> Result<Option<MembershipLockRecord>, Problem> {
-        self.store.read(&Key::slot(cluster)).map_err(store_error)
+        self.store
+            .read(&Key::membership_lock(cluster))
+            .map_err(store_error)
     }
 
     pub fn pending_orders(&self, cluster: &str) -> Result<Vec<OrderRecord>, Problem> {

@@ -32,7 +32,7 @@ pub struct Agent {
     pub beats_ms: u32,
     isolation: Option<Isolation>,
     /// The clock offset that the last preflight was given.
-    pub told_ahead_ms: i64,
+    pub reported_ahead_ms: i64,
     /// A drill has taken it down.
     pub down: bool,
 

@@ -75,7 +75,7 @@ async fn preflight_orders_include_how_far_the_clock_is_ahead() {
     let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
     end(&engine, &operation).await;
     let state = world.state();
-    let reported = state.nodes.values().map(|node| node.told_ahead_ms);
+    let reported = state.nodes.values().map(|node| node.reported_ahead_ms);
     assert_eq!(reported.collect::<Vec<_>>(), [7_200_000, 0, 0]);
 }
 

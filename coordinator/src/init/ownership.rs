@@ -83,8 +83,11 @@ mod tests {
     #[test]
     fn links_out_of_the_directory_are_not_followed() {
         let nobody = User::from_name("nobody").unwrap().unwrap();
-        let place = tempfile::tempdir().unwrap();
-        let (state, outside) = (place.path().join("state"), place.path().join("shadow"));
+        let location = tempfile::tempdir().unwrap();
+        let (state, outside) = (
+            location.path().join("state"),
+            location.path().join("shadow"),
+        );
         let (own, second) = (state.join("store/tail"), state.join("store/second"));
         create_dir_all(state.join("store")).unwrap();
         write(&outside, "root's").unwrap();

@@ -59,9 +59,12 @@ mod tests {
         assert!(geteuid().is_root(), "this test needs root");
         let nobody = User::from_name("nobody").unwrap().unwrap();
         let (uid, gid) = (nobody.uid.as_raw(), nobody.gid.as_raw());
-        let place = tempfile::tempdir().unwrap();
-        set_permissions(place.path(), Permissions::from_mode(0o755)).unwrap();
-        let (folder, outside) = (place.path().join("state"), place.path().join("shadow"));
+        let location = tempfile::tempdir().unwrap();
+        set_permissions(location.path(), Permissions::from_mode(0o755)).unwrap();
+        let (folder, outside) = (
+            location.path().join("state"),
+            location.path().join("shadow"),
+        );
         let (own, link) = (folder.join("own"), folder.join("link"));
         create_dir(&folder).unwrap();
         chown(&folder, Some(uid), Some(gid)).unwrap();

@@ -69,8 +69,8 @@ pub fn collect(parts: &Components) -> Result<Registry, Problem> {
 fn nodes(parts: &Components, registry: &mut Registry) -> Result<(), Problem> {
     let mut nodes = parts.auth.nodes()?;
     nodes.retain(|node| node.revoked_unix.is_none());
-    let homes = parts.engine.node_placements();
-    let mut certificates = Certificates::new(&homes);
+    let placements = parts.engine.node_placements();
+    let mut certificates = Certificates::new(&placements);
     for own in parts.auth.own_certificates()? {
         certificates.add_expiry("", &format!("coordinator-{}", own.kind), own.not_after_unix);
     }
@@ -102,7 +102,7 @@ fn nodes(parts: &Components, registry: &mut Registry) -> Result<(), Problem> {
 }
 
 struct Certificates<'a> {
-    homes: &'a NodePlacements,
+    placements: &'a NodePlacements,
     /// The earliest expiry by cluster and kind.
     expiries: BTreeMap<(String, String), i64>,
     kinds: BTreeMap<String, usize>,
@@ -111,9 +111,9 @@ struct Certificates<'a> {
 }
 
 impl<'a> Certificates<'a> {
-    fn new(homes: &'a NodePlacements) -> Self {
+    fn new(placements: &'a NodePlacements) -> Self {
         Certificates {
-            homes,
+            placements,
             expiries: BTreeMap::new(),
             kinds: BTreeMap::new(),
             unreadable: BTreeSet::new(),
@@ -121,7 +121,7 @@ impl<'a> Certificates<'a> {
     }
 
     fn cluster_of(&self, node: &str) -> &'a str {
-        self.homes.get(node).map_or("", |home| &home.cluster)
+        self.placements.get(node).map_or("", |home| &home.cluster)
     }
 
     fn reported(&mut self, node: &str, one: &CertificateInfo) {
@@ -134,7 +134,7 @@ impl<'a> Certificates<'a> {
                 ("cluster", truncate_label(self.cluster_of(node))),
                 ("node", truncate_label(node)),
                 ("kind", truncate_label(&one.kind)),
-                ("place", truncate_label(&one.place)),
+                ("place", truncate_label(&one.location)),
             ]);
         }
     }

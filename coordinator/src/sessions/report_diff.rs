@@ -10,7 +10,7 @@ pub fn is_same(one: &NodeReport, other: &NodeReport) -> bool {
         unix_ms: _,
         // Host load changes constantly.
         host: _,
-        marks,
+        markers,
         etcd,
         kube,
         load_balancer,
@@ -20,7 +20,7 @@ pub fn is_same(one: &NodeReport, other: &NodeReport) -> bool {
         snapshots,
         isolation,
     } = one;
-    *marks == other.marks
+    *markers == other.markers
         && both(etcd, &other.etcd, same_etcd)
         && *kube == other.kube
         && both(load_balancer, &other.load_balancer, same_load_balancer)
@@ -68,14 +68,14 @@ fn same_load_balancer(one: &LoadBalancerView, other: &LoadBalancerView) -> bool 
 
 fn same_endpoint(one: &EndpointView, other: &EndpointView) -> bool {
     let EndpointView {
-        carriers,
+        references,
         serving,
         problem,
         dials,
         objects,
         resolved,
     } = one;
-    *carriers == other.carriers
+    *references == other.references
         && *serving == other.serving
         && *problem == other.problem
         && *dials == other.dials
@@ -111,7 +111,7 @@ fn same_objects(one: &ClusterObjects, other: &ClusterObjects) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_proto::v1::{FrontendState, HostFacts, KubeView, Marks};
+    use quorate_proto::v1::{FrontendState, HostFacts, KubeView, Markers};
 
     /// The report of a control plane that is also a load balancer.
     fn report() -> NodeReport {
@@ -119,7 +119,7 @@ mod tests {
             sequence: 1,
             unix_ms: 5,
             host: Some(HostFacts::default()),
-            marks: Some(Marks::default()),
+            markers: Some(Markers::default()),
             etcd: Some(EtcdView {
                 running: true,
                 leader: 7,
@@ -173,7 +173,7 @@ mod tests {
     fn fields_that_affect_decisions_are_a_change() {
         let tokens = vec!["abcdef".to_owned()];
         for other in [
-            changed(|it| it.marks.as_mut().unwrap().install = "x".to_owned()),
+            changed(|it| it.markers.as_mut().unwrap().install = "x".to_owned()),
             changed(|it| it.kube = Some(KubeView::default())),
             changed(|it| it.etcd.as_mut().unwrap().leader = 8),
             changed(|it| it.etcd = None),

@@ -200,7 +200,7 @@ async fn an_unchanged_report_causes_no_event_while_idle() {
     let (session, _outbox) = open(&sessions, node("a")).await;
     let report = |sequence, installed: &str| NodeReport {
         sequence,
-        marks: Some(quorate_proto::v1::Marks {
+        markers: Some(quorate_proto::v1::Markers {
             install: installed.to_owned(),
             ..Default::default()
         }),

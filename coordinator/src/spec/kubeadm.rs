@@ -22,8 +22,8 @@ pub struct Findings {
 impl Findings {
     fn mistake(&mut self, kind: Kind, field: &str, what: &str, next: impl Into<String>) {
         let problem = Problem::new("kubeadm-documents", format!("{field} {what}"));
-        let place = format!("{} {field}", kind.name());
-        self.mistakes.push(problem.at(place).next(next));
+        let location = format!("{} {field}", kind.name());
+        self.mistakes.push(problem.at(location).next(next));
     }
 
     fn warn(&mut self, kind: Kind, field: &str, what: &str) {

@@ -19,7 +19,7 @@ pub enum Kind {
     Operation,
     Order,
     /// A cluster's membership lock.
-    Slot,
+    MembershipLock,
     Token,
     User,
 }
@@ -38,7 +38,7 @@ impl Kind {
             Kind::NodeName => "node-name",
             Kind::Operation => "operation",
             Kind::Order => "order",
-            Kind::Slot => "slot",
+            Kind::MembershipLock => "slot",
             Kind::Token => "token",
             Kind::User => "user",
         }
@@ -102,8 +102,8 @@ impl Key {
         Key::new(Kind::Order, &[operation, id])
     }
 
-    pub fn slot(cluster: &str) -> Self {
-        Key::new(Kind::Slot, &[cluster])
+    pub fn membership_lock(cluster: &str) -> Self {
+        Key::new(Kind::MembershipLock, &[cluster])
     }
 
     pub fn token(id: &str) -> Self {

@@ -11,7 +11,7 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
 use crate::{PkiError, Result, tls};
 
-/// What a server presented in a handshake that used [`look_config`].
+/// What a server presented in a handshake that used [`capture_config`].
 #[derive(Clone, Debug, Default)]
 pub struct CapturedCertificate(Arc<Mutex<Option<CertificateDer<'static>>>>);
 

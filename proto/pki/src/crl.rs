@@ -5,9 +5,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use rcgen::{CertificateRevocationListParams, KeyIdMethod, RevokedCertParams, SerialNumber};
 use x509_parser::extensions::ParsedExtension;
 
-use crate::{Authority, PkiError, Result, der};
+use crate::{Ca, PkiError, Result, der};
 
-impl Authority {
+impl Ca {
     /// Signs a list of revoked serials (hex, as in [`crate::Issued::serial`]) with the time of
     /// each revocation. An empty list is valid and says that nothing is revoked.
     pub fn revocation_list(

@@ -7,7 +7,7 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::error::X509Error;
 use x509_parser::extensions::GeneralName;
 
-use crate::{Name, PkiError, Result, SKEW, authority, der, key, pem};
+use crate::{Name, PkiError, Result, SKEW, ca, der, key, pem};
 
 /// The readable parts of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -110,7 +110,7 @@ pub fn pair_matches(cert_pem: &str, key_pem: &str) -> bool {
         let certs = pem::certificates("certificate", cert_pem)?;
         certs
             .first()
-            .map_or(Ok(false), |cert| authority::has_key(cert, &key))
+            .map_or(Ok(false), |cert| ca::has_key(cert, &key))
     };
     pair().unwrap_or(false)
 }

@@ -3,7 +3,7 @@
 //! The crate does no I/O and does not read the clock. Callers pass in PEM and the current time, so every rule can be
 //! tested with any date.
 
-mod authority;
+mod ca;
 mod capture;
 mod crl;
 mod csr;
@@ -24,7 +24,7 @@ mod revoked;
 mod seal;
 mod tls;
 
-pub use authority::{Authority, SKEW, spki_pin_of_cert_der, spki_pin_of_cert_pem};
+pub use ca::{Ca, SKEW, spki_pin_of_cert_der, spki_pin_of_cert_pem};
 pub use capture::{CapturedCertificate, capture_config};
 pub use csr::{CsrContents, inspect_request};
 pub use error::{PkiError, Result};

@@ -6,10 +6,10 @@ use rcgen::{KeyPair, KeyUsagePurpose};
 use x509_parser::certificate::X509Certificate;
 use zeroize::Zeroizing;
 
-use crate::{Authority, IssuedWithKey, Leaf, Name, PkiError, Result, Usage, authority, der};
+use crate::{Ca, IssuedWithKey, Leaf, Name, PkiError, Result, Usage, ca, der};
 use crate::{inspect_der, key, pem};
 
-impl Authority {
+impl Ca {
     /// Issues a certificate with the current one's subject and usages, and with these names. The key is kept: servers
     /// such as etcd read both files at each handshake, and would otherwise see a mismatched pair while the files are
     /// replaced. A new P-256 key is generated only if the current key is missing or does not match the certificate.
@@ -50,7 +50,7 @@ impl Authority {
 fn next_key(certificate: &[u8], current: &str) -> Result<(KeyPair, Zeroizing<String>)> {
     let current_key = key::load("current key", current).ok();
     if let Some(key) = current_key
-        && authority::has_key(certificate, &key)?
+        && ca::has_key(certificate, &key)?
     {
         return Ok((key, Zeroizing::new(current.to_owned())));
     }

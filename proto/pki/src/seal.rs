@@ -1,9 +1,9 @@
 //! An HMAC that only holders of the CA's key can create or verify.
 
-use crate::Authority;
+use crate::Ca;
 use ring::hmac::{HMAC_SHA256, Key, sign, verify};
 
-impl Authority {
+impl Ca {
     /// Computes the HMAC of `data`. `purpose` prevents its reuse in another context.
     pub fn seal(&self, purpose: &str, data: &[u8]) -> Vec<u8> {
         sign(&self.seal_key(), &message(purpose, data))
@@ -35,10 +35,10 @@ mod tests {
 
     #[test]
     fn only_a_holder_of_the_key_can_create_a_seal() {
-        let make = |name| Authority::create(name, Duration::from_secs(60), SystemTime::now());
+        let make = |name| Ca::create(name, Duration::from_secs(60), SystemTime::now());
         let (one, other) = (make("one").unwrap(), make("other").unwrap());
         let seal = one.seal("epoch", b"7");
-        let loaded = Authority::load(one.cert_pem(), one.key_pem()).unwrap();
+        let loaded = Ca::load(one.cert_pem(), one.key_pem()).unwrap();
         assert!(loaded.is_sealed("epoch", b"7", &seal));
         assert!(!other.is_sealed("epoch", b"7", &seal));
         assert!(!one.is_sealed("epoch", b"8", &seal));

@@ -8,8 +8,7 @@ use std::path::Path;
 
 use common::*;
 use quorate_pki::{
-    Authority, TlsMaterial, client_config, inspect_pem, mutual_server_config, pair_matches,
-    signed_by,
+    Ca, TlsMaterial, client_config, inspect_pem, mutual_server_config, pair_matches, signed_by,
 };
 
 /// The `openssl` command that generates a key, a marker in its PEM, and a description.
@@ -85,7 +84,7 @@ fn every_kind_of_key_signs_and_openssl_verifies() {
         let dir = dir.path();
         let (cert, key) = make_ca(dir, command, "/CN=kubernetes", KUBEADM);
         assert!(key.contains(marker), "{what}");
-        let ca = Authority::load(&cert, &key).unwrap_or_else(|e| panic!("{what}: {e}"));
+        let ca = Ca::load(&cert, &key).unwrap_or_else(|e| panic!("{what}: {e}"));
         assert_eq!(ca.key_pem().as_str(), key);
         assert!(pair_matches(&cert, &key), "{what}");
 
@@ -132,7 +131,7 @@ fn pin_by_openssl(dir: &Path) -> String {
 #[test]
 fn our_own_ca_and_leaves_verify_with_openssl() {
     let dir = tempfile::tempdir().unwrap();
-    let ca = authority("quorate ca 1");
+    let ca = new_ca("quorate ca 1");
     fs::write(dir.path().join("ca.crt"), ca.cert_pem()).unwrap();
     for (leaf, purpose) in [(server_leaf(), "sslserver"), (agent_leaf(), "sslclient")] {
         let pair = ca.issue(&leaf, now()).unwrap();
@@ -154,7 +153,7 @@ fn mismatched_keys_are_refused() {
     for (command, _, what) in KEYS {
         let dir = tempfile::tempdir().unwrap();
         let (_, other) = make_ca(dir.path(), command, "/CN=two", KUBEADM);
-        let error = Authority::load(&cert, &other).unwrap_err();
+        let error = Ca::load(&cert, &other).unwrap_err();
         assert!(error.to_string().contains("CN=one"), "{what}: {error}");
         assert!(!pair_matches(&cert, &other), "{what}");
     }
@@ -162,10 +161,10 @@ fn mismatched_keys_are_refused() {
 
 #[test]
 fn the_right_certificate_of_a_bundle_is_taken() {
-    let (old, new) = (authority("ca 1"), authority("ca 2"));
+    let (old, new) = (new_ca("ca 1"), new_ca("ca 2"));
     let bundle = format!("# trusted\n{}\n{}", old.cert_pem(), new.cert_pem());
     for ca in [&old, &new] {
-        let loaded = Authority::load(&bundle, ca.key_pem()).unwrap();
+        let loaded = Ca::load(&bundle, ca.key_pem()).unwrap();
         assert_eq!(loaded.cert_pem(), ca.cert_pem());
         let pair = loaded.issue(&agent_leaf(), now()).unwrap();
         assert!(signed_by(&pair.issued.cert_pem, ca.cert_pem()).unwrap());
@@ -175,7 +174,7 @@ fn the_right_certificate_of_a_bundle_is_taken() {
     let leaf = old.issue(&agent_leaf(), now()).unwrap().issued.cert_pem;
     assert!(!signed_by(&leaf, new.cert_pem()).unwrap());
     // The same name is not the same CA.
-    assert!(!signed_by(&leaf, authority("ca 1").cert_pem()).unwrap());
+    assert!(!signed_by(&leaf, new_ca("ca 1").cert_pem()).unwrap());
     assert!(!signed_by(&leaf, &leaf).unwrap());
 }
 
@@ -191,7 +190,7 @@ fn a_ca_subject_is_preserved_or_refused() {
     ] {
         let extensions = format!("-utf8 {KUBEADM}");
         let (cert, key) = make_ca(dir.path(), key, subject, &extensions);
-        let loaded = Authority::load(&cert, &key);
+        let loaded = Ca::load(&cert, &key);
         assert_eq!(loaded.is_ok(), usable, "{subject}: {loaded:?}");
         if let Ok(ca) = loaded {
             let pair = ca.issue(&agent_leaf(), now()).unwrap();
@@ -211,7 +210,7 @@ fn non_ca_certificates_are_refused() {
         "-addext subjectAltName=DNS:host",
     ] {
         let (cert, key) = make_ca(dir.path(), key, "/CN=x", extensions);
-        let error = Authority::load(&cert, &key).unwrap_err();
+        let error = Ca::load(&cert, &key).unwrap_err();
         assert!(
             error.to_string().contains("not a CA"),
             "{extensions}: {error}"
@@ -239,15 +238,15 @@ fn unusable_keys_are_explained() {
         ("large.key", "unsupported private key"),
     ] {
         let text = fs::read_to_string(dir.path().join(file)).unwrap();
-        let error = Authority::load(&cert, &text).unwrap_err().to_string();
+        let error = Ca::load(&cert, &text).unwrap_err().to_string();
         assert!(error.contains(expected), "{file}: {error}");
     }
-    assert!(Authority::load("", &key).is_err());
+    assert!(Ca::load("", &key).is_err());
 }
 
 #[test]
 fn tls_accepts_kubeadms_key_formats() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let dir = tempfile::tempdir().unwrap();
     for (command, marker, what) in KEYS {
         openssl(dir.path(), command);

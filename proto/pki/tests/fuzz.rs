@@ -13,7 +13,7 @@ use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::prelude::FromDer;
 
 struct Fixtures {
-    authority: Authority,
+    ca: Ca,
     leaf_pem: String,
     key_pem: String,
     request_pem: String,
@@ -23,10 +23,10 @@ struct Fixtures {
 static FIXTURES: LazyLock<Fixtures> = LazyLock::new(|| {
     let now = SystemTime::now();
     let day = Duration::from_secs(86_400);
-    let authority = Authority::create("ours", day, now).expect("a CA");
-    let issued = authority.issue(&leaf(), now).expect("a leaf");
+    let ca = Ca::create("ours", day, now).expect("a CA");
+    let issued = ca.issue(&leaf(), now).expect("a leaf");
     Fixtures {
-        authority,
+        ca,
         leaf_pem: issued.issued.cert_pem,
         key_pem: issued.key_pem.to_string(),
         request_pem: KeyRequest::generate().expect("a request").csr_pem,
@@ -64,13 +64,13 @@ proptest! {
 
     #[test]
     fn fuzz_pem(text in fuzz::damaged_text(&[
-        &FIXTURES.leaf_pem, &FIXTURES.key_pem, &FIXTURES.request_pem, FIXTURES.authority.cert_pem(),
+        &FIXTURES.leaf_pem, &FIXTURES.key_pem, &FIXTURES.request_pem, FIXTURES.ca.cert_pem(),
     ])) {
         let _ = inspect_pem(&text);
         let _ = spki_pin_of_cert_pem(&text);
-        let _ = Authority::load(&text, &FIXTURES.key_pem);
+        let _ = Ca::load(&text, &FIXTURES.key_pem);
         // The error must not quote the rejected key.
-        if let Err(error) = Authority::load(FIXTURES.authority.cert_pem(), &text) {
+        if let Err(error) = Ca::load(FIXTURES.ca.cert_pem(), &text) {
             let line = FIXTURES.key_pem.lines().nth(1).expect("the key's text");
             let message = format!("{error} {error:?}");
             prop_assert!(!message.contains(&line[..40]));
@@ -78,7 +78,7 @@ proptest! {
     }
 
     #[test]
-    fn fuzz_der(bytes in fuzz::damaged(vec![der(&FIXTURES.leaf_pem), der(FIXTURES.authority.cert_pem())])) {
+    fn fuzz_der(bytes in fuzz::damaged(vec![der(&FIXTURES.leaf_pem), der(FIXTURES.ca.cert_pem())])) {
         let _ = inspect_der(&bytes);
         let _ = spki_pin_of_cert_der(&bytes);
         let _ = Identity::from_cert_der(&bytes);
@@ -92,7 +92,7 @@ proptest! {
     ])) {
         let original = CertificateSigningRequestDer::from_pem_slice(FIXTURES.request_pem.as_bytes()).expect("PEM");
         let text = pem("CERTIFICATE REQUEST", &bytes);
-        let signed = FIXTURES.authority.sign_request(&text, &leaf(), SystemTime::now());
+        let signed = FIXTURES.ca.sign_request(&text, &leaf(), SystemTime::now());
         if let Ok(issued) = signed {
             let info = &inspect_pem(&issued.cert_pem).expect("ours")[0];
             prop_assert!(!info.is_ca);

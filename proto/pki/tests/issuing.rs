@@ -6,7 +6,7 @@ mod common;
 use std::time::{Duration, SystemTime};
 
 use common::*;
-use quorate_pki::{Authority, KeyRequest, Leaf, Name, Usage, inspect_pem, pair_matches, signed_by};
+use quorate_pki::{Ca, KeyRequest, Leaf, Name, Usage, inspect_pem, pair_matches, signed_by};
 use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, DnType, IsCa, KeyPair, KeyUsagePurpose,
     SanType,
@@ -18,7 +18,7 @@ fn seconds(at: SystemTime) -> u64 {
 
 #[test]
 fn requested_names_and_extensions_are_ignored() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(vec!["coordinator.example".to_owned()]).unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -55,7 +55,7 @@ fn requested_names_and_extensions_are_ignored() {
 
 #[test]
 fn the_requester_must_hold_the_key() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let request = KeyRequest::generate().unwrap();
     assert!(
         ca.sign_request(&request.csr_pem, &agent_leaf(), now())
@@ -88,7 +88,7 @@ fn the_requester_must_hold_the_key() {
 
 #[test]
 fn weak_and_unsupported_keys_are_refused() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let dir = tempfile::tempdir().unwrap();
     for (arguments, accepted) in [
         ("-newkey rsa:2048", true),
@@ -116,7 +116,7 @@ fn weak_and_unsupported_keys_are_refused() {
 
 #[test]
 fn a_kubernetes_leaf_reads_back() {
-    let ca = authority("kubernetes");
+    let ca = new_ca("kubernetes");
     let leaf = Leaf {
         common_name: "kube-apiserver".to_owned(),
         organization: vec![
@@ -156,7 +156,7 @@ fn a_clusters_certificates_are_valid_elsewhere_at_once() {
     let ahead = now() + Duration::from_secs(2 * 3600);
     let dir = tempfile::tempdir().unwrap();
     for of_cluster in [true, false] {
-        let mut ca = Authority::create("c", DAY * 100, now() - DAY * 50).unwrap();
+        let mut ca = Ca::create("c", DAY * 100, now() - DAY * 50).unwrap();
         if of_cluster {
             ca = ca.of_cluster();
         }
@@ -178,7 +178,7 @@ fn a_clusters_certificates_are_valid_elsewhere_at_once() {
 
 #[test]
 fn invalid_leaves_are_refused() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let good = agent_leaf();
     let text = |t: &str| t.to_owned();
     let bad = [
@@ -239,7 +239,7 @@ fn invalid_leaves_are_refused() {
 #[test]
 fn dates_stay_within_the_ca() {
     let start = SystemTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000);
-    let ca = Authority::create("ca 1", DAY * 10, start).unwrap();
+    let ca = Ca::create("ca 1", DAY * 10, start).unwrap();
     let leaf = |validity| Leaf {
         validity,
         ..agent_leaf()
@@ -261,7 +261,7 @@ fn dates_stay_within_the_ca() {
         assert!(ca.issue(&leaf(DAY), at).is_err());
     }
     // Past 2050 the encoding of dates changes.
-    let far = Authority::create("far", DAY * 365 * 40, start).unwrap();
+    let far = Ca::create("far", DAY * 365 * 40, start).unwrap();
     let issued = far.issue(&leaf(DAY * 365 * 35), start).unwrap().issued;
     assert_eq!(seconds(issued.not_after), seconds(start + DAY * 365 * 35));
     // Fractions of a second are dropped, not rounded up.
@@ -273,7 +273,7 @@ fn dates_stay_within_the_ca() {
 
 #[test]
 fn the_same_key_twice_gets_two_serials() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let request = KeyRequest::generate().unwrap();
     let sign = || {
         ca.sign_request(&request.csr_pem, &agent_leaf(), now())
@@ -293,13 +293,13 @@ fn the_same_key_twice_gets_two_serials() {
 #[test]
 fn a_ca_needs_a_valid_name_and_lifetime() {
     for name in ["", "a\nb", &"a".repeat(65)] {
-        assert!(Authority::create(name, DAY, now()).is_err(), "{name:?}");
+        assert!(Ca::create(name, DAY, now()).is_err(), "{name:?}");
     }
-    assert!(Authority::create("ca", Duration::ZERO, now()).is_err());
-    assert!(Authority::create("ca", Duration::MAX, now()).is_err());
-    let ca = authority("ca 1");
+    assert!(Ca::create("ca", Duration::ZERO, now()).is_err());
+    assert!(Ca::create("ca", Duration::MAX, now()).is_err());
+    let ca = new_ca("ca 1");
     assert!(ca.info().is_ca);
-    let again = Authority::load(ca.cert_pem(), ca.key_pem()).unwrap();
+    let again = Ca::load(ca.cert_pem(), ca.key_pem()).unwrap();
     assert_eq!(again.spki_pin(), ca.spki_pin());
     assert_eq!(again.cert_pem(), ca.cert_pem());
 }

@@ -16,7 +16,7 @@ const HOST: &str = "coordinator.example";
 
 #[test]
 fn both_sides_are_known_and_the_role_is_readable() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let outcome = connect(
         client_config(&issued(&ca, &agent_leaf())).unwrap(),
         mutual_server_config(&issued(&ca, &server_leaf()), None).unwrap(),
@@ -33,7 +33,7 @@ fn both_sides_are_known_and_the_role_is_readable() {
 
 #[test]
 fn nothing_is_resumed() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let material = issued(&ca, &server_leaf());
     for config in [
         mutual_server_config(&material, None).unwrap(),
@@ -48,7 +48,7 @@ fn nothing_is_resumed() {
 
 #[test]
 fn no_client_certificate_is_refused() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let outcome = connect(
         anonymous_client_config(ca.cert_pem()).unwrap(),
         mutual_server_config(&issued(&ca, &server_leaf()), None).unwrap(),
@@ -61,7 +61,7 @@ fn no_client_certificate_is_refused() {
 
 #[test]
 fn foreign_cas_are_refused_in_both_directions() {
-    let (ca, foreign) = (authority("ca 1"), authority("foreign"));
+    let (ca, foreign) = (new_ca("ca 1"), new_ca("foreign"));
     let agent = TlsMaterial {
         ca_bundle_pem: ca.cert_pem().to_owned(),
         ..issued(&foreign, &agent_leaf())
@@ -77,7 +77,7 @@ fn foreign_cas_are_refused_in_both_directions() {
     // Same name, other key: the client is sure to send it, and the signature decides.
     let agent = TlsMaterial {
         ca_bundle_pem: ca.cert_pem().to_owned(),
-        ..issued(&authority("ca 1"), &agent_leaf())
+        ..issued(&new_ca("ca 1"), &agent_leaf())
     };
     let refusal = connect(client_config(&agent).unwrap(), server(), HOST).server_refusal();
     assert!(refusal.contains("BadSignature"), "{refusal}");
@@ -89,7 +89,7 @@ fn foreign_cas_are_refused_in_both_directions() {
 
 #[test]
 fn expired_and_future_certificates_are_refused() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let server = || mutual_server_config(&issued(&ca, &server_leaf()), None).unwrap();
     for (at, expected) in [(now() - DAY * 3, "Expired"), (now() + DAY, "NotValidYet")] {
         let agent = material(&ca.issue(&agent_leaf(), at).unwrap(), &[&ca]);
@@ -109,7 +109,7 @@ fn expired_and_future_certificates_are_refused() {
 
 #[test]
 fn the_extended_key_usage_is_enforced() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let wrong_client = Leaf {
         usage: Usage::Server,
         ..agent_leaf()
@@ -137,15 +137,15 @@ fn the_extended_key_usage_is_enforced() {
 
 #[test]
 fn a_leaf_cannot_sign() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let agent = ca.issue(&agent_leaf(), now()).unwrap();
-    let error = quorate_pki::Authority::load(&agent.issued.cert_pem, &agent.key_pem).unwrap_err();
+    let error = quorate_pki::Ca::load(&agent.issued.cert_pem, &agent.key_pem).unwrap_err();
     assert!(error.to_string().contains("not a CA"), "{error}");
 }
 
 #[test]
 fn old_and_new_ca_side_by_side() {
-    let (old, new) = (authority("ca 1"), authority("ca 2"));
+    let (old, new) = (new_ca("ca 1"), new_ca("ca 2"));
     for (issuer_of_agent, issuer_of_server) in [(&old, &new), (&new, &old)] {
         let agent = material(
             &issuer_of_agent.issue(&agent_leaf(), now()).unwrap(),
@@ -166,7 +166,7 @@ fn old_and_new_ca_side_by_side() {
 
 #[test]
 fn tls_1_2_is_refused() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let mut roots = RootCertStore::empty();
     roots
         .add(CertificateDer::from_pem_slice(ca.cert_pem().as_bytes()).unwrap())
@@ -209,7 +209,7 @@ fn foreign_server(
 
 #[test]
 fn only_the_probe_speaks_tls_1_2() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let material = issued(&ca, &server_leaf());
     for version in [&rustls::version::TLS12, &rustls::version::TLS13] {
         let probe = plain_https_client_config(ca.cert_pem(), None).unwrap();
@@ -229,7 +229,7 @@ fn only_the_probe_speaks_tls_1_2() {
 
 #[test]
 fn the_probe_can_present_a_client_certificate() {
-    let ca = authority("etcd-ca");
+    let ca = new_ca("etcd-ca");
     let agent = ca.issue(&agent_leaf(), now()).unwrap();
     let mut server = mutual_server_config(&issued(&ca, &server_leaf()), None).unwrap();
     server.alpn_protocols.clear();
@@ -243,7 +243,7 @@ fn the_probe_can_present_a_client_certificate() {
 
 #[test]
 fn invalid_material_is_refused_when_configured() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let good = issued(&ca, &server_leaf());
     let other_key = TlsMaterial {
         key_pem: issued(&ca, &server_leaf()).key_pem,

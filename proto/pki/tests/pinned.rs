@@ -13,7 +13,7 @@ const HOST: &str = "coordinator.example";
 
 #[test]
 fn the_right_pin_connects_and_sends_no_certificate() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let material = issued(&ca, &server_leaf());
     for host in [HOST, "10.0.0.1"] {
         let outcome = connect(
@@ -29,7 +29,7 @@ fn the_right_pin_connects_and_sends_no_certificate() {
 
 #[test]
 fn the_ca_may_be_in_the_chain_already() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let mut material = issued(&ca, &server_leaf());
     material.cert_chain_pem.push_str(ca.cert_pem());
     let outcome = connect(
@@ -43,8 +43,8 @@ fn the_ca_may_be_in_the_chain_already() {
 #[test]
 fn a_server_without_its_ca_is_refused_when_configured() {
     let material = TlsMaterial {
-        ca_bundle_pem: authority("other").cert_pem().to_owned(),
-        ..issued(&authority("ca 1"), &server_leaf())
+        ca_bundle_pem: new_ca("other").cert_pem().to_owned(),
+        ..issued(&new_ca("ca 1"), &server_leaf())
     };
     let error = enroll_server_config(&material).unwrap_err().to_string();
     assert!(
@@ -55,9 +55,9 @@ fn a_server_without_its_ca_is_refused_when_configured() {
 
 #[test]
 fn a_wrong_pin_is_refused_before_any_data() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let outcome = connect(
-        pinned_client_config(&authority("ca 1").spki_pin()).unwrap(),
+        pinned_client_config(&new_ca("ca 1").spki_pin()).unwrap(),
         enroll_server_config(&issued(&ca, &server_leaf())).unwrap(),
         HOST,
     );
@@ -71,7 +71,7 @@ fn a_wrong_pin_is_refused_before_any_data() {
 fn presenting_the_pinned_ca_is_not_enough() {
     // The CA certificate is public, so an attacker can present it, but it did not sign the attacker's leaf. The
     // attacker's CA has the same name, so that only the signature differs.
-    let (ca, attacker) = (authority("ca 1"), authority("ca 1"));
+    let (ca, attacker) = (new_ca("ca 1"), new_ca("ca 1"));
     let mut material = issued(&attacker, &server_leaf());
     material.cert_chain_pem.push_str(ca.cert_pem());
     let outcome = connect(
@@ -96,7 +96,7 @@ fn presenting_the_pinned_ca_is_not_enough() {
 
 #[test]
 fn an_enrolled_agent_cannot_pose_as_the_server() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let leaf = Leaf {
         names: server_leaf().names,
         ..agent_leaf()
@@ -112,7 +112,7 @@ fn an_enrolled_agent_cannot_pose_as_the_server() {
 
 #[test]
 fn a_pin_of_the_servers_own_key_is_refused() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let material = issued(&ca, &server_leaf());
     let pin = spki_pin_of_cert_pem(&material.cert_chain_pem).unwrap();
     let outcome = connect(
@@ -126,7 +126,7 @@ fn a_pin_of_the_servers_own_key_is_refused() {
 
 #[test]
 fn a_pin_of_a_leaf_in_the_chain_is_refused() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let other = ca.issue(&agent_leaf(), now()).unwrap();
     let mut material = issued(&ca, &server_leaf());
     material.cert_chain_pem.push_str(&other.issued.cert_pem);
@@ -143,7 +143,7 @@ fn a_pin_of_a_leaf_in_the_chain_is_refused() {
 
 #[test]
 fn names_and_dates_are_still_checked() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let client = || pinned_client_config(&ca.spki_pin()).unwrap();
     let server = |leaf: &Leaf| enroll_server_config(&issued(&ca, leaf)).unwrap();
     for host in ["other.example", "10.0.0.10", "10.0.0.2"] {
@@ -160,7 +160,7 @@ fn names_and_dates_are_still_checked() {
 #[test]
 fn an_expired_or_future_ca_is_refused() {
     let then = now() - DAY * 10;
-    let ca = quorate_pki::Authority::create("old", DAY, then).unwrap();
+    let ca = quorate_pki::Ca::create("old", DAY, then).unwrap();
     let pair = ca.issue(&server_leaf(), then).unwrap();
     let refusal = connect(
         pinned_client_config(&ca.spki_pin()).unwrap(),
@@ -171,7 +171,7 @@ fn an_expired_or_future_ca_is_refused() {
     assert!(refusal.contains("has expired"), "{refusal}");
 
     let then = now() + DAY;
-    let ca = quorate_pki::Authority::create("new", DAY, then).unwrap();
+    let ca = quorate_pki::Ca::create("new", DAY, then).unwrap();
     let pair = ca.issue(&server_leaf(), then).unwrap();
     let refusal = connect(
         pinned_client_config(&ca.spki_pin()).unwrap(),
@@ -184,7 +184,7 @@ fn an_expired_or_future_ca_is_refused() {
 
 #[test]
 fn a_pinned_client_is_refused_on_the_main_port() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let mut material = issued(&ca, &server_leaf());
     material.cert_chain_pem.push_str(ca.cert_pem());
     let outcome = connect(
@@ -198,20 +198,20 @@ fn a_pinned_client_is_refused_on_the_main_port() {
 
 #[test]
 fn malformed_pins_and_certificates() {
-    let pin = authority("ca 1").spki_pin();
+    let pin = new_ca("ca 1").spki_pin();
     assert_eq!(pin.len(), 7 + 64);
     assert!(pinned_client_config(&pin.to_uppercase()).is_err());
     assert!(pinned_client_config(&pin[..70]).is_err());
     assert!(pinned_client_config("").is_err());
     assert!(spki_pin_of_cert_der(b"no certificate").is_err());
     assert!(spki_pin_of_cert_pem("").is_err());
-    let two = format!("{}{}", authority("a").cert_pem(), authority("b").cert_pem());
+    let two = format!("{}{}", new_ca("a").cert_pem(), new_ca("b").cert_pem());
     assert!(spki_pin_of_cert_pem(&two).is_err());
     let both = Leaf {
         usage: Usage::Both,
         ..server_leaf()
     };
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let outcome = connect(
         pinned_client_config(&ca.spki_pin()).unwrap(),
         enroll_server_config(&issued(&ca, &both)).unwrap(),

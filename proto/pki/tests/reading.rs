@@ -4,12 +4,12 @@
 mod common;
 
 use common::*;
-use quorate_pki::{Authority, Identity, KeyRequest, Leaf, Name, inspect_pem};
+use quorate_pki::{Ca, Identity, KeyRequest, Leaf, Name, inspect_pem};
 use rcgen::{CertificateParams, KeyPair, SanType};
 
 #[test]
 fn names_are_compared_exactly() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let leaf = Leaf {
         names: names(&["node-1.example", "10.0.0.1", "fd00::1"]),
         ..server_leaf()
@@ -58,7 +58,7 @@ fn an_identity_needs_exactly_one_uri() {
 
 #[test]
 fn debug_output_hides_keys() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let pair = ca.issue(&agent_leaf(), now()).unwrap();
     let request = KeyRequest::generate().unwrap();
     let material = material(&pair, &[&ca]);
@@ -73,7 +73,7 @@ fn debug_output_hides_keys() {
 #[test]
 fn cas_can_be_shared_between_threads() {
     fn shared<T: Send + Sync + 'static>() {}
-    shared::<Authority>();
-    shared::<quorate_pki::Reloadable<Authority>>();
+    shared::<Ca>();
+    shared::<quorate_pki::Reloadable<Ca>>();
     shared::<quorate_pki::PkiError>();
 }

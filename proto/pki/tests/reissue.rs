@@ -3,13 +3,13 @@
 
 mod common;
 
-use common::{DAY, authority, names, now, openssl};
-use quorate_pki::{Authority, Leaf, Usage, inspect_pem, pair_matches, signed_by};
+use common::{DAY, names, new_ca, now, openssl};
+use quorate_pki::{Ca, Leaf, Usage, inspect_pem, pair_matches, signed_by};
 use std::fs;
 
 #[test]
 fn keeps_subject_usages_and_key() {
-    let ca = authority("kubernetes");
+    let ca = new_ca("kubernetes");
     for usage in [Usage::Server, Usage::Client, Usage::Both] {
         let leaf = Leaf {
             common_name: "kube-apiserver".into(),
@@ -80,7 +80,7 @@ fn keeps_an_rsa_key_and_its_usages() {
     );
     let read = |name: &str| fs::read_to_string(path.join(name)).unwrap();
     assert!(read("ca.key").contains("BEGIN RSA PRIVATE KEY"));
-    let ca = Authority::load(&read("ca.crt"), &read("ca.key")).unwrap();
+    let ca = Ca::load(&read("ca.crt"), &read("ca.key")).unwrap();
     let wanted = names(&["kubernetes", "lb.example"]);
     let new = ca
         .reissue(&read("leaf.crt"), &read("leaf.key"), &wanted, DAY, now())
@@ -100,7 +100,7 @@ fn keeps_an_rsa_key_and_its_usages() {
 
 #[test]
 fn a_certificate_without_extended_key_usage_is_refused() {
-    let ca = authority("ca");
+    let ca = new_ca("ca");
     let wrong = ca.reissue(ca.cert_pem(), ca.key_pem(), &[], DAY, now());
     assert!(wrong.is_err());
     assert!(ca.reissue("", "", &[], DAY, now()).is_err());

@@ -10,7 +10,7 @@ const HOST: &str = "coordinator.example";
 
 #[test]
 fn only_the_revoked_certificate_is_refused() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let (revoked, fine) = (
         ca.issue(&agent_leaf(), now()).unwrap(),
         ca.issue(&agent_leaf(), now()).unwrap(),
@@ -39,7 +39,7 @@ fn only_the_revoked_certificate_is_refused() {
 
 #[test]
 fn an_empty_or_stale_list_refuses_nobody() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let server = issued(&ca, &server_leaf());
     for made in [now(), now() - DAY * 9] {
         let list = ca.revocation_list(&[], made, made + DAY).unwrap();
@@ -54,14 +54,14 @@ fn an_empty_or_stale_list_refuses_nobody() {
 
 #[test]
 fn every_ca_of_the_bundle_needs_a_list() {
-    let (old, new) = (authority("ca 1"), authority("ca 2"));
+    let (old, new) = (new_ca("ca 1"), new_ca("ca 2"));
     let server = material(&new.issue(&server_leaf(), now()).unwrap(), &[&old, &new]);
-    let list = |ca: &quorate_pki::Authority| ca.revocation_list(&[], now(), now() + DAY).unwrap();
+    let list = |ca: &quorate_pki::Ca| ca.revocation_list(&[], now(), now() + DAY).unwrap();
 
     let error = mutual_server_config(&server, Some(&list(&new))).unwrap_err();
     assert!(error.to_string().contains("CN=ca 1"), "{error}");
     // A list signed by another CA with the same name does not count.
-    let fake = list(&new) + &list(&authority("ca 1"));
+    let fake = list(&new) + &list(&new_ca("ca 1"));
     assert!(mutual_server_config(&server, Some(&fake)).is_err());
     assert!(mutual_server_config(&server, Some("")).is_err());
 
@@ -79,7 +79,7 @@ fn every_ca_of_the_bundle_needs_a_list() {
 
 #[test]
 fn serials_are_checked_and_repeated_ones_are_fine() {
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     for bad in ["", "0", "xy", "-1", &"ab".repeat(21)] {
         let serials = [(bad.to_owned(), now())];
         let error = ca
@@ -96,7 +96,7 @@ fn serials_are_checked_and_repeated_ones_are_fine() {
 #[test]
 fn openssl_agrees() {
     let dir = tempfile::tempdir().unwrap();
-    let ca = authority("ca 1");
+    let ca = new_ca("ca 1");
     let agent = ca.issue(&agent_leaf(), now()).unwrap();
     let serials = [(agent.issued.serial.clone(), now())];
     let list = ca.revocation_list(&serials, now(), now() + DAY).unwrap();

@@ -13,7 +13,7 @@ const SERVICE_ADDRESS: &str = "10.96.0.1";
 #[derive(Clone, Copy, Debug)]
 pub enum Effect<'a> {
     /// Sets a completion marker.
-    Mark(fn(&mut Marks) -> &mut String, &'a str),
+    Mark(fn(&mut Markers) -> &mut String, &'a str),
     ClearMarkers,
     /// Records that the node belongs to the order's cluster, unless it belongs to another one.
     Claim,
@@ -99,21 +99,21 @@ impl<X> Model<X> {
         };
         let config = || cluster.kubeadm_documents.concat();
         match effect {
-            Effect::Mark(marker, digest) => digest.clone_into(marker(&mut node.marks)),
+            Effect::Mark(marker, digest) => digest.clone_into(marker(&mut node.markers)),
             Effect::ClearMarkers => {
-                let old = std::mem::take(&mut node.marks);
-                node.marks.preflight = old.preflight;
-                node.marks.install = old.install;
-                node.marks.load_balancer = old.load_balancer;
+                let old = std::mem::take(&mut node.markers);
+                node.markers.preflight = old.preflight;
+                node.markers.install = old.install;
+                node.markers.load_balancer = old.load_balancer;
             }
             Effect::Claim => {
-                let owner = &mut node.marks.cluster_id;
+                let owner = &mut node.markers.cluster_id;
                 let is_free = owner.is_empty() || *owner == cluster.id;
                 require(is_free, "node-occupied", "the node is in another cluster")?;
                 owner.clone_from(&cluster.id);
             }
             Effect::RequireClaim => {
-                let is_ours = node.marks.cluster_id == cluster.id;
+                let is_ours = node.markers.cluster_id == cluster.id;
                 require(is_ours, "not-prepared", "an earlier step is missing")?;
             }
 
@@ -194,12 +194,12 @@ impl<X> Model<X> {
 
             Effect::ConfigureBalancer(order) => {
                 node.balancer = Some(balancer(order));
-                node.marks.load_balancer.clone_from(&order.digest);
+                node.markers.load_balancer.clone_from(&order.digest);
             }
             Effect::RunBalancer(running) => node.run_balancer(running),
             Effect::RemoveBalancer => {
                 node.balancer = None;
-                node.marks.load_balancer.clear();
+                node.markers.load_balancer.clear();
             }
             Effect::RunPart(part, running) => node.run_part(part, running, now_ms),
             Effect::RemoveServices => {
@@ -231,7 +231,7 @@ impl<X> Model<X> {
                 require(is_ready, "api-not-ready", "kube-apiserver is not ready")?;
             }
             Effect::CreateObjects => *api = Api::new(cluster),
-            Effect::UploadInitialConfig if node.marks.init.is_empty() => {}
+            Effect::UploadInitialConfig if node.markers.init.is_empty() => {}
             Effect::UploadInitialConfig | Effect::UploadConfig => api.config = config(),
             Effect::SetClusterEndpoint(order) => api.set_endpoint(order),
             Effect::RestartKubeProxy(order) => self.restart_proxies(order),
@@ -243,11 +243,11 @@ impl<X> Model<X> {
             Effect::ConfigureNode(order) => {
                 let target = order.target.iter();
                 let digests = target.map(|it| (it.name.clone(), order.digest.clone()));
-                node.marks.configured_nodes.extend(digests);
+                node.markers.configured_nodes.extend(digests);
             }
             Effect::DeleteNode(order) => {
                 api.delete_node(order)?;
-                node.marks.configured_nodes.remove(&order.name);
+                node.markers.configured_nodes.remove(&order.name);
             }
             Effect::Cordon(target) => api.cordon(target),
             Effect::EvictPods(target) => api.evict_pods(target)?,

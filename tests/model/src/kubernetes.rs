@@ -208,7 +208,7 @@ impl<X> Model<X> {
         api.proxy_template = host_port(order.endpoint.as_ref());
         for name in &order.nodes {
             let is_current = api.objects.proxies.get(name) == Some(&api.proxy_template);
-            if (!is_current || order.strays.contains(name))
+            if (!is_current || order.stale_nodes.contains(name))
                 && let Some(node) = self.nodes.get_mut(name)
             {
                 api.start_proxy(node);

@@ -1,7 +1,7 @@
 //! One node: its disk and its services.
 
 use crate::kubernetes::Kubeadm;
-use quorate_proto::v1::{LoadBalancerView, Marks, SnapshotInfo};
+use quorate_proto::v1::{LoadBalancerView, Markers, SnapshotInfo};
 use std::collections::BTreeSet;
 use std::ops::{Deref, DerefMut};
 
@@ -17,7 +17,7 @@ pub struct Node<X = ()> {
     pub alive: bool,
     /// etcd members reach each other only within a network partition. The main one is 0.
     pub partition: u8,
-    pub marks: Marks,
+    pub markers: Markers,
     /// The node holds the cluster's CA keys.
     pub has_ca: bool,
     /// The SANs of the serving certificate.
@@ -109,7 +109,7 @@ impl<X> Node<X> {
 
     /// Replaces the disk with an empty one.
     pub fn wipe(&mut self) {
-        self.marks = Marks::default();
+        self.markers = Markers::default();
         self.has_ca = false;
         self.serving.clear();
         self.etcd.config = None;

@@ -14,12 +14,12 @@ impl<X> Model<X> {
         NodeReport {
             unix_ms: i64::try_from(self.now_ms).unwrap_or(i64::MAX),
             host: Some(HostFacts::default()),
-            marks: Some(node.marks.clone()),
+            markers: Some(node.markers.clone()),
             etcd: self.etcd_view(node, pace),
             kube: self.kube_view(node, pace, api_ready),
             load_balancer: node.balancer.clone(),
             endpoint: Some(EndpointView {
-                carriers: node.endpoint_references(),
+                references: node.endpoint_references(),
                 serving: node.serving_certificate(),
                 dials: pace.watch.iter().map(|it| node.dial_count(it)).collect(),
                 objects: api_ready.then(|| self.kubernetes.objects.clone()),
@@ -124,14 +124,20 @@ impl<X> Node<X> {
     }
 
     /// The components of a control plane use their local API server. Only its `admin.conf` follows the endpoint.
-    fn endpoint_references(&self) -> Vec<Carrier> {
-        let reference = |file: &str, kind: CarrierKind, value: &str| Carrier {
-            place: format!("/etc/kubernetes/{file}.conf"),
+    fn endpoint_references(&self) -> Vec<EndpointRef> {
+        let reference = |file: &str, kind: EndpointRefKind, value: &str| EndpointRef {
+            location: format!("/etc/kubernetes/{file}.conf"),
             value: value.to_owned(),
             kind: kind.into(),
         };
-        let follows = |file| reference(file, CarrierKind::Follows, &self.kubeadm.endpoint);
-        let local = |file| reference(file, CarrierKind::Local, &format!("{}:6443", self.address));
+        let follows = |file| reference(file, EndpointRefKind::Follows, &self.kubeadm.endpoint);
+        let local = |file| {
+            reference(
+                file,
+                EndpointRefKind::Local,
+                &format!("{}:6443", self.address),
+            )
+        };
         match self.kubeadm.kubelet {
             None => Vec::new(),
             Some(_) if !self.has_ca => vec![follows("kubelet")],

@@ -89,9 +89,9 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         ],
 
         // Bootstrap and join
-        Action::CreateAuthority(it) => steps![
+        Action::CreateCa(it) => steps![
             Claim, Work(10, 100), CreateCa, IssueCertificates,
-            Work(1, 5), Mark(|m| &mut m.authority, &it.digest),
+            Work(1, 5), Mark(|m| &mut m.ca, &it.digest),
         ],
         Action::Init(it) => steps![
             RequireClaim,
@@ -127,7 +127,7 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
 
         // Removal
         Action::DrainNode(it) => api(steps![Cordon(&it.name), Work(100, 5_000), EvictPods(&it.name)]),
-        Action::HandOver(it) => steps![
+        Action::TransferLeadership(it) => steps![
             Work(1, 50), If(IsMember(it.leader), steps![Settle, TransferLeadership]),
         ],
         Action::StopServing(it) if it.for_good => steps![

@@ -53,7 +53,7 @@ impl Model {
         for name in ["cp1", "cp2", "cp3", "cp4", "w1", "w2"] {
             model.add_node(name, name, ());
         }
-        model.run("cp1", action!(CreateAuthority));
+        model.run("cp1", action!(CreateCa));
         model.run("cp1", action!(Init, digest: "d"));
         model.run("cp1", action!(FinishMember));
         for name in ["cp2", "cp3"] {

@@ -1,7 +1,7 @@
 //! An agent whose certificate has expired. Its owner follows the fix that the agent suggests.
 
 use super::inject::{AGENT, Cleanup};
-use super::relay::authority;
+use super::relay::ca;
 use super::testbed::Testbed;
 use crate::lab::{Host, eventually};
 use anyhow::{Context, Result, anyhow, ensure};
@@ -51,7 +51,7 @@ fn expire(testbed: &Testbed, host: &Host) -> Result<()> {
     let to_error = |problem: Problem| anyhow!("{host}: {problem}");
     let identity = AgentIdentity::load(&paths).map_err(to_error)?;
     let identity = identity.context("the node has no identity")?;
-    let authority = authority(&testbed.fleet)?;
+    let ca = ca(&testbed.fleet)?;
     let leaf = Leaf {
         common_name: identity.node_name.clone(),
         organization: Vec::new(),
@@ -60,7 +60,7 @@ fn expire(testbed: &Testbed, host: &Host) -> Result<()> {
         usage: Usage::Client,
         validity: VALIDITY,
     };
-    let issued = authority.issue(&leaf, SystemTime::now())?;
+    let issued = ca.issue(&leaf, SystemTime::now())?;
     let granted = IssuedCertificate {
         certificate_pem: issued.issued.cert_pem,
         ca_bundle_pem: identity.material.ca_bundle_pem.clone(),

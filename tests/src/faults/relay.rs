@@ -12,7 +12,7 @@ use proxy::{Proxy, Recorder};
 use quorate_agent::link::dial::Dialer;
 use quorate_agent::paths::Paths;
 use quorate_agent::state::identity::AgentIdentity;
-use quorate_pki::{Authority, Leaf, Name, Reloadable, TlsMaterial, Usage};
+use quorate_pki::{Ca, Leaf, Name, Reloadable, TlsMaterial, Usage};
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
 use quorate_proto::v1::agent_server::AgentServer;
 use rustls::ServerConfig;
@@ -85,14 +85,14 @@ impl Relay {
 }
 
 /// The coordinator's CA.
-pub fn authority(fleet: &Fleet) -> Result<Authority> {
+pub fn ca(fleet: &Fleet) -> Result<Ca> {
     let read = |end: &str| fleet.coordinator.read_text(&format!("{CA}.{end}"));
-    Ok(Authority::load(&read("crt")?, &read("key")?)?)
+    Ok(Ca::load(&read("crt")?, &read("key")?)?)
 }
 
 /// A TLS configuration that agents accept as their coordinator's.
 fn server_config(fleet: &Fleet) -> Result<Arc<ServerConfig>> {
-    let authority = authority(fleet)?;
+    let ca = ca(fleet)?;
     let leaf = Leaf {
         common_name: "relay".to_owned(),
         organization: Vec::new(),
@@ -101,11 +101,11 @@ fn server_config(fleet: &Fleet) -> Result<Arc<ServerConfig>> {
         usage: Usage::Server,
         validity: DAY,
     };
-    let issued = authority.issue(&leaf, SystemTime::now())?;
+    let issued = ca.issue(&leaf, SystemTime::now())?;
     let material = TlsMaterial {
         cert_chain_pem: issued.issued.cert_pem,
         key_pem: issued.key_pem,
-        ca_bundle_pem: authority.cert_pem().to_owned(),
+        ca_bundle_pem: ca.cert_pem().to_owned(),
     };
     let config = quorate_pki::mutual_server_config(&material, None)?;
     Ok(Arc::new(config))

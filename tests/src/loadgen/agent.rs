@@ -202,7 +202,7 @@ impl Handler for Agent {
             agent_version: env!("CARGO_PKG_VERSION").to_owned(),
             highest_epoch: journal.fence.epoch,
             epoch_proof: journal.fence.proof.clone(),
-            telling: false,
+            epoch_only: false,
             protocol: quorate_proto::limits::PROTOCOL,
             running_orders: unfinished.map(|(id, _)| id.clone()).collect(),
             finished_unacknowledged: journal.finished().map(|it| it.id.clone()).collect(),

@@ -19,7 +19,7 @@ pub struct World {
 struct State {
     model: Model<Role>,
     durations: Durations,
-    spans: BTreeMap<Place, Span>,
+    spans: BTreeMap<OrderGroup, Span>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub enum Role {
 
 /// A kind of order, on control planes or on workers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
+pub struct OrderGroup {
     pub kind: &'static str,
     pub on_worker: bool,
 }
@@ -73,7 +73,7 @@ impl World {
     }
 
     /// Returns the orders that have run since the last call.
-    pub fn spans(&self) -> BTreeMap<Place, Span> {
+    pub fn spans(&self) -> BTreeMap<OrderGroup, Span> {
         std::mem::take(&mut self.state().spans)
     }
 
@@ -117,7 +117,7 @@ impl World {
 impl State {
     fn note(&mut self, name: &str, order: &Order, begun: Instant, failed: bool) {
         let Some(action) = &order.action else { return };
-        let place = Place {
+        let location = OrderGroup {
             kind: action.kind(),
             on_worker: self
                 .model
@@ -126,7 +126,7 @@ impl State {
                 .is_some_and(|it| it.extra == Role::Worker),
         };
         let now = Instant::now();
-        let span = self.spans.entry(place).or_insert(Span {
+        let span = self.spans.entry(location).or_insert(Span {
             begun,
             ended: now,
             orders: 0,

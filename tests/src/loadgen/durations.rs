@@ -33,7 +33,7 @@ const fn real_ms(action: &Action) -> u64 {
     match action {
         Action::Preflight(_) => 1_000,
         Action::Install(_) => 500,
-        Action::CreateAuthority(_) => 200,
+        Action::CreateCa(_) => 200,
         Action::Init(_) => 12_000,
         Action::ExportJoinMaterial(_) => 50,
         Action::PrepareMember(_) => 2_000,
@@ -62,7 +62,7 @@ const fn real_ms(action: &Action) -> u64 {
         Action::RenewCertificates(_) => 20_000,
         Action::ApproveServing(_) | Action::TaintNode(_) | Action::UntaintNode(_) => 50,
         Action::DrainNode(_) => 5_000,
-        Action::HandOver(_) => 200,
+        Action::TransferLeadership(_) => 200,
         Action::StopServing(_)
         | Action::RecoverMember(_)
         | Action::StopNode(_)

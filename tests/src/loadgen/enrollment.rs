@@ -31,13 +31,16 @@ impl Fleet {
         let ready = self.block_on(concurrently(asked.collect(), prepare))??;
         let (begun, before) = (Instant::now(), self.coordinator.usage()?.cpu);
         let answered = self.block_on(concurrently(ready, ask))??;
-        let enrolment = Enrollment {
+        let enrollment = Enrollment {
             wall: begun.elapsed(),
             cpu: self.coordinator.usage()?.cpu.saturating_sub(before),
         };
         let identity =
             |(token, key, answer)| async move { Ok(enroll::identity_of(&token, key, answer)?) };
-        Ok((self.block_on(concurrently(answered, identity))??, enrolment))
+        Ok((
+            self.block_on(concurrently(answered, identity))??,
+            enrollment,
+        ))
     }
 }
 

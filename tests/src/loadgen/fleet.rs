@@ -116,7 +116,7 @@ impl Fleet {
             files <= allowed,
             "{files} open files are needed and {allowed} allowed: raise the hard limit (ulimit -Hn)"
         );
-        let (identities, enrolment) = self.enroll(&nodes)?;
+        let (identities, enrollment) = self.enroll(&nodes)?;
         for identity in identities {
             let name = identity.node_name.clone();
             let (world, role) = placement
@@ -133,7 +133,7 @@ impl Fleet {
             self.links.insert(name, LinkHandle { stop, redial });
         }
         self.returned(0, self.links.len())?;
-        Ok(enrolment)
+        Ok(enrollment)
     }
 
     /// Reconnects the administrator, because the coordinator closes a connection after an hour.

@@ -78,8 +78,8 @@ fn certificates(name: &str, address: &str, role: Role) -> Vec<CertificateInfo> {
         Role::Worker => &[],
     };
     let all = WORKER.iter().chain(member);
-    all.map(|(place, kind)| CertificateInfo {
-        place: (*place).to_owned(),
+    all.map(|(location, kind)| CertificateInfo {
+        location: (*location).to_owned(),
         kind: (*kind).to_owned(),
         subject: format!("O=system:nodes, CN=system:node:{name}"),
         issuer: "CN=kubernetes".to_owned(),
@@ -88,7 +88,7 @@ fn certificates(name: &str, address: &str, role: Role) -> Vec<CertificateInfo> {
         not_after_unix: EXPIRES,
         issued_unix: ISSUED,
         serial: "0123456789abcdef".to_owned(),
-        authority: *kind == "ca",
+        ca: *kind == "ca",
         renewable: role == Role::Member && *kind != "ca" && *kind != "agent",
         problem: None,
     })

@@ -35,8 +35,8 @@ impl Missing {
     }
 }
 
-fn without_serialization(facts: &Facts, intent: &DesiredState, now: Time) -> Round {
-    let mut round = round::next(facts, intent, now);
+fn without_serialization(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
+    let mut round = round::next(facts, desired, now);
     let Some(MembershipChange {
         kind: ChangeKind::Join,
         node,
@@ -53,7 +53,7 @@ fn without_serialization(facts: &Facts, intent: &DesiredState, now: Time) -> Rou
     if let MemberList::Known(members) = &mut blind.etcd.list {
         members.retain(|member| !member.learner);
     }
-    let mut others = intent.clone();
+    let mut others = desired.clone();
     others.nodes.retain(|other| &other.name != node);
     if let MembershipDecision::Begin(_, step) = membership::next(&blind, &others, now) {
         round.membership = MembershipDecision::Continue(step);
@@ -61,8 +61,8 @@ fn without_serialization(facts: &Facts, intent: &DesiredState, now: Time) -> Rou
     round
 }
 
-fn without_cleanup(facts: &Facts, intent: &DesiredState, now: Time) -> Round {
-    let mut round = round::next(facts, intent, now);
+fn without_cleanup(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
+    let mut round = round::next(facts, desired, now);
     let removes = matches!(
         &round.membership,
         MembershipDecision::Begin(_, MembershipStep::Remove { .. })
@@ -74,13 +74,13 @@ fn without_cleanup(facts: &Facts, intent: &DesiredState, now: Time) -> Round {
     round
 }
 
-fn without_storage(facts: &Facts, intent: &DesiredState, now: Time) -> Round {
-    let mut unchecked = intent.clone();
+fn without_storage(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
+    let mut unchecked = desired.clone();
     unchecked.storage = false;
     round::next(facts, &unchecked, now)
 }
 
-fn without_target(facts: &Facts, intent: &DesiredState, now: Time) -> Round {
+fn without_target(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
     let mut optimistic = facts.clone();
     if let MemberList::Known(members) = &mut optimistic.etcd.list {
         let sample = members
@@ -96,12 +96,12 @@ fn without_target(facts: &Facts, intent: &DesiredState, now: Time) -> Round {
         }
         optimistic.etcd.stable_since = Some(Time(0));
     }
-    round::next(&optimistic, intent, now)
+    round::next(&optimistic, desired, now)
 }
 
 /// For the simulation of pods: it does not wait until a silent node must have stopped its pods.
-pub fn without_fence_time(facts: &Facts, intent: &DesiredState, now: Time) -> Dead {
-    let mut impatient = intent.clone();
+pub fn without_fence_time(facts: &Facts, desired: &DesiredState, now: Time) -> Dead {
+    let mut impatient = desired.clone();
     impatient.dead_nodes.after_ms = 0;
     dead::next(facts, &impatient, now)
 }

@@ -335,12 +335,12 @@ impl Checks {
     }
 
     /// No secret is stored, logged or shown.
-    pub fn no_secret_in(&mut self, place: &str, bytes: &[u8]) {
+    pub fn no_secret_in(&mut self, location: &str, bytes: &[u8]) {
         let text = String::from_utf8_lossy(bytes);
         // JSON encodes bytes as numbers.
         let numbers = serde_json::to_string(&JOIN_SECRET.as_bytes()[..8]).unwrap_or_default();
         if text.contains(JOIN_SECRET) || text.contains(numbers.trim_matches(['[', ']'])) {
-            self.violated(format!("a secret is in {place}"));
+            self.violated(format!("a secret is in {location}"));
         }
     }
 }

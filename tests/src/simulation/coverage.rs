@@ -142,7 +142,7 @@ impl Recorder {
     }
 
     /// Whether a crash is to hit this write. Each marked change is hit once, so rare changes are hit as often as common ones.
-    pub fn marks(&mut self, half: WritePhase, changes: &BTreeSet<String>) -> bool {
+    pub fn markers(&mut self, half: WritePhase, changes: &BTreeSet<String>) -> bool {
         let seed = self.seed ^ half as u64;
         let is_marked = |change: &&String| {
             let bytes = change.bytes().map(u64::from);

@@ -3,7 +3,7 @@
 
 use super::coordinator::Coordinators;
 use super::state::World;
-use quorate_proto::limits::EPOCH_TENURE_SHIFT;
+use quorate_proto::limits::EPOCH_RESTORE_SHIFT;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -81,5 +81,5 @@ impl World {
 
 /// False for a restart of the same coordinator, and if the agent has not seen an epoch before.
 pub fn is_newer_coordinator(before: u64, now: u64) -> bool {
-    before != 0 && now >> EPOCH_TENURE_SHIFT > before >> EPOCH_TENURE_SHIFT
+    before != 0 && now >> EPOCH_RESTORE_SHIFT > before >> EPOCH_RESTORE_SHIFT
 }

@@ -2,7 +2,7 @@
 
 use super::site::Site;
 use super::state::World;
-use quorate_proto::limits::EPOCH_TENURE_SHIFT;
+use quorate_proto::limits::EPOCH_RESTORE_SHIFT;
 use std::collections::BTreeSet;
 
 pub const BALANCER: &str = "lb";
@@ -106,7 +106,7 @@ pub fn unmet(goals: &[Goal], world: &World) -> Option<String> {
     }
     let mut removed = goals.iter().filter_map(Goal::removed).map(name_of);
     let machine = &state.model.nodes[&removed.find(|it| !wanted.contains(it))?];
-    let is_clean = machine.etcd.data.is_none() && machine.marks.cluster_id.is_empty();
+    let is_clean = machine.etcd.data.is_none() && machine.markers.cluster_id.is_empty();
     (!machine.gone && !is_clean).then(|| format!("{} was not reset", machine.name))
 }
 
@@ -126,10 +126,10 @@ pub fn unsettled(goals: &[Goal], world: &World) -> Option<String> {
     let epoch = world.active_site().map(Site::epoch).unwrap_or_default();
     for name in &wanted {
         let machine = &state.model.nodes[name];
-        if machine.epoch >> EPOCH_TENURE_SHIFT != epoch >> EPOCH_TENURE_SHIFT {
+        if machine.epoch >> EPOCH_RESTORE_SHIFT != epoch >> EPOCH_RESTORE_SHIFT {
             return Some(format!("{name} has not found the coordinator"));
         }
-        match (machine.etcd.runs(), !machine.marks.stopped.is_empty()) {
+        match (machine.etcd.runs(), !machine.markers.stopped.is_empty()) {
             (true, _) if shut_down => return Some(format!("{name} runs in a stopped cluster")),
             (false, false) if shut_down => return Some(format!("{name} was not stopped")),
             (false, _) if !shut_down => return Some(format!("{name} does not run")),

@@ -7,7 +7,7 @@ use quorate_agent::etcd::standalone::data::Decision;
 use quorate_agent::etcd::standalone::{data, environment};
 use quorate_model::node::Start;
 use quorate_model::{Condition, Effect, Execution, Step};
-use quorate_proto::limits::EPOCH_TENURE_SHIFT;
+use quorate_proto::limits::EPOCH_RESTORE_SHIFT;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ impl<'a> ChangeGuard<'a> {
     fn new(worker: &'a Worker, order: &Order) -> Option<Self> {
         let change = RunningChange {
             node: worker.name.clone(),
-            coordinator: order.epoch >> EPOCH_TENURE_SHIFT,
+            coordinator: order.epoch >> EPOCH_RESTORE_SHIFT,
             subject: membership_subject(order.action.as_ref()?)?,
         };
         let mut state = worker.world.lock();

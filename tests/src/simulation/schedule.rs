@@ -277,8 +277,8 @@ fn check_files(world: &World, folder: &Path) {
             if path.is_dir() && !path.ends_with("run") {
                 folders.push(path);
             } else if let Ok(bytes) = std::fs::read(&path) {
-                let place = path.display().to_string();
-                world.lock().checks.no_secret_in(&place, &bytes);
+                let location = path.display().to_string();
+                world.lock().checks.no_secret_in(&location, &bytes);
             }
         }
     }

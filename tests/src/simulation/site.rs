@@ -5,7 +5,7 @@ use super::coverage::Recorder;
 use super::random::Random;
 use super::state::Trigger;
 use quorate::store::SimulatedDisk;
-use quorate_proto::limits::EPOCH_TENURE_SHIFT;
+use quorate_proto::limits::EPOCH_RESTORE_SHIFT;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
@@ -41,7 +41,7 @@ impl Site {
         let disk = SimulatedDisk::new(Box::new(move |half, written| {
             let mut recorder = shared.lock().unwrap_or_else(PoisonError::into_inner);
             let changes = recorder.changes(half, written);
-            let is_marked = recorder.marks(half, &changes);
+            let is_marked = recorder.markers(half, &changes);
             if is_marked {
                 noticed.notify_waiters();
             }
@@ -76,7 +76,7 @@ impl Site {
 
     /// The epoch increases with each start. A restored coordinator outranks every start of the original one.
     pub fn epoch(&self) -> u64 {
-        self.index << EPOCH_TENURE_SHIFT | *self.run.borrow()
+        self.index << EPOCH_RESTORE_SHIFT | *self.run.borrow()
     }
 
     /// Copies the other site's disk, as a backup does. The coordinator is not started yet.

@@ -246,7 +246,7 @@ impl State {
         let joining = (self.own_members()).filter(|it| it.learner || it.name.is_empty());
         let (joining, voters) = (joining.count(), self.voters());
         self.checks.membership(&voters, joining);
-        let runs = |it: &&Machine| !it.marks.stopped.is_empty() && it.etcd.runs();
+        let runs = |it: &&Machine| !it.markers.stopped.is_empty() && it.etcd.runs();
         if let Some(machine) = self.model.nodes.values().find(runs) {
             self.checks.stopped_member_runs(&machine.name);
         }

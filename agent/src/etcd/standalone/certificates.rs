@@ -6,7 +6,7 @@ use super::data::set_etcd_group;
 use crate::host::files;
 use crate::host::key_pair::{Pair, first_certificate};
 use crate::paths::Paths;
-use quorate_pki::{Authority, IssuedWithKey, Leaf, Name, PkiError, Usage, pair_matches, signed_by};
+use quorate_pki::{Ca, IssuedWithKey, Leaf, Name, PkiError, Usage, pair_matches, signed_by};
 use quorate_proto::v1::{ClusterConfig, NodeConfig, Problem};
 use std::fs::{Permissions, set_permissions};
 use std::net::IpAddr;
@@ -35,7 +35,7 @@ fn common_name(cluster: &ClusterConfig) -> String {
 }
 
 /// Loads this node's copy of the CA. `None` if there is none yet.
-pub fn load(paths: &Paths, cluster: &ClusterConfig) -> Result<Option<Authority>, Problem> {
+pub fn load(paths: &Paths, cluster: &ClusterConfig) -> Result<Option<Ca>, Problem> {
     let folder = paths.etcd_pki();
     let Some(certificate) = files::read_optional(&folder.join("ca.crt"))? else {
         return Ok(None);
@@ -48,7 +48,7 @@ pub fn load(paths: &Paths, cluster: &ClusterConfig) -> Result<Option<Authority>,
 }
 
 /// Like [`load`], but fails if there is no CA.
-pub fn required(paths: &Paths, cluster: &ClusterConfig) -> Result<Authority, Problem> {
+pub fn required(paths: &Paths, cluster: &ClusterConfig) -> Result<Ca, Problem> {
     load(paths, cluster)?.ok_or_else(|| {
         Problem::new(
             "authority-missing",
@@ -65,12 +65,12 @@ pub fn parse_cluster_ca(
     certificate: &str,
     key: &str,
     cluster: &ClusterConfig,
-) -> Result<Authority, Problem> {
-    let authority = Authority::load(certificate, key).map_err(unusable)?;
-    let authority = authority.of_cluster();
-    let found = &authority.info().common_name;
+) -> Result<Ca, Problem> {
+    let ca = Ca::load(certificate, key).map_err(unusable)?;
+    let ca = ca.of_cluster();
+    let found = &ca.info().common_name;
     if *found == common_name(cluster) {
-        return Ok(authority);
+        return Ok(ca);
     }
     Err(Problem::new(
         "authority-of-another-cluster",
@@ -83,23 +83,23 @@ pub fn parse_cluster_ca(
 /// Creates the CA. Call it only if [`load`] found none.
 pub fn create(paths: &Paths, cluster: &ClusterConfig) -> Result<(), Problem> {
     let now = SystemTime::now();
-    let authority = Authority::create(&common_name(cluster), CA_VALIDITY, now).map_err(unusable)?;
-    store(paths, &authority)
+    let ca = Ca::create(&common_name(cluster), CA_VALIDITY, now).map_err(unusable)?;
+    store(paths, &ca)
 }
 
 /// Writes the key first, so that a certificate on disk implies a complete CA.
-pub fn store(paths: &Paths, authority: &Authority) -> Result<(), Problem> {
+pub fn store(paths: &Paths, ca: &Ca) -> Result<(), Problem> {
     let folder = make_folder(paths)?;
-    let key = authority.key_pem();
+    let key = ca.key_pem();
     files::write_atomic(&folder.join("ca.key"), key.as_bytes(), 0o600)?;
-    let certificate = authority.cert_pem();
+    let certificate = ca.cert_pem();
     files::write_atomic(&folder.join("ca.crt"), certificate.as_bytes(), 0o644)
 }
 
 /// Issues the member's and the agent's certificates as the order specifies. Valid ones are kept.
 pub fn ensure(
     paths: &Paths,
-    authority: &Authority,
+    ca: &Ca,
     cluster: &ClusterConfig,
     node: &NodeConfig,
     address: IpAddr,
@@ -121,14 +121,14 @@ pub fn ensure(
         ("peer", &server, KeyReaders::Etcd),
         ("client", &client, KeyReaders::Root),
     ] {
-        ensure_pair(paths, authority, file, leaf, readers)?;
+        ensure_pair(paths, ca, file, leaf, readers)?;
     }
     Ok(())
 }
 
 fn ensure_pair(
     paths: &Paths,
-    authority: &Authority,
+    ca: &Ca,
     file: &str,
     leaf: &Leaf,
     readers: KeyReaders,
@@ -136,33 +136,26 @@ fn ensure_pair(
     let pair = Pair::new(make_folder(paths)?, file);
     let (certificate, key) = pair.read()?;
     let now = SystemTime::now();
-    if is_current(&certificate, &key, authority, leaf, now) {
+    if is_current(&certificate, &key, ca, leaf, now) {
         return Ok(());
     }
-    let IssuedWithKey { issued, key_pem } = authority.issue(leaf, now).map_err(unusable)?;
+    let IssuedWithKey { issued, key_pem } = ca.issue(leaf, now).map_err(unusable)?;
     pair.install(paths, &issued.cert_pem, &key_pem, |key| match readers {
         KeyReaders::Etcd => let_etcd_read_key(key),
         KeyReaders::Root => Ok(()),
     })
 }
 
-fn is_current(
-    certificate: &str,
-    key: &str,
-    authority: &Authority,
-    leaf: &Leaf,
-    now: SystemTime,
-) -> bool {
+fn is_current(certificate: &str, key: &str, ca: &Ca, leaf: &Leaf, now: SystemTime) -> bool {
     let Some(info) = first_certificate(certificate) else {
         return false;
     };
-    let lasts =
-        info.not_after > now + MIN_REMAINING || info.not_after >= authority.info().not_after;
+    let lasts = info.not_after > now + MIN_REMAINING || info.not_after >= ca.info().not_after;
     lasts
         && info.common_name == leaf.common_name
         && leaf.names.iter().all(|name| info.covers(name))
         && pair_matches(certificate, key)
-        && signed_by(certificate, authority.cert_pem()).unwrap_or(false)
+        && signed_by(certificate, ca.cert_pem()).unwrap_or(false)
 }
 
 /// The SANs of a member: every name that peers and clients use, directly or through the cluster endpoint.

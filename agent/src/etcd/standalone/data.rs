@@ -175,8 +175,8 @@ mod tests {
     fn chown_does_not_follow_symlinks() {
         assert!(geteuid().is_root(), "this test needs root");
         let nobody = User::from_name("nobody").unwrap().unwrap();
-        let place = tempfile::tempdir().unwrap();
-        let at = |name: &str| place.path().join(name);
+        let location = tempfile::tempdir().unwrap();
+        let at = |name: &str| location.path().join(name);
         create_dir_all(at("data/member/snap")).unwrap();
         create_dir_all(at("etc")).unwrap();
         write(at("data/member/snap/db"), "").unwrap();

@@ -61,7 +61,7 @@ pub async fn start(paths: &Paths) -> Result<(), Problem> {
     service::start_no_wait(NAME).await
 }
 
-/// Rewrites the options with [`settled`], once the member has its data.
+/// Rewrites the options with [`without_initial_peers`], once the member has its data.
 pub fn remove_initial_peers(paths: &Paths) -> Result<(), Problem> {
     let file = environment_file(paths);
     let text = without_initial_peers(&files::read_text(&file)?);

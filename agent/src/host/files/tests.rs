@@ -28,8 +28,8 @@ fn under_another_umask() {
     assert_eq!(mode(&probe), expected, "the umask must be in effect");
 
     let paths = Paths::under(root.path());
-    let authority = crate::testing::fake_coordinator::authority();
-    crate::testing::fake_coordinator::agent_identity(&authority, "n1", &["localhost:7443"])
+    let ca = crate::testing::fake_coordinator::ca();
+    crate::testing::fake_coordinator::agent_identity(&ca, "n1", &["localhost:7443"])
         .save(&paths)
         .expect("saved");
     let order = Order {

@@ -175,8 +175,8 @@ fn named_value(line: &str, word: Range<usize>) -> Option<Range<usize>> {
 fn url_passwords(line: &str) -> impl Iterator<Item = Range<usize>> {
     line.match_indices("://").filter_map(|(at, separator)| {
         let start = at + separator.len();
-        let authority = line[start..].split(['/', ' ', '"']).next()?;
-        let user = &authority[..authority.rfind('@')?];
+        let ca = line[start..].split(['/', ' ', '"']).next()?;
+        let user = &ca[..ca.rfind('@')?];
         Some(start + user.find(':').map_or(0, |colon| colon + 1)..start + user.len())
     })
 }

@@ -27,7 +27,7 @@ users:
 fn reads_the_current_context() {
     let config = parse(FILE).unwrap();
     assert_eq!(config.endpoint(), Some(("10.0.0.1".to_owned(), 6443)));
-    assert_eq!(config.authority_pem, "ca");
+    assert_eq!(config.ca_pem, "ca");
     assert_eq!(config.certificate_pem, "crt");
     assert_eq!(config.key_pem.as_str(), "key");
 }

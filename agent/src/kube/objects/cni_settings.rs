@@ -2,7 +2,7 @@
 
 use crate::json::array;
 use crate::kube::endpoint;
-use quorate_proto::v1::{Carrier, CarrierKind};
+use quorate_proto::v1::{EndpointRef, EndpointRefKind};
 use serde_json::Value;
 
 /// The objects in which known plugins store the address. Most do not exist in any one cluster.
@@ -26,7 +26,7 @@ const PORTS: [&str; 3] = [
 const PORT: u16 = 6443;
 
 /// The API server address in an object from [`PATHS`], if it has one.
-pub fn find(path: &str, object: &Value) -> Option<Carrier> {
+pub fn find(path: &str, object: &Value) -> Option<EndpointRef> {
     let settings = settings(object);
     let value = |keys: [&str; 3]| {
         let found = settings
@@ -41,10 +41,10 @@ pub fn find(path: &str, object: &Value) -> Option<Carrier> {
     let mut words = path.rsplit('/');
     let (name, kind) = (words.next()?, words.next()?);
     let namespace = words.next()?;
-    Some(Carrier {
-        place: format!("{namespace}/{kind}/{name}"),
+    Some(EndpointRef {
+        location: format!("{namespace}/{kind}/{name}"),
         value: endpoint::format_host_port(&(host, port)),
-        kind: CarrierKind::Outside as i32,
+        kind: EndpointRefKind::Outside as i32,
     })
 }
 
@@ -99,7 +99,7 @@ mod tests {
             let found = find(PATHS[index], &object);
             let seen = found
                 .as_ref()
-                .map(|it| (it.place.as_str(), it.value.as_str()));
+                .map(|it| (it.location.as_str(), it.value.as_str()));
             assert_eq!(seen, expected);
         }
     }

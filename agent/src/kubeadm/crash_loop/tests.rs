@@ -115,8 +115,9 @@ fn the_kubelet_loops_after_three_exits_during_the_watch() {
 async fn a_wait_ends_with_the_last_lines_of_the_crashing_container() {
     let root = tempfile::tempdir().unwrap();
     let (context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
-    let write = |place: &str, text: &str| {
-        crate::host::files::write_atomic(&context.paths.at(place), text.as_bytes(), 0o600).unwrap();
+    let write = |location: &str, text: &str| {
+        crate::host::files::write_atomic(&context.paths.at(location), text.as_bytes(), 0o600)
+            .unwrap();
     };
     write("/etc/kubernetes/manifests/kube-apiserver.yaml", "kind: Pod");
     // Neither containerd nor the journal lists anything.

@@ -18,13 +18,13 @@ struct Fixture {
 async fn fixture(fetch: Fetch) -> Fixture {
     let folder = tempfile::tempdir().expect("folder");
     let paths = Paths::under(folder.path());
-    let authority = Arc::new(fake_coordinator::authority());
+    let ca = Arc::new(fake_coordinator::ca());
     let answers = Answers {
         fetch: Some(fetch),
         ..Answers::default()
     };
-    let coordinator = Coordinator::start(authority.clone(), answers).await;
-    fake_coordinator::agent_identity(&authority, "n1", &[&coordinator.endpoint])
+    let coordinator = Coordinator::start(ca.clone(), answers).await;
+    fake_coordinator::agent_identity(&ca, "n1", &[&coordinator.endpoint])
         .save(&paths)
         .expect("saved");
     Fixture {

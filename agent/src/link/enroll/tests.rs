@@ -16,16 +16,16 @@ struct Fixture {
 
 async fn fixture(answers: Answers) -> Fixture {
     let folder = tempfile::tempdir().expect("folder");
-    let authority = Arc::new(fake_coordinator::authority());
+    let ca = Arc::new(fake_coordinator::ca());
     let answers = Answers {
         enrollment: true,
         ..answers
     };
-    let coordinator = Coordinator::start(authority.clone(), answers).await;
+    let coordinator = Coordinator::start(ca.clone(), answers).await;
     let token = JoinToken {
         id: "01jd".to_owned(),
         secret: Zeroizing::new(SECRET.to_owned()),
-        pin: authority.spki_pin(),
+        pin: ca.spki_pin(),
         enroll: coordinator.endpoint.clone(),
         session: "127.0.0.1:7443".to_owned(),
         further: Vec::new(),

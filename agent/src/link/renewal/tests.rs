@@ -5,9 +5,9 @@ use crate::testing::fake_coordinator::{self, Answers, Coordinator, soon};
 
 #[test]
 fn renewal_is_due_after_two_thirds_of_the_lifetime() {
-    let authority = fake_coordinator::authority();
+    let ca = fake_coordinator::ca();
     let hour = Duration::from_secs(3600);
-    let identity = fake_coordinator::identity_for(&authority, "n1", &["a:1"], 3 * hour);
+    let identity = fake_coordinator::identity_for(&ca, "n1", &["a:1"], 3 * hour);
     let at = |after: Duration| step(&identity, 0.5, identity.not_before + after, None);
     assert_eq!(at(Duration::ZERO), Step::Wait(LONGEST_WAIT));
     // The certificate may be backdated, so compute the due time from its validity period.
@@ -28,11 +28,11 @@ fn renewal_is_due_after_two_thirds_of_the_lifetime() {
 async fn renewal_uses_a_new_key_and_triggers_a_reconnect() {
     let folder = tempfile::tempdir().expect("folder");
     let paths = Paths::under(folder.path());
-    let authority = Arc::new(fake_coordinator::authority());
-    let coordinator = Coordinator::start(authority.clone(), Answers::default()).await;
+    let ca = Arc::new(fake_coordinator::ca());
+    let coordinator = Coordinator::start(ca.clone(), Answers::default()).await;
     // The certificate is backdated, so two thirds of this short lifetime have already passed.
     let old = fake_coordinator::identity_for(
-        &authority,
+        &ca,
         "n1",
         &[&coordinator.endpoint],
         Duration::from_secs(30),

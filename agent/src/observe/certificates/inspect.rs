@@ -16,7 +16,7 @@ struct Pems {
 
 pub fn inspect(source: &Source) -> CertificateInfo {
     let named = CertificateInfo {
-        place: source.location.clone(),
+        location: source.location.clone(),
         kind: source.kind.to_owned(),
         renewable: source.renewable,
         ..CertificateInfo::default()
@@ -70,7 +70,7 @@ fn describe(
         not_after_unix: unix(first.not_after),
         issued_unix: unix(first.issued),
         serial: first.serial,
-        authority: first.is_ca,
+        ca: first.is_ca,
         problem: verify(source, pems),
         ..named
     })
@@ -88,13 +88,13 @@ fn verify(source: &Source, pems: &Pems) -> Option<Problem> {
                 .next("renew the node's certificates"),
         );
     }
-    let authority = source.authority.as_ref()?;
-    let Ok(Some(authority)) = files::read_optional(authority) else {
+    let ca = source.ca.as_ref()?;
+    let Ok(Some(ca)) = files::read_optional(ca) else {
         return Some(invalid(
             "cannot read the CA certificate that should have signed this certificate",
         ));
     };
-    match signed_by(&pems.certificate, &String::from_utf8_lossy(&authority)) {
+    match signed_by(&pems.certificate, &String::from_utf8_lossy(&ca)) {
         Ok(true) => None,
         Ok(false) => Some(
             invalid("the certificate is not signed by the cluster's CA on this node")

@@ -24,7 +24,7 @@ pub struct Source {
     pub kind: &'static str,
     pub key: KeyLocation,
     /// The CA bundle that must have signed the certificate.
-    pub authority: Option<PathBuf>,
+    pub ca: Option<PathBuf>,
     pub renewable: bool,
 }
 
@@ -35,8 +35,8 @@ impl Source {
             KeyLocation::File(path) => Some(path.as_path()),
             KeyLocation::Unchecked | KeyLocation::SameFile | KeyLocation::Kubeconfig => None,
         };
-        let authority = self.authority.as_deref();
-        [Some(self.path.as_path()), key, authority]
+        let ca = self.ca.as_deref();
+        [Some(self.path.as_path()), key, ca]
             .into_iter()
             .flatten()
             .collect()
@@ -91,7 +91,7 @@ pub fn node_sources(paths: &Paths) -> Vec<Source> {
     let identity = paths.identity();
     all.push(Source {
         key: KeyLocation::File(identity.join("key.pem")),
-        authority: Some(identity.join("ca.pem")),
+        ca: Some(identity.join("ca.pem")),
         ..source(paths, identity.join("cert.pem"), "agent")
     });
     all
@@ -99,33 +99,29 @@ pub fn node_sources(paths: &Paths) -> Vec<Source> {
 
 fn kubeadm_sources(paths: &Paths) -> Vec<Source> {
     let pki = paths.kubernetes().join("pki");
-    let leaves = KUBEADM.map(|(name, kind, authority)| Source {
+    let leaves = KUBEADM.map(|(name, kind, ca)| Source {
         key: KeyLocation::File(pki.join(format!("{name}.key"))),
-        authority: Some(pki.join(authority)),
+        ca: Some(pki.join(ca)),
         renewable: true,
         ..source(paths, pki.join(format!("{name}.crt")), kind)
     });
-    let authorities = CAS.map(|name| source(paths, pki.join(name), "ca"));
+    let cas = CAS.map(|name| source(paths, pki.join(name), "ca"));
     let kubeconfigs = KUBECONFIGS.map(|name| Source {
         key: KeyLocation::Kubeconfig,
-        authority: Some(pki.join("ca.crt")),
+        ca: Some(pki.join("ca.crt")),
         renewable: true,
         ..source(paths, paths.kubernetes().join(name), "kubeconfig")
     });
-    leaves
-        .into_iter()
-        .chain(authorities)
-        .chain(kubeconfigs)
-        .collect()
+    leaves.into_iter().chain(cas).chain(kubeconfigs).collect()
 }
 
 /// The kubelet rotates its client certificate itself. Unless the cluster's CA issued one, its serving certificate is self-signed.
 fn kubelet_sources(paths: &Paths) -> Vec<Source> {
     let folder = paths.at(KUBELET);
-    let authority = Some(paths.kubernetes().join("pki/ca.crt"));
+    let ca = Some(paths.kubernetes().join("pki/ca.crt"));
     let client = Source {
         key: KeyLocation::SameFile,
-        authority: authority.clone(),
+        ca: ca.clone(),
         ..source(
             paths,
             folder.join("kubelet-client-current.pem"),
@@ -136,7 +132,7 @@ fn kubelet_sources(paths: &Paths) -> Vec<Source> {
     let serving = match issued.exists() {
         true => Source {
             key: KeyLocation::SameFile,
-            authority,
+            ca,
             ..source(paths, issued, "kubelet-serving")
         },
         false => Source {
@@ -151,12 +147,12 @@ fn etcd_sources(paths: &Paths) -> Vec<Source> {
     let folder = paths.etcd_pki();
     let leaves = ETCD.map(|(name, kind)| Source {
         key: KeyLocation::File(folder.join(format!("{name}.key"))),
-        authority: Some(folder.join("ca.crt")),
+        ca: Some(folder.join("ca.crt")),
         renewable: true,
         ..source(paths, folder.join(format!("{name}.crt")), kind)
     });
-    let authority = source(paths, folder.join("ca.crt"), "ca");
-    leaves.into_iter().chain([authority]).collect()
+    let ca = source(paths, folder.join("ca.crt"), "ca");
+    leaves.into_iter().chain([ca]).collect()
 }
 
 fn source(paths: &Paths, path: PathBuf, kind: &'static str) -> Source {
@@ -165,7 +161,7 @@ fn source(paths: &Paths, path: PathBuf, kind: &'static str) -> Source {
         path,
         kind,
         key: KeyLocation::Unchecked,
-        authority: None,
+        ca: None,
         renewable: false,
     }
 }

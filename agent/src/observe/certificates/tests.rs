@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::host::files;
-use quorate_pki::{Authority, Leaf, Name, Usage};
+use quorate_pki::{Ca, Leaf, Name, Usage};
 use std::time::{Duration, SystemTime};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -11,11 +11,11 @@ fn write(paths: &Paths, path: &str, text: &str) {
     files::write_atomic(&paths.at(path), text.as_bytes(), 0o600).unwrap();
 }
 
-fn authority() -> Authority {
-    Authority::create("kubernetes", 10 * DAY, SystemTime::now()).unwrap()
+fn ca() -> Ca {
+    Ca::create("kubernetes", 10 * DAY, SystemTime::now()).unwrap()
 }
 
-fn issue(authority: &Authority) -> (String, String) {
+fn issue(ca: &Ca) -> (String, String) {
     let leaf = Leaf {
         common_name: "n1".into(),
         organization: vec![],
@@ -24,12 +24,12 @@ fn issue(authority: &Authority) -> (String, String) {
         usage: Usage::Both,
         validity: DAY,
     };
-    let pair = authority.issue(&leaf, SystemTime::now()).unwrap();
+    let pair = ca.issue(&leaf, SystemTime::now()).unwrap();
     (pair.issued.cert_pem, pair.key_pem.as_str().to_owned())
 }
 
-fn of<'a>(all: &'a [CertificateInfo], place: &str) -> &'a CertificateInfo {
-    all.iter().find(|it| it.place == place).unwrap()
+fn of<'a>(all: &'a [CertificateInfo], location: &str) -> &'a CertificateInfo {
+    all.iter().find(|it| it.location == location).unwrap()
 }
 
 #[test]
@@ -38,7 +38,7 @@ fn reports_certificates_and_their_problems() {
     let paths = Paths::under(root.path());
     let mut memory = CertificateCache::default();
     assert!(memory.view(&paths).is_empty());
-    let (ours, other) = (authority(), authority());
+    let (ours, other) = (ca(), ca());
     let pki = "/etc/kubernetes/pki";
     write(&paths, &format!("{pki}/ca.crt"), ours.cert_pem());
     let (good, foreign) = (issue(&ours), issue(&other));
@@ -67,8 +67,8 @@ fn reports_certificates_and_their_problems() {
     );
     assert_eq!(server.problem, None);
     let ca = of(&all, "/etc/kubernetes/pki/ca.crt");
-    assert!(ca.authority && !ca.renewable && ca.problem.is_none());
-    for (place, what) in [
+    assert!(ca.ca && !ca.renewable && ca.problem.is_none());
+    for (location, what) in [
         (
             "/etc/kubernetes/pki/apiserver-kubelet-client.crt",
             "does not match its private key",
@@ -76,7 +76,7 @@ fn reports_certificates_and_their_problems() {
         ("/etc/kubernetes/pki/front-proxy-ca.crt", "cannot parse"),
         (kubelet, "not signed by"),
     ] {
-        let problem = of(&all, place).problem.clone().unwrap();
+        let problem = of(&all, location).problem.clone().unwrap();
         assert!(problem.what.contains(what), "{problem}");
     }
 }
@@ -86,20 +86,20 @@ fn a_changed_key_or_ca_is_detected() {
     let root = tempfile::tempdir().unwrap();
     let paths = Paths::under(root.path());
     let mut memory = CertificateCache::default();
-    let (ours, other) = (authority(), authority());
+    let (ours, other) = (ca(), ca());
     let (certificate, key) = issue(&ours);
     write(&paths, "/etc/quorate/etcd/pki/ca.crt", ours.cert_pem());
     write(&paths, "/etc/quorate/etcd/pki/peer.crt", &certificate);
     write(&paths, "/etc/quorate/etcd/pki/peer.key", &key);
-    let place = "/etc/quorate/etcd/pki/peer.crt";
-    assert_eq!(of(&memory.view(&paths), place).problem, None);
-    assert_eq!(of(&memory.view(&paths), place).problem, None);
+    let location = "/etc/quorate/etcd/pki/peer.crt";
+    assert_eq!(of(&memory.view(&paths), location).problem, None);
+    assert_eq!(of(&memory.view(&paths), location).problem, None);
     write(&paths, "/etc/quorate/etcd/pki/peer.key", &issue(&ours).1);
-    assert!(of(&memory.view(&paths), place).problem.is_some());
+    assert!(of(&memory.view(&paths), location).problem.is_some());
     write(&paths, "/etc/quorate/etcd/pki/peer.key", &key);
-    assert_eq!(of(&memory.view(&paths), place).problem, None);
+    assert_eq!(of(&memory.view(&paths), location).problem, None);
     write(&paths, "/etc/quorate/etcd/pki/ca.crt", other.cert_pem());
-    assert!(of(&memory.view(&paths), place).problem.is_some());
-    files::remove(&paths.at(place)).unwrap();
+    assert!(of(&memory.view(&paths), location).problem.is_some());
+    files::remove(&paths.at(location)).unwrap();
     assert_eq!(memory.view(&paths).len(), 1);
 }

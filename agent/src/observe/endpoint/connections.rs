@@ -4,7 +4,7 @@ use super::sockets::{Socket, connected_to};
 use crate::kube::endpoint::HostPort;
 use crate::paths::Paths;
 use nix::unistd::User;
-use quorate_proto::v1::{DialCount, Endpoint, Marks, Pace};
+use quorate_proto::v1::{DialCount, Endpoint, Markers, Pace};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::SocketAddr;
@@ -42,7 +42,7 @@ impl Connections {
     pub async fn count(
         &mut self,
         paths: &Paths,
-        marks: &Marks,
+        markers: &Markers,
         pace: &Pace,
         own: Option<&HostPort>,
     ) -> Vec<DialCount> {
@@ -64,7 +64,7 @@ impl Connections {
             fs::read_to_string(paths.at("/proc/net").join(table)).unwrap_or_default()
         });
         let mine = own_inodes(&paths.at("/proc/self/fd"));
-        let balancer = match marks.load_balancer.is_empty() {
+        let balancer = match markers.load_balancer.is_empty() {
             true => None,
             false => User::from_name(HAPROXY)
                 .ok()
@@ -291,7 +291,7 @@ mod tests {
         };
         let (paths, mut connections) = (Paths::default(), Connections::default());
         let counted = connections
-            .count(&paths, &Marks::default(), &pace, None)
+            .count(&paths, &Markers::default(), &pace, None)
             .await;
         other.kill().unwrap();
         other.wait().unwrap();
@@ -299,7 +299,7 @@ mod tests {
         assert_eq!(counted[0].established, 1);
         assert_eq!(counted[0].programs, ["bash"]);
         let nothing = connections
-            .count(&paths, &Marks::default(), &Pace::default(), None)
+            .count(&paths, &Markers::default(), &Pace::default(), None)
             .await;
         assert!(nothing.is_empty() && connections.programs.is_empty());
     }

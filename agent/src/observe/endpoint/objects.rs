@@ -152,8 +152,8 @@ fn is_signed(info: &Value, tokens: &Value) -> bool {
     wanted.iter().all(|id| signed.contains(id))
 }
 
-fn text(place: Option<(String, u16)>) -> String {
-    place
+fn text(location: Option<(String, u16)>) -> String {
+    location
         .map(|it| endpoint::format_host_port(&it))
         .unwrap_or_default()
 }

@@ -7,7 +7,7 @@ use crate::kube::endpoint::{
 use crate::kube::kubeconfig::{current_server, split_url};
 use crate::kubeadm::pending_restarts;
 use crate::paths::Paths;
-use quorate_proto::v1::{Carrier, CarrierKind, Problem};
+use quorate_proto::v1::{EndpointRef, EndpointRefKind, Problem};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -23,22 +23,24 @@ pub fn find(
     paths: &Paths,
     own: Option<&HostPort>,
     watched: &[HostPort],
-) -> (Vec<Carrier>, Option<Problem>) {
+) -> (Vec<EndpointRef>, Option<Problem>) {
     let mut found = Vec::new();
     let mut problem = None;
     for file in kubeconfigs(paths) {
         match kubeconfig_reference(paths, &file, own) {
-            Ok(carrier) => found.extend(carrier),
+            Ok(reference) => found.extend(reference),
             Err(unreadable) => {
                 problem.get_or_insert(unreadable);
             }
         }
     }
     let mut wanted: Vec<HostPort> = watched.to_vec();
-    let follows = found.iter().filter(|it| it.kind() == CarrierKind::Follows);
+    let follows = found
+        .iter()
+        .filter(|it| it.kind() == EndpointRefKind::Follows);
     wanted.extend(follows.filter_map(|it| split_url(&format!("https://{}", it.value))));
     // The node's own address is expected in its manifests.
-    wanted.retain(|place| Some(place) != own);
+    wanted.retain(|location| Some(location) != own);
     wanted.sort_unstable();
     wanted.dedup();
     found.extend(in_manifests(paths, &wanted));
@@ -51,11 +53,11 @@ pub fn find(
     (found, problem)
 }
 
-fn restart_pending(name: &str) -> Carrier {
-    Carrier {
-        place: format!("/etc/kubernetes/{name}"),
+fn restart_pending(name: &str) -> EndpointRef {
+    EndpointRef {
+        location: format!("/etc/kubernetes/{name}"),
         value: RESTART_PENDING.to_owned(),
-        kind: CarrierKind::Follows as i32,
+        kind: EndpointRefKind::Follows as i32,
     }
 }
 
@@ -75,8 +77,8 @@ fn kubeconfig_reference(
     paths: &Paths,
     file: &Path,
     own: Option<&HostPort>,
-) -> Result<Option<Carrier>, Problem> {
-    let place = paths.on_host(file);
+) -> Result<Option<EndpointRef>, Problem> {
+    let location = paths.on_host(file);
     let Some(bytes) = files::read_optional(file)? else {
         return Ok(None);
     };
@@ -85,7 +87,7 @@ fn kubeconfig_reference(
         .file_name()
         .and_then(|it| it.to_str())
         .unwrap_or_default();
-    let user = place == ROOT_KUBECONFIG;
+    let user = location == ROOT_KUBECONFIG;
     let server = std::str::from_utf8(&bytes)
         .map_err(|_| "it is not valid UTF-8".to_owned())
         .and_then(current_server);
@@ -96,22 +98,22 @@ fn kubeconfig_reference(
         Err(reason) => {
             return Err(
                 Problem::new("kubeconfig", format!("cannot use a kubeconfig: {reason}"))
-                    .at(place)
+                    .at(location)
                     .because("the file was edited by hand or truncated"),
             );
         }
     };
-    Ok(server.map(|server| Carrier {
-        place,
+    Ok(server.map(|server| EndpointRef {
+        location,
         kind: match user {
-            true => CarrierKind::User,
+            true => EndpointRefKind::User,
             false => kind(name, &server, own),
         } as i32,
         value: format_host_port(&server),
     }))
 }
 
-fn in_manifests(paths: &Paths, wanted: &[HostPort]) -> Vec<Carrier> {
+fn in_manifests(paths: &Paths, wanted: &[HostPort]) -> Vec<EndpointRef> {
     if wanted.is_empty() {
         return Vec::new();
     }
@@ -120,11 +122,14 @@ fn in_manifests(paths: &Paths, wanted: &[HostPort]) -> Vec<Carrier> {
         let Ok(manifest) = fs::read_to_string(&file) else {
             continue;
         };
-        for place in wanted.iter().filter(|place| mentions(&manifest, place)) {
-            found.push(Carrier {
-                place: paths.on_host(&file),
-                value: format_host_port(place),
-                kind: CarrierKind::Outside as i32,
+        for location in wanted
+            .iter()
+            .filter(|location| mentions(&manifest, location))
+        {
+            found.push(EndpointRef {
+                location: paths.on_host(&file),
+                value: format_host_port(location),
+                kind: EndpointRefKind::Outside as i32,
             });
         }
     }
@@ -155,7 +160,7 @@ mod tests {
     use super::*;
     use crate::kube::testing::kubeconfig_for;
     use crate::testing::context::{FakeArtifacts, context_under};
-    use CarrierKind::{Follows, Local, Outside};
+    use EndpointRefKind::{Follows, Local, Outside};
 
     #[test]
     fn finds_every_reference_to_an_api_server() {
@@ -189,14 +194,18 @@ mod tests {
         assert_eq!(problem.r#where, "/etc/kubernetes/bootstrap-kubelet.conf");
         let seen: Vec<_> = found
             .iter()
-            .map(|it| (it.place.as_str(), it.value.as_str(), it.kind()))
+            .map(|it| (it.location.as_str(), it.value.as_str(), it.kind()))
             .collect();
         let expected = [
             ("/etc/kubernetes/admin.conf", "lb.example:6443", Follows),
             ("/etc/kubernetes/kubelet.conf", "10.0.0.11:6443", Local),
             ("/etc/kubernetes/scheduler.conf", "lb.example:6443", Follows),
             ("/etc/kubernetes/monitor.conf", "lb.example:6443", Outside),
-            ("/root/.kube/config", "[fd00::1]:6443", CarrierKind::User),
+            (
+                "/root/.kube/config",
+                "[fd00::1]:6443",
+                EndpointRefKind::User,
+            ),
             (
                 "/etc/kubernetes/manifests/a.yaml",
                 "lb.example:6443",

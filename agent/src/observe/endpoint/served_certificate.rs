@@ -43,8 +43,8 @@ mod tests {
         let cluster = TestCluster::start().await;
         let access = cluster.access(1);
         let (host, port) = access.authority().rsplit_once(':').unwrap();
-        let place = (host.to_owned(), port.parse().unwrap());
-        let serving = view(Some(&place), None).await.unwrap().unwrap();
+        let location = (host.to_owned(), port.parse().unwrap());
+        let serving = view(Some(&location), None).await.unwrap().unwrap();
         assert_eq!(serving.names, [host, "127.0.0.1"]);
         assert_eq!(serving.fingerprint.len(), 64);
         assert!(serving.not_before_unix < serving.not_after_unix);
@@ -58,7 +58,7 @@ mod tests {
         let cluster = TestCluster::start().await;
         let access = cluster.access(1);
         let (host, port) = access.authority().rsplit_once(':').unwrap();
-        let place = (host.to_owned(), port.parse().unwrap());
+        let location = (host.to_owned(), port.parse().unwrap());
         let log = cluster.home(1).join("log");
         let rejected = || {
             std::fs::read_to_string(&log)
@@ -68,7 +68,7 @@ mod tests {
         };
         // The last probe causes a warning, which proves that the log is up to date.
         for etcd in [Some(&access), Some(&access), Some(&access), None] {
-            view(Some(&place), etcd).await.unwrap();
+            view(Some(&location), etcd).await.unwrap();
         }
         let logged = async {
             while rejected() == 0 {

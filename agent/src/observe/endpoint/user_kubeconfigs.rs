@@ -4,7 +4,7 @@ use crate::kube::endpoint::format_host_port;
 use crate::kube::kubeconfig::{server_with_ca, split_url};
 use crate::paths::Paths;
 use nix::fcntl::OFlag;
-use quorate_proto::v1::{Carrier, CarrierKind};
+use quorate_proto::v1::{EndpointRef, EndpointRefKind};
 use std::fs::{self, File};
 use std::io::Read;
 use std::os::unix::fs::OpenOptionsExt;
@@ -29,12 +29,12 @@ const MAX_HOST: usize = 253;
 #[derive(Debug, Default)]
 pub struct UserKubeconfigs {
     scanned_at: Option<Instant>,
-    scan: Option<oneshot::Receiver<Vec<Carrier>>>,
-    known: Vec<Carrier>,
+    scan: Option<oneshot::Receiver<Vec<EndpointRef>>>,
+    known: Vec<EndpointRef>,
 }
 
 impl UserKubeconfigs {
-    pub async fn view(&mut self, paths: &Paths) -> Vec<Carrier> {
+    pub async fn view(&mut self, paths: &Paths) -> Vec<EndpointRef> {
         let mut wait = Duration::ZERO;
         if self.scan.is_none() && self.scanned_at.is_none_or(|at| at.elapsed() >= CACHE_TTL) {
             let (sender, found) = oneshot::channel();
@@ -55,37 +55,37 @@ impl UserKubeconfigs {
     }
 }
 
-fn find(paths: &Paths) -> Vec<Carrier> {
-    let Ok(authority) = fs::read_to_string(paths.kubernetes().join("pki/ca.crt")) else {
+fn find(paths: &Paths) -> Vec<EndpointRef> {
+    let Ok(ca) = fs::read_to_string(paths.kubernetes().join("pki/ca.crt")) else {
         return Vec::new();
     };
-    let homes = fs::read_dir(paths.at("/home")).into_iter().flatten();
-    let mut found: Vec<Carrier> = homes
+    let placements = fs::read_dir(paths.at("/home")).into_iter().flatten();
+    let mut found: Vec<EndpointRef> = placements
         .flatten()
         .take(MAX_HOMES)
         .filter_map(|home| {
-            let (host, port) = server(&home.path(), &authority)?;
-            Some(Carrier {
-                place: format!("/home/{}/.kube/config", home.file_name().to_string_lossy()),
+            let (host, port) = server(&home.path(), &ca)?;
+            Some(EndpointRef {
+                location: format!("/home/{}/.kube/config", home.file_name().to_string_lossy()),
                 value: format_host_port(&(host, port)),
-                kind: CarrierKind::Outside as i32,
+                kind: EndpointRefKind::Outside as i32,
             })
         })
         .collect();
-    found.sort_by(|one, other| one.place.cmp(&other.place));
+    found.sort_by(|one, other| one.location.cmp(&other.location));
     found
 }
 
 /// The server in the user's kubeconfig, if that file trusts this cluster's CA.
-fn server(home: &Path, authority: &str) -> Option<(String, u16)> {
+fn server(home: &Path, ca: &str) -> Option<(String, u16)> {
     let folder = home.join(".kube");
     // The user controls this path, so symbolic links are not followed.
     if !fs::symlink_metadata(&folder).ok()?.is_dir() {
         return None;
     }
     let text = read(&folder.join("config"))?;
-    let place = split_url(&server_with_ca(&text, authority)?)?;
-    (place.0.len() <= MAX_HOST).then_some(place)
+    let location = split_url(&server_with_ca(&text, ca)?)?;
+    (location.0.len() <= MAX_HOST).then_some(location)
 }
 
 /// Reads only a regular file, since a FIFO or a device could block.
@@ -112,8 +112,8 @@ mod tests {
     use base64::engine::general_purpose::STANDARD;
     use std::os::unix::fs::symlink;
 
-    fn config(authority: &str, server: &str) -> String {
-        let data = STANDARD.encode(authority);
+    fn config(ca: &str, server: &str) -> String {
+        let data = STANDARD.encode(ca);
         format!(
             "clusters:\n- cluster:\n    server: {server}\n    certificate-authority-data: {data}\n  name: c\n\
             contexts:\n- context: {{cluster: c, user: u}}\n  name: x\ncurrent-context: x\n"
@@ -153,18 +153,18 @@ mod tests {
         fs::create_dir_all(pipe.parent().unwrap()).unwrap();
         nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
 
-        let mut homes = UserKubeconfigs::default();
-        let mut found = homes.view(&paths).await;
+        let mut placements = UserKubeconfigs::default();
+        let mut found = placements.view(&paths).await;
         // On a busy machine, the scan may take longer than one report waits.
-        while homes.scan.is_some() {
+        while placements.scan.is_some() {
             tokio::time::sleep(Duration::from_millis(10)).await;
-            found = homes.view(&paths).await;
+            found = placements.view(&paths).await;
         }
         let seen: Vec<_> = found
             .iter()
-            .map(|it| (it.place.as_str(), it.value.as_str(), it.kind()))
+            .map(|it| (it.location.as_str(), it.value.as_str(), it.kind()))
             .collect();
         let ann = "/home/ann/.kube/config";
-        assert_eq!(seen, [(ann, "lb:6443", CarrierKind::Outside)]);
+        assert_eq!(seen, [(ann, "lb:6443", EndpointRefKind::Outside)]);
     }
 }

@@ -8,7 +8,7 @@ use super::serving::issue_failed;
 use crate::context::{Context, Distro, Done};
 use crate::etcd::PEER_PORT;
 use crate::host::key_pair::{Pair, first_certificate};
-use quorate_pki::{Authority, CertificateInfo, IssuedWithKey, SKEW};
+use quorate_pki::{Ca, CertificateInfo, IssuedWithKey, SKEW};
 use quorate_proto::v1::{Problem, RenewCertificates};
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -45,7 +45,7 @@ fn issued_before(pair: &Pair, since: SystemTime) -> Result<Option<CertificateInf
 /// Reissues a certificate, by default with its current lifetime. It is never dated before `since`, which comes from the coordinator's
 /// clock. Otherwise a node whose clock is behind would renew it forever.
 fn reissue(
-    authority: &Authority,
+    ca: &Ca,
     certificate: &str,
     key: &str,
     validity: Option<Duration>,
@@ -56,30 +56,29 @@ fn reissue(
     let life = info.not_after.duration_since(info.issued);
     let life = life.unwrap_or_default().max(SKEW);
     let now = SystemTime::now().max(since);
-    authority
-        .reissue(certificate, key, &info.names, validity.unwrap_or(life), now)
+    ca.reissue(certificate, key, &info.names, validity.unwrap_or(life), now)
         .map_err(|error| issue_failed(&error))
 }
 
 fn renew_pair(
     context: &Context,
-    authority: &Authority,
+    ca: &Ca,
     pair: &Pair,
     validity: Option<Duration>,
     since: SystemTime,
     own: fn(&Path) -> Result<(), Problem>,
 ) -> Result<(), Problem> {
-    let place = pair.certificate().display().to_string();
-    context.say(format!("renewing {place}"));
+    let location = pair.certificate().display().to_string();
+    context.say(format!("renewing {location}"));
     let (certificate, key) = pair.read()?;
-    let new = reissue(authority, &certificate, &key, validity, since)
-        .map_err(|problem| problem.at(&place))?;
+    let new = reissue(ca, &certificate, &key, validity, since)
+        .map_err(|problem| problem.at(&location))?;
     pair.install(&context.paths, &new.issued.cert_pem, &new.key_pem, own)
 }
 
-fn unreadable(place: &Path) -> Problem {
+fn unreadable(location: &Path) -> Problem {
     Problem::new("certificate", "cannot parse the certificate")
-        .at(place.display().to_string())
+        .at(location.display().to_string())
         .because("it was edited by hand, or the disk is damaged")
         .next("reset the node and join it again")
 }

@@ -34,20 +34,20 @@ fn update_sans(
     drop: &[Name],
 ) -> Result<(), Problem> {
     let (certificate, key) = serving.pair.read()?;
-    let place = serving.pair.certificate().display().to_string();
-    let present = first_certificate(&certificate).ok_or_else(|| missing(&place))?;
+    let location = serving.pair.certificate().display().to_string();
+    let present = first_certificate(&certificate).ok_or_else(|| missing(&location))?;
     let wanted = names::desired_sans(&present.names, add, drop, &subject.own);
     let valid = pair_matches(&certificate, &key)
-        && signed_by(&certificate, subject.authority.cert_pem()).unwrap_or(false);
+        && signed_by(&certificate, subject.ca.cert_pem()).unwrap_or(false);
     if valid && names::same(&present.names, &wanted) {
         return Ok(());
     }
-    context.say(format!("reissuing {place} for {}", listed(&wanted)));
+    context.say(format!("reissuing {location} for {}", listed(&wanted)));
     let validity = subject.validity(&present);
     let issued = subject
-        .authority
+        .ca
         .reissue(&certificate, &key, &wanted, validity, SystemTime::now())
-        .map_err(|error| issue_failed(&error).at(&place))?;
+        .map_err(|error| issue_failed(&error).at(&location))?;
     serving.pair.install(
         &context.paths,
         &issued.issued.cert_pem,
@@ -78,9 +78,9 @@ pub fn issue_failed(error: &PkiError) -> Problem {
     )
 }
 
-fn missing(place: &str) -> Problem {
+fn missing(location: &str) -> Problem {
     Problem::new("not-prepared", "this node has no serving certificate")
-        .at(place)
+        .at(location)
         .because("an earlier step has not run, or the node has been reset")
         .next("run `quorate apply` again to repeat the missing step")
 }

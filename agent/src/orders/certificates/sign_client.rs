@@ -3,7 +3,7 @@
 use crate::context::{Context, Distro, Done, Outcome};
 use crate::host::files;
 use crate::paths::Paths;
-use quorate_pki::{Authority, Leaf, Usage};
+use quorate_pki::{Ca, Leaf, Usage};
 use quorate_proto::v1::{Problem, SignClient};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
@@ -13,27 +13,27 @@ use zeroize::Zeroizing;
 const MAX_VALIDITY: Duration = Duration::from_secs(365 * 24 * 3600);
 
 pub async fn run(context: &Context, order: &SignClient) -> Done {
-    let folder = authority_folder(&context.paths, context.distro()?);
+    let folder = ca_folder(&context.paths, context.distro()?);
     let certificate = files::read_text(&folder.join("ca.crt"))?;
     let key = Zeroizing::new(files::read_text(&folder.join("ca.key"))?);
-    let authority = Authority::load(&certificate, &key).map_err(|error| {
+    let ca = Ca::load(&certificate, &key).map_err(|error| {
         Problem::new(
             "authority-unusable",
             format!("cannot sign with the cluster CA: {error}"),
         )
         .at(folder.display().to_string())
     })?;
-    sign(&authority.of_cluster(), order, SystemTime::now())
+    sign(&ca.of_cluster(), order, SystemTime::now())
 }
 
-fn authority_folder(paths: &Paths, distribution: Distro) -> PathBuf {
+fn ca_folder(paths: &Paths, distribution: Distro) -> PathBuf {
     match distribution {
         Distro::Etcd => paths.etcd_pki(),
         Distro::Kubeadm => paths.kubernetes().join("pki"),
     }
 }
 
-fn sign(authority: &Authority, order: &SignClient, now: SystemTime) -> Done {
+fn sign(ca: &Ca, order: &SignClient, now: SystemTime) -> Done {
     let validity = Duration::from_secs(u64::from(order.validity_seconds));
     if validity > MAX_VALIDITY {
         return Err(Problem::new(
@@ -54,7 +54,7 @@ fn sign(authority: &Authority, order: &SignClient, now: SystemTime) -> Done {
         usage: Usage::Client,
         validity,
     };
-    let issued = authority
+    let issued = ca
         .sign_request(&order.csr_pem, &leaf, now)
         .map_err(|error| {
             Problem::new("not-signed", error.to_string())
@@ -63,7 +63,7 @@ fn sign(authority: &Authority, order: &SignClient, now: SystemTime) -> Done {
         })?;
     let mut outcome = Outcome::done();
     outcome.result.client_certificate_pem = issued.cert_pem;
-    outcome.result.authority_pem = authority.cert_pem().to_owned();
+    outcome.result.ca_pem = ca.cert_pem().to_owned();
     Ok(outcome)
 }
 
@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn signs_only_the_requested_identity_and_validity() {
         let now = SystemTime::now();
-        let authority = Authority::create("ca", 10 * MAX_VALIDITY, now).unwrap();
+        let ca = Ca::create("ca", 10 * MAX_VALIDITY, now).unwrap();
         let request = KeyRequest::generate().unwrap();
         let mut order = SignClient {
             csr_pem: request.csr_pem.clone(),
@@ -83,10 +83,10 @@ mod tests {
             organization: vec!["developers".into()],
             validity_seconds: 3600,
         };
-        let result = sign(&authority, &order, now).unwrap().result;
+        let result = sign(&ca, &order, now).unwrap().result;
         let certificate = &result.client_certificate_pem;
         assert!(pair_matches(certificate, &request.key_pem));
-        assert!(signed_by(certificate, &result.authority_pem).unwrap());
+        assert!(signed_by(certificate, &result.ca_pem).unwrap());
         let info = inspect_pem(certificate).unwrap().remove(0);
         assert_eq!(info.common_name, "alice");
         assert_eq!(info.organization, ["developers"]);
@@ -104,7 +104,7 @@ mod tests {
         ] {
             order.validity_seconds = validity_seconds;
             order.csr_pem = csr_pem.to_owned();
-            let refused = sign(&authority, &order, now).err().unwrap();
+            let refused = sign(&ca, &order, now).err().unwrap();
             assert_eq!(refused.code, code);
         }
     }

@@ -158,7 +158,7 @@ fn evaluate_one(certificate: &Certificate, now: SystemTime) -> Option<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_pki::Authority;
+    use quorate_pki::Ca;
     use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
 
     #[test]
@@ -197,9 +197,8 @@ mod tests {
         let paths = Paths::under(root.path());
         let now = SystemTime::now();
         let write = |path: &str, days: u32| {
-            let authority = Authority::create("x", days * DAY, now).expect("authority");
-            files::write_atomic(&paths.at(path), authority.cert_pem().as_bytes(), 0o644)
-                .expect("written");
+            let ca = Ca::create("x", days * DAY, now).expect("authority");
+            files::write_atomic(&paths.at(path), ca.cert_pem().as_bytes(), 0o644).expect("written");
         };
         write("/etc/kubernetes/pki/ca.crt", 3650);
         write("/etc/kubernetes/pki/etcd/server.crt", 10);

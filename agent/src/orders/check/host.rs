@@ -135,7 +135,8 @@ async fn imported_images(paths: &Paths) -> Option<Finding> {
     if lost.is_empty() {
         return Some(ok(NAME, "containerd has every image from the artifacts"));
     }
-    if let Err(problem) = markers::update(paths, |marks| marks.images = "incomplete".to_owned()) {
+    if let Err(problem) = markers::update(paths, |markers| markers.images = "incomplete".to_owned())
+    {
         return Some(warning(NAME, problem));
     }
     let what = format!(

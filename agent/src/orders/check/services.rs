@@ -2,7 +2,7 @@
 
 use crate::findings::{fatal, ok, warning};
 use crate::host::service;
-use quorate_proto::v1::{Distribution, Finding, Marks, Problem};
+use quorate_proto::v1::{Distribution, Finding, Markers, Problem};
 
 /// A unit's state as reported by systemd.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -15,9 +15,9 @@ struct Unit {
 }
 
 /// `voter`: whether etcd's member list has this node as a voter, regardless of the markers.
-pub async fn check(distribution: Distribution, marks: &Marks, voter: bool) -> Vec<Finding> {
+pub async fn check(distribution: Distribution, markers: &Markers, voter: bool) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for name in expected(distribution, marks, voter) {
+    for name in expected(distribution, markers, voter) {
         findings.push(match read(name).await {
             Ok(unit) => evaluate(name, &unit),
             Err(problem) => fatal(format!("Service-{name}"), problem),
@@ -27,17 +27,23 @@ pub async fn check(distribution: Distribution, marks: &Marks, voter: bool) -> Ve
 }
 
 /// A kubelet is configured when the node joins, not when it is installed.
-fn expected(distribution: Distribution, marks: &Marks, voter: bool) -> Vec<&'static str> {
-    let set = |marks: &[&String]| marks.iter().any(|mark| !mark.is_empty());
-    let joined = voter || set(&[&marks.init, &marks.prepared, &marks.finished, &marks.worker]);
-    let runs_etcd = voter || set(&[&marks.init, &marks.finished]);
+fn expected(distribution: Distribution, markers: &Markers, voter: bool) -> Vec<&'static str> {
+    let set = |markers: &[&String]| markers.iter().any(|mark| !mark.is_empty());
+    let joined = voter
+        || set(&[
+            &markers.init,
+            &markers.prepared,
+            &markers.finished,
+            &markers.worker,
+        ]);
+    let runs_etcd = voter || set(&[&markers.init, &markers.finished]);
     let mut units = Vec::new();
     match distribution {
         Distribution::Kubeadm if joined => units.extend(["containerd", "kubelet"]),
         Distribution::Etcd if runs_etcd => units.push("etcd"),
         Distribution::Kubeadm | Distribution::Etcd | Distribution::Unspecified => {}
     }
-    if set(&[&marks.load_balancer]) {
+    if set(&[&markers.load_balancer]) {
         units.push("haproxy");
     }
     units
@@ -94,24 +100,24 @@ mod tests {
     #[test]
     fn markers_determine_the_expected_units() {
         let mark = || "sha256:0".to_owned();
-        let installed = Marks {
+        let installed = Markers {
             install: mark(),
-            ..Marks::default()
+            ..Markers::default()
         };
-        let first = Marks {
+        let first = Markers {
             init: mark(),
-            ..Marks::default()
+            ..Markers::default()
         };
-        let worker = Marks {
+        let worker = Markers {
             worker: mark(),
-            ..Marks::default()
+            ..Markers::default()
         };
-        let both = Marks {
+        let both = Markers {
             finished: mark(),
             load_balancer: mark(),
-            ..Marks::default()
+            ..Markers::default()
         };
-        type Row<'a> = (Distribution, &'a Marks, &'a [&'a str]);
+        type Row<'a> = (Distribution, &'a Markers, &'a [&'a str]);
         let table: [Row; 7] = [
             (Distribution::Kubeadm, &installed, &[]),
             (Distribution::Kubeadm, &first, &["containerd", "kubelet"]),
@@ -125,8 +131,8 @@ mod tests {
             (Distribution::Etcd, &both, &["etcd", "haproxy"]),
             (Distribution::Unspecified, &both, &["haproxy"]),
         ];
-        for (distribution, marks, units) in table {
-            let seen = expected(distribution, marks, false);
+        for (distribution, markers, units) in table {
+            let seen = expected(distribution, markers, false);
             assert_eq!(seen, units, "{distribution:?}");
         }
         let voter = expected(Distribution::Etcd, &installed, true);

@@ -47,8 +47,8 @@ pub fn context(paths: &Paths, id: &str, action: Action) -> Context {
 async fn a_killed_etcd_shows_as_a_gap() {
     let mut cluster = TestCluster::start().await;
     let access = cluster.access(1);
-    let place = access.authority().to_owned();
-    let (host, port) = place.rsplit_once(':').expect("a port");
+    let location = access.authority().to_owned();
+    let (host, port) = location.rsplit_once(':').expect("a port");
     let watched = (host.to_owned(), port.parse().expect("a port"));
     let root = tempfile::tempdir().expect("a folder");
     let context = context(
@@ -56,7 +56,7 @@ async fn a_killed_etcd_shows_as_a_gap() {
         "01A",
         Action::Measure(Measure::default()),
     );
-    let client = Client::for_etcd(access.clone(), &place, "01a").await;
+    let client = Client::for_etcd(access.clone(), &location, "01a").await;
     let mut client = client.expect("a lease");
     let down = async {
         tokio::time::sleep(Duration::from_secs(2)).await;
@@ -102,7 +102,7 @@ async fn kubernetes_writes_are_counted_and_removed() {
     let client = Client::open(&context, &(host, port)).await;
     let mut client = client.expect("an API server");
     assert!(api.get(&format!("{OBJECTS}/old-1")).is_null(), "a leftover");
-    let place = (watched.ip().to_string(), watched.port());
+    let location = (watched.ip().to_string(), watched.port());
     let down = async {
         tokio::time::sleep(Duration::from_secs(2)).await;
         drop(part);
@@ -111,7 +111,7 @@ async fn kubernetes_writes_are_counted_and_removed() {
         TcpListener::bind(watched).expect("the same port")
     };
     let (measured, _part) = tokio::join!(
-        measure::measure(&context, &mut client, &place, SETTLE_TIME),
+        measure::measure(&context, &mut client, &location, SETTLE_TIME),
         down
     );
     let measured = measured.expect("measured").result.measured;
@@ -154,7 +154,7 @@ async fn replaced(api: &FakeApi, change: ReplacePod) -> Result<Option<Measured>,
 #[tokio::test]
 async fn a_pod_is_evictable_only_if_other_replicas_are_ready() {
     let api = FakeApi::start().await;
-    markers::update(&api.paths, |marks| marks.cluster_id = "c".into()).expect("marks");
+    markers::update(&api.paths, |markers| markers.cluster_id = "c".into()).expect("marks");
     let (own, other) = (pod("web-0", "True", set()), pod("web-1", "True", set()));
     let look = ReplacePod {
         only_look: true,
@@ -199,7 +199,7 @@ async fn a_replacement_on_another_volume_counts_as_data_loss() {
 /// Replaces the pod with one of the same name, whose claim is bound to `volume` instead of pv-1.
 async fn replaced_on(volume: &str) -> Measured {
     let api = FakeApi::start().await;
-    markers::update(&api.paths, |marks| marks.cluster_id = "c".into()).expect("marks");
+    markers::update(&api.paths, |markers| markers.cluster_id = "c".into()).expect("marks");
     let (own, other) = (pod("web-0", "True", set()), pod("web-1", "True", set()));
     list(&api, &[own, other.clone()]);
     let claim = "/api/v1/namespaces/shop/persistentvolumeclaims/data";

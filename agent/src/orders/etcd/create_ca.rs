@@ -5,9 +5,9 @@ use crate::etcd::standalone::certificates;
 use crate::etcd::standalone::ownership::claim;
 use crate::etcd::version;
 use crate::state::markers;
-use quorate_proto::v1::CreateAuthority;
+use quorate_proto::v1::CreateCa;
 
-pub async fn run(context: &Context, order: &CreateAuthority) -> Done {
+pub async fn run(context: &Context, order: &CreateCa) -> Done {
     version::require_installed().await?;
     claim(context)?;
     let cluster = context.cluster()?;
@@ -15,8 +15,8 @@ pub async fn run(context: &Context, order: &CreateAuthority) -> Done {
         context.say("creating the cluster CA");
         certificates::create(&context.paths, cluster)?;
     }
-    markers::update(&context.paths, |marks| {
-        marks.authority.clone_from(&order.digest);
+    markers::update(&context.paths, |markers| {
+        markers.ca.clone_from(&order.digest);
     })?;
     Ok(Outcome::done())
 }

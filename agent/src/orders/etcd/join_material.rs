@@ -15,12 +15,12 @@ pub async fn run(context: &Context, order: &ExportJoinMaterial) -> Done {
         )
         .at(&order.for_node));
     }
-    let authority = certificates::required(&context.paths, context.cluster()?)?;
+    let ca = certificates::required(&context.paths, context.cluster()?)?;
     let file = |name: &str, text: &str| (name.to_owned(), text.as_bytes().to_vec());
     let material = JoinMaterial {
         files: [
-            file(CA_CERTIFICATE, authority.cert_pem()),
-            file(CA_KEY, authority.key_pem()),
+            file(CA_CERTIFICATE, ca.cert_pem()),
+            file(CA_KEY, ca.key_pem()),
         ]
         .into(),
         ..JoinMaterial::default()

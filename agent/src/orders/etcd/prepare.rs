@@ -7,7 +7,7 @@ use crate::etcd::standalone::ownership::claim;
 use crate::etcd::standalone::{certificates, unit};
 use crate::etcd::version;
 use crate::state::markers;
-use quorate_pki::Authority;
+use quorate_pki::Ca;
 use quorate_proto::v1::{ClusterConfig, JoinMaterial, PrepareMember, Problem};
 use zeroize::Zeroizing;
 
@@ -15,7 +15,7 @@ pub async fn run(context: &Context, order: &PrepareMember) -> Done {
     let (cluster, node, address) = order_target(context)?;
     version::require_installed().await?;
     claim(context)?;
-    let authority = match certificates::load(&context.paths, cluster)? {
+    let ca = match certificates::load(&context.paths, cluster)? {
         Some(present) => present,
         None => {
             let received = received_ca(context.material()?, cluster)?;
@@ -24,16 +24,16 @@ pub async fn run(context: &Context, order: &PrepareMember) -> Done {
         }
     };
     context.say("signing this member's certificates");
-    certificates::ensure(&context.paths, &authority, cluster, node, address)?;
+    certificates::ensure(&context.paths, &ca, cluster, node, address)?;
     unit::write_drop_in(&context.paths).await?;
-    markers::update(&context.paths, |marks| {
-        marks.prepared.clone_from(&order.digest);
+    markers::update(&context.paths, |markers| {
+        markers.prepared.clone_from(&order.digest);
     })?;
     Ok(Outcome::done())
 }
 
 /// Returns the CA from the sealed part of the order, if it is complete and belongs to this cluster.
-fn received_ca(material: &JoinMaterial, cluster: &ClusterConfig) -> Result<Authority, Problem> {
+fn received_ca(material: &JoinMaterial, cluster: &ClusterConfig) -> Result<Ca, Problem> {
     let text = |name: &str| {
         let bytes = material.files.get(name).cloned().unwrap_or_default();
         Zeroizing::new(String::from_utf8(bytes).unwrap_or_default())

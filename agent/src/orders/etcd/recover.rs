@@ -1,7 +1,7 @@
 //! Makes this member the only one of its cluster, after permanent quorum loss or data corruption. An operator has accepted the loss of any
 //! writes that are missing from this member or from its snapshot.
 //!
-//! The member's environment file records the progress ([`environment::recovered`]), so a second delivery never forces a new cluster after
+//! The member's environment file records the progress ([`environment::recovery_state`]), so a second delivery never forces a new cluster after
 //! others may have joined. Nothing is deleted: the data is backed up before etcd can modify it.
 
 use super::order_target;
@@ -92,7 +92,7 @@ async fn restore_snapshot(
     };
     from_snapshot(&context.paths, &order.recovery, async |folder: &Path| {
         restorer
-            .restore(Path::new(&info.place), &member, folder)
+            .restore(Path::new(&info.location), &member, folder)
             .await
     })
     .await

@@ -110,11 +110,11 @@ fn nodes<const N: usize>() -> [Node; N] {
     let node = |number: u8| Node::new(&format!("n{number}"), IpAddr::from([127, a, b, number]));
     let nodes: [Node; N] = std::array::from_fn(|at| node(at as u8 + 1));
     certificates::create(&nodes[0].paths(), &cluster).unwrap();
-    let authority = certificates::required(&nodes[0].paths(), &cluster).unwrap();
+    let ca = certificates::required(&nodes[0].paths(), &cluster).unwrap();
     for node in &nodes {
         let paths = node.paths();
-        certificates::store(&paths, &authority).unwrap();
-        certificates::ensure(&paths, &authority, &cluster, &node.config, node.address).unwrap();
+        certificates::store(&paths, &ca).unwrap();
+        certificates::ensure(&paths, &ca, &cluster, &node.config, node.address).unwrap();
     }
     nodes
 }

@@ -11,7 +11,7 @@ use quorate_proto::v1::Distribution::Etcd;
 use quorate_proto::v1::check_storage::By;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
-    Backend, CheckStorage, ConfigureLoadBalancer, CreateAuthority, DrillPart, ExportJoinMaterial,
+    Backend, CheckStorage, ConfigureLoadBalancer, CreateCa, DrillPart, ExportJoinMaterial,
     Frontend, HealthCheck, JoinMaterial, PrepareMember, RenewCertificates, Reset, SetServingNames,
     SignClient, StartNode, StopNode, StopServing, StorageCommand, TakeDown,
 };
@@ -19,9 +19,9 @@ use quorate_proto::v1::{
 const UNIT: &str = "etcd.service";
 const BALANCER: &str = "haproxy.service";
 
-pub fn create_authority() -> Case {
-    let order = CreateAuthority { digest: "d".into() };
-    case(Etcd, Action::CreateAuthority(order), |_| {})
+pub fn create_ca() -> Case {
+    let order = CreateCa { digest: "d".into() };
+    case(Etcd, Action::CreateCa(order), |_| {})
 }
 
 pub fn export() -> Case {
@@ -102,7 +102,7 @@ fn runs_both(env: &TestEnv<'_>) {
 }
 
 fn runs_balancer(env: &TestEnv<'_>) {
-    env.belongs(|marks| marks.load_balancer = "d".to_owned());
+    env.belongs(|markers| markers.load_balancer = "d".to_owned());
     env.write("/etc/haproxy/haproxy.cfg", "global\n");
     env.write("/var/lib/haproxy/quorate-servers", "1\n");
     env.runs(BALANCER);
@@ -138,9 +138,9 @@ pub fn stop_node() -> Case {
 
 pub fn start_node() -> Case {
     let setup = |env: &TestEnv<'_>| {
-        env.belongs(|marks| {
-            marks.load_balancer = "d".to_owned();
-            marks.stopped.clone_from(&marks.cluster_id);
+        env.belongs(|markers| {
+            markers.load_balancer = "d".to_owned();
+            markers.stopped.clone_from(&markers.cluster_id);
         });
         env.write("/etc/haproxy/haproxy.cfg", "global\n");
         env.machine().unit(BALANCER).enabled = false;

@@ -124,12 +124,12 @@ impl Machine {
         texts.collect()
     }
 
-    fn text(&self, place: &str) -> String {
-        fs::read_to_string(self.root.join(place)).unwrap_or_default()
+    fn text(&self, location: &str) -> String {
+        fs::read_to_string(self.root.join(location)).unwrap_or_default()
     }
 
-    fn write(&self, place: &str, text: &str) -> String {
-        let path = self.root.join(place);
+    fn write(&self, location: &str, text: &str) -> String {
+        let path = self.root.join(location);
         fs::create_dir_all(path.parent().expect("a folder")).expect("made");
         fs::write(path, text).expect("written");
         String::new()
@@ -192,8 +192,8 @@ impl Machine {
         if self.known.1.lines().any(turned_on) {
             self.write(SWAPS, &format!("{NO_SWAP}{SWAP}"));
         }
-        let place = CONFIGURATIONS.iter().find(|it| it.0 == name);
-        let loaded_config = place.map(|it| self.text(it.1)).unwrap_or_default();
+        let location = CONFIGURATIONS.iter().find(|it| it.0 == name);
+        let loaded_config = location.map(|it| self.text(it.1)).unwrap_or_default();
         let unit = self.unit(name);
         (unit.active, unit.loaded_config) = (true, loaded_config);
     }

@@ -14,7 +14,7 @@ use crate::testing::context::{FakeArtifacts, context_under};
 use quorate_pki::pair_matches;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
-    ArtifactRef, ClusterConfig, Distribution, JoinMaterial, Marks, NodeConfig, Order, Problem,
+    ArtifactRef, ClusterConfig, Distribution, JoinMaterial, Markers, NodeConfig, Order, Problem,
 };
 use serde_json::Value;
 use std::any::Any;
@@ -126,17 +126,17 @@ impl<'a> TestEnv<'a> {
         self.machine.lock().expect("lock")
     }
 
-    pub fn write(&self, place: &str, text: &str) {
-        let path = self.paths.at(place);
+    pub fn write(&self, location: &str, text: &str) {
+        let path = self.paths.at(location);
         fs::create_dir_all(path.parent().expect("a folder")).expect("made");
         fs::write(path, text).expect("written");
     }
 
     /// Records that this node belongs to the cluster.
-    pub fn belongs(&self, more: fn(&mut Marks)) {
-        let belongs = |marks: &mut Marks| {
-            marks.cluster_id = CLUSTER.to_owned();
-            more(marks);
+    pub fn belongs(&self, more: fn(&mut Markers)) {
+        let belongs = |markers: &mut Markers| {
+            markers.cluster_id = CLUSTER.to_owned();
+            more(markers);
         };
         markers::update(&self.paths, belongs).expect("markers");
     }
@@ -208,17 +208,17 @@ impl<'a> TestEnv<'a> {
         let Action::Install(install) = action else {
             return Vec::new();
         };
-        let place = |artifact: &ArtifactRef| {
-            let place = format!("/srv/{}", artifact.name);
+        let location = |artifact: &ArtifactRef| {
+            let location = format!("/srv/{}", artifact.name);
             let text = match artifact.images.is_empty() {
                 true => artifact.name.clone(),
                 false => artifact.images.join("\n"),
             };
-            self.write(&place, &text);
-            let path = self.paths.at(&place).display().to_string();
+            self.write(&location, &text);
+            let path = self.paths.at(&location).display().to_string();
             (artifact.digest.clone(), path)
         };
-        install.artifacts.iter().map(place).collect()
+        install.artifacts.iter().map(location).collect()
     }
 
     /// Captures everything that an order may have changed.

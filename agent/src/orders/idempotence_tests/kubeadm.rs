@@ -9,9 +9,9 @@ use crate::kubeadm::layout::SHARED_KEYS;
 use quorate_proto::v1::Distribution::Kubeadm;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
-    ArtifactKind, ArtifactRef, ContainerdConfig, CreateAuthority, Endpoint, FinishMember, Init,
-    Install, JoinMaterial, JoinWorker, MemberAddress, PrepareMember, Reset, SetNodeEndpoint,
-    StartMember, StopNode, StopServing,
+    ArtifactKind, ArtifactRef, ContainerdConfig, CreateCa, Endpoint, FinishMember, Init, Install,
+    JoinMaterial, JoinWorker, MemberAddress, PrepareMember, Reset, SetNodeEndpoint, StartMember,
+    StopNode, StopServing,
 };
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -101,9 +101,9 @@ pub fn install_artifacts() -> Case {
     })
 }
 
-pub fn create_authority() -> Case {
-    let order = CreateAuthority { digest: "d".into() };
-    case(Kubeadm, Action::CreateAuthority(order), |_| {})
+pub fn create_ca() -> Case {
+    let order = CreateCa { digest: "d".into() };
+    case(Kubeadm, Action::CreateCa(order), |_| {})
 }
 
 pub fn prepare_member() -> Case {
@@ -149,7 +149,7 @@ pub fn finish_member() -> Case {
 }
 
 fn is_prepared(env: &TestEnv<'_>) {
-    env.belongs(|marks| marks.prepared = "d".to_owned());
+    env.belongs(|markers| markers.prepared = "d".to_owned());
     env.runs(KUBELET);
 }
 
@@ -212,9 +212,9 @@ pub fn stop_serving() -> Case {
     case(Kubeadm, Action::StopServing(order), |env| {
         runs(env);
         env.control_plane();
-        let place = "/etc/kubernetes/controller-manager.conf";
-        let text = std::fs::read_to_string(env.paths.at(place)).expect("written");
-        env.write(place, &with_server(&text, "https://127.0.0.1:1"));
+        let location = "/etc/kubernetes/controller-manager.conf";
+        let text = std::fs::read_to_string(env.paths.at(location)).expect("written");
+        env.write(location, &with_server(&text, "https://127.0.0.1:1"));
     })
 }
 

@@ -19,8 +19,8 @@ const NEW: &str = "lb:6443";
 const MANIFEST: &str = "kind: Deployment\nmetadata: {name: web}\n";
 
 fn is_control_plane(env: &TestEnv<'_>) {
-    env.belongs(|marks| {
-        marks.configured_nodes.insert(NODE.into(), "old".into());
+    env.belongs(|markers| {
+        markers.configured_nodes.insert(NODE.into(), "old".into());
     });
     env.control_plane();
 }
@@ -183,7 +183,7 @@ pub fn restart_kube_proxy() -> Case {
     let order = RestartKubeProxy {
         endpoint: endpoint(),
         nodes: vec![NODE.into()],
-        strays: Vec::new(),
+        stale_nodes: Vec::new(),
     };
     case(Kubeadm, Action::RestartKubeProxy(order), |env| {
         is_control_plane(env);

@@ -217,7 +217,9 @@ fn cri_state(listing: &str) -> Option<&str> {
 
 fn crictl(context: &Context) -> Result<(), Problem> {
     let places = ["/usr/bin/crictl", "/usr/local/bin/crictl"];
-    let installed = places.iter().any(|place| context.paths.at(place).exists());
+    let installed = places
+        .iter()
+        .any(|location| context.paths.at(location).exists());
     let file = context.paths.at(CRICTL);
     if installed && file.symlink_metadata().is_err() {
         files::write_atomic(&file, CRICTL_TEXT.as_bytes(), 0o644)?;

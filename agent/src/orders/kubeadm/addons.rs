@@ -56,8 +56,8 @@ pub async fn run(context: &Context, action: &ApplyManifests) -> Done {
     }
     let controllers = [crash_loop::CONTROLLER_MANAGER, crash_loop::SCHEDULER];
     crash_loop::guard(context, &controllers, install(context, action)).await?;
-    markers::update(&context.paths, |marks| {
-        marks.manifests = action.digest.clone();
+    markers::update(&context.paths, |markers| {
+        markers.manifests = action.digest.clone();
     })?;
     Ok(Outcome::done())
 }

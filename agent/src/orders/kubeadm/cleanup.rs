@@ -52,10 +52,10 @@ fn remove_files(context: &Context) -> Result<Vec<String>, Problem> {
 
 /// On a worker, an admin.conf or etcd data was put there by the administrator.
 fn is_control_plane(context: &Context) -> Result<bool, Problem> {
-    let marks = markers::load(&context.paths)?;
-    let steps = [marks.authority, marks.init, marks.prepared, marks.finished];
+    let markers = markers::load(&context.paths)?;
+    let steps = [markers.ca, markers.init, markers.prepared, markers.finished];
     let listed_as_worker = context.node().is_ok_and(|it| it.worker && !it.member);
-    Ok(steps.iter().any(|it| !it.is_empty()) || marks.worker.is_empty() && !listed_as_worker)
+    Ok(steps.iter().any(|it| !it.is_empty()) || markers.worker.is_empty() && !listed_as_worker)
 }
 
 fn remove_control_plane(context: &Context) -> Result<(), Problem> {
@@ -196,7 +196,7 @@ mod tests {
     fn a_worker_keeps_files_that_only_look_like_a_control_planes() {
         let root = tempfile::tempdir().unwrap();
         let paths = Paths::under(root.path());
-        markers::update(&paths, |marks| marks.worker = "digest".into()).unwrap();
+        markers::update(&paths, |markers| markers.worker = "digest".into()).unwrap();
         create(&paths, &ALL);
         assert_eq!(survivors(&paths, &ALL), ALL[1..].concat());
     }

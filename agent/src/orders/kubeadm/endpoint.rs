@@ -26,6 +26,6 @@ fn required(endpoint: Option<&Endpoint>) -> Result<HostPort, Problem> {
 }
 
 /// The endpoint as a kubeconfig server URL.
-fn url(place: &HostPort) -> String {
-    format!("https://{}", format_host_port(place))
+fn url(location: &HostPort) -> String {
+    format!("https://{}", format_host_port(location))
 }

@@ -19,8 +19,8 @@ const SIGNING_TIMEOUT: Duration = Duration::from_secs(10);
 pub async fn run(context: &Context, action: &ExportJoinMaterial) -> Done {
     ownership::require(context)?;
     let layout = Layout::of(&context.paths);
-    let authority = files::read_text(&layout.pki().join("ca.crt"))?;
-    let pin = spki_pin_of_cert_pem(&authority)
+    let ca = files::read_text(&layout.pki().join("ca.crt"))?;
+    let pin = spki_pin_of_cert_pem(&ca)
         .map_err(|error| Problem::new("authority", error.to_string()).at("ca.crt"))?;
     let mut material = JoinMaterial {
         ca_hashes: vec![pin],

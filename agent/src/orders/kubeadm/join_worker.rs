@@ -49,8 +49,8 @@ pub async fn run(context: &Context, action: &JoinWorker) -> Done {
     }
     files::flush(&context.paths.kubernetes())?;
     kubelet::flush(&layout)?;
-    markers::update(&context.paths, |marks| {
-        marks.worker = action.digest.clone();
+    markers::update(&context.paths, |markers| {
+        markers.worker = action.digest.clone();
     })?;
     Ok(Outcome::done())
 }

@@ -16,8 +16,8 @@ pub async fn run(context: &Context) -> Result<(), Problem> {
     history::restore_original(&paths.at(CONFIG_FILE))?;
     files::remove(&paths.at(haproxy::STATE_FILE))?;
     // Clear the markers last, so that an interrupted removal is resumed.
-    markers::update(paths, |marks| {
-        marks.load_balancer.clear();
-        marks.stopped.clear();
+    markers::update(paths, |markers| {
+        markers.load_balancer.clear();
+        markers.stopped.clear();
     })
 }

@@ -5,7 +5,7 @@ use crate::etcd::testing::unique_network;
 use crate::haproxy::config::{IpFamily, intact_digest, render};
 use crate::haproxy::{CONFIG_FILE, server_state};
 use crate::observe::load_balancer::view;
-use quorate_proto::v1::{Backend, Frontend, HealthCheck, Marks};
+use quorate_proto::v1::{Backend, Frontend, HealthCheck, Markers};
 use std::net::{IpAddr, SocketAddr};
 use std::process::{Child, Command, Stdio};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -85,8 +85,8 @@ fn in_folder(text: &str, folder: &Path) -> String {
         .map(|line| {
             let line = ["/run/haproxy/", "/var/lib/haproxy/"]
                 .iter()
-                .fold(line.to_owned(), |line, place| {
-                    line.replace(place, &format!("{}{place}", folder.display()))
+                .fold(line.to_owned(), |line, location| {
+                    line.replace(location, &format!("{}{location}", folder.display()))
                 });
             format!("{line}\n")
         })
@@ -251,15 +251,15 @@ async fn the_running_process_is_observed() {
     order.stats_port = 0;
     let text = render(&order, IpFamily::V4).unwrap();
     files::write_atomic(&paths.at(CONFIG_FILE), text.as_bytes(), 0o644).unwrap();
-    let marks = Marks {
+    let markers = Markers {
         load_balancer: order.digest.clone(),
-        ..Marks::default()
+        ..Markers::default()
     };
-    let silent = view(&paths, &marks).await.unwrap();
+    let silent = view(&paths, &markers).await.unwrap();
     assert!(!silent.running);
     assert_eq!(silent.problem.unwrap().code, "haproxy-down");
     assert_eq!(silent.digest, order.digest);
-    let none = view(&paths, &Marks::default()).await.unwrap();
+    let none = view(&paths, &Markers::default()).await.unwrap();
     assert_eq!(none, Default::default());
 
     // The process listens on this test's own address instead of on all.
@@ -277,7 +277,7 @@ async fn the_running_process_is_observed() {
 
     let since = Instant::now();
     let seen = loop {
-        let seen = view(&paths, &marks).await.unwrap();
+        let seen = view(&paths, &markers).await.unwrap();
         let down = |index: usize| {
             seen.backends
                 .get(index)
@@ -300,14 +300,14 @@ async fn the_running_process_is_observed() {
     socket::send_command(&paths, "set server etcd/n1 state drain")
         .await
         .unwrap();
-    let seen = view(&paths, &marks).await.unwrap();
+    let seen = view(&paths, &markers).await.unwrap();
     assert!(
         !seen.backends[0].up && seen.backends[0].detail.starts_with("DRAIN"),
         "{seen:?}"
     );
 
     files::write_atomic(&paths.at(CONFIG_FILE), b"global\n", 0o644).unwrap();
-    let edited = view(&paths, &marks).await.unwrap();
+    let edited = view(&paths, &markers).await.unwrap();
     assert!(edited.running && edited.digest.is_empty());
     assert_eq!(edited.problem.unwrap().code, "load-balancer-changed");
 }

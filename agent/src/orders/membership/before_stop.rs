@@ -36,7 +36,11 @@ pub(crate) async fn give_up_leadership(via: &LocalMember) -> Result<(), Problem>
     let others = other_voters(via, header.member_id).await?;
     let healthy = healthy_members(via, &others, header.cluster_id).await;
     match healthy.iter().max_by_key(|(_, applied)| *applied) {
-        Some((heir, _)) => via.client.move_leader(*heir).await.map_err(Problem::from),
+        Some((transferee, _)) => via
+            .client
+            .move_leader(*transferee)
+            .await
+            .map_err(Problem::from),
         None => Err(
             Problem::new("no-heir", "no other etcd member can become the leader")
                 .because("no other voter is reachable from this node")

@@ -189,7 +189,7 @@ fn is_healthy(status: &StatusResponse, id: u64, cluster: u64) -> bool {
 
 /// A leadership transfer avoids an election. An unreachable leader steps down when it is removed.
 async fn move_leader(via: &LocalMember, target: &Member, healthy: &[(u64, u64)]) {
-    let Some((heir, _)) = healthy.iter().max_by_key(|(_, applied)| *applied) else {
+    let Some((transferee, _)) = healthy.iter().max_by_key(|(_, applied)| *applied) else {
         return;
     };
     for url in &target.client_ur_ls {
@@ -197,7 +197,7 @@ async fn move_leader(via: &LocalMember, target: &Member, healthy: &[(u64, u64)])
             continue;
         };
         let leader = EtcdClient::new(&access, PROBE_TIMEOUT);
-        if let Err(failure) = leader.move_leader(*heir).await {
+        if let Err(failure) = leader.move_leader(*transferee).await {
             tracing::warn!(member = %describe(target), "cannot transfer leadership before the removal: {}", failure.problem());
             continue;
         }

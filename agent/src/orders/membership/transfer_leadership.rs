@@ -15,7 +15,7 @@ use crate::context::{Context, Done, Outcome};
 use crate::etcd::{CLIENT_PORT, EtcdAccess, metrics};
 use crate::net::traffic_pause::{self, Gate, Hold, PeerSignal, ServiceMode};
 use quorate_proto::etcd::Member;
-use quorate_proto::v1::{HandOver, Problem};
+use quorate_proto::v1::{Problem, TransferLeadership};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
@@ -33,7 +33,7 @@ const POLL: Duration = Duration::from_millis(10);
 /// How many consecutive reads must show no pending proposal. etcd may not yet have read a request that has arrived.
 const IDLE_READS: u32 = 2;
 
-pub async fn run(context: &Context, order: &HandOver) -> Done {
+pub async fn run(context: &Context, order: &TransferLeadership) -> Done {
     let access = EtcdAccess::required(&context.paths)?.from(traffic_pause::EXEMPT);
     let via = LocalMember::new(access, context.deadline);
     let status = via.client.status().await?;
@@ -49,7 +49,7 @@ pub async fn run(context: &Context, order: &HandOver) -> Done {
         .filter(|member| !member.is_learner)
         .partition(|member| member.id == order.leader);
     if itself == order.leader {
-        transfer(context, &via, order.heir, &addresses(&others).await).await?;
+        transfer(context, &via, order.transferee, &addresses(&others).await).await?;
     } else {
         follow(context, &addresses(&leader).await).await;
     }
@@ -136,7 +136,7 @@ async fn wait_for_new_leader(gate: &Gate, hold: &Hold, before: u64) -> Result<bo
 async fn transfer(
     context: &Context,
     via: &LocalMember,
-    heir: u64,
+    transferee: u64,
     others: &[Vec<SocketAddr>],
 ) -> Result<(), Problem> {
     let gate = Gate::open(CLIENT_PORT, ServiceMode::Pauses).await;
@@ -144,7 +144,7 @@ async fn transfer(
         Ok(gate) => call_until_all_hold(gate, others).await,
         Err(problem) => Err(problem.clone()),
     };
-    let moved = via.client.move_leader(heir).await;
+    let moved = via.client.move_leader(transferee).await;
     if let Ok(gate) = gate {
         gate.close().await?;
     }
@@ -154,7 +154,9 @@ async fn transfer(
         Ok((_, false)) => "not all voters paused their clients, so a write may be lost".to_owned(),
         Err(problem) => format!("clients were not paused, so a write may be lost: {problem}"),
     };
-    context.say(format!("transferred etcd leadership to {heir:x}; {how}"));
+    context.say(format!(
+        "transferred etcd leadership to {transferee:x}; {how}"
+    ));
     Ok(())
 }
 
@@ -230,8 +232,8 @@ async fn addresses(members: &[Member]) -> Vec<Vec<SocketAddr>> {
     for member in members {
         let mut addresses = Vec::new();
         for url in &member.client_ur_ls {
-            let authority = url.strip_prefix("https://").unwrap_or(url);
-            if let Ok(found) = tokio::net::lookup_host(authority.trim_end_matches('/')).await {
+            let ca = url.strip_prefix("https://").unwrap_or(url);
+            if let Ok(found) = tokio::net::lookup_host(ca.trim_end_matches('/')).await {
                 addresses.extend(found);
             }
         }

@@ -70,12 +70,12 @@ pub struct Latency {
 }
 
 pub async fn check_latency(folder: PathBuf) -> Finding {
-    let place = folder.display().to_string();
+    let location = folder.display().to_string();
     let measured = tokio::task::spawn_blocking(move || measure(&folder)).await;
     match measured {
-        Ok(Ok(latency)) => evaluate_latency(latency, &place),
-        Ok(Err(error)) => unmeasured(&place, error.to_string()),
-        Err(error) => unmeasured(&place, error.to_string()),
+        Ok(Ok(latency)) => evaluate_latency(latency, &location),
+        Ok(Err(error)) => unmeasured(&location, error.to_string()),
+        Err(error) => unmeasured(&location, error.to_string()),
     }
 }
 
@@ -108,20 +108,20 @@ fn p99(samples: &mut [Duration]) -> Duration {
 
 const LATENCY: &str = "EtcdDiskLatency";
 
-fn unmeasured(place: &str, reason: String) -> Finding {
+fn unmeasured(location: &str, reason: String) -> Finding {
     warning(
         LATENCY,
         Problem::new(
             "disk-unmeasured",
             format!("cannot measure the disk's latency: {reason}"),
         )
-        .at(place)
+        .at(location)
         .because("the disk is full or not writable")
         .next("try to write a file in that directory, and check `dmesg`"),
     )
 }
 
-fn evaluate_latency(latency: Latency, place: &str) -> Finding {
+fn evaluate_latency(latency: Latency, location: &str) -> Finding {
     let milliseconds = latency.p99.as_secs_f64() * 1000.0;
     let seen = format!(
         "fdatasync takes {milliseconds:.1} ms at the 99th percentile of {} writes",
@@ -131,7 +131,7 @@ fn evaluate_latency(latency: Latency, place: &str) -> Finding {
         return ok(LATENCY, seen);
     }
     let problem = Problem::new("slow-disk", seen)
-        .at(place)
+        .at(location)
         .because(format!(
             "etcd needs at most {} ms; a slow or busy disk causes leader elections",
             SLOW.as_millis()
@@ -146,12 +146,12 @@ fn evaluate_latency(latency: Latency, place: &str) -> Finding {
 
 pub fn check_space(folder: PathBuf, holds: DiskPurpose) -> Finding {
     let folder = nearest_existing(folder);
-    let place = folder.display().to_string();
+    let location = folder.display().to_string();
     match statvfs(&folder) {
         Ok(stat) => {
             let free = stat.blocks_available().saturating_mul(stat.fragment_size());
             let size = stat.blocks().saturating_mul(stat.fragment_size());
-            evaluate_space(holds, &place, free, size)
+            evaluate_space(holds, &location, free, size)
         }
         Err(error) => warning(
             SPACE,
@@ -159,7 +159,7 @@ pub fn check_space(folder: PathBuf, holds: DiskPurpose) -> Finding {
                 "disk-unknown",
                 format!("cannot read the free space: {error}"),
             )
-            .at(place)
+            .at(location)
             .because("the file system is damaged, or its server is unreachable")
             .next("check `df` and `dmesg` on the node"),
         ),
@@ -168,11 +168,11 @@ pub fn check_space(folder: PathBuf, holds: DiskPurpose) -> Finding {
 
 const SPACE: &str = "DiskSpace";
 
-fn evaluate_space(holds: DiskPurpose, place: &str, free: u64, size: u64) -> Finding {
+fn evaluate_space(holds: DiskPurpose, location: &str, free: u64, size: u64) -> Finding {
     let percent = free.saturating_mul(100).checked_div(size).unwrap_or(0);
     let tenths = free.saturating_mul(10) / GIB;
     let seen = format!(
-        "{}.{} GiB free at {place}, {percent} %",
+        "{}.{} GiB free at {location}, {percent} %",
         tenths / 10,
         tenths % 10
     );
@@ -180,7 +180,7 @@ fn evaluate_space(holds: DiskPurpose, place: &str, free: u64, size: u64) -> Find
         return ok(SPACE, seen);
     }
     let problem = Problem::new("little-space", seen)
-        .at(place)
+        .at(location)
         .because(holds.consequence())
         .next("free space or enlarge the disk");
     if free < holds.minimum() {

@@ -8,7 +8,7 @@ use crate::host::{files, service};
 use crate::kubeadm::ownership::RESET_WARNING;
 use crate::kubeadm::user_settings::Documents;
 use crate::paths::Paths;
-use quorate_proto::v1::{ClusterConfig, Distribution, Finding, Marks, Problem};
+use quorate_proto::v1::{ClusterConfig, Distribution, Finding, Markers, Problem};
 use std::path::Path;
 
 const KUBELET_CONF: &str = "/etc/kubernetes/kubelet.conf";
@@ -40,16 +40,16 @@ pub async fn check(
     context: &Context,
     role: Role,
     cluster: &ClusterConfig,
-    marks: &Marks,
+    markers: &Markers,
     documents: &Documents,
 ) -> Vec<Finding> {
     let paths = &context.paths;
     let mut findings = vec![evaluate_marker(
-        &marks.cluster_id,
+        &markers.cluster_id,
         &cluster.id,
-        &paths.marks(),
+        &paths.markers(),
     )];
-    if role.load_balancer && marks.load_balancer.is_empty() {
+    if role.load_balancer && markers.load_balancer.is_empty() {
         let config = files::read(&paths.at(haproxy::CONFIG_FILE)).unwrap_or_default();
         let state = service::active_state(haproxy::UNIT).await;
         let active = state.is_ok_and(|state| state == "active");
@@ -59,9 +59,9 @@ pub async fn check(
         findings.push(ok("Leftovers", "this node is part of the cluster already"));
         return findings;
     }
-    for place in candidates(role, documents) {
-        let found = conflicts(paths, &place);
-        findings.push(evaluate_leftover(&place, &found));
+    for location in candidates(role, documents) {
+        let found = conflicts(paths, &location);
+        findings.push(evaluate_leftover(&location, &found));
     }
     if role.runs_containers() {
         findings.push(evaluate_cni(&networks(paths)));
@@ -123,16 +123,16 @@ fn candidates(role: Role, documents: &Documents) -> Vec<Leftover> {
 }
 
 /// Returns the conflicting file, or the conflicting entries of the directory.
-fn conflicts(paths: &Paths, place: &Leftover) -> Vec<String> {
-    match place {
+fn conflicts(paths: &Paths, location: &Leftover) -> Vec<String> {
+    match location {
         Leftover::File(path) => existing(paths, &[path]),
         Leftover::Folder(path, names) => existing(&Paths::under(paths.at(path)), names),
     }
 }
 
 fn existing(paths: &Paths, places: &[&str]) -> Vec<String> {
-    let there = places.iter().filter(|place| paths.at(place).exists());
-    there.map(|place| (*place).to_owned()).collect()
+    let there = places.iter().filter(|location| paths.at(location).exists());
+    there.map(|location| (*location).to_owned()).collect()
 }
 
 fn networks(paths: &Paths) -> Vec<String> {
@@ -141,8 +141,8 @@ fn networks(paths: &Paths) -> Vec<String> {
     names
 }
 
-fn evaluate_leftover(place: &Leftover, found: &[String]) -> Finding {
-    let (name, path, what) = match place {
+fn evaluate_leftover(location: &Leftover, found: &[String]) -> Finding {
+    let (name, path, what) = match location {
         Leftover::File(path) => (
             path_check_name("FileAvailable", path),
             path,
@@ -256,7 +256,7 @@ mod tests {
         let places = candidates(role, &Documents::default());
         places
             .iter()
-            .map(|place| evaluate_leftover(place, &[]).name)
+            .map(|location| evaluate_leftover(location, &[]).name)
             .collect()
     }
 
@@ -289,8 +289,8 @@ mod tests {
     fn a_data_directory_is_a_leftover_only_with_etcd_data() {
         let root = tempfile::tempdir().expect("folder");
         let paths = Paths::under(root.path());
-        let place = Leftover::Folder("/var/lib/etcd".into(), MEMBER);
-        let severity = || evaluate_leftover(&place, &conflicts(&paths, &place)).severity();
+        let location = Leftover::Folder("/var/lib/etcd".into(), MEMBER);
+        let severity = || evaluate_leftover(&location, &conflicts(&paths, &location)).severity();
         assert_eq!(severity(), Good);
         for other in ["lost+found", "default/member", "backups"] {
             fs::create_dir_all(paths.at("/var/lib/etcd").join(other)).expect("folder");
@@ -317,9 +317,9 @@ mod tests {
         let paths = Paths::under(root.path());
         let judge = || {
             let mark = markers::load(&paths).expect("marks").cluster_id;
-            evaluate_marker(&mark, "ours", &paths.marks())
+            evaluate_marker(&mark, "ours", &paths.markers())
         };
-        markers::update(&paths, |marks| marks.cluster_id = "theirs".into()).expect("marked");
+        markers::update(&paths, |markers| markers.cluster_id = "theirs".into()).expect("marked");
         let next = judge().problem.expect("a problem").next;
         assert!(next.contains("quorate node remove NAME"), "{next}");
         let (_, rest) = next.rsplit_once("then rm ").expect("a file");

@@ -81,11 +81,11 @@ async fn dial(address: SocketAddr) -> DialResult {
 
 fn evaluate(peer: &PeerPort, answer: &DialResult) -> Finding {
     let name = format!("Reach-{}-{}", peer.node, peer.port);
-    let place = match u16::try_from(peer.port) {
+    let location = match u16::try_from(peer.port) {
         Ok(port) => authority(&peer.address, port),
         Err(_) => peer.address.clone(),
     };
-    let target = format!("{place} ({}) of {}", peer.purpose, peer.node);
+    let target = format!("{location} ({}) of {}", peer.purpose, peer.node);
     match answer {
         DialResult::Accepted => ok(name, format!("{target} accepts connections")),
         DialResult::Refused if !peer.required => {
@@ -158,9 +158,12 @@ mod tests {
             address: "fd00::2".into(),
             ..away
         };
-        let told = evaluate(&six, &DialResult::NoResponse("x".into())).problem;
-        let told = told.expect("problem").what;
-        assert!(told.starts_with("[fd00::2]:2380 (etcd peers)"), "{told}");
+        let message = evaluate(&six, &DialResult::NoResponse("x".into())).problem;
+        let message = message.expect("problem").what;
+        assert!(
+            message.starts_with("[fd00::2]:2380 (etcd peers)"),
+            "{message}"
+        );
     }
 
     #[tokio::test]

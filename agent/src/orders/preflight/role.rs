@@ -1,6 +1,6 @@
 //! The node's desired role, and how far its setup has progressed.
 
-use quorate_proto::v1::{ClusterConfig, Distribution, Marks, NodeConfig};
+use quorate_proto::v1::{ClusterConfig, Distribution, Markers, NodeConfig};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Role {
@@ -15,14 +15,14 @@ pub struct Role {
 }
 
 impl Role {
-    pub fn of(cluster: &ClusterConfig, node: &NodeConfig, marks: &Marks) -> Self {
+    pub fn of(cluster: &ClusterConfig, node: &NodeConfig, markers: &Markers) -> Self {
         Role {
             distribution: cluster.distribution(),
             member: node.member,
             worker: node.worker,
             load_balancer: node.load_balancer,
-            managed: !cluster.id.is_empty() && marks.cluster_id == cluster.id,
-            installed: !marks.install.is_empty(),
+            managed: !cluster.id.is_empty() && markers.cluster_id == cluster.id,
+            installed: !markers.install.is_empty(),
         }
     }
 

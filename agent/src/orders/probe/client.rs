@@ -24,7 +24,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub struct Credentials {
     pub tls: Arc<ClientConfig>,
-    pub authority_pem: String,
+    pub ca_pem: String,
 }
 
 /// The requests to make on each connection.
@@ -140,8 +140,7 @@ async fn kubernetes(context: &Context) -> Result<Option<(Credentials, Requests)>
 fn credentials(file: &std::path::Path) -> Result<Credentials, Problem> {
     let config = Kubeconfig::read(file)?;
     let pair = Some((config.certificate_pem.as_str(), config.key_pem.as_str()));
-    with_pair(config.authority_pem.clone(), pair)
-        .map_err(|problem| problem.at(file.display().to_string()))
+    with_pair(config.ca_pem.clone(), pair).map_err(|problem| problem.at(file.display().to_string()))
 }
 
 fn etcd(paths: &Paths) -> Result<Option<(Credentials, Requests)>, Problem> {
@@ -151,16 +150,13 @@ fn etcd(paths: &Paths) -> Result<Option<(Credentials, Requests)>, Problem> {
     if certificate.is_empty() || key.is_empty() {
         return Ok(None);
     }
-    let authority = crate::host::files::read_text(&folder.join("ca.crt"))?;
-    let credentials = with_pair(authority, Some((&certificate, &key)))?;
+    let ca = crate::host::files::read_text(&folder.join("ca.crt"))?;
+    let credentials = with_pair(ca, Some((&certificate, &key)))?;
     Ok(Some((credentials, Requests::Etcd)))
 }
 
-pub fn with_pair(
-    authority_pem: String,
-    pair: Option<(&str, &str)>,
-) -> Result<Credentials, Problem> {
-    let tls = plain_https_client_config(&authority_pem, pair).map_err(|error| {
+pub fn with_pair(ca_pem: String, pair: Option<(&str, &str)>) -> Result<Credentials, Problem> {
+    let tls = plain_https_client_config(&ca_pem, pair).map_err(|error| {
         Problem::new(
             "credentials-unusable",
             format!("cannot use this node's client certificate: {error}"),
@@ -169,6 +165,6 @@ pub fn with_pair(
     })?;
     Ok(Credentials {
         tls: Arc::new(tls),
-        authority_pem,
+        ca_pem,
     })
 }

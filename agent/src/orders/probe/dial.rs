@@ -68,7 +68,7 @@ async fn untrusted(
         return Attempt::NoTls(error.to_string());
     };
     let info = served.info;
-    let ours = der_signed_by(&served.der, &credentials.authority_pem).unwrap_or(false);
+    let ours = der_signed_by(&served.der, &credentials.ca_pem).unwrap_or(false);
     let covered = Name::parse(&caller.expected).is_ok_and(|name| info.covers(&name));
     let now = SystemTime::now();
     Attempt::Untrusted(RejectedCertificate {

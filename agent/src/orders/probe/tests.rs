@@ -17,10 +17,10 @@ fn caller(cluster: &TestCluster, host: &str) -> ProbeClient {
         usage: Usage::Client,
         validity: Duration::from_secs(3600),
     };
-    let authority = cluster.authority();
-    let pair = authority.issue(&leaf, SystemTime::now()).unwrap();
+    let ca = cluster.ca();
+    let pair = ca.issue(&leaf, SystemTime::now()).unwrap();
     let pem = Some((pair.issued.cert_pem.as_str(), pair.key_pem.as_str()));
-    let credentials = with_pair(authority.cert_pem().to_owned(), pem).unwrap();
+    let credentials = with_pair(ca.cert_pem().to_owned(), pem).unwrap();
     ProbeClient {
         host: host.to_owned(),
         expected: host.to_owned(),

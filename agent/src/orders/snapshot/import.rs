@@ -68,9 +68,9 @@ async fn put(
 /// Copies the file to the snapshot store's disk, verifying etcd's checksum.
 fn copy(file: &Path, part: &Path) -> Result<super::stream::Saved, Problem> {
     let fail = |path: &Path| {
-        let place = path.display().to_string();
+        let location = path.display().to_string();
         move |error: std::io::Error| {
-            Problem::new("file", format!("cannot copy a snapshot: {error}")).at(place.clone())
+            Problem::new("file", format!("cannot copy a snapshot: {error}")).at(location.clone())
         }
     };
     let mut from = File::open(file).map_err(fail(file))?;
@@ -119,7 +119,7 @@ mod tests {
             .unwrap();
         let refused = add(&paths, &file).await.unwrap_err();
         assert_eq!(refused.code, "not-prepared");
-        markers::update(&paths, |marks| marks.cluster_id = CLUSTER.to_owned()).unwrap();
+        markers::update(&paths, |markers| markers.cluster_id = CLUSTER.to_owned()).unwrap();
         let first = add(&paths, &file).await.unwrap();
         // An empty key space has no revision in the file.
         assert!(first.bytes > 1024 && first.revision == 0, "{first:?}");

@@ -44,7 +44,7 @@ async fn send(paths: &Paths, cluster: &str, order: &SendSnapshot) -> Result<(), 
         .await
         .map_err(|failure| failure.problem)?;
     let (sender, parts) = mpsc::channel(READ_AHEAD);
-    let path = Path::new(&info.place).to_owned();
+    let path = Path::new(&info.location).to_owned();
     let transfer = order.transfer.clone();
     let reading = tokio::spawn(async move { feed(&path, transfer, sender).await });
     let answer = AgentClient::new(channel)

@@ -23,7 +23,7 @@ pub async fn a_snapshot_is_verified_and_saved_once() {
     let access = cluster.access(1);
     let first = take(&paths, CLUSTER, &access, &order(1, 2)).await.unwrap();
     assert!(first.revision >= 1 && first.bytes > 1024);
-    let file = Path::new(&first.place);
+    let file = Path::new(&first.location);
     assert_eq!(std::fs::metadata(file).unwrap().len(), first.bytes);
     let mode = std::fs::metadata(file).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);

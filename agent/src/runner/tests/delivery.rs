@@ -140,7 +140,7 @@ async fn secrets_reach_the_order_without_being_stored() {
     let join = order(1, Action::JoinWorker(JoinWorker::default()));
     session.deliver(&join, &material.encode_to_vec()).await;
     let done = session.done().await;
-    assert_eq!(done.result.expect("result").authority_pem, "very-secret");
+    assert_eq!(done.result.expect("result").ca_pem, "very-secret");
     assert!(!sealed::exists(&node.paths(), &id(1)));
     let mut entry = journal::read(&node.paths(), &id(1))
         .expect("read")

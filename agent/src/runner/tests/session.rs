@@ -188,7 +188,7 @@ async fn waits_as_long_as_a_busy_coordinator_requests() {
         busy: Arc::new(Mutex::new(vec![status])),
         ..Answers::default()
     };
-    let mut coordinator = Coordinator::start(node.authority.clone(), busy).await;
+    let mut coordinator = Coordinator::start(node.ca.clone(), busy).await;
     node.endpoints = vec![coordinator.endpoint.clone()];
     let agent = node.start().await;
     let session = coordinator.session().await;

@@ -1,14 +1,14 @@
 //! Tests how the agent finds a coordinator that was restored on another machine, and how it treats the old one.
 
 use super::*;
-use quorate_proto::limits::EPOCH_TENURE_SHIFT;
+use quorate_proto::limits::EPOCH_RESTORE_SHIFT;
 use quorate_proto::v1::coordinator_message::Message as ToAgent;
 
 const OLD: u64 = 1_700_000_000;
-const NEW: u64 = 1_700_000_900 << EPOCH_TENURE_SHIFT | 1_700_000_901;
+const NEW: u64 = 1_700_000_900 << EPOCH_RESTORE_SHIFT | 1_700_000_901;
 
 async fn second(node: &Node) -> Coordinator {
-    Coordinator::start(node.authority.clone(), Answers::default()).await
+    Coordinator::start(node.ca.clone(), Answers::default()).await
 }
 
 async fn welcome(session: &Session, epoch: u64, endpoints: &[&str]) {
@@ -37,7 +37,7 @@ async fn an_announced_address_is_dialled_when_the_first_is_gone() {
     drop(session);
     // The result is sent to the coordinator's new address.
     let mut session = other.session().await;
-    assert!(!session.hello.telling);
+    assert!(!session.hello.epoch_only);
     welcome(&session, OLD + 1, &[]).await;
     assert_eq!(status(&session.done().await), OrderStatus::Succeeded);
     drop(session);
@@ -66,7 +66,7 @@ async fn the_old_coordinator_is_notified_and_refused() {
     session.deliver(&short_at_epoch(2, NEW), &[]).await;
     assert_eq!(status(&session.done().await), OrderStatus::Succeeded);
     let notification = old.session().await;
-    assert!(notification.hello.telling);
+    assert!(notification.hello.epoch_only);
     assert_eq!(notification.hello.highest_epoch, NEW);
     assert_eq!(notification.hello.epoch_proof, NEW.to_be_bytes());
     notification.goodbye("there is a newer coordinator").await;
@@ -76,7 +76,7 @@ async fn the_old_coordinator_is_notified_and_refused() {
     new.stop();
     drop(session);
     let mut stale = old.session().await;
-    assert!(!stale.hello.telling);
+    assert!(!stale.hello.epoch_only);
     welcome(&stale, OLD + 100, &[]).await;
     stale.try_deliver(&short_at_epoch(3, OLD + 100)).await;
     let accepted = stale

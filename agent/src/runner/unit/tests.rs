@@ -77,7 +77,7 @@ fn fixture() -> Fixture {
             context.say("two");
             let mut outcome = Outcome::done();
             if let Some(material) = &context.material {
-                outcome.result.authority_pem = format!("{} bytes", material.token.len());
+                outcome.result.ca_pem = format!("{} bytes", material.token.len());
             }
             Ok(outcome)
         })
@@ -170,7 +170,7 @@ async fn secrets_are_read_once_and_never_stored() {
     let JobOutcome::Finished(result, None) = ending else {
         panic!("no result");
     };
-    assert_eq!(result.authority_pem, "11 bytes");
+    assert_eq!(result.ca_pem, "11 bytes");
     assert!(!sealed::exists(&fixture.paths, ID));
     let record = std::fs::read(path_of(&fixture.paths.journal(), ID)).expect("record");
     assert!(!String::from_utf8_lossy(&record).contains("very-secret"));

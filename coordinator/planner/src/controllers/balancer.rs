@@ -6,16 +6,16 @@ use std::collections::BTreeSet;
 
 pub fn step(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     node: &DesiredNode,
     excluded: &BTreeSet<NodeName>,
     now: Time,
 ) -> Option<Step> {
-    if !node.balancer || is_abandoned(facts, intent, &node.name) {
+    if !node.balancer || is_abandoned(facts, desired, &node.name) {
         return None;
     }
     let balancer = facts.node(&node.name).balancer.known()?;
-    let members = wanted_backends(facts, intent, &balancer.members, excluded, now);
+    let members = wanted_backends(facts, desired, &balancer.members, excluded, now);
     let pool = balancer.retired || balancer.members == members;
     let current = balancer.running && balancer.current && pool;
     (!current).then(|| Step::ConfigureBalancer {
@@ -26,26 +26,26 @@ pub fn step(
 
 /// Whether this load balancer is no longer repaired: HAProxy is down, a repair has failed, and no client is meant to use it any more.
 /// Further attempts would only delay the removal or the rotation.
-pub fn is_abandoned(facts: &Facts, intent: &DesiredState, node: &NodeName) -> bool {
+pub fn is_abandoned(facts: &Facts, desired: &DesiredState, node: &NodeName) -> bool {
     let balancer = facts.node(node).balancer.known();
     let broken = balancer.is_some_and(|it| !it.running)
         && facts.failure(StepKind::ConfigureBalancer, node).is_some();
-    broken && (intent.is_being_removed(node) || !may_route_through(intent, node))
+    broken && (desired.is_being_removed(node) || !may_route_through(desired, node))
 }
 
 /// The control planes that serve, and the current backends that do not or may not. HAProxy's health checks deal with those.
 fn wanted_backends(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     present: &BTreeSet<NodeName>,
     excluded: &BTreeSet<NodeName>,
     now: Time,
 ) -> BTreeSet<NodeName> {
-    intent
+    desired
         .control_planes()
-        .filter(|node| !lacks_endpoint_name(facts, intent, node, present, now))
+        .filter(|node| !lacks_endpoint_name(facts, desired, node, present, now))
         .filter(|node| !excluded.contains(&node.name))
-        .filter(|node| match serves(facts, intent, node) {
+        .filter(|node| match serves(facts, desired, node) {
             Some(true) => true,
             Some(false) | None => {
                 present.contains(&node.name)
@@ -61,7 +61,7 @@ fn wanted_backends(
 /// each step on the node and after a coordinator restart, a node that has returned is neither added nor removed.
 fn lacks_endpoint_name(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     node: &DesiredNode,
     present: &BTreeSet<NodeName>,
     now: Time,
@@ -70,38 +70,38 @@ fn lacks_endpoint_name(
     let reachable = known.connected || known.reconnect_grace_ms(now) > 0;
     let stays = || reachable && present.contains(&node.name);
     facts.missed_rotation.contains(&node.name)
-        && !sans::has_wanted(facts, intent, node).unwrap_or_else(stays)
+        && !sans::has_wanted(facts, desired, node).unwrap_or_else(stays)
 }
 
 /// Whether clients reach the rotation's target through managed load balancers. If they do not, all of those may be down.
-pub fn needs_balancer(intent: &DesiredState) -> bool {
-    let rotation = intent.rotation();
-    rotation.is_some_and(|it| !it.external && intent.control_plane_at(&it.target.host).is_none())
+pub fn needs_balancer(desired: &DesiredState) -> bool {
+    let rotation = desired.rotation();
+    rotation.is_some_and(|it| !it.external && desired.control_plane_at(&it.target.host).is_none())
 }
 
 /// Whether clients may reach the rotation's target through this load balancer. The name or address of a load balancer leads only to that
 /// one; any other name may lead to all of them.
-fn may_route_through(intent: &DesiredState, balancer: &NodeName) -> bool {
-    let Some(rotation) = intent.rotation() else {
+fn may_route_through(desired: &DesiredState, balancer: &NodeName) -> bool {
+    let Some(rotation) = desired.rotation() else {
         return true;
     };
     let host = &rotation.target.host;
-    let mut balancers = intent.balancers();
+    let mut balancers = desired.balancers();
     let named = balancers.find(|node| [&node.name.0, &node.address].contains(&host));
-    needs_balancer(intent) && named.is_none_or(|node| &node.name == balancer)
+    needs_balancer(desired) && named.is_none_or(|node| &node.name == balancer)
 }
 
 /// Once all control planes serve, each one probes the others through the external load balancer.
-pub fn verification(facts: &Facts, intent: &DesiredState) -> Vec<Step> {
+pub fn verification(facts: &Facts, desired: &DesiredState) -> Vec<Step> {
     let all_serve = || {
-        intent
+        desired
             .control_planes()
-            .all(|node| joined(facts, node) && serves(facts, intent, node) == Some(true))
+            .all(|node| joined(facts, node) && serves(facts, desired, node) == Some(true))
     };
     if !all_serve() {
         return Vec::new();
     }
-    unproven(facts, intent)
+    unproven(facts, desired)
         .map(|node| Step::Probe {
             node: node.name.clone(),
         })
@@ -111,9 +111,9 @@ pub fn verification(facts: &Facts, intent: &DesiredState) -> Vec<Step> {
 /// The control planes that have yet to probe the external load balancer.
 pub fn unproven<'a>(
     facts: &'a Facts,
-    intent: &'a DesiredState,
+    desired: &'a DesiredState,
 ) -> impl Iterator<Item = &'a DesiredNode> {
-    let verify = facts.verify_balancer && intent.balancing == Balancing::External;
-    let members = intent.control_planes().filter(move |_| verify);
+    let verify = facts.verify_balancer && desired.balancing == Balancing::External;
+    let members = desired.control_planes().filter(move |_| verify);
     members.filter(|node| !facts.probed.contains(&node.name))
 }

@@ -50,14 +50,14 @@ pub struct Dead {
     pub storage_check: Option<Step>,
 }
 
-pub fn next(facts: &Facts, intent: &DesiredState, now: Time) -> Dead {
+pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Dead {
     let mut dead = Dead::default();
-    if intent.distribution != Distribution::Kubeadm {
+    if desired.distribution != Distribution::Kubeadm {
         return dead;
     }
     let mut to_taint = Vec::new();
     let mut tainted = Vec::new();
-    for node in kubernetes_nodes(intent) {
+    for node in kubernetes_nodes(desired) {
         if let Some(out) = facts.out_of_service.get(&node.name) {
             dead.states
                 .push((node.name.clone(), NodeLiveness::OutOfService));
@@ -66,7 +66,7 @@ pub fn next(facts: &Facts, intent: &DesiredState, now: Time) -> Dead {
                     let object = facts.node(&node.name).liveness.object.known();
                     let unfinished = object.is_some_and(|it| !it.tainted || it.to_force_delete > 0);
                     let still_dead =
-                        is_enabled(intent) && doubts(facts, intent, node, now).is_empty();
+                        is_enabled(desired) && doubts(facts, desired, node, now).is_empty();
                     if unfinished && still_dead {
                         to_taint.push(node);
                     } else if object.is_some() && still_dead {
@@ -74,15 +74,15 @@ pub fn next(facts: &Facts, intent: &DesiredState, now: Time) -> Dead {
                     }
                 }
                 Comeback::Pending(wait) => dead.waits.push(wait),
-                Comeback::Complete => dead.schedule(facts, intent, now, node, |node, via| {
+                Comeback::Complete => dead.schedule(facts, desired, now, node, |node, via| {
                     Step::UntaintNode { node, via }
                 }),
             }
-        } else if is_enabled(intent)
+        } else if is_enabled(desired)
             && is_silent(facts, node)
-            && !intent.is_being_removed(&node.name)
+            && !desired.is_being_removed(&node.name)
         {
-            let doubts = doubts(facts, intent, node, now);
+            let doubts = doubts(facts, desired, node, now);
             let state = match doubts.is_empty() {
                 true => NodeLiveness::Dead,
                 false => NodeLiveness::Silent,
@@ -92,26 +92,26 @@ pub fn next(facts: &Facts, intent: &DesiredState, now: Time) -> Dead {
             }
             dead.states.push((node.name.clone(), state));
             dead.waits.extend(doubts);
-        } else if is_unarmed(facts, intent, node) {
+        } else if is_unarmed(facts, desired, node) {
             dead.waits
                 .push(WaitReason::FencingNotArmed(node.name.clone()));
         }
     }
     let to_purge = tainted
         .into_iter()
-        .find(|it| is_due_for_purge(facts, intent, it, now));
+        .find(|it| is_due_for_purge(facts, desired, it, now));
     if to_taint.is_empty() && to_purge.is_none() {
         return dead;
     }
-    let cluster_blockers = cluster_blockers(facts, intent);
+    let cluster_blockers = cluster_blockers(facts, desired);
     if cluster_blockers.is_empty() {
         if let Some(node) = to_purge {
-            dead.request_purge(facts, intent, &node.name, now);
+            dead.request_purge(facts, desired, &node.name, now);
         }
         // Taint one node per round, so that the healthy nodes are counted again after each.
         for node in to_taint {
             if dead.steps.is_empty() {
-                dead.schedule(facts, intent, now, node, |node, via| Step::TaintNode {
+                dead.schedule(facts, desired, now, node, |node, via| Step::TaintNode {
                     node,
                     via,
                 });
@@ -123,18 +123,25 @@ pub fn next(facts: &Facts, intent: &DesiredState, now: Time) -> Dead {
 }
 
 /// Only silence that this coordinator has observed counts, so a restart resets the timer.
-fn is_due_for_purge(facts: &Facts, intent: &DesiredState, node: &DesiredNode, now: Time) -> bool {
-    let policy = &intent.dead_nodes;
+fn is_due_for_purge(facts: &Facts, desired: &DesiredState, node: &DesiredNode, now: Time) -> bool {
+    let policy = &desired.dead_nodes;
     let silent = facts.node(&node.name).liveness.silent_since.known();
     let silent_ms = silent.copied().flatten().map(|since| now.since(since));
     policy.policy == DeadNodePolicy::Purge
-        && !intent.is_being_removed(&node.name)
+        && !desired.is_being_removed(&node.name)
         && silent_ms.is_some_and(|it| it >= policy.after_ms + policy.purge_after_ms)
 }
 
 impl Dead {
-    fn request_purge(&mut self, facts: &Facts, intent: &DesiredState, node: &NodeName, now: Time) {
-        match storage::check(Context { facts, intent, now }, node) {
+    fn request_purge(&mut self, facts: &Facts, desired: &DesiredState, node: &NodeName, now: Time) {
+        match storage::check(
+            Context {
+                facts,
+                desired,
+                now,
+            },
+            node,
+        ) {
             None => self.purge = Some(node.clone()),
             Some(mut check) => {
                 self.storage_check = check.steps.pop();
@@ -146,12 +153,12 @@ impl Dead {
     fn schedule(
         &mut self,
         facts: &Facts,
-        intent: &DesiredState,
+        desired: &DesiredState,
         now: Time,
         node: &DesiredNode,
         step: impl FnOnce(NodeName, NodeName) -> Step,
     ) {
-        let Some(via) = via(facts, intent, node) else {
+        let Some(via) = via(facts, desired, node) else {
             self.waits.push(WaitReason::NoHealthyMember);
             return;
         };
@@ -165,27 +172,27 @@ impl Dead {
 }
 
 /// A control plane that can run API calls and is not a suspect itself.
-fn via(facts: &Facts, intent: &DesiredState, node: &DesiredNode) -> Option<NodeName> {
+fn via(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> Option<NodeName> {
     let usable = |it: &&DesiredNode| {
-        it.name != node.name && is_reporting(facts, it) && health::is_usable(facts, intent, it)
+        it.name != node.name && is_reporting(facts, it) && health::is_usable(facts, desired, it)
     };
-    intent
+    desired
         .control_planes()
         .find(usable)
         .map(|it| it.name.clone())
 }
 
 /// The nodes whose leases the control planes should watch: those that are silent or out of service.
-pub fn watched(facts: &Facts, intent: &DesiredState) -> Vec<NodeName> {
-    if intent.distribution != Distribution::Kubeadm || intent.shutdown().is_some() {
+pub fn watched(facts: &Facts, desired: &DesiredState) -> Vec<NodeName> {
+    if desired.distribution != Distribution::Kubeadm || desired.shutdown().is_some() {
         return Vec::new();
     }
-    kubernetes_nodes(intent)
+    kubernetes_nodes(desired)
         .filter(|node| {
             let out = facts.out_of_service.contains_key(&node.name);
-            out || (is_enabled(intent)
+            out || (is_enabled(desired)
                 && is_silent(facts, node)
-                && !intent.is_being_removed(&node.name))
+                && !desired.is_being_removed(&node.name))
         })
         .map(|node| node.name.clone())
         .take(MAX_WATCHED)
@@ -193,29 +200,30 @@ pub fn watched(facts: &Facts, intent: &DesiredState) -> Vec<NodeName> {
 }
 
 /// Whether a policy for dead nodes is in effect.
-pub fn is_enabled(intent: &DesiredState) -> bool {
-    intent.distribution == Distribution::Kubeadm && intent.dead_nodes.policy != DeadNodePolicy::Off
+pub fn is_enabled(desired: &DesiredState) -> bool {
+    desired.distribution == Distribution::Kubeadm
+        && desired.dead_nodes.policy != DeadNodePolicy::Off
 }
 
 /// How long a node may be isolated before it stops its own pods, if the policy requires fencing.
-pub fn fence_ms(intent: &DesiredState) -> Option<u64> {
-    let fences = match intent.dead_nodes.policy {
+pub fn fence_ms(desired: &DesiredState) -> Option<u64> {
+    let fences = match desired.dead_nodes.policy {
         DeadNodePolicy::Off | DeadNodePolicy::Taint => false,
         DeadNodePolicy::Fence | DeadNodePolicy::Purge => true,
     };
-    let before = intent.dead_nodes.after_ms.saturating_sub(FENCE_MARGIN_MS);
-    (fences && is_enabled(intent)).then_some(before)
+    let before = desired.dead_nodes.after_ms.saturating_sub(FENCE_MARGIN_MS);
+    (fences && is_enabled(desired)).then_some(before)
 }
 
-fn kubernetes_nodes(intent: &DesiredState) -> impl Iterator<Item = &DesiredNode> {
-    intent.nodes.iter().filter(|it| it.runs_workloads())
+fn kubernetes_nodes(desired: &DesiredState) -> impl Iterator<Item = &DesiredNode> {
+    desired.nodes.iter().filter(|it| it.runs_workloads())
 }
 
 /// Whether the node has joined and is connected, but has not confirmed that it will fence itself.
-fn is_unarmed(facts: &Facts, intent: &DesiredState, node: &DesiredNode) -> bool {
+fn is_unarmed(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> bool {
     let known = facts.node(&node.name);
-    let joined = known.is_marked(|marks| marks.finished || marks.worker);
-    fence_ms(intent).is_some()
+    let joined = known.is_marked(|markers| markers.finished || markers.worker);
+    fence_ms(desired).is_some()
         && joined
         && known.connected
         && !facts.fencing_armed.contains(&node.name)
@@ -228,22 +236,22 @@ fn is_silent(facts: &Facts, node: &DesiredNode) -> bool {
 }
 
 /// The cluster-wide reasons not to act on any dead node.
-fn cluster_blockers(facts: &Facts, intent: &DesiredState) -> Vec<WaitReason> {
+fn cluster_blockers(facts: &Facts, desired: &DesiredState) -> Vec<WaitReason> {
     let mut reasons = Vec::new();
-    let nodes = kubernetes_nodes(intent).count();
-    let silent = kubernetes_nodes(intent)
+    let nodes = kubernetes_nodes(desired).count();
+    let silent = kubernetes_nodes(desired)
         .filter(|node| facts.out_of_service.contains_key(&node.name) || !is_reporting(facts, node))
         .count();
     if !quorum::is_minority(silent, nodes) {
         reasons.push(WaitReason::TooManySilent { silent, nodes });
     }
     let healthy = |of: fn(&DesiredNode) -> bool| {
-        let nodes = kubernetes_nodes(intent).filter(|node| of(node));
+        let nodes = kubernetes_nodes(desired).filter(|node| of(node));
         nodes.filter(|node| is_healthy(facts, node)).count()
     };
-    let policy = &intent.dead_nodes;
-    let control_planes = intent.control_planes().count();
-    let workers = kubernetes_nodes(intent).any(|node| node.worker);
+    let policy = &desired.dead_nodes;
+    let control_planes = desired.control_planes().count();
+    let workers = kubernetes_nodes(desired).any(|node| node.worker);
     for (role, healthy, needed) in [
         (
             Role::ControlPlane,

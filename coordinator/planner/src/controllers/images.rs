@@ -11,7 +11,7 @@ fn are_outdated(facts: &Facts, node: &DesiredNode) -> bool {
     node.runs_workloads()
         && facts
             .node(&node.name)
-            .is_marked(|marks| marks.images != node.markers.images)
+            .is_marked(|markers| markers.images != node.markers.images)
         && (installed(facts, node) || joined(facts, node))
 }
 
@@ -37,10 +37,10 @@ pub(super) fn is_import(step: &Step) -> bool {
 }
 
 /// Whether a node has yet to get its images. Add-ons wait for that, since a corrected image may be what they need.
-pub(super) fn are_pending(facts: &Facts, intent: &DesiredState) -> bool {
-    intent.nodes.iter().any(|node| {
+pub(super) fn are_pending(facts: &Facts, desired: &DesiredState) -> bool {
+    desired.nodes.iter().any(|node| {
         step(facts, node).is_some()
-            && !intent.is_being_removed(&node.name)
+            && !desired.is_being_removed(&node.name)
             && facts.failed(&node.name).is_none()
     })
 }
@@ -76,11 +76,11 @@ mod tests {
     use crate::testing::*;
 
     fn with_new_images(members: usize) -> DesiredState {
-        let mut intent = intent(members);
-        for node in intent.nodes.iter_mut() {
+        let mut desired = desired(members);
+        for node in desired.nodes.iter_mut() {
             node.markers.images = Digest("new".into());
         }
-        intent
+        desired
     }
 
     fn import(node: &str) -> Step {
@@ -92,21 +92,21 @@ mod tests {
 
     #[test]
     fn running_nodes_import_new_archives_once_unless_their_agent_is_too_old() {
-        let (mut facts, intent) = (healthy(3), with_new_images(3));
+        let (mut facts, desired) = (healthy(3), with_new_images(3));
         facts
             .nodes
             .get_mut(&name("n3"))
             .expect("n3")
             .missing_capabilities = [Capability::Images].into();
-        assert_eq!(round::next(&facts, &intent, NOW).outcome, Outcome::Working);
-        let stages = unroll(&facts, &intent, NOW).into_iter();
+        assert_eq!(round::next(&facts, &desired, NOW).outcome, Outcome::Working);
+        let stages = unroll(&facts, &desired, NOW).into_iter();
         let steps = Vec::from_iter(stages.map(|stage| stage.steps));
         assert_eq!(steps, [[import("n1"), import("n2")]]);
     }
 
     #[test]
     fn a_bootstrap_that_failed_gets_the_images_before_it_is_tried_again() {
-        let (mut facts, intent) = (healthy(1), with_new_images(1));
+        let (mut facts, desired) = (healthy(1), with_new_images(1));
         facts.formed = false;
         facts.etcd.list = MemberList::Unknown;
         facts.membership_lock = Some(MembershipChange {
@@ -117,10 +117,10 @@ mod tests {
             started: false,
         });
         let node = facts.nodes.get_mut(&name("n1")).expect("n1");
-        if let Observed::Known(marks) = &mut node.markers {
-            (marks.bootstrapped, marks.finished) = (false, false);
+        if let Observed::Known(markers) = &mut node.markers {
+            (markers.bootstrapped, markers.finished) = (false, false);
         }
-        let stages = unroll(&facts, &intent, NOW);
+        let stages = unroll(&facts, &desired, NOW);
         assert_eq!(stages[0].steps, [import("n1")]);
         assert_eq!(stages[0].membership, None);
         let again = MembershipStep::Bootstrap { node: name("n1") };

@@ -10,17 +10,21 @@ use crate::model::{
 use std::collections::BTreeSet;
 
 pub fn steps(cx: Context<'_>, out_of_balancers: &BTreeSet<NodeName>) -> Vec<Step> {
-    let Context { facts, intent, now } = cx;
+    let Context {
+        facts,
+        desired,
+        now,
+    } = cx;
     let shared = Shared {
         now,
         out_of_balancers,
-        gate: preflight_gate(facts, intent, now),
-        bootstrap_node: bootstrap::candidate(facts, intent),
-        via: joins_via(facts, intent),
+        gate: preflight_gate(facts, desired, now),
+        bootstrap_node: bootstrap::candidate(facts, desired),
+        via: joins_via(facts, desired),
     };
-    let nodes = intent.nodes.iter();
+    let nodes = desired.nodes.iter();
     nodes
-        .filter_map(|node| node_step(facts, intent, node, &shared))
+        .filter_map(|node| node_step(facts, desired, node, &shared))
         .collect()
 }
 
@@ -45,11 +49,11 @@ pub enum Gate {
 
 /// No node is installed until every new, reachable node has passed its preflight checks. After a coordinator restart, nodes that may
 /// still reconnect count as reachable.
-pub fn preflight_gate(facts: &Facts, intent: &DesiredState, now: Time) -> Gate {
+pub fn preflight_gate(facts: &Facts, desired: &DesiredState, now: Time) -> Gate {
     let mut gate = Gate::Open;
-    for node in &intent.nodes {
+    for node in &desired.nodes {
         let known = facts.node(&node.name);
-        let removing = intent.is_being_removed(&node.name);
+        let removing = desired.is_being_removed(&node.name);
         let unreachable = !known.connected && known.reconnect_grace_ms(now) == 0;
         if removing || joined(facts, node) || is_provisioning(facts, node) || unreachable {
             continue;
@@ -66,13 +70,13 @@ pub fn preflight_gate(facts: &Facts, intent: &DesiredState, now: Time) -> Gate {
 
 fn node_step(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     node: &DesiredNode,
     shared: &Shared<'_>,
 ) -> Option<Step> {
     let name = &node.name;
     let known = facts.node(name);
-    let marks = known.markers.known()?;
+    let markers = known.markers.known()?;
     if !known.connected || facts.busy(name) {
         return None;
     }
@@ -82,7 +86,7 @@ fn node_step(
         .is_some_and(|it| &it.node == name)
     {
         // Its membership change cannot complete while its etcd is down, so corrections must reach it in the meantime.
-        let stalled = is_stalled(facts, intent, node, shared.now);
+        let stalled = is_stalled(facts, desired, node, shared.now);
         let repairs = stalled || bootstrap::lock_holder(facts).as_ref() == Some(name);
         if repairs && !joined(facts, node) && !installed(facts, node) {
             return install_step(facts, node, shared);
@@ -90,10 +94,11 @@ fn node_step(
         let import = images::step(facts, node).filter(|_| repairs);
         return import.or_else(|| stalled.then(|| Step::Finish { node: name.clone() }));
     }
-    let balancer_step = || balancer::step(facts, intent, node, shared.out_of_balancers, shared.now);
-    if intent.is_being_removed(name) {
+    let balancer_step =
+        || balancer::step(facts, desired, node, shared.out_of_balancers, shared.now);
+    if desired.is_being_removed(name) {
         // Its replacement cannot be promoted until the bootstrap has finished.
-        if health::unfinished_bootstrap(facts, intent).as_ref() == Some(name) {
+        if health::unfinished_bootstrap(facts, desired).as_ref() == Some(name) {
             return Some(Step::Finish { node: name.clone() });
         }
         return balancer_step();
@@ -102,7 +107,7 @@ fn node_step(
         return (!facts.is_clean(name)).then(|| Step::Reset { node: name.clone() });
     }
     // The node was unreachable when the cluster was started.
-    if marks.stopped {
+    if markers.stopped {
         return Some(Step::StartNode { node: name.clone() });
     }
     let set_up = preflight_done(facts, node) && installed(facts, node);
@@ -113,9 +118,9 @@ fn node_step(
         return Some(step);
     }
     if node.control_plane {
-        return control_plane_step(facts, intent, node, marks, shared);
+        return control_plane_step(facts, desired, node, markers, shared);
     }
-    if node.worker && !marks.worker {
+    if node.worker && !markers.worker {
         let via = shared.via.clone()?;
         return Some(Step::JoinWorker {
             node: name.clone(),
@@ -144,9 +149,9 @@ fn install_step(facts: &Facts, node: &DesiredNode, shared: &Shared<'_>) -> Optio
 
 /// An unfinished control plane whose etcd was started, stays down, and cannot be dropped as a learner. Waiting for it would reveal
 /// nothing. The finish step applies a corrected configuration, or fails with the reason why etcd does not run.
-fn is_stalled(facts: &Facts, intent: &DesiredState, node: &DesiredNode, now: Time) -> bool {
+fn is_stalled(facts: &Facts, desired: &DesiredState, node: &DesiredNode, now: Time) -> bool {
     let known = facts.node(&node.name);
-    let Some(marks) = known.markers.known().filter(|it| !it.finished) else {
+    let Some(markers) = known.markers.known().filter(|it| !it.finished) else {
         return false;
     };
     let since = known.etcd_down_since;
@@ -161,43 +166,43 @@ fn is_stalled(facts: &Facts, intent: &DesiredState, node: &DesiredNode, now: Tim
         // Without its vote there may be no quorum, and so no member list.
         None => {
             facts.etcd.list == MemberList::Unknown
-                && (joins || (marks.bootstrapped && !facts.formed))
+                && (joins || (markers.bootstrapped && !facts.formed))
         }
     };
-    intent.distribution == Distribution::Kubeadm && down && votes
+    desired.distribution == Distribution::Kubeadm && down && votes
 }
 
 fn control_plane_step(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     node: &DesiredNode,
-    marks: &Markers,
+    markers: &Markers,
     shared: &Shared<'_>,
 ) -> Option<Step> {
     let name = &node.name;
     let bootstraps = shared.bootstrap_node.as_ref() == Some(name);
     // The step records the bootstrap node, and keeps any CAs that exist.
-    if bootstraps && (!marks.ca || facts.bootstrap_node.is_none()) {
+    if bootstraps && (!markers.ca || facts.bootstrap_node.is_none()) {
         // A machine that was installed for an earlier cluster skips the installation, so check the gate here too.
-        let open = marks.ca || (shared.gate == Gate::Open && facts.may_hold_data.is_empty());
+        let open = markers.ca || (shared.gate == Gate::Open && facts.may_hold_data.is_empty());
         return open.then(|| Step::CreateCa { node: name.clone() });
     }
     let voter = facts
         .member(&node.peer_url)
         .is_some_and(|m| !m.learner && m.started());
-    if voter || is_stalled(facts, intent, node, shared.now) {
-        return (!marks.finished).then(|| Step::Finish { node: name.clone() });
+    if voter || is_stalled(facts, desired, node, shared.now) {
+        return (!markers.finished).then(|| Step::Finish { node: name.clone() });
     }
     // A learner is removed and its node reset before it is prepared again.
     let unlisted = !facts.members().is_empty() && facts.member(&node.peer_url).is_none();
-    if bootstraps || (marks.prepared && !(marks.outdated && unlisted)) {
+    if bootstraps || (markers.prepared && !(markers.outdated && unlisted)) {
         return None; // the membership change comes next
     }
     // The member list is briefly unknown after each change. That must not turn the bootstrap node into a joiner.
-    if (marks.finished || marks.bootstrapped) && facts.members().is_empty() {
+    if (markers.finished || markers.bootstrapped) && facts.members().is_empty() {
         return None;
     }
-    let from = ca_source(facts, intent)?;
+    let from = ca_source(facts, desired)?;
     Some(Step::Prepare {
         node: name.clone(),
         from,
@@ -205,33 +210,33 @@ fn control_plane_step(
 }
 
 /// A node that can provide the cluster's CAs.
-fn ca_source(facts: &Facts, intent: &DesiredState) -> Option<NodeName> {
+fn ca_source(facts: &Facts, desired: &DesiredState) -> Option<NodeName> {
     let has_cas = |name: &NodeName| {
         let known = facts.node(name);
         known.connected && known.is_marked(|m| m.ca || m.finished)
     };
-    let stays = |name: &NodeName| has_cas(name) && !intent.is_being_removed(name);
-    let founder = facts.bootstrap_node.clone().filter(stays);
-    founder
+    let stays = |name: &NodeName| has_cas(name) && !desired.is_being_removed(name);
+    let bootstrap_node = facts.bootstrap_node.clone().filter(stays);
+    bootstrap_node
         .or_else(|| facts.nodes.keys().find(|name| stays(name)).cloned())
         .or_else(|| facts.nodes.keys().find(|name| has_cas(name)).cloned())
 }
 
-fn joins_via(facts: &Facts, intent: &DesiredState) -> Option<NodeName> {
-    let via = api_control_plane(facts, intent).filter(|_| endpoint_serves(facts, intent));
-    via.filter(|via| !objects::uploads_config(facts, intent, via))
+fn joins_via(facts: &Facts, desired: &DesiredState) -> Option<NodeName> {
+    let via = api_control_plane(facts, desired).filter(|_| endpoint_serves(facts, desired));
+    via.filter(|via| !objects::uploads_config(facts, desired, via))
 }
 
-fn endpoint_serves(facts: &Facts, intent: &DesiredState) -> bool {
-    match intent.balancing {
-        Balancing::Managed => intent.balancers().any(|it| health::forwards(facts, it)),
-        Balancing::None | Balancing::External => api_control_plane(facts, intent).is_some(),
+fn endpoint_serves(facts: &Facts, desired: &DesiredState) -> bool {
+    match desired.balancing {
+        Balancing::Managed => desired.balancers().any(|it| health::forwards(facts, it)),
+        Balancing::None | Balancing::External => api_control_plane(facts, desired).is_some(),
     }
 }
 
 /// Whether the node is installed and claimed by this cluster. An installation left by another cluster needs new preflight checks.
 fn is_provisioning(facts: &Facts, node: &DesiredNode) -> bool {
-    facts.node(&node.name).is_marked(|marks| marks.claimed) && installed(facts, node)
+    facts.node(&node.name).is_marked(|markers| markers.claimed) && installed(facts, node)
 }
 
 fn passed_preflight(facts: &Facts, node: &DesiredNode) -> bool {

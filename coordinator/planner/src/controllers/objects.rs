@@ -6,16 +6,16 @@ use crate::model::{
     Capability, DesiredNode, DesiredState, Distribution, Facts, Markers, NodeName, Step,
 };
 
-pub fn steps(facts: &Facts, intent: &DesiredState) -> Vec<Step> {
+pub fn steps(facts: &Facts, desired: &DesiredState) -> Vec<Step> {
     let mut steps = Vec::new();
-    if intent.distribution == Distribution::Etcd {
+    if desired.distribution == Distribution::Etcd {
         return steps;
     }
-    let Some(via) = api_control_plane(facts, intent) else {
+    let Some(via) = api_control_plane(facts, desired) else {
         return steps;
     };
     // Wait for every connected control plane's markers. Otherwise a completed step could be repeated.
-    if intent.control_planes().any(|node| {
+    if desired.control_planes().any(|node| {
         let known = facts.node(&node.name);
         known.connected && known.markers.known().is_none()
     }) {
@@ -28,29 +28,29 @@ pub fn steps(facts: &Facts, intent: &DesiredState) -> Vec<Step> {
     if pending {
         steps.push(Step::ApproveServing { via: via.clone() });
     }
-    if uploads_config(facts, intent, &via) {
+    if uploads_config(facts, desired, &via) {
         steps.push(Step::UploadConfig { via: via.clone() });
-    } else if let Some(wanted) = &intent.manifests
+    } else if let Some(wanted) = &desired.manifests
         && !facts
             .nodes
             .values()
-            .any(|it| it.is_marked(|marks| &marks.manifests == wanted))
-        && !images::are_pending(facts, intent)
+            .any(|it| it.is_marked(|markers| &markers.manifests == wanted))
+        && !images::are_pending(facts, desired)
     {
         steps.push(Step::ApplyManifests { via: via.clone() });
     }
     // Only control planes hold these markers. Collect them once, to avoid a pass over all nodes for each node.
     let markers = facts.nodes.iter().filter_map(|(name, node)| {
-        let marks = node.markers.known()?;
-        (!marks.configured.is_empty()).then_some((name, marks))
+        let markers = node.markers.known()?;
+        (!markers.configured.is_empty()).then_some((name, markers))
     });
     let markers: Vec<(&NodeName, &Markers)> = markers.collect();
-    for node in &intent.nodes {
-        let leaves = intent.is_being_removed(&node.name);
+    for node in &desired.nodes {
+        let leaves = desired.is_being_removed(&node.name);
         if leaves || !joined(facts, node) || !node.runs_workloads() {
             continue;
         }
-        steps.extend(configure_node(facts, intent, node, &markers, &via));
+        steps.extend(configure_node(facts, desired, node, &markers, &via));
     }
     steps
 }
@@ -59,7 +59,7 @@ pub fn steps(facts: &Facts, intent: &DesiredState) -> Vec<Step> {
 /// again.
 fn configure_node(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     node: &DesiredNode,
     markers: &[(&NodeName, &Markers)],
     via: &NodeName,
@@ -68,12 +68,12 @@ fn configure_node(
     let recorded = || {
         let recorded = markers
             .iter()
-            .map(|(on, marks)| (*on, marks.configured.get(&node.name)));
+            .map(|(on, markers)| (*on, markers.configured.get(&node.name)));
         recorded.filter_map(|(on, digest)| Some((on, digest.filter(|it| !it.0.is_empty())?)))
     };
     let serving = |on: &NodeName| {
-        let member = intent.node(on);
-        member.is_some_and(|it| serves(facts, intent, it) == Some(true))
+        let member = desired.node(on);
+        member.is_some_and(|it| serves(facts, desired, it) == Some(true))
     };
     let outdated = recorded().find(|(on, digest)| Some(*digest) != wanted && serving(on));
     let done = wanted.is_none() || recorded().any(|(_, digest)| Some(digest) == wanted);
@@ -89,17 +89,17 @@ fn configure_node(
 }
 
 /// Whether kubeadm's ConfigMaps are updated now: only ahead of a join or an add-on, which may depend on them.
-pub fn uploads_config(facts: &Facts, intent: &DesiredState, via: &NodeName) -> bool {
+pub fn uploads_config(facts: &Facts, desired: &DesiredState, via: &NodeName) -> bool {
     let joins = |node: &DesiredNode| {
         facts
             .node(&node.name)
             .is_marked(|it| !it.finished && !it.worker)
             && node.runs_workloads()
-            && !intent.is_being_removed(&node.name)
+            && !desired.is_being_removed(&node.name)
     };
     facts.config_changed
         && facts
             .missing_capability(via, Capability::UploadConfig)
             .is_none()
-        && (intent.manifests.is_some() || intent.nodes.iter().any(joins))
+        && (desired.manifests.is_some() || desired.nodes.iter().any(joins))
 }

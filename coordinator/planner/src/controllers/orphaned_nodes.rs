@@ -11,24 +11,24 @@ use crate::model::{Capability, DesiredState, Distribution, Facts, NodeName, Step
 /// The orphaned Node objects, and what happens to each.
 pub fn objects<'a>(
     facts: &'a Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     now: Time,
 ) -> Vec<(&'a NodeName, Disposition)> {
     let orphans = facts
         .orphaned_nodes
         .iter()
-        .filter(|(name, _)| intent.node(name).is_none());
+        .filter(|(name, _)| desired.node(name).is_none());
     orphans
         .map(|(name, object)| match object.ready || object.reported {
             true => (name, Disposition::Reported),
-            false => (name, Disposition::after(object.seen_since, intent, now)),
+            false => (name, Disposition::after(object.seen_since, desired, now)),
         })
         .collect()
 }
 
 /// Deletes the orphaned Node objects that are due, and those left by a failed join.
-pub fn steps(facts: &Facts, intent: &DesiredState, now: Time) -> Vec<Step> {
-    let due = objects(facts, intent, now)
+pub fn steps(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<Step> {
+    let due = objects(facts, desired, now)
         .into_iter()
         .filter(|(_, fate)| fate.is_due());
     let startable = |name: &NodeName| {
@@ -43,10 +43,10 @@ pub fn steps(facts: &Facts, intent: &DesiredState, now: Time) -> Vec<Step> {
         .filter(|name| startable(name))
         .take(MAX_ORDERS_PER_NODE)
         .collect();
-    if names.is_empty() || intent.distribution == Distribution::Etcd {
+    if names.is_empty() || desired.distribution == Distribution::Etcd {
         return Vec::new();
     }
-    let via = health::api_control_plane(facts, intent);
+    let via = health::api_control_plane(facts, desired);
     let Some(via) = via.filter(|via| {
         facts
             .missing_capability(via, Capability::RemoveUnstarted)
@@ -57,7 +57,7 @@ pub fn steps(facts: &Facts, intent: &DesiredState, now: Time) -> Vec<Step> {
     let step = |name: &NodeName| Step::DeleteNode {
         node: name.clone(),
         via: via.clone(),
-        unwritten: !facts.dirty_objects.contains(name),
+        only_if_unused: !facts.dirty_objects.contains(name),
     };
     names.into_iter().map(step).collect()
 }

@@ -8,32 +8,32 @@ const WORKERS: usize = MAX_PARALLEL_INSTALLS + 1;
 
 /// One control plane, and many unlabelled workers that are either installed or joined.
 fn large_cluster(joined: bool) -> (Facts, DesiredState) {
-    let (mut facts, mut intent) = (healthy(1), intent(1));
-    intent.distribution = Distribution::Kubeadm;
+    let (mut facts, mut desired) = (healthy(1), desired(1));
+    desired.distribution = Distribution::Kubeadm;
     for n in 2..WORKERS + 2 {
-        let mut node = node_intent(n);
+        let mut node = desired_node(n);
         (node.control_plane, node.worker) = (false, true);
         node.markers = DesiredMarkers {
             configure: Some(Digest("labels".into())),
             ..node.markers
         };
         let mut known = fresh_node();
-        let marks = Markers {
+        let markers = Markers {
             preflight: node.markers.preflight.clone(),
             install: node.markers.install.clone(),
             worker: joined,
             ..Default::default()
         };
-        known.markers = Observed::Known(marks);
+        known.markers = Observed::Known(markers);
         facts.nodes.insert(node.name.clone(), known);
-        intent.nodes.push(node);
+        desired.nodes.push(node);
     }
-    (facts, intent)
+    (facts, desired)
 }
 
 /// Starts one round's steps and checks that no more of this kind follow. Returns the number of this kind, and the total.
-fn start_round(facts: &mut Facts, intent: &DesiredState, kind: StepKind) -> (usize, usize) {
-    let now = controller_steps(facts, intent, NOW);
+fn start_round(facts: &mut Facts, desired: &DesiredState, kind: StepKind) -> (usize, usize) {
+    let now = controller_steps(facts, desired, NOW);
     facts.running = now
         .iter()
         .map(|step| RunningStep {
@@ -42,7 +42,7 @@ fn start_round(facts: &mut Facts, intent: &DesiredState, kind: StepKind) -> (usi
             subject: step.subject().clone(),
         })
         .collect();
-    let again = controller_steps(facts, intent, NOW);
+    let again = controller_steps(facts, desired, NOW);
     assert!(again.iter().all(|step| step.kind() != kind), "{again:?}");
     let of_kind = now.iter().filter(|step| step.kind() == kind).count();
     (of_kind, now.len())
@@ -50,24 +50,24 @@ fn start_round(facts: &mut Facts, intent: &DesiredState, kind: StepKind) -> (usi
 
 #[test]
 fn orders_per_node_are_limited() {
-    let (mut facts, intent) = large_cluster(true);
-    let (labels, all) = start_round(&mut facts, &intent, StepKind::ConfigureNode);
+    let (mut facts, desired) = large_cluster(true);
+    let (labels, all) = start_round(&mut facts, &desired, StepKind::ConfigureNode);
     assert_eq!((labels, all), (MAX_ORDERS_PER_NODE, MAX_ORDERS_PER_NODE));
     facts.running.truncate(MAX_ORDERS_PER_NODE - 1);
-    assert_eq!(controller_steps(&facts, &intent, NOW).len(), 1);
+    assert_eq!(controller_steps(&facts, &desired, NOW).len(), 1);
 }
 
 #[test]
 fn parallel_joins_are_limited() {
-    let (mut facts, intent) = large_cluster(false);
-    let (joins, _) = start_round(&mut facts, &intent, StepKind::JoinWorker);
+    let (mut facts, desired) = large_cluster(false);
+    let (joins, _) = start_round(&mut facts, &desired, StepKind::JoinWorker);
     assert_eq!(joins, MAX_PARALLEL_JOINS);
     facts.running.truncate(MAX_PARALLEL_JOINS - 3);
-    assert_eq!(controller_steps(&facts, &intent, NOW).len(), 3);
+    assert_eq!(controller_steps(&facts, &desired, NOW).len(), 3);
     let others = (facts.nodes.len()..2_000).map(|n| (name(&format!("other{n}")), fresh_node()));
     facts.nodes.extend(others);
     assert_eq!(
-        controller_steps(&facts, &intent, NOW).len(),
+        controller_steps(&facts, &desired, NOW).len(),
         103,
         "a tenth of a large cluster"
     );
@@ -75,42 +75,42 @@ fn parallel_joins_are_limited() {
 
 #[test]
 fn parallel_installs_are_limited() {
-    let (mut facts, mut intent) = large_cluster(false);
-    for node in intent.nodes.iter_mut().filter(|it| !it.control_plane) {
+    let (mut facts, mut desired) = large_cluster(false);
+    for node in desired.nodes.iter_mut().filter(|it| !it.control_plane) {
         node.markers.install = Digest("other".into());
     }
-    let (installs, _) = start_round(&mut facts, &intent, StepKind::Install);
+    let (installs, _) = start_round(&mut facts, &desired, StepKind::Install);
     assert_eq!(installs, MAX_PARALLEL_INSTALLS);
 }
 
 #[test]
 fn the_bootstrap_node_is_not_prepared_to_join_while_the_list_is_unknown() {
-    let (mut facts, intent) = (healthy(2), intent(2));
+    let (mut facts, desired) = (healthy(2), desired(2));
     facts.formed = true;
     facts.etcd.list = MemberList::Unknown;
-    let marks = Markers {
+    let markers = Markers {
         ca: true,
         bootstrapped: true,
         finished: true,
         ..Markers::default()
     };
-    node_mut(&mut facts, "n1").markers = Observed::Known(marks);
-    assert_eq!(controller_steps(&facts, &intent, NOW), []);
+    node_mut(&mut facts, "n1").markers = Observed::Known(markers);
+    assert_eq!(controller_steps(&facts, &desired, NOW), []);
 }
 
 /// An installation left by an earlier cluster does not show that the machine suits this one.
 #[test]
 fn installed_machines_pass_preflight_before_the_bootstrap() {
-    let intent = intent(2);
+    let desired = desired(2);
     let machine = |preflight: &str, claimed: bool| {
-        let marks = Markers {
+        let markers = Markers {
             preflight: Digest(preflight.into()),
             install: Digest("i".into()),
             claimed,
             ..Default::default()
         };
         let mut known = fresh_node();
-        known.markers = Observed::Known(marks);
+        known.markers = Observed::Known(markers);
         known
     };
     let now = |other| {
@@ -119,7 +119,7 @@ fn installed_machines_pass_preflight_before_the_bootstrap() {
             nodes: nodes.into(),
             ..Facts::default()
         };
-        controller_steps(&facts, &intent, NOW)
+        controller_steps(&facts, &desired, NOW)
     };
     let examine = [Step::Preflight { node: name("n2") }];
     let form = [Step::CreateCa { node: name("n1") }];
@@ -133,7 +133,7 @@ fn installed_machines_pass_preflight_before_the_bootstrap() {
 
 #[test]
 fn only_a_node_with_state_of_this_cluster_is_reset() {
-    let (mut facts, intent) = (healthy(2), intent(3));
+    let (mut facts, desired) = (healthy(2), desired(3));
     facts.dirty = [name("n3")].into();
     let reset = Step::Reset { node: name("n3") };
     for (found, resets) in [
@@ -143,7 +143,7 @@ fn only_a_node_with_state_of_this_cluster_is_reset() {
     ] {
         facts.nodes.insert(name("n3"), found);
         assert_eq!(
-            controller_steps(&facts, &intent, NOW).contains(&reset),
+            controller_steps(&facts, &desired, NOW).contains(&reset),
             resets
         );
     }
@@ -152,14 +152,14 @@ fn only_a_node_with_state_of_this_cluster_is_reset() {
 /// The cluster was bootstrapped after the backup from which the coordinator was restored.
 #[test]
 fn a_bootstrap_node_that_is_missing_from_the_record_is_recorded_again() {
-    let intent = intent(3);
+    let desired = desired(3);
     let mut facts = Facts {
         bootstrap_node: None,
         ..healthy(2)
     };
     facts.nodes.insert(name("n3"), fresh_node());
     let forms = |facts: &Facts| -> Vec<NodeName> {
-        let steps = controller_steps(facts, &intent, NOW);
+        let steps = controller_steps(facts, &desired, NOW);
         let bootstrap_lock = steps.iter().filter(|it| it.kind() == StepKind::CreateCa);
         bootstrap_lock.map(|it| it.subject().clone()).collect()
     };
@@ -173,40 +173,40 @@ fn a_bootstrap_node_that_is_missing_from_the_record_is_recorded_again() {
 
 #[test]
 fn a_pending_csr_does_not_unsettle_the_cluster() {
-    let (mut facts, mut intent) = large_cluster(true);
-    intent
+    let (mut facts, mut desired) = large_cluster(true);
+    desired
         .nodes
         .iter_mut()
         .for_each(|node| node.markers.configure = None);
     let objects = ObjectFacts {
-        serving_requests: [intent.nodes[0].name.clone()].into(),
+        serving_requests: [desired.nodes[0].name.clone()].into(),
         ..Default::default()
     };
     facts.objects = Observed::Known(objects);
-    let now = controller_steps(&facts, &intent, NOW);
+    let now = controller_steps(&facts, &desired, NOW);
     assert!(matches!(now[..], [Step::ApproveServing { .. }]), "{now:?}");
-    let round = round::next(&facts, &intent, NOW);
+    let round = round::next(&facts, &desired, NOW);
     assert_eq!(round.outcome, Outcome::Settled);
-    assert_eq!(crate::predict::unroll(&facts, &intent, NOW), []);
+    assert_eq!(crate::predict::unroll(&facts, &desired, NOW), []);
 }
 
 #[test]
 fn an_apply_waits_until_the_external_balancer_is_verified() {
-    let outcome = |facts: &Facts, intent: &DesiredState| round::next(facts, intent, NOW).outcome;
-    let (mut facts, mut intent) = (healthy(3), intent(3));
-    intent.balancing = Balancing::External;
-    assert_eq!(outcome(&facts, &intent), Outcome::Settled);
+    let outcome = |facts: &Facts, desired: &DesiredState| round::next(facts, desired, NOW).outcome;
+    let (mut facts, mut desired) = (healthy(3), desired(3));
+    desired.balancing = Balancing::External;
+    assert_eq!(outcome(&facts, &desired), Outcome::Settled);
     facts.verify_balancer = true;
-    assert_eq!(outcome(&facts, &intent), Outcome::Working);
+    assert_eq!(outcome(&facts, &desired), Outcome::Working);
     // A member that was just promoted is not known to serve yet.
     members_mut(&mut facts)[2].health = Observed::Unknown;
-    assert_eq!(controller_steps(&facts, &intent, NOW), []);
-    assert_eq!(outcome(&facts, &intent), Outcome::Working);
-    facts.probed = intent
+    assert_eq!(controller_steps(&facts, &desired, NOW), []);
+    assert_eq!(outcome(&facts, &desired), Outcome::Working);
+    facts.probed = desired
         .control_planes()
         .map(|node| node.name.clone())
         .collect();
-    assert_eq!(outcome(&facts, &intent), Outcome::Settled);
+    assert_eq!(outcome(&facts, &desired), Outcome::Settled);
 }
 
 /// Each row has the markers of two control planes, the desired digest, and the control plane that runs the step.
@@ -221,36 +221,36 @@ fn labels_can_be_reverted_and_removed() {
         ([None, Some("")], None, None),
         ([None, None], None, None),
     ];
-    for (marks, wanted, through) in rows {
-        let (mut facts, mut intent) = (healthy(2), intent(2));
-        intent.distribution = Distribution::Kubeadm;
+    for (markers, wanted, through) in rows {
+        let (mut facts, mut desired) = (healthy(2), desired(2));
+        desired.distribution = Distribution::Kubeadm;
         let digest = |it: &str| Digest(it.to_owned());
-        intent.nodes[1].markers.configure = wanted.map(digest);
-        let of = intent.nodes[1].name.clone();
-        for (node, mark) in intent.nodes.iter().zip(marks) {
+        desired.nodes[1].markers.configure = wanted.map(digest);
+        let of = desired.nodes[1].name.clone();
+        for (node, mark) in desired.nodes.iter().zip(markers) {
             let known = facts.nodes.get_mut(&node.name).expect("a node");
-            if let (Observed::Known(marks), Some(mark)) = (&mut known.markers, mark) {
-                marks.configured.insert(of.clone(), digest(mark));
+            if let (Observed::Known(markers), Some(mark)) = (&mut known.markers, mark) {
+                markers.configured.insert(of.clone(), digest(mark));
             }
         }
-        let now = controller_steps(&facts, &intent, NOW);
+        let now = controller_steps(&facts, &desired, NOW);
         let expected = through.map(|via| Step::ConfigureNode {
             node: of.clone(),
             via: name(via),
         });
-        assert_eq!(now, Vec::from_iter(expected), "{marks:?}, {wanted:?}");
+        assert_eq!(now, Vec::from_iter(expected), "{markers:?}, {wanted:?}");
     }
 }
 
 /// That node may have a fatal finding, which would forbid any change.
 #[test]
 fn nothing_is_installed_while_a_node_may_reconnect() {
-    let (mut facts, intent) = (Facts::default(), intent(2));
+    let (mut facts, desired) = (Facts::default(), desired(2));
     let mut passed = fresh_node();
     known_mut(&mut passed.markers).preflight = Digest("p".into());
     facts.nodes.insert(name("n1"), passed);
     facts.nodes.insert(name("n2"), reconnecting_node());
-    let gate = |facts: &Facts, ms: u64| preflight_gate(facts, &intent, NOW.plus(ms));
+    let gate = |facts: &Facts, ms: u64| preflight_gate(facts, &desired, NOW.plus(ms));
     assert_eq!(gate(&facts, 0), Gate::Pending);
     assert_eq!(gate(&facts, RECONNECT_WITHIN_MS), Gate::Open);
     let found = &mut node_mut(&mut facts, "n2").preflight_fatal;

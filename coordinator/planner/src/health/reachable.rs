@@ -9,7 +9,9 @@ pub fn belongs(facts: &Facts, node: &DesiredNode) -> bool {
         return false;
     }
     match facts.node(&node.name).markers.known() {
-        Some(marks) => (node.control_plane && marks.finished) || (node.worker && marks.worker),
+        Some(markers) => {
+            (node.control_plane && markers.finished) || (node.worker && markers.worker)
+        }
         None => true,
     }
 }
@@ -19,9 +21,9 @@ pub fn present(facts: &Facts, node: &DesiredNode) -> bool {
 }
 
 /// The reachable control planes and workers.
-pub fn nodes(facts: &Facts, intent: &DesiredState) -> Vec<NodeName> {
+pub fn nodes(facts: &Facts, desired: &DesiredState) -> Vec<NodeName> {
     let present = |node: &&DesiredNode| present(facts, node);
-    intent
+    desired
         .nodes
         .iter()
         .filter(present)
@@ -29,21 +31,21 @@ pub fn nodes(facts: &Facts, intent: &DesiredState) -> Vec<NodeName> {
         .collect()
 }
 
-pub fn control_planes<'a>(facts: &Facts, intent: &'a DesiredState) -> Vec<&'a DesiredNode> {
-    intent
+pub fn control_planes<'a>(facts: &Facts, desired: &'a DesiredState) -> Vec<&'a DesiredNode> {
+    desired
         .control_planes()
         .filter(|node| present(facts, node))
         .collect()
 }
 
-pub fn workers<'a>(facts: &Facts, intent: &'a DesiredState) -> Vec<&'a DesiredNode> {
-    let workers = intent.nodes.iter().filter(|node| !node.control_plane);
+pub fn workers<'a>(facts: &Facts, desired: &'a DesiredState) -> Vec<&'a DesiredNode> {
+    let workers = desired.nodes.iter().filter(|node| !node.control_plane);
     workers.filter(|node| present(facts, node)).collect()
 }
 
 /// The unreachable nodes of the cluster, including load balancers.
-pub fn unreachable(facts: &Facts, intent: &DesiredState) -> BTreeSet<NodeName> {
-    intent
+pub fn unreachable(facts: &Facts, desired: &DesiredState) -> BTreeSet<NodeName> {
+    desired
         .nodes
         .iter()
         .filter(|node| (belongs(facts, node) || node.balancer) && !facts.node(&node.name).connected)
@@ -53,7 +55,7 @@ pub fn unreachable(facts: &Facts, intent: &DesiredState) -> BTreeSet<NodeName> {
 
 /// A wait for each control plane that may still reconnect. Treating it as unreachable would take it out of the load balancers.
 pub fn reconnecting(cx: Context<'_>) -> impl Iterator<Item = WaitReason> {
-    let names = cx.intent.control_planes().map(|node| &node.name);
+    let names = cx.desired.control_planes().map(|node| &node.name);
     names
         .filter(move |name| {
             !cx.facts.missed_rotation.contains(name) && cx.facts.node(name).may_reconnect(cx.now)

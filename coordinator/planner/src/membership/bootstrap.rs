@@ -7,7 +7,7 @@ use crate::model::{
 };
 
 /// The node that should bootstrap the cluster: the recorded one, or else the first connected control plane in the cluster file.
-pub fn candidate(facts: &Facts, intent: &DesiredState) -> Option<NodeName> {
+pub fn candidate(facts: &Facts, desired: &DesiredState) -> Option<NodeName> {
     if facts.formed {
         return None;
     }
@@ -17,29 +17,29 @@ pub fn candidate(facts: &Facts, intent: &DesiredState) -> Option<NodeName> {
     // Without a recorded bootstrap node, a running etcd belongs to another cluster, which preflight reports. But this cluster's markers
     // show a bootstrap after the backup from which the coordinator was restored. Then no other node may bootstrap, even while that one
     // is unreachable.
-    let marks = |node: &DesiredNode| facts.node(&node.name).markers.known();
-    let is_part = |marks: &Markers| marks.ca || marks.prepared || marks.finished;
-    let formed = intent
+    let markers = |node: &DesiredNode| facts.node(&node.name).markers.known();
+    let is_part = |markers: &Markers| markers.ca || markers.prepared || markers.finished;
+    let formed = desired
         .control_planes()
-        .any(|it| marks(it).is_some_and(is_part));
+        .any(|it| markers(it).is_some_and(is_part));
     let bootstraps = |node: &&DesiredNode| match formed {
-        true => marks(node).is_some_and(|it| it.ca),
+        true => markers(node).is_some_and(|it| it.ca),
         false => facts.node(&node.name).connected,
     };
-    intent
+    desired
         .control_planes()
         .find(bootstraps)
         .map(|it| it.name.clone())
 }
 
 /// A control plane whose markers show that it joined an existing cluster. If there is one, no node may bootstrap.
-pub fn joined_control_plane(facts: &Facts, intent: &DesiredState) -> Option<NodeName> {
+pub fn joined_control_plane(facts: &Facts, desired: &DesiredState) -> Option<NodeName> {
     let joined = |node: &&DesiredNode| {
         facts
             .node(&node.name)
             .is_marked(|it| it.prepared && it.finished)
     };
-    intent
+    desired
         .control_planes()
         .find(joined)
         .map(|it| it.name.clone())
@@ -73,23 +73,23 @@ fn possible_data_holders(facts: &Facts) -> Vec<WaitReason> {
 }
 
 /// Begins the bootstrap, or waits for it. `None` once the cluster exists.
-pub fn begin(facts: &Facts, intent: &DesiredState, now: Time) -> Option<MembershipDecision> {
+pub fn begin(facts: &Facts, desired: &DesiredState, now: Time) -> Option<MembershipDecision> {
     let Some(name) = &facts.bootstrap_node else {
         // The bootstrap node is recorded when it creates the CAs.
         return Some(MembershipDecision::Wait(possible_data_holders(facts)));
     };
     let bootstrapped = facts.node(name).is_marked(|it| it.bootstrapped);
     let exists = bootstrapped || facts.formed || !facts.members().is_empty();
-    (!exists).then(|| begin_on(facts, intent, name, now))
+    (!exists).then(|| begin_on(facts, desired, name, now))
 }
 
 fn begin_on(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     name: &NodeName,
     now: Time,
 ) -> MembershipDecision {
-    let Some(node) = intent.node(name) else {
+    let Some(node) = desired.node(name) else {
         return MembershipDecision::Wait(vec![WaitReason::NotEnrolled(name.clone())]);
     };
     let known = facts.node(name);
@@ -115,7 +115,7 @@ fn begin_on(
 
 pub fn resume(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     change: &MembershipChange,
     now: Time,
 ) -> MembershipDecision {
@@ -126,7 +126,7 @@ pub fn resume(
     }
     let known = facts.node(node);
     // A serving member is not enough: a power failure may have lost the bootstrap's other files.
-    let bootstrapped = known.is_marked(|marks| marks.bootstrapped);
+    let bootstrapped = known.is_marked(|markers| markers.bootstrapped);
     if bootstrapped
         && facts
             .member(&change.peer_url)
@@ -138,15 +138,19 @@ pub fn resume(
         return MembershipDecision::Wait(vec![WaitReason::MayHoldData(node.clone())]);
     }
     // The last attempt has either succeeded or has no known result yet. The member list will show which.
-    let Some(marks) = known.markers.known().filter(|marks| !marks.bootstrapped) else {
+    let Some(markers) = known
+        .markers
+        .known()
+        .filter(|markers| !markers.bootstrapped)
+    else {
         return MembershipDecision::Wait(vec![WaitReason::MemberListUnknown]);
     };
     // The disk was replaced. It only held the CAs, which are created again.
-    if !marks.ca && known.etcd_running.is(&false) && !facts.busy(node) {
+    if !markers.ca && known.etcd_running.is(&false) && !facts.busy(node) {
         return MembershipDecision::Abandon(node.clone());
     }
     // A corrected package or image is installed before the next attempt.
-    let installs = intent
+    let installs = desired
         .node(node)
         .is_some_and(|it| !health::installed(facts, it));
     match facts.backoff(StepKind::Bootstrap, node, now) {

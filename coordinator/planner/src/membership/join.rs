@@ -25,10 +25,10 @@ pub const JOINER_DOWN_MS: u64 = 30_000;
 pub const JOINER_SYNC_MS: u64 = 30 * 60 * 1_000;
 
 /// Begins the join of the first node that is ready. Nodes that are not ready do not delay it.
-pub fn begin(facts: &Facts, intent: &DesiredState, now: Time) -> MembershipDecision {
-    let candidates: Vec<&DesiredNode> = intent
+pub fn begin(facts: &Facts, desired: &DesiredState, now: Time) -> MembershipDecision {
+    let candidates: Vec<&DesiredNode> = desired
         .control_planes()
-        .filter(|node| !intent.is_being_removed(&node.name))
+        .filter(|node| !desired.is_being_removed(&node.name))
         .filter(|node| facts.member(&node.peer_url).is_none() && facts.failed(&node.name).is_none())
         .collect();
     if candidates.is_empty() {
@@ -37,8 +37,8 @@ pub fn begin(facts: &Facts, intent: &DesiredState, now: Time) -> MembershipDecis
             Err(wait) => MembershipDecision::Wait(vec![wait]),
         };
     }
-    if let Some(removal) = intent.removal()
-        && awaited_replacement(facts, intent, removal, now).is_none()
+    if let Some(removal) = desired.removal()
+        && awaited_replacement(facts, desired, removal, now).is_none()
     {
         return MembershipDecision::Wait(vec![WaitReason::RemovalInProgress(removal.node.clone())]);
     }
@@ -53,7 +53,7 @@ pub fn begin(facts: &Facts, intent: &DesiredState, now: Time) -> MembershipDecis
         if !blockers.is_empty() {
             return MembershipDecision::Wait(blockers);
         }
-        let Some(via) = health::etcd_member(facts, intent) else {
+        let Some(via) = health::etcd_member(facts, desired) else {
             return MembershipDecision::Wait(vec![WaitReason::NoHealthyMember]);
         };
         let change = MembershipChange::new(ChangeKind::Join, &node.name, &node.peer_url, now);
@@ -83,7 +83,7 @@ fn not_ready(facts: &Facts, node: &DesiredNode, now: Time) -> Vec<WaitReason> {
 
 pub fn resume(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     change: &MembershipChange,
     now: Time,
 ) -> MembershipDecision {
@@ -91,24 +91,24 @@ pub fn resume(
         Ok(members) => members,
         Err(wait) => return MembershipDecision::Wait(vec![wait]),
     };
-    let dead = failure(facts, intent, change, now).is_some();
+    let dead = failure(facts, desired, change, now).is_some();
     match members.iter().find(|m| m.peer_url == change.peer_url) {
-        None => resume_adding(facts, intent, change, dead, now),
+        None => resume_adding(facts, desired, change, dead, now),
         Some(member) if member.learner => {
-            resume_with_learner(facts, intent, change, member, dead, now)
+            resume_with_learner(facts, desired, change, member, dead, now)
         }
-        Some(member) => resume_with_voter(intent, change, member),
+        Some(member) => resume_with_voter(desired, change, member),
     }
 }
 
 fn resume_adding(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     change: &MembershipChange,
     dead: bool,
     now: Time,
 ) -> MembershipDecision {
-    let Some(node) = intent.node(&change.node).filter(|_| !dead) else {
+    let Some(node) = desired.node(&change.node).filter(|_| !dead) else {
         return MembershipDecision::Abandon(change.node.clone());
     };
     if let Some(wait) = facts.backoff(StepKind::AddMember, &change.node, now) {
@@ -119,7 +119,7 @@ fn resume_adding(
     if !safety::addition_blockers(facts, node, now).is_empty() {
         return MembershipDecision::Release(change.node.clone());
     }
-    match health::etcd_member(facts, intent) {
+    match health::etcd_member(facts, desired) {
         Some(via) => MembershipDecision::Continue(add(facts, node, via)),
         None => MembershipDecision::Wait(vec![WaitReason::NoHealthyMember]),
     }
@@ -127,13 +127,13 @@ fn resume_adding(
 
 fn resume_with_learner(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     change: &MembershipChange,
     member: &Member,
     dead: bool,
     now: Time,
 ) -> MembershipDecision {
-    let Some(via) = health::etcd_member(facts, intent) else {
+    let Some(via) = health::etcd_member(facts, desired) else {
         return MembershipDecision::Wait(vec![WaitReason::NoHealthyMember]);
     };
     if dead {
@@ -156,7 +156,7 @@ fn resume_with_learner(
             }),
         };
     }
-    if let Some(bootstrapping) = health::unfinished_bootstrap(facts, intent) {
+    if let Some(bootstrapping) = health::unfinished_bootstrap(facts, desired) {
         return MembershipDecision::Wait(vec![WaitReason::ApiNotReady(bootstrapping)]);
     }
     match facts.backoff(StepKind::PromoteMember, &node, now) {
@@ -173,11 +173,11 @@ fn resume_with_learner(
 /// Adopts a join that is not on record, if its node was prepared for this cluster and runs etcd.
 pub fn adopt(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     learner: &Member,
     now: Time,
 ) -> Option<MembershipDecision> {
-    let node = intent.by_peer_url(&learner.peer_url)?;
+    let node = desired.by_peer_url(&learner.peer_url)?;
     let known = facts.node(&node.name);
     let runs = known.connected && known.etcd_running.is(&true);
     let prepared = known.is_marked(|it| it.prepared);
@@ -189,7 +189,7 @@ pub fn adopt(
         started: true,
         ..MembershipChange::new(ChangeKind::Join, &node.name, &node.peer_url, now)
     };
-    let next = resume_with_learner(facts, intent, &change, learner, false, now);
+    let next = resume_with_learner(facts, desired, &change, learner, false, now);
     let MembershipDecision::Continue(step) = next else {
         return Some(next);
     };
@@ -198,11 +198,11 @@ pub fn adopt(
 
 /// A promoted joiner is never rolled back. Removing a voter is a separate change that the operator must request.
 fn resume_with_voter(
-    intent: &DesiredState,
+    desired: &DesiredState,
     change: &MembershipChange,
     member: &Member,
 ) -> MembershipDecision {
-    if member.is_healthy() || intent.is_being_removed(&change.node) {
+    if member.is_healthy() || desired.is_being_removed(&change.node) {
         return MembershipDecision::Complete(change.node.clone());
     }
     MembershipDecision::Wait(vec![WaitReason::VoterUnhealthy {
@@ -247,7 +247,7 @@ impl fmt::Display for Failure {
 
 pub fn failure(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     change: &MembershipChange,
     now: Time,
 ) -> Option<Failure> {
@@ -267,7 +267,7 @@ pub fn failure(
     let ran = change.started || member.is_some_and(Member::started);
     let down = known.etcd_down_since.map(|since| now.since(since));
     let syncing = ran && down.is_none() && known.etcd_running.is(&false);
-    if intent.node(&change.node).is_none() {
+    if desired.node(&change.node).is_none() {
         Some(Failure::NotInFile)
     } else if known.is_silent(JOINER_SILENT_MS, now) {
         Some(Failure::Silent)

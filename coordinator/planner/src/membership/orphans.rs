@@ -8,7 +8,7 @@
 //! | unstarted voter of a listed node without etcd | removed after the delay; it only reduces the fault tolerance                    |
 //! | unstarted learner of a silent listed node     | removed after the delay; it blocks all joins. The node is reset on its return   |
 //!
-//! At the operator's request ([`Stray`](crate::model::Stray)) any orphan is removed that the quorum does not need.
+//! At the operator's request ([`OrphanRemoval`](crate::model::Stray)) any orphan is removed that the quorum does not need.
 
 use super::join::adopt;
 use super::removal::release_or_wait;
@@ -35,9 +35,9 @@ impl Disposition {
         self == Disposition::Removed { remaining_ms: 0 }
     }
 
-    pub fn after(since: Time, intent: &DesiredState, now: Time) -> Self {
+    pub fn after(since: Time, desired: &DesiredState, now: Time) -> Self {
         Disposition::Removed {
-            remaining_ms: intent.orphans_after_ms.saturating_sub(now.since(since)),
+            remaining_ms: desired.orphans_after_ms.saturating_sub(now.since(since)),
         }
     }
 }
@@ -45,17 +45,17 @@ impl Disposition {
 /// The orphaned members and what happens to each, except one that is being removed.
 pub fn members<'a>(
     facts: &'a Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     now: Time,
 ) -> Vec<(&'a Member, Disposition)> {
     let orphans = facts.members().iter().filter(|member| {
         let change = facts.membership_lock.as_ref();
-        intent.by_peer_url(&member.peer_url).is_none()
+        desired.by_peer_url(&member.peer_url).is_none()
             && change.is_none_or(|change| change.peer_url != member.peer_url)
     });
     let fate = |member: &Member| match member.started() {
         true => Disposition::Reported,
-        false => Disposition::after(member.seen_since, intent, now),
+        false => Disposition::after(member.seen_since, desired, now),
     };
     orphans.map(|member| (member, fate(member))).collect()
 }
@@ -66,29 +66,29 @@ pub fn subject(member: u64) -> NodeName {
 }
 
 /// The change that an orphaned or stale member is due for. Learners go first, because a learner blocks all joins.
-pub fn begin(facts: &Facts, intent: &DesiredState, now: Time) -> Option<MembershipDecision> {
-    if let Some(orphan) = intent.orphan_removal()
+pub fn begin(facts: &Facts, desired: &DesiredState, now: Time) -> Option<MembershipDecision> {
+    if let Some(orphan) = desired.orphan_removal()
         && let Some(member) = facts.members().iter().find(|it| it.id == orphan.member)
     {
         return Some(
-            begin_removal(facts, intent, member, now).unwrap_or_else(MembershipDecision::Wait),
+            begin_removal(facts, desired, member, now).unwrap_or_else(MembershipDecision::Wait),
         );
     }
     // The learner of a node that is being removed is left to that removal.
     let stays = |member: &Member| {
-        let node = intent.by_peer_url(&member.peer_url);
-        node.is_none_or(|node| !intent.is_being_removed(&node.name))
+        let node = desired.by_peer_url(&member.peer_url);
+        node.is_none_or(|node| !desired.is_being_removed(&node.name))
     };
     let mut learners = facts.members().iter().filter(|member| member.learner);
     if let Some(learner) = learners.find(|member| stays(member)) {
-        if let Some(join) = adopt(facts, intent, learner, now) {
+        if let Some(join) = adopt(facts, desired, learner, now) {
             return Some(join);
         }
         let mut waits = vec![WaitReason::LearnerPresent {
             peer_url: learner.peer_url.clone(),
         }];
-        if is_due(facts, intent, learner, now) {
-            match begin_removal(facts, intent, learner, now) {
+        if is_due(facts, desired, learner, now) {
+            match begin_removal(facts, desired, learner, now) {
                 Ok(begins) => return Some(begins),
                 Err(blockers) => waits.extend(blockers),
             }
@@ -96,21 +96,21 @@ pub fn begin(facts: &Facts, intent: &DesiredState, now: Time) -> Option<Membersh
         return Some(MembershipDecision::Wait(waits));
     }
     let mut unstarted = facts.members().iter().filter(|member| !member.started());
-    let voter = unstarted.find(|member| is_due(facts, intent, member, now))?;
-    begin_removal(facts, intent, voter, now).ok()
+    let voter = unstarted.find(|member| is_due(facts, desired, member, now))?;
+    begin_removal(facts, desired, voter, now).ok()
 }
 
 /// Whether the member may be removed automatically. A listed node's member is dead if its agent is connected and sees no etcd. An orphan
 /// is dead only if it never started, and so is the learner of a silent node, whose join may not be on record.
-fn is_due(facts: &Facts, intent: &DesiredState, member: &Member, now: Time) -> bool {
-    let Some(node) = intent.by_peer_url(&member.peer_url) else {
-        let orphans = members(facts, intent, now);
+fn is_due(facts: &Facts, desired: &DesiredState, member: &Member, now: Time) -> bool {
+    let Some(node) = desired.by_peer_url(&member.peer_url) else {
+        let orphans = members(facts, desired, now);
         return orphans
             .iter()
             .any(|(it, fate)| it.id == member.id && fate.is_due());
     };
     let known = facts.node(&node.name);
-    let old = now.since(member.seen_since) >= intent.orphans_after_ms;
+    let old = now.since(member.seen_since) >= desired.orphans_after_ms;
     let prepared_by_us = known.is_marked(|it| it.prepared);
     let dead = known.connected && known.etcd_running.is(&false);
     let silent = known.is_silent(UNREACHABLE_AFTER_MS, now);
@@ -120,11 +120,11 @@ fn is_due(facts: &Facts, intent: &DesiredState, member: &Member, now: Time) -> b
 
 fn begin_removal(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     member: &Member,
     now: Time,
 ) -> Result<MembershipDecision, Vec<WaitReason>> {
-    let node = intent.by_peer_url(&member.peer_url);
+    let node = desired.by_peer_url(&member.peer_url);
     let change = MembershipChange {
         kind: match node {
             Some(_) => ChangeKind::RemoveStale,
@@ -135,14 +135,14 @@ fn begin_removal(
         since: now,
         started: false,
     };
-    let step = removal_step(facts, intent, &change.node, member, now)?;
+    let step = removal_step(facts, desired, &change.node, member, now)?;
     Ok(MembershipDecision::Begin(change, step))
 }
 
 /// Continues the removal of an orphan. One that has started meanwhile stays, unless the operator requested its removal.
 pub fn resume(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     change: &MembershipChange,
     now: Time,
 ) -> MembershipDecision {
@@ -154,11 +154,11 @@ pub fn resume(
         return MembershipDecision::Complete(node.clone());
     };
     if facts.is_given_up(StepKind::RemoveMember, node)
-        || (member.started() && !is_requested(intent, member))
+        || (member.started() && !is_requested(desired, member))
     {
         return MembershipDecision::Release(node.clone());
     }
-    match removal_step(facts, intent, node, member, now) {
+    match removal_step(facts, desired, node, member, now) {
         Ok(step) => MembershipDecision::Continue(step),
         Err(blockers) => release_or_wait(node, blockers),
     }
@@ -167,7 +167,7 @@ pub fn resume(
 /// Continues the removal of a listed node's stale member.
 pub fn resume_stale(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     change: &MembershipChange,
     now: Time,
 ) -> MembershipDecision {
@@ -183,15 +183,15 @@ pub fn resume_stale(
         Some(_) if facts.is_given_up(StepKind::RemoveMember, &change.node) => {
             MembershipDecision::Release(change.node.clone())
         }
-        Some(member) => match removal_step(facts, intent, &change.node, member, now) {
+        Some(member) => match removal_step(facts, desired, &change.node, member, now) {
             Ok(step) => MembershipDecision::Continue(step),
             Err(blockers) => release_or_wait(&change.node, blockers),
         },
     }
 }
 
-fn is_requested(intent: &DesiredState, member: &Member) -> bool {
-    intent
+fn is_requested(desired: &DesiredState, member: &Member) -> bool {
+    desired
         .orphan_removal()
         .is_some_and(|it| it.member == member.id)
 }
@@ -199,7 +199,7 @@ fn is_requested(intent: &DesiredState, member: &Member) -> bool {
 /// The rules are checked before each attempt.
 fn removal_step(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     node: &NodeName,
     member: &Member,
     now: Time,
@@ -214,10 +214,10 @@ fn removal_step(
         return Err(blockers);
     }
     let via =
-        health::etcd_member(facts, intent).ok_or_else(|| vec![WaitReason::NoHealthyMember])?;
+        health::etcd_member(facts, desired).ok_or_else(|| vec![WaitReason::NoHealthyMember])?;
     // The learner of a failed join may have started.
-    let orphaned = intent.by_peer_url(&member.peer_url).is_none();
-    let unstarted = !is_requested(intent, member) && (orphaned || !member.learner);
+    let orphaned = desired.by_peer_url(&member.peer_url).is_none();
+    let unstarted = !is_requested(desired, member) && (orphaned || !member.learner);
     let old = facts.missing_capability(&via, Capability::RemoveUnstarted);
     if let Some(old) = old.filter(|_| unstarted) {
         return Err(vec![old]);

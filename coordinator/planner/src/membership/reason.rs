@@ -7,14 +7,14 @@ use crate::safety;
 /// Why the change is undone: its member is removed from etcd, or its node is reset.
 pub fn undone(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     change: &MembershipChange,
     now: Time,
 ) -> String {
-    let requested = intent.orphan_removal();
+    let requested = desired.orphan_removal();
     let requested = requested.is_some_and(|it| it.peer_url == change.peer_url);
     let reason = match change.kind {
-        ChangeKind::Join => match join::failure(facts, intent, change, now) {
+        ChangeKind::Join => match join::failure(facts, desired, change, now) {
             Some(failure) => return failure.to_string(),
             None => "its join was interrupted",
         },
@@ -36,19 +36,19 @@ pub fn undone(
 /// Why the lock is released with the members unchanged.
 pub fn released(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     change: &MembershipChange,
     now: Time,
 ) -> String {
     let blockers = if change.kind == ChangeKind::Join {
-        let node = intent.node(&change.node);
+        let node = desired.node(&change.node);
         node.map(|node| safety::addition_blockers(facts, node, now))
     } else {
         let failure = facts.failure(StepKind::RemoveMember, &change.node);
         if let Some(failure) = failure.filter(|it| it.is_exhausted()) {
             return format!("its removal failed: {}", failure.last_error);
         }
-        if change.kind == ChangeKind::Remove && !intent.is_being_removed(&change.node) {
+        if change.kind == ChangeKind::Remove && !desired.is_being_removed(&change.node) {
             return "its removal is no longer requested".to_owned();
         }
         let member = facts.member(&change.peer_url);

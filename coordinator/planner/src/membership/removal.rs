@@ -15,7 +15,7 @@ use crate::safety::{
 /// Takes the lock and removes the node's member, if that is safe now.
 pub fn begin(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     node: &DesiredNode,
     now: Time,
 ) -> MembershipDecision {
@@ -26,7 +26,7 @@ pub fn begin(
         return MembershipDecision::Wait(vec![wait]);
     }
     let change = MembershipChange::new(ChangeKind::Remove, &node.name, &node.peer_url, now);
-    match removal_step(facts, intent, &node.name, member, now) {
+    match removal_step(facts, desired, &node.name, member, now) {
         Ok(step) => MembershipDecision::Begin(change, step),
         Err(blockers) => MembershipDecision::Wait(blockers),
     }
@@ -35,7 +35,7 @@ pub fn begin(
 /// Continues the removal. If it is no longer requested, the lock is released and the member stays.
 pub fn resume(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     change: &MembershipChange,
     now: Time,
 ) -> MembershipDecision {
@@ -46,7 +46,7 @@ pub fn resume(
         return MembershipDecision::Complete(change.node.clone());
     };
 
-    if !intent.is_being_removed(&change.node)
+    if !desired.is_being_removed(&change.node)
         || facts.is_given_up(StepKind::RemoveMember, &change.node)
     {
         return MembershipDecision::Release(change.node.clone());
@@ -55,8 +55,8 @@ pub fn resume(
         return MembershipDecision::Wait(vec![wait]);
     }
     let restarted =
-        restart::is_running_again(facts, intent) || restart::is_starting(facts, &change.node);
-    match removal_step(facts, intent, &change.node, member, now) {
+        restart::is_running_again(facts, desired) || restart::is_starting(facts, &change.node);
+    match removal_step(facts, desired, &change.node, member, now) {
         // The member was restarted and has clients again, so it must be stopped first.
         Ok(_) if restarted && safety::can_stop(members, member) => {
             MembershipDecision::Release(change.node.clone())
@@ -85,7 +85,7 @@ pub fn release_or_wait(node: &NodeName, blockers: Vec<WaitReason>) -> Membership
 /// The rules are checked before each attempt, since the cluster may have changed while the lock was held.
 fn removal_step(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     node: &NodeName,
     member: &Member,
     now: Time,
@@ -94,9 +94,9 @@ fn removal_step(
     if !blockers.is_empty() {
         return Err(blockers);
     }
-    let via = health::etcd_member(facts, intent).filter(|via| via != node);
+    let via = health::etcd_member(facts, desired).filter(|via| via != node);
     let via = via.ok_or_else(|| vec![WaitReason::NoHealthyMember])?;
-    let dead = intent.removal().is_some_and(|it| it.dead) && !facts.node(node).connected;
+    let dead = desired.removal().is_some_and(|it| it.dead) && !facts.node(node).connected;
     Ok(MembershipStep::Remove {
         node: node.clone(),
         via,
@@ -140,7 +140,7 @@ fn replacement_order(
 /// The replacement that has yet to join before the removal may go on, if joining first is the safer order.
 pub fn awaited_replacement(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     removal: &Removal,
     now: Time,
 ) -> Option<NodeName> {
@@ -148,8 +148,8 @@ pub fn awaited_replacement(
         .replacement
         .as_ref()
         .filter(|it| **it != removal.node)?;
-    let (old, new) = (intent.node(&removal.node)?, intent.node(replacement)?);
-    let serves = !new.control_plane || health::serves(facts, intent, new) == Some(true);
+    let (old, new) = (desired.node(&removal.node)?, desired.node(replacement)?);
+    let serves = !new.control_plane || health::serves(facts, desired, new) == Some(true);
     if health::joined(facts, new) && serves {
         return None;
     }

@@ -12,14 +12,14 @@ use crate::model::{
 pub const AFTER_MS: u64 = 10_000;
 
 /// This applies whatever the state of the removal is, including one that has failed or is waiting for storage.
-pub fn step(facts: &Facts, intent: &DesiredState, now: Time) -> Option<Step> {
-    let node = removed_member(intent)?;
+pub fn step(facts: &Facts, desired: &DesiredState, now: Time) -> Option<Step> {
+    let node = removed_member(desired)?;
     let name = &node.name;
-    let stopped = intent.removal()?.stopped
+    let stopped = desired.removal()?.stopped
         && presence(facts, node) == Presence::Present
         && facts.node(name).etcd_running == Observed::Known(false);
     // If no other member is connected, the coordinator itself may be partitioned.
-    let mut others = intent.control_planes().filter(|it| it.name != *name);
+    let mut others = desired.control_planes().filter(|it| it.name != *name);
     let quorum_lost = now.since(facts.etcd.unknown_since?) >= AFTER_MS
         && others.any(|it| facts.node(&it.name).connected);
     let kinds = [StepKind::StopServing, StepKind::StartNode, StepKind::Reset];
@@ -33,14 +33,14 @@ pub fn is_starting(facts: &Facts, node: &NodeName) -> bool {
 }
 
 /// Whether the member runs again, for example after a reboot. Its removal can then be cancelled in favour of removing the failed voter.
-pub fn is_running_again(facts: &Facts, intent: &DesiredState) -> bool {
-    removed_member(intent)
+pub fn is_running_again(facts: &Facts, desired: &DesiredState) -> bool {
+    removed_member(desired)
         .is_some_and(|it| facts.node(&it.name).etcd_running == Observed::Known(true))
 }
 
 /// The member that is being removed. A Kubernetes control plane is exempt, since its etcd runs until it is removed.
-fn removed_member(intent: &DesiredState) -> Option<&DesiredNode> {
-    let removal = intent.removal().filter(|it| !it.removed && !it.reset)?;
-    let node = intent.node(&removal.node)?;
-    (node.control_plane && intent.distribution == Distribution::Etcd).then_some(node)
+fn removed_member(desired: &DesiredState) -> Option<&DesiredNode> {
+    let removal = desired.removal().filter(|it| !it.removed && !it.reset)?;
+    let node = desired.node(&removal.node)?;
+    (node.control_plane && desired.distribution == Distribution::Etcd).then_some(node)
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
     pub facts: &'a Facts,
-    pub intent: &'a DesiredState,
+    pub desired: &'a DesiredState,
     pub now: Time,
 }
 

@@ -7,7 +7,7 @@ use super::{
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct DesiredState {
     pub distribution: Distribution,
     pub balancing: Balancing,
@@ -18,13 +18,10 @@ pub struct DesiredState {
     pub operation: Option<ActiveOperation>,
     /// A rotation that `quorate cluster forget` has preempted. It takes no more steps, but still determines the certificates' SANs.
     pub suspended_rotation: Option<Rotation>,
-    #[serde(default)]
     pub dead_nodes: DeadNodeSettings,
     /// Whether a storage check must pass before a node is taken down.
-    #[serde(default)]
     pub storage: bool,
     /// How long an etcd member or a Node object must be orphaned before it is removed.
-    #[serde(default)]
     pub orphans_after_ms: u64,
 }
 
@@ -38,7 +35,7 @@ pub enum Balancing {
     Managed,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct DesiredNode {
     pub name: NodeName,
     pub address: String,
@@ -51,18 +48,17 @@ pub struct DesiredNode {
 }
 
 /// The completion markers that the node has when it is in its desired state.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct DesiredMarkers {
     pub preflight: Digest,
     pub install: Digest,
     /// The image archives; empty if there are none.
-    #[serde(default)]
     pub images: Digest,
     /// Labels, taints and zone; none for an etcd cluster.
     pub configure: Option<Digest>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct DesiredEndpoint {
     /// The address that every endpoint reference should hold now.
     pub address: Address,
@@ -220,7 +216,7 @@ impl DesiredState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{address, intent, rotation};
+    use crate::testing::{address, desired, rotation};
 
     fn set(names: &[&str]) -> BTreeSet<String> {
         names.iter().map(|name| (*name).to_owned()).collect()
@@ -235,7 +231,7 @@ mod tests {
             (RotationStage::Drop, "b", vec!["b", "x"], vec!["a", "y"]),
             (RotationStage::Retire, "b", vec!["b", "x"], vec!["a", "y"]),
         ] {
-            let mut active = intent(1);
+            let mut active = desired(1);
             active.endpoint.address = address(current, 1);
             active.endpoint.extra_names = set(&["x"]);
             let mut suspended = active.clone();
@@ -243,19 +239,19 @@ mod tests {
             rotation.drop = set(&["y"]);
             suspended.suspended_rotation = Some(rotation.clone());
             active.operation = Some(ActiveOperation::Rotation(rotation));
-            for intent in [active, suspended] {
-                assert_eq!(intent.required_sans(), set(&wanted), "{stage:?}");
-                assert_eq!(intent.forbidden_sans(), set(&unwanted), "{stage:?}");
+            for desired in [active, suspended] {
+                assert_eq!(desired.required_sans(), set(&wanted), "{stage:?}");
+                assert_eq!(desired.forbidden_sans(), set(&unwanted), "{stage:?}");
             }
         }
     }
 
     #[test]
     fn a_host_that_only_changes_its_port_is_never_unwanted() {
-        let mut intent = intent(1);
-        intent.endpoint.address = address("a", 2);
+        let mut desired = desired(1);
+        desired.endpoint.address = address("a", 2);
         let rotation = rotation(address("a", 1), address("a", 2), RotationStage::Drop);
-        intent.operation = Some(ActiveOperation::Rotation(rotation));
-        assert!(intent.forbidden_sans().is_empty());
+        desired.operation = Some(ActiveOperation::Rotation(rotation));
+        assert!(desired.forbidden_sans().is_empty());
     }
 }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// The operation that a cluster is undergoing. There is at most one. An apply has no variant, because it only changes the desired state.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ActiveOperation {
     Recovery(Recovery),
     Shutdown(Shutdown),

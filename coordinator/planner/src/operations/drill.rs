@@ -77,14 +77,14 @@ fn status(facts: &Facts, drill: &Drill, kind: StepKind, done: bool) -> Status {
 }
 
 fn if_safe(cx: Context<'_>, drill: &Drill, step: Step) -> Decision {
-    Decision::blocked_by(blockers(cx.facts, cx.intent, drill))
+    Decision::blocked_by(blockers(cx.facts, cx.desired, drill))
         .or_else(|| storage::check(cx, &drill.node).filter(|_| drill.part == DrillTarget::Node))
         .unwrap_or_else(|| Decision::run([step]))
 }
 
 /// Every reason not to run the drill now. A drill is optional, so it requires all members to be healthy.
-pub fn blockers(facts: &Facts, intent: &DesiredState, drill: &Drill) -> Vec<WaitReason> {
-    let Some(node) = intent.node(&drill.node) else {
+pub fn blockers(facts: &Facts, desired: &DesiredState, drill: &Drill) -> Vec<WaitReason> {
+    let Some(node) = desired.node(&drill.node) else {
         return vec![WaitReason::NodeLost(drill.node.clone())];
     };
     let mut blockers = Vec::new();
@@ -106,9 +106,9 @@ pub fn blockers(facts: &Facts, intent: &DesiredState, drill: &Drill) -> Vec<Wait
         blockers.extend(costs_quorum(members, node));
     }
     blockers.extend(safety::problems(members));
-    blockers.extend(unready_api_servers(facts, intent));
+    blockers.extend(unready_api_servers(facts, desired));
     if !drill.accept_downtime {
-        blockers.extend(downtime(facts, intent, drill, node));
+        blockers.extend(downtime(facts, desired, drill, node));
     }
     blockers
 }
@@ -139,13 +139,13 @@ fn costs_quorum(members: &[Member], node: &DesiredNode) -> Option<WaitReason> {
 }
 
 /// The control planes whose API server does not serve, which can happen while etcd is healthy.
-fn unready_api_servers(facts: &Facts, intent: &DesiredState) -> Vec<WaitReason> {
-    if intent.distribution == Distribution::Etcd {
+fn unready_api_servers(facts: &Facts, desired: &DesiredState) -> Vec<WaitReason> {
+    if desired.distribution == Distribution::Etcd {
         return Vec::new();
     }
-    let silent = intent
+    let silent = desired
         .control_planes()
-        .filter(|it| health::serves(facts, intent, it) != Some(true));
+        .filter(|it| health::serves(facts, desired, it) != Some(true));
     silent
         .map(|it| WaitReason::ApiNotReady(it.name.clone()))
         .collect()
@@ -154,13 +154,13 @@ fn unready_api_servers(facts: &Facts, intent: &DesiredState) -> Vec<WaitReason> 
 /// Whether clients would have no way to reach the cluster during the drill.
 fn downtime(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     drill: &Drill,
     node: &DesiredNode,
 ) -> Option<WaitReason> {
-    let host = &intent.endpoint.address.host;
+    let host = &desired.endpoint.address.host;
     let own = *host == node.address || *host == node.name.0;
-    let serves = match intent.balancing {
+    let serves = match desired.balancing {
         Balancing::Managed => takes_balancer(drill, node),
         Balancing::None | Balancing::External => takes_member(drill, node),
     };
@@ -168,28 +168,33 @@ fn downtime(
         return Some(WaitReason::NodeIsEndpoint(node.name.clone()));
     }
     let forwards = |it: &DesiredNode| it.name != node.name && health::forwards(facts, it);
-    let balances = intent.balancing == Balancing::Managed && takes_balancer(drill, node);
-    (balances && !intent.balancers().any(forwards))
+    let balances = desired.balancing == Balancing::Managed && takes_balancer(drill, node);
+    (balances && !desired.balancers().any(forwards))
         .then(|| WaitReason::LastBalancer(node.name.clone()))
 }
 
 /// The node whose loss affects clients most, which is etcd's leader.
-pub fn default_target(facts: &Facts, intent: &DesiredState) -> Option<NodeName> {
+pub fn default_target(facts: &Facts, desired: &DesiredState) -> Option<NodeName> {
     let members = facts.members();
     let leader = members
         .iter()
         .find_map(|it| Some(it.health.known()?.leader));
     let leader = members.iter().find(|it| Some(it.id) == leader)?;
-    intent
+    desired
         .by_peer_url(&leader.peer_url)
         .map(|it| it.name.clone())
 }
 
 /// A serving control plane other than `node`. Load balancers and etcd's leader are busier, and are chosen last.
-pub fn observer(facts: &Facts, intent: &DesiredState, node: Option<&NodeName>) -> Option<NodeName> {
-    let leader = default_target(facts, intent);
-    let serves = |it: &&DesiredNode| Some(&it.name) != node && health::is_usable(facts, intent, it);
+pub fn observer(
+    facts: &Facts,
+    desired: &DesiredState,
+    node: Option<&NodeName>,
+) -> Option<NodeName> {
+    let leader = default_target(facts, desired);
+    let serves =
+        |it: &&DesiredNode| Some(&it.name) != node && health::is_usable(facts, desired, it);
     let load = |it: &&DesiredNode| (it.balancer, Some(&it.name) == leader.as_ref());
-    let observer = intent.control_planes().filter(serves).min_by_key(load)?;
+    let observer = desired.control_planes().filter(serves).min_by_key(load)?;
     Some(observer.name.clone())
 }

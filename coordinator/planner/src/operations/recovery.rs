@@ -63,7 +63,7 @@ struct StopOthers<'a>(&'a Recovery);
 impl Rollout for StopOthers<'_> {
     fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
         vec![
-            cx.intent
+            cx.desired
                 .control_planes()
                 .filter(|it| it.name != self.0.node)
                 .collect(),
@@ -114,7 +114,7 @@ fn unavailable(cx: Context<'_>, kind: StepKind, node: &NodeName) -> Option<WaitR
 
 /// Whether the survivor is observed to be the only member. An unstarted learner that was added since is an orphan, which is removed later.
 fn is_sole_member(cx: Context<'_>, recovery: &Recovery) -> bool {
-    let Some(node) = cx.intent.node(&recovery.node) else {
+    let Some(node) = cx.desired.node(&recovery.node) else {
         return false;
     };
     let members = cx.facts.members().iter();

@@ -26,12 +26,12 @@ impl Operation for Removal {
     fn next(&self, cx: Context<'_>) -> Decision {
         let mut decision = rollout::next(self, cx);
         // The node also stays out of the load balancers while it is not admitted, for example because it is unreachable.
-        if removal::awaited_replacement(cx.facts, cx.intent, self, cx.now).is_none() {
+        if removal::awaited_replacement(cx.facts, cx.desired, self, cx.now).is_none() {
             decision.out_of_balancers.insert(self.node.clone());
         }
         decision
             .steps
-            .extend(restart::step(cx.facts, cx.intent, cx.now));
+            .extend(restart::step(cx.facts, cx.desired, cx.now));
         decision
     }
 
@@ -67,12 +67,12 @@ impl Operation for Removal {
 
 impl Rollout for Removal {
     fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
-        rollout::one_at_a_time(cx.intent.node(&self.node))
+        rollout::one_at_a_time(cx.desired.node(&self.node))
     }
 
     /// The node stays in the load balancers for as long as its replacement is awaited.
     fn state(&self, cx: Context<'_>, _: &DesiredNode) -> NodeState {
-        match removal::awaited_replacement(cx.facts, cx.intent, self, cx.now) {
+        match removal::awaited_replacement(cx.facts, cx.desired, self, cx.now) {
             Some(replacement) => NodeState::Blocked(WaitReason::ReplacementPending(replacement)),
             None => NodeState::Pending,
         }
@@ -93,7 +93,7 @@ impl Rollout for Removal {
     }
 
     fn needs_drain(&self, cx: Context<'_>, node: &DesiredNode) -> bool {
-        !self.drained && has_node_object(cx.intent, node) && is_live(self, cx.facts, node)
+        !self.drained && has_node_object(cx.desired, node) && is_live(self, cx.facts, node)
     }
 
     fn checks_storage(&self, _: &DesiredNode) -> bool {
@@ -118,8 +118,8 @@ fn is_live(removal: &Removal, facts: &Facts, node: &DesiredNode) -> bool {
     !removal.reset && presence(facts, node) == Presence::Present
 }
 
-fn has_node_object(intent: &DesiredState, node: &DesiredNode) -> bool {
-    intent.distribution == Distribution::Kubeadm && node.runs_workloads()
+fn has_node_object(desired: &DesiredState, node: &DesiredNode) -> bool {
+    desired.distribution == Distribution::Kubeadm && node.runs_workloads()
 }
 
 /// The stages after the drain. Each returns `None` when it is finished or does not apply.
@@ -131,14 +131,18 @@ struct Teardown<'a> {
 
 impl Teardown<'_> {
     fn remove_member(&self) -> Option<Decision> {
-        let Context { facts, intent, now } = self.cx;
+        let Context {
+            facts,
+            desired,
+            now,
+        } = self.cx;
         if !self.node.control_plane {
             return None;
         }
         if let Err(wait) = facts.member_list() {
             return Some(Decision::wait([wait]));
         }
-        let request = || Decision::change(removal::begin(facts, intent, self.node, now));
+        let request = || Decision::change(removal::begin(facts, desired, self.node, now));
         if facts.membership_lock.is_some() {
             // The change that holds the lock completes first. If it is this removal, storage has agreed already.
             return Some(request());
@@ -151,7 +155,11 @@ impl Teardown<'_> {
 
     /// Gives the clients of a serving member time to finish, and then sends them elsewhere.
     fn stop_serving(&self, member: &Member) -> Option<Decision> {
-        let Context { facts, intent, now } = self.cx;
+        let Context {
+            facts,
+            desired,
+            now,
+        } = self.cx;
         if !is_live(self.removal, facts, self.node) {
             return None;
         }
@@ -161,7 +169,7 @@ impl Teardown<'_> {
         if facts.is_running(StepKind::StopServing, name) {
             return Some(stop());
         }
-        let serving = match intent.distribution {
+        let serving = match desired.distribution {
             Distribution::Etcd => &known.etcd_running,
             Distribution::Kubeadm => &known.api_ready,
         };
@@ -179,11 +187,15 @@ impl Teardown<'_> {
 
     /// The storage check runs during this wait, so that the two delays overlap.
     fn wait_for_connections(&self) -> Option<Decision> {
-        let Context { facts, intent, now } = self.cx;
+        let Context {
+            facts,
+            desired,
+            now,
+        } = self.cx;
         let elapsed_ms = facts
             .out_of_balancers_since
             .map_or(0, |since| now.since(since));
-        (intent.balancing == Balancing::Managed && elapsed_ms < CONNECTIONS_END_MS).then(|| {
+        (desired.balancing == Balancing::Managed && elapsed_ms < CONNECTIONS_END_MS).then(|| {
             self.after_storage_check(Decision::wait([WaitReason::ConnectionsDraining {
                 node: self.node.name.clone(),
                 remaining_ms: CONNECTIONS_END_MS - elapsed_ms,
@@ -194,7 +206,7 @@ impl Teardown<'_> {
     /// Moves the leadership to the most up-to-date other voter, if the member itself reports that it leads: its own view is the most
     /// recent. Every voter takes part, because each has clients whose writes would be lost while there is no leader.
     fn transfer_leadership(&self, member: &Member) -> Option<Decision> {
-        let Context { facts, intent, .. } = self.cx;
+        let Context { facts, desired, .. } = self.cx;
         member.health.known().filter(|it| it.leader == member.id)?;
         let applied = |it: &&Member| it.health.known().map(|health| health.applied);
         let others = facts.members().iter().filter(|it| it.id != member.id);
@@ -203,11 +215,11 @@ impl Teardown<'_> {
             .max_by_key(applied)?;
         let voters = facts.members().iter().filter(|it| !it.learner);
         let steps: Vec<Step> = voters
-            .filter_map(|voter| intent.by_peer_url(&voter.peer_url))
+            .filter_map(|voter| desired.by_peer_url(&voter.peer_url))
             .map(|node| Step::TransferLeadership {
                 node: node.name.clone(),
                 leader: member.id,
-                heir: transferee.id,
+                transferee: transferee.id,
             })
             .collect();
         let too_old = steps.iter().filter_map(|step| {
@@ -226,7 +238,7 @@ impl Teardown<'_> {
     /// later node of the same name.
     fn delete_node_object(&self) -> Option<Decision> {
         let Teardown { removal, cx, node } = *self;
-        if !has_node_object(cx.intent, node) {
+        if !has_node_object(cx.desired, node) {
             return None;
         }
         // For a dead worker this is the only step, so the storage check has not run yet.
@@ -235,7 +247,7 @@ impl Teardown<'_> {
             let steps = vec![Step::DeleteNode {
                 node: node.name.clone(),
                 via,
-                unwritten: false,
+                only_if_unused: false,
             }];
             if unchecked {
                 self.disrupt(steps)
@@ -245,13 +257,13 @@ impl Teardown<'_> {
         };
         let has_marker = |peer: &&DesiredNode| {
             peer.name != node.name
-                && health::is_usable(cx.facts, cx.intent, peer)
+                && health::is_usable(cx.facts, cx.desired, peer)
                 && cx
                     .facts
                     .node(&peer.name)
                     .is_marked(|it| it.configured.contains_key(&node.name))
         };
-        match cx.intent.control_planes().find(has_marker) {
+        match cx.desired.control_planes().find(has_marker) {
             Some(peer) => Some(delete(peer.name.clone())),
             None => (!removal.deleted).then(|| rollout::via_peer(cx, node, delete)),
         }

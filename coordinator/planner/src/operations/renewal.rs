@@ -42,14 +42,14 @@ impl Operation for Renewal {
 impl Rollout for Renewal {
     /// Nodes with expired certificates go first, because the others wait for them.
     fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
-        let nodes = self.nodes.iter().filter_map(|name| cx.intent.node(name));
+        let nodes = self.nodes.iter().filter_map(|name| cx.desired.node(name));
         let mut nodes: Vec<_> = nodes.filter(|node| node.control_plane).collect();
-        nodes.sort_by_key(|node| !has_expired_certificates(cx.facts, cx.intent, node));
+        nodes.sort_by_key(|node| !has_expired_certificates(cx.facts, cx.desired, node));
         rollout::one_at_a_time(nodes)
     }
 
     fn state(&self, cx: Context<'_>, node: &DesiredNode) -> NodeState {
-        let Context { facts, intent, .. } = cx;
+        let Context { facts, desired, .. } = cx;
         let (name, known) = (&node.name, facts.node(&node.name));
         if !known.connected {
             return NodeState::Skipped(WaitReason::Unreachable(name.clone()));
@@ -58,7 +58,7 @@ impl Rollout for Renewal {
         // The others may regain their quorum without this node.
         if issued.is_some()
             && facts.failed(name).is_some()
-            && has_expired_certificates(facts, intent, node)
+            && has_expired_certificates(facts, desired, node)
         {
             return NodeState::Skipped(WaitReason::CertificatesExpired(name.clone()));
         }
@@ -71,7 +71,7 @@ impl Rollout for Renewal {
     }
 
     fn admission_blocker(&self, cx: Context<'_>, node: &DesiredNode) -> Option<WaitReason> {
-        let expired = has_expired_certificates(cx.facts, cx.intent, node);
+        let expired = has_expired_certificates(cx.facts, cx.desired, node);
         let disrupted = rollout::disrupted_control_plane(cx).map(WaitReason::OneAtATime);
         disrupted.or_else(|| rollout::unhealthy_peer(cx, node).filter(|_| !expired))
     }
@@ -83,19 +83,19 @@ impl Rollout for Renewal {
 }
 
 /// The reachable control planes whose certificates have expired.
-pub fn expired(facts: &Facts, intent: &DesiredState) -> Vec<NodeName> {
-    let nodes = reachable::control_planes(facts, intent).into_iter();
-    let expired = nodes.filter(|node| has_expired_certificates(facts, intent, node));
+pub fn expired(facts: &Facts, desired: &DesiredState) -> Vec<NodeName> {
+    let nodes = reachable::control_planes(facts, desired).into_iter();
+    let expired = nodes.filter(|node| has_expired_certificates(facts, desired, node));
     expired.map(|node| node.name.clone()).collect()
 }
 
 /// Whether etcd may still lack a quorum once this node is renewed, because too many others have expired certificates or are unreachable.
-pub fn lacks_quorum(facts: &Facts, intent: &DesiredState, renewed: &NodeName) -> bool {
-    let all = intent
+pub fn lacks_quorum(facts: &Facts, desired: &DesiredState, renewed: &NodeName) -> bool {
+    let all = desired
         .control_planes()
         .filter(|node| reachable::belongs(facts, node));
-    let nodes = reachable::control_planes(facts, intent).into_iter();
+    let nodes = reachable::control_planes(facts, desired).into_iter();
     let valid =
-        nodes.filter(|it| &it.name == renewed || !has_expired_certificates(facts, intent, it));
+        nodes.filter(|it| &it.name == renewed || !has_expired_certificates(facts, desired, it));
     valid.count() < quorum::quorum(all.count())
 }

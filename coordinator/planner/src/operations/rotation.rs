@@ -20,9 +20,13 @@ use crate::safety::quorum;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The decision of the active or suspended rotation. It is empty if there is none.
-pub fn next(facts: &Facts, intent: &DesiredState, now: Time) -> Decision {
-    let cx = Context { facts, intent, now };
-    intent.rotation().map(|it| it.next(cx)).unwrap_or_default()
+pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Decision {
+    let cx = Context {
+        facts,
+        desired,
+        now,
+    };
+    desired.rotation().map(|it| it.next(cx)).unwrap_or_default()
 }
 
 impl Operation for Rotation {
@@ -63,7 +67,7 @@ impl Operation for Rotation {
         let installs = matches!(step, Step::Preflight { .. } | Step::Install { .. });
         let dedicated = |node: &DesiredNode| node.balancer && !node.runs_workloads();
         step.kind().properties().during_rotation
-            || (installs && cx.intent.node(step.subject()).is_some_and(dedicated))
+            || (installs && cx.desired.node(step.subject()).is_some_and(dedicated))
     }
 
     fn change_blocker(&self, kind: ChangeKind) -> Option<WaitReason> {
@@ -82,7 +86,7 @@ impl Operation for Rotation {
         progress: &mut BTreeMap<NodeName, Progress>,
     ) {
         planned.report_waits(progress);
-        for node in reachable::unreachable(cx.facts, cx.intent) {
+        for node in reachable::unreachable(cx.facts, cx.desired) {
             progress.insert(
                 node,
                 Progress::waiting("cannot be reached; it is updated when it returns"),
@@ -104,14 +108,14 @@ fn prepare(cx: Context<'_>) -> Decision {
 
 /// Adds the new name and probes the new address. No client is affected yet, so a rollback only has to drop the name.
 fn accept(cx: Context<'_>, rotation: &Rotation) -> Decision {
-    let Context { facts, intent, .. } = cx;
+    let Context { facts, desired, .. } = cx;
     prepare(cx).then(|| {
-        let present = reachable::control_planes(facts, intent).len();
-        let needed = quorum::quorum(intent.control_planes().count());
+        let present = reachable::control_planes(facts, desired).len();
+        let needed = quorum::quorum(desired.control_planes().count());
         if present < needed {
             return Decision::wait([WaitReason::TooFewControlPlanes { present, needed }]);
         }
-        let nodes = reachable::nodes(facts, intent).into_iter();
+        let nodes = reachable::nodes(facts, desired).into_iter();
         let unprobed =
             nodes.filter(|node| rotation.previous.is_some() && !facts.probed.contains(node));
         Decision::run(unprobed.map(|node| Step::Probe { node }))
@@ -125,7 +129,7 @@ fn switch(cx: Context<'_>) -> Decision {
 
 fn soak(cx: Context<'_>, rotation: &Rotation) -> Decision {
     switch(cx).then(|| {
-        let away = reachable::unreachable(cx.facts, cx.intent).into_iter();
+        let away = reachable::unreachable(cx.facts, cx.desired).into_iter();
         let away = away
             .filter(|_| !rotation.without_absent)
             .map(WaitReason::Unreachable);
@@ -161,16 +165,16 @@ fn drop_names(cx: Context<'_>) -> Decision {
 
 /// Why the load balancers are not ready for the current stage. Their own controller configures them.
 fn balancer_blockers(cx: Context<'_>) -> Vec<WaitReason> {
-    let Context { facts, intent, .. } = cx;
+    let Context { facts, desired, .. } = cx;
     let mut waits = Vec::new();
-    let mut served = intent.balancers().next().is_none() || !balancer::needs_balancer(intent);
-    for node in intent
+    let mut served = desired.balancers().next().is_none() || !balancer::needs_balancer(desired);
+    for node in desired
         .balancers()
         .filter(|it| facts.node(&it.name).connected)
     {
         match facts.node(&node.name).balancer.known() {
             Some(balancer) if balancer.running && balancer.current => served = true,
-            Some(_) if balancer::is_abandoned(facts, intent, &node.name) => {}
+            Some(_) if balancer::is_abandoned(facts, desired, &node.name) => {}
             Some(_) | None => waits.push(WaitReason::BalancerOutdated(node.name.clone())),
         }
     }
@@ -181,8 +185,8 @@ fn balancer_blockers(cx: Context<'_>) -> Vec<WaitReason> {
 }
 
 /// The nodes that missed a rotation and have been updated since.
-pub fn caught_up(facts: &Facts, intent: &DesiredState) -> BTreeSet<NodeName> {
-    let wanted = intent.endpoint.address.to_string();
+pub fn caught_up(facts: &Facts, desired: &DesiredState) -> BTreeSet<NodeName> {
+    let wanted = desired.endpoint.address.to_string();
     let proxy = |name: &NodeName| {
         let objects = facts.objects.known();
         objects
@@ -190,12 +194,12 @@ pub fn caught_up(facts: &Facts, intent: &DesiredState) -> BTreeSet<NodeName> {
             .and_then(|it| it.proxies.get(name))
             .is_none_or(|held| held == &wanted)
     };
-    let caught_up = |name: &&NodeName| match intent.node(name) {
+    let caught_up = |name: &&NodeName| match desired.node(name) {
         None => true,
         Some(node) => {
             facts.node(name).connected
-                && (!node.control_plane || sans::has_wanted(facts, intent, node) == Some(true))
-                && references::node_is_current(facts, intent, name) == Some(true)
+                && (!node.control_plane || sans::has_wanted(facts, desired, node) == Some(true))
+                && references::node_is_current(facts, desired, name) == Some(true)
                 && proxy(name)
         }
     };
@@ -209,9 +213,9 @@ pub fn caught_up(facts: &Facts, intent: &DesiredState) -> BTreeSet<NodeName> {
 
 /// Whether a node that missed a rotation is reachable again and still part of the cluster. A machine that came back empty must join
 /// again; a repair would find nothing to do there and would restart forever.
-pub fn needs_repair(facts: &Facts, intent: &DesiredState) -> bool {
+pub fn needs_repair(facts: &Facts, desired: &DesiredState) -> bool {
     let has_joined = |name: &NodeName| {
-        let node = intent.node(name);
+        let node = desired.node(name);
         facts.node(name).markers.known().is_some()
             && node.is_some_and(|node| reachable::present(facts, node))
     };

@@ -30,7 +30,7 @@ impl Operation for Shutdown {
         if !decision.is_complete() {
             return decision;
         }
-        let names = cx.intent.nodes.iter().map(|it| &it.name);
+        let names = cx.desired.nodes.iter().map(|it| &it.name);
         let offline = names.filter(|it| !cx.facts.node(it).connected).cloned();
         match self.wanted {
             ShutdownTarget::Stopped => decision
@@ -50,7 +50,7 @@ impl Operation for Shutdown {
 
     /// Only a reset can fail. Stops and starts are retried indefinitely.
     fn outcome(&self, cx: Context<'_>, planned: Planned<'_>) -> Option<Outcome> {
-        let failed = cx.intent.nodes.iter().map(|it| &it.name).filter(|name| {
+        let failed = cx.desired.nodes.iter().map(|it| &it.name).filter(|name| {
             self.wanted == ShutdownTarget::Forgotten
                 && cx.facts.dirty.contains(name)
                 && cx.facts.is_given_up(StepKind::Reset, name)
@@ -61,7 +61,7 @@ impl Operation for Shutdown {
 
 impl Rollout for Shutdown {
     fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
-        order(cx.intent, self.wanted)
+        order(cx.desired, self.wanted)
     }
 
     fn state(&self, cx: Context<'_>, node: &DesiredNode) -> NodeState {
@@ -126,14 +126,18 @@ impl Rollout for Shutdown {
         else {
             return Vec::new();
         };
-        let Context { facts, intent, now } = cx;
+        let Context {
+            facts,
+            desired,
+            now,
+        } = cx;
         let waits = match tier(first) {
-            Tier::ControlPlane => match quorum_blockers(facts, intent) {
+            Tier::ControlPlane => match quorum_blockers(facts, desired) {
                 Some(waits) => return waits,
-                None => control_planes_not_serving(facts, intent),
+                None => control_planes_not_serving(facts, desired),
             },
-            Tier::Balancer => Vec::from_iter(balancers_not_ready(facts, intent)),
-            Tier::Worker => nodes_not_ready(facts, intent),
+            Tier::Balancer => Vec::from_iter(balancers_not_ready(facts, desired)),
+            Tier::Worker => nodes_not_ready(facts, desired),
         };
         if within_deadline(self, now) {
             waits
@@ -176,8 +180,8 @@ fn tier(node: &DesiredNode) -> Tier {
 
 /// The batches in which nodes are stopped or started. Control planes stop one at a time in reverse order, so the first in the cluster
 /// file has the most recent data.
-pub fn order(intent: &DesiredState, wanted: ShutdownTarget) -> Vec<Batch<'_>> {
-    let of = |wanted: Tier| intent.nodes.iter().filter(move |it| tier(it) == wanted);
+pub fn order(desired: &DesiredState, wanted: ShutdownTarget) -> Vec<Batch<'_>> {
+    let of = |wanted: Tier| desired.nodes.iter().filter(move |it| tier(it) == wanted);
     let (control_planes, balancers, workers): (Vec<_>, Vec<_>, Vec<_>) = (
         of(Tier::ControlPlane).collect(),
         of(Tier::Balancer).collect(),
@@ -185,7 +189,7 @@ pub fn order(intent: &DesiredState, wanted: ShutdownTarget) -> Vec<Batch<'_>> {
     );
     let groups = match wanted {
         ShutdownTarget::Running => vec![control_planes, balancers, workers],
-        ShutdownTarget::Forgotten => vec![intent.nodes.iter().collect()],
+        ShutdownTarget::Forgotten => vec![desired.nodes.iter().collect()],
         ShutdownTarget::Stopped => {
             let reversed = control_planes.into_iter().rev().map(|it| vec![it]);
             [workers, balancers].into_iter().chain(reversed).collect()
@@ -197,18 +201,18 @@ pub fn order(intent: &DesiredState, wanted: ShutdownTarget) -> Vec<Batch<'_>> {
 /// Whether the node was stopped, and nothing on it has been started by hand since.
 pub fn is_down(facts: &Facts, node: &DesiredNode) -> Observed<bool> {
     let known = facts.node(&node.name);
-    let Observed::Known(marks) = &known.markers else {
+    let Observed::Known(markers) = &known.markers else {
         return Observed::Unknown;
     };
     let runs = known.etcd_running.is(&true) || known.api_ready.is(&true);
     let balances = node.balancer && known.balancer.known().is_some_and(|it| it.running);
-    Observed::Known(marks.stopped && !runs && !balances)
+    Observed::Known(markers.stopped && !runs && !balances)
 }
 
 /// The member list is read linearizably, so a known list proves a quorum.
-fn quorum_blockers(facts: &Facts, intent: &DesiredState) -> Option<Vec<WaitReason>> {
+fn quorum_blockers(facts: &Facts, desired: &DesiredState) -> Option<Vec<WaitReason>> {
     if facts.member_list().is_err() {
-        let offline = intent
+        let offline = desired
             .control_planes()
             .filter(|it| !facts.node(&it.name).connected);
         let offline = offline.map(|it| WaitReason::Offline(it.name.clone()));
@@ -219,22 +223,22 @@ fn quorum_blockers(facts: &Facts, intent: &DesiredState) -> Option<Vec<WaitReaso
                 .collect(),
         );
     }
-    health::api_control_plane(facts, intent)
+    health::api_control_plane(facts, desired)
         .is_none()
         .then(|| vec![WaitReason::NoHealthyMember])
 }
 
-fn control_planes_not_serving(facts: &Facts, intent: &DesiredState) -> Vec<WaitReason> {
-    intent
+fn control_planes_not_serving(facts: &Facts, desired: &DesiredState) -> Vec<WaitReason> {
+    desired
         .control_planes()
-        .filter(|it| facts.node(&it.name).connected && !health::is_usable(facts, intent, it))
+        .filter(|it| facts.node(&it.name).connected && !health::is_usable(facts, desired, it))
         .map(|it| WaitReason::MemberNotServing {
             name: it.name.0.clone(),
         })
         .collect()
 }
 
-fn balancers_not_ready(facts: &Facts, intent: &DesiredState) -> Option<WaitReason> {
+fn balancers_not_ready(facts: &Facts, desired: &DesiredState) -> Option<WaitReason> {
     let not_ready = |node: &DesiredNode| {
         let known = facts.node(&node.name);
         let forwards = |it: &BalancerFacts| it.running && (it.retired || !it.up.is_empty());
@@ -243,19 +247,19 @@ fn balancers_not_ready(facts: &Facts, intent: &DesiredState) -> Option<WaitReaso
             && !facts.is_clean(&node.name)
             && !known.balancer.known().is_some_and(forwards)
     };
-    (intent.balancing == Balancing::Managed && intent.balancers().any(not_ready))
+    (desired.balancing == Balancing::Managed && desired.balancers().any(not_ready))
         .then_some(WaitReason::BalancerNotReady)
 }
 
-fn nodes_not_ready(facts: &Facts, intent: &DesiredState) -> Vec<WaitReason> {
+fn nodes_not_ready(facts: &Facts, desired: &DesiredState) -> Vec<WaitReason> {
     let not_ready = |node: &&DesiredNode| {
         let known = facts.node(&node.name);
-        intent.distribution == Distribution::Kubeadm
+        desired.distribution == Distribution::Kubeadm
             && node.runs_workloads()
             && known.connected
             && !known.node_ready.is(&true)
     };
-    let nodes = intent.nodes.iter().filter(not_ready);
+    let nodes = desired.nodes.iter().filter(not_ready);
     nodes
         .map(|it| WaitReason::NodeNotReady(it.name.clone()))
         .collect()

@@ -36,8 +36,8 @@ pub fn apply_membership(
                 .map(|c| c.peer_url.clone())
                 .unwrap_or_default();
             facts.etcd.list = MemberList::Known(vec![new_member(facts, 1, node, &url, false, now)]);
-            edit(facts, node, |known, marks| {
-                marks.bootstrapped = true;
+            edit(facts, node, |known, markers| {
+                markers.bootstrapped = true;
                 known.etcd_running = Observed::Known(true);
                 known.api_ready = Observed::Known(true);
             });
@@ -121,26 +121,26 @@ fn new_member(
     }
 }
 
-pub fn apply_side(facts: &mut Facts, intent: &DesiredState, step: &Step) {
-    let endpoint = || intent.endpoint.address.to_string();
-    let wants = |name: &NodeName| {
-        intent
+pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
+    let endpoint = || desired.endpoint.address.to_string();
+    let markers = |name: &NodeName| {
+        desired
             .node(name)
             .map(|n| n.markers.clone())
             .unwrap_or_default()
     };
     match step {
         Step::Preflight { node } => {
-            let want = wants(node).preflight;
-            edit(facts, node, |_, marks| marks.preflight = want);
+            let want = markers(node).preflight;
+            edit(facts, node, |_, markers| markers.preflight = want);
         }
         Step::Install { node, images_only } => {
-            let want = wants(node);
-            let kubernetes = intent.distribution == Distribution::Kubeadm;
-            edit(facts, node, |known, marks| {
-                marks.images = want.images;
+            let want = markers(node);
+            let kubernetes = desired.distribution == Distribution::Kubeadm;
+            edit(facts, node, |known, markers| {
+                markers.images = want.images;
                 if !images_only {
-                    marks.install = want.install;
+                    markers.install = want.install;
                 }
                 if known.balancer == Observed::Unknown {
                     known.balancer = Observed::Known(BalancerFacts::default());
@@ -164,36 +164,36 @@ pub fn apply_side(facts: &mut Facts, intent: &DesiredState, step: &Step) {
         }
         Step::CreateCa { node } => {
             facts.bootstrap_node = Some(node.clone());
-            edit(facts, node, |_, marks| marks.ca = true);
+            edit(facts, node, |_, markers| markers.ca = true);
         }
-        Step::Prepare { node, .. } => edit(facts, node, |_, marks| {
-            (marks.prepared, marks.outdated) = (true, false);
+        Step::Prepare { node, .. } => edit(facts, node, |_, markers| {
+            (markers.prepared, markers.outdated) = (true, false);
         }),
         Step::Finish { node } => {
             // The bootstrap node creates the ConfigMaps.
             facts.config_changed &= facts.formed || facts.bootstrap_node.as_ref() != Some(node);
-            edit(facts, node, |known, marks| {
-                marks.finished = true;
+            edit(facts, node, |known, markers| {
+                markers.finished = true;
                 known.api_ready = Observed::Known(true);
             });
         }
         Step::UploadConfig { .. } => facts.config_changed = false,
-        Step::JoinWorker { node, .. } => edit(facts, node, |_, marks| marks.worker = true),
+        Step::JoinWorker { node, .. } => edit(facts, node, |_, markers| markers.worker = true),
         Step::ApplyManifests { via } => {
-            let want = intent.manifests.clone().unwrap_or_default();
-            edit(facts, via, |_, marks| marks.manifests = want);
+            let want = desired.manifests.clone().unwrap_or_default();
+            edit(facts, via, |_, markers| markers.manifests = want);
         }
         Step::ConfigureNode { node, via } => {
-            let want = wants(node).configure.unwrap_or_default();
+            let want = markers(node).configure.unwrap_or_default();
             let node = node.clone();
-            edit(facts, via, |_, marks| {
-                marks.configured.insert(node, want);
+            edit(facts, via, |_, markers| {
+                markers.configured.insert(node, want);
             });
         }
         Step::DeleteNode { node, via, .. } => {
             let node = node.clone();
-            edit(facts, via, |_, marks| {
-                marks.configured.remove(&node);
+            edit(facts, via, |_, markers| {
+                markers.configured.remove(&node);
             });
         }
         Step::Drain { .. }
@@ -219,8 +219,8 @@ pub fn apply_side(facts: &mut Facts, intent: &DesiredState, step: &Step) {
             }
         }
         Step::StopServing { node } => {
-            let url = intent.node(node).map(|it| it.peer_url.clone());
-            let kubernetes = intent.distribution == Distribution::Kubeadm;
+            let url = desired.node(node).map(|it| it.peer_url.clone());
+            let kubernetes = desired.distribution == Distribution::Kubeadm;
             if let (MemberList::Known(members), Some(url)) = (&mut facts.etcd.list, url) {
                 move_leadership(members, &url, kubernetes);
             }
@@ -230,8 +230,8 @@ pub fn apply_side(facts: &mut Facts, intent: &DesiredState, step: &Step) {
             });
         }
         Step::SetSans { node } => {
-            let unwanted = intent.forbidden_sans();
-            let names = intent.required_sans();
+            let unwanted = desired.forbidden_sans();
+            let names = desired.required_sans();
             edit_endpoint(facts, node, |known| {
                 let serving = known.serving.get_or_insert_default();
                 serving.names.retain(|name| !unwanted.contains(name));
@@ -248,7 +248,7 @@ pub fn apply_side(facts: &mut Facts, intent: &DesiredState, step: &Step) {
             };
             facts.objects = Observed::Known(ObjectFacts {
                 kubeadm: endpoint(),
-                names: intent.required_sans(),
+                names: desired.required_sans(),
                 info: endpoint(),
                 info_signed: true,
                 proxy: endpoint(),
@@ -257,8 +257,8 @@ pub fn apply_side(facts: &mut Facts, intent: &DesiredState, step: &Step) {
             });
         }
         Step::UpdateKubeconfigs { node } => edit_endpoint(facts, node, |known| {
-            for carrier in known.references.iter_mut().filter(|it| it.follows) {
-                carrier.value = endpoint();
+            for reference in known.references.iter_mut().filter(|it| it.follows) {
+                reference.value = endpoint();
             }
         }),
         Step::RestartProxies { nodes, .. } => {
@@ -270,7 +270,7 @@ pub fn apply_side(facts: &mut Facts, intent: &DesiredState, step: &Step) {
             }
         }
         Step::Renew { node } => {
-            let since = intent.renewal().map(|it| it.since_unix);
+            let since = desired.renewal().map(|it| it.since_unix);
             let known = facts.nodes.entry(node.clone()).or_default();
             known.oldest_issue_unix = Observed::Known(since);
             known.expired = Observed::Known(false);
@@ -282,11 +282,11 @@ pub fn apply_side(facts: &mut Facts, intent: &DesiredState, step: &Step) {
         }
         Step::Reset { node } => {
             facts.dirty.remove(node);
-            edit(facts, node, |known, marks| {
+            edit(facts, node, |known, markers| {
                 known.etcd_running = Observed::Known(false);
-                *marks = Markers {
-                    preflight: std::mem::take(&mut marks.preflight),
-                    install: std::mem::take(&mut marks.install),
+                *markers = Markers {
+                    preflight: std::mem::take(&mut markers.preflight),
+                    install: std::mem::take(&mut markers.install),
                     ..Markers::default()
                 };
             });
@@ -323,7 +323,7 @@ fn edit_endpoint(facts: &mut Facts, node: &NodeName, change: impl FnOnce(&mut En
 
 fn edit(facts: &mut Facts, node: &NodeName, change: impl FnOnce(&mut NodeFacts, &mut Markers)) {
     let known = facts.nodes.entry(node.clone()).or_default();
-    let mut marks = known.markers.known().cloned().unwrap_or_default();
-    change(known, &mut marks);
-    known.markers = Observed::Known(marks);
+    let mut markers = known.markers.known().cloned().unwrap_or_default();
+    change(known, &mut markers);
+    known.markers = Observed::Known(markers);
 }

@@ -12,7 +12,7 @@ struct Reboot {
 
 impl Rollout for Reboot {
     fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
-        one_at_a_time(cx.intent.control_planes())
+        one_at_a_time(cx.desired.control_planes())
     }
 
     fn state(&self, cx: Context<'_>, node: &DesiredNode) -> NodeState {
@@ -53,15 +53,15 @@ impl Rollout for Reboot {
 
 /// The control planes n1 to n3, behind the load balancer n8.
 fn cluster() -> (Facts, DesiredState) {
-    let (mut facts, mut intent) = (healthy(3), intent(3));
-    intent.distribution = Distribution::Kubeadm;
-    intent.nodes.push(balancer(8));
+    let (mut facts, mut desired) = (healthy(3), desired(3));
+    desired.distribution = Distribution::Kubeadm;
+    desired.nodes.push(balancer(8));
     facts.nodes.insert(name("n8"), prepared_node());
     for node in facts.nodes.values_mut() {
         node.node_ready = Observed::Known(true);
     }
     set_backends(&mut facts, &["n1", "n2", "n3"]);
-    (facts, intent)
+    (facts, desired)
 }
 
 fn set_backends(facts: &mut Facts, nodes: &[&str]) {
@@ -74,8 +74,8 @@ fn set_backends(facts: &mut Facts, nodes: &[&str]) {
 }
 
 /// The decision on one line, such as "out(n1) Drain(n1)".
-fn summary(reboot: &Reboot, facts: &Facts, intent: &DesiredState) -> String {
-    let decision = next(reboot, context(facts, intent, NOW));
+fn summary(reboot: &Reboot, facts: &Facts, desired: &DesiredState) -> String {
+    let decision = next(reboot, context(facts, desired, NOW));
     let out = decision
         .out_of_balancers
         .iter()
@@ -123,10 +123,10 @@ fn a_node_goes_through_every_stage_before_the_next_one_begins() {
             "complete",
         ),
     ];
-    let ((mut facts, intent), mut reboot) = (cluster(), Reboot::default());
+    let ((mut facts, desired), mut reboot) = (cluster(), Reboot::default());
     for (change, expected) in rounds {
         change(&mut facts, &mut reboot);
-        assert_eq!(summary(&reboot, &facts, &intent), expected);
+        assert_eq!(summary(&reboot, &facts, &desired), expected);
     }
 }
 
@@ -173,20 +173,20 @@ fn each_rule_holds_back_the_drain() {
         ..Reboot::default()
     };
     for (change, expected) in rows {
-        let (mut facts, mut intent) = cluster();
+        let (mut facts, mut desired) = cluster();
         set_backends(&mut facts, &["n1", "n3"]);
-        change(&mut facts, &mut intent);
-        assert_eq!(summary(&reboot, &facts, &intent), expected);
+        change(&mut facts, &mut desired);
+        assert_eq!(summary(&reboot, &facts, &desired), expected);
     }
 }
 
 #[test]
 fn a_skipped_node_keeps_the_rollout_from_completing() {
-    let (mut facts, intent) = cluster();
+    let (mut facts, desired) = cluster();
     node_mut(&mut facts, "n1").markers = Observed::Unknown;
     let reboot = Reboot {
         rebooted: ["n2", "n3"].map(name).into(),
         ..Reboot::default()
     };
-    assert_eq!(summary(&reboot, &facts, &intent), "StateUnknown(n1)");
+    assert_eq!(summary(&reboot, &facts, &desired), "StateUnknown(n1)");
 }

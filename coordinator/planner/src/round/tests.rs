@@ -15,18 +15,18 @@ fn fresh(members: usize) -> (Facts, DesiredState) {
     for n in 1..=members {
         facts.nodes.insert(name(&format!("n{n}")), fresh_node());
     }
-    (facts, intent(members))
+    (facts, desired(members))
 }
 
 /// Two voters and a prepared third node.
 fn two_and_a_joiner() -> (Facts, DesiredState) {
     let mut facts = healthy(2);
     facts.nodes.insert(name("n3"), prepared_node());
-    (facts, intent(3))
+    (facts, desired(3))
 }
 
 fn joining(stage: Option<Member>, started: bool) -> (Facts, DesiredState) {
-    let (mut facts, intent) = two_and_a_joiner();
+    let (mut facts, desired) = two_and_a_joiner();
     if let (MemberList::Known(members), Some(member)) = (&mut facts.etcd.list, stage) {
         members.push(member);
     }
@@ -35,14 +35,14 @@ fn joining(stage: Option<Member>, started: bool) -> (Facts, DesiredState) {
         started,
         ..lock(ChangeKind::Join, 3)
     });
-    (facts, intent)
+    (facts, desired)
 }
 
 #[test]
 fn a_fresh_cluster_is_planned_to_its_end() {
     for members in [1, 2, 3, 5, 7] {
-        let (facts, intent) = fresh(members);
-        let stages = predict::unroll(&facts, &intent, NOW);
+        let (facts, desired) = fresh(members);
+        let stages = predict::unroll(&facts, &desired, NOW);
         assert_eq!(
             kinds(&stages[0].steps),
             vec![StepKind::Preflight; members],
@@ -64,12 +64,12 @@ fn a_fresh_cluster_is_planned_to_its_end() {
 
 #[test]
 fn the_first_join_does_not_wait_for_the_others_to_be_prepared() {
-    let (mut facts, mut intent) = two_and_a_joiner();
+    let (mut facts, mut desired) = two_and_a_joiner();
     facts.nodes.insert(name("n3"), fresh_node());
     facts.nodes.insert(name("n4"), prepared_node());
 
-    intent.nodes.push(node_intent(4));
-    match round::next(&facts, &intent, NOW).membership {
+    desired.nodes.push(desired_node(4));
+    match round::next(&facts, &desired, NOW).membership {
         MembershipDecision::Begin(change, MembershipStep::Add { .. }) => {
             assert_eq!(change.node, name("n4"))
         }
@@ -79,7 +79,7 @@ fn the_first_join_does_not_wait_for_the_others_to_be_prepared() {
 
 #[test]
 fn one_fatal_preflight_stops_installs_everywhere() {
-    let (mut facts, intent) = fresh(3);
+    let (mut facts, desired) = fresh(3);
     for (at, node) in facts.nodes.values_mut().enumerate() {
         if at == 0 {
             node.preflight_fatal.push("Port-2379: in use".into());
@@ -87,15 +87,15 @@ fn one_fatal_preflight_stops_installs_everywhere() {
             markers_mut(node).preflight = Digest("p".into());
         }
     }
-    let round = round::next(&facts, &intent, NOW);
+    let round = round::next(&facts, &desired, NOW);
     assert_eq!(round.steps, vec![], "nothing is touched");
     assert!(matches!(round.outcome, Outcome::Stuck(nodes) if nodes == vec![name("n1")]));
 }
 
 #[test]
 fn a_join_goes_step_by_step() {
-    let (facts, intent) = joining(None, false);
-    let next = |facts: &Facts| round::next(facts, &intent, NOW).membership;
+    let (facts, desired) = joining(None, false);
+    let next = |facts: &Facts| round::next(facts, &desired, NOW).membership;
     assert!(matches!(
         next(&facts),
         MembershipDecision::Continue(MembershipStep::Add { .. })
@@ -119,11 +119,11 @@ fn a_join_goes_step_by_step() {
 
 #[test]
 fn a_dead_joiner_is_removed_reset_and_may_join_again() {
-    let (mut facts, intent) = joining(Some(learner(3, false)), true);
+    let (mut facts, desired) = joining(Some(learner(3, false)), true);
     let dead = node_mut(&mut facts, "n3");
     dead.connected = false;
     dead.last_seen = Time(NOW.0 - JOINER_SILENT_MS + 1);
-    let early = round::next(&facts, &intent, NOW).membership;
+    let early = round::next(&facts, &desired, NOW).membership;
     assert!(
         matches!(
             early,
@@ -133,7 +133,7 @@ fn a_dead_joiner_is_removed_reset_and_may_join_again() {
     );
 
     let later = NOW.plus(1);
-    match round::next(&facts, &intent, later).membership {
+    match round::next(&facts, &desired, later).membership {
         MembershipDecision::Continue(MembershipStep::Remove {
             member: 3,
             peer_url: url,
@@ -143,7 +143,7 @@ fn a_dead_joiner_is_removed_reset_and_may_join_again() {
     }
     members_mut(&mut facts).pop();
     assert_eq!(
-        round::next(&facts, &intent, later).membership,
+        round::next(&facts, &desired, later).membership,
         MembershipDecision::Abandon(name("n3"))
     );
 
@@ -151,7 +151,7 @@ fn a_dead_joiner_is_removed_reset_and_may_join_again() {
     facts.membership_lock = None;
     facts.dirty.insert(name("n3"));
     facts.nodes.insert(name("n3"), prepared_node());
-    let round = round::next(&facts, &intent, later);
+    let round = round::next(&facts, &desired, later);
     assert_eq!(round.steps, vec![Step::Reset { node: name("n3") }]);
     assert!(
         matches!(round.membership, MembershipDecision::Wait(reasons) if reasons == vec![WaitReason::NotPrepared(name("n3"))])
@@ -161,9 +161,9 @@ fn a_dead_joiner_is_removed_reset_and_may_join_again() {
 /// Its etcd may be starting while its agent reconnects to the restarted coordinator.
 #[test]
 fn a_joiner_that_may_reconnect_is_not_dead() {
-    let (mut facts, intent) = joining(Some(learner(3, false)), true);
+    let (mut facts, desired) = joining(Some(learner(3, false)), true);
     facts.nodes.insert(name("n3"), reconnecting_node());
-    let next = |ms: u64| round::next(&facts, &intent, NOW.plus(ms)).membership;
+    let next = |ms: u64| round::next(&facts, &desired, NOW.plus(ms)).membership;
     let early = next(RECONNECT_WITHIN_MS - 1);
     assert!(
         matches!(
@@ -185,11 +185,11 @@ fn a_joiner_that_may_reconnect_is_not_dead() {
 /// Its machine was wiped or came back empty before it counted as silent.
 #[test]
 fn a_joiner_without_its_etcd_is_removed() {
-    let (mut facts, intent) = joining(Some(learner(3, true)), true);
+    let (mut facts, desired) = joining(Some(learner(3, true)), true);
     let down = node_mut(&mut facts, "n3");
     down.etcd_running = Observed::Known(false);
     down.etcd_down_since = Some(Time(NOW.0 - JOINER_DOWN_MS + 1));
-    let early = round::next(&facts, &intent, NOW).membership;
+    let early = round::next(&facts, &desired, NOW).membership;
     assert!(
         matches!(
             early,
@@ -197,7 +197,7 @@ fn a_joiner_without_its_etcd_is_removed() {
         ),
         "{early:?}"
     );
-    let gone = round::next(&facts, &intent, NOW.plus(1)).membership;
+    let gone = round::next(&facts, &desired, NOW.plus(1)).membership;
     assert!(
         matches!(
             gone,
@@ -210,7 +210,7 @@ fn a_joiner_without_its_etcd_is_removed() {
 /// A learner does not answer until it has received the database. The wait is long but bounded.
 #[test]
 fn a_joiner_that_receives_its_data_is_waited_for() {
-    let (mut facts, intent) = joining(Some(learner(3, false)), true);
+    let (mut facts, desired) = joining(Some(learner(3, false)), true);
     let joiner = node_mut(&mut facts, "n3");
     joiner.etcd_running = Observed::Known(false);
     let begun = facts
@@ -218,7 +218,7 @@ fn a_joiner_that_receives_its_data_is_waited_for() {
         .as_ref()
         .map_or(NOW, |change| change.since);
     for (ms, waited_for) in [(JOINER_SYNC_MS - 1, true), (JOINER_SYNC_MS, false)] {
-        let next = round::next(&facts, &intent, begun.plus(ms)).membership;
+        let next = round::next(&facts, &desired, begun.plus(ms)).membership;
         let promotes = matches!(
             next,
             MembershipDecision::Continue(MembershipStep::Promote { .. })
@@ -231,9 +231,9 @@ fn a_joiner_that_receives_its_data_is_waited_for() {
 fn a_voter_that_failed_right_after_its_promotion_is_not_removed() {
     let mut broken = voter(3);
     broken.health = Observed::Unknown;
-    let (mut facts, intent) = joining(Some(broken), true);
+    let (mut facts, desired) = joining(Some(broken), true);
     node_mut(&mut facts, "n3").connected = false;
-    let membership = round::next(&facts, &intent, NOW.plus(10 * JOINER_SILENT_MS)).membership;
+    let membership = round::next(&facts, &desired, NOW.plus(10 * JOINER_SILENT_MS)).membership;
     assert!(
         matches!(membership, MembershipDecision::Wait(_)),
         "{membership:?}"
@@ -242,9 +242,9 @@ fn a_voter_that_failed_right_after_its_promotion_is_not_removed() {
 
 #[test]
 fn an_unhealthy_member_blocks_joins() {
-    let (mut facts, intent) = two_and_a_joiner();
+    let (mut facts, desired) = two_and_a_joiner();
     members_mut(&mut facts)[1].health = Observed::Unknown;
-    match round::next(&facts, &intent, NOW).membership {
+    match round::next(&facts, &desired, NOW).membership {
         MembershipDecision::Wait(reasons) => {
             assert!(
                 reasons.contains(&WaitReason::MemberHealthUnknown { name: "n2".into() }),
@@ -257,7 +257,7 @@ fn an_unhealthy_member_blocks_joins() {
 
 #[test]
 fn a_foreign_learner_is_left_alone_until_it_is_proven_dead() {
-    let (mut facts, intent) = two_and_a_joiner();
+    let (mut facts, desired) = two_and_a_joiner();
     let node = node_mut(&mut facts, "n3");
     node.markers = Observed::Known(Markers::default());
     if let MemberList::Known(members) = &mut facts.etcd.list {
@@ -265,15 +265,15 @@ fn a_foreign_learner_is_left_alone_until_it_is_proven_dead() {
         stale.seen_since = NOW;
         members.push(stale);
     }
-    let wait = round::next(&facts, &intent, NOW.plus(DEFAULT_DELAY_MS - 1)).membership;
+    let wait = round::next(&facts, &desired, NOW.plus(DEFAULT_DELAY_MS - 1)).membership;
     assert!(matches!(wait, MembershipDecision::Wait(_)), "{wait:?}");
-    let drop = round::next(&facts, &intent, NOW.plus(DEFAULT_DELAY_MS)).membership;
+    let drop = round::next(&facts, &desired, NOW.plus(DEFAULT_DELAY_MS)).membership;
     assert!(
         matches!(&drop, MembershipDecision::Begin(change, MembershipStep::Remove { .. }) if change.kind == ChangeKind::RemoveStale),
         "{drop:?}"
     );
     node_mut(&mut facts, "n3").etcd_running = Observed::Unknown;
-    let unsure = round::next(&facts, &intent, NOW.plus(DEFAULT_DELAY_MS)).membership;
+    let unsure = round::next(&facts, &desired, NOW.plus(DEFAULT_DELAY_MS)).membership;
     assert!(
         matches!(unsure, MembershipDecision::Wait(_)),
         "unknown is not dead: {unsure:?}"
@@ -285,13 +285,13 @@ fn a_foreign_learner_is_left_alone_until_it_is_proven_dead() {
 fn a_foreign_learner_ends_a_join_that_has_added_no_member() {
     let mut orphan = learner(9, false);
     orphan.seen_since = NOW;
-    let (mut facts, intent) = joining(Some(orphan), false);
-    let back = round::next(&facts, &intent, NOW).membership;
+    let (mut facts, desired) = joining(Some(orphan), false);
+    let back = round::next(&facts, &desired, NOW).membership;
     assert_eq!(back, MembershipDecision::Release(name("n3")));
     facts.membership_lock = None;
-    let wait = round::next(&facts, &intent, NOW).membership;
+    let wait = round::next(&facts, &desired, NOW).membership;
     assert!(matches!(wait, MembershipDecision::Wait(_)), "{wait:?}");
-    let drop = round::next(&facts, &intent, NOW.plus(DEFAULT_DELAY_MS)).membership;
+    let drop = round::next(&facts, &desired, NOW.plus(DEFAULT_DELAY_MS)).membership;
     assert!(
         matches!(&drop, MembershipDecision::Begin(_, MembershipStep::Remove { peer_url: gone, .. }) if *gone == peer_url(9)),
         "{drop:?}"
@@ -335,7 +335,7 @@ fn a_bootstrap_node_that_comes_back_empty_starts_over() {
         let mut node = fresh_node();
         change(&mut node);
         facts.nodes.insert(name("n1"), node);
-        let membership = round::next(&facts, &intent(3), NOW).membership;
+        let membership = round::next(&facts, &desired(3), NOW).membership;
         assert_eq!(
             membership == MembershipDecision::Abandon(name("n1")),
             starts_over,
@@ -350,7 +350,7 @@ fn a_second_cluster_is_never_bootstrapped() {
     let mut facts = healthy(3);
     facts.etcd = EtcdFacts::default();
     facts.nodes.insert(name("n4"), prepared_node());
-    let round = round::next(&facts, &intent(4), NOW);
+    let round = round::next(&facts, &desired(4), NOW);
     assert!(
         matches!(round.membership, MembershipDecision::Wait(_)),
         "{:?}",
@@ -378,16 +378,16 @@ fn the_load_balancer_follows_its_members() {
 
 #[test]
 fn a_released_lock_and_a_dropped_learner_have_a_reason() {
-    let (facts, intent) = joining(Some(learner(9, false)), false);
+    let (facts, desired) = joining(Some(learner(9, false)), false);
     let change = facts.membership_lock.as_ref().expect("a join");
-    let reason = reason::released(&facts, &intent, change, NOW);
+    let reason = reason::released(&facts, &desired, change, NOW);
     assert!(reason.contains(&peer_url(9)), "{reason}");
 
-    let (mut facts, intent) = joining(Some(learner(3, true)), true);
+    let (mut facts, desired) = joining(Some(learner(3, true)), true);
     let joiner = node_mut(&mut facts, "n3");
     joiner.etcd_down_since = Some(NOW);
     let change = facts.membership_lock.as_ref().expect("a join");
     let later = NOW.plus(JOINER_DOWN_MS);
-    let reason = reason::undone(&facts, &intent, change, later);
+    let reason = reason::undone(&facts, &desired, change, later);
     assert_eq!(reason, "its etcd was started but has not run for 30 s");
 }

@@ -14,8 +14,12 @@ const RECHECK_AFTER_MS: u64 = 10_000;
 
 /// What must happen before `node` may be taken down: running the check, or waiting for it. `None` if it may be taken down now.
 pub fn check(cx: Context<'_>, node: &NodeName) -> Option<Decision> {
-    let Context { facts, intent, now } = cx;
-    if !intent.storage {
+    let Context {
+        facts,
+        desired,
+        now,
+    } = cx;
+    if !desired.storage {
         return None;
     }
     let answer = facts.storage.as_ref().filter(|it| &it.node == node);
@@ -45,9 +49,9 @@ pub fn check(cx: Context<'_>, node: &NodeName) -> Option<Decision> {
         return Some(decision);
     }
     // The node runs its own check only if no other control plane can.
-    let usable = intent
+    let usable = desired
         .control_planes()
-        .filter(|it| health::is_usable(facts, intent, it));
+        .filter(|it| health::is_usable(facts, desired, it));
     match usable.min_by_key(|it| &it.name == node) {
         Some(via) => decision.steps.push(Step::CheckStorage {
             node: node.clone(),

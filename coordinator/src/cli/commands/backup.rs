@@ -43,9 +43,9 @@ pub async fn backup(session: &Session<'_>, args: &BackupArgs) -> Outcome<Exit> {
 
 async fn from_files(config: &Path, to: &mut PrivateFile) -> Outcome<()> {
     let config = Config::load(config)?;
-    let (place, copy) = as_owner(&config.state_dir, backup::of_files(&config)).await?;
+    let (location, copy) = as_owner(&config.state_dir, backup::of_files(&config)).await?;
     let out = BufWriter::new(to.temporary.as_file_mut());
-    backup::write(place, &copy, out)?;
+    backup::write(location, &copy, out)?;
     Ok(())
 }
 

@@ -90,7 +90,7 @@ async fn sign(
         cluster: response.cluster,
         user,
         server: format!("https://{endpoint}"),
-        authority_pem: response.authority_pem,
+        ca_pem: response.ca_pem,
         certificate_pem: response.certificate_pem,
         key_pem: key.key_pem,
     })

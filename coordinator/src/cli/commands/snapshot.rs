@@ -128,6 +128,6 @@ fn describe(line: &SnapshotLine) -> String {
         clean(&line.node),
         bytes(info.bytes),
         info.revision,
-        clean(&info.place),
+        clean(&info.location),
     )
 }

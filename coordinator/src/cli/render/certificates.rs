@@ -34,11 +34,11 @@ impl Show for ShowCertificatesResponse {
     /// `CLUSTER/NODE:LOCATION` of each certificate.
     fn names(&self) -> Vec<String> {
         let name = |one: &NodeCertificate| {
-            let place = one.certificate.as_ref().map(|info| info.place.as_str());
-            let place = place.unwrap_or_default();
+            let location = one.certificate.as_ref().map(|info| info.location.as_str());
+            let location = location.unwrap_or_default();
             match one.cluster.as_str() {
-                "" => format!("{}:{place}", one.node),
-                cluster => format!("{cluster}/{}:{place}", one.node),
+                "" => format!("{}:{location}", one.node),
+                cluster => format!("{cluster}/{}:{location}", one.node),
             }
         };
         self.certificates.iter().map(name).collect()
@@ -109,7 +109,7 @@ fn row(one: &NodeCertificate, style: &Style) -> [Cell; 11] {
         (&one.cluster).into(),
         (&one.node).into(),
         (&info.kind).into(),
-        (&info.place).into(),
+        (&info.location).into(),
         Cell::new(expiry_tone, expires),
         common_name(&info.issuer).into(),
         Cell::new(tone(&one.state), &one.state),
@@ -156,7 +156,7 @@ fn warning(one: &NodeCertificate, style: &Style) -> String {
     let mut out = format!(
         "{mark} {}  {}: {what}\n",
         clean(&one.node),
-        clean(&info.place)
+        clean(&info.location)
     );
     let next = match &info.problem {
         Some(problem) if one.next.is_empty() => &problem.next,

@@ -4,7 +4,7 @@ use super::rotation::{address, from_to};
 use super::{Show, collapse, count, section, short_list};
 use crate::cli::text::units::{relative, rfc3339};
 use crate::cli::text::{Cell, Column, Style, Table, Tone, clean, one_line};
-use quorate_proto::v1::{EndpointCarrier, MemberNames, RotationInfo, ShowEndpointResponse};
+use quorate_proto::v1::{EndpointRefStatus, MemberNames, RotationInfo, ShowEndpointResponse};
 
 /// The NODE column of a Kubernetes object.
 const NO_NODE: &str = "(cluster)";
@@ -20,36 +20,39 @@ impl Show for ShowEndpointResponse {
         if let Some(rotation) = &self.rotation {
             out.push_str(&rotation_lines(rotation, style));
         }
-        let references = reference_table(&self.carriers, style);
+        let references = reference_table(&self.references, style);
         section(&mut out, "  ", "References", "", &references, style);
         let sans = members(&self.members, style);
         section(&mut out, "  ", "Certificate SANs", "", &sans, style);
-        out.push_str(&manual_steps(&self.carriers, style));
+        out.push_str(&manual_steps(&self.references, style));
         out.push_str(&summary(self, style));
         out
     }
 
     /// `NODE:LOCATION` of each reference.
     fn names(&self) -> Vec<String> {
-        let name = |one: &EndpointCarrier| format!("{}:{}", node(one), one.place);
-        self.carriers.iter().map(name).collect()
+        let name = |one: &EndpointRefStatus| format!("{}:{}", node(one), one.location);
+        self.references.iter().map(name).collect()
     }
 }
 
 /// Whether every reference and certificate is known and matches the endpoint.
 pub fn is_in_sync(response: &ShowEndpointResponse) -> bool {
-    response.carriers.iter().all(is_current) && response.members.iter().all(has_all_sans)
+    response.references.iter().all(is_current) && response.members.iter().all(has_all_sans)
 }
 
 /// What `endpoint repair` would fix: drifted references, and certificates that lack SANs.
 pub fn drift(response: &ShowEndpointResponse, style: &Style) -> String {
-    let drifted = response.carriers.iter().filter(|one| one.state == "stray");
+    let drifted = response
+        .references
+        .iter()
+        .filter(|one| one.state == "stray");
     let incomplete = response
         .members
         .iter()
         .filter(|one| one.known && !one.missing.is_empty());
     let mut out = String::new();
-    let drifted: Vec<EndpointCarrier> = drifted.cloned().collect();
+    let drifted: Vec<EndpointRefStatus> = drifted.cloned().collect();
     out.push_str(&reference_table(&drifted, style));
     for member in incomplete {
         let missing = member.missing.join(", ");
@@ -70,7 +73,7 @@ pub fn drift(response: &ShowEndpointResponse, style: &Style) -> String {
 }
 
 /// Lists the good states, so that an unknown state from a newer coordinator does not pass.
-fn is_current(reference: &EndpointCarrier) -> bool {
+fn is_current(reference: &EndpointRefStatus) -> bool {
     matches!(
         reference.state.as_str(),
         "in-line" | "local" | "earlier" | "outside"
@@ -81,7 +84,7 @@ fn has_all_sans(member: &MemberNames) -> bool {
     member.known && member.missing.is_empty()
 }
 
-fn node(reference: &EndpointCarrier) -> &str {
+fn node(reference: &EndpointRefStatus) -> &str {
     match reference.node.as_str() {
         "" => NO_NODE,
         name => name,
@@ -129,7 +132,7 @@ fn rotation_lines(rotation: &RotationInfo, style: &Style) -> String {
     out
 }
 
-fn reference_table(all: &[EndpointCarrier], style: &Style) -> String {
+fn reference_table(all: &[EndpointRefStatus], style: &Style) -> String {
     const COLUMNS: &[Column] = &[
         Column::new("NODE"),
         Column::path("LOCATION"),
@@ -141,7 +144,7 @@ fn reference_table(all: &[EndpointCarrier], style: &Style) -> String {
     for (nodes, one) in grouped(all, style) {
         table.row([
             nodes.into(),
-            (&one.place).into(),
+            (&one.location).into(),
             (&one.value).into(),
             Cell::state(&one.state),
             (&one.next).into(),
@@ -151,9 +154,16 @@ fn reference_table(all: &[EndpointCarrier], style: &Style) -> String {
 }
 
 /// The rows of the table: the node names, and the reference that they share.
-fn grouped<'a>(all: &'a [EndpointCarrier], style: &Style) -> Vec<(String, &'a EndpointCarrier)> {
-    let groups = collapse(all, |it| (&it.place, &it.value, &it.state, &it.next), style);
-    let row = |group: Vec<&'a EndpointCarrier>| {
+fn grouped<'a>(
+    all: &'a [EndpointRefStatus],
+    style: &Style,
+) -> Vec<(String, &'a EndpointRefStatus)> {
+    let groups = collapse(
+        all,
+        |it| (&it.location, &it.value, &it.state, &it.next),
+        style,
+    );
+    let row = |group: Vec<&'a EndpointRefStatus>| {
         let nodes: Vec<&str> = group.iter().map(|one| node(one)).collect();
         (short_list(&nodes), group[0])
     };
@@ -188,14 +198,14 @@ fn members(all: &[MemberNames], style: &Style) -> String {
 }
 
 /// The manual steps, which are too long for a table column.
-fn manual_steps(all: &[EndpointCarrier], style: &Style) -> String {
+fn manual_steps(all: &[EndpointRefStatus], style: &Style) -> String {
     let mut out = String::new();
     for (nodes, one) in grouped(all, style) {
         if one.next.is_empty() {
             continue;
         }
         let mark = style.symbol(Tone::Warn);
-        let (location, value) = (clean(&one.place), clean(&one.value));
+        let (location, value) = (clean(&one.location), clean(&one.value));
         let next = style.paint(Tone::Dim, "next: ");
         out.push_str(&format!(
             "{mark} {}  {location}: {value}\n    {next}{}\n",
@@ -211,7 +221,7 @@ fn manual_steps(all: &[EndpointCarrier], style: &Style) -> String {
 
 fn summary(response: &ShowEndpointResponse, style: &Style) -> String {
     let mut states: Vec<(&str, usize)> = Vec::new();
-    for one in &response.carriers {
+    for one in &response.references {
         match states.iter_mut().find(|(state, _)| *state == one.state) {
             Some((_, number)) => *number += 1,
             None => states.push((&one.state, 1)),
@@ -239,6 +249,6 @@ fn summary(response: &ShowEndpointResponse, style: &Style) -> String {
         let members = count(response.members.len(), "certificate", "certificates");
         return format!("\n{mark} {members} with all SANs\n");
     }
-    let references = count(response.carriers.len(), "reference", "references");
+    let references = count(response.references.len(), "reference", "references");
     format!("\n{mark} {references}: {}\n", parts.join(", "))
 }

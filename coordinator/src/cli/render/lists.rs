@@ -72,7 +72,7 @@ impl Show for ListSnapshotsResponse {
                 node.into(),
                 bytes(info.bytes).into(),
                 info.revision.to_string().into(),
-                (&info.place).into(),
+                (&info.location).into(),
                 (&info.etcd_version).into(),
                 rfc3339(info.taken_unix_ms).into(),
                 (&info.sha256).into(),

@@ -136,9 +136,9 @@ fn stages(stages: &[PlanStage], style: &Style) -> String {
             out.push('\n');
         }
     }
-    let marks = legend(&lines);
-    if !marks.is_empty() {
-        out.push_str(&style.paint(Tone::Dim, format!("  {marks}")));
+    let markers = legend(&lines);
+    if !markers.is_empty() {
+        out.push_str(&style.paint(Tone::Dim, format!("  {markers}")));
         out.push('\n');
     }
     out
@@ -154,14 +154,14 @@ struct Line {
 
 fn legend(lines: &[Vec<Line>]) -> String {
     let any = |test: fn(&Line) -> bool| lines.iter().flatten().any(test);
-    let mut marks = Vec::new();
+    let mut markers = Vec::new();
     if any(|line| line.parallel) {
-        marks.push("│ in parallel");
+        markers.push("│ in parallel");
     }
     if any(|line| line.change) {
-        marks.push("! etcd membership change, one at a time");
+        markers.push("! etcd membership change, one at a time");
     }
-    marks.join("   ")
+    markers.join("   ")
 }
 
 fn lines(stage: &PlanStage, style: &Style) -> Vec<Line> {

@@ -15,12 +15,12 @@ async fn initialized(cli: &Harness) -> Vec<u8> {
     let report = initialize(&state, &etc, &["10.0.0.1:7443".to_owned()])
         .await
         .unwrap();
-    let place = Installation::of(&Config::load(&report.config).unwrap()).unwrap();
+    let location = Installation::of(&Config::load(&report.config).unwrap()).unwrap();
     let store = Store::in_memory();
     let put = Transaction::new().put(Key::meta("x"), &1);
     store.commit(put).await.unwrap();
     let mut bytes = Vec::new();
-    backup::write(place, &store.copy(), &mut bytes).unwrap();
+    backup::write(location, &store.copy(), &mut bytes).unwrap();
     bytes
 }
 

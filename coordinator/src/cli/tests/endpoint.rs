@@ -111,8 +111,8 @@ async fn drift_decides_the_exit_code() {
     cli.run(0, "endpoint show").await;
     let changes: [fn(&mut ShowEndpointResponse); 5] = [
         |it| *it = fixtures::drifted_endpoint(),
-        |it| it.carriers[1].state = "stray".into(),
-        |it| it.carriers[1].state = "unknown".into(),
+        |it| it.references[1].state = "stray".into(),
+        |it| it.references[1].state = "unknown".into(),
         |it| it.members[1].missing.push("api.example".into()),
         |it| it.members[1].known = false,
     ];

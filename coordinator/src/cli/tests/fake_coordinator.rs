@@ -6,7 +6,7 @@ pub mod tls;
 
 use crate::cli::fixtures;
 use prost::Message;
-use quorate_pki::{Authority, Role};
+use quorate_pki::{Ca, Role};
 use quorate_proto::v1::*;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -14,7 +14,7 @@ use std::time::SystemTime;
 use tonic::{Code, Status};
 
 pub struct Fake {
-    pub ca: Authority,
+    pub ca: Ca,
     pub state: Mutex<State>,
 }
 

@@ -8,7 +8,7 @@ use crate::cli::context::{Context, ContextPaths};
 use crate::cli::fixtures::{self, assert_contains};
 use crate::cli::{finish, run};
 use clap::Parser;
-use quorate_pki::{Authority, Role};
+use quorate_pki::{Ca, Role};
 use quorate_proto::v1::{OperationEvent, OperationInfo};
 use serde_json::Value;
 use std::io::Write;
@@ -166,7 +166,7 @@ impl Harness {
     }
 }
 
-pub fn context(ca: &Authority, server: &str) -> Context {
+pub fn context(ca: &Ca, server: &str) -> Context {
     let pair = ca
         .issue(&leaf(Role::Admin, "root"), SystemTime::now())
         .unwrap();

@@ -13,15 +13,15 @@ use std::time::Instant;
 pub struct SessionAgents {
     sessions: Arc<Sessions>,
     store: Arc<Store>,
-    authority: Arc<Auth>,
+    auth: Arc<Auth>,
 }
 
 impl SessionAgents {
-    pub fn new(sessions: Arc<Sessions>, store: Arc<Store>, authority: Arc<Auth>) -> Self {
+    pub fn new(sessions: Arc<Sessions>, store: Arc<Store>, auth: Arc<Auth>) -> Self {
         SessionAgents {
             sessions,
             store,
-            authority,
+            auth,
         }
     }
 
@@ -99,7 +99,7 @@ impl Agents for SessionAgents {
         if self.get(name).is_none_or(|agent| agent.node_id != node_id) {
             return Ok(());
         }
-        let node = self.authority.revoke_node(who, name).await?;
+        let node = self.auth.revoke_node(who, name).await?;
         self.sessions
             .revoke(&node, "this node was removed from its cluster")
             .await;

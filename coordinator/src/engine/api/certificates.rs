@@ -95,7 +95,7 @@ fn issued_to_agent(
     let node: Option<NodeRecord> = shared.store.read(&Key::node(&agent.node_id)).ok().flatten();
     let expires = node?.certificate_expires_unix;
     let certificate = CertificateInfo {
-        place: "as issued by the coordinator".into(),
+        location: "as issued by the coordinator".into(),
         kind: AGENT.into(),
         subject: agent.name.clone(),
         issued_unix: expires - i64::try_from(AGENT_VALIDITY.as_secs()).unwrap_or_default(),

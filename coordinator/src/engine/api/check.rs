@@ -54,7 +54,7 @@ pub async fn check(shared: &Arc<Shared>, name: &str) -> Result<CheckResponse, Pr
             let voter = voters.contains(&node.peer_url());
             let (name, check) = (&node.config.name, Action::Check(Check { voter }));
             let order = orders::standalone(shared, record, name, CHECK_SECONDS, check);
-            let (place, lines) = (
+            let (location, lines) = (
                 parts.len(),
                 check_node(Arc::clone(shared), name.clone(), order),
             );
@@ -63,15 +63,15 @@ pub async fn check(shared: &Arc<Shared>, name: &str) -> Result<CheckResponse, Pr
                 .filter(|it| it.node == *name)
                 .cloned()
                 .collect();
-            tasks.spawn(async move { (place, with_reported(lines.await, reported)) });
+            tasks.spawn(async move { (location, with_reported(lines.await, reported)) });
             parts.push(Vec::new());
         }
     }
     while let Some(answer) = tasks.join_next().await {
         answers.extend(answer.ok());
     }
-    for (place, lines) in answers {
-        parts[place] = lines;
+    for (location, lines) in answers {
+        parts[location] = lines;
     }
     let lines = parts.into_iter().flatten().collect();
     Ok(CheckResponse { lines })
@@ -214,12 +214,8 @@ fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLin
 
 /// Control planes with expired certificates. These can cause other findings, such as an unknown etcd state.
 fn expiry_findings(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Finding>, Problem> {
-    let Observation {
-        desired: intent,
-        facts,
-        ..
-    } = Observation::of(shared, record)?;
-    let found = renewal::expired(&facts, &intent).into_iter().map(|node| {
+    let Observation { desired, facts, .. } = Observation::of(shared, record)?;
+    let found = renewal::expired(&facts, &desired).into_iter().map(|node| {
         let what =
             format!("the certificates of {node} have expired, so clients cannot connect to it");
         let problem = Problem::new("certificates-ended", what)
@@ -241,7 +237,10 @@ fn endpoint_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Finding
     let response = endpoint::show(shared, &record.name)?;
     let repair = format!("quorate endpoint repair --cluster {}", record.name);
     let mut findings = Vec::new();
-    let current = response.carriers.iter().filter(|it| it.state == "in-line");
+    let current = response
+        .references
+        .iter()
+        .filter(|it| it.state == "in-line");
     let current = current.count();
     if current > 0 {
         let endpoint = desired::address(response.endpoint.as_ref());
@@ -250,7 +249,7 @@ fn endpoint_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Finding
         findings.push(finding("Endpoint", Severity::Ok, Some(inventory)));
     }
     let found = |it| reference_finding(it, &record.name, &repair);
-    findings.extend(response.carriers.iter().filter_map(found));
+    findings.extend(response.references.iter().filter_map(found));
     for member in response
         .members
         .iter()
@@ -276,9 +275,13 @@ fn endpoint_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Finding
 }
 
 /// The finding for a reference that is not current. An unmanaged one may belong to another cluster, so it is listed without a warning.
-fn reference_finding(carrier: &EndpointCarrier, cluster: &str, repair: &str) -> Option<Finding> {
-    let describe = || format!("{} points to {:?}", carrier.place, carrier.value);
-    let (severity, problem) = match carrier.state.as_str() {
+fn reference_finding(
+    reference: &EndpointRefStatus,
+    cluster: &str,
+    repair: &str,
+) -> Option<Finding> {
+    let describe = || format!("{} points to {:?}", reference.location, reference.value);
+    let (severity, problem) = match reference.state.as_str() {
         "stray" => (
             Severity::Warning,
             Problem::new("endpoint-stray", describe())
@@ -292,15 +295,15 @@ fn reference_finding(carrier: &EndpointCarrier, cluster: &str, repair: &str) -> 
                 "the node's endpoint references are unknown",
             )
             .because("its agent is disconnected, or older than the coordinator")
-            .next(&carrier.next),
+            .next(&reference.next),
         ),
-        "outside" if !carrier.next.is_empty() => (
+        "outside" if !reference.next.is_empty() => (
             Severity::Ok,
-            Problem::new("endpoint-outside", describe()).next(&carrier.next),
+            Problem::new("endpoint-outside", describe()).next(&reference.next),
         ),
         _ => return None,
     };
-    let at = match carrier.node.as_str() {
+    let at = match reference.node.as_str() {
         "" => cluster,
         node => node,
     };

@@ -16,12 +16,12 @@ use std::collections::BTreeMap;
 
 pub fn show(shared: &Shared, cluster: &str) -> Result<ShowEndpointResponse, Problem> {
     let record = shared.cluster_entry(cluster)?.value;
-    let intent = desired::desired_state(&record);
+    let desired = desired::desired_state(&record);
     let now = shared.now();
     let mut agents = shared.agents_of(&record);
-    pace::disconnect_silent(&mut agents, &intent, now);
-    let facts = facts_from(shared, &record, &intent, &agents, now)?;
-    let decision = rotation::next(&facts, &intent, now);
+    pace::disconnect_silent(&mut agents, &desired, now);
+    let facts = facts_from(shared, &record, &desired, &agents, now)?;
+    let decision = rotation::next(&facts, &desired, now);
     let rotation = record.active.rotation().map(|rotation| {
         let (from, to) = (rotation.previous.as_ref(), &rotation.target);
         let quiet = facts
@@ -34,7 +34,7 @@ pub fn show(shared: &Shared, cluster: &str) -> Result<ShowEndpointResponse, Prob
             stage: rotation.stage.as_str().to_owned(),
             rolling_back: rotation.rolling_back,
             waiting_on: decision.waits.iter().map(ToString::to_string).collect(),
-            behind: reachable::unreachable(&facts, &intent)
+            behind: reachable::unreachable(&facts, &desired)
                 .iter()
                 .map(|node| node.0.clone())
                 .collect(),
@@ -48,8 +48,8 @@ pub fn show(shared: &Shared, cluster: &str) -> Result<ShowEndpointResponse, Prob
         endpoint: record.spec.cluster.endpoint.clone(),
         served_by: served_by(&record).to_owned(),
         rotation,
-        carriers: references(&record, &intent, &facts, &agents),
-        members: members(&intent, &facts),
+        references: references(&record, &desired, &facts, &agents),
+        members: members(&desired, &facts),
     })
 }
 
@@ -70,12 +70,12 @@ fn served_by(record: &ClusterRecord) -> &'static str {
     }
 }
 
-fn members(intent: &DesiredState, facts: &Facts) -> Vec<MemberNames> {
+fn members(desired: &DesiredState, facts: &Facts) -> Vec<MemberNames> {
     let one = |node: &DesiredNode| {
         let known = facts.node(&node.name);
         let serving = known.endpoint.known().and_then(|it| it.serving.as_ref());
         let served = serving.map(|it| it.names.clone()).unwrap_or_default();
-        let (missing, _) = sans::difference(&served, intent, node);
+        let (missing, _) = sans::difference(&served, desired, node);
         MemberNames {
             node: node.name.0.clone(),
             names: served.into_iter().collect(),
@@ -83,7 +83,7 @@ fn members(intent: &DesiredState, facts: &Facts) -> Vec<MemberNames> {
             known: serving.is_some(),
         }
     };
-    intent.control_planes().map(one).collect()
+    desired.control_planes().map(one).collect()
 }
 
 struct Classifier {
@@ -92,40 +92,42 @@ struct Classifier {
 }
 
 impl Classifier {
-    fn state(&self, kind: CarrierKind, value: &str) -> &'static str {
+    fn state(&self, kind: EndpointRefKind, value: &str) -> &'static str {
         match kind {
-            CarrierKind::Local => "local",
-            CarrierKind::Outside | CarrierKind::User | CarrierKind::Unspecified
+            EndpointRefKind::Local => "local",
+            EndpointRefKind::Outside | EndpointRefKind::User | EndpointRefKind::Unspecified
                 if value == self.wanted =>
             {
                 "in-line"
             }
-            CarrierKind::Outside | CarrierKind::Unspecified => "outside",
-            CarrierKind::User | CarrierKind::Follows if value == self.wanted => "in-line",
-            CarrierKind::User | CarrierKind::Follows if Some(value) == self.other.as_deref() => {
+            EndpointRefKind::Outside | EndpointRefKind::Unspecified => "outside",
+            EndpointRefKind::User | EndpointRefKind::Follows if value == self.wanted => "in-line",
+            EndpointRefKind::User | EndpointRefKind::Follows
+                if Some(value) == self.other.as_deref() =>
+            {
                 "earlier"
             }
-            CarrierKind::User => "outside",
-            CarrierKind::Follows => "stray",
+            EndpointRefKind::User => "outside",
+            EndpointRefKind::Follows => "stray",
         }
     }
 
     fn reference(
         &self,
         node: &str,
-        place: &str,
+        location: &str,
         value: &str,
-        kind: CarrierKind,
-    ) -> EndpointCarrier {
+        kind: EndpointRefKind,
+    ) -> EndpointRefStatus {
         let state = self.state(kind, value);
         let next = match state {
             "stray" => "quorate endpoint repair",
             "outside" => "quorate does not manage this reference: set it to the endpoint manually",
             _ => "",
         };
-        EndpointCarrier {
+        EndpointRefStatus {
             node: node.to_owned(),
-            place: place.to_owned(),
+            location: location.to_owned(),
             value: value.to_owned(),
             state: state.to_owned(),
             next: next.to_owned(),
@@ -135,21 +137,21 @@ impl Classifier {
 
 fn references(
     record: &ClusterRecord,
-    intent: &DesiredState,
+    desired: &DesiredState,
     facts: &Facts,
     agents: &BTreeMap<String, AgentState>,
-) -> Vec<EndpointCarrier> {
+) -> Vec<EndpointRefStatus> {
     let other = record.active.rotation().and_then(|it| {
         let other = it.previous.as_ref()?;
-        let present = &intent.endpoint.address;
+        let present = &desired.endpoint.address;
         Some(if present == other { &it.target } else { other }.to_string())
     });
     let classifier = Classifier {
-        wanted: intent.endpoint.address.to_string(),
+        wanted: desired.endpoint.address.to_string(),
         other,
     };
-    let mut carriers = objects(&classifier, facts, agents);
-    for node in intent
+    let mut references = objects(&classifier, facts, agents);
+    for node in desired
         .nodes
         .iter()
         .filter(|node| node.control_plane || node.worker)
@@ -160,20 +162,20 @@ fn references(
             .and_then(|it| it.endpoint.as_ref())
             .filter(|_| reported)
         {
-            None => carriers.push(EndpointCarrier {
+            None => references.push(EndpointRefStatus {
                 node: node.name.0.clone(),
                 state: "unknown".into(),
                 next: format!("on {}: systemctl status quorate-agent", node.name),
-                ..EndpointCarrier::default()
+                ..EndpointRefStatus::default()
             }),
-            Some(view) => carriers.extend(
-                view.carriers
-                    .iter()
-                    .map(|it| classifier.reference(&node.name.0, &it.place, &it.value, it.kind())),
-            ),
+            Some(view) => {
+                references.extend(view.references.iter().map(|it| {
+                    classifier.reference(&node.name.0, &it.location, &it.value, it.kind())
+                }))
+            }
         }
     }
-    let mut hosts = vec![&intent.endpoint.address.host];
+    let mut hosts = vec![&desired.endpoint.address.host];
     hosts.extend(
         record
             .active
@@ -183,10 +185,10 @@ fn references(
     );
     hosts.dedup();
     for host in hosts {
-        carriers.extend(dns::references(host, agents));
+        references.extend(dns::references(host, agents));
     }
-    carriers.extend(join_tokens::endpoint_references(record, agents));
-    carriers
+    references.extend(join_tokens::endpoint_references(record, agents));
+    references
 }
 
 /// The references in the cluster's API objects. Empty for a cluster without an API server.
@@ -194,12 +196,12 @@ fn objects(
     classifier: &Classifier,
     facts: &Facts,
     agents: &BTreeMap<String, AgentState>,
-) -> Vec<EndpointCarrier> {
+) -> Vec<EndpointRefStatus> {
     let Observed::Known(objects) = &facts.objects else {
         return Vec::new();
     };
-    let follows = CarrierKind::Follows;
-    let mut carriers = vec![classifier.reference(
+    let follows = EndpointRefKind::Follows;
+    let mut references = vec![classifier.reference(
         "",
         "ConfigMap kube-system/kubeadm-config",
         &objects.kubeadm,
@@ -207,7 +209,7 @@ fn objects(
     )];
     let has_info = references::has_cluster_info(objects);
     if has_info {
-        carriers.push(classifier.reference(
+        references.push(classifier.reference(
             "",
             "ConfigMap kube-public/cluster-info",
             &objects.info,
@@ -215,17 +217,17 @@ fn objects(
         ));
     }
     if has_info && !objects.info_signed {
-        carriers.push(EndpointCarrier {
-            place: "signatures of kube-public/cluster-info".into(),
+        references.push(EndpointRefStatus {
+            location: "signatures of kube-public/cluster-info".into(),
             state: "stray".into(),
             next:
                 "check kube-controller-manager, which signs cluster-info for each bootstrap token"
                     .into(),
-            ..EndpointCarrier::default()
+            ..EndpointRefStatus::default()
         });
     }
     if !objects.proxy.is_empty() {
-        carriers.push(classifier.reference(
+        references.push(classifier.reference(
             "",
             "ConfigMap kube-system/kube-proxy",
             &objects.proxy,
@@ -239,22 +241,22 @@ fn objects(
         } else {
             value
         };
-        carriers.push(classifier.reference(node, "kube-proxy's pod", value, follows));
+        references.push(classifier.reference(node, "kube-proxy's pod", value, follows));
     }
     let outside = agents
         .values()
         .filter_map(|agent| agent.report.as_ref()?.endpoint.as_ref()?.objects.as_ref())
         .flat_map(|objects| &objects.outside);
     let mut seen = std::collections::BTreeSet::new();
-    for carrier in outside {
-        if seen.insert(&carrier.place) {
-            carriers.push(classifier.reference(
+    for reference in outside {
+        if seen.insert(&reference.location) {
+            references.push(classifier.reference(
                 "",
-                &carrier.place,
-                &carrier.value,
-                CarrierKind::Outside,
+                &reference.location,
+                &reference.value,
+                EndpointRefKind::Outside,
             ));
         }
     }
-    carriers
+    references
 }

@@ -116,22 +116,22 @@ pub fn coordinator(shared: &Shared) -> StatusResponse {
 pub fn cluster_status(
     shared: &Shared,
     record: &ClusterRecord,
-    intent: &DesiredState,
+    desired: &DesiredState,
 ) -> Result<ClusterStatus, Problem> {
     let now = shared.now();
     let mut agents = shared.agents_of(record);
-    pace::disconnect_silent(&mut agents, intent, now);
-    let mut facts = facts_from(shared, record, intent, &agents, now)?;
+    pace::disconnect_silent(&mut agents, desired, now);
+    let mut facts = facts_from(shared, record, desired, &agents, now)?;
     let operation = record.operation.as_ref().map(|id| shared.operation(id));
     let operation = operation.transpose()?.flatten();
     facts.failures = operation.map(|it| it.failures).unwrap_or_default().into();
-    let round = round::next(&facts, intent, now);
+    let round = round::next(&facts, desired, now);
     let etcd = etcd(&facts, &agents);
     let down = match record.active.shutdown() {
         Some(_) => Vec::new(),
         None => components::down(&components::lines(record, &agents, now)),
     };
-    let health = match health(record, intent, &facts, &round, &etcd) {
+    let health = match health(record, desired, &facts, &round, &etcd) {
         "healthy" if !down.is_empty() => "degraded",
         health => health,
     };
@@ -152,8 +152,8 @@ pub fn cluster_status(
             &round.membership,
             record.active.shutdown().is_some(),
         ),
-        waiting_on: [waiting_on(&facts, intent, &round, now), down].concat(),
-        orphans: orphans::describe(record, &facts, intent, now),
+        waiting_on: [waiting_on(&facts, desired, &round, now), down].concat(),
+        orphans: orphans::describe(record, &facts, desired, now),
         shutdown_unix: record
             .active
             .shutdown()
@@ -167,13 +167,13 @@ pub fn cluster_status(
 /// come first, because they can block all of these.
 fn waiting_on(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     round: &round::Round,
     now: Time,
 ) -> Vec<String> {
-    let ended = renewal::expired(facts, intent).into_iter();
+    let ended = renewal::expired(facts, desired).into_iter();
     let ended: Vec<WaitReason> = ended.map(WaitReason::CertificatesExpired).collect();
-    let operation = intent.operation.as_ref().map(operations::of);
+    let operation = desired.operation.as_ref().map(operations::of);
     let shown = operation.is_none_or(|it| it.shows_waits());
     let retries = facts.failures.iter().filter(|it| !it.is_exhausted());
     let retries: Vec<WaitReason> = retries
@@ -222,7 +222,7 @@ fn membership_line(facts: &Facts, membership: &MembershipDecision, in_shutdown: 
 
 fn health(
     record: &ClusterRecord,
-    intent: &DesiredState,
+    desired: &DesiredState,
     facts: &Facts,
     round: &round::Round,
     etcd: &EtcdStatus,
@@ -240,9 +240,9 @@ fn health(
         return "unavailable";
     }
     let all_ready = round.progress.values().all(|p| p.phase == Phase::Ready);
-    let all_serve = intent
+    let all_serve = desired
         .control_planes()
-        .all(|node| health::serves(facts, intent, node) == Some(true));
+        .all(|node| health::serves(facts, desired, node) == Some(true));
     if all_ready && all_serve && etcd.healthy_voters == etcd.voters {
         "healthy"
     } else {

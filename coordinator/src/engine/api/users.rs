@@ -20,12 +20,8 @@ pub async fn sign_user(
     request: SignUserRequest,
 ) -> Result<SignUserResponse, Problem> {
     let record = shared.cluster_entry(&request.cluster)?.value;
-    let Observation {
-        desired: intent,
-        facts,
-        ..
-    } = Observation::of(shared, &record)?;
-    let signer: NodeName = health::api_control_plane(&facts, &intent).ok_or_else(|| {
+    let Observation { desired, facts, .. } = Observation::of(shared, &record)?;
+    let signer: NodeName = health::api_control_plane(&facts, &desired).ok_or_else(|| {
         Problem::new(
             "cluster-not-ready",
             "no healthy control plane can sign the certificate",
@@ -58,7 +54,7 @@ pub async fn sign_user(
         query::succeeded(query::run(shared, &record, &signer.0, SIGN_SECONDS, action).await?)?;
     Ok(SignUserResponse {
         certificate_pem: result.client_certificate_pem,
-        authority_pem: result.authority_pem,
+        ca_pem: result.ca_pem,
         endpoint: record.spec.cluster.endpoint.clone(),
         distribution: record.spec.cluster.distribution,
         cluster: record.name.clone(),

@@ -95,7 +95,7 @@ impl Watcher {
         if self.coordinator.as_ref() != Some(&coordinator) {
             let before = self.coordinator.replace(coordinator.clone());
             events.push(StatusEvent {
-                anew: before.is_none(),
+                full: before.is_none(),
                 coordinator: Some(coordinator),
                 ..StatusEvent::default()
             });

@@ -19,13 +19,13 @@ pub async fn record_nodes(cx: &Context, view: &View) -> Result<bool, Problem> {
     dirty.retain(|name| !view.facts.is_clean(&NodeName(name.clone())));
     let mut may_hold = before.may_hold_data.clone();
     // Keep a bootstrap node that has lost its data: other nodes may have joined it since the backup, and it can no longer tell.
-    let founder = before
+    let bootstrap_node = before
         .bootstrap_node
         .as_ref()
         .filter(|_| before.bootstrapped);
     may_hold.retain(|name| {
         let known = view.facts.node(&NodeName(name.clone()));
-        founder == Some(name) || !bootstrap::holds_no_data(known)
+        bootstrap_node == Some(name) || !bootstrap::holds_no_data(known)
     });
     if isolation.is_none() && dirty == before.dirty && may_hold == before.may_hold_data {
         return Ok(false);

@@ -143,9 +143,9 @@ impl Context {
 }
 
 /// Caps the retry times of stored failures at the longest backoff, because the clock may have been set back across a restart.
-fn resumed(troubles: &[StepFailure], now: Time) -> Vec<StepFailure> {
+fn resumed(failures: &[StepFailure], now: Time) -> Vec<StepFailure> {
     let latest = now.plus(BACKOFF_MS.into_iter().max().unwrap_or_default());
-    let known = troubles.iter().cloned();
+    let known = failures.iter().cloned();
     let known = known.map(|it| StepFailure {
         retry_at: it.retry_at.min(latest),
         ..it

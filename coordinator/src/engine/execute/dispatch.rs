@@ -90,8 +90,8 @@ fn choose_bootstrap_node(view: &View, node: &NodeName) -> Option<Transaction> {
         let outdated = others.filter(|it| *it != node && !view.facts.is_clean(it));
         record.dirty.extend(outdated.map(|it| it.0.clone()));
     }
-    let marks = view.facts.node(node).markers.known();
-    record.bootstrapped = marks.is_some_and(|it| it.bootstrapped);
+    let markers = view.facts.node(node).markers.known();
+    record.bootstrapped = markers.is_some_and(|it| it.bootstrapped);
     if *record.bootstrap_node.get_or_insert_with(|| node.0.clone()) != node.0 {
         return None;
     }

@@ -3,7 +3,7 @@
 use super::context::Context;
 use crate::engine::observe::{StoredView, View};
 use crate::engine::state::OrderRecord;
-use crate::engine::state::history::{self, Step, is_not_ready};
+use crate::engine::state::history::{self, StepEntry, is_not_ready};
 use crate::store::{Key, Transaction};
 use quorate_planner::membership::join::JOINER_SILENT_MS;
 use quorate_planner::model::{LostWhen, NodeName, StepFailure, StepKind};
@@ -56,7 +56,7 @@ fn limit_probe_attempts(cx: &mut Context, tries: u32) {
 }
 
 /// Records an abandoned join as one failure, however many of its orders failed.
-pub fn join_failed(cx: &mut Context, view: &View, node: &NodeName, reason: &str) -> Step {
+pub fn join_failed(cx: &mut Context, view: &View, node: &NodeName, reason: &str) -> StepEntry {
     let parts = [StepKind::StartMember, StepKind::PromoteMember];
     let is_part = |it: &StepFailure| &it.subject == node && parts.contains(&it.kind);
     let last = cx.failures.iter().rfind(|it| is_part(it));
@@ -67,7 +67,7 @@ pub fn join_failed(cx: &mut Context, view: &View, node: &NodeName, reason: &str)
     cx.record_failure(StepKind::AddMember, node, error, view.now)
         .permanent = permanent;
     let operation = view.operation.as_ref();
-    Step::failed(operation, StepKind::AddMember, &node.0, problem, view.now)
+    StepEntry::failed(operation, StepKind::AddMember, &node.0, problem, view.now)
 }
 
 /// Deletes the orders that will return no result, because they are long overdue or a membership change cannot wait for their node.
@@ -81,7 +81,7 @@ pub async fn expire_lost_orders(cx: &mut Context, view: &mut View) -> Result<(),
         .collect();
     for pending in &lost {
         let delete = Transaction::new().delete(Key::order(&cx.cluster, &pending.order.id));
-        let step = Step::lost(pending, view.now);
+        let step = StepEntry::lost(pending, view.now);
         cx.commit(history::record(&cx.shared.store, delete, [step]))
             .await?;
         if view.record.spec.node(&pending.on).is_none() {

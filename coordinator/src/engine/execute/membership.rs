@@ -54,12 +54,12 @@ impl MembershipLock<'_> {
         step: &MembershipStep,
     ) -> Result<(), Problem> {
         let cluster = &self.view.record.name;
-        let slot = MembershipLockRecord {
+        let lock = MembershipLockRecord {
             change: change.clone(),
         };
         let transaction = Transaction::new()
-            .absent(Key::slot(cluster))
-            .put(Key::slot(cluster), &slot)
+            .absent(Key::membership_lock(cluster))
+            .put(Key::membership_lock(cluster), &lock)
             .audit(
                 self.view.ordered_by(),
                 "membership-begin",
@@ -163,11 +163,11 @@ impl MembershipLock<'_> {
 
     fn release(&self, what: &str, node: &NodeName) -> Transaction {
         let cluster = &self.view.record.name;
-        let transaction = self.view.if_unchanged().delete(Key::slot(cluster)).audit(
-            self.view.ordered_by(),
-            what,
-            format!("{cluster}: {node}"),
-        );
+        let transaction = self
+            .view
+            .if_unchanged()
+            .delete(Key::membership_lock(cluster))
+            .audit(self.view.ordered_by(), what, format!("{cluster}: {node}"));
         let change = self.view.facts.membership_lock.as_ref();
         let held = change.map_or(0, |it| self.view.now.since(it.since));
         match &self.view.operation {

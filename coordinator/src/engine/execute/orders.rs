@@ -24,7 +24,7 @@ pub struct OrderBuilder<'a> {
     shared: &'a Shared,
     view: &'a View,
     record: &'a ClusterRecord,
-    intent: &'a DesiredState,
+    desired: &'a DesiredState,
     facts: &'a Facts,
 }
 
@@ -56,7 +56,7 @@ impl<'a> OrderBuilder<'a> {
             shared,
             view,
             record: &view.record,
-            intent: &view.desired,
+            desired: &view.desired,
             facts: &view.facts,
         }
     }
@@ -109,20 +109,21 @@ impl<'a> OrderBuilder<'a> {
         let spec = &self.record.spec;
         let name = |node: &NodeName| node.0.clone();
         let digest = |node: &NodeName| desired::once_marker(self.record, node);
-        let intent = self.intent;
+        let desired = self.desired;
         Some(match step {
-            Step::Preflight { node } => {
-                self.preflight(spec.node(&node.0)?, &intent.node(node)?.markers.preflight.0)
-            }
+            Step::Preflight { node } => self.preflight(
+                spec.node(&node.0)?,
+                &desired.node(node)?.markers.preflight.0,
+            ),
             Step::Install { node, images_only } => self.install(
                 spec.node(&node.0)?,
-                &intent.node(node)?.markers,
+                &desired.node(node)?.markers,
                 *images_only,
             ),
             Step::ConfigureBalancer { node, members } => {
                 Action::ConfigureLoadBalancer(load_balancer::action(self.record, &node.0, members))
             }
-            Step::CreateCa { node } => Action::CreateAuthority(CreateAuthority {
+            Step::CreateCa { node } => Action::CreateCa(CreateCa {
                 digest: digest(node),
             }),
             Step::Prepare { node, .. } => Action::PrepareMember(PrepareMember {
@@ -135,10 +136,10 @@ impl<'a> OrderBuilder<'a> {
                 digest: digest(node),
             }),
             Step::ApplyManifests { .. } => Action::ApplyManifests(ApplyManifests {
-                digest: intent.manifests.clone()?.0,
+                digest: desired.manifests.clone()?.0,
                 manifests: spec.manifests.clone(),
                 wait_seconds: MANIFEST_WAIT_SECONDS,
-                nodes: intent
+                nodes: desired
                     .nodes
                     .iter()
                     .filter(|it| it.control_plane || it.worker)
@@ -148,7 +149,7 @@ impl<'a> OrderBuilder<'a> {
                 previous_documents: self.record.uploaded_documents.clone()?,
             }),
             Step::ConfigureNode { node, .. } => Action::ConfigureNode(ConfigureNode {
-                digest: intent
+                digest: desired
                     .node(node)?
                     .markers
                     .configure
@@ -159,15 +160,15 @@ impl<'a> OrderBuilder<'a> {
             }),
             Step::DeleteNode {
                 node,
-                only_if_unused: unwritten,
+                only_if_unused,
                 ..
             } => Action::DeleteNode(DeleteNode {
                 name: name(node),
-                unwritten_only: *unwritten,
+                unwritten_only: *only_if_unused,
             }),
             Step::Reset { node } => {
-                let leaves = intent.is_being_removed(node);
-                let forgotten = intent.shutdown().is_some();
+                let leaves = desired.is_being_removed(node);
+                let forgotten = desired.shutdown().is_some();
                 let reason = match (forgotten, leaves) {
                     (true, _) => "the cluster is being forgotten",
                     (false, true) => "the node is being removed",
@@ -189,12 +190,10 @@ impl<'a> OrderBuilder<'a> {
                 within_seconds: DRAIN_SECONDS,
             }),
             Step::TransferLeadership {
-                leader,
-                transferee: heir,
-                ..
-            } => Action::HandOver(HandOver {
+                leader, transferee, ..
+            } => Action::TransferLeadership(TransferLeadership {
                 leader: *leader,
-                heir: *heir,
+                transferee: *transferee,
             }),
             Step::StopServing { .. } => match self.record.active.recovery() {
                 None => Action::StopServing(StopServing {
@@ -216,13 +215,13 @@ impl<'a> OrderBuilder<'a> {
                 Action::CheckStorage(storage::action(spec.storage.as_ref()?, &node.0))
             }
             Step::SetSans { .. } => Action::SetServingNames(SetServingNames {
-                names: intent.required_sans().into_iter().collect(),
-                drop: intent.forbidden_sans().into_iter().collect(),
+                names: desired.required_sans().into_iter().collect(),
+                drop: desired.forbidden_sans().into_iter().collect(),
             }),
             Step::Probe { node } => Action::ProbeEndpoint(ProbeEndpoint {
                 endpoint: Some(desired::endpoint(&self.target())),
                 servers: if spec.node(&node.0)?.config.member {
-                    servers_behind_target(self.facts, intent)
+                    servers_behind_target(self.facts, desired)
                 } else {
                     Vec::new()
                 },
@@ -230,27 +229,27 @@ impl<'a> OrderBuilder<'a> {
             }),
             Step::UpdateEndpointObjects { .. } => Action::SetClusterEndpoint(SetClusterEndpoint {
                 endpoint: spec.cluster.endpoint.clone(),
-                names: intent.required_sans().into_iter().collect(),
-                drop: intent.forbidden_sans().into_iter().collect(),
+                names: desired.required_sans().into_iter().collect(),
+                drop: desired.forbidden_sans().into_iter().collect(),
             }),
             Step::UpdateKubeconfigs { .. } => Action::SetNodeEndpoint(SetNodeEndpoint {
                 endpoint: spec.cluster.endpoint.clone(),
                 from: self.previous_address().map(desired::endpoint),
             }),
             Step::RestartProxies { nodes, .. } => {
-                let strays = &self.facts.stale_proxies;
+                let stale_nodes = &self.facts.stale_proxies;
                 Action::RestartKubeProxy(RestartKubeProxy {
                     endpoint: spec.cluster.endpoint.clone(),
                     nodes: nodes.iter().map(name).collect(),
-                    strays: nodes.intersection(strays).map(name).collect(),
+                    stale_nodes: nodes.intersection(stale_nodes).map(name).collect(),
                 })
             }
             Step::ApproveServing { .. } => Action::ApproveServing(ApproveServing {
                 nodes: spec.nodes.iter().map(|node| node.config.clone()).collect(),
             }),
             Step::Renew { node } => Action::RenewCertificates(RenewCertificates {
-                not_before_unix: intent.renewal()?.since_unix,
-                without_quorum: renewal::lacks_quorum(self.facts, intent, node),
+                not_before_unix: desired.renewal()?.since_unix,
+                without_quorum: renewal::lacks_quorum(self.facts, desired, node),
             }),
         })
     }

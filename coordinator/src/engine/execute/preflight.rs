@@ -50,8 +50,8 @@ impl<'a> DuplicateMachines<'a> {
     /// Adds the findings that `node` cannot make itself to its preflight order.
     pub fn add_findings(&self, order: &mut Order, node: &NodeName, seen: Vec<Finding>) {
         if let Some(Action::Preflight(preflight)) = &mut order.action {
-            preflight.told = self.of(&node.0);
-            preflight.told.extend(seen);
+            preflight.extra_findings = self.of(&node.0);
+            preflight.extra_findings.extend(seen);
         }
     }
 

@@ -14,7 +14,7 @@ const TRANSIENT: [&str; 3] = ["peer-unreachable", "peer-refused", "images-missin
 pub fn transient_failure(
     findings: &[Finding],
     subject: &str,
-    troubles: &[StepFailure],
+    failures: &[StepFailure],
 ) -> Option<String> {
     let fatal = findings
         .iter()
@@ -22,7 +22,7 @@ pub fn transient_failure(
         .map(|finding| finding.problem.clone().unwrap_or_default());
     let fatal: Vec<_> = fatal.collect();
     let transient = fatal.iter().all(|it| TRANSIENT.contains(&it.code.as_str()));
-    let tried = troubles
+    let tried = failures
         .iter()
         .find(|it| it.kind == StepKind::Preflight && it.subject.0 == subject)
         .map_or(0, |it| it.attempts);
@@ -35,13 +35,16 @@ pub fn transient_failure(
 
 /// Whether a node that stays in the cluster has failed its preflight checks permanently. The operator must then act anyway, so transient
 /// failures on other nodes are not retried.
-pub fn is_refused(intent: &DesiredState, findings: &BTreeMap<String, Arc<FindingsRecord>>) -> bool {
+pub fn is_refused(
+    desired: &DesiredState,
+    findings: &BTreeMap<String, Arc<FindingsRecord>>,
+) -> bool {
     let unfit = |node: &DesiredNode| {
         let record = findings.get(&node.name.0);
         record.is_some_and(|it| it.digest == node.markers.preflight.0 && !it.fatal().is_empty())
     };
-    let mut nodes = intent.nodes.iter();
-    nodes.any(|node| !intent.is_being_removed(&node.name) && unfit(node))
+    let mut nodes = desired.nodes.iter();
+    nodes.any(|node| !desired.is_being_removed(&node.name) && unfit(node))
 }
 
 #[cfg(test)]
@@ -74,7 +77,7 @@ mod tests {
         let (away, wrong) = (fatal("peer-unreachable"), fatal("port-in-use"));
         let refused = fatal("peer-refused");
         let before = |n| vec![tried(StepKind::Preflight, "n1", n)];
-        for (findings, troubles, passes) in [
+        for (findings, failures, passes) in [
             (vec![], vec![], false),
             (vec![away.clone()], vec![], true),
             (vec![away.clone(), refused], before(1), true),
@@ -92,8 +95,8 @@ mod tests {
             (vec![wrong.clone()], vec![], false),
             (vec![away, wrong], vec![], false),
         ] {
-            let found = transient_failure(&findings, "n1", &troubles);
-            assert_eq!(found.is_some(), passes, "{findings:?} {troubles:?}");
+            let found = transient_failure(&findings, "n1", &failures);
+            assert_eq!(found.is_some(), passes, "{findings:?} {failures:?}");
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::engine::observe::View;
 use crate::engine::shared::Shared;
 use crate::engine::shared::inbox::{Fetched, LoopEvent, Prerequisites};
 use crate::engine::state::OrderRecord;
-use crate::engine::state::history::{self, Step};
+use crate::engine::state::history::{self, StepEntry};
 use crate::store::Transaction;
 use quorate_planner::health;
 use quorate_planner::model::{DesiredNode, NodeName, RunningStep, Step};
@@ -150,7 +150,7 @@ async fn check_ports(
     nodes.iter().map(given).collect()
 }
 
-/// Runs `ask` once `permits` of the [`ASKED_AT_ONCE`] permits are free. It returns one answer for each step.
+/// Runs `ask` once `permits` of the [`MAX_CONCURRENT_QUERIES`] permits are free. It returns one answer for each step.
 fn fetch(
     cx: &mut Context,
     steps: Vec<Step>,
@@ -222,7 +222,7 @@ async fn send_batch(
                 );
                 cx.record_failure(step.kind(), subject, problem.to_string(), view.now);
                 let (operation, problem) = (view.operation.as_ref(), problem.clone());
-                failed.push(Step::failed(
+                failed.push(StepEntry::failed(
                     operation,
                     step.kind(),
                     &subject.0,

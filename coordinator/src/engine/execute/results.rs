@@ -5,7 +5,7 @@ use super::context::Context;
 use super::{failures, out_of_service, preflight_retry, storage};
 use crate::engine::observe::StoredView;
 use crate::engine::observe::sources::OrderEnd;
-use crate::engine::state::history::{self, Step};
+use crate::engine::state::history::{self, StepEntry};
 use crate::engine::state::{ClusterRecord, FindingsRecord, OrderRecord, pending_settings};
 use crate::sessions::Share;
 use crate::store::{Key, Transaction};
@@ -180,7 +180,7 @@ async fn commit_batch(
     }
     let steps = matched
         .iter()
-        .map(|(pending, result)| Step::finished(pending, result, view.now));
+        .map(|(pending, result)| StepEntry::finished(pending, result, view.now));
     let mut transaction = history::record(&cx.shared.store, changes.transaction, steps);
     if let Some(record) = &changes.record {
         transaction = transaction.put(cluster, record);
@@ -234,13 +234,15 @@ fn succeeded(
             changes.transaction = changes.transaction.put(key, &findings);
         }
         (StepKind::StartMember, _) => {
-            if let Some(mut slot) = view
+            if let Some(mut lock) = view
                 .membership_lock
                 .clone()
                 .filter(|it| it.change.node.0 == *subject)
             {
-                slot.change.started = true;
-                changes.transaction = changes.transaction.put(Key::slot(&cx.cluster), &slot);
+                lock.change.started = true;
+                changes.transaction = changes
+                    .transaction
+                    .put(Key::membership_lock(&cx.cluster), &lock);
             }
         }
         (StepKind::Reset, _) if changes.record(view).dirty.contains(subject) => {

@@ -32,8 +32,8 @@ pub struct MemberView {
 
 /// Whether an operation, a membership change or a shutdown is in progress. The members may then change, and their machines are busy.
 pub fn is_busy(shared: &Shared, record: &ClusterRecord) -> bool {
-    let slot = shared.membership_lock(&record.name).ok().flatten();
-    record.operation.is_some() || slot.is_some() || record.active.shutdown().is_some()
+    let lock = shared.membership_lock(&record.name).ok().flatten();
+    record.operation.is_some() || lock.is_some() || record.active.shutdown().is_some()
 }
 
 pub fn members(shared: &Shared, record: &ClusterRecord) -> Vec<MemberView> {

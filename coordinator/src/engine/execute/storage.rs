@@ -54,14 +54,14 @@ pub async fn check_before_stop(
     facts: &Facts,
 ) -> Option<Problem> {
     let storage = record.spec.storage.as_ref()?;
-    let intent = desired::desired_state(record);
+    let desired = desired::desired_state(record);
     let refused = |what: String| {
         Problem::new("refused-storage", what)
             .at(record.name.clone())
             .because("the cluster file requires a storage check first (storage.check)")
             .next("repair the storage system, or apply the cluster file without `storage`")
     };
-    let Some(via) = health::api_control_plane(facts, &intent) else {
+    let Some(via) = health::api_control_plane(facts, &desired) else {
         let what = "no healthy control plane can run the storage check";
         return Some(refused(what.to_owned()));
     };

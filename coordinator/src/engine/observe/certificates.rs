@@ -29,7 +29,7 @@ pub fn classify(
     let state = state(&certificate, now);
     let next = match state {
         OK => String::new(),
-        UNREADABLE => format!("on {node}: inspect {}", certificate.place),
+        UNREADABLE => format!("on {node}: inspect {}", certificate.location),
         _ => next_step(cluster, node, &certificate),
     };
     NodeCertificate {
@@ -93,7 +93,7 @@ fn component(kind: &str) -> Option<&'static str> {
 fn next_step(cluster: &str, node: &str, certificate: &CertificateInfo) -> String {
     if certificate.renewable {
         format!("quorate certificates renew --cluster {cluster} --node {node}")
-    } else if certificate.authority {
+    } else if certificate.ca {
         "a CA is not renewed automatically: plan its replacement".to_owned()
     } else if node == COORDINATOR {
         "it is renewed automatically; to see why that failed: journalctl -u quorate-coordinator"

@@ -23,10 +23,10 @@ pub struct Observation {
 
 impl Observation {
     pub fn of(shared: &Shared, record: &ClusterRecord) -> Result<Self, Problem> {
-        let (intent, now) = (desired::desired_state(record), shared.now());
-        let facts = facts_from(shared, record, &intent, &shared.agents_of(record), now)?;
+        let (desired, now) = (desired::desired_state(record), shared.now());
+        let facts = facts_from(shared, record, &desired, &shared.agents_of(record), now)?;
         Ok(Observation {
-            desired: intent,
+            desired,
             facts,
             now,
         })
@@ -37,19 +37,19 @@ impl Observation {
 pub fn facts_from(
     shared: &Shared,
     record: &ClusterRecord,
-    intent: &DesiredState,
+    desired: &DesiredState,
     agents: &BTreeMap<String, AgentState>,
     now: Time,
 ) -> Result<Facts, Problem> {
-    let slot = shared.membership_lock(&record.name)?;
+    let lock = shared.membership_lock(&record.name)?;
     let pending = shared.pending_orders(&record.name)?;
     let pending: Vec<_> = pending.into_iter().map(Arc::new).collect();
     let findings = BTreeMap::new();
     let sources = Sources {
         record,
-        desired: intent,
+        desired,
         agents,
-        membership_lock: slot.map(|slot| slot.change),
+        membership_lock: lock.map(|lock| lock.change),
         failures: &[],
         running: observer::running(&pending, &[]),
         findings: &findings,

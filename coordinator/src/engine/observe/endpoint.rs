@@ -6,7 +6,7 @@ use super::sources::{Sources, fresh_report};
 use crate::engine::state::{ClusterRecord, desired, load_balancer};
 use crate::spec::address::parse_host;
 use quorate_planner::model::*;
-use quorate_proto::v1::{CarrierKind, ClusterObjects, Endpoint, NodeReport, ServingMember};
+use quorate_proto::v1::{ClusterObjects, Endpoint, EndpointRefKind, NodeReport, ServingMember};
 use std::collections::BTreeSet;
 
 /// How often unapproved requests are reviewed. They do not match their nodes, and a kubelet makes a new one after about this long.
@@ -26,12 +26,12 @@ pub fn endpoint(report: &NodeReport) -> Observed<EndpointFacts> {
             fingerprint: serving.fingerprint.clone(),
         }),
         references: view
-            .carriers
+            .references
             .iter()
-            .map(|carrier| EndpointReference {
-                location: carrier.place.clone(),
-                value: carrier.value.clone(),
-                follows: carrier.kind() == CarrierKind::Follows,
+            .map(|reference| EndpointReference {
+                location: reference.location.clone(),
+                value: reference.value.clone(),
+                follows: reference.kind() == EndpointRefKind::Follows,
             })
             .collect(),
     })
@@ -132,10 +132,10 @@ pub fn servers(facts: &Facts) -> Vec<ServingMember> {
 }
 
 /// The control planes that are expected behind the endpoint or the rotation's target. A node's own address leads only to that node.
-pub fn servers_behind_target(facts: &Facts, intent: &DesiredState) -> Vec<ServingMember> {
-    let rotation = intent.rotation();
+pub fn servers_behind_target(facts: &Facts, desired: &DesiredState) -> Vec<ServingMember> {
+    let rotation = desired.rotation();
     let target = rotation.filter(|it| !it.external).map(|it| &it.target.host);
-    let alone = target.and_then(|host| intent.control_plane_at(host));
+    let alone = target.and_then(|host| desired.control_plane_at(host));
     let mut servers = servers(facts);
     servers.retain(|it| alone.is_none_or(|node| node.name.0 == it.name));
     servers
@@ -246,9 +246,9 @@ fn count_clients(
     report: &NodeReport,
     dialers: &mut OldEndpointClients,
 ) {
-    let leaving = load_balancer::retiring_frontends(record, node);
+    let removal = load_balancer::retiring_frontends(record, node);
     let view = report.load_balancer.iter().flat_map(|view| &view.frontends);
-    for frontend in view.filter(|it| leaving.contains(&it.name)) {
+    for frontend in view.filter(|it| removal.contains(&it.name)) {
         dialers.total_connections += frontend.total;
         if frontend.current > 0 {
             dialers.by.push(format!(

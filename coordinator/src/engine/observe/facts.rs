@@ -85,12 +85,12 @@ fn is_out_of_balancers(
     sources: &Sources<'_>,
     nodes: &BTreeMap<NodeName, NodeFacts>,
 ) -> Option<bool> {
-    let leaving = &sources.record.active.removal()?.node;
+    let removal = &sources.record.active.removal()?.node;
     let mut out = true;
     for balancer in sources.desired.nodes.iter().filter(|it| it.balancer) {
         let known = nodes.get(&balancer.name)?;
         if known.connected || known.may_reconnect(sources.now) {
-            out &= !known.balancer.known()?.members.contains(leaving);
+            out &= !known.balancer.known()?.members.contains(removal);
         }
     }
     Some(out)
@@ -113,11 +113,11 @@ fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>
     let Some(report) = fresh_report(sources, agent) else {
         return facts;
     };
-    let marks = marks(sources, name, report);
+    let markers = markers(sources, name, report);
     facts.etcd_running = Observed::Known(report.etcd.as_ref().is_some_and(|view| view.running));
     facts.api_ready = Observed::Known(report.kube.as_ref().is_some_and(|it| it.api_ready));
     facts.balancer = Observed::Known(balancer(sources, name, report));
-    facts.markers = Observed::Known(marks);
+    facts.markers = Observed::Known(markers);
     facts.endpoint = endpoint::endpoint(report);
     facts.oldest_issue_unix = endpoint::oldest_issue(report);
     facts.expired = endpoint::has_expired(report, sources.now);
@@ -149,9 +149,9 @@ fn preflight_fatal(sources: &Sources<'_>, name: &NodeName) -> Vec<String> {
     }
 }
 
-fn marks(sources: &Sources<'_>, name: &NodeName, report: &NodeReport) -> Markers {
-    let none = quorate_proto::v1::Marks::default();
-    let wire = report.marks.as_ref().unwrap_or(&none);
+fn markers(sources: &Sources<'_>, name: &NodeName, report: &NodeReport) -> Markers {
+    let none = quorate_proto::v1::Markers::default();
+    let wire = report.markers.as_ref().unwrap_or(&none);
     let ours = !wire.cluster_id.is_empty() && wire.cluster_id == sources.record.id;
     let set = |mark: &str| ours && !mark.is_empty();
     Markers {
@@ -160,7 +160,7 @@ fn marks(sources: &Sources<'_>, name: &NodeName, report: &NodeReport) -> Markers
         images: Digest(wire.images.clone()),
         // A dedicated load balancer has no cluster ID marker.
         claimed: ours || !wire.load_balancer.is_empty(),
-        ca: set(&wire.authority),
+        ca: set(&wire.ca),
         bootstrapped: set(&wire.init),
         prepared: set(&wire.prepared),
         outdated: set(&wire.prepared)

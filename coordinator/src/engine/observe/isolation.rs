@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The heartbeat interval of all nodes under a dead node policy, which must notice silence quickly. A heartbeat is only a few bytes.
 const HEARTBEAT_MS: u32 = 1_000;
 
-pub fn heartbeat_ms(intent: &DesiredState) -> u32 {
-    match dead::is_enabled(intent) {
+pub fn heartbeat_ms(desired: &DesiredState) -> u32 {
+    match dead::is_enabled(desired) {
         true => HEARTBEAT_MS,
         false => 0,
     }
@@ -46,9 +46,9 @@ fn api_servers(spec: &Spec) -> Vec<Endpoint> {
 }
 
 /// The nodes that have confirmed the fencing settings of the current cluster file.
-pub fn armed(record: &ClusterRecord, intent: &DesiredState) -> BTreeSet<NodeName> {
+pub fn armed(record: &ClusterRecord, desired: &DesiredState) -> BTreeSet<NodeName> {
     let known = &record.isolation;
-    let current = dead::fence_ms(intent) == Some(known.fence_ms);
+    let current = dead::fence_ms(desired) == Some(known.fence_ms);
     let armed = known.armed.iter().filter(|_| current);
     armed.cloned().map(NodeName).collect()
 }
@@ -56,10 +56,10 @@ pub fn armed(record: &ClusterRecord, intent: &DesiredState) -> BTreeSet<NodeName
 /// The new fencing record, if it has changed. It is stored before it is sent to the nodes.
 pub fn next(
     record: &ClusterRecord,
-    intent: &DesiredState,
+    desired: &DesiredState,
     agents: &BTreeMap<String, AgentState>,
 ) -> Option<IsolationRecord> {
-    let fence_ms = dead::fence_ms(intent).unwrap_or_default();
+    let fence_ms = dead::fence_ms(desired).unwrap_or_default();
     let mut next = record.isolation.clone();
     if next.fence_ms != fence_ms {
         next = IsolationRecord {
@@ -68,7 +68,7 @@ pub fn next(
             ..IsolationRecord::default()
         };
     }
-    let wanted = |name: &String| fence_ms > 0 && intent.nodes.first(name).is_some();
+    let wanted = |name: &String| fence_ms > 0 && desired.nodes.first(name).is_some();
     next.armed.retain(wanted);
     for (name, agent) in agents.iter().filter(|(name, _)| wanted(name)) {
         // A disconnected node keeps its last confirmation.

@@ -3,7 +3,7 @@
 
 use crate::engine::agents::AgentState;
 use crate::engine::state::{ClusterRecord, desired};
-use quorate_proto::v1::EndpointCarrier;
+use quorate_proto::v1::EndpointRefStatus;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The command that prints a new join command on a control plane.
@@ -42,16 +42,16 @@ fn update_hint(record: &ClusterRecord) -> String {
 pub fn endpoint_references(
     record: &ClusterRecord,
     agents: &BTreeMap<String, AgentState>,
-) -> Vec<EndpointCarrier> {
+) -> Vec<EndpointRefStatus> {
     let tokens = issued_before_move(record, agents).into_iter();
-    let carrier = |token: String| EndpointCarrier {
-        place: format!("join commands with the token {token}"),
+    let reference = |token: String| EndpointRefStatus {
+        location: format!("join commands with the token {token}"),
         value: "an earlier endpoint".into(),
         state: "outside".into(),
         next: update_hint(record),
-        ..EndpointCarrier::default()
+        ..EndpointRefStatus::default()
     };
-    tokens.map(carrier).collect()
+    tokens.map(reference).collect()
 }
 
 /// The warning to show when the old address is dropped.

@@ -98,7 +98,7 @@ impl Observer {
         &mut self,
         shared: &Shared,
         durable: StoredView,
-        troubles: &[StepFailure],
+        failures: &[StepFailure],
         unordered: &[RunningStep],
     ) -> Result<View, Problem> {
         let at_work = durable.is_busy();
@@ -114,8 +114,8 @@ impl Observer {
             membership_lock: durable
                 .membership_lock
                 .as_ref()
-                .map(|slot| slot.change.clone()),
-            failures: troubles,
+                .map(|lock| lock.change.clone()),
+            failures,
             running: running(durable.pending.values(), unordered),
             findings: &findings,
             fresh_ms: if at_work {

@@ -27,8 +27,12 @@ pub fn is_watched(node: &DesiredNode) -> bool {
     node.control_plane || node.balancer
 }
 
-pub fn worker_ms(intent: &DesiredState, at_work: bool) -> u32 {
-    let workers = intent.nodes.iter().filter(|node| !is_watched(node)).count();
+pub fn worker_ms(desired: &DesiredState, at_work: bool) -> u32 {
+    let workers = desired
+        .nodes
+        .iter()
+        .filter(|node| !is_watched(node))
+        .count();
     let workers = u32::try_from(workers).unwrap_or(u32::MAX);
     let spread = workers.saturating_mul(1_000 / WORKER_REPORTS_A_SECOND);
     match at_work {
@@ -38,10 +42,10 @@ pub fn worker_ms(intent: &DesiredState, at_work: bool) -> u32 {
 }
 
 /// Each control plane lists all nodes, so in a large idle cluster it reports as rarely as workers do during an operation.
-pub fn watched_ms(intent: &DesiredState, at_work: bool) -> u32 {
+pub fn watched_ms(desired: &DesiredState, at_work: bool) -> u32 {
     match at_work {
         true => ACTIVE_REPORT_MS,
-        false => worker_ms(intent, true).max(WATCHED_IDLE_REPORT_MS),
+        false => worker_ms(desired, true).max(WATCHED_IDLE_REPORT_MS),
     }
 }
 
@@ -51,8 +55,8 @@ pub fn fresh_ms(report_ms: u32) -> u64 {
 }
 
 /// 0 means the agent's default.
-pub fn heartbeat_ms(intent: &DesiredState, watched: bool) -> u32 {
-    match isolation::heartbeat_ms(intent) {
+pub fn heartbeat_ms(desired: &DesiredState, watched: bool) -> u32 {
+    match isolation::heartbeat_ms(desired) {
         0 if watched => WATCHED_HEARTBEAT_MS,
         asked => asked,
     }
@@ -61,11 +65,11 @@ pub fn heartbeat_ms(intent: &DesiredState, watched: bool) -> u32 {
 /// Marks agents that have missed their heartbeats as disconnected, for requests that observe only once.
 pub fn disconnect_silent(
     agents: &mut BTreeMap<String, AgentState>,
-    intent: &DesiredState,
+    desired: &DesiredState,
     now: Time,
 ) {
-    for node in &intent.nodes {
-        let beat_ms = match heartbeat_ms(intent, is_watched(node)) {
+    for node in &desired.nodes {
+        let beat_ms = match heartbeat_ms(desired, is_watched(node)) {
             0 => HEARTBEAT_SECONDS * 1_000,
             asked => asked,
         };
@@ -126,8 +130,8 @@ mod tests {
     }
 
     /// A desired state with one member, n0, and `workers` workers.
-    fn intent(workers: usize) -> DesiredState {
-        use quorate_planner::model::{DesiredMarkers, Digest, NodeName};
+    fn desired(workers: usize) -> DesiredState {
+        use quorate_planner::model::{Balancing, DesiredMarkers, Distribution, NodeName};
         let node = |n: usize| DesiredNode {
             name: NodeName(format!("n{n}")),
             address: String::new(),
@@ -136,19 +140,20 @@ mod tests {
             balancer: false,
             peer_url: String::new(),
             zone: None,
-            markers: DesiredMarkers {
-                preflight: Digest::default(),
-                ..DesiredMarkers::default()
-            },
+            markers: DesiredMarkers::default(),
         };
-        let record = serde_json::json!({
-            "distribution": "Kubeadm", "balancing": "External", "nodes": [], "manifests": null,
-            "endpoint": {"address": {"host": "x", "port": 1}, "extra_names": [], "rotation": null, "renewal": null},
-            "leaving": null, "recovery": null
-        });
-        let mut intent: DesiredState = serde_json::from_value(record).expect("an intent");
-        *intent.nodes = (0..=workers).map(node).collect();
-        intent
+        DesiredState {
+            distribution: Distribution::Kubeadm,
+            balancing: Balancing::External,
+            nodes: (0..=workers).map(node).collect(),
+            manifests: None,
+            endpoint: Default::default(),
+            operation: None,
+            suspended_rotation: None,
+            dead_nodes: Default::default(),
+            storage: false,
+            orphans_after_ms: 0,
+        }
     }
 
     #[test]
@@ -165,7 +170,7 @@ mod tests {
                 ..AgentState::default()
             };
             let mut agents = BTreeMap::from([(node.to_owned(), agent)]);
-            disconnect_silent(&mut agents, &intent(1), Time(1_000_000 + silent_ms));
+            disconnect_silent(&mut agents, &desired(1), Time(1_000_000 + silent_ms));
             assert_eq!(agents[node].connected, there, "{node}: {silent_ms} ms");
         }
     }
@@ -179,10 +184,10 @@ mod tests {
             (2_000, 10_000, 10_000),
             (10_000, IDLE_REPORT_MS, IDLE_REPORT_MS),
         ] {
-            let intent = intent(workers);
-            assert_eq!(worker_ms(&intent, true), at_work, "{workers} workers");
-            assert_eq!(worker_ms(&intent, false), IDLE_REPORT_MS);
-            assert_eq!(watched_ms(&intent, false), members_at_rest);
+            let desired = desired(workers);
+            assert_eq!(worker_ms(&desired, true), at_work, "{workers} workers");
+            assert_eq!(worker_ms(&desired, false), IDLE_REPORT_MS);
+            assert_eq!(watched_ms(&desired, false), members_at_rest);
         }
     }
 }

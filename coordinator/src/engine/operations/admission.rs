@@ -57,7 +57,7 @@ impl Admission<'_> {
         if self
             .shared
             .membership_lock(name)?
-            .is_some_and(|slot| !joins(&slot))
+            .is_some_and(|lock| !joins(&lock))
         {
             return Err(
                 busy(&entry.value, "an etcd membership change is in progress")

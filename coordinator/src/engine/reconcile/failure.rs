@@ -52,7 +52,7 @@ fn stuck(view: &View, nodes: &[NodeName]) -> Problem {
     let named = &nodes[..nodes.len().min(MAX_NAMED)];
     let each = nodes.iter().map(|node| {
         let cause = match view.facts.failed(node) {
-            Some(trouble) => trouble.last_error.clone(),
+            Some(failure) => failure.last_error.clone(),
             None => view.facts.node(node).preflight_fatal.join("; "),
         };
         format!("{node}: {cause}")
@@ -136,7 +136,7 @@ fn conflict_after(record: &ClusterRecord) -> Option<Problem> {
     operations::current(&after)?.conflict(&after)
 }
 
-/// Joins the first [`NAMED`] causes, and counts the rest.
+/// Joins the first [`MAX_NAMED`] causes, and counts the rest.
 fn causes(all: impl ExactSizeIterator<Item = String>) -> String {
     let more = all.len().saturating_sub(MAX_NAMED);
     let more = (more > 0).then(|| format!("and {more} more: quorate status"));

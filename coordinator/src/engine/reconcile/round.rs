@@ -199,7 +199,7 @@ fn report_progress(cx: &mut Context, view: &View, round: &Round) {
 fn awaits_first_reports(view: &View, started: Time) -> bool {
     view.now.since(started) < FRESH_AT_WORK_MS
         && view.agents.iter().any(|(name, agent)| {
-            let marks = &view.facts.node(&NodeName(name.clone())).markers;
-            agent.connected && agent.reported_ms <= started.0 && marks.known().is_none()
+            let markers = &view.facts.node(&NodeName(name.clone())).markers;
+            agent.connected && agent.reported_ms <= started.0 && markers.known().is_none()
         })
 }

@@ -63,7 +63,7 @@ impl Outcome {
 
 /// One attempt of a step.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Step {
+pub struct StepEntry {
     #[serde(skip)]
     operation: String,
     step: StepKind,
@@ -84,14 +84,14 @@ pub struct Step {
 #[serde(default)]
 struct History {
     /// In the order in which they finished.
-    steps: Vec<Step>,
+    steps: Vec<StepEntry>,
     omitted: u32,
 }
 
-impl Step {
+impl StepEntry {
     fn running(pending: &OrderRecord) -> Self {
         let action = pending.order.action.as_ref();
-        Step {
+        StepEntry {
             operation: pending.order.operation.clone(),
             step: pending.step,
             order: pending.order.id.clone(),
@@ -119,21 +119,21 @@ impl Step {
             OrderStatus::Refused => Outcome::Refused,
             OrderStatus::Interrupted => Outcome::Interrupted,
         };
-        Step {
+        StepEntry {
             finished_ms: now.0,
             outcome,
             problem: problem.map(bounded),
-            ..Step::running(pending)
+            ..StepEntry::running(pending)
         }
     }
 
     pub fn lost(pending: &OrderRecord, now: Time) -> Self {
         let what = format!("{} did not report a result", pending.on);
-        Step {
+        StepEntry {
             finished_ms: now.0,
             outcome: Outcome::Lost,
             problem: Some(Problem::new("order-lost", what)),
-            ..Step::running(pending)
+            ..StepEntry::running(pending)
         }
     }
 
@@ -145,7 +145,7 @@ impl Step {
         problem: Problem,
         now: Time,
     ) -> Self {
-        Step {
+        StepEntry {
             operation: operation.map(|it| it.id.clone()).unwrap_or_default(),
             step,
             order: String::new(),
@@ -201,13 +201,13 @@ impl History {
     }
 
     /// The position of the previous attempt of this step, if that did not succeed.
-    fn previous_attempt(&self, step: &Step) -> Option<usize> {
-        let same = |it: &Step| it.step == step.step && it.node == step.node;
+    fn previous_attempt(&self, step: &StepEntry) -> Option<usize> {
+        let same = |it: &StepEntry| it.step == step.step && it.node == step.node;
         let position = self.steps.iter().rposition(same)?;
         (self.steps[position].outcome != Outcome::Succeeded).then_some(position)
     }
 
-    fn push(&mut self, mut step: Step) {
+    fn push(&mut self, mut step: StepEntry) {
         if let Some(position) = self.previous_attempt(&step) {
             let previous = &self.steps[position];
             step.attempt = previous.attempt.saturating_add(1);
@@ -239,7 +239,7 @@ impl History {
 pub fn record(
     store: &Store,
     transaction: Transaction,
-    steps: impl IntoIterator<Item = Step>,
+    steps: impl IntoIterator<Item = StepEntry>,
 ) -> Transaction {
     let mut histories: BTreeMap<String, History> = BTreeMap::new();
     for step in steps {
@@ -268,7 +268,7 @@ pub fn show(
     let id = operation.id.as_str();
     let mut history = History::load(store, id);
     let running = pending.iter().filter(|it| it.order.operation == id);
-    let mut running: Vec<Step> = running.map(Step::running).collect();
+    let mut running: Vec<StepEntry> = running.map(StepEntry::running).collect();
     running.retain(|step| history.steps.iter().all(|it| it.order != step.order));
     let omitted = u32::try_from(running.len().saturating_sub(STEPS_KEPT)).unwrap_or(u32::MAX);
     running.truncate(STEPS_KEPT);
@@ -283,19 +283,23 @@ pub fn show(
     history.steps.sort_by_key(|step| step.started_ms);
     ShowOperationResponse {
         operation: Some(operation.info()),
-        steps: history.steps.into_iter().map(Step::into_proto).collect(),
+        steps: history
+            .steps
+            .into_iter()
+            .map(StepEntry::into_proto)
+            .collect(),
         omitted_steps: history.omitted.saturating_add(omitted),
     }
 }
 
 /// Earlier releases recorded only the last failure of each step, without a time.
-fn from_legacy_failures(operation: &OperationRecord) -> Vec<Step> {
-    let troubles = operation.failures.iter().take(FAILURES_KEPT);
-    let steps = troubles.map(|failure| {
+fn from_legacy_failures(operation: &OperationRecord) -> Vec<StepEntry> {
+    let failures = operation.failures.iter().take(FAILURES_KEPT);
+    let steps = failures.map(|failure| {
         let problem = Problem::new("order-failed", &failure.last_error);
-        Step {
+        StepEntry {
             attempt: failure.attempts,
-            ..Step::failed(None, failure.kind, &failure.subject.0, problem, Time(0))
+            ..StepEntry::failed(None, failure.kind, &failure.subject.0, problem, Time(0))
         }
     });
     steps.collect()

@@ -29,7 +29,7 @@ const ADDONS_DISABLED: [(&str, &str); 2] = [
 
 /// What is in effect once `new` and the image archives with the digest `images` have replaced those of `old`.
 pub fn after_apply(old: &ClusterRecord, new: &Spec, images: &str, facts: &Facts) -> InEffect {
-    let Some(founder) = &old.bootstrap_node else {
+    let Some(bootstrap_node) = &old.bootstrap_node else {
         return InEffect::default();
     };
     let before = &old.in_effect;
@@ -38,9 +38,12 @@ pub fn after_apply(old: &ClusterRecord, new: &Spec, images: &str, facts: &Facts)
     let joined: Vec<&str> = joined.map(|node| node.name.as_str()).collect();
     let documents = |spec: &Spec| settings::of_documents(&spec.cluster.kubeadm_documents);
     let (old_documents, new_documents) = (documents(&old.spec), documents(new));
-    let marks = facts.node(&NodeName(founder.clone())).markers.known();
+    let markers = facts
+        .node(&NodeName(bootstrap_node.clone()))
+        .markers
+        .known();
     let bootstrapping =
-        marks.is_some_and(|it| !it.finished && !it.prepared && (!old.formed || it.bootstrapped));
+        markers.is_some_and(|it| !it.finished && !it.prepared && (!old.formed || it.bootstrapped));
     let bootstrap = before.bootstrap.as_ref().unwrap_or(&old_documents);
     let differs = *bootstrap != new_documents;
     let mut keeping_images = joined.clone();
@@ -73,15 +76,15 @@ fn may_have_joined(facts: &Facts, node: &NodeConfig) -> bool {
     let name = NodeName(node.name.clone());
     let last_steps = [StepKind::Finish, StepKind::JoinWorker];
     let joins = last_steps.iter().any(|it| facts.is_running(*it, &name));
-    let marks = facts.node(&name).markers.known();
+    let markers = facts.node(&name).markers.known();
     let balancer_only = !node.member && !node.worker;
-    joins || marks.is_none_or(|it| it.finished || it.worker || (balancer_only && it.claimed))
+    joins || markers.is_none_or(|it| it.finished || it.worker || (balancer_only && it.claimed))
 }
 
 /// What is in effect after `done` has succeeded, if that changes it.
 pub fn after_step(
     record: &ClusterRecord,
-    intent: &DesiredState,
+    desired: &DesiredState,
     done: &OrderRecord,
 ) -> Option<InEffect> {
     let joins = done.step.properties().completes_join;
@@ -96,7 +99,7 @@ pub fn after_step(
     let node = &done.subject;
     let mut after = record.in_effect.clone();
     if let Some(Action::Install(install)) = &done.order.action {
-        let wanted = &intent.node(&NodeName(node.clone()))?.markers.install;
+        let wanted = &desired.node(&NodeName(node.clone()))?.markers.install;
         if install.digest == wanted.0 && !install.images_only {
             after.install.remove(node);
         }
@@ -254,7 +257,7 @@ fn is_cluster_wide(setting: &str) -> bool {
 }
 
 fn entry(remedy: Remedy, settings: &[&str], nodes: &[&str]) -> PendingSettings {
-    let (place, next) = match remedy {
+    let (location, next) = match remedy {
         Remedy::ReplaceNodes => (
             listed(nodes),
             "A node keeps the settings that it joined with. Replace these nodes one at a time (quorate node replace NODE), or change the \
@@ -273,7 +276,7 @@ fn entry(remedy: Remedy, settings: &[&str], nodes: &[&str]) -> PendingSettings {
     };
     let owned = |names: &[&str]| names.iter().map(|it| (*it).to_owned()).collect();
     PendingSettings {
-        message: format!("not in effect on {place}: {}. {next}", listed(settings)),
+        message: format!("not in effect on {location}: {}. {next}", listed(settings)),
         settings: owned(settings),
         nodes: owned(nodes),
     }

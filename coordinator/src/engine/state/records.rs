@@ -214,12 +214,12 @@ impl OperationRecord {
     }
 
     pub fn into_finished(self, state: OperationState, now_ms: u64) -> Self {
-        let mut troubles = self.failures;
-        troubles.truncate(FAILURES_KEPT);
+        let mut failures = self.failures;
+        failures.truncate(FAILURES_KEPT);
         OperationRecord {
             state,
             finished_ms: now_ms,
-            failures: troubles,
+            failures,
             ..self
         }
     }

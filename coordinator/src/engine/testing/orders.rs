@@ -214,11 +214,11 @@ fn findings(agent: &mut super::Agent, action: &Action) -> Vec<Finding> {
         findings.push(fatal(&name, "peer-unreachable", &what));
     }
     if let Action::Preflight(preflight) = action {
-        agent.told_ahead_ms = preflight.clock_ahead_ms;
+        agent.reported_ahead_ms = preflight.clock_ahead_ms;
         if agent.unfit {
             findings.push(fatal("Port-2380", "port-in-use", "port 2380 is in use"));
         }
-        findings.extend(preflight.told.iter().cloned());
+        findings.extend(preflight.extra_findings.iter().cloned());
     }
     findings
 }

@@ -113,7 +113,7 @@ async fn the_bootstrap_node_is_installed_again_while_it_holds_the_lock() {
     ends(&engine, &operation, "failed").await;
     edit_node(&world, "n1", |it| {
         it.crashes_at = None;
-        it.marks.install = "other artifacts".to_owned();
+        it.markers.install = "other artifacts".to_owned();
     });
     tokio::time::sleep(QUIET).await;
     let before = world.state().done.len();

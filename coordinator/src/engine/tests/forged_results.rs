@@ -106,11 +106,11 @@ fn report() -> NodeReport {
             addresses: vec!["10.0.0.1".into()],
             ..HostFacts::default()
         }),
-        marks: Some(Marks {
+        markers: Some(Markers {
             cluster_id: "c".into(),
             init: "x".into(),
             finished: "y".into(),
-            ..Marks::default()
+            ..Markers::default()
         }),
         etcd: Some(EtcdView {
             running: true,

@@ -10,7 +10,7 @@ fn wipe_bootstrap_node(world: &World) {
 }
 
 fn prepared(world: &World, node: &str) -> bool {
-    !world.state().nodes[node].marks.prepared.is_empty()
+    !world.state().nodes[node].markers.prepared.is_empty()
 }
 
 fn orders(world: &World, since: usize) -> Vec<(String, String)> {
@@ -93,7 +93,7 @@ async fn a_returning_node_is_reset_only_if_it_holds_this_clusters_data() {
         n3_lives(false);
         wipe_bootstrap_node(&world);
         world.state().refused.clear();
-        while world.state().nodes["n1"].marks.authority.is_empty() {
+        while world.state().nodes["n1"].markers.ca.is_empty() {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         n3_lives(true);
@@ -131,9 +131,9 @@ async fn a_cluster_with_several_members_is_never_bootstrapped_again() {
 /// The backup is from before the bootstrap, or from when the bootstrap node was the only member.
 #[tokio::test(start_paused = true)]
 async fn a_restored_coordinator_sees_that_others_have_joined() {
-    for founder in [None, Some("n1".to_owned())] {
+    for bootstrap_node in [None, Some("n1".to_owned())] {
         let (world, store, mut before) = formed().await;
-        (before.bootstrap_node, before.formed) = (founder, false);
+        (before.bootstrap_node, before.formed) = (bootstrap_node, false);
         restore(&world, &store, &before).await;
         let restored = start(&world, &store);
         tokio::time::sleep(Duration::from_secs(60)).await;
@@ -146,9 +146,9 @@ async fn a_restored_coordinator_sees_that_others_have_joined() {
 /// With the same backups, the members that hold the data are unreachable, and the bootstrap node is a new machine.
 #[tokio::test(start_paused = true)]
 async fn a_restored_coordinator_does_not_bootstrap_while_members_are_unreachable() {
-    for founder in [None, Some("n1".to_owned())] {
+    for bootstrap_node in [None, Some("n1".to_owned())] {
         let (world, store, mut before) = formed().await;
-        (before.bootstrap_node, before.formed) = (founder, false);
+        (before.bootstrap_node, before.formed) = (bootstrap_node, false);
         restore(&world, &store, &before).await;
         set_alive(&world, &["n2", "n3"], false);
         wipe_bootstrap_node(&world);
@@ -225,7 +225,7 @@ async fn a_restored_new_cluster_is_bootstrapped_once_all_members_have_reported()
 async fn a_restored_coordinator_recovers_without_the_bootstrap_node() {
     let (world, store, mut before) = formed().await;
     before.formed = false;
-    let slot = MembershipLockRecord {
+    let lock = MembershipLockRecord {
         change: MembershipChange {
             kind: ChangeKind::Bootstrap,
             node: NodeName("n1".to_owned()),
@@ -234,7 +234,7 @@ async fn a_restored_coordinator_recovers_without_the_bootstrap_node() {
             started: false,
         },
     };
-    let put = Transaction::new().put(Key::slot("c"), &slot);
+    let put = Transaction::new().put(Key::membership_lock("c"), &lock);
     store.commit(put).await.expect("written");
     restore(&world, &store, &before).await;
     set_alive(&world, &["n1", "n2"], false);

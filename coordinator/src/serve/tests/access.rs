@@ -3,7 +3,7 @@
 use super::harness::*;
 use crate::server::problem;
 use quorate_pki::{
-    Authority, Identity, KeyRequest, Leaf, Role, TlsMaterial, Usage, anonymous_client_config,
+    Ca, Identity, KeyRequest, Leaf, Role, TlsMaterial, Usage, anonymous_client_config,
     client_config,
 };
 
@@ -71,8 +71,8 @@ async fn only_client_certificates_of_this_ca_with_an_identity_are_accepted() {
 
     let now = SystemTime::now();
     let own_key = std::fs::read_to_string(env.state().join("ca/ca.key")).unwrap();
-    let ours = Authority::load(&ca_pem, &own_key).unwrap();
-    let foreign = Authority::create("other", Duration::from_secs(3600), now).unwrap();
+    let ours = Ca::load(&ca_pem, &own_key).unwrap();
+    let foreign = Ca::create("other", Duration::from_secs(3600), now).unwrap();
     let admin = Identity::new(Role::Admin, "root").unwrap();
     let leaf = Leaf {
         common_name: "root".to_owned(),

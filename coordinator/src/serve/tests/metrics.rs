@@ -27,10 +27,10 @@ async fn get(env: &TestEnv, path: &str) -> String {
     ask(env, &format!("GET {path} HTTP/1.1\r\nhost: x\r\n\r\n")).await
 }
 
-fn certificate(kind: &str, place: &str, not_after_unix: i64) -> CertificateInfo {
+fn certificate(kind: &str, location: &str, not_after_unix: i64) -> CertificateInfo {
     CertificateInfo {
         kind: kind.into(),
-        place: place.into(),
+        location: location.into(),
         not_after_unix,
         ..CertificateInfo::default()
     }

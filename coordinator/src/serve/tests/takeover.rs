@@ -6,7 +6,7 @@ use crate::engine::state::records::{ClusterRecord, OperationRecord, OrderRecord}
 use crate::store::{Key, Kind, Prefix, Transaction};
 use quorate_pki::KeyRequest;
 use quorate_planner::model::StepKind;
-use quorate_proto::limits::EPOCH_TENURE_SHIFT;
+use quorate_proto::limits::EPOCH_RESTORE_SHIFT;
 use quorate_proto::v1::coordinator_message::Message as ToAgent;
 use quorate_proto::v1::*;
 use std::collections::BTreeSet;
@@ -38,12 +38,12 @@ fn at(node: &TestNode, env: &TestEnv) -> TestNode {
 }
 
 /// The hello of an agent that has received this welcome.
-fn hello(node: &TestNode, heard: &Welcome, telling: bool) -> Hello {
+fn hello(node: &TestNode, heard: &Welcome, epoch_only: bool) -> Hello {
     Hello {
         node_id: node.id.clone(),
         highest_epoch: heard.epoch,
         epoch_proof: heard.epoch_proof.clone(),
-        telling,
+        epoch_only,
         ..Hello::default()
     }
 }
@@ -173,7 +173,7 @@ async fn a_superseded_coordinator_can_be_restored() {
     let (again, _) = TestEnv::restored(&old.backup().await).await;
     assert!(again.daemon.parts.epoch.newer().is_none());
     let last = welcome(&at(&node, &again)).await;
-    assert!(last.epoch >> EPOCH_TENURE_SHIFT >= heard.epoch >> EPOCH_TENURE_SHIFT);
+    assert!(last.epoch >> EPOCH_RESTORE_SHIFT >= heard.epoch >> EPOCH_RESTORE_SHIFT);
     again.token("n2").await;
 }
 

@@ -59,7 +59,7 @@ async fn begin(
     };
     let (epoch, proof) = (hello.highest_epoch, &hello.epoch_proof);
     let follows_newer = parts.epoch.heard(&node.name, epoch, proof).await;
-    if follows_newer || hello.telling || parts.epoch.newer().is_some() {
+    if follows_newer || hello.epoch_only || parts.epoch.newer().is_some() {
         let _ = outbox.try_send(Box::new(goodbye(SUPERSEDED)));
         return None;
     }

@@ -28,13 +28,13 @@ pub async fn start(parts: &Components, who: &str) -> Result<Chunks, Problem> {
     let audit = Transaction::new().audit(who, "backup", "including the CA key");
     parts.store.commit(audit).await?;
     let copy = parts.store.copy();
-    let place = backup::Installation::clone(&parts.place);
+    let installation = backup::Installation::clone(&parts.installation);
     let (sender, chunks) = mpsc::channel(AHEAD);
     let sender = Arc::new(sender);
     tokio::task::spawn_blocking(move || {
         let _permit = permit;
         let to = BufWriter::with_capacity(ARTIFACT_CHUNK_BYTES, Sending(Arc::clone(&sender)));
-        if let Err(problem) = backup::write(place, &copy, to) {
+        if let Err(problem) = backup::write(installation, &copy, to) {
             // The client may have disconnected.
             let _ = sender.blocking_send(Err(to_status(problem)));
         }

@@ -36,9 +36,9 @@ impl State {
 }
 
 pub fn list(parts: &Components, request: &ListNodesRequest) -> Result<ListNodesResponse, Problem> {
-    let homes = parts.engine.node_placements();
+    let placements = parts.engine.node_placements();
     let home = |node: &NodeRecord| match node.revoked_unix {
-        None => homes.get(&node.name).map(|home| &**home),
+        None => placements.get(&node.name).map(|home| &**home),
         Some(_) => None,
     };
     let mut nodes = parts.auth.nodes()?;

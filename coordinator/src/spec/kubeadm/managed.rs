@@ -140,8 +140,8 @@ impl ManagedFields<'_> {
         let (controlled_by, next) = self.controlled_by(source);
         let what = format!("{field} is {value}, which contradicts {controlled_by}");
         let problem = Problem::new("kubeadm-guarded-field", what).next(next);
-        let place = format!("{} {field}", kind.name());
-        findings.mistakes.push(problem.at(place));
+        let location = format!("{} {field}", kind.name());
+        findings.mistakes.push(problem.at(location));
         false
     }
 

@@ -76,8 +76,8 @@ impl Resolver<'_> {
             let sets_it = |it: &&Document| {
                 managed::networking(std::iter::once((it.kind, &it.value)), field).is_some()
             };
-            if let Some(Document { place, .. }) = documents.iter().rfind(sets_it) {
-                problem.r#where = format!("{place}, ClusterConfiguration networking.{field}");
+            if let Some(Document { location, .. }) = documents.iter().rfind(sets_it) {
+                problem.r#where = format!("{location}, ClusterConfiguration networking.{field}");
             }
         }
     }

@@ -18,7 +18,7 @@ pub(super) struct Document {
     as_written: Value,
     /// The index of the text that contains the document.
     text: usize,
-    pub place: String,
+    pub location: String,
 }
 
 impl Resolver<'_> {
@@ -27,13 +27,13 @@ impl Resolver<'_> {
         if self.file.distribution != DistributionField::Kubeadm {
             return documents;
         }
-        for (text, (place, content)) in self.locations().iter().zip(texts).enumerate() {
+        for (text, (location, content)) in self.locations().iter().zip(texts).enumerate() {
             let written = read(content).unwrap_or_else(|problem| {
-                self.problems.push(problem.at(place));
+                self.problems.push(problem.at(location));
                 Vec::new()
             });
             for (number, as_written) in (1..).zip(written) {
-                let place = format!("{place}, document {number}");
+                let location = format!("{location}, document {number}");
                 for value in convert::normalize(as_written.clone()) {
                     match kind_of(&value) {
                         Ok(kind) => documents.push(Document {
@@ -41,9 +41,9 @@ impl Resolver<'_> {
                             value,
                             as_written: as_written.clone(),
                             text,
-                            place: place.clone(),
+                            location: location.clone(),
                         }),
-                        Err(problem) => self.problems.push(problem.at(&place)),
+                        Err(problem) => self.problems.push(problem.at(&location)),
                     }
                 }
             }
@@ -103,8 +103,8 @@ impl Resolver<'_> {
         arguments::check(kind, &document.value, self.containerd_driver(), &mut found);
         managed.apply(kind, &mut document.value, &mut found);
         let placed = |problem: Problem| {
-            let place = format!("{}, {}", document.place, problem.r#where);
-            problem.at(place)
+            let location = format!("{}, {}", document.location, problem.r#where);
+            problem.at(location)
         };
         // Anything that an agent would reject is fatal. Node names and addresses have been removed by now, so checking one node is enough.
         let node = managed.nodes.first();

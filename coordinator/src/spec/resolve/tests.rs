@@ -93,9 +93,9 @@ const PLACES: [(&str, &str); 17] = [
     ),
 ];
 
-fn with(place: &str, text: &str) -> Value {
+fn with(location: &str, text: &str) -> Value {
     let mut file = good();
-    *file.pointer_mut(place).expect("a place of the file") = json!(text);
+    *file.pointer_mut(location).expect("a place of the file") = json!(text);
     file
 }
 
@@ -103,22 +103,25 @@ fn with(place: &str, text: &str) -> Value {
 fn hostile_texts_are_refused_by_field() {
     let spec = resolved(&good()).expect("the file is right");
     assert_eq!((spec.nodes.len(), spec.frontends.len()), (3, 1));
-    for (place, field) in PLACES {
+    for (location, field) in PLACES {
         for text in HOSTILE {
             // Kubernetes allows empty label and taint values.
             if text.is_empty()
-                && ["/nodes/2/labels/disk", "/nodes/2/taints/0/value"].contains(&place)
+                && ["/nodes/2/labels/disk", "/nodes/2/taints/0/value"].contains(&location)
             {
                 continue;
             }
-            let Err(problems) = resolved(&with(place, text)) else {
-                panic!("{text:?} was taken at {place}");
+            let Err(problems) = resolved(&with(location, text)) else {
+                panic!("{text:?} was taken at {location}");
             };
             // A character that YAML forbids fails the parse before any field is known.
             let named = |problem: &Problem| {
                 problem.r#where.contains(field) || problem.code == "file-syntax"
             };
-            assert!(problems.iter().any(named), "{place} {text:?}: {problems:?}");
+            assert!(
+                problems.iter().any(named),
+                "{location} {text:?}: {problems:?}"
+            );
         }
     }
 }
@@ -334,8 +337,8 @@ proptest! {
     }
 
     #[test]
-    fn fuzz_any_value(place in prop::sample::select(&PLACES[..]), text in fuzz::text()) {
-        match resolved(&with(place.0, &text)) {
+    fn fuzz_any_value(location in prop::sample::select(&PLACES[..]), text in fuzz::text()) {
+        match resolved(&with(location.0, &text)) {
             Ok(spec) => prop_assert!(is_safe(&spec), "{spec:?}"),
             Err(problems) => prop_assert!(is_reported(&problems), "{problems:?}"),
         }

@@ -11,7 +11,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use quorate_pki::{Authority, Identity, IssuedWithKey, Leaf, Name, Role, TlsMaterial, Usage};
+use quorate_pki::{Ca, Identity, IssuedWithKey, Leaf, Name, Role, TlsMaterial, Usage};
 use rustls::{ClientConfig, ClientConnection, Error, ServerConfig, ServerConnection};
 use rustls_pki_types::ServerName;
 
@@ -22,8 +22,8 @@ pub fn now() -> SystemTime {
     SystemTime::now()
 }
 
-pub fn authority(name: &str) -> Authority {
-    Authority::create(name, DAY * 365, now() - DAY * 30).unwrap()
+pub fn new_ca(name: &str) -> Ca {
+    Ca::create(name, DAY * 365, now() - DAY * 30).unwrap()
 }
 
 pub fn names(texts: &[&str]) -> Vec<Name> {
@@ -55,7 +55,7 @@ pub fn agent_leaf() -> Leaf {
     }
 }
 
-pub fn material(pair: &IssuedWithKey, cas: &[&Authority]) -> TlsMaterial {
+pub fn material(pair: &IssuedWithKey, cas: &[&Ca]) -> TlsMaterial {
     TlsMaterial {
         cert_chain_pem: pair.issued.cert_pem.clone(),
         key_pem: pair.key_pem.clone(),
@@ -63,7 +63,7 @@ pub fn material(pair: &IssuedWithKey, cas: &[&Authority]) -> TlsMaterial {
     }
 }
 
-pub fn issued(ca: &Authority, leaf: &Leaf) -> TlsMaterial {
+pub fn issued(ca: &Ca, leaf: &Leaf) -> TlsMaterial {
     material(&ca.issue(leaf, now()).unwrap(), &[ca])
 }
 

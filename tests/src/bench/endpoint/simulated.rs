@@ -4,7 +4,7 @@
 use super::report::{Pace, Simulated};
 use super::timeline::Timeline;
 use crate::loadgen::cluster::{self};
-use crate::loadgen::cluster_state::{Place, Span};
+use crate::loadgen::cluster_state::{OrderGroup, Span};
 use crate::loadgen::fleet::Node;
 use crate::loadgen::operator::Operator;
 use crate::loadgen::{Durations, Fleet};
@@ -89,12 +89,12 @@ fn rotate(fleet: &Fleet, workers: usize, pace: Pace, to: &str) -> Result<Simulat
 }
 
 fn span<'a>(
-    spans: &'a BTreeMap<Place, Span>,
+    spans: &'a BTreeMap<OrderGroup, Span>,
     kind: &'static str,
     on_worker: bool,
 ) -> Result<&'a Span> {
     spans
-        .get(&Place { kind, on_worker })
+        .get(&OrderGroup { kind, on_worker })
         .with_context(|| format!("no {kind} among {spans:?}"))
 }
 

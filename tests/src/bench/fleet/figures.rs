@@ -42,7 +42,7 @@ figures! {
     CERTIFICATES: "certificates", "certificates signed, one core", "/s", [];
 
     ENROLMENTS: "enrolments", "durable enrollments, from dial to certificate", "/s", [AtLeast(1000.0)];
-    ENROLMENT_CPU: "enrolment_cpu", "CPU per enrollment", "ms", [];
+    ENROLLMENT_CPU: "enrolment_cpu", "CPU per enrollment", "ms", [];
     MEMORY: "memory", "resident for 1,000 sessions", "MiB", [AtMost(35.0), OfEtcd(0.35), OfNats(0.85)];
     JOIN_CPU: "join_cpu", "CPU to join a worker", "ms", [AtMost(4.0)];
     JOIN_GROWTH: "join_growth", "CPU per join, relative to the smallest cluster", "x", [AtMost(1.5)];

@@ -34,7 +34,7 @@ const QUEUE: usize = 4;
 /// Measures before, during and after the heartbeats. The baseline is subtracted, and it drifts with the machine's load.
 pub fn measure(report: &mut Report, setup: &Setup) -> Result<()> {
     let before = busy(&setup.fleet)?;
-    let identities = enrol(&setup.fleet, "heart", SESSIONS)?;
+    let identities = enroll(&setup.fleet, "heart", SESSIONS)?;
     let mut sessions = setup.fleet.block_on(begin(identities))??;
     let beating = busy(&setup.fleet)?;
     orders::one_by_one(report, setup, &figures::ORDER_LOADED)?;
@@ -74,7 +74,7 @@ async fn begin(identities: Vec<AgentIdentity>) -> Result<JoinSet<Result<()>>> {
     Ok(sessions)
 }
 
-pub fn enrol(fleet: &Fleet, name: &str, count: usize) -> Result<Vec<AgentIdentity>> {
+pub fn enroll(fleet: &Fleet, name: &str, count: usize) -> Result<Vec<AgentIdentity>> {
     let node = |number: usize| Node {
         name: format!("{name}{number}"),
         address: "10.3.0.1".to_owned(),

@@ -9,7 +9,7 @@ use crate::loadgen::fleet::Node;
 use crate::loadgen::{Durations, Fleet};
 use anyhow::{Result, ensure};
 use nix::time::{ClockId, clock_gettime};
-use quorate_pki::{Authority, Leaf, Name, TlsMaterial, Usage, client_config, mutual_server_config};
+use quorate_pki::{Ca, Leaf, Name, TlsMaterial, Usage, client_config, mutual_server_config};
 use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -197,7 +197,7 @@ fn cpu(fleet: &Fleet, work: impl FnOnce() -> Result<()>) -> Result<f64> {
 fn handshake() -> Result<Duration> {
     let now = SystemTime::now();
     let validity = Duration::from_secs(3600);
-    let authority = Authority::create("bench", validity, now)?;
+    let ca = Ca::create("bench", validity, now)?;
     let leaf = Leaf {
         common_name: "bench".to_owned(),
         organization: Vec::new(),
@@ -206,11 +206,11 @@ fn handshake() -> Result<Duration> {
         usage: Usage::Both,
         validity,
     };
-    let pair = authority.issue(&leaf, now)?;
+    let pair = ca.issue(&leaf, now)?;
     let material = TlsMaterial {
         cert_chain_pem: pair.issued.cert_pem,
         key_pem: pair.key_pem,
-        ca_bundle_pem: authority.cert_pem().to_owned(),
+        ca_bundle_pem: ca.cert_pem().to_owned(),
     };
     let server = Arc::new(mutual_server_config(&material, None)?);
     let client = Arc::new(client_config(&material)?);

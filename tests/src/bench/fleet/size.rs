@@ -22,11 +22,11 @@ impl Setup {
     pub fn new(report: &mut Report, agents: usize) -> Result<Self> {
         let mut fleet = Fleet::start(Durations::AT_ONCE)?;
         let nodes = cluster::nodes(agents - CONTROL_PLANES);
-        let enrolment = fleet.add(&nodes)?;
-        let rate = agents as f64 / enrolment.wall.as_secs_f64();
+        let enrollment = fleet.add(&nodes)?;
+        let rate = agents as f64 / enrollment.wall.as_secs_f64();
         report.one(&figures::ENROLMENTS, agents, Subject::Quorate, rate)?;
-        let cpu = each(enrolment.cpu, agents);
-        report.one(&figures::ENROLMENT_CPU, agents, Subject::Quorate, cpu)?;
+        let cpu = each(enrollment.cpu, agents);
+        report.one(&figures::ENROLLMENT_CPU, agents, Subject::Quorate, cpu)?;
         sleep(SETTLED);
         let resident = fleet.coordinator.usage()?.resident as f64 / MIB;
         let memory = resident * 1000.0 / agents as f64;

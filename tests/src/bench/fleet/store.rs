@@ -6,7 +6,7 @@ use crate::loadgen::fleet::on_disk;
 use crate::preload;
 use anyhow::{Context, Result, ensure};
 use quorate::store::{Key, Kind, Store, Transaction};
-use quorate_pki::{Authority, KeyRequest, Leaf, Usage};
+use quorate_pki::{Ca, KeyRequest, Leaf, Usage};
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io::Write;
@@ -132,7 +132,7 @@ fn write(turn: usize) -> Transaction {
 /// CSRs verified and signed per second on one core.
 fn certificates() -> Result<f64> {
     let now = SystemTime::now();
-    let authority = Authority::create("bench", TIME * 1_000, now)?;
+    let ca = Ca::create("bench", TIME * 1_000, now)?;
     let request = KeyRequest::generate()?;
     let leaf = Leaf {
         common_name: "node".to_owned(),
@@ -143,7 +143,7 @@ fn certificates() -> Result<f64> {
         validity: TIME,
     };
     rate(|_| {
-        authority.sign_request(&request.csr_pem, &leaf, now)?;
+        ca.sign_request(&request.csr_pem, &leaf, now)?;
         Ok(())
     })
 }

@@ -23,7 +23,7 @@ pub fn measure(report: &mut Report, setup: &mut Setup) -> Result<()> {
     let (agents, subject) = (setup.agents(), Subject::Quorate);
     let presence = Arc::clone(&setup.fleet.presence);
     let before = presence.entered();
-    let early = heartbeats::enrol(&setup.fleet, "early", 1)?.remove(0);
+    let early = heartbeats::enroll(&setup.fleet, "early", 1)?.remove(0);
     let begun = Instant::now();
     setup.fleet.coordinator.crash()?;
     let fleet = &setup.fleet;

@@ -105,9 +105,9 @@ impl Access {
     pub fn etcd(fleet: &Fleet, cluster: &str) -> Result<Self> {
         let folder = format!("/root/{cluster}-access");
         fleet.quorate(&["kubeconfig", cluster, "--force", "-f", &folder])?;
-        let [authority, certificate, key] = ["ca.crt", "client.crt", "client.key"]
+        let [ca, certificate, key] = ["ca.crt", "client.crt", "client.key"]
             .map(|file| fleet.coordinator.read(&format!("{folder}/{file}")));
-        Self::new(Service::Etcd, &authority?, &certificate?, &key?)
+        Self::new(Service::Etcd, &ca?, &certificate?, &key?)
     }
 
     /// The administrator's credentials from a control plane.
@@ -129,9 +129,9 @@ impl Access {
         )
     }
 
-    fn new(service: Service, authority: &[u8], certificate: &[u8], key: &[u8]) -> Result<Self> {
+    fn new(service: Service, ca: &[u8], certificate: &[u8], key: &[u8]) -> Result<Self> {
         let mut roots = RootCertStore::empty();
-        for root in CertificateDer::pem_slice_iter(authority) {
+        for root in CertificateDer::pem_slice_iter(ca) {
             roots.add(root?)?;
         }
         let chain: Vec<_> =

@@ -110,12 +110,12 @@ impl Caller {
         at: usize,
         over: Option<&Connection>,
     ) -> Result<Connection, Failure> {
-        let mut place = self.kept[at].lock().await;
-        place.take_if(|kept| over.is_some_and(|over| over.is(kept)));
-        if let Some(kept) = place.as_ref() {
+        let mut location = self.kept[at].lock().await;
+        location.take_if(|kept| over.is_some_and(|over| over.is(kept)));
+        if let Some(kept) = location.as_ref() {
             return Ok(kept.clone());
         }
-        Ok(place.insert(self.connect().await?).clone())
+        Ok(location.insert(self.connect().await?).clone())
     }
 
     /// Opens a watch, and returns the streaming response.
@@ -189,8 +189,8 @@ impl Caller {
         let body = Bytes::from(object.to_string());
         let mut request = Request::new(Body::Whole(body));
         *request.method_mut() = http::Method::PATCH;
-        let place = "/api/v1/namespaces/default/configmaps";
-        let path = format!("{place}/{name}?fieldManager=load&force=true");
+        let location = "/api/v1/namespaces/default/configmaps";
+        let path = format!("{location}/{name}?fieldManager=load&force=true");
         self.address(&mut request, &path);
         let kind = http::HeaderValue::from_static("application/apply-patch+yaml");
         request.headers_mut().insert("content-type", kind);

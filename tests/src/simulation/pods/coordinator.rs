@@ -45,7 +45,7 @@ pub struct Coordinator {
     next: u64,
     started_ms: u64,
     record: ClusterRecord,
-    intent: DesiredState,
+    desired: DesiredState,
     members: Vec<EtcdMember>,
     agents: BTreeMap<String, AgentState>,
     tracker: Tracker,
@@ -63,13 +63,13 @@ impl Coordinator {
         let mut record: ClusterRecord = serde_json::from_value(json!({
             "id": "c", "name": "c", "revision": 1, "spec": spec, "founder": "n1", "dirty": [], "operation": null,
         }))?;
-        let intent = desired::desired_state(&record);
+        let desired = desired::desired_state(&record);
         record.isolation = IsolationRecord {
-            fence_ms: dead::fence_ms(&intent).unwrap_or_default(),
+            fence_ms: dead::fence_ms(&desired).unwrap_or_default(),
             generation: 1,
-            armed: intent.nodes.iter().map(|it| it.name.0.clone()).collect(),
+            armed: desired.nodes.iter().map(|it| it.name.0.clone()).collect(),
         };
-        let members = intent
+        let members = desired
             .control_planes()
             .zip(1..)
             .map(|(node, id)| EtcdMember {
@@ -86,8 +86,8 @@ impl Coordinator {
             clock,
             record,
             members: members.collect(),
-            agents: intent.nodes.iter().map(|it| unheard(&it.name.0)).collect(),
-            intent,
+            agents: desired.nodes.iter().map(|it| unheard(&it.name.0)).collect(),
+            desired,
             tracker: Tracker::default(),
             suspects: Vec::new(),
             orders: Vec::new(),
@@ -95,11 +95,11 @@ impl Coordinator {
     }
 
     pub fn policy(&self) -> DeadNodePolicy {
-        self.intent.dead_nodes.policy
+        self.desired.dead_nodes.policy
     }
 
     pub fn fence_ms(&self) -> Option<u64> {
-        dead::fence_ms(&self.intent)
+        dead::fence_ms(&self.desired)
     }
 
     /// No node is out of service, and no order is running.
@@ -118,7 +118,7 @@ impl Coordinator {
         self.started_ms = self.clock.ms(now);
         self.tracker = Tracker::default();
         self.suspects.clear();
-        let nodes = self.intent.nodes.iter();
+        let nodes = self.desired.nodes.iter();
         self.agents = nodes.map(|it| unheard(&it.name.0)).collect();
     }
 
@@ -163,7 +163,7 @@ impl Coordinator {
         });
         let sources = Sources {
             record: &self.record,
-            desired: &self.intent,
+            desired: &self.desired,
             agents: &self.agents,
             membership_lock: None,
             failures: &[],
@@ -183,8 +183,8 @@ impl Coordinator {
             now,
         };
         let facts = observe::facts(&sources, &mut self.tracker);
-        let dead = (self.decide)(&facts, &self.intent, now);
-        let suspects = dead::watched(&facts, &self.intent).into_iter();
+        let dead = (self.decide)(&facts, &self.desired, now);
+        let suspects = dead::watched(&facts, &self.desired).into_iter();
         self.suspects = suspects.map(|it| it.0).collect();
         for step in &dead.steps {
             self.begin(run, step, &facts, now);
@@ -202,8 +202,8 @@ impl Coordinator {
             let since = now;
             out.or_insert(OutOfService { since, lease_us }).lease_us = lease_us;
         }
-        let place = |name: &NodeName| self.intent.nodes.iter().position(|it| &it.name == name);
-        if let (Some(on), Some(subject)) = (place(on), place(subject)) {
+        let location = |name: &NodeName| self.desired.nodes.iter().position(|it| &it.name == name);
+        if let (Some(on), Some(subject)) = (location(on), location(subject)) {
             let order = Order::new(step.kind(), on, subject, lease_us, run);
             self.orders.push(order);
         }

@@ -38,11 +38,11 @@ fn issues_and_reissues_a_members_certificates() {
         "authority-missing"
     );
     create(&paths, &one).unwrap();
-    let authority = required(&paths, &one).unwrap();
+    let ca = required(&paths, &one).unwrap();
     let other = load(&paths, &cluster("two")).unwrap_err();
     assert_eq!(other.code, "authority-of-another-cluster");
 
-    ensure(&paths, &authority, &one, &node(), address).unwrap();
+    ensure(&paths, &ca, &one, &node(), address).unwrap();
     let folder = paths.etcd_pki();
     let read = |file: &str| files::read_text(&folder.join(file)).unwrap();
     for file in ["server", "peer"] {
@@ -69,10 +69,10 @@ fn issues_and_reissues_a_members_certificates() {
 
     // Valid certificates are kept. A changed address or a mismatched key causes a reissue.
     let before = read("server.crt");
-    ensure(&paths, &authority, &one, &node(), address).unwrap();
+    ensure(&paths, &ca, &one, &node(), address).unwrap();
     assert_eq!(read("server.crt"), before);
     let new_address = IpAddr::from([10, 0, 0, 9]);
-    ensure(&paths, &authority, &one, &node(), new_address).unwrap();
+    ensure(&paths, &ca, &one, &node(), new_address).unwrap();
     let moved = read("server.crt");
     assert_ne!(moved, before);
     files::write_atomic(
@@ -81,14 +81,14 @@ fn issues_and_reissues_a_members_certificates() {
         0o640,
     )
     .unwrap();
-    ensure(&paths, &authority, &one, &node(), new_address).unwrap();
+    ensure(&paths, &ca, &one, &node(), new_address).unwrap();
     assert_ne!(read("server.crt"), moved);
 }
 
 #[test]
 fn a_certificate_close_to_expiry_is_reissued() {
     let begin = SystemTime::now();
-    let authority = Authority::create("ca", 10 * YEAR, begin).unwrap();
+    let ca = Ca::create("ca", 10 * YEAR, begin).unwrap();
     let leaf = Leaf {
         common_name: "n1".into(),
         organization: vec![],
@@ -97,10 +97,10 @@ fn a_certificate_close_to_expiry_is_reissued() {
         usage: Usage::Client,
         validity: LEAF_VALIDITY,
     };
-    let pair = authority.issue(&leaf, begin).unwrap();
-    let good = |now| is_current(&pair.issued.cert_pem, &pair.key_pem, &authority, &leaf, now);
+    let pair = ca.issue(&leaf, begin).unwrap();
+    let good = |now| is_current(&pair.issued.cert_pem, &pair.key_pem, &ca, &leaf, now);
     assert!(good(begin));
     assert!(good(begin + YEAR / 2));
     assert!(!good(begin + YEAR / 4 * 3));
-    assert!(!is_current("", "", &authority, &leaf, begin));
+    assert!(!is_current("", "", &ca, &leaf, begin));
 }

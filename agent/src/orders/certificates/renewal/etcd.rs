@@ -14,26 +14,12 @@ pub async fn run(context: &Context, since: SystemTime, without_quorum: bool) -> 
     let validity = Some(certificates::LEAF_VALIDITY);
     let client = Pair::new(context.paths.etcd_pki(), "client");
     if issued_before(&client, since)?.is_some() {
-        renew_pair(
-            context,
-            &subject.authority,
-            &client,
-            validity,
-            since,
-            |_| Ok(()),
-        )?;
+        renew_pair(context, &subject.ca, &client, validity, since, |_| Ok(()))?;
     }
     for serving in &subject.serving {
         if issued_before(&serving.pair, since)?.is_some() {
             let own = subject.grant_key_access;
-            renew_pair(
-                context,
-                &subject.authority,
-                &serving.pair,
-                validity,
-                since,
-                own,
-            )?;
+            renew_pair(context, &subject.ca, &serving.pair, validity, since, own)?;
         }
     }
     let serving = subject.serving.iter();

@@ -12,7 +12,7 @@ use crate::kubeadm::pki::load_ca;
 use crate::kubeadm::{ownership, pending_restarts, root_kubeconfig, wait};
 use crate::orders::certificates::serving::servers::ServingPair;
 use crate::orders::certificates::serving::verify;
-use quorate_pki::Authority;
+use quorate_pki::Ca;
 use quorate_proto::kubeadm::API_PORT;
 use quorate_proto::v1::Problem;
 use std::net::SocketAddr;
@@ -48,8 +48,8 @@ pub async fn run(context: &Context, since: SystemTime, without_quorum: bool) -> 
         // A worker has only the kubelet's certificate, which the kubelet renews.
         return Ok(Outcome::done());
     }
-    for (authority, stems) in PAIRS {
-        renew_pairs(context, authority, stems, since)?;
+    for (ca, stems) in PAIRS {
+        renew_pairs(context, ca, stems, since)?;
     }
     let changes = kubeconfigs(&layout, since)?;
     let kubelets = kubelet::renew_if_expired(&layout, since)?;
@@ -86,12 +86,12 @@ pub async fn run(context: &Context, since: SystemTime, without_quorum: bool) -> 
 /// Reads the CA key only if a certificate needs renewal, because the key may be stored off the node.
 fn renew_pairs(
     context: &Context,
-    authority: &str,
+    ca: &str,
     stems: &[&str],
     since: SystemTime,
 ) -> Result<(), Problem> {
     let layout = Layout::of(&context.paths);
-    let mut signer: Option<Authority> = None;
+    let mut signer: Option<Ca> = None;
     for stem in stems {
         let pair = pair(&layout, stem);
         if issued_before(&pair, since)?.is_none() {
@@ -99,7 +99,7 @@ fn renew_pairs(
         }
         let signer = match &signer {
             Some(signer) => signer,
-            None => signer.insert(load_ca(&layout, authority)?),
+            None => signer.insert(load_ca(&layout, ca)?),
         };
         renew_pair(context, signer, &pair, None, since, |_| Ok(()))?;
     }
@@ -182,7 +182,7 @@ mod tests {
         let (context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
         let layout = Layout::of(&context.paths);
         let (now, then) = (SystemTime::now(), SystemTime::now() - 30 * DAY);
-        let ca = Authority::create("kubernetes", 3650 * DAY, then).unwrap();
+        let ca = Ca::create("kubernetes", 3650 * DAY, then).unwrap();
         let write = |name: &str, text: &str| {
             files::write_atomic(&layout.pki().join(name), text.as_bytes(), 0o600).unwrap();
         };
@@ -236,7 +236,7 @@ mod tests {
         let paths = Paths::under(root.path());
         let layout = Layout::of(&paths);
         let then = SystemTime::now() - 30 * DAY;
-        let ca = Authority::create("kubernetes", 3650 * DAY, then).unwrap();
+        let ca = Ca::create("kubernetes", 3650 * DAY, then).unwrap();
         let write = |file: PathBuf, text: &str| {
             files::write_atomic(&file, text.as_bytes(), 0o600).unwrap();
         };

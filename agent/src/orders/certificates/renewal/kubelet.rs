@@ -42,7 +42,7 @@ pub fn renew_if_expired(
 mod tests {
     use super::*;
     use crate::paths::Paths;
-    use quorate_pki::{Authority, Leaf, Usage, pair_matches};
+    use quorate_pki::{Ca, Leaf, Usage, pair_matches};
     use std::os::unix::fs::symlink;
     use std::time::Duration;
 
@@ -59,7 +59,7 @@ mod tests {
             "no certificate exists"
         );
 
-        let ca = Authority::create("kubernetes", 3650 * DAY, now - 400 * DAY).unwrap();
+        let ca = Ca::create("kubernetes", 3650 * DAY, now - 400 * DAY).unwrap();
         for (name, text) in [("ca.crt", ca.cert_pem()), ("ca.key", ca.key_pem().as_str())] {
             files::write_atomic(&layout.pki().join(name), text.as_bytes(), 0o600).unwrap();
         }
@@ -82,8 +82,10 @@ mod tests {
             }
             let new = renew_if_expired(&layout, now).unwrap();
             assert_eq!(new.is_some(), expired, "{age} days old");
-            let Some((place, text)) = new else { continue };
-            assert_eq!(place, fs::canonicalize(&file).unwrap(), "not the link");
+            let Some((location, text)) = new else {
+                continue;
+            };
+            assert_eq!(location, fs::canonicalize(&file).unwrap(), "not the link");
             assert!(pair_matches(&text, &text));
             let info = first_certificate(&text).unwrap();
             assert!(info.not_after > now + 300 * DAY);

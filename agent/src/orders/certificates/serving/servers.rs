@@ -9,7 +9,7 @@ use crate::host::key_pair::Pair;
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::user_settings::DEFAULT_SERVICE_SUBNET;
 use crate::kubeadm::{ownership as kubeadm_claim, pki};
-use quorate_pki::{Authority, CertificateInfo, Name, SKEW};
+use quorate_pki::{Ca, CertificateInfo, Name, SKEW};
 use quorate_proto::kubeadm::{API_PORT, first_service};
 use quorate_proto::v1::Problem;
 use std::net::{IpAddr, SocketAddr};
@@ -23,7 +23,7 @@ pub struct ServingPair {
 }
 
 pub struct ServerSpec {
-    pub authority: Authority,
+    pub ca: Ca,
     pub own: NodeSans,
     pub serving: Vec<ServingPair>,
     /// Gives the server read access to a new key.
@@ -41,9 +41,9 @@ impl ServerSpec {
     }
 
     #[cfg(test)]
-    pub fn test(authority: Authority, own: NodeSans, serving: ServingPair) -> Self {
+    pub fn test(ca: Ca, own: NodeSans, serving: ServingPair) -> Self {
         ServerSpec {
-            authority,
+            ca,
             own,
             serving: vec![serving],
             grant_key_access: |_| Ok(()),
@@ -73,7 +73,7 @@ fn kubeadm(context: &Context) -> Result<ServerSpec, Problem> {
         });
     let service = first_service(&ranges).or_else(|| first_service(DEFAULT_SERVICE_SUBNET));
     Ok(ServerSpec {
-        authority: pki::load_ca(&layout, "ca")?,
+        ca: pki::load_ca(&layout, "ca")?,
         own: NodeSans {
             required: vec![name, Name::Ip(address)],
             kept: service.map(Name::Ip).into_iter().collect(),
@@ -96,7 +96,7 @@ fn etcd(context: &Context) -> Result<ServerSpec, Problem> {
         address: SocketAddr::new(address, port),
     };
     Ok(ServerSpec {
-        authority: certificates::required(&context.paths, context.cluster()?)?,
+        ca: certificates::required(&context.paths, context.cluster()?)?,
         own: NodeSans {
             required: vec![
                 name,

@@ -11,7 +11,7 @@ use std::time::Duration;
 fn subject(cluster: &TestCluster) -> ServerSpec {
     let address: std::net::SocketAddr = cluster.access(1).authority().parse().unwrap();
     ServerSpec::test(
-        cluster.authority(),
+        cluster.ca(),
         NodeSans {
             required: vec![Name::Ip(address.ip())],
             kept: Vec::new(),

@@ -18,8 +18,8 @@ pub async fn reset(context: &Context, replaced: &[&str]) -> Result<(), Problem> 
     if replaced.is_empty() || service::active_state(kubelet::UNIT).await? != "active" {
         return Ok(());
     }
-    let marks = markers::load(&context.paths)?;
-    let joined = !marks.finished.is_empty() || !marks.worker.is_empty();
+    let markers = markers::load(&context.paths)?;
+    let joined = !markers.finished.is_empty() || !markers.worker.is_empty();
     if joined && !any_stopped(replaced).await? {
         return Ok(());
     }

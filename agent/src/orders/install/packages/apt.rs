@@ -104,7 +104,7 @@ async fn update(context: &Context, lists: Lists) -> Result<Option<String>, Probl
 
 /// Explains a failure by what apt said about its sources.
 fn source_problem(says: &str) -> Problem {
-    let has = |marks: &[&str]| marks.iter().any(|mark| says.contains(mark));
+    let has = |markers: &[&str]| markers.iter().any(|mark| says.contains(mark));
     let replace_key = "put the source's current key into install.apt.key, or, if the host's own apt sources name the source, into their keyring";
     let (cause, next) = if has(&["EXPKEYSIG", "KEYEXPIRED", "Expired on", "is not live"]) {
         (

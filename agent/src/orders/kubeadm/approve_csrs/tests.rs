@@ -126,7 +126,7 @@ fn allows_only_the_nodes_own_names() {
 #[tokio::test]
 async fn approves_valid_requests_and_warns_about_invalid_ones() {
     let api = FakeApi::start().await;
-    markers::update(&api.paths, |marks| marks.cluster_id = "c".into()).unwrap();
+    markers::update(&api.paths, |markers| markers.cluster_id = "c".into()).unwrap();
     let context = on_control_plane(&api);
     let (good, mut bad, mut other) = (
         request(SUBJECT, NAMES),

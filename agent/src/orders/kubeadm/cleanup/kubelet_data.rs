@@ -231,7 +231,7 @@ mod tests {
     #[test]
     fn a_custom_root_directory_loses_only_the_kubelets_files() {
         let drop_in = format!("{DROP_INS}/20-disk.conf");
-        for place in [KUBELET_FLAGS[0], KUBELET_FLAGS[1], drop_in.as_str()] {
+        for location in [KUBELET_FLAGS[0], KUBELET_FLAGS[1], drop_in.as_str()] {
             in_mount_namespace(|root| {
                 let paths = Paths::under(root);
                 for file in [
@@ -242,7 +242,7 @@ mod tests {
                     touch(&paths.at(file));
                 }
                 bind(&paths.at("/srv/pv"), &paths.at("/data/pods/a/volumes/pv"));
-                files::write_atomic(&paths.at(place), b"ARGS=--root-dir=/data", 0o644).unwrap();
+                files::write_atomic(&paths.at(location), b"ARGS=--root-dir=/data", 0o644).unwrap();
                 let (context, _) = context_under(paths.clone(), FakeArtifacts::of(&[]));
                 remove(&context).unwrap();
                 assert!(paths.at("/srv/pv/data").exists());

@@ -6,13 +6,13 @@ use crate::kubeadm::config::Config;
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::{ownership, pki};
 use crate::state::markers;
-use quorate_proto::v1::CreateAuthority;
+use quorate_proto::v1::CreateCa;
 
-pub async fn run(context: &Context, action: &CreateAuthority) -> Done {
+pub async fn run(context: &Context, action: &CreateCa) -> Done {
     let layout = Layout::of(&context.paths);
     ownership::claim(context)?;
     let present = pki::read_shared(&layout)?;
-    let done = markers::load(&context.paths)?.authority == action.digest;
+    let done = markers::load(&context.paths)?.ca == action.digest;
     // A running control plane keeps its certificates. A separate order changes them.
     if present.is_none() || !(done || layout.etcd_manifest().exists()) {
         let config = Config::build(context.cluster()?, context.node()?)?;
@@ -22,8 +22,8 @@ pub async fn run(context: &Context, action: &CreateAuthority) -> Done {
         )?;
         reconfigure::record(context, &config)?;
     }
-    markers::update(&context.paths, |marks| {
-        marks.authority = action.digest.clone();
+    markers::update(&context.paths, |markers| {
+        markers.ca = action.digest.clone();
     })?;
     Ok(Outcome::done())
 }

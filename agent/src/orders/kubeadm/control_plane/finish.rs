@@ -23,11 +23,11 @@ const MARK_TIMEOUT: Duration = Duration::from_secs(60);
 pub async fn run(context: &Context, action: &FinishMember) -> Done {
     ownership::require(context)?;
     let config = Config::build(context.cluster()?, context.node()?)?;
-    let marks = markers::load(&context.paths)?;
+    let markers = markers::load(&context.paths)?;
     // A bootstrap node that has rejoined was prepared like any other joining node.
     let bootstraps =
-        !marks.init.is_empty() && marks.prepared.is_empty() && marks.finished.is_empty();
-    if marks.finished.is_empty() {
+        !markers.init.is_empty() && markers.prepared.is_empty() && markers.finished.is_empty();
+    if markers.finished.is_empty() {
         let role = if bootstraps {
             Role::Bootstrap
         } else {
@@ -43,8 +43,8 @@ pub async fn run(context: &Context, action: &FinishMember) -> Done {
     wait::kubelet(context).await?;
     kubelet::flush(&Layout::of(&context.paths))?;
     root_kubeconfig::refresh(context);
-    markers::update(&context.paths, |marks| {
-        marks.finished = action.digest.clone();
+    markers::update(&context.paths, |markers| {
+        markers.finished = action.digest.clone();
     })?;
     Ok(Outcome::done())
 }

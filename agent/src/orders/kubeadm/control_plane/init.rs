@@ -29,7 +29,9 @@ pub async fn run(context: &Context, action: &Init) -> Done {
     if !action.until_etcd {
         finish::bootstrap_cluster(context, &config).await?;
     }
-    markers::update(&context.paths, |marks| marks.init = action.digest.clone())?;
+    markers::update(&context.paths, |markers| {
+        markers.init = action.digest.clone()
+    })?;
     Ok(Outcome::done())
 }
 

@@ -33,8 +33,8 @@ pub async fn run(context: &Context, action: &PrepareMember) -> Done {
         kubelet::start(context, &config).await?;
         reconfigure::record(context, &config)?;
     }
-    markers::update(&context.paths, |marks| {
-        marks.prepared = action.digest.clone();
+    markers::update(&context.paths, |markers| {
+        markers.prepared = action.digest.clone();
     })?;
     Ok(Outcome::done())
 }

@@ -133,7 +133,7 @@ async fn prepare_data(
                 token: &format!("{}-{}", context.cluster()?.id, order.recovery),
             };
             restore::swap_data(&data, &aside, async |folder: &Path| {
-                let file = Path::new(&info.place);
+                let file = Path::new(&info.location);
                 tool.restorer.restore(file, &member, folder).await
             })
             .await

@@ -3,7 +3,7 @@
 use super::url;
 use crate::kube::endpoint::{HostPort, kind};
 use crate::kube::kubeconfig::{current_server, split_url, with_endpoint};
-use quorate_proto::v1::CarrierKind;
+use quorate_proto::v1::EndpointRefKind;
 
 /// Returns the new text of a kubeadm kubeconfig, or `None` if it is unchanged. `own` is the address of this node's API server, if any.
 pub fn rewrite_kubeadm(
@@ -14,11 +14,11 @@ pub fn rewrite_kubeadm(
 ) -> Result<Option<String>, String> {
     let server = split_url(&current_server(text)?).ok_or("its server is not https://HOST:PORT")?;
     match kind(name, &server, own) {
-        CarrierKind::Follows => with_endpoint(text, &url(endpoint)),
-        CarrierKind::Local
-        | CarrierKind::User
-        | CarrierKind::Outside
-        | CarrierKind::Unspecified => Ok(None),
+        EndpointRefKind::Follows => with_endpoint(text, &url(endpoint)),
+        EndpointRefKind::Local
+        | EndpointRefKind::User
+        | EndpointRefKind::Outside
+        | EndpointRefKind::Unspecified => Ok(None),
     }
 }
 
@@ -38,8 +38,12 @@ mod tests {
 
     #[test]
     fn only_kubeconfigs_that_follow_the_endpoint_are_updated() {
-        let place = |host: &str| (host.to_owned(), 6443);
-        let (lb, own, first) = (place("lb"), place("10.0.0.1"), "https://10.0.0.1:6443");
+        let location = |host: &str| (host.to_owned(), 6443);
+        let (lb, own, first) = (
+            location("lb"),
+            location("10.0.0.1"),
+            "https://10.0.0.1:6443",
+        );
         let old = "https://old:6443";
         for (name, server, own, moves) in [
             ("admin.conf", old, Some(&own), true),
@@ -64,8 +68,8 @@ mod tests {
 
     #[test]
     fn a_user_kubeconfig_is_updated_only_if_it_uses_the_old_endpoint() {
-        let place = |host: &str| (host.to_owned(), 6443);
-        let (lb, old) = (place("lb"), place("old"));
+        let location = |host: &str| (host.to_owned(), 6443);
+        let (lb, old) = (location("lb"), location("old"));
         let moved = Some(kubeconfig_for("https://lb:6443"));
         assert_eq!(
             rewrite_user(&kubeconfig_for("https://old:6443"), &lb, Some(&old)),

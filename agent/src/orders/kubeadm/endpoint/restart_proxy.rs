@@ -34,13 +34,16 @@ pub async fn run(context: &Context, order: &RestartKubeProxy) -> Done {
         api.merge(DAEMON_SET, &patch).await?;
     }
     template_observed(context, &mut api, &wanted).await?;
-    let strays = match order.strays.is_empty() {
+    let stale_nodes = match order.stale_nodes.is_empty() {
         true => BTreeSet::new(),
-        false => pods_on(&api.get(PODS).await?.unwrap_or_default(), &order.strays),
+        false => pods_on(
+            &api.get(PODS).await?.unwrap_or_default(),
+            &order.stale_nodes,
+        ),
     };
     let wanted = DesiredPods {
         endpoint: wanted,
-        stale_pods: strays,
+        stale_pods: stale_nodes,
     };
     wait_until_replaced(context, &mut api, &wanted, &order.nodes).await?;
     Ok(Outcome::done())
@@ -170,7 +173,7 @@ mod tests {
             pod("elsewhere", "n4", "a:1", "True", false),
         ]});
         let nodes = ["n1", "n2", "n3", "n5"].map(str::to_owned);
-        for (strays, expected, waits) in [
+        for (stale_nodes, expected, waits) in [
             (vec![], vec!["old", "ending"], vec!["n1", "n3", "n5"]),
             (
                 vec!["n2"],
@@ -178,10 +181,10 @@ mod tests {
                 vec!["n1", "n2", "n3", "n5"],
             ),
         ] {
-            let strays: Vec<String> = strays.into_iter().map(str::to_owned).collect();
+            let stale_nodes: Vec<String> = stale_nodes.into_iter().map(str::to_owned).collect();
             let wanted = DesiredPods {
                 endpoint: "b:1".into(),
-                stale_pods: pods_on(&list, &strays),
+                stale_pods: pods_on(&list, &stale_nodes),
             };
             let (old, waiting) = outdated(&list, &wanted, &nodes);
             let old: Vec<&str> = old.iter().map(|pod| pod.name.as_str()).collect();

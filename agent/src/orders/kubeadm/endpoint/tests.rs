@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 const OLD: &str = "10.77.0.50:6443";
 
 fn context(api: &FakeApi) -> Context {
-    markers::update(&api.paths, |marks| marks.cluster_id = "c".into()).unwrap();
+    markers::update(&api.paths, |markers| markers.cluster_id = "c".into()).unwrap();
     on_control_plane(api)
 }
 
@@ -97,11 +97,11 @@ async fn updates_every_object_and_waits_for_signatures() {
     let view = kubeadm_config::read(&api.get(kubeadm_config::PATH)).unwrap();
     assert_eq!(view.endpoint, "lb.example:6443");
     assert_eq!(view.names, ["10.77.0.50", "lb.example"]);
-    for place in [
+    for location in [
         cluster_info::endpoint(&api.get(cluster_info::PATH)),
         kube_proxy::endpoint(&api.get(kube_proxy::PATH)),
     ] {
-        assert_eq!(format_host_port(&place.unwrap()), "lb.example:6443");
+        assert_eq!(format_host_port(&location.unwrap()), "lb.example:6443");
     }
     // A repeated order writes nothing.
     api.before(Box::new(|method, path, _| panic!("{method} {path}")));
@@ -153,7 +153,7 @@ async fn kube_proxy_restarts_on_the_given_nodes() {
     let order = RestartKubeProxy {
         endpoint: endpoint(),
         nodes: vec!["n1".into()],
-        strays: Vec::new(),
+        stale_nodes: Vec::new(),
     };
     let context = context(&api);
     // Without kube-proxy, there is nothing to do.

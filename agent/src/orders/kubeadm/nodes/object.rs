@@ -25,8 +25,8 @@ pub async fn configure(context: &Context, action: &ConfigureNode) -> Done {
             Some(patch) => api.merge(&path, &patch).await?.is_some(),
         };
         if settled {
-            markers::update(&context.paths, |marks| {
-                let nodes = &mut marks.configured_nodes;
+            markers::update(&context.paths, |markers| {
+                let nodes = &mut markers.configured_nodes;
                 match action.digest.is_empty() {
                     // The cluster file no longer sets anything on this Node.
                     true => nodes.remove(&target.name),
@@ -74,8 +74,8 @@ pub async fn delete(context: &Context, action: &DeleteNode) -> Done {
     if !deleted {
         context.say(format!("node {} is already deleted", action.name));
     }
-    markers::update(&context.paths, |marks| {
-        marks.configured_nodes.remove(&action.name);
+    markers::update(&context.paths, |markers| {
+        markers.configured_nodes.remove(&action.name);
     })?;
     Ok(Outcome::done())
 }

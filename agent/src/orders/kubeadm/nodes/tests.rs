@@ -13,10 +13,12 @@ const NODE: &str = "cp3";
 #[tokio::test]
 async fn a_node_is_deleted_and_its_labels_forgotten() {
     let api = FakeApi::start().await;
-    markers::update(&api.paths, |marks| {
-        marks.cluster_id = "c".into();
+    markers::update(&api.paths, |markers| {
+        markers.cluster_id = "c".into();
         for name in [NODE, "w1"] {
-            marks.configured_nodes.insert(name.into(), "digest".into());
+            markers
+                .configured_nodes
+                .insert(name.into(), "digest".into());
         }
     })
     .unwrap();
@@ -30,8 +32,8 @@ async fn a_node_is_deleted_and_its_labels_forgotten() {
             .await
             .unwrap();
         assert!(api.get(&nodes::node_path(NODE)).is_null());
-        let marks = markers::load(&api.paths).unwrap();
-        let left: Vec<&String> = marks.configured_nodes.keys().collect();
+        let markers = markers::load(&api.paths).unwrap();
+        let left: Vec<&String> = markers.configured_nodes.keys().collect();
         assert_eq!(left, ["w1"]);
     }
 }
@@ -39,7 +41,7 @@ async fn a_node_is_deleted_and_its_labels_forgotten() {
 #[tokio::test]
 async fn unwritten_only_keeps_a_node_that_a_kubelet_registered() {
     let api = FakeApi::start().await;
-    markers::update(&api.paths, |marks| marks.cluster_id = "c".into()).unwrap();
+    markers::update(&api.paths, |markers| markers.cluster_id = "c".into()).unwrap();
     let path = nodes::node_path(NODE);
     let order = DeleteNode {
         name: NODE.into(),
@@ -77,7 +79,7 @@ async fn a_missing_node_counts_as_drained() {
     let foreign = drain::run(&on_control_plane(&api), &order).await.err();
     let code = foreign.map(|problem| problem.code);
     assert_eq!(code.as_deref(), Some("not-prepared"), "not in the cluster");
-    markers::update(&api.paths, |marks| marks.cluster_id = "c".into()).unwrap();
+    markers::update(&api.paths, |markers| markers.cluster_id = "c".into()).unwrap();
     for _ in 0..2 {
         drain::run(&on_control_plane(&api), &order).await.unwrap();
     }

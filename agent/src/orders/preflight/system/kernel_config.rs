@@ -43,7 +43,7 @@ fn config(paths: &Paths, kernel: &str) -> Config {
         format!("/usr/src/linux-headers-{kernel}/.config"),
         format!("/lib/modules/{kernel}/build/.config"),
     ];
-    let texts = places.iter().map(|place| read(paths, place));
+    let texts = places.iter().map(|location| read(paths, location));
     let mut present = texts.filter(|text| !text.is_empty());
     present.next().map_or(Config::Absent, Config::Text)
 }
@@ -59,7 +59,9 @@ fn evaluate(config: Config) -> Finding {
                     .next("if the kernel is known to run containers, add SystemVerification to ignorePreflightErrors"),
             );
         }
-        Config::Compressed(place) => return ok(NAME, format!("kernel configuration in {place}")),
+        Config::Compressed(location) => {
+            return ok(NAME, format!("kernel configuration in {location}"));
+        }
         Config::Text(text) => text,
     };
     let set = |option: &&&str| {

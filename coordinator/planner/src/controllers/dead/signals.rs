@@ -8,11 +8,11 @@ use crate::model::{
 /// Every reason not to consider the node dead. The rules are the same for control planes and workers.
 pub fn doubts(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     node: &DesiredNode,
     now: Time,
 ) -> Vec<WaitReason> {
-    let after = intent.dead_nodes.after_ms;
+    let after = desired.dead_nodes.after_ms;
     let mut reasons = Vec::new();
     let mut remaining_ms = 0;
     for (signal, since) in [
@@ -32,7 +32,7 @@ pub fn doubts(
             }
         }
     }
-    match fence_ms(intent) {
+    match fence_ms(desired) {
         // Without fencing its pods may still run, so wait until its agent has had time to reconnect.
         None => {
             remaining_ms = facts

@@ -8,20 +8,20 @@ const AFTER: u64 = 15_000;
 
 /// A healthy cluster with control planes n1 to n3 and workers n4 and n5.
 fn cluster() -> (Facts, DesiredState) {
-    let mut intent = intent(3);
-    intent.distribution = Distribution::Kubeadm;
-    intent.dead_nodes.policy = DeadNodePolicy::Taint;
-    intent.dead_nodes.after_ms = AFTER;
+    let mut desired = desired(3);
+    desired.distribution = Distribution::Kubeadm;
+    desired.dead_nodes.policy = DeadNodePolicy::Taint;
+    desired.dead_nodes.after_ms = AFTER;
     let mut facts = healthy(3);
     for n in 4..=5 {
-        intent.nodes.push(worker(n));
+        desired.nodes.push(worker(n));
         facts.nodes.insert(name(&format!("n{n}")), prepared_node());
     }
     for known in facts.nodes.values_mut() {
         known.node_ready = Observed::Known(true);
         known.liveness.silent_since = Observed::Known(None);
     }
-    (facts, intent)
+    (facts, desired)
 }
 
 fn life<'a>(facts: &'a mut Facts, node: &str) -> &'a mut Liveness {
@@ -53,21 +53,21 @@ fn taint(node: &str) -> Step {
 
 #[test]
 fn nothing_is_done_while_no_node_is_silent() {
-    let (facts, intent) = cluster();
-    assert_eq!(next(&facts, &intent, NOW), Dead::default());
-    assert!(watched(&facts, &intent).is_empty());
+    let (facts, desired) = cluster();
+    assert_eq!(next(&facts, &desired, NOW), Dead::default());
+    assert!(watched(&facts, &desired).is_empty());
 }
 
 #[test]
 fn a_dead_node_is_tainted() {
     for node in ["n3", "n5"] {
-        let (mut facts, intent) = cluster();
+        let (mut facts, desired) = cluster();
         dies(&mut facts, node);
-        let dead = next(&facts, &intent, NOW);
+        let dead = next(&facts, &desired, NOW);
         assert_eq!(dead.steps, [taint(node)], "{dead:?}");
         assert_eq!(dead.states, [(name(node), NodeLiveness::Dead)]);
         assert!(dead.waits.is_empty(), "{dead:?}");
-        assert_eq!(watched(&facts, &intent), [name(node)]);
+        assert_eq!(watched(&facts, &desired), [name(node)]);
     }
 }
 
@@ -157,10 +157,10 @@ fn each_rule_blocks_the_taint() {
         }),
     ];
     for (reason, rule, change) in rows {
-        let (mut facts, mut intent) = cluster();
+        let (mut facts, mut desired) = cluster();
         dies(&mut facts, "n3");
-        change(&mut facts, &mut intent);
-        let dead = next(&facts, &intent, NOW);
+        change(&mut facts, &mut desired);
+        let dead = next(&facts, &desired, NOW);
         assert!(dead.steps.is_empty(), "{rule}: {dead:?}");
         let actual: Vec<String> = dead.waits.iter().map(ToString::to_string).collect();
         let matches =
@@ -171,18 +171,18 @@ fn each_rule_blocks_the_taint() {
 
 #[test]
 fn several_are_tainted_as_long_as_they_are_a_minority() {
-    let (mut facts, intent) = cluster();
+    let (mut facts, desired) = cluster();
     dies(&mut facts, "n3");
     dies(&mut facts, "n5");
-    assert_eq!(next(&facts, &intent, NOW).steps, [taint("n3")]);
+    assert_eq!(next(&facts, &desired, NOW).steps, [taint("n3")]);
     facts
         .running
         .push(running_via("n1", taint("n3").kind(), "n3"));
     facts.out_of_service.insert(name("n3"), out());
-    assert_eq!(next(&facts, &intent, NOW).steps, [taint("n5")]);
+    assert_eq!(next(&facts, &desired, NOW).steps, [taint("n5")]);
     // A node that is already out of service counts as silent too.
     facts.out_of_service.insert(name("n4"), out());
-    let dead = next(&facts, &intent, NOW);
+    let dead = next(&facts, &desired, NOW);
     assert!(dead.steps.is_empty(), "{dead:?}");
 }
 
@@ -196,10 +196,10 @@ fn out() -> OutOfService {
 /// A recent report from a control plane does not prove that it can still run a step.
 #[test]
 fn a_silent_control_plane_does_not_run_the_step() {
-    let (mut facts, intent) = cluster();
+    let (mut facts, desired) = cluster();
     dies(&mut facts, "n5");
     life(&mut facts, "n1").silent_since = Observed::Known(Some(NOW));
-    let steps = next(&facts, &intent, NOW).steps;
+    let steps = next(&facts, &desired, NOW).steps;
     let via = Step::TaintNode {
         node: name("n5"),
         via: name("n2"),
@@ -209,15 +209,15 @@ fn a_silent_control_plane_does_not_run_the_step() {
 
 #[test]
 fn the_taint_is_repeated_only_while_it_is_incomplete() {
-    let (mut facts, intent) = cluster();
+    let (mut facts, desired) = cluster();
     dies(&mut facts, "n5");
     facts
         .running
         .push(running_via("n1", taint("n5").kind(), "n5"));
-    assert!(next(&facts, &intent, NOW).steps.is_empty());
+    assert!(next(&facts, &desired, NOW).steps.is_empty());
     facts.running.clear();
     facts.out_of_service.insert(name("n5"), out());
-    assert_eq!(next(&facts, &intent, NOW).steps, [taint("n5")]);
+    assert_eq!(next(&facts, &desired, NOW).steps, [taint("n5")]);
     let tainted = NodeObject {
         tainted: true,
         ..NodeObject::default()
@@ -226,16 +226,16 @@ fn the_taint_is_repeated_only_while_it_is_incomplete() {
         to_force_delete: 1,
         ..tainted
     });
-    let steps = next(&facts, &intent, NOW).steps;
+    let steps = next(&facts, &desired, NOW).steps;
     assert_eq!(steps, [taint("n5")], "its pods are not freed yet");
     life(&mut facts, "n5").object = Observed::Known(tainted);
-    assert!(next(&facts, &intent, NOW).steps.is_empty());
+    assert!(next(&facts, &desired, NOW).steps.is_empty());
 }
 
 #[test]
 fn the_taint_is_removed_when_every_signal_has_returned() {
     let back = |change: Edit| {
-        let (mut facts, mut intent) = cluster();
+        let (mut facts, mut desired) = cluster();
         facts.out_of_service.insert(name("n5"), out());
         *life(&mut facts, "n5") = Liveness {
             silent_since: Observed::Known(None),
@@ -251,8 +251,8 @@ fn the_taint_is_removed_when_every_signal_has_returned() {
                 to_force_delete: 0,
             }),
         };
-        change(&mut facts, &mut intent);
-        next(&facts, &intent, NOW)
+        change(&mut facts, &mut desired);
+        next(&facts, &desired, NOW)
     };
     let untaint = [Step::UntaintNode {
         node: name("n5"),
@@ -301,25 +301,29 @@ fn the_taint_is_removed_when_every_signal_has_returned() {
 #[test]
 fn a_fenced_node_is_tainted_after_it_has_stopped_its_pods() {
     for policy in [DeadNodePolicy::Fence, DeadNodePolicy::Purge] {
-        let (mut facts, mut intent) = cluster();
-        intent.dead_nodes.policy = policy;
+        let (mut facts, mut desired) = cluster();
+        desired.dead_nodes.policy = policy;
         dies(&mut facts, "n5");
         facts.fencing_armed.insert(name("n5"));
-        assert_eq!(next(&facts, &intent, NOW).steps, [taint("n5")]);
-        let ahead = fence_ms(&intent).map(|it| AFTER - it);
+        assert_eq!(next(&facts, &desired, NOW).steps, [taint("n5")]);
+        let ahead = fence_ms(&desired).map(|it| AFTER - it);
         assert_eq!(ahead, Some(FENCE_MARGIN_MS), "the node fences itself first");
     }
-    let (_, intent) = cluster();
-    assert_eq!(fence_ms(&intent), None, "the taint policy needs no fencing");
+    let (_, desired) = cluster();
+    assert_eq!(
+        fence_ms(&desired),
+        None,
+        "the taint policy needs no fencing"
+    );
 }
 
 #[test]
 fn each_rule_blocks_a_purge() {
     const LATER: u64 = 600_000;
     let purged = |change: Edit| {
-        let (mut facts, mut intent) = cluster();
-        intent.dead_nodes.policy = DeadNodePolicy::Purge;
-        intent.dead_nodes.purge_after_ms = LATER;
+        let (mut facts, mut desired) = cluster();
+        desired.dead_nodes.policy = DeadNodePolicy::Purge;
+        desired.dead_nodes.purge_after_ms = LATER;
         dies(&mut facts, "n5");
         facts.fencing_armed.insert(name("n5"));
         facts.out_of_service.insert(name("n5"), out());
@@ -330,8 +334,8 @@ fn each_rule_blocks_a_purge() {
             tainted: true,
             ..NodeObject::default()
         });
-        change(&mut facts, &mut intent);
-        next(&facts, &intent, NOW).purge
+        change(&mut facts, &mut desired);
+        next(&facts, &desired, NOW).purge
     };
     let agreed: Edit = |f, i| {
         i.storage = true;

@@ -24,7 +24,7 @@ fn empty() -> NodeFacts {
 }
 
 /// Three nodes, of which only the first is reachable.
-fn first(node: NodeFacts, founder: Option<&str>, may_hold: &[&str]) -> Facts {
+fn first(node: NodeFacts, bootstrap_node: Option<&str>, may_hold: &[&str]) -> Facts {
     let nodes = [
         (name("n1"), node),
         (name("n2"), away()),
@@ -32,7 +32,7 @@ fn first(node: NodeFacts, founder: Option<&str>, may_hold: &[&str]) -> Facts {
     ];
     Facts {
         nodes: nodes.into(),
-        bootstrap_node: founder.map(name),
+        bootstrap_node: bootstrap_node.map(name),
         may_hold_data: may_hold.iter().copied().map(name).collect(),
         ..Facts::default()
     }
@@ -45,11 +45,11 @@ fn bootstrap_lock() -> MembershipChange {
 
 fn creates_cas(facts: &Facts) -> bool {
     let step = Step::CreateCa { node: name("n1") };
-    controller_steps(facts, &intent(3), NOW).contains(&step)
+    controller_steps(facts, &desired(3), NOW).contains(&step)
 }
 
 fn next(facts: &Facts) -> MembershipDecision {
-    membership::next(facts, &intent(3), NOW)
+    membership::next(facts, &desired(3), NOW)
 }
 
 /// The first node was reinstalled, and the coordinator was restored from a backup that predates the other joins.
@@ -59,7 +59,7 @@ fn an_unreachable_node_that_may_hold_data_blocks_the_bootstrap() {
     let lost = WaitReason::BootstrapDataLost(name("n1"));
     let unprepared = WaitReason::NotPrepared(name("n1"));
     // recorded bootstrap node, possible data holders, whether the CAs are created, expected waits
-    for (founder, may_hold, forms, waits) in [
+    for (bootstrap_node, may_hold, forms, waits) in [
         (None, vec![], true, vec![]),
         (Some("n1"), vec![], true, vec![unprepared]),
         (None, vec!["n2"], false, vec![silent("n2")]),
@@ -83,8 +83,8 @@ fn an_unreachable_node_that_may_hold_data_blocks_the_bootstrap() {
         // No node is reported while a connected one may hold the cluster.
         (None, vec!["n1", "n2"], false, vec![]),
     ] {
-        let facts = first(empty(), founder, &may_hold);
-        let case = format!("{founder:?} {may_hold:?}");
+        let facts = first(empty(), bootstrap_node, &may_hold);
+        let case = format!("{bootstrap_node:?} {may_hold:?}");
         assert_eq!(creates_cas(&facts), forms, "{case}");
         assert_eq!(next(&facts), MembershipDecision::Wait(waits), "{case}");
     }
@@ -93,8 +93,8 @@ fn an_unreachable_node_that_may_hold_data_blocks_the_bootstrap() {
 #[test]
 fn the_node_with_the_cas_bootstraps_although_others_are_silent() {
     let mut node = prepared_node();
-    let marks = markers_mut(&mut node);
-    (marks.prepared, marks.ca) = (false, true);
+    let markers = markers_mut(&mut node);
+    (markers.prepared, markers.ca) = (false, true);
     let unnamed = first(node.clone(), None, &["n2", "n3"]);
     assert!(creates_cas(&unnamed), "it is recorded");
     let decision = next(&first(node, Some("n1"), &["n2", "n3"]));
@@ -143,11 +143,11 @@ fn a_lost_bootstrap_node_holds_the_lock_until_others_are_seen_to_have_joined() {
 fn an_interrupted_bootstrap_is_repeated_although_etcd_serves() {
     let mut facts = healthy(1);
     facts.membership_lock = Some(bootstrap_lock());
-    let next = |facts: &Facts| membership::next(facts, &intent(1), NOW);
+    let next = |facts: &Facts| membership::next(facts, &desired(1), NOW);
     assert_eq!(next(&facts), MembershipDecision::Complete(name("n1")));
     let node = node_mut(&mut facts, "n1");
-    let marks = markers_mut(node);
-    (marks.bootstrapped, marks.finished) = (false, false);
+    let markers = markers_mut(node);
+    (markers.bootstrapped, markers.finished) = (false, false);
     let again = MembershipStep::Bootstrap { node: name("n1") };
     assert_eq!(next(&facts), MembershipDecision::Continue(again));
     node_mut(&mut facts, "n1").markers = Observed::Unknown;
@@ -156,27 +156,27 @@ fn an_interrupted_bootstrap_is_repeated_although_etcd_serves() {
 
 #[test]
 fn a_second_control_plane_is_promoted_only_when_the_first_has_finished() {
-    let intent = DesiredState {
+    let desired = DesiredState {
         distribution: Distribution::Kubeadm,
-        ..intent(2)
+        ..desired(2)
     };
     let change = lock(ChangeKind::Join, 2);
     let next = |started: bool, finished: bool| {
         let mut facts = Facts::default();
         facts.etcd.list = MemberList::Known(vec![voter(1), learner(2, started)]);
-        let marks = Observed::Known(Markers {
+        let markers = Observed::Known(Markers {
             finished,
             ..Markers::default()
         });
         facts.nodes.insert(
             name("n1"),
             NodeFacts {
-                markers: marks,
+                markers,
                 ..prepared_node()
             },
         );
         facts.nodes.insert(name("n2"), prepared_node());
-        join::resume(&facts, &intent, &change, NOW)
+        join::resume(&facts, &desired, &change, NOW)
     };
     assert!(matches!(
         next(false, false),
@@ -194,22 +194,22 @@ fn a_second_control_plane_is_promoted_only_when_the_first_has_finished() {
 
 #[test]
 fn everything_waits_for_an_unfinished_bootstrap() {
-    let intent = DesiredState {
+    let desired = DesiredState {
         distribution: Distribution::Kubeadm,
         manifests: Some(Digest("add-ons".into())),
-        ..intent(1)
+        ..desired(1)
     };
     let mut facts = healthy(1);
-    let marks = markers_mut(node_mut(&mut facts, "n1"));
-    (marks.finished, marks.bootstrapped, marks.ca) = (false, true, true);
+    let markers = markers_mut(node_mut(&mut facts, "n1"));
+    (markers.finished, markers.bootstrapped, markers.ca) = (false, true, true);
     let finish = [Step::Finish { node: name("n1") }];
     assert_eq!(
-        controller_steps(&facts, &intent, NOW),
+        controller_steps(&facts, &desired, NOW),
         finish,
         "no add-ons yet"
     );
 
-    let mut replaced = intent.clone();
+    let mut replaced = desired.clone();
     replaced.operation = Some(ActiveOperation::Removal(Removal {
         replacement: Some(name("n2")),
         ..removal("n1")
@@ -224,6 +224,6 @@ fn everything_waits_for_an_unfinished_bootstrap() {
         permanent: true,
         ..failure("n1", StepKind::Finish, 1)
     });
-    let outcome = round::next(&facts, &intent, NOW).outcome;
+    let outcome = round::next(&facts, &desired, NOW).outcome;
     assert_eq!(outcome, Outcome::Stuck(vec![name("n1")]));
 }

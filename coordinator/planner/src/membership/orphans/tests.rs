@@ -30,16 +30,16 @@ fn with(voters: usize, member: Member) -> Facts {
     facts
 }
 
-fn request_removal(intent: &mut DesiredState) {
-    intent.operation = Some(ActiveOperation::OrphanRemoval(OrphanRemoval {
+fn request_removal(desired: &mut DesiredState) {
+    desired.operation = Some(ActiveOperation::OrphanRemoval(OrphanRemoval {
         member: ORPHAN as u64,
         peer_url: peer_url(ORPHAN),
     }));
 }
 
 /// The removal that begins: its kind, the member, whether the member must be unstarted, and whether it votes.
-fn begun(facts: &Facts, intent: &DesiredState) -> Option<(ChangeKind, u64, bool, bool)> {
-    match round::next(facts, intent, NOW).membership {
+fn begun(facts: &Facts, desired: &DesiredState) -> Option<(ChangeKind, u64, bool, bool)> {
+    match round::next(facts, desired, NOW).membership {
         MembershipDecision::Begin(
             change,
             MembershipStep::Remove {
@@ -77,7 +77,7 @@ fn only_an_old_unstarted_orphan_is_removed_automatically() {
             member.health = Observed::Unknown;
         }
         let row = format!("{answer} of {voters}, learner {learner}, started {started}, {age} ms");
-        assert_eq!(begun(&facts, &intent(voters)), expected, "{row}");
+        assert_eq!(begun(&facts, &desired(voters)), expected, "{row}");
     }
 }
 
@@ -95,7 +95,7 @@ fn any_orphan_that_the_quorum_does_not_need_is_removed_on_request() {
         for member in members_mut(&mut facts).iter_mut().take(voters).skip(answer) {
             member.health = Observed::Unknown;
         }
-        let mut desired = intent(voters);
+        let mut desired = desired(voters);
         request_removal(&mut desired);
         assert_eq!(begun(&facts, &desired), expected, "{answer} of {voters}");
     }
@@ -104,7 +104,7 @@ fn any_orphan_that_the_quorum_does_not_need_is_removed_on_request() {
     for member in members_mut(&mut facts).iter_mut().take(3) {
         known_mut(&mut member.health).leader = id;
     }
-    let mut desired = intent(3);
+    let mut desired = desired(3);
     request_removal(&mut desired);
     assert_eq!(begun(&facts, &desired), gone(true));
 }
@@ -114,7 +114,7 @@ fn any_orphan_that_the_quorum_does_not_need_is_removed_on_request() {
 fn an_unrecorded_join_is_adopted_if_its_etcd_runs() {
     let mut facts = with(2, learner(3, true));
     facts.nodes.insert(name("n3"), member_node(false));
-    let takes_up = |facts: &Facts| match round::next(facts, &intent(3), NOW).membership {
+    let takes_up = |facts: &Facts| match round::next(facts, &desired(3), NOW).membership {
         MembershipDecision::Begin(change, MembershipStep::Promote { member, .. }) => {
             Some((change.kind, change.node, member))
         }
@@ -136,7 +136,7 @@ fn an_unrecorded_join_is_adopted_if_its_etcd_runs() {
 fn a_requested_removal_never_costs_the_quorum() {
     let mut facts = with(1, orphan(false, true, 0));
     members_mut(&mut facts).remove(0);
-    let mut desired = intent(1);
+    let mut desired = desired(1);
     request_removal(&mut desired);
     let round = round::next(&facts, &desired, NOW);
     assert_eq!(
@@ -183,7 +183,7 @@ fn an_unstarted_voter_is_removed_if_its_agent_sees_no_etcd() {
         };
         change(&mut facts);
         let expected = removed.then_some(dropped).flatten();
-        assert_eq!(begun(&facts, &intent(3)), expected, "{row}");
+        assert_eq!(begun(&facts, &desired(3)), expected, "{row}");
     }
 }
 
@@ -197,16 +197,16 @@ fn an_old_agent_removes_no_orphan_automatically() {
     };
     let mut facts = with(3, orphan(false, false, DEFAULT_DELAY_MS));
     old(&mut facts);
-    assert_eq!(begun(&facts, &intent(3)), None);
+    assert_eq!(begun(&facts, &desired(3)), None);
     // At the operator's request a started member may be removed too.
-    let mut desired = intent(3);
-    request_removal(&mut desired);
-    assert!(begun(&facts, &desired).is_some());
+    let mut requested = desired(3);
+    request_removal(&mut requested);
+    assert!(begun(&facts, &requested).is_some());
     let mut facts = healthy(3);
     old(&mut facts);
     let blank = OrphanedNode::default();
     facts.orphaned_nodes.insert(name("gone"), blank);
-    let mut desired = intent(3);
+    let mut desired = desired(3);
     desired.distribution = Distribution::Kubeadm;
     assert_eq!(steps(&facts, &desired, NOW), []);
 }
@@ -226,19 +226,19 @@ fn an_orphan_removal_resumes_or_releases_the_lock() {
         facts.membership_lock.clone_from(&lock);
         round::next(facts, desired, NOW).membership
     };
-    let mut requested = intent(3);
+    let mut requested = desired(3);
     request_removal(&mut requested);
     let unstarted = || with(3, orphan(false, false, DEFAULT_DELAY_MS));
     let started = || with(3, orphan(false, true, DEFAULT_DELAY_MS));
     assert!(matches!(
-        next(&mut unstarted(), &intent(3)),
+        next(&mut unstarted(), &desired(3)),
         MembershipDecision::Continue(MembershipStep::Remove {
             unstarted: true,
             ..
         })
     ));
     let release = MembershipDecision::Release(node.clone());
-    assert_eq!(next(&mut started(), &intent(3)), release);
+    assert_eq!(next(&mut started(), &desired(3)), release);
     assert!(matches!(
         next(&mut started(), &requested),
         MembershipDecision::Continue(MembershipStep::Remove {
@@ -271,7 +271,7 @@ fn a_stale_learner_that_cannot_be_removed_releases_the_lock() {
     facts.nodes.insert(name("n3"), prepared_node());
     members_mut(&mut facts)[2] = learner(3, false);
     facts.membership_lock = Some(lock(ChangeKind::RemoveStale, 3));
-    let next = |facts: &Facts| round::next(facts, &intent(3), NOW).membership;
+    let next = |facts: &Facts| round::next(facts, &desired(3), NOW).membership;
     assert!(matches!(next(&facts), MembershipDecision::Continue(_)));
     facts
         .failures
@@ -294,7 +294,7 @@ fn the_learner_of_a_dead_join_is_removed_however_often_that_fails() {
             ..failure("n4", StepKind::RemoveMember, 9)
         }]
         .into();
-        let membership = round::next(&facts, &intent(4), NOW).membership;
+        let membership = round::next(&facts, &desired(4), NOW).membership;
         let removed = matches!(
             membership,
             MembershipDecision::Continue(MembershipStep::Remove { member: 4, .. })
@@ -331,13 +331,13 @@ fn only_an_old_unused_node_object_is_deleted() {
         (object(true, false, DEFAULT_DELAY_MS), "gone", false),
         (object(false, false, DEFAULT_DELAY_MS), "n2", false), // it is in the cluster file
     ] {
-        let (mut facts, mut desired) = (healthy(3), intent(3));
+        let (mut facts, mut desired) = (healthy(3), desired(3));
         desired.distribution = Distribution::Kubeadm;
         facts.orphaned_nodes.insert(name(node), stranger.clone());
         let step = Step::DeleteNode {
             node: name(node),
             via: name("n1"),
-            unwritten: true,
+            only_if_unused: true,
         };
         let expected = if removed { vec![step] } else { vec![] };
         let round = round::next(&facts, &desired, NOW);
@@ -352,15 +352,15 @@ fn only_an_old_unused_node_object_is_deleted() {
 
 #[test]
 fn a_dead_join_leaves_no_node_object() {
-    let (mut facts, mut intent) = (healthy(2), intent(3));
-    intent.distribution = Distribution::Kubeadm;
+    let (mut facts, mut desired) = (healthy(2), desired(3));
+    desired.distribution = Distribution::Kubeadm;
     facts.dirty_objects.insert(name("n3"));
-    assert_eq!(steps(&facts, &intent, NOW), [], "reset for another reason");
+    assert_eq!(steps(&facts, &desired, NOW), [], "reset for another reason");
     facts.failures.push(failure("n3", StepKind::AddMember, 1));
     let deletion = Step::DeleteNode {
         node: name("n3"),
         via: name("n1"),
-        unwritten: false,
+        only_if_unused: false,
     };
-    assert_eq!(steps(&facts, &intent, NOW), [deletion]);
+    assert_eq!(steps(&facts, &desired, NOW), [deletion]);
 }

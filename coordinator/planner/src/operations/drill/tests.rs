@@ -20,9 +20,9 @@ fn drill(part: DrillTarget, node: &str) -> Drill {
 
 /// Three members behind two load balancers, with a DNS name as the endpoint.
 fn cluster() -> (Facts, DesiredState) {
-    let (mut facts, mut intent) = (healthy(3), intent(3));
-    intent.balancing = Balancing::Managed;
-    intent.endpoint.address = Address {
+    let (mut facts, mut desired) = (healthy(3), desired(3));
+    desired.balancing = Balancing::Managed;
+    desired.endpoint.address = Address {
         host: "api.example".into(),
         port: 2379,
     };
@@ -35,9 +35,9 @@ fn cluster() -> (Facts, DesiredState) {
             ..BalancerFacts::default()
         });
         facts.nodes.insert(balancer.name.clone(), known);
-        intent.nodes.push(balancer);
+        desired.nodes.push(balancer);
     }
-    (facts, intent)
+    (facts, desired)
 }
 
 type Edit = fn(&mut Facts, &mut DesiredState);
@@ -136,10 +136,10 @@ fn each_rule_blocks_a_drill() {
         ),
     ];
     for (row, (change, part, node, expected)) in table.into_iter().enumerate() {
-        let (mut facts, mut intent) = cluster();
-        change(&mut facts, &mut intent);
+        let (mut facts, mut desired) = cluster();
+        change(&mut facts, &mut desired);
         let drill = drill(part, node);
-        let found = blockers(&facts, &intent, &drill);
+        let found = blockers(&facts, &desired, &drill);
         assert_eq!(found, expected, "row {row}: {part:?} of {node}");
         // Accepting downtime overrides the availability checks and no others.
         let accepted = Drill {
@@ -153,13 +153,13 @@ fn each_rule_blocks_a_drill() {
             )
         };
         let left: Vec<WaitReason> = expected.into_iter().filter(|it| !lifted(it)).collect();
-        assert_eq!(blockers(&facts, &intent, &accepted), left, "row {row}");
+        assert_eq!(blockers(&facts, &desired, &accepted), left, "row {row}");
     }
 }
 
 #[test]
 fn a_single_voter_is_never_taken_down() {
-    let (facts, intent) = (healthy(1), intent(1));
+    let (facts, desired) = (healthy(1), desired(1));
     let drill = Drill {
         observer: name("n1"),
         accept_downtime: true,
@@ -171,18 +171,21 @@ fn a_single_voter_is_never_taken_down() {
         healthy: 0,
         needed: 1,
     };
-    assert_eq!(blockers(&facts, &intent, &drill), [costs]);
+    assert_eq!(blockers(&facts, &desired, &drill), [costs]);
 }
 
 #[test]
 fn the_leader_is_taken_down_and_a_follower_measures() {
-    let (mut facts, intent) = cluster();
+    let (mut facts, desired) = cluster();
     set_leader(&mut facts, 2);
-    let leader = default_target(&facts, &intent);
+    let leader = default_target(&facts, &desired);
     assert_eq!(leader, Some(name("n2")));
-    assert_eq!(observer(&facts, &intent, leader.as_ref()), Some(name("n1")));
+    assert_eq!(
+        observer(&facts, &desired, leader.as_ref()),
+        Some(name("n1"))
+    );
     // A follower is preferred.
-    let of_first = observer(&facts, &intent, Some(&name("n1")));
+    let of_first = observer(&facts, &desired, Some(&name("n1")));
     assert_eq!(of_first, Some(name("n3")));
 }
 
@@ -217,20 +220,20 @@ fn steps_run_in_order_and_only_once() {
         (&[m], &[t], [true, false, false], None, false),
         (&[], &[t], [true, false, true], None, true),
     ];
-    for (row, (running, troubles, [answered, returned, measured], step, over)) in
+    for (row, (running, failures, [answered, returned, measured], step, over)) in
         table.into_iter().enumerate()
     {
-        let (mut facts, mut intent) = cluster();
+        let (mut facts, mut desired) = cluster();
         running.iter().for_each(|it| facts.running.push(run(*it)));
-        facts.failures = troubles.iter().map(|it| failed(*it)).collect();
+        facts.failures = failures.iter().map(|it| failed(*it)).collect();
         let drill = Drill {
             answered,
             returned,
             measured,
             ..drill(DrillTarget::ControlPlane, "n1")
         };
-        intent.operation = Some(ActiveOperation::Drill(drill));
-        let round = round::next(&facts, &intent, NOW);
+        desired.operation = Some(ActiveOperation::Drill(drill));
+        let round = round::next(&facts, &desired, NOW);
         assert_eq!(
             round.steps,
             step.cloned().into_iter().collect::<Vec<_>>(),
@@ -243,11 +246,11 @@ fn steps_run_in_order_and_only_once() {
 /// A change since the request blocks the drill, and a drill that cannot start ends.
 #[test]
 fn preconditions_are_checked_again_before_the_takedown() {
-    let (mut facts, mut intent) = cluster();
+    let (mut facts, mut desired) = cluster();
     health_mut(&mut facts, 1).serving = false;
     let mut drill = drill(DrillTarget::ControlPlane, "n1");
     for (at, over) in [(NOW, false), (NOW.plus(START_DEADLINE_MS), true)] {
-        let decision = drill.next(context(&facts, &intent, at));
+        let decision = drill.next(context(&facts, &desired, at));
         assert!(decision.steps.is_empty(), "{decision:?}");
         assert_eq!(decision.is_complete(), over);
     }
@@ -255,17 +258,17 @@ fn preconditions_are_checked_again_before_the_takedown() {
     facts
         .running
         .push(running_via("n3", StepKind::Measure, "n1"));
-    let held = drill.next(context(&facts, &intent, NOW));
+    let held = drill.next(context(&facts, &desired, NOW));
     assert!(held.steps.is_empty() && !held.is_complete(), "{held:?}");
 
     // The storage check runs before a whole node is taken down.
     let (facts, _) = cluster();
-    intent.storage = true;
+    desired.storage = true;
     let node = Drill {
         part: DrillTarget::Node,
         ..drill.clone()
     };
-    let asked = node.next(context(&facts, &intent, NOW));
+    let asked = node.next(context(&facts, &desired, NOW));
     let kinds = kinds(&asked.steps);
     assert_eq!(kinds, [StepKind::CheckStorage]);
 }

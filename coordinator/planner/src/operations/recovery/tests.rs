@@ -31,7 +31,7 @@ fn stopped(facts: &mut Facts, recovery: &mut Recovery, of: &str) {
 }
 
 fn done(facts: &Facts, recovery: &Recovery) -> String {
-    let mut desired = intent(3);
+    let mut desired = desired(3);
     desired.operation = Some(ActiveOperation::Recovery(recovery.clone()));
     let round = round::next(facts, &desired, NOW);
     assert_eq!(round.outcome, Outcome::Working);
@@ -181,7 +181,7 @@ fn a_permanent_failure_ends_the_recovery() {
     facts
         .failures
         .push(failure("n1", StepKind::Recover, MAX_ATTEMPTS));
-    let mut desired = intent(3);
+    let mut desired = desired(3);
     desired.operation = Some(ActiveOperation::Recovery(recovery));
     let round = round::next(&facts, &desired, NOW);
     assert_eq!(round.outcome, Outcome::Stuck(vec![name("n1")]));

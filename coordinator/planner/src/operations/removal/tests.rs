@@ -20,7 +20,7 @@ fn cluster(distribution: Distribution, pool: &[&str]) -> (Facts, DesiredState) {
     let mut facts = healthy(3);
     facts.formed = true;
     facts.out_of_balancers_since = Some(Time(0));
-    let mut desired = intent(3);
+    let mut desired = desired(3);
     (desired.distribution, desired.balancing) = (distribution, Balancing::Managed);
     desired.operation = Some(ActiveOperation::Removal(removal("n3")));
     desired.nodes.push(balancer(8));
@@ -36,20 +36,20 @@ fn cluster(distribution: Distribution, pool: &[&str]) -> (Facts, DesiredState) {
     (facts, desired)
 }
 
-fn removal_mut(intent: &mut DesiredState) -> &mut Removal {
-    let Some(ActiveOperation::Removal(removal)) = &mut intent.operation else {
+fn removal_mut(desired: &mut DesiredState) -> &mut Removal {
+    let Some(ActiveOperation::Removal(removal)) = &mut desired.operation else {
         panic!("no removal is active");
     };
     removal
 }
 
-fn steps(facts: &Facts, intent: &DesiredState) -> Vec<StepKind> {
-    let decision = decide(facts, intent, NOW);
+fn steps(facts: &Facts, desired: &DesiredState) -> Vec<StepKind> {
+    let decision = decide(facts, desired, NOW);
     kinds(&decision.steps)
 }
 
-fn removes(facts: &Facts, intent: &DesiredState) -> bool {
-    let membership = round::next(facts, intent, NOW).membership;
+fn removes(facts: &Facts, desired: &DesiredState) -> bool {
+    let membership = round::next(facts, desired, NOW).membership;
     matches!(
         membership,
         MembershipDecision::Begin(change, MembershipStep::Remove { member: 3, voter: Some(_), .. })
@@ -315,7 +315,7 @@ fn a_cluster_is_not_bootstrapped_again_after_a_removal() {
     facts.formed = true;
     members_mut(&mut facts).remove(0);
     facts.nodes.insert(name("n1"), fresh_node());
-    let desired = intent(3);
+    let desired = desired(3);
     let stages = predict::unroll(&facts, &desired, NOW);
     let kinds: Vec<StepKind> = stages
         .iter()

@@ -6,19 +6,19 @@ use crate::testing::*;
 
 /// Three control planes, of which these are to get certificates that are issued at 100 s or later.
 fn renewing(nodes: &[&str]) -> (Facts, DesiredState) {
-    let mut intent = intent(3);
-    intent.distribution = Distribution::Kubeadm;
-    intent.operation = Some(ActiveOperation::Renewal(Renewal {
+    let mut desired = desired(3);
+    desired.distribution = Distribution::Kubeadm;
+    desired.operation = Some(ActiveOperation::Renewal(Renewal {
         since_unix: 100,
         nodes: nodes.iter().copied().map(name).collect(),
     }));
-    (healthy(3), intent)
+    (healthy(3), desired)
 }
 
 #[test]
 fn control_planes_are_renewed_one_at_a_time() {
-    let (mut facts, intent) = renewing(&["n1", "n2", "n3"]);
-    let current = |facts: &Facts| decide(facts, &intent, NOW);
+    let (mut facts, desired) = renewing(&["n1", "n2", "n3"]);
+    let current = |facts: &Facts| decide(facts, &desired, NOW);
     assert!(
         !current(&facts).is_complete() && current(&facts).steps.is_empty(),
         "unknown"
@@ -58,63 +58,63 @@ fn control_planes_are_renewed_one_at_a_time() {
 
 #[test]
 fn a_failed_step_is_repeated_although_the_files_are_new() {
-    let (mut facts, intent) = renewing(&["n1", "n2"]);
+    let (mut facts, desired) = renewing(&["n1", "n2"]);
     for node in facts.nodes.values_mut() {
         node.oldest_issue_unix = Observed::Known(Some(100));
     }
     let failed = failure("n1", StepKind::Renew, 1);
     facts.failures = vec![failed].into();
-    let decision = decide(&facts, &intent, NOW);
+    let decision = decide(&facts, &desired, NOW);
     let again = vec![Step::Renew { node: name("n1") }];
     assert_eq!((decision.steps, decision.advance), (again, None));
 }
 
 /// Three control planes whose certificates were issued at 99 s and have expired. The member list is unknown.
 fn ended() -> (Facts, DesiredState) {
-    let (mut facts, intent) = renewing(&["n1", "n2", "n3"]);
+    let (mut facts, desired) = renewing(&["n1", "n2", "n3"]);
     facts.etcd.list = MemberList::Unknown;
     for node in facts.nodes.values_mut() {
         node.api_ready = Observed::Known(false);
         node.oldest_issue_unix = Observed::Known(Some(99));
         node.expired = Observed::Known(true);
     }
-    (facts, intent)
+    (facts, desired)
 }
 
 #[test]
 fn nodes_with_expired_certificates_do_not_wait_for_each_other() {
-    let (mut facts, intent) = ended();
+    let (mut facts, desired) = ended();
     // Only the first renewed node lacks a quorum.
     for (node, lacks_quorum) in [("n1", true), ("n2", false), ("n3", false)] {
-        let decision = decide(&facts, &intent, NOW);
+        let decision = decide(&facts, &desired, NOW);
         let step = Step::Renew { node: name(node) };
         assert_eq!((decision.steps, decision.waits), (vec![step], vec![]));
-        let lacks = super::lacks_quorum(&facts, &intent, &name(node));
+        let lacks = super::lacks_quorum(&facts, &desired, &name(node));
         assert_eq!(lacks, lacks_quorum, "{node}");
         facts.running = vec![running(node, StepKind::Renew)].into();
-        let decision = decide(&facts, &intent, NOW);
+        let decision = decide(&facts, &desired, NOW);
         assert_eq!(decision.steps, vec![], "never two at once");
         facts.running.clear();
         let known = node_mut(&mut facts, node);
         known.oldest_issue_unix = Observed::Known(Some(100));
         known.expired = Observed::Known(false);
     }
-    assert!(decide(&facts, &intent, NOW).is_complete());
+    assert!(decide(&facts, &desired, NOW).is_complete());
 }
 
 /// For example, its disk is full. The other two can serve without it.
 #[test]
 fn an_expired_node_that_fails_does_not_block_the_others() {
-    let (mut facts, intent) = ended();
+    let (mut facts, desired) = ended();
     facts.failures = vec![failure("n1", StepKind::Renew, MAX_ATTEMPTS)].into();
     for node in ["n2", "n3"] {
-        let decision = decide(&facts, &intent, NOW);
+        let decision = decide(&facts, &desired, NOW);
         assert_eq!(decision.steps, [Step::Renew { node: name(node) }]);
         let known = node_mut(&mut facts, node);
         known.oldest_issue_unix = Observed::Known(Some(100));
         known.expired = Observed::Known(false);
     }
-    let round = round::next(&facts, &intent, NOW);
+    let round = round::next(&facts, &desired, NOW);
     assert!(!round.operation.is_complete());
     assert_eq!(round.outcome, Outcome::Stuck(vec![name("n1")]));
 }
@@ -122,22 +122,22 @@ fn an_expired_node_that_fails_does_not_block_the_others() {
 /// Only an observed expiry counts, and such a node goes before those that would wait for it.
 #[test]
 fn a_node_without_an_observed_expiry_waits_for_the_others() {
-    let step = |facts: &Facts, intent: &DesiredState| {
-        let decision = decide(facts, intent, NOW);
+    let step = |facts: &Facts, desired: &DesiredState| {
+        let decision = decide(facts, desired, NOW);
         (decision.steps, decision.waits)
     };
-    let (mut facts, intent) = ended();
+    let (mut facts, desired) = ended();
     for n in ["n1", "n2"] {
         node_mut(&mut facts, n).expired = Observed::Known(false);
     }
     let third = Step::Renew { node: name("n3") };
-    assert_eq!(step(&facts, &intent), (vec![third], vec![]));
+    assert_eq!(step(&facts, &desired), (vec![third], vec![]));
     node_mut(&mut facts, "n3").expired = Observed::Unknown;
     let wait = WaitReason::ApiNotReady(name("n2"));
-    assert_eq!(step(&facts, &intent), (vec![], vec![wait]));
+    assert_eq!(step(&facts, &desired), (vec![], vec![wait]));
 
     // The coordinator's clock is wrong: it says that all have expired, but the first one serves.
-    let (mut facts, intent) = ended();
+    let (mut facts, desired) = ended();
     facts.etcd.list = healthy(3).etcd.list;
     for node in facts.nodes.values_mut() {
         node.api_ready = Observed::Known(true);
@@ -145,5 +145,5 @@ fn a_node_without_an_observed_expiry_waits_for_the_others() {
     node_mut(&mut facts, "n2").api_ready = Observed::Unknown;
     node_mut(&mut facts, "n2").expired = Observed::Unknown;
     let wait = WaitReason::ApiNotReady(name("n2"));
-    assert_eq!(step(&facts, &intent), (vec![], vec![wait]));
+    assert_eq!(step(&facts, &desired), (vec![], vec![wait]));
 }

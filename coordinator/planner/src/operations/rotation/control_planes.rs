@@ -12,11 +12,11 @@ pub struct Update {
 
 impl Rollout for Update {
     fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
-        rollout::one_at_a_time(reachable::control_planes(cx.facts, cx.intent))
+        rollout::one_at_a_time(reachable::control_planes(cx.facts, cx.desired))
     }
 
     fn state(&self, cx: Context<'_>, node: &DesiredNode) -> NodeState {
-        NodeState::of(node, (self.is_current)(cx.facts, cx.intent, node))
+        NodeState::of(node, (self.is_current)(cx.facts, cx.desired, node))
     }
 
     fn act(&self, _: Context<'_>, node: &DesiredNode) -> Option<Decision> {

@@ -21,19 +21,19 @@ const MAX_BATCH: usize = 100;
 const ADMIN_KUBECONFIG: &str = "admin.conf";
 
 pub(super) fn update(cx: Context<'_>) -> Decision {
-    let Context { facts, intent, .. } = cx;
-    if intent.distribution == Distribution::Etcd {
+    let Context { facts, desired, .. } = cx;
+    if desired.distribution == Distribution::Etcd {
         return Decision::default(); // only the certificates refer to the endpoint
     }
     update_objects(cx).then(|| {
         let control_planes = Update {
-            is_current: |facts, intent, node| node_is_current(facts, intent, &node.name),
+            is_current: |facts, desired, node| node_is_current(facts, desired, &node.name),
             step: |node| Step::UpdateKubeconfigs { node },
         };
         let workers = update_workers(cx);
-        let restarts = |node: &DesiredNode| needs_restart(facts, intent, &node.name);
+        let restarts = |node: &DesiredNode| needs_restart(facts, desired, &node.name);
         let no_restarts = workers.is_idle()
-            && !reachable::control_planes(facts, intent)
+            && !reachable::control_planes(facts, desired)
                 .into_iter()
                 .any(restarts);
         let mut decision = rollout::next(&control_planes, cx).then(|| workers);
@@ -46,19 +46,19 @@ pub(super) fn update(cx: Context<'_>) -> Decision {
 
 pub(super) fn update_objects(cx: Context<'_>) -> Decision {
     match &cx.facts.objects {
-        _ if cx.intent.distribution == Distribution::Etcd => Decision::default(),
+        _ if cx.desired.distribution == Distribution::Etcd => Decision::default(),
         Observed::Unknown => Decision::wait([WaitReason::ObjectsUnknown]),
-        Observed::Known(objects) if objects_are_current(objects, cx.intent) => Decision::default(),
+        Observed::Known(objects) if objects_are_current(objects, cx.desired) => Decision::default(),
         Observed::Known(_) => via_api(cx, StepKind::UpdateEndpointObjects, |via| {
             Step::UpdateEndpointObjects { via }
         }),
     }
 }
 
-fn objects_are_current(objects: &ObjectFacts, intent: &DesiredState) -> bool {
-    let wanted = intent.endpoint.address.to_string();
-    let names = intent.required_sans();
-    let unwanted = intent.forbidden_sans();
+fn objects_are_current(objects: &ObjectFacts, desired: &DesiredState) -> bool {
+    let wanted = desired.endpoint.address.to_string();
+    let names = desired.required_sans();
+    let unwanted = desired.forbidden_sans();
     objects.kubeadm == wanted
         && names.is_subset(&objects.names)
         && unwanted.is_disjoint(&objects.names)
@@ -74,10 +74,10 @@ pub fn has_cluster_info(objects: &ObjectFacts) -> bool {
 /// The node's references to another address than the endpoint, or `None` if they are unknown.
 fn outdated<'a>(
     facts: &'a Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     node: &NodeName,
 ) -> Option<impl Iterator<Item = &'a EndpointReference>> {
-    let wanted = intent.endpoint.address.to_string();
+    let wanted = desired.endpoint.address.to_string();
     let references = facts.node(node).endpoint.known()?.references.iter();
     Some(references.filter(move |it| it.follows && it.value != wanted))
 }
@@ -85,15 +85,15 @@ fn outdated<'a>(
 /// Whether all of the node's references are up to date, or `None` if that is unknown.
 pub(super) fn node_is_current(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     node: &NodeName,
 ) -> Option<bool> {
-    Some(outdated(facts, intent, node)?.next().is_none())
+    Some(outdated(facts, desired, node)?.next().is_none())
 }
 
 /// Whether a controller or the kubelet, which starts kube-proxy's pod, may have yet to restart on this control plane.
-fn needs_restart(facts: &Facts, intent: &DesiredState, node: &NodeName) -> bool {
-    outdated(facts, intent, node)
+fn needs_restart(facts: &Facts, desired: &DesiredState, node: &NodeName) -> bool {
+    outdated(facts, desired, node)
         .is_none_or(|mut all| all.any(|it| !it.location.ends_with(ADMIN_KUBECONFIG)))
 }
 
@@ -103,13 +103,13 @@ fn batch_size(nodes: usize) -> usize {
 
 /// Updates the workers in a sliding window: a new step starts whenever one ends.
 fn update_workers(cx: Context<'_>) -> Decision {
-    let Context { facts, intent, .. } = cx;
+    let Context { facts, desired, .. } = cx;
     let mut decision = rollout::next(&Workers, cx);
     let running = facts
         .running
         .iter()
         .filter(|run| run.kind == StepKind::UpdateKubeconfigs);
-    let mut free = running.count()..batch_size(intent.nodes.len());
+    let mut free = running.count()..batch_size(desired.nodes.len());
     decision
         .steps
         .retain(|step| facts.is_running(step.kind(), step.subject()) || free.next().is_some());
@@ -123,13 +123,13 @@ struct Workers;
 
 impl Rollout for Workers {
     fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
-        vec![reachable::workers(cx.facts, cx.intent)]
+        vec![reachable::workers(cx.facts, cx.desired)]
     }
 
     /// The step writes the files first and restarts the kubelet afterwards, so a node is not done while its step runs.
     fn state(&self, cx: Context<'_>, node: &DesiredNode) -> NodeState {
         let running = cx.facts.is_running(StepKind::UpdateKubeconfigs, &node.name);
-        let current = node_is_current(cx.facts, cx.intent, &node.name);
+        let current = node_is_current(cx.facts, cx.desired, &node.name);
         NodeState::of(node, current.map(|current| current && !running))
     }
 
@@ -146,12 +146,12 @@ impl Rollout for Workers {
 /// A pod without a recorded address is as kubeadm created it. It is outdated once the endpoint moves, or if its node missed a rotation.
 fn proxy_is_outdated(
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     node: &NodeName,
     current: &str,
     wanted: &str,
 ) -> bool {
-    let rotation = intent.rotation();
+    let rotation = desired.rotation();
     let moves = rotation.is_some_and(|it| it.previous.is_some() && !it.rolling_back);
     match current {
         "" => moves || facts.missed_rotation.contains(node),
@@ -161,21 +161,21 @@ fn proxy_is_outdated(
 
 /// Restarts one batch of the kube-proxy pods on reachable nodes that use another address.
 fn restart_proxies(cx: Context<'_>) -> Decision {
-    let Context { facts, intent, .. } = cx;
+    let Context { facts, desired, .. } = cx;
     let Some(objects) = facts.objects.known().filter(|it| !it.proxy.is_empty()) else {
         return Decision::default();
     };
-    let wanted = intent.endpoint.address.to_string();
-    let reachable = BTreeSet::from_iter(reachable::nodes(facts, intent));
+    let wanted = desired.endpoint.address.to_string();
+    let reachable = BTreeSet::from_iter(reachable::nodes(facts, desired));
     let nodes: BTreeSet<NodeName> = objects
         .proxies
         .iter()
         .filter(|(node, address)| {
-            let outdated = proxy_is_outdated(facts, intent, node, address, &wanted);
+            let outdated = proxy_is_outdated(facts, desired, node, address, &wanted);
             reachable.contains(*node) && (outdated || facts.stale_proxies.contains(*node))
         })
         .map(|(node, _)| node.clone())
-        .take(batch_size(intent.nodes.len()))
+        .take(batch_size(desired.nodes.len()))
         .collect();
     if nodes.is_empty() {
         return Decision::default();
@@ -189,14 +189,14 @@ fn restart_proxies(cx: Context<'_>) -> Decision {
 /// Runs the step on a control plane. One that is already running such a step is chosen again, so that no second one begins it: a control
 /// plane is briefly not known to serve after its own kubeconfigs have changed.
 fn via_api(cx: Context<'_>, kind: StepKind, step: impl FnOnce(NodeName) -> Step) -> Decision {
-    let Context { facts, intent, .. } = cx;
+    let Context { facts, desired, .. } = cx;
     let running = facts
         .running
         .iter()
         .find(|run| run.kind == kind && facts.node(&run.on).connected);
     match running
         .map(|run| run.on.clone())
-        .or_else(|| health::api_control_plane(facts, intent))
+        .or_else(|| health::api_control_plane(facts, desired))
     {
         Some(via) => Decision::run([step(via)]),
         None => Decision::wait([WaitReason::NoHealthyMember]),

@@ -29,8 +29,8 @@ fn add_new_name(facts: &mut Facts, node: &str) {
     serving.names.insert("lb".into());
 }
 
-fn rotation_mut(intent: &mut DesiredState) -> &mut Rotation {
-    let Some(ActiveOperation::Rotation(rotation)) = &mut intent.operation else {
+fn rotation_mut(desired: &mut DesiredState) -> &mut Rotation {
+    let Some(ActiveOperation::Rotation(rotation)) = &mut desired.operation else {
         panic!("no rotation is active");
     };
     rotation
@@ -38,11 +38,11 @@ fn rotation_mut(intent: &mut DesiredState) -> &mut Rotation {
 
 /// Three control planes, and workers from n4 on. All use the first node's address, and the rotation has just begun.
 fn cluster(workers: usize) -> (Facts, DesiredState) {
-    let (mut facts, mut intent) = (healthy(3), intent(3));
-    intent.distribution = Distribution::Kubeadm;
-    intent.nodes.extend((4..4 + workers).map(worker));
-    intent.endpoint.address = address("10.0.0.1");
-    intent.operation = Some(ActiveOperation::Rotation(rotation(RotationStage::Accept)));
+    let (mut facts, mut desired) = (healthy(3), desired(3));
+    desired.distribution = Distribution::Kubeadm;
+    desired.nodes.extend((4..4 + workers).map(worker));
+    desired.endpoint.address = address("10.0.0.1");
+    desired.operation = Some(ActiveOperation::Rotation(rotation(RotationStage::Accept)));
     for n in 4..4 + workers {
         let mut node = fresh_node();
         node.markers = Observed::Known(Markers {
@@ -80,13 +80,13 @@ fn cluster(workers: usize) -> (Facts, DesiredState) {
             .collect(),
         serving_requests: BTreeSet::new(),
     });
-    (facts, intent)
+    (facts, desired)
 }
 
 #[test]
 fn a_rotation_accepts_probes_switches_and_drops_in_order() {
-    let (facts, intent) = cluster(12);
-    let stages = predict::unroll_rotation(&facts, &intent, NOW);
+    let (facts, desired) = cluster(12);
+    let stages = predict::unroll_rotation(&facts, &desired, NOW);
     let found: Vec<(StepKind, usize)> = stages
         .iter()
         .map(|stage| (stage.steps[0].kind(), stage.steps.len()))
@@ -113,20 +113,20 @@ fn a_rotation_accepts_probes_switches_and_drops_in_order() {
 
 #[test]
 fn one_control_plane_is_updated_at_a_time_while_the_others_serve() {
-    let (mut facts, intent) = cluster(0);
+    let (mut facts, desired) = cluster(0);
     assert_eq!(
-        next(&facts, &intent, NOW).steps,
+        next(&facts, &desired, NOW).steps,
         vec![Step::SetSans { node: name("n1") }]
     );
     facts.running = vec![running("n2", StepKind::SetSans)].into();
-    let decision = next(&facts, &intent, NOW);
+    let decision = next(&facts, &desired, NOW);
     assert_eq!(
         (decision.steps, decision.waits),
         (vec![], vec![WaitReason::OneAtATime(name("n2"))])
     );
     facts.running.clear();
     node_mut(&mut facts, "n3").api_ready = Observed::Known(false);
-    let decision = next(&facts, &intent, NOW);
+    let decision = next(&facts, &desired, NOW);
     assert_eq!(
         (decision.steps, decision.waits),
         (vec![], vec![WaitReason::ApiNotReady(name("n3"))])
@@ -136,32 +136,32 @@ fn one_control_plane_is_updated_at_a_time_while_the_others_serve() {
 /// The rotation is rolled back in its first stage, while a control plane is still getting the new name.
 #[test]
 fn a_rollback_undoes_a_step_that_was_running() {
-    let (mut facts, mut intent) = cluster(0);
-    let rotation = rotation_mut(&mut intent);
+    let (mut facts, mut desired) = cluster(0);
+    let rotation = rotation_mut(&mut desired);
     *rotation = rotation.rollback().unwrap();
     assert_eq!(
         (rotation.stage, &rotation.target),
         (RotationStage::Drop, &address("10.0.0.1"))
     );
     assert_eq!(
-        next(&facts, &intent, NOW).advance,
+        next(&facts, &desired, NOW).advance,
         Some(Advance::To(RotationStage::Retire))
     );
     facts.running = vec![running("n1", StepKind::SetSans)].into();
-    assert_eq!(next(&facts, &intent, NOW).advance, None);
+    assert_eq!(next(&facts, &desired, NOW).advance, None);
     facts.running.clear();
     add_new_name(&mut facts, "n1");
     assert_eq!(
-        next(&facts, &intent, NOW).steps,
+        next(&facts, &desired, NOW).steps,
         vec![Step::SetSans { node: name("n1") }]
     );
 }
 
 #[test]
 fn unknown_facts_block_the_rotation() {
-    let (mut facts, mut intent) = cluster(1);
+    let (mut facts, mut desired) = cluster(1);
     node_mut(&mut facts, "n2").endpoint = Observed::Unknown;
-    let decision = next(&facts, &intent, NOW);
+    let decision = next(&facts, &desired, NOW);
     assert_eq!(decision.advance, None);
     assert!(
         decision
@@ -170,13 +170,13 @@ fn unknown_facts_block_the_rotation() {
             || !decision.steps.is_empty()
     );
     let (mut facts, _) = cluster(1);
-    intent.endpoint.address = address("lb");
-    intent.operation = Some(ActiveOperation::Rotation(rotation(RotationStage::Switch)));
+    desired.endpoint.address = address("lb");
+    desired.operation = Some(ActiveOperation::Rotation(rotation(RotationStage::Switch)));
     for n in 1..=3 {
         add_new_name(&mut facts, &format!("n{n}"));
     }
     facts.objects = Observed::Unknown;
-    let decision = next(&facts, &intent, NOW);
+    let decision = next(&facts, &desired, NOW);
     assert_eq!(
         (decision.steps, decision.waits),
         (vec![], vec![WaitReason::ObjectsUnknown])
@@ -185,9 +185,9 @@ fn unknown_facts_block_the_rotation() {
 
 #[test]
 fn a_missing_handshake_is_awaited_unless_the_api_server_is_down() {
-    let (mut facts, intent) = cluster(0);
+    let (mut facts, desired) = cluster(0);
     endpoint_mut(&mut facts, "n1").serving = None;
-    let decision = next(&facts, &intent, NOW);
+    let decision = next(&facts, &desired, NOW);
     assert!(
         decision
             .waits
@@ -196,15 +196,15 @@ fn a_missing_handshake_is_awaited_unless_the_api_server_is_down() {
     let of_n1 = vec![Step::SetSans { node: name("n1") }];
     assert_ne!(decision.steps, of_n1);
     node_mut(&mut facts, "n1").api_ready = Observed::Known(false);
-    assert_eq!(next(&facts, &intent, NOW).steps, of_n1);
+    assert_eq!(next(&facts, &desired, NOW).steps, of_n1);
 }
 
 /// A rotation in the soak stage, with every reference up to date.
 fn soaking() -> (Facts, DesiredState) {
-    let (mut facts, mut intent) = cluster(2);
+    let (mut facts, mut desired) = cluster(2);
     let new = address("lb").to_string();
-    intent.endpoint.address = address("lb");
-    intent.operation = Some(ActiveOperation::Rotation(rotation(RotationStage::Soak)));
+    desired.endpoint.address = address("lb");
+    desired.operation = Some(ActiveOperation::Rotation(rotation(RotationStage::Soak)));
     for node in facts.nodes.values_mut() {
         if let Observed::Known(known) = &mut node.endpoint {
             known.references[0].value = new.clone();
@@ -222,29 +222,29 @@ fn soaking() -> (Facts, DesiredState) {
             .for_each(|it| *it = new.clone());
     }
     facts.old_endpoint_unused_since = Some(Time(NOW.0 - SOAK_MS));
-    (facts, intent)
+    (facts, desired)
 }
 
 /// A rotation in the switch stage, with only kube-proxy left to update.
 fn switching() -> (Facts, DesiredState) {
-    let (mut facts, mut intent) = soaking();
-    intent.operation = Some(ActiveOperation::Rotation(rotation(RotationStage::Switch)));
+    let (mut facts, mut desired) = soaking();
+    desired.operation = Some(ActiveOperation::Rotation(rotation(RotationStage::Switch)));
     known_mut(&mut facts.objects)
         .proxies
         .values_mut()
         .for_each(String::clear);
-    (facts, intent)
+    (facts, desired)
 }
 
 #[test]
 fn the_drop_waits_for_the_soak_and_for_unreachable_nodes() {
-    let (facts, intent) = soaking();
+    let (facts, desired) = soaking();
     let drop = Some(Advance::To(RotationStage::Drop));
-    assert_eq!(next(&facts, &intent, NOW).advance, drop);
+    assert_eq!(next(&facts, &desired, NOW).advance, drop);
 
     let mut early = facts.clone();
     early.old_endpoint_unused_since = Some(Time(NOW.0 - SOAK_MS + 1));
-    let decision = next(&early, &intent, NOW);
+    let decision = next(&early, &desired, NOW);
     assert_eq!(
         (decision.advance, decision.waits),
         (None, vec![WaitReason::Soaking { remaining_ms: 1 }])
@@ -255,16 +255,16 @@ fn the_drop_waits_for_the_soak_and_for_unreachable_nodes() {
         dialed.old_endpoint_unused_since,
         dialed.old_endpoint_clients,
     ) = (None, vec!["n4".into()]);
-    assert_eq!(next(&dialed, &intent, NOW).advance, None);
+    assert_eq!(next(&dialed, &desired, NOW).advance, None);
 
     let mut away = facts.clone();
     node_mut(&mut away, "n4").connected = false;
-    let decision = next(&away, &intent, NOW);
+    let decision = next(&away, &desired, NOW);
     assert_eq!(
         (decision.advance, decision.waits),
         (None, vec![WaitReason::Unreachable(name("n4"))])
     );
-    let mut requested = intent.clone();
+    let mut requested = desired.clone();
     let rotation = rotation_mut(&mut requested);
     (rotation.without_absent, rotation.skip_soak) = (true, true);
     assert_eq!(next(&away, &requested, NOW).advance, drop);
@@ -273,9 +273,9 @@ fn the_drop_waits_for_the_soak_and_for_unreachable_nodes() {
 
 #[test]
 fn a_reference_that_drifts_during_the_soak_is_repaired_first() {
-    let (mut facts, intent) = soaking();
+    let (mut facts, desired) = soaking();
     endpoint_mut(&mut facts, "n5").references[0].value = "10.0.0.10:6443".into();
-    let decision = next(&facts, &intent, NOW);
+    let decision = next(&facts, &desired, NOW);
     assert_eq!(
         (decision.steps, decision.advance),
         (vec![Step::UpdateKubeconfigs { node: name("n5") }], None)
@@ -285,20 +285,20 @@ fn a_reference_that_drifts_during_the_soak_is_repaired_first() {
 /// One step changes a worker's kubeconfig and then restarts its kubelet.
 #[test]
 fn kube_proxy_waits_for_the_last_kubelet() {
-    let (mut facts, intent) = switching();
+    let (mut facts, desired) = switching();
     facts.running = vec![running("n5", StepKind::UpdateKubeconfigs)].into();
-    assert_eq!(kinds(&next(&facts, &intent, NOW).steps), []);
+    assert_eq!(kinds(&next(&facts, &desired, NOW).steps), []);
     facts.running.clear();
-    let steps = next(&facts, &intent, NOW).steps;
+    let steps = next(&facts, &desired, NOW).steps;
     assert_eq!(kinds(&steps), [StepKind::RestartProxies]);
 }
 
 #[test]
 fn joins_wait_for_a_rotation() {
-    let (mut facts, mut intent) = cluster(0);
-    intent.nodes.push(node_intent(9));
+    let (mut facts, mut desired) = cluster(0);
+    desired.nodes.push(desired_node(9));
     facts.nodes.insert(name("n9"), prepared_node());
-    let round = round::next(&facts, &intent, NOW);
+    let round = round::next(&facts, &desired, NOW);
     assert_eq!(
         round.membership,
         MembershipDecision::Wait(vec![WaitReason::RotationInProgress])
@@ -308,20 +308,20 @@ fn joins_wait_for_a_rotation() {
             .iter()
             .all(|kind| *kind == StepKind::SetSans)
     );
-    intent.operation = None;
+    desired.operation = None;
     assert!(matches!(
-        round::next(&facts, &intent, NOW).membership,
+        round::next(&facts, &desired, NOW).membership,
         MembershipDecision::Begin(..)
     ));
 }
 
 #[test]
 fn an_external_load_balancer_is_probed_with_bounded_retries() {
-    let (mut facts, mut intent) = (healthy(3), intent(3));
-    intent.balancing = Balancing::External;
-    assert_eq!(round::next(&facts, &intent, NOW).outcome, Outcome::Settled);
+    let (mut facts, mut desired) = (healthy(3), desired(3));
+    desired.balancing = Balancing::External;
+    assert_eq!(round::next(&facts, &desired, NOW).outcome, Outcome::Settled);
     facts.verify_balancer = true;
-    let round = round::next(&facts, &intent, NOW);
+    let round = round::next(&facts, &desired, NOW);
     assert_eq!(kinds(&round.steps), [StepKind::Probe; 3]);
     assert_eq!(round.outcome, Outcome::Working);
     // The probe is retried for as long as health checks may take to admit a new backend, but not forever.
@@ -339,13 +339,13 @@ fn an_external_load_balancer_is_probed_with_bounded_retries() {
             permanent: false,
         };
         facts.failures = all.iter().map(tried).collect();
-        assert_eq!(round::next(&facts, &intent, NOW).outcome, outcome);
+        assert_eq!(round::next(&facts, &desired, NOW).outcome, outcome);
     }
     facts.failures.clear();
     facts.probed = all.into();
-    assert_eq!(round::next(&facts, &intent, NOW).outcome, Outcome::Settled);
+    assert_eq!(round::next(&facts, &desired, NOW).outcome, Outcome::Settled);
     // No probe runs while a control plane is still joining, since the probe would not reach it.
     facts.probed.clear();
-    intent.nodes.push(node_intent(4));
-    assert!(!kinds(&round::next(&facts, &intent, NOW).steps).contains(&StepKind::Probe));
+    desired.nodes.push(desired_node(4));
+    assert!(!kinds(&round::next(&facts, &desired, NOW).steps).contains(&StepKind::Probe));
 }

@@ -11,7 +11,7 @@ const LATER: Time = Time(NOW.0 + BOOT_DEADLINE_MS);
 /// A running cluster with control planes n1 to n3, load balancer n4 and worker n5.
 fn cluster() -> (Facts, DesiredState) {
     let mut facts = healthy(3);
-    let mut desired = intent(5);
+    let mut desired = desired(5);
     desired.distribution = Distribution::Kubeadm;
     desired.balancing = Balancing::Managed;
     for node in &mut desired.nodes[3..] {
@@ -180,7 +180,7 @@ fn each_rule_of_a_stop_applies() {
 
 #[test]
 fn a_node_with_several_roles_is_in_the_highest_tier() {
-    let mut both = node_intent(1);
+    let mut both = desired_node(1);
     for (roles, expected) in [
         ((true, false, false), Tier::ControlPlane),
         ((true, true, true), Tier::ControlPlane),

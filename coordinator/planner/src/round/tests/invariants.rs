@@ -74,8 +74,8 @@ proptest! {
         leaves in prop::option::of((1usize..=4, any::<bool>(), any::<bool>(), any::<bool>())),
         removal_lock in any::<bool>(),
     ) {
-        let (mut facts, mut intent) = (facts, intent(4));
-        intent.operation = leaves.map(|(n, dead, drained, same)| {
+        let (mut facts, mut desired) = (facts, desired(4));
+        desired.operation = leaves.map(|(n, dead, drained, same)| {
             let removal = removal(&format!("n{n}"));
             let successor = same.then(|| removal.node.clone());
             ActiveOperation::Removal(Removal { dead, drained, replacement: successor, ..removal })
@@ -84,7 +84,7 @@ proptest! {
         if let Some(change) = facts.membership_lock.as_mut().filter(|_| removal_lock) {
             change.kind = ChangeKind::Remove;
         }
-        let round = round::next(&facts, &intent, NOW);
+        let round = round::next(&facts, &desired, NOW);
         let order = match &round.membership {
             MembershipDecision::Begin(_, step) => {
                 prop_assert!(facts.membership_lock.is_none(), "begins while the lock is held");
@@ -112,7 +112,7 @@ proptest! {
                 prop_assert!(node != via || facts.members().len() > 1);
             }
             Some(MembershipStep::Remove { node, via, member, voter: Some(voter), .. }) => {
-                prop_assert!(intent.is_being_removed(node), "removes a voter without a request");
+                prop_assert!(desired.is_being_removed(node), "removes a voter without a request");
                 prop_assert_ne!(node, via);
                 let members = facts.members();
                 let voters = members.iter().filter(|m| !m.learner).count();
@@ -127,24 +127,24 @@ proptest! {
         }
         for step in &round.steps {
             let on = step.nodes().0;
-            let leaves = intent.is_being_removed(on);
+            let leaves = desired.is_being_removed(on);
             let made_again = facts.formed && step.kind() == StepKind::CreateCa;
             prop_assert!(!made_again, "creates the CAs again");
             if step.kind() == StepKind::Reset && leaves {
-                let url = intent.node(on).map(|n| n.peer_url.clone()).unwrap_or_default();
+                let url = desired.node(on).map(|n| n.peer_url.clone()).unwrap_or_default();
                 let known = matches!(facts.etcd.list, MemberList::Known(_));
                 prop_assert!(known && facts.member(&url).is_none(), "resets a member");
             }
             prop_assert!(step.kind() != StepKind::StopServing || leaves);
-            if let Step::TransferLeadership { leader, transferee: heir, .. } = step {
-                prop_assert!(facts.members().iter().any(|it| it.id == *heir && crate::safety::can_vote(it)), "transfers to a member that cannot lead");
+            if let Step::TransferLeadership { leader, transferee, .. } = step {
+                prop_assert!(facts.members().iter().any(|it| it.id == *transferee && crate::safety::can_vote(it)), "transfers to a member that cannot lead");
                 let of = facts.members().iter().find(|member| member.id == *leader);
-                let node = of.and_then(|member| intent.by_peer_url(&member.peer_url));
-                prop_assert!(node.is_some_and(|node| intent.is_being_removed(&node.name)), "moves a leader that stays");
+                let node = of.and_then(|member| desired.by_peer_url(&member.peer_url));
+                prop_assert!(node.is_some_and(|node| desired.is_being_removed(&node.name)), "moves a leader that stays");
             }
         }
         if let MembershipDecision::Abandon(node) = &round.membership {
-            let url = intent.node(node).map(|n| n.peer_url.clone()).unwrap_or_default();
+            let url = desired.node(node).map(|n| n.peer_url.clone()).unwrap_or_default();
             prop_assert!(facts.member(&url).is_none(), "abandons a join that left a member behind");
         }
     }

@@ -97,7 +97,7 @@ fn each_rule_applies() {
         ),
     ];
     for (what, change, answer, expected) in rows {
-        let (mut facts, mut desired) = (healthy(3), intent(3));
+        let (mut facts, mut desired) = (healthy(3), desired(3));
         desired.storage = true;
         facts.storage = answer;
         change(&mut facts);

@@ -105,14 +105,14 @@ prod  10.0.0.20:6443, managed externally
 #[test]
 fn many_nodes_share_a_line() {
     let mut response = fixtures::endpoint();
-    let template = response.carriers[1].clone();
-    response.carriers = (1..=300)
-        .map(|number| EndpointCarrier {
+    let template = response.references[1].clone();
+    response.references = (1..=300)
+        .map(|number| EndpointRefStatus {
             node: format!("w{number:03}"),
             ..template.clone()
         })
         .collect();
-    response.carriers[7].state = "stray".into();
+    response.references[7].state = "stray".into();
     let text = response.table(&STYLE);
     let rows: Vec<&str> = text.lines().filter(|line| line.contains("/etc/")).collect();
     assert_eq!(rows.len(), 2, "{text}");

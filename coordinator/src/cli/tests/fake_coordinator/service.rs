@@ -67,7 +67,7 @@ handlers! {
         let cluster = state.status.clusters[0].clone();
         SignUserResponse {
             certificate_pem: fake.sign(&it.csr_pem, &it.user),
-            authority_pem: fake.ca.cert_pem().to_owned(),
+            ca_pem: fake.ca.cert_pem().to_owned(),
             endpoint: cluster.endpoint,
             distribution: cluster.distribution,
             cluster: cluster.name,

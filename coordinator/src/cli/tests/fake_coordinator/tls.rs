@@ -1,9 +1,7 @@
 //! Serves the fake coordinator with mutual TLS, and issues the certificates for it.
 
 use super::Fake;
-use quorate_pki::{
-    Authority, Identity, Leaf, Name, Role, TlsMaterial, Usage, mutual_server_config,
-};
+use quorate_pki::{Ca, Identity, Leaf, Name, Role, TlsMaterial, Usage, mutual_server_config};
 use quorate_proto::v1::operator_server::OperatorServer;
 use std::io;
 use std::net::SocketAddr;
@@ -18,8 +16,8 @@ use tonic::transport::Server;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-pub fn new_ca(name: &str) -> Authority {
-    Authority::create(name, DAY * 365, SystemTime::now() - DAY * 30).unwrap()
+pub fn new_ca(name: &str) -> Ca {
+    Ca::create(name, DAY * 365, SystemTime::now() - DAY * 30).unwrap()
 }
 
 pub fn leaf(role: Role, id: &str) -> Leaf {
@@ -42,7 +40,7 @@ fn server_leaf(address: &str) -> Leaf {
 }
 
 /// Listens on 127.0.0.1 with a certificate for `name`.
-pub async fn listen(ca: &Authority, name: &str, crl: Option<&str>, fake: Arc<Fake>) -> SocketAddr {
+pub async fn listen(ca: &Ca, name: &str, crl: Option<&str>, fake: Arc<Fake>) -> SocketAddr {
     let pair = ca.issue(&server_leaf(name), SystemTime::now()).unwrap();
     let material = TlsMaterial {
         cert_chain_pem: pair.issued.cert_pem,

@@ -95,7 +95,7 @@ async fn a_voter_with_an_unfinished_join_is_checked_as_a_voter() {
     }
     // Wait until every node has reported the promotion and the order has been refused.
     tokio::time::sleep(Duration::from_secs(5)).await;
-    assert_eq!(world.state().nodes["n2"].marks.finished, "");
+    assert_eq!(world.state().nodes["n2"].markers.finished, "");
     let answer = engine.check("admin/test", CheckRequest::default()).await;
     let lines = answer.expect("check").lines.into_iter();
     let as_voters = lines.filter(|line| {

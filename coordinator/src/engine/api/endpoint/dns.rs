@@ -2,11 +2,11 @@
 //! manage DNS.
 
 use crate::engine::agents::AgentState;
-use quorate_proto::v1::EndpointCarrier;
+use quorate_proto::v1::EndpointRefStatus;
 use std::collections::BTreeMap;
 
 /// Empty for an IP address, or for a name that no node has looked up.
-pub fn references(host: &str, agents: &BTreeMap<String, AgentState>) -> Vec<EndpointCarrier> {
+pub fn references(host: &str, agents: &BTreeMap<String, AgentState>) -> Vec<EndpointRefStatus> {
     let answers: Vec<(&str, String)> = agents
         .iter()
         .filter(|(_, agent)| agent.connected)
@@ -18,14 +18,14 @@ pub fn references(host: &str, agents: &BTreeMap<String, AgentState>) -> Vec<Endp
         })
         .collect();
     let most_common = most_common(&answers);
-    let carrier = |(node, value): &(&str, String)| EndpointCarrier {
+    let reference = |(node, value): &(&str, String)| EndpointRefStatus {
         node: (*node).to_owned(),
-        place: format!("DNS: {host}"),
+        location: format!("DNS: {host}"),
         value: value.clone(),
         state: "outside".into(),
         next: next(node, host, value, &most_common),
     };
-    answers.iter().map(carrier).collect()
+    answers.iter().map(reference).collect()
 }
 
 /// The answer that most nodes get.

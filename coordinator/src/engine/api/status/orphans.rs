@@ -11,12 +11,12 @@ use quorate_proto::v1::Problem;
 pub fn describe(
     record: &ClusterRecord,
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     now: Time,
 ) -> Vec<Problem> {
-    let members = orphans::members(facts, intent, now).into_iter();
+    let members = orphans::members(facts, desired, now).into_iter();
     let members = members.map(|(member, disposition)| describe_member(record, member, disposition));
-    let objects = orphaned_nodes::objects(facts, intent, now).into_iter();
+    let objects = orphaned_nodes::objects(facts, desired, now).into_iter();
     let objects = objects.map(|(name, disposition)| {
         let ready = facts.orphaned_nodes.get(name).is_some_and(|it| it.ready);
         describe_node(record, name, disposition, ready)

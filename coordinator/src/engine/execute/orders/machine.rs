@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 impl OrderBuilder<'_> {
     pub fn preflight(&self, node: &SpecNode, digest: &str) -> Action {
         let spec = &self.record.spec;
-        let founder = self
+        let bootstrap_node = self
             .record
             .bootstrap_node
             .clone()
@@ -27,19 +27,20 @@ impl OrderBuilder<'_> {
             reach: ports::ports(spec, &node.config, |name| self.peer(name))
                 .into_iter()
                 // A node that is being removed need not be reachable, and may be dead.
-                .filter(|peer| !self.intent.is_being_removed(&NodeName(peer.node.clone())))
+                .filter(|peer| !self.desired.is_being_removed(&NodeName(peer.node.clone())))
                 .collect(),
             wanted_packages: self.packages(node, &artifacts),
             // Use the wall clock, because the engine's clock does not follow changes of the system time.
             coordinator_unix_ms: clock::unix_ms(),
             clock_ahead_ms: self.agent(node).map_or(0, |it| it.clock_offset_ms.max(0)),
-            first_member: !self.record.formed && founder.as_deref() == Some(&node.config.name),
+            first_member: !self.record.formed
+                && bootstrap_node.as_deref() == Some(&node.config.name),
             images: images::missing(spec, &node.config, &artifacts),
             registries: images::has_registries(spec),
             artifacts,
             apt: spec.apt.is_some(),
             own_ports: self.own_ports(&node.config),
-            told: Vec::new(),
+            extra_findings: Vec::new(),
         })
     }
 
@@ -58,7 +59,7 @@ impl OrderBuilder<'_> {
         let facts = self.facts;
         let joined = |node| health::joined(facts, node);
         match facts.node(&name).connected {
-            true if self.intent.node(&name).is_some_and(joined) => Peer::Joined,
+            true if self.desired.node(&name).is_some_and(joined) => Peer::Joined,
             true => Peer::Connected,
             false => Peer::Unreachable,
         }
@@ -94,7 +95,7 @@ impl OrderBuilder<'_> {
         packages.into_iter().map(str::to_owned).collect()
     }
 
-    pub fn install(&self, node: &SpecNode, wants: &DesiredMarkers, images_only: bool) -> Action {
+    pub fn install(&self, node: &SpecNode, markers: &DesiredMarkers, images_only: bool) -> Action {
         let spec = &self.record.spec;
         let container = node.config.member || node.config.worker;
         let artifacts = self.artifacts(node);
@@ -103,13 +104,13 @@ impl OrderBuilder<'_> {
             containerd.sandbox_image = images::pause_image(spec, &artifacts).unwrap_or_default();
         }
         Action::Install(Install {
-            digest: wants.install.0.clone(),
+            digest: markers.install.0.clone(),
             packages: self.packages(node, &artifacts),
             artifacts,
             apt: spec.apt.clone(),
             hold: spec.hold,
             containerd,
-            images_digest: wants.images.0.clone(),
+            images_digest: markers.images.0.clone(),
             images_only,
         })
     }

@@ -31,7 +31,7 @@ fn a_cluster_that_was_bootstrapped_again_conflicts_with_the_old_one() {
         }],
         ..EtcdView::default()
     };
-    let founder = view(1, 10, true);
+    let bootstrap_node = view(1, 10, true);
     for (other, conflict) in [
         (view(2, 5_000, false), true),
         // This member was removed and has not noticed yet.
@@ -40,7 +40,7 @@ fn a_cluster_that_was_bootstrapped_again_conflicts_with_the_old_one() {
         (view(0, 5_000, false), false),
         (view(1, 11, false), false),
     ] {
-        let list = member_list(&[("n1", &founder), ("n2", &other)]);
+        let list = member_list(&[("n1", &bootstrap_node), ("n2", &other)]);
         assert_eq!(
             matches!(list, MemberList::Conflict(_)),
             conflict,

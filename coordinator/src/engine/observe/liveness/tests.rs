@@ -285,9 +285,9 @@ async fn silence_is_detected_without_running_rounds() {
     let world = World::new(&NODES);
     let rounds = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&rounds);
-    let decide: Decide = Arc::new(move |facts, intent, now| {
+    let decide: Decide = Arc::new(move |facts, desired, now| {
         counted.fetch_add(1, Ordering::Relaxed);
-        round::next(facts, intent, now)
+        round::next(facts, desired, now)
     });
     let engine = start_with(&world, &Arc::new(Store::in_memory()), decide);
     converge(&engine, file("{policy: taint}")).await;

@@ -40,11 +40,11 @@ pub async fn begin(
             return Ok(admission::running(operation));
         }
         let Observation {
-            desired: intent,
+            desired,
             facts,
             now,
         } = &proposal.observation;
-        let outcome = round::next(facts, intent, *now).outcome;
+        let outcome = round::next(facts, desired, *now).outcome;
         if outcome == Outcome::Settled && !proposal.record.balancer_unverified {
             return Ok(admission::nothing_to_do());
         }

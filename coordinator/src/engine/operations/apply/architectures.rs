@@ -82,7 +82,7 @@ mod tests {
     use crate::engine::shared::Shared;
     use crate::engine::testing::World;
     use crate::store::Store;
-    use quorate_proto::v1::{HostFacts, Marks, NodeReport, PlanRequest};
+    use quorate_proto::v1::{HostFacts, Markers, NodeReport, PlanRequest};
     use std::sync::Arc;
 
     /// Has etcd-server for amd64 only, and etcd-client for every architecture.
@@ -118,7 +118,7 @@ mod tests {
             };
             let report = NodeReport {
                 host: Some(host),
-                marks: Some(Marks::default()),
+                markers: Some(Markers::default()),
                 ..NodeReport::default()
             };
             world.state().nodes.get_mut("n1").expect("n1").report = Some(Arc::new(report));

@@ -26,7 +26,7 @@ pub fn plan(admission: &Admission<'_>, request: &PlanRequest) -> Result<PlanResp
     };
     let record = &proposal.record;
     let Observation {
-        desired: intent,
+        desired,
         facts,
         now,
     } = &proposal.observation;
@@ -45,12 +45,12 @@ pub fn plan(admission: &Admission<'_>, request: &PlanRequest) -> Result<PlanResp
         &record.spec,
         |node| {
             let name = &node.config.name;
-            let known = intent.node(&NodeName(name.clone()))?;
+            let known = desired.node(&NodeName(name.clone()))?;
             let agent = shared.agents.get(name)?;
             (!health::joined(facts, known)).then(|| agent.architecture().to_owned())
         },
     ));
-    let outcome = round::next(facts, intent, *now).outcome;
+    let outcome = round::next(facts, desired, *now).outcome;
     // The prediction would wait forever for a step that is running, so that step is planned as if it had not started.
     let mut idle = proposal.observation.clone();
     idle.facts.running = Default::default();

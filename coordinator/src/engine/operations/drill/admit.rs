@@ -24,7 +24,7 @@ const POD_CHECK_SECONDS: u32 = 20;
 /// The result of evaluating a drill request.
 pub struct Proposal {
     pub entry: Entry<ClusterRecord>,
-    pub intent: DesiredState,
+    pub desired: DesiredState,
     pub drill: Drill,
     pub refusals: Vec<Problem>,
     /// The blockers that `--accept-downtime` overrides.
@@ -42,7 +42,7 @@ pub async fn begin(
     updated.active.set(ActiveOperation::Drill(proposal.drill));
     let kind = OperationKind::Drill;
     // The transaction fails if a membership change has started meanwhile.
-    let transaction = Transaction::new().absent(Key::slot(&updated.name));
+    let transaction = Transaction::new().absent(Key::membership_lock(&updated.name));
     admission.begin(kind, updated, revision, transaction).await
 }
 
@@ -80,16 +80,16 @@ fn evaluate(admission: &Admission<'_>, request: &DrillRequest) -> Result<Proposa
     let entry = admission.idle(&request.cluster)?;
     let record = &entry.value;
     let Observation {
-        desired: intent,
+        desired,
         facts,
         now,
     } = Observation::of(admission.shared, record)?;
     let part = part(request)?;
-    let node = subject(request, part, record, &intent, &facts)?;
-    let observer = drill::observer(&facts, &intent, node.as_ref())
-        .or_else(|| drill::observer(&facts, &intent, None));
+    let node = subject(request, part, record, &desired, &facts)?;
+    let observer = drill::observer(&facts, &desired, node.as_ref())
+        .or_else(|| drill::observer(&facts, &desired, None));
     // If no control plane is healthy, take the first one, so that the refusal reports what is wrong with them.
-    let first = || intent.control_planes().next().map(|it| it.name.clone());
+    let first = || desired.control_planes().next().map(|it| it.name.clone());
     let observer = observer
         .or_else(first)
         .ok_or_else(|| invalid("the cluster has no control planes"))?;
@@ -110,18 +110,18 @@ fn evaluate(admission: &Admission<'_>, request: &DrillRequest) -> Result<Proposa
         returned: false,
         measured: false,
     };
-    let blockers = drill::blockers(&facts, &intent, &drill);
+    let blockers = drill::blockers(&facts, &desired, &drill);
     let strict = Drill {
         accept_downtime: false,
         ..drill.clone()
     };
-    let accepted = drill::blockers(&facts, &intent, &strict);
+    let accepted = drill::blockers(&facts, &desired, &strict);
     let accepted = accepted.into_iter().filter(|it| !blockers.contains(it));
     Ok(Proposal {
         accepted: accepted.collect(),
         refusals: blockers.iter().map(|it| refusal(record, it)).collect(),
         entry,
-        intent,
+        desired,
         drill,
     })
 }
@@ -149,7 +149,7 @@ fn subject(
     request: &DrillRequest,
     part: DrillTarget,
     record: &ClusterRecord,
-    intent: &DesiredState,
+    desired: &DesiredState,
     facts: &Facts,
 ) -> Result<Option<NodeName>, Problem> {
     let cluster = &record.name;
@@ -158,21 +158,21 @@ fn subject(
         DrillTarget::ControlPlane => |it| it.control_plane,
         DrillTarget::LoadBalancer => |it| it.balancer,
         DrillTarget::Node => |_| true,
-        DrillTarget::Pod => return validate_pod(request, intent).map(|()| None),
+        DrillTarget::Pod => return validate_pod(request, desired).map(|()| None),
     };
-    if part == DrillTarget::LoadBalancer && intent.balancing != Balancing::Managed {
+    if part == DrillTarget::LoadBalancer && desired.balancing != Balancing::Managed {
         return Err(invalid(format!("{cluster} has no managed load balancer")));
     }
     if request.subject.is_empty() {
-        let first = intent
+        let first = desired
             .nodes
             .iter()
             .find(|it| has_role(it) && !record.retired.contains(&it.name.0));
         let leader =
-            drill::default_target(facts, intent).filter(|_| part == DrillTarget::ControlPlane);
+            drill::default_target(facts, desired).filter(|_| part == DrillTarget::ControlPlane);
         return Ok(leader.or_else(|| first.map(|it| it.name.clone())));
     }
-    match intent.node(&named).filter(|it| has_role(it)) {
+    match desired.node(&named).filter(|it| has_role(it)) {
         Some(_) => Ok(Some(named)),
         None => Err(Problem::new(
             "missing-node",
@@ -183,8 +183,8 @@ fn subject(
     }
 }
 
-fn validate_pod(request: &DrillRequest, intent: &DesiredState) -> Result<(), Problem> {
-    if intent.distribution != Distribution::Kubeadm {
+fn validate_pod(request: &DrillRequest, desired: &DesiredState) -> Result<(), Problem> {
+    if desired.distribution != Distribution::Kubeadm {
         return Err(invalid("a standalone etcd cluster has no pods"));
     }
     let is_name = |text: &str| {

@@ -63,7 +63,7 @@ fn stages(proposal: &Proposal) -> Vec<PlanStage> {
     let endpoint = proposal.entry.value.spec.cluster.endpoint.as_ref();
     let endpoint = endpoint.map(host_port).unwrap_or_default();
     let node = &drill.node.0;
-    let what = proposal.intent.node(&drill.node);
+    let what = proposal.desired.node(&drill.node);
     let what = what
         .map(|it| killed_services(proposal, it))
         .unwrap_or_default();
@@ -88,7 +88,7 @@ fn stages(proposal: &Proposal) -> Vec<PlanStage> {
 
 /// Describes what the drill kills on the node, without a graceful shutdown.
 fn killed_services(proposal: &Proposal, node: &DesiredNode) -> String {
-    let kubernetes = proposal.intent.distribution == Distribution::Kubeadm;
+    let kubernetes = proposal.desired.distribution == Distribution::Kubeadm;
     let control = match kubernetes {
         true => "its control plane and its kubelet",
         false => "its etcd",

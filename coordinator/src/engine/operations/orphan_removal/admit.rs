@@ -83,11 +83,11 @@ fn unknown_member(record: &ClusterRecord, member: u64) -> Problem {
 
 fn refusals(
     record: &ClusterRecord,
-    intent: &DesiredState,
+    desired: &DesiredState,
     members: &[Member],
     member: &Member,
 ) -> Vec<Problem> {
-    if let Some(node) = intent.by_peer_url(&member.peer_url) {
+    if let Some(node) = desired.by_peer_url(&member.peer_url) {
         let what = format!(
             "etcd member {:x} belongs to the node {}",
             member.id, node.name

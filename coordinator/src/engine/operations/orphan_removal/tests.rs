@@ -79,8 +79,8 @@ async fn an_unstarted_orphan_is_removed_automatically() {
         assert_eq!(orphans(&engine).await, []);
         assert_eq!(voters(&world), ["n1", "n2", "n3"]);
         assert_eq!(status(&engine).await.health, "healthy");
-        let slot = engine.shared.membership_lock("c").expect("store");
-        assert!(slot.is_none(), "{slot:?}");
+        let lock = engine.shared.membership_lock("c").expect("store");
+        assert!(lock.is_none(), "{lock:?}");
     }
 }
 
@@ -128,8 +128,8 @@ async fn a_joining_node_releases_the_lock_for_an_orphan_removal() {
     let watch = engine.shared.operation_events.watch(&operation, false);
     tokio::spawn(watch.stream_to(OperationInfo::default(), to));
     let joins = || {
-        let slot = engine.shared.membership_lock("c").expect("store");
-        slot.is_some_and(|it| it.change.kind == ChangeKind::Join)
+        let lock = engine.shared.membership_lock("c").expect("store");
+        lock.is_some_and(|it| it.change.kind == ChangeKind::Join)
     };
     while !joins() {
         tokio::time::sleep(Duration::from_millis(50)).await;

@@ -51,7 +51,7 @@ pub async fn begin(
             started: false,
         },
     };
-    let key = Key::slot(&record.name);
+    let key = Key::membership_lock(&record.name);
     let transaction = match proposal.lock_revision {
         None => Transaction::new().absent(key.clone()),
         Some(revision) => Transaction::new().unchanged(key.clone(), revision),
@@ -86,14 +86,16 @@ pub fn evaluate(admission: &Admission<'_>, request: &RecoveryRequest) -> Result<
     let shared = admission.shared;
     let entry = shared.cluster_entry(&request.cluster)?;
     // Read first, so that a concurrent change makes the transaction fail.
-    let lock_revision = shared.store.revision_of(&Key::slot(&request.cluster));
+    let lock_revision = shared
+        .store
+        .revision_of(&Key::membership_lock(&request.cluster));
     let record = &entry.value;
-    let intent = desired::desired_state(record);
+    let desired = desired::desired_state(record);
     let now = shared.now();
     let mut agents = shared.agents_of(record);
     // A session stays open for half a minute after its machine loses power.
-    pace::disconnect_silent(&mut agents, &intent, now);
-    let facts = facts_from(shared, record, &intent, &agents, now)?;
+    pace::disconnect_silent(&mut agents, &desired, now);
+    let facts = facts_from(shared, record, &desired, &agents, now)?;
     let without: BTreeSet<NodeName> = request.without.iter().cloned().map(NodeName).collect();
     if let Some(recovery) = resumed(record, request, &facts, &without) {
         let plan = PlanRecoveryResponse {

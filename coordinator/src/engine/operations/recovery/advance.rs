@@ -41,11 +41,14 @@ pub async fn finish(cx: &mut Context, view: &View, recovery: &Recovery) -> Resul
         }
     }
     let record = recovered_record(view.record.idle(), recovery);
-    let mut transaction = view.update(&record).delete(Key::slot(&cx.cluster)).audit(
-        who,
-        "recovered",
-        format!("{}: from {}", record.name, recovery.node),
-    );
+    let mut transaction = view
+        .update(&record)
+        .delete(Key::membership_lock(&cx.cluster))
+        .audit(
+            who,
+            "recovered",
+            format!("{}: from {}", record.name, recovery.node),
+        );
     let is_lost = |name: &str| recovery.lost.contains(&NodeName(name.to_owned()));
     for pending in view.pending.values().filter(|it| is_lost(&it.on)) {
         transaction = transaction.delete(Key::order(&cx.cluster, &pending.order.id));

@@ -66,8 +66,8 @@ pub fn survey<'a>(
             let etcd = etcd.filter(|etcd| known.etcd_running.is(&true) && etcd.running);
             let voters = etcd.map_or(0, |it| it.members.iter().filter(|m| !m.learner).count());
             listed = listed.max(voters);
-            let clean = known.markers.known().is_some_and(|marks| {
-                !(marks.ca || marks.bootstrapped || marks.prepared || marks.finished)
+            let clean = known.markers.known().is_some_and(|markers| {
+                !(markers.ca || markers.bootstrapped || markers.prepared || markers.finished)
             });
             let change = facts.membership_lock.as_ref();
             let joins = change.is_some_and(|it| it.kind == ChangeKind::Join && it.node.0 == name);

@@ -72,16 +72,16 @@ pub fn evaluate(admission: &Admission<'_>, request: &RemovalRequest) -> Result<P
     if entry.value.active.removal().is_none() {
         add_replacement(shared, &mut updated, &node, request)?;
     }
-    let intent = desired::desired_state(&updated);
+    let desired = desired::desired_state(&updated);
     let now = shared.now();
     let mut agents = shared.agents_of(&updated);
     if removal.dead {
         // A few seconds of silence confirm `--dead`, although the agent's session may stay open for half a minute.
         pace::disconnect_silent(&mut agents, &desired::desired_state(&entry.value), now);
     }
-    let facts = facts_from(shared, &updated, &intent, &agents, now)?;
+    let facts = facts_from(shared, &updated, &desired, &agents, now)?;
     let removal = match entry.value.active.removal() {
-        None => spare_reenrolled_node(removal, &facts, &intent),
+        None => spare_reenrolled_node(removal, &facts, &desired),
         Some(_) => removal,
     };
     updated
@@ -89,7 +89,7 @@ pub fn evaluate(admission: &Admission<'_>, request: &RemovalRequest) -> Result<P
         .set(ActiveOperation::Removal(removal.clone()));
     let case = Case {
         record: &updated,
-        intent: &intent,
+        desired: &desired,
         facts: &facts,
         removal: &removal,
         node: &node,
@@ -104,7 +104,7 @@ pub fn evaluate(admission: &Admission<'_>, request: &RemovalRequest) -> Result<P
         updated,
         removal,
         observation: Observation {
-            desired: intent,
+            desired,
             facts,
             now,
         },
@@ -155,8 +155,8 @@ fn new_removal(shared: &Shared, request: &RemovalRequest) -> Removal {
 }
 
 /// A clean machine that has enrolled again under the same name keeps its certificate.
-fn spare_reenrolled_node(mut removal: Removal, facts: &Facts, intent: &DesiredState) -> Removal {
-    let node = intent.node(&removal.node);
+fn spare_reenrolled_node(mut removal: Removal, facts: &Facts, desired: &DesiredState) -> Removal {
+    let node = desired.node(&removal.node);
     let clean = node.is_some_and(|node| presence(facts, node) == Presence::Clean);
     if clean && removal.replacement.as_ref() == Some(&removal.node) {
         removal.identity.clear();

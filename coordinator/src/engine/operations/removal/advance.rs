@@ -43,7 +43,7 @@ pub async fn advance(
     }
     cx.commit(transaction).await?;
     cx.failures
-        .retain(|trouble| trouble.subject != removal.node);
+        .retain(|failure| failure.subject != removal.node);
     let mut record = without_node(view.record.idle(), removal);
     match may_have_stale_labels(view, removal) {
         true => record
@@ -69,8 +69,8 @@ fn may_have_stale_labels(view: &View, removal: &Removal) -> bool {
         .filter(|it| it.name != removal.node);
     view.record.spec.is_kubeadm()
         && others.any(|member| {
-            let marks = view.facts.node(&member.name).markers.known();
-            marks.is_none_or(|it| it.configured.contains_key(&removal.node))
+            let markers = view.facts.node(&member.name).markers.known();
+            markers.is_none_or(|it| it.configured.contains_key(&removal.node))
         })
 }
 

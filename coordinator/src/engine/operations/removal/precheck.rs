@@ -14,7 +14,7 @@ use quorate_proto::v1::Problem;
 
 pub struct Case<'a> {
     pub record: &'a ClusterRecord,
-    pub intent: &'a DesiredState,
+    pub desired: &'a DesiredState,
     pub facts: &'a Facts,
     pub removal: &'a Removal,
     pub node: &'a SpecNode,
@@ -36,7 +36,7 @@ pub fn name<'a>(case: &'a Case<'_>) -> &'a str {
 /// Checks that `--dead` matches the node's actual state.
 fn reachability(case: &Case<'_>) -> Option<Problem> {
     let name = name(case);
-    let node = case.intent.node(&case.removal.node)?;
+    let node = case.desired.node(&case.removal.node)?;
     match (presence(case.facts, node), case.removal.dead) {
         (Presence::Present | Presence::Unknown, true) => Some(
             Problem::new("refused-alive", format!("{name} is not dead: its agent is responding"))

@@ -59,8 +59,8 @@ pub fn pending_replacement(
 /// Decides from the node's last report, however old it is.
 fn has_joined(shared: &Shared, record: &ClusterRecord, node: &str) -> bool {
     let agent = shared.agents.get(node);
-    let marks = agent.and_then(|it| it.report.as_ref()?.marks.clone());
-    marks.is_some_and(|it| {
+    let markers = agent.and_then(|it| it.report.as_ref()?.markers.clone());
+    markers.is_some_and(|it| {
         it.cluster_id == record.id && !(it.finished.is_empty() && it.worker.is_empty())
     })
 }

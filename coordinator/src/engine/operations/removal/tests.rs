@@ -202,8 +202,8 @@ async fn a_node_that_died_after_promotion_can_be_removed() {
         since: Time(0),
         started: true,
     };
-    let slot = Transaction::new().put(Key::slot("c"), &MembershipLockRecord { change });
-    store.commit(slot).await.expect("written");
+    let lock = Transaction::new().put(Key::membership_lock("c"), &MembershipLockRecord { change });
+    store.commit(lock).await.expect("written");
     let request = RemovalRequest {
         dead: true,
         ..removal("n3")

@@ -42,13 +42,13 @@ pub async fn plan(
     response.refusals = precheck::refusals(shared, &record, &rotation).await?;
     let planned = record.with(ActiveOperation::Rotation(rotation));
     let Observation {
-        desired: intent,
+        desired,
         facts,
         now,
     } = Observation::of(shared, &planned)?;
     let tokens = join_tokens::valid_tokens(&shared.agents_of(&planned));
-    response.warnings = warnings(&planned, &facts, &intent, &tokens);
-    let stages = predict::unroll_rotation(&facts, &intent, now);
+    response.warnings = warnings(&planned, &facts, &desired, &tokens);
+    let stages = predict::unroll_rotation(&facts, &desired, now);
     response.stages = stages.iter().map(|it| wire_stage(it, &planned)).collect();
     Ok(response)
 }
@@ -57,11 +57,11 @@ pub async fn plan(
 fn unverified_health_check(
     record: &ClusterRecord,
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
 ) -> Option<String> {
     let rotation = record.active.rotation().filter(|it| it.external)?;
     let all_alive =
-        intent.control_planes().count() == reachable::control_planes(facts, intent).len();
+        desired.control_planes().count() == reachable::control_planes(facts, desired).len();
     all_alive.then(|| {
         format!(
             "{} is an external load balancer: its health check can be verified only while a control plane is down",
@@ -74,16 +74,16 @@ fn unverified_health_check(
 pub fn warnings(
     record: &ClusterRecord,
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
     tokens: &BTreeSet<String>,
 ) -> Vec<String> {
     let mut warnings = Vec::new();
-    for node in reachable::unreachable(facts, intent) {
+    for node in reachable::unreachable(facts, desired) {
         warnings.push(format!(
             "{node} cannot be reached: the other nodes switch without it, and the old address is kept until it has been updated"
         ));
     }
-    warnings.extend(unverified_health_check(record, facts, intent));
+    warnings.extend(unverified_health_check(record, facts, desired));
     let previous = record.active.rotation().and_then(|it| it.previous.as_ref());
     if let Some(previous) = previous {
         warnings.push(format!(

@@ -23,24 +23,20 @@ pub async fn refusals(
     if record.active.rotation().is_some() {
         return Ok(Vec::new()); // A resumed rotation runs its own probes before it changes anything.
     }
-    let Observation {
-        desired: intent,
-        facts,
-        ..
-    } = Observation::of(shared, record)?;
-    let mut refusals = unhealthy(record, &facts, &intent);
+    let Observation { desired, facts, .. } = Observation::of(shared, record)?;
+    let mut refusals = unhealthy(record, &facts, &desired);
     if !refusals.is_empty() {
         return Ok(refusals);
     }
     if rotation.external {
-        refusals.extend(probe_from_nodes(shared, record, rotation, &facts, &intent).await);
+        refusals.extend(probe_from_nodes(shared, record, rotation, &facts, &desired).await);
     } else {
         refusals.extend(no_running_balancer(record, rotation, &facts));
     }
     Ok(refusals)
 }
 
-fn unhealthy(record: &ClusterRecord, facts: &Facts, intent: &DesiredState) -> Vec<Problem> {
+fn unhealthy(record: &ClusterRecord, facts: &Facts, desired: &DesiredState) -> Vec<Problem> {
     let status = format!("quorate status {}", record.name);
     let voters = match &facts.etcd.list {
         MemberList::Known(members) => members,
@@ -71,7 +67,7 @@ fn unhealthy(record: &ClusterRecord, facts: &Facts, intent: &DesiredState) -> Ve
             .next(status.clone()),
         );
     }
-    for node in reachable::control_planes(facts, intent) {
+    for node in reachable::control_planes(facts, desired) {
         if facts.node(&node.name).endpoint.known().is_none() {
             problems.push(
                 Problem::new(
@@ -132,13 +128,13 @@ async fn probe_from_nodes(
     record: &ClusterRecord,
     rotation: &Rotation,
     facts: &Facts,
-    intent: &DesiredState,
+    desired: &DesiredState,
 ) -> Vec<Problem> {
-    let probes: Vec<_> = reachable::nodes(facts, intent)
+    let probes: Vec<_> = reachable::nodes(facts, desired)
         .into_iter()
         .take(MAX_PROBING_NODES)
         .map(|node| {
-            let is_control_plane = intent.node(&node).is_some_and(|it| it.control_plane);
+            let is_control_plane = desired.node(&node).is_some_and(|it| it.control_plane);
             let action = Action::ProbeEndpoint(ProbeEndpoint {
                 endpoint: Some(desired::endpoint(&rotation.target)),
                 servers: if is_control_plane {

@@ -11,13 +11,13 @@ use std::collections::BTreeSet;
 
 /// Refuses to drop a SAN that control planes always keep, unless it is in `certificateNames`: it then only leaves that list.
 pub fn required_san(record: &ClusterRecord, drop: &BTreeSet<String>) -> Option<Problem> {
-    let (intent, configured) = (
+    let (desired, configured) = (
         desired::desired_state(record),
         &record.spec.cluster.extra_names,
     );
     let mut kept = drop
         .iter()
-        .filter(|name| sans::is_always_kept(&intent, name));
+        .filter(|name| sans::is_always_kept(&desired, name));
     let name = kept.find(|name| !configured.contains(name))?;
     let what = format!("{name} is required in the certificate of every control plane");
     let problem = Problem::new("refused-name", what).at(record.name.clone());

@@ -12,7 +12,7 @@ use quorate_proto::v1::*;
 /// A validated request to stop or start a cluster.
 pub struct Proposal {
     pub entry: Entry<ClusterRecord>,
-    pub intent: DesiredState,
+    pub desired: DesiredState,
     pub facts: Facts,
     pub wanted: ShutdownTarget,
     pub nothing_to_do: bool,
@@ -54,7 +54,7 @@ pub async fn begin(
         false => OperationKind::ClusterStop,
     };
     // Fail if a membership change has started meanwhile.
-    let transaction = Transaction::new().absent(Key::slot(&updated.name));
+    let transaction = Transaction::new().absent(Key::membership_lock(&updated.name));
     let known = Some(proposal.entry.revision);
     admission.begin(kind, updated, known, transaction).await
 }
@@ -88,11 +88,7 @@ pub fn evaluate(admission: &Admission<'_>, request: &PowerRequest) -> Result<Pro
         }
     };
     let record = &entry.value;
-    let Observation {
-        desired: intent,
-        facts,
-        ..
-    } = Observation::of(shared, record)?;
+    let Observation { desired, facts, .. } = Observation::of(shared, record)?;
     let nothing_to_do = match (record.active.shutdown(), wanted) {
         (None, ShutdownTarget::Running) => true,
         (None, ShutdownTarget::Stopped | ShutdownTarget::Forgotten) => false,
@@ -105,7 +101,7 @@ pub fn evaluate(admission: &Admission<'_>, request: &PowerRequest) -> Result<Pro
     };
     Ok(Proposal {
         entry,
-        intent,
+        desired,
         facts,
         wanted,
         nothing_to_do,

@@ -45,7 +45,7 @@ async fn forget(cx: &mut Context, view: &View) -> Result<Effect, Problem> {
     let mut transaction = view
         .if_unchanged()
         .delete(Key::cluster(name))
-        .delete(Key::slot(name))
+        .delete(Key::membership_lock(name))
         .delete_all(Prefix::under(Kind::Order, &[name]))
         .delete_all(Prefix::under(Kind::Finding, &[name]))
         .audit(view.ordered_by(), "cluster-forgotten", detail);

@@ -15,7 +15,7 @@ pub fn plan(
 ) -> Result<PlanPowerResponse, Problem> {
     let proposal = evaluate(admission, request)?;
     let record = &proposal.entry.value;
-    let stages = shutdown::order(&proposal.intent, proposal.wanted);
+    let stages = shutdown::order(&proposal.desired, proposal.wanted);
     Ok(PlanPowerResponse {
         cluster: record.name.clone(),
         revision: record.revision,

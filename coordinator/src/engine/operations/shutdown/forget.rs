@@ -75,7 +75,7 @@ pub async fn begin(
         .active
         .suspend_for(ActiveOperation::Shutdown(Shutdown { wanted, since }));
     let kind = OperationKind::ClusterForget;
-    let transaction = Transaction::new().delete(Key::slot(&updated.name));
+    let transaction = Transaction::new().delete(Key::membership_lock(&updated.name));
     let known = Some(proposal.entry.revision);
     admission.begin(kind, updated, known, transaction).await
 }

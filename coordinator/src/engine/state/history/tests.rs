@@ -6,11 +6,11 @@ use std::sync::Arc;
 const FILE: &str =
     "name: c\ndistribution: etcd\nnodes: [{name: n1, address: 10.0.0.1, roles: [etcd]}]\n";
 
-fn step(node: &str, outcome: Outcome, at_ms: u64) -> Step {
+fn step(node: &str, outcome: Outcome, at_ms: u64) -> StepEntry {
     let problem = Problem::new("failed", "it failed");
-    Step {
+    StepEntry {
         outcome,
-        ..Step::failed(None, StepKind::Install, node, problem, Time(at_ms))
+        ..StepEntry::failed(None, StepKind::Install, node, problem, Time(at_ms))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::super::harness::*;
 use crate::server::problem;
-use quorate_pki::{Authority, Identity, Leaf, Role, TlsMaterial, Usage, client_config};
+use quorate_pki::{Ca, Identity, Leaf, Role, TlsMaterial, Usage, client_config};
 use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::coordinator_message::Message as ToAgent;
 
@@ -11,9 +11,9 @@ use std::time::{Duration, SystemTime};
 use tokio::net::TcpStream;
 
 /// Loads the coordinator's CA with its private key.
-fn load_ca(env: &TestEnv) -> Authority {
+fn load_ca(env: &TestEnv) -> Ca {
     let key = std::fs::read_to_string(env.state().join("ca/ca.key")).unwrap();
-    Authority::load(env.daemon.parts.auth.ca_pem(), &key).unwrap()
+    Ca::load(env.daemon.parts.auth.ca_pem(), &key).unwrap()
 }
 
 fn issue(env: &TestEnv, role: Role, id: &str, usage: Usage, validity: Duration) -> TlsMaterial {

@@ -164,13 +164,13 @@ async fn secrets_are_in_no_file_no_answer_and_no_log() {
         .iter()
         .chain(&[("the CA's key", longest_line(&ca_key))])
     {
-        for (place, text) in [
+        for (location, text) in [
             ("the log", log.as_slice()),
             ("answers", answers.as_bytes()),
             ("what is printed of messages", printed.as_bytes()),
             ("what is printed of requests", debugged.as_bytes()),
         ] {
-            assert!(!contains(text, secret), "{what} is in {place}");
+            assert!(!contains(text, secret), "{what} is in {location}");
         }
     }
 }

@@ -159,8 +159,8 @@ fn an_error_names_its_field_and_the_correct_form() {
         let found = examined("v1.33.4", &document(kind, fields));
         let found = found.map_or_else(|problems| problems, |it| it.mistakes);
         assert_eq!(found.len(), 1, "{fields}: {found:?}");
-        let place = format!("document 1, {} {field}", kind.name());
-        assert!(found[0].r#where.ends_with(&place), "{}", found[0]);
+        let location = format!("document 1, {} {field}", kind.name());
+        assert!(found[0].r#where.ends_with(&location), "{}", found[0]);
         assert!(found[0].to_string().contains(hint), "{}", found[0]);
     }
 }

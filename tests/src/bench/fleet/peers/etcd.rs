@@ -6,7 +6,7 @@ use crate::bench::fleet::report::Subject;
 use anyhow::{Context, Result, anyhow};
 use http::uri::PathAndQuery;
 use quorate_agent::link::dial;
-use quorate_proto::codec::Lean;
+use quorate_proto::codec::SmallBufferCodec;
 use quorate_proto::etcd::PutRequest;
 use quorate_proto::etcd::kv_client::KvClient;
 use rustls::ClientConfig;
@@ -102,7 +102,7 @@ impl Peer for Etcd {
         command.args(["--initial-advertise-peer-urls", &peers]);
         command.args(["--initial-cluster", &format!("bench={peers}")]);
         command.arg("--client-cert-auth");
-        command.arg("--trusted-ca-file").arg(&self.pki.authority);
+        command.arg("--trusted-ca-file").arg(&self.pki.ca);
         command.arg("--cert-file").arg(&self.pki.certificate);
         command.arg("--key-file").arg(&self.pki.key);
         Ok(command)
@@ -117,7 +117,7 @@ impl Peer for Etcd {
             requests.send(WatchRequest { create }).await?;
         }
         grpc.ready().await?;
-        let codec = Lean::<WatchRequest, WatchResponse>::default();
+        let codec = SmallBufferCodec::<WatchRequest, WatchResponse>::default();
         let request = Request::new(ReceiverStream::new(asked));
         let answer = grpc.streaming(request, PathAndQuery::from_static(WATCH), codec);
         let mut answers = answer.await?.into_inner();

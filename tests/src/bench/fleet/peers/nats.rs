@@ -69,13 +69,13 @@ impl Peer for Nats {
 
     fn command(&self, folder: &Path) -> Result<Command> {
         let Pki {
-            authority,
+            ca,
             certificate,
             key,
             ..
         } = &self.pki;
         let text = format!(
-            "listen: 127.0.0.1:{}\ntls {{\n  cert_file: {certificate:?}\n  key_file: {key:?}\n  ca_file: {authority:?}\n  \
+            "listen: 127.0.0.1:{}\ntls {{\n  cert_file: {certificate:?}\n  key_file: {key:?}\n  ca_file: {ca:?}\n  \
              verify: true\n  timeout: {HANDSHAKE_SECONDS}\n}}\n",
             self.port
         );

@@ -1,7 +1,7 @@
 //! One CA, one server certificate and one shared client certificate, created as quorate creates its own.
 
 use anyhow::Result;
-use quorate_pki::{Authority, Leaf, Name, TlsMaterial, Usage, plain_https_client_config};
+use quorate_pki::{Ca, Leaf, Name, TlsMaterial, Usage, plain_https_client_config};
 use rustls::ClientConfig;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ const VALIDITY: Duration = Duration::from_secs(24 * 3600);
 pub struct Pki {
     client: TlsMaterial,
     /// The server's files.
-    pub authority: PathBuf,
+    pub ca: PathBuf,
     pub certificate: PathBuf,
     pub key: PathBuf,
 }
@@ -21,7 +21,7 @@ pub struct Pki {
 impl Pki {
     pub fn new(folder: &Path) -> Result<Self> {
         let now = SystemTime::now();
-        let authority = Authority::create("bench", VALIDITY, now)?;
+        let ca = Ca::create("bench", VALIDITY, now)?;
         let leaf = |usage: Usage| Leaf {
             common_name: "bench".to_owned(),
             organization: Vec::new(),
@@ -31,19 +31,19 @@ impl Pki {
             validity: VALIDITY,
         };
         // etcd's gateway calls the server with the server's own certificate.
-        let server = authority.issue(&leaf(Usage::Both), now)?;
-        let client = authority.issue(&leaf(Usage::Client), now)?;
+        let server = ca.issue(&leaf(Usage::Both), now)?;
+        let client = ca.issue(&leaf(Usage::Client), now)?;
         let pki = Pki {
             client: TlsMaterial {
                 cert_chain_pem: client.issued.cert_pem,
                 key_pem: client.key_pem,
-                ca_bundle_pem: authority.cert_pem().to_owned(),
+                ca_bundle_pem: ca.cert_pem().to_owned(),
             },
-            authority: folder.join("ca.crt"),
+            ca: folder.join("ca.crt"),
             certificate: folder.join("server.crt"),
             key: folder.join("server.key"),
         };
-        std::fs::write(&pki.authority, authority.cert_pem())?;
+        std::fs::write(&pki.ca, ca.cert_pem())?;
         std::fs::write(&pki.certificate, &server.issued.cert_pem)?;
         std::fs::write(&pki.key, server.key_pem.as_bytes())?;
         Ok(pki)

@@ -26,7 +26,7 @@ fn ours() -> Value {
 
 async fn api(taints: Value) -> FakeApi {
     let api = FakeApi::start().await;
-    markers::update(&api.paths, |marks| marks.cluster_id = "c".into()).unwrap();
+    markers::update(&api.paths, |markers| markers.cluster_id = "c".into()).unwrap();
     api.put(
         &nodes::node_path(NODE),
         json!({"metadata": {"name": NODE}, "spec": {"taints": taints}}),
@@ -214,7 +214,7 @@ async fn a_taint_set_by_an_administrator_is_kept() {
 async fn a_deleted_node_needs_no_change() {
     let api = FakeApi::start().await;
     assert_eq!(refusal(&api).await, "not-prepared", "not in the cluster");
-    markers::update(&api.paths, |marks| marks.cluster_id = "c".into()).unwrap();
+    markers::update(&api.paths, |markers| markers.cluster_id = "c".into()).unwrap();
     taint(&on_control_plane(&api), &order()).await.unwrap();
     let order = UntaintNode { name: NODE.into() };
     untaint(&on_control_plane(&api), &order).await.unwrap();

@@ -42,6 +42,6 @@ fn the_unstarted_learner_of_a_silent_node_is_dropped() {
         facts.nodes.insert(name("n3"), gone);
         change(&mut facts);
         let expected = removed.then_some(dropped).flatten();
-        assert_eq!(begun(&facts, &intent(3)), expected, "{row}");
+        assert_eq!(begun(&facts, &desired(3)), expected, "{row}");
     }
 }

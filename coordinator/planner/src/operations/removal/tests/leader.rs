@@ -14,7 +14,7 @@ fn leadership_is_transferred_first_while_all_voters_hold_their_clients() {
             .map(|node| Step::TransferLeadership {
                 node: name(node),
                 leader: 3,
-                heir: 2,
+                transferee: 2,
             })
             .into();
         assert_eq!(decide(&facts, &desired, NOW).steps, expected);

@@ -6,9 +6,9 @@ use super::*;
 fn any_state_of_the_cluster_makes_a_machine_present() {
     use Presence::{Clean, Present, Unknown, Unreachable};
     fn marked(known: &mut NodeFacts, set: fn(&mut Markers)) {
-        let mut marks = Markers::default();
-        set(&mut marks);
-        known.markers = Observed::Known(marks);
+        let mut markers = Markers::default();
+        set(&mut markers);
+        known.markers = Observed::Known(markers);
     }
     fn balances(known: &mut NodeFacts, running: bool) {
         known.balancer = Observed::Known(BalancerFacts {
@@ -80,7 +80,7 @@ fn any_state_of_the_cluster_makes_a_machine_present() {
         ),
     ];
     for (what, balancer, change, expected) in rows {
-        let mut node = node_intent(3);
+        let mut node = desired_node(3);
         node.balancer = balancer;
         let mut facts = Facts::default();
         let mut known = fresh_node();

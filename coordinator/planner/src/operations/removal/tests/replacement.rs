@@ -6,7 +6,7 @@ use super::*;
 #[test]
 fn a_node_that_may_reconnect_stays_until_its_replacement_serves() {
     let (mut facts, mut desired) = cluster(Distribution::Etcd, &["n1", "n2", "n3"]);
-    desired.nodes.push(node_intent(4));
+    desired.nodes.push(desired_node(4));
     facts.nodes.insert(name("n4"), fresh_node());
     removal_mut(&mut desired).replacement = Some(name("n4"));
     facts.nodes.insert(name("n3"), reconnecting_node());
@@ -24,7 +24,7 @@ fn a_node_that_may_reconnect_stays_until_its_replacement_serves() {
 fn a_replacement_is_planned_in_the_safer_order() {
     for (old_is_well, expected) in [(true, vec![4, 3]), (false, vec![2, 3])] {
         let (mut facts, mut desired) = cluster(Distribution::Etcd, &["n1", "n2", "n3"]);
-        desired.nodes.push(node_intent(4));
+        desired.nodes.push(desired_node(4));
         facts.nodes.insert(name("n4"), fresh_node());
         removal_mut(&mut desired).replacement = Some(name("n4"));
         if !old_is_well {

@@ -4,12 +4,12 @@ use super::*;
 
 #[test]
 fn a_rotation_works_without_cluster_info() {
-    let (mut facts, intent) = soaking();
+    let (mut facts, desired) = soaking();
     known_mut(&mut facts.objects).info_signed = false;
-    let unsigned = next(&facts, &intent, NOW).steps;
+    let unsigned = next(&facts, &desired, NOW).steps;
     assert_eq!(kinds(&unsigned), [StepKind::UpdateEndpointObjects]);
     known_mut(&mut facts.objects).info.clear();
-    let decision = next(&facts, &intent, NOW);
+    let decision = next(&facts, &desired, NOW);
     assert_eq!(
         (decision.steps, decision.advance),
         (vec![], Some(Advance::To(RotationStage::Drop)))
@@ -18,23 +18,23 @@ fn a_rotation_works_without_cluster_info() {
 
 #[test]
 fn a_rotation_can_move_away_from_a_dead_load_balancer() {
-    let (mut facts, mut intent) = cluster(0);
-    intent.nodes.push(balancer(9));
+    let (mut facts, mut desired) = cluster(0);
+    desired.nodes.push(balancer(9));
     let dead = NodeFacts {
         connected: false,
         ..fresh_node()
     };
     facts.nodes.insert(name("n9"), dead);
-    intent.endpoint.address = address("10.0.0.9");
+    desired.endpoint.address = address("10.0.0.9");
     let begins = |host: &str, external: bool| {
-        let mut intent = intent.clone();
-        intent.operation = Some(ActiveOperation::Rotation(Rotation {
+        let mut desired = desired.clone();
+        desired.operation = Some(ActiveOperation::Rotation(Rotation {
             target: address(host),
             previous: Some(address("10.0.0.9")),
             external,
             ..rotation(RotationStage::Accept)
         }));
-        next(&facts, &intent, NOW).waits.is_empty()
+        next(&facts, &desired, NOW).waits.is_empty()
     };
     assert!(begins("foreign", true));
     assert!(begins("10.0.0.2", false), "a control plane's own address");
@@ -44,9 +44,9 @@ fn a_rotation_can_move_away_from_a_dead_load_balancer() {
 /// Its agent is connected, but HAProxy is down. One repair is attempted.
 #[test]
 fn a_rotation_can_move_away_from_a_broken_load_balancer() {
-    let (mut facts, mut intent) = cluster(0);
+    let (mut facts, mut desired) = cluster(0);
     for n in [8, 9] {
-        intent.nodes.push(balancer(n));
+        desired.nodes.push(balancer(n));
         let mut node = prepared_node();
         node.balancer = Observed::Known(BalancerFacts {
             running: n == 8,
@@ -56,16 +56,16 @@ fn a_rotation_can_move_away_from_a_broken_load_balancer() {
         });
         facts.nodes.insert(name(&format!("n{n}")), node);
     }
-    intent.endpoint.address = address("10.0.0.9");
+    desired.endpoint.address = address("10.0.0.9");
     let waits = |facts: &Facts, host: &str, external: bool| {
-        let mut intent = intent.clone();
-        intent.operation = Some(ActiveOperation::Rotation(Rotation {
+        let mut desired = desired.clone();
+        desired.operation = Some(ActiveOperation::Rotation(Rotation {
             target: address(host),
             previous: Some(address("10.0.0.9")),
             external,
             ..rotation(RotationStage::Accept)
         }));
-        let round = round::next(facts, &intent, NOW);
+        let round = round::next(facts, &desired, NOW);
         let repairs = kinds(&round.steps).contains(&StepKind::ConfigureBalancer);
         let waits = round.operation.waits == [WaitReason::BalancerOutdated(name("n9"))];
         assert_eq!(repairs, waits, "{host}");
@@ -85,7 +85,7 @@ fn a_rotation_can_move_away_from_a_broken_load_balancer() {
 /// This happens after `set-names --drop` of such a name, or if the old endpoint had the name of the `kubernetes` Service.
 #[test]
 fn names_that_agents_always_keep_do_not_block_the_drop() {
-    let (mut facts, mut intent) = soaking();
+    let (mut facts, mut desired) = soaking();
     let service = "10.96.0.1";
     let kept = [
         "localhost",
@@ -94,8 +94,8 @@ fn names_that_agents_always_keep_do_not_block_the_drop() {
         "kubernetes.default",
         service,
     ];
-    intent.endpoint.service = Some(service.to_owned());
-    let rotation = rotation_mut(&mut intent);
+    desired.endpoint.service = Some(service.to_owned());
+    let rotation = rotation_mut(&mut desired);
     (rotation.previous, rotation.stage) = (None, RotationStage::Drop);
     rotation.drop = kept.map(str::to_owned).into();
     for node in facts.nodes.values_mut() {
@@ -105,7 +105,7 @@ fn names_that_agents_always_keep_do_not_block_the_drop() {
             serving.names.extend(kept.map(str::to_owned));
         }
     }
-    let decision = next(&facts, &intent, NOW);
+    let decision = next(&facts, &desired, NOW);
     assert_eq!(
         (decision.steps, decision.advance),
         (vec![], Some(Advance::To(RotationStage::Retire)))

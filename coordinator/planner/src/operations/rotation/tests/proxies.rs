@@ -4,23 +4,23 @@ use super::*;
 
 #[test]
 fn a_proxy_that_uses_the_old_address_is_restarted() {
-    let (mut facts, mut intent) = soaking();
-    let rotation = rotation_mut(&mut intent);
+    let (mut facts, mut desired) = soaking();
+    let rotation = rotation_mut(&mut desired);
     rotation.rolling_back = true;
-    let settled = next(&facts, &intent, NOW);
+    let settled = next(&facts, &desired, NOW);
     assert_eq!(settled.advance, Some(Advance::To(RotationStage::Drop)));
     facts.stale_proxies.insert(name("n5"));
     let restarted = Step::RestartProxies {
         via: name("n1"),
         nodes: [name("n5")].into(),
     };
-    let decision = next(&facts, &intent, NOW);
+    let decision = next(&facts, &desired, NOW);
     assert_eq!(
         (decision.steps, decision.advance),
         (vec![restarted.clone()], None)
     );
     // It is restarted only once.
-    let stages = predict::unroll_rotation(&facts, &intent, NOW);
+    let stages = predict::unroll_rotation(&facts, &desired, NOW);
     let steps = stages.iter().flat_map(|stage| &stage.steps);
     assert_eq!(steps.filter(|it| **it == restarted).count(), 1);
 }
@@ -35,7 +35,7 @@ fn proxies_restart_in_parallel_with_admin_kubeconfigs_only() {
         ("n2", "controller-manager.conf", alone),
         ("n4", "kubelet.conf", alone),
     ] {
-        let (mut facts, intent) = switching();
+        let (mut facts, desired) = switching();
         for (node, file) in [("n1", "admin.conf"), (node, file)] {
             let node = node_mut(&mut facts, node);
             if let Observed::Known(known) = &mut node.endpoint {
@@ -43,7 +43,7 @@ fn proxies_restart_in_parallel_with_admin_kubeconfigs_only() {
                 known.references[0].value = address("10.0.0.1").to_string();
             }
         }
-        let steps = next(&facts, &intent, NOW).steps;
+        let steps = next(&facts, &desired, NOW).steps;
         assert_eq!(kinds(&steps), expected, "{file} of {node}");
     }
 }
@@ -51,26 +51,26 @@ fn proxies_restart_in_parallel_with_admin_kubeconfigs_only() {
 /// The control plane that runs the step has just had its kubeconfigs updated, and has not reported since.
 #[test]
 fn a_running_restart_is_not_started_on_another_node() {
-    let (mut facts, intent) = switching();
+    let (mut facts, desired) = switching();
     assert_eq!(
-        kinds(&next(&facts, &intent, NOW).steps),
+        kinds(&next(&facts, &desired, NOW).steps),
         [StepKind::RestartProxies]
     );
     facts.running = vec![running("n1", StepKind::RestartProxies)].into();
     node_mut(&mut facts, "n1").api_ready = Observed::Unknown;
-    let decision = next(&facts, &intent, NOW);
+    let decision = next(&facts, &desired, NOW);
     assert_eq!((kinds(&decision.steps), decision.advance), (vec![], None));
 }
 
 #[test]
 fn a_running_object_update_is_not_started_on_another_node() {
-    let (mut facts, intent) = switching();
+    let (mut facts, desired) = switching();
     known_mut(&mut facts.objects).kubeadm.clear();
     assert_eq!(
-        kinds(&next(&facts, &intent, NOW).steps),
+        kinds(&next(&facts, &desired, NOW).steps),
         [StepKind::UpdateEndpointObjects]
     );
     facts.running = vec![running("n1", StepKind::UpdateEndpointObjects)].into();
     node_mut(&mut facts, "n1").api_ready = Observed::Unknown;
-    assert_eq!(next(&facts, &intent, NOW).steps, []);
+    assert_eq!(next(&facts, &desired, NOW).steps, []);
 }

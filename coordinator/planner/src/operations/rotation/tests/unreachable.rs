@@ -4,9 +4,9 @@ use super::*;
 
 #[test]
 fn a_control_plane_without_the_new_name_is_no_backend() {
-    let (mut facts, mut intent) = soaking();
-    intent.nodes.push(balancer(9));
-    let all: BTreeSet<NodeName> = intent
+    let (mut facts, mut desired) = soaking();
+    desired.nodes.push(balancer(9));
+    let all: BTreeSet<NodeName> = desired
         .control_planes()
         .map(|node| node.name.clone())
         .collect();
@@ -25,7 +25,7 @@ fn a_control_plane_without_the_new_name_is_no_backend() {
     });
     facts.nodes.insert(name("n9"), balancer);
     let pool = |facts: &Facts| {
-        round::next(facts, &intent, NOW)
+        round::next(facts, &desired, NOW)
             .steps
             .into_iter()
             .find_map(|step| match step {
@@ -44,7 +44,7 @@ fn a_control_plane_without_the_new_name_is_no_backend() {
     facts.missed_rotation.insert(name("n3"));
     let without = Some([name("n1"), name("n2")].into());
     assert_eq!(pool(&facts), without);
-    assert!(caught_up(&facts, &intent).is_empty());
+    assert!(caught_up(&facts, &desired).is_empty());
     // A coordinator that has just restarted does not know whether the node is back.
     let mut restarted = facts.clone();
     restarted.nodes.insert(name("n3"), reconnecting_node());
@@ -81,11 +81,11 @@ fn a_control_plane_without_the_new_name_is_no_backend() {
 /// Agents reconnect one by one after a coordinator restart, and report rarely before an operation begins.
 #[test]
 fn a_briefly_silent_control_plane_is_not_unreachable() {
-    let (mut facts, intent) = soaking();
+    let (mut facts, desired) = soaking();
     for (met, returns_within) in [(true, UNREACHABLE_AFTER_MS), (false, RECONNECT_WITHIN_MS)] {
         let silent = node_mut(&mut facts, "n2");
         (silent.connected, silent.last_seen, silent.seen_since_start) = (false, NOW, met);
-        let decision = |ms: u64| next(&facts, &intent, NOW.plus(ms));
+        let decision = |ms: u64| next(&facts, &desired, NOW.plus(ms));
         let early = decision(returns_within - 1);
         assert_eq!(
             (early.steps, early.advance, early.waits),
@@ -99,13 +99,13 @@ fn a_briefly_silent_control_plane_is_not_unreachable() {
     }
     let mut known = facts.clone();
     known.missed_rotation.insert(name("n2"));
-    let waits = next(&known, &intent, NOW).waits;
+    let waits = next(&known, &desired, NOW).waits;
     assert!(
         waits.contains(&WaitReason::Unreachable(name("n2"))),
         "{waits:?}"
     );
     // The plan proceeds without the node, as the rotation would.
-    let mut accept = intent.clone();
+    let mut accept = desired.clone();
     accept.operation = Some(ActiveOperation::Rotation(rotation(RotationStage::Accept)));
     facts.probed.clear();
     assert!(!predict::unroll_rotation(&facts, &accept, NOW).is_empty());
@@ -113,13 +113,13 @@ fn a_briefly_silent_control_plane_is_not_unreachable() {
 
 #[test]
 fn a_repair_leaves_kubeadms_original_proxies_alone() {
-    let (mut facts, mut intent) = cluster(1);
-    let rotation = rotation_mut(&mut intent);
+    let (mut facts, mut desired) = cluster(1);
+    let rotation = rotation_mut(&mut desired);
     (rotation.previous, rotation.target) = (None, address("10.0.0.1"));
     rotation.without_absent = true;
-    assert_eq!(predict::unroll_rotation(&facts, &intent, NOW), vec![]);
+    assert_eq!(predict::unroll_rotation(&facts, &desired, NOW), vec![]);
     facts.missed_rotation.insert(name("n4"));
-    let stages = predict::unroll_rotation(&facts, &intent, NOW);
+    let stages = predict::unroll_rotation(&facts, &desired, NOW);
     let restarted = Step::RestartProxies {
         via: name("n1"),
         nodes: [name("n4")].into(),
@@ -133,14 +133,14 @@ fn a_repair_leaves_kubeadms_original_proxies_alone() {
 /// No other node is installed during a rotation.
 #[test]
 fn a_load_balancer_that_came_back_empty_is_reinstalled() {
-    let (mut facts, mut intent) = cluster(1);
-    let mut balancer = node_intent(6);
+    let (mut facts, mut desired) = cluster(1);
+    let mut balancer = desired_node(6);
     (balancer.control_plane, balancer.balancer) = (false, true);
-    intent.nodes.extend([worker(5), balancer]);
+    desired.nodes.extend([worker(5), balancer]);
     for n in [5, 6] {
         facts.nodes.insert(name(&format!("n{n}")), fresh_node());
     }
-    let checked: Vec<_> = round::next(&facts, &intent, NOW)
+    let checked: Vec<_> = round::next(&facts, &desired, NOW)
         .steps
         .into_iter()
         .filter(|step| step.kind() == StepKind::Preflight)
@@ -150,11 +150,11 @@ fn a_load_balancer_that_came_back_empty_is_reinstalled() {
 
 #[test]
 fn a_machine_that_came_back_empty_triggers_no_repair() {
-    let (mut facts, mut intent) = soaking();
-    intent.operation = None;
+    let (mut facts, mut desired) = soaking();
+    desired.operation = None;
     facts.missed_rotation.insert(name("n3"));
-    assert!(needs_repair(&facts, &intent));
+    assert!(needs_repair(&facts, &desired));
     facts.nodes.insert(name("n3"), fresh_node());
-    assert!(caught_up(&facts, &intent).is_empty());
-    assert!(!needs_repair(&facts, &intent));
+    assert!(caught_up(&facts, &desired).is_empty());
+    assert!(!needs_repair(&facts, &desired));
 }

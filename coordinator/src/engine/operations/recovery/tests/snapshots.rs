@@ -86,7 +86,7 @@ async fn a_node_that_was_only_prepared_is_not_chosen_for_a_snapshot() {
     }
     if let Some(node) = world.state().nodes.get_mut("n2") {
         node.etcd.stop();
-        node.marks.finished.clear();
+        node.markers.finished.clear();
     }
     tokio::time::sleep(SILENCE_TIMEOUT).await;
     let plan = engine.plan_recovery(WHO, restore("S1", "", &[])).await;

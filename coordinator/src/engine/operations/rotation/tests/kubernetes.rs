@@ -95,11 +95,11 @@ async fn old_join_commands_are_listed_while_their_tokens_are_valid() {
     tokio::time::sleep(Duration::from_secs(1)).await;
     let status = show(&engine).await;
     let lines = status
-        .carriers
+        .references
         .iter()
-        .filter(|it| it.place.contains("token"));
+        .filter(|it| it.location.contains("token"));
     let lines: Vec<_> = lines
-        .map(|it| (it.place.as_str(), it.state.as_str()))
+        .map(|it| (it.location.as_str(), it.state.as_str()))
         .collect();
     assert_eq!(lines, [("join commands with the token before", "outside")]);
 }
@@ -113,7 +113,7 @@ async fn a_deleted_cluster_info_is_not_reported_as_outdated() {
     };
     delete_cluster_info(&mut world.state().kubernetes.objects);
     tokio::time::sleep(Duration::from_secs(1)).await;
-    let status = show(&engine).await.carriers;
+    let status = show(&engine).await.references;
     let outdated: Vec<_> = status.iter().filter(|it| it.state == "stray").collect();
     assert!(outdated.is_empty() && !status.is_empty(), "{outdated:?}");
 }

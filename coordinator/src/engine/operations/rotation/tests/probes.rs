@@ -13,9 +13,7 @@ async fn a_control_planes_own_address_leads_only_to_that_node() {
     let shared = &engine.shared;
     let record = shared.cluster_entry("c").expect("c").value;
     let Observation {
-        desired: mut intent,
-        facts,
-        ..
+        mut desired, facts, ..
     } = Observation::of(shared, &record).expect("facts");
     let all = vec!["n1", "n2", "n3"];
     for (host, external, names) in [
@@ -23,7 +21,7 @@ async fn a_control_planes_own_address_leads_only_to_that_node() {
         ("10.0.0.2", true, all.clone()),
         (NEW, false, all),
     ] {
-        let Some(ActiveOperation::Rotation(rotation)) = &mut intent.operation else {
+        let Some(ActiveOperation::Rotation(rotation)) = &mut desired.operation else {
             panic!("no rotation");
         };
         rotation.external = external;
@@ -31,7 +29,7 @@ async fn a_control_planes_own_address_leads_only_to_that_node() {
             host: host.into(),
             port: 2379,
         };
-        let found = servers_behind_target(&facts, &intent);
+        let found = servers_behind_target(&facts, &desired);
         let found: Vec<&str> = found.iter().map(|it| it.name.as_str()).collect();
         assert_eq!(found, names, "{host} {external}");
     }

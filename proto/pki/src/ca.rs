@@ -19,7 +19,7 @@ use crate::{
 pub const SKEW: Duration = Duration::from_secs(5 * 60);
 
 /// A CA certificate with its key.
-pub struct Authority {
+pub struct Ca {
     cert_pem: String,
     key_pem: Zeroizing<String>,
     cert: CertificateDer<'static>,
@@ -28,7 +28,7 @@ pub struct Authority {
     pub(crate) issuer: Issuer<'static, KeyPair>,
 }
 
-impl fmt::Debug for Authority {
+impl fmt::Debug for Ca {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Authority")
             .field("subject", &self.info.subject)
@@ -38,7 +38,7 @@ impl fmt::Debug for Authority {
     }
 }
 
-impl Authority {
+impl Ca {
     /// Makes a self-signed CA that signs leaves only.
     ///
     /// Give each generation of a CA its own name: with two CAs of one name in a bundle, a
@@ -86,9 +86,9 @@ impl Authority {
             }
             let text = pem::certificate_text(cert_pem, index)
                 .ok_or_else(|| PkiError::pem("CA certificate", "damaged PEM"))?;
-            let authority = Self::assemble(text, cert, Zeroizing::new(key_pem.to_owned()), key)?;
-            authority.check_signs()?;
-            return Ok(authority);
+            let ca = Self::assemble(text, cert, Zeroizing::new(key_pem.to_owned()), key)?;
+            ca.check_signs()?;
+            return Ok(ca);
         }
         let first = crate::inspect_pem(cert_pem)?.into_iter().next();
         Err(PkiError::KeyMismatch {
@@ -288,13 +288,13 @@ pub(crate) fn has_key(cert: &[u8], key: &KeyPair) -> Result<bool> {
     Ok(cert.public_key().subject_public_key.data.as_ref() == key.public_key_raw())
 }
 
-/// [`Authority::spki_pin`] of a certificate.
+/// [`Ca::spki_pin`] of a certificate.
 pub fn spki_pin_of_cert_der(cert: &[u8]) -> Result<String> {
     let cert = der::certificate(cert)?;
     Ok(der::format_pin(&der::sha256(cert.public_key().raw)))
 }
 
-/// [`Authority::spki_pin`] of the only certificate in a PEM text.
+/// [`Ca::spki_pin`] of the only certificate in a PEM text.
 pub fn spki_pin_of_cert_pem(cert_pem: &str) -> Result<String> {
     match pem::certificates("certificate to pin", cert_pem)?.as_slice() {
         [cert] => spki_pin_of_cert_der(cert),
