@@ -65,6 +65,20 @@ pub enum ChangeKind {
     Recover,
 }
 
+impl ChangeKind {
+    /// The name in the store and in the audit log.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            ChangeKind::Bootstrap => "Found",
+            ChangeKind::Join => "Join",
+            ChangeKind::RemoveStale => "DropGhost",
+            ChangeKind::RemoveOrphan => "DropStray",
+            ChangeKind::Remove => "Leave",
+            ChangeKind::Recover => "Recover",
+        }
+    }
+}
+
 /// The membership lock. It is persisted from before the change's first order until the change is observed to have ended.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct MembershipChange {

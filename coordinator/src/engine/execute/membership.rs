@@ -63,7 +63,7 @@ impl MembershipLock<'_> {
             .audit(
                 self.view.ordered_by(),
                 "membership-begin",
-                format!("{cluster}: {:?} {}", change.kind, change.node),
+                format!("{cluster}: {} {}", change.kind.as_str(), change.node),
             );
         self.order(Some(change), step, transaction).await
     }
