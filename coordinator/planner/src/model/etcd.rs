@@ -77,6 +77,16 @@ impl ChangeKind {
             ChangeKind::Recover => "Recover",
         }
     }
+
+    /// The name in messages.
+    pub fn noun(self) -> &'static str {
+        match self {
+            ChangeKind::Bootstrap => "bootstrap",
+            ChangeKind::Join => "join",
+            ChangeKind::RemoveStale | ChangeKind::RemoveOrphan | ChangeKind::Remove => "removal",
+            ChangeKind::Recover => "recovery",
+        }
+    }
 }
 
 /// The membership lock. It is persisted from before the change's first order until the change is observed to have ended.

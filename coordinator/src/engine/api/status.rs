@@ -198,11 +198,8 @@ fn membership_line(facts: &Facts, membership: &MembershipDecision, in_shutdown: 
         return String::new();
     }
     if let Some(change) = &facts.membership_lock {
-        return format!(
-            "{:?} of {} holds the membership lock",
-            change.kind, change.node
-        )
-        .to_lowercase();
+        let (kind, node) = (change.kind.noun(), &change.node);
+        return format!("{kind} of {node} holds the membership lock");
     }
     // The fixed words are values of the JSON output (schema 1).
     match membership {
