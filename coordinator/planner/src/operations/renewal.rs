@@ -52,7 +52,7 @@ impl Rollout for Renewal {
         let Context { facts, desired, .. } = cx;
         let (name, known) = (&node.name, facts.node(&node.name));
         if !known.connected {
-            return NodeState::Skipped(WaitReason::Unreachable(name.clone()));
+            return NodeState::Skipped(WaitReason::Offline(name.clone()));
         }
         let issued = known.oldest_issue_unix.known();
         // The others may regain their quorum without this node.
