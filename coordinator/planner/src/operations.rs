@@ -122,7 +122,11 @@ impl Planned<'_> {
         let reconnecting = |wait: &WaitReason| matches!(wait, WaitReason::Reconnecting(_));
         let progressing =
             self.decision.advance.is_some() || self.decision.waits.iter().any(reconnecting);
-        self.outcome(cx, progressing, cx.facts.failed_nodes())
+        self.outcome(
+            cx,
+            progressing,
+            BTreeSet::from_iter(cx.facts.failed_nodes()),
+        )
     }
 
     /// Shows what the operation waits for on the nodes that have nothing else to report.
