@@ -37,7 +37,7 @@ pub fn nodes_in_other_clusters(shared: &Shared, spec: &Spec) -> Vec<Problem> {
     taken.collect()
 }
 
-/// Combines several problems into one.
+/// Combines several problems into one, with the next step of each.
 pub fn combine(mut problems: Vec<Problem>) -> Problem {
     if problems.len() == 1 {
         return problems.remove(0);
@@ -46,11 +46,26 @@ pub fn combine(mut problems: Vec<Problem>) -> Problem {
         .iter()
         .map(|p| format!("- {}: {}", p.r#where, p.what))
         .collect();
+    let mut next: Vec<&str> = Vec::new();
+    for step in problems.iter().map(|p| p.next.as_str()) {
+        if !step.is_empty() && !next.contains(&step) {
+            next.push(step);
+        }
+    }
     let code = problems.first().map(|p| p.code.clone()).unwrap_or_default();
     Problem::new(&code, format!("found {} problems", problems.len()))
-        .at("cluster file")
         .because(lines.join("\n         "))
-        .next("quorate plan -f FILE shows each problem with its next step")
+        .next(next.join("\n"))
+}
+
+/// Like [`combine`], for the problems of a cluster file.
+pub fn combine_for_file(problems: Vec<Problem>) -> Problem {
+    match problems.len() {
+        1 => combine(problems),
+        _ => combine(problems)
+            .at("cluster file")
+            .next("quorate plan -f FILE shows each problem with its next step"),
+    }
 }
 
 /// Fails if there is any refusal.

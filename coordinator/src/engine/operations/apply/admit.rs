@@ -3,7 +3,7 @@
 use super::resolve::{self, Proposal};
 use crate::engine::observe::Observation;
 use crate::engine::operations::admission::{self, Admission};
-use crate::engine::operations::refusals::{combine, ensure_none};
+use crate::engine::operations::refusals::combine_for_file;
 use crate::engine::state::{ClusterRecord, OperationKind, store_error};
 use crate::spec::storage::{Check, Storage};
 use crate::store::{Key, Prefix, Transaction};
@@ -18,9 +18,11 @@ pub async fn begin(
     let plan = request.plan.unwrap_or_default();
     let proposal = match resolve::evaluate(admission, &plan)? {
         Ok(proposal) => proposal,
-        Err(problems) => return Err(combine(problems)),
+        Err(problems) => return Err(combine_for_file(problems)),
     };
-    ensure_none(proposal.refusals.clone())?;
+    if !proposal.refusals.is_empty() {
+        return Err(combine_for_file(proposal.refusals));
+    }
     let entry = admission
         .shared
         .store
