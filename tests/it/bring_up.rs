@@ -194,7 +194,8 @@ fn missing_audit_policy(fleet: &Fleet) -> Result<()> {
     let text = file(fleet, &["n1", "n2"], &["w1"], "")?;
     fails_with(fleet, &text, &["n2", POLICY_FILE])?;
     let check = check(fleet)?;
-    let truthful = check.contains(POLICY_FILE) && !check.contains("by hand");
+    let blames_user = check.contains("by hand") || check.contains("manually");
+    let truthful = check.contains(POLICY_FILE) && !blames_user;
     ensure!(truthful, "{check}");
     fleet.node("n2")?.write(POLICY_FILE, POLICY, 0o644)?;
     fleet.apply(&text, FORM)?;

@@ -161,7 +161,7 @@ fn watch_is_interrupted(fleet: &Fleet, operation: &str) -> Result<()> {
     host.ok(["pkill", "--newest", "--exact", "--signal", "INT", "quorate"])?;
     let code = watch.wait(CLI_TIMEOUT)?;
     let printed = watch.printed()?;
-    let back = format!("the operation goes on: quorate operation watch {operation}");
+    let back = format!("The operation is still running: quorate operation watch {operation}");
     ensure!(code == 6 && printed.contains(&back), "{code}: {printed}");
     Ok(())
 }

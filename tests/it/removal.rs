@@ -52,7 +52,8 @@ pub fn text(fleet: &Fleet, members: &[&str]) -> Result<String> {
 /// The member keeps serving while the storage check fails, and is removed once it passes.
 fn removed_once_storage_is_healthy(fleet: &Fleet, goes: &str, all: &[&str]) -> Result<Output> {
     let begun = fleet.quorate(&["node", "remove", goes, "--yes", "--no-wait"])?;
-    let why = format!("the storage check refuses to take {goes} down: it ended with 1");
+    let why =
+        format!("the storage check refuses to take {goes} down: the command exited with code 1");
     eventually(ANSWERED, "the storage check to block the removal", || {
         let status = fleet.status(CLUSTER)?;
         let waits = status["waiting_on"].to_string();
