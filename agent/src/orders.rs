@@ -17,6 +17,8 @@ pub mod preflight;
 pub mod probe;
 pub mod snapshot;
 pub mod storage;
+#[cfg(test)]
+mod testing;
 
 use crate::context::{Context, Distro, Done, Outcome, malformed};
 use crate::host::key_pair;

@@ -137,6 +137,7 @@ mod tests {
 
     #[test]
     fn roles_follow_from_markers_and_voter_status() {
+        use Distribution::{Etcd, Kubeadm, Unspecified};
         let mark = || "sha256:0".to_owned();
         let member = Markers {
             finished: mark(),
@@ -153,24 +154,14 @@ mod tests {
             ..Markers::default()
         };
         for (distribution, markers, voter, expected) in [
-            (Distribution::Kubeadm, &member, true, (true, true, false)),
-            (Distribution::Kubeadm, &member, false, (true, true, false)),
-            (Distribution::Kubeadm, &worker, false, (false, true, true)),
-            (
-                Distribution::Kubeadm,
-                &prepared,
-                false,
-                (false, false, false),
-            ),
-            (Distribution::Kubeadm, &prepared, true, (true, true, false)),
-            (Distribution::Etcd, &member, false, (true, false, false)),
-            (Distribution::Etcd, &prepared, true, (true, false, false)),
-            (
-                Distribution::Unspecified,
-                &member,
-                true,
-                (false, false, false),
-            ),
+            (Kubeadm, &member, true, (true, true, false)),
+            (Kubeadm, &member, false, (true, true, false)),
+            (Kubeadm, &worker, false, (false, true, true)),
+            (Kubeadm, &prepared, false, (false, false, false)),
+            (Kubeadm, &prepared, true, (true, true, false)),
+            (Etcd, &member, false, (true, false, false)),
+            (Etcd, &prepared, true, (true, false, false)),
+            (Unspecified, &member, true, (false, false, false)),
         ] {
             let roles = Roles::of(distribution, markers, voter);
             let seen = (roles.etcd, roles.containers, roles.load_balancer);

@@ -93,13 +93,10 @@ mod tests {
         assert!(!info.is_ca && info.names.is_empty());
         assert!(info.not_after <= now + Duration::from_secs(3600));
 
+        let valid = request.csr_pem.as_str();
         for (validity_seconds, csr_pem, code) in [
-            (
-                366 * 24 * 3600,
-                request.csr_pem.as_str(),
-                "validity-too-long",
-            ),
-            (0, request.csr_pem.as_str(), "not-signed"),
+            (366 * 24 * 3600, valid, "validity-too-long"),
+            (0, valid, "not-signed"),
             (3600, "nonsense", "not-signed"),
         ] {
             order.validity_seconds = validity_seconds;

@@ -158,6 +158,7 @@ fn evaluate_one(certificate: &Certificate, now: SystemTime) -> Option<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::orders::testing::{assert_explained, severities, temp_paths, write_at, write_file};
     use quorate_pki::Ca;
     use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
 
@@ -176,12 +177,9 @@ mod tests {
             (Err("not PEM".to_owned()), vec![Warning]),
         ] {
             let findings = evaluate(&[of(expiry.clone())], now);
-            let severities: Vec<_> = findings.iter().map(Finding::severity).collect();
-            assert_eq!(severities, expected, "{expiry:?}");
+            assert_eq!(severities(&findings), expected, "{expiry:?}");
             for finding in findings.iter().filter(|one| one.severity() != Good) {
-                let problem = finding.problem.clone().expect("problem");
-                let explained = !problem.cause.is_empty() && !problem.next.is_empty();
-                assert!(explained, "{problem}");
+                assert_explained(finding.problem.as_ref().expect("problem"));
             }
         }
         assert!(evaluate(&[], now).is_empty());
@@ -193,19 +191,17 @@ mod tests {
 
     #[test]
     fn real_certificates_are_found_in_their_folders() {
-        let root = tempfile::tempdir().expect("folder");
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         let now = SystemTime::now();
         let write = |path: &str, days: u32| {
             let ca = Ca::create("x", days * DAY, now).expect("authority");
-            files::write_atomic(&paths.at(path), ca.cert_pem().as_bytes(), 0o644).expect("written");
+            write_at(&paths, path, ca.cert_pem());
         };
         write("/etc/kubernetes/pki/ca.crt", 3650);
         write("/etc/kubernetes/pki/etcd/server.crt", 10);
         write("/etc/quorate/etcd/pki/peer.crt", 365);
         write("/etc/quorate/etcd/pki/.quorate-next.peer.crt", 1);
-        files::write_atomic(&paths.at("/etc/kubernetes/pki/sa.key"), b"key", 0o600)
-            .expect("written");
+        write_file(&paths.at("/etc/kubernetes/pki/sa.key"), "key", 0o600);
         let findings = check(&paths, now);
         let seen: Vec<_> = findings
             .iter()

@@ -169,16 +169,16 @@ fn evaluate_size(view: &EtcdView) -> Finding {
 mod tests {
     use super::*;
     use crate::kubeadm::etcd_manifest::SAMPLE;
+    use crate::orders::testing::{severities, temp_paths, write_file};
     use quorate_proto::v1::EtcdAlarm;
-    use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
+    use quorate_proto::v1::Severity::{self, Fatal, Ok as Good, Warning};
 
     #[test]
     fn a_manifest_without_the_data_guard_is_a_warning() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         assert_eq!(evaluate_pod(&paths), None, "the manifest was moved aside");
         let file = Layout::of(&paths).etcd_manifest();
-        files::write_atomic(&file, SAMPLE.as_bytes(), 0o600).unwrap();
+        write_file(&file, SAMPLE, 0o600);
         let severity = || evaluate_pod(&paths).map(|it| it.severity());
         assert_eq!(severity(), Some(Warning));
         etcd_data_guard::restore(&paths).unwrap();
@@ -201,96 +201,45 @@ mod tests {
         }
     }
 
+    /// The severities for a healthy member after `change`: those of the member, its alarms and its database.
+    fn after(change: impl FnOnce(&mut EtcdView)) -> Vec<Severity> {
+        let mut view = healthy();
+        change(&mut view);
+        severities(&evaluate(&view))
+    }
+
     #[test]
     fn each_etcd_state_has_the_expected_severities() {
-        let problem = Some(Problem::new("etcd-no-leader", "no leader"));
+        assert_eq!(severities(&evaluate(&healthy())), [Good, Good, Good]);
+        assert_eq!(severities(&evaluate(&EtcdView::default())), [Fatal]);
+
+        let no_leader = after(|it| it.problem = Some(Problem::new("etcd-no-leader", "no leader")));
+        assert_eq!(no_leader, [Fatal, Good, Good]);
+        let learner = after(|it| {
+            it.learner = true;
+            it.linearizable = false;
+            it.alarms_known = false;
+        });
+        assert_eq!(learner, [Warning, Good, Good]);
+        assert_eq!(after(|it| it.linearizable = false), [Fatal, Good, Good]);
+        assert_eq!(after(|it| it.raft_index = 9_000), [Warning, Good, Good]);
+
         let alarm = EtcdAlarm {
             member_id: 2,
             kind: "NOSPACE".into(),
         };
+        assert_eq!(after(|it| it.alarms = vec![alarm]), [Good, Fatal, Good]);
+        assert_eq!(after(|it| it.alarms_known = false), [Good, Warning, Good]);
+
         let large = 1800 * 1024 * 1024;
-        type Row = (&'static str, EtcdView, Vec<quorate_proto::v1::Severity>);
-        let table: Vec<Row> = vec![
-            ("healthy", healthy(), vec![Good, Good, Good]),
-            ("down", EtcdView::default(), vec![Fatal]),
-            (
-                "no leader",
-                EtcdView {
-                    problem,
-                    ..healthy()
-                },
-                vec![Fatal, Good, Good],
-            ),
-            (
-                "learner",
-                EtcdView {
-                    learner: true,
-                    linearizable: false,
-                    alarms_known: false,
-                    ..healthy()
-                },
-                vec![Warning, Good, Good],
-            ),
-            (
-                "cut off",
-                EtcdView {
-                    linearizable: false,
-                    ..healthy()
-                },
-                vec![Fatal, Good, Good],
-            ),
-            (
-                "lag",
-                EtcdView {
-                    raft_index: 9_000,
-                    ..healthy()
-                },
-                vec![Warning, Good, Good],
-            ),
-            (
-                "alarm",
-                EtcdView {
-                    alarms: vec![alarm],
-                    ..healthy()
-                },
-                vec![Good, Fatal, Good],
-            ),
-            (
-                "unknown",
-                EtcdView {
-                    alarms_known: false,
-                    ..healthy()
-                },
-                vec![Good, Warning, Good],
-            ),
-            (
-                "full",
-                EtcdView {
-                    db_size: large,
-                    db_size_in_use: large,
-                    ..healthy()
-                },
-                vec![Good, Good, Warning],
-            ),
-            (
-                "fragmented",
-                EtcdView {
-                    db_size: 600 * 1024 * 1024,
-                    ..healthy()
-                },
-                vec![Good, Good, Warning],
-            ),
-        ];
-        for (name, view, expected) in table {
-            let severities: Vec<_> = evaluate(&view).iter().map(Finding::severity).collect();
-            assert_eq!(severities, expected, "{name}");
-        }
-        let large = EtcdView {
-            db_size: large,
-            db_size_in_use: large,
-            db_quota: 8 << 30,
-            ..healthy()
-        };
-        assert_eq!(evaluate(&large)[2].severity(), Good);
+        let fill = |it: &mut EtcdView| (it.db_size, it.db_size_in_use) = (large, large);
+        assert_eq!(after(fill), [Good, Good, Warning]);
+        let fragmented = after(|it| it.db_size = 600 * 1024 * 1024);
+        assert_eq!(fragmented, [Good, Good, Warning]);
+        let larger_quota = after(|it| {
+            fill(it);
+            it.db_quota = 8 << 30;
+        });
+        assert_eq!(larger_quota[2], Good);
     }
 }

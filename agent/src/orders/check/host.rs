@@ -161,6 +161,7 @@ fn swap(context: &Context, documents: &Documents) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::orders::testing::{temp_paths, write_at};
     use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
 
     #[test]
@@ -178,12 +179,8 @@ mod tests {
 
     #[test]
     fn drift_in_modules_and_sysctls_is_found() {
-        let root = tempfile::tempdir().expect("folder");
-        let paths = Paths::under(root.path());
-        let write = |path: &str, text: &str| {
-            crate::host::files::write_atomic(&paths.at(path), text.as_bytes(), 0o644)
-                .expect("written");
-        };
+        let (_root, paths) = temp_paths();
+        let write = |path: &str, text: &str| write_at(&paths, path, text);
         let found = |ignored: &[&str]| {
             let cluster = ClusterConfig {
                 ignore_preflight_errors: ignored.iter().map(|it| (*it).to_owned()).collect(),

@@ -83,6 +83,7 @@ fn evaluate_node(view: &KubeView, name: &str) -> Option<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::orders::testing::{assert_explained, severities};
     use quorate_proto::v1::KubeNode;
     use quorate_proto::v1::Severity::{self, Fatal, Ok as Good, Warning};
 
@@ -125,11 +126,8 @@ mod tests {
             (KubeView::default(), vec![Fatal, Fatal]),
         ];
         for (view, expected) in table {
-            let severities: Vec<_> = evaluate(&view, "n1", true)
-                .iter()
-                .map(Finding::severity)
-                .collect();
-            assert_eq!(severities, expected, "{view:?}");
+            let findings = evaluate(&view, "n1", true);
+            assert_eq!(severities(&findings), expected, "{view:?}");
         }
         let worker = KubeView {
             kubelet_healthy: true,
@@ -148,9 +146,7 @@ mod tests {
             .flat_map(|view| evaluate(view, "n1", true))
             .filter(|finding| finding.severity() != Good)
         {
-            let problem = finding.problem.expect("problem");
-            assert!(!problem.cause.is_empty(), "{problem}");
-            assert!(!problem.next.is_empty(), "{problem}");
+            assert_explained(&finding.problem.expect("problem"));
         }
     }
 }

@@ -81,7 +81,8 @@ fn evaluate_frontend(frontend: &str, backends: &[&BackendState]) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_proto::v1::Severity::{self, Fatal, Ok as Good, Warning};
+    use crate::orders::testing::severities;
+    use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
 
     fn backends(states: &[(&str, bool)]) -> Vec<BackendState> {
         let backend = |(frontend, up): &(&str, bool)| BackendState {
@@ -95,34 +96,21 @@ mod tests {
 
     #[test]
     fn frontend_severity_depends_on_how_many_servers_are_down() {
-        let running = |states: &[(&str, bool)]| LoadBalancerView {
-            running: true,
-            backends: backends(states),
-            ..LoadBalancerView::default()
+        assert_eq!(severities(&evaluate(None)), [Warning]);
+        let stopped = LoadBalancerView::default();
+        assert_eq!(severities(&evaluate(Some(&stopped))), [Fatal]);
+        let running = |states: &[(&str, bool)]| {
+            let view = LoadBalancerView {
+                running: true,
+                backends: backends(states),
+                ..LoadBalancerView::default()
+            };
+            severities(&evaluate(Some(&view)))
         };
-        let table: Vec<(Option<LoadBalancerView>, Vec<Severity>)> = vec![
-            (None, vec![Warning]),
-            (Some(LoadBalancerView::default()), vec![Fatal]),
-            (Some(running(&[])), vec![Good]),
-            (
-                Some(running(&[("api", true), ("api", true)])),
-                vec![Good, Good],
-            ),
-            (
-                Some(running(&[("api", true), ("api", false)])),
-                vec![Good, Warning],
-            ),
-            (
-                Some(running(&[("api", false), ("web", true)])),
-                vec![Good, Fatal, Good],
-            ),
-        ];
-        for (view, expected) in table {
-            let severities: Vec<_> = evaluate(view.as_ref())
-                .iter()
-                .map(Finding::severity)
-                .collect();
-            assert_eq!(severities, expected, "{view:?}");
-        }
+        assert_eq!(running(&[]), [Good]);
+        assert_eq!(running(&[("api", true), ("api", true)]), [Good, Good]);
+        assert_eq!(running(&[("api", true), ("api", false)]), [Good, Warning]);
+        let api_down = running(&[("api", false), ("web", true)]);
+        assert_eq!(api_down, [Good, Fatal, Good]);
     }
 }

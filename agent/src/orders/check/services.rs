@@ -95,10 +95,12 @@ fn evaluate(name: &str, unit: &Unit) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::orders::testing::assert_explained;
     use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
 
     #[test]
     fn markers_determine_the_expected_units() {
+        use Distribution::{Etcd, Kubeadm, Unspecified};
         let mark = || "sha256:0".to_owned();
         let installed = Markers {
             install: mark(),
@@ -119,23 +121,19 @@ mod tests {
         };
         type Row<'a> = (Distribution, &'a Markers, &'a [&'a str]);
         let table: [Row; 7] = [
-            (Distribution::Kubeadm, &installed, &[]),
-            (Distribution::Kubeadm, &first, &["containerd", "kubelet"]),
-            (Distribution::Kubeadm, &worker, &["containerd", "kubelet"]),
-            (
-                Distribution::Kubeadm,
-                &both,
-                &["containerd", "kubelet", "haproxy"],
-            ),
-            (Distribution::Etcd, &installed, &[]),
-            (Distribution::Etcd, &both, &["etcd", "haproxy"]),
-            (Distribution::Unspecified, &both, &["haproxy"]),
+            (Kubeadm, &installed, &[]),
+            (Kubeadm, &first, &["containerd", "kubelet"]),
+            (Kubeadm, &worker, &["containerd", "kubelet"]),
+            (Kubeadm, &both, &["containerd", "kubelet", "haproxy"]),
+            (Etcd, &installed, &[]),
+            (Etcd, &both, &["etcd", "haproxy"]),
+            (Unspecified, &both, &["haproxy"]),
         ];
         for (distribution, markers, units) in table {
             let seen = expected(distribution, markers, false);
             assert_eq!(seen, units, "{distribution:?}");
         }
-        let voter = expected(Distribution::Etcd, &installed, true);
+        let voter = expected(Etcd, &installed, true);
         assert_eq!(voter, ["etcd"], "a voter whose join is unfinished");
     }
 
@@ -157,13 +155,12 @@ mod tests {
             let finding = evaluate("kubelet", &unit);
             assert_eq!(finding.severity(), expected, "{unit:?}");
             let problem = finding.problem.expect("problem");
-            let explained = !problem.cause.is_empty() && !problem.next.is_empty();
-            assert!(expected == Good || explained, "{problem}");
+            if expected != Good {
+                assert_explained(&problem);
+            }
         }
-        let cause = evaluate("kubelet", &unit("failed", true))
-            .problem
-            .expect("problem")
-            .cause;
+        let failed = evaluate("kubelet", &unit("failed", true));
+        let cause = failed.problem.expect("problem").cause;
         assert!(cause.contains("exit-code"), "{cause}");
     }
 }

@@ -167,6 +167,7 @@ async fn cancel_timer() -> Result<(), Problem> {
 mod tests {
     use super::*;
     use crate::orders::drill::tests::context;
+    use crate::orders::testing::temp_paths;
     use crate::state::markers;
     use quorate_proto::v1::order::Action;
     use std::sync::Arc;
@@ -183,39 +184,27 @@ mod tests {
         };
         let (member, worker) = (node(true, false, false), node(false, true, false));
         let (balancer, both) = (node(false, false, true), node(true, false, true));
+        let control_plane = Role::Kubernetes(ContainerScope::ControlPlane);
+        let all_pods = Role::Kubernetes(ContainerScope::All);
         for (part, node, distribution, expected) in [
             (ControlPlane, &both, Etcd, vec![Role::Etcd]),
-            (
-                ControlPlane,
-                &member,
-                Kubeadm,
-                vec![Role::Kubernetes(ContainerScope::ControlPlane)],
-            ),
+            (ControlPlane, &member, Kubeadm, vec![control_plane]),
             (ControlPlane, &worker, Kubeadm, vec![]),
             (LoadBalancer, &both, Etcd, vec![Role::Balancer]),
             (LoadBalancer, &member, Etcd, vec![]),
             (Node, &both, Etcd, vec![Role::Balancer, Role::Etcd]),
             (Node, &balancer, Kubeadm, vec![Role::Balancer]),
-            (
-                Node,
-                &worker,
-                Kubeadm,
-                vec![Role::Kubernetes(ContainerScope::All)],
-            ),
+            (Node, &worker, Kubeadm, vec![all_pods]),
             (Pod, &worker, Kubeadm, vec![]),
         ] {
-            assert_eq!(
-                roles(part, node, distribution),
-                expected,
-                "{part:?} {node:?}"
-            );
+            let found = roles(part, node, distribution);
+            assert_eq!(found, expected, "{part:?} {node:?}");
         }
     }
 
     #[test]
     fn unmanaged_components_are_not_taken_down() {
-        let root = tempfile::tempdir().expect("a folder");
-        let paths = crate::paths::Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         let mut context = context(&paths, "a", Action::TakeDown(TakeDown::default()));
         Arc::make_mut(&mut context.order).node = Some(NodeConfig {
             member: true,
@@ -247,15 +236,11 @@ mod tests {
     /// An order that is redelivered, or rerun after a crash or reboot, only restores the component.
     #[test]
     fn nothing_goes_down_twice() {
-        let root = tempfile::tempdir().expect("a folder");
-        let paths = crate::paths::Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         let order = |id| context(&paths, id, Action::TakeDown(TakeDown::default()));
         for (id, first_run) in [("a", true), ("a", false), ("b", true), ("b", false)] {
-            assert_eq!(
-                record_first_run(&order(id)).expect("a file"),
-                first_run,
-                "{id}"
-            );
+            let found = record_first_run(&order(id)).expect("a file");
+            assert_eq!(found, first_run, "{id}");
         }
     }
 }

@@ -6,8 +6,8 @@ use crate::context::Context;
 use crate::etcd::EtcdClient;
 use crate::etcd::testing::TestCluster;
 use crate::kube::testing::FakeApi;
+use crate::orders::testing::{api_in_cluster, temp_paths};
 use crate::paths::Paths;
-use crate::state::markers;
 use crate::testing::context::{FakeArtifacts, context_under};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
@@ -50,12 +50,8 @@ async fn a_killed_etcd_shows_as_a_gap() {
     let location = access.authority().to_owned();
     let (host, port) = location.rsplit_once(':').expect("a port");
     let watched = (host.to_owned(), port.parse().expect("a port"));
-    let root = tempfile::tempdir().expect("a folder");
-    let context = context(
-        &Paths::under(root.path()),
-        "01A",
-        Action::Measure(Measure::default()),
-    );
+    let (_root, paths) = temp_paths();
+    let context = context(&paths, "01A", Action::Measure(Measure::default()));
     let client = Client::for_etcd(access.clone(), &location, "01a").await;
     let mut client = client.expect("a lease");
     let down = async {
@@ -153,8 +149,7 @@ async fn replaced(api: &FakeApi, change: ReplacePod) -> Result<Option<Measured>,
 
 #[tokio::test]
 async fn a_pod_is_evictable_only_if_other_replicas_are_ready() {
-    let api = FakeApi::start().await;
-    markers::update(&api.paths, |markers| markers.cluster_id = "c".into()).expect("marks");
+    let api = api_in_cluster().await;
     let (own, other) = (pod("web-0", "True", set()), pod("web-1", "True", set()));
     let look = ReplacePod {
         only_look: true,
@@ -164,18 +159,15 @@ async fn a_pod_is_evictable_only_if_other_replicas_are_ready() {
         accept_downtime: true,
         ..look.clone()
     };
-    let mirror = json!({"kind": "Node", "name": "n1", "uid": "n", "controller": true});
+    let node = json!({"kind": "Node", "name": "n1", "uid": "n", "controller": true});
+    let mirror = pod("web-0", "True", node);
     let waiting = pod("web-0", "False", set());
     for (pods, order, code) in [
         (vec![own.clone(), other.clone()], &look, ""),
         (vec![own.clone()], &look, "refused-downtime"),
         (vec![own.clone()], &accepted, ""),
         (vec![waiting, other.clone()], &accepted, "refused-unwell"),
-        (
-            vec![pod("web-0", "True", mirror)],
-            &accepted,
-            "refused-alone",
-        ),
+        (vec![mirror], &accepted, "refused-alone"),
     ] {
         list(&api, &pods);
         let refusal = replaced(&api, order.clone()).await.err();
@@ -198,8 +190,7 @@ async fn a_replacement_on_another_volume_counts_as_data_loss() {
 
 /// Replaces the pod with one of the same name, whose claim is bound to `volume` instead of pv-1.
 async fn replaced_on(volume: &str) -> Measured {
-    let api = FakeApi::start().await;
-    markers::update(&api.paths, |markers| markers.cluster_id = "c".into()).expect("marks");
+    let api = api_in_cluster().await;
     let (own, other) = (pod("web-0", "True", set()), pod("web-1", "True", set()));
     list(&api, &[own, other.clone()]);
     let claim = "/api/v1/namespaces/shop/persistentvolumeclaims/data";

@@ -46,11 +46,11 @@ fn remove_files(paths: &Paths) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::orders::testing::temp_paths;
 
     #[test]
     fn a_linked_data_directory_loses_only_the_members_data() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         let ours = ["/disk/member/snap/db", "/etc/quorate/etcd/pki/ca.key"];
         let others = [
             "/disk/lost+found/#12",

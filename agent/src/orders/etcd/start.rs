@@ -59,11 +59,8 @@ mod tests {
             (vec![first, member("n3", "u2")], false),
             (vec![], false),
         ] {
-            assert_eq!(
-                check_members(&members, "n2", "u2").is_ok(),
-                good,
-                "{members:?}"
-            );
+            let found = check_members(&members, "n2", "u2").is_ok();
+            assert_eq!(found, good, "{members:?}");
         }
     }
 }

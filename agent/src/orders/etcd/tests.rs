@@ -8,10 +8,11 @@ use crate::etcd::testing::{ETCD, require_etcd, unique_network};
 use crate::etcd::{EtcdAccess, EtcdClient, recovery};
 use crate::host::files;
 use crate::net::http::plain_get;
+use crate::orders::testing::{Process, write_file};
 use crate::paths::Paths;
 use quorate_proto::v1::{ClusterConfig, MemberAddress, NodeConfig};
 use std::net::IpAddr;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 const CALL_WITHIN: Duration = Duration::from_secs(5);
@@ -21,15 +22,6 @@ struct Node {
     root: tempfile::TempDir,
     config: NodeConfig,
     address: IpAddr,
-}
-
-struct Process(Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 impl Node {
@@ -60,7 +52,6 @@ impl Node {
         files::make_folder(&data_folder(&self.paths()), 0o700).unwrap();
         let root = self.root.path().display();
         let mut command = Command::new(ETCD);
-        command.stdout(Stdio::null()).stderr(Stdio::null());
         command.env_clear().env("GOMAXPROCS", "1");
         for line in options.lines().filter(|line| !line.starts_with('#')) {
             let (name, value) = line.split_once('=').unwrap();
@@ -72,7 +63,7 @@ impl Node {
             };
             command.env(name, value);
         }
-        Process(command.spawn().unwrap())
+        Process::spawn(&mut command)
     }
 
     fn client(&self) -> EtcdClient {
@@ -123,6 +114,22 @@ fn render(node: &Node, start: StartMode, initial: &[MemberAddress]) -> String {
     environment::render(&cluster(), &node.config, node.address, start, initial).unwrap()
 }
 
+/// Adds, starts and promotes the second member. Returns its ID, its options and its process.
+async fn join(client: &EtcdClient, first: &Node, second: &Node) -> (u64, String, Process) {
+    let added = client.add_learner(&second.member().peer_url).await.unwrap();
+    let id = added.member.unwrap().id;
+    let both = [first.member(), second.member()];
+    let options = render(second, StartMode::Join(id), &both);
+    let process = second.start(&options);
+    second.wait_until_it_answers().await;
+    let since = Instant::now();
+    while client.promote(id).await.is_err() {
+        assert!(since.elapsed() < STARTS_WITHIN);
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    (id, options, process)
+}
+
 #[tokio::test]
 async fn a_member_joins_and_refuses_to_restart_without_its_data() {
     let [first, second] = nodes();
@@ -140,18 +147,7 @@ async fn a_member_joins_and_refuses_to_restart_without_its_data() {
     first.wait_until_it_answers().await;
 
     let through_first = first.client();
-    let url = second.member().peer_url;
-    let added = through_first.add_learner(&url).await.unwrap();
-    let id = added.member.unwrap().id;
-    let both = [first.member(), second.member()];
-    let options = render(&second, StartMode::Join(id), &both);
-    let second_process = second.start(&options);
-    second.wait_until_it_answers().await;
-    let since = Instant::now();
-    while through_first.promote(id).await.is_err() {
-        assert!(since.elapsed() < STARTS_WITHIN);
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let (_, options, second_process) = join(&through_first, &first, &second).await;
     // The promoted member learns of its promotion shortly after the member that handled the call.
     serves(&second).await;
 
@@ -172,13 +168,9 @@ pub async fn a_survivor_forms_a_cluster_of_one_from_its_data() {
     let options = render(&first, StartMode::New, &[first.member()]);
     let paths = first.paths();
     let file = environment_file(&paths);
-    files::write_atomic(
-        &file,
-        environment::without_initial_peers(&options).as_bytes(),
-        0o644,
-    )
-    .unwrap();
+    write_file(&file, &environment::without_initial_peers(&options), 0o644);
     let text = || files::read_text(&file).unwrap();
+    let state = || environment::recovery_state(&text(), "r1");
     let refused = recover::force_new_cluster(&paths, "r1").unwrap_err();
     assert_eq!(refused.code, "etcd-data-missing");
 
@@ -186,17 +178,9 @@ pub async fn a_survivor_forms_a_cluster_of_one_from_its_data() {
     let process = first.start(&options);
     first.wait_until_it_answers().await;
     let client = first.client();
-    let added = client.add_learner(&second.member().peer_url).await.unwrap();
-    let id = added.member.unwrap().id;
-    let both = [first.member(), second.member()];
-    let other = second.start(&render(&second, StartMode::Join(id), &both));
-    second.wait_until_it_answers().await;
-    let since = Instant::now();
-    while client.promote(id).await.is_err() {
-        assert!(since.elapsed() < STARTS_WITHIN);
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let (id, _, other) = join(&client, &first, &second).await;
     drop(other);
+    let since = Instant::now();
     while client.linearizable_read().await.is_ok() {
         assert!(since.elapsed() < STARTS_WITHIN);
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -206,10 +190,7 @@ pub async fn a_survivor_forms_a_cluster_of_one_from_its_data() {
     let copy = paths.at("/var/lib/etcd/quorate.before-r1");
     recover::force_new_cluster(&paths, "r1").unwrap();
     assert!(copy.join("member/snap/db").exists() && data_folder(&paths).join("member").exists());
-    assert_eq!(
-        environment::recovery_state(&text(), "r1"),
-        RecoveryState::Forced
-    );
+    assert_eq!(state(), RecoveryState::Forced);
     // If killed before the last step, it forces a new cluster again. That is harmless until another member joins.
     let own_url = first.member().peer_url;
     for _ in 0..2 {
@@ -222,10 +203,7 @@ pub async fn a_survivor_forms_a_cluster_of_one_from_its_data() {
     }
     recover::stop_forcing(&paths).unwrap();
     recover::stop_forcing(&paths).unwrap();
-    assert_eq!(
-        environment::recovery_state(&text(), "r1"),
-        RecoveryState::Done
-    );
+    assert_eq!(state(), RecoveryState::Done);
     let process = first.start(&text());
     serves(&first).await;
     let members = first.client().member_list(false).await.unwrap();
@@ -240,13 +218,9 @@ async fn a_member_is_restored_from_a_snapshot() {
     let paths = node.paths();
     let options = render(&node, StartMode::New, &[node.member()]);
     let file = environment_file(&paths);
-    files::write_atomic(
-        &file,
-        environment::without_initial_peers(&options).as_bytes(),
-        0o644,
-    )
-    .unwrap();
+    write_file(&file, &environment::without_initial_peers(&options), 0o644);
     let text = || files::read_text(&file).unwrap();
+    let state = || environment::recovery_state(&text(), "r1");
 
     let process = node.start(&options);
     serves(&node).await;
@@ -279,20 +253,14 @@ async fn a_member_is_restored_from_a_snapshot() {
     });
     assert_eq!(refused.await.unwrap_err().code, "snapshot-not-restored");
     assert!(data_folder(&paths).join("member").exists());
-    assert_eq!(
-        environment::recovery_state(&text(), "r1"),
-        RecoveryState::No
-    );
+    assert_eq!(state(), RecoveryState::No);
 
     for _ in 0..2 {
         let restoring = recover::from_snapshot(&paths, "r1", async |folder: &std::path::Path| {
             restorer.restore(&saved, &member, folder).await
         });
         restoring.await.unwrap();
-        assert_eq!(
-            environment::recovery_state(&text(), "r1"),
-            RecoveryState::Done
-        );
+        assert_eq!(state(), RecoveryState::Done);
         let process = node.start(&text());
         serves(&node).await;
         let now = node.client().status().await.unwrap().header.unwrap();
@@ -302,11 +270,8 @@ async fn a_member_is_restored_from_a_snapshot() {
             .unwrap();
         drop(process);
     }
-    assert!(
-        paths
-            .at("/var/lib/etcd/quorate.before-r1/member/snap/db")
-            .exists()
-    );
+    let copy = paths.at("/var/lib/etcd/quorate.before-r1");
+    assert!(copy.join("member/snap/db").exists());
 }
 
 async fn serves(node: &Node) {

@@ -6,10 +6,11 @@ use crate::kube::kubeconfig::with_server;
 use crate::kube::objects::nodes;
 use crate::kube::testing::kubeconfig_for;
 use crate::kubeadm::layout::SHARED_KEYS;
+use crate::orders::testing::{binary_artifact, endpoint_at};
 use quorate_proto::v1::Distribution::Kubeadm;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
-    ArtifactKind, ArtifactRef, ContainerdConfig, CreateCa, Endpoint, FinishMember, Init, Install,
+    ArtifactKind, ArtifactRef, ContainerdConfig, CreateCa, FinishMember, Init, Install,
     JoinMaterial, JoinWorker, MemberAddress, PrepareMember, Reset, SetNodeEndpoint, StartMember,
     StopNode, StopServing,
 };
@@ -83,9 +84,7 @@ pub fn install_beside_swap_that_is_off() -> Case {
 pub fn install_artifacts() -> Case {
     let program = |name: &str| ArtifactRef {
         digest: format!("sha256:{}", hex::encode(Sha256::digest(name))),
-        name: name.into(),
-        kind: ArtifactKind::Binary as i32,
-        ..ArtifactRef::default()
+        ..binary_artifact(name)
     };
     let image = ArtifactRef {
         digest: "sha256:0a".into(),
@@ -220,15 +219,9 @@ pub fn stop_serving() -> Case {
 
 /// Updates kubeconfigs that point to the old endpoint. One of them is read only at startup.
 pub fn set_node_endpoint() -> Case {
-    let endpoint = |host: &str| {
-        Some(Endpoint {
-            host: host.into(),
-            port: 6443,
-        })
-    };
     let order = SetNodeEndpoint {
-        endpoint: endpoint("lb"),
-        from: endpoint("old"),
+        endpoint: endpoint_at("lb"),
+        from: endpoint_at("old"),
     };
     case(Kubeadm, Action::SetNodeEndpoint(order), |env| {
         env.belongs(|_| {});

@@ -3,11 +3,12 @@
 use super::harness::{Case, TestEnv, case, member};
 use crate::kube::objects::{cluster_info, kube_proxy, kubeadm_config, nodes, pods, serving_csrs};
 use crate::orders::kubeadm::approve_csrs::tests::{NAMES, SUBJECT, request};
+use crate::orders::testing::{endpoint_at, kube_proxy_pod};
 use quorate_proto::v1::Distribution::Kubeadm;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
-    ApplyManifests, ApproveServing, ConfigureNode, DeleteNode, DrainNode, Endpoint, Manifest,
-    NodeConfig, RestartKubeProxy, SetClusterEndpoint, TaintNode, UntaintNode, UploadConfig,
+    ApplyManifests, ApproveServing, ConfigureNode, DeleteNode, DrainNode, Manifest, NodeConfig,
+    RestartKubeProxy, SetClusterEndpoint, TaintNode, UntaintNode, UploadConfig,
 };
 use serde_json::{Value, json};
 use std::sync::LazyLock;
@@ -146,16 +147,9 @@ pub fn untaint_node() -> Case {
     })
 }
 
-fn endpoint() -> Option<Endpoint> {
-    Some(Endpoint {
-        host: "lb".into(),
-        port: 6443,
-    })
-}
-
 pub fn set_cluster_endpoint() -> Case {
     let order = SetClusterEndpoint {
-        endpoint: endpoint(),
+        endpoint: endpoint_at("lb"),
         names: vec!["lb".into()],
         drop: Vec::new(),
     };
@@ -181,7 +175,7 @@ pub fn set_cluster_endpoint() -> Case {
 /// The new pod already runs beside the old one.
 pub fn restart_kube_proxy() -> Case {
     let order = RestartKubeProxy {
-        endpoint: endpoint(),
+        endpoint: endpoint_at("lb"),
         nodes: vec![NODE.into()],
         stale_nodes: Vec::new(),
     };
@@ -189,13 +183,7 @@ pub fn restart_kube_proxy() -> Case {
         is_control_plane(env);
         let set = json!({"metadata": {"name": "kube-proxy"}, "spec": {"template": {}}});
         env.api.put(kube_proxy::DAEMON_SET, set);
-        let pod = |name: &str, endpoint: &str| {
-            json!({
-                "metadata": {"name": name, "annotations": {kube_proxy::ANNOTATION: endpoint}},
-                "spec": {"nodeName": NODE},
-                "status": {"conditions": [{"type": "Ready", "status": "True"}]},
-            })
-        };
+        let pod = |name, endpoint| kube_proxy_pod(name, NODE, endpoint);
         let (old, new) = (pod("old", OLD), pod("new", NEW));
         let path = "/api/v1/namespaces/kube-system/pods/old?gracePeriodSeconds=0";
         env.api.put(path, old.clone());

@@ -240,18 +240,16 @@ pub async fn enable(context: &Context, unit: &str) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::orders::testing::{binary_artifact, context_at, temp_paths, write_file};
     use crate::testing::context::{FakeArtifacts, context_under};
-    use quorate_proto::v1::ArtifactKind;
     use sha2::{Digest, Sha256};
     use std::fs;
 
     fn binary(name: &str, version: &str, digest: &str) -> ArtifactRef {
         ArtifactRef {
             digest: digest.into(),
-            name: name.into(),
-            kind: ArtifactKind::Binary as i32,
             version: version.into(),
-            ..ArtifactRef::default()
+            ..binary_artifact(name)
         }
     }
 
@@ -295,7 +293,7 @@ mod tests {
         let first = changed(&context.paths, &chosen).await.expect("compare");
         assert_eq!(first, std::slice::from_ref(&artifact));
         let half = root.path().join("usr/local/bin/.quorate-x1y2");
-        files::write_atomic(&half, b"pro", 0o600).expect("left by a kill");
+        write_file(&half, "pro", 0o600);
         let mut fetches = Downloads::start(&context, &first);
         install(&context, &first, &mut fetches)
             .await
@@ -306,42 +304,25 @@ mod tests {
         let mode = fs::metadata(&placed).expect("there").permissions().mode();
         assert_eq!(mode & 0o777, 0o755);
         fs::set_permissions(&placed, Permissions::from_mode(0o644)).expect("mode");
-        assert_eq!(
-            changed(&context.paths, &chosen)
-                .await
-                .expect("compare")
-                .len(),
-            1
-        );
+        let not_executable = changed(&context.paths, &chosen).await.expect("compare");
+        assert_eq!(not_executable.len(), 1);
     }
 
     #[test]
     fn a_packaged_kubelet_gets_exactly_one_kubeadm_drop_in() {
         let ours = UNIT_DROPIN_TEXT.replace(FOLDER, PACKAGED_FOLDER);
         assert!(ours.contains("ExecStart=/usr/bin/kubelet $KUBELET_KUBECONFIG_ARGS"));
-        let of_program = UNIT_DROPIN_TEXT;
+        let (ours, by_hand) = (Some(&*ours), Some("[Service]"));
+        let of_program = Some(UNIT_DROPIN_TEXT);
         for (name, package_has_one, current, changes, after) in [
-            ("kubeadm is a program", false, None, true, Some(&*ours)),
-            ("again", false, Some(&*ours), false, Some(&*ours)),
-            (
-                "the kubelet was a binary",
-                false,
-                Some(of_program),
-                true,
-                Some(&*ours),
-            ),
+            ("kubeadm is a program", false, None, true, ours),
+            ("again", false, ours, false, ours),
+            ("the kubelet was a binary", false, of_program, true, ours),
             ("both are packages", true, None, false, None),
-            ("kubeadm became a package", true, Some(&*ours), true, None),
-            (
-                "by hand",
-                false,
-                Some("[Service]"),
-                false,
-                Some("[Service]"),
-            ),
+            ("kubeadm became a package", true, ours, true, None),
+            ("by hand", false, by_hand, false, by_hand),
         ] {
-            let root = tempfile::tempdir().expect("folder");
-            let paths = Paths::under(root.path());
+            let (_root, paths) = temp_paths();
             let file = paths.at(UNIT_DROPIN);
             if let Some(text) = current {
                 files::write_if_changed(&file, text.as_bytes(), 0o644).expect("written");
@@ -358,10 +339,9 @@ mod tests {
 
     #[tokio::test]
     async fn only_the_hosts_own_binary_is_backed_up() {
-        let root = tempfile::tempdir().expect("folder");
-        let paths = Paths::under(root.path());
+        let (root, paths) = temp_paths();
         let target = paths.at("/usr/local/bin/kubectl");
-        files::write_atomic(&target, b"the host's", 0o755).expect("written");
+        write_file(&target, "the host's", 0o755);
         let cached = root.path().join("cached").display().to_string();
         for digest in ["sha256:1", "sha256:2"] {
             fs::write(&cached, digest).expect("written");
@@ -386,8 +366,8 @@ mod tests {
 
     #[test]
     fn the_administrators_unit_and_drop_in_stay() {
-        let root = tempfile::tempdir().expect("folder");
-        let (context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
+        let (_root, paths) = temp_paths();
+        let context = context_at(&paths);
         let read = |path| files::read_text(&context.paths.at(path)).expect("there");
         for path in [UNIT, UNIT_DROPIN] {
             write_config(&context, path, "[Service]\nNice=-5\n").expect("written");

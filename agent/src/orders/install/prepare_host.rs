@@ -76,26 +76,22 @@ impl Artifacts for Standalone {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn write(paths: &Paths, path: &str, text: &str) {
-        files::write_atomic(&paths.at(path), text.as_bytes(), 0o644).unwrap();
-    }
+    use crate::orders::testing::{temp_paths, write_at};
 
     #[tokio::test]
     async fn a_node_of_an_earlier_release_is_repaired_and_another_host_is_left_alone() {
         const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
-        write(&paths, "/proc/filesystems", "nodev\toverlay\n");
-        write(&paths, "/proc/sys/net/bridge/bridge-nf-call-iptables", "1");
-        write(&paths, FORWARDING, "0");
-        write(&paths, KUBELET_CONFIG, "kind: KubeletConfiguration\n");
+        let (_root, paths) = temp_paths();
+        write_at(&paths, "/proc/filesystems", "nodev\toverlay\n");
+        write_at(&paths, "/proc/sys/net/bridge/bridge-nf-call-iptables", "1");
+        write_at(&paths, FORWARDING, "0");
+        write_at(&paths, KUBELET_CONFIG, "kind: KubeletConfiguration\n");
         prepare_host(paths.clone()).await.unwrap();
         assert!(!paths.at("/etc").exists());
         assert_eq!(files::read_text(&paths.at(FORWARDING)).unwrap(), "0");
 
-        write(&paths, "/etc/modules-load.d/quorate.conf", "");
-        write(&paths, "/etc/sysctl.d/99-quorate.conf", "");
+        write_at(&paths, "/etc/modules-load.d/quorate.conf", "");
+        write_at(&paths, "/etc/sysctl.d/99-quorate.conf", "");
         prepare_host(paths.clone()).await.unwrap();
         assert_eq!(files::read_text(&paths.at(FORWARDING)).unwrap(), "1");
         let files = std::fs::read_dir(paths.at("/etc/sysctl.d")).unwrap();
@@ -120,12 +116,11 @@ mod tests {
                 false,
             ),
         ] {
-            let root = tempfile::tempdir().unwrap();
-            let paths = Paths::under(root.path());
+            let (_root, paths) = temp_paths();
             if let Some(config) = config {
-                write(&paths, KUBELET_CONFIG, config);
+                write_at(&paths, KUBELET_CONFIG, config);
             }
-            write(&paths, KUBELET_FLAGS[1], flags);
+            write_at(&paths, KUBELET_FLAGS[1], flags);
             assert_eq!(refuses_swap(&paths), refuses, "{config:?} {flags}");
         }
     }

@@ -231,6 +231,7 @@ fn crictl(context: &Context) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::orders::testing::{context_at, temp_paths, write_file};
     use crate::paths::Paths;
     use crate::testing::context::{FakeArtifacts, context_under};
 
@@ -253,10 +254,7 @@ mod tests {
     #[test]
     fn debian_cni_plugins_are_copied_once_and_overwrite_nothing() {
         let root = tempfile::tempdir().expect("folder");
-        let (debian, addons) = (
-            root.path().join("usr/lib/cni"),
-            root.path().join("opt/cni/bin"),
-        );
+        let [debian, addons] = ["usr/lib/cni", "opt/cni/bin"].map(|it| root.path().join(it));
         for (folder, name, text) in [
             (&debian, "bridge", "debian"),
             (&debian, "loopback", "debian"),
@@ -270,18 +268,15 @@ mod tests {
         cni_plugins(&context, Generation::One).expect("second");
         assert_eq!(said.lines(), ["copied 1 CNI plugins to /opt/cni/bin"]);
         let read = |name: &str| std::fs::read_to_string(addons.join(name)).expect("there");
-        assert_eq!(
-            (read("bridge").as_str(), read("loopback").as_str()),
-            ("debian", "add-on")
-        );
+        assert_eq!(["bridge", "loopback"].map(read), ["debian", "add-on"]);
     }
 
     #[test]
     fn the_hosts_crictl_configuration_stays() {
-        let root = tempfile::tempdir().expect("folder");
-        let (context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
+        let (_root, paths) = temp_paths();
+        let context = context_at(&paths);
         let file = context.paths.at(CRICTL);
-        files::write_atomic(&context.paths.at("/usr/bin/crictl"), b"", 0o755).expect("written");
+        write_file(&context.paths.at("/usr/bin/crictl"), "", 0o755);
         crictl(&context).expect("first");
         assert_eq!(files::read_text(&file).expect("there"), CRICTL_TEXT);
         std::fs::write(&file, "timeout: 30\n").expect("written");

@@ -104,8 +104,8 @@ fn etcd_data(context: &Context) -> String {
 mod tests {
     use super::*;
     use crate::host::files::testing::{bind, in_mount_namespace, touch};
+    use crate::orders::testing::{context_at, temp_paths, write_file};
     use crate::paths::Paths;
-    use crate::testing::context::{FakeArtifacts, context_under};
     use std::fs::{self, File};
     use std::time::{Duration, SystemTime};
 
@@ -155,7 +155,7 @@ mod tests {
 
     /// Resets twice, and returns those of the files that still exist.
     fn survivors<'a>(paths: &Paths, lists: &[&[&'a str]]) -> Vec<&'a str> {
-        let (context, _) = context_under(paths.clone(), FakeArtifacts::of(&[]));
+        let context = context_at(paths);
         for _ in 0..2 {
             remove_files(&context).unwrap();
         }
@@ -168,8 +168,7 @@ mod tests {
 
     #[test]
     fn a_control_plane_keeps_the_administrators_files() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         create(&paths, &ALL);
         assert_eq!(survivors(&paths, &ALL), OF_THE_ADMINISTRATOR);
     }
@@ -194,8 +193,7 @@ mod tests {
 
     #[test]
     fn a_worker_keeps_files_that_only_look_like_a_control_planes() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         markers::update(&paths, |markers| markers.worker = "digest".into()).unwrap();
         create(&paths, &ALL);
         assert_eq!(survivors(&paths, &ALL), ALL[1..].concat());
@@ -203,13 +201,12 @@ mod tests {
 
     #[test]
     fn only_the_data_directory_of_the_pod_is_cleared() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         let data = ["/srv/etcd/member/snap/db", "/var/lib/etcd/member/snap/db"];
         create(&paths, &[&data]);
         let text = etcd_manifest::SAMPLE.replace("/var/lib/etcd", "/srv/etcd");
-        files::write_atomic(&Layout::of(&paths).etcd_manifest(), text.as_bytes(), 0o600).unwrap();
-        let (context, _) = context_under(paths.clone(), FakeArtifacts::of(&[]));
+        write_file(&Layout::of(&paths).etcd_manifest(), &text, 0o600);
+        let context = context_at(&paths);
         remove_files(&context).unwrap();
         assert_eq!(data.map(|file| paths.at(file).exists()), [false, true]);
     }
@@ -231,8 +228,7 @@ mod tests {
                 Some("10-own.conflist.quorate-removed"),
             ),
         ] {
-            let root = tempfile::tempdir().unwrap();
-            let paths = Paths::under(root.path());
+            let (_root, paths) = temp_paths();
             let later = ["/etc/kubernetes/pki/ca.crt", "/etc/cni/net.d/99-mine.conf"];
             create(&paths, &[&later, &leases, &others]);
             let folder = paths.at("/etc/cni/net.d");
@@ -260,8 +256,7 @@ mod tests {
             "/fast/wal/0000000000000000-0000000000000000.wal",
         ];
         for (mounted_at, kept) in [("/fast", 2), ("/elsewhere", 4)] {
-            let root = tempfile::tempdir().unwrap();
-            let paths = Paths::under(root.path());
+            let (_root, paths) = temp_paths();
             create(&paths, &[&others, &logs]);
             let text = etcd_manifest::SAMPLE.replace("--name=n2", "--wal-dir=/fast/wal");
             let volume = serde_json::json!({"name": "wal", "hostPath": {"path": "/srv/disk"}});
@@ -269,8 +264,7 @@ mod tests {
             let text = etcd_manifest::with_volume(&text, &volume, &mount)
                 .unwrap()
                 .unwrap();
-            files::write_atomic(&Layout::of(&paths).etcd_manifest(), text.as_bytes(), 0o600)
-                .unwrap();
+            write_file(&Layout::of(&paths).etcd_manifest(), &text, 0o600);
             let left = survivors(&paths, &[&others, &logs]);
             assert_eq!(left.len(), kept, "{mounted_at}");
             assert!(left.starts_with(&others), "{left:?}");

@@ -121,7 +121,7 @@ mod tests {
     use crate::host::fault_injection::{self, Programs};
     use crate::host::tool::Output;
     use crate::kube::testing::FakeApi;
-    use crate::testing::context::{FakeArtifacts, context_under};
+    use crate::orders::testing::context_at;
 
     fn document(kind: Kind, body: &str) -> Vec<String> {
         let (api_version, kind) = (kind.api_version(), kind.name());
@@ -130,21 +130,15 @@ mod tests {
 
     #[test]
     fn only_objects_whose_documents_changed_are_written() {
+        use Kind::{Cluster, Join, KubeProxy, Kubelet};
         for (kind, body, cluster, kubelet, dns, proxy) in [
-            (Kind::Cluster, "# a comment", false, false, false, false),
-            (Kind::Cluster, "clusterName: a", true, false, false, false),
-            (
-                Kind::Cluster,
-                "dns: {imageTag: v1}",
-                true,
-                false,
-                true,
-                false,
-            ),
-            (Kind::Cluster, "imageRepository: a", true, false, true, true),
-            (Kind::Kubelet, "maxPods: 50", false, true, false, false),
-            (Kind::KubeProxy, "mode: ipvs", false, false, false, true),
-            (Kind::Join, "skipPhases: []", false, false, false, false),
+            (Cluster, "# a comment", false, false, false, false),
+            (Cluster, "clusterName: a", true, false, false, false),
+            (Cluster, "dns: {imageTag: v1}", true, false, true, false),
+            (Cluster, "imageRepository: a", true, false, true, true),
+            (Kubelet, "maxPods: 50", false, true, false, false),
+            (KubeProxy, "mode: ipvs", false, false, false, true),
+            (Join, "skipPhases: []", false, false, false, false),
         ] {
             let expected = Changes {
                 cluster,
@@ -168,7 +162,7 @@ mod tests {
     #[tokio::test]
     async fn a_running_coredns_gets_only_a_new_image() {
         let api = FakeApi::start().await;
-        let (context, _) = context_under(api.paths.clone(), FakeArtifacts::of(&[]));
+        let context = context_at(&api.paths);
         let spec = |image: &str| json!({"replicas": 5, "template": {"spec": {"containers": [{"image": image, "args": ["edited"]}]}}});
         let path = Workload::coredns().path();
         api.put(&path, json!({"metadata": {}, "spec": spec("old")}));

@@ -5,9 +5,10 @@ use crate::etcd::testing::unique_network;
 use crate::haproxy::config::{IpFamily, intact_digest, render};
 use crate::haproxy::{CONFIG_FILE, server_state};
 use crate::observe::load_balancer::view;
+use crate::orders::testing::{Process, temp_paths, write_at};
 use quorate_proto::v1::{Backend, Frontend, HealthCheck, Markers};
 use std::net::{IpAddr, SocketAddr};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
@@ -37,39 +38,26 @@ fn order(frontends: Vec<Frontend>) -> ConfigureLoadBalancer {
 }
 
 fn full() -> ConfigureLoadBalancer {
+    let api = vec![
+        backend("n1", "10.0.0.1", 6443),
+        backend("n2", "2001:db8::2", 6443),
+    ];
+    let etcd = vec![backend("n1", "10.0.0.1", 2379)];
+    let ingress = vec![backend("w-1", "no-such-host.invalid", 30443)];
     order(vec![
-        frontend(
-            "api",
-            6443,
-            HealthCheck::Readyz,
-            vec![
-                backend("n1", "10.0.0.1", 6443),
-                backend("n2", "2001:db8::2", 6443),
-            ],
-        ),
-        frontend(
-            "etcd",
-            2379,
-            HealthCheck::Etcd,
-            vec![backend("n1", "10.0.0.1", 2379)],
-        ),
-        frontend(
-            "ingress.https",
-            443,
-            HealthCheck::Tcp,
-            vec![backend("w-1", "no-such-host.invalid", 30443)],
-        ),
+        frontend("api", 6443, HealthCheck::Readyz, api),
+        frontend("etcd", 2379, HealthCheck::Etcd, etcd),
+        frontend("ingress.https", 443, HealthCheck::Tcp, ingress),
         frontend("empty", 444, HealthCheck::Tcp, vec![]),
     ])
 }
 
 #[test]
 fn a_port_in_use_is_reported_before_anything_changes() {
-    let root = tempfile::tempdir().expect("folder");
-    let paths = Paths::under(root.path());
+    let (_root, paths) = temp_paths();
     check_ports_free(&paths, &full()).expect("nobody listens");
     let listens = "0: 00000000:01BB 00000000:0000 0A 0:0 0:0 0 0 0 77 1\n";
-    files::write_atomic(&paths.at("/proc/net/tcp"), listens.as_bytes(), 0o644).expect("written");
+    write_at(&paths, "/proc/net/tcp", listens);
     let problem = check_ports_free(&paths, &full()).expect_err("443 is taken");
     assert!(problem.what.contains("port 443 is in use by"), "{problem}");
 }
@@ -175,16 +163,12 @@ fn values_cannot_inject_configuration_lines() {
         assert!(with(&|order| order.frontends[0].backends[0].address = address.into()).is_err());
     }
     for name in ["GLOBAL", "MASTER", "quorate-stats", "etcd"] {
-        assert!(
-            with(&|order| order.frontends[0].name = name.into()).is_err(),
-            "{name}"
-        );
+        let reserved = with(&|order| order.frontends[0].name = name.into());
+        assert!(reserved.is_err(), "{name}");
     }
     for port in [0, 65_536, 2379, 8404, u32::MAX] {
-        assert!(
-            with(&|order| order.frontends[0].port = port).is_err(),
-            "{port}"
-        );
+        let unusable = with(&|order| order.frontends[0].port = port);
+        assert!(unusable.is_err(), "{port}");
     }
     assert!(with(&|order| order.frontends[0].backends[0].port = 0).is_err());
     assert!(with(&|order| order.frontends[0].backends[0].name = "n2".into()).is_err());
@@ -210,13 +194,20 @@ async fn haproxy_accepts_valid_and_explains_invalid_configurations() {
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
 }
 
-struct Process(Child);
+/// An order for an etcd frontend alone.
+fn etcd_order(servers: Vec<Backend>) -> ConfigureLoadBalancer {
+    let mut order = order(vec![frontend("etcd", 23790, HealthCheck::Etcd, servers)]);
+    order.stats_port = 0;
+    order
+}
 
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+/// Starts HAProxy with its files under `root`. It listens on the test's own address instead of on all.
+fn start_haproxy(root: &Path, text: &str, address: IpAddr) -> Process {
+    let config = root.join("run.cfg");
+    let own = text.replace("bind 0.0.0.0:", &format!("bind {address}:"));
+    std::fs::write(&config, in_folder(&own, root)).unwrap();
+    std::fs::create_dir_all(root.join("run/haproxy")).unwrap();
+    Process::spawn(Command::new(PROGRAM).args(["-db", "-f"]).arg(&config))
 }
 
 /// Answers every connection as etcd's health endpoint does.
@@ -238,8 +229,7 @@ async fn serve_health(address: SocketAddr, answer: &'static str) {
 #[tokio::test]
 async fn the_running_process_is_observed() {
     require_haproxy();
-    let root = tempfile::tempdir().unwrap();
-    let paths = Paths::under(root.path());
+    let (root, paths) = temp_paths();
     let (a, b) = unique_network();
     let address = |last| IpAddr::from([127, a, b, last]);
     serve_health(SocketAddr::new(address(1), 2381), r#"{"health":"true"}"#).await;
@@ -247,10 +237,9 @@ async fn the_running_process_is_observed() {
     let servers = (1..=3)
         .map(|n| backend(&format!("n{n}"), &address(n).to_string(), 2379))
         .collect();
-    let mut order = order(vec![frontend("etcd", 23790, HealthCheck::Etcd, servers)]);
-    order.stats_port = 0;
+    let order = etcd_order(servers);
     let text = render(&order, IpFamily::V4).unwrap();
-    files::write_atomic(&paths.at(CONFIG_FILE), text.as_bytes(), 0o644).unwrap();
+    write_at(&paths, CONFIG_FILE, &text);
     let markers = Markers {
         load_balancer: order.digest.clone(),
         ..Markers::default()
@@ -262,18 +251,7 @@ async fn the_running_process_is_observed() {
     let none = view(&paths, &Markers::default()).await.unwrap();
     assert_eq!(none, Default::default());
 
-    // The process listens on this test's own address instead of on all.
-    let config = root.path().join("run.cfg");
-    let own = text.replace("bind 0.0.0.0:", &format!("bind {}:", address(9)));
-    std::fs::write(&config, in_folder(&own, root.path())).unwrap();
-    std::fs::create_dir_all(root.path().join("run/haproxy")).unwrap();
-    let process = Command::new(PROGRAM)
-        .args(["-db", "-f"])
-        .arg(&config)
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn();
-    let _process = Process(process.unwrap());
+    let _process = start_haproxy(root.path(), &text, address(9));
 
     let since = Instant::now();
     let seen = loop {
@@ -306,7 +284,7 @@ async fn the_running_process_is_observed() {
         "{seen:?}"
     );
 
-    files::write_atomic(&paths.at(CONFIG_FILE), b"global\n", 0o644).unwrap();
+    write_at(&paths, CONFIG_FILE, "global\n");
     let edited = view(&paths, &markers).await.unwrap();
     assert!(edited.running && edited.digest.is_empty());
     assert_eq!(edited.problem.unwrap().code, "load-balancer-changed");
@@ -317,30 +295,14 @@ async fn the_running_process_is_observed() {
 #[tokio::test]
 async fn a_new_process_loads_the_saved_server_state() {
     require_haproxy();
-    let root = tempfile::tempdir().unwrap();
-    let paths = Paths::under(root.path());
+    let (root, paths) = temp_paths();
     let (a, b) = unique_network();
     let address = |last| IpAddr::from([127, a, b, last]);
     serve_health(SocketAddr::new(address(1), 2381), r#"{"health":"true"}"#).await;
     let servers = vec![backend("n1", &address(1).to_string(), 2379)];
-    let mut order = order(vec![frontend("etcd", 23790, HealthCheck::Etcd, servers)]);
-    order.stats_port = 0;
-    let config = root.path().join("run.cfg");
+    let order = etcd_order(servers);
     let text = render(&order, IpFamily::V4).unwrap();
-    let own = text.replace("bind 0.0.0.0:", &format!("bind {}:", address(9)));
-    std::fs::write(&config, in_folder(&own, root.path())).unwrap();
-    std::fs::create_dir_all(root.path().join("run/haproxy")).unwrap();
-    let start = || {
-        let mut process = Command::new(PROGRAM);
-        process.args(["-db", "-f"]).arg(&config);
-        Process(
-            process
-                .stdout(Stdio::null())
-                .stderr(Stdio::null())
-                .spawn()
-                .unwrap(),
-        )
-    };
+    let start = || start_haproxy(root.path(), &text, address(9));
     // HAProxy's operational state and health counter for the server.
     let health = async || {
         let known = socket::send_command(&paths, "show servers state")

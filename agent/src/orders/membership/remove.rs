@@ -295,16 +295,18 @@ mod tests {
     use super::*;
     use crate::orders::membership::tests::{learner, voter};
 
-    #[test]
-    fn decisions() {
-        let order = |learner_only| RemoveMember {
+    fn order(learner_only: bool, expected_voters: &[u64]) -> RemoveMember {
+        RemoveMember {
             member_id: 4,
             peer_url: "https://10.0.0.4:2380".into(),
             learner_only,
-            expected_voters: vec![1, 2, 4],
-            dead: false,
-            unstarted_only: false,
-        };
+            expected_voters: expected_voters.to_vec(),
+            ..RemoveMember::default()
+        }
+    }
+
+    #[test]
+    fn decisions() {
         let mut moved = voter(4);
         moved.peer_ur_ls = vec!["https://10.0.0.9:2380".into()];
         let mut again = voter(5);
@@ -333,11 +335,8 @@ mod tests {
                 },
             ),
         ] {
-            assert_eq!(
-                decide(&members, &order(learner_only)),
-                decision,
-                "{members:?}"
-            );
+            let found = decide(&members, &order(learner_only, &[1, 2, 4]));
+            assert_eq!(found, decision, "{members:?}");
         }
     }
 
@@ -357,19 +356,10 @@ mod tests {
                 },
             ),
         ] {
-            let order = RemoveMember {
-                member_id: 4,
-                peer_url: "https://10.0.0.4:2380".into(),
-                learner_only: false,
-                expected_voters: vec![1, 4],
-                dead: false,
-                unstarted_only: true,
-            };
-            assert_eq!(
-                decide(&[voter(1), target.clone()], &order),
-                decision,
-                "{target:?}"
-            );
+            let mut order = order(false, &[1, 4]);
+            order.unstarted_only = true;
+            let found = decide(&[voter(1), target.clone()], &order);
+            assert_eq!(found, decision, "{target:?}");
         }
     }
 

@@ -62,6 +62,13 @@ async fn remove(via: &LocalMember, order: &RemoveMember) -> Outcome {
     outcome(ending, &tries)
 }
 
+#[track_caller]
+fn succeeded(outcome: Outcome) -> quorate_proto::v1::OrderResult {
+    let result = outcome.result;
+    assert_eq!(result.status(), OrderStatus::Succeeded, "{result:?}");
+    result
+}
+
 fn code(outcome: &Outcome) -> &str {
     let problem = outcome.result.problem.as_ref();
     problem.map_or("", |problem| &problem.code)
@@ -70,16 +77,14 @@ fn code(outcome: &Outcome) -> &str {
 /// Joins member `number` as a voter and returns its ID and peer URL.
 async fn join(cluster: &mut TestCluster, number: u8) -> PromoteMember {
     let order = order_to_add(cluster, number, voters(cluster).await);
-    let added = add(cluster, &order).await.result;
-    assert_eq!(added.status(), OrderStatus::Succeeded, "{added:?}");
+    let added = succeeded(add(cluster, &order).await);
     assert_eq!(added.initial_cluster.len(), usize::from(number));
     cluster.launch(number, &added.initial_cluster);
     let target = PromoteMember {
         member_id: added.member_id,
         peer_url: order.peer_url,
     };
-    let promoted = promote(&via(cluster, 1, AMPLE), &target).await.result;
-    assert_eq!(promoted.status(), OrderStatus::Succeeded, "{promoted:?}");
+    let promoted = succeeded(promote(&via(cluster, 1, AMPLE), &target).await);
     assert_eq!(promoted.rejected_calls, 0);
     target
 }
@@ -90,8 +95,7 @@ pub async fn a_second_member_joins_and_leaves() {
     let first = voters(&cluster).await;
     let order = order_to_add(&cluster, 2, first.clone());
 
-    let added = add(&cluster, &order).await.result;
-    assert_eq!(added.status(), OrderStatus::Succeeded, "{added:?}");
+    let added = succeeded(add(&cluster, &order).await);
     let again = add(&cluster, &order).await.result;
     assert_eq!(again.member_id, added.member_id);
     assert_eq!(again.initial_cluster, added.initial_cluster);
@@ -113,11 +117,9 @@ pub async fn a_second_member_joins_and_leaves() {
 
     cluster.launch(2, &added.initial_cluster);
     let through_first = via(&cluster, 1, AMPLE);
-    let promoted = promote(&through_first, &target).await.result;
-    assert_eq!(promoted.status(), OrderStatus::Succeeded, "{promoted:?}");
+    succeeded(promote(&through_first, &target).await);
     // After a lost reply, the member list shows that the promotion is done.
-    let promoted = promote(&through_first, &target).await.result;
-    assert_eq!(promoted.status(), OrderStatus::Succeeded);
+    succeeded(promote(&through_first, &target).await);
     // A repeated add also succeeds, because the order did not expect this voter.
     assert_eq!(
         add(&cluster, &order).await.result.member_id,
@@ -153,8 +155,7 @@ pub async fn a_second_member_joins_and_leaves() {
     assert_eq!(alive.result.status(), OrderStatus::Refused);
     removal.dead = false;
     for _ in 0..2 {
-        let removed = remove(&through_first, &removal).await.result;
-        assert_eq!(removed.status(), OrderStatus::Succeeded, "{removed:?}");
+        succeeded(remove(&through_first, &removal).await);
     }
     assert_eq!(voters(&cluster).await, first);
     let gone = promote(&through_first, &target).await;
@@ -166,8 +167,7 @@ pub async fn a_second_member_joins_and_leaves() {
     let again = join(&mut cluster, 2).await;
     assert_eq!(again.peer_url, target.peer_url);
     assert_ne!(again.member_id, target.member_id);
-    let late = remove(&through_first, &removal).await.result;
-    assert_eq!(late.status(), OrderStatus::Succeeded, "{late:?}");
+    succeeded(remove(&through_first, &removal).await);
     assert_eq!(voters(&cluster).await.len(), 2, "the order was stale");
 }
 
@@ -229,11 +229,9 @@ async fn a_stale_learner_is_removed() {
     let mismatch = remove(&through_first, &removal).await;
     assert_eq!(code(&mismatch), "member-mismatch");
     removal.peer_url = order.peer_url.clone();
-    let removed = remove(&through_first, &removal).await.result;
-    assert_eq!(removed.status(), OrderStatus::Succeeded, "{removed:?}");
+    succeeded(remove(&through_first, &removal).await);
 
-    let again = add(&cluster, &order).await.result;
-    assert_eq!(again.status(), OrderStatus::Succeeded, "{again:?}");
+    let again = succeeded(add(&cluster, &order).await);
     assert_ne!(again.member_id, stale);
 }
 
@@ -259,30 +257,24 @@ async fn quorum_is_kept() {
     let second = join(&mut cluster, 2).await;
     // This add comes before etcd's 5 s have passed. The rejected calls are counted, and the order still succeeds.
     let order = order_to_add(&cluster, 3, voters(&cluster).await);
-    let added = add(&cluster, &order).await.result;
-    assert_eq!(added.status(), OrderStatus::Succeeded, "{added:?}");
+    let added = succeeded(add(&cluster, &order).await);
     assert!(added.rejected_calls > 0, "{added:?}");
     cluster.launch(3, &added.initial_cluster);
     let third = PromoteMember {
         member_id: added.member_id,
         peer_url: order.peer_url,
     };
-    let promoted = promote(&via(&cluster, 1, AMPLE), &third).await.result;
-    assert_eq!(promoted.status(), OrderStatus::Succeeded, "{promoted:?}");
+    succeeded(promote(&via(&cluster, 1, AMPLE), &third).await);
 
     // The first member is the leader, so leadership is transferred before the removal.
+    let client = EtcdClient::new(&cluster.access(1), CALL_TIMEOUT);
     let first = RemoveMember {
-        member_id: EtcdClient::new(&cluster.access(1), CALL_TIMEOUT)
-            .status()
-            .await
-            .unwrap()
-            .leader,
+        member_id: client.status().await.unwrap().leader,
         peer_url: cluster.address(1).peer_url,
         expected_voters: voters(&cluster).await,
         ..RemoveMember::default()
     };
-    let removed = remove(&via(&cluster, 2, AMPLE), &first).await.result;
-    assert_eq!(removed.status(), OrderStatus::Succeeded, "{removed:?}");
+    succeeded(remove(&via(&cluster, 2, AMPLE), &first).await);
     cluster.kill(1);
     let through_second = via(&cluster, 2, AMPLE);
     assert_eq!(through_second.members().await.unwrap().len(), 2);
@@ -321,11 +313,8 @@ async fn a_member_refuses_to_stop_after_another_has_died() {
     before_stop::require_quorum_of_others(&third).await.unwrap();
     let leader = third.client.status().await.unwrap().leader;
     let first = via(&cluster, 1, AMPLE).client.status().await.unwrap();
-    cluster.kill(if first.header.unwrap().member_id == leader {
-        2
-    } else {
-        1
-    });
+    let first_leads = first.header.unwrap().member_id == leader;
+    cluster.kill(if first_leads { 2 } else { 1 });
     let refused = before_stop::require_quorum_of_others(&third)
         .await
         .unwrap_err();

@@ -148,6 +148,7 @@ fn evaluate(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::orders::testing::temp_paths;
     use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
 
     #[test]
@@ -205,8 +206,7 @@ mod tests {
 
     #[test]
     fn mirrors_and_proxies_are_detected() {
-        let root = tempfile::tempdir().expect("folder");
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         let around = || has_mirror_or_proxy(&paths, "registry.k8s.io");
         assert!(!around());
         std::fs::create_dir_all(paths.at(MIRRORS).join("docker.io")).expect("folder");

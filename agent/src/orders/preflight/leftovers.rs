@@ -248,6 +248,7 @@ mod tests {
     use crate::orders::preflight::role::testing::{
         control_plane, etcd_member, load_balancer, worker,
     };
+    use crate::orders::testing::temp_paths;
     use crate::state::markers;
     use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
     use std::fs;
@@ -287,8 +288,7 @@ mod tests {
 
     #[test]
     fn a_data_directory_is_a_leftover_only_with_etcd_data() {
-        let root = tempfile::tempdir().expect("folder");
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         let location = Leftover::Folder("/var/lib/etcd".into(), MEMBER);
         let severity = || evaluate_leftover(&location, &conflicts(&paths, &location)).severity();
         assert_eq!(severity(), Good);
@@ -302,8 +302,7 @@ mod tests {
 
     #[test]
     fn only_files_that_containerd_reads_count_as_networks() {
-        let root = tempfile::tempdir().expect("folder");
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         fs::create_dir_all(paths.at(CNI)).expect("folder");
         for name in [".kubernetes-cni-keep", "README", "10-flannel.conflist"] {
             fs::write(paths.at(CNI).join(name), "").expect("written");
@@ -313,8 +312,7 @@ mod tests {
 
     #[test]
     fn the_next_step_frees_a_node_from_another_cluster() {
-        let root = tempfile::tempdir().expect("folder");
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         let judge = || {
             let mark = markers::load(&paths).expect("marks").cluster_id;
             evaluate_marker(&mark, "ours", &paths.markers())
@@ -337,11 +335,8 @@ mod tests {
         }
         let some = |count: usize| vec!["x".to_owned(); count];
         for (count, expected) in [(0, Good), (1, Good), (2, Warning)] {
-            assert_eq!(
-                evaluate_sockets(&some(count)).severity(),
-                expected,
-                "{count}"
-            );
+            let finding = evaluate_sockets(&some(count));
+            assert_eq!(finding.severity(), expected, "{count}");
         }
         for (count, expected) in [(0, Good), (1, Warning)] {
             assert_eq!(evaluate_cni(&some(count)).severity(), expected, "{count}");

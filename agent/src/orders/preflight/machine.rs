@@ -154,16 +154,12 @@ fn evaluate_os(release: &str) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_proto::v1::Severity::{self, Fatal, Ok as Good, Warning};
-
-    fn severity(finding: &Finding) -> Severity {
-        finding.severity()
-    }
+    use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
 
     #[test]
     fn evaluates_cpus_memory_and_user() {
         for (cpus, expected) in [(1, Fatal), (2, Good), (64, Good)] {
-            assert_eq!(severity(&evaluate_cpus(cpus)), expected, "{cpus}");
+            assert_eq!(evaluate_cpus(cpus).severity(), expected, "{cpus}");
         }
         for (meminfo, expected) in [
             ("MemTotal:       16384000 kB\n", Good),
@@ -173,10 +169,10 @@ mod tests {
             ("MemTotal: much\n", Warning),
         ] {
             let finding = evaluate_memory(memory_mb(meminfo));
-            assert_eq!(severity(&finding), expected, "{meminfo}");
+            assert_eq!(finding.severity(), expected, "{meminfo}");
         }
-        assert_eq!(severity(&evaluate_user(false)), Fatal);
-        assert_eq!(severity(&evaluate_user(true)), Good);
+        assert_eq!(evaluate_user(false).severity(), Fatal);
+        assert_eq!(evaluate_user(true).severity(), Good);
     }
 
     #[test]
@@ -190,7 +186,7 @@ mod tests {
         ] {
             let finding = evaluate_swap(devices, allowed, installed);
             assert_eq!(
-                severity(&finding),
+                finding.severity(),
                 expected,
                 "{devices:?} {allowed} {installed}"
             );
@@ -206,7 +202,7 @@ mod tests {
             ("ID=\"rocky\"\nID_LIKE=\"rhel centos fedora\"\n", Warning),
             ("", Warning),
         ] {
-            assert_eq!(severity(&evaluate_os(release)), expected, "{release}");
+            assert_eq!(evaluate_os(release).severity(), expected, "{release}");
         }
     }
 }

@@ -170,11 +170,8 @@ mod tests {
             ("", Fatal),
             ("n1", Fatal),
         ] {
-            assert_eq!(
-                evaluate_address(address, &own).severity(),
-                expected,
-                "{address}"
-            );
+            let finding = evaluate_address(address, &own);
+            assert_eq!(finding.severity(), expected, "{address}");
         }
         let here = ips(&["10.80.0.11"]);
         let there = ips(&["10.80.0.12"]);

@@ -132,10 +132,8 @@ mod tests {
 
     #[test]
     fn a_held_port_names_its_holder() {
-        let (member, balancer) = (
-            Purpose::Member("kube-apiserver"),
-            Purpose::Balancer("web".into()),
-        );
+        let member = Purpose::Member("kube-apiserver");
+        let balancer = Purpose::Balancer("web".into());
         for (purpose, holder, expected) in [
             (&member, None, Severity::Ok),
             (&member, Some("nginx (process 7)"), Severity::Fatal),

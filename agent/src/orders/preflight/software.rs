@@ -265,11 +265,8 @@ mod tests {
             (Some((1, 33, 14)), Fatal),
             (Some((1, 34, 0)), Fatal),
         ] {
-            assert_eq!(
-                evaluate_kubelet(kubelet, cluster).severity(),
-                expected,
-                "{kubelet:?}"
-            );
+            let finding = evaluate_kubelet(kubelet, cluster);
+            assert_eq!(finding.severity(), expected, "{kubelet:?}");
         }
     }
 
@@ -329,10 +326,8 @@ mod tests {
             (Some((1, 7, 28)), Some((1, 38, 0)), Warning),
             (Some((2, 1, 0)), Some((1, 38, 0)), Good),
         ] {
-            assert_eq!(
-                evaluate_containerd(containerd, cluster, false).severity(),
-                expected
-            );
+            let finding = evaluate_containerd(containerd, cluster, false);
+            assert_eq!(finding.severity(), expected);
         }
     }
 
@@ -364,10 +359,8 @@ mod tests {
             ((1, 7, 2), Warning),
             ((2, 0, 0), Good),
         ] {
-            assert_eq!(
-                evaluate_containerd(Some(version), None, true).severity(),
-                expected
-            );
+            let finding = evaluate_containerd(Some(version), None, true);
+            assert_eq!(finding.severity(), expected);
         }
     }
 

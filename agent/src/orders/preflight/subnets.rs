@@ -203,11 +203,8 @@ mod tests {
             ),
             ("", "10.96.0.0/12", Good),
         ] {
-            assert_eq!(
-                evaluate_subnets(pods, services).severity(),
-                expected,
-                "{pods} {services}"
-            );
+            let finding = evaluate_subnets(pods, services);
+            assert_eq!(finding.severity(), expected, "{pods} {services}");
         }
     }
 

@@ -223,11 +223,8 @@ mod tests {
             ("0", true, Fatal),
             ("", true, Fatal),
         ] {
-            assert_eq!(
-                evaluate_forwarding(FORWARDING, value, installed).severity(),
-                expected,
-                "{value}"
-            );
+            let finding = evaluate_forwarding(FORWARDING, value, installed);
+            assert_eq!(finding.severity(), expected, "{value}");
         }
         assert_eq!(
             evaluate_forwarding(FORWARDING, "1", true).name,

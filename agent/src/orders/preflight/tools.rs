@@ -50,12 +50,12 @@ fn evaluate(tool: &str, package: &str, is_installed: bool) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::orders::testing::temp_paths;
     use quorate_proto::v1::Severity::{Fatal, Ok as Good};
 
     #[test]
     fn a_program_is_found_in_any_standard_directory() {
-        let root = tempfile::tempdir().expect("folder");
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         std::fs::create_dir_all(paths.at("/sbin")).expect("folder");
         std::fs::write(paths.at("/sbin/losetup"), "").expect("written");
         let found = check(&paths);

@@ -58,45 +58,31 @@ async fn detects_where_an_endpoint_leads() {
     let host = here.ip().to_string();
     let servers = [server(&ours)];
     let caller = caller(&ours, &host);
-    assert_eq!(
-        probe(&caller, here, &servers).await,
-        Ok(vec!["n1".to_owned()])
-    );
+    assert_eq!(probe(&caller, here, &servers).await.unwrap(), ["n1"]);
     assert_eq!(probe(&caller, here, &[]).await, Ok(vec![]));
     let absent = [server(&ours), ServingMember::default()];
-    let code = |it: Result<Vec<String>, String>| it.unwrap_err();
-    assert_eq!(
-        code(probe(&caller, here, &absent).await),
-        "endpoint-member-missing"
-    );
+
+    let refused = probe(&caller, here, &absent).await;
+    assert_eq!(refused.unwrap_err(), "endpoint-member-missing");
     // The test CA's name does not look like that of any known distribution.
-    assert_eq!(
-        code(probe(&caller, there, &servers).await),
-        "endpoint-terminates-tls"
-    );
+    let refused = probe(&caller, there, &servers).await;
+    assert_eq!(refused.unwrap_err(), "endpoint-terminates-tls");
     let closed = SocketAddr::new(here.ip(), 1);
-    assert_eq!(
-        code(probe(&caller, closed, &servers).await),
-        "endpoint-unreachable"
-    );
+    let refused = probe(&caller, closed, &servers).await;
+    assert_eq!(refused.unwrap_err(), "endpoint-unreachable");
     let misnamed = ProbeClient {
         host: "lb.example".into(),
         expected: "lb.example".into(),
         ..caller.clone()
     };
-    assert_eq!(
-        code(probe(&misnamed, here, &servers).await),
-        "endpoint-name-not-covered"
-    );
+    let refused = probe(&misnamed, here, &servers).await;
+    assert_eq!(refused.unwrap_err(), "endpoint-name-not-covered");
     // Until the members' certificates cover the endpoint's name, another of their names is accepted.
     let pending = ProbeClient {
         expected: here.ip().to_string(),
         ..misnamed.clone()
     };
-    assert_eq!(
-        probe(&pending, here, &servers).await,
-        Ok(vec!["n1".to_owned()])
-    );
+    assert_eq!(probe(&pending, here, &servers).await.unwrap(), ["n1"]);
     let anonymous = ProbeClient {
         as_client: None,
         ..caller.clone()

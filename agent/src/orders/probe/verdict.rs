@@ -209,6 +209,7 @@ fn member_missing(names: &[String], of: usize) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::orders::testing::assert_explained;
 
     fn servers(names: &[&str]) -> Vec<ServingMember> {
         let server = |name: &&str| ServingMember {
@@ -236,69 +237,55 @@ mod tests {
     fn each_endpoint_fault_has_its_problem_code() {
         let refused = || Attempt::Unreachable("refused".into());
         let broken = || Attempt::Broken("reset".into());
-        for (attempts, expected) in [
-            (vec![refused(), refused()], "endpoint-unreachable"),
-            (
-                vec![Attempt::NoTls("not TLS".into())],
-                "endpoint-unreachable",
-            ),
-            (vec![broken()], "endpoint-unreachable"),
-            (vec![member("1"), refused()], "endpoint-fails-sometimes"),
-            (
-                vec![member("1"), member("2"), broken()],
-                "endpoint-fails-sometimes",
-            ),
-            (
-                vec![member("1"), Attempt::Unready(500)],
-                "endpoint-fails-sometimes",
-            ),
-            (
-                vec![Attempt::Connected, refused()],
-                "endpoint-fails-sometimes",
-            ),
-            (
-                vec![certificate(false, true, false, true)],
-                "endpoint-other-cluster",
-            ),
-            (
-                vec![member("1"), certificate(false, false, false, true)],
-                "endpoint-other-cluster",
-            ),
-            (
-                vec![refused(), Attempt::OtherCluster],
-                "endpoint-other-cluster",
-            ),
-            (
-                vec![certificate(false, true, false, false)],
-                "endpoint-terminates-tls",
-            ),
-            (
-                vec![certificate(false, false, true, false)],
-                "endpoint-terminates-tls",
-            ),
-            (
-                vec![member("1"), Attempt::Anonymous(401)],
-                "endpoint-terminates-tls",
-            ),
-            (vec![Attempt::Anonymous(403)], "endpoint-terminates-tls"),
-            (
-                vec![certificate(true, false, false, true)],
-                "endpoint-name-not-covered",
-            ),
-            (
-                vec![certificate(true, true, true, true)],
-                "endpoint-certificate-ended",
-            ),
-            (vec![member("1"), member("1")], "endpoint-member-missing"),
-            (vec![member("1"), member("3")], "endpoint-member-missing"),
-        ] {
-            let problem = evaluate(&attempts, &servers(&["1", "2"]), true).unwrap_err();
-            assert_eq!(problem.code, expected, "{attempts:?}");
-            assert!(
-                !problem.cause.is_empty() && !problem.next.is_empty(),
-                "{problem}"
-            );
-        }
+        let assert_code = |code: &str, cases: &[&[Attempt]]| {
+            for attempts in cases {
+                let problem = evaluate(attempts, &servers(&["1", "2"]), true).unwrap_err();
+                assert_eq!(problem.code, code, "{attempts:?}");
+                assert_explained(&problem);
+            }
+        };
+        assert_code(
+            "endpoint-unreachable",
+            &[
+                &[refused(), refused()],
+                &[Attempt::NoTls("not TLS".into())],
+                &[broken()],
+            ],
+        );
+        assert_code(
+            "endpoint-fails-sometimes",
+            &[
+                &[member("1"), refused()],
+                &[member("1"), member("2"), broken()],
+                &[member("1"), Attempt::Unready(500)],
+                &[Attempt::Connected, refused()],
+            ],
+        );
+        assert_code(
+            "endpoint-other-cluster",
+            &[
+                &[certificate(false, true, false, true)],
+                &[member("1"), certificate(false, false, false, true)],
+                &[refused(), Attempt::OtherCluster],
+            ],
+        );
+        assert_code(
+            "endpoint-terminates-tls",
+            &[
+                &[certificate(false, true, false, false)],
+                &[certificate(false, false, true, false)],
+                &[member("1"), Attempt::Anonymous(401)],
+                &[Attempt::Anonymous(403)],
+            ],
+        );
+        let misnamed = certificate(true, false, false, true);
+        assert_code("endpoint-name-not-covered", &[&[misnamed]]);
+        let expired = certificate(true, true, true, true);
+        assert_code("endpoint-certificate-ended", &[&[expired]]);
+        assert_code(
+            "endpoint-member-missing",
+            &[&[member("1"), member("1")], &[member("1"), member("3")]],
+        );
     }
 
     #[test]
@@ -311,11 +298,8 @@ mod tests {
         assert!(evaluate(&all, &[], true).unwrap().is_empty());
         // Without credentials no server can be identified, so none counts as missing.
         let blind = [Attempt::Connected, Attempt::Connected];
-        assert!(
-            evaluate(&blind, &servers(&["1"]), false)
-                .unwrap()
-                .is_empty()
-        );
+        let reached = evaluate(&blind, &servers(&["1"]), false).unwrap();
+        assert!(reached.is_empty());
         let problem = evaluate(&all[..1], &servers(&["1", "2", "3"]), true).unwrap_err();
         assert!(problem.what.ends_with("leads to 1, 3"), "{problem}");
     }
@@ -324,17 +308,14 @@ mod tests {
     fn probing_continues_until_the_result_is_conclusive() {
         let (one, two) = (servers(&["1"]), servers(&["1", "2"]));
         let good = vec![member("1"); 4];
+        let unreachable = || Attempt::Unreachable(String::new());
         for (attempts, servers, clear) in [
             (vec![], &one, false),
             (good.clone(), &one, true),
             (good[..3].to_vec(), &one, false),
             (good.clone(), &two, false),
-            (vec![Attempt::Unreachable(String::new())], &two, true),
-            (
-                vec![member("1"), Attempt::Unreachable(String::new())],
-                &two,
-                false,
-            ),
+            (vec![unreachable()], &two, true),
+            (vec![member("1"), unreachable()], &two, false),
             (vec![member("1"), Attempt::OtherCluster], &two, true),
         ] {
             assert_eq!(is_conclusive(&attempts, servers, 4), clear, "{attempts:?}");

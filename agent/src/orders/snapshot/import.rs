@@ -102,6 +102,7 @@ mod tests {
     use super::*;
     use crate::etcd::EtcdClient;
     use crate::etcd::testing::TestCluster;
+    use crate::orders::testing::temp_paths;
     use std::time::Duration;
 
     const CLUSTER: &str = "01jd0000000000000000000000";
@@ -110,8 +111,7 @@ mod tests {
     async fn an_exported_snapshot_is_verified_and_imported_once() {
         let cluster = TestCluster::start().await;
         let access = cluster.access(1);
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (root, paths) = temp_paths();
         let file = root.path().join("exported.db");
         let client = EtcdClient::new(&access, Duration::from_secs(5));
         crate::orders::snapshot::stream::save(&client, &file)

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::etcd::testing::TestCluster;
+use crate::orders::testing::temp_paths;
 use crate::state::snapshot_store;
 use std::os::unix::fs::PermissionsExt;
 
@@ -18,10 +19,10 @@ fn order(number: u32, keep: u32) -> TakeSnapshot {
 #[tokio::test]
 pub async fn a_snapshot_is_verified_and_saved_once() {
     let mut cluster = TestCluster::start().await;
-    let root = tempfile::tempdir().unwrap();
-    let paths = Paths::under(root.path());
+    let (_root, paths) = temp_paths();
     let access = cluster.access(1);
-    let first = take(&paths, CLUSTER, &access, &order(1, 2)).await.unwrap();
+    let take_number = async |number| take(&paths, CLUSTER, &access, &order(number, 2)).await;
+    let first = take_number(1).await.unwrap();
     assert!(first.revision >= 1 && first.bytes > 1024);
     let file = Path::new(&first.location);
     assert_eq!(std::fs::metadata(file).unwrap().len(), first.bytes);
@@ -32,14 +33,9 @@ pub async fn a_snapshot_is_verified_and_saved_once() {
         std::slice::from_ref(&first)
     );
     // If the agent was killed before it reported the result, the repeated order returns the same snapshot.
-    assert_eq!(
-        take(&paths, CLUSTER, &access, &order(1, 2)).await.unwrap(),
-        first
-    );
+    assert_eq!(take_number(1).await.unwrap(), first);
     for number in [2, 3] {
-        take(&paths, CLUSTER, &access, &order(number, 2))
-            .await
-            .unwrap();
+        take_number(number).await.unwrap();
     }
     let ids: Vec<String> = snapshot_store::list(&paths, CLUSTER)
         .into_iter()
@@ -48,28 +44,21 @@ pub async fn a_snapshot_is_verified_and_saved_once() {
     assert_eq!(ids, [order(2, 2).snapshot, order(3, 2).snapshot]);
     // An existing snapshot is returned without etcd. A new one fails, and the existing ones are kept.
     cluster.kill(1);
-    assert!(take(&paths, CLUSTER, &access, &order(3, 2)).await.is_ok());
-    let problem = take(&paths, CLUSTER, &access, &order(4, 2))
-        .await
-        .unwrap_err();
+    assert!(take_number(3).await.is_ok());
+    let problem = take_number(4).await.unwrap_err();
     assert_eq!(problem.code, "etcd-unreachable");
     assert_eq!(snapshot_store::list(&paths, CLUSTER).len(), 2);
 }
 
 #[tokio::test]
 async fn invalid_ids_and_retention_counts_are_refused() {
-    let root = tempfile::tempdir().unwrap();
-    let paths = Paths::under(root.path());
+    let (_root, paths) = temp_paths();
     let cluster = TestCluster::start().await;
     let access = cluster.access(1);
+    let mut escaping = order(1, 1);
+    escaping.snapshot = "../x".into();
     for (name, wanted) in [
-        (
-            CLUSTER,
-            TakeSnapshot {
-                snapshot: "../x".into(),
-                keep: 1,
-            },
-        ),
+        (CLUSTER, escaping),
         ("../x", order(1, 1)),
         (CLUSTER, order(1, 0)),
         (CLUSTER, order(1, 1_000_000)),

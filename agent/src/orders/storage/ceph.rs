@@ -141,16 +141,8 @@ mod tests {
             ("HEALTH_NEW", 33, false, false),
         ] {
             let status = status(health, clean);
-            assert_eq!(
-                health_blocker(&status, false).is_none(),
-                one,
-                "{health} {clean}"
-            );
-            assert_eq!(
-                health_blocker(&status, true).is_none(),
-                all,
-                "{health} {clean}"
-            );
+            let may_stop = [false, true].map(|all| health_blocker(&status, all).is_none());
+            assert_eq!(may_stop, [one, all], "{health} {clean}");
         }
         assert!(
             health_blocker(&Value::Null, false).is_some(),

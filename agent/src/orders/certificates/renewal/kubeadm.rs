@@ -156,8 +156,7 @@ fn pair(layout: &Layout<'_>, stem: &str) -> Pair {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::paths::Paths;
-    use crate::testing::context::{FakeArtifacts, context_under};
+    use crate::orders::testing::{context_at, temp_paths, write_file};
     use base64::Engine;
     use base64::engine::general_purpose::STANDARD;
     use quorate_pki::{Leaf, Usage, pair_matches};
@@ -176,18 +175,22 @@ mod tests {
         }
     }
 
+    /// Creates the cluster's CA and stores it where kubeadm does.
+    fn stored_ca(layout: &Layout, created: SystemTime) -> Ca {
+        let ca = Ca::create("kubernetes", 3650 * DAY, created).unwrap();
+        write_file(&layout.pki().join("ca.crt"), ca.cert_pem(), 0o600);
+        write_file(&layout.pki().join("ca.key"), ca.key_pem(), 0o600);
+        ca
+    }
+
     #[test]
     fn renews_only_certificates_issued_before_the_cutoff() {
-        let root = tempfile::tempdir().unwrap();
-        let (context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
+        let (_root, paths) = temp_paths();
+        let context = context_at(&paths);
         let layout = Layout::of(&context.paths);
         let (now, then) = (SystemTime::now(), SystemTime::now() - 30 * DAY);
-        let ca = Ca::create("kubernetes", 3650 * DAY, then).unwrap();
-        let write = |name: &str, text: &str| {
-            files::write_atomic(&layout.pki().join(name), text.as_bytes(), 0o600).unwrap();
-        };
-        write("ca.crt", ca.cert_pem());
-        write("ca.key", ca.key_pem());
+        let ca = stored_ca(&layout, then);
+        let write = |name: &str, text: &str| write_file(&layout.pki().join(name), text, 0o600);
         for (stem, at) in [("apiserver", then), ("apiserver-kubelet-client", now)] {
             let issued = ca.issue(&leaf(stem, Usage::Both), at).unwrap();
             write(&format!("{stem}.crt"), &issued.issued.cert_pem);
@@ -195,8 +198,9 @@ mod tests {
         }
         let read = |stem: &str| pair(&layout, stem).read().unwrap();
         let before = (read("apiserver").0, read("apiserver-kubelet-client").0);
+        let renew = |since| renew_pairs(&context, "ca", PAIRS[0].1, since).unwrap();
         let since = now - DAY;
-        renew_pairs(&context, "ca", PAIRS[0].1, since).unwrap();
+        renew(since);
         let (certificate, key) = read("apiserver");
         assert_ne!(certificate, before.0);
         assert!(pair_matches(&certificate, &key));
@@ -211,7 +215,7 @@ mod tests {
             "{old:?} {new:?}"
         );
         // Repeating the order changes nothing.
-        renew_pairs(&context, "ca", PAIRS[0].1, since).unwrap();
+        renew(since);
         assert_eq!(read("apiserver").0, certificate);
         // A certificate issued after the order was created is new enough.
         let seconds = now
@@ -219,29 +223,23 @@ mod tests {
             .unwrap()
             .as_secs();
         let ordered = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
-        renew_pairs(&context, "ca", PAIRS[0].1, ordered).unwrap();
+        renew(ordered);
         assert_eq!(read("apiserver").0, certificate);
         // A node whose clock is two hours behind the coordinator's renews only once.
         let later = ordered + Duration::from_secs(2 * 3600);
-        renew_pairs(&context, "ca", PAIRS[0].1, later).unwrap();
+        renew(later);
         let renewed = read("apiserver").0;
         assert_ne!(renewed, certificate);
-        renew_pairs(&context, "ca", PAIRS[0].1, later).unwrap();
+        renew(later);
         assert_eq!(read("apiserver").0, renewed);
     }
 
     #[test]
     fn renews_every_kubeconfig_except_the_kubelets() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         let layout = Layout::of(&paths);
         let then = SystemTime::now() - 30 * DAY;
-        let ca = Ca::create("kubernetes", 3650 * DAY, then).unwrap();
-        let write = |file: PathBuf, text: &str| {
-            files::write_atomic(&file, text.as_bytes(), 0o600).unwrap();
-        };
-        write(layout.pki().join("ca.crt"), ca.cert_pem());
-        write(layout.pki().join("ca.key"), ca.key_pem());
+        let ca = stored_ca(&layout, then);
         for name in ["admin.conf", "kubelet.conf"] {
             let issued = ca.issue(&leaf("admin", Usage::Client), then).unwrap();
             let encode = |text: &str| STANDARD.encode(text);
@@ -251,21 +249,18 @@ mod tests {
                 encode(&issued.issued.cert_pem),
                 encode(&issued.key_pem),
             );
-            write(layout.kubernetes(name), &text);
+            write_file(&layout.kubernetes(name), &text, 0o600);
         }
         let changes = kubeconfigs(&layout, SystemTime::now()).unwrap();
         assert_eq!(changes.len(), 1);
         let (file, text) = &changes[0];
         assert_eq!(*file, layout.kubernetes("admin.conf"));
-        write(file.clone(), text);
+        write_file(file, text, 0o600);
         let config = Kubeconfig::read(file).unwrap();
         assert!(pair_matches(&config.certificate_pem, &config.key_pem));
         let info = first_certificate(&config.certificate_pem).unwrap();
         assert_eq!(info.subject, "O=o, CN=admin");
-        assert!(
-            kubeconfigs(&layout, SystemTime::now() - DAY)
-                .unwrap()
-                .is_empty()
-        );
+        let again = kubeconfigs(&layout, SystemTime::now() - DAY).unwrap();
+        assert!(again.is_empty());
     }
 }

@@ -41,7 +41,7 @@ pub fn renew_if_expired(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::paths::Paths;
+    use crate::orders::testing::{temp_paths, write_file};
     use quorate_pki::{Ca, Leaf, Usage, pair_matches};
     use std::os::unix::fs::symlink;
     use std::time::Duration;
@@ -50,8 +50,7 @@ mod tests {
 
     #[test]
     fn renews_only_an_expired_certificate() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         let layout = Layout::of(&paths);
         let now = SystemTime::now();
         assert!(
@@ -61,7 +60,7 @@ mod tests {
 
         let ca = Ca::create("kubernetes", 3650 * DAY, now - 400 * DAY).unwrap();
         for (name, text) in [("ca.crt", ca.cert_pem()), ("ca.key", ca.key_pem().as_str())] {
-            files::write_atomic(&layout.pki().join(name), text.as_bytes(), 0o600).unwrap();
+            write_file(&layout.pki().join(name), text, 0o600);
         }
         let folder = layout.kubelet("pki");
         let file = folder.join("kubelet-client-1.pem");
@@ -76,7 +75,7 @@ mod tests {
         for (age, expired) in [(364, false), (366, true)] {
             let pair = ca.issue(&leaf, now - age * DAY).unwrap();
             let both = format!("{}{}", pair.issued.cert_pem, pair.key_pem.as_str());
-            files::write_atomic(&file, both.as_bytes(), 0o600).unwrap();
+            write_file(&file, &both, 0o600);
             if age == 364 {
                 symlink(&file, folder.join(CURRENT)).unwrap();
             }

@@ -79,50 +79,27 @@ mod tests {
             "10.0.0.1",
         ];
         let with = |more: &[&str]| parse(&[&kubeadm[..], more].concat());
-        for (present, add, drop, expected) in [
-            (
-                with(&["a.example"]),
-                vec!["b.example"],
-                vec![],
-                with(&["a.example", "b.example"]),
-            ),
-            (
-                with(&["a.example", "b.example"]),
-                vec![],
-                vec!["a.example"],
-                with(&["b.example"]),
-            ),
-            (
-                with(&["10.0.0.10"]),
-                vec![],
-                vec!["10.0.0.1"],
-                with(&["10.0.0.10"]),
-            ),
-            (with(&["10.0.0.10"]), vec![], vec!["10.0.0.10"], with(&[])),
-            (
-                with(&["127.0.0.1"]),
-                vec![],
-                vec!["127.0.0.1"],
-                with(&["127.0.0.1"]),
-            ),
-            (with(&[]), vec![], kubeadm.to_vec(), with(&[])),
-            (with(&["a"]), vec!["a"], vec!["a"], with(&["a"])),
-            (
-                vec![],
-                vec!["fd00:0::1"],
-                vec![],
-                parse(&["n1", "10.0.0.1", "fd00::1"]),
-            ),
-            (
-                with(&["fd00::1"]),
-                vec!["fd00:0::1"],
-                vec![],
-                with(&["fd00::1"]),
-            ),
-        ] {
-            let wanted = desired_sans(&present, &parse(&add), &parse(&drop), &own);
-            assert_eq!(wanted, expected, "{add:?} {drop:?}");
+        let desired = |present: &[Name], add: &[&str], drop: &[&str]| {
+            desired_sans(present, &parse(add), &parse(drop), &own)
+        };
+        let (a, b) = ("a.example", "b.example");
+        // The SANs besides kubeadm's, those to add, those to drop, and the result besides kubeadm's.
+        let table: [[&[&str]; 4]; 8] = [
+            [&[a], &[b], &[], &[a, b]],
+            [&[a, b], &[], &[a], &[b]],
+            [&["10.0.0.10"], &[], &["10.0.0.1"], &["10.0.0.10"]],
+            [&["10.0.0.10"], &[], &["10.0.0.10"], &[]],
+            [&["127.0.0.1"], &[], &["127.0.0.1"], &["127.0.0.1"]],
+            [&[], &[], &kubeadm, &[]],
+            [&["a"], &["a"], &["a"], &["a"]],
+            [&["fd00::1"], &["fd00:0::1"], &[], &["fd00::1"]],
+        ];
+        for [present, add, drop, expected] in table {
+            let wanted = desired(&with(present), add, drop);
+            assert_eq!(wanted, with(expected), "{add:?} {drop:?}");
         }
+        let from_nothing = desired(&[], &["fd00:0::1"], &[]);
+        assert_eq!(from_nothing, parse(&["n1", "10.0.0.1", "fd00::1"]));
     }
 
     #[test]

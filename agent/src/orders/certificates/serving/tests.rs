@@ -45,14 +45,8 @@ async fn etcd_serves_the_new_names_without_a_restart() {
             .info
     };
     let before = look().await;
-    update_sans(
-        &context,
-        &subject,
-        serving,
-        &names(&["lb.example", "10.9.9.9"]),
-        &[],
-    )
-    .unwrap();
+    let added = names(&["lb.example", "10.9.9.9"]);
+    update_sans(&context, &subject, serving, &added, &[]).unwrap();
     verify::wait_until_served(&context, serving).await.unwrap();
     let after = look().await;
     assert_ne!(after.fingerprint, before.fingerprint);

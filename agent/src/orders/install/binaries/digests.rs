@@ -95,12 +95,12 @@ impl Entry {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::orders::testing::temp_paths;
     use std::fs;
 
     #[test]
     fn a_changed_file_invalidates_its_cached_digest() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (root, paths) = temp_paths();
         let program = root.path().join("kubelet");
         let metadata = || fs::metadata(&program).unwrap();
         fs::write(&program, "one").unwrap();

@@ -34,30 +34,16 @@ fn a_tag_is_current_only_with_the_digest_from_its_newest_archive() {
     let (bundle, fix) = (archive("bundle", &["a", "b"]), archive("fix", &["a"]));
     // The tag, the archive that it was imported from, and its digest now. Every import gave the digest 1.
     type Tag<'a> = (&'a str, &'a str, &'a str);
+    let (a_bundled, b_bundled) = (("a", "bundle", "1"), ("b", "bundle", "1"));
+    let a_fixed = ("a", "fix", "1");
     let table: [(&[&ArtifactRef], &[Tag], &[&str]); 8] = [
         (&[&bundle, &fix], &[], &["bundle", "fix"]),
-        (
-            &[&bundle],
-            &[("a", "bundle", "1"), ("b", "bundle", "1")],
-            &[],
-        ),
-        (
-            &[&bundle, &fix],
-            &[("a", "bundle", "1"), ("b", "bundle", "1")],
-            &["fix"],
-        ),
-        (
-            &[&bundle, &fix],
-            &[("a", "fix", "1"), ("b", "bundle", "1")],
-            &[],
-        ),
+        (&[&bundle], &[a_bundled, b_bundled], &[]),
+        (&[&bundle, &fix], &[a_bundled, b_bundled], &["fix"]),
+        (&[&bundle, &fix], &[a_fixed, b_bundled], &[]),
         // Importing the bundle for b moves a back.
-        (&[&bundle, &fix], &[("a", "fix", "1")], &["bundle", "fix"]),
-        (
-            &[&bundle],
-            &[("a", "fix", "1"), ("b", "bundle", "1")],
-            &["bundle"],
-        ),
+        (&[&bundle, &fix], &[a_fixed], &["bundle", "fix"]),
+        (&[&bundle], &[a_fixed, b_bundled], &["bundle"]),
         (&[&fix, &bundle], &[], &["bundle"]),
         (&[&fix], &[("a", "fix", "2")], &["fix"]),
     ];

@@ -140,10 +140,18 @@ fn stanza(fields: &str, with_key: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::orders::testing::{context_at, temp_paths, write_file};
     use crate::testing::context::{FakeArtifacts, context_under};
 
     const FIELDS: &str =
         "Types: deb\nURIs: https://pkgs.k8s.io/core:/stable:/v1.33/deb/\nSuites: /";
+
+    fn source() -> AptSource {
+        AptSource {
+            line: FIELDS.into(),
+            key_pem: "-----BEGIN PGP PUBLIC KEY BLOCK-----".into(),
+        }
+    }
 
     #[test]
     fn signed_by_appears_once() {
@@ -167,10 +175,7 @@ mod tests {
     fn a_second_run_writes_nothing() {
         let root = tempfile::tempdir().expect("folder");
         let (context, said) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
-        let source = AptSource {
-            line: FIELDS.into(),
-            key_pem: "-----BEGIN PGP PUBLIC KEY BLOCK-----".into(),
-        };
+        let source = source();
         assert!(write(&context, &source).expect("first"));
         assert!(!write(&context, &source).expect("second"));
         assert_eq!(said.lines().len(), 1);
@@ -181,15 +186,13 @@ mod tests {
     #[test]
     fn a_source_that_the_host_lists_is_not_duplicated() {
         const GUIDE: &str = "deb [arch=amd64 signed-by=/etc/apt/keyrings/k8s.gpg] https://pkgs.k8s.io/core:/stable:/v1.33/deb/ /\n";
-        let root = tempfile::tempdir().expect("folder");
-        let (context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
-        let source = AptSource {
-            line: FIELDS.into(),
-            key_pem: "-----BEGIN PGP PUBLIC KEY BLOCK-----".into(),
-        };
+        let (_root, paths) = temp_paths();
+        let context = context_at(&paths);
+        let source = source();
         let stanza = format!("# Kubernetes\n{FIELDS}\nSigned-By: /etc/apt/keyrings/k8s.gpg\n");
         let behind =
             format!("Types: deb\nURIs: http://deb.example.org/debian\nSuites: trixie\n\n{stanza}");
+        let disabled = format!("Enabled: no\n{FIELDS}\n");
         for (name, text, ours) in [
             ("kubernetes.list", GUIDE, false),
             ("kubernetes.list", &GUIDE.replace("deb/ /", "deb /"), false),
@@ -198,19 +201,12 @@ mod tests {
             ("kubernetes.list.save", GUIDE, true),
             ("kubernetes.sources", &stanza, false),
             ("debian.sources", &behind, false),
-            (
-                "kubernetes.sources",
-                &format!("Enabled: no\n{FIELDS}\n"),
-                true,
-            ),
+            ("kubernetes.sources", &disabled, true),
         ] {
             let file = context.paths.at(HOST_SOURCES_DIR).join(name);
-            files::write_atomic(&file, text.as_bytes(), 0o644).expect("written");
-            assert_eq!(
-                configure(&context, &source).expect("placed"),
-                ours,
-                "{text}"
-            );
+            write_file(&file, text, 0o644);
+            let found = configure(&context, &source).expect("placed");
+            assert_eq!(found, ours, "{text}");
             assert_eq!(context.paths.at(SOURCES).exists(), ours, "{text}");
             files::remove(&file).expect("removed");
         }

@@ -131,24 +131,15 @@ mod tests {
             deb("Package: libseccomp2\nVersion: 2.5.4\n"),
         ];
         let wanted = ["containerd".to_owned()];
+        let libc = "libc6\t2.36\tinstall\tinstalled\t\n";
+        let with_runc = |version: &str| format!("{libc}runc\t{version}\tinstall\tinstalled\t\n");
+        let all = ["containerd", "libseccomp2", "runc"];
         let table: [(&str, &[&str], &[&str]); 4] = [
-            (
-                "libc6\t2.36\tinstall\tinstalled\t\n",
-                &["containerd", "libseccomp2", "runc"],
-                &[],
-            ),
-            (
-                "libc6\t2.36\tinstall\tinstalled\t\nrunc\t1.0.1\tinstall\tinstalled\t\n",
-                &["containerd"],
-                &[],
-            ),
+            (libc, &all, &[]),
+            (&with_runc("1.0.1"), &["containerd"], &[]),
             // Installed, but older than needed.
-            (
-                "libc6\t2.36\tinstall\tinstalled\t\nrunc\t0.9\tinstall\tinstalled\t\n",
-                &["containerd", "libseccomp2", "runc"],
-                &[],
-            ),
-            ("", &["containerd", "libseccomp2", "runc"], &["libc6"]),
+            (&with_runc("0.9"), &all, &[]),
+            ("", &all, &["libc6"]),
         ];
         for (installed, packages, lacking) in table {
             let closure = closure(&wanted, &available, &Installed::parse(installed));

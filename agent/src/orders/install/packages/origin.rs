@@ -213,6 +213,7 @@ pub fn required_version<'a>(package: &str, cluster: &'a ClusterConfig) -> Option
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::orders::testing::binary_artifact;
     use quorate_proto::v1::Distribution;
 
     fn deb(package: &str, version: &str) -> ArtifactRef {
@@ -221,14 +222,6 @@ mod tests {
             kind: ArtifactKind::Deb as i32,
             package: package.into(),
             version: version.into(),
-            ..ArtifactRef::default()
-        }
-    }
-
-    fn binary(name: &str) -> ArtifactRef {
-        ArtifactRef {
-            name: name.into(),
-            kind: ArtifactKind::Binary as i32,
             ..ArtifactRef::default()
         }
     }
@@ -249,6 +242,21 @@ mod tests {
         installed
     }
 
+    /// The origin of `package` for the Kubernetes cluster, on a host that has `version` of it.
+    fn origin(
+        package: &str,
+        version: Option<&str>,
+        artifacts: &[ArtifactRef],
+        apt: bool,
+    ) -> Origin {
+        let offer = Available {
+            installed: &installed(version.map(|it| (package, it)).as_slice()),
+            artifacts,
+            apt,
+        };
+        choose_origin(package, &cluster(), &offer)
+    }
+
     fn kind(way: &Origin) -> &str {
         match way {
             Origin::Present => "present",
@@ -267,75 +275,34 @@ mod tests {
             deb("etcd", "1"),
         ];
         let kube = [deb("kubeadm", "1.33.13-1.1"), deb("kubeadm", "1.34.0-1.1")];
-        let programs = [binary("kubeadm")];
-        type Row<'a> = (
-            &'a str,
-            &'a [(&'a str, &'a str)],
-            &'a [ArtifactRef],
-            bool,
-            &'a str,
-        );
-        let table: [Row; 13] = [
-            ("runc", &[("runc", "1.1.5")], &[], false, "present"),
-            ("runc", &[("runc", "1.1.12")], &runc, true, "present"),
-            (
-                "runc",
-                &[("runc", "1.1.5")],
-                &runc,
-                true,
-                "sha256:runc1.1.12",
-            ),
-            ("runc", &[], &runc, false, "sha256:runc1.1.12"),
-            ("runc", &[], &runc[2..], true, "runc"),
-            ("runc", &[], &[], false, "missing"),
-            (
-                "kubeadm",
-                &[("kubeadm", "1.33.13-1.1")],
-                &[],
-                false,
-                "present",
-            ),
-            (
-                "kubeadm",
-                &[("kubeadm", "1.32.0-1.1")],
-                &[],
-                false,
-                "missing",
-            ),
-            (
-                "kubeadm",
-                &[("kubeadm", "1.32.0-1.1")],
-                &[],
-                true,
-                "kubeadm=1.33.13-*",
-            ),
-            ("kubeadm", &[], &kube, false, "sha256:kubeadm1.33.13-1.1"),
-            ("kubeadm", &[], &kube[1..], false, "missing"),
-            ("kubeadm", &[], &programs, true, "binary"),
-            (
-                "kubeadm",
-                &[("kubeadm", "1.33.13-1.1")],
-                &programs,
-                true,
-                "present",
-            ),
+        let programs = [binary_artifact("kubeadm")];
+        let (older, current) = (Some("1.32.0-1.1"), Some("1.33.13-1.1"));
+        // The package, its installed version, the artifacts, whether apt has a source, and the choice.
+        let table: [(_, _, &[ArtifactRef], _, _); 13] = [
+            ("runc", Some("1.1.5"), &[], false, "present"),
+            ("runc", Some("1.1.12"), &runc, true, "present"),
+            ("runc", Some("1.1.5"), &runc, true, "sha256:runc1.1.12"),
+            ("runc", None, &runc, false, "sha256:runc1.1.12"),
+            ("runc", None, &runc[2..], true, "runc"),
+            ("runc", None, &[], false, "missing"),
+            ("kubeadm", current, &[], false, "present"),
+            ("kubeadm", older, &[], false, "missing"),
+            ("kubeadm", older, &[], true, "kubeadm=1.33.13-*"),
+            ("kubeadm", None, &kube, false, "sha256:kubeadm1.33.13-1.1"),
+            ("kubeadm", None, &kube[1..], false, "missing"),
+            ("kubeadm", None, &programs, true, "binary"),
+            ("kubeadm", current, &programs, true, "present"),
         ];
-        for (package, there, artifacts, apt, expected) in table {
-            let there = installed(there);
-            let offer = Available {
-                installed: &there,
-                artifacts,
-                apt,
-            };
-            let way = choose_origin(package, &cluster(), &offer);
-            assert_eq!(kind(&way), expected, "{package} with {there:?} apt {apt}");
+        for (package, version, artifacts, apt, expected) in table {
+            let way = origin(package, version, artifacts, apt);
+            assert_eq!(kind(&way), expected, "{package} {version:?} apt {apt}");
         }
     }
 
     /// Otherwise an old kubelet would remain, and an old kubeadm would fail only during bootstrap.
     #[test]
     fn a_binary_does_not_replace_a_package() {
-        let programs = PROGRAMS.map(binary);
+        let programs = PROGRAMS.map(binary_artifact);
         for (version, apt, upgrades) in [
             ("1.32.0-1.1", false, true),
             ("1.32.0-1.1", true, true),
@@ -343,12 +310,7 @@ mod tests {
             ("1.34.0-1.1", false, false),
         ] {
             for name in PROGRAMS {
-                let offer = Available {
-                    installed: &installed(&[(name, version)]),
-                    artifacts: &programs,
-                    apt,
-                };
-                let Origin::Missing(problem) = choose_origin(name, &cluster(), &offer) else {
+                let Origin::Missing(problem) = origin(name, Some(version), &programs, apt) else {
                     panic!("{name} {version} would stay");
                 };
                 let remove = format!("apt-get remove {name}");
@@ -385,13 +347,7 @@ mod tests {
 
     #[test]
     fn a_missing_package_is_reported_with_a_next_step() {
-        let there = installed(&[("kubelet", "1.30.0-1.1")]);
-        let offer = Available {
-            installed: &there,
-            artifacts: &[],
-            apt: false,
-        };
-        let Origin::Missing(problem) = choose_origin("kubelet", &cluster(), &offer) else {
+        let Origin::Missing(problem) = origin("kubelet", Some("1.30.0-1.1"), &[], false) else {
             panic!("a kubelet of another version must count as missing");
         };
         assert!(problem.what.contains("kubelet 1.33.13"), "{problem}");
@@ -421,29 +377,14 @@ mod tests {
             provides: "containerd, runc".into(),
             ..deb("containerd.io", "1.7.25-1")
         }];
-        for (there, expected) in [
-            (&[][..], "sha256:containerd.io1.7.25-1"),
-            (&[("containerd", "1.6.20")], "present"),
-        ] {
-            let offer = Available {
-                installed: &installed(there),
-                artifacts: &artifacts,
-                apt: false,
-            };
-            assert_eq!(
-                kind(&choose_origin("containerd", &cluster(), &offer)),
-                expected
-            );
-        }
+        let chosen = |version| origin("containerd", version, &artifacts, false);
+        assert_eq!(kind(&chosen(None)), "sha256:containerd.io1.7.25-1");
+        assert_eq!(kind(&chosen(Some("1.6.20"))), "present");
     }
 
     #[test]
     fn only_the_clusters_own_packages_follow_its_version() {
-        let mut cluster = ClusterConfig {
-            distribution: Distribution::Kubeadm as i32,
-            version: "v1.33.13".into(),
-            ..ClusterConfig::default()
-        };
+        let mut cluster = cluster();
         assert_eq!(required_version("kubeadm", &cluster), Some("1.33.13"));
         assert_eq!(required_version("containerd", &cluster), None);
         cluster.distribution = Distribution::Etcd as i32;

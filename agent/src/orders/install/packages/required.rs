@@ -82,7 +82,8 @@ fn parse_version(text: &str) -> Option<String> {
 mod tests {
     use super::*;
     use crate::orders::install::packages::installed::Installed;
-    use quorate_proto::v1::{ArtifactKind, ArtifactRef, Problem};
+    use crate::orders::testing::binary_artifact;
+    use quorate_proto::v1::Problem;
 
     #[test]
     fn a_binary_without_a_source_is_required_unless_installed() {
@@ -120,12 +121,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_kubernetes_nodes_require_its_binaries() {
-        let program = |name: &str| ArtifactRef {
-            name: name.into(),
-            kind: ArtifactKind::Binary as i32,
-            ..ArtifactRef::default()
-        };
-        let artifacts = PROGRAMS.map(program);
+        let artifacts = PROGRAMS.map(binary_artifact);
         let installed = Installed::default();
         let offer = Available {
             installed: &installed,
@@ -133,12 +129,9 @@ mod tests {
             apt: false,
         };
         let packages = ["kubelet".to_owned(), "socat".to_owned()];
+        let all = ["kubelet", "socat", "kubeadm", "kubectl"];
         for (distribution, containers, expected) in [
-            (
-                Distribution::Kubeadm,
-                true,
-                &["kubelet", "socat", "kubeadm", "kubectl"][..],
-            ),
+            (Distribution::Kubeadm, true, &all[..]),
             (Distribution::Kubeadm, false, &["kubelet", "socat"]),
             (Distribution::Etcd, true, &["kubelet", "socat"]),
         ] {

@@ -183,18 +183,10 @@ mod tests {
 
     #[test]
     fn a_failure_is_permanent_once_it_lasts_with_nothing_left_to_wait_for() {
-        assert!(persists(&[
-            (0, crashing(2), false),
-            (10, crashing(2), false)
-        ]));
-        assert!(!persists(&[
-            (0, crashing(2), true),
-            (30, crashing(2), false)
-        ]));
-        assert!(persists(&[
-            (0, crashing(2), true),
-            (30, crashing(3), false)
-        ]));
+        let (twice, thrice) = (|| crashing(2), || crashing(3));
+        assert!(persists(&[(0, twice(), false), (10, twice(), false)]));
+        assert!(!persists(&[(0, twice(), true), (30, twice(), false)]));
+        assert!(persists(&[(0, twice(), true), (30, thrice(), false)]));
         let pull = || waiting("ImagePullBackOff");
         assert!(!persists(&[(0, pull(), false), (20, pull(), false)]));
         assert!(persists(&[(0, pull(), false), (30, pull(), false)]));
@@ -229,11 +221,8 @@ mod tests {
             (running(60), false, false),
             (running(60), true, true),
         ] {
-            put_workload(
-                &api,
-                &workloads[0],
-                &[crashing(3), waiting("ContainerCreating")],
-            );
+            let coredns = [crashing(3), waiting("ContainerCreating")];
+            put_workload(&api, &workloads[0], &coredns);
             put_workload(&api, &workloads[1], &[proxy]);
             let mut seen = read_workloads(&mut Api::new(&api.paths).unwrap(), &workloads)
                 .await

@@ -5,6 +5,7 @@ use crate::host::fault_injection::{self, Programs};
 use crate::host::tool::Output;
 use crate::kube::health::fixtures::{crashing, put_workload, running, waiting};
 use crate::kube::testing::FakeApi;
+use crate::orders::testing::context_at;
 use crate::testing::context::{FakeArtifacts, context_under};
 use serde_json::json;
 use std::cell::RefCell;
@@ -55,6 +56,12 @@ async fn installed(
     (result, applied.take(), said.lines().join("\n"))
 }
 
+#[track_caller]
+fn assert_permanent(problem: &Problem, cause: &str) {
+    assert!(problem.is_permanent(), "{problem}");
+    assert!(problem.cause.contains(cause), "{problem}");
+}
+
 #[test]
 fn finds_the_workloads_and_skips_empty_files() {
     let yaml = "
@@ -91,18 +98,10 @@ async fn a_file_rejected_by_a_starting_webhook_is_reapplied_with_the_later_files
 #[tokio::test]
 async fn an_invalid_file_fails_immediately_and_permanently() {
     let api = FakeApi::start().await;
-    let (result, applied, _) = installed(
-        &api,
-        &["kind: A", "kind: B"],
-        &["spec.x: Required value"],
-        30,
-    )
-    .await;
+    let files = ["kind: A", "kind: B"];
+    let (result, applied, _) = installed(&api, &files, &["spec.x: Required value"], 30).await;
     let problem = result.unwrap_err();
-    assert!(
-        problem.is_permanent() && problem.cause.contains("Required value"),
-        "{problem}"
-    );
+    assert_permanent(&problem, "Required value");
     assert_eq!(applied, ["kind: A"]);
 }
 
@@ -115,16 +114,14 @@ async fn the_order_succeeds_only_when_dns_resolves() {
     assert!(problem.cause.contains("SERVFAIL"), "{problem}");
     dns::serve(&api, 0).await;
     let (result, _, said) = installed(&api, &["kind: A"], &[], 1).await;
-    assert!(
-        result.is_ok() && said.contains("resolves kubernetes.default"),
-        "{said}"
-    );
+    assert_eq!(result, Ok(()), "{said}");
+    assert!(said.contains("resolves kubernetes.default"), "{said}");
 }
 
 #[tokio::test]
 async fn dns_fails_permanently_after_the_grace_period() {
     let api = FakeApi::start().await;
-    let (context, _said) = context_under(api.paths.clone(), FakeArtifacts::of(&[]));
+    let context = context_at(&api.paths);
     dns::serve(&api, 2).await;
     let log = "/api/v1/namespaces/kube-system/pods/coredns-0/log?container=coredns&previous=false&tailLines=100&limitBytes=262144";
     api.put(log, json!("Still waiting on: kubernetes"));
@@ -154,10 +151,7 @@ async fn dns_fails_permanently_after_the_grace_period() {
         let result = wait.poll(false).await;
         if let Some(cause) = cause {
             let problem = result.unwrap_err();
-            assert!(
-                problem.is_permanent() && problem.cause.contains(cause),
-                "{problem}"
-            );
+            assert_permanent(&problem, cause);
         } else {
             assert!(result.unwrap().is_some());
         }
@@ -173,10 +167,7 @@ async fn a_crashing_coredns_fails_the_order_with_its_log() {
     let log = format!("{pod}/log?container=main&previous=false&tailLines=100&limitBytes=262144");
     api.put(&log, json!("[FATAL] plugin/loop: Loop detected"));
     let problem = installed(&api, &["kind: A"], &[], 50).await.0.unwrap_err();
-    assert!(
-        problem.is_permanent() && problem.cause.contains("plugin/loop"),
-        "{problem}"
-    );
+    assert_permanent(&problem, "plugin/loop");
     assert!(
         api.get(pod).is_null(),
         "a pod that was already failing is recreated"
@@ -193,10 +184,8 @@ async fn addons_without_a_pod_network_end_with_a_warning() {
         json!({"items": [{"status": {"conditions": [ready]}}]}),
     );
     let (result, _, said) = installed(&api, &["kind: A"], &[], 1).await;
-    assert!(
-        result.is_ok() && said.contains("has no pod network"),
-        "{said}"
-    );
+    assert_eq!(result, Ok(()), "{said}");
+    assert!(said.contains("has no pod network"), "{said}");
 
     let plugin = json!({
         "metadata": {"namespace": "calico-system", "ownerReferences": [{"kind": "DaemonSet", "name": "calico-node"}]},

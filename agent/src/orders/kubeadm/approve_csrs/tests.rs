@@ -1,24 +1,16 @@
 //! Tests which requests are approved, with requests that openssl generates.
 
 use super::*;
-use crate::kube::testing::FakeApi;
-use crate::state::markers;
+use crate::orders::testing::{api_in_cluster, endpoint_at};
 use crate::testing::context::on_control_plane;
-use quorate_proto::v1::Endpoint;
 use std::process::Command;
 
 pub fn request(subject: &str, names: &str) -> Value {
     let dir = tempfile::tempdir().unwrap();
     let output = Command::new("openssl")
         .current_dir(dir.path())
-        .args([
-            "req",
-            "-new",
-            "-newkey",
-            "ec",
-            "-pkeyopt",
-            "ec_paramgen_curve:P-256",
-        ])
+        .args(["req", "-new", "-newkey", "ec"])
+        .args(["-pkeyopt", "ec_paramgen_curve:P-256"])
         .args(["-nodes", "-keyout", "k", "-subj", subject])
         .args(["-addext", &format!("subjectAltName={names}")])
         .output()
@@ -62,53 +54,37 @@ fn allows_only_the_nodes_own_names() {
         nodes: vec![config("n1", "10.0.0.1"), config("n2", "10.0.0.2")],
     };
     let cluster = ClusterConfig {
-        endpoint: Some(Endpoint {
-            host: "10.0.0.50".into(),
-            port: 6443,
-        }),
+        endpoint: endpoint_at("10.0.0.50"),
         ..ClusterConfig::default()
     };
     let foreign = reserved_names(&cluster, &order, &order.nodes[0]);
     let judged = |request: &Value| validate(request, &order.nodes[0], &object(), &foreign);
-    for (subject, names, reason) in [
-        (SUBJECT, NAMES, None),
-        (SUBJECT, "IP:fd00::1,DNS:N1.example", None),
-        (SUBJECT, "DNS:n1,IP:10.0.0.10", Some("10.0.0.10 is not")),
-        (SUBJECT, "DNS:n1,IP:10.0.0.2", Some("10.0.0.2 is not")),
+    for names in [NAMES, "IP:fd00::1,DNS:N1.example"] {
+        assert_eq!(judged(&request(SUBJECT, names)), Ok(()), "{names}");
+    }
+    let assert_refused = |subject: &str, names: &str, reason: &str| {
+        let reasons = judged(&request(subject, names)).err().unwrap_or_default();
+        let reasons = reasons.join("; ");
+        assert!(reasons.contains(reason), "{subject} {names}: {reasons}");
+    };
+    for (names, reason) in [
+        ("DNS:n1,IP:10.0.0.10", "10.0.0.10 is not"),
+        ("DNS:n1,IP:10.0.0.2", "10.0.0.2 is not"),
         // The Node's status lists this address, but it is the endpoint.
-        (SUBJECT, "IP:10.0.0.50", Some("10.0.0.50 is not")),
-        (SUBJECT, "IP:192.0.2.1", Some("192.0.2.1 is not")),
-        (
-            SUBJECT,
-            "DNS:kubernetes.default",
-            Some("kubernetes.default is not"),
-        ),
-        (SUBJECT, "DNS:n1,URI:spiffe://x", Some("not a DNS name")),
-        ("/O=system:nodes/CN=system:node:n2", NAMES, Some("subject")),
-        (
-            "/O=system:masters/CN=system:node:n1",
-            NAMES,
-            Some("subject"),
-        ),
-        (
-            "/O=system:nodes/O=x/CN=system:node:n1",
-            NAMES,
-            Some("subject"),
-        ),
-        (
-            "/OU=x/O=system:nodes/CN=system:node:n1",
-            NAMES,
-            Some("subject"),
-        ),
+        ("IP:10.0.0.50", "10.0.0.50 is not"),
+        ("IP:192.0.2.1", "192.0.2.1 is not"),
+        ("DNS:kubernetes.default", "kubernetes.default is not"),
+        ("DNS:n1,URI:spiffe://x", "not a DNS name"),
     ] {
-        let judged = judged(&request(subject, names));
-        match reason {
-            None => assert_eq!(judged, Ok(()), "{subject} {names}"),
-            Some(reason) => {
-                let reasons = judged.unwrap_err().join("; ");
-                assert!(reasons.contains(reason), "{subject} {names}: {reasons}");
-            }
-        }
+        assert_refused(SUBJECT, names, reason);
+    }
+    for subject in [
+        "/O=system:nodes/CN=system:node:n2",
+        "/O=system:masters/CN=system:node:n1",
+        "/O=system:nodes/O=x/CN=system:node:n1",
+        "/OU=x/O=system:nodes/CN=system:node:n1",
+    ] {
+        assert_refused(subject, NAMES, "subject");
     }
     let good = request(SUBJECT, NAMES);
     for (field, value) in [
@@ -125,14 +101,11 @@ fn allows_only_the_nodes_own_names() {
 
 #[tokio::test]
 async fn approves_valid_requests_and_warns_about_invalid_ones() {
-    let api = FakeApi::start().await;
-    markers::update(&api.paths, |markers| markers.cluster_id = "c".into()).unwrap();
+    let api = api_in_cluster().await;
     let context = on_control_plane(&api);
-    let (good, mut bad, mut other) = (
-        request(SUBJECT, NAMES),
-        request(SUBJECT, "DNS:other"),
-        request(SUBJECT, NAMES),
-    );
+    let good = request(SUBJECT, NAMES);
+    let mut bad = request(SUBJECT, "DNS:other");
+    let mut other = request(SUBJECT, NAMES);
     bad["metadata"]["name"] = json!("csr-2");
     other["metadata"]["name"] = json!("csr-3");
     other["spec"]["username"] = json!("system:node:n9");
@@ -152,12 +125,6 @@ async fn approves_valid_requests_and_warns_about_invalid_ones() {
     assert_eq!(outcome.result.findings.len(), 1);
     let finding = &outcome.result.findings[0];
     assert_eq!(finding.name, "KubeletServing-n1");
-    assert!(
-        finding
-            .problem
-            .as_ref()
-            .unwrap()
-            .cause
-            .contains("other is not")
-    );
+    let problem = finding.problem.as_ref().unwrap();
+    assert!(problem.cause.contains("other is not"), "{problem}");
 }

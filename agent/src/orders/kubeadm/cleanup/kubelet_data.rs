@@ -165,6 +165,7 @@ fn unescape(mut field: &[u8]) -> PathBuf {
 mod tests {
     use super::*;
     use crate::host::files::testing::{bind, in_mount_namespace, touch};
+    use crate::orders::testing::{context_at, temp_paths, write_at};
     use crate::testing::context::{FakeArtifacts, context_under};
     use std::fs::{File, create_dir_all};
     use std::os::unix::fs::symlink;
@@ -213,8 +214,8 @@ mod tests {
     #[test]
     fn a_serving_certificate_from_before_the_join_stays() {
         for provided in [true, false] {
-            let root = tempfile::tempdir().unwrap();
-            let (context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
+            let (_root, paths) = temp_paths();
+            let context = context_at(&paths);
             let layout = Layout::of(&context.paths);
             touch(&layout.pki().join("ca.crt"));
             let key = layout.kubelet("pki/kubelet.key");
@@ -242,8 +243,8 @@ mod tests {
                     touch(&paths.at(file));
                 }
                 bind(&paths.at("/srv/pv"), &paths.at("/data/pods/a/volumes/pv"));
-                files::write_atomic(&paths.at(location), b"ARGS=--root-dir=/data", 0o644).unwrap();
-                let (context, _) = context_under(paths.clone(), FakeArtifacts::of(&[]));
+                write_at(&paths, location, "ARGS=--root-dir=/data");
+                let context = context_at(&paths);
                 remove(&context).unwrap();
                 assert!(paths.at("/srv/pv/data").exists());
                 assert_eq!(files::entries(&paths.at("/data")).unwrap(), ["config.yaml"]);

@@ -197,11 +197,8 @@ mod tests {
                 kubeadm_documents: vec![format!("{{kind: ClusterConfiguration, {settings}}}")],
                 ..Default::default()
             };
-            assert_eq!(
-                addon_phase(&Documents::of(&cluster).unwrap()),
-                expected,
-                "{settings}"
-            );
+            let found = addon_phase(&Documents::of(&cluster).unwrap());
+            assert_eq!(found, expected, "{settings}");
         }
     }
 }

@@ -93,17 +93,12 @@ mod tests {
 
     #[test]
     fn a_joining_node_pulls_if_any_image_is_missing() {
+        const PROXY: &str = "registry.k8s.io/kube-proxy:v1";
         let listed =
             "registry.k8s.io/kube-proxy:v1\nregistry.k8s.io/pause:3\nregistry.k8s.io/etcd:3\n";
         for (there, lacks) in [
-            (
-                &["registry.k8s.io/kube-proxy:v1", "registry.k8s.io/etcd:3"][..],
-                false,
-            ),
-            (
-                &["registry.k8s.io/kube-proxy:v1", "registry.k8s.io/etcd:2"],
-                true,
-            ),
+            (&[PROXY, "registry.k8s.io/etcd:3"][..], false),
+            (&[PROXY, "registry.k8s.io/etcd:2"], true),
             (&[], true),
         ] {
             let there = there.iter().map(|image| (*image).to_owned()).collect();

@@ -127,8 +127,7 @@ mod tests {
     use super::*;
     use crate::host::fault_injection::{self, Programs};
     use crate::host::tool::Output;
-    use crate::paths::Paths;
-    use crate::testing::context::{FakeArtifacts, context_under};
+    use crate::orders::testing::{context_at, temp_paths, write_file};
     use quorate_proto::v1::{ClusterConfig, NodeConfig};
     use std::time::SystemTime;
 
@@ -144,8 +143,8 @@ mod tests {
 
     /// A control plane that was set up with an empty configuration.
     fn node() -> (tempfile::TempDir, Context) {
-        let root = tempfile::tempdir().unwrap();
-        let (context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
+        let (root, paths) = temp_paths();
+        let context = context_at(&paths);
         let layout = Layout::of(&context.paths);
         let data = context.paths.at("/var/lib/etcd/member/db");
         for file in [
@@ -153,7 +152,7 @@ mod tests {
             layout.manifests().join(API_SERVER),
             data,
         ] {
-            files::write_atomic(&file, etcd_manifest::SAMPLE.as_bytes(), 0o600).unwrap();
+            write_file(&file, etcd_manifest::SAMPLE, 0o600);
         }
         record(&context, &config("")).unwrap();
         (root, context)
@@ -187,15 +186,9 @@ mod tests {
             "control-plane apiserver",
             "kubelet-start",
         ];
-        assert_eq!(
-            commands(&context, &corrected, Role::Joining).await,
-            expected
-        );
-        assert!(
-            commands(&context, &corrected, Role::Joining)
-                .await
-                .is_empty()
-        );
+        let join = async || commands(&context, &corrected, Role::Joining).await;
+        assert_eq!(join().await, expected);
+        assert!(join().await.is_empty());
 
         let (_root, context) = node();
         let ran = commands(&context, &corrected, Role::Bootstrap).await;
@@ -221,16 +214,12 @@ mod tests {
     #[tokio::test]
     async fn a_later_attempt_resets_the_kubelets_backoff() {
         let (_root, context) = node();
-        assert!(
-            commands(&context, &config(""), Role::Bootstrap)
-                .await
-                .is_empty()
-        );
+        let attempt = async || commands(&context, &config(""), Role::Bootstrap).await;
+        assert!(attempt().await.is_empty());
         let manifest = Layout::of(&context.paths).manifests().join(API_SERVER);
         let file = std::fs::File::open(manifest).unwrap();
         file.set_modified(SystemTime::now() - BACKOFF_GROWS_AFTER * 2)
             .unwrap();
-        let ran = commands(&context, &config(""), Role::Bootstrap).await;
-        assert_eq!(ran, ["restart kubelet.service"]);
+        assert_eq!(attempt().await, ["restart kubelet.service"]);
     }
 }

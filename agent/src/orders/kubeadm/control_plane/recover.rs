@@ -206,31 +206,28 @@ fn record(paths: &Paths, recovery: &str, stage: Stage) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::orders::testing::{temp_paths, write_file};
 
     #[test]
     fn progress_is_recorded_per_recovery() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         assert_eq!(stage(&paths, "a").unwrap(), None);
         for at in [Stage::Placed, Stage::Alone, Stage::Done] {
             record(&paths, "a", at).unwrap();
             assert_eq!(stage(&paths, "a").unwrap(), Some(at));
             assert_eq!(stage(&paths, "b").unwrap(), None);
         }
-        files::write_atomic(&record_file(&paths), b"{", 0o600).unwrap();
+        write_file(&record_file(&paths), "{", 0o600);
         assert_eq!(stage(&paths, "a").unwrap(), None);
     }
 
     /// Also covers a kill between the two effects, followed by a second delivery.
     #[test]
     fn the_manifest_is_restored_from_its_set_aside_copy() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
-        let (file, aside_path) = (
-            Layout::of(&paths).etcd_manifest(),
-            stop::parked_path(&paths, etcd_manifest::MANIFEST),
-        );
-        files::write_atomic(&file, etcd_manifest::SAMPLE.as_bytes(), 0o600).unwrap();
+        let (_root, paths) = temp_paths();
+        let file = Layout::of(&paths).etcd_manifest();
+        let aside_path = stop::parked_path(&paths, etcd_manifest::MANIFEST);
+        write_file(&file, etcd_manifest::SAMPLE, 0o600);
         for start in [StartMode::Forced, StartMode::Forced, StartMode::Normal] {
             stop::set_aside(&paths, etcd_manifest::MANIFEST).unwrap();
             assert!(!file.exists() && aside_path.exists());
@@ -239,7 +236,7 @@ mod tests {
             assert_eq!(etcd_manifest::is_forced(&text), start == StartMode::Forced);
             assert!(!aside_path.exists());
             // The manifest was written, but the copy was not yet removed.
-            files::write_atomic(&aside_path, text.as_bytes(), 0o600).unwrap();
+            write_file(&aside_path, &text, 0o600);
             write_manifest(&paths, start).unwrap();
             assert!(!aside_path.exists());
         }

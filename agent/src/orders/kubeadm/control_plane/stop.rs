@@ -146,34 +146,25 @@ pub fn set_aside(paths: &Paths, manifest: &str) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::orders::testing::{temp_paths, write_file};
 
     #[test]
     fn detects_the_api_server_process() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         assert!(!is_running(&paths));
         for (pid, name, expected) in [("7", "kubelet\n", false), ("8", "kube-apiserver\n", true)] {
-            files::write_atomic(
-                &paths.at("/proc").join(pid).join("comm"),
-                name.as_bytes(),
-                0o600,
-            )
-            .unwrap();
+            write_file(&paths.at("/proc").join(pid).join("comm"), name, 0o600);
             assert_eq!(is_running(&paths), expected);
         }
     }
 
     #[test]
     fn the_manifest_is_set_aside_once_and_kept() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         let layout = Layout::of(&paths);
-        let (manifest, other) = (
-            layout.manifests().join(MANIFEST),
-            layout.manifests().join("etcd.yaml"),
-        );
+        let [manifest, other] = [MANIFEST, "etcd.yaml"].map(|it| layout.manifests().join(it));
         for file in [&manifest, &other] {
-            files::write_atomic(file, b"kind: Pod", 0o600).unwrap();
+            write_file(file, "kind: Pod", 0o600);
         }
         // The second run simulates a repeated delivery, or a retry after a kill.
         for _ in 0..2 {

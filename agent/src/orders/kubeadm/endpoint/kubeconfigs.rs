@@ -39,12 +39,8 @@ mod tests {
     #[test]
     fn only_kubeconfigs_that_follow_the_endpoint_are_updated() {
         let location = |host: &str| (host.to_owned(), 6443);
-        let (lb, own, first) = (
-            location("lb"),
-            location("10.0.0.1"),
-            "https://10.0.0.1:6443",
-        );
-        let old = "https://old:6443";
+        let (lb, own) = (location("lb"), location("10.0.0.1"));
+        let (first, old) = ("https://10.0.0.1:6443", "https://old:6443");
         for (name, server, own, moves) in [
             ("admin.conf", old, Some(&own), true),
             ("admin.conf", first, Some(&own), true),

@@ -89,14 +89,13 @@ fn read(file: &Path) -> Result<Option<Zeroizing<String>>, Problem> {
 mod tests {
     use super::*;
     use crate::kube::testing::kubeconfig_for;
-    use crate::paths::Paths;
-    use crate::testing::context::{FakeArtifacts, context_under};
+    use crate::orders::testing::{context_at, temp_paths, write_file};
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
     fn updates_kubeconfigs_and_keeps_their_modes() {
-        let root = tempfile::tempdir().unwrap();
-        let (mut context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
+        let (_root, paths) = temp_paths();
+        let mut context = context_at(&paths);
         context.order = std::sync::Arc::new(quorate_proto::v1::Order {
             node: Some(quorate_proto::v1::NodeConfig {
                 member: true,
@@ -108,15 +107,10 @@ mod tests {
         let layout = Layout::of(&context.paths);
         let own = "https://10.0.0.1:6443";
         for name in ["admin.conf", "kubelet.conf", "scheduler.conf"] {
-            files::write_atomic(
-                &layout.kubernetes(name),
-                kubeconfig_for(own).as_bytes(),
-                0o600,
-            )
-            .unwrap();
+            write_file(&layout.kubernetes(name), &kubeconfig_for(own), 0o600);
         }
         let user = context.paths.at(ROOT_KUBECONFIG);
-        files::write_atomic(&user, kubeconfig_for(own).as_bytes(), 0o640).unwrap();
+        write_file(&user, &kubeconfig_for(own), 0o640);
         let endpoint = ("lb".to_owned(), 6443);
         let from = ("10.0.0.1".to_owned(), 6443);
         let changes = plan(&context, &endpoint, Some(&from)).unwrap();

@@ -1,11 +1,10 @@
 //! Tests the endpoint orders against a fake API server.
 
 use super::*;
-use crate::context::Context;
 use crate::kube::objects::tokens::TOKENS;
 use crate::kube::objects::{cluster_info, kube_proxy, kubeadm_config};
 use crate::kube::testing::FakeApi;
-use crate::state::markers;
+use crate::orders::testing::{api_in_cluster, endpoint_at, kube_proxy_pod};
 use crate::testing::context::on_control_plane;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -15,32 +14,20 @@ use std::time::{Duration, Instant};
 
 const OLD: &str = "10.77.0.50:6443";
 
-fn context(api: &FakeApi) -> Context {
-    markers::update(&api.paths, |markers| markers.cluster_id = "c".into()).unwrap();
-    on_control_plane(api)
-}
-
-fn endpoint() -> Option<Endpoint> {
-    Some(Endpoint {
-        host: "lb.example".into(),
-        port: 6443,
-    })
-}
-
 fn move_all() -> SetClusterEndpoint {
     SetClusterEndpoint {
-        endpoint: endpoint(),
+        endpoint: endpoint_at("lb.example"),
         names: vec!["lb.example".into()],
         drop: vec![],
     }
 }
 
-fn object(data: Value) -> Value {
-    json!({"metadata": {"name": "x"}, "data": data})
+fn put_config_map(api: &FakeApi, path: &str, data: Value) {
+    api.put(path, json!({"metadata": {"name": "x"}, "data": data}));
 }
 
 async fn cluster() -> FakeApi {
-    let api = FakeApi::start().await;
+    let api = api_in_cluster().await;
     let server = format!("https://{OLD}");
     let configuration = format!(
         "controlPlaneEndpoint: {OLD}\nkind: ClusterConfiguration\napiServer:\n  certSANs:\n  - 10.77.0.50\n"
@@ -50,15 +37,11 @@ async fn cluster() -> FakeApi {
     let proxy = format!(
         "clusters:\n- cluster:\n    server: {server}\n  name: d\ncontexts:\n- context: {{cluster: d, user: d}}\n  name: d\ncurrent-context: d\n"
     );
-    api.put(
-        kubeadm_config::PATH,
-        object(json!({"ClusterConfiguration": configuration})),
-    );
-    api.put(
-        cluster_info::PATH,
-        object(json!({"kubeconfig": info, "jws-kubeconfig-aaaaaa": "old"})),
-    );
-    api.put(kube_proxy::PATH, object(json!({"kubeconfig.conf": proxy})));
+    let data = json!({"ClusterConfiguration": configuration});
+    put_config_map(&api, kubeadm_config::PATH, data);
+    let data = json!({"kubeconfig": info, "jws-kubeconfig-aaaaaa": "old"});
+    put_config_map(&api, cluster_info::PATH, data);
+    put_config_map(&api, kube_proxy::PATH, json!({"kubeconfig.conf": proxy}));
     let encode = |text: &str| STANDARD.encode(text);
     api.put(
         TOKENS,
@@ -79,7 +62,7 @@ fn sign(api: &FakeApi) {
 #[tokio::test]
 async fn updates_every_object_and_waits_for_signatures() {
     let api = cluster().await;
-    let context = context(&api);
+    let context = on_control_plane(&api);
     let order = move_all();
     let work = cluster::run(&context, &order);
     let signing = async {
@@ -124,7 +107,7 @@ async fn a_concurrent_change_is_kept() {
         drop: vec!["10.77.0.50".into()],
         ..move_all()
     };
-    cluster::run(&context(&api), &order).await.unwrap();
+    cluster::run(&on_control_plane(&api), &order).await.unwrap();
     let object = api.get(kubeadm_config::PATH);
     assert_eq!(object["data"]["theirs"], "kept");
     let view = kubeadm_config::read(&object).unwrap();
@@ -140,7 +123,7 @@ async fn a_concurrent_change_is_kept() {
 #[tokio::test]
 async fn fails_if_cluster_info_stays_unsigned() {
     let api = cluster().await;
-    let mut context = context(&api);
+    let mut context = on_control_plane(&api);
     context.deadline = Instant::now() + Duration::from_millis(500);
     let problem = cluster::run(&context, &move_all()).await.err().unwrap();
     assert_eq!(problem.code, "not-ready");
@@ -149,13 +132,13 @@ async fn fails_if_cluster_info_stays_unsigned() {
 
 #[tokio::test]
 async fn kube_proxy_restarts_on_the_given_nodes() {
-    let api = FakeApi::start().await;
+    let api = api_in_cluster().await;
     let order = RestartKubeProxy {
-        endpoint: endpoint(),
+        endpoint: endpoint_at("lb.example"),
         nodes: vec!["n1".into()],
         stale_nodes: Vec::new(),
     };
-    let context = context(&api);
+    let context = on_control_plane(&api);
     // Without kube-proxy, there is nothing to do.
     restart_proxy::run(&context, &order).await.unwrap();
     let template = json!({"metadata": {"annotations": {}}});
@@ -166,11 +149,7 @@ async fn kube_proxy_restarts_on_the_given_nodes() {
             "status": {"observedGeneration": 1},
         }),
     );
-    let pod = |name: &str, endpoint: &str| {
-        json!({"metadata": {"name": name, "annotations": {kube_proxy::ANNOTATION: endpoint}},
-            "spec": {"nodeName": "n1"},
-            "status": {"conditions": [{"type": "Ready", "status": "True"}]}})
-    };
+    let pod = |name, endpoint| kube_proxy_pod(name, "n1", endpoint);
     // The old pod is deleted without a grace period.
     let path = "/api/v1/namespaces/kube-system/pods/old?gracePeriodSeconds=0";
     api.put(path, pod("old", ""));

@@ -1,14 +1,24 @@
 //! Tests draining and deleting a node against a fake API server. Each order is delivered twice.
 
 use super::{drain, object};
+use crate::context::Done;
 use crate::kube::objects::nodes;
 use crate::kube::testing::FakeApi;
+use crate::orders::testing::api_in_cluster;
 use crate::state::markers;
 use crate::testing::context::on_control_plane;
 use quorate_proto::v1::{DeleteNode, DrainNode};
 use serde_json::json;
 
 const NODE: &str = "cp3";
+
+async fn delete(api: &FakeApi, unwritten_only: bool) -> Done {
+    let order = DeleteNode {
+        name: NODE.into(),
+        unwritten_only,
+    };
+    object::delete(&on_control_plane(api), &order).await
+}
 
 #[tokio::test]
 async fn a_node_is_deleted_and_its_labels_forgotten() {
@@ -23,14 +33,9 @@ async fn a_node_is_deleted_and_its_labels_forgotten() {
     })
     .unwrap();
     api.put(&nodes::node_path(NODE), json!({"metadata": {"name": NODE}}));
-    let order = DeleteNode {
-        name: NODE.into(),
-        unwritten_only: false,
-    };
+
     for _ in 0..2 {
-        object::delete(&on_control_plane(&api), &order)
-            .await
-            .unwrap();
+        delete(&api, false).await.unwrap();
         assert!(api.get(&nodes::node_path(NODE)).is_null());
         let markers = markers::load(&api.paths).unwrap();
         let left: Vec<&String> = markers.configured_nodes.keys().collect();
@@ -40,30 +45,21 @@ async fn a_node_is_deleted_and_its_labels_forgotten() {
 
 #[tokio::test]
 async fn unwritten_only_keeps_a_node_that_a_kubelet_registered() {
-    let api = FakeApi::start().await;
-    markers::update(&api.paths, |markers| markers.cluster_id = "c".into()).unwrap();
+    let api = api_in_cluster().await;
     let path = nodes::node_path(NODE);
-    let order = DeleteNode {
-        name: NODE.into(),
-        unwritten_only: true,
+
+    let node = |version: &str| {
+        let status = json!({"nodeInfo": {"kubeletVersion": version}});
+        json!({"metadata": {"name": NODE, "uid": "1"}, "status": status})
     };
-    let info = |version: &str| json!({"nodeInfo": {"kubeletVersion": version}});
-    api.put(
-        &path,
-        json!({"metadata": {"name": NODE, "uid": "1"}, "status": info("v1.33.13")}),
-    );
-    let refused = object::delete(&on_control_plane(&api), &order).await.err();
+    api.put(&path, node("v1.33.13"));
+    let refused = delete(&api, true).await.err();
     let code = refused.map(|problem| problem.code);
     assert_eq!(code.as_deref(), Some("node-written"));
     assert!(!api.get(&path).is_null());
-    api.put(
-        &path,
-        json!({"metadata": {"name": NODE, "uid": "1"}, "status": info("")}),
-    );
+    api.put(&path, node(""));
     for _ in 0..2 {
-        object::delete(&on_control_plane(&api), &order)
-            .await
-            .unwrap();
+        delete(&api, true).await.unwrap();
         assert!(api.get(&path).is_null());
     }
 }

@@ -82,23 +82,18 @@ mod tests {
 
     #[test]
     fn only_default_deny_input_chains_are_reported() {
+        let accepting = || chain("input", "accept");
         let ssh = json!([{"match": {"right": 22}}, {"accept": null}]);
         let one = json!([{"match": {"right": "10.0.0.66"}}, {"drop": null}]);
         let rest = json!([{"counter": {"packets": 0}}, {"reject": {"type": "icmpx"}}]);
         for (items, expected) in [
             (vec![], Good),
-            (
-                vec![chain("input", "accept"), rule("filter", ssh.clone())],
-                Good,
-            ),
-            (vec![chain("input", "accept"), rule("filter", one)], Good),
+            (vec![accepting(), rule("filter", ssh.clone())], Good),
+            (vec![accepting(), rule("filter", one)], Good),
             (vec![chain("forward", "drop")], Good),
             (vec![chain("input", "drop"), rule("filter", ssh)], Warning),
-            (
-                vec![chain("input", "accept"), rule("filter", rest.clone())],
-                Warning,
-            ),
-            (vec![chain("input", "accept"), rule("other", rest)], Good),
+            (vec![accepting(), rule("filter", rest.clone())], Warning),
+            (vec![accepting(), rule("other", rest)], Good),
         ] {
             let rules = json!({"nftables": items});
             assert_eq!(evaluate(Some(&rules)).severity(), expected, "{rules}");

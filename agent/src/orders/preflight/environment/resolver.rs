@@ -50,41 +50,30 @@ fn evaluate(file: &str, text: &str) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::files;
+    use crate::orders::testing::{temp_paths, write_at};
     use quorate_proto::v1::Severity::{Ok as Good, Warning};
 
     #[test]
     fn only_the_file_that_pods_get_is_judged() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
-        let write = |file: &str, text: &str| {
-            files::write_atomic(&paths.at(file), text.as_bytes(), 0o644).unwrap()
-        };
+        let (_root, paths) = temp_paths();
+
         let upstream = "/run/systemd/resolve/resolv.conf";
-        write(upstream, "nameserver 192.0.2.1\n");
+        write_at(&paths, upstream, "nameserver 192.0.2.1\n");
         let own_file = format!("{{kind: KubeletConfiguration, resolvConf: {upstream}}}");
         let no_dns = "{kind: ClusterConfiguration, dns: {disabled: true}}";
+        let also_loopback = "nameserver 192.0.2.1\nnameserver\t::1";
+        let commented_out = "# nameserver 127.0.0.1\nnameserver 192.0.2.1";
         for (text, resolved, document, expected) in [
             ("nameserver 127.0.0.1", false, "", Some(Warning)),
-            (
-                "nameserver 192.0.2.1\nnameserver\t::1",
-                false,
-                "",
-                Some(Warning),
-            ),
+            (also_loopback, false, "", Some(Warning)),
             ("search example.org", false, "", Some(Warning)),
-            (
-                "# nameserver 127.0.0.1\nnameserver 192.0.2.1",
-                false,
-                "",
-                Some(Good),
-            ),
+            (commented_out, false, "", Some(Good)),
             ("nameserver 127.0.0.53", true, "", Some(Good)),
             ("nameserver 127.0.0.53", false, "", Some(Warning)),
             ("nameserver 127.0.0.1", false, &own_file, Some(Good)),
             ("nameserver 127.0.0.1", false, no_dns, None),
         ] {
-            write("/etc/resolv.conf", text);
+            write_at(&paths, "/etc/resolv.conf", text);
             let cluster = ClusterConfig {
                 kubeadm_documents: vec![document.to_owned()],
                 ..ClusterConfig::default()

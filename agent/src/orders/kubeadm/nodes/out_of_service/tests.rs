@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::kube::testing::FakeApi;
+use crate::orders::testing::api_in_cluster;
 use crate::state::markers;
 use crate::testing::context::on_control_plane;
 use serde_json::{Value, json};
@@ -9,11 +10,17 @@ use serde_json::{Value, json};
 const NODE: &str = "w1";
 const LEASE: i64 = 5_000_000;
 
-fn order() -> TaintNode {
-    TaintNode {
+async fn run_taint(api: &FakeApi) -> Done {
+    let order = TaintNode {
         name: NODE.into(),
         lease_unix_us: LEASE,
-    }
+    };
+    taint(&on_control_plane(api), &order).await
+}
+
+async fn run_untaint(api: &FakeApi) {
+    let order = UntaintNode { name: NODE.into() };
+    untaint(&on_control_plane(api), &order).await.unwrap();
 }
 
 fn foreign() -> Value {
@@ -25,8 +32,7 @@ fn ours() -> Value {
 }
 
 async fn api(taints: Value) -> FakeApi {
-    let api = FakeApi::start().await;
-    markers::update(&api.paths, |markers| markers.cluster_id = "c".into()).unwrap();
+    let api = api_in_cluster().await;
     api.put(
         &nodes::node_path(NODE),
         json!({"metadata": {"name": NODE}, "spec": {"taints": taints}}),
@@ -42,8 +48,7 @@ fn renew(api: &FakeApi, time: &str) {
 
 /// The code of the problem that the taint order fails with.
 async fn refusal(api: &FakeApi) -> String {
-    let done = taint(&on_control_plane(api), &order()).await;
-    done.err().unwrap().code
+    run_taint(api).await.err().unwrap().code
 }
 
 fn taints(api: &FakeApi) -> Value {
@@ -54,17 +59,14 @@ fn taints(api: &FakeApi) -> Value {
 async fn a_dead_node_is_tainted_once_and_untainted_once() {
     let api = api(json!([foreign()])).await;
     for _ in 0..2 {
-        taint(&on_control_plane(&api), &order()).await.unwrap();
+        run_taint(&api).await.unwrap();
         assert_eq!(taints(&api), json!([foreign(), ours()]));
     }
     for _ in 0..2 {
-        let order = UntaintNode { name: NODE.into() };
-        untaint(&on_control_plane(&api), &order).await.unwrap();
+        run_untaint(&api).await;
         assert_eq!(taints(&api), json!([foreign()]));
-        assert!(
-            api.get(&nodes::node_path(NODE))["metadata"]["annotations"][nodes::TAINT_ANNOTATION]
-                .is_null()
-        );
+        let node = api.get(&nodes::node_path(NODE));
+        assert!(node["metadata"]["annotations"][nodes::TAINT_ANNOTATION].is_null());
     }
 }
 
@@ -121,7 +123,7 @@ async fn pods_are_deleted_unless_they_tolerate_the_taint() {
         seen.send((method.clone(), path.to_owned(), phase)).unwrap();
     }));
     for _ in 0..2 {
-        taint(&on_control_plane(&api), &order()).await.unwrap();
+        run_taint(&api).await.unwrap();
         assert_eq!(
             ["a", "b", "c"].map(|it| is_there(&api, it)),
             [false, true, true]
@@ -160,7 +162,7 @@ async fn a_retry_after_a_kill_deletes_the_remaining_pods() {
     put_pods(&api, &[pod("a", json!({})), pod("b", json!({}))]);
     // The first attempt had already deleted one pod.
     api.put(&pod_path("a"), Value::Null);
-    taint(&on_control_plane(&api), &order()).await.unwrap();
+    run_taint(&api).await.unwrap();
     assert!(!is_there(&api, "b"));
 }
 
@@ -196,7 +198,7 @@ async fn a_node_without_a_lease_is_judged_by_its_heartbeat() {
             "status": {"conditions": [ready]},
         });
         api.put(&nodes::node_path(NODE), node);
-        let _ = taint(&on_control_plane(&api), &order()).await;
+        let _ = run_taint(&api).await;
         assert_eq!(taints(&api), expected, "{heartbeat}");
     }
 }
@@ -204,9 +206,8 @@ async fn a_node_without_a_lease_is_judged_by_its_heartbeat() {
 #[tokio::test]
 async fn a_taint_set_by_an_administrator_is_kept() {
     let api = api(json!([ours()])).await;
-    taint(&on_control_plane(&api), &order()).await.unwrap();
-    let order = UntaintNode { name: NODE.into() };
-    untaint(&on_control_plane(&api), &order).await.unwrap();
+    run_taint(&api).await.unwrap();
+    run_untaint(&api).await;
     assert_eq!(taints(&api), json!([ours()]));
 }
 
@@ -215,9 +216,8 @@ async fn a_deleted_node_needs_no_change() {
     let api = FakeApi::start().await;
     assert_eq!(refusal(&api).await, "not-prepared", "not in the cluster");
     markers::update(&api.paths, |markers| markers.cluster_id = "c".into()).unwrap();
-    taint(&on_control_plane(&api), &order()).await.unwrap();
-    let order = UntaintNode { name: NODE.into() };
-    untaint(&on_control_plane(&api), &order).await.unwrap();
+    run_taint(&api).await.unwrap();
+    run_untaint(&api).await;
 }
 
 #[tokio::test]
