@@ -309,6 +309,7 @@ mod tests {
     use super::*;
     use crate::host::files;
     use crate::state::markers;
+    use crate::testing::temp_root::temp_paths;
 
     fn policy(fence_ms: u64) -> v1::Isolation {
         v1::Isolation {
@@ -320,8 +321,7 @@ mod tests {
 
     /// A worker that has joined.
     fn worker() -> (tempfile::TempDir, Arc<Isolation>) {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (root, paths) = temp_paths();
         files::make_folder(&paths.runtime(), 0o700).unwrap();
         markers::update(&paths, |markers| {
             markers.cluster_id = "c".into();

@@ -167,14 +167,14 @@ mod tests {
     use crate::host::files;
     use crate::paths::Paths;
     use crate::testing::context::{FakeArtifacts, context_under};
+    use crate::testing::temp_root::temp_paths;
     use quorate_proto::v1::{ClusterConfig, Distribution, NodeConfig, Order};
     use std::sync::Arc;
 
     #[tokio::test]
     async fn reset_ignores_a_node_outside_the_cluster() {
         for (owner, expected) in [("newer", "cluster newer"), ("", "no cluster")] {
-            let root = tempfile::tempdir().unwrap();
-            let paths = Paths::under(root.path());
+            let (_root, paths) = temp_paths();
             markers::update(&paths, |markers| markers.cluster_id = owner.into()).unwrap();
             let kept = standalone::environment_file(&paths);
             files::write_atomic(&kept, b"# somebody's\n", 0o644).unwrap();

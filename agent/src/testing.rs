@@ -2,3 +2,4 @@
 
 pub mod context;
 pub mod fake_coordinator;
+pub mod temp_root;

@@ -44,16 +44,9 @@ mod tests {
             ("fd00:1::/32", "fd00:2::/32", false),
             ("::/0", "fe80::1/128", true),
         ] {
-            assert_eq!(
-                overlap(&block(one), &block(other)),
-                expected,
-                "{one} {other}"
-            );
-            assert_eq!(
-                overlap(&block(other), &block(one)),
-                expected,
-                "{other} {one}"
-            );
+            for (a, b) in [(one, other), (other, one)] {
+                assert_eq!(overlap(&block(a), &block(b)), expected, "{a} {b}");
+            }
         }
         assert!(block("10.80.0.0/24").contains(&block("10.80.0.9/32").addr()));
     }

@@ -60,22 +60,11 @@ mod tests {
 
     #[test]
     fn an_image_without_a_tag_matches_any_tag() {
+        let etcd = "registry.k8s.io/etcd:3.5.24-0";
         for (image, wanted, is) in [
-            (
-                "registry.k8s.io/etcd:3.5.24-0",
-                "registry.k8s.io/etcd",
-                true,
-            ),
-            (
-                "registry.k8s.io/etcd:3.5.24-0",
-                "registry.k8s.io/etcd:3.5.24-0",
-                true,
-            ),
-            (
-                "registry.k8s.io/etcd:3.5.24-0",
-                "registry.k8s.io/etcd:3.5",
-                false,
-            ),
+            (etcd, "registry.k8s.io/etcd", true),
+            (etcd, etcd, true),
+            (etcd, "registry.k8s.io/etcd:3.5", false),
             ("registry.k8s.io/etcd-x:3", "registry.k8s.io/etcd", false),
             ("a:5000/etcd:3", "a", false),
             ("a/b:v1", "a/b@sha256:00", false),

@@ -169,12 +169,12 @@ fn file(paths: &Paths) -> PathBuf {
 mod tests {
     use super::*;
     use crate::testing::fake_coordinator;
+    use crate::testing::temp_root::temp_paths;
     use std::time::Duration;
 
     #[test]
     fn shows_identity_link_and_orders() {
-        let folder = tempfile::tempdir().expect("folder");
-        let paths = Paths::under(folder.path());
+        let (_folder, paths) = temp_paths();
         assert!(Status::gather(&paths).expect("readable").is_none());
         let identity =
             fake_coordinator::agent_identity(&fake_coordinator::ca(), "n1", &["a:1", "b:1"]);

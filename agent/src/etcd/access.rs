@@ -175,6 +175,7 @@ fn ca_of(client_url: &str) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::temp_root::temp_paths;
     use std::time::{Duration, SystemTime};
 
     #[test]
@@ -221,8 +222,7 @@ mod tests {
                 "/etc/kubernetes/pki/etcd/healthcheck-client",
             ),
         ] {
-            let root = tempfile::tempdir().unwrap();
-            let paths = Paths::under(root.path());
+            let (_root, paths) = temp_paths();
             let write = |name: String, text: &str| {
                 files::write_atomic(&paths.at(&name), text.as_bytes(), 0o600).unwrap();
             };

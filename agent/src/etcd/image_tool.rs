@@ -143,11 +143,11 @@ mod tests {
     use super::*;
     use crate::host::fault_injection;
     use crate::host::tool::Output;
+    use crate::testing::temp_root::temp_paths;
 
     /// The program that is chosen when the image contains the files in `image` and only those in `able` can restore.
     async fn chosen(image: &'static [&str], able: &'static [&str]) -> Result<String, Problem> {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         let play = move |words: &[&str], _: &str| {
             let mut output = Output::default();
             match words {
@@ -207,8 +207,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_control_plane_reads_a_snapshot_without_a_tool_on_the_host() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         let manifest = paths.kubernetes().join("manifests/etcd.yaml");
         files::write_atomic(&manifest, b"spec: {containers: [{image: etcd}]}", 0o600).unwrap();
         let play = |words: &[&str], _: &str| {

@@ -82,14 +82,20 @@ fn is_by(copy: &Path, wanted: Author) -> bool {
 mod tests {
     use super::*;
     use crate::haproxy::config::{IpFamily, render};
+    use crate::testing::temp_root::mode;
     use quorate_proto::v1::ConfigureLoadBalancer;
 
     const EDITED: &str = "# Written by quorate-agent; changes are overwritten.\nedit ";
 
-    #[test]
-    fn the_last_few_are_kept() {
+    fn config_file() -> (tempfile::TempDir, std::path::PathBuf) {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("haproxy.cfg");
+        (folder, file)
+    }
+
+    #[test]
+    fn the_last_few_are_kept() {
+        let (folder, file) = config_file();
         std::fs::write(folder.path().join("haproxy.cfg.quorate-draft"), "").unwrap();
         for change in 1..=9 {
             back_up(&file, format!("{EDITED}{change}").as_bytes()).unwrap();
@@ -108,8 +114,7 @@ mod tests {
 
     #[test]
     fn the_administrators_file_is_never_rotated_out() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("haproxy.cfg");
+        let (folder, file) = config_file();
         back_up(&file, b"written by hand").unwrap();
         for change in 2..=9 {
             let order = ConfigureLoadBalancer {
@@ -126,9 +131,7 @@ mod tests {
 
     #[test]
     fn the_administrators_file_is_restored_with_its_mode() {
-        use std::os::unix::fs::MetadataExt;
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("haproxy.cfg");
+        let (_folder, file) = config_file();
         files::write_atomic(&file, b"mine", 0o640).unwrap();
         for change in 0..9 {
             back_up(&file, &files::read(&file).unwrap()).unwrap();
@@ -137,7 +140,7 @@ mod tests {
         for _ in 0..2 {
             restore_original(&file).unwrap();
             assert_eq!(files::read(&file).unwrap(), b"mine");
-            assert_eq!(file.metadata().unwrap().mode() & 0o777, 0o640);
+            assert_eq!(mode(&file), 0o640);
         }
         let last_edit = files::read_text(&Rotated.path(&file, 10)).unwrap();
         assert_eq!(last_edit, format!("{EDITED}8"));
@@ -145,21 +148,18 @@ mod tests {
 
     #[test]
     fn a_failed_change_does_not_expose_the_administrators_file() {
-        use std::os::unix::fs::MetadataExt;
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("haproxy.cfg");
+        let (_folder, file) = config_file();
         files::write_atomic(&file, b"mine", 0o600).unwrap();
         back_up(&file, b"mine").unwrap();
         files::write_atomic(&file, EDITED.as_bytes(), 0o644).unwrap();
         Rotated.restore(&file, b"mine", 0o644).unwrap();
         assert_eq!(files::read(&file).unwrap(), b"mine");
-        assert_eq!(file.metadata().unwrap().mode() & 0o777, 0o600);
+        assert_eq!(mode(&file), 0o600);
     }
 
     #[test]
     fn a_symbolic_link_is_restored_as_a_link() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("haproxy.cfg");
+        let (folder, file) = config_file();
         std::fs::write(folder.path().join("managed.cfg"), "mine").unwrap();
         std::os::unix::fs::symlink("managed.cfg", &file).unwrap();
         for failed in [true, false] {

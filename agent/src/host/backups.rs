@@ -81,6 +81,7 @@ pub fn back_up(context: &Context, file: &Path) -> Result<(), Problem> {
 mod tests {
     use super::*;
     use crate::testing::context::{FakeArtifacts, context};
+    use crate::testing::temp_root::mode;
 
     #[test]
     fn every_version_is_kept_once_with_its_mode() {
@@ -93,10 +94,7 @@ mod tests {
             back_up(&context, &file).unwrap();
             back_up(&context, &file).unwrap();
         }
-        let read = |(_, it): &(u64, PathBuf)| {
-            let mode = it.metadata().unwrap().mode() & 0o777;
-            (files::read_text(it).unwrap(), mode)
-        };
+        let read = |(_, it): &(u64, PathBuf)| (files::read_text(it).unwrap(), mode(it));
         let kept: Vec<_> = BackupKind::Permanent
             .list(&file)
             .unwrap()
@@ -113,13 +111,10 @@ mod tests {
         std::fs::write(folder.path().join("managed.toml"), "mine").unwrap();
         std::os::unix::fs::symlink("managed.toml", &file).unwrap();
         back_up(&context(FakeArtifacts::of(&[])).0, &file).unwrap();
-        BackupKind::Permanent
-            .restore(&file, b"generated", 0o644)
-            .unwrap();
+        let restore = |text: &[u8]| BackupKind::Permanent.restore(&file, text, 0o644).unwrap();
+        restore(b"generated");
         assert!(!file.is_symlink());
-        BackupKind::Permanent
-            .restore(&file, b"mine", 0o644)
-            .unwrap();
+        restore(b"mine");
         assert!(file.is_symlink());
         assert_eq!(files::read(&file).unwrap(), b"mine");
     }

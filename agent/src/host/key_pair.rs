@@ -173,6 +173,7 @@ pub fn first_certificate(pem: &str) -> Option<CertificateInfo> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::temp_root::{mode, temp_paths};
     use quorate_pki::{Ca, IssuedWithKey, Leaf, Usage};
     use std::os::unix::fs::PermissionsExt;
     use std::time::{Duration, SystemTime};
@@ -198,33 +199,30 @@ mod tests {
         ca.issue(&leaf, SystemTime::now()).unwrap()
     }
 
-    fn mode(path: &Path) -> u32 {
-        fs::metadata(path).unwrap().permissions().mode() & 0o777
+    fn install(pair: &Pair, paths: &Paths, new: &IssuedWithKey) {
+        pair.install(paths, &new.issued.cert_pem, &new.key_pem, |_| Ok(()))
+            .unwrap();
     }
 
-    fn killed() -> Problem {
-        Problem::new("killed", "killed")
+    /// Starts an installation that is killed before `effect`.
+    fn install_until(pair: &Pair, new: &IssuedWithKey, effect: Effect) -> Result<(), Problem> {
+        let killed = || Problem::new("killed", "killed");
+        let kill = |at| if at == effect { Err(killed()) } else { Ok(()) };
+        pair.install_until(&new.issued.cert_pem, &new.key_pem, |_| Ok(()), kill)
     }
 
     #[test]
     fn the_pair_is_repaired_after_a_kill_before_any_effect() {
         for (number, effect) in EFFECTS.into_iter().enumerate() {
-            let root = tempfile::tempdir().unwrap();
-            let paths = Paths::under(root.path());
+            let (_root, paths) = temp_paths();
             let folder = paths.at(FOLDERS[1]);
             files::make_folder(&folder, 0o755).unwrap();
             let pair = Pair::new(&folder, "server");
             let (old, new) = (issue(), issue());
-            pair.install(&paths, &old.issued.cert_pem, &old.key_pem, |_| Ok(()))
-                .unwrap();
+            install(&pair, &paths, &old);
             assert_eq!(mode(&pair.key()), 0o600);
             fs::set_permissions(pair.key(), fs::Permissions::from_mode(0o640)).unwrap();
-            let stopped = pair.install_until(
-                &new.issued.cert_pem,
-                &new.key_pem,
-                |_| Ok(()),
-                |at| if at == effect { Err(killed()) } else { Ok(()) },
-            );
+            let stopped = install_until(&pair, &new, effect);
             assert_eq!(stopped.unwrap_err().code, "killed");
             assert_eq!(has_interrupted(&paths), number > 0, "{effect:?}");
 
@@ -243,18 +241,11 @@ mod tests {
     #[test]
     fn a_pair_can_be_installed_after_a_kill() {
         for effect in EFFECTS {
-            let root = tempfile::tempdir().unwrap();
-            let paths = Paths::under(root.path());
+            let (_root, paths) = temp_paths();
             let pair = Pair::new(paths.at(FOLDERS[0]), "apiserver");
             let (lost, new) = (issue(), issue());
-            let _ = pair.install_until(
-                &lost.issued.cert_pem,
-                &lost.key_pem,
-                |_| Ok(()),
-                |at| if at == effect { Err(killed()) } else { Ok(()) },
-            );
-            pair.install(&paths, &new.issued.cert_pem, &new.key_pem, |_| Ok(()))
-                .unwrap();
+            let _ = install_until(&pair, &lost, effect);
+            install(&pair, &paths, &new);
             let (certificate, key) = pair.read().unwrap();
             assert_eq!(certificate, new.issued.cert_pem);
             assert!(pair_matches(&certificate, &key));
@@ -263,14 +254,10 @@ mod tests {
 
     #[test]
     fn a_staged_certificate_for_another_key_is_discarded() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         let pair = Pair::new(paths.at(FOLDERS[2]), "peer");
         let (present, other) = (issue(), issue());
-        pair.install(&paths, &present.issued.cert_pem, &present.key_pem, |_| {
-            Ok(())
-        })
-        .unwrap();
+        install(&pair, &paths, &present);
         files::write_atomic(
             &pair.staged().certificate(),
             other.issued.cert_pem.as_bytes(),

@@ -34,8 +34,8 @@ pub fn keep_accepting(context: &Context) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::paths::Paths;
     use crate::testing::context::{FakeArtifacts, context_under};
+    use crate::testing::temp_root::temp_paths;
 
     #[test]
     fn only_interfaces_with_kernel_learned_routes_are_changed() {
@@ -46,8 +46,7 @@ mod tests {
                 "{NONE} 00 {NONE} 00 {router} 00000400 00000001 00000000 {flags} {interface:>8}\n"
             )
         };
-        let root = tempfile::tempdir().expect("folder");
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         let write = |path: &str, text: &str| {
             files::write_atomic(&paths.at(path), text.as_bytes(), 0o644).expect("written");
         };

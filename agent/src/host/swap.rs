@@ -150,6 +150,7 @@ fn noauto_entry(device: &str, options: &str) -> String {
 mod tests {
     use super::*;
     use crate::testing::context::{FakeArtifacts, context_under};
+    use crate::testing::temp_root::{mode, temp_context};
 
     #[test]
     fn swap_entries_stay_in_fstab_with_noauto() {
@@ -213,9 +214,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_linked_fstab_keeps_its_link_encoding_and_mode() {
-        use std::os::unix::fs::{PermissionsExt, symlink};
-        let root = tempfile::tempdir().expect("folder");
-        let (context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
+        use std::os::unix::fs::symlink;
+        let (_root, context) = temp_context();
         let (link, real) = (context.paths.at(FSTAB), context.paths.at("/etc/real"));
         let share = b"//nas/m\xfcll /mnt cifs password=x 0 0\n";
         let table = [&share[..], b"/swap.img none swap sw 0 0\n"].concat();
@@ -229,15 +229,13 @@ mod tests {
             &real,
             &backups::BackupKind::Permanent.list(&real).expect("listed")[0].1,
         ] {
-            let mode = file.metadata().expect("there").permissions().mode();
-            assert_eq!(mode & 0o777, 0o600);
+            assert_eq!(mode(file), 0o600);
         }
     }
 
     #[tokio::test]
     async fn swap_units_are_skipped_until_swap_is_allowed() {
-        let root = tempfile::tempdir().expect("folder");
-        let (context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
+        let (_root, context) = temp_context();
         disable(&context).await.expect("off");
         let text = files::read_text(&context.paths.at(UNITS_DROPIN)).expect("there");
         assert!(text.contains(&format!("ConditionPathExists=!{UNITS_DROPIN}\n")));

@@ -128,10 +128,10 @@ pub fn load_last_contact(paths: &Paths) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::temp_root::temp_paths;
 
     fn joined() -> (tempfile::TempDir, Paths) {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (root, paths) = temp_paths();
         files::make_folder(&paths.runtime(), 0o700).unwrap();
         markers::update(&paths, |markers| {
             markers.cluster_id = "c".into();

@@ -130,6 +130,7 @@ fn static_pods(paths: &Paths) -> Vec<(String, String)> {
 mod tests {
     use super::*;
     use crate::host::{fault_injection, files};
+    use crate::testing::temp_root::temp_paths;
 
     #[tokio::test]
     async fn the_kubelet_of_a_stopped_cluster_stays_down() {
@@ -138,8 +139,7 @@ mod tests {
             ("c", "enabled", true),
             ("", "disabled", true),
         ] {
-            let root = tempfile::tempdir().unwrap();
-            let paths = Paths::under(root.path());
+            let (_root, paths) = temp_paths();
             for folder in [paths.runtime(), paths.kubernetes()] {
                 files::make_folder(&folder, 0o700).unwrap();
             }
@@ -163,8 +163,7 @@ mod tests {
 
     #[test]
     fn static_pods_are_read_from_manifests() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         assert!(static_pods(&paths).is_empty());
         let folder = paths.kubernetes().join("manifests");
         std::fs::create_dir_all(&folder).unwrap();

@@ -263,6 +263,7 @@ fn object_unless(expected: &[u16], path: &str, answer: Response) -> Result<Optio
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     fn answer(status: u16, body: &'static str) -> Response {
         Response {
@@ -273,30 +274,23 @@ mod tests {
 
     #[test]
     fn an_error_includes_the_status_and_its_message() {
-        let problem = object_unless(
-            &[],
-            "/api",
-            answer(403, r#"{"message":"nodes is forbidden"}"#),
-        )
-        .unwrap_err();
-        assert_eq!(
-            problem.what,
-            "kube-apiserver returned HTTP 403: nodes is forbidden"
-        );
-        let problem = object_unless(&[], "/api", answer(502, "<html>")).unwrap_err();
-        assert_eq!(
-            problem.what,
-            "kube-apiserver returned HTTP 502: no reason given"
-        );
-        assert_eq!(
-            object_unless(&[], "/api", answer(200, r#"{"a":1}"#)),
-            Ok(Some(serde_json::json!({"a": 1})))
-        );
+        let read = |status, body| object_unless(&[], "/api", answer(status, body));
+        for (status, body, reason) in [
+            (
+                403,
+                r#"{"message":"nodes is forbidden"}"#,
+                "nodes is forbidden",
+            ),
+            (502, "<html>", "no reason given"),
+        ] {
+            let expected = format!("kube-apiserver returned HTTP {status}: {reason}");
+            assert_eq!(read(status, body).unwrap_err().what, expected);
+        }
+        assert_eq!(read(200, r#"{"a":1}"#), Ok(Some(json!({"a": 1}))));
     }
 
     #[tokio::test]
     async fn a_list_is_read_to_its_last_page() {
-        use serde_json::json;
         let fake = crate::kube::testing::FakeApi::start().await;
         let list = "/api/v1/namespaces/a/pods?fieldSelector=x";
         fake.put(list, json!({"metadata": {"continue": "b+="}, "items": [1]}));

@@ -75,7 +75,7 @@ fn patch(data: &str) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::context::{FakeArtifacts, context_under};
+    use crate::testing::temp_root::{temp_context, temp_paths};
     use quorate_proto::v1::{ClusterConfig, NodeConfig};
 
     const DOCUMENT_HEADER: &str = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ";
@@ -91,8 +91,7 @@ mod tests {
 
     #[test]
     fn a_volume_removed_by_an_upgrade_is_restored_once() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         let file = Layout::of(&paths).etcd_manifest();
         assert!(restore(&paths).is_err(), "no control plane");
         files::write_atomic(&file, etcd_manifest::SAMPLE.as_bytes(), 0o600).unwrap();
@@ -112,8 +111,7 @@ mod tests {
 
     /// Returns the patch or patch directory that kubeadm is given, and whether the member directory was created.
     fn kept(document: &str) -> (Value, bool) {
-        let root = tempfile::tempdir().unwrap();
-        let (context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
+        let (root, context) = temp_context();
         let config = prepare(&context, &config(document)).unwrap();
         let documents: Vec<Value> = serde_saphyr::from_multiple(&config.for_init()).unwrap();
         let folder = documents[0]["patches"]["directory"].clone();

@@ -139,8 +139,7 @@ pub fn kubelet_target(layout: &Layout<'_>) -> Option<Target> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::paths::Paths;
-    use std::os::unix::fs::PermissionsExt;
+    use crate::testing::temp_root::{mode, temp_paths};
 
     const CONF: &str = "clusters:
 - cluster:
@@ -177,16 +176,14 @@ users:
 
     #[test]
     fn moves_the_pair_out_of_the_file_once() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         let layout = Layout::of(&paths);
         files::write_atomic(&layout.kubernetes("kubelet.conf"), CONF.as_bytes(), 0o600).unwrap();
 
         extract_client_pair(&layout).unwrap();
         let link = layout.kubelet("pki").join(CURRENT);
         assert_eq!(fs::read_to_string(&link).unwrap(), "crt\nkey\n");
-        let mode = fs::metadata(&link).unwrap().permissions().mode();
-        assert_eq!(mode & 0o777, 0o600);
+        assert_eq!(mode(&link), 0o600);
         let conf = fs::read_to_string(layout.kubernetes("kubelet.conf")).unwrap();
         assert!(conf.contains("client-key: /var/lib/kubelet/pki/kubelet-client-current.pem"));
         assert!(!conf.contains("a2V5"));

@@ -131,6 +131,7 @@ fn displaced(file: &Path) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::temp_root::temp_context;
 
     #[test]
     fn the_advice_says_what_kubeadm_reset_deletes() {
@@ -162,12 +163,7 @@ mod tests {
 
     #[test]
     fn a_file_with_one_of_kubeadms_names_comes_back_after_a_reset() {
-        use crate::testing::context::{FakeArtifacts, context_under};
-        let root = tempfile::tempdir().unwrap();
-        let (context, _) = context_under(
-            crate::paths::Paths::under(root.path()),
-            FakeArtifacts::of(&[]),
-        );
+        let (_root, context) = temp_context();
         let file = Layout::of(&context.paths).kubernetes("admin.conf");
         files::write_atomic(&file, b"mine", 0o600).unwrap();
         move_conflicts_aside(&context, false).unwrap();

@@ -139,14 +139,12 @@ fn is_newer(lease: &Value, since: Timestamp) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::paths::Paths;
-    use crate::testing::context::{FakeArtifacts, context_under};
+    use crate::testing::temp_root::temp_context;
     use serde_json::json;
 
     #[test]
     fn pending_restarts_are_persisted() {
-        let root = tempfile::tempdir().unwrap();
-        let (context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
+        let (_root, context) = temp_context();
         assert!(load(&context.paths).unwrap().is_empty());
         let files = [
             "/etc/kubernetes/kubelet.conf",

@@ -60,8 +60,9 @@ fn header(content: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::temp_root::{mode, temp_paths};
     use std::fs;
-    use std::os::unix::fs::{MetadataExt, symlink};
+    use std::os::unix::fs::symlink;
 
     fn set_admin(paths: &Paths, text: &str) {
         let admin = Layout::of(paths).kubernetes("admin.conf");
@@ -70,14 +71,13 @@ mod tests {
 
     #[test]
     fn the_copy_follows_admin_conf_and_is_removed() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         let file = paths.at(ROOT_KUBECONFIG);
         for text in ["server: old\n", "server: new\n"] {
             set_admin(&paths, text);
             write(&paths).unwrap();
             assert!(fs::read_to_string(&file).unwrap().ends_with(text));
-            assert_eq!(file.metadata().unwrap().mode() & 0o777, 0o600);
+            assert_eq!(mode(&file), 0o600);
         }
         remove(&paths).unwrap();
         assert!(!file.exists());
@@ -91,8 +91,7 @@ mod tests {
             |file, _| symlink("/nonexistent", file).unwrap(),
         ];
         for change in changes {
-            let root = tempfile::tempdir().unwrap();
-            let paths = Paths::under(root.path());
+            let (_root, paths) = temp_paths();
             let file = paths.at(ROOT_KUBECONFIG);
             set_admin(&paths, "server: old\n");
             write(&paths).unwrap();

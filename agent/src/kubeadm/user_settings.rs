@@ -71,12 +71,16 @@ impl Documents {
 mod tests {
     use super::*;
 
-    fn documents(texts: &[&str]) -> Documents {
+    fn parse_all(texts: &[&str]) -> Result<Documents, Problem> {
         let cluster = ClusterConfig {
             kubeadm_documents: texts.iter().map(|text| (*text).to_owned()).collect(),
             ..ClusterConfig::default()
         };
-        Documents::of(&cluster).expect("documents parse")
+        Documents::of(&cluster)
+    }
+
+    fn documents(texts: &[&str]) -> Documents {
+        parse_all(texts).expect("documents parse")
     }
 
     #[test]
@@ -110,11 +114,7 @@ mod tests {
 
     #[test]
     fn a_broken_document_is_a_problem() {
-        let cluster = ClusterConfig {
-            kubeadm_documents: vec!["kind: [".into()],
-            ..ClusterConfig::default()
-        };
-        let problem = Documents::of(&cluster).expect_err("broken");
+        let problem = parse_all(&["kind: ["]).expect_err("broken");
         assert_eq!(problem.code, "kubeadm-documents");
     }
 }

@@ -235,6 +235,8 @@ fn unreachable(what: &str) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use AlertDescription::{CertificateExpired, CertificateRevoked, InternalError};
+    use CertificateError::{Expired, NotValidForName, Other, UnknownIssuer};
     use std::sync::Arc;
 
     fn wrapped(error: TlsError) -> io::Error {
@@ -247,35 +249,15 @@ mod tests {
             pin: "a".to_owned(),
             seen: "b".to_owned(),
         };
+        let (alert, invalid) = (TlsError::AlertReceived, TlsError::InvalidCertificate);
         let table = [
-            (
-                TlsError::AlertReceived(AlertDescription::CertificateRevoked),
-                "certificate-refused",
-            ),
-            (
-                TlsError::AlertReceived(AlertDescription::CertificateExpired),
-                "certificate-expired",
-            ),
-            (
-                TlsError::AlertReceived(AlertDescription::InternalError),
-                BUSY,
-            ),
-            (
-                TlsError::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(pin)))),
-                "pin-mismatch",
-            ),
-            (
-                TlsError::InvalidCertificate(CertificateError::UnknownIssuer),
-                "coordinator-untrusted",
-            ),
-            (
-                TlsError::InvalidCertificate(CertificateError::NotValidForName),
-                "coordinator-wrong-name",
-            ),
-            (
-                TlsError::InvalidCertificate(CertificateError::Expired),
-                "coordinator-certificate-dates",
-            ),
+            (alert(CertificateRevoked), "certificate-refused"),
+            (alert(CertificateExpired), "certificate-expired"),
+            (alert(InternalError), BUSY),
+            (invalid(Other(OtherError(Arc::new(pin)))), "pin-mismatch"),
+            (invalid(UnknownIssuer), "coordinator-untrusted"),
+            (invalid(NotValidForName), "coordinator-wrong-name"),
+            (invalid(Expired), "coordinator-certificate-dates"),
             (TlsError::HandshakeNotComplete, "tls-failed"),
         ];
         for (error, code) in table {

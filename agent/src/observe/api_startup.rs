@@ -55,6 +55,7 @@ mod tests {
     use crate::host::files;
     use crate::kube::kubeconfig::with_server;
     use crate::kube::testing::FakeApi;
+    use crate::testing::temp_root::temp_paths;
     use std::net::TcpListener;
 
     #[tokio::test]
@@ -87,10 +88,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_node_without_an_api_server_passes() {
-        let root = tempfile::tempdir().unwrap();
-        let probe = StartupProbe::default()
-            .probe(&Paths::under(root.path()))
-            .await;
-        assert_eq!(probe, Ok(()));
+        let (_root, paths) = temp_paths();
+        assert_eq!(StartupProbe::default().probe(&paths).await, Ok(()));
     }
 }

@@ -140,6 +140,7 @@ fn no_leader() -> Problem {
 mod tests {
     use super::*;
     use crate::etcd::testing::TestCluster;
+    use crate::testing::temp_root::temp_paths;
     use std::time::Instant;
 
     #[tokio::test]
@@ -181,8 +182,7 @@ mod tests {
 
     #[tokio::test]
     async fn missing_credentials_are_a_problem_only_after_a_join() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         let view_with = async |markers: Markers| view(&paths, &markers).await.unwrap();
         assert_eq!(view_with(Markers::default()).await, EtcdView::default());
         let joined = Markers {

@@ -256,12 +256,12 @@ fn version_in(output: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::temp_root::temp_paths;
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
     fn mac_addresses_of_virtual_interfaces_are_ignored() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         for (file, text) in [
             ("eth0/address", "52:54:00:00:00:01\n"),
             ("eth0/device", ""),
@@ -349,8 +349,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_version_is_cached_until_the_program_is_replaced() {
-        let root = tempfile::tempdir().expect("folder");
-        let paths = Paths::under(root.path());
+        let (root, paths) = temp_paths();
         let program = paths.at("/usr/bin/kubelet");
         let install = |version: &str| {
             let count = root.path().join("count");

@@ -157,11 +157,11 @@ fn one_line(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::temp_root::temp_paths;
 
     #[test]
     fn a_file_is_followed_line_by_line() {
-        let folder = tempfile::tempdir().expect("folder");
-        let paths = Paths::under(folder.path());
+        let (_folder, paths) = temp_paths();
         let mut tail = Tail::default();
         assert!(tail.read(&paths, "x").is_empty());
         let writer = FileProgress::create(&paths, "x").expect("created");
@@ -180,8 +180,7 @@ mod tests {
 
     #[test]
     fn file_and_lines_are_bounded() {
-        let folder = tempfile::tempdir().expect("folder");
-        let paths = Paths::under(folder.path());
+        let (_folder, paths) = temp_paths();
         let writer = FileProgress::create(&paths, "x").expect("created");
         for _ in 0..3000 {
             writer.line(&"ä".repeat(5000));

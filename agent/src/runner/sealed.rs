@@ -48,12 +48,12 @@ fn file(paths: &Paths, id: &str) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::temp_root::temp_paths;
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
     fn is_readable_once_and_by_its_owner_only() {
-        let folder = tempfile::tempdir().expect("folder");
-        let paths = Paths::under(folder.path());
+        let (_folder, paths) = temp_paths();
         let material = JoinMaterial {
             token: "t".to_owned(),
             ..JoinMaterial::default()

@@ -17,6 +17,7 @@ use crate::testing::context::FakeArtifacts;
 use crate::testing::fake_coordinator::{self, Answers, Coordinator, Session, soon};
 use quorate_pki::{Ca, Reloadable};
 use quorate_proto::v1::agent_message::Message as FromAgent;
+use quorate_proto::v1::coordinator_message::Message as ToAgent;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
     ClusterConfig, DeleteNode, DialCount, Endpoint, EndpointView, ExportJoinMaterial, Install,
@@ -227,6 +228,23 @@ fn short_at_epoch(number: u32, epoch: u64) -> Order {
     }
 }
 
+fn join(number: u32) -> Order {
+    order(number, Action::JoinWorker(JoinWorker::default()))
+}
+
+fn export(number: u32) -> Order {
+    let export = ExportJoinMaterial::default();
+    order(number, Action::ExportJoinMaterial(export))
+}
+
+/// An installation that never finishes and times out after a second.
+fn hanging(number: u32) -> Order {
+    Order {
+        timeout_seconds: 1,
+        ..install(number, "hang")
+    }
+}
+
 fn install(number: u32, how: &str) -> Order {
     let install = Install {
         digest: how.to_owned(),
@@ -272,6 +290,14 @@ async fn accepted(session: &mut Session) -> String {
     next_message!(session, Accepted).expect("accepted").id
 }
 
+async fn accepts_nothing(session: &mut Session) -> bool {
+    next_message!(session, Accepted).is_none()
+}
+
+async fn log_reply(session: &mut Session) -> v1::LogReply {
+    *next_message!(session, LogReply).expect("a reply")
+}
+
 async fn beat(session: &mut Session) -> Option<u64> {
     next_message!(session, Heartbeat).map(|beat| beat.sequence)
 }
@@ -292,4 +318,32 @@ async fn welcomed(coordinator: &mut Coordinator, epoch: u64) -> Session {
     let session = coordinator.session().await;
     session.welcome(epoch).await;
     session
+}
+
+/// Starts an agent and welcomes its first session at epoch 1.
+async fn connected() -> (Node, Coordinator, Agent, Session) {
+    let (node, mut coordinator) = Node::new().await;
+    let agent = node.start().await;
+    let session = welcomed(&mut coordinator, 1).await;
+    (node, coordinator, agent, session)
+}
+
+/// Skips results until that of the given order arrives.
+async fn wait_for_result(session: &mut Session, number: u32) {
+    while session.done().await.result.map(|r| r.id) != Some(id(number)) {}
+}
+
+/// Asks for frequent reports on one endpoint, and returns that endpoint.
+async fn watch_endpoint(session: &Session, host: &str) -> Endpoint {
+    let endpoint = Endpoint {
+        host: host.to_owned(),
+        port: 6443,
+    };
+    let pace = Pace {
+        report_ms: 100,
+        watch: vec![endpoint.clone()],
+        ..Pace::default()
+    };
+    session.send(ToAgent::Pace(pace)).await;
+    endpoint
 }

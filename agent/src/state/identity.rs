@@ -207,12 +207,12 @@ pub fn not_enrolled() -> Problem {
 mod tests {
     use super::*;
     use crate::testing::fake_coordinator;
+    use crate::testing::temp_root::temp_paths;
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
     fn an_identity_is_replaced_atomically() {
-        let folder = tempfile::tempdir().expect("folder");
-        let paths = Paths::under(folder.path());
+        let (_folder, paths) = temp_paths();
         let ca = fake_coordinator::ca();
         assert!(AgentIdentity::load(&paths).expect("readable").is_none());
         let first = fake_coordinator::agent_identity(&ca, "n1", &["127.0.0.1:1"]);
@@ -237,8 +237,7 @@ mod tests {
 
     #[test]
     fn a_partial_or_mismatched_identity_is_not_used() {
-        let folder = tempfile::tempdir().expect("folder");
-        let paths = Paths::under(folder.path());
+        let (_folder, paths) = temp_paths();
         let ca = fake_coordinator::ca();
         let first = fake_coordinator::agent_identity(&ca, "n1", &["127.0.0.1:1"]);
         first.save(&paths).expect("saved");

@@ -51,11 +51,11 @@ pub fn forget_cluster(markers: &mut Markers) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::temp_root::temp_paths;
 
     #[test]
     fn a_former_member_must_be_finished_again() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         clear_finished(&paths).unwrap();
         assert!(!paths.markers().exists(), "nothing to write");
         update(&paths, |markers| {
@@ -69,8 +69,7 @@ mod tests {
 
     #[test]
     fn concurrent_updates_are_not_lost() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         std::thread::scope(|scope| {
             for writer in 0..4 {
                 let paths = &paths;

@@ -127,6 +127,7 @@ pub fn unknown(id: &str) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::temp_root::temp_paths;
 
     const CLUSTER: &str = "01jd0000000000000000000000";
 
@@ -151,8 +152,7 @@ mod tests {
 
     #[test]
     fn pruning_keeps_the_newest_and_removes_partial_files() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         assert!(list(&paths, CLUSTER).is_empty() && list(&paths, "../x").is_empty());
         let store = SnapshotStore::open(&paths, CLUSTER).unwrap();
         for number in [3, 1, 2] {

@@ -7,9 +7,9 @@ use std::fs;
 use std::path::Path;
 
 use common::*;
-use quorate_pki::{
-    Ca, TlsMaterial, client_config, inspect_pem, mutual_server_config, pair_matches, signed_by,
-};
+use quorate_pki::{Ca, TlsMaterial, inspect_pem, pair_matches, signed_by};
+
+const P256_KEY: &str = "ecparam -name prime256v1 -genkey -noout -out ca.key";
 
 /// The `openssl` command that generates a key, a marker in its PEM, and a description.
 const KEYS: &[(&str, &str, &str)] = &[
@@ -23,11 +23,7 @@ const KEYS: &[(&str, &str, &str)] = &[
         "BEGIN PRIVATE KEY",
         "RSA PKCS#8",
     ),
-    (
-        "ecparam -name prime256v1 -genkey -noout -out ca.key",
-        "EC PRIVATE KEY",
-        "P-256 SEC1",
-    ),
+    (P256_KEY, "EC PRIVATE KEY", "P-256 SEC1"),
     (
         "ecparam -name prime256v1 -genkey -out ca.key",
         "EC PARAMETERS",
@@ -106,15 +102,8 @@ fn every_kind_of_key_signs_and_openssl_verifies() {
         // kubeadm's CAs may not sign revocation lists, and one they sign would be refused.
         assert!(ca.revocation_list(&[], now(), now() + DAY).is_err());
 
-        let (server, agent) = (
-            material(&ca.issue(&server_leaf(), now()).unwrap(), &[&ca]),
-            material(&ca.issue(&agent_leaf(), now()).unwrap(), &[&ca]),
-        );
-        let outcome = connect(
-            client_config(&agent).unwrap(),
-            mutual_server_config(&server, None).unwrap(),
-            "coordinator.example",
-        );
+        let (server, agent) = (issued(&ca, &server_leaf()), issued(&ca, &agent_leaf()));
+        let outcome = connect_mutual(&agent, &server);
         assert!(outcome.is_ok(), "{what}: {outcome:?}");
     }
 }
@@ -143,7 +132,7 @@ fn our_own_ca_and_leaves_verify_with_openssl() {
     }
     assert_eq!(ca.spki_pin(), pin_by_openssl(dir.path()));
     let text = openssl(dir.path(), "x509 -in ca.crt -noout -text");
-    assert!(text.contains("CA:TRUE, pathlen:0"), "{text}");
+    assert_contains(&text, "CA:TRUE, pathlen:0");
 }
 
 #[test]
@@ -181,7 +170,6 @@ fn the_right_certificate_of_a_bundle_is_taken() {
 #[test]
 fn a_ca_subject_is_preserved_or_refused() {
     let dir = tempfile::tempdir().unwrap();
-    let key = "ecparam -name prime256v1 -genkey -noout -out ca.key";
     for (subject, usable) in [
         ("/C=DE/O=Example/OU=Infra/CN=K\u{fc}be", true),
         ("/CN=etcd-ca", true),
@@ -189,7 +177,7 @@ fn a_ca_subject_is_preserved_or_refused() {
         ("/CN=a+O=b -multivalue-rdn", false),
     ] {
         let extensions = format!("-utf8 {KUBEADM}");
-        let (cert, key) = make_ca(dir.path(), key, subject, &extensions);
+        let (cert, key) = make_ca(dir.path(), P256_KEY, subject, &extensions);
         let loaded = Ca::load(&cert, &key);
         assert_eq!(loaded.is_ok(), usable, "{subject}: {loaded:?}");
         if let Ok(ca) = loaded {
@@ -203,13 +191,12 @@ fn a_ca_subject_is_preserved_or_refused() {
 #[test]
 fn non_ca_certificates_are_refused() {
     let dir = tempfile::tempdir().unwrap();
-    let key = "ecparam -name prime256v1 -genkey -noout -out ca.key";
     for extensions in [
         "-addext basicConstraints=CA:FALSE",
         "-addext basicConstraints=critical,CA:TRUE -addext keyUsage=critical,digitalSignature",
         "-addext subjectAltName=DNS:host",
     ] {
-        let (cert, key) = make_ca(dir.path(), key, "/CN=x", extensions);
+        let (cert, key) = make_ca(dir.path(), P256_KEY, "/CN=x", extensions);
         let error = Ca::load(&cert, &key).unwrap_err();
         assert!(
             error.to_string().contains("not a CA"),
@@ -221,7 +208,7 @@ fn non_ca_certificates_are_refused() {
 #[test]
 fn unusable_keys_are_explained() {
     let dir = tempfile::tempdir().unwrap();
-    let (cert, key) = make_ca(dir.path(), KEYS[2].0, "/CN=x", KUBEADM);
+    let (cert, key) = make_ca(dir.path(), P256_KEY, "/CN=x", KUBEADM);
     openssl(
         dir.path(),
         "pkcs8 -topk8 -in ca.key -out enc.key -passout pass:secret",
@@ -265,12 +252,8 @@ fn tls_accepts_kubeadms_key_formats() {
             key_pem: key_pem.into(),
             ca_bundle_pem: ca.cert_pem().to_owned(),
         };
-        let server = material(&ca.issue(&server_leaf(), now()).unwrap(), &[&ca]);
-        let outcome = connect(
-            client_config(&agent).unwrap(),
-            mutual_server_config(&server, None).unwrap(),
-            "coordinator.example",
-        );
+        let server = common::issued(&ca, &server_leaf());
+        let outcome = connect_mutual(&agent, &server);
         assert!(outcome.is_ok(), "{what}: {outcome:?}");
     }
 }

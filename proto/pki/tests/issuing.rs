@@ -47,7 +47,7 @@ fn requested_names_and_extensions_are_ignored() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("c.crt"), &issued.cert_pem).unwrap();
     let text = openssl(dir.path(), "x509 -in c.crt -noout -text");
-    assert!(text.contains("CA:FALSE"), "{text}");
+    assert_contains(&text, "CA:FALSE");
     assert!(!text.contains("CA:TRUE"), "{text}");
     assert!(!text.contains("Certificate Sign"), "{text}");
     assert!(!text.contains("1.2.3.4"), "{text}");
@@ -57,10 +57,8 @@ fn requested_names_and_extensions_are_ignored() {
 fn the_requester_must_hold_the_key() {
     let ca = new_ca("ca 1");
     let request = KeyRequest::generate().unwrap();
-    assert!(
-        ca.sign_request(&request.csr_pem, &agent_leaf(), now())
-            .is_ok()
-    );
+    let sign = |csr: &str| ca.sign_request(csr, &agent_leaf(), now());
+    assert!(sign(&request.csr_pem).is_ok());
 
     // Flip one bit in the last bytes, which are the signature.
     let mut lines: Vec<String> = request.csr_pem.lines().map(str::to_owned).collect();
@@ -71,9 +69,7 @@ fn the_requester_must_hold_the_key() {
         "A"
     };
     lines[last].replace_range(..1, changed);
-    let error = ca
-        .sign_request(&lines.join("\n"), &agent_leaf(), now())
-        .unwrap_err();
+    let error = sign(&lines.join("\n")).unwrap_err();
     assert!(error.to_string().contains("certificate request"), "{error}");
 
     for bad in [
@@ -82,7 +78,7 @@ fn the_requester_must_hold_the_key() {
         ca.cert_pem(),
         &"x".repeat(20_000),
     ] {
-        assert!(ca.sign_request(bad, &agent_leaf(), now()).is_err());
+        assert!(sign(bad).is_err());
     }
 }
 
@@ -179,59 +175,23 @@ fn a_clusters_certificates_are_valid_elsewhere_at_once() {
 #[test]
 fn invalid_leaves_are_refused() {
     let ca = new_ca("ca 1");
-    let good = agent_leaf();
-    let text = |t: &str| t.to_owned();
-    let bad = [
-        Leaf {
-            common_name: String::new(),
-            ..good.clone()
-        },
-        Leaf {
-            common_name: text("a\nb"),
-            ..good.clone()
-        },
-        Leaf {
-            common_name: "a".repeat(301),
-            ..good.clone()
-        },
-        Leaf {
-            organization: vec![String::new()],
-            ..good.clone()
-        },
-        Leaf {
-            organization: vec![text("a"), text("b"), text("c")],
-            ..good.clone()
-        },
-        Leaf {
-            names: vec![Name::Dns(text("*.example.com"))],
-            ..good.clone()
-        },
-        Leaf {
-            names: vec![Name::Dns(text("a b"))],
-            ..good.clone()
-        },
-        Leaf {
-            uri: Some(text("no uri")),
-            ..good.clone()
-        },
-        Leaf {
-            uri: Some(text("spiffe://quorate/agent/\u{e4}")),
-            ..good.clone()
-        },
-        Leaf {
-            uri: Some(String::new()),
-            ..good.clone()
-        },
-        Leaf {
-            validity: Duration::ZERO,
-            ..good.clone()
-        },
-        Leaf {
-            validity: Duration::MAX,
-            ..good.clone()
-        },
+    let changes: [fn(&mut Leaf); 12] = [
+        |leaf| leaf.common_name = String::new(),
+        |leaf| leaf.common_name = "a\nb".into(),
+        |leaf| leaf.common_name = "a".repeat(301),
+        |leaf| leaf.organization = vec![String::new()],
+        |leaf| leaf.organization = vec!["a".into(), "b".into(), "c".into()],
+        |leaf| leaf.names = vec![Name::Dns("*.example.com".into())],
+        |leaf| leaf.names = vec![Name::Dns("a b".into())],
+        |leaf| leaf.uri = Some("no uri".into()),
+        |leaf| leaf.uri = Some("spiffe://quorate/agent/\u{e4}".into()),
+        |leaf| leaf.uri = Some(String::new()),
+        |leaf| leaf.validity = Duration::ZERO,
+        |leaf| leaf.validity = Duration::MAX,
     ];
-    for leaf in bad {
+    for change in changes {
+        let mut leaf = agent_leaf();
+        change(&mut leaf);
         assert!(ca.issue(&leaf, now()).is_err(), "{leaf:?}");
     }
 }

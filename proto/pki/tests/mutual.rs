@@ -12,17 +12,11 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
-const HOST: &str = "coordinator.example";
-
 #[test]
 fn both_sides_are_known_and_the_role_is_readable() {
     let ca = new_ca("ca 1");
-    let outcome = connect(
-        client_config(&issued(&ca, &agent_leaf())).unwrap(),
-        mutual_server_config(&issued(&ca, &server_leaf()), None).unwrap(),
-        HOST,
-    );
-    assert!(outcome.is_ok(), "{outcome:?}");
+    let outcome = connect_mutual(&issued(&ca, &agent_leaf()), &issued(&ca, &server_leaf()));
+    outcome.assert_ok();
     assert_eq!(outcome.alpn.as_deref(), Some(b"h2".as_slice()));
     let identity = Identity::from_cert_der(&outcome.peer.unwrap()).unwrap();
     assert_eq!(
@@ -54,56 +48,44 @@ fn no_client_certificate_is_refused() {
         mutual_server_config(&issued(&ca, &server_leaf()), None).unwrap(),
         HOST,
     );
-    let refusal = outcome.server_refusal();
-    assert!(refusal.contains("NoCertificatesPresented"), "{refusal}");
+    assert_contains(&outcome.server_refusal(), "NoCertificatesPresented");
     assert!(format!("{:?}", outcome.client).contains("CertificateRequired"));
 }
 
 #[test]
 fn foreign_cas_are_refused_in_both_directions() {
     let (ca, foreign) = (new_ca("ca 1"), new_ca("foreign"));
-    let agent = TlsMaterial {
-        ca_bundle_pem: ca.cert_pem().to_owned(),
-        ..issued(&foreign, &agent_leaf())
-    };
-    let server = || mutual_server_config(&issued(&ca, &server_leaf()), None).unwrap();
+    let agent = issued_trusting(&foreign, &agent_leaf(), &[&ca]);
+    let server = issued(&ca, &server_leaf());
     // The client also picks its certificate by the CAs the server names, and sends none.
-    let refusal = connect(client_config(&agent).unwrap(), server(), HOST).server_refusal();
+    let refusal = connect_mutual(&agent, &server).server_refusal();
     assert!(
         refusal.contains("UnknownIssuer") || refusal.contains("NoCertificatesPresented"),
         "{refusal}"
     );
 
     // Same name, other key: the client is sure to send it, and the signature decides.
-    let agent = TlsMaterial {
-        ca_bundle_pem: ca.cert_pem().to_owned(),
-        ..issued(&new_ca("ca 1"), &agent_leaf())
-    };
-    let refusal = connect(client_config(&agent).unwrap(), server(), HOST).server_refusal();
-    assert!(refusal.contains("BadSignature"), "{refusal}");
+    let agent = issued_trusting(&new_ca("ca 1"), &agent_leaf(), &[&ca]);
+    let outcome = connect_mutual(&agent, &server);
+    assert_contains(&outcome.server_refusal(), "BadSignature");
 
     let agent = issued(&foreign, &agent_leaf());
-    let refusal = connect(client_config(&agent).unwrap(), server(), HOST).client_refusal();
-    assert!(refusal.contains("UnknownIssuer"), "{refusal}");
+    let outcome = connect_mutual(&agent, &server);
+    assert_contains(&outcome.client_refusal(), "UnknownIssuer");
 }
 
 #[test]
 fn expired_and_future_certificates_are_refused() {
     let ca = new_ca("ca 1");
-    let server = || mutual_server_config(&issued(&ca, &server_leaf()), None).unwrap();
+    let server = issued(&ca, &server_leaf());
     for (at, expected) in [(now() - DAY * 3, "Expired"), (now() + DAY, "NotValidYet")] {
         let agent = material(&ca.issue(&agent_leaf(), at).unwrap(), &[&ca]);
-        let refusal = connect(client_config(&agent).unwrap(), server(), HOST).server_refusal();
-        assert!(refusal.contains(expected), "{refusal}");
+        let outcome = connect_mutual(&agent, &server);
+        assert_contains(&outcome.server_refusal(), expected);
 
         let old = material(&ca.issue(&server_leaf(), at).unwrap(), &[&ca]);
-        let refusal = connect(
-            client_config(&issued(&ca, &agent_leaf())).unwrap(),
-            mutual_server_config(&old, None).unwrap(),
-            HOST,
-        )
-        .client_refusal();
-        assert!(refusal.contains(expected), "{refusal}");
+        let outcome = connect_mutual(&issued(&ca, &agent_leaf()), &old);
+        assert_contains(&outcome.client_refusal(), expected);
     }
 }
 
@@ -114,25 +96,15 @@ fn the_extended_key_usage_is_enforced() {
         usage: Usage::Server,
         ..agent_leaf()
     };
-    let refusal = connect(
-        client_config(&issued(&ca, &wrong_client)).unwrap(),
-        mutual_server_config(&issued(&ca, &server_leaf()), None).unwrap(),
-        HOST,
-    )
-    .server_refusal();
-    assert!(refusal.contains("InvalidPurpose"), "{refusal}");
+    let outcome = connect_mutual(&issued(&ca, &wrong_client), &issued(&ca, &server_leaf()));
+    assert_contains(&outcome.server_refusal(), "InvalidPurpose");
 
     let wrong_server = Leaf {
         usage: Usage::Client,
         ..server_leaf()
     };
-    let refusal = connect(
-        client_config(&issued(&ca, &agent_leaf())).unwrap(),
-        mutual_server_config(&issued(&ca, &wrong_server), None).unwrap(),
-        HOST,
-    )
-    .client_refusal();
-    assert!(refusal.contains("InvalidPurpose"), "{refusal}");
+    let outcome = connect_mutual(&issued(&ca, &agent_leaf()), &issued(&ca, &wrong_server));
+    assert_contains(&outcome.client_refusal(), "InvalidPurpose");
 }
 
 #[test]
@@ -147,20 +119,9 @@ fn a_leaf_cannot_sign() {
 fn old_and_new_ca_side_by_side() {
     let (old, new) = (new_ca("ca 1"), new_ca("ca 2"));
     for (issuer_of_agent, issuer_of_server) in [(&old, &new), (&new, &old)] {
-        let agent = material(
-            &issuer_of_agent.issue(&agent_leaf(), now()).unwrap(),
-            &[&old, &new],
-        );
-        let server = material(
-            &issuer_of_server.issue(&server_leaf(), now()).unwrap(),
-            &[&old, &new],
-        );
-        let outcome = connect(
-            client_config(&agent).unwrap(),
-            mutual_server_config(&server, None).unwrap(),
-            HOST,
-        );
-        assert!(outcome.is_ok(), "{outcome:?}");
+        let agent = issued_trusting(issuer_of_agent, &agent_leaf(), &[&old, &new]);
+        let server = issued_trusting(issuer_of_server, &server_leaf(), &[&old, &new]);
+        connect_mutual(&agent, &server).assert_ok();
     }
 }
 
@@ -186,7 +147,7 @@ fn tls_1_2_is_refused() {
         quorate_pki::enroll_server_config(&material).unwrap(),
     ] {
         let refusal = connect(old(), server, HOST).server_refusal();
-        assert!(refusal.contains("PeerIncompatible"), "{refusal}");
+        assert_contains(&refusal, "PeerIncompatible");
     }
 }
 
@@ -214,7 +175,7 @@ fn only_the_probe_speaks_tls_1_2() {
     for version in [&rustls::version::TLS12, &rustls::version::TLS13] {
         let probe = plain_https_client_config(ca.cert_pem(), None).unwrap();
         let outcome = connect(probe, foreign_server(&material, version), HOST);
-        assert!(outcome.is_ok(), "{outcome:?}");
+        outcome.assert_ok();
         assert_eq!(outcome.alpn, None);
     }
     for client in [

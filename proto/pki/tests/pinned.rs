@@ -9,7 +9,11 @@ use quorate_pki::{
     spki_pin_of_cert_der, spki_pin_of_cert_pem,
 };
 
-const HOST: &str = "coordinator.example";
+/// Connects a client that knows only `pin` to the enrollment port.
+fn connect_pinned(pin: &str, server: &TlsMaterial) -> Outcome {
+    let server = enroll_server_config(server).unwrap();
+    connect(pinned_client_config(pin).unwrap(), server, HOST)
+}
 
 #[test]
 fn the_right_pin_connects_and_sends_no_certificate() {
@@ -21,7 +25,7 @@ fn the_right_pin_connects_and_sends_no_certificate() {
             enroll_server_config(&material).unwrap(),
             host,
         );
-        assert!(outcome.is_ok(), "{outcome:?}");
+        outcome.assert_ok();
         assert_eq!(outcome.alpn.as_deref(), Some(b"h2".as_slice()));
         assert_eq!(outcome.peer, None);
     }
@@ -32,38 +36,23 @@ fn the_ca_may_be_in_the_chain_already() {
     let ca = new_ca("ca 1");
     let mut material = issued(&ca, &server_leaf());
     material.cert_chain_pem.push_str(ca.cert_pem());
-    let outcome = connect(
-        pinned_client_config(&ca.spki_pin()).unwrap(),
-        enroll_server_config(&material).unwrap(),
-        HOST,
-    );
-    assert!(outcome.is_ok(), "{outcome:?}");
+    connect_pinned(&ca.spki_pin(), &material).assert_ok();
 }
 
 #[test]
 fn a_server_without_its_ca_is_refused_when_configured() {
-    let material = TlsMaterial {
-        ca_bundle_pem: new_ca("other").cert_pem().to_owned(),
-        ..issued(&new_ca("ca 1"), &server_leaf())
-    };
+    let material = issued_trusting(&new_ca("ca 1"), &server_leaf(), &[&new_ca("other")]);
     let error = enroll_server_config(&material).unwrap_err().to_string();
-    assert!(
-        error.contains("neither in its chain nor in the bundle"),
-        "{error}"
-    );
+    assert_contains(&error, "neither in its chain nor in the bundle");
 }
 
 #[test]
 fn a_wrong_pin_is_refused_before_any_data() {
     let ca = new_ca("ca 1");
-    let outcome = connect(
-        pinned_client_config(&new_ca("ca 1").spki_pin()).unwrap(),
-        enroll_server_config(&issued(&ca, &server_leaf())).unwrap(),
-        HOST,
-    );
+    let outcome = connect_pinned(&new_ca("ca 1").spki_pin(), &issued(&ca, &server_leaf()));
     let refusal = outcome.client_refusal();
-    assert!(refusal.contains("PinMismatch"), "{refusal}");
-    assert!(refusal.contains(&ca.spki_pin()), "{refusal}");
+    assert_contains(&refusal, "PinMismatch");
+    assert_contains(&refusal, &ca.spki_pin());
     assert!(outcome.server.is_err(), "the server receives an alert");
 }
 
@@ -74,23 +63,14 @@ fn presenting_the_pinned_ca_is_not_enough() {
     let (ca, attacker) = (new_ca("ca 1"), new_ca("ca 1"));
     let mut material = issued(&attacker, &server_leaf());
     material.cert_chain_pem.push_str(ca.cert_pem());
-    let outcome = connect(
-        pinned_client_config(&ca.spki_pin()).unwrap(),
-        enroll_server_config(&material).unwrap(),
-        HOST,
-    );
-    let refusal = outcome.client_refusal();
-    assert!(refusal.contains("BadSignature"), "{refusal}");
+    let outcome = connect_pinned(&ca.spki_pin(), &material);
+    assert_contains(&outcome.client_refusal(), "BadSignature");
 
     // Leaf, the attacker's CA, the pinned CA: still not signed by the pinned one.
     let mut material = issued(&attacker, &server_leaf());
     material.cert_chain_pem.push_str(attacker.cert_pem());
     material.cert_chain_pem.push_str(ca.cert_pem());
-    let outcome = connect(
-        pinned_client_config(&ca.spki_pin()).unwrap(),
-        enroll_server_config(&material).unwrap(),
-        HOST,
-    );
+    let outcome = connect_pinned(&ca.spki_pin(), &material);
     outcome.client_refusal();
 }
 
@@ -101,13 +81,8 @@ fn an_enrolled_agent_cannot_pose_as_the_server() {
         names: server_leaf().names,
         ..agent_leaf()
     };
-    let outcome = connect(
-        pinned_client_config(&ca.spki_pin()).unwrap(),
-        enroll_server_config(&issued(&ca, &leaf)).unwrap(),
-        HOST,
-    );
-    let refusal = outcome.client_refusal();
-    assert!(refusal.contains("InvalidPurpose"), "{refusal}");
+    let outcome = connect_pinned(&ca.spki_pin(), &issued(&ca, &leaf));
+    assert_contains(&outcome.client_refusal(), "InvalidPurpose");
 }
 
 #[test]
@@ -115,13 +90,8 @@ fn a_pin_of_the_servers_own_key_is_refused() {
     let ca = new_ca("ca 1");
     let material = issued(&ca, &server_leaf());
     let pin = spki_pin_of_cert_pem(&material.cert_chain_pem).unwrap();
-    let outcome = connect(
-        pinned_client_config(&pin).unwrap(),
-        enroll_server_config(&material).unwrap(),
-        HOST,
-    );
-    let refusal = outcome.client_refusal();
-    assert!(refusal.contains("server's own"), "{refusal}");
+    let outcome = connect_pinned(&pin, &material);
+    assert_contains(&outcome.client_refusal(), "server's own");
 }
 
 #[test]
@@ -132,13 +102,8 @@ fn a_pin_of_a_leaf_in_the_chain_is_refused() {
     material.cert_chain_pem.push_str(&other.issued.cert_pem);
     material.cert_chain_pem.push_str(ca.cert_pem());
     let pin = spki_pin_of_cert_pem(&other.issued.cert_pem).unwrap();
-    let outcome = connect(
-        pinned_client_config(&pin).unwrap(),
-        enroll_server_config(&material).unwrap(),
-        HOST,
-    );
-    let refusal = outcome.client_refusal();
-    assert!(refusal.contains("not a CA"), "{refusal}");
+    let outcome = connect_pinned(&pin, &material);
+    assert_contains(&outcome.client_refusal(), "not a CA");
 }
 
 #[test]
@@ -148,38 +113,26 @@ fn names_and_dates_are_still_checked() {
     let server = |leaf: &Leaf| enroll_server_config(&issued(&ca, leaf)).unwrap();
     for host in ["other.example", "10.0.0.10", "10.0.0.2"] {
         let refusal = connect(client(), server(&server_leaf()), host).client_refusal();
-        assert!(refusal.contains("NotValidForName"), "{refusal}");
+        assert_contains(&refusal, "NotValidForName");
     }
 
     let old = ca.issue(&server_leaf(), now() - DAY * 3).unwrap();
     let server = enroll_server_config(&material(&old, &[&ca])).unwrap();
     let refusal = connect(client(), server, HOST).client_refusal();
-    assert!(refusal.contains("Expired"), "{refusal}");
+    assert_contains(&refusal, "Expired");
 }
 
 #[test]
 fn an_expired_or_future_ca_is_refused() {
-    let then = now() - DAY * 10;
-    let ca = quorate_pki::Ca::create("old", DAY, then).unwrap();
-    let pair = ca.issue(&server_leaf(), then).unwrap();
-    let refusal = connect(
-        pinned_client_config(&ca.spki_pin()).unwrap(),
-        enroll_server_config(&material(&pair, &[&ca])).unwrap(),
-        HOST,
-    )
-    .client_refusal();
-    assert!(refusal.contains("has expired"), "{refusal}");
-
-    let then = now() + DAY;
-    let ca = quorate_pki::Ca::create("new", DAY, then).unwrap();
-    let pair = ca.issue(&server_leaf(), then).unwrap();
-    let refusal = connect(
-        pinned_client_config(&ca.spki_pin()).unwrap(),
-        enroll_server_config(&material(&pair, &[&ca])).unwrap(),
-        HOST,
-    )
-    .client_refusal();
-    assert!(refusal.contains("not valid yet"), "{refusal}");
+    for (name, then, expected) in [
+        ("old", now() - DAY * 10, "has expired"),
+        ("new", now() + DAY, "not valid yet"),
+    ] {
+        let ca = quorate_pki::Ca::create(name, DAY, then).unwrap();
+        let pair = ca.issue(&server_leaf(), then).unwrap();
+        let outcome = connect_pinned(&ca.spki_pin(), &material(&pair, &[&ca]));
+        assert_contains(&outcome.client_refusal(), expected);
+    }
 }
 
 #[test]
@@ -192,8 +145,7 @@ fn a_pinned_client_is_refused_on_the_main_port() {
         mutual_server_config(&material, None).unwrap(),
         HOST,
     );
-    let refusal = outcome.server_refusal();
-    assert!(refusal.contains("NoCertificatesPresented"), "{refusal}");
+    assert_contains(&outcome.server_refusal(), "NoCertificatesPresented");
 }
 
 #[test]
@@ -212,10 +164,5 @@ fn malformed_pins_and_certificates() {
         ..server_leaf()
     };
     let ca = new_ca("ca 1");
-    let outcome = connect(
-        pinned_client_config(&ca.spki_pin()).unwrap(),
-        enroll_server_config(&issued(&ca, &both)).unwrap(),
-        HOST,
-    );
-    assert!(outcome.is_ok());
+    connect_pinned(&ca.spki_pin(), &issued(&ca, &both)).assert_ok();
 }

@@ -3,7 +3,7 @@
 
 mod common;
 
-use common::{DAY, names, new_ca, now, openssl};
+use common::{DAY, assert_contains, names, new_ca, now, openssl};
 use quorate_pki::{Ca, Leaf, Usage, inspect_pem, pair_matches, signed_by};
 use std::fs;
 
@@ -60,24 +60,16 @@ fn keeps_an_rsa_key_and_its_usages() {
     fs::write(path.join("ca.ext"), extensions).unwrap();
     let extensions = "keyUsage=critical,digitalSignature,keyEncipherment\nextendedKeyUsage=serverAuth\nbasicConstraints=critical,CA:false\nsubjectAltName=DNS:kubernetes\n";
     fs::write(path.join("leaf.ext"), extensions).unwrap();
-    openssl(path, "genrsa -traditional -out ca.key 2048");
-    openssl(
-        path,
+    for command in [
+        "genrsa -traditional -out ca.key 2048",
         "req -new -key ca.key -subj /CN=kubernetes -out ca.csr",
-    );
-    openssl(
-        path,
         "x509 -req -in ca.csr -signkey ca.key -days 30 -extfile ca.ext -out ca.crt",
-    );
-    openssl(path, "genrsa -traditional -out leaf.key 2048");
-    openssl(
-        path,
+        "genrsa -traditional -out leaf.key 2048",
         "req -new -key leaf.key -subj /CN=kube-apiserver -out leaf.csr",
-    );
-    openssl(
-        path,
         "x509 -req -in leaf.csr -CA ca.crt -CAkey ca.key -CAcreateserial -days 9 -extfile leaf.ext -out leaf.crt",
-    );
+    ] {
+        openssl(path, command);
+    }
     let read = |name: &str| fs::read_to_string(path.join(name)).unwrap();
     assert!(read("ca.key").contains("BEGIN RSA PRIVATE KEY"));
     let ca = Ca::load(&read("ca.crt"), &read("ca.key")).unwrap();
@@ -88,10 +80,7 @@ fn keeps_an_rsa_key_and_its_usages() {
     assert_eq!(*new.key_pem, read("leaf.key"));
     fs::write(path.join("new.crt"), &new.issued.cert_pem).unwrap();
     let text = openssl(path, "x509 -in new.crt -noout -ext keyUsage");
-    assert!(
-        text.contains("Digital Signature, Key Encipherment"),
-        "{text}"
-    );
+    assert_contains(&text, "Digital Signature, Key Encipherment");
     openssl(
         path,
         "verify -purpose sslserver -verify_hostname lb.example -CAfile ca.crt new.crt",

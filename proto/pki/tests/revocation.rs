@@ -4,9 +4,12 @@
 mod common;
 
 use common::*;
-use quorate_pki::{client_config, mutual_server_config};
+use quorate_pki::{TlsMaterial, client_config, mutual_server_config};
 
-const HOST: &str = "coordinator.example";
+fn connect_with_list(client: &TlsMaterial, server: &TlsMaterial, list: &str) -> Outcome {
+    let server = mutual_server_config(server, Some(list)).unwrap();
+    connect(client_config(client).unwrap(), server, HOST)
+}
 
 #[test]
 fn only_the_revoked_certificate_is_refused() {
@@ -18,23 +21,12 @@ fn only_the_revoked_certificate_is_refused() {
     let serials = [(revoked.issued.serial.clone(), now())];
     let list = ca.revocation_list(&serials, now(), now() + DAY).unwrap();
     let server = issued(&ca, &server_leaf());
-    let server = || mutual_server_config(&server, Some(&list)).unwrap();
 
-    let outcome = connect(
-        client_config(&material(&revoked, &[&ca])).unwrap(),
-        server(),
-        HOST,
-    );
-    let refusal = outcome.server_refusal();
-    assert!(refusal.contains("Revoked"), "{refusal}");
+    let outcome = connect_with_list(&material(&revoked, &[&ca]), &server, &list);
+    assert_contains(&outcome.server_refusal(), "Revoked");
     assert!(format!("{:?}", outcome.client).contains("CertificateRevoked"));
 
-    let outcome = connect(
-        client_config(&material(&fine, &[&ca])).unwrap(),
-        server(),
-        HOST,
-    );
-    assert!(outcome.is_ok(), "{outcome:?}");
+    connect_with_list(&material(&fine, &[&ca]), &server, &list).assert_ok();
 }
 
 #[test]
@@ -43,19 +35,14 @@ fn an_empty_or_stale_list_refuses_nobody() {
     let server = issued(&ca, &server_leaf());
     for made in [now(), now() - DAY * 9] {
         let list = ca.revocation_list(&[], made, made + DAY).unwrap();
-        let outcome = connect(
-            client_config(&issued(&ca, &agent_leaf())).unwrap(),
-            mutual_server_config(&server, Some(&list)).unwrap(),
-            HOST,
-        );
-        assert!(outcome.is_ok(), "{outcome:?}");
+        connect_with_list(&issued(&ca, &agent_leaf()), &server, &list).assert_ok();
     }
 }
 
 #[test]
 fn every_ca_of_the_bundle_needs_a_list() {
     let (old, new) = (new_ca("ca 1"), new_ca("ca 2"));
-    let server = material(&new.issue(&server_leaf(), now()).unwrap(), &[&old, &new]);
+    let server = issued_trusting(&new, &server_leaf(), &[&old, &new]);
     let list = |ca: &quorate_pki::Ca| ca.revocation_list(&[], now(), now() + DAY).unwrap();
 
     let error = mutual_server_config(&server, Some(&list(&new))).unwrap_err();
@@ -67,13 +54,8 @@ fn every_ca_of_the_bundle_needs_a_list() {
 
     let both = list(&new) + &list(&old);
     for ca in [&old, &new] {
-        let agent = material(&ca.issue(&agent_leaf(), now()).unwrap(), &[&old, &new]);
-        let outcome = connect(
-            client_config(&agent).unwrap(),
-            mutual_server_config(&server, Some(&both)).unwrap(),
-            HOST,
-        );
-        assert!(outcome.is_ok(), "{outcome:?}");
+        let agent = issued_trusting(ca, &agent_leaf(), &[&old, &new]);
+        connect_with_list(&agent, &server, &both).assert_ok();
     }
 }
 
@@ -103,6 +85,6 @@ fn openssl_agrees() {
     std::fs::write(dir.path().join("ca.crt"), ca.cert_pem()).unwrap();
     std::fs::write(dir.path().join("crl.pem"), list).unwrap();
     let text = openssl(dir.path(), "crl -in crl.pem -CAfile ca.crt -noout -text");
-    assert!(text.contains("verify OK"), "{text}");
-    assert!(text.contains(&agent.issued.serial.to_uppercase()), "{text}");
+    assert_contains(&text, "verify OK");
+    assert_contains(&text, &agent.issued.serial.to_uppercase());
 }

@@ -1,6 +1,7 @@
 use super::*;
 use crate::containerd::config::{Generation, Settings, render};
 use crate::containerd::toml_tables::leaves;
+use crate::testing::temp_root::temp_paths;
 use std::collections::BTreeMap;
 
 const ONE: Generation = Generation::One;
@@ -40,8 +41,7 @@ fn version_2() -> String {
 }
 
 fn host(files: &[(&str, &str)]) -> (tempfile::TempDir, Paths) {
-    let root = tempfile::tempdir().unwrap();
-    let paths = Paths::under(root.path());
+    let (root, paths) = temp_paths();
     for (path, text) in files {
         files::write_atomic(&paths.at(path), text.as_bytes(), 0o644).unwrap();
     }

@@ -241,21 +241,19 @@ mod tests {
         }
     }
 
+    /// Renders the environment of n2, which joins with the member ID `id`.
+    fn render_n2(address: &str, id: u64, initial: &[MemberAddress]) -> String {
+        let (address, start) = (address.parse().unwrap(), StartMode::Join(id));
+        render(&cluster(), &node("n2"), address, start, initial).unwrap()
+    }
+
     #[test]
     fn renders_a_joining_member_with_ipv6() {
         let initial = [
             member("n1", "https://10.0.0.1:2380"),
             member("n2", "https://[2001:db8::2]:2380"),
         ];
-        let address = "2001:db8::2".parse().unwrap();
-        let text = render(
-            &cluster(),
-            &node("n2"),
-            address,
-            StartMode::Join(0xab),
-            &initial,
-        )
-        .unwrap();
+        let text = render_n2("2001:db8::2", 0xab, &initial);
         for line in [
             "ETCD_NAME=n2",
             "ETCD_LISTEN_PEER_URLS=https://[2001:db8::2]:2380",
@@ -288,19 +286,11 @@ mod tests {
 
     #[test]
     fn a_member_with_data_does_not_bootstrap_or_join_again() {
-        let address = "10.0.0.2".parse().unwrap();
         let initial = [
             member("n1", "https://10.0.0.1:2380"),
             member("n2", "https://10.0.0.2:2380"),
         ];
-        let text = render(
-            &cluster(),
-            &node("n2"),
-            address,
-            StartMode::Join(7),
-            &initial,
-        )
-        .unwrap();
+        let text = render_n2("10.0.0.2", 7, &initial);
         let after = without_initial_peers(&text);
         for line in [
             "ETCD_INITIAL_CLUSTER=n2=https://10.0.0.2:2380",
@@ -315,16 +305,8 @@ mod tests {
 
     #[test]
     fn a_recovery_is_forced_once() {
-        let address = "10.0.0.2".parse().unwrap();
         let initial = [member("n2", "https://10.0.0.2:2380")];
-        let text = render(
-            &cluster(),
-            &node("n2"),
-            address,
-            StartMode::Join(7),
-            &initial,
-        )
-        .unwrap();
+        let text = render_n2("10.0.0.2", 7, &initial);
         assert_eq!(recovery_state(&text, "r1"), RecoveryState::No);
         let first = with_force_flag(&text, "r1");
         assert_eq!(recovery_state(&first, "r1"), RecoveryState::Forced);
@@ -357,26 +339,21 @@ mod tests {
             "n1;",
             "n\u{e9}",
         ] {
-            let initial = [member("n1", "https://10.0.0.1:2380")];
-            let refused = render(
-                &cluster(),
-                &node(hostile),
-                address,
-                StartMode::New,
-                &initial,
-            );
-            assert_eq!(refused.unwrap_err().code, "option-invalid", "{hostile:?}");
+            let assert_refused =
+                |cluster: &ClusterConfig, name: &str, initial: &[MemberAddress]| {
+                    let refused = render(cluster, &node(name), address, StartMode::New, initial);
+                    assert_eq!(refused.unwrap_err().code, "option-invalid", "{hostile:?}");
+                };
+            let url = "https://10.0.0.1:2380";
+            assert_refused(&cluster(), hostile, &[member("n1", url)]);
             if !hostile.is_empty() {
-                let initial = [member(hostile, "https://10.0.0.1:2380")];
-                let refused = render(&cluster(), &node("n1"), address, StartMode::New, &initial);
-                assert_eq!(refused.unwrap_err().code, "option-invalid", "{hostile:?}");
+                assert_refused(&cluster(), "n1", &[member(hostile, url)]);
             }
             let cluster = ClusterConfig {
                 id: hostile.into(),
                 ..ClusterConfig::default()
             };
-            let refused = render(&cluster, &node("n1"), address, StartMode::New, &[]);
-            assert_eq!(refused.unwrap_err().code, "option-invalid", "{hostile:?}");
+            assert_refused(&cluster, "n1", &[]);
         }
     }
 }

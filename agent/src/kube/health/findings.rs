@@ -221,6 +221,12 @@ mod tests {
         (finding.severity(), finding.problem.unwrap().to_string())
     }
 
+    async fn assert_dns_is_down(api: &FakeApi, cause: &str) {
+        let (severity, text) = found(api, "DNS").await;
+        assert_eq!(severity, Severity::Fatal, "{cause}: {text}");
+        assert!(text.contains(cause), "{cause}: {text}");
+    }
+
     #[tokio::test]
     async fn dns_is_healthy_only_if_it_resolves_a_service() {
         let api = FakeApi::start().await;
@@ -234,20 +240,12 @@ mod tests {
         assert_eq!(found(&api, "DNS").await, (Severity::Ok, resolved.into()));
 
         dns::serve(&api, 3).await;
-        let (severity, text) = found(&api, "DNS").await;
-        assert!(
-            severity == Severity::Fatal && text.contains("NXDOMAIN"),
-            "{text}"
-        );
+        assert_dns_is_down(&api, "NXDOMAIN").await;
 
         put_workload(&api, &Workload::coredns(), &[crashing(4)]);
         let log = "/api/v1/namespaces/kube-system/pods/coredns-0/log?container=main&previous=false&tailLines=100&limitBytes=262144";
         api.put(log, json!("[FATAL] plugin/loop: Loop detected"));
-        let (severity, text) = found(&api, "DNS").await;
-        assert!(
-            severity == Severity::Fatal && text.contains("plugin/loop"),
-            "{text}"
-        );
+        assert_dns_is_down(&api, "plugin/loop").await;
     }
 
     #[tokio::test]

@@ -82,32 +82,21 @@ mod tests {
     #[test]
     fn selects_terminating_pods_and_pods_without_a_toleration() {
         let taint = json!({"key": "k", "value": "v", "effect": "NoExecute"});
+        let tolerating = |toleration: Value| json!({"spec": {"tolerations": [toleration]}});
         let rows = [
             (json!({}), true),
+            (tolerating(json!({"operator": "Exists"})), false),
             (
-                json!({"spec": {"tolerations": [{"operator": "Exists"}]}}),
-                false,
-            ),
-            (
-                json!({"spec": {"tolerations": [{"operator": "Exists", "effect": "NoSchedule"}]}}),
+                tolerating(json!({"operator": "Exists", "effect": "NoSchedule"})),
                 true,
             ),
             (
-                json!({"spec": {"tolerations": [{"key": "k", "operator": "Exists", "effect": "NoExecute"}]}}),
+                tolerating(json!({"key": "k", "operator": "Exists", "effect": "NoExecute"})),
                 false,
             ),
-            (
-                json!({"spec": {"tolerations": [{"key": "k", "value": "v"}]}}),
-                false,
-            ),
-            (
-                json!({"spec": {"tolerations": [{"key": "k", "value": "other"}]}}),
-                true,
-            ),
-            (
-                json!({"spec": {"tolerations": [{"key": "", "value": "v"}]}}),
-                true,
-            ),
+            (tolerating(json!({"key": "k", "value": "v"})), false),
+            (tolerating(json!({"key": "k", "value": "other"})), true),
+            (tolerating(json!({"key": "", "value": "v"})), true),
             (
                 json!({"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}, "spec": {"tolerations": [{"operator": "Exists"}]}}),
                 true,

@@ -45,6 +45,21 @@ fn parsed(text: &str) -> Vec<Value> {
     serde_saphyr::from_multiple(text).unwrap()
 }
 
+/// Builds with one user document, given from the value of its `kind` on.
+fn with_document(text: &str) -> Result<Config, Problem> {
+    with_documents(&[&format!("apiVersion: kubeadm.k8s.io/v1beta4\nkind: {text}")])
+}
+
+/// The taints of a control plane that is also a worker.
+fn taints_of_a_worker_too(cluster: &ClusterConfig) -> Vec<Value> {
+    let both = NodeConfig {
+        worker: true,
+        ..node()
+    };
+    let config = Config::build(cluster, &both).unwrap();
+    config.control_plane_taints()
+}
+
 #[test]
 fn renders_the_defaults_for_a_control_plane() {
     let text = default_config().for_init();
@@ -107,8 +122,7 @@ fn user_values_override_unguarded_fields() {
 
 #[test]
 fn an_empty_data_directory_means_the_default() {
-    let empty = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\netcd: {local: {dataDir: ''}}\n";
-    let config = with_documents(&[empty]).unwrap();
+    let config = with_document("ClusterConfiguration\netcd: {local: {dataDir: ''}}\n").unwrap();
     assert_eq!(config.etcd_data(), "/var/lib/etcd");
 }
 
@@ -124,10 +138,8 @@ fn a_member_keeps_its_data_where_it_is() {
 
 #[test]
 fn a_guarded_field_is_refused_by_name() {
-    let problem = with_documents(&[
-        "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\ncontrolPlaneEndpoint: other:6443\n",
-    ])
-    .unwrap_err();
+    let problem =
+        with_document("ClusterConfiguration\ncontrolPlaneEndpoint: other:6443\n").unwrap_err();
     assert_eq!(problem.r#where, "ClusterConfiguration controlPlaneEndpoint");
 }
 
@@ -194,10 +206,10 @@ fn ipv6_is_bracketed_where_a_port_follows() {
 
 #[test]
 fn a_joining_etcd_gets_its_members_and_keeps_the_users_arguments() {
-    let config = with_documents(&[
-        "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\n\
+    let config = with_document(
+        "ClusterConfiguration\n\
          etcd: {local: {extraArgs: [{name: quota-backend-bytes, value: '8'}]}}\n",
-    ])
+    )
     .unwrap();
     let members =
         [("cp1", "10.0.0.11"), ("cp2", "10.0.0.12")].map(|(name, address)| MemberAddress {
@@ -267,19 +279,10 @@ fn control_plane_taints_depend_on_roles_and_user_settings() {
     let default =
         vec![json!({"key": "node-role.kubernetes.io/control-plane", "effect": "NoSchedule"})];
     assert_eq!(default_config().control_plane_taints(), default);
-    let both = NodeConfig {
-        worker: true,
-        ..node()
-    };
-    assert!(
-        Config::build(&cluster(), &both)
-            .unwrap()
-            .control_plane_taints()
-            .is_empty()
+    assert!(taints_of_a_worker_too(&cluster()).is_empty());
+    let own = with_document(
+        "InitConfiguration\nnodeRegistration: {taints: [{key: a, effect: NoExecute}]}\n",
     );
-    let own = with_documents(&[
-        "apiVersion: kubeadm.k8s.io/v1beta4\nkind: InitConfiguration\nnodeRegistration: {taints: [{key: a, effect: NoExecute}]}\n",
-    ]);
     assert_eq!(
         own.unwrap().control_plane_taints(),
         [json!({"key": "a", "effect": "NoExecute"})]
@@ -296,14 +299,8 @@ fn a_control_plane_that_is_a_worker_keeps_only_the_users_other_taints() {
         ],
         ..cluster()
     };
-    let both = NodeConfig {
-        worker: true,
-        ..node()
-    };
     assert_eq!(
-        Config::build(&cluster, &both)
-            .unwrap()
-            .control_plane_taints(),
+        taints_of_a_worker_too(&cluster),
         [json!({"key": "a", "effect": "NoExecute"})]
     );
 }
@@ -314,9 +311,7 @@ fn the_service_account_key_is_rsa_unless_the_user_chose_an_algorithm() {
     let plain = default_config();
     assert_eq!(algorithm(plain.for_service_account_key("/x")), "RSA-2048");
     assert_eq!(algorithm(plain.for_certificates("/x")), "ECDSA-P256");
-    let own = with_documents(&[
-        "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\nencryptionAlgorithm: RSA-4096\n",
-    ]);
+    let own = with_document("ClusterConfiguration\nencryptionAlgorithm: RSA-4096\n");
     assert_eq!(
         algorithm(own.unwrap().for_service_account_key("/x")),
         "RSA-4096"
@@ -330,10 +325,9 @@ fn user_tokens_replace_the_throwaway_token() {
         &parsed(&plain.for_cluster_objects("aaaaaa.bbbbbbbbbbbbbbbb"))[0]["bootstrapTokens"];
     assert_eq!(tokens[0]["groups"], json!(["system:bootstrappers:unused"]));
     assert!(!plain.has_user_tokens());
-    let own = with_documents(&[
-        "apiVersion: kubeadm.k8s.io/v1beta4\nkind: InitConfiguration\nbootstrapTokens: [{token: cccccc.dddddddddddddddd}]\n",
-    ])
-    .unwrap();
+    let own =
+        with_document("InitConfiguration\nbootstrapTokens: [{token: cccccc.dddddddddddddddd}]\n")
+            .unwrap();
     assert!(own.has_user_tokens());
     assert!(
         !own.for_cluster_objects("aaaaaa.bbbbbbbbbbbbbbbb")
@@ -347,10 +341,6 @@ fn a_cluster_without_a_version_is_refused() {
         version: String::new(),
         ..cluster()
     };
-    assert!(
-        Config::build(&cluster, &node())
-            .unwrap_err()
-            .what
-            .contains("no Kubernetes version")
-    );
+    let problem = Config::build(&cluster, &node()).unwrap_err();
+    assert!(problem.what.contains("no Kubernetes version"), "{problem}");
 }

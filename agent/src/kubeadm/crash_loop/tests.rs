@@ -3,8 +3,7 @@
 use super::*;
 use crate::host::fault_injection::{self, Programs};
 use crate::host::tool::Output;
-use crate::paths::Paths;
-use crate::testing::context::{FakeArtifacts, context_under};
+use crate::testing::temp_root::temp_context;
 
 const SINCE_MS: i64 = 1_000_000;
 const BAD_FLAG: &str = "Error: unknown flag: --nope";
@@ -113,8 +112,7 @@ fn the_kubelet_loops_after_three_exits_during_the_watch() {
 
 #[tokio::test]
 async fn a_wait_ends_with_the_last_lines_of_the_crashing_container() {
-    let root = tempfile::tempdir().unwrap();
-    let (context, _) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
+    let (_root, context) = temp_context();
     let write = |location: &str, text: &str| {
         crate::host::files::write_atomic(&context.paths.at(location), text.as_bytes(), 0o600)
             .unwrap();

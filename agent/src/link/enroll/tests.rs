@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::testing::fake_coordinator::{self, Answers, Coordinator, soon};
+use crate::testing::temp_root::temp_paths;
 use prost::Message;
 use std::sync::Arc;
 
@@ -45,6 +46,11 @@ impl Fixture {
         soon("the enrollment", enroll(&self.paths, &self.token, options)).await
     }
 
+    fn stored_identity(&self) -> AgentIdentity {
+        let loaded = AgentIdentity::load(&self.paths);
+        loaded.expect("readable").expect("there")
+    }
+
     fn sent(&self) -> Vec<(String, String)> {
         self.coordinator.enrollments.lock().expect("lock").clone()
     }
@@ -55,9 +61,7 @@ async fn enrollment_stores_an_identity() {
     let fixture = fixture(Answers::default()).await;
     let identity = fixture.enroll(false).await.expect("enrolled");
     assert_eq!(identity.node_name, "node-1");
-    let loaded = AgentIdentity::load(&fixture.paths)
-        .expect("readable")
-        .expect("there");
+    let loaded = fixture.stored_identity();
     assert_eq!(loaded.endpoints, ["127.0.0.1:7443"]);
     assert!(!pending_file(&fixture.paths).exists());
     assert_eq!(fixture.sent()[0].0, SECRET);
@@ -179,30 +183,20 @@ async fn falls_back_to_other_addresses_in_the_token() {
 #[tokio::test]
 async fn added_endpoints_are_validated_and_dialed_first() {
     let fixture = fixture(Answers::default()).await;
-    let elsewhere = ["new.example:7443".to_owned()];
-    let problem = add_endpoints(&fixture.paths, &elsewhere)
-        .await
-        .expect_err("added");
+    let add = async |endpoint: &str| add_endpoints(&fixture.paths, &[endpoint.to_owned()]).await;
+    let problem = add("new.example:7443").await.expect_err("added");
     assert_eq!(problem.code, "not-enrolled");
     fixture.enroll(false).await.expect("enrolled");
-    let wrong = ["new.example".to_owned()];
-    let problem = add_endpoints(&fixture.paths, &wrong)
-        .await
-        .expect_err("added");
+    let problem = add("new.example").await.expect_err("added");
     assert_eq!(problem.code, "endpoint-malformed");
-    add_endpoints(&fixture.paths, &elsewhere)
-        .await
-        .expect("added");
-    let loaded = AgentIdentity::load(&fixture.paths)
-        .expect("readable")
-        .expect("there");
+    add("new.example:7443").await.expect("added");
+    let loaded = fixture.stored_identity();
     assert_eq!(loaded.endpoints, ["new.example:7443", "127.0.0.1:7443"]);
 }
 
 #[test]
 fn the_node_name_comes_from_the_token_the_flag_or_the_hostname() {
-    let folder = tempfile::tempdir().expect("folder");
-    let paths = Paths::under(folder.path());
+    let (_folder, paths) = temp_paths();
     files::write_atomic(&paths.at("/proc/sys/kernel/hostname"), b"Host-1\n", 0o644).expect("name");
     let token = |node: &str| JoinToken {
         id: "x".to_owned(),

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::testing::fake_coordinator::{self, Answers, Coordinator, soon};
+use crate::testing::temp_root::temp_paths;
 
 #[test]
 fn renewal_is_due_after_two_thirds_of_the_lifetime() {
@@ -26,8 +27,7 @@ fn renewal_is_due_after_two_thirds_of_the_lifetime() {
 
 #[tokio::test]
 async fn renewal_uses_a_new_key_and_triggers_a_reconnect() {
-    let folder = tempfile::tempdir().expect("folder");
-    let paths = Paths::under(folder.path());
+    let (_folder, paths) = temp_paths();
     let ca = Arc::new(fake_coordinator::ca());
     let coordinator = Coordinator::start(ca.clone(), Answers::default()).await;
     // The certificate is backdated, so two thirds of this short lifetime have already passed.

@@ -2,14 +2,11 @@
 
 use super::*;
 use crate::host::files;
+use crate::testing::temp_root::{temp_paths, write_private};
 use quorate_pki::{Ca, Leaf, Name, Usage};
 use std::time::{Duration, SystemTime};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
-
-fn write(paths: &Paths, path: &str, text: &str) {
-    files::write_atomic(&paths.at(path), text.as_bytes(), 0o600).unwrap();
-}
 
 fn ca() -> Ca {
     Ca::create("kubernetes", 10 * DAY, SystemTime::now()).unwrap()
@@ -34,24 +31,23 @@ fn of<'a>(all: &'a [CertificateInfo], location: &str) -> &'a CertificateInfo {
 
 #[test]
 fn reports_certificates_and_their_problems() {
-    let root = tempfile::tempdir().unwrap();
-    let paths = Paths::under(root.path());
+    let (_root, paths) = temp_paths();
     let mut memory = CertificateCache::default();
     assert!(memory.view(&paths).is_empty());
     let (ours, other) = (ca(), ca());
     let pki = "/etc/kubernetes/pki";
-    write(&paths, &format!("{pki}/ca.crt"), ours.cert_pem());
+    write_private(&paths, &format!("{pki}/ca.crt"), ours.cert_pem());
     let (good, foreign) = (issue(&ours), issue(&other));
     for (name, certificate, key) in [
         ("apiserver", &good.0, &good.1),
         ("apiserver-kubelet-client", &good.0, &foreign.1),
     ] {
-        write(&paths, &format!("{pki}/{name}.crt"), certificate);
-        write(&paths, &format!("{pki}/{name}.key"), key);
+        write_private(&paths, &format!("{pki}/{name}.crt"), certificate);
+        write_private(&paths, &format!("{pki}/{name}.key"), key);
     }
-    write(&paths, &format!("{pki}/front-proxy-ca.crt"), "nonsense");
+    write_private(&paths, &format!("{pki}/front-proxy-ca.crt"), "nonsense");
     let kubelet = "/var/lib/kubelet/pki/kubelet-client-current.pem";
-    write(&paths, kubelet, &format!("{}{}", foreign.0, foreign.1));
+    write_private(&paths, kubelet, &format!("{}{}", foreign.0, foreign.1));
 
     let all = memory.view(&paths);
     assert_eq!(all.len(), 5);
@@ -83,22 +79,21 @@ fn reports_certificates_and_their_problems() {
 
 #[test]
 fn a_changed_key_or_ca_is_detected() {
-    let root = tempfile::tempdir().unwrap();
-    let paths = Paths::under(root.path());
+    let (_root, paths) = temp_paths();
     let mut memory = CertificateCache::default();
     let (ours, other) = (ca(), ca());
     let (certificate, key) = issue(&ours);
-    write(&paths, "/etc/quorate/etcd/pki/ca.crt", ours.cert_pem());
-    write(&paths, "/etc/quorate/etcd/pki/peer.crt", &certificate);
-    write(&paths, "/etc/quorate/etcd/pki/peer.key", &key);
+    write_private(&paths, "/etc/quorate/etcd/pki/ca.crt", ours.cert_pem());
+    write_private(&paths, "/etc/quorate/etcd/pki/peer.crt", &certificate);
+    write_private(&paths, "/etc/quorate/etcd/pki/peer.key", &key);
     let location = "/etc/quorate/etcd/pki/peer.crt";
     assert_eq!(of(&memory.view(&paths), location).problem, None);
     assert_eq!(of(&memory.view(&paths), location).problem, None);
-    write(&paths, "/etc/quorate/etcd/pki/peer.key", &issue(&ours).1);
+    write_private(&paths, "/etc/quorate/etcd/pki/peer.key", &issue(&ours).1);
     assert!(of(&memory.view(&paths), location).problem.is_some());
-    write(&paths, "/etc/quorate/etcd/pki/peer.key", &key);
+    write_private(&paths, "/etc/quorate/etcd/pki/peer.key", &key);
     assert_eq!(of(&memory.view(&paths), location).problem, None);
-    write(&paths, "/etc/quorate/etcd/pki/ca.crt", other.cert_pem());
+    write_private(&paths, "/etc/quorate/etcd/pki/ca.crt", other.cert_pem());
     assert!(of(&memory.view(&paths), location).problem.is_some());
     files::remove(&paths.at(location)).unwrap();
     assert_eq!(memory.view(&paths).len(), 1);

@@ -160,15 +160,13 @@ mod tests {
     use super::*;
     use crate::kube::testing::kubeconfig_for;
     use crate::testing::context::{FakeArtifacts, context_under};
+    use crate::testing::temp_root::{temp_paths, write_private};
     use EndpointRefKind::{Follows, Local, Outside};
 
     #[test]
     fn finds_every_reference_to_an_api_server() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
-        let write = |path: &str, text: &str| {
-            files::write_atomic(&paths.at(path), text.as_bytes(), 0o600).unwrap();
-        };
+        let (root, paths) = temp_paths();
+        let write = |path: &str, text: &str| write_private(&paths, path, text);
         let (lb, local) = ("https://lb.example:6443", "https://10.0.0.11:6443");
         write("/etc/kubernetes/admin.conf", &kubeconfig_for(lb));
         write("/etc/kubernetes/kubelet.conf", &kubeconfig_for(local));
@@ -219,11 +217,9 @@ mod tests {
 
     #[test]
     fn the_port_defaults_to_443() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
-        let file = paths.at("/etc/kubernetes/admin.conf");
+        let (_root, paths) = temp_paths();
         let config = kubeconfig_for("https://api.example");
-        files::write_atomic(&file, config.as_bytes(), 0o600).unwrap();
+        write_private(&paths, "/etc/kubernetes/admin.conf", &config);
         let (found, problem) = find(&paths, None, &[]);
         let values: Vec<&str> = found.iter().map(|it| it.value.as_str()).collect();
         assert_eq!((values, problem), (vec!["api.example:443"], None));
@@ -232,8 +228,7 @@ mod tests {
     /// An order that is interrupted between the write and the restart must be repeated, although the file has the endpoint.
     #[test]
     fn a_pending_kubelet_restart_is_reported() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         let file = paths.at("/etc/kubernetes/kubelet.conf");
         files::write_atomic(&file, kubeconfig_for("https://lb:6443").as_bytes(), 0o600).unwrap();
         let held = |paths: &Paths| -> Vec<String> {

@@ -108,6 +108,7 @@ fn read(file: &Path) -> Option<Zeroizing<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::temp_root::{temp_paths, write_private};
     use base64::Engine;
     use base64::engine::general_purpose::STANDARD;
     use std::os::unix::fs::symlink;
@@ -122,11 +123,8 @@ mod tests {
 
     #[tokio::test]
     async fn reports_only_regular_kubeconfigs_of_this_cluster() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
-        let write = |path: &str, text: &str| {
-            crate::host::files::write_atomic(&paths.at(path), text.as_bytes(), 0o600).unwrap();
-        };
+        let (_root, paths) = temp_paths();
+        let write = |path: &str, text: &str| write_private(&paths, path, text);
         write("/etc/kubernetes/pki/ca.crt", "ours\n");
         write(
             "/home/ann/.kube/config",

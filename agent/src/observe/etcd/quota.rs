@@ -35,11 +35,11 @@ fn parse_quota(text: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::temp_root::temp_paths;
 
     #[test]
     fn reads_the_quota_from_the_manifest_or_the_environment_file() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
         assert_eq!(local_quota(&paths), DEFAULT);
         let pod = "    - etcd\n    - --quota-backend-bytes=4294967296\n    - --name=n1\n";
         files::write_atomic(&Layout::of(&paths).etcd_manifest(), pod.as_bytes(), 0o600).unwrap();

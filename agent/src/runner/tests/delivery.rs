@@ -4,9 +4,7 @@ use super::*;
 
 #[tokio::test]
 async fn a_redelivery_returns_the_record_and_runs_nothing() {
-    let (node, mut coordinator) = Node::new().await;
-    let agent = node.start().await;
-    let mut session = welcomed(&mut coordinator, 1).await;
+    let (node, mut coordinator, agent, mut session) = connected().await;
     session.deliver(&install(1, "now"), &[]).await;
     let first = session.done().await;
     drop(session);
@@ -18,7 +16,7 @@ async fn a_redelivery_returns_the_record_and_runs_nothing() {
     assert_eq!(session.done().await.result, first.result);
     session.acknowledge(&id(1)).await;
     session.deliver(&short(2), &[]).await;
-    while session.done().await.result.map(|r| r.id) != Some(id(2)) {}
+    wait_for_result(&mut session, 2).await;
     session.acknowledge(&id(2)).await;
     session.deliver(&install(1, "now"), &[]).await;
     assert_eq!(session.done().await.result, first.result);
@@ -36,9 +34,7 @@ async fn a_redelivery_returns_the_record_and_runs_nothing() {
 
 #[tokio::test]
 async fn a_result_is_resent_until_it_is_acknowledged() {
-    let (node, mut coordinator) = Node::new().await;
-    let agent = node.start().await;
-    let mut session = welcomed(&mut coordinator, 1).await;
+    let (node, mut coordinator, agent, mut session) = connected().await;
     session.deliver(&short(1), &[]).await;
     let first = session.done().await;
     // The result is resent in the same session, because the coordinator may have failed to store it.
@@ -49,10 +45,10 @@ async fn a_result_is_resent_until_it_is_acknowledged() {
     session.acknowledge(&id(1)).await;
     // One more copy may be in flight, but the next session has none.
     session.deliver(&short(2), &[]).await;
-    while session.done().await.result.map(|r| r.id) != Some(id(2)) {}
+    wait_for_result(&mut session, 2).await;
     session.acknowledge(&id(2)).await;
     session.deliver(&short(2), &[]).await;
-    while session.done().await.result.map(|r| r.id) != Some(id(2)) {}
+    wait_for_result(&mut session, 2).await;
     drop(session);
     let session = welcomed(&mut coordinator, 1).await;
     assert!(session.hello.finished_unacknowledged.is_empty());
@@ -71,12 +67,7 @@ async fn a_stale_coordinator_is_refused() {
     assert_eq!(stale.hello.highest_epoch, 5);
     // The agent ends the session before any order could come.
     stale.try_deliver(&short(1)).await;
-    assert!(
-        stale
-            .next(|message| matches!(message, FromAgent::Accepted(_)).then_some(()))
-            .await
-            .is_none()
-    );
+    assert!(accepts_nothing(&mut stale).await);
     agent.kill().await;
     // The fence survives a restart.
     let agent = node.start().await;
@@ -97,9 +88,7 @@ async fn an_older_generation_is_refused() {
         generation,
         ..short(number)
     };
-    let (node, mut coordinator) = Node::new().await;
-    let agent = node.start().await;
-    let mut session = welcomed(&mut coordinator, 1).await;
+    let (node, _coordinator, agent, mut session) = connected().await;
     session.deliver(&at_generation(1, 3), &[]).await;
     assert_eq!(status(&session.done().await), OrderStatus::Succeeded);
     session.acknowledge(&id(1)).await;
@@ -112,12 +101,9 @@ async fn an_older_generation_is_refused() {
 
 #[tokio::test]
 async fn a_sealed_result_is_recomputed_and_never_stored() {
-    let (node, mut coordinator) = Node::new().await;
-    let agent = node.start().await;
-    let mut session = welcomed(&mut coordinator, 1).await;
-    let export = order(1, Action::ExportJoinMaterial(ExportJoinMaterial::default()));
+    let (node, _coordinator, agent, mut session) = connected().await;
     for run in 1..=2 {
-        session.deliver(&export, &[]).await;
+        session.deliver(&export(1), &[]).await;
         let done = session.done().await;
         let material = JoinMaterial::decode(done.sealed.as_slice()).expect("material");
         assert_eq!(material.token, format!("secret {run}"));
@@ -130,15 +116,12 @@ async fn a_sealed_result_is_recomputed_and_never_stored() {
 
 #[tokio::test]
 async fn secrets_reach_the_order_without_being_stored() {
-    let (node, mut coordinator) = Node::new().await;
-    let agent = node.start().await;
-    let mut session = welcomed(&mut coordinator, 1).await;
+    let (node, _coordinator, agent, mut session) = connected().await;
     let material = JoinMaterial {
         token: "very-secret".to_owned(),
         ..JoinMaterial::default()
     };
-    let join = order(1, Action::JoinWorker(JoinWorker::default()));
-    session.deliver(&join, &material.encode_to_vec()).await;
+    session.deliver(&join(1), &material.encode_to_vec()).await;
     let done = session.done().await;
     assert_eq!(done.result.expect("result").ca_pem, "very-secret");
     assert!(!sealed::exists(&node.paths(), &id(1)));

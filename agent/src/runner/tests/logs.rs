@@ -1,7 +1,6 @@
 //! Tests log queries and the advice that refers to logs.
 
 use super::*;
-use quorate_proto::v1::coordinator_message::Message as ToAgent;
 use quorate_proto::v1::{Features, LogComponent, LogQuery, LogReply};
 
 async fn ask(session: &mut Session, component: LogComponent) -> LogReply {
@@ -12,13 +11,7 @@ async fn ask(session: &mut Session, component: LogComponent) -> LogReply {
         ..LogQuery::default()
     };
     session.send(ToAgent::LogQuery(query)).await;
-    let reply = session.next(|message| {
-        let FromAgent::LogReply(reply) = message else {
-            return None;
-        };
-        Some(*reply)
-    });
-    reply.await.expect("a reply")
+    log_reply(session).await
 }
 
 #[tokio::test]

@@ -5,17 +5,11 @@ use quorate_proto::problem::ORDER_CANCELLED;
 
 #[tokio::test]
 async fn a_panic_or_timeout_fails_only_that_order() {
-    let (node, mut coordinator) = Node::new().await;
-    let agent = node.start().await;
-    let mut session = welcomed(&mut coordinator, 1).await;
+    let (_node, _coordinator, agent, mut session) = connected().await;
     session.deliver(&install(1, "panic"), &[]).await;
     expect_result(&mut session, OrderStatus::Failed, "agent-bug").await;
     session.acknowledge(&id(1)).await;
-    let hang = Order {
-        timeout_seconds: 1,
-        ..install(2, "hang")
-    };
-    session.deliver(&hang, &[]).await;
+    session.deliver(&hanging(2), &[]).await;
     expect_result(&mut session, OrderStatus::Failed, "order-timeout").await;
     session.acknowledge(&id(2)).await;
     session.deliver(&install(3, "now"), &[]).await;
@@ -26,9 +20,7 @@ async fn a_panic_or_timeout_fails_only_that_order() {
 
 #[tokio::test]
 async fn unit_orders_run_in_sequence_and_short_orders_concurrently() {
-    let (node, mut coordinator) = Node::new().await;
-    let agent = node.start().await;
-    let mut session = welcomed(&mut coordinator, 1).await;
+    let (node, _coordinator, agent, mut session) = connected().await;
     session.deliver(&install(1, "wait"), &[]).await;
     session.deliver(&install(2, "now"), &[]).await;
     session.deliver(&short(3), &[]).await;
@@ -48,7 +40,7 @@ async fn unit_orders_run_in_sequence_and_short_orders_concurrently() {
     };
     assert_eq!(code(&refused), "node-busy");
     node.script.go.notify_one();
-    while session.done().await.result.map(|r| r.id) != Some(id(2)) {}
+    wait_for_result(&mut session, 2).await;
     drop(session);
     agent.kill().await;
 }
@@ -60,19 +52,12 @@ async fn orders_are_rerun_or_reported_as_interrupted_after_a_crash() {
     let mut records = Journal::open(&paths).expect("journal").journal;
     // Three orders had started: a unit order, an order whose secrets are lost, and a short order.
     records.accept(install(1, "now"), false).expect("accepted");
-    records
-        .accept(order(2, Action::JoinWorker(JoinWorker::default())), true)
-        .expect("accepted");
+    records.accept(join(2), true).expect("accepted");
     records.accept(short(3), false).expect("accepted");
     for number in 1..=3 {
         records.set_running(&id(number), "u").expect("running");
     }
-    records
-        .accept(
-            order(4, Action::ExportJoinMaterial(ExportJoinMaterial::default())),
-            false,
-        )
-        .expect("accepted");
+    records.accept(export(4), false).expect("accepted");
     drop(records);
     let agent = node.start().await;
     let mut session = welcomed(&mut coordinator, 1).await;
@@ -93,14 +78,9 @@ async fn orders_are_rerun_or_reported_as_interrupted_after_a_crash() {
 
 #[tokio::test]
 async fn a_check_is_answered_while_another_order_waits() {
-    let (node, mut coordinator) = Node::new().await;
-    let agent = node.start().await;
-    let mut session = welcomed(&mut coordinator, 1).await;
+    let (node, _coordinator, agent, mut session) = connected().await;
     session.deliver(&install(1, "wait"), &[]).await;
-    let check = Order {
-        action: Some(Action::Check(quorate_proto::v1::Check::default())),
-        ..short(2)
-    };
+    let check = order(2, Action::Check(v1::Check::default()));
     session.deliver(&check, &[]).await;
     assert_eq!(session.done().await.result.expect("result").id, id(2));
     node.script.go.notify_one();
@@ -110,17 +90,12 @@ async fn a_check_is_answered_while_another_order_waits() {
 
 #[tokio::test]
 async fn a_waiting_order_is_cancelled_and_an_installation_is_not() {
-    let (node, mut coordinator) = Node::new().await;
-    let agent = node.start().await;
-    let mut session = welcomed(&mut coordinator, 1).await;
+    let (node, _coordinator, agent, mut session) = connected().await;
     let cancel = |number| {
         let id = id(number);
         v1::coordinator_message::Message::Cancel(v1::CancelOrder { id })
     };
-    let waiting = Order {
-        action: Some(Action::FinishMember(v1::FinishMember::default())),
-        ..install(1, "")
-    };
+    let waiting = order(1, Action::FinishMember(v1::FinishMember::default()));
     session.deliver(&waiting, &[]).await;
     while node.script.runs() == 0 {
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -129,11 +104,7 @@ async fn a_waiting_order_is_cancelled_and_an_installation_is_not() {
     assert_eq!(code(&session.done().await), ORDER_CANCELLED);
     session.acknowledge(&id(1)).await;
 
-    let installation = Order {
-        timeout_seconds: 1,
-        ..install(2, "hang")
-    };
-    session.deliver(&installation, &[]).await;
+    session.deliver(&hanging(2), &[]).await;
     session.send(cancel(2)).await;
     assert_eq!(code(&session.done().await), "order-timeout");
     drop(session);

@@ -2,13 +2,10 @@
 
 use super::*;
 use crate::host::boot_clock;
-use quorate_proto::v1::coordinator_message::Message as ToAgent;
 
 #[tokio::test]
 async fn a_session_from_hello_to_goodbye() {
-    let (node, mut coordinator) = Node::new().await;
-    let agent = node.start().await;
-    let mut session = welcomed(&mut coordinator, 1).await;
+    let (_node, _coordinator, agent, mut session) = connected().await;
     assert_eq!(session.hello.node_id, "n1");
     assert_eq!(session.hello.highest_epoch, 0);
     assert_eq!(beat(&mut session).await, Some(1));
@@ -37,20 +34,8 @@ async fn a_session_from_hello_to_goodbye() {
 
 #[tokio::test]
 async fn reports_on_the_endpoints_that_the_coordinator_watches() {
-    let (node, mut coordinator) = Node::new().await;
-    let agent = node.start().await;
-    let mut session = welcomed(&mut coordinator, 1).await;
-    let endpoint = Endpoint {
-        host: "lb.example".to_owned(),
-        port: 6443,
-    };
-    session
-        .send(ToAgent::Pace(Pace {
-            report_ms: 100,
-            watch: vec![endpoint.clone()],
-            ..Pace::default()
-        }))
-        .await;
+    let (_node, _coordinator, agent, mut session) = connected().await;
+    let endpoint = watch_endpoint(&session, "lb.example").await;
     let watched = session
         .next(|message| {
             let FromAgent::Report(report) = message else {
@@ -67,9 +52,7 @@ async fn reports_on_the_endpoints_that_the_coordinator_watches() {
 /// The agent counts from the send time, because the coordinator counts from a moment between the send and the response.
 #[tokio::test]
 async fn an_acknowledged_heartbeat_records_its_send_time() {
-    let (node, mut coordinator) = Node::new().await;
-    let agent = node.start().await;
-    let mut session = welcomed(&mut coordinator, 1).await;
+    let (node, _coordinator, agent, mut session) = connected().await;
     let isolation = agent.runner.settings.isolation.clone();
     beat(&mut session).await;
     let settings = v1::Isolation {
@@ -110,21 +93,9 @@ async fn an_acknowledged_heartbeat_records_its_send_time() {
 
 #[tokio::test]
 async fn a_result_names_the_first_report_that_reflects_it() {
-    let (node, mut coordinator) = Node::new().await;
-    let agent = node.start().await;
-    let mut session = welcomed(&mut coordinator, 1).await;
+    let (_node, _coordinator, agent, mut session) = connected().await;
     assert_eq!(report(&mut session).await, Some(1));
-    let slow = Endpoint {
-        host: "slow".to_owned(),
-        port: 6443,
-    };
-    session
-        .send(ToAgent::Pace(Pace {
-            report_ms: 100,
-            watch: vec![slow],
-            ..Pace::default()
-        }))
-        .await;
+    watch_endpoint(&session, "slow").await;
     session.deliver(&short(1), &[]).await;
     // An observation that started before the order finished is replaced by a fresh one.
     let done = session.done().await;
@@ -135,9 +106,7 @@ async fn a_result_names_the_first_report_that_reflects_it() {
 
 #[tokio::test]
 async fn an_order_outlives_its_session() {
-    let (node, mut coordinator) = Node::new().await;
-    let agent = node.start().await;
-    let mut session = welcomed(&mut coordinator, 1).await;
+    let (node, mut coordinator, agent, mut session) = connected().await;
     session.deliver(&install(1, "wait"), &[]).await;
     accepted(&mut session).await;
     // Delivered twice while it runs.
@@ -163,9 +132,7 @@ async fn an_order_outlives_its_session() {
 
 #[tokio::test]
 async fn reconnects_after_a_goodbye() {
-    let (node, mut coordinator) = Node::new().await;
-    let agent = node.start().await;
-    let session = welcomed(&mut coordinator, 1).await;
+    let (_node, mut coordinator, agent, session) = connected().await;
     session.goodbye("a newer session took over").await;
     let mut session = welcomed(&mut coordinator, 1).await;
     session.deliver(&short(1), &[]).await;

@@ -2,7 +2,6 @@
 
 use super::*;
 use quorate_proto::limits::EPOCH_RESTORE_SHIFT;
-use quorate_proto::v1::coordinator_message::Message as ToAgent;
 
 const OLD: u64 = 1_700_000_000;
 const NEW: u64 = 1_700_000_900 << EPOCH_RESTORE_SHIFT | 1_700_000_901;
@@ -30,8 +29,7 @@ async fn an_announced_address_is_dialled_when_the_first_is_gone() {
     let mut session = first.session().await;
     let announced = [other.endpoint.clone(), first.endpoint.clone()];
     welcome(&session, OLD, &announced.each_ref().map(String::as_str)).await;
-    let first_order = short_at_epoch(1, OLD);
-    session.deliver(&first_order, &[]).await;
+    session.deliver(&short_at_epoch(1, OLD), &[]).await;
     assert_eq!(accepted(&mut session).await, id(1));
     first.stop();
     drop(session);
@@ -49,11 +47,9 @@ async fn the_old_coordinator_is_notified_and_refused() {
     let (mut node, mut old) = Node::new().await;
     let mut new = second(&node).await;
     let agent = node.start().await;
-    let session = old.session().await;
+    let mut session = old.session().await;
     welcome(&session, OLD, &[]).await;
-    let first_order = short_at_epoch(1, OLD);
-    session.deliver(&first_order, &[]).await;
-    let mut session = session;
+    session.deliver(&short_at_epoch(1, OLD), &[]).await;
     session.done().await;
     agent.kill().await;
     // This is what `quorate-agent coordinator` does.
@@ -79,10 +75,7 @@ async fn the_old_coordinator_is_notified_and_refused() {
     assert!(!stale.hello.epoch_only);
     welcome(&stale, OLD + 100, &[]).await;
     stale.try_deliver(&short_at_epoch(3, OLD + 100)).await;
-    let accepted = stale
-        .next(|message| matches!(message, FromAgent::Accepted(_)).then_some(()))
-        .await;
-    assert!(accepted.is_none());
+    assert!(accepts_nothing(&mut stale).await);
     assert!(agent.problems().contains(&"stale-coordinator".to_owned()));
     assert_eq!(node.script.runs(), 2);
     agent.kill().await;

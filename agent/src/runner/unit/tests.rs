@@ -8,6 +8,7 @@ use crate::state::journal::{Entry, Journal, path_of};
 use crate::state::order_id::is_order_id;
 use crate::testing::context::FakeArtifacts;
 use crate::testing::fake_coordinator::soon;
+use crate::testing::temp_root::temp_paths;
 use quorate_proto::v1::agent_message::Message;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{Install, JoinMaterial, NodeConfig, Order, OrderStatus};
@@ -69,8 +70,7 @@ struct Fixture {
 }
 
 fn fixture() -> Fixture {
-    let folder = tempfile::tempdir().expect("folder");
-    let paths = Paths::under(folder.path());
+    let (folder, paths) = temp_paths();
     let execute: Execute = Arc::new(|context| {
         Box::pin(async move {
             context.say("one");
@@ -121,6 +121,10 @@ impl Fixture {
         }
     }
 
+    async fn run(&self, behavior: Behavior) -> JobOutcome {
+        soon("the end", self.launcher(behavior).run(&self.job)).await
+    }
+
     fn lines(&self) -> Vec<(u64, String)> {
         let (messages, _) = self.outbox.take(usize::MAX);
         let line = |message| {
@@ -143,11 +147,7 @@ fn status(ending: &JobOutcome) -> Option<OrderStatus> {
 #[tokio::test]
 async fn a_unit_reports_its_progress_and_result() {
     let fixture = fixture();
-    let ending = soon(
-        "the end",
-        fixture.launcher(Behavior::Works).run(&fixture.job),
-    )
-    .await;
+    let ending = fixture.run(Behavior::Works).await;
     assert_eq!(status(&ending), Some(OrderStatus::Succeeded));
     let expected = [(1, "one".to_owned()), (2, "two".to_owned())];
     assert_eq!(fixture.lines(), expected);
@@ -162,11 +162,7 @@ async fn secrets_are_read_once_and_never_stored() {
     };
     let bytes = prost::Message::encode_to_vec(&material);
     sealed::put(&fixture.paths, ID, &bytes).expect("put");
-    let ending = soon(
-        "the end",
-        fixture.launcher(Behavior::Works).run(&fixture.job),
-    )
-    .await;
+    let ending = fixture.run(Behavior::Works).await;
     let JobOutcome::Finished(result, None) = ending else {
         panic!("no result");
     };
@@ -183,11 +179,7 @@ async fn a_unit_that_dies_is_noticed_with_its_cause() {
         name: "cp1".to_owned(),
         ..NodeConfig::default()
     });
-    let ending = soon(
-        "the end",
-        fixture.launcher(Behavior::Dies).run(&fixture.job),
-    )
-    .await;
+    let ending = fixture.run(Behavior::Dies).await;
     let JobOutcome::Lost(problem) = ending else {
         panic!("not lost");
     };
@@ -201,11 +193,7 @@ async fn a_unit_that_dies_is_noticed_with_its_cause() {
 #[tokio::test]
 async fn a_unit_that_does_not_start_had_no_effect() {
     let fixture = fixture();
-    let ending = soon(
-        "the end",
-        fixture.launcher(Behavior::DoesNotStart).run(&fixture.job),
-    )
-    .await;
+    let ending = fixture.run(Behavior::DoesNotStart).await;
     assert!(matches!(ending, JobOutcome::NotStarted(_)));
 }
 
@@ -246,28 +234,16 @@ async fn a_result_written_while_the_agent_was_down_is_found() {
 #[tokio::test]
 async fn only_started_orders_are_executed() {
     let fixture = fixture();
-    assert_eq!(
-        execute(&fixture.executor, "01JD0000000000000000000009")
-            .await
-            .expect_err("ran")
-            .cause,
-        "the order is not in the journal"
-    );
-    assert_eq!(
-        execute(&fixture.executor, "../marks")
-            .await
-            .expect_err("ran")
-            .code,
-        "order-unknown"
-    );
+    let refusal = async |id: &str| execute(&fixture.executor, id).await.expect_err(id);
+    let absent = refusal("01JD0000000000000000000009").await;
+    assert_eq!(absent.cause, "the order is not in the journal");
+    assert_eq!(refusal("../marks").await.code, "order-unknown");
     execute(&fixture.executor, ID)
         .await
         .expect("the first time");
-    let again = execute(&fixture.executor, ID).await.expect_err("ran twice");
-    assert_eq!(again.cause, "the order has already finished");
+    assert_eq!(refusal(ID).await.cause, "the order has already finished");
     let accepted = Entry::new(fixture.job.order.clone(), State::Accepted);
     let bytes = serde_json::to_vec(&accepted).expect("bytes");
     write_atomic(&path_of(&fixture.paths.journal(), ID), &bytes, 0o600).expect("written");
-    let early = execute(&fixture.executor, ID).await.expect_err("ran");
-    assert_eq!(early.cause, "the agent has not started it");
+    assert_eq!(refusal(ID).await.cause, "the agent has not started it");
 }

@@ -1,6 +1,7 @@
 //! Tests recovery from a crash at each point, and that the journal's size is bounded.
 
 use super::*;
+use crate::testing::temp_root::temp_paths;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{Check, ExportJoinMaterial, OrderStatus};
 
@@ -12,8 +13,7 @@ struct Fixture {
 }
 
 fn fixture() -> Fixture {
-    let folder = tempfile::tempdir().expect("folder");
-    let paths = Paths::under(folder.path());
+    let (folder, paths) = temp_paths();
     Fixture {
         _folder: folder,
         paths,
@@ -68,6 +68,14 @@ impl Fixture {
     }
 }
 
+/// An open journal that has accepted order 1.
+fn with_one_order() -> (Fixture, Journal) {
+    let fixture = fixture();
+    let mut journal = fixture.open().journal;
+    journal.accept(order(1), false).expect("accepted");
+    (fixture, journal)
+}
+
 #[test]
 fn each_state_survives_a_restart() {
     let fixture = fixture();
@@ -98,9 +106,7 @@ fn each_state_survives_a_restart() {
 
 #[test]
 fn a_result_written_by_the_executor_is_read() {
-    let fixture = fixture();
-    let mut journal = fixture.open().journal;
-    journal.accept(order(1), false).expect("accepted");
+    let (fixture, mut journal) = with_one_order();
     let entry = journal.set_running(&id(1), "u").expect("running");
     write_result(&fixture.paths, &entry, result(1)).expect("written");
     journal.finish(result(1)).expect("the same result");
@@ -112,9 +118,7 @@ fn a_result_written_by_the_executor_is_read() {
 #[test]
 fn damaged_files_are_quarantined_and_reported() {
     for damage in [&b""[..], b"{", b"\0\0\0\0", b"{\"order\":{}}", b"[]"] {
-        let fixture = fixture();
-        let mut journal = fixture.open().journal;
-        journal.accept(order(1), false).expect("accepted");
+        let (fixture, mut journal) = with_one_order();
         journal.accept(order(2), false).expect("accepted");
         fs::write(fixture.file(1), damage).expect("damaged");
         let opened = fixture.open();
@@ -127,9 +131,7 @@ fn damaged_files_are_quarantined_and_reported() {
 
 #[test]
 fn a_file_damaged_after_opening_is_quarantined() {
-    let fixture = fixture();
-    let mut journal = fixture.open().journal;
-    journal.accept(order(1), false).expect("accepted");
+    let (fixture, mut journal) = with_one_order();
     fs::write(fixture.file(1), b"{").expect("damaged");
     assert_eq!(journal.get(&id(1)).expect("no failure"), None);
     assert!(journal.unfinished().is_empty());
@@ -140,9 +142,7 @@ fn a_file_damaged_after_opening_is_quarantined() {
 
 #[test]
 fn a_file_with_the_wrong_order_id_is_rejected() {
-    let fixture = fixture();
-    let mut journal = fixture.open().journal;
-    journal.accept(order(1), false).expect("accepted");
+    let (fixture, _journal) = with_one_order();
     fs::rename(fixture.file(1), fixture.file(2)).expect("renamed");
     let opened = fixture.open();
     assert_eq!(opened.problems.len(), 1);
@@ -151,9 +151,7 @@ fn a_file_with_the_wrong_order_id_is_rejected() {
 
 #[test]
 fn an_interrupted_write_is_cleaned_up() {
-    let fixture = fixture();
-    let mut journal = fixture.open().journal;
-    journal.accept(order(1), false).expect("accepted");
+    let (fixture, _journal) = with_one_order();
     let rest = fixture.paths.journal().join(".quorate-x1y2");
     fs::write(&rest, b"{\"ord").expect("written");
     let opened = fixture.open();
@@ -209,9 +207,7 @@ fn a_sealed_result_is_not_resent() {
 
 #[test]
 fn a_result_that_could_not_be_written_is_sent_and_stored_later() {
-    let fixture = fixture();
-    let mut journal = fixture.open().journal;
-    journal.accept(order(1), false).expect("accepted");
+    let (fixture, mut journal) = with_one_order();
     let mut finished = journal.get(&id(1)).expect("read").expect("there");
     finished.state = State::Finished {
         result: Box::new(result(1)),
@@ -226,9 +222,7 @@ fn a_result_that_could_not_be_written_is_sent_and_stored_later() {
 
 #[test]
 fn a_read_error_does_not_quarantine_the_file() {
-    let fixture = fixture();
-    let mut journal = fixture.open().journal;
-    journal.accept(order(1), false).expect("accepted");
+    let (fixture, mut journal) = with_one_order();
     // A directory makes the read fail even for root, without damaging the entry.
     fs::rename(fixture.file(1), fixture.paths.state().join("kept")).expect("moved");
     fs::create_dir(fixture.file(1)).expect("folder");

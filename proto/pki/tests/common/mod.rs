@@ -11,11 +11,15 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use quorate_pki::{Ca, Identity, IssuedWithKey, Leaf, Name, Role, TlsMaterial, Usage};
+use quorate_pki::{
+    Ca, Identity, IssuedWithKey, Leaf, Name, Role, TlsMaterial, Usage, client_config,
+    mutual_server_config,
+};
 use rustls::{ClientConfig, ClientConnection, Error, ServerConfig, ServerConnection};
 use rustls_pki_types::ServerName;
 
 pub const DAY: Duration = Duration::from_secs(86_400);
+pub const HOST: &str = "coordinator.example";
 pub const SECRET: &[u8] = b"join token";
 
 pub fn now() -> SystemTime {
@@ -34,10 +38,7 @@ pub fn server_leaf() -> Leaf {
     Leaf {
         common_name: "coordinator".to_owned(),
         organization: Vec::new(),
-        names: vec![
-            Name::parse("coordinator.example").unwrap(),
-            Name::parse("10.0.0.1").unwrap(),
-        ],
+        names: names(&[HOST, "10.0.0.1"]),
         uri: Some(Identity::new(Role::Coordinator, "main").unwrap().to_uri()),
         usage: Usage::Server,
         validity: DAY,
@@ -64,7 +65,16 @@ pub fn material(pair: &IssuedWithKey, cas: &[&Ca]) -> TlsMaterial {
 }
 
 pub fn issued(ca: &Ca, leaf: &Leaf) -> TlsMaterial {
-    material(&ca.issue(leaf, now()).unwrap(), &[ca])
+    issued_trusting(ca, leaf, &[ca])
+}
+
+pub fn issued_trusting(ca: &Ca, leaf: &Leaf, trusted: &[&Ca]) -> TlsMaterial {
+    material(&ca.issue(leaf, now()).unwrap(), trusted)
+}
+
+#[track_caller]
+pub fn assert_contains(text: &str, expected: &str) {
+    assert!(text.contains(expected), "{expected:?} is not in: {text}");
 }
 
 /// What both sides of a connection saw.
@@ -81,6 +91,11 @@ pub struct Outcome {
 impl Outcome {
     pub fn is_ok(&self) -> bool {
         self.client.is_ok() && self.server.is_ok() && self.received == SECRET
+    }
+
+    #[track_caller]
+    pub fn assert_ok(&self) {
+        assert!(self.is_ok(), "{self:?}");
     }
 
     /// The client's error in words; panics if there is none or if any data got through.
@@ -141,6 +156,12 @@ pub fn connect(client: ClientConfig, server: ServerConfig, name: &str) -> Outcom
         .and_then(|chain| chain.first())
         .map(|cert| cert.to_vec());
     outcome
+}
+
+/// Connects to [`HOST`] with mutual TLS and no revocation list.
+pub fn connect_mutual(client: &TlsMaterial, server: &TlsMaterial) -> Outcome {
+    let server = mutual_server_config(server, None).unwrap();
+    connect(client_config(client).unwrap(), server, HOST)
 }
 
 fn feed(mut wire: &[u8], mut read: impl FnMut(&mut dyn Read) -> std::io::Result<usize>) {

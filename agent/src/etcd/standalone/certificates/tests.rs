@@ -1,6 +1,7 @@
 //! Tests issuing one member's certificates in a temporary directory.
 
 use super::*;
+use crate::testing::temp_root::{mode, temp_paths};
 use quorate_pki::inspect_pem;
 use quorate_proto::v1::Endpoint;
 
@@ -23,14 +24,9 @@ fn node() -> NodeConfig {
     }
 }
 
-fn mode(path: &Path) -> u32 {
-    std::fs::metadata(path).unwrap().permissions().mode() & 0o777
-}
-
 #[test]
 fn issues_and_reissues_a_members_certificates() {
-    let root = tempfile::tempdir().unwrap();
-    let paths = Paths::under(root.path());
+    let (_root, paths) = temp_paths();
     let (one, address) = (cluster("one"), IpAddr::from([10, 0, 0, 1]));
     assert!(load(&paths, &one).unwrap().is_none());
     assert_eq!(
