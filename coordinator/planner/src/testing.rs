@@ -1,12 +1,23 @@
 //! Fixtures and helpers for tests. Node `n` is named "n{n}" and has the address 10.0.0.n.
 
 use crate::model::*;
-use crate::{controllers, operations};
+use crate::{controllers, operations, round};
 use std::collections::BTreeSet;
 
 pub const NOW: Time = Time(1_000_000);
 
 pub const SOAK_MS: u64 = 5_000;
+
+/// What one test case changes in the fixture.
+pub type Edit = fn(&mut Facts, &mut DesiredState);
+
+pub fn ago(ms: u64) -> Time {
+    Time(NOW.0 - ms)
+}
+
+pub fn names(nodes: &[&str]) -> BTreeSet<NodeName> {
+    nodes.iter().copied().map(name).collect()
+}
 
 pub fn name(text: &str) -> NodeName {
     NodeName(text.to_owned())
@@ -51,6 +62,13 @@ pub fn desired(members: usize) -> DesiredState {
         storage: false,
 
         orphans_after_ms: crate::membership::orphans::DEFAULT_DELAY_MS,
+    }
+}
+
+pub fn kubeadm(control_planes: usize) -> DesiredState {
+    DesiredState {
+        distribution: Distribution::Kubeadm,
+        ..desired(control_planes)
     }
 }
 
@@ -104,17 +122,31 @@ pub fn reconnecting_node() -> NodeFacts {
     }
 }
 
+/// An installed machine that holds nothing of the cluster.
+pub fn installed_node() -> NodeFacts {
+    let mut node = fresh_node();
+    let markers = markers_mut(&mut node);
+    (markers.preflight, markers.install) = (Digest("p".into()), Digest("i".into()));
+    node
+}
+
 pub fn prepared_node() -> NodeFacts {
-    NodeFacts {
-        markers: Observed::Known(Markers {
-            preflight: Digest("p".into()),
-            install: Digest("i".into()),
-            claimed: true,
-            prepared: true,
-            ..Markers::default()
-        }),
-        ..fresh_node()
-    }
+    let mut node = installed_node();
+    let markers = markers_mut(&mut node);
+    (markers.claimed, markers.prepared) = (true, true);
+    node
+}
+
+/// A running load balancer with these backends.
+pub fn balancer_node(backends: &[&str]) -> NodeFacts {
+    let mut node = prepared_node();
+    node.balancer = Observed::Known(BalancerFacts {
+        running: true,
+        current: true,
+        members: names(backends),
+        ..BalancerFacts::default()
+    });
+    node
 }
 
 pub fn member_node(bootstrap_node: bool) -> NodeFacts {
@@ -236,6 +268,15 @@ pub fn node_mut<'a>(facts: &'a mut Facts, node: &str) -> &'a mut NodeFacts {
     facts.nodes.get_mut(&name(node)).expect("a known node")
 }
 
+pub fn disconnect(facts: &mut Facts, node: &str) {
+    node_mut(facts, node).connected = false;
+}
+
+/// Records a step failure whose backoff has just ended.
+pub fn fail(facts: &mut Facts, node: &str, kind: StepKind, attempts: u32) {
+    facts.failures.push(failure(node, kind, attempts));
+}
+
 pub fn known_mut<T>(observed: &mut Observed<T>) -> &mut T {
     let Observed::Known(value) = observed else {
         panic!("the value is unknown");
@@ -283,4 +324,37 @@ pub fn decide(facts: &Facts, desired: &DesiredState, now: Time) -> Decision {
 
 pub fn controller_steps(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<Step> {
     controllers::steps(context(facts, desired, now), &BTreeSet::new())
+}
+
+pub fn next_membership(facts: &Facts, desired: &DesiredState, now: Time) -> MembershipDecision {
+    round::next(facts, desired, now).membership
+}
+
+/// The debug form of a reason with bare node names, such as "Offline(n1)".
+pub fn brief(reason: &WaitReason) -> String {
+    let text = format!("{reason:?}");
+    text.replace("NodeName(\"", "").replace("\")", "")
+}
+
+#[track_caller]
+pub fn assert_waits(decision: MembershipDecision) {
+    assert!(
+        matches!(decision, MembershipDecision::Wait(_)),
+        "{decision:?}"
+    );
+}
+
+/// The next step of the change that holds the lock. Any other decision fails the test.
+#[track_caller]
+pub fn continued(decision: MembershipDecision) -> MembershipStep {
+    let MembershipDecision::Continue(step) = decision else {
+        panic!("the change does not continue: {decision:?}");
+    };
+    step
+}
+
+/// Asserts that the decision starts no step, and waits for this reason alone.
+#[track_caller]
+pub fn assert_blocked(decision: Decision, reason: WaitReason) {
+    assert_eq!((decision.steps, decision.waits), (vec![], vec![reason]));
 }

@@ -8,23 +8,12 @@ const WORKERS: usize = MAX_PARALLEL_INSTALLS + 1;
 
 /// One control plane, and many unlabelled workers that are either installed or joined.
 fn large_cluster(joined: bool) -> (Facts, DesiredState) {
-    let (mut facts, mut desired) = (healthy(1), desired(1));
-    desired.distribution = Distribution::Kubeadm;
+    let (mut facts, mut desired) = (healthy(1), kubeadm(1));
     for n in 2..WORKERS + 2 {
-        let mut node = desired_node(n);
-        (node.control_plane, node.worker) = (false, true);
-        node.markers = DesiredMarkers {
-            configure: Some(Digest("labels".into())),
-            ..node.markers
-        };
-        let mut known = fresh_node();
-        let markers = Markers {
-            preflight: node.markers.preflight.clone(),
-            install: node.markers.install.clone(),
-            worker: joined,
-            ..Default::default()
-        };
-        known.markers = Observed::Known(markers);
+        let mut node = worker(n);
+        node.markers.configure = Some(Digest("labels".into()));
+        let mut known = installed_node();
+        markers_mut(&mut known).worker = joined;
         facts.nodes.insert(node.name.clone(), known);
         desired.nodes.push(node);
     }
@@ -103,14 +92,9 @@ fn the_bootstrap_node_is_not_prepared_to_join_while_the_list_is_unknown() {
 fn installed_machines_pass_preflight_before_the_bootstrap() {
     let desired = desired(2);
     let machine = |preflight: &str, claimed: bool| {
-        let markers = Markers {
-            preflight: Digest(preflight.into()),
-            install: Digest("i".into()),
-            claimed,
-            ..Default::default()
-        };
-        let mut known = fresh_node();
-        known.markers = Observed::Known(markers);
+        let mut known = installed_node();
+        let markers = markers_mut(&mut known);
+        (markers.preflight, markers.claimed) = (Digest(preflight.into()), claimed);
         known
     };
     let now = |other| {
@@ -222,8 +206,7 @@ fn labels_can_be_reverted_and_removed() {
         ([None, None], None, None),
     ];
     for (markers, wanted, through) in rows {
-        let (mut facts, mut desired) = (healthy(2), desired(2));
-        desired.distribution = Distribution::Kubeadm;
+        let (mut facts, mut desired) = (healthy(2), kubeadm(2));
         let digest = |it: &str| Digest(it.to_owned());
         desired.nodes[1].markers.configure = wanted.map(digest);
         let of = desired.nodes[1].name.clone();

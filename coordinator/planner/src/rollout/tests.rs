@@ -53,24 +53,19 @@ impl Rollout for Reboot {
 
 /// The control planes n1 to n3, behind the load balancer n8.
 fn cluster() -> (Facts, DesiredState) {
-    let (mut facts, mut desired) = (healthy(3), desired(3));
-    desired.distribution = Distribution::Kubeadm;
+    let (mut facts, mut desired) = (healthy(3), kubeadm(3));
     desired.nodes.push(balancer(8));
-    facts.nodes.insert(name("n8"), prepared_node());
+    let backends = balancer_node(&["n1", "n2", "n3"]);
+    facts.nodes.insert(name("n8"), backends);
     for node in facts.nodes.values_mut() {
         node.node_ready = Observed::Known(true);
     }
-    set_backends(&mut facts, &["n1", "n2", "n3"]);
+
     (facts, desired)
 }
 
 fn set_backends(facts: &mut Facts, nodes: &[&str]) {
-    node_mut(facts, "n8").balancer = Observed::Known(BalancerFacts {
-        running: true,
-        current: true,
-        members: nodes.iter().copied().map(name).collect(),
-        ..BalancerFacts::default()
-    });
+    node_mut(facts, "n8").balancer = balancer_node(nodes).balancer;
 }
 
 /// The decision on one line, such as "out(n1) Drain(n1)".
@@ -84,100 +79,74 @@ fn summary(reboot: &Reboot, facts: &Facts, desired: &DesiredState) -> String {
         .steps
         .iter()
         .map(|it| format!("{:?}({})", it.kind(), it.subject()));
-    let waits = decision.waits.iter().map(|it| {
-        format!("{it:?}")
-            .replace("NodeName(\"", "")
-            .replace("\")", "")
-    });
+    let waits = decision.waits.iter().map(brief);
     let complete = decision.is_complete().then(|| "complete".to_owned());
     Vec::from_iter(out.chain(steps).chain(waits).chain(complete)).join(" ")
 }
 
 #[test]
 fn a_node_goes_through_every_stage_before_the_next_one_begins() {
-    type Row = (fn(&mut Facts, &mut Reboot), &'static str);
-    let rounds: [Row; 7] = [
-        (|_, _| {}, "out(n1) BalancerOutdated(n8)"),
-        (|f, _| set_backends(f, &["n2", "n3"]), "out(n1) Drain(n1)"),
-        (
-            |_, r| r.drained = [name("n1")].into(),
-            "out(n1) StopServing(n1)",
-        ),
-        (
-            |f, r| {
-                r.rebooted = [name("n1")].into();
-                node_mut(f, "n1").node_ready = Observed::Known(false);
-            },
-            "NodeNotReady(n1)",
-        ),
-        (
-            |f, _| node_mut(f, "n1").node_ready = Observed::Known(true),
-            "BalancerOutdated(n8)",
-        ),
-        (
-            |f, _| set_backends(f, &["n1", "n2", "n3"]),
-            "out(n2) BalancerOutdated(n8)",
-        ),
-        (
-            |_, r| r.rebooted = ["n1", "n2", "n3"].map(name).into(),
-            "complete",
-        ),
-    ];
     let ((mut facts, desired), mut reboot) = (cluster(), Reboot::default());
-    for (change, expected) in rounds {
+    let mut round = |expected: &str, change: fn(&mut Facts, &mut Reboot)| {
         change(&mut facts, &mut reboot);
         assert_eq!(summary(&reboot, &facts, &desired), expected);
-    }
+    };
+    round("out(n1) BalancerOutdated(n8)", |_, _| {});
+    round("out(n1) Drain(n1)", |f, _| set_backends(f, &["n2", "n3"]));
+    round("out(n1) StopServing(n1)", |_, r| {
+        r.drained = [name("n1")].into()
+    });
+    round("NodeNotReady(n1)", |f, r| {
+        r.rebooted = [name("n1")].into();
+        node_mut(f, "n1").node_ready = Observed::Known(false);
+    });
+    round("BalancerOutdated(n8)", |f, _| {
+        node_mut(f, "n1").node_ready = Observed::Known(true)
+    });
+    round("out(n2) BalancerOutdated(n8)", |f, _| {
+        set_backends(f, &["n1", "n2", "n3"])
+    });
+    round("complete", |_, r| {
+        r.rebooted = ["n1", "n2", "n3"].map(name).into()
+    });
 }
 
 #[test]
 fn each_rule_holds_back_the_drain() {
-    type Row = (fn(&mut Facts, &mut DesiredState), &'static str);
-    let rows: [Row; 9] = [
-        (|_, _| {}, "out(n2) Drain(n2)"),
-        (
-            |f, _| f.running.push(running("n3", StepKind::Renew)),
-            "OneAtATime(n3)",
-        ),
-        (
-            |f, _| node_mut(f, "n3").api_ready = Observed::Unknown,
-            "ApiNotReady(n3)",
-        ),
-        (|f, _| node_mut(f, "n1").connected = false, "Offline(n1)"),
-        (
-            |f, _| node_mut(f, "n1").markers = Observed::Unknown,
-            "out(n2) Drain(n2) StateUnknown(n1)",
-        ),
-        (
-            |f, _| node_mut(f, "n8").balancer = Observed::Unknown,
-            "BalancerOutdated(n8)",
-        ),
-        (
-            |_, i| i.storage = true,
-            "out(n2) CheckStorage(n2) StorageCheckPending(n2)",
-        ),
-        (
-            |f, _| f.running.push(running_via("n1", StepKind::Drain, "n2")),
-            "out(n2)",
-        ),
-        (
-            |f, _| {
-                f.failures
-                    .push(failure("n2", StepKind::Install, MAX_ATTEMPTS))
-            },
-            "out(n2)",
-        ),
-    ];
     let reboot = Reboot {
         rebooted: [name("n1")].into(),
         ..Reboot::default()
     };
-    for (change, expected) in rows {
+    let check = |expected: &str, change: Edit| {
         let (mut facts, mut desired) = cluster();
         set_backends(&mut facts, &["n1", "n3"]);
         change(&mut facts, &mut desired);
         assert_eq!(summary(&reboot, &facts, &desired), expected);
-    }
+    };
+    check("out(n2) Drain(n2)", |_, _| {});
+    check("OneAtATime(n3)", |f, _| {
+        f.running.push(running("n3", StepKind::Renew))
+    });
+    check("ApiNotReady(n3)", |f, _| {
+        node_mut(f, "n3").api_ready = Observed::Unknown
+    });
+    check("Offline(n1)", |f, _| disconnect(f, "n1"));
+    check("out(n2) Drain(n2) StateUnknown(n1)", |f, _| {
+        node_mut(f, "n1").markers = Observed::Unknown
+    });
+    check("BalancerOutdated(n8)", |f, _| {
+        node_mut(f, "n8").balancer = Observed::Unknown
+    });
+    check(
+        "out(n2) CheckStorage(n2) StorageCheckPending(n2)",
+        |_, i| i.storage = true,
+    );
+    check("out(n2)", |f, _| {
+        f.running.push(running_via("n1", StepKind::Drain, "n2"))
+    });
+    check("out(n2)", |f, _| {
+        fail(f, "n2", StepKind::Install, MAX_ATTEMPTS)
+    });
 }
 
 #[test]

@@ -27,15 +27,18 @@ fn two_and_a_joiner() -> (Facts, DesiredState) {
 
 fn joining(stage: Option<Member>, started: bool) -> (Facts, DesiredState) {
     let (mut facts, desired) = two_and_a_joiner();
-    if let (MemberList::Known(members), Some(member)) = (&mut facts.etcd.list, stage) {
-        members.push(member);
-    }
+    members_mut(&mut facts).extend(stage);
     facts.membership_lock = Some(MembershipChange {
-        since: Time(NOW.0 - 1_000),
+        since: ago(1_000),
         started,
         ..lock(ChangeKind::Join, 3)
     });
     (facts, desired)
+}
+
+#[track_caller]
+fn assert_promotes(decision: MembershipDecision) {
+    assert_eq!(continued(decision).kind(), StepKind::PromoteMember);
 }
 
 #[test]
@@ -69,7 +72,7 @@ fn the_first_join_does_not_wait_for_the_others_to_be_prepared() {
     facts.nodes.insert(name("n4"), prepared_node());
 
     desired.nodes.push(desired_node(4));
-    match round::next(&facts, &desired, NOW).membership {
+    match next_membership(&facts, &desired, NOW) {
         MembershipDecision::Begin(change, MembershipStep::Add { .. }) => {
             assert_eq!(change.node, name("n4"))
         }
@@ -94,27 +97,18 @@ fn one_fatal_preflight_stops_installs_everywhere() {
 
 #[test]
 fn a_join_goes_step_by_step() {
-    let (facts, desired) = joining(None, false);
-    let next = |facts: &Facts| round::next(facts, &desired, NOW).membership;
-    assert!(matches!(
-        next(&facts),
-        MembershipDecision::Continue(MembershipStep::Add { .. })
-    ));
-
-    let (facts, _) = joining(Some(learner(3, false)), false);
-    assert!(matches!(
-        next(&facts),
-        MembershipDecision::Continue(MembershipStep::Start { member: 3, .. })
-    ));
-
-    let (facts, _) = joining(Some(learner(3, false)), true);
-    assert!(matches!(
-        next(&facts),
-        MembershipDecision::Continue(MembershipStep::Promote { member: 3, .. })
-    ));
-
-    let (facts, _) = joining(Some(voter(3)), true);
-    assert_eq!(next(&facts), MembershipDecision::Complete(name("n3")));
+    let next = |member, started| {
+        let (facts, desired) = joining(member, started);
+        next_membership(&facts, &desired, NOW)
+    };
+    let step = continued(next(None, false));
+    assert!(matches!(step, MembershipStep::Add { .. }));
+    let step = continued(next(Some(learner(3, false)), false));
+    assert!(matches!(step, MembershipStep::Start { member: 3, .. }));
+    let step = continued(next(Some(learner(3, false)), true));
+    assert!(matches!(step, MembershipStep::Promote { member: 3, .. }));
+    let end = next(Some(voter(3)), true);
+    assert_eq!(end, MembershipDecision::Complete(name("n3")));
 }
 
 #[test]
@@ -122,18 +116,11 @@ fn a_dead_joiner_is_removed_reset_and_may_join_again() {
     let (mut facts, desired) = joining(Some(learner(3, false)), true);
     let dead = node_mut(&mut facts, "n3");
     dead.connected = false;
-    dead.last_seen = Time(NOW.0 - JOINER_SILENT_MS + 1);
-    let early = round::next(&facts, &desired, NOW).membership;
-    assert!(
-        matches!(
-            early,
-            MembershipDecision::Continue(MembershipStep::Promote { .. })
-        ),
-        "{early:?}"
-    );
+    dead.last_seen = ago(JOINER_SILENT_MS - 1);
+    assert_promotes(next_membership(&facts, &desired, NOW));
 
     let later = NOW.plus(1);
-    match round::next(&facts, &desired, later).membership {
+    match next_membership(&facts, &desired, later) {
         MembershipDecision::Continue(MembershipStep::Remove {
             member: 3,
             peer_url: url,
@@ -143,7 +130,7 @@ fn a_dead_joiner_is_removed_reset_and_may_join_again() {
     }
     members_mut(&mut facts).pop();
     assert_eq!(
-        round::next(&facts, &desired, later).membership,
+        next_membership(&facts, &desired, later),
         MembershipDecision::Abandon(name("n3"))
     );
 
@@ -163,23 +150,10 @@ fn a_dead_joiner_is_removed_reset_and_may_join_again() {
 fn a_joiner_that_may_reconnect_is_not_dead() {
     let (mut facts, desired) = joining(Some(learner(3, false)), true);
     facts.nodes.insert(name("n3"), reconnecting_node());
-    let next = |ms: u64| round::next(&facts, &desired, NOW.plus(ms)).membership;
-    let early = next(RECONNECT_WITHIN_MS - 1);
-    assert!(
-        matches!(
-            early,
-            MembershipDecision::Continue(MembershipStep::Promote { .. })
-        ),
-        "{early:?}"
-    );
-    let late = next(RECONNECT_WITHIN_MS);
-    assert!(
-        matches!(
-            late,
-            MembershipDecision::Continue(MembershipStep::Remove { .. })
-        ),
-        "{late:?}"
-    );
+    let next = |ms: u64| next_membership(&facts, &desired, NOW.plus(ms));
+    assert_promotes(next(RECONNECT_WITHIN_MS - 1));
+    let step = continued(next(RECONNECT_WITHIN_MS));
+    assert!(matches!(step, MembershipStep::Remove { .. }));
 }
 
 /// Its machine was wiped or came back empty before it counted as silent.
@@ -188,23 +162,10 @@ fn a_joiner_without_its_etcd_is_removed() {
     let (mut facts, desired) = joining(Some(learner(3, true)), true);
     let down = node_mut(&mut facts, "n3");
     down.etcd_running = Observed::Known(false);
-    down.etcd_down_since = Some(Time(NOW.0 - JOINER_DOWN_MS + 1));
-    let early = round::next(&facts, &desired, NOW).membership;
-    assert!(
-        matches!(
-            early,
-            MembershipDecision::Continue(MembershipStep::Promote { .. })
-        ),
-        "{early:?}"
-    );
-    let gone = round::next(&facts, &desired, NOW.plus(1)).membership;
-    assert!(
-        matches!(
-            gone,
-            MembershipDecision::Continue(MembershipStep::Remove { member: 3, .. })
-        ),
-        "{gone:?}"
-    );
+    down.etcd_down_since = Some(ago(JOINER_DOWN_MS - 1));
+    assert_promotes(next_membership(&facts, &desired, NOW));
+    let step = continued(next_membership(&facts, &desired, NOW.plus(1)));
+    assert!(matches!(step, MembershipStep::Remove { member: 3, .. }));
 }
 
 /// A learner does not answer until it has received the database. The wait is long but bounded.
@@ -218,7 +179,7 @@ fn a_joiner_that_receives_its_data_is_waited_for() {
         .as_ref()
         .map_or(NOW, |change| change.since);
     for (ms, waited_for) in [(JOINER_SYNC_MS - 1, true), (JOINER_SYNC_MS, false)] {
-        let next = round::next(&facts, &desired, begun.plus(ms)).membership;
+        let next = next_membership(&facts, &desired, begun.plus(ms));
         let promotes = matches!(
             next,
             MembershipDecision::Continue(MembershipStep::Promote { .. })
@@ -232,27 +193,21 @@ fn a_voter_that_failed_right_after_its_promotion_is_not_removed() {
     let mut broken = voter(3);
     broken.health = Observed::Unknown;
     let (mut facts, desired) = joining(Some(broken), true);
-    node_mut(&mut facts, "n3").connected = false;
-    let membership = round::next(&facts, &desired, NOW.plus(10 * JOINER_SILENT_MS)).membership;
-    assert!(
-        matches!(membership, MembershipDecision::Wait(_)),
-        "{membership:?}"
-    );
+    disconnect(&mut facts, "n3");
+    assert_waits(next_membership(
+        &facts,
+        &desired,
+        NOW.plus(10 * JOINER_SILENT_MS),
+    ));
 }
 
 #[test]
 fn an_unhealthy_member_blocks_joins() {
     let (mut facts, desired) = two_and_a_joiner();
     members_mut(&mut facts)[1].health = Observed::Unknown;
-    match round::next(&facts, &desired, NOW).membership {
-        MembershipDecision::Wait(reasons) => {
-            assert!(
-                reasons.contains(&WaitReason::MemberHealthUnknown { name: "n2".into() }),
-                "{reasons:?}"
-            );
-        }
-        other => panic!("{other:?}"),
-    }
+    let decision = next_membership(&facts, &desired, NOW);
+    let unknown = WaitReason::MemberHealthUnknown { name: "n2".into() };
+    assert!(decision.waits().contains(&unknown), "{decision:?}");
 }
 
 #[test]
@@ -260,20 +215,21 @@ fn a_foreign_learner_is_left_alone_until_it_is_proven_dead() {
     let (mut facts, desired) = two_and_a_joiner();
     let node = node_mut(&mut facts, "n3");
     node.markers = Observed::Known(Markers::default());
-    if let MemberList::Known(members) = &mut facts.etcd.list {
-        let mut stale = learner(3, false);
-        stale.seen_since = NOW;
-        members.push(stale);
-    }
-    let wait = round::next(&facts, &desired, NOW.plus(DEFAULT_DELAY_MS - 1)).membership;
-    assert!(matches!(wait, MembershipDecision::Wait(_)), "{wait:?}");
-    let drop = round::next(&facts, &desired, NOW.plus(DEFAULT_DELAY_MS)).membership;
+    let mut stale = learner(3, false);
+    stale.seen_since = NOW;
+    members_mut(&mut facts).push(stale);
+    assert_waits(next_membership(
+        &facts,
+        &desired,
+        NOW.plus(DEFAULT_DELAY_MS - 1),
+    ));
+    let drop = next_membership(&facts, &desired, NOW.plus(DEFAULT_DELAY_MS));
     assert!(
         matches!(&drop, MembershipDecision::Begin(change, MembershipStep::Remove { .. }) if change.kind == ChangeKind::RemoveStale),
         "{drop:?}"
     );
     node_mut(&mut facts, "n3").etcd_running = Observed::Unknown;
-    let unsure = round::next(&facts, &desired, NOW.plus(DEFAULT_DELAY_MS)).membership;
+    let unsure = next_membership(&facts, &desired, NOW.plus(DEFAULT_DELAY_MS));
     assert!(
         matches!(unsure, MembershipDecision::Wait(_)),
         "unknown is not dead: {unsure:?}"
@@ -286,12 +242,11 @@ fn a_foreign_learner_ends_a_join_that_has_added_no_member() {
     let mut orphan = learner(9, false);
     orphan.seen_since = NOW;
     let (mut facts, desired) = joining(Some(orphan), false);
-    let back = round::next(&facts, &desired, NOW).membership;
+    let back = next_membership(&facts, &desired, NOW);
     assert_eq!(back, MembershipDecision::Release(name("n3")));
     facts.membership_lock = None;
-    let wait = round::next(&facts, &desired, NOW).membership;
-    assert!(matches!(wait, MembershipDecision::Wait(_)), "{wait:?}");
-    let drop = round::next(&facts, &desired, NOW.plus(DEFAULT_DELAY_MS)).membership;
+    assert_waits(next_membership(&facts, &desired, NOW));
+    let drop = next_membership(&facts, &desired, NOW.plus(DEFAULT_DELAY_MS));
     assert!(
         matches!(&drop, MembershipDecision::Begin(_, MembershipStep::Remove { peer_url: gone, .. }) if *gone == peer_url(9)),
         "{drop:?}"
@@ -301,47 +256,27 @@ fn a_foreign_learner_ends_a_join_that_has_added_no_member() {
 /// Its disk was lost after the CAs were created. The lock is released so that they can be created again.
 #[test]
 fn a_bootstrap_node_that_comes_back_empty_starts_over() {
-    type Row = (&'static str, fn(&mut NodeFacts), bool);
-    let rows: [Row; 5] = [
-        ("empty", |_| {}, true),
-        (
-            "it still has its CAs",
-            |n| {
-                n.markers = Observed::Known(Markers {
-                    ca: true,
-                    ..Markers::default()
-                });
-            },
-            false,
-        ),
-        ("not reported yet", |n| n.markers = Observed::Unknown, false),
-        (
-            "etcd runs there",
-            |n| n.etcd_running = Observed::Known(true),
-            false,
-        ),
-        (
-            "whether etcd runs is not known",
-            |n| n.etcd_running = Observed::Unknown,
-            false,
-        ),
-    ];
-    for (what, change, starts_over) in rows {
+    let check = |what: &str, starts_over: bool, change: fn(&mut NodeFacts)| {
         let mut facts = Facts {
             bootstrap_node: Some(name("n1")),
             membership_lock: Some(lock(ChangeKind::Bootstrap, 1)),
             ..Facts::default()
         };
-        let mut node = fresh_node();
-        change(&mut node);
-        facts.nodes.insert(name("n1"), node);
-        let membership = round::next(&facts, &desired(3), NOW).membership;
-        assert_eq!(
-            membership == MembershipDecision::Abandon(name("n1")),
-            starts_over,
-            "{what}: {membership:?}"
-        );
-    }
+        facts.nodes.insert(name("n1"), fresh_node());
+        change(node_mut(&mut facts, "n1"));
+        let membership = next_membership(&facts, &desired(3), NOW);
+        let abandoned = membership == MembershipDecision::Abandon(name("n1"));
+        assert_eq!(abandoned, starts_over, "{what}: {membership:?}");
+    };
+    check("empty", true, |_| {});
+    check("it still has its CAs", false, |n| markers_mut(n).ca = true);
+    check("not reported yet", false, |n| n.markers = Observed::Unknown);
+    check("etcd runs there", false, |n| {
+        n.etcd_running = Observed::Known(true)
+    });
+    check("whether etcd runs is not known", false, |n| {
+        n.etcd_running = Observed::Unknown
+    });
 }
 
 #[test]
@@ -351,11 +286,7 @@ fn a_second_cluster_is_never_bootstrapped() {
     facts.etcd = EtcdFacts::default();
     facts.nodes.insert(name("n4"), prepared_node());
     let round = round::next(&facts, &desired(4), NOW);
-    assert!(
-        matches!(round.membership, MembershipDecision::Wait(_)),
-        "{:?}",
-        round.membership
-    );
+    assert_waits(round.membership);
     assert!(!kinds(&round.steps).contains(&StepKind::CreateCa));
 }
 

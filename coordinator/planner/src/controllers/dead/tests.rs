@@ -1,4 +1,4 @@
-//! Each table row breaks one rule for an otherwise dead node, and expects that rule's reason.
+//! Each case breaks one rule for an otherwise dead node, and expects that rule's reason.
 
 use super::*;
 use crate::model::*;
@@ -8,8 +8,7 @@ const AFTER: u64 = 15_000;
 
 /// A healthy cluster with control planes n1 to n3 and workers n4 and n5.
 fn cluster() -> (Facts, DesiredState) {
-    let mut desired = desired(3);
-    desired.distribution = Distribution::Kubeadm;
+    let mut desired = kubeadm(3);
     desired.dead_nodes.policy = DeadNodePolicy::Taint;
     desired.dead_nodes.after_ms = AFTER;
     let mut facts = healthy(3);
@@ -28,17 +27,26 @@ fn life<'a>(facts: &'a mut Facts, node: &str) -> &'a mut Liveness {
     &mut node_mut(facts, node).liveness
 }
 
+fn lease(renewed_us: i64, unchanged_since: Time) -> Observed<Lease> {
+    Observed::Known(Lease {
+        renewed_us,
+        unchanged_since,
+    })
+}
+
+/// The node's Node object, which must be known.
+fn object<'a>(facts: &'a mut Facts, node: &str) -> &'a mut NodeObject {
+    known_mut(&mut life(facts, node).object)
+}
+
 fn dies(facts: &mut Facts, node: &str) {
-    let long_ago = Time(NOW.0 - AFTER);
+    let long_ago = ago(AFTER);
     let known = node_mut(facts, node);
     known.connected = false;
     known.node_ready = Observed::Known(false);
     known.liveness = Liveness {
         silent_since: Observed::Known(Some(long_ago)),
-        lease: Observed::Known(Lease {
-            renewed_us: 7,
-            unchanged_since: long_ago,
-        }),
+        lease: lease(7, long_ago),
         peer_disconnected_since: Observed::Known(Some(long_ago)),
         object: Observed::Known(NodeObject::default()),
     };
@@ -71,92 +79,9 @@ fn a_dead_node_is_tainted() {
     }
 }
 
-type Edit = fn(&mut Facts, &mut DesiredState);
-
 #[test]
 fn each_rule_blocks_the_taint() {
-    let rows: [(&str, &str, Edit); 17] = [
-        ("", "the policy is off", |_, i| {
-            i.dead_nodes.policy = DeadNodePolicy::Off
-        }),
-        ("", "another distribution", |_, i| {
-            i.distribution = Distribution::Etcd
-        }),
-        ("", "its agent is not enrolled", |f, _| {
-            life(f, "n3").silent_since = Observed::Unknown;
-        }),
-        ("", "its agent answers", |f, _| {
-            life(f, "n3").silent_since = Observed::Known(None);
-        }),
-        (
-            "in 1 s",
-            "its agent has not been silent for long",
-            |f, _| {
-                life(f, "n3").silent_since = Observed::Known(Some(Time(NOW.0 - AFTER + 1)));
-            },
-        ),
-        ("in 1 s", "its agent may still reconnect", |f, _| {
-            let node = node_mut(f, "n3");
-            (node.seen_since_start, node.last_seen) =
-                (false, Time(NOW.0 - RECONNECT_WITHIN_MS + 1));
-        }),
-        (
-            "no control plane reports",
-            "its lease is unknown",
-            |f, _| {
-                life(f, "n3").lease = Observed::Unknown;
-            },
-        ),
-        ("no control plane reports", "it has no Node", |f, _| {
-            life(f, "n3").object = Observed::Unknown;
-        }),
-        ("in 15 s", "its lease was renewed just now", |f, _| {
-            life(f, "n3").lease = Observed::Known(Lease {
-                renewed_us: 8,
-                unchanged_since: NOW,
-            });
-        }),
-        ("no etcd member reports", "its peer is unknown", |f, _| {
-            life(f, "n3").peer_disconnected_since = Observed::Unknown;
-        }),
-        (
-            "its etcd member responds to the leader",
-            "its peer is connected",
-            |f, _| {
-                life(f, "n3").peer_disconnected_since = Observed::Known(None);
-            },
-        ),
-        (
-            "no etcd member reports",
-            "the member list is unknown",
-            |f, _| {
-                f.etcd.list = MemberList::Unknown;
-            },
-        ),
-        ("3 of 5 nodes are silent", "a majority is silent", |f, _| {
-            dies(f, "n4");
-            dies(f, "n5");
-        }),
-        (
-            "1 healthy control planes, 2",
-            "too few control planes",
-            |f, _| {
-                node_mut(f, "n2").node_ready = Observed::Known(false);
-            },
-        ),
-        ("2 healthy workers, 3", "too few workers", |_, i| {
-            i.dead_nodes.min_healthy_workers = Some(3);
-        }),
-        ("fences itself", "it may run its pods", |_, i| {
-            i.dead_nodes.policy = DeadNodePolicy::Fence;
-        }),
-        ("no healthy etcd member", "no API server", |f, _| {
-            for node in f.nodes.values_mut() {
-                node.api_ready = Observed::Known(false);
-            }
-        }),
-    ];
-    for (reason, rule, change) in rows {
+    let blocks = |rule: &str, reason: &str, change: Edit| {
         let (mut facts, mut desired) = cluster();
         dies(&mut facts, "n3");
         change(&mut facts, &mut desired);
@@ -166,7 +91,82 @@ fn each_rule_blocks_the_taint() {
         let matches =
             reason.is_empty() && actual.is_empty() || actual.iter().any(|it| it.contains(reason));
         assert!(matches, "{rule}: {actual:?}");
-    }
+    };
+    blocks("the policy is off", "", |_, i| {
+        i.dead_nodes.policy = DeadNodePolicy::Off
+    });
+    blocks("another distribution", "", |_, i| {
+        i.distribution = Distribution::Etcd
+    });
+    blocks("its agent is not enrolled", "", |f, _| {
+        life(f, "n3").silent_since = Observed::Unknown;
+    });
+    blocks("its agent answers", "", |f, _| {
+        life(f, "n3").silent_since = Observed::Known(None);
+    });
+    blocks(
+        "its agent has not been silent for long",
+        "in 1 s",
+        |f, _| {
+            life(f, "n3").silent_since = Observed::Known(Some(ago(AFTER - 1)));
+        },
+    );
+    blocks("its agent may still reconnect", "in 1 s", |f, _| {
+        let node = node_mut(f, "n3");
+        (node.seen_since_start, node.last_seen) = (false, ago(RECONNECT_WITHIN_MS - 1));
+    });
+    blocks(
+        "its lease is unknown",
+        "no control plane reports",
+        |f, _| {
+            life(f, "n3").lease = Observed::Unknown;
+        },
+    );
+    blocks("it has no Node", "no control plane reports", |f, _| {
+        life(f, "n3").object = Observed::Unknown;
+    });
+    blocks("its lease was renewed just now", "in 15 s", |f, _| {
+        life(f, "n3").lease = lease(8, NOW);
+    });
+    blocks("its peer is unknown", "no etcd member reports", |f, _| {
+        life(f, "n3").peer_disconnected_since = Observed::Unknown;
+    });
+    blocks(
+        "its peer is connected",
+        "its etcd member responds to the leader",
+        |f, _| {
+            life(f, "n3").peer_disconnected_since = Observed::Known(None);
+        },
+    );
+    blocks(
+        "the member list is unknown",
+        "no etcd member reports",
+        |f, _| {
+            f.etcd.list = MemberList::Unknown;
+        },
+    );
+    blocks("a majority is silent", "3 of 5 nodes are silent", |f, _| {
+        dies(f, "n4");
+        dies(f, "n5");
+    });
+    blocks(
+        "too few control planes",
+        "1 healthy control planes, 2",
+        |f, _| {
+            node_mut(f, "n2").node_ready = Observed::Known(false);
+        },
+    );
+    blocks("too few workers", "2 healthy workers, 3", |_, i| {
+        i.dead_nodes.min_healthy_workers = Some(3);
+    });
+    blocks("it may run its pods", "fences itself", |_, i| {
+        i.dead_nodes.policy = DeadNodePolicy::Fence;
+    });
+    blocks("no API server", "no healthy etcd member", |f, _| {
+        for node in f.nodes.values_mut() {
+            node.api_ready = Observed::Known(false);
+        }
+    });
 }
 
 #[test]
@@ -175,9 +175,8 @@ fn several_are_tainted_as_long_as_they_are_a_minority() {
     dies(&mut facts, "n3");
     dies(&mut facts, "n5");
     assert_eq!(next(&facts, &desired, NOW).steps, [taint("n3")]);
-    facts
-        .running
-        .push(running_via("n1", taint("n3").kind(), "n3"));
+    let tainting = running_via("n1", taint("n3").kind(), "n3");
+    facts.running.push(tainting);
     facts.out_of_service.insert(name("n3"), out());
     assert_eq!(next(&facts, &desired, NOW).steps, [taint("n5")]);
     // A node that is already out of service counts as silent too.
@@ -211,24 +210,17 @@ fn a_silent_control_plane_does_not_run_the_step() {
 fn the_taint_is_repeated_only_while_it_is_incomplete() {
     let (mut facts, desired) = cluster();
     dies(&mut facts, "n5");
-    facts
-        .running
-        .push(running_via("n1", taint("n5").kind(), "n5"));
+    let tainting = running_via("n1", taint("n5").kind(), "n5");
+    facts.running.push(tainting);
     assert!(next(&facts, &desired, NOW).steps.is_empty());
     facts.running.clear();
     facts.out_of_service.insert(name("n5"), out());
     assert_eq!(next(&facts, &desired, NOW).steps, [taint("n5")]);
-    let tainted = NodeObject {
-        tainted: true,
-        ..NodeObject::default()
-    };
-    life(&mut facts, "n5").object = Observed::Known(NodeObject {
-        to_force_delete: 1,
-        ..tainted
-    });
+    object(&mut facts, "n5").tainted = true;
+    object(&mut facts, "n5").to_force_delete = 1;
     let steps = next(&facts, &desired, NOW).steps;
     assert_eq!(steps, [taint("n5")], "its pods are not freed yet");
-    life(&mut facts, "n5").object = Observed::Known(tainted);
+    object(&mut facts, "n5").to_force_delete = 0;
     assert!(next(&facts, &desired, NOW).steps.is_empty());
 }
 
@@ -239,10 +231,7 @@ fn the_taint_is_removed_when_every_signal_has_returned() {
         facts.out_of_service.insert(name("n5"), out());
         *life(&mut facts, "n5") = Liveness {
             silent_since: Observed::Known(None),
-            lease: Observed::Known(Lease {
-                renewed_us: 8,
-                unchanged_since: NOW,
-            }),
+            lease: lease(8, NOW),
             peer_disconnected_since: Observed::Unknown,
             object: Observed::Known(NodeObject {
                 ready: true,
@@ -269,28 +258,13 @@ fn the_taint_is_removed_when_every_signal_has_returned() {
             life(f, "n5").silent_since = Observed::Known(Some(NOW));
         }),
         ("its lease was not renewed", |f, _| {
-            life(f, "n5").lease = Observed::Known(Lease {
-                renewed_us: 7,
-                unchanged_since: NOW,
-            });
+            life(f, "n5").lease = lease(7, NOW);
         }),
-        ("not ready", |f, _| {
-            life(f, "n5").object = Observed::Known(NodeObject {
-                tainted: true,
-                ..NodeObject::default()
-            });
-        }),
+        ("not ready", |f, _| object(f, "n5").ready = false),
         ("its Node object is unknown", |f, _| {
             life(f, "n5").object = Observed::Unknown
         }),
-        ("old pods", |f, _| {
-            life(f, "n5").object = Observed::Known(NodeObject {
-                ready: true,
-                tainted: true,
-                terminating: 2,
-                to_force_delete: 0,
-            });
-        }),
+        ("old pods", |f, _| object(f, "n5").terminating = 2),
     ];
     for (what, change) in rows {
         let dead = back(change);
@@ -327,13 +301,9 @@ fn each_rule_blocks_a_purge() {
         dies(&mut facts, "n5");
         facts.fencing_armed.insert(name("n5"));
         facts.out_of_service.insert(name("n5"), out());
-        let long_ago = Time(NOW.0 - AFTER - LATER);
-        let life = life(&mut facts, "n5");
-        life.silent_since = Observed::Known(Some(long_ago));
-        life.object = Observed::Known(NodeObject {
-            tainted: true,
-            ..NodeObject::default()
-        });
+        let long_ago = ago(AFTER + LATER);
+        life(&mut facts, "n5").silent_since = Observed::Known(Some(long_ago));
+        object(&mut facts, "n5").tainted = true;
         change(&mut facts, &mut desired);
         next(&facts, &desired, NOW).purge
     };
@@ -359,12 +329,7 @@ fn each_rule_blocks_a_purge() {
         }),
         ("not out of service", |f, _| f.out_of_service.clear()),
         ("its pods are not freed", |f, _| {
-            let tainted = NodeObject {
-                tainted: true,
-                to_force_delete: 1,
-                ..NodeObject::default()
-            };
-            life(f, "n5").object = Observed::Known(tainted);
+            object(f, "n5").to_force_delete = 1
         }),
         ("its Node object is unknown", |f, _| {
             life(f, "n5").object = Observed::Unknown;
@@ -373,10 +338,7 @@ fn each_rule_blocks_a_purge() {
             life(f, "n5").silent_since = Observed::Known(None);
         }),
         ("its lease was renewed", |f, _| {
-            life(f, "n5").lease = Observed::Known(Lease {
-                renewed_us: 8,
-                unchanged_since: NOW,
-            });
+            life(f, "n5").lease = lease(8, NOW);
         }),
         ("it never stopped its pods", |f, _| f.fencing_armed.clear()),
         ("too few workers", |_, i| {

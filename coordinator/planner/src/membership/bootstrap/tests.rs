@@ -12,17 +12,6 @@ fn away() -> NodeFacts {
     }
 }
 
-/// An installed machine that holds nothing of the cluster.
-fn empty() -> NodeFacts {
-    let mut node = fresh_node();
-    node.markers = Observed::Known(Markers {
-        preflight: Digest("p".into()),
-        install: Digest("i".into()),
-        ..Markers::default()
-    });
-    node
-}
-
 /// Three nodes, of which only the first is reachable.
 fn first(node: NodeFacts, bootstrap_node: Option<&str>, may_hold: &[&str]) -> Facts {
     let nodes = [
@@ -33,7 +22,7 @@ fn first(node: NodeFacts, bootstrap_node: Option<&str>, may_hold: &[&str]) -> Fa
     Facts {
         nodes: nodes.into(),
         bootstrap_node: bootstrap_node.map(name),
-        may_hold_data: may_hold.iter().copied().map(name).collect(),
+        may_hold_data: names(may_hold),
         ..Facts::default()
     }
 }
@@ -83,7 +72,7 @@ fn an_unreachable_node_that_may_hold_data_blocks_the_bootstrap() {
         // No node is reported while a connected one may hold the cluster.
         (None, vec!["n1", "n2"], false, vec![]),
     ] {
-        let facts = first(empty(), bootstrap_node, &may_hold);
+        let facts = first(installed_node(), bootstrap_node, &may_hold);
         let case = format!("{bootstrap_node:?} {may_hold:?}");
         assert_eq!(creates_cas(&facts), forms, "{case}");
         assert_eq!(next(&facts), MembershipDecision::Wait(waits), "{case}");
@@ -151,15 +140,12 @@ fn an_interrupted_bootstrap_is_repeated_although_etcd_serves() {
     let again = MembershipStep::Bootstrap { node: name("n1") };
     assert_eq!(next(&facts), MembershipDecision::Continue(again));
     node_mut(&mut facts, "n1").markers = Observed::Unknown;
-    assert!(matches!(next(&facts), MembershipDecision::Wait(_)));
+    assert_waits(next(&facts));
 }
 
 #[test]
 fn a_second_control_plane_is_promoted_only_when_the_first_has_finished() {
-    let desired = DesiredState {
-        distribution: Distribution::Kubeadm,
-        ..desired(2)
-    };
+    let desired = kubeadm(2);
     let change = lock(ChangeKind::Join, 2);
     let next = |started: bool, finished: bool| {
         let mut facts = Facts::default();
@@ -168,37 +154,25 @@ fn a_second_control_plane_is_promoted_only_when_the_first_has_finished() {
             finished,
             ..Markers::default()
         });
-        facts.nodes.insert(
-            name("n1"),
-            NodeFacts {
-                markers,
-                ..prepared_node()
-            },
-        );
+        facts.nodes.insert(name("n1"), prepared_node());
+        node_mut(&mut facts, "n1").markers = markers;
         facts.nodes.insert(name("n2"), prepared_node());
         join::resume(&facts, &desired, &change, NOW)
     };
-    assert!(matches!(
-        next(false, false),
-        MembershipDecision::Continue(MembershipStep::Start { .. })
-    ));
+    let step = continued(next(false, false));
+    assert!(matches!(step, MembershipStep::Start { .. }));
     assert_eq!(
         next(true, false),
         MembershipDecision::Wait(vec![WaitReason::ApiNotReady(name("n1"))])
     );
-    assert!(matches!(
-        next(true, true),
-        MembershipDecision::Continue(MembershipStep::Promote { .. })
-    ));
+    let step = continued(next(true, true));
+    assert!(matches!(step, MembershipStep::Promote { .. }));
 }
 
 #[test]
 fn everything_waits_for_an_unfinished_bootstrap() {
-    let desired = DesiredState {
-        distribution: Distribution::Kubeadm,
-        manifests: Some(Digest("add-ons".into())),
-        ..desired(1)
-    };
+    let mut desired = kubeadm(1);
+    desired.manifests = Some(Digest("add-ons".into()));
     let mut facts = healthy(1);
     let markers = markers_mut(node_mut(&mut facts, "n1"));
     (markers.finished, markers.bootstrapped, markers.ca) = (false, true, true);

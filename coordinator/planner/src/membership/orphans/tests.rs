@@ -18,7 +18,7 @@ fn orphan(learner: bool, started: bool, age_ms: u64) -> Member {
     Member {
         learner,
         name: started.then(|| "stranger".to_owned()),
-        seen_since: Time(NOW.0 - age_ms),
+        seen_since: ago(age_ms),
         health: Observed::Unknown,
         ..voter(ORPHAN)
     }
@@ -30,16 +30,32 @@ fn with(voters: usize, member: Member) -> Facts {
     facts
 }
 
-fn request_removal(desired: &mut DesiredState) {
-    desired.operation = Some(ActiveOperation::OrphanRemoval(OrphanRemoval {
+/// Only the first `answer` of the voters respond.
+fn responding(answer: usize, voters: usize, orphan: Member) -> Facts {
+    let mut facts = with(voters, orphan);
+    for member in &mut members_mut(&mut facts)[answer..voters] {
+        member.health = Observed::Unknown;
+    }
+    facts
+}
+
+fn request() -> OrphanRemoval {
+    OrphanRemoval {
         member: ORPHAN as u64,
         peer_url: peer_url(ORPHAN),
-    }));
+    }
+}
+
+/// The operator has requested the orphan's removal.
+fn requested(voters: usize) -> DesiredState {
+    let mut desired = desired(voters);
+    desired.operation = Some(ActiveOperation::OrphanRemoval(request()));
+    desired
 }
 
 /// The removal that begins: its kind, the member, whether the member must be unstarted, and whether it votes.
 fn begun(facts: &Facts, desired: &DesiredState) -> Option<(ChangeKind, u64, bool, bool)> {
-    match round::next(facts, desired, NOW).membership {
+    match next_membership(facts, desired, NOW) {
         MembershipDecision::Begin(
             change,
             MembershipStep::Remove {
@@ -72,10 +88,7 @@ fn only_an_old_unstarted_orphan_is_removed_automatically() {
         (3, 2, (true, false, OLD), gone(false)), // a learner does not count for the quorum
         (1, 1, (true, false, OLD), gone(false)),
     ] {
-        let mut facts = with(voters, orphan(learner, started, age));
-        for member in members_mut(&mut facts).iter_mut().take(voters).skip(answer) {
-            member.health = Observed::Unknown;
-        }
+        let facts = responding(answer, voters, orphan(learner, started, age));
         let row = format!("{answer} of {voters}, learner {learner}, started {started}, {age} ms");
         assert_eq!(begun(&facts, &desired(voters)), expected, "{row}");
     }
@@ -91,22 +104,21 @@ fn any_orphan_that_the_quorum_does_not_need_is_removed_on_request() {
         (3, 2, false, gone(true)),
         (3, 1, false, None), // only 1 of the 3 remaining voters responds
     ] {
-        let mut facts = with(voters, orphan(learner, true, 0));
-        for member in members_mut(&mut facts).iter_mut().take(voters).skip(answer) {
-            member.health = Observed::Unknown;
-        }
-        let mut desired = desired(voters);
-        request_removal(&mut desired);
-        assert_eq!(begun(&facts, &desired), expected, "{answer} of {voters}");
+        let facts = responding(answer, voters, orphan(learner, true, 0));
+
+        assert_eq!(
+            begun(&facts, &requested(voters)),
+            expected,
+            "{answer} of {voters}"
+        );
     }
     // A leader is removed too. The agent that removes it transfers the leadership first.
     let mut facts = with(3, orphan(false, true, 0));
     for member in members_mut(&mut facts).iter_mut().take(3) {
         known_mut(&mut member.health).leader = id;
     }
-    let mut desired = desired(3);
-    request_removal(&mut desired);
-    assert_eq!(begun(&facts, &desired), gone(true));
+
+    assert_eq!(begun(&facts, &requested(3)), gone(true));
 }
 
 /// The previous coordinator began the join after the backup from which this one was restored.
@@ -114,7 +126,7 @@ fn any_orphan_that_the_quorum_does_not_need_is_removed_on_request() {
 fn an_unrecorded_join_is_adopted_if_its_etcd_runs() {
     let mut facts = with(2, learner(3, true));
     facts.nodes.insert(name("n3"), member_node(false));
-    let takes_up = |facts: &Facts| match round::next(facts, &desired(3), NOW).membership {
+    let takes_up = |facts: &Facts| match next_membership(facts, &desired(3), NOW) {
         MembershipDecision::Begin(change, MembershipStep::Promote { member, .. }) => {
             Some((change.kind, change.node, member))
         }
@@ -125,9 +137,7 @@ fn an_unrecorded_join_is_adopted_if_its_etcd_runs() {
     facts.dirty.insert(name("n3"));
     assert_eq!(takes_up(&facts), None, "it is to be reset first");
     facts.dirty.clear();
-    let mut known = facts.nodes[&name("n3")].clone();
-    known.etcd_running = Observed::Unknown;
-    facts.nodes.insert(name("n3"), known);
+    node_mut(&mut facts, "n3").etcd_running = Observed::Unknown;
     assert_eq!(takes_up(&facts), None, "whether it runs is not known");
 }
 
@@ -136,9 +146,8 @@ fn an_unrecorded_join_is_adopted_if_its_etcd_runs() {
 fn a_requested_removal_never_costs_the_quorum() {
     let mut facts = with(1, orphan(false, true, 0));
     members_mut(&mut facts).remove(0);
-    let mut desired = desired(1);
-    request_removal(&mut desired);
-    let round = round::next(&facts, &desired, NOW);
+
+    let round = round::next(&facts, &requested(1), NOW);
     assert_eq!(
         round.membership,
         MembershipDecision::Wait(vec![WaitReason::LastVoter])
@@ -149,31 +158,7 @@ fn a_requested_removal_never_costs_the_quorum() {
 #[test]
 fn an_unstarted_voter_is_removed_if_its_agent_sees_no_etcd() {
     let dropped = Some((ChangeKind::RemoveStale, 3, true, true));
-    type Row = (&'static str, fn(&mut Facts), bool);
-    let rows: [Row; 5] = [
-        ("no etcd runs there", |_| {}, true),
-        (
-            "it was added a moment ago",
-            |f| members_mut(f)[2].seen_since = Time(NOW.0 - DEFAULT_DELAY_MS + 1),
-            false,
-        ),
-        (
-            "its agent is disconnected",
-            |f| node_mut(f, "n3").connected = false,
-            false,
-        ),
-        (
-            "what runs there is not known",
-            |f| node_mut(f, "n3").etcd_running = Observed::Unknown,
-            false,
-        ),
-        (
-            "etcd runs there",
-            |f| node_mut(f, "n3").etcd_running = Observed::Known(true),
-            false,
-        ),
-    ];
-    for (row, change, removed) in rows {
+    let check = |what: &str, expected, change: fn(&mut Facts)| {
         let mut facts = healthy(3);
         facts.nodes.insert(name("n3"), prepared_node());
         members_mut(&mut facts)[2] = Member {
@@ -182,9 +167,19 @@ fn an_unstarted_voter_is_removed_if_its_agent_sees_no_etcd() {
             ..voter(3)
         };
         change(&mut facts);
-        let expected = removed.then_some(dropped).flatten();
-        assert_eq!(begun(&facts, &desired(3)), expected, "{row}");
-    }
+        assert_eq!(begun(&facts, &desired(3)), expected, "{what}");
+    };
+    check("no etcd runs there", dropped, |_| {});
+    check("it was added a moment ago", None, |f| {
+        members_mut(f)[2].seen_since = ago(DEFAULT_DELAY_MS - 1)
+    });
+    check("its agent is disconnected", None, |f| disconnect(f, "n3"));
+    check("what runs there is not known", None, |f| {
+        node_mut(f, "n3").etcd_running = Observed::Unknown
+    });
+    check("etcd runs there", None, |f| {
+        node_mut(f, "n3").etcd_running = Observed::Known(true)
+    });
 }
 
 /// An old agent would not check whether the member has started meanwhile.
@@ -199,16 +194,13 @@ fn an_old_agent_removes_no_orphan_automatically() {
     old(&mut facts);
     assert_eq!(begun(&facts, &desired(3)), None);
     // At the operator's request a started member may be removed too.
-    let mut requested = desired(3);
-    request_removal(&mut requested);
-    assert!(begun(&facts, &requested).is_some());
+
+    assert!(begun(&facts, &requested(3)).is_some());
     let mut facts = healthy(3);
     old(&mut facts);
     let blank = OrphanedNode::default();
     facts.orphaned_nodes.insert(name("gone"), blank);
-    let mut desired = desired(3);
-    desired.distribution = Distribution::Kubeadm;
-    assert_eq!(steps(&facts, &desired, NOW), []);
+    assert_eq!(steps(&facts, &kubeadm(3), NOW), []);
 }
 
 /// The lock is released when the member is gone, or should no longer be removed.
@@ -224,44 +216,30 @@ fn an_orphan_removal_resumes_or_releases_the_lock() {
     let node = subject(ORPHAN as u64);
     let next = |facts: &mut Facts, desired: &DesiredState| {
         facts.membership_lock.clone_from(&lock);
-        round::next(facts, desired, NOW).membership
+        next_membership(facts, desired, NOW)
     };
-    let mut requested = desired(3);
-    request_removal(&mut requested);
+
     let unstarted = || with(3, orphan(false, false, DEFAULT_DELAY_MS));
     let started = || with(3, orphan(false, true, DEFAULT_DELAY_MS));
-    assert!(matches!(
-        next(&mut unstarted(), &desired(3)),
-        MembershipDecision::Continue(MembershipStep::Remove {
-            unstarted: true,
-            ..
-        })
-    ));
+    let only_if_unstarted = |decision| match continued(decision) {
+        MembershipStep::Remove { unstarted, .. } => unstarted,
+        other => panic!("{other:?}"),
+    };
+    assert!(only_if_unstarted(next(&mut unstarted(), &desired(3))));
     let release = MembershipDecision::Release(node.clone());
     assert_eq!(next(&mut started(), &desired(3)), release);
-    assert!(matches!(
-        next(&mut started(), &requested),
-        MembershipDecision::Continue(MembershipStep::Remove {
-            unstarted: false,
-            ..
-        })
-    ));
+    assert!(!only_if_unstarted(next(&mut started(), &requested(3))));
     assert_eq!(
-        next(&mut healthy(3), &requested),
+        next(&mut healthy(3), &requested(3)),
         MembershipDecision::Complete(node.clone())
     );
     let mut failed = started();
-    failed.failures.push(StepFailure {
-        subject: node,
-        kind: StepKind::RemoveMember,
-        attempts: MAX_ATTEMPTS,
-        last_error: String::new(),
-        retry_at: NOW,
-        permanent: false,
-    });
-    assert_eq!(next(&mut failed, &requested), release);
+    let mut refusal = failure(&node.0, StepKind::RemoveMember, MAX_ATTEMPTS);
+    refusal.last_error.clear();
+    failed.failures.push(refusal);
+    assert_eq!(next(&mut failed, &requested(3)), release);
     failed.membership_lock = None;
-    let round = round::next(&failed, &requested, NOW);
+    let round = round::next(&failed, &requested(3), NOW);
     assert!(matches!(round.outcome, Outcome::Stuck(_)), "{round:?}");
 }
 
@@ -271,11 +249,9 @@ fn a_stale_learner_that_cannot_be_removed_releases_the_lock() {
     facts.nodes.insert(name("n3"), prepared_node());
     members_mut(&mut facts)[2] = learner(3, false);
     facts.membership_lock = Some(lock(ChangeKind::RemoveStale, 3));
-    let next = |facts: &Facts| round::next(facts, &desired(3), NOW).membership;
+    let next = |facts: &Facts| next_membership(facts, &desired(3), NOW);
     assert!(matches!(next(&facts), MembershipDecision::Continue(_)));
-    facts
-        .failures
-        .push(failure("n3", StepKind::RemoveMember, MAX_ATTEMPTS));
+    fail(&mut facts, "n3", StepKind::RemoveMember, MAX_ATTEMPTS);
     assert_eq!(next(&facts), MembershipDecision::Release(name("n3")));
 }
 
@@ -294,7 +270,7 @@ fn the_learner_of_a_dead_join_is_removed_however_often_that_fails() {
             ..failure("n4", StepKind::RemoveMember, 9)
         }]
         .into();
-        let membership = round::next(&facts, &desired(4), NOW).membership;
+        let membership = next_membership(&facts, &desired(4), NOW);
         let removed = matches!(
             membership,
             MembershipDecision::Continue(MembershipStep::Remove { member: 4, .. })
@@ -305,15 +281,11 @@ fn the_learner_of_a_dead_join_is_removed_however_often_that_fails() {
 
 #[test]
 fn a_requested_removal_completes_when_the_member_is_unlisted() {
-    let requested = OrphanRemoval {
-        member: ORPHAN as u64,
-        peer_url: peer_url(ORPHAN),
-    };
-    assert!(is_gone(&healthy(3), &requested));
-    assert!(!is_gone(&with(3, orphan(false, true, 0)), &requested));
+    assert!(is_gone(&healthy(3), &request()));
+    assert!(!is_gone(&with(3, orphan(false, true, 0)), &request()));
     let mut unknown = healthy(3);
     unknown.etcd.list = MemberList::Unknown;
-    assert!(!is_gone(&unknown, &requested));
+    assert!(!is_gone(&unknown, &request()));
 }
 
 #[test]
@@ -321,7 +293,7 @@ fn only_an_old_unused_node_object_is_deleted() {
     let object = |ready, reported, age_ms| OrphanedNode {
         ready,
         reported,
-        seen_since: Time(NOW.0 - age_ms),
+        seen_since: ago(age_ms),
     };
     for (stranger, node, removed) in [
         (object(false, false, DEFAULT_DELAY_MS), "gone", true),
@@ -331,8 +303,7 @@ fn only_an_old_unused_node_object_is_deleted() {
         (object(true, false, DEFAULT_DELAY_MS), "gone", false),
         (object(false, false, DEFAULT_DELAY_MS), "n2", false), // it is in the cluster file
     ] {
-        let (mut facts, mut desired) = (healthy(3), desired(3));
-        desired.distribution = Distribution::Kubeadm;
+        let (mut facts, desired) = (healthy(3), kubeadm(3));
         facts.orphaned_nodes.insert(name(node), stranger.clone());
         let step = Step::DeleteNode {
             node: name(node),
@@ -352,11 +323,10 @@ fn only_an_old_unused_node_object_is_deleted() {
 
 #[test]
 fn a_dead_join_leaves_no_node_object() {
-    let (mut facts, mut desired) = (healthy(2), desired(3));
-    desired.distribution = Distribution::Kubeadm;
+    let (mut facts, desired) = (healthy(2), kubeadm(3));
     facts.dirty_objects.insert(name("n3"));
     assert_eq!(steps(&facts, &desired, NOW), [], "reset for another reason");
-    facts.failures.push(failure("n3", StepKind::AddMember, 1));
+    fail(&mut facts, "n3", StepKind::AddMember, 1);
     let deletion = Step::DeleteNode {
         node: name("n3"),
         via: name("n1"),

@@ -22,10 +22,7 @@ fn drill(part: DrillTarget, node: &str) -> Drill {
 fn cluster() -> (Facts, DesiredState) {
     let (mut facts, mut desired) = (healthy(3), desired(3));
     desired.balancing = Balancing::Managed;
-    desired.endpoint.address = Address {
-        host: "api.example".into(),
-        port: 2379,
-    };
+    desired.endpoint.address = address("api.example", 2379);
     for n in [7, 8] {
         let balancer = balancer(n);
         let mut known = prepared_node();
@@ -40,12 +37,11 @@ fn cluster() -> (Facts, DesiredState) {
     (facts, desired)
 }
 
-type Edit = fn(&mut Facts, &mut DesiredState);
-
 /// Each row has a change to the cluster, the drill, and the expected blockers.
 #[test]
 fn each_rule_blocks_a_drill() {
     use DrillTarget::{ControlPlane, LoadBalancer, Node, Pod};
+    use WaitReason::{LastBalancer, MemberListUnknown, NodeIsEndpoint, NodeLost, Offline};
     let dead: Edit = |f, _| health_mut(f, 1).serving = false;
     let own: Edit = |_, i| i.endpoint.address.host = "10.0.0.7".into();
     let lone: Edit = |f, _| {
@@ -62,78 +58,38 @@ fn each_rule_blocks_a_drill() {
         healthy,
         needed: 2,
     };
-    let away = WaitReason::Offline(name("n1"));
-    let silent = WaitReason::MemberNotServing { name: "n2".into() };
+    let silent = || WaitReason::MemberNotServing { name: "n2".into() };
+    let endpoint = |node| NodeIsEndpoint(name(node));
+    let unlisted: Edit = |f, _| f.etcd.list = MemberList::Unknown;
+    let away: Edit = |f, _| disconnect(f, "n1");
+    let full: Edit = |f, _| health_mut(f, 2).alarms = vec!["NOSPACE".into()];
+    let alarm = WaitReason::Alarm {
+        alarm: "NOSPACE on n3".into(),
+    };
+    let dropped: Edit = |_, i| i.nodes.retain(|it| it.name != name("n1"));
     let table: Vec<(Edit, DrillTarget, &str, Vec<WaitReason>)> = vec![
         (|_, _| {}, ControlPlane, "n1", vec![]),
         (|_, _| {}, LoadBalancer, "n7", vec![]),
         (|_, _| {}, Node, "n1", vec![]),
         // One of the three members is already down.
-        (
-            dead,
-            ControlPlane,
-            "n1",
-            vec![down("n1", 1), silent.clone()],
-        ),
-        (dead, Node, "n1", vec![down("n1", 1), silent.clone()]),
+        (dead, ControlPlane, "n1", vec![down("n1", 1), silent()]),
+        (dead, Node, "n1", vec![down("n1", 1), silent()]),
         // Taking down the failed member costs no quorum, but the cluster is still unhealthy.
-        (dead, ControlPlane, "n2", vec![silent.clone()]),
-        (dead, LoadBalancer, "n7", vec![silent.clone()]),
-        (dead, Pod, "n3", vec![silent]),
-        (
-            |f, _| f.etcd.list = MemberList::Unknown,
-            ControlPlane,
-            "n1",
-            vec![WaitReason::MemberListUnknown],
-        ),
-        (
-            |f, _| node_mut(f, "n1").connected = false,
-            ControlPlane,
-            "n1",
-            vec![away],
-        ),
-        (
-            |f, _| health_mut(f, 2).alarms = vec!["NOSPACE".into()],
-            ControlPlane,
-            "n1",
-            vec![WaitReason::Alarm {
-                alarm: "NOSPACE on n3".into(),
-            }],
-        ),
-        (
-            own,
-            LoadBalancer,
-            "n7",
-            vec![WaitReason::NodeIsEndpoint(name("n7"))],
-        ),
-        (
-            own,
-            Node,
-            "n7",
-            vec![WaitReason::NodeIsEndpoint(name("n7"))],
-        ),
+        (dead, ControlPlane, "n2", vec![silent()]),
+        (dead, LoadBalancer, "n7", vec![silent()]),
+        (dead, Pod, "n3", vec![silent()]),
+        (unlisted, ControlPlane, "n1", vec![MemberListUnknown]),
+        (away, ControlPlane, "n1", vec![Offline(name("n1"))]),
+        (full, ControlPlane, "n1", vec![alarm]),
+        (own, LoadBalancer, "n7", vec![endpoint("n7")]),
+        (own, Node, "n7", vec![endpoint("n7")]),
         (own, LoadBalancer, "n8", vec![]),
         (own, ControlPlane, "n1", vec![]),
-        (
-            lone,
-            LoadBalancer,
-            "n7",
-            vec![WaitReason::LastBalancer(name("n7"))],
-        ),
+        (lone, LoadBalancer, "n7", vec![LastBalancer(name("n7"))]),
         // Without a load balancer the first control plane is the endpoint.
-        (
-            first,
-            ControlPlane,
-            "n1",
-            vec![WaitReason::NodeIsEndpoint(name("n1"))],
-        ),
+        (first, ControlPlane, "n1", vec![endpoint("n1")]),
         (first, ControlPlane, "n2", vec![]),
-        (
-            |_, i| i.nodes.retain(|it| it.name != name("n1")),
-            Node,
-            "n1",
-            vec![WaitReason::NodeLost(name("n1"))],
-        ),
+        (dropped, Node, "n1", vec![NodeLost(name("n1"))]),
     ];
     for (row, (change, part, node, expected)) in table.into_iter().enumerate() {
         let (mut facts, mut desired) = cluster();
@@ -146,12 +102,7 @@ fn each_rule_blocks_a_drill() {
             accept_downtime: true,
             ..drill
         };
-        let lifted = |it: &WaitReason| {
-            matches!(
-                it,
-                WaitReason::NodeIsEndpoint(_) | WaitReason::LastBalancer(_)
-            )
-        };
+        let lifted = |it: &WaitReason| matches!(it, NodeIsEndpoint(_) | LastBalancer(_));
         let left: Vec<WaitReason> = expected.into_iter().filter(|it| !lifted(it)).collect();
         assert_eq!(blockers(&facts, &desired, &accepted), left, "row {row}");
     }
@@ -234,11 +185,7 @@ fn steps_run_in_order_and_only_once() {
         };
         desired.operation = Some(ActiveOperation::Drill(drill));
         let round = round::next(&facts, &desired, NOW);
-        assert_eq!(
-            round.steps,
-            step.cloned().into_iter().collect::<Vec<_>>(),
-            "row {row}"
-        );
+        assert_eq!(round.steps, Vec::from_iter(step.cloned()), "row {row}");
         assert_eq!(round.operation.is_complete(), over, "row {row}");
     }
 }

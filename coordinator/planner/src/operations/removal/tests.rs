@@ -24,15 +24,7 @@ fn cluster(distribution: Distribution, pool: &[&str]) -> (Facts, DesiredState) {
     (desired.distribution, desired.balancing) = (distribution, Balancing::Managed);
     desired.operation = Some(ActiveOperation::Removal(removal("n3")));
     desired.nodes.push(balancer(8));
-    let members = pool.iter().map(|it| name(it)).collect();
-    let mut node = prepared_node();
-    node.balancer = Observed::Known(BalancerFacts {
-        running: true,
-        current: true,
-        members,
-        ..BalancerFacts::default()
-    });
-    facts.nodes.insert(name("n8"), node);
+    facts.nodes.insert(name("n8"), balancer_node(pool));
     (facts, desired)
 }
 
@@ -43,15 +35,24 @@ fn removal_mut(desired: &mut DesiredState) -> &mut Removal {
     removal
 }
 
+/// The third control plane is unreachable, and the operator has declared it dead.
+fn declare_dead(facts: &mut Facts, desired: &mut DesiredState) {
+    removal_mut(desired).dead = true;
+    disconnect(facts, "n3");
+    members_mut(facts)[2].health = Observed::Unknown;
+}
+
 fn steps(facts: &Facts, desired: &DesiredState) -> Vec<StepKind> {
     let decision = decide(facts, desired, NOW);
     kinds(&decision.steps)
 }
 
+fn membership(facts: &Facts, desired: &DesiredState) -> MembershipDecision {
+    next_membership(facts, desired, NOW)
+}
+
 fn removes(facts: &Facts, desired: &DesiredState) -> bool {
-    let membership = round::next(facts, desired, NOW).membership;
-    matches!(
-        membership,
+    matches!(membership(facts, desired),
         MembershipDecision::Begin(change, MembershipStep::Remove { member: 3, voter: Some(_), .. })
             if change.kind == ChangeKind::Remove
     )
@@ -75,7 +76,7 @@ fn first_out_of_the_load_balancer_then_drained_then_stopped_then_removed() {
     facts = gone;
     assert_eq!(steps(&facts, &desired), [StepKind::Drain]);
     removal_mut(&mut desired).drained = true;
-    facts.out_of_balancers_since = Some(Time(NOW.0 - CONNECTIONS_END_MS + 1));
+    facts.out_of_balancers_since = Some(ago(CONNECTIONS_END_MS - 1));
     let waits = decide(&facts, &desired, NOW).waits;
     assert!(
         matches!(
@@ -87,7 +88,7 @@ fn first_out_of_the_load_balancer_then_drained_then_stopped_then_removed() {
         ),
         "{waits:?}"
     );
-    facts.out_of_balancers_since = Some(Time(NOW.0 - CONNECTIONS_END_MS));
+    facts.out_of_balancers_since = Some(ago(CONNECTIONS_END_MS));
     assert_eq!(steps(&facts, &desired), [StepKind::StopServing]);
     // It is still answering its last clients, which would see errors without its etcd member.
     let stopping = running("n3", StepKind::StopServing);
@@ -124,25 +125,19 @@ fn first_out_of_the_load_balancer_then_drained_then_stopped_then_removed() {
 #[test]
 fn a_join_completes_when_its_node_is_being_removed() {
     let (mut facts, mut desired) = cluster(Distribution::Etcd, &["n1", "n2"]);
-    removal_mut(&mut desired).dead = true;
-    node_mut(&mut facts, "n3").connected = false;
-    members_mut(&mut facts)[2].health = Observed::Unknown;
+    declare_dead(&mut facts, &mut desired);
     facts.membership_lock = Some(MembershipChange {
         since: Time(0),
         started: true,
         ..lock(ChangeKind::Join, 3)
     });
-    let membership =
-        |facts: &Facts, desired: &DesiredState| round::next(facts, desired, NOW).membership;
+
     assert_eq!(
         membership(&facts, &desired),
         MembershipDecision::Complete(name("n3"))
     );
     let request_removal = desired.operation.take();
-    assert!(matches!(
-        membership(&facts, &desired),
-        MembershipDecision::Wait(_)
-    ));
+    assert_waits(membership(&facts, &desired));
     (facts.membership_lock, desired.operation) = (None, request_removal);
     assert!(removes(&facts, &desired));
 }
@@ -152,9 +147,9 @@ fn a_join_completes_when_its_node_is_being_removed() {
 fn a_node_is_removed_with_its_learner() {
     let (mut facts, mut desired) = cluster(Distribution::Etcd, &["n1", "n2"]);
     removal_mut(&mut desired).dead = true;
-    node_mut(&mut facts, "n3").connected = false;
+    disconnect(&mut facts, "n3");
     members_mut(&mut facts)[2] = learner(3, true);
-    let membership = round::next(&facts, &desired, NOW).membership;
+    let membership = next_membership(&facts, &desired, NOW);
     let removed = matches!(
         &membership,
         MembershipDecision::Begin(change, MembershipStep::Remove { member: 3, voter: None, .. })
@@ -166,11 +161,8 @@ fn a_node_is_removed_with_its_learner() {
 /// In each row one precondition is unknown or false, and no step starts.
 #[test]
 fn an_unknown_precondition_blocks_the_removal() {
-    type Row = (&'static str, fn(&mut Facts, &mut DesiredState));
-    let rows: [Row; 9] = [
-        ("its agent is disconnected", |f, _| {
-            node_mut(f, "n3").connected = false
-        }),
+    let rows: [(&str, Edit); 9] = [
+        ("its agent is disconnected", |f, _| disconnect(f, "n3")),
         ("its markers are unknown", |f, _| {
             node_mut(f, "n3").markers = Observed::Unknown
         }),
@@ -211,11 +203,9 @@ fn an_unknown_precondition_blocks_the_removal() {
 fn a_dead_node_is_not_drained_stopped_or_reset() {
     for distribution in [Distribution::Etcd, Distribution::Kubeadm] {
         let (mut facts, mut desired) = cluster(distribution, &["n1", "n2"]);
-        removal_mut(&mut desired).dead = true;
-        node_mut(&mut facts, "n3").connected = false;
-        members_mut(&mut facts)[2].health = Observed::Unknown;
+        declare_dead(&mut facts, &mut desired);
         facts.etcd.stable_since = None;
-        match round::next(&facts, &desired, NOW).membership {
+        match next_membership(&facts, &desired, NOW) {
             MembershipDecision::Begin(_, MembershipStep::Remove { voter, via, .. }) => {
                 let voter = voter.expect("a voter");
                 assert!(voter.dead && voter.expected_voters == [1, 2, 3]);
@@ -262,33 +252,20 @@ fn removing_a_worker_or_a_load_balancer_changes_no_membership() {
 fn the_lock_is_released_when_the_removal_is_cancelled_or_fails() {
     let (mut facts, mut desired) = cluster(Distribution::Etcd, &["n1", "n2"]);
     facts.membership_lock = Some(lock(ChangeKind::Remove, 3));
-    let membership =
-        |facts: &Facts, desired: &DesiredState| round::next(facts, desired, NOW).membership;
+
+    let release = MembershipDecision::Release(name("n3"));
     // The member is running again.
-    assert_eq!(
-        membership(&facts, &desired),
-        MembershipDecision::Release(name("n3"))
-    );
+    assert_eq!(membership(&facts, &desired), release);
     node_mut(&mut facts, "n3").etcd_running = Observed::Known(false);
-    assert!(matches!(
-        membership(&facts, &desired),
-        MembershipDecision::Continue(MembershipStep::Remove { member: 3, .. })
-    ));
+    let step = continued(membership(&facts, &desired));
+    assert!(matches!(step, MembershipStep::Remove { member: 3, .. }));
     // The rules are checked before each attempt.
     let mut unhealthy = facts.clone();
     members_mut(&mut unhealthy)[1].health = Observed::Unknown;
-    assert!(matches!(
-        membership(&unhealthy, &desired),
-        MembershipDecision::Wait(_)
-    ));
+    assert_waits(membership(&unhealthy, &desired));
     let mut refused = facts.clone();
-    refused
-        .failures
-        .push(failure("n3", StepKind::RemoveMember, MAX_ATTEMPTS));
-    assert_eq!(
-        membership(&refused, &desired),
-        MembershipDecision::Release(name("n3"))
-    );
+    fail(&mut refused, "n3", StepKind::RemoveMember, MAX_ATTEMPTS);
+    assert_eq!(membership(&refused, &desired), release);
     refused.membership_lock = None;
     assert_eq!(
         round::next(&refused, &desired, NOW).outcome,
@@ -302,10 +279,7 @@ fn the_lock_is_released_when_the_removal_is_cancelled_or_fails() {
     let (mut facts, _) = cluster(Distribution::Etcd, &["n1", "n2"]);
     facts.membership_lock = Some(lock(ChangeKind::Remove, 3));
     desired.operation = None;
-    assert_eq!(
-        membership(&facts, &desired),
-        MembershipDecision::Release(name("n3"))
-    );
+    assert_eq!(membership(&facts, &desired), release);
 }
 
 /// A reinstalled bootstrap node has no markers, and joins like any other node.

@@ -6,13 +6,28 @@ use crate::testing::*;
 
 /// Three control planes, of which these are to get certificates that are issued at 100 s or later.
 fn renewing(nodes: &[&str]) -> (Facts, DesiredState) {
-    let mut desired = desired(3);
-    desired.distribution = Distribution::Kubeadm;
+    let mut desired = kubeadm(3);
     desired.operation = Some(ActiveOperation::Renewal(Renewal {
         since_unix: 100,
-        nodes: nodes.iter().copied().map(name).collect(),
+        nodes: names(nodes),
     }));
     (healthy(3), desired)
+}
+
+fn renew(node: &str) -> Vec<Step> {
+    vec![Step::Renew { node: name(node) }]
+}
+
+fn issue_all(facts: &mut Facts, unix: i64) {
+    for node in facts.nodes.values_mut() {
+        node.oldest_issue_unix = Observed::Known(Some(unix));
+    }
+}
+
+fn renewed(facts: &mut Facts, node: &str) {
+    let known = node_mut(facts, node);
+    known.oldest_issue_unix = Observed::Known(Some(100));
+    known.expired = Observed::Known(false);
 }
 
 #[test]
@@ -23,49 +38,34 @@ fn control_planes_are_renewed_one_at_a_time() {
         !current(&facts).is_complete() && current(&facts).steps.is_empty(),
         "unknown"
     );
-    for node in facts.nodes.values_mut() {
-        node.oldest_issue_unix = Observed::Known(Some(99));
-    }
-    assert_eq!(
-        current(&facts).steps,
-        vec![Step::Renew { node: name("n1") }]
-    );
+    issue_all(&mut facts, 99);
+    assert_eq!(current(&facts).steps, renew("n1"));
     facts.running = vec![running("n1", StepKind::Renew)].into();
     assert!(current(&facts).steps.is_empty(), "never two at once");
     facts.running.clear();
     node_mut(&mut facts, "n1").oldest_issue_unix = Observed::Known(Some(100));
-    assert_eq!(
-        current(&facts).steps,
-        vec![Step::Renew { node: name("n2") }]
-    );
+    assert_eq!(current(&facts).steps, renew("n2"));
     let mut restarted = facts.clone();
     restarted.nodes.insert(name("n3"), reconnecting_node());
     let decision = current(&restarted);
-    assert_eq!(
-        (decision.steps, decision.waits),
-        (vec![], vec![WaitReason::Reconnecting(name("n3"))])
-    );
+    assert_blocked(decision, WaitReason::Reconnecting(name("n3")));
     node_mut(&mut facts, "n3").api_ready = Observed::Known(false);
     assert!(
         current(&facts).steps.is_empty(),
         "only while the others serve"
     );
-    for node in facts.nodes.values_mut() {
-        node.oldest_issue_unix = Observed::Known(Some(101));
-    }
+    issue_all(&mut facts, 101);
     assert!(current(&facts).is_complete());
 }
 
 #[test]
 fn a_failed_step_is_repeated_although_the_files_are_new() {
     let (mut facts, desired) = renewing(&["n1", "n2"]);
-    for node in facts.nodes.values_mut() {
-        node.oldest_issue_unix = Observed::Known(Some(100));
-    }
+    issue_all(&mut facts, 100);
     let failed = failure("n1", StepKind::Renew, 1);
     facts.failures = vec![failed].into();
     let decision = decide(&facts, &desired, NOW);
-    let again = vec![Step::Renew { node: name("n1") }];
+    let again = renew("n1");
     assert_eq!((decision.steps, decision.advance), (again, None));
 }
 
@@ -95,9 +95,7 @@ fn nodes_with_expired_certificates_do_not_wait_for_each_other() {
         let decision = decide(&facts, &desired, NOW);
         assert_eq!(decision.steps, vec![], "never two at once");
         facts.running.clear();
-        let known = node_mut(&mut facts, node);
-        known.oldest_issue_unix = Observed::Known(Some(100));
-        known.expired = Observed::Known(false);
+        renewed(&mut facts, node);
     }
     assert!(decide(&facts, &desired, NOW).is_complete());
 }
@@ -109,10 +107,8 @@ fn an_expired_node_that_fails_does_not_block_the_others() {
     facts.failures = vec![failure("n1", StepKind::Renew, MAX_ATTEMPTS)].into();
     for node in ["n2", "n3"] {
         let decision = decide(&facts, &desired, NOW);
-        assert_eq!(decision.steps, [Step::Renew { node: name(node) }]);
-        let known = node_mut(&mut facts, node);
-        known.oldest_issue_unix = Observed::Known(Some(100));
-        known.expired = Observed::Known(false);
+        assert_eq!(decision.steps, renew(node));
+        renewed(&mut facts, node);
     }
     let round = round::next(&facts, &desired, NOW);
     assert!(!round.operation.is_complete());

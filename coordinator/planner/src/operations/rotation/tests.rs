@@ -29,6 +29,16 @@ fn add_new_name(facts: &mut Facts, node: &str) {
     serving.names.insert("lb".into());
 }
 
+/// The same cluster, at the start of a rotation from the load balancer n9 to `host`.
+fn leaving_n9(desired: &DesiredState, host: &str, external: bool) -> DesiredState {
+    let mut desired = desired.clone();
+    desired.endpoint.address = address("10.0.0.9");
+    let rotation = rotation_mut(&mut desired);
+    (rotation.previous, rotation.target) = (Some(address("10.0.0.9")), address(host));
+    rotation.external = external;
+    desired
+}
+
 fn rotation_mut(desired: &mut DesiredState) -> &mut Rotation {
     let Some(ActiveOperation::Rotation(rotation)) = &mut desired.operation else {
         panic!("no rotation is active");
@@ -38,17 +48,13 @@ fn rotation_mut(desired: &mut DesiredState) -> &mut Rotation {
 
 /// Three control planes, and workers from n4 on. All use the first node's address, and the rotation has just begun.
 fn cluster(workers: usize) -> (Facts, DesiredState) {
-    let (mut facts, mut desired) = (healthy(3), desired(3));
-    desired.distribution = Distribution::Kubeadm;
+    let (mut facts, mut desired) = (healthy(3), kubeadm(3));
     desired.nodes.extend((4..4 + workers).map(worker));
     desired.endpoint.address = address("10.0.0.1");
     desired.operation = Some(ActiveOperation::Rotation(rotation(RotationStage::Accept)));
     for n in 4..4 + workers {
         let mut node = fresh_node();
-        node.markers = Observed::Known(Markers {
-            worker: true,
-            ..Markers::default()
-        });
+        markers_mut(&mut node).worker = true;
         facts.nodes.insert(name(&format!("n{n}")), node);
     }
     let old = address("10.0.0.1").to_string();
@@ -114,23 +120,15 @@ fn a_rotation_accepts_probes_switches_and_drops_in_order() {
 #[test]
 fn one_control_plane_is_updated_at_a_time_while_the_others_serve() {
     let (mut facts, desired) = cluster(0);
-    assert_eq!(
-        next(&facts, &desired, NOW).steps,
-        vec![Step::SetSans { node: name("n1") }]
-    );
+    let steps = next(&facts, &desired, NOW).steps;
+    assert_eq!(steps, [Step::SetSans { node: name("n1") }]);
     facts.running = vec![running("n2", StepKind::SetSans)].into();
     let decision = next(&facts, &desired, NOW);
-    assert_eq!(
-        (decision.steps, decision.waits),
-        (vec![], vec![WaitReason::OneAtATime(name("n2"))])
-    );
+    assert_blocked(decision, WaitReason::OneAtATime(name("n2")));
     facts.running.clear();
     node_mut(&mut facts, "n3").api_ready = Observed::Known(false);
     let decision = next(&facts, &desired, NOW);
-    assert_eq!(
-        (decision.steps, decision.waits),
-        (vec![], vec![WaitReason::ApiNotReady(name("n3"))])
-    );
+    assert_blocked(decision, WaitReason::ApiNotReady(name("n3")));
 }
 
 /// The rotation is rolled back in its first stage, while a control plane is still getting the new name.
@@ -151,10 +149,8 @@ fn a_rollback_undoes_a_step_that_was_running() {
     assert_eq!(next(&facts, &desired, NOW).advance, None);
     facts.running.clear();
     add_new_name(&mut facts, "n1");
-    assert_eq!(
-        next(&facts, &desired, NOW).steps,
-        vec![Step::SetSans { node: name("n1") }]
-    );
+    let steps = next(&facts, &desired, NOW).steps;
+    assert_eq!(steps, [Step::SetSans { node: name("n1") }]);
 }
 
 #[test]
@@ -163,12 +159,8 @@ fn unknown_facts_block_the_rotation() {
     node_mut(&mut facts, "n2").endpoint = Observed::Unknown;
     let decision = next(&facts, &desired, NOW);
     assert_eq!(decision.advance, None);
-    assert!(
-        decision
-            .waits
-            .contains(&WaitReason::StateUnknown(name("n2")))
-            || !decision.steps.is_empty()
-    );
+    let unknown = WaitReason::StateUnknown(name("n2"));
+    assert!(decision.waits.contains(&unknown) || !decision.steps.is_empty());
     let (mut facts, _) = cluster(1);
     desired.endpoint.address = address("lb");
     desired.operation = Some(ActiveOperation::Rotation(rotation(RotationStage::Switch)));
@@ -177,10 +169,7 @@ fn unknown_facts_block_the_rotation() {
     }
     facts.objects = Observed::Unknown;
     let decision = next(&facts, &desired, NOW);
-    assert_eq!(
-        (decision.steps, decision.waits),
-        (vec![], vec![WaitReason::ObjectsUnknown])
-    );
+    assert_blocked(decision, WaitReason::ObjectsUnknown);
 }
 
 #[test]
@@ -188,11 +177,8 @@ fn a_missing_handshake_is_awaited_unless_the_api_server_is_down() {
     let (mut facts, desired) = cluster(0);
     endpoint_mut(&mut facts, "n1").serving = None;
     let decision = next(&facts, &desired, NOW);
-    assert!(
-        decision
-            .waits
-            .contains(&WaitReason::StateUnknown(name("n1")))
-    );
+    let unknown = WaitReason::StateUnknown(name("n1"));
+    assert!(decision.waits.contains(&unknown));
     let of_n1 = vec![Step::SetSans { node: name("n1") }];
     assert_ne!(decision.steps, of_n1);
     node_mut(&mut facts, "n1").api_ready = Observed::Known(false);
@@ -221,7 +207,7 @@ fn soaking() -> (Facts, DesiredState) {
             .values_mut()
             .for_each(|it| *it = new.clone());
     }
-    facts.old_endpoint_unused_since = Some(Time(NOW.0 - SOAK_MS));
+    facts.old_endpoint_unused_since = Some(ago(SOAK_MS));
     (facts, desired)
 }
 
@@ -243,27 +229,24 @@ fn the_drop_waits_for_the_soak_and_for_unreachable_nodes() {
     assert_eq!(next(&facts, &desired, NOW).advance, drop);
 
     let mut early = facts.clone();
-    early.old_endpoint_unused_since = Some(Time(NOW.0 - SOAK_MS + 1));
+    early.old_endpoint_unused_since = Some(ago(SOAK_MS - 1));
     let decision = next(&early, &desired, NOW);
+    assert_eq!(decision.advance, None);
     assert_eq!(
-        (decision.advance, decision.waits),
-        (None, vec![WaitReason::Soaking { remaining_ms: 1 }])
+        decision.waits,
+        vec![WaitReason::Soaking { remaining_ms: 1 }]
     );
 
     let mut dialed = facts.clone();
-    (
-        dialed.old_endpoint_unused_since,
-        dialed.old_endpoint_clients,
-    ) = (None, vec!["n4".into()]);
+    dialed.old_endpoint_unused_since = None;
+    dialed.old_endpoint_clients = vec!["n4".into()];
     assert_eq!(next(&dialed, &desired, NOW).advance, None);
 
     let mut away = facts.clone();
-    node_mut(&mut away, "n4").connected = false;
+    disconnect(&mut away, "n4");
     let decision = next(&away, &desired, NOW);
-    assert_eq!(
-        (decision.advance, decision.waits),
-        (None, vec![WaitReason::Unreachable(name("n4"))])
-    );
+    assert_eq!(decision.advance, None);
+    assert_eq!(decision.waits, vec![WaitReason::Unreachable(name("n4"))]);
     let mut requested = desired.clone();
     let rotation = rotation_mut(&mut requested);
     (rotation.without_absent, rotation.skip_soak) = (true, true);
@@ -277,9 +260,10 @@ fn a_reference_that_drifts_during_the_soak_is_repaired_first() {
     endpoint_mut(&mut facts, "n5").references[0].value = "10.0.0.10:6443".into();
     let decision = next(&facts, &desired, NOW);
     assert_eq!(
-        (decision.steps, decision.advance),
-        (vec![Step::UpdateKubeconfigs { node: name("n5") }], None)
+        decision.steps,
+        vec![Step::UpdateKubeconfigs { node: name("n5") }]
     );
+    assert_eq!(decision.advance, None);
 }
 
 /// One step changes a worker's kubeconfig and then restarts its kubelet.
@@ -310,7 +294,7 @@ fn joins_wait_for_a_rotation() {
     );
     desired.operation = None;
     assert!(matches!(
-        round::next(&facts, &desired, NOW).membership,
+        next_membership(&facts, &desired, NOW),
         MembershipDecision::Begin(..)
     ));
 }
@@ -331,12 +315,8 @@ fn an_external_load_balancer_is_probed_with_bounded_retries() {
         (MAX_PROBES, Outcome::Stuck(all.to_vec())),
     ] {
         let tried = |subject: &NodeName| StepFailure {
-            subject: subject.clone(),
-            kind: StepKind::Probe,
-            attempts,
             last_error: "the endpoint never leads to n3".into(),
-            retry_at: NOW,
-            permanent: false,
+            ..failure(&subject.0, StepKind::Probe, attempts)
         };
         facts.failures = all.iter().map(tried).collect();
         assert_eq!(round::next(&facts, &desired, NOW).outcome, outcome);

@@ -8,17 +8,14 @@ use crate::testing::*;
 
 const LATER: Time = Time(NOW.0 + BOOT_DEADLINE_MS);
 
+const ALL: [&str; 5] = ["n1", "n2", "n3", "n4", "n5"];
+
 /// A running cluster with control planes n1 to n3, load balancer n4 and worker n5.
 fn cluster() -> (Facts, DesiredState) {
     let mut facts = healthy(3);
-    let mut desired = desired(5);
-    desired.distribution = Distribution::Kubeadm;
+    let mut desired = kubeadm(3);
     desired.balancing = Balancing::Managed;
-    for node in &mut desired.nodes[3..] {
-        node.control_plane = false;
-    }
-    desired.nodes[3].balancer = true;
-    desired.nodes[4].worker = true;
+    desired.nodes.extend([balancer(4), worker(5)]);
     for n in 1..=5 {
         let node = facts.nodes.entry(name(&format!("n{n}")));
         let node = node.or_insert_with(fresh_node);
@@ -63,9 +60,7 @@ fn set_all(facts: &mut Facts, nodes: &[&str], stopped: bool) {
 
 fn all_stopped() -> (Facts, DesiredState) {
     let (mut facts, desired) = cluster();
-    for n in ["n1", "n2", "n3", "n4", "n5"] {
-        set(&mut facts, n, true);
-    }
+    set_all(&mut facts, &ALL, true);
     (facts, desired)
 }
 
@@ -91,91 +86,65 @@ fn done(facts: &Facts, desired: &DesiredState, wanted: ShutdownTarget, now: Time
         format!("{verb} {}", step.subject())
     };
     let steps = round.operation.steps.iter().map(step);
-    let waits = round.operation.waits.iter().map(|it| format!("{it:?}"));
+    let waits = round.operation.waits.iter().map(brief);
     let end = round.operation.is_complete().then(|| "complete".to_owned());
     steps.chain(waits).chain(end).collect::<Vec<_>>().join(" ")
 }
 
-type Row = (&'static str, fn(&mut Facts), &'static str);
-type TimedRow = (&'static str, fn(&mut Facts), Time, &'static str);
-
 #[test]
 fn each_rule_of_a_stop_applies() {
-    let rows: Vec<Row> = vec![
-        ("workers first", |_| {}, "stop n5"),
-        ("then load balancers", |f| set(f, "n5", true), "stop n4"),
-        (
-            "then members from the end",
-            |f| set_all(f, &["n5", "n4"], true),
-            "stop n3",
-        ),
-        (
-            "one after the other",
-            |f| {
-                set_all(f, &["n5", "n4"], true);
-                f.running.push(running("n3", StepKind::StopNode));
-            },
-            r#"StepRunning(NodeName("n3"))"#,
-        ),
-        (
-            "the first of the file last, without a quorum",
-            |f| set_all(f, &["n5", "n4", "n3", "n2"], true),
-            "stop n1",
-        ),
-        (
-            "all are down",
-            |f| set_all(f, &["n1", "n2", "n3", "n4", "n5"], true),
-            "complete",
-        ),
-        (
-            "the state of a node is unknown",
-            |f| node_mut(f, "n5").markers = Observed::Unknown,
-            r#"StateUnknown(NodeName("n5"))"#,
-        ),
-        (
-            "an unreachable node is not waited for",
-            |f| node_mut(f, "n5").connected = false,
-            "stop n4",
-        ),
-        (
-            "another step on an unreachable node is not waited for",
-            |f| {
-                node_mut(f, "n5").connected = false;
-                f.running.push(running("n5", StepKind::Install));
-            },
-            "stop n4",
-        ),
-        (
-            "a node that may reconnect is waited for",
-            |f| *node_mut(f, "n5") = reconnecting_node(),
-            r#"Reconnecting(NodeName("n5"))"#,
-        ),
-        (
-            "somebody started its etcd by hand",
-            |f| {
-                set_all(f, &["n1", "n2", "n3", "n4", "n5"], true);
-                node_mut(f, "n2").etcd_running = Observed::Known(true);
-            },
-            "stop n2",
-        ),
-        (
-            "one is unreachable and all others are down",
-            |f| {
-                set_all(f, &["n1", "n2", "n4", "n5"], true);
-                node_mut(f, "n3").connected = false;
-            },
-            r#"StoppedOnReturn(NodeName("n3")) complete"#,
-        ),
-    ];
-    for (what, change, expected) in rows {
+    let check = |what: &str, expected: &str, change: fn(&mut Facts)| {
         let (mut facts, desired) = cluster();
         change(&mut facts);
-        assert_eq!(
-            done(&facts, &desired, ShutdownTarget::Stopped, NOW),
-            expected,
-            "{what}"
-        );
-    }
+        let actual = done(&facts, &desired, ShutdownTarget::Stopped, NOW);
+        assert_eq!(actual, expected, "{what}");
+    };
+    check("workers first", "stop n5", |_| {});
+    check("then load balancers", "stop n4", |f| set(f, "n5", true));
+    check("then members from the end", "stop n3", |f| {
+        set_all(f, &["n5", "n4"], true)
+    });
+    check("one after the other", "StepRunning(n3)", |f| {
+        set_all(f, &["n5", "n4"], true);
+        f.running.push(running("n3", StepKind::StopNode));
+    });
+    check(
+        "the first of the file last, without a quorum",
+        "stop n1",
+        |f| set_all(f, &["n5", "n4", "n3", "n2"], true),
+    );
+    check("all are down", "complete", |f| set_all(f, &ALL, true));
+    check("the state of a node is unknown", "StateUnknown(n5)", |f| {
+        node_mut(f, "n5").markers = Observed::Unknown
+    });
+    check("an unreachable node is not waited for", "stop n4", |f| {
+        disconnect(f, "n5")
+    });
+    check(
+        "another step on an unreachable node is not waited for",
+        "stop n4",
+        |f| {
+            disconnect(f, "n5");
+            f.running.push(running("n5", StepKind::Install));
+        },
+    );
+    check(
+        "a node that may reconnect is waited for",
+        "Reconnecting(n5)",
+        |f| *node_mut(f, "n5") = reconnecting_node(),
+    );
+    check("somebody started its etcd by hand", "stop n2", |f| {
+        set_all(f, &ALL, true);
+        node_mut(f, "n2").etcd_running = Observed::Known(true);
+    });
+    check(
+        "one is unreachable and all others are down",
+        "StoppedOnReturn(n3) complete",
+        |f| {
+            set_all(f, &["n1", "n2", "n4", "n5"], true);
+            disconnect(f, "n3");
+        },
+    );
 }
 
 #[test]
@@ -195,69 +164,45 @@ fn a_node_with_several_roles_is_in_the_highest_tier() {
 
 #[test]
 fn each_rule_of_a_forget_applies() {
-    let all = ["n1", "n2", "n3", "n4", "n5"];
-    let rows: Vec<TimedRow> = vec![
-        ("all at once", |_| {}, NOW, "reset n1 reset n2 reset n3"),
-        (
-            "only dirty nodes are reset",
-            |f| f.dirty = [name("n2")].into(),
-            NOW,
-            "reset n2",
-        ),
-        ("no node is dirty", |f| f.dirty.clear(), NOW, "complete"),
-        (
-            "one holds nothing of the cluster",
-            |f| node_mut(f, "n1").markers = Observed::Known(Markers::default()),
-            NOW,
-            "reset n2 reset n3",
-        ),
-        (
-            "unless a step is running on it",
-            |f| {
-                f.dirty = [name("n1")].into();
-                node_mut(f, "n1").markers = Observed::Known(Markers::default());
-                f.running.push(running("n1", StepKind::Prepare));
-            },
-            NOW,
-            r#"StepRunning(NodeName("n1"))"#,
-        ),
-        (
-            "one has died since",
-            |f| {
-                f.dirty = [name("n1")].into();
-                node_mut(f, "n1").connected = false;
-            },
-            NOW,
-            r#"Offline(NodeName("n1"))"#,
-        ),
-        (
-            "until the deadline",
-            |f| {
-                f.dirty = [name("n1")].into();
-                node_mut(f, "n1").connected = false;
-            },
-            LATER,
-            "complete",
-        ),
-        (
-            "unless it may still reconnect",
-            |f| {
-                f.dirty = [name("n1")].into();
-                *node_mut(f, "n1") = reconnecting_node();
-                node_mut(f, "n1").last_seen = LATER;
-            },
-            LATER,
-            r#"Offline(NodeName("n1"))"#,
-        ),
-    ];
-    for (what, change, now, expected) in rows {
+    let check = |what: &str, now: Time, expected: &str, change: fn(&mut Facts)| {
         let (mut facts, desired) = cluster();
-        facts.dirty = ["n1", "n2", "n3"].map(name).into();
-        for n in all {
-            markers_mut(node_mut(&mut facts, n)).claimed = true;
-        }
+        facts.dirty = names(&["n1", "n2", "n3"]);
         change(&mut facts);
         let actual = done(&facts, &desired, ShutdownTarget::Forgotten, now);
         assert_eq!(actual, expected, "{what}");
-    }
+    };
+    check("all at once", NOW, "reset n1 reset n2 reset n3", |_| {});
+    check("only dirty nodes are reset", NOW, "reset n2", |f| {
+        f.dirty = [name("n2")].into()
+    });
+    check("no node is dirty", NOW, "complete", |f| f.dirty.clear());
+    check(
+        "one holds nothing of the cluster",
+        NOW,
+        "reset n2 reset n3",
+        |f| node_mut(f, "n1").markers = Observed::Known(Markers::default()),
+    );
+    check(
+        "unless a step is running on it",
+        NOW,
+        "StepRunning(n1)",
+        |f| {
+            f.dirty = [name("n1")].into();
+            node_mut(f, "n1").markers = Observed::Known(Markers::default());
+            f.running.push(running("n1", StepKind::Prepare));
+        },
+    );
+    check("one has died since", NOW, "Offline(n1)", |f| {
+        f.dirty = [name("n1")].into();
+        disconnect(f, "n1");
+    });
+    check("until the deadline", LATER, "complete", |f| {
+        f.dirty = [name("n1")].into();
+        disconnect(f, "n1");
+    });
+    check("unless it may still reconnect", LATER, "Offline(n1)", |f| {
+        f.dirty = [name("n1")].into();
+        *node_mut(f, "n1") = reconnecting_node();
+        node_mut(f, "n1").last_seen = LATER;
+    });
 }

@@ -9,127 +9,112 @@ fn asked() -> RunningStep {
 fn answer(verdict: StorageVerdict, age: u64) -> Option<StorageCheck> {
     Some(StorageCheck {
         node: name("n3"),
-        at: Time(NOW.0 - age),
+        at: ago(age),
         verdict,
     })
+}
+
+/// The decision on one line, such as "ask through n1 no: degraded".
+fn summary(decision: Option<Decision>) -> String {
+    let Some(Decision { steps, waits, .. }) = decision else {
+        return "open".to_owned();
+    };
+    let step = steps
+        .first()
+        .map(|step| format!("ask through {}", step.nodes().0));
+    let waits = waits.iter().filter_map(|wait| {
+        if let WaitReason::StorageUnhealthy { detail, .. } = wait {
+            return Some(format!("no: {detail}"));
+        }
+        if let WaitReason::StorageUnanswered { detail, .. } = wait {
+            return Some(format!("silent: {detail}"));
+        }
+        if matches!(wait, WaitReason::StorageCheckPending(_)) {
+            return step.is_none().then(|| "asked".to_owned());
+        }
+        assert_eq!(wait, &WaitReason::NoHealthyMember);
+        Some("no runner".to_owned())
+    });
+    let waits: Vec<String> = waits.collect();
+    step.into_iter().chain(waits).collect::<Vec<_>>().join(" ")
+}
+
+fn assert_decision(
+    what: &str,
+    expected: &str,
+    answer: Option<StorageCheck>,
+    change: fn(&mut Facts),
+) {
+    let (mut facts, mut desired) = (healthy(3), desired(3));
+    facts.storage = answer;
+    change(&mut facts);
+    let mut decision = |enabled| {
+        desired.storage = enabled;
+        check(context(&facts, &desired, NOW), &name("n3"))
+    };
+    assert_eq!(summary(decision(true)), expected, "{what}");
+    assert_eq!(decision(false), None, "{what}");
 }
 
 #[test]
 fn each_rule_applies() {
     let no = || StorageVerdict::Refused("degraded".into());
     let silent = || StorageVerdict::Unanswered("timeout".into());
-    type Row = (
-        &'static str,
-        fn(&mut Facts),
-        Option<StorageCheck>,
-        &'static str,
+    let unchanged = |what, expected, answer| assert_decision(what, expected, answer, |_| {});
+    unchanged("not checked yet", "ask through n1", None);
+    assert_decision("the check is running", "asked", None, |f| {
+        f.running.push(asked())
+    });
+    unchanged("an approval", "open", answer(StorageVerdict::Approved, 0));
+    unchanged(
+        "an approval for another node",
+        "ask through n1",
+        answer(StorageVerdict::Approved, 0).map(|it| StorageCheck {
+            node: name("n2"),
+            ..it
+        }),
     );
-    let rows: Vec<Row> = vec![
-        ("not checked yet", |_| {}, None, "ask through n1"),
-        (
-            "the check is running",
-            |f| f.running.push(asked()),
-            None,
-            "asked",
-        ),
-        (
-            "an approval",
-            |_| {},
-            answer(StorageVerdict::Approved, 0),
-            "open",
-        ),
-        (
-            "an approval for another node",
-            |_| {},
-            answer(StorageVerdict::Approved, 0).map(|it| StorageCheck {
-                node: name("n2"),
-                ..it
-            }),
-            "ask through n1",
-        ),
-        (
-            "an expired approval",
-            |_| {},
-            answer(StorageVerdict::Approved, APPROVAL_VALID_MS),
-            "ask through n1",
-        ),
-        (
-            "a refusal",
-            |_| {},
-            answer(no(), RECHECK_AFTER_MS - 1),
-            "no: degraded",
-        ),
-        (
-            "an old refusal",
-            |_| {},
-            answer(no(), RECHECK_AFTER_MS),
-            "ask through n1 no: degraded",
-        ),
-        (
-            "a refusal while the check runs again",
-            |f| f.running.push(asked()),
-            answer(no(), RECHECK_AFTER_MS),
-            "no: degraded",
-        ),
-        (
-            "no answer counts as a refusal",
-            |_| {},
-            answer(silent(), 0),
-            "silent: timeout",
-        ),
-        (
-            "no answer, some time ago",
-            |_| {},
-            answer(silent(), RECHECK_AFTER_MS),
-            "ask through n1 silent: timeout",
-        ),
-        (
-            "the first control plane is unreachable",
-            |f| node_mut(f, "n1").connected = false,
-            None,
-            "ask through n2",
-        ),
-        (
-            "no control plane can run the check",
-            |f| f.nodes.values_mut().for_each(|it| it.connected = false),
-            None,
-            "no runner",
-        ),
-    ];
-    for (what, change, answer, expected) in rows {
-        let (mut facts, mut desired) = (healthy(3), desired(3));
-        desired.storage = true;
-        facts.storage = answer;
-        change(&mut facts);
-        let actual = match check(context(&facts, &desired, NOW), &name("n3")) {
-            None => "open".to_owned(),
-            Some(Decision { steps, waits, .. }) => {
-                let step = steps
-                    .first()
-                    .map(|step| format!("ask through {}", step.nodes().0));
-                let waits = waits.iter().filter_map(|wait| {
-                    if let WaitReason::StorageUnhealthy { detail, .. } = wait {
-                        return Some(format!("no: {detail}"));
-                    }
-                    if let WaitReason::StorageUnanswered { detail, .. } = wait {
-                        return Some(format!("silent: {detail}"));
-                    }
-                    if matches!(wait, WaitReason::StorageCheckPending(_)) {
-                        return step.is_none().then(|| "asked".to_owned());
-                    }
-                    assert_eq!(wait, &WaitReason::NoHealthyMember);
-                    Some("no runner".to_owned())
-                });
-                let waits: Vec<String> = waits.collect();
-                step.into_iter().chain(waits).collect::<Vec<_>>().join(" ")
-            }
-        };
-        assert_eq!(actual, expected, "{what}");
-        desired.storage = false;
-        assert_eq!(
-            check(context(&facts, &desired, NOW), &name("n3")),
-            None,
-            "{what}"
-        );
-    }
+    unchanged(
+        "an expired approval",
+        "ask through n1",
+        answer(StorageVerdict::Approved, APPROVAL_VALID_MS),
+    );
+    unchanged(
+        "a refusal",
+        "no: degraded",
+        answer(no(), RECHECK_AFTER_MS - 1),
+    );
+    unchanged(
+        "an old refusal",
+        "ask through n1 no: degraded",
+        answer(no(), RECHECK_AFTER_MS),
+    );
+    assert_decision(
+        "a refusal while the check runs again",
+        "no: degraded",
+        answer(no(), RECHECK_AFTER_MS),
+        |f| f.running.push(asked()),
+    );
+    unchanged(
+        "no answer counts as a refusal",
+        "silent: timeout",
+        answer(silent(), 0),
+    );
+    unchanged(
+        "no answer, some time ago",
+        "ask through n1 silent: timeout",
+        answer(silent(), RECHECK_AFTER_MS),
+    );
+    assert_decision(
+        "the first control plane is unreachable",
+        "ask through n2",
+        None,
+        |f| disconnect(f, "n1"),
+    );
+    assert_decision(
+        "no control plane can run the check",
+        "no runner",
+        None,
+        |f| f.nodes.values_mut().for_each(|it| it.connected = false),
+    );
 }

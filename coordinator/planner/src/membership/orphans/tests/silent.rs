@@ -6,32 +6,7 @@ use super::*;
 #[test]
 fn the_unstarted_learner_of_a_silent_node_is_dropped() {
     let dropped = Some((ChangeKind::RemoveStale, 3, false, false));
-    type Row = (&'static str, fn(&mut Facts), bool);
-    let rows: [Row; 6] = [
-        ("its machine is gone", |_| {}, true),
-        (
-            "it was added a moment ago",
-            |f| members_mut(f)[2].seen_since = Time(NOW.0 - DEFAULT_DELAY_MS + 1),
-            false,
-        ),
-        (
-            "its agent reported a moment ago",
-            |f| node_mut(f, "n3").last_seen = Time(NOW.0 - UNREACHABLE_AFTER_MS + 1),
-            false,
-        ),
-        (
-            "its agent may still reconnect",
-            |f| *node_mut(f, "n3") = reconnecting_node(),
-            false,
-        ),
-        (
-            "it has started",
-            |f| members_mut(f)[2].name = Some("n3".into()),
-            false,
-        ),
-        ("it votes", |f| members_mut(f)[2].learner = false, false),
-    ];
-    for (row, change, removed) in rows {
+    let check = |what: &str, expected, change: fn(&mut Facts)| {
         let mut facts = with(2, learner(3, false));
         let gone = NodeFacts {
             connected: false,
@@ -41,7 +16,20 @@ fn the_unstarted_learner_of_a_silent_node_is_dropped() {
         };
         facts.nodes.insert(name("n3"), gone);
         change(&mut facts);
-        let expected = removed.then_some(dropped).flatten();
-        assert_eq!(begun(&facts, &desired(3)), expected, "{row}");
-    }
+        assert_eq!(begun(&facts, &desired(3)), expected, "{what}");
+    };
+    check("its machine is gone", dropped, |_| {});
+    check("it was added a moment ago", None, |f| {
+        members_mut(f)[2].seen_since = ago(DEFAULT_DELAY_MS - 1)
+    });
+    check("its agent reported a moment ago", None, |f| {
+        node_mut(f, "n3").last_seen = ago(UNREACHABLE_AFTER_MS - 1)
+    });
+    check("its agent may still reconnect", None, |f| {
+        *node_mut(f, "n3") = reconnecting_node()
+    });
+    check("it has started", None, |f| {
+        members_mut(f)[2].name = Some("n3".into())
+    });
+    check("it votes", None, |f| members_mut(f)[2].learner = false);
 }

@@ -9,7 +9,7 @@ fn leadership_is_transferred_first_while_all_voters_hold_their_clients() {
         let (mut facts, mut desired) = cluster(distribution, &["n1", "n2"]);
         removal_mut(&mut desired).drained = true;
         set_leader(&mut facts, 3);
-        known_mut(&mut members_mut(&mut facts)[1].health).applied += 1;
+        health_mut(&mut facts, 1).applied += 1;
         let expected: Vec<Step> = ["n1", "n2", "n3"]
             .map(|node| Step::TransferLeadership {
                 node: name(node),
@@ -46,8 +46,8 @@ fn an_agent_that_is_too_old_for_the_transfer_is_named() {
         (Some("n8"), true, false),  // no voter
     ] {
         let (mut facts, desired) = cluster(Distribution::Etcd, &["n1", "n2"]);
-        for member in members_mut(&mut facts).iter_mut().filter(|_| leads) {
-            known_mut(&mut member.health).leader = 3;
+        if leads {
+            set_leader(&mut facts, 3);
         }
         if let Some(old) = old {
             let known = node_mut(&mut facts, old);

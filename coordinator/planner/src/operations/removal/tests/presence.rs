@@ -5,87 +5,50 @@ use super::*;
 #[test]
 fn any_state_of_the_cluster_makes_a_machine_present() {
     use Presence::{Clean, Present, Unknown, Unreachable};
-    fn marked(known: &mut NodeFacts, set: fn(&mut Markers)) {
-        let mut markers = Markers::default();
-        set(&mut markers);
-        known.markers = Observed::Known(markers);
-    }
+
     fn balances(known: &mut NodeFacts, running: bool) {
         known.balancer = Observed::Known(BalancerFacts {
             running,
             ..BalancerFacts::default()
         });
     }
-    type Row = (&'static str, bool, fn(&mut NodeFacts), Presence);
-    // description, whether the node is a load balancer, its state, the expected presence
-    let rows: [Row; 14] = [
-        ("nothing", true, |_| {}, Clean),
-        ("the CAs", false, |n| marked(n, |m| m.ca = true), Present),
-        (
-            "it bootstrapped the cluster",
-            false,
-            |n| marked(n, |m| m.bootstrapped = true),
-            Present,
-        ),
-        (
-            "a prepared join",
-            false,
-            |n| marked(n, |m| m.prepared = true),
-            Present,
-        ),
-        (
-            "a member",
-            false,
-            |n| marked(n, |m| m.finished = true),
-            Present,
-        ),
-        (
-            "a worker",
-            false,
-            |n| marked(n, |m| m.worker = true),
-            Present,
-        ),
-        (
-            "only packages and a preflight",
-            false,
-            |n| marked(n, |m| m.install = Digest("i".into())),
-            Clean,
-        ),
-        ("a load balancer", true, |n| balances(n, true), Present),
-        ("one that is down", true, |n| balances(n, false), Clean),
-        ("somebody's HAProxy", false, |n| balances(n, true), Clean),
-        (
-            "etcd without a marker",
-            false,
-            |n| n.etcd_running = Observed::Known(true),
-            Present,
-        ),
-        (
-            "whether etcd runs is not known",
-            false,
-            |n| n.etcd_running = Observed::Unknown,
-            Unknown,
-        ),
-        (
-            "its agent is disconnected",
-            false,
-            |n| n.connected = false,
-            Unreachable,
-        ),
-        (
-            "not reported yet",
-            false,
-            |n| n.markers = Observed::Unknown,
-            Unknown,
-        ),
-    ];
-    for (what, balancer, change, expected) in rows {
+    // `balancer` says whether the node is a load balancer.
+    let check = |what: &str, balancer: bool, expected: Presence, change: fn(&mut NodeFacts)| {
         let mut node = desired_node(3);
         node.balancer = balancer;
         let mut facts = Facts::default();
-        let mut known = fresh_node();
-        change(&mut known);
-        facts.nodes.insert(node.name.clone(), known);
+        facts.nodes.insert(node.name.clone(), fresh_node());
+        change(node_mut(&mut facts, "n3"));
         assert_eq!(presence(&facts, &node), expected, "{what}");
-    }
+    };
+    check("nothing", true, Clean, |_| {});
+    check("the CAs", false, Present, |n| markers_mut(n).ca = true);
+    check("it bootstrapped the cluster", false, Present, |n| {
+        markers_mut(n).bootstrapped = true
+    });
+    check("a prepared join", false, Present, |n| {
+        markers_mut(n).prepared = true
+    });
+    check("a member", false, Present, |n| {
+        markers_mut(n).finished = true
+    });
+    check("a worker", false, Present, |n| markers_mut(n).worker = true);
+    check("only packages and a preflight", false, Clean, |n| {
+        markers_mut(n).install = Digest("i".into())
+    });
+    check("a load balancer", true, Present, |n| balances(n, true));
+    check("one that is down", true, Clean, |n| balances(n, false));
+    check("somebody's HAProxy", false, Clean, |n| balances(n, true));
+    check("etcd without a marker", false, Present, |n| {
+        n.etcd_running = Observed::Known(true)
+    });
+    check("whether etcd runs is not known", false, Unknown, |n| {
+        n.etcd_running = Observed::Unknown
+    });
+    check("its agent is disconnected", false, Unreachable, |n| {
+        n.connected = false
+    });
+    check("not reported yet", false, Unknown, |n| {
+        n.markers = Observed::Unknown
+    });
 }

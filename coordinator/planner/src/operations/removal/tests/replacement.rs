@@ -2,13 +2,19 @@
 
 use super::*;
 
-/// The old node may still be serving its clients.
-#[test]
-fn a_node_that_may_reconnect_stays_until_its_replacement_serves() {
+/// The fresh machine n4 is to replace n3.
+fn replacing() -> (Facts, DesiredState) {
     let (mut facts, mut desired) = cluster(Distribution::Etcd, &["n1", "n2", "n3"]);
     desired.nodes.push(desired_node(4));
     facts.nodes.insert(name("n4"), fresh_node());
     removal_mut(&mut desired).replacement = Some(name("n4"));
+    (facts, desired)
+}
+
+/// The old node may still be serving its clients.
+#[test]
+fn a_node_that_may_reconnect_stays_until_its_replacement_serves() {
+    let (mut facts, desired) = replacing();
     facts.nodes.insert(name("n3"), reconnecting_node());
     members_mut(&mut facts)[2].health = Observed::Unknown;
     for (ms, leaves) in [
@@ -23,14 +29,9 @@ fn a_node_that_may_reconnect_stays_until_its_replacement_serves() {
 #[test]
 fn a_replacement_is_planned_in_the_safer_order() {
     for (old_is_well, expected) in [(true, vec![4, 3]), (false, vec![2, 3])] {
-        let (mut facts, mut desired) = cluster(Distribution::Etcd, &["n1", "n2", "n3"]);
-        desired.nodes.push(desired_node(4));
-        facts.nodes.insert(name("n4"), fresh_node());
-        removal_mut(&mut desired).replacement = Some(name("n4"));
+        let (mut facts, mut desired) = replacing();
         if !old_is_well {
-            removal_mut(&mut desired).dead = true;
-            node_mut(&mut facts, "n3").connected = false;
-            members_mut(&mut facts)[2].health = Observed::Unknown;
+            declare_dead(&mut facts, &mut desired);
         }
         let stages = predict::unroll(&facts, &desired, NOW);
         let voters: Vec<usize> = stages.iter().filter_map(|it| it.voters).collect();

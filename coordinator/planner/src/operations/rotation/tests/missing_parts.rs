@@ -10,30 +10,19 @@ fn a_rotation_works_without_cluster_info() {
     assert_eq!(kinds(&unsigned), [StepKind::UpdateEndpointObjects]);
     known_mut(&mut facts.objects).info.clear();
     let decision = next(&facts, &desired, NOW);
-    assert_eq!(
-        (decision.steps, decision.advance),
-        (vec![], Some(Advance::To(RotationStage::Drop)))
-    );
+    assert_eq!(decision.steps, vec![]);
+    assert_eq!(decision.advance, Some(Advance::To(RotationStage::Drop)));
 }
 
 #[test]
 fn a_rotation_can_move_away_from_a_dead_load_balancer() {
     let (mut facts, mut desired) = cluster(0);
     desired.nodes.push(balancer(9));
-    let dead = NodeFacts {
-        connected: false,
-        ..fresh_node()
-    };
-    facts.nodes.insert(name("n9"), dead);
-    desired.endpoint.address = address("10.0.0.9");
+    facts.nodes.insert(name("n9"), fresh_node());
+    disconnect(&mut facts, "n9");
+
     let begins = |host: &str, external: bool| {
-        let mut desired = desired.clone();
-        desired.operation = Some(ActiveOperation::Rotation(Rotation {
-            target: address(host),
-            previous: Some(address("10.0.0.9")),
-            external,
-            ..rotation(RotationStage::Accept)
-        }));
+        let desired = leaving_n9(&desired, host, external);
         next(&facts, &desired, NOW).waits.is_empty()
     };
     assert!(begins("foreign", true));
@@ -47,24 +36,14 @@ fn a_rotation_can_move_away_from_a_broken_load_balancer() {
     let (mut facts, mut desired) = cluster(0);
     for n in [8, 9] {
         desired.nodes.push(balancer(n));
-        let mut node = prepared_node();
-        node.balancer = Observed::Known(BalancerFacts {
-            running: n == 8,
-            current: n == 8,
-            members: ["n1", "n2", "n3"].map(name).into(),
-            ..BalancerFacts::default()
-        });
+        let mut node = balancer_node(&["n1", "n2", "n3"]);
+        let haproxy = known_mut(&mut node.balancer);
+        (haproxy.running, haproxy.current) = (n == 8, n == 8);
         facts.nodes.insert(name(&format!("n{n}")), node);
     }
-    desired.endpoint.address = address("10.0.0.9");
+
     let waits = |facts: &Facts, host: &str, external: bool| {
-        let mut desired = desired.clone();
-        desired.operation = Some(ActiveOperation::Rotation(Rotation {
-            target: address(host),
-            previous: Some(address("10.0.0.9")),
-            external,
-            ..rotation(RotationStage::Accept)
-        }));
+        let desired = leaving_n9(&desired, host, external);
         let round = round::next(facts, &desired, NOW);
         let repairs = kinds(&round.steps).contains(&StepKind::ConfigureBalancer);
         let waits = round.operation.waits == [WaitReason::BalancerOutdated(name("n9"))];
@@ -106,8 +85,6 @@ fn names_that_agents_always_keep_do_not_block_the_drop() {
         }
     }
     let decision = next(&facts, &desired, NOW);
-    assert_eq!(
-        (decision.steps, decision.advance),
-        (vec![], Some(Advance::To(RotationStage::Retire)))
-    );
+    assert_eq!(decision.steps, vec![]);
+    assert_eq!(decision.advance, Some(Advance::To(RotationStage::Retire)));
 }

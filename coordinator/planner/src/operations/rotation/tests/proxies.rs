@@ -15,10 +15,8 @@ fn a_proxy_that_uses_the_old_address_is_restarted() {
         nodes: [name("n5")].into(),
     };
     let decision = next(&facts, &desired, NOW);
-    assert_eq!(
-        (decision.steps, decision.advance),
-        (vec![restarted.clone()], None)
-    );
+    assert_eq!(decision.steps, vec![restarted.clone()]);
+    assert_eq!(decision.advance, None);
     // It is restarted only once.
     let stages = predict::unroll_rotation(&facts, &desired, NOW);
     let steps = stages.iter().flat_map(|stage| &stage.steps);
@@ -37,11 +35,9 @@ fn proxies_restart_in_parallel_with_admin_kubeconfigs_only() {
     ] {
         let (mut facts, desired) = switching();
         for (node, file) in [("n1", "admin.conf"), (node, file)] {
-            let node = node_mut(&mut facts, node);
-            if let Observed::Known(known) = &mut node.endpoint {
-                known.references[0].location = format!("/etc/kubernetes/{file}");
-                known.references[0].value = address("10.0.0.1").to_string();
-            }
+            let reference = &mut endpoint_mut(&mut facts, node).references[0];
+            reference.location = format!("/etc/kubernetes/{file}");
+            reference.value = address("10.0.0.1").to_string();
         }
         let steps = next(&facts, &desired, NOW).steps;
         assert_eq!(kinds(&steps), expected, "{file} of {node}");

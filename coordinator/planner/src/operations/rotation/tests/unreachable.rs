@@ -6,23 +6,10 @@ use super::*;
 fn a_control_plane_without_the_new_name_is_no_backend() {
     let (mut facts, mut desired) = soaking();
     desired.nodes.push(balancer(9));
-    let all: BTreeSet<NodeName> = desired
-        .control_planes()
-        .map(|node| node.name.clone())
-        .collect();
-    let mut balancer = fresh_node();
-    balancer.balancer = Observed::Known(BalancerFacts {
-        running: true,
-        members: all.clone(),
-        up: all,
-        current: true,
-        retired: false,
-    });
-    balancer.markers = Observed::Known(Markers {
-        preflight: Digest("p".into()),
-        install: Digest("i".into()),
-        ..Markers::default()
-    });
+    let all = ["n1", "n2", "n3"];
+    let mut balancer = installed_node();
+    balancer.balancer = balancer_node(&all).balancer;
+    known_mut(&mut balancer.balancer).up = names(&all);
     facts.nodes.insert(name("n9"), balancer);
     let pool = |facts: &Facts| {
         round::next(facts, &desired, NOW)
@@ -55,7 +42,7 @@ fn a_control_plane_without_the_new_name_is_no_backend() {
     assert_eq!(pool(&facts), None, "it stays in");
     let in_pool = |facts: &mut Facts, members: &[&str]| {
         let balancer = node_mut(facts, "n9");
-        known_mut(&mut balancer.balancer).members = members.iter().map(|it| name(it)).collect();
+        known_mut(&mut balancer.balancer).members = names(members);
     };
     in_pool(&mut facts, &["n1", "n2"]);
     assert_eq!(pool(&facts), None, "it stays out");
@@ -134,9 +121,7 @@ fn a_repair_leaves_kubeadms_original_proxies_alone() {
 #[test]
 fn a_load_balancer_that_came_back_empty_is_reinstalled() {
     let (mut facts, mut desired) = cluster(1);
-    let mut balancer = desired_node(6);
-    (balancer.control_plane, balancer.balancer) = (false, true);
-    desired.nodes.extend([worker(5), balancer]);
+    desired.nodes.extend([worker(5), balancer(6)]);
     for n in [5, 6] {
         facts.nodes.insert(name(&format!("n{n}")), fresh_node());
     }

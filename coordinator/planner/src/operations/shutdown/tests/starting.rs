@@ -4,121 +4,82 @@ use super::*;
 
 #[test]
 fn each_rule_of_a_start_applies() {
-    let rows: Vec<TimedRow> = vec![
-        (
-            "all members at once",
-            |_| {},
-            NOW,
-            "start n1 start n2 start n3",
-        ),
-        (
-            "only reachable ones",
-            |f| node_mut(f, "n2").connected = false,
-            NOW,
-            "start n1 start n3",
-        ),
-        (
-            "no quorum yet",
-            |f| {
-                set(f, "n1", false);
-                node_mut(f, "n2").connected = false;
-                node_mut(f, "n3").connected = false;
-            },
-            NOW,
-            r#"MemberListUnknown Offline(NodeName("n2")) Offline(NodeName("n3"))"#,
-        ),
-        (
-            "a quorum is awaited indefinitely",
-            |f| {
-                set(f, "n1", false);
-                node_mut(f, "n2").connected = false;
-                node_mut(f, "n3").connected = false;
-            },
-            LATER,
-            r#"MemberListUnknown Offline(NodeName("n2")) Offline(NodeName("n3"))"#,
-        ),
-        (
-            "a member that does not serve",
-            |f| {
-                set_all(f, &["n1", "n2", "n3"], false);
-                node_mut(f, "n3").api_ready = Observed::Known(false);
-            },
-            NOW,
-            r#"MemberNotServing { name: "n3" }"#,
-        ),
-        (
-            "it is awaited only until the deadline",
-            |f| {
-                set_all(f, &["n1", "n2", "n3"], false);
-                node_mut(f, "n3").api_ready = Observed::Known(false);
-            },
-            LATER,
-            "start n4",
-        ),
-        (
-            "then load balancers",
-            |f| set_all(f, &["n1", "n2", "n3"], false),
-            NOW,
-            "start n4",
-        ),
-        (
-            "which must have a healthy backend",
-            |f| {
-                set_all(f, &["n1", "n2", "n3", "n4"], false);
-                known_mut(&mut node_mut(f, "n4").balancer).up.clear();
-            },
-            NOW,
-            "BalancerNotReady",
-        ),
-        (
-            "then workers",
-            |f| set_all(f, &["n1", "n2", "n3", "n4"], false),
-            NOW,
-            "start n5",
-        ),
-        (
-            "which must become Ready",
-            |f| {
-                set_all(f, &["n1", "n2", "n3", "n4", "n5"], false);
-                node_mut(f, "n5").node_ready = Observed::Known(false);
-            },
-            NOW,
-            r#"NodeNotReady(NodeName("n5"))"#,
-        ),
-        (
-            "an unreachable worker is awaited",
-            |f| {
-                set_all(f, &["n1", "n2", "n3", "n4"], false);
-                node_mut(f, "n5").connected = false;
-            },
-            NOW,
-            r#"Offline(NodeName("n5"))"#,
-        ),
-        (
-            "until the deadline",
-            |f| {
-                set_all(f, &["n1", "n2", "n3", "n4"], false);
-                node_mut(f, "n5").connected = false;
-            },
-            LATER,
-            "complete",
-        ),
-        (
-            "everything is running",
-            |f| set_all(f, &["n1", "n2", "n3", "n4", "n5"], false),
-            NOW,
-            "complete",
-        ),
-    ];
-    for (what, change, now, expected) in rows {
+    let check = |what: &str, now: Time, expected: &str, change: fn(&mut Facts)| {
         let (mut facts, desired) = all_stopped();
         change(&mut facts);
-        assert_eq!(
-            done(&facts, &desired, ShutdownTarget::Running, now),
-            expected,
-            "{what}"
-        );
-    }
+        let actual = done(&facts, &desired, ShutdownTarget::Running, now);
+        assert_eq!(actual, expected, "{what}");
+    };
+    check(
+        "all members at once",
+        NOW,
+        "start n1 start n2 start n3",
+        |_| {},
+    );
+    check("only reachable ones", NOW, "start n1 start n3", |f| {
+        disconnect(f, "n2")
+    });
+    let alone: fn(&mut Facts) = |f| {
+        set(f, "n1", false);
+        disconnect(f, "n2");
+        disconnect(f, "n3");
+    };
+    let waits = "MemberListUnknown Offline(n2) Offline(n3)";
+    check("no quorum yet", NOW, waits, alone);
+    check("a quorum is awaited indefinitely", LATER, waits, alone);
+    check(
+        "a member that does not serve",
+        NOW,
+        r#"MemberNotServing { name: "n3" }"#,
+        |f| {
+            set_all(f, &["n1", "n2", "n3"], false);
+            node_mut(f, "n3").api_ready = Observed::Known(false);
+        },
+    );
+    check(
+        "it is awaited only until the deadline",
+        LATER,
+        "start n4",
+        |f| {
+            set_all(f, &["n1", "n2", "n3"], false);
+            node_mut(f, "n3").api_ready = Observed::Known(false);
+        },
+    );
+    check("then load balancers", NOW, "start n4", |f| {
+        set_all(f, &["n1", "n2", "n3"], false)
+    });
+    check(
+        "which must have a healthy backend",
+        NOW,
+        "BalancerNotReady",
+        |f| {
+            set_all(f, &["n1", "n2", "n3", "n4"], false);
+            known_mut(&mut node_mut(f, "n4").balancer).up.clear();
+        },
+    );
+    check("then workers", NOW, "start n5", |f| {
+        set_all(f, &["n1", "n2", "n3", "n4"], false)
+    });
+    check("which must become Ready", NOW, "NodeNotReady(n5)", |f| {
+        set_all(f, &ALL, false);
+        node_mut(f, "n5").node_ready = Observed::Known(false);
+    });
+    check(
+        "an unreachable worker is awaited",
+        NOW,
+        "Offline(n5)",
+        |f| {
+            set_all(f, &["n1", "n2", "n3", "n4"], false);
+            disconnect(f, "n5");
+        },
+    );
+    check("until the deadline", LATER, "complete", |f| {
+        set_all(f, &["n1", "n2", "n3", "n4"], false);
+        disconnect(f, "n5");
+    });
+    check("everything is running", NOW, "complete", |f| {
+        set_all(f, &ALL, false)
+    });
 }
 
 #[test]
@@ -134,13 +95,10 @@ fn a_node_that_returns_after_the_start_is_started() {
 /// All machines are off at first. Each step either succeeds at once, or is killed and repeated.
 #[test]
 fn it_starts_in_whatever_order_machines_come_back() {
-    let names = ["n1", "n2", "n3", "n4", "n5"];
     for seed in 0..120_usize {
         let (mut facts, desired) = all_stopped();
-        names
-            .iter()
-            .for_each(|n| node_mut(&mut facts, n).connected = false);
-        let mut away: Vec<&str> = names.to_vec();
+        ALL.iter().for_each(|n| disconnect(&mut facts, n));
+        let mut away = ALL.to_vec();
         let mut random = seed;
         let mut complete = false;
         for round in 0..60 {
@@ -168,8 +126,7 @@ fn it_starts_in_whatever_order_machines_come_back() {
 #[test]
 fn a_start_waits_until_every_load_balancer_forwards() {
     let (mut facts, mut desired) = cluster();
-    desired.nodes[4].worker = false;
-    desired.nodes[4].balancer = true;
+    desired.nodes[4] = balancer(5);
     let waits = |facts: &Facts| done(facts, &desired, ShutdownTarget::Running, NOW);
     assert_eq!(waits(&facts), "BalancerNotReady");
     let first = facts.node(&name("n4")).balancer.clone();
@@ -180,8 +137,7 @@ fn a_start_waits_until_every_load_balancer_forwards() {
 #[test]
 fn a_start_does_not_wait_for_a_reinstalled_load_balancer() {
     let (mut facts, mut desired) = cluster();
-    desired.nodes[4].worker = false;
-    desired.nodes[4].balancer = true;
+    desired.nodes[4] = balancer(5);
     node_mut(&mut facts, "n5").markers = Observed::Known(Default::default());
     assert_eq!(
         done(&facts, &desired, ShutdownTarget::Running, NOW),
