@@ -240,6 +240,15 @@ pub fn lock(kind: ChangeKind, n: usize) -> MembershipChange {
     MembershipChange::new(kind, &name(&format!("n{n}")), &peer_url(n), NOW)
 }
 
+/// The lock of a join that has started node `n`'s etcd.
+pub fn started_join(n: usize, since: Time) -> MembershipChange {
+    MembershipChange {
+        since,
+        started: true,
+        ..lock(ChangeKind::Join, n)
+    }
+}
+
 pub fn running(node: &str, kind: StepKind) -> RunningStep {
     running_via(node, kind, node)
 }

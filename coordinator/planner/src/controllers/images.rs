@@ -93,11 +93,7 @@ mod tests {
     #[test]
     fn running_nodes_import_new_archives_once_unless_their_agent_is_too_old() {
         let (mut facts, desired) = (healthy(3), with_new_images(3));
-        facts
-            .nodes
-            .get_mut(&name("n3"))
-            .expect("n3")
-            .missing_capabilities = [Capability::Images].into();
+        node_mut(&mut facts, "n3").missing_capabilities = [Capability::Images].into();
         assert_eq!(round::next(&facts, &desired, NOW).outcome, Outcome::Working);
         let stages = unroll(&facts, &desired, NOW).into_iter();
         let steps = Vec::from_iter(stages.map(|stage| stage.steps));
@@ -109,17 +105,9 @@ mod tests {
         let (mut facts, desired) = (healthy(1), with_new_images(1));
         facts.formed = false;
         facts.etcd.list = MemberList::Unknown;
-        facts.membership_lock = Some(MembershipChange {
-            kind: ChangeKind::Bootstrap,
-            node: name("n1"),
-            peer_url: peer_url(1),
-            since: NOW,
-            started: false,
-        });
-        let node = facts.nodes.get_mut(&name("n1")).expect("n1");
-        if let Observed::Known(markers) = &mut node.markers {
-            (markers.bootstrapped, markers.finished) = (false, false);
-        }
+        facts.membership_lock = Some(lock(ChangeKind::Bootstrap, 1));
+        let markers = markers_mut(node_mut(&mut facts, "n1"));
+        (markers.bootstrapped, markers.finished) = (false, false);
         let stages = unroll(&facts, &desired, NOW);
         assert_eq!(stages[0].steps, [import("n1")]);
         assert_eq!(stages[0].membership, None);

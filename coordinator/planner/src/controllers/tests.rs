@@ -55,11 +55,8 @@ fn parallel_joins_are_limited() {
     assert_eq!(controller_steps(&facts, &desired, NOW).len(), 3);
     let others = (facts.nodes.len()..2_000).map(|n| (name(&format!("other{n}")), fresh_node()));
     facts.nodes.extend(others);
-    assert_eq!(
-        controller_steps(&facts, &desired, NOW).len(),
-        103,
-        "a tenth of a large cluster"
-    );
+    let steps = controller_steps(&facts, &desired, NOW);
+    assert_eq!(steps.len(), 103, "a tenth of a large cluster");
 }
 
 #[test]
@@ -126,10 +123,8 @@ fn only_a_node_with_state_of_this_cluster_is_reset() {
         (reconnecting_node(), false),
     ] {
         facts.nodes.insert(name("n3"), found);
-        assert_eq!(
-            controller_steps(&facts, &desired, NOW).contains(&reset),
-            resets
-        );
+        let steps = controller_steps(&facts, &desired, NOW);
+        assert_eq!(steps.contains(&reset), resets, "{steps:?}");
     }
 }
 
@@ -158,10 +153,9 @@ fn a_bootstrap_node_that_is_missing_from_the_record_is_recorded_again() {
 #[test]
 fn a_pending_csr_does_not_unsettle_the_cluster() {
     let (mut facts, mut desired) = large_cluster(true);
-    desired
-        .nodes
-        .iter_mut()
-        .for_each(|node| node.markers.configure = None);
+    for node in desired.nodes.iter_mut() {
+        node.markers.configure = None;
+    }
     let objects = ObjectFacts {
         serving_requests: [desired.nodes[0].name.clone()].into(),
         ..Default::default()
@@ -186,10 +180,7 @@ fn an_apply_waits_until_the_external_balancer_is_verified() {
     members_mut(&mut facts)[2].health = Observed::Unknown;
     assert_eq!(controller_steps(&facts, &desired, NOW), []);
     assert_eq!(outcome(&facts, &desired), Outcome::Working);
-    facts.probed = desired
-        .control_planes()
-        .map(|node| node.name.clone())
-        .collect();
+    facts.probed = names(&["n1", "n2", "n3"]);
     assert_eq!(outcome(&facts, &desired), Outcome::Settled);
 }
 
@@ -211,10 +202,8 @@ fn labels_can_be_reverted_and_removed() {
         desired.nodes[1].markers.configure = wanted.map(digest);
         let of = desired.nodes[1].name.clone();
         for (node, mark) in desired.nodes.iter().zip(markers) {
-            let known = facts.nodes.get_mut(&node.name).expect("a node");
-            if let (Observed::Known(markers), Some(mark)) = (&mut known.markers, mark) {
-                markers.configured.insert(of.clone(), digest(mark));
-            }
+            let configured = &mut markers_mut(node_mut(&mut facts, &node.name.0)).configured;
+            configured.extend(mark.map(|it| (of.clone(), digest(it))));
         }
         let now = controller_steps(&facts, &desired, NOW);
         let expected = through.map(|via| Step::ConfigureNode {

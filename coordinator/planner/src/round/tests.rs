@@ -46,20 +46,14 @@ fn a_fresh_cluster_is_planned_to_its_end() {
     for members in [1, 2, 3, 5, 7] {
         let (facts, desired) = fresh(members);
         let stages = predict::unroll(&facts, &desired, NOW);
-        assert_eq!(
-            kinds(&stages[0].steps),
-            vec![StepKind::Preflight; members],
-            "all at once"
-        );
-        assert_eq!(
-            kinds(&stages[1].steps),
-            vec![StepKind::Install; members],
-            "all at once"
-        );
+        for (stage, kind) in [(0, StepKind::Preflight), (1, StepKind::Install)] {
+            let steps = kinds(&stages[stage].steps);
+            assert_eq!(steps, vec![kind; members], "all at once");
+        }
         let voters: Vec<usize> = stages.iter().filter_map(|stage| stage.voters).collect();
         assert_eq!(
             voters,
-            (1..=members).collect::<Vec<_>>(),
+            Vec::from_iter(1..=members),
             "one voter after the other"
         );
     }
@@ -120,12 +114,12 @@ fn a_dead_joiner_is_removed_reset_and_may_join_again() {
     assert_promotes(next_membership(&facts, &desired, NOW));
 
     let later = NOW.plus(1);
-    match next_membership(&facts, &desired, later) {
-        MembershipDecision::Continue(MembershipStep::Remove {
+    match continued(next_membership(&facts, &desired, later)) {
+        MembershipStep::Remove {
             member: 3,
             peer_url: url,
             ..
-        }) => assert_eq!(url, peer_url(3)),
+        } => assert_eq!(url, peer_url(3)),
         other => panic!("{other:?}"),
     }
     members_mut(&mut facts).pop();
@@ -140,9 +134,8 @@ fn a_dead_joiner_is_removed_reset_and_may_join_again() {
     facts.nodes.insert(name("n3"), prepared_node());
     let round = round::next(&facts, &desired, later);
     assert_eq!(round.steps, vec![Step::Reset { node: name("n3") }]);
-    assert!(
-        matches!(round.membership, MembershipDecision::Wait(reasons) if reasons == vec![WaitReason::NotPrepared(name("n3"))])
-    );
+    let unprepared = WaitReason::NotPrepared(name("n3"));
+    assert_eq!(round.membership.waits(), [unprepared]);
 }
 
 /// Its etcd may be starting while its agent reconnects to the restarted coordinator.
@@ -174,10 +167,7 @@ fn a_joiner_that_receives_its_data_is_waited_for() {
     let (mut facts, desired) = joining(Some(learner(3, false)), true);
     let joiner = node_mut(&mut facts, "n3");
     joiner.etcd_running = Observed::Known(false);
-    let begun = facts
-        .membership_lock
-        .as_ref()
-        .map_or(NOW, |change| change.since);
+    let begun = facts.membership_lock.as_ref().expect("a join").since;
     for (ms, waited_for) in [(JOINER_SYNC_MS - 1, true), (JOINER_SYNC_MS, false)] {
         let next = next_membership(&facts, &desired, begun.plus(ms));
         let promotes = matches!(
@@ -194,11 +184,8 @@ fn a_voter_that_failed_right_after_its_promotion_is_not_removed() {
     broken.health = Observed::Unknown;
     let (mut facts, desired) = joining(Some(broken), true);
     disconnect(&mut facts, "n3");
-    assert_waits(next_membership(
-        &facts,
-        &desired,
-        NOW.plus(10 * JOINER_SILENT_MS),
-    ));
+    let later = NOW.plus(10 * JOINER_SILENT_MS);
+    assert_waits(next_membership(&facts, &desired, later));
 }
 
 #[test]
@@ -218,11 +205,8 @@ fn a_foreign_learner_is_left_alone_until_it_is_proven_dead() {
     let mut stale = learner(3, false);
     stale.seen_since = NOW;
     members_mut(&mut facts).push(stale);
-    assert_waits(next_membership(
-        &facts,
-        &desired,
-        NOW.plus(DEFAULT_DELAY_MS - 1),
-    ));
+    let later = NOW.plus(DEFAULT_DELAY_MS - 1);
+    assert_waits(next_membership(&facts, &desired, later));
     let drop = next_membership(&facts, &desired, NOW.plus(DEFAULT_DELAY_MS));
     assert!(
         matches!(&drop, MembershipDecision::Begin(change, MembershipStep::Remove { .. }) if change.kind == ChangeKind::RemoveStale),

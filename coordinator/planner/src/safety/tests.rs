@@ -3,7 +3,6 @@ use crate::model::*;
 use crate::testing::*;
 
 /// Asserts that a blocker is the `expected` variant. Its fields are compared only if they are given.
-#[track_caller]
 fn assert_includes(blockers: &[WaitReason], expected: &str, what: &str) {
     let matches = |it: String| it == expected || it.split([' ', '(']).next() == Some(expected);
     assert!(

@@ -107,9 +107,7 @@ fn each_rule_blocks_the_taint() {
     blocks(
         "its agent has not been silent for long",
         "in 1 s",
-        |f, _| {
-            life(f, "n3").silent_since = Observed::Known(Some(ago(AFTER - 1)));
-        },
+        |f, _| life(f, "n3").silent_since = Observed::Known(Some(ago(AFTER - 1))),
     );
     blocks("its agent may still reconnect", "in 1 s", |f, _| {
         let node = node_mut(f, "n3");
@@ -118,9 +116,7 @@ fn each_rule_blocks_the_taint() {
     blocks(
         "its lease is unknown",
         "no control plane reports",
-        |f, _| {
-            life(f, "n3").lease = Observed::Unknown;
-        },
+        |f, _| life(f, "n3").lease = Observed::Unknown,
     );
     blocks("it has no Node", "no control plane reports", |f, _| {
         life(f, "n3").object = Observed::Unknown;
@@ -134,16 +130,12 @@ fn each_rule_blocks_the_taint() {
     blocks(
         "its peer is connected",
         "its etcd member responds to the leader",
-        |f, _| {
-            life(f, "n3").peer_disconnected_since = Observed::Known(None);
-        },
+        |f, _| life(f, "n3").peer_disconnected_since = Observed::Known(None),
     );
     blocks(
         "the member list is unknown",
         "no etcd member reports",
-        |f, _| {
-            f.etcd.list = MemberList::Unknown;
-        },
+        |f, _| f.etcd.list = MemberList::Unknown,
     );
     blocks("a majority is silent", "3 of 5 nodes are silent", |f, _| {
         dies(f, "n4");
@@ -152,9 +144,7 @@ fn each_rule_blocks_the_taint() {
     blocks(
         "too few control planes",
         "1 healthy control planes, 2",
-        |f, _| {
-            node_mut(f, "n2").node_ready = Observed::Known(false);
-        },
+        |f, _| node_mut(f, "n2").node_ready = Observed::Known(false),
     );
     blocks("too few workers", "2 healthy workers, 3", |_, i| {
         i.dead_nodes.min_healthy_workers = Some(3);

@@ -177,11 +177,8 @@ fn everything_waits_for_an_unfinished_bootstrap() {
     let markers = markers_mut(node_mut(&mut facts, "n1"));
     (markers.finished, markers.bootstrapped, markers.ca) = (false, true, true);
     let finish = [Step::Finish { node: name("n1") }];
-    assert_eq!(
-        controller_steps(&facts, &desired, NOW),
-        finish,
-        "no add-ons yet"
-    );
+    let steps = controller_steps(&facts, &desired, NOW);
+    assert_eq!(steps, finish, "no add-ons yet");
 
     let mut replaced = desired.clone();
     replaced.operation = Some(ActiveOperation::Removal(Removal {
@@ -190,10 +187,7 @@ fn everything_waits_for_an_unfinished_bootstrap() {
     }));
     assert_eq!(controller_steps(&facts, &replaced, NOW), finish);
 
-    facts.membership_lock = Some(MembershipChange {
-        started: true,
-        ..lock(ChangeKind::Join, 2)
-    });
+    facts.membership_lock = Some(started_join(2, NOW));
     facts.failures.push(StepFailure {
         permanent: true,
         ..failure("n1", StepKind::Finish, 1)

@@ -105,19 +105,14 @@ fn any_orphan_that_the_quorum_does_not_need_is_removed_on_request() {
         (3, 1, false, None), // only 1 of the 3 remaining voters responds
     ] {
         let facts = responding(answer, voters, orphan(learner, true, 0));
-
-        assert_eq!(
-            begun(&facts, &requested(voters)),
-            expected,
-            "{answer} of {voters}"
-        );
+        let actual = begun(&facts, &requested(voters));
+        assert_eq!(actual, expected, "{answer} of {voters}");
     }
     // A leader is removed too. The agent that removes it transfers the leadership first.
     let mut facts = with(3, orphan(false, true, 0));
     for member in members_mut(&mut facts).iter_mut().take(3) {
         known_mut(&mut member.health).leader = id;
     }
-
     assert_eq!(begun(&facts, &requested(3)), gone(true));
 }
 
@@ -146,12 +141,8 @@ fn an_unrecorded_join_is_adopted_if_its_etcd_runs() {
 fn a_requested_removal_never_costs_the_quorum() {
     let mut facts = with(1, orphan(false, true, 0));
     members_mut(&mut facts).remove(0);
-
     let round = round::next(&facts, &requested(1), NOW);
-    assert_eq!(
-        round.membership,
-        MembershipDecision::Wait(vec![WaitReason::LastVoter])
-    );
+    assert_eq!(round.membership.waits(), [WaitReason::LastVoter]);
     assert_eq!(round.outcome, Outcome::Working);
 }
 
@@ -194,7 +185,6 @@ fn an_old_agent_removes_no_orphan_automatically() {
     old(&mut facts);
     assert_eq!(begun(&facts, &desired(3)), None);
     // At the operator's request a started member may be removed too.
-
     assert!(begun(&facts, &requested(3)).is_some());
     let mut facts = healthy(3);
     old(&mut facts);
@@ -206,19 +196,12 @@ fn an_old_agent_removes_no_orphan_automatically() {
 /// The lock is released when the member is gone, or should no longer be removed.
 #[test]
 fn an_orphan_removal_resumes_or_releases_the_lock() {
-    let lock = Some(MembershipChange {
-        kind: ChangeKind::RemoveOrphan,
-        node: subject(ORPHAN as u64),
-        peer_url: peer_url(ORPHAN),
-        since: NOW,
-        started: false,
-    });
     let node = subject(ORPHAN as u64);
+    let lock = MembershipChange::new(ChangeKind::RemoveOrphan, &node, &peer_url(ORPHAN), NOW);
     let next = |facts: &mut Facts, desired: &DesiredState| {
-        facts.membership_lock.clone_from(&lock);
+        facts.membership_lock = Some(lock.clone());
         next_membership(facts, desired, NOW)
     };
-
     let unstarted = || with(3, orphan(false, false, DEFAULT_DELAY_MS));
     let started = || with(3, orphan(false, true, DEFAULT_DELAY_MS));
     let only_if_unstarted = |decision| match continued(decision) {
@@ -259,11 +242,7 @@ fn a_stale_learner_that_cannot_be_removed_releases_the_lock() {
 #[test]
 fn the_learner_of_a_dead_join_is_removed_however_often_that_fails() {
     let mut facts = with(3, learner(4, true));
-    facts.membership_lock = Some(MembershipChange {
-        since: Time(0),
-        started: true,
-        ..lock(ChangeKind::Join, 4)
-    });
+    facts.membership_lock = Some(started_join(4, Time(0)));
     for (retry_ms, proceeds) in [(1, false), (0, true)] {
         facts.failures = vec![StepFailure {
             retry_at: NOW.plus(retry_ms),

@@ -30,10 +30,14 @@ fn stopped(facts: &mut Facts, recovery: &mut Recovery, of: &str) {
     recovery.stopped.insert(name(of));
 }
 
-fn done(facts: &Facts, recovery: &Recovery) -> String {
+fn next_round(facts: &Facts, recovery: &Recovery) -> round::Round {
     let mut desired = desired(3);
     desired.operation = Some(ActiveOperation::Recovery(recovery.clone()));
-    let round = round::next(facts, &desired, NOW);
+    round::next(facts, &desired, NOW)
+}
+
+fn done(facts: &Facts, recovery: &Recovery) -> String {
+    let round = next_round(facts, recovery);
     assert_eq!(round.outcome, Outcome::Working);
     let membership = match &round.membership {
         MembershipDecision::Continue(step) => format!("{:?}", step.kind()),
@@ -49,12 +53,8 @@ fn done(facts: &Facts, recovery: &Recovery) -> String {
         assert_eq!(step.kind(), StepKind::StopServing);
         format!("stop {} ", step.subject())
     });
-    let end = if round.operation.is_complete() {
-        "complete"
-    } else {
-        ""
-    };
-    let all = side.chain([membership, end.to_owned()]);
+    let end = round.operation.is_complete().then(|| "complete".to_owned());
+    let all = side.chain([membership]).chain(end);
     all.collect::<String>().trim().to_owned()
 }
 
@@ -65,6 +65,7 @@ fn each_rule_applies() {
         change(&mut facts, &mut recovery);
         assert_eq!(done(&facts, &recovery), expected, "{what}");
     };
+    let unlisted = "MemberListUnknown";
     check("others are stopped first", "stop n2", |_, _| {});
     check(
         "a member that is merely down might restart",
@@ -110,31 +111,19 @@ fn each_rule_applies() {
                 .push(running_via("n1", StepKind::PromoteMember, "n2"));
         },
     );
-    check(
-        "forced but not observed yet",
-        "MemberListUnknown",
-        |f, r| {
-            stopped(f, r, "n2");
-            r.forced = true;
-        },
-    );
-    check(
-        "forced, with another member listed",
-        "MemberListUnknown",
-        |f, r| {
-            stopped(f, r, "n2");
-            r.forced = true;
-            f.etcd.list = MemberList::Known(vec![voter(1), voter(2)]);
-        },
-    );
-    check(
-        "another node is the only member",
-        "MemberListUnknown",
-        |f, r| {
-            r.forced = true;
-            f.etcd.list = MemberList::Known(vec![voter(2)]);
-        },
-    );
+    check("forced but not observed yet", unlisted, |f, r| {
+        stopped(f, r, "n2");
+        r.forced = true;
+    });
+    check("forced, with another member listed", unlisted, |f, r| {
+        stopped(f, r, "n2");
+        r.forced = true;
+        f.etcd.list = MemberList::Known(vec![voter(1), voter(2)]);
+    });
+    check("another node is the only member", unlisted, |f, r| {
+        r.forced = true;
+        f.etcd.list = MemberList::Known(vec![voter(2)]);
+    });
     check(
         "a single member does not prove that it was forced",
         "Recover",
@@ -164,8 +153,6 @@ fn a_permanent_failure_ends_the_recovery() {
     let (mut facts, mut recovery) = (lost(), recovery());
     stopped(&mut facts, &mut recovery, "n2");
     fail(&mut facts, "n1", StepKind::Recover, MAX_ATTEMPTS);
-    let mut desired = desired(3);
-    desired.operation = Some(ActiveOperation::Recovery(recovery));
-    let round = round::next(&facts, &desired, NOW);
+    let round = next_round(&facts, &recovery);
     assert_eq!(round.outcome, Outcome::Stuck(vec![name("n1")]));
 }

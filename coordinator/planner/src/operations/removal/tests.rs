@@ -51,6 +51,11 @@ fn membership(facts: &Facts, desired: &DesiredState) -> MembershipDecision {
     next_membership(facts, desired, NOW)
 }
 
+/// The kinds of the steps in all stages of the plan.
+fn planned(stages: &[predict::Stage]) -> Vec<StepKind> {
+    stages.iter().flat_map(|it| kinds(&it.steps)).collect()
+}
+
 fn removes(facts: &Facts, desired: &DesiredState) -> bool {
     matches!(membership(facts, desired),
         MembershipDecision::Begin(change, MembershipStep::Remove { member: 3, voter: Some(_), .. })
@@ -72,22 +77,15 @@ fn first_out_of_the_load_balancer_then_drained_then_stopped_then_removed() {
         [WaitReason::BalancerOutdated(name("n8"))]
     );
 
-    let (gone, _) = cluster(Distribution::Kubeadm, &["n1", "n2"]);
-    facts = gone;
+    *node_mut(&mut facts, "n8") = balancer_node(&["n1", "n2"]);
     assert_eq!(steps(&facts, &desired), [StepKind::Drain]);
     removal_mut(&mut desired).drained = true;
     facts.out_of_balancers_since = Some(ago(CONNECTIONS_END_MS - 1));
     let waits = decide(&facts, &desired, NOW).waits;
-    assert!(
-        matches!(
-            waits[..],
-            [WaitReason::ConnectionsDraining {
-                remaining_ms: 1,
-                ..
-            }]
-        ),
-        "{waits:?}"
-    );
+    let [WaitReason::ConnectionsDraining { remaining_ms, .. }] = waits[..] else {
+        panic!("{waits:?}");
+    };
+    assert_eq!(remaining_ms, 1);
     facts.out_of_balancers_since = Some(ago(CONNECTIONS_END_MS));
     assert_eq!(steps(&facts, &desired), [StepKind::StopServing]);
     // It is still answering its last clients, which would see errors without its etcd member.
@@ -126,11 +124,7 @@ fn first_out_of_the_load_balancer_then_drained_then_stopped_then_removed() {
 fn a_join_completes_when_its_node_is_being_removed() {
     let (mut facts, mut desired) = cluster(Distribution::Etcd, &["n1", "n2"]);
     declare_dead(&mut facts, &mut desired);
-    facts.membership_lock = Some(MembershipChange {
-        since: Time(0),
-        started: true,
-        ..lock(ChangeKind::Join, 3)
-    });
+    facts.membership_lock = Some(started_join(3, Time(0)));
 
     assert_eq!(
         membership(&facts, &desired),
@@ -239,11 +233,8 @@ fn removing_a_worker_or_a_load_balancer_changes_no_membership() {
         desired.operation = Some(ActiveOperation::Removal(removal(node)));
         let stages = predict::unroll(&facts, &desired, NOW);
         assert!(stages.iter().all(|it| it.membership.is_none()));
-        let kinds: Vec<StepKind> = stages
-            .iter()
-            .flat_map(|stage| stage.steps.iter().map(Step::kind))
-            .filter(|kind| *kind != StepKind::ConfigureBalancer)
-            .collect();
+        let mut kinds = planned(&stages);
+        kinds.retain(|kind| *kind != StepKind::ConfigureBalancer);
         assert_eq!(kinds, expected, "{node}");
     }
 }
@@ -291,10 +282,7 @@ fn a_cluster_is_not_bootstrapped_again_after_a_removal() {
     facts.nodes.insert(name("n1"), fresh_node());
     let desired = desired(3);
     let stages = predict::unroll(&facts, &desired, NOW);
-    let kinds: Vec<StepKind> = stages
-        .iter()
-        .flat_map(|stage| stage.steps.iter().map(Step::kind))
-        .collect();
+    let kinds = planned(&stages);
     assert!(!kinds.contains(&StepKind::CreateCa), "{kinds:?}");
     assert!(kinds.contains(&StepKind::Prepare), "{kinds:?}");
     assert_eq!(stages.iter().filter_map(|it| it.voters).max(), Some(3));

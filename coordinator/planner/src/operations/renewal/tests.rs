@@ -62,11 +62,9 @@ fn control_planes_are_renewed_one_at_a_time() {
 fn a_failed_step_is_repeated_although_the_files_are_new() {
     let (mut facts, desired) = renewing(&["n1", "n2"]);
     issue_all(&mut facts, 100);
-    let failed = failure("n1", StepKind::Renew, 1);
-    facts.failures = vec![failed].into();
+    fail(&mut facts, "n1", StepKind::Renew, 1);
     let decision = decide(&facts, &desired, NOW);
-    let again = renew("n1");
-    assert_eq!((decision.steps, decision.advance), (again, None));
+    assert_eq!((decision.steps, decision.advance), (renew("n1"), None));
 }
 
 /// Three control planes whose certificates were issued at 99 s and have expired. The member list is unknown.
@@ -87,8 +85,7 @@ fn nodes_with_expired_certificates_do_not_wait_for_each_other() {
     // Only the first renewed node lacks a quorum.
     for (node, lacks_quorum) in [("n1", true), ("n2", false), ("n3", false)] {
         let decision = decide(&facts, &desired, NOW);
-        let step = Step::Renew { node: name(node) };
-        assert_eq!((decision.steps, decision.waits), (vec![step], vec![]));
+        assert_eq!((decision.steps, decision.waits), (renew(node), vec![]));
         let lacks = super::lacks_quorum(&facts, &desired, &name(node));
         assert_eq!(lacks, lacks_quorum, "{node}");
         facts.running = vec![running(node, StepKind::Renew)].into();
@@ -118,19 +115,15 @@ fn an_expired_node_that_fails_does_not_block_the_others() {
 /// Only an observed expiry counts, and such a node goes before those that would wait for it.
 #[test]
 fn a_node_without_an_observed_expiry_waits_for_the_others() {
-    let step = |facts: &Facts, desired: &DesiredState| {
-        let decision = decide(facts, desired, NOW);
-        (decision.steps, decision.waits)
-    };
     let (mut facts, desired) = ended();
     for n in ["n1", "n2"] {
         node_mut(&mut facts, n).expired = Observed::Known(false);
     }
-    let third = Step::Renew { node: name("n3") };
-    assert_eq!(step(&facts, &desired), (vec![third], vec![]));
+    let decision = decide(&facts, &desired, NOW);
+    assert_eq!((decision.steps, decision.waits), (renew("n3"), vec![]));
     node_mut(&mut facts, "n3").expired = Observed::Unknown;
     let wait = WaitReason::ApiNotReady(name("n2"));
-    assert_eq!(step(&facts, &desired), (vec![], vec![wait]));
+    assert_blocked(decide(&facts, &desired, NOW), wait);
 
     // The coordinator's clock is wrong: it says that all have expired, but the first one serves.
     let (mut facts, desired) = ended();
@@ -141,5 +134,5 @@ fn a_node_without_an_observed_expiry_waits_for_the_others() {
     node_mut(&mut facts, "n2").api_ready = Observed::Unknown;
     node_mut(&mut facts, "n2").expired = Observed::Unknown;
     let wait = WaitReason::ApiNotReady(name("n2"));
-    assert_eq!(step(&facts, &desired), (vec![], vec![wait]));
+    assert_blocked(decide(&facts, &desired, NOW), wait);
 }

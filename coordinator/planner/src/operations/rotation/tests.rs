@@ -24,9 +24,19 @@ fn endpoint_mut<'a>(facts: &'a mut Facts, node: &str) -> &'a mut EndpointFacts {
     known_mut(&mut node_mut(facts, node).endpoint)
 }
 
-fn add_new_name(facts: &mut Facts, node: &str) {
-    let serving = endpoint_mut(facts, node).serving.as_mut().unwrap();
-    serving.names.insert("lb".into());
+/// Adds these names to the serving certificate of every control plane.
+fn add_to_certificates(facts: &mut Facts, names: &[&str]) {
+    for node in ["n1", "n2", "n3"] {
+        certified_names(facts, node).extend(names.iter().map(|it| (*it).to_owned()));
+    }
+}
+
+fn certified_names<'a>(facts: &'a mut Facts, node: &str) -> &'a mut BTreeSet<String> {
+    &mut endpoint_mut(facts, node).serving.as_mut().unwrap().names
+}
+
+fn steps(facts: &Facts, desired: &DesiredState) -> Vec<StepKind> {
+    kinds(&next(facts, desired, NOW).steps)
 }
 
 /// The same cluster, at the start of a rotation from the load balancer n9 to `host`.
@@ -148,7 +158,7 @@ fn a_rollback_undoes_a_step_that_was_running() {
     facts.running = vec![running("n1", StepKind::SetSans)].into();
     assert_eq!(next(&facts, &desired, NOW).advance, None);
     facts.running.clear();
-    add_new_name(&mut facts, "n1");
+    certified_names(&mut facts, "n1").insert("lb".into());
     let steps = next(&facts, &desired, NOW).steps;
     assert_eq!(steps, [Step::SetSans { node: name("n1") }]);
 }
@@ -164,9 +174,7 @@ fn unknown_facts_block_the_rotation() {
     let (mut facts, _) = cluster(1);
     desired.endpoint.address = address("lb");
     desired.operation = Some(ActiveOperation::Rotation(rotation(RotationStage::Switch)));
-    for n in 1..=3 {
-        add_new_name(&mut facts, &format!("n{n}"));
-    }
+    add_to_certificates(&mut facts, &["lb"]);
     facts.objects = Observed::Unknown;
     let decision = next(&facts, &desired, NOW);
     assert_blocked(decision, WaitReason::ObjectsUnknown);
@@ -192,20 +200,14 @@ fn soaking() -> (Facts, DesiredState) {
     desired.endpoint.address = address("lb");
     desired.operation = Some(ActiveOperation::Rotation(rotation(RotationStage::Soak)));
     for node in facts.nodes.values_mut() {
-        if let Observed::Known(known) = &mut node.endpoint {
-            known.references[0].value = new.clone();
-            if let Some(serving) = &mut known.serving {
-                serving.names.insert("lb".into());
-            }
-        }
+        known_mut(&mut node.endpoint).references[0].value = new.clone();
     }
-    if let Observed::Known(objects) = &mut facts.objects {
-        (objects.kubeadm, objects.info, objects.proxy) = (new.clone(), new.clone(), new.clone());
-        objects.names.insert("lb".into());
-        objects
-            .proxies
-            .values_mut()
-            .for_each(|it| *it = new.clone());
+    add_to_certificates(&mut facts, &["lb"]);
+    let objects = known_mut(&mut facts.objects);
+    (objects.kubeadm, objects.info, objects.proxy) = (new.clone(), new.clone(), new.clone());
+    objects.names.insert("lb".into());
+    for proxy in objects.proxies.values_mut() {
+        *proxy = new.clone();
     }
     facts.old_endpoint_unused_since = Some(ago(SOAK_MS));
     (facts, desired)
@@ -232,10 +234,7 @@ fn the_drop_waits_for_the_soak_and_for_unreachable_nodes() {
     early.old_endpoint_unused_since = Some(ago(SOAK_MS - 1));
     let decision = next(&early, &desired, NOW);
     assert_eq!(decision.advance, None);
-    assert_eq!(
-        decision.waits,
-        vec![WaitReason::Soaking { remaining_ms: 1 }]
-    );
+    assert_eq!(decision.waits, [WaitReason::Soaking { remaining_ms: 1 }]);
 
     let mut dialed = facts.clone();
     dialed.old_endpoint_unused_since = None;
@@ -259,10 +258,8 @@ fn a_reference_that_drifts_during_the_soak_is_repaired_first() {
     let (mut facts, desired) = soaking();
     endpoint_mut(&mut facts, "n5").references[0].value = "10.0.0.10:6443".into();
     let decision = next(&facts, &desired, NOW);
-    assert_eq!(
-        decision.steps,
-        vec![Step::UpdateKubeconfigs { node: name("n5") }]
-    );
+    let repair = Step::UpdateKubeconfigs { node: name("n5") };
+    assert_eq!(decision.steps, [repair]);
     assert_eq!(decision.advance, None);
 }
 
@@ -271,10 +268,9 @@ fn a_reference_that_drifts_during_the_soak_is_repaired_first() {
 fn kube_proxy_waits_for_the_last_kubelet() {
     let (mut facts, desired) = switching();
     facts.running = vec![running("n5", StepKind::UpdateKubeconfigs)].into();
-    assert_eq!(kinds(&next(&facts, &desired, NOW).steps), []);
+    assert_eq!(steps(&facts, &desired), []);
     facts.running.clear();
-    let steps = next(&facts, &desired, NOW).steps;
-    assert_eq!(kinds(&steps), [StepKind::RestartProxies]);
+    assert_eq!(steps(&facts, &desired), [StepKind::RestartProxies]);
 }
 
 #[test]
@@ -283,15 +279,8 @@ fn joins_wait_for_a_rotation() {
     desired.nodes.push(desired_node(9));
     facts.nodes.insert(name("n9"), prepared_node());
     let round = round::next(&facts, &desired, NOW);
-    assert_eq!(
-        round.membership,
-        MembershipDecision::Wait(vec![WaitReason::RotationInProgress])
-    );
-    assert!(
-        kinds(&round.steps)
-            .iter()
-            .all(|kind| *kind == StepKind::SetSans)
-    );
+    assert_eq!(round.membership.waits(), [WaitReason::RotationInProgress]);
+    assert!(round.steps.iter().all(|it| it.kind() == StepKind::SetSans));
     desired.operation = None;
     assert!(matches!(
         next_membership(&facts, &desired, NOW),

@@ -3,7 +3,7 @@ mod starting;
 use super::*;
 use crate::controllers::dead::Dead;
 use crate::model::*;
-use crate::round;
+use crate::round::{self, Round};
 use crate::testing::*;
 
 const LATER: Time = Time(NOW.0 + BOOT_DEADLINE_MS);
@@ -64,14 +64,14 @@ fn all_stopped() -> (Facts, DesiredState) {
     (facts, desired)
 }
 
-fn asked(wanted: ShutdownTarget) -> Shutdown {
-    Shutdown { wanted, since: NOW }
+fn next_round(facts: &Facts, desired: &DesiredState, wanted: ShutdownTarget, now: Time) -> Round {
+    let mut desired = desired.clone();
+    desired.operation = Some(ActiveOperation::Shutdown(Shutdown { wanted, since: NOW }));
+    round::next(facts, &desired, now)
 }
 
 fn done(facts: &Facts, desired: &DesiredState, wanted: ShutdownTarget, now: Time) -> String {
-    let mut desired = desired.clone();
-    desired.operation = Some(ActiveOperation::Shutdown(asked(wanted)));
-    let round = round::next(facts, &desired, now);
+    let round = next_round(facts, desired, wanted, now);
     assert_eq!(round.membership, MembershipDecision::Settled);
     assert_eq!(round.steps, round.operation.steps);
     assert_eq!(round.dead, Dead::default());
@@ -192,14 +192,12 @@ fn each_rule_of_a_forget_applies() {
             f.running.push(running("n1", StepKind::Prepare));
         },
     );
-    check("one has died since", NOW, "Offline(n1)", |f| {
+    let died: fn(&mut Facts) = |f| {
         f.dirty = [name("n1")].into();
         disconnect(f, "n1");
-    });
-    check("until the deadline", LATER, "complete", |f| {
-        f.dirty = [name("n1")].into();
-        disconnect(f, "n1");
-    });
+    };
+    check("one has died since", NOW, "Offline(n1)", died);
+    check("until the deadline", LATER, "complete", died);
     check("unless it may still reconnect", LATER, "Offline(n1)", |f| {
         f.dirty = [name("n1")].into();
         *node_mut(f, "n1") = reconnecting_node();

@@ -6,12 +6,14 @@ fn asked() -> RunningStep {
     running_via("n1", StepKind::CheckStorage, "n3")
 }
 
-fn answer(verdict: StorageVerdict, age: u64) -> Option<StorageCheck> {
-    Some(StorageCheck {
+fn answered(verdict: StorageVerdict, age: u64) -> Facts {
+    let mut facts = healthy(3);
+    facts.storage = Some(StorageCheck {
         node: name("n3"),
         at: ago(age),
         verdict,
-    })
+    });
+    facts
 }
 
 /// The decision on one line, such as "ask through n1 no: degraded".
@@ -39,82 +41,52 @@ fn summary(decision: Option<Decision>) -> String {
     step.into_iter().chain(waits).collect::<Vec<_>>().join(" ")
 }
 
-fn assert_decision(
-    what: &str,
-    expected: &str,
-    answer: Option<StorageCheck>,
-    change: fn(&mut Facts),
-) {
-    let (mut facts, mut desired) = (healthy(3), desired(3));
-    facts.storage = answer;
-    change(&mut facts);
-    let mut decision = |enabled| {
-        desired.storage = enabled;
-        check(context(&facts, &desired, NOW), &name("n3"))
-    };
-    assert_eq!(summary(decision(true)), expected, "{what}");
-    assert_eq!(decision(false), None, "{what}");
+/// The summary of the decision about n3. With the check turned off there must be no decision.
+#[track_caller]
+fn decision(facts: &Facts) -> String {
+    let mut desired = desired(3);
+    assert_eq!(check(context(facts, &desired, NOW), &name("n3")), None);
+    desired.storage = true;
+    summary(check(context(facts, &desired, NOW), &name("n3")))
 }
 
 #[test]
-fn each_rule_applies() {
-    let no = || StorageVerdict::Refused("degraded".into());
-    let silent = || StorageVerdict::Unanswered("timeout".into());
-    let unchanged = |what, expected, answer| assert_decision(what, expected, answer, |_| {});
-    unchanged("not checked yet", "ask through n1", None);
-    assert_decision("the check is running", "asked", None, |f| {
-        f.running.push(asked())
-    });
-    unchanged("an approval", "open", answer(StorageVerdict::Approved, 0));
-    unchanged(
-        "an approval for another node",
-        "ask through n1",
-        answer(StorageVerdict::Approved, 0).map(|it| StorageCheck {
-            node: name("n2"),
-            ..it
-        }),
-    );
-    unchanged(
-        "an expired approval",
-        "ask through n1",
-        answer(StorageVerdict::Approved, APPROVAL_VALID_MS),
-    );
-    unchanged(
-        "a refusal",
-        "no: degraded",
-        answer(no(), RECHECK_AFTER_MS - 1),
-    );
-    unchanged(
-        "an old refusal",
-        "ask through n1 no: degraded",
-        answer(no(), RECHECK_AFTER_MS),
-    );
-    assert_decision(
-        "a refusal while the check runs again",
-        "no: degraded",
-        answer(no(), RECHECK_AFTER_MS),
-        |f| f.running.push(asked()),
-    );
-    unchanged(
-        "no answer counts as a refusal",
-        "silent: timeout",
-        answer(silent(), 0),
-    );
-    unchanged(
-        "no answer, some time ago",
-        "ask through n1 silent: timeout",
-        answer(silent(), RECHECK_AFTER_MS),
-    );
-    assert_decision(
-        "the first control plane is unreachable",
-        "ask through n2",
-        None,
-        |f| disconnect(f, "n1"),
-    );
-    assert_decision(
-        "no control plane can run the check",
-        "no runner",
-        None,
-        |f| f.nodes.values_mut().for_each(|it| it.connected = false),
-    );
+fn without_an_answer_a_reachable_control_plane_is_asked_once() {
+    let mut facts = healthy(3);
+    assert_eq!(decision(&facts), "ask through n1");
+    facts.running.push(asked());
+    assert_eq!(decision(&facts), "asked");
+    facts.running.clear();
+    disconnect(&mut facts, "n1");
+    assert_eq!(decision(&facts), "ask through n2");
+    facts.nodes.values_mut().for_each(|it| it.connected = false);
+    assert_eq!(decision(&facts), "no runner");
+}
+
+#[test]
+fn an_approval_holds_for_its_node_until_it_expires() {
+    let mut facts = answered(StorageVerdict::Approved, 0);
+    assert_eq!(decision(&facts), "open");
+    facts.storage.as_mut().unwrap().node = name("n2");
+    assert_eq!(decision(&facts), "ask through n1", "another node's");
+    let expired = answered(StorageVerdict::Approved, APPROVAL_VALID_MS);
+    assert_eq!(decision(&expired), "ask through n1");
+}
+
+#[test]
+fn a_refusal_holds_while_the_check_is_repeated() {
+    let refused = |age| answered(StorageVerdict::Refused("degraded".into()), age);
+    assert_eq!(decision(&refused(RECHECK_AFTER_MS - 1)), "no: degraded");
+    let mut old = refused(RECHECK_AFTER_MS);
+    assert_eq!(decision(&old), "ask through n1 no: degraded");
+    old.running.push(asked());
+    assert_eq!(decision(&old), "no: degraded");
+}
+
+#[test]
+fn no_answer_counts_as_a_refusal() {
+    let silent = |age| answered(StorageVerdict::Unanswered("timeout".into()), age);
+    assert_eq!(decision(&silent(0)), "silent: timeout");
+    let old = silent(RECHECK_AFTER_MS);
+    assert_eq!(decision(&old), "ask through n1 silent: timeout");
 }

@@ -8,30 +8,30 @@ fn next_action(facts: &Facts, desired: &DesiredState) -> (Vec<StepKind>, bool) {
     (kinds, decision.membership.is_some())
 }
 
+/// Turns the storage check on, and asserts that it then precedes the action.
+#[track_caller]
+fn assert_checked_first(facts: &Facts, desired: &mut DesiredState, action: &(Vec<StepKind>, bool)) {
+    assert_eq!(&next_action(facts, desired), action);
+    desired.storage = true;
+    let asks = (vec![StepKind::CheckStorage], false);
+    assert_eq!(next_action(facts, desired), asks, "before {action:?}");
+}
+
 #[test]
 fn the_check_precedes_the_leadership_transfer_and_the_member_removal() {
     let (mut leads, mut desired) = cluster(Distribution::Etcd, &["n1", "n2"]);
     removal_mut(&mut desired).drained = true;
     set_leader(&mut leads, 3);
     let (mut down, mut stopped) = cluster(Distribution::Kubeadm, &["n1", "n2"]);
-    (
-        removal_mut(&mut stopped).drained,
-        removal_mut(&mut stopped).stopped,
-    ) = (true, true);
+    removal_mut(&mut stopped).drained = true;
+    removal_mut(&mut stopped).stopped = true;
     node_mut(&mut down, "n3").api_ready = Observed::Known(false);
-    let cases = [
-        (
-            &leads,
-            &mut desired,
-            (vec![StepKind::TransferLeadership; 3], false),
-        ),
+    let transfers = (vec![StepKind::TransferLeadership; 3], false);
+    for (facts, desired, proceeds) in [
+        (&leads, &mut desired, transfers),
         (&down, &mut stopped, (vec![], true)),
-    ];
-    for (facts, desired, proceeds) in cases {
-        assert_eq!(next_action(facts, desired), proceeds);
-        desired.storage = true;
-        let asks = (vec![StepKind::CheckStorage], false);
-        assert_eq!(next_action(facts, desired), asks);
+    ] {
+        assert_checked_first(facts, desired, &proceeds);
         removal_mut(desired).without_storage = true;
         assert_eq!(next_action(facts, desired), proceeds);
     }
@@ -48,10 +48,7 @@ fn the_check_precedes_the_deletion_of_a_dead_worker() {
     desired.operation = Some(ActiveOperation::Removal(removal("n5")));
     removal_mut(&mut desired).dead = true;
     let proceeds = (vec![StepKind::DeleteNode], false);
-    assert_eq!(next_action(&facts, &desired), proceeds);
-    desired.storage = true;
-    let asks = (vec![StepKind::CheckStorage], false);
-    assert_eq!(next_action(&facts, &desired), asks);
+    assert_checked_first(&facts, &mut desired, &proceeds);
     // For a live worker the check ran before the reset.
     removal_mut(&mut desired).reset = true;
     assert_eq!(next_action(&facts, &desired), proceeds);

@@ -6,8 +6,7 @@ use super::*;
 fn a_rotation_works_without_cluster_info() {
     let (mut facts, desired) = soaking();
     known_mut(&mut facts.objects).info_signed = false;
-    let unsigned = next(&facts, &desired, NOW).steps;
-    assert_eq!(kinds(&unsigned), [StepKind::UpdateEndpointObjects]);
+    assert_eq!(steps(&facts, &desired), [StepKind::UpdateEndpointObjects]);
     known_mut(&mut facts.objects).info.clear();
     let decision = next(&facts, &desired, NOW);
     assert_eq!(decision.steps, vec![]);
@@ -20,7 +19,6 @@ fn a_rotation_can_move_away_from_a_dead_load_balancer() {
     desired.nodes.push(balancer(9));
     facts.nodes.insert(name("n9"), fresh_node());
     disconnect(&mut facts, "n9");
-
     let begins = |host: &str, external: bool| {
         let desired = leaving_n9(&desired, host, external);
         next(&facts, &desired, NOW).waits.is_empty()
@@ -41,7 +39,6 @@ fn a_rotation_can_move_away_from_a_broken_load_balancer() {
         (haproxy.running, haproxy.current) = (n == 8, n == 8);
         facts.nodes.insert(name(&format!("n{n}")), node);
     }
-
     let waits = |facts: &Facts, host: &str, external: bool| {
         let desired = leaving_n9(&desired, host, external);
         let round = round::next(facts, &desired, NOW);
@@ -77,13 +74,7 @@ fn names_that_agents_always_keep_do_not_block_the_drop() {
     let rotation = rotation_mut(&mut desired);
     (rotation.previous, rotation.stage) = (None, RotationStage::Drop);
     rotation.drop = kept.map(str::to_owned).into();
-    for node in facts.nodes.values_mut() {
-        if let Observed::Known(known) = &mut node.endpoint
-            && let Some(serving) = &mut known.serving
-        {
-            serving.names.extend(kept.map(str::to_owned));
-        }
-    }
+    add_to_certificates(&mut facts, &kept);
     let decision = next(&facts, &desired, NOW);
     assert_eq!(decision.steps, vec![]);
     assert_eq!(decision.advance, Some(Advance::To(RotationStage::Retire)));

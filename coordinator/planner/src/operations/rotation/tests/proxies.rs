@@ -39,8 +39,7 @@ fn proxies_restart_in_parallel_with_admin_kubeconfigs_only() {
             reference.location = format!("/etc/kubernetes/{file}");
             reference.value = address("10.0.0.1").to_string();
         }
-        let steps = next(&facts, &desired, NOW).steps;
-        assert_eq!(kinds(&steps), expected, "{file} of {node}");
+        assert_eq!(steps(&facts, &desired), expected, "{file} of {node}");
     }
 }
 
@@ -48,10 +47,7 @@ fn proxies_restart_in_parallel_with_admin_kubeconfigs_only() {
 #[test]
 fn a_running_restart_is_not_started_on_another_node() {
     let (mut facts, desired) = switching();
-    assert_eq!(
-        kinds(&next(&facts, &desired, NOW).steps),
-        [StepKind::RestartProxies]
-    );
+    assert_eq!(steps(&facts, &desired), [StepKind::RestartProxies]);
     facts.running = vec![running("n1", StepKind::RestartProxies)].into();
     node_mut(&mut facts, "n1").api_ready = Observed::Unknown;
     let decision = next(&facts, &desired, NOW);
@@ -62,10 +58,7 @@ fn a_running_restart_is_not_started_on_another_node() {
 fn a_running_object_update_is_not_started_on_another_node() {
     let (mut facts, desired) = switching();
     known_mut(&mut facts.objects).kubeadm.clear();
-    assert_eq!(
-        kinds(&next(&facts, &desired, NOW).steps),
-        [StepKind::UpdateEndpointObjects]
-    );
+    assert_eq!(steps(&facts, &desired), [StepKind::UpdateEndpointObjects]);
     facts.running = vec![running("n1", StepKind::UpdateEndpointObjects)].into();
     node_mut(&mut facts, "n1").api_ready = Observed::Unknown;
     assert_eq!(next(&facts, &desired, NOW).steps, []);

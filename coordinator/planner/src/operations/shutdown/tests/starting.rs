@@ -10,12 +10,8 @@ fn each_rule_of_a_start_applies() {
         let actual = done(&facts, &desired, ShutdownTarget::Running, now);
         assert_eq!(actual, expected, "{what}");
     };
-    check(
-        "all members at once",
-        NOW,
-        "start n1 start n2 start n3",
-        |_| {},
-    );
+    let members = "start n1 start n2 start n3";
+    check("all members at once", NOW, members, |_| {});
     check("only reachable ones", NOW, "start n1 start n3", |f| {
         disconnect(f, "n2")
     });
@@ -27,23 +23,17 @@ fn each_rule_of_a_start_applies() {
     let waits = "MemberListUnknown Offline(n2) Offline(n3)";
     check("no quorum yet", NOW, waits, alone);
     check("a quorum is awaited indefinitely", LATER, waits, alone);
+    let ailing: fn(&mut Facts) = |f| {
+        set_all(f, &["n1", "n2", "n3"], false);
+        node_mut(f, "n3").api_ready = Observed::Known(false);
+    };
+    let waits = r#"MemberNotServing { name: "n3" }"#;
+    check("a member that does not serve", NOW, waits, ailing);
     check(
-        "a member that does not serve",
-        NOW,
-        r#"MemberNotServing { name: "n3" }"#,
-        |f| {
-            set_all(f, &["n1", "n2", "n3"], false);
-            node_mut(f, "n3").api_ready = Observed::Known(false);
-        },
-    );
-    check(
-        "it is awaited only until the deadline",
+        "it is awaited until the deadline",
         LATER,
         "start n4",
-        |f| {
-            set_all(f, &["n1", "n2", "n3"], false);
-            node_mut(f, "n3").api_ready = Observed::Known(false);
-        },
+        ailing,
     );
     check("then load balancers", NOW, "start n4", |f| {
         set_all(f, &["n1", "n2", "n3"], false)
@@ -64,19 +54,12 @@ fn each_rule_of_a_start_applies() {
         set_all(f, &ALL, false);
         node_mut(f, "n5").node_ready = Observed::Known(false);
     });
-    check(
-        "an unreachable worker is awaited",
-        NOW,
-        "Offline(n5)",
-        |f| {
-            set_all(f, &["n1", "n2", "n3", "n4"], false);
-            disconnect(f, "n5");
-        },
-    );
-    check("until the deadline", LATER, "complete", |f| {
+    let away: fn(&mut Facts) = |f| {
         set_all(f, &["n1", "n2", "n3", "n4"], false);
         disconnect(f, "n5");
-    });
+    };
+    check("an unreachable worker is awaited", NOW, "Offline(n5)", away);
+    check("until the deadline", LATER, "complete", away);
     check("everything is running", NOW, "complete", |f| {
         set_all(f, &ALL, false)
     });
@@ -107,9 +90,7 @@ fn it_starts_in_whatever_order_machines_come_back() {
                 random = random / 2 + 7 * seed;
                 node_mut(&mut facts, back).connected = true;
             }
-            let mut starting = desired.clone();
-            starting.operation = Some(ActiveOperation::Shutdown(asked(ShutdownTarget::Running)));
-            let decision = round::next(&facts, &starting, NOW).operation;
+            let decision = next_round(&facts, &desired, ShutdownTarget::Running, NOW).operation;
             for (at, step) in decision.steps.iter().enumerate() {
                 let killed = (seed + round + at) % 3 == 0;
                 if !killed {
@@ -139,8 +120,6 @@ fn a_start_does_not_wait_for_a_reinstalled_load_balancer() {
     let (mut facts, mut desired) = cluster();
     desired.nodes[4] = balancer(5);
     node_mut(&mut facts, "n5").markers = Observed::Known(Default::default());
-    assert_eq!(
-        done(&facts, &desired, ShutdownTarget::Running, NOW),
-        "complete"
-    );
+    let actual = done(&facts, &desired, ShutdownTarget::Running, NOW);
+    assert_eq!(actual, "complete");
 }
