@@ -6,13 +6,28 @@ use crate::testing::*;
 
 /// Three control planes, of which these are to get certificates that are issued at 100 s or later.
 fn renewing(nodes: &[&str]) -> (Facts, DesiredState) {
-    let mut desired = desired(3);
-    desired.distribution = Distribution::Kubeadm;
+    let mut desired = kubeadm(3);
     desired.operation = Some(ActiveOperation::Renewal(Renewal {
         since_unix: 100,
-        nodes: nodes.iter().copied().map(name).collect(),
+        nodes: names(nodes),
     }));
     (healthy(3), desired)
+}
+
+fn renew(node: &str) -> Vec<Step> {
+    vec![Step::Renew { node: name(node) }]
+}
+
+fn issue_all(facts: &mut Facts, unix: i64) {
+    for node in facts.nodes.values_mut() {
+        node.oldest_issue_unix = Observed::Known(Some(unix));
+    }
+}
+
+fn renewed(facts: &mut Facts, node: &str) {
+    let known = node_mut(facts, node);
+    known.oldest_issue_unix = Observed::Known(Some(100));
+    known.expired = Observed::Known(false);
 }
 
 #[test]
@@ -23,50 +38,33 @@ fn control_planes_are_renewed_one_at_a_time() {
         !current(&facts).is_complete() && current(&facts).steps.is_empty(),
         "unknown"
     );
-    for node in facts.nodes.values_mut() {
-        node.oldest_issue_unix = Observed::Known(Some(99));
-    }
-    assert_eq!(
-        current(&facts).steps,
-        vec![Step::Renew { node: name("n1") }]
-    );
+    issue_all(&mut facts, 99);
+    assert_eq!(current(&facts).steps, renew("n1"));
     facts.running = vec![running("n1", StepKind::Renew)].into();
     assert!(current(&facts).steps.is_empty(), "never two at once");
     facts.running.clear();
     node_mut(&mut facts, "n1").oldest_issue_unix = Observed::Known(Some(100));
-    assert_eq!(
-        current(&facts).steps,
-        vec![Step::Renew { node: name("n2") }]
-    );
+    assert_eq!(current(&facts).steps, renew("n2"));
     let mut restarted = facts.clone();
     restarted.nodes.insert(name("n3"), reconnecting_node());
     let decision = current(&restarted);
-    assert_eq!(
-        (decision.steps, decision.waits),
-        (vec![], vec![WaitReason::Reconnecting(name("n3"))])
-    );
+    assert_blocked(decision, WaitReason::Reconnecting(name("n3")));
     node_mut(&mut facts, "n3").api_ready = Observed::Known(false);
     assert!(
         current(&facts).steps.is_empty(),
         "only while the others serve"
     );
-    for node in facts.nodes.values_mut() {
-        node.oldest_issue_unix = Observed::Known(Some(101));
-    }
+    issue_all(&mut facts, 101);
     assert!(current(&facts).is_complete());
 }
 
 #[test]
 fn a_failed_step_is_repeated_although_the_files_are_new() {
     let (mut facts, desired) = renewing(&["n1", "n2"]);
-    for node in facts.nodes.values_mut() {
-        node.oldest_issue_unix = Observed::Known(Some(100));
-    }
-    let failed = failure("n1", StepKind::Renew, 1);
-    facts.failures = vec![failed].into();
+    issue_all(&mut facts, 100);
+    fail(&mut facts, "n1", StepKind::Renew, 1);
     let decision = decide(&facts, &desired, NOW);
-    let again = vec![Step::Renew { node: name("n1") }];
-    assert_eq!((decision.steps, decision.advance), (again, None));
+    assert_eq!((decision.steps, decision.advance), (renew("n1"), None));
 }
 
 /// Three control planes whose certificates were issued at 99 s and have expired. The member list is unknown.
@@ -87,17 +85,14 @@ fn nodes_with_expired_certificates_do_not_wait_for_each_other() {
     // Only the first renewed node lacks a quorum.
     for (node, lacks_quorum) in [("n1", true), ("n2", false), ("n3", false)] {
         let decision = decide(&facts, &desired, NOW);
-        let step = Step::Renew { node: name(node) };
-        assert_eq!((decision.steps, decision.waits), (vec![step], vec![]));
+        assert_eq!((decision.steps, decision.waits), (renew(node), vec![]));
         let lacks = super::lacks_quorum(&facts, &desired, &name(node));
         assert_eq!(lacks, lacks_quorum, "{node}");
         facts.running = vec![running(node, StepKind::Renew)].into();
         let decision = decide(&facts, &desired, NOW);
         assert_eq!(decision.steps, vec![], "never two at once");
         facts.running.clear();
-        let known = node_mut(&mut facts, node);
-        known.oldest_issue_unix = Observed::Known(Some(100));
-        known.expired = Observed::Known(false);
+        renewed(&mut facts, node);
     }
     assert!(decide(&facts, &desired, NOW).is_complete());
 }
@@ -109,10 +104,8 @@ fn an_expired_node_that_fails_does_not_block_the_others() {
     facts.failures = vec![failure("n1", StepKind::Renew, MAX_ATTEMPTS)].into();
     for node in ["n2", "n3"] {
         let decision = decide(&facts, &desired, NOW);
-        assert_eq!(decision.steps, [Step::Renew { node: name(node) }]);
-        let known = node_mut(&mut facts, node);
-        known.oldest_issue_unix = Observed::Known(Some(100));
-        known.expired = Observed::Known(false);
+        assert_eq!(decision.steps, renew(node));
+        renewed(&mut facts, node);
     }
     let round = round::next(&facts, &desired, NOW);
     assert!(!round.operation.is_complete());
@@ -122,19 +115,15 @@ fn an_expired_node_that_fails_does_not_block_the_others() {
 /// Only an observed expiry counts, and such a node goes before those that would wait for it.
 #[test]
 fn a_node_without_an_observed_expiry_waits_for_the_others() {
-    let step = |facts: &Facts, desired: &DesiredState| {
-        let decision = decide(facts, desired, NOW);
-        (decision.steps, decision.waits)
-    };
     let (mut facts, desired) = ended();
     for n in ["n1", "n2"] {
         node_mut(&mut facts, n).expired = Observed::Known(false);
     }
-    let third = Step::Renew { node: name("n3") };
-    assert_eq!(step(&facts, &desired), (vec![third], vec![]));
+    let decision = decide(&facts, &desired, NOW);
+    assert_eq!((decision.steps, decision.waits), (renew("n3"), vec![]));
     node_mut(&mut facts, "n3").expired = Observed::Unknown;
     let wait = WaitReason::ApiNotReady(name("n2"));
-    assert_eq!(step(&facts, &desired), (vec![], vec![wait]));
+    assert_blocked(decide(&facts, &desired, NOW), wait);
 
     // The coordinator's clock is wrong: it says that all have expired, but the first one serves.
     let (mut facts, desired) = ended();
@@ -145,5 +134,5 @@ fn a_node_without_an_observed_expiry_waits_for_the_others() {
     node_mut(&mut facts, "n2").api_ready = Observed::Unknown;
     node_mut(&mut facts, "n2").expired = Observed::Unknown;
     let wait = WaitReason::ApiNotReady(name("n2"));
-    assert_eq!(step(&facts, &desired), (vec![], vec![wait]));
+    assert_blocked(decide(&facts, &desired, NOW), wait);
 }

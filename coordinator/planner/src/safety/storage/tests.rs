@@ -6,130 +6,87 @@ fn asked() -> RunningStep {
     running_via("n1", StepKind::CheckStorage, "n3")
 }
 
-fn answer(verdict: StorageVerdict, age: u64) -> Option<StorageCheck> {
-    Some(StorageCheck {
+fn answered(verdict: StorageVerdict, age: u64) -> Facts {
+    let mut facts = healthy(3);
+    facts.storage = Some(StorageCheck {
         node: name("n3"),
-        at: Time(NOW.0 - age),
+        at: ago(age),
         verdict,
-    })
+    });
+    facts
+}
+
+/// The decision on one line, such as "ask through n1 no: degraded".
+fn summary(decision: Option<Decision>) -> String {
+    let Some(Decision { steps, waits, .. }) = decision else {
+        return "open".to_owned();
+    };
+    let step = steps
+        .first()
+        .map(|step| format!("ask through {}", step.nodes().0));
+    let waits = waits.iter().filter_map(|wait| {
+        if let WaitReason::StorageUnhealthy { detail, .. } = wait {
+            return Some(format!("no: {detail}"));
+        }
+        if let WaitReason::StorageUnanswered { detail, .. } = wait {
+            return Some(format!("silent: {detail}"));
+        }
+        if matches!(wait, WaitReason::StorageCheckPending(_)) {
+            return step.is_none().then(|| "asked".to_owned());
+        }
+        assert_eq!(wait, &WaitReason::NoHealthyMember);
+        Some("no runner".to_owned())
+    });
+    let waits: Vec<String> = waits.collect();
+    step.into_iter().chain(waits).collect::<Vec<_>>().join(" ")
+}
+
+/// The summary of the decision about n3. With the check turned off there must be no decision.
+#[track_caller]
+fn decision(facts: &Facts) -> String {
+    let mut desired = desired(3);
+    assert_eq!(check(context(facts, &desired, NOW), &name("n3")), None);
+    desired.storage = true;
+    summary(check(context(facts, &desired, NOW), &name("n3")))
 }
 
 #[test]
-fn each_rule_applies() {
-    let no = || StorageVerdict::Refused("degraded".into());
-    let silent = || StorageVerdict::Unanswered("timeout".into());
-    type Row = (
-        &'static str,
-        fn(&mut Facts),
-        Option<StorageCheck>,
-        &'static str,
-    );
-    let rows: Vec<Row> = vec![
-        ("not checked yet", |_| {}, None, "ask through n1"),
-        (
-            "the check is running",
-            |f| f.running.push(asked()),
-            None,
-            "asked",
-        ),
-        (
-            "an approval",
-            |_| {},
-            answer(StorageVerdict::Approved, 0),
-            "open",
-        ),
-        (
-            "an approval for another node",
-            |_| {},
-            answer(StorageVerdict::Approved, 0).map(|it| StorageCheck {
-                node: name("n2"),
-                ..it
-            }),
-            "ask through n1",
-        ),
-        (
-            "an expired approval",
-            |_| {},
-            answer(StorageVerdict::Approved, APPROVAL_VALID_MS),
-            "ask through n1",
-        ),
-        (
-            "a refusal",
-            |_| {},
-            answer(no(), RECHECK_AFTER_MS - 1),
-            "no: degraded",
-        ),
-        (
-            "an old refusal",
-            |_| {},
-            answer(no(), RECHECK_AFTER_MS),
-            "ask through n1 no: degraded",
-        ),
-        (
-            "a refusal while the check runs again",
-            |f| f.running.push(asked()),
-            answer(no(), RECHECK_AFTER_MS),
-            "no: degraded",
-        ),
-        (
-            "no answer counts as a refusal",
-            |_| {},
-            answer(silent(), 0),
-            "silent: timeout",
-        ),
-        (
-            "no answer, some time ago",
-            |_| {},
-            answer(silent(), RECHECK_AFTER_MS),
-            "ask through n1 silent: timeout",
-        ),
-        (
-            "the first control plane is unreachable",
-            |f| node_mut(f, "n1").connected = false,
-            None,
-            "ask through n2",
-        ),
-        (
-            "no control plane can run the check",
-            |f| f.nodes.values_mut().for_each(|it| it.connected = false),
-            None,
-            "no runner",
-        ),
-    ];
-    for (what, change, answer, expected) in rows {
-        let (mut facts, mut desired) = (healthy(3), desired(3));
-        desired.storage = true;
-        facts.storage = answer;
-        change(&mut facts);
-        let actual = match check(context(&facts, &desired, NOW), &name("n3")) {
-            None => "open".to_owned(),
-            Some(Decision { steps, waits, .. }) => {
-                let step = steps
-                    .first()
-                    .map(|step| format!("ask through {}", step.nodes().0));
-                let waits = waits.iter().filter_map(|wait| {
-                    if let WaitReason::StorageUnhealthy { detail, .. } = wait {
-                        return Some(format!("no: {detail}"));
-                    }
-                    if let WaitReason::StorageUnanswered { detail, .. } = wait {
-                        return Some(format!("silent: {detail}"));
-                    }
-                    if matches!(wait, WaitReason::StorageCheckPending(_)) {
-                        return step.is_none().then(|| "asked".to_owned());
-                    }
-                    assert_eq!(wait, &WaitReason::NoHealthyMember);
-                    Some("no runner".to_owned())
-                });
-                let waits: Vec<String> = waits.collect();
-                step.into_iter().chain(waits).collect::<Vec<_>>().join(" ")
-            }
-        };
-        assert_eq!(actual, expected, "{what}");
-        desired.storage = false;
-        assert_eq!(
-            check(context(&facts, &desired, NOW), &name("n3")),
-            None,
-            "{what}"
-        );
-    }
+fn without_an_answer_a_reachable_control_plane_is_asked_once() {
+    let mut facts = healthy(3);
+    assert_eq!(decision(&facts), "ask through n1");
+    facts.running.push(asked());
+    assert_eq!(decision(&facts), "asked");
+    facts.running.clear();
+    disconnect(&mut facts, "n1");
+    assert_eq!(decision(&facts), "ask through n2");
+    facts.nodes.values_mut().for_each(|it| it.connected = false);
+    assert_eq!(decision(&facts), "no runner");
+}
+
+#[test]
+fn an_approval_holds_for_its_node_until_it_expires() {
+    let mut facts = answered(StorageVerdict::Approved, 0);
+    assert_eq!(decision(&facts), "open");
+    facts.storage.as_mut().unwrap().node = name("n2");
+    assert_eq!(decision(&facts), "ask through n1", "another node's");
+    let expired = answered(StorageVerdict::Approved, APPROVAL_VALID_MS);
+    assert_eq!(decision(&expired), "ask through n1");
+}
+
+#[test]
+fn a_refusal_holds_while_the_check_is_repeated() {
+    let refused = |age| answered(StorageVerdict::Refused("degraded".into()), age);
+    assert_eq!(decision(&refused(RECHECK_AFTER_MS - 1)), "no: degraded");
+    let mut old = refused(RECHECK_AFTER_MS);
+    assert_eq!(decision(&old), "ask through n1 no: degraded");
+    old.running.push(asked());
+    assert_eq!(decision(&old), "no: degraded");
+}
+
+#[test]
+fn no_answer_counts_as_a_refusal() {
+    let silent = |age| answered(StorageVerdict::Unanswered("timeout".into()), age);
+    assert_eq!(decision(&silent(0)), "silent: timeout");
+    let old = silent(RECHECK_AFTER_MS);
+    assert_eq!(decision(&old), "ask through n1 silent: timeout");
 }
