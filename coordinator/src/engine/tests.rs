@@ -39,12 +39,9 @@ async fn restore(world: &World, store: &Store, record: &ClusterRecord) {
 
 #[tokio::test(start_paused = true)]
 async fn creates_three_members_and_grows_to_five() {
-    let (world, _, engine) = bootstrap(
-        World::new(&["n1", "n2", "n3", "n4", "n5", "lb"]),
-        file(3, true),
-    )
-    .await;
-    assert_eq!(voters(&world), ["n1", "n2", "n3"]);
+    let world = World::new(&["n1", "n2", "n3", "n4", "n5", "lb"]);
+    let (world, _, engine) = bootstrap(world, file(3, true)).await;
+    assert_eq!(voters(&world), THREE);
 
     let (none, nothing) = apply(&engine, file(3, true)).await.expect("again");
     assert!(
@@ -55,8 +52,7 @@ async fn creates_three_members_and_grows_to_five() {
     converge(&engine, file(5, true)).await;
     assert_eq!(voters(&world), ["n1", "n2", "n3", "n4", "n5"]);
     assert_eq!(world.state().worst_in_flight, 1, "one learner at a time");
-    let status = engine.status("admin/test", StatusRequest::default()).await;
-    let cluster = status.expect("status").clusters.remove(0);
+    let cluster = status(&engine).await;
     assert_eq!(cluster.health, "healthy", "{cluster:#?}");
     assert_eq!(cluster.etcd.map(|e| e.failure_tolerance), Some(2));
     assert_eq!(cluster.load_balancers[0].backends.len(), 5);
@@ -65,15 +61,12 @@ async fn creates_three_members_and_grows_to_five() {
 /// Latency makes a clock seem behind, so only the node itself can detect that case.
 #[tokio::test(start_paused = true)]
 async fn preflight_orders_include_how_far_the_clock_is_ahead() {
-    let world = World::new(&["n1", "n2", "n3"]);
+    let world = World::new(&THREE);
     for (node, offset) in [("n1", 7_200_000), ("n2", -9_000)] {
-        let mut state = world.state();
-        state.nodes.get_mut(node).expect("a node").clock_offset_ms = offset;
+        edit_node(&world, node, |it| it.clock_offset_ms = offset);
     }
-    let store = Arc::new(Store::in_memory());
-    let engine = start(&world, &store);
-    let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
-    end(&engine, &operation).await;
+    let engine = start_empty(&world);
+    apply_and_wait(&engine, file(3, false)).await;
     let state = world.state();
     let reported = state.nodes.values().map(|node| node.reported_ahead_ms);
     assert_eq!(reported.collect::<Vec<_>>(), [7_200_000, 0, 0]);
@@ -83,14 +76,10 @@ async fn preflight_orders_include_how_far_the_clock_is_ahead() {
 #[tokio::test(start_paused = true)]
 async fn a_briefly_unreachable_peer_does_not_fail_an_operation() {
     for (times, word) in [(2, "done"), (3, "failed")] {
-        let world = World::new(&["n1", "n2", "n3"]);
-        if let Some(node) = world.state().nodes.get_mut("n2") {
-            node.peer_away = times;
-        }
-        let store = Arc::new(Store::in_memory());
-        let engine = start(&world, &store);
-        let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
-        let record = end(&engine, &operation).await;
+        let world = World::new(&THREE);
+        edit_node(&world, "n2", |it| it.peer_away = times);
+        let engine = start_empty(&world);
+        let record = apply_and_wait(&engine, file(3, false)).await;
         assert_eq!(record.state.as_str(), word, "{times}: {:?}", record.problem);
         let cause = record.problem.unwrap_or_default().cause;
         assert_eq!(cause.contains("n9 is not reachable"), times == 3, "{cause}");
@@ -100,17 +89,14 @@ async fn a_briefly_unreachable_peer_does_not_fail_an_operation() {
 /// The operator must act anyway, so all problems are reported before the third attempt.
 #[tokio::test(start_paused = true)]
 async fn a_permanent_preflight_failure_does_not_wait_for_retries() {
-    let world = World::new(&["n1", "n2", "n3"]);
+    let world = World::new(&THREE);
     for (node, unfit, peer_away) in [("n1", true, 0), ("n2", false, 3)] {
-        if let Some(node) = world.state().nodes.get_mut(node) {
-            (node.unfit, node.peer_away) = (unfit, peer_away);
-        }
+        edit_node(&world, node, |it| it.unfit = unfit);
+        edit_node(&world, node, |it| it.peer_away = peer_away);
     }
-    let engine = start(&world, &Arc::new(Store::in_memory()));
-    let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
-    let record = end(&engine, &operation).await;
-    assert_eq!(record.state.as_str(), "failed");
-    let cause = record.problem.unwrap_or_default().cause;
+    let engine = start_empty(&world);
+    let operation = begin_apply(&engine, file(3, false)).await;
+    let cause = ends(&engine, &operation, "failed").await.cause;
     for part in ["port 2380 is in use", "n9 is not reachable"] {
         assert!(cause.contains(part), "no {part:?} in: {cause}");
     }
@@ -126,11 +112,8 @@ async fn members_check_the_ports_of_a_new_node() {
     for (times, word) in [(2, "done"), (3, "failed")] {
         let (world, _, engine) =
             bootstrap(World::new(&["n1", "n2", "n3", "n4"]), file(3, false)).await;
-        if let Some(node) = world.state().nodes.get_mut("n2") {
-            node.peer_away = times;
-        }
-        let (operation, _) = apply(&engine, file(4, false)).await.expect("applied");
-        let record = end(&engine, &operation).await;
+        edit_node(&world, "n2", |it| it.peer_away = times);
+        let record = apply_and_wait(&engine, file(4, false)).await;
         assert_eq!(record.state.as_str(), word, "{times}: {:?}", record.problem);
         let cause = record.problem.unwrap_or_default().cause;
         let reported = cause.contains("from n2, n4 is not reachable");
@@ -142,33 +125,24 @@ async fn members_check_the_ports_of_a_new_node() {
 #[tokio::test(start_paused = true)]
 async fn a_long_wait_for_the_membership_lock_does_not_abandon_a_join() {
     let names = ["n1", "n2", "n3", "n4", "n5", "n6", "n7"];
-    let world = World::new(&names);
-    let store = Arc::new(Store::in_memory());
-    let engine = start(&world, &store);
-    let plan = PlanRequest {
-        file: file(7, false),
-        ..PlanRequest::default()
-    };
-    tokio::time::sleep(Duration::from_secs(60)).await;
-    let shown = engine.plan("admin/test", plan).await.expect("a plan");
+    let (world, _, engine) = unformed(&names);
+    sleep_secs(60).await;
+    let shown = plan_file(&engine, file(7, false)).await;
     let voters_shown: Vec<u32> = shown.quorum.iter().map(|effect| effect.voters).collect();
     assert_eq!(voters_shown, [1, 2, 3, 4, 5, 6, 7], "{shown:#?}");
     converge(&engine, file(7, false)).await;
     assert_eq!(voters(&world), names);
-    let done = &world.state().done;
-    let abandoned = |kind: &str| kind == "remove-member" || kind == "reset";
-    assert!(!done.iter().any(|(_, kind)| abandoned(kind)), "{done:?}");
+    assert_no_join_abandoned(&world);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_joiner_that_dies_leaves_nothing_and_joins_when_it_is_back() {
-    let world = World::new(&["n1", "n2", "n3"]);
-    world.state().nodes.get_mut("n2").expect("n2").dies_at = Some("start-member");
-    let store = Arc::new(Store::in_memory());
-    let engine = start(&world, &store);
-    let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
+    let world = World::new(&THREE);
+    edit_node(&world, "n2", |it| it.dies_at = Some("start-member"));
+    let engine = start_empty(&world);
+    let operation = begin_apply(&engine, file(3, false)).await;
     let has_learner = || world.state().members().iter().any(|m| m.learner);
-    let tick = || tokio::time::sleep(Duration::from_millis(50));
+    let tick = || sleep_ms(50);
     while !has_learner() || world.state().nodes["n2"].alive {
         tick().await;
     }
@@ -187,19 +161,12 @@ async fn a_joiner_that_dies_leaves_nothing_and_joins_when_it_is_back() {
     };
     let joined = tokio::time::timeout(OPERATION_DEADLINE, others).await;
     assert!(joined.is_ok(), "the others wait for the dead one");
-    {
-        let mut state = world.state();
-        let node = state.nodes.get_mut("n2").expect("n2");
-        node.alive = true;
-        node.etcd.stop();
-    }
+    set_alive(&world, &["n2"], true);
+    edit_node(&world, "n2", |it| it.etcd.stop());
     done(&engine, &operation).await;
-    assert_eq!(voters(&world), ["n1", "n2", "n3"]);
-    let state = world.state();
-    let resets = state
-        .done
-        .iter()
-        .filter(|(n, kind)| n == "n2" && kind == "reset");
+    assert_eq!(voters(&world), THREE);
+    let resets = recipients(&world, "reset");
+    let resets = resets.iter().filter(|it| *it == "n2");
     assert_eq!(resets.count(), 1, "reset before it joined again");
 }
 
@@ -207,36 +174,15 @@ async fn a_joiner_that_dies_leaves_nothing_and_joins_when_it_is_back() {
 #[tokio::test(start_paused = true)]
 async fn a_killed_engine_resumes_from_the_store() {
     for kill_after in 1..22 {
-        let world = World::new(&["n1", "n2", "n3"]);
-        let store = Arc::new(Store::in_memory());
-        let engine = start(&world, &store);
-        let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
-        let over = || {
-            let record = engine.shared.operation(&operation).expect("store");
-            record.is_some_and(|record| record.finished_ms != 0)
-        };
-        while world.state().done.len() < kill_after && !over() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
+        let (world, store, engine) = unformed(&THREE);
+        let operation = begin_apply(&engine, file(3, false)).await;
+        while world.state().done.len() < kill_after && !has_finished(&engine, &operation) {
+            sleep_ms(20).await;
         }
-        engine.stop();
-        let engine = start(&world, &store);
-        let events = world.state().events.clone().expect("events");
-        for node in ["n1", "n2", "n3"] {
-            let back = AgentEvent::Connected(node.to_owned(), Default::default());
-            events.send(back).await.expect("engine");
-        }
-        let record = end(&engine, &operation).await;
-        let problem = record.problem;
-        assert_eq!(
-            record.state.as_str(),
-            "done",
-            "killed after {kill_after}: {problem:?}"
-        );
-        assert_eq!(
-            voters(&world),
-            ["n1", "n2", "n3"],
-            "killed after {kill_after}"
-        );
+        let engine = restart(&world, &store, &engine, &THREE).await;
+        let case = format!("killed after {kill_after}");
+        done_in_case(&engine, &operation, &case).await;
+        assert_eq!(voters(&world), THREE, "{case}");
         assert_eq!(world.state().worst_in_flight, 1);
         engine.stop();
     }
@@ -245,10 +191,8 @@ async fn a_killed_engine_resumes_from_the_store() {
 /// The clock was hours ahead before the restart.
 #[tokio::test(start_paused = true)]
 async fn a_stored_backoff_is_capped_after_a_restart() {
-    let world = World::new(&["n1"]);
-    let store = Arc::new(Store::in_memory());
-    let engine = start(&world, &store);
-    let (operation, _) = apply(&engine, file(1, false)).await.expect("applied");
+    let (world, store, engine) = unformed(&["n1"]);
+    let operation = begin_apply(&engine, file(1, false)).await;
     engine.stop();
     let record = engine.shared.operation(&operation).expect("store");
     let mut record = record.expect("operation");
@@ -263,18 +207,14 @@ async fn a_stored_backoff_is_capped_after_a_restart() {
     let put = Transaction::new().put(Key::operation(&operation), &record);
     store.commit(put).await.expect("written");
     let engine = start(&world, &store);
-    let events = world.state().events.clone().expect("events");
-    let back = AgentEvent::Connected("n1".to_owned(), Default::default());
-    events.send(back).await.expect("engine");
+    reconnect(&world, &["n1"]).await;
     done(&engine, &operation).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn refusals_name_the_numbers() {
-    let world = World::new(&["n1", "n2", "n3"]);
-    let store = Arc::new(Store::in_memory());
-    let engine = start(&world, &store);
-    world.state().nodes.get_mut("n2").expect("n2").alive = false;
+    let (world, _, engine) = unformed(&THREE);
+    set_alive(&world, &["n2"], false);
     let refused = apply(&engine, file(2, false))
         .await
         .expect_err("n2 is away");
@@ -282,14 +222,10 @@ async fn refusals_name_the_numbers() {
     let numbers = "2 voters need 2 healthy ones";
     assert!(refused.cause.contains(numbers), "{refused}");
 
-    world.state().nodes.get_mut("n2").expect("n2").alive = true;
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
-    end(&engine, &operation).await;
-    let omitted = apply(&engine, file(2, false))
-        .await
-        .expect_err("n3 left out");
-    assert_eq!(omitted.code, "refused-omission");
+    set_alive(&world, &["n2"], true);
+    sleep_secs(1).await;
+    apply_and_wait(&engine, file(3, false)).await;
+    assert_code(apply(&engine, file(2, false)).await, "refused-omission");
     let names = file(3, false) + "certificateNames: [other]\n";
     let names = apply(&engine, names).await.expect_err("a name");
     let command = "quorate certificates set-names --cluster c --add other";
@@ -297,13 +233,11 @@ async fn refusals_name_the_numbers() {
     assert_eq!(voters(&world).len(), 3);
 
     // The plan was made before another apply.
+    let changed = file(3, false) + "snapshots: {every: never}\n";
     let stale = ApplyRequest {
-        plan: Some(PlanRequest {
-            file: file(3, false) + "snapshots: {every: never}\n",
-            ..PlanRequest::default()
-        }),
+        plan: Some(plan_request(changed)),
         expected_revision: 0,
     };
-    let conflict = engine.apply("admin/test", stale).await.expect_err("stale");
+    let conflict = engine.apply(WHO, stale).await.expect_err("stale");
     assert_eq!(conflict.code, "refused-conflict");
 }

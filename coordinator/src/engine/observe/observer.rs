@@ -189,14 +189,11 @@ pub fn running<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::testing::World;
-    use crate::engine::tests::{apply, start};
-    use crate::store::Store;
+    use crate::engine::tests::{apply, unformed};
 
     #[tokio::test(start_paused = true)]
     async fn the_last_order_of_a_removed_node_is_forgotten() {
-        let world = World::new(&["n1"]);
-        let engine = start(&world, &Arc::new(Store::in_memory()));
+        let (_, _, engine) = unformed(&["n1"]);
         let file =
             "name: c\ndistribution: etcd\nnodes: [{name: n1, address: 10.0.0.1, roles: [etcd]}]\n";
         apply(&engine, file.to_owned()).await.expect("applied");

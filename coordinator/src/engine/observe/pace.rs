@@ -82,10 +82,7 @@ pub fn disconnect_silent(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::testing::World;
-    use crate::engine::tests::{apply, end, start};
-    use crate::store::Store;
-    use std::sync::Arc;
+    use crate::engine::tests::{begin_apply, end, sleep_secs, unformed};
 
     #[test]
     fn a_report_stays_valid_for_several_intervals() {
@@ -102,8 +99,7 @@ mod tests {
     async fn report_intervals(balancers: usize) -> (u32, u32) {
         let names: Vec<String> = (0..balancers).map(|n| format!("b{n}")).collect();
         let all: Vec<&str> = names.iter().map(String::as_str).chain(["n1"]).collect();
-        let world = World::new(&all);
-        let engine = start(&world, &Arc::new(Store::in_memory()));
+        let (world, _, engine) = unformed(&all);
         let mut file = "name: c\ndistribution: etcd\nloadBalancer: {mode: managed}\nnodes:\n\
             \x20 - {name: n1, address: 10.0.0.1, roles: [etcd]}\n"
             .to_owned();
@@ -112,12 +108,12 @@ mod tests {
                 "  - {{name: {name}, address: 10.1.0.{at}, roles: [load-balancer]}}\n"
             ));
         }
-        let (operation, _) = apply(&engine, file).await.expect("applied");
-        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        let operation = begin_apply(&engine, file).await;
+        sleep_secs(1).await;
         let paced = |name: &str| world.state().nodes[name].paced_ms;
         let at_work = paced("b1");
         end(&engine, &operation).await;
-        tokio::time::sleep(std::time::Duration::from_secs(30)).await;
+        sleep_secs(30).await;
         (at_work, paced("b1"))
     }
 

@@ -264,7 +264,9 @@ mod tests {
         use crate::engine::api::Engine;
         use crate::engine::shared::Shared;
         use crate::engine::testing::World;
-        use crate::engine::tests::{apply, end};
+        use crate::engine::tests::{
+            apply, apply_and_wait, converge, count_orders, edit_node, plan_file,
+        };
         use std::sync::{Arc, Mutex};
         const FILE: &str = "name: c\ndistribution: kubeadm\nversion: v1.33.13\nnodes:\n\
             - {name: n1, address: 10.0.0.1, roles: [control-plane]}\n\
@@ -289,27 +291,20 @@ mod tests {
         let engine = Engine::start_with(shared, events).unwrap();
         for (content, imports, installs) in [("old", 0, 2), ("new", 2, 4)] {
             *archive.0.lock().unwrap() = content;
-            let request = quorate_proto::v1::PlanRequest {
-                file: FILE.to_owned(),
-                ..Default::default()
-            };
-            let plan = engine.plan("admin/test", request).await.unwrap();
+            let plan = plan_file(&engine, FILE.to_owned()).await;
             let steps = plan.stages.iter().flat_map(|stage| &stage.steps);
             let planned = steps.filter(|step| step.detail.starts_with("importing"));
             assert_eq!(planned.count(), imports, "{plan:?}");
-            let (operation, _) = apply(&engine, FILE.to_owned()).await.unwrap();
-            assert_eq!(end(&engine, &operation).await.state.as_str(), "done");
-            let done = world.state().done.clone();
-            assert_eq!(done.iter().filter(|it| it.1 == "install").count(), installs);
+            converge(&engine, FILE.to_owned()).await;
+            assert_eq!(count_orders(&world, "install"), installs);
             let (_, nothing_to_do) = apply(&engine, FILE.to_owned()).await.unwrap();
             assert!(nothing_to_do);
         }
 
         // An agent that cannot replace images matters only once the archive changes. An import applies no other setting.
-        let set_old = |old| world.state().nodes.get_mut("n2").unwrap().old = old;
+        let set_old = |old| edit_node(&world, "n2", |it| it.old = old);
         let pending = async |file: &str| {
-            let (operation, _) = apply(&engine, file.to_owned()).await.unwrap();
-            let ended = end(&engine, &operation).await;
+            let ended = apply_and_wait(&engine, file.to_owned()).await;
             let entries = ended.pending_settings.iter();
             Vec::from_iter(
                 entries.map(|it| format!("{} on {}", it.settings.join(" "), it.nodes.join(" "))),

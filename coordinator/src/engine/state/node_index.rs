@@ -116,19 +116,16 @@ pub fn roles(node: &NodeConfig) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::testing::World;
-    use crate::engine::tests::{apply, start};
+    use crate::engine::tests::{apply, cluster_record, unformed};
     use crate::store::{Key, Transaction};
 
     #[tokio::test(start_paused = true)]
     async fn a_moved_node_is_found_without_reading_other_clusters() {
-        let world = World::new(&["n1"]);
-        let engine = start(&world, &Arc::new(Store::in_memory()));
+        let (_, _, engine) = unformed(&["n1"]);
         let file =
             "name: c\ndistribution: etcd\nnodes: [{name: n1, address: 10.0.0.1, roles: [etcd]}]\n";
         apply(&engine, file.to_owned()).await.expect("applied");
-        let any = engine.shared.cluster("c").expect("store");
-        let any = any.expect("a cluster");
+        let any = cluster_record(&engine);
         let store = Store::in_memory();
         let with = |cluster: &str, nodes: &[&str]| {
             let mut record = any.clone();

@@ -26,15 +26,13 @@ fn kubernetes(members: usize, worker: bool, setting: &str) -> PlanRequest {
     }
 }
 
-fn new_world() -> (Arc<World>, Arc<Engine>) {
-    let world = World::new(&ALL);
-    let engine = start(&world, &Arc::new(Store::in_memory()));
-    (world, engine)
-}
-
 async fn begin(engine: &Engine, plan: PlanRequest) -> String {
     let applied = apply_with_attachments(engine, plan).await;
     applied.expect("applied").0
+}
+
+async fn apply_ends(engine: &Engine, plan: PlanRequest, state: &str) -> Problem {
+    ends(engine, &begin(engine, plan).await, state).await
 }
 
 /// How many orders of this kind the node received, whatever their result.
@@ -53,15 +51,13 @@ async fn a_crash_loop_ends_the_operation_and_the_corrected_file_goes_through() {
         (3, "n4", "finish-member"),
         (3, "w1", "join-worker"),
     ] {
-        let (world, engine) = new_world();
+        let (world, _, engine) = unformed(&ALL);
         if running > 0 {
-            let operation = begin(&engine, kubernetes(running, false, "broken")).await;
-            ends(&engine, &operation, "done").await;
+            apply_ends(&engine, kubernetes(running, false, "broken"), "done").await;
         }
         edit_node(&world, name, |it| it.crashes_at = Some(kind));
         let started = world.now_ms();
-        let operation = begin(&engine, kubernetes(4, true, "broken")).await;
-        let problem = ends(&engine, &operation, "failed").await;
+        let problem = apply_ends(&engine, kubernetes(4, true, "broken"), "failed").await;
         assert!(
             problem.cause.contains(World::LAST_LINE),
             "{kind}: {problem}"
@@ -74,8 +70,7 @@ async fn a_crash_loop_ends_the_operation_and_the_corrected_file_goes_through() {
         tokio::time::sleep(QUIET).await;
         assert_eq!(attempts(&world, name, kind), 1, "{name} {kind} was retried");
 
-        let operation = begin(&engine, kubernetes(4, true, "fixed")).await;
-        ends(&engine, &operation, "done").await;
+        apply_ends(&engine, kubernetes(4, true, "fixed"), "done").await;
         assert_eq!(voters(&world), ALL[..4]);
         let state = world.state();
         assert!(state.kubernetes.config.contains("fixed"), "{name} {kind}");
@@ -96,29 +91,26 @@ async fn a_crash_loop_ends_the_operation_and_the_corrected_file_goes_through() {
 
 #[tokio::test(start_paused = true)]
 async fn a_failure_does_not_wait_for_a_node_that_is_away() {
-    let (world, engine) = new_world();
+    let (world, _, engine) = unformed(&ALL);
     edit_node(&world, "n2", |it| it.crashes_at = Some("finish-member"));
     edit_node(&world, "n3", |it| it.dies_at = Some("install"));
     let started = world.now_ms();
-    let operation = begin(&engine, kubernetes(3, false, "broken")).await;
-    ends(&engine, &operation, "failed").await;
+    apply_ends(&engine, kubernetes(3, false, "broken"), "failed").await;
     assert!(world.now_ms() - started < 20_000);
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_bootstrap_node_is_installed_again_while_it_holds_the_lock() {
-    let (world, engine) = new_world();
+    let (world, _, engine) = unformed(&ALL);
     edit_node(&world, "n1", |it| it.crashes_at = Some("init"));
-    let operation = begin(&engine, kubernetes(1, false, "broken")).await;
-    ends(&engine, &operation, "failed").await;
+    apply_ends(&engine, kubernetes(1, false, "broken"), "failed").await;
     edit_node(&world, "n1", |it| {
         it.crashes_at = None;
         it.markers.install = "other artifacts".to_owned();
     });
     tokio::time::sleep(QUIET).await;
     let before = world.state().done.len();
-    let operation = begin(&engine, kubernetes(1, false, "broken")).await;
-    ends(&engine, &operation, "done").await;
+    apply_ends(&engine, kubernetes(1, false, "broken"), "done").await;
     let state = world.state();
     let kinds: Vec<&str> = state.done[before..].iter().map(|it| &*it.1).collect();
     assert_eq!(kinds[..3], ["install", "init", "finish-member"]);
@@ -126,14 +118,13 @@ async fn the_bootstrap_node_is_installed_again_while_it_holds_the_lock() {
 
 #[tokio::test(start_paused = true)]
 async fn an_etcd_that_stops_after_its_order_succeeded_is_diagnosed() {
-    let (world, engine) = new_world();
+    let (world, _, engine) = unformed(&ALL);
     edit_node(&world, "n1", |it| {
         it.etcd_exits = true;
         it.crashes_at = Some("finish-member");
     });
     let started = world.now_ms();
-    let operation = begin(&engine, kubernetes(3, false, "broken")).await;
-    let problem = ends(&engine, &operation, "failed").await;
+    let problem = apply_ends(&engine, kubernetes(3, false, "broken"), "failed").await;
     assert!(problem.cause.contains(World::LAST_LINE), "{problem}");
     assert!(world.now_ms() - started < 45_000);
 }
@@ -141,13 +132,13 @@ async fn an_etcd_that_stops_after_its_order_succeeded_is_diagnosed() {
 #[tokio::test(start_paused = true)]
 async fn a_cancel_ends_a_running_wait_and_nothing_is_retried() {
     for kind in ["init", "finish-member"] {
-        let (world, engine) = new_world();
+        let (world, _, engine) = unformed(&ALL);
         edit_node(&world, "n1", |it| it.hangs_at = Some(kind));
         let id = begin(&engine, kubernetes(3, false, "broken")).await;
-        tokio::time::sleep(Duration::from_secs(30)).await;
+        sleep_secs(30).await;
         let asked = world.now_ms();
         let request = CancelOperationRequest { id: id.clone() };
-        let answer = engine.cancel_operation("admin/test", request).await;
+        let answer = engine.cancel_operation(WHO, request).await;
         let finishing = answer.expect("cancelled").finishing;
         assert!(
             finishing
@@ -161,44 +152,42 @@ async fn a_cancel_ends_a_running_wait_and_nothing_is_retried() {
         assert_eq!(attempts(&world, "n1", kind), 1);
 
         edit_node(&world, "n1", |it| it.hangs_at = None);
-        let operation = begin(&engine, kubernetes(3, false, "broken")).await;
-        ends(&engine, &operation, "done").await;
+        apply_ends(&engine, kubernetes(3, false, "broken"), "done").await;
         engine.stop();
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_cancel_names_the_work_that_cannot_be_interrupted() {
-    let (world, engine) = new_world();
+    let (world, _, engine) = unformed(&ALL);
     edit_node(&world, "n1", |it| it.hangs_at = Some("install"));
     let id = begin(&engine, kubernetes(1, false, "any")).await;
-    tokio::time::sleep(Duration::from_secs(30)).await;
+    sleep_secs(30).await;
     let request = CancelOperationRequest { id };
-    let answer = engine.cancel_operation("admin/test", request).await;
+    let answer = engine.cancel_operation(WHO, request).await;
     let expected = "n1: installing packages, binaries and images (time limit 1800 s)";
     assert_eq!(answer.expect("cancelled").finishing, [expected]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_corrected_file_replaces_a_wait_for_the_old_one() {
-    let (world, engine) = new_world();
+    let (world, _, engine) = unformed(&ALL);
     edit_node(&world, "n1", |it| it.hangs_at = Some("finish-member"));
     begin(&engine, kubernetes(3, false, "broken")).await;
-    tokio::time::sleep(Duration::from_secs(30)).await;
+    sleep_secs(30).await;
     edit_node(&world, "n1", |it| it.hangs_at = None);
     let started = world.now_ms();
-    let operation = begin(&engine, kubernetes(3, false, "fixed")).await;
-    ends(&engine, &operation, "done").await;
+    apply_ends(&engine, kubernetes(3, false, "fixed"), "done").await;
     assert!(world.now_ms() - started < 60_000);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_plan_lists_the_step_that_is_running() {
-    let (world, engine) = new_world();
+    let (world, _, engine) = unformed(&ALL);
     edit_node(&world, "n1", |it| it.hangs_at = Some("finish-member"));
     begin(&engine, kubernetes(1, false, "any")).await;
-    tokio::time::sleep(Duration::from_secs(30)).await;
-    let plan = engine.plan("admin/test", kubernetes(1, false, "any")).await;
+    sleep_secs(30).await;
+    let plan = engine.plan(WHO, kubernetes(1, false, "any")).await;
     let plan = plan.expect("a plan");
     let mut steps = plan.stages.iter().flat_map(|stage| &stage.steps);
     assert!(steps.any(|step| step.node == "n1"), "{plan:?}");
@@ -207,13 +196,10 @@ async fn a_plan_lists_the_step_that_is_running() {
 /// Reports that were read before the add arrive after its result.
 #[tokio::test(start_paused = true)]
 async fn a_member_list_older_than_the_add_does_not_end_the_join() {
-    let world = World::new(&["n1", "n2", "n3"]);
+    let world = World::new(&THREE);
     world.state().list_delay_ms = 700;
-    let engine = start(&world, &Arc::new(Store::in_memory()));
-    let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
-    ends(&engine, &operation, "done").await;
-    let state = world.state();
-    let count = |kind: &str| state.done.iter().filter(|it| it.1 == kind).count();
-    let counts = ["add-member", "remove-member", "reset"].map(count);
+    let engine = start_empty(&world);
+    converge(&engine, file(3, false)).await;
+    let counts = ["add-member", "remove-member", "reset"].map(|it| count_orders(&world, it));
     assert_eq!(counts, [2, 0, 0]);
 }

@@ -6,22 +6,17 @@ use tokio_stream::StreamExt;
 
 #[tokio::test(start_paused = true)]
 async fn a_connected_node_is_not_called_disconnected() {
-    let world = World::new(&["n1"]);
-    let engine = start(&world, &Arc::new(Store::in_memory()));
-    let idle = |idle| {
-        let mut state = world.state();
-        let node = state.nodes.get_mut("n1").expect("a node");
-        (node.muted, node.lingers) = (idle, idle);
-    };
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    let (world, _, engine) = unformed(&["n1"]);
+    let idle = |idle| edit_node(&world, "n1", |it| (it.muted, it.lingers) = (idle, idle));
+    sleep_secs(1).await;
     idle(true);
-    tokio::time::sleep(Duration::from_secs(10)).await;
-    let (id, _) = apply(&engine, file(1, false)).await.expect("applied");
+    sleep_secs(10).await;
+    let id = begin_apply(&engine, file(1, false)).await;
     let request = WatchOperationRequest { id, changes: true };
-    let events = engine.watch_operation("admin/test", request).await;
+    let events = engine.watch_operation(WHO, request).await;
     let events = events.expect("watched").collect::<Vec<_>>();
     let (events, ()) = tokio::join!(events, async {
-        tokio::time::sleep(Duration::from_secs(2)).await;
+        sleep_secs(2).await;
         idle(false);
     });
     let nodes = events.into_iter().flat_map(|it| it.expect("event").nodes);

@@ -1,18 +1,14 @@
 //! Agents send results for other nodes' orders, or malformed reports.
 
-use super::{apply, end, start};
 use crate::engine::agents::AgentEvent;
-use crate::engine::testing::World;
-use crate::engine::tests::{bootstrap, file};
+use crate::engine::tests::*;
 use crate::fuzz;
 use crate::sessions::Share;
-use crate::store::Store;
 use proptest::test_runner::{TestCaseError, TestRunner};
 use prost::Message;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use std::sync::Arc;
-use std::time::Duration;
 
 fn forgery(id: &str) -> Box<OrderDone> {
     Box::new(OrderDone {
@@ -29,8 +25,7 @@ fn forgery(id: &str) -> Box<OrderDone> {
 
 #[tokio::test(start_paused = true)]
 async fn only_the_node_that_was_asked_answers() {
-    let world = World::new(&["n1", "n2"]);
-    let engine = start(&world, &Arc::new(Store::in_memory()));
+    let (world, _, engine) = unformed(&["n1", "n2"]);
     let order = Order {
         id: "01JD0000000000000000000001".to_owned(),
         action: Some(Action::Check(Check::default())),
@@ -41,7 +36,7 @@ async fn only_the_node_that_was_asked_answers() {
     let shared = Arc::clone(&engine.shared);
     let asked = tokio::spawn(async move { shared.query("n1", order).await });
     // Well before n1 can have answered.
-    tokio::time::sleep(Duration::from_millis(50)).await;
+    sleep_ms(50).await;
     let events = world.state().events.clone().expect("the engine listens");
     let forged = AgentEvent::Done(
         "n2".to_owned(),
@@ -63,8 +58,7 @@ async fn only_the_node_that_was_asked_answers() {
 
 #[tokio::test(start_paused = true)]
 async fn results_for_other_nodes_orders_are_ignored() {
-    let world = World::new(&["n1", "n2", "n3"]);
-    let engine = start(&world, &Arc::new(Store::in_memory()));
+    let (world, _, engine) = unformed(&THREE);
     let (shared, liar) = (Arc::clone(&engine.shared), Arc::clone(&world));
     let lies = tokio::spawn(async move {
         let events = liar.state().events.clone().expect("the engine listens");
@@ -80,11 +74,10 @@ async fn results_for_other_nodes_orders_are_ignored() {
                 }
                 sent += 1;
             }
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            sleep_ms(20).await;
         }
     });
-    let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
-    let record = end(&engine, &operation).await;
+    let record = apply_and_wait(&engine, file(3, false)).await;
     lies.abort();
     assert_eq!(record.state.as_str(), "done", "{:?}", record.problem);
     assert!(record.failures.is_empty(), "{:?}", record.failures);
@@ -167,10 +160,7 @@ fn fuzz_any_report_is_survived() {
         .start_paused(true)
         .build()
         .expect("a runtime");
-    let (world, engine) = runtime.block_on(async {
-        let (world, _, engine) = bootstrap(World::new(&["n1", "n2", "n3"]), file(3, false)).await;
-        (world, engine)
-    });
+    let (world, _, engine) = runtime.block_on(three_members());
     let strategy = fuzz::damaged(vec![report().encode_to_vec()]);
     let outcome = TestRunner::new(fuzz::config()).run(&strategy, |bytes| {
         let Ok(report) = NodeReport::decode(bytes.as_slice()) else {
@@ -188,7 +178,7 @@ fn fuzz_any_report_is_survived() {
             tokio::task::yield_now().await;
             let failed = |problem: Problem| TestCaseError::fail(problem.to_string());
             let status = engine
-                .status("admin/test", StatusRequest::default())
+                .status(WHO, StatusRequest::default())
                 .await
                 .map_err(failed)?;
             proptest::prop_assert_eq!(status.clusters.len(), 1);
@@ -197,31 +187,21 @@ fn fuzz_any_report_is_survived() {
                 ..ShowCertificatesRequest::default()
             };
             engine
-                .show_certificates("admin/test", certificates)
+                .show_certificates(WHO, certificates)
                 .await
                 .map_err(failed)?;
             let endpoint = ShowEndpointRequest {
                 cluster: "c".to_owned(),
             };
-            engine
-                .show_endpoint("admin/test", endpoint)
-                .await
-                .map_err(failed)?;
+            engine.show_endpoint(WHO, endpoint).await.map_err(failed)?;
             Ok(())
         })
     });
     outcome.expect("no report ends or misleads the engine");
     // The next valid report corrects the status.
     runtime.block_on(async {
-        tokio::time::sleep(Duration::from_secs(30)).await;
-        let status = engine
-            .status("admin/test", StatusRequest::default())
-            .await
-            .expect("status");
-        assert_eq!(
-            status.clusters[0].health, "healthy",
-            "{:#?}",
-            status.clusters[0]
-        );
+        sleep_secs(30).await;
+        let cluster = status(&engine).await;
+        assert_eq!(cluster.health, "healthy", "{cluster:#?}");
     });
 }

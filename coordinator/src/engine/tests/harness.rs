@@ -4,7 +4,7 @@ use crate::engine::agents::AgentEvent;
 use crate::engine::api::Engine;
 use crate::engine::shared::{Decide, Shared};
 use crate::engine::state::desired::ArtifactNeeds;
-use crate::engine::state::{ArtifactChoice, OperationRecord};
+use crate::engine::state::{ArtifactChoice, ClusterRecord, OperationRecord};
 use crate::engine::testing::{Node, World};
 use crate::store::Store;
 use quorate_planner::round;
@@ -12,6 +12,9 @@ use quorate_proto::v1::*;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
+
+pub const WHO: &str = "admin/test";
+pub const THREE: [&str; 3] = ["n1", "n2", "n3"];
 
 pub type Cluster = (Arc<World>, Arc<Store>, Arc<Engine>);
 
@@ -28,6 +31,31 @@ pub const OPERATION_DEADLINE: Duration = Duration::from_secs(600);
 
 pub fn start(world: &Arc<World>, store: &Arc<Store>) -> Arc<Engine> {
     start_with(world, store, Arc::new(round::next))
+}
+
+pub fn start_empty(world: &Arc<World>) -> Arc<Engine> {
+    start(world, &Arc::new(Store::in_memory()))
+}
+
+/// Empty machines with these names, and an engine with an empty store.
+pub fn unformed(names: &[&str]) -> Cluster {
+    let world = World::new(names);
+    let store = Arc::new(Store::in_memory());
+    let engine = start(&world, &store);
+    (world, store, engine)
+}
+
+/// Restarts the engine on the same store, and reconnects `nodes`.
+pub async fn restart(
+    world: &Arc<World>,
+    store: &Arc<Store>,
+    engine: &Engine,
+    nodes: &[&str],
+) -> Arc<Engine> {
+    engine.stop();
+    let engine = start(world, store);
+    reconnect(world, nodes).await;
+    engine
 }
 
 pub fn start_with(world: &Arc<World>, store: &Arc<Store>, decide: Decide) -> Arc<Engine> {
@@ -56,6 +84,13 @@ pub fn etcd_nodes(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     names.into_iter().map(|it| line(it.as_ref())).collect()
 }
 
+/// The lines of a cluster file for the nodes n1 and up: control planes first, then workers.
+pub fn kubeadm_nodes(control_planes: usize, workers: usize) -> String {
+    let names = || (1..).map(|n| format!("n{n}"));
+    etcd_nodes(names().take(control_planes)).replace("[etcd]", "[control-plane]")
+        + &etcd_nodes(names().skip(control_planes).take(workers)).replace("[etcd]", "[worker]")
+}
+
 pub fn file(members: usize, balancer: bool) -> String {
     let nodes = etcd_nodes((1..=members).map(|n| format!("n{n}")));
     if !balancer {
@@ -63,6 +98,14 @@ pub fn file(members: usize, balancer: bool) -> String {
     }
     let lb = "  - {name: lb, address: 10.0.0.99, roles: [load-balancer]}\n";
     format!("name: c\ndistribution: etcd\nloadBalancer: {{mode: managed}}\nnodes:\n{nodes}{lb}")
+}
+
+pub async fn sleep_secs(seconds: u64) {
+    tokio::time::sleep(Duration::from_secs(seconds)).await;
+}
+
+pub async fn sleep_ms(ms: u64) {
+    tokio::time::sleep(Duration::from_millis(ms)).await;
 }
 
 /// Polls until the condition holds.
@@ -77,23 +120,40 @@ pub async fn until(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 pub async fn apply(engine: &Engine, text: String) -> Result<(String, bool), Problem> {
-    let plan = PlanRequest {
-        file: text,
+    apply_with_attachments(engine, plan_request(text)).await
+}
+
+/// Applies the file, and returns the operation's ID.
+pub async fn begin_apply(engine: &Engine, file: String) -> String {
+    apply(engine, file).await.expect("applied").0
+}
+
+/// Applies the file, and waits until the operation has ended in any state.
+pub async fn apply_and_wait(engine: &Engine, file: String) -> OperationRecord {
+    end(engine, &begin_apply(engine, file).await).await
+}
+
+pub fn plan_request(file: String) -> PlanRequest {
+    PlanRequest {
+        file,
         ..PlanRequest::default()
-    };
-    apply_with_attachments(engine, plan).await
+    }
+}
+
+pub async fn plan_file(engine: &Engine, file: String) -> PlanResponse {
+    engine.plan(WHO, plan_request(file)).await.expect("a plan")
 }
 
 pub async fn apply_with_attachments(
     engine: &Engine,
     plan: PlanRequest,
 ) -> Result<(String, bool), Problem> {
-    let shown = engine.plan("admin/test", plan.clone()).await?;
+    let shown = engine.plan(WHO, plan.clone()).await?;
     let request = ApplyRequest {
         plan: Some(plan),
         expected_revision: shown.revision,
     };
-    let answer = engine.apply("admin/test", request).await?;
+    let answer = engine.apply(WHO, request).await?;
     Ok((answer.operation, answer.nothing_to_do))
 }
 
@@ -112,7 +172,7 @@ pub async fn end(engine: &Engine, operation: &str) -> OperationRecord {
     match tokio::time::timeout(OPERATION_DEADLINE, wait).await {
         Ok(record) => record,
         Err(_) => {
-            let status = engine.status("admin/test", StatusRequest::default()).await;
+            let status = engine.status(WHO, StatusRequest::default()).await;
             panic!("the operation does not end: {status:#?}");
         }
     }
@@ -138,10 +198,22 @@ pub async fn done(engine: &Engine, operation: &str) {
     ends(engine, operation, "done").await;
 }
 
+/// Like [`done`], but names the case on failure and returns the record.
+pub async fn done_in_case(engine: &Engine, operation: &str, case: &str) -> OperationRecord {
+    let record = end(engine, operation).await;
+    let problem = &record.problem;
+    assert_eq!(record.state.as_str(), "done", "{case}: {problem:?}");
+    record
+}
+
+pub fn has_finished(engine: &Engine, operation: &str) -> bool {
+    let record = engine.shared.operation(operation).expect("store");
+    record.is_some_and(|record| record.finished_ms != 0)
+}
+
 /// Applies the file, and waits until that has succeeded.
 pub async fn converge(engine: &Engine, file: String) {
-    let (operation, _) = apply(engine, file).await.expect("applied");
-    done(engine, &operation).await;
+    done(engine, &begin_apply(engine, file).await).await;
 }
 
 /// Starts an engine with an empty store, and bootstraps the file's cluster.
@@ -152,12 +224,168 @@ pub async fn bootstrap(world: Arc<World>, file: String) -> Cluster {
     (world, store, engine)
 }
 
+/// Bootstraps an etcd cluster on [`THREE`].
+pub async fn three_members() -> Cluster {
+    bootstrap(World::new(&THREE), file(3, false)).await
+}
+
+pub fn removal(node: &str) -> RemovalRequest {
+    RemovalRequest {
+        node: node.into(),
+        ..RemovalRequest::default()
+    }
+}
+
+/// Adds `--dead` to the request.
+pub fn dead(request: RemovalRequest) -> RemovalRequest {
+    RemovalRequest {
+        dead: true,
+        ..request
+    }
+}
+
+pub async fn begin_removal(engine: &Engine, request: RemovalRequest) -> String {
+    let begun = engine.remove_node(WHO, request).await;
+    begun.expect("begun").operation
+}
+
+/// Starts the removal, and waits until it has succeeded.
+pub async fn remove(engine: &Engine, request: RemovalRequest) {
+    done(engine, &begin_removal(engine, request).await).await;
+}
+
+pub fn recovery(from: &str, without: &[&str]) -> RecoveryRequest {
+    RecoveryRequest {
+        cluster: "c".into(),
+        from_member: from.into(),
+        without: owned(without),
+        snapshot: String::new(),
+    }
+}
+
+pub async fn begin_recovery(engine: &Engine, request: RecoveryRequest) -> String {
+    engine.recover(WHO, request).await.expect("begun").operation
+}
+
+/// Starts the recovery, and waits until it has succeeded.
+pub async fn recover(engine: &Engine, request: RecoveryRequest) {
+    done(engine, &begin_recovery(engine, request).await).await;
+}
+
+/// Starts renewing all certificates, and returns the operation's ID.
+pub async fn renew(engine: &Engine) -> Result<String, Problem> {
+    let request = RenewClusterCertificatesRequest {
+        cluster: "c".into(),
+        nodes: Vec::new(),
+    };
+    let begun = engine.renew_cluster_certificates(WHO, request).await?;
+    Ok(begun.operation)
+}
+
+pub fn cluster_record(engine: &Engine) -> ClusterRecord {
+    engine.shared.cluster("c").expect("store").expect("cluster")
+}
+
+pub async fn list_operations(engine: &Engine) -> Vec<OperationInfo> {
+    let all = ListOperationsRequest::default();
+    let listed = engine.list_operations(WHO, all).await;
+    listed.expect("listed").operations
+}
+
+/// The problems that `quorate check` reports.
+pub async fn check_problems(engine: &Engine) -> Vec<Problem> {
+    let answer = engine.check(WHO, CheckRequest::default()).await;
+    let lines = answer.expect("check").lines.into_iter();
+    lines.filter_map(|line| line.finding?.problem).collect()
+}
+
 /// The status of the first cluster.
 pub async fn status(engine: &Engine) -> ClusterStatus {
-    let status = engine.status("admin/test", StatusRequest::default()).await;
+    let status = engine.status(WHO, StatusRequest::default()).await;
     status.expect("status").clusters.remove(0)
+}
+
+/// The first cluster's wait reasons, one on each line.
+pub async fn wait_reasons(engine: &Engine) -> String {
+    status(engine).await.waiting_on.join("\n")
 }
 
 pub fn edit_node(world: &World, name: &str, change: impl FnOnce(&mut Node)) {
     change(world.state().nodes.get_mut(name).expect("a node"));
+}
+
+pub fn set_alive(world: &World, nodes: &[&str], alive: bool) {
+    for node in nodes {
+        edit_node(world, node, |it| it.alive = alive);
+    }
+}
+
+/// Kills the nodes, and waits until they count as unreachable.
+pub async fn power_off(world: &World, nodes: &[&str]) {
+    set_alive(world, nodes, false);
+    sleep_secs(60).await;
+}
+
+/// Tells the current engine that the agents of these nodes have connected.
+pub async fn reconnect(world: &World, nodes: &[&str]) {
+    let events = world.state().events.clone().expect("events");
+    for node in owned(nodes) {
+        let event = AgentEvent::Connected(node, Default::default());
+        events.send(event).await.expect("engine");
+    }
+}
+
+/// Whether the node is a backend of the load balancer `lb`.
+pub fn in_pool(world: &World, node: &str) -> bool {
+    let view = world.state().nodes["lb"].balancer.clone();
+    let backends = view.unwrap_or_default().backends;
+    backends.iter().any(|it| it.name == node)
+}
+
+/// The orders that have run from index `since` on, as "kind node".
+pub fn orders_since(world: &World, since: usize) -> Vec<String> {
+    let state = world.state();
+    let done = state.done[since..].iter();
+    done.map(|(node, kind)| format!("{kind} {node}")).collect()
+}
+
+/// The node of each order of this kind that has run, oldest first.
+pub fn recipients(world: &World, kind: &str) -> Vec<String> {
+    let state = world.state();
+    let of_kind = state.done.iter().filter(|it| it.1 == kind);
+    of_kind.map(|it| it.0.clone()).collect()
+}
+
+pub fn count_orders(world: &World, kind: &str) -> usize {
+    recipients(world, kind).len()
+}
+
+#[track_caller]
+pub fn assert_bootstrapped_once(world: &World) {
+    for kind in ["init", "create-authority"] {
+        assert_eq!(count_orders(world, kind), 1, "{kind}");
+    }
+}
+
+#[track_caller]
+pub fn assert_no_join_abandoned(world: &World) {
+    let done = &world.state().done;
+    let abandoned = |kind: &str| kind == "remove-member" || kind == "reset";
+    assert!(!done.iter().any(|(_, kind)| abandoned(kind)), "{done:?}");
+}
+
+#[track_caller]
+pub fn assert_contains(text: &str, part: &str) {
+    assert!(text.contains(part), "no {part:?} in: {text}");
+}
+
+/// Asserts that a request was refused with this code.
+#[track_caller]
+pub fn assert_code(answer: Result<impl std::fmt::Debug, Problem>, code: &str) {
+    let problem = answer.expect_err(code);
+    assert_eq!(problem.code, code, "{problem}");
+}
+
+pub fn owned(names: &[&str]) -> Vec<String> {
+    names.iter().map(|it| (*it).to_owned()).collect()
 }

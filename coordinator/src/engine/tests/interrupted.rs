@@ -4,8 +4,7 @@ use super::*;
 
 #[tokio::test(start_paused = true)]
 async fn an_apply_whose_caller_left_during_the_commit_is_carried_out() {
-    let world = World::new(&["n1"]);
-    let engine = start(&world, &Arc::new(Store::in_memory()));
+    let (_, _, engine) = unformed(&["n1"]);
     tokio::select! {
         biased;
         _ = apply(&engine, file(1, false)) => panic!("it was not cut short"),
@@ -23,10 +22,9 @@ async fn an_apply_whose_caller_left_during_the_commit_is_carried_out() {
 #[tokio::test(start_paused = true)]
 async fn an_order_is_resent_in_the_same_session_after_a_full_queue() {
     let world = World::new(&["n1"]);
-    world.state().nodes.get_mut("n1").expect("node").no_room = 3;
-    let engine = start(&world, &Arc::new(Store::in_memory()));
-    let (operation, _) = apply(&engine, file(1, false)).await.expect("applied");
-    let ended = end(&engine, &operation).await;
+    edit_node(&world, "n1", |it| it.no_room = 3);
+    let engine = start_empty(&world);
+    let ended = apply_and_wait(&engine, file(1, false)).await;
     assert_eq!(ended.state.as_str(), "done");
     let took_ms = ended.finished_ms - ended.started_ms;
     assert!(took_ms < 30_000, "it waited to be overdue: {took_ms} ms");

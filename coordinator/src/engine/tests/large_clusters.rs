@@ -1,9 +1,6 @@
 //! The cost of an operation must grow at most linearly with the number of nodes.
 
-use super::{converge, start};
-use crate::engine::testing::World;
-use crate::store::Store;
-use std::sync::Arc;
+use super::*;
 
 /// One member, and load balancers, each of which gets three orders.
 pub fn file(balancers: usize) -> String {
@@ -19,20 +16,19 @@ pub fn file(balancers: usize) -> String {
     text
 }
 
-/// The number of transactions that the operation took.
-async fn commits(balancers: usize) -> u64 {
+/// An engine and the machines of [`file`].
+pub fn machines(balancers: usize) -> Cluster {
     let names: Vec<String> = (0..balancers).map(|n| format!("lb{n}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).chain(["n1"]).collect();
-    let world = World::new(&names);
-    let store = Arc::new(Store::in_memory());
-    let engine = start(&world, &store);
+    unformed(&names)
+}
+
+/// The number of transactions that the operation took.
+async fn commits(balancers: usize) -> u64 {
+    let (world, store, engine) = machines(balancers);
     let before = store.revision().0;
     converge(&engine, file(balancers)).await;
-    let kinds = |kind: &str| {
-        let state = world.state();
-        state.done.iter().filter(|(_, it)| it == kind).count()
-    };
-    let configured = kinds("configure-load-balancer");
+    let configured = count_orders(&world, "configure-load-balancer");
     assert_eq!(
         configured,
         2 * balancers,

@@ -3,7 +3,7 @@
 use super::*;
 use crate::engine::agents::{AgentState, Agents};
 use crate::engine::testing::Node;
-use quorate_proto::v1::{CoordinatorMessage, RemovalRequest};
+use quorate_proto::v1::CoordinatorMessage;
 
 /// The machines of two clusters, each with its own etcd.
 struct Both([Arc<World>; 2]);
@@ -62,7 +62,7 @@ async fn two_clusters_are_independent() {
     );
     let engine = Engine::start_with(shared, events).expect("an engine");
 
-    let (first, _) = apply(&engine, file(3, false)).await.expect("applied");
+    let first = begin_apply(&engine, file(3, false)).await;
     let (second, _) = apply(&engine, another()).await.expect("not refused");
     let under_way = engine.shared.operation(&first).expect("store");
     assert_eq!(under_way.expect("operation").finished_ms, 0, "both at once");
@@ -70,22 +70,16 @@ async fn two_clusters_are_independent() {
         done(&engine, operation).await;
         assert_eq!(world.state().worst_in_flight, 1);
     }
-    assert_eq!(voters(&worlds[0]), ["n1", "n2", "n3"]);
+    assert_eq!(voters(&worlds[0]), THREE);
     assert_eq!(voters(&worlds[1]), ["m1", "m2", "m3"]);
 
     let theirs = file(3, false).replace("name: c", "name: e");
-    let refused = apply(&engine, theirs).await.expect_err("refused");
-    assert_eq!(refused.code, "refused-taken");
+    assert_code(apply(&engine, theirs).await, "refused-taken");
 
     // One cluster is lost completely, and the other can still be changed.
     let die = |node: &mut Node| node.alive = false;
     worlds[0].state().nodes.values_mut().for_each(die);
-    let removal = RemovalRequest {
-        node: "m3".to_owned(),
-        ..RemovalRequest::default()
-    };
-    let begun = engine.remove_node("admin/test", removal).await;
-    done(&engine, &begun.expect("begun").operation).await;
+    remove(&engine, removal("m3")).await;
     assert_eq!(voters(&worlds[1]), ["m1", "m2"]);
-    assert_eq!(voters(&worlds[0]), ["n1", "n2", "n3"]);
+    assert_eq!(voters(&worlds[0]), THREE);
 }

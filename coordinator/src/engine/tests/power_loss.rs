@@ -1,18 +1,14 @@
 //! Machines lose power. The operator declares them dead before their sessions time out, which takes half a minute.
 
 use super::*;
-use quorate_proto::v1::{RecoveryRequest, RemovalRequest};
 
-const WHO: &str = "admin/test";
 /// More than three heartbeats.
 const SILENT: Duration = Duration::from_secs(7);
 
 async fn without_power(nodes: &[&str]) -> (Arc<World>, Arc<Engine>) {
-    let (world, _, engine) = bootstrap(World::new(&["n1", "n2", "n3"]), file(3, false)).await;
+    let (world, _, engine) = three_members().await;
     for node in nodes {
-        if let Some(node) = world.state().nodes.get_mut(*node) {
-            (node.alive, node.lingers) = (false, true);
-        }
+        edit_node(&world, node, |it| (it.alive, it.lingers) = (false, true));
     }
     (world, engine)
 }
@@ -20,16 +16,10 @@ async fn without_power(nodes: &[&str]) -> (Arc<World>, Arc<Engine>) {
 #[tokio::test(start_paused = true)]
 async fn a_dead_member_can_be_removed_after_some_seconds() {
     let (world, engine) = without_power(&["n3"]).await;
-    let dead = RemovalRequest {
-        node: "n3".to_owned(),
-        dead: true,
-        ..RemovalRequest::default()
-    };
-    let early = engine.remove_node(WHO, dead.clone()).await;
+    let early = engine.remove_node(WHO, dead(removal("n3"))).await;
     assert_eq!(early.expect_err("nobody can know").code, "refused-alive");
     tokio::time::sleep(SILENT).await;
-    let begun = engine.remove_node(WHO, dead).await.expect("begun");
-    done(&engine, &begun.operation).await;
+    remove(&engine, dead(removal("n3"))).await;
     assert_eq!(voters(&world), ["n1", "n2"]);
 }
 
@@ -37,12 +27,6 @@ async fn a_dead_member_can_be_removed_after_some_seconds() {
 async fn a_lost_quorum_can_be_recovered_after_some_seconds() {
     let (world, engine) = without_power(&["n2", "n3"]).await;
     tokio::time::sleep(SILENT).await;
-    let request = RecoveryRequest {
-        cluster: "c".to_owned(),
-        without: vec!["n2".to_owned(), "n3".to_owned()],
-        ..RecoveryRequest::default()
-    };
-    let begun = engine.recover(WHO, request).await.expect("begun");
-    done(&engine, &begun.operation).await;
+    recover(&engine, recovery("", &["n2", "n3"])).await;
     assert_eq!(voters(&world), ["n1"]);
 }

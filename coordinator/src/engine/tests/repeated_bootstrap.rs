@@ -3,7 +3,6 @@
 use super::*;
 use crate::engine::state::MembershipLockRecord;
 use quorate_planner::model::{ChangeKind, MembershipChange};
-use quorate_proto::v1::RecoveryRequest;
 
 fn wipe_bootstrap_node(world: &World) {
     world.enroll("n1", "n1");
@@ -17,30 +16,25 @@ fn orders(world: &World, since: usize) -> Vec<(String, String)> {
     world.state().done[since..].to_vec()
 }
 
-fn set_alive(world: &World, nodes: &[&str], alive: bool) {
-    for node in nodes {
-        world.state().nodes.get_mut(*node).expect("node").alive = alive;
-    }
-}
-
-fn record(engine: &Engine) -> ClusterRecord {
-    engine.shared.cluster("c").expect("store").expect("c")
+#[track_caller]
+fn assert_not_bootstrapped(world: &World, since: usize) {
+    let done = orders(world, since);
+    let bootstraps = |(_, kind): &(String, String)| kind == "create-authority" || kind == "init";
+    assert!(!done.iter().any(bootstraps), "{done:?}");
 }
 
 /// A cluster of three members whose coordinator has stopped.
 async fn formed() -> (Arc<World>, Arc<Store>, ClusterRecord) {
-    let (world, store, engine) = bootstrap(World::new(&["n1", "n2", "n3"]), file(3, false)).await;
+    let (world, store, engine) = three_members().await;
     engine.stop();
-    let record = record(&engine);
-    (world, store, record)
+    (world, store, cluster_record(&engine))
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_failing_bootstrap_ends_the_operation_with_its_error() {
-    let world = World::new(&["n1"]);
-    let engine = start(&world, &Arc::new(Store::in_memory()));
+    let (world, _, engine) = unformed(&["n1"]);
     world.state().refused.insert("init");
-    let (operation, _) = apply(&engine, file(1, false)).await.expect("applied");
+    let operation = begin_apply(&engine, file(1, false)).await;
     let problem = end(&engine, &operation).await.problem.expect("failed");
     assert_eq!(problem.code, "operation-failed", "{problem}");
     world.state().refused.clear();
@@ -50,18 +44,17 @@ async fn a_failing_bootstrap_ends_the_operation_with_its_error() {
 /// Nodes that hold certificates of the lost CAs are reset too, because no peer would trust them.
 #[tokio::test(start_paused = true)]
 async fn a_wiped_bootstrap_node_repeats_an_unfinished_bootstrap() {
-    let world = World::new(&["n1", "n2", "n3"]);
-    let engine = start(&world, &Arc::new(Store::in_memory()));
+    let (world, _, engine) = unformed(&THREE);
     world.state().refused.insert("init");
-    let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
+    let operation = begin_apply(&engine, file(3, false)).await;
     while !(prepared(&world, "n2") && prepared(&world, "n3")) {
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        sleep_ms(100).await;
     }
     let before = world.state().done.len();
     wipe_bootstrap_node(&world);
     world.state().refused.clear();
     done(&engine, &operation).await;
-    assert_eq!(voters(&world), ["n1", "n2", "n3"]);
+    assert_eq!(voters(&world), THREE);
     let done = orders(&world, before);
     for (node, kind) in [
         ("n1", "create-authority"),
@@ -79,29 +72,24 @@ async fn a_wiped_bootstrap_node_repeats_an_unfinished_bootstrap() {
 #[tokio::test(start_paused = true)]
 async fn a_returning_node_is_reset_only_if_it_holds_this_clusters_data() {
     for held in [true, false] {
-        let world = World::new(&["n1", "n2", "n3"]);
-        let engine = start(&world, &Arc::new(Store::in_memory()));
+        let (world, _, engine) = unformed(&THREE);
         world.state().refused.insert("init");
-        let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
-        let n3_lives = |alive: bool| {
-            world.state().nodes.get_mut("n3").expect("n3").alive = alive;
-        };
+        let operation = begin_apply(&engine, file(3, false)).await;
+        let n3_lives = |alive| set_alive(&world, &["n3"], alive);
         n3_lives(held);
         while !prepared(&world, "n2") || prepared(&world, "n3") != held {
-            tokio::time::sleep(Duration::from_millis(100)).await;
+            sleep_ms(100).await;
         }
         n3_lives(false);
         wipe_bootstrap_node(&world);
         world.state().refused.clear();
         while world.state().nodes["n1"].markers.ca.is_empty() {
-            tokio::time::sleep(Duration::from_millis(100)).await;
+            sleep_ms(100).await;
         }
         n3_lives(true);
-        let events = world.state().events.clone().expect("events");
-        let back = AgentEvent::Connected("n3".to_owned(), Default::default());
-        events.send(back).await.expect("engine");
+        reconnect(&world, &["n3"]).await;
         done(&engine, &operation).await;
-        assert_eq!(voters(&world), ["n1", "n2", "n3"]);
+        assert_eq!(voters(&world), THREE);
         let reset = ("n3".to_owned(), "reset".to_owned());
         let done = orders(&world, 0);
         assert_eq!(done.contains(&reset), held, "{done:?}");
@@ -111,21 +99,16 @@ async fn a_returning_node_is_reset_only_if_it_holds_this_clusters_data() {
 /// The other members are unreachable, and the coordinator has just restarted.
 #[tokio::test(start_paused = true)]
 async fn a_cluster_with_several_members_is_never_bootstrapped_again() {
-    let (world, store, engine) = bootstrap(World::new(&["n1", "n2", "n3"]), file(3, false)).await;
-    for node in ["n2", "n3"] {
-        world.state().nodes.get_mut(node).expect("node").alive = false;
-    }
+    let (world, store, engine) = three_members().await;
+    set_alive(&world, &["n2", "n3"], false);
     wipe_bootstrap_node(&world);
     engine.stop();
     let before = world.state().done.len();
     let engine = start(&world, &store);
     let text = format!("{}snapshots: {{every: never}}\n", file(3, false));
     apply(&engine, text).await.expect("applied");
-    tokio::time::sleep(Duration::from_secs(300)).await;
-    let done = orders(&world, before);
-    let bootstraps =
-        |(_, kind): &(String, String)| ["create-authority", "init"].contains(&kind.as_str());
-    assert!(!done.iter().any(bootstraps), "{done:?}");
+    sleep_secs(300).await;
+    assert_not_bootstrapped(&world, before);
 }
 
 /// The backup is from before the bootstrap, or from when the bootstrap node was the only member.
@@ -136,8 +119,8 @@ async fn a_restored_coordinator_sees_that_others_have_joined() {
         (before.bootstrap_node, before.formed) = (bootstrap_node, false);
         restore(&world, &store, &before).await;
         let restored = start(&world, &store);
-        tokio::time::sleep(Duration::from_secs(60)).await;
-        let now = record(&restored);
+        sleep_secs(60).await;
+        let now = cluster_record(&restored);
         assert!(now.formed && now.bootstrap_node.is_some());
         restored.stop();
     }
@@ -155,20 +138,16 @@ async fn a_restored_coordinator_does_not_bootstrap_while_members_are_unreachable
         let since = world.state().done.len();
         let engine = start(&world, &store);
         apply(&engine, file(3, false)).await.expect("applied");
-        tokio::time::sleep(Duration::from_secs(300)).await;
-        let done = orders(&world, since);
-        let bootstraps =
-            |(_, kind): &(String, String)| ["create-authority", "init"].contains(&kind.as_str());
-        assert!(!done.iter().any(bootstraps), "{done:?}");
-        let status = engine.status("admin/test", StatusRequest::default()).await;
-        let waits = status.expect("status").clusters.remove(0).waiting_on;
+        sleep_secs(300).await;
+        assert_not_bootstrapped(&world, since);
+        let waits = status(&engine).await.waiting_on;
         for node in ["n2", "n3"] {
             let is_reported = |it: &String| it.starts_with(node) && it.contains("cluster forget");
             assert!(waits.iter().any(is_reported), "{waits:?}");
         }
         set_alive(&world, &["n2", "n3"], true);
-        tokio::time::sleep(Duration::from_secs(60)).await;
-        assert!(record(&engine).formed);
+        sleep_secs(60).await;
+        assert!(cluster_record(&engine).formed);
         engine.stop();
     }
 }
@@ -176,8 +155,8 @@ async fn a_restored_coordinator_does_not_bootstrap_while_members_are_unreachable
 /// The backup lists only the bootstrap node, which is now a new machine. The others joined through a later file.
 #[tokio::test(start_paused = true)]
 async fn an_old_file_does_not_bootstrap_again_after_a_restore() {
-    let (world, store, engine) = bootstrap(World::new(&["n1", "n2", "n3"]), file(1, false)).await;
-    let before = record(&engine);
+    let (world, store, engine) = bootstrap(World::new(&THREE), file(1, false)).await;
+    let before = cluster_record(&engine);
     assert!(before.bootstrapped && !before.formed);
     converge(&engine, file(3, false)).await;
     engine.stop();
@@ -186,38 +165,32 @@ async fn an_old_file_does_not_bootstrap_again_after_a_restore() {
     let since = world.state().done.len();
     let engine = start(&world, &store);
     apply(&engine, file(1, false)).await.expect("applied");
-    tokio::time::sleep(Duration::from_secs(300)).await;
-    let status = engine.status("admin/test", StatusRequest::default()).await;
-    let waits = status.expect("status").clusters.remove(0).waiting_on;
+    sleep_secs(300).await;
+    let waits = status(&engine).await.waiting_on;
     let is_reported = |it: &String| it.starts_with("n1") && it.contains("newest cluster file");
     assert!(waits.iter().any(is_reported), "{waits:?}");
     // The newest file lists the nodes that hold the data.
     apply(&engine, file(3, false)).await.expect("applied");
-    tokio::time::sleep(Duration::from_secs(60)).await;
-    assert!(record(&engine).formed);
-    let done = orders(&world, since);
-    let bootstraps =
-        |(_, kind): &(String, String)| ["create-authority", "init"].contains(&kind.as_str());
-    assert!(!done.iter().any(bootstraps), "{done:?}");
+    sleep_secs(60).await;
+    assert!(cluster_record(&engine).formed);
+    assert_not_bootstrapped(&world, since);
 }
 
 /// The backup was made right after the apply, before any step ran.
 #[tokio::test(start_paused = true)]
 async fn a_restored_new_cluster_is_bootstrapped_once_all_members_have_reported() {
-    let world = World::new(&["n1", "n2", "n3"]);
-    let store = Arc::new(Store::in_memory());
-    let engine = start(&world, &store);
+    let (world, store, engine) = unformed(&THREE);
     apply(&engine, file(3, false)).await.expect("applied");
     engine.stop();
-    restore(&world, &store, &record(&engine)).await;
+    restore(&world, &store, &cluster_record(&engine)).await;
     set_alive(&world, &["n3"], false);
     let engine = start(&world, &store);
-    let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
-    tokio::time::sleep(Duration::from_secs(120)).await;
+    let operation = begin_apply(&engine, file(3, false)).await;
+    sleep_secs(120).await;
     assert_eq!(voters(&world), Vec::<String>::new());
     set_alive(&world, &["n3"], true);
     done(&engine, &operation).await;
-    assert_eq!(voters(&world), ["n1", "n2", "n3"]);
+    assert_eq!(voters(&world), THREE);
 }
 
 /// The backup was made during the bootstrap, and contains its membership lock.
@@ -239,37 +212,21 @@ async fn a_restored_coordinator_recovers_without_the_bootstrap_node() {
     restore(&world, &store, &before).await;
     set_alive(&world, &["n1", "n2"], false);
     let engine = start(&world, &store);
-    tokio::time::sleep(Duration::from_secs(60)).await;
-    let request = RecoveryRequest {
-        cluster: "c".to_owned(),
-        without: vec!["n1".to_owned(), "n2".to_owned()],
-        ..RecoveryRequest::default()
-    };
-    let begun = engine.recover("admin/test", request).await.expect("begun");
-    done(&engine, &begun.operation).await;
+    sleep_secs(60).await;
+    recover(&engine, recovery("", &["n1", "n2"])).await;
     assert_eq!(voters(&world), ["n3"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_plan_warns_of_even_voters_and_of_a_zone_with_half_of_them() {
-    let world = World::new(&["n1", "n2", "n3", "n4"]);
-    let engine = start(&world, &Arc::new(Store::in_memory()));
+    let (_, _, engine) = unformed(&["n1", "n2", "n3", "n4"]);
     let zoned =
         |text: String, zone| text.replacen("[etcd]}", &format!("[etcd], zone: {zone}}}"), 1);
-    let request = PlanRequest {
-        file: ["a", "a", "b", "c"].into_iter().fold(file(4, false), zoned),
-        ..PlanRequest::default()
-    };
-    let plan = engine.plan("admin/test", request).await.expect("plan");
+    let text = ["a", "a", "b", "c"].into_iter().fold(file(4, false), zoned);
+    let plan = plan_file(&engine, text).await;
     let kept: Vec<bool> = plan.zones.iter().map(|it| it.quorum_kept).collect();
     assert_eq!(kept, [false, true, true]);
     let warnings = plan.warnings.join("; ");
-    assert!(
-        warnings.contains("4 tolerate 1, and 3 tolerate 1"),
-        "{warnings}"
-    );
-    assert!(
-        warnings.contains("zone a would leave 2 of 4 voters"),
-        "{warnings}"
-    );
+    assert_contains(&warnings, "4 tolerate 1, and 3 tolerate 1");
+    assert_contains(&warnings, "zone a would leave 2 of 4 voters");
 }

@@ -5,11 +5,11 @@ use quorate_proto::v1::{ApplyResponse, PowerRequest};
 
 /// Applies a file whose preflight check fails on n2 three times.
 async fn failed_preflight() -> (Arc<World>, Arc<Engine>) {
-    let world = World::new(&["n1", "n2", "n3"]);
-    world.state().nodes.get_mut("n2").expect("n2").peer_away = 3;
-    let engine = start(&world, &Arc::new(Store::in_memory()));
-    let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
-    assert_eq!(end(&engine, &operation).await.state.as_str(), "failed");
+    let world = World::new(&THREE);
+    edit_node(&world, "n2", |it| it.peer_away = 3);
+    let engine = start_empty(&world);
+    let operation = begin_apply(&engine, file(3, false)).await;
+    ends(&engine, &operation, "failed").await;
     (world, engine)
 }
 
@@ -22,19 +22,17 @@ async fn a_first_file_may_be_corrected_in_every_way() {
     converge(&engine, corrected).await;
     assert_eq!(voters(&world), ["n1", "n2"]);
     // After the bootstrap, such changes are refused.
-    let refused = apply(&engine, file(3, false)).await.expect_err("n2 moved");
-    assert_eq!(refused.code, "refused-change", "{refused}");
+    assert_code(apply(&engine, file(3, false)).await, "refused-change");
 }
 
 /// The engine does not wait for the result of a node that the corrected file omits.
 #[tokio::test(start_paused = true)]
 async fn a_file_can_be_corrected_during_preflight_checks() {
-    let world = World::new(&["n1", "n2", "n3"]);
-    let engine = start(&world, &Arc::new(Store::in_memory()));
+    let (world, _, engine) = unformed(&THREE);
     apply(&engine, file(3, false)).await.expect("applied");
-    tokio::time::sleep(Duration::from_millis(50)).await;
+    sleep_ms(50).await;
     assert!(!engine.shared.pending_orders("c").expect("store").is_empty());
-    world.state().nodes.get_mut("n3").expect("n3").alive = false;
+    set_alive(&world, &["n3"], false);
     converge(&engine, file(2, false)).await;
 }
 
@@ -47,7 +45,7 @@ fn forgetting(reset: bool) -> PowerRequest {
 }
 
 async fn forget(engine: &Engine, reset: bool) -> Result<ApplyResponse, Problem> {
-    engine.set_power("admin/test", forgetting(reset)).await
+    engine.set_power(WHO, forgetting(reset)).await
 }
 
 async fn forgotten(engine: &Engine, reset: bool) {
@@ -57,20 +55,17 @@ async fn forgotten(engine: &Engine, reset: bool) {
 }
 
 fn resets(world: &World) -> Vec<String> {
-    let state = world.state();
-    let resets = state.done.iter().filter(|(_, kind)| kind == "reset");
-    let mut nodes: Vec<String> = resets.map(|(node, _)| node.clone()).collect();
+    let mut nodes = recipients(world, "reset");
     nodes.sort();
     nodes
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_forgotten_cluster_can_be_created_again_on_the_same_machines() {
-    let world = World::new(&["n1", "n2", "n3", "lb"]);
-    let engine = start(&world, &Arc::new(Store::in_memory()));
+    let (world, _, engine) = unformed(&["n1", "n2", "n3", "lb"]);
     for _ in 0..2 {
         converge(&engine, file(3, true)).await;
-        assert_eq!(voters(&world), ["n1", "n2", "n3"]);
+        assert_eq!(voters(&world), THREE);
         forgotten(&engine, true).await;
         assert_eq!(resets(&world), ["lb", "n1", "n2", "n3"]);
         assert!(
@@ -93,16 +88,16 @@ async fn machines_that_the_cluster_never_had_are_not_reset() {
 
 #[tokio::test(start_paused = true)]
 async fn forgetting_without_a_reset_leaves_the_machines_running() {
-    let (world, _, engine) = bootstrap(World::new(&["n1", "n2", "n3"]), file(3, false)).await;
+    let (world, _, engine) = three_members().await;
     let denied = engine.set_power("operator/test", forgetting(false)).await;
-    assert_eq!(denied.expect_err("denied").code, "denied-forget");
+    assert_code(denied, "denied-forget");
     // An older coordinator ignores the field, and must not take the request for a stop.
     let unread = PowerRequest {
         forget: String::new(),
         ..forgetting(false)
     };
-    let refused = engine.set_power("admin/test", unread).await;
-    assert_eq!(refused.expect_err("refused").code, "not-found-cluster");
+    let refused = engine.set_power(WHO, unread).await;
+    assert_code(refused, "not-found-cluster");
     forgotten(&engine, false).await;
     assert_eq!(resets(&world), Vec::<String>::new());
     assert!(world.state().nodes["n1"].etcd.runs());
@@ -111,19 +106,14 @@ async fn forgetting_without_a_reset_leaves_the_machines_running() {
 /// A failed reset fails the operation. Other requests are refused until the forget is repeated, with or without a reset.
 #[tokio::test(start_paused = true)]
 async fn a_failed_reset_is_reported() {
-    let world = World::new(&["n1", "n2", "n3"]);
-    let engine = start(&world, &Arc::new(Store::in_memory()));
-    let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
-    done(&engine, &operation).await;
-    world.state().nodes.get_mut("n2").expect("n2").refuses = Some("reset");
+    let (world, _, engine) = unformed(&THREE);
+    converge(&engine, file(3, false)).await;
+    edit_node(&world, "n2", |it| it.refuses = Some("reset"));
     for _ in 0..2 {
         let answer = forget(&engine, true).await.expect("taken");
-        let record = end(&engine, &answer.operation).await;
-        assert_eq!(record.state.as_str(), "failed");
-        let cause = record.problem.unwrap_or_default().cause;
+        let cause = ends(&engine, &answer.operation, "failed").await.cause;
         assert!(cause.contains("n2") && !cause.contains("n1"), "{cause}");
-        let refused = apply(&engine, file(3, false)).await.expect_err("refused");
-        assert_eq!(refused.code, "refused-stopped", "{refused}");
+        assert_code(apply(&engine, file(3, false)).await, "refused-stopped");
     }
     forgotten(&engine, false).await;
 }

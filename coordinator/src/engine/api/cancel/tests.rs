@@ -1,20 +1,16 @@
 //! Tests cancellation against fake nodes, in virtual time.
 
 use super::refusal;
-use crate::engine::agents::AgentEvent;
 use crate::engine::api::Engine;
 use crate::engine::operations::rotation::admit::repair_rotation;
 use crate::engine::state::ClusterRecord;
 use crate::engine::testing::World;
-use crate::engine::tests::{apply, end, ends, start, until, voters};
-use crate::store::Store;
+use crate::engine::tests::*;
 use quorate_planner::model::{
     ActiveOperation, Address, Drill, DrillTarget, NodeName, Recovery, Removal, Rotation,
     RotationStage, Shutdown, ShutdownTarget, Time,
 };
-use quorate_proto::v1::{
-    CancelOperationRequest, OperationInfo, PowerRequest, Problem, RemovalRequest,
-};
+use quorate_proto::v1::{CancelOperationRequest, OperationInfo, PowerRequest, Problem};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,9 +21,7 @@ const TICK: Duration = Duration::from_millis(20);
 const QUIET: Duration = Duration::from_secs(60);
 
 fn file(members: usize) -> String {
-    let nodes =
-        (1..=members).map(|n| format!("  - {{name: n{n}, address: 10.0.0.{n}, roles: [etcd]}}\n"));
-    let nodes: String = nodes.collect();
+    let nodes = etcd_nodes((1..=members).map(|n| format!("n{n}")));
     format!(
         "name: c\ndistribution: etcd\nstorage: {{check: {{command: [/usr/bin/may-go]}}}}\nnodes:\n{nodes}"
     )
@@ -35,10 +29,8 @@ fn file(members: usize) -> String {
 
 /// Bootstraps a cluster on the first `members` of four machines.
 async fn formed(members: usize) -> (Arc<World>, Arc<Engine>) {
-    let world = World::new(&["n1", "n2", "n3", "n4"]);
-    let engine = start(&world, &Arc::new(Store::in_memory()));
-    let (operation, _) = apply(&engine, file(members)).await.expect("applied");
-    ends(&engine, &operation, "done").await;
+    let (world, _, engine) = unformed(&["n1", "n2", "n3", "n4"]);
+    converge(&engine, file(members)).await;
     (world, engine)
 }
 
@@ -51,16 +43,14 @@ async fn cancel(engine: &Engine, operation: &str) -> Result<OperationInfo, Probl
 }
 
 fn ordered(world: &World, node: &str, kind: &str) -> bool {
-    let state = world.state();
-    let mut done = state.done.iter();
-    done.any(|it| it.0 == node && it.1 == kind)
+    recipients(world, kind).iter().any(|it| it == node)
 }
 
 #[tokio::test(start_paused = true)]
 async fn cancel_stops_waiting_for_an_unreachable_node() {
     let (world, engine) = formed(3).await;
-    world.state().nodes.get_mut("n4").expect("n4").dies_at = Some("install");
-    let (operation, _) = apply(&engine, file(4)).await.expect("applied");
+    edit_node(&world, "n4", |it| it.dies_at = Some("install"));
+    let operation = begin_apply(&engine, file(4)).await;
     until("n4 to die", || !world.state().nodes["n4"].alive).await;
     tokio::time::sleep(QUIET).await;
     let cancelled_ms = world.now_ms();
@@ -71,21 +61,18 @@ async fn cancel_stops_waiting_for_an_unreachable_node() {
     assert!(world.now_ms() - cancelled_ms < 5_000, "it waited for n4");
 
     // When n4 reconnects, it gets no new orders.
-    world.state().nodes.get_mut("n4").expect("n4").alive = true;
-    let events = world.state().events.clone().expect("events");
-    let back = AgentEvent::Connected("n4".to_owned(), Default::default());
-    events.send(back).await.expect("engine");
+    set_alive(&world, &["n4"], true);
+    reconnect(&world, &["n4"]).await;
     tokio::time::sleep(QUIET).await;
     assert!(!ordered(&world, "n4", "prepare-member"));
-    let (operation, _) = apply(&engine, file(4)).await.expect("applied");
-    ends(&engine, &operation, "done").await;
+    converge(&engine, file(4)).await;
     assert_eq!(voters(&world), ["n1", "n2", "n3", "n4"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn cancel_completes_the_current_join_and_starts_no_other() {
     let (world, engine) = formed(2).await;
-    let (operation, _) = apply(&engine, file(4)).await.expect("applied");
+    let operation = begin_apply(&engine, file(4)).await;
     let is_locked = || engine.shared.membership_lock("c").expect("store").is_some();
     until("a join", is_locked).await;
     for _ in 0..2 {
@@ -107,7 +94,7 @@ async fn no_order_is_sent_after_a_cancelled_operation_ends() {
             let state = world.state();
             state.done.iter().filter(|it| it.0 == "n3").count()
         };
-        let (operation, _) = apply(&engine, file(3)).await.expect("applied");
+        let operation = begin_apply(&engine, file(3)).await;
         tokio::time::sleep(TICK * tick).await;
         cancel(&engine, &operation).await.expect("accepted");
         let ended = end(&engine, &operation).await.state.as_str();
@@ -122,14 +109,14 @@ async fn no_order_is_sent_after_a_cancelled_operation_ends() {
 #[tokio::test(start_paused = true)]
 async fn apply_during_a_cancellation_starts_a_new_operation() {
     let (world, engine) = formed(2).await;
-    let (operation, _) = apply(&engine, file(4)).await.expect("applied");
+    let operation = begin_apply(&engine, file(4)).await;
     let is_locked = || engine.shared.membership_lock("c").expect("store").is_some();
     until("a join", is_locked).await;
     cancel(&engine, &operation).await.expect("accepted");
-    let (again, _) = apply(&engine, file(4)).await.expect("applied");
+    let again = begin_apply(&engine, file(4)).await;
     assert_ne!(again, operation);
     ends(&engine, &operation, "cancelled").await;
-    ends(&engine, &again, "done").await;
+    done(&engine, &again).await;
     assert_eq!(voters(&world).len(), 4);
 }
 
@@ -137,42 +124,31 @@ async fn apply_during_a_cancellation_starts_a_new_operation() {
 async fn cancelling_a_removal_blocked_by_storage_keeps_the_node() {
     let (world, engine) = formed(3).await;
     world.state().storage = Some("1 of 3 copies".to_owned());
-    let removal = || RemovalRequest {
-        node: "n3".to_owned(),
-        ..RemovalRequest::default()
+    let start_removal = async || {
+        let started = engine.remove_node(CALLER, removal("n3")).await;
+        started.expect("started")
     };
-    let started = engine
-        .remove_node(CALLER, removal())
-        .await
-        .expect("started");
+    let started = start_removal().await;
     tokio::time::sleep(QUIET).await;
     cancel(&engine, &started.operation).await.expect("accepted");
     ends(&engine, &started.operation, "cancelled").await;
     world.state().storage = None;
     tokio::time::sleep(QUIET).await;
     assert!(!ordered(&world, "n3", "stop-serving"));
-    let record = engine.shared.cluster("c").expect("store").expect("cluster");
-    assert!(
-        record.active.removal().is_none(),
-        "{:?}",
-        record.active.removal()
-    );
-    let started = engine
-        .remove_node(CALLER, removal())
-        .await
-        .expect("started");
-    ends(&engine, &started.operation, "done").await;
+    assert_eq!(cluster_record(&engine).active.removal(), None);
+    let started = start_removal().await;
+    done(&engine, &started.operation).await;
     assert_eq!(voters(&world), ["n1", "n2"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn cancelling_a_finished_operation_changes_nothing() {
     let (_world, engine) = formed(1).await;
-    let (operation, _) = apply(&engine, file(2)).await.expect("applied");
-    ends(&engine, &operation, "done").await;
+    let operation = begin_apply(&engine, file(2)).await;
+    done(&engine, &operation).await;
     let found = cancel(&engine, &operation).await.expect("no failure");
     assert_eq!(found.state, "done");
-    ends(&engine, &operation, "done").await;
+    done(&engine, &operation).await;
     let unknown = cancel(&engine, "other").await.expect_err("unknown");
     assert_eq!(unknown.code, "not-found-operation");
 }
@@ -190,7 +166,7 @@ async fn a_cluster_stop_cannot_be_cancelled() {
     let refused = refused.expect_err("refused");
     assert_eq!(refused.code, "refused-cancel");
     assert_eq!(refused.next, "quorate cluster start c");
-    ends(&engine, &started.operation, "done").await;
+    done(&engine, &started.operation).await;
 }
 
 fn recovery() -> Recovery {
@@ -238,42 +214,30 @@ fn removal_state(stopped: bool) -> Removal {
 #[tokio::test(start_paused = true)]
 async fn a_refused_cancel_names_the_command_to_use_instead() {
     let (_world, engine) = formed(1).await;
-    let plain = engine.shared.cluster("c").expect("store").expect("cluster");
-    let with = |change: &dyn Fn(&mut ClusterRecord)| {
+    let plain = cluster_record(&engine);
+    let next = |record: &ClusterRecord| refusal(record).map(|problem| problem.next);
+    let during = |operation| {
         let mut record = plain.clone();
-        change(&mut record);
-        refusal(&record).map(|problem| problem.next)
+        record.active.set(operation);
+        next(&record)
     };
-    let during_shutdown = |wanted| {
-        let since = Time(0);
-        with(&|it| {
-            it.active
-                .set(ActiveOperation::Shutdown(Shutdown { wanted, since }))
-        })
-    };
+    let during_removal = |stopped| during(ActiveOperation::Removal(removal_state(stopped)));
+    let since = Time(0);
+    let during_shutdown = |wanted| during(ActiveOperation::Shutdown(Shutdown { wanted, since }));
     let during_rotation = |stage, other: Option<Address>| {
         let rotation = Rotation {
             stage,
             previous: other,
             ..repair_rotation(&plain)
         };
-        with(&|it| it.active.set(ActiveOperation::Rotation(rotation.clone())))
+        during(ActiveOperation::Rotation(rotation))
     };
     let other = Some(Address::default());
     for (next, expected) in [
-        (with(&|_| {}), None),
-        (
-            with(&|it| {
-                it.active
-                    .set(ActiveOperation::Removal(removal_state(false)))
-            }),
-            None,
-        ),
+        (next(&plain), None),
+        (during_removal(false), None),
         (during_rotation(RotationStage::Switch, None), None),
-        (
-            with(&|it| it.active.set(ActiveOperation::Removal(removal_state(true)))),
-            Some("quorate node remove n3"),
-        ),
+        (during_removal(true), Some("quorate node remove n3")),
         (
             during_rotation(RotationStage::Switch, other.clone()),
             Some("quorate endpoint rollback --cluster c"),
@@ -291,11 +255,11 @@ async fn a_refused_cancel_names_the_command_to_use_instead() {
             Some("quorate cluster forget c"),
         ),
         (
-            with(&|it| it.active.set(ActiveOperation::Recovery(recovery()))),
+            during(ActiveOperation::Recovery(recovery())),
             Some("quorate recover --cluster c"),
         ),
         (
-            with(&|it| it.active.set(ActiveOperation::Drill(drill()))),
+            during(ActiveOperation::Drill(drill())),
             Some("quorate status c"),
         ),
     ] {

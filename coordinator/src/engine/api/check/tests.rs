@@ -3,12 +3,10 @@
 use super::voters;
 use crate::engine::agents::AgentState;
 use crate::engine::testing::World;
-use crate::engine::tests::{apply, start};
-use crate::store::Store;
+use crate::engine::tests::{WHO, apply, edit_node, sleep_ms, sleep_secs, start_empty};
 use quorate_proto::v1::{CheckRequest, EtcdMember, EtcdView, NodeReport};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 const FILE: &str = "name: c\ndistribution: etcd\nloadBalancer: {mode: managed}\nnodes:\n\
     - {name: n1, address: 10.0.0.1, roles: [etcd]}\n\
@@ -85,18 +83,16 @@ fn voters_come_from_the_newest_member_list() {
 #[tokio::test(start_paused = true)]
 async fn a_voter_with_an_unfinished_join_is_checked_as_a_voter() {
     let world = World::new(&["n1", "n2", "lb"]);
-    if let Some(node) = world.state().nodes.get_mut("n2") {
-        node.refuses = Some("finish-member");
-    }
-    let engine = start(&world, &Arc::new(Store::in_memory()));
+    edit_node(&world, "n2", |it| it.refuses = Some("finish-member"));
+    let engine = start_empty(&world);
     apply(&engine, FILE.to_owned()).await.expect("applied");
     while crate::engine::tests::voters(&world) != ["n1", "n2"] {
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        sleep_ms(100).await;
     }
     // Wait until every node has reported the promotion and the order has been refused.
-    tokio::time::sleep(Duration::from_secs(5)).await;
+    sleep_secs(5).await;
     assert_eq!(world.state().nodes["n2"].markers.finished, "");
-    let answer = engine.check("admin/test", CheckRequest::default()).await;
+    let answer = engine.check(WHO, CheckRequest::default()).await;
     let lines = answer.expect("check").lines.into_iter();
     let as_voters = lines.filter(|line| {
         let finding = line.finding.as_ref();

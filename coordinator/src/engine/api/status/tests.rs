@@ -1,19 +1,13 @@
 //! Tests the reported health when a member is silent or a component is down.
 
-use crate::engine::testing::World;
-use crate::engine::tests::{apply, end, file, start, status};
-use crate::store::Store;
+use crate::engine::tests::*;
 use quorate_proto::v1::{CheckRequest, Finding, Problem, Severity};
-use std::sync::Arc;
-use std::time::Duration;
 
 /// The machine loses power, but its session stays open for another half minute.
 #[tokio::test(start_paused = true)]
 async fn a_dead_member_does_not_look_healthy_for_long() {
-    let world = World::new(&["n1", "n2", "n3"]);
-    let engine = start(&world, &Arc::new(Store::in_memory()));
-    let (operation, _) = apply(&engine, file(3, false)).await.expect("applied");
-    end(&engine, &operation).await;
+    let (world, _, engine) = unformed(&THREE);
+    apply_and_wait(&engine, file(3, false)).await;
     if let Some(node) = world.state().nodes.get_mut("n3") {
         assert_eq!(node.beats_ms, 2_000, "the test needs heartbeats");
         (node.alive, node.lingers) = (false, true);
@@ -23,7 +17,7 @@ async fn a_dead_member_does_not_look_healthy_for_long() {
         "healthy",
         "not detectable yet"
     );
-    tokio::time::sleep(Duration::from_secs(7)).await;
+    sleep_secs(7).await;
 
     let reported = status(&engine).await;
     assert_eq!(reported.health, "degraded", "{reported:#?}");
@@ -39,16 +33,14 @@ async fn a_dead_member_does_not_look_healthy_for_long() {
 
 #[tokio::test(start_paused = true)]
 async fn a_cluster_is_degraded_while_a_component_is_down() {
-    let world = World::new(&["n1", "n2", "n3"]);
-    let engine = start(&world, &Arc::new(Store::in_memory()));
+    let (world, _, engine) = unformed(&THREE);
     let file = file(3, false)
         .replace(
             "distribution: etcd",
             "distribution: kubeadm\nversion: v1.33.13",
         )
         .replace("[etcd]", "[control-plane]");
-    let (operation, _) = apply(&engine, file).await.expect("applied");
-    end(&engine, &operation).await;
+    apply_and_wait(&engine, file).await;
     assert_eq!(status(&engine).await.health, "healthy", "older agents");
 
     let finding = |name: &str, severity: Severity| Finding {
@@ -69,13 +61,13 @@ async fn a_cluster_is_degraded_while_a_component_is_down() {
                 vec![finding("Scheduler", scheduler)],
             );
         }
-        tokio::time::sleep(Duration::from_secs(20)).await;
+        sleep_secs(20).await;
         let reported = status(&engine).await;
         assert_eq!(reported.health, expected.map_or("healthy", |_| "degraded"));
         let reason = expected.map(|name| format!("{name} to recover: it crashes (bad flag)"));
         assert_eq!(reported.waiting_on, Vec::from_iter(reason));
 
-        let checked = engine.check("admin/test", CheckRequest::default()).await;
+        let checked = engine.check(WHO, CheckRequest::default()).await;
         let findings = checked
             .expect("check")
             .lines

@@ -3,11 +3,10 @@
 use super::*;
 use crate::engine::agents::AgentEvent;
 use crate::engine::events::status::MAX_WATCHERS;
-use crate::engine::testing::World;
-use crate::engine::tests::large_clusters::file;
-use crate::engine::tests::{apply, end, start};
+use crate::engine::tests::large_clusters::{file, machines};
+use crate::engine::tests::{WHO, apply_and_wait, set_alive, unformed};
 use crate::pagination;
-use crate::store::{Key, Store, Transaction};
+use crate::store::{Key, Transaction};
 use quorate_proto::v1::{ClusterNodeStatus, ClusterStatus, StatusRequest, WatchStatusRequest};
 use tokio_stream::StreamExt;
 
@@ -54,16 +53,11 @@ fn only_changed_nodes_are_sent() {
 #[tokio::test(start_paused = true)]
 async fn a_disconnect_sends_only_that_node() {
     const BALANCERS: usize = 60;
-    let names: Vec<String> = (0..BALANCERS).map(|n| format!("lb{n}")).collect();
-    let names: Vec<&str> = names.iter().map(String::as_str).chain(["n1"]).collect();
-    let world = World::new(&names);
-    let store = Arc::new(Store::in_memory());
-    let engine = start(&world, &store);
-    let (operation, _) = apply(&engine, file(BALANCERS)).await.expect("applied");
-    end(&engine, &operation).await;
+    let (world, store, engine) = machines(BALANCERS);
+    apply_and_wait(&engine, file(BALANCERS)).await;
     let watch = async || {
         let all = WatchStatusRequest::default();
-        engine.watch_status("admin/test", all).await.expect("watch")
+        engine.watch_status(WHO, all).await.expect("watch")
     };
     let mut watches = [watch().await, watch().await];
     for events in &mut watches {
@@ -78,7 +72,7 @@ async fn a_disconnect_sends_only_that_node() {
     }
     assert_eq!(engine.shared.status_events.watchers(), 2);
     let events = world.state().events.clone().expect("the engine listens");
-    world.state().nodes.get_mut("lb7").expect("lb7").alive = false;
+    set_alive(&world, &["lb7"], false);
     let lost = AgentEvent::Disconnected("lb7".to_owned());
     events.send(lost).await.expect("sent");
     for events in &mut watches {
@@ -115,9 +109,7 @@ async fn a_disconnect_sends_only_that_node() {
 
 #[tokio::test(start_paused = true)]
 async fn watchers_are_bounded() {
-    let world = World::new(&["n1"]);
-    let store = Arc::new(Store::in_memory());
-    let engine = start(&world, &store);
+    let (_, _, engine) = unformed(&["n1"]);
     let mut watches = Vec::new();
     for _ in 0..MAX_WATCHERS {
         watches.push(watch(&engine.shared, String::new()).expect("admitted"));
@@ -130,12 +122,8 @@ async fn watchers_are_bounded() {
 
 #[tokio::test(start_paused = true)]
 async fn status_pages_cover_every_node() {
-    let names: Vec<String> = (0..5).map(|n| format!("lb{n}")).collect();
-    let names: Vec<&str> = names.iter().map(String::as_str).chain(["n1"]).collect();
-    let world = World::new(&names);
-    let engine = start(&world, &Arc::new(Store::in_memory()));
-    let (operation, _) = apply(&engine, file(5)).await.expect("applied");
-    end(&engine, &operation).await;
+    let (_, _, engine) = machines(5);
+    apply_and_wait(&engine, file(5)).await;
     let mut request = StatusRequest {
         page_size: 4,
         ..StatusRequest::default()
@@ -143,7 +131,7 @@ async fn status_pages_cover_every_node() {
     let mut sizes = Vec::new();
     let mut nodes = Vec::new();
     loop {
-        let page = engine.status("admin/test", request.clone()).await;
+        let page = engine.status(WHO, request.clone()).await;
         let mut page = page.expect("a page");
         let cluster = page.clusters.remove(0);
         sizes.push(cluster.nodes.len());

@@ -1,6 +1,6 @@
 use super::*;
 use crate::engine::testing::World;
-use crate::engine::tests::bootstrap;
+use crate::engine::tests::{THREE, WHO, bootstrap, cluster_record, edit_node};
 
 #[test]
 fn one_copy_is_too_few() {
@@ -124,18 +124,16 @@ async fn another_member_replaces_one_that_fails() {
         - {name: n1, address: 10.0.0.1, roles: [etcd]}\n\
         - {name: n2, address: 10.0.0.2, roles: [etcd]}\n\
         - {name: n3, address: 10.0.0.3, roles: [etcd]}\n";
-    let (world, _, engine) = bootstrap(World::new(&["n1", "n2", "n3"]), FILE.to_owned()).await;
-    let refuses = |node: &str, kind| {
-        world.state().nodes.get_mut(node).expect("node").refuses = kind;
-    };
+    let (world, _, engine) = bootstrap(World::new(&THREE), FILE.to_owned()).await;
+    let refuses = |node: &str, kind| edit_node(&world, node, |it| it.refuses = kind);
     let request = || CreateSnapshotRequest {
         cluster: "c".into(),
     };
-    let record = engine.shared.cluster("c").expect("store").expect("cluster");
+    let record = cluster_record(&engine);
     let reported = || failures(&engine.shared, "c", &members(&engine.shared, &record));
 
     refuses("n2", Some("take-snapshot"));
-    let answer = engine.create_snapshot("admin/test", request()).await;
+    let answer = engine.create_snapshot(WHO, request()).await;
     let answer = answer.expect("saved");
     let held: Vec<&str> = answer.snapshots.iter().map(|it| it.node.as_str()).collect();
     assert_eq!(held, ["n3", "n1"], "the leader last");
@@ -150,12 +148,12 @@ async fn another_member_replaces_one_that_fails() {
     assert_eq!(reported(), ["n2: take-snapshot"]);
 
     refuses("n2", None);
-    let answer = engine.create_snapshot("admin/test", request()).await;
+    let answer = engine.create_snapshot(WHO, request()).await;
     assert_eq!(answer.expect("saved").snapshots.len(), 2);
     assert_eq!(reported().len(), 0, "it has taken one since");
-    for node in ["n1", "n2", "n3"] {
+    for node in THREE {
         refuses(node, Some("take-snapshot"));
     }
-    let nobody = engine.create_snapshot("admin/test", request()).await;
+    let nobody = engine.create_snapshot(WHO, request()).await;
     assert_eq!(nobody.expect_err("nobody could").code, "refused-here");
 }

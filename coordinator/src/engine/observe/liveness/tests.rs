@@ -4,10 +4,9 @@ use crate::engine::api::Engine;
 use crate::engine::observe::isolation;
 use crate::engine::shared::Decide;
 use crate::engine::testing::World;
-use crate::engine::tests::{Cluster, apply, bootstrap, converge, end, start, start_with, status};
+use crate::engine::tests::*;
 use crate::store::Store;
 use quorate_planner::round;
-use quorate_proto::v1::ListOperationsRequest;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -19,26 +18,14 @@ const TICK: Duration = Duration::from_millis(100);
 
 /// Three control planes and two workers.
 async fn running_cluster(policy: &str) -> Cluster {
-    let world = World::new(&NODES);
-
-    bootstrap(world, file(policy)).await
+    bootstrap(World::new(&NODES), file(policy)).await
 }
 
 fn file(policy: &str) -> String {
-    let mut text =
-        format!("name: c\ndistribution: kubeadm\nversion: v1.33.13\ndeadNodes: {policy}\nnodes:\n");
-    for (at, name) in NODES.iter().enumerate() {
-        let role = if at < 3 { "control-plane" } else { "worker" };
-        text.push_str(&format!(
-            "  - {{name: {name}, address: 10.0.0.{}, roles: [{role}]}}\n",
-            at + 1
-        ));
-    }
-    text
-}
-
-fn set_alive(world: &World, node: &str, alive: bool) {
-    world.state().nodes.get_mut(node).expect("node").alive = alive;
+    let nodes = kubeadm_nodes(3, 2);
+    format!(
+        "name: c\ndistribution: kubeadm\nversion: v1.33.13\ndeadNodes: {policy}\nnodes:\n{nodes}"
+    )
 }
 
 fn set_terminating(world: &World, node: &str, pods: u32) {
@@ -57,7 +44,7 @@ fn tainted(world: &World) -> Vec<String> {
 }
 
 /// Returns how long the condition took to become true, or `None` on timeout.
-async fn until(mut is: impl FnMut() -> bool) -> Option<Duration> {
+async fn time_until(mut is: impl FnMut() -> bool) -> Option<Duration> {
     let begun = tokio::time::Instant::now();
     while !is() {
         if begun.elapsed() > LONG {
@@ -68,14 +55,24 @@ async fn until(mut is: impl FnMut() -> bool) -> Option<Duration> {
     Some(begun.elapsed())
 }
 
+async fn until_tainted(world: &World) -> Option<Duration> {
+    time_until(|| !tainted(world).is_empty()).await
+}
+
+async fn until_untainted(world: &World) -> Option<Duration> {
+    time_until(|| tainted(world).is_empty()).await
+}
+
 fn out_of_service(engine: &Engine) -> Vec<String> {
-    let record = engine.shared.cluster("c").expect("store").expect("cluster");
-    record.out_of_service.keys().cloned().collect()
+    cluster_record(engine)
+        .out_of_service
+        .keys()
+        .cloned()
+        .collect()
 }
 
 fn is_in_cluster(engine: &Engine, node: &str) -> bool {
-    let record = engine.shared.cluster("c").expect("store").expect("cluster");
-    record.spec.node(node).is_some()
+    cluster_record(engine).spec.node(node).is_some()
 }
 
 #[tokio::test(start_paused = true)]
@@ -84,23 +81,13 @@ async fn a_dead_node_is_tainted_until_its_old_pods_are_gone() {
         let (world, store, engine) = running_cluster("{policy: taint}").await;
         tokio::time::sleep(LONG).await;
         assert!(tainted(&world).is_empty(), "nobody has died");
-        set_alive(&world, node, false);
-        let took = until(|| !tainted(&world).is_empty())
-            .await
-            .expect("tainted");
+        set_alive(&world, &[node], false);
+        let took = until_tainted(&world).await.expect("tainted");
         assert_eq!(tainted(&world), [node]);
         let seconds = took.as_secs();
         assert!((15..30).contains(&seconds), "{node}: after {seconds} s");
         tokio::time::sleep(LONG).await;
-        let orders = |world: &World| {
-            let state = world.state();
-            state
-                .done
-                .iter()
-                .filter(|(_, kind)| kind == "taint-node")
-                .count()
-        };
-        assert_eq!(orders(&world), 1, "once");
+        assert_eq!(count_orders(&world, "taint-node"), 1, "once");
         assert_eq!(out_of_service(&engine), [node]);
         let shown = status(&engine).await;
         let row = shown.nodes.iter().find(|it| it.name == node);
@@ -113,20 +100,11 @@ async fn a_dead_node_is_tainted_until_its_old_pods_are_gone() {
         engine.shared.stop();
         let engine = start(&world, &store);
         set_terminating(&world, node, 1);
-        set_alive(&world, node, true);
-        assert_eq!(
-            until(|| tainted(&world).is_empty()).await,
-            None,
-            "not clean"
-        );
-        let shown = status(&engine).await;
-        let waits = shown.waiting_on.join("\n");
-        assert!(waits.contains("1 of its old pods"), "{waits}");
+        set_alive(&world, &[node], true);
+        assert_eq!(until_untainted(&world).await, None, "not clean");
+        assert_contains(&wait_reasons(&engine).await, "1 of its old pods");
         set_terminating(&world, node, 0);
-        assert!(
-            until(|| tainted(&world).is_empty()).await.is_some(),
-            "{node} is back"
-        );
+        assert!(until_untainted(&world).await.is_some(), "{node} is back");
         tokio::time::sleep(TICK * 10).await;
         assert!(out_of_service(&engine).is_empty());
     }
@@ -136,9 +114,9 @@ async fn a_dead_node_is_tainted_until_its_old_pods_are_gone() {
 async fn a_node_is_not_dead_if_only_its_agent_is_silent() {
     for node in ["n3", "n4"] {
         let (world, _store, engine) = running_cluster("{policy: taint}").await;
-        world.state().nodes.get_mut(node).expect("node").muted = true;
-        assert_eq!(until(|| !tainted(&world).is_empty()).await, None, "{node}");
-        let waits = status(&engine).await.waiting_on.join("\n");
+        edit_node(&world, node, |it| it.muted = true);
+        assert_eq!(until_tainted(&world).await, None, "{node}");
+        let waits = wait_reasons(&engine).await;
         assert!(
             waits.contains("s agent is silent, but") || waits.contains("counts as dead in"),
             "{waits}"
@@ -150,29 +128,28 @@ async fn a_node_is_not_dead_if_only_its_agent_is_silent() {
 #[tokio::test(start_paused = true)]
 async fn the_policy_pauses_if_most_nodes_are_silent() {
     let (world, _store, engine) = running_cluster("{policy: taint}").await;
-    for node in ["n3", "n4", "n5"] {
-        set_alive(&world, node, false);
-    }
-    assert_eq!(until(|| !tainted(&world).is_empty()).await, None);
-    let waits = status(&engine).await.waiting_on.join("\n");
-    assert!(waits.contains("3 of 5 nodes are silent"), "{waits}");
+    set_alive(&world, &["n3", "n4", "n5"], false);
+    assert_eq!(until_tainted(&world).await, None);
+    assert_contains(&wait_reasons(&engine).await, "3 of 5 nodes are silent");
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_policy_pauses_if_too_few_workers_are_healthy() {
     let policy = "{policy: taint, minHealthyWorkers: 2}";
     let (world, _store, engine) = running_cluster(policy).await;
-    set_alive(&world, "n4", false);
-    assert_eq!(until(|| !tainted(&world).is_empty()).await, None);
-    let waits = status(&engine).await.waiting_on.join("\n");
-    assert!(waits.contains("1 healthy workers, 2 are needed"), "{waits}");
+    set_alive(&world, &["n4"], false);
+    assert_eq!(until_tainted(&world).await, None);
+    assert_contains(
+        &wait_reasons(&engine).await,
+        "1 healthy workers, 2 are needed",
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn no_node_is_tainted_without_a_policy() {
     let (world, _store, _engine) = running_cluster("{}").await;
-    set_alive(&world, "n4", false);
-    assert_eq!(until(|| !tainted(&world).is_empty()).await, None);
+    set_alive(&world, &["n4"], false);
+    assert_eq!(until_tainted(&world).await, None);
 }
 
 /// This includes a node that dies while the coordinator is down, because its confirmation is stored.
@@ -180,7 +157,7 @@ async fn no_node_is_tainted_without_a_policy() {
 async fn a_node_is_tainted_after_it_has_fenced_itself() {
     let (world, store, engine) = running_cluster("{policy: fence}").await;
     tokio::time::sleep(LONG).await;
-    let record = engine.shared.cluster("c").expect("store").expect("cluster");
+    let record = cluster_record(&engine);
     assert_eq!(record.isolation.armed.len(), NODES.len(), "{record:?}");
     assert_eq!(record.isolation.fence_ms, 12_000);
     let settings = isolation::terms(&record).expect("told");
@@ -193,11 +170,9 @@ async fn a_node_is_tainted_after_it_has_fenced_itself() {
     let asked: Vec<String> = asked.map(|it| format!("{}:{}", it.host, it.port)).collect();
     assert!(asked == members && asked.len() == 3, "{asked:?}");
     engine.shared.stop();
-    set_alive(&world, "n4", false);
+    set_alive(&world, &["n4"], false);
     let engine = start(&world, &store);
-    let took = until(|| !tainted(&world).is_empty())
-        .await
-        .expect("tainted");
+    let took = until_tainted(&world).await.expect("tainted");
     assert!((18..32).contains(&took.as_secs()), "after {took:?}");
     assert_eq!(out_of_service(&engine), ["n4"]);
 }
@@ -205,21 +180,17 @@ async fn a_node_is_tainted_after_it_has_fenced_itself() {
 #[tokio::test(start_paused = true)]
 async fn a_node_that_never_confirmed_fencing_is_not_tainted() {
     let (world, store, engine) = running_cluster("{policy: taint}").await;
-    let record = engine.shared.cluster("c").expect("store").expect("cluster");
+    let record = cluster_record(&engine);
     assert!(record.isolation.armed.is_empty(), "fencing is not enabled");
-    world.state().nodes.get_mut("n4").expect("node").old = true;
-    let (operation, _) = apply(&engine, file("{policy: fence}"))
-        .await
-        .expect("applied");
-    end(&engine, &operation).await;
+    edit_node(&world, "n4", |it| it.old = true);
+    apply_and_wait(&engine, file("{policy: fence}")).await;
     tokio::time::sleep(LONG).await;
     let waits = status(&engine).await.waiting_on;
     assert_eq!(waits.len(), 1, "{waits:?}");
     assert!(waits[0].contains("n4 has not yet confirmed"), "{waits:?}");
-    set_alive(&world, "n4", false);
-    assert_eq!(until(|| !tainted(&world).is_empty()).await, None);
-    let waits = status(&engine).await.waiting_on.join("\n");
-    assert!(waits.contains("its pods are not moved"), "{waits}");
+    set_alive(&world, &["n4"], false);
+    assert_eq!(until_tainted(&world).await, None);
+    assert_contains(&wait_reasons(&engine).await, "its pods are not moved");
     drop(store);
 }
 
@@ -227,12 +198,10 @@ async fn a_node_that_never_confirmed_fencing_is_not_tainted() {
 async fn a_dead_node_is_removed_after_purge_after() {
     let (world, store, engine) = running_cluster("{policy: purge, purgeAfter: 5m}").await;
     tokio::time::sleep(LONG).await;
-    set_alive(&world, "n4", false);
-    until(|| !tainted(&world).is_empty())
-        .await
-        .expect("tainted");
+    set_alive(&world, &["n4"], false);
+    until_tainted(&world).await.expect("tainted");
     let there = || is_in_cluster(&engine, "n4");
-    tokio::time::sleep(Duration::from_secs(270)).await;
+    sleep_secs(270).await;
     assert!(there(), "before its time");
     let end = tokio::time::Instant::now() + LONG;
     while there() {
@@ -251,8 +220,8 @@ async fn a_refused_storage_check_delays_the_purge_without_blocking_operations() 
     let (world, _store, engine) = running_cluster(&policy).await;
     world.state().storage = Some("1 of 3 copies".to_owned());
     tokio::time::sleep(LONG).await;
-    set_alive(&world, "n4", false);
-    tokio::time::sleep(Duration::from_secs(600)).await;
+    set_alive(&world, &["n4"], false);
+    sleep_secs(600).await;
     let shown = status(&engine).await;
     let waits = shown.waiting_on.join("\n");
     let why = "refuses to take n4 down: 1 of 3 copies";
@@ -260,7 +229,7 @@ async fn a_refused_storage_check_delays_the_purge_without_blocking_operations() 
     assert_eq!(shown.operation, "", "nothing is under way");
     assert!(is_in_cluster(&engine, "n4"));
     world.state().storage = None;
-    let gone = until(|| !is_in_cluster(&engine, "n4")).await;
+    let gone = time_until(|| !is_in_cluster(&engine, "n4")).await;
     assert!(gone.is_some(), "storage has recovered");
 }
 
@@ -269,11 +238,9 @@ async fn a_failed_purge_is_not_retried_at_once() {
     let (world, _store, engine) = running_cluster("{policy: purge, purgeAfter: 5m}").await;
     world.state().refused.insert("delete-node");
     tokio::time::sleep(LONG).await;
-    set_alive(&world, "n4", false);
-    tokio::time::sleep(Duration::from_secs(1_800)).await;
-    let all = ListOperationsRequest::default();
-    let listed = engine.list_operations("admin/test", all).await;
-    let listed = listed.expect("a list").operations;
+    set_alive(&world, &["n4"], false);
+    sleep_secs(1_800).await;
+    let listed = list_operations(&engine).await;
     let removals = listed.iter().filter(|it| it.kind == "node-remove");
     let states: Vec<&str> = removals.map(|it| it.state.as_str()).collect();
     assert_eq!(states, ["failed"]);
@@ -298,8 +265,8 @@ async fn silence_is_detected_without_running_rounds() {
     tokio::time::sleep(LONG).await;
     let at_rest = rounds.swap(0, Ordering::Relaxed);
     assert!(at_rest <= 10, "{at_rest} rounds in two minutes");
-    set_alive(&world, "n4", false);
-    tokio::time::sleep(Duration::from_secs(10)).await;
+    set_alive(&world, &["n4"], false);
+    sleep_secs(10).await;
     let alarmed = rounds.load(Ordering::Relaxed);
     assert!(alarmed >= 5, "{alarmed} rounds while a node is silent");
 }

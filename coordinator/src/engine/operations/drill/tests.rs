@@ -1,17 +1,12 @@
 //! Tests drills against fake nodes, in virtual time.
 
-use crate::engine::agents::AgentEvent;
 use crate::engine::api::Engine;
 use crate::engine::state::OperationRecord;
 use crate::engine::testing::World;
-use crate::engine::tests::{Cluster, apply, bootstrap, done, end, file, start};
+use crate::engine::tests::*;
 use quorate_proto::v1::*;
-use std::time::Duration;
 
-const WHO: &str = "admin/test";
 const ALL: [&str; 4] = ["n1", "n2", "n3", "lb"];
-/// Long enough for a silent node to count as unreachable.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn formed() -> Cluster {
     bootstrap(World::new(&ALL), file(3, true)).await
@@ -44,7 +39,7 @@ async fn refused(engine: &Engine, request: DrillRequest) -> Vec<String> {
 
 /// Asserts that the drill has left the record, and that no node is still down.
 async fn assert_restored(world: &World, engine: &Engine, record: &OperationRecord) {
-    let cluster = engine.shared.cluster("c").expect("store").expect("c");
+    let cluster = cluster_record(engine);
     assert!(cluster.active.drill().is_none() && cluster.operation.is_none());
     let down = world.state().nodes.values().filter(|it| it.down).count();
     assert_eq!(down, 0, "{record:?}");
@@ -63,8 +58,7 @@ async fn the_leader_goes_down_while_another_measures() {
     let operation = start_drill(&engine, request).await;
 
     // Other operations are refused during the drill.
-    let busy = apply(&engine, file(3, true)).await.expect_err("a drill");
-    assert_eq!(busy.code, "refused-busy", "{busy}");
+    assert_code(apply(&engine, file(3, true)).await, "refused-busy");
     let codes = refused(&engine, on(DrillPart::LoadBalancer, "lb")).await;
     assert_eq!(codes, ["refused-busy"]);
 
@@ -112,13 +106,12 @@ async fn refuses_unsafe_drills() {
     };
     let plan = engine.plan_drill(WHO, accepted.clone()).await;
     let warnings = plan.expect("a plan").warnings.join("; ");
-    assert!(warnings.contains("lb's own address"), "{warnings}");
+    assert_contains(&warnings, "lb's own address");
     let operation = start_drill(&engine, accepted).await;
     done(&engine, &operation).await;
 
     // With one of three members down, a second one must not go down, even with --accept-downtime.
-    world.state().nodes.get_mut("n3").expect("n3").alive = false;
-    tokio::time::sleep(SILENCE_TIMEOUT).await;
+    power_off(&world, &["n3"]).await;
     let request = DrillRequest {
         accept_downtime: true,
         ..on(DrillPart::ControlPlane, "n2")
@@ -136,24 +129,11 @@ async fn ends_after_the_coordinator_is_killed() {
     for ms in [0, 200, 700, 2_500, 20_000, 33_000] {
         let (world, store, engine) = formed().await;
         let operation = start_drill(&engine, on(DrillPart::ControlPlane, "n1")).await;
-        tokio::time::sleep(Duration::from_millis(ms)).await;
-        engine.stop();
-        let engine = start(&world, &store);
-        let events = world.state().events.clone().expect("events");
-        for node in ALL {
-            let event = AgentEvent::Connected(node.to_owned(), Default::default());
-            events.send(event).await.expect("a router");
-        }
-        let record = end(&engine, &operation).await;
-        assert_eq!(
-            record.state.as_str(),
-            "done",
-            "{ms} ms: {:?}",
-            record.problem
-        );
+        sleep_ms(ms).await;
+        let engine = restart(&world, &store, &engine, &ALL).await;
+        let record = done_in_case(&engine, &operation, &format!("{ms} ms")).await;
         assert_restored(&world, &engine, &record).await;
-        let state = world.state();
-        let downs = state.done.iter().filter(|it| it.1 == "take-down").count();
+        let downs = count_orders(&world, "take-down");
         assert_eq!(downs, 1, "killed after {ms} ms");
     }
 }
@@ -177,11 +157,6 @@ async fn fails_when_writes_are_lost_or_the_measurement_fails() {
     let record = end(&engine, &operation).await;
     assert_eq!(record.state.as_str(), "failed");
     assert_restored(&world, &engine, &record).await;
-    let downs = world
-        .state()
-        .done
-        .iter()
-        .filter(|it| it.1 == "take-down")
-        .count();
+    let downs = count_orders(&world, "take-down");
     assert_eq!(downs, 1, "nothing goes down without a measurement");
 }

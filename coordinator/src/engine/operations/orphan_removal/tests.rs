@@ -2,17 +2,16 @@
 
 use crate::engine::api::Engine;
 use crate::engine::testing::World;
-use crate::engine::tests::{Cluster, apply, bootstrap, converge, done, status, voters};
+use crate::engine::tests::*;
 use quorate_model::etcd::Member;
 use quorate_model::kubernetes::NodeObject;
 use quorate_planner::membership::orphans::DEFAULT_DELAY_MS;
 use quorate_planner::model::ChangeKind;
 use quorate_proto::limits::IDLE_REPORT_MS;
-use quorate_proto::v1::{CheckRequest, KubeNode, OperationInfo, Problem, RemovalRequest};
+use quorate_proto::v1::{KubeNode, OperationInfo, Problem, RemovalRequest};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-const CALLER: &str = "admin/test";
 /// Differs from the bootstrapped cluster's file, so applying it starts an operation.
 const FILE: &str = "name: c\ndistribution: etcd\nsnapshots: {every: never}\nnodes:\n\
     - {name: n1, address: 10.0.0.1, roles: [etcd]}\n\
@@ -27,7 +26,7 @@ fn cleanup_time() -> Duration {
 }
 
 async fn formed(distribution: &str, role: &str) -> Cluster {
-    let world = World::new(&["n1", "n2", "n3"]);
+    let world = World::new(&THREE);
     let mut text = format!("name: c\ndistribution: {distribution}\nnodes:\n");
     for n in 1..=3 {
         text += &format!("  - {{name: n{n}, address: 10.0.0.{n}, roles: [{role}]}}\n");
@@ -53,7 +52,7 @@ async fn orphans(engine: &Engine) -> Vec<Problem> {
     status(engine).await.orphans
 }
 
-fn removal() -> RemovalRequest {
+fn orphan_removal() -> RemovalRequest {
     RemovalRequest {
         member: ORPHAN_ID,
         cluster: "c".into(),
@@ -66,7 +65,7 @@ async fn an_unstarted_orphan_is_removed_automatically() {
     for learner in [true, false] {
         let (world, _store, engine) = formed("etcd", "etcd").await;
         add(&world, "", learner);
-        tokio::time::sleep(Duration::from_millis(DEFAULT_DELAY_MS / 2)).await;
+        sleep_ms(DEFAULT_DELAY_MS / 2).await;
         assert!(listed(&world), "it may be about to start");
         let reported = orphans(&engine).await;
         assert_eq!(reported[0].r#where, URL, "{reported:?}");
@@ -77,7 +76,7 @@ async fn an_unstarted_orphan_is_removed_automatically() {
         tokio::time::sleep(cleanup_time()).await;
         assert!(!listed(&world), "learner: {learner}");
         assert_eq!(orphans(&engine).await, []);
-        assert_eq!(voters(&world), ["n1", "n2", "n3"]);
+        assert_eq!(voters(&world), THREE);
         assert_eq!(status(&engine).await.health, "healthy");
         let lock = engine.shared.membership_lock("c").expect("store");
         assert!(lock.is_none(), "{lock:?}");
@@ -94,25 +93,19 @@ async fn a_started_orphan_is_reported_and_removed_on_request() {
         let command = "quorate member remove 99 --cluster c";
         let reported = orphans(&engine).await;
         assert!(reported[0].next.contains(command), "{reported:?}");
-        let check = engine.check(CALLER, CheckRequest::default()).await;
-        let lines = check.expect("check").lines.into_iter();
-        let findings = lines.filter_map(|line| line.finding?.problem);
-        assert!(
-            findings.into_iter().any(|it| it.next.contains(command)),
-            "check reports it too"
-        );
+        let problems = check_problems(&engine).await;
+        let named = problems.iter().any(|it| it.next.contains(command));
+        assert!(named, "check reports it too");
 
-        let plan = engine.plan_removal(CALLER, removal()).await.expect("plan");
-        assert_eq!(plan.refusals, []);
-        let started = engine
-            .remove_node(CALLER, removal())
+        let plan = engine
+            .plan_removal(WHO, orphan_removal())
             .await
-            .expect("started");
-        done(&engine, &started.operation).await;
+            .expect("plan");
+        assert_eq!(plan.refusals, []);
+        remove(&engine, orphan_removal()).await;
         assert!(!listed(&world));
-        assert_eq!(voters(&world), ["n1", "n2", "n3"]);
-        let record = engine.shared.cluster("c").expect("store").expect("cluster");
-        assert_eq!(record.active.orphan_removal(), None);
+        assert_eq!(voters(&world), THREE);
+        assert_eq!(cluster_record(&engine).active.orphan_removal(), None);
     }
 }
 
@@ -123,7 +116,7 @@ async fn a_joining_node_releases_the_lock_for_an_orphan_removal() {
     world.enroll("n4", "n4");
     world.state().refused.insert("add-member");
     let text = format!("{FILE}- {{name: n4, address: 10.0.0.4, roles: [etcd]}}\n");
-    let (operation, _) = apply(&engine, text).await.expect("applied");
+    let operation = begin_apply(&engine, text).await;
     let (to, mut events) = mpsc::channel(1);
     let watch = engine.shared.operation_events.watch(&operation, false);
     tokio::spawn(watch.stream_to(OperationInfo::default(), to));
@@ -132,10 +125,10 @@ async fn a_joining_node_releases_the_lock_for_an_orphan_removal() {
         lock.is_some_and(|it| it.change.kind == ChangeKind::Join)
     };
     while !joins() {
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        sleep_ms(50).await;
     }
     add(&world, "", true);
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    sleep_secs(1).await;
     world.state().refused.clear();
     done(&engine, &operation).await;
     assert_eq!(voters(&world), ["n1", "n2", "n3", "n4"]);
@@ -154,19 +147,15 @@ async fn a_joining_node_releases_the_lock_for_an_orphan_removal() {
 async fn apply_supersedes_a_blocked_orphan_removal() {
     let (world, _store, engine) = formed("etcd", "etcd").await;
     add(&world, "stranger", false);
-    tokio::time::sleep(Duration::from_secs(30)).await;
+    sleep_secs(30).await;
     world.state().refused.insert("remove-member");
-    let started = engine
-        .remove_node(CALLER, removal())
-        .await
-        .expect("started");
-    tokio::time::sleep(Duration::from_secs(5)).await;
-    let record = engine.shared.operation(&started.operation).expect("store");
+    let started = begin_removal(&engine, orphan_removal()).await;
+    sleep_secs(5).await;
+    let record = engine.shared.operation(&started).expect("store");
     assert_eq!(record.expect("operation").state.as_str(), "running");
     world.state().refused.clear();
     converge(&engine, FILE.to_owned()).await;
-    let record = engine.shared.cluster("c").expect("store").expect("cluster");
-    assert_eq!(record.active.orphan_removal(), None);
+    assert_eq!(cluster_record(&engine).active.orphan_removal(), None);
     assert!(listed(&world), "the removal was superseded");
 }
 
@@ -175,29 +164,24 @@ async fn removal_is_refused_for_a_non_orphan_or_without_quorum() {
     let (world, _store, engine) = formed("etcd", "etcd").await;
     add(&world, "stranger", false);
     let refused = async |request: RemovalRequest| {
-        let plan = engine.plan_removal(CALLER, request.clone()).await;
+        let plan = engine.plan_removal(WHO, request.clone()).await;
         let reported = plan.expect("a plan").refusals;
-        let problem = engine
-            .remove_node(CALLER, request)
-            .await
-            .expect_err("refused");
+        let problem = engine.remove_node(WHO, request).await.expect_err("refused");
         assert_eq!(reported[0].code, problem.code);
         problem.code
     };
-    tokio::time::sleep(Duration::from_secs(30)).await;
+    sleep_secs(30).await;
     let member = |member| RemovalRequest {
         member,
-        ..removal()
+        ..orphan_removal()
     };
     let of_n1 = world.state().members()[0].id;
     assert_eq!(refused(member(of_n1)).await, "refused-of-node");
     assert_eq!(refused(member(0x98)).await, "not-found-member");
     // Stop n3. The two remaining voters would be enough without the orphan.
-    let off = |node: &str| world.state().nodes.get_mut(node).expect("node").alive = false;
-    off("n3");
-    tokio::time::sleep(Duration::from_secs(60)).await;
+    power_off(&world, &["n3"]).await;
     // But only two of the four current voters respond, so there is no quorum.
-    assert_eq!(refused(removal()).await, "refused-quorum-loss");
+    assert_eq!(refused(orphan_removal()).await, "refused-quorum-loss");
     assert!(listed(&world));
 }
 
@@ -222,7 +206,7 @@ async fn a_node_object_without_kubelet_status_is_deleted_automatically() {
         let objects = &mut world.state().kubernetes.nodes;
         objects.insert(object.node.name.clone(), object);
     }
-    tokio::time::sleep(Duration::from_millis(DEFAULT_DELAY_MS / 2)).await;
+    sleep_ms(DEFAULT_DELAY_MS / 2).await;
     let next = |reported: &[Problem], name: &str| {
         let found = reported.iter().find(|it| it.r#where == name);
         found.map(|it| it.next.clone()).unwrap_or_default()

@@ -3,10 +3,8 @@
 use crate::engine::api::Engine;
 use crate::engine::state::MembershipLockRecord;
 use crate::engine::testing::World;
-use crate::engine::tests::{
-    Cluster, apply, bootstrap, converge, done, end, etcd_nodes, start, until, voters,
-};
-use crate::store::{Key, Store, Transaction};
+use crate::engine::tests::*;
+use crate::store::{Key, Transaction};
 use quorate_planner::model::{ChangeKind, MembershipChange, NodeName, Time};
 use quorate_proto::limits::ACTIVE_REPORT_MS;
 use quorate_proto::v1::*;
@@ -20,10 +18,7 @@ mod revocation;
 mod settings;
 mod wait_reasons;
 
-const CALLER: &str = "admin/test";
 const TICK: Duration = Duration::from_millis(20);
-
-const THREE: [&str; 3] = ["n1", "n2", "n3"];
 
 fn file(members: &[&str]) -> String {
     let head = "name: c\ndistribution: etcd\nendpoint: 10.0.0.99:2379\nloadBalancer: {mode: managed}\nnodes:\n";
@@ -37,13 +32,6 @@ async fn formed(members: &[&str]) -> Cluster {
     bootstrap(World::new(&names), file(members)).await
 }
 
-fn removal(node: &str) -> RemovalRequest {
-    RemovalRequest {
-        node: node.into(),
-        ..RemovalRequest::default()
-    }
-}
-
 fn replacement(node: &str, successor: &str, address: &str) -> RemovalRequest {
     RemovalRequest {
         replace: true,
@@ -53,18 +41,10 @@ fn replacement(node: &str, successor: &str, address: &str) -> RemovalRequest {
     }
 }
 
-async fn begin(engine: &Engine, request: RemovalRequest) -> String {
-    let started = engine.remove_node(CALLER, request).await;
-    started.expect("started").operation
-}
-
 async fn refused(engine: &Engine, request: RemovalRequest) -> Problem {
-    let plan = engine.plan_removal(CALLER, request.clone()).await;
+    let plan = engine.plan_removal(WHO, request.clone()).await;
     let planned = plan.expect("a plan").refusals;
-    let problem = engine
-        .remove_node(CALLER, request)
-        .await
-        .expect_err("refused");
+    let problem = engine.remove_node(WHO, request).await.expect_err("refused");
     assert!(
         planned.iter().any(|it| it.code == problem.code),
         "{planned:?}"
@@ -72,44 +52,20 @@ async fn refused(engine: &Engine, request: RemovalRequest) -> Problem {
     problem
 }
 
-async fn power_off(world: &World, node: &str) {
-    world.state().nodes.get_mut(node).expect("node").alive = false;
-    tokio::time::sleep(Duration::from_secs(60)).await;
-}
-
 /// The node names in the desired state. Asserts that no removal is active.
 fn desired_nodes(engine: &Engine) -> Vec<String> {
-    let record = engine.shared.cluster("c").expect("store").expect("cluster");
-    assert!(
-        record.active.removal().is_none(),
-        "{:?}",
-        record.active.removal()
-    );
+    let record = cluster_record(engine);
+    assert_eq!(record.active.removal(), None);
     let nodes = record.spec.nodes.iter();
     nodes.map(|node| node.config.name.clone()).collect()
-}
-
-/// The orders from index `since` on, as "kind node".
-fn orders(world: &World, since: usize) -> Vec<String> {
-    let state = world.state();
-    let done = state.done[since..].iter();
-    done.map(|(node, kind)| format!("{kind} {node}")).collect()
-}
-
-fn in_pool(world: &World, node: &str) -> bool {
-    let view = world.state().nodes["lb"].balancer.clone();
-    let backends = view.unwrap_or_default().backends;
-    backends.iter().any(|it| it.name == node)
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_healthy_member_is_removed_gracefully_and_can_rejoin() {
     let (world, _store, engine) = formed(&THREE).await;
     let before = world.state().done.len();
-    let plan = engine
-        .plan_removal(CALLER, removal("n1"))
-        .await
-        .expect("plan");
+    let plan = engine.plan_removal(WHO, removal("n1")).await;
+    let plan = plan.expect("plan");
     let numbers = |it: &QuorumEffect| (it.voters, it.quorum, it.tolerance);
     let effects: Vec<_> = plan.quorum.iter().map(numbers).collect();
     assert_eq!(effects, [(3, 2, 1), (2, 2, 0)], "{plan:#?}");
@@ -119,11 +75,10 @@ async fn a_healthy_member_is_removed_gracefully_and_can_rejoin() {
     );
 
     // n1 is also the bootstrap node and the leader.
-    let operation = begin(&engine, removal("n1")).await;
-    done(&engine, &operation).await;
+    remove(&engine, removal("n1")).await;
     assert_eq!(voters(&world), ["n2", "n3"]);
     assert_eq!(desired_nodes(&engine), ["n2", "n3", "lb"]);
-    let orders = orders(&world, before);
+    let orders = orders_since(&world, before);
     let removed = orders.iter().position(|it| it.starts_with("remove-member"));
     let at = |order: &str| orders.iter().position(|it| it == order);
     let (out, stop, reset) = (
@@ -143,7 +98,7 @@ async fn a_healthy_member_is_removed_gracefully_and_can_rejoin() {
     let (_, nothing) = apply(&engine, file(&["n2", "n3"])).await.expect("applied");
     assert!(nothing);
     world.enroll("n1", "n1-again");
-    let (operation, _) = apply(&engine, file(&THREE)).await.expect("applied");
+    let operation = begin_apply(&engine, file(&THREE)).await;
     // The new session has to be told the report interval again.
     let paced = || world.state().nodes["n1"].paced_ms;
     until("n1 to use the faster report interval", || {
@@ -152,14 +107,13 @@ async fn a_healthy_member_is_removed_gracefully_and_can_rejoin() {
     .await;
     done(&engine, &operation).await;
     assert_eq!(voters(&world), THREE);
-    let again = |kind: &str| world.state().done.iter().filter(|it| it.1 == kind).count();
-    assert_eq!((again("init"), again("create-authority")), (1, 1));
+    assert_bootstrapped_once(&world);
 }
 
 #[tokio::test(start_paused = true)]
 async fn connections_drain_before_the_member_stops() {
     let (world, _store, engine) = formed(&THREE).await;
-    begin(&engine, removal("n3")).await;
+    begin_removal(&engine, removal("n3")).await;
     until("out of the pool", || !in_pool(&world, "n3")).await;
     let out = world.now_ms();
     until("stopped", || !world.state().nodes["n3"].etcd.runs()).await;
@@ -171,21 +125,19 @@ async fn connections_drain_before_the_member_stops() {
 #[tokio::test(start_paused = true)]
 async fn a_dead_member_is_removed_with_the_dead_flag() {
     let (world, _store, engine) = formed(&THREE).await;
-    let dead = |node: &str| RemovalRequest {
-        dead: true,
-        ..removal(node)
-    };
-    assert_eq!(refused(&engine, dead("n3")).await.code, "refused-alive");
-    power_off(&world, "n3").await;
+    assert_eq!(
+        refused(&engine, dead(removal("n3"))).await.code,
+        "refused-alive"
+    );
+    power_off(&world, &["n3"]).await;
     let away = refused(&engine, removal("n3")).await;
     assert_eq!(away.code, "refused-away");
     assert!(away.next.contains("--dead"), "{away}");
     let before = world.state().done.len();
-    let operation = begin(&engine, dead("n3")).await;
-    done(&engine, &operation).await;
+    remove(&engine, dead(removal("n3"))).await;
     assert_eq!(voters(&world), ["n1", "n2"]);
     assert_eq!(desired_nodes(&engine), ["n1", "n2", "lb"]);
-    let orders = orders(&world, before);
+    let orders = orders_since(&world, before);
     assert!(!orders.iter().any(|it| it.ends_with("n3")), "{orders:?}");
     assert_eq!(world.state().revoked, ["n3"]);
 }
@@ -194,7 +146,7 @@ async fn a_dead_member_is_removed_with_the_dead_flag() {
 #[tokio::test(start_paused = true)]
 async fn a_node_that_died_after_promotion_can_be_removed() {
     let (world, store, engine) = formed(&THREE).await;
-    power_off(&world, "n3").await;
+    power_off(&world, &["n3"]).await;
     let change = MembershipChange {
         kind: ChangeKind::Join,
         node: NodeName("n3".into()),
@@ -204,29 +156,20 @@ async fn a_node_that_died_after_promotion_can_be_removed() {
     };
     let lock = Transaction::new().put(Key::membership_lock("c"), &MembershipLockRecord { change });
     store.commit(lock).await.expect("written");
-    let request = RemovalRequest {
-        dead: true,
-        ..removal("n3")
-    };
-    let operation = begin(&engine, request).await;
-    done(&engine, &operation).await;
+    remove(&engine, dead(removal("n3"))).await;
     assert_eq!(voters(&world), ["n1", "n2"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_quorum_refusal_shows_the_voter_counts() {
     let (world, _store, engine) = formed(&THREE).await;
-    power_off(&world, "n2").await;
+    power_off(&world, &["n2"]).await;
     let one_down = refused(&engine, removal("n3")).await;
     assert_eq!(one_down.code, "refused-quorum-loss");
     let numbers = "1 of 2 voters would be healthy; 2 are needed";
     assert!(one_down.what.contains(numbers), "{one_down}");
-    power_off(&world, "n3").await;
-    let request = RemovalRequest {
-        dead: true,
-        ..removal("n3")
-    };
-    let two_down = refused(&engine, request).await;
+    power_off(&world, &["n3"]).await;
+    let two_down = refused(&engine, dead(removal("n3"))).await;
     assert_eq!(two_down.code, "refused-quorum-loss");
     let numbers = "1 of 3 voters respond; 2 are needed";
     assert!(two_down.what.contains(numbers), "{two_down}");
@@ -247,7 +190,7 @@ async fn invalid_requests_are_refused_before_any_change() {
         (replacement("n1", "n9", ""), "invalid-address"),
         (replacement("n1", "", "10.0.0.9"), "invalid-address"),
     ] {
-        let problem = engine.remove_node(CALLER, request.clone()).await;
+        let problem = engine.remove_node(WHO, request.clone()).await;
         let problem = problem.expect_err(code);
         let found = problem.code == code || problem.cause.contains("own address");
         assert!(found, "{request:?}: {problem}");
@@ -258,16 +201,15 @@ async fn invalid_requests_are_refused_before_any_change() {
 #[tokio::test(start_paused = true)]
 async fn a_removal_excludes_other_operations() {
     let (world, _store, engine) = formed(&THREE).await;
-    let operation = begin(&engine, removal("n3")).await;
-    let repeated = begin(&engine, removal("n3")).await;
+    let operation = begin_removal(&engine, removal("n3")).await;
+    let repeated = begin_removal(&engine, removal("n3")).await;
     assert_eq!(
         repeated, operation,
         "a repeated request starts no new operation"
     );
-    let other = engine.remove_node(CALLER, removal("n2")).await;
+    let other = engine.remove_node(WHO, removal("n2")).await;
     assert_eq!(other.expect_err("one at a time").code, "refused-busy");
-    let applied = apply(&engine, file(&THREE)).await.expect_err("apply");
-    assert_eq!(applied.code, "refused-busy");
+    assert_code(apply(&engine, file(&THREE)).await, "refused-busy");
     let rotation = RotateEndpointRequest {
         cluster: "c".into(),
         to: Some(Endpoint {
@@ -276,22 +218,18 @@ async fn a_removal_excludes_other_operations() {
         }),
         ..RotateEndpointRequest::default()
     };
-    let rotated = engine.rotate_endpoint(CALLER, rotation.clone()).await;
+    let rotated = engine.rotate_endpoint(WHO, rotation.clone()).await;
     assert_eq!(rotated.expect_err("rotation").code, "refused-busy");
-    let renewal = RenewClusterCertificatesRequest {
-        cluster: "c".into(),
-        nodes: Vec::new(),
-    };
-    let renewed = engine.renew_cluster_certificates(CALLER, renewal).await;
+    let renewed = renew(&engine).await;
     assert_eq!(renewed.expect_err("renewal").code, "refused-busy");
     done(&engine, &operation).await;
 
     // A rotation also blocks a removal.
     let started = engine
-        .rotate_endpoint(CALLER, rotation)
+        .rotate_endpoint(WHO, rotation)
         .await
         .expect("started");
-    let busy = engine.remove_node(CALLER, removal("n2")).await;
+    let busy = engine.remove_node(WHO, removal("n2")).await;
     assert_eq!(busy.expect_err("rotating").code, "refused-busy");
     done(&engine, &started.operation).await;
     assert_eq!(voters(&world), ["n1", "n2"]);
@@ -301,15 +239,13 @@ async fn a_removal_excludes_other_operations() {
 async fn a_removal_that_fails_early_leaves_the_member_in_place() {
     let (world, _store, engine) = formed(&THREE).await;
     world.state().refused.insert("stop-serving");
-    let operation = begin(&engine, removal("n3")).await;
-    let record = end(&engine, &operation).await;
-    assert_eq!(record.state.as_str(), "failed");
+    let operation = begin_removal(&engine, removal("n3")).await;
+    ends(&engine, &operation, "failed").await;
     assert_eq!(voters(&world), THREE);
     assert_eq!(desired_nodes(&engine), ["n1", "n2", "n3", "lb"]);
     until("back in the pool", || in_pool(&world, "n3")).await;
     world.state().refused.clear();
-    let operation = begin(&engine, removal("n3")).await;
-    done(&engine, &operation).await;
+    remove(&engine, removal("n3")).await;
     assert_eq!(voters(&world), ["n1", "n2"]);
 }
 
@@ -317,18 +253,16 @@ async fn a_removal_that_fails_early_leaves_the_member_in_place() {
 async fn a_removal_that_etcd_refuses_releases_the_lock_and_can_be_resumed() {
     let (world, _store, engine) = formed(&THREE).await;
     world.state().refused.insert("remove-member");
-    let operation = begin(&engine, removal("n3")).await;
-    let record = end(&engine, &operation).await;
-    assert_eq!(record.state.as_str(), "failed");
+    let operation = begin_removal(&engine, removal("n3")).await;
+    ends(&engine, &operation, "failed").await;
     assert!(engine.shared.membership_lock("c").expect("store").is_none());
-    let record = engine.shared.cluster("c").expect("store").expect("cluster");
+    let record = cluster_record(&engine);
     assert!(
         record.active.removal().is_some_and(|it| it.stopped),
         "it has stopped serving"
     );
     world.state().refused.clear();
-    let operation = begin(&engine, removal("n3")).await;
-    done(&engine, &operation).await;
+    remove(&engine, removal("n3")).await;
     assert_eq!(voters(&world), ["n1", "n2"]);
 }
 
@@ -336,17 +270,12 @@ async fn a_removal_that_etcd_refuses_releases_the_lock_and_can_be_resumed() {
 #[tokio::test(start_paused = true)]
 async fn a_node_that_dies_during_removal_can_be_declared_dead() {
     let (world, _store, engine) = formed(&THREE).await;
-    world.state().nodes.get_mut("n3").expect("n3").dies_at = Some("reset");
-    begin(&engine, removal("n3")).await;
+    edit_node(&world, "n3", |it| it.dies_at = Some("reset"));
+    begin_removal(&engine, removal("n3")).await;
     until("removed", || voters(&world) == ["n1", "n2"]).await;
     until("dead", || !world.state().nodes["n3"].alive).await;
-    tokio::time::sleep(Duration::from_secs(60)).await;
-    let request = RemovalRequest {
-        dead: true,
-        ..removal("n3")
-    };
-    let operation = begin(&engine, request).await;
-    done(&engine, &operation).await;
+    sleep_secs(60).await;
+    remove(&engine, dead(removal("n3"))).await;
     assert_eq!(desired_nodes(&engine), ["n1", "n2", "lb"]);
     assert_eq!(engine.shared.pending_orders("c").expect("store").len(), 0);
 }
@@ -359,45 +288,35 @@ async fn the_storage_check_blocks_a_removal_until_it_passes() {
         format!("{}{check}", file(members))
     };
     for skip_check in [false, true] {
-        let world = World::new(&["n1", "n2", "n3", "lb"]);
-        let store = Arc::new(Store::in_memory());
-        let engine = start(&world, &store);
-        let text = with_check(&["n1", "n2", "n3"]);
+        let (world, _, engine) = unformed(&["n1", "n2", "n3", "lb"]);
+        let text = with_check(&THREE);
         converge(&engine, text.clone()).await;
-        let plan = PlanRequest {
-            file: text.replace("storage-ok", "anything"),
-            ..PlanRequest::default()
-        };
-        let planned = engine.plan(CALLER, plan.clone()).await.expect("a plan");
+        let plan = plan_request(text.replace("storage-ok", "anything"));
+        let planned = engine.plan(WHO, plan.clone()).await.expect("a plan");
         let request = ApplyRequest {
             plan: Some(plan),
             expected_revision: planned.revision,
         };
         let denied = engine.apply("operator/bob", request).await;
-        assert_eq!(denied.expect_err("denied").code, "denied-storage-command");
+        assert_code(denied, "denied-storage-command");
         world.state().storage = Some("1 of 3 copies".to_owned());
         let request = RemovalRequest {
-            node: "n3".into(),
             without_storage: skip_check,
-            ..RemovalRequest::default()
+            ..removal("n3")
         };
-        let operation = begin(&engine, request).await;
+        let operation = begin_removal(&engine, request).await;
         if !skip_check {
-            tokio::time::sleep(Duration::from_secs(120)).await;
-            assert_eq!(voters(&world), ["n1", "n2", "n3"]);
-            let status = engine.status("admin/test", StatusRequest::default()).await;
-            let waits = status.expect("a status").clusters[0].waiting_on.join("; ");
-            assert!(
-                waits.contains("refuses to take n3 down: 1 of 3 copies"),
-                "{waits}"
-            );
-            let stopped = world.state().done.iter().any(|it| it.1 == "stop-serving");
+            sleep_secs(120).await;
+            assert_eq!(voters(&world), THREE);
+            let waits = wait_reasons(&engine).await;
+            assert_contains(&waits, "refuses to take n3 down: 1 of 3 copies");
+            let stopped = count_orders(&world, "stop-serving") > 0;
             assert!(!stopped, "stopped although the storage check failed");
             world.state().storage = None;
         }
         done(&engine, &operation).await;
         assert_eq!(voters(&world), ["n1", "n2"]);
-        let asked = world.state().done.iter().any(|it| it.1 == "check-storage");
+        let asked = count_orders(&world, "check-storage") > 0;
         assert_eq!(asked, !skip_check);
     }
 }

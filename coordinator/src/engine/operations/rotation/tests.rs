@@ -1,12 +1,9 @@
 //! Tests rotations against fake nodes, in virtual time.
 
-use crate::engine::agents::AgentEvent;
 use crate::engine::api::Engine;
 use crate::engine::testing::World;
-use crate::engine::tests::{Cluster, apply, bootstrap, done, end, etcd_nodes, start};
-use crate::store::Store;
+use crate::engine::tests::*;
 use quorate_proto::v1::*;
-use std::sync::Arc;
 use std::time::Duration;
 
 mod certificates;
@@ -20,11 +17,10 @@ mod unreachable;
 
 const OLD: &str = "10.0.0.1";
 const NEW: &str = "10.0.0.99";
-const WHO: &str = "admin/test";
 const TICK: Duration = Duration::from_millis(20);
 
 fn file() -> String {
-    let nodes = etcd_nodes(["n1", "n2", "n3"]);
+    let nodes = etcd_nodes(THREE);
     let lb = format!("  - {{name: lb, address: {NEW}, roles: [load-balancer]}}\n");
     format!(
         "name: c\ndistribution: etcd\nendpoint: {OLD}:2379\nloadBalancer: {{mode: managed}}\nnodes:\n{nodes}{lb}"
@@ -35,16 +31,34 @@ async fn formed() -> Cluster {
     bootstrap(World::new(&["n1", "n2", "n3", "lb"]), file()).await
 }
 
-fn to_new(soak_seconds: u32) -> RotateEndpointRequest {
+fn to(host: &str, port: u32) -> RotateEndpointRequest {
+    let host = host.into();
     RotateEndpointRequest {
         cluster: "c".into(),
-        to: Some(Endpoint {
-            host: NEW.into(),
-            port: 0,
-        }),
-        soak_seconds,
+        to: Some(Endpoint { host, port }),
         ..RotateEndpointRequest::default()
     }
+}
+
+fn to_new(soak_seconds: u32) -> RotateEndpointRequest {
+    RotateEndpointRequest {
+        soak_seconds,
+        ..to(NEW, 0)
+    }
+}
+
+fn set_names(add: &[&str], drop: &[&str]) -> SetNamesRequest {
+    SetNamesRequest {
+        cluster: "c".into(),
+        add: owned(add),
+        drop: owned(drop),
+    }
+}
+
+/// Changes the SANs, and waits until that has succeeded.
+async fn change_names(engine: &Engine, request: SetNamesRequest) {
+    let begun = engine.set_names(WHO, request).await.expect("begun");
+    done(engine, &begun.operation).await;
 }
 
 async fn show(engine: &Engine) -> ShowEndpointResponse {
@@ -60,6 +74,31 @@ async fn show(engine: &Engine) -> ShowEndpointResponse {
 async fn rotate(engine: &Engine, soak: u32) -> String {
     let begun = engine.rotate_endpoint(WHO, to_new(soak)).await;
     begun.expect("begun").operation
+}
+
+async fn roll_back(engine: &Engine) -> String {
+    let request = RollBackEndpointRequest {
+        cluster: "c".into(),
+    };
+    let begun = engine.roll_back_endpoint(WHO, request).await;
+    begun.expect("begun").operation
+}
+
+/// Drops the old address without the unreachable nodes, and waits until that has succeeded.
+async fn drop_without_absent(engine: &Engine) {
+    let request = DropEndpointRequest {
+        cluster: "c".into(),
+        without_absent: true,
+    };
+    let begun = engine.drop_endpoint(WHO, request).await.expect("accepted");
+    done(engine, &begun.operation).await;
+}
+
+/// Waits until this many orders have run in total, or the rotation has ended.
+async fn until_orders(world: &World, engine: &Engine, total: usize) {
+    while world.state().done.len() < total && show(engine).await.rotation.is_some() {
+        tokio::time::sleep(TICK).await;
+    }
 }
 
 /// Waits until the rotation has entered the stage, or has ended.
@@ -81,11 +120,16 @@ fn serving(world: &World, node: &str) -> Vec<String> {
     world.state().nodes[node].serving.iter().cloned().collect()
 }
 
-fn assert_at(world: &World, endpoint: &ShowEndpointResponse, current: &str, dropped: &str) {
+fn serves(world: &World, node: &str, name: &str) -> bool {
+    serving(world, node).iter().any(|it| it == name)
+}
+
+async fn assert_at(world: &World, engine: &Engine, current: &str, dropped: &str) {
+    let endpoint = show(engine).await;
     let host = endpoint.endpoint.as_ref().map(|it| it.host.as_str());
     assert_eq!(host, Some(current));
     assert!(endpoint.rotation.is_none(), "{endpoint:#?}");
-    for node in ["n1", "n2", "n3"] {
+    for node in THREE {
         let names = serving(world, node);
         assert!(names.iter().any(|it| it == current), "{node}: {names:?}");
         let own = node == "n1" && dropped == OLD;
@@ -103,52 +147,25 @@ async fn moves_to_the_load_balancer_and_drops_the_old_name_last() {
     let before = world.state().done.len();
     let operation = rotate(&engine, 5).await;
     until_stage(&engine, "soak").await;
-    for node in ["n1", "n2", "n3"] {
-        let names = serving(&world, node);
-        assert!(names.contains(&OLD.to_owned()) && names.contains(&NEW.to_owned()));
+    for node in THREE {
+        assert!(serves(&world, node, OLD) && serves(&world, node, NEW));
     }
-    let refused = apply(&engine, file()).await.expect_err("joins wait");
-    assert_eq!(refused.code, "refused-busy");
+    assert_code(apply(&engine, file()).await, "refused-busy");
     done(&engine, &operation).await;
-    assert_at(&world, &show(&engine).await, NEW, OLD);
-    let state = world.state();
-    let orders: Vec<&str> = state.done[before..]
-        .iter()
-        .map(|(_, kind)| kind.as_str())
-        .collect();
-    let probes: Vec<usize> = (0..orders.len())
-        .filter(|at| orders[*at] == "probe-endpoint")
-        .collect();
-    let sets: Vec<usize> = (0..orders.len())
-        .filter(|at| orders[*at] == "set-serving-names")
-        .collect();
+    assert_at(&world, &engine, NEW, OLD).await;
+    let orders = orders_since(&world, before);
+    let positions = |kind: &str| -> Vec<usize> {
+        let all = 0..orders.len();
+        all.filter(|at| orders[*at].starts_with(kind)).collect()
+    };
+    let probes = positions("probe-endpoint ");
+    let sets = positions("set-serving-names ");
     assert_eq!(
         (probes.len(), sets.len()),
         (3, 6 - 1),
         "n1 keeps its own name: {orders:?}"
     );
     assert!(sets[2] < probes[0] && probes[2] < sets[3], "{orders:?}");
-}
-
-async fn connected(world: &World, nodes: &[&str]) {
-    let events = world.state().events.clone().expect("events");
-    for node in nodes {
-        let event = AgentEvent::Connected((*node).to_owned(), Default::default());
-        events.send(event).await.expect("engine");
-    }
-}
-
-/// Restarts the engine on the same store, and reconnects `nodes`.
-async fn restarted(
-    world: &Arc<World>,
-    store: &Arc<Store>,
-    engine: &Engine,
-    nodes: &[&str],
-) -> Arc<Engine> {
-    engine.stop();
-    let engine = start(world, store);
-    connected(world, nodes).await;
-    engine
 }
 
 /// Kills the engine after each order in turn, and restarts it on the same store.
@@ -158,29 +175,16 @@ async fn the_rotation_finishes_after_an_engine_restart() {
         let (world, store, engine) = formed().await;
         let before = world.state().done.len();
         let operation = rotate(&engine, 1).await;
-        while world.state().done.len() < before + kill_after
-            && show(&engine).await.rotation.is_some()
-        {
-            tokio::time::sleep(TICK).await;
-        }
-        let engine = restarted(&world, &store, &engine, &["n1", "n2", "n3", "lb"]).await;
-        let record = end(&engine, &operation).await;
-        assert_eq!(
-            record.state.as_str(),
-            "done",
-            "{kill_after}: {:?}",
-            record.problem
-        );
-        assert_at(&world, &show(&engine).await, NEW, OLD);
+        until_orders(&world, &engine, before + kill_after).await;
+        let engine = restart(&world, &store, &engine, &["n1", "n2", "n3", "lb"]).await;
+        done_in_case(&engine, &operation, &format!("killed after {kill_after}")).await;
+        assert_at(&world, &engine, NEW, OLD).await;
         engine.stop();
     }
 }
 
 fn pools_changed(world: &World) -> usize {
-    let state = world.state();
-    let done = state.done.iter();
-    done.filter(|(_, kind)| kind == "configure-load-balancer")
-        .count()
+    count_orders(world, "configure-load-balancer")
 }
 
 /// Agents reconnect to a restarted coordinator one by one. A node that has not reconnected yet does not count as unreachable.
@@ -194,14 +198,14 @@ async fn a_restart_removes_no_backend_from_the_load_balancers() {
         while world.state().done.len() < before + kill_after {
             tokio::time::sleep(TICK).await;
         }
-        let mute = |muted| world.state().nodes.get_mut("n1").expect("n1").muted = muted;
+        let mute = |muted| edit_node(&world, "n1", |it| it.muted = muted);
         mute(true);
-        let engine = restarted(&world, &store, &engine, &["n2", "n3", "lb"]).await;
-        tokio::time::sleep(Duration::from_secs(25)).await;
+        let engine = restart(&world, &store, &engine, &["n2", "n3", "lb"]).await;
+        sleep_secs(25).await;
         mute(false);
-        connected(&world, &["n1"]).await;
+        reconnect(&world, &["n1"]).await;
         done(&engine, &operation).await;
-        assert_at(&world, &show(&engine).await, NEW, OLD);
+        assert_at(&world, &engine, NEW, OLD).await;
         assert_eq!(pools_changed(&world), pools, "killed after {kill_after}");
         engine.stop();
     }
@@ -214,44 +218,26 @@ async fn rolls_back_from_every_stage_before_the_drop() {
         let (world, _store, engine) = formed().await;
         rotate(&engine, 60).await;
         until_stage(&engine, stage).await;
-        let request = RollBackEndpointRequest {
-            cluster: "c".into(),
-        };
-        let begun = engine
-            .roll_back_endpoint(WHO, request)
-            .await
-            .expect("begun");
-        let record = end(&engine, &begun.operation).await;
-        assert_eq!(
-            record.state.as_str(),
-            "done",
-            "{stage}: {:?}",
-            record.problem
-        );
+        let rollback = roll_back(&engine).await;
+        done_in_case(&engine, &rollback, stage).await;
         let status = show(&engine).await;
         assert_eq!(
             status.endpoint.as_ref().map(|it| it.host.as_str()),
             Some(OLD)
         );
-        for node in ["n1", "n2", "n3"] {
+        for node in THREE {
             let names = serving(&world, node);
             assert!(
                 names.contains(&OLD.to_owned()) && !names.contains(&NEW.to_owned()),
                 "{stage} {node}: {names:?}"
             );
         }
-        let operations = engine
-            .list_operations(WHO, ListOperationsRequest::default())
-            .await
-            .expect("listed");
-        let running = operations
-            .operations
-            .iter()
-            .find(|it| it.state == "running");
+        let operations = list_operations(&engine).await;
+        let running = operations.iter().find(|it| it.state == "running");
         assert!(running.is_none(), "{running:?}");
         // The load balancer, which is now unused, is not reconfigured.
         let before = pools_changed(&world);
-        tokio::time::sleep(Duration::from_secs(60)).await;
+        sleep_secs(60).await;
         assert_eq!(pools_changed(&world), before, "{stage}");
         engine.stop();
     }
@@ -260,52 +246,38 @@ async fn rolls_back_from_every_stage_before_the_drop() {
 #[tokio::test(start_paused = true)]
 async fn an_unreachable_node_blocks_only_the_drop() {
     let (world, _store, engine) = formed().await;
-    world.state().nodes.get_mut("n3").expect("n3").alive = false;
-    tokio::time::sleep(Duration::from_secs(60)).await;
+    power_off(&world, &["n3"]).await;
     let operation = rotate(&engine, 1).await;
     until_stage(&engine, "soak").await;
-    tokio::time::sleep(Duration::from_secs(30)).await;
+    sleep_secs(30).await;
     let status = show(&engine).await.rotation.expect("it waits for n3");
     assert_eq!(
         (status.stage.as_str(), &status.behind[..]),
         ("soak", &["n3".to_owned()][..])
     );
-    assert!(!serving(&world, "n3").contains(&NEW.to_owned()));
+    assert!(!serves(&world, "n3", NEW));
     // The node returns and is updated, and the drop follows.
-    world.state().nodes.get_mut("n3").expect("n3").alive = true;
+    set_alive(&world, &["n3"], true);
     done(&engine, &operation).await;
-    assert_at(&world, &show(&engine).await, NEW, OLD);
+    assert_at(&world, &engine, NEW, OLD).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn without_absent_skips_unreachable_nodes_and_updates_them_later() {
     let (world, _store, engine) = formed().await;
-    world.state().nodes.get_mut("n3").expect("n3").alive = false;
-    tokio::time::sleep(Duration::from_secs(60)).await;
+    power_off(&world, &["n3"]).await;
     rotate(&engine, 600).await;
     until_stage(&engine, "soak").await;
-    let request = DropEndpointRequest {
-        cluster: "c".into(),
-        without_absent: true,
-    };
-    let begun = engine.drop_endpoint(WHO, request).await.expect("accepted");
-    done(&engine, &begun.operation).await;
-    let in_pool = |world: &World| {
-        let view = world.state().nodes["lb"]
-            .balancer
-            .clone()
-            .unwrap_or_default();
-        view.backends.iter().any(|it| it.name == "n3")
-    };
+    drop_without_absent(&engine).await;
+
     assert!(
-        !in_pool(&world),
+        !in_pool(&world, "n3"),
         "a node without the new SAN must not be a backend"
     );
-    world.state().nodes.get_mut("n3").expect("n3").alive = true;
+    set_alive(&world, &["n3"], true);
     let updated = async {
-        let names = || serving(&world, "n3");
-        let has = |name: &str| names().iter().any(|it| it == name);
-        while !has(NEW) || has(OLD) || !in_pool(&world) {
+        let has = |name| serves(&world, "n3", name);
+        while !has(NEW) || has(OLD) || !in_pool(&world, "n3") {
             tokio::time::sleep(TICK).await;
         }
     };
@@ -321,22 +293,19 @@ async fn without_absent_skips_unreachable_nodes_and_updates_them_later() {
 #[tokio::test(start_paused = true)]
 async fn the_old_address_is_kept_while_clients_use_it() {
     let (world, _store, engine) = formed().await;
-    world.state().nodes.get_mut("n2").expect("n2").dials = 3;
+    edit_node(&world, "n2", |it| it.dials = 3);
     let operation = rotate(&engine, 2).await;
     until_stage(&engine, "soak").await;
-    tokio::time::sleep(Duration::from_secs(60)).await;
+    sleep_secs(60).await;
     let status = show(&engine).await.rotation.expect("still in progress");
     assert_eq!(status.stage, "soak");
-    world.state().nodes.get_mut("n2").expect("n2").dials = 0;
+    edit_node(&world, "n2", |it| it.dials = 0);
     done(&engine, &operation).await;
-    assert_at(&world, &show(&engine).await, NEW, OLD);
+    assert_at(&world, &engine, NEW, OLD).await;
 }
 
 fn renewals(world: &World) -> Vec<String> {
-    let state = world.state();
-    let done = state.done.iter();
-    let renewed = done.filter(|(_, kind)| kind == "renew-certificates");
-    renewed.map(|(node, _)| node.clone()).collect()
+    recipients(world, "renew-certificates")
 }
 
 #[tokio::test(start_paused = true)]
@@ -351,31 +320,15 @@ async fn invalid_rotations_are_refused_before_anything_changes() {
     let plan = engine.plan_rotation(WHO, external).await.expect("a plan");
     assert!(warns_of_health_check(&plan), "{plan:?}");
     let before = world.state().done.len();
-    let to = |host: &str, port: u32| RotateEndpointRequest {
-        to: Some(Endpoint {
-            host: host.into(),
-            port,
-        }),
-        ..to_new(0)
-    };
     for (request, code) in [
         (to("not a host", 0), "invalid-endpoint"),
         (to("127.0.0.1", 0), "invalid-endpoint"),
         (to(NEW, 70_000), "invalid-endpoint"),
         (to(NEW, 8080), "refused-port"),
-        (
-            RotateEndpointRequest {
-                soak_seconds: u32::MAX,
-                ..to_new(0)
-            },
-            "invalid-soak",
-        ),
+        (to_new(u32::MAX), "invalid-soak"),
     ] {
-        let refused = engine
-            .rotate_endpoint(WHO, request.clone())
-            .await
-            .expect_err(code);
-        assert_eq!(refused.code, code, "{request:?}");
+        let refused = engine.rotate_endpoint(WHO, request.clone()).await;
+        assert_eq!(refused.expect_err(code).code, code, "{request:?}");
     }
     let plan = engine.plan_rotation(WHO, to_new(0)).await.expect("a plan");
     assert!(!warns_of_health_check(&plan), "{plan:?}");
@@ -383,15 +336,10 @@ async fn invalid_rotations_are_refused_before_anything_changes() {
         expected_revision: plan.revision + 1,
         ..to_new(0)
     };
-    let refused = engine.rotate_endpoint(WHO, stale).await.expect_err("stale");
-    assert_eq!(refused.code, "refused-conflict");
-    world.state().nodes.get_mut("lb").expect("lb").alive = false;
-    tokio::time::sleep(Duration::from_secs(60)).await;
-    let refused = engine
-        .rotate_endpoint(WHO, to_new(0))
-        .await
-        .expect_err("no load balancer");
-    assert_eq!(refused.code, "refused-load-balancer");
+    assert_code(engine.rotate_endpoint(WHO, stale).await, "refused-conflict");
+    power_off(&world, &["lb"]).await;
+    let refused = engine.rotate_endpoint(WHO, to_new(0)).await;
+    assert_code(refused, "refused-load-balancer");
     let unchanged = engine
         .rotate_endpoint(WHO, to(OLD, 2379))
         .await

@@ -1,6 +1,6 @@
 use super::*;
 use crate::engine::testing::World;
-use crate::engine::tests::{apply, done, start};
+use crate::engine::tests::{begin_apply, done, edit_node, start};
 use std::sync::Arc;
 
 const FILE: &str =
@@ -17,10 +17,10 @@ fn step(node: &str, outcome: Outcome, at_ms: u64) -> StepEntry {
 #[tokio::test(start_paused = true)]
 async fn failed_attempts_of_a_successful_operation_survive_a_restart() {
     let world = World::new(&["n1"]);
-    world.state().nodes.get_mut("n1").unwrap().peer_away = 2;
+    edit_node(&world, "n1", |it| it.peer_away = 2);
     let store = Arc::new(Store::in_memory());
     let engine = start(&world, &store);
-    let (id, _) = apply(&engine, FILE.to_owned()).await.unwrap();
+    let id = begin_apply(&engine, FILE.to_owned()).await;
     done(&engine, &id).await;
     engine.stop();
 

@@ -1,7 +1,6 @@
 //! Another voter dies after the member being removed has stopped, but before it is removed from etcd.
 
 use super::*;
-use crate::engine::tests::done;
 
 const FOUR: [&str; 4] = ["n1", "n2", "n3", "n4"];
 
@@ -11,12 +10,12 @@ async fn the_stopped_member_restarts_so_that_the_dead_one_can_be_removed() {
         let (world, _store, engine) = formed(&FOUR).await;
         let runs = || world.state().nodes["n4"].etcd.runs();
         world.state().refused.insert("remove-member");
-        let operation = begin(&engine, removal("n4")).await;
+        let operation = begin_removal(&engine, removal("n4")).await;
         until("n4 to be stopped", || !runs()).await;
         if has_failed {
             end(&engine, &operation).await;
         }
-        power_off(&world, "n2").await;
+        power_off(&world, &["n2"]).await;
         assert!(runs(), "two of four voters are no quorum");
         world.state().refused.clear();
 
@@ -24,13 +23,9 @@ async fn the_stopped_member_restarts_so_that_the_dead_one_can_be_removed() {
         let cancel = CancelOperationRequest {
             id: operation.clone(),
         };
-        let _ = engine.cancel_operation(CALLER, cancel).await;
+        let _ = engine.cancel_operation(WHO, cancel).await;
         end(&engine, &operation).await;
-        let dead = RemovalRequest {
-            dead: true,
-            ..removal("n2")
-        };
-        done(&engine, &begin(&engine, dead).await).await;
+        remove(&engine, dead(removal("n2"))).await;
         assert_eq!(voters(&world), ["n1", "n3", "n4"]);
         assert!(in_pool(&world, "n4"));
     }

@@ -1,7 +1,6 @@
 //! The coordinator dies after it has revoked a node's certificate, but before the removal ends.
 
 use super::*;
-use crate::engine::tests::done;
 
 #[tokio::test(start_paused = true)]
 async fn a_revoked_node_that_needed_no_reset_is_not_waited_for() {
@@ -10,9 +9,9 @@ async fn a_revoked_node_that_needed_no_reset_is_not_waited_for() {
         node.wipe();
         node.etcd.stop();
     }
-    tokio::time::sleep(Duration::from_secs(60)).await;
+    sleep_secs(60).await;
     world.state().refused.insert("revoke");
-    let operation = begin(&engine, removal("n3")).await;
+    let operation = begin_removal(&engine, removal("n3")).await;
     until("n3 to be revoked", || world.state().revoked == ["n3"]).await;
     engine.stop();
     world.state().refused.clear();

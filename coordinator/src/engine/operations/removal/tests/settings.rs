@@ -1,11 +1,11 @@
 //! Tests settings that cannot be applied to joined nodes, and that stay pending until those nodes are replaced.
 
 use super::*;
-use crate::engine::state::ClusterRecord;
-use crate::engine::tests::done;
 
 const API_FLAG: &str = "config: {apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, \
                         apiServer: {extraArgs: [{name: audit-log-maxage, value: '7'}]}}";
+const NO_PROXY: &str = "config: {apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, proxy: {disabled: true}}";
+const N5: &str = "  - {name: n5, address: 10.0.0.5, roles: [worker]}\n";
 const FLAG: &str = "ClusterConfiguration.apiServer.extraArgs.audit-log-maxage";
 
 /// The first of `members` also runs workloads; n4 is a worker.
@@ -20,8 +20,7 @@ fn cluster_file(members: &[&str], kubernetes: &str) -> String {
 }
 
 async fn formed() -> (Arc<World>, Arc<Engine>) {
-    let world = World::new(&["n1", "n2", "n3", "n4", "n5", "lb"]);
-    let engine = start(&world, &Arc::new(Store::in_memory()));
+    let (world, _, engine) = unformed(&["n1", "n2", "n3", "n4", "n5", "lb"]);
     assert!(applied(&engine, cluster_file(&THREE, "")).await.is_empty());
     (world, engine)
 }
@@ -34,17 +33,9 @@ fn lines(pending: &[PendingSettings]) -> Vec<String> {
 
 /// Applies the file, and returns the settings that are still pending.
 async fn applied(engine: &Engine, file: String) -> Vec<String> {
-    let (operation, _) = apply(engine, file).await.expect("applied");
+    let operation = begin_apply(engine, file).await;
     done(engine, &operation).await;
     lines(&end(engine, &operation).await.pending_settings)
-}
-
-async fn plan(engine: &Engine, file: String) -> PlanResponse {
-    let request = PlanRequest {
-        file,
-        ..PlanRequest::default()
-    };
-    engine.plan(CALLER, request).await.expect("a plan")
 }
 
 #[tokio::test(start_paused = true)]
@@ -52,19 +43,18 @@ async fn a_changed_setting_is_pending_until_the_file_changes_back() {
     let (_world, engine) = formed().await;
     let changed = || cluster_file(&THREE, API_FLAG);
     let expected = [format!("{FLAG} on n1 n2 n3")];
-    assert_eq!(
-        lines(&plan(&engine, changed()).await.pending_settings),
-        expected
-    );
+    let first = plan_file(&engine, changed()).await;
+    assert_eq!(lines(&first.pending_settings), expected);
     assert_eq!(applied(&engine, changed()).await, expected);
 
-    let later = plan(&engine, changed()).await;
+    let later = plan_file(&engine, changed()).await;
     assert_eq!(lines(&later.pending_settings), expected);
     assert!(later.only_pending_settings && !later.nothing_to_do);
     assert!(later.warnings.contains(&later.pending_settings[0].message));
 
     assert!(applied(&engine, cluster_file(&THREE, "")).await.is_empty());
-    assert!(plan(&engine, cluster_file(&THREE, "")).await.nothing_to_do);
+    let reverted = plan_file(&engine, cluster_file(&THREE, "")).await;
+    assert!(reverted.nothing_to_do);
 }
 
 #[tokio::test(start_paused = true)]
@@ -72,9 +62,8 @@ async fn a_node_that_joins_afterwards_has_the_setting() {
     let (_world, engine) = formed().await;
     let both = format!("{API_FLAG}, containerd: {{sandboxImage: 'pause:9'}}");
     applied(&engine, cluster_file(&THREE, &both)).await;
-    let replaced = begin(&engine, replacement("n2", "n5", "10.0.0.5")).await;
-    done(&engine, &replaced).await;
-    let later = plan(&engine, cluster_file(&["n1", "n5", "n3"], &both)).await;
+    remove(&engine, replacement("n2", "n5", "10.0.0.5")).await;
+    let later = plan_file(&engine, cluster_file(&["n1", "n5", "n3"], &both)).await;
     let image = "kubernetes.containerd.sandboxImage";
     assert_eq!(
         lines(&later.pending_settings),
@@ -91,8 +80,7 @@ async fn the_config_maps_are_updated_before_a_new_worker_joins() {
     let (_world, engine) = formed().await;
     let config = "config: [{apiVersion: kubelet.config.k8s.io/v1beta1, kind: KubeletConfiguration, maxPods: 50}, \
                   {apiVersion: kubeproxy.config.k8s.io/v1alpha1, kind: KubeProxyConfiguration, mode: ipvs}]";
-    let more =
-        cluster_file(&THREE, config) + "  - {name: n5, address: 10.0.0.5, roles: [worker]}\n";
+    let more = cluster_file(&THREE, config) + N5;
     assert_eq!(
         applied(&engine, more).await,
         ["KubeletConfiguration.maxPods on n1 n2 n3 n4"]
@@ -102,9 +90,7 @@ async fn the_config_maps_are_updated_before_a_new_worker_joins() {
 #[tokio::test(start_paused = true)]
 async fn disabling_a_running_kube_proxy_stays_pending_after_an_upload() {
     let (_world, engine) = formed().await;
-    let config = "config: {apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, proxy: {disabled: true}}";
-    let more =
-        cluster_file(&THREE, config) + "  - {name: n5, address: 10.0.0.5, roles: [worker]}\n";
+    let more = cluster_file(&THREE, NO_PROXY) + N5;
     assert_eq!(
         applied(&engine, more).await,
         ["ClusterConfiguration.proxy.disabled on "]
@@ -114,8 +100,7 @@ async fn disabling_a_running_kube_proxy_stays_pending_after_an_upload() {
 #[tokio::test(start_paused = true)]
 async fn a_disabled_kube_proxy_is_no_longer_pending_once_it_is_deleted() {
     let (world, engine) = formed().await;
-    let config = "config: {apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, proxy: {disabled: true}}";
-    applied(&engine, cluster_file(&THREE, config)).await;
+    applied(&engine, cluster_file(&THREE, NO_PROXY)).await;
     for (name, seen, settled) in [
         ("KubeProxy", "4 of 4 pods available", false),
         ("DNS", "not installed", false),
@@ -131,7 +116,7 @@ async fn a_disabled_kube_proxy_is_no_longer_pending_once_it_is_deleted() {
                 problem: Some(Problem::new("ok", seen)),
             }];
         }
-        let plan = plan(&engine, cluster_file(&THREE, config)).await;
+        let plan = plan_file(&engine, cluster_file(&THREE, NO_PROXY)).await;
         assert_eq!(plan.nothing_to_do, settled, "{name}: {seen}");
     }
 }
@@ -142,13 +127,13 @@ async fn documents_that_an_earlier_release_stored_only_warn() {
                        kubernetesVersion: v1.33.13, apiServer: {certSans: [a.example]}}";
     let (_world, engine) = formed().await;
     let file = || cluster_file(&THREE, &format!("config: '{OLD}'"));
-    assert_eq!(plan(&engine, file()).await.refusals.len(), 1);
+    assert_eq!(plan_file(&engine, file()).await.refusals.len(), 1);
 
-    let mut record: ClusterRecord = engine.shared.cluster("c").expect("store").expect("formed");
+    let mut record = cluster_record(&engine);
     record.spec.cluster.kubeadm_documents = vec![OLD.to_owned()];
     let put = Transaction::new().put(Key::cluster("c"), &record);
     engine.shared.store.commit(put).await.expect("stored");
-    let plan = plan(&engine, file()).await;
+    let plan = plan_file(&engine, file()).await;
     assert!(plan.nothing_to_do, "{plan:?}");
     assert!(plan.warnings.iter().any(|it| it.contains("certSANs")));
 }
@@ -165,6 +150,6 @@ async fn a_joined_node_keeps_its_address_when_its_agent_lists_another_first() {
         });
     }
     let file = cluster_file(&THREE, "").replace("address: 10.0.0.4, ", "");
-    let plan = plan(&engine, file).await;
+    let plan = plan_file(&engine, file).await;
     assert!(plan.nothing_to_do, "{:?}", plan.refusals);
 }

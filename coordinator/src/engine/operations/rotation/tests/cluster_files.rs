@@ -3,11 +3,7 @@
 use super::*;
 
 async fn refusals(engine: &Engine, file: String) -> Vec<String> {
-    let request = PlanRequest {
-        file,
-        ..PlanRequest::default()
-    };
-    let plan = engine.plan(WHO, request).await.expect("a plan");
+    let plan = plan_file(engine, file).await;
     plan.refusals.into_iter().map(|it| it.code).collect()
 }
 

@@ -1,16 +1,6 @@
 //! Tests that a renewal or repair does not block later operations when it fails or waits for a lost machine.
 
 use super::*;
-use crate::engine::tests::{ends, voters};
-
-async fn renew(engine: &Engine) -> Result<String, Problem> {
-    let request = RenewClusterCertificatesRequest {
-        cluster: "c".into(),
-        nodes: Vec::new(),
-    };
-    let begun = engine.renew_cluster_certificates(WHO, request).await?;
-    Ok(begun.operation)
-}
 
 #[tokio::test(start_paused = true)]
 async fn a_failed_renewal_or_repair_does_not_block_the_next_operation() {
@@ -20,11 +10,7 @@ async fn a_failed_renewal_or_repair_does_not_block_the_next_operation() {
     let renewal = renew(&engine).await.expect("begun");
     let problem = ends(&engine, &renewal, "failed").await;
     assert!(problem.next.contains("then retry"), "{problem}");
-    let name = SetNamesRequest {
-        cluster: "c".into(),
-        add: vec!["api.example".into()],
-        drop: Vec::new(),
-    };
+    let name = set_names(&["api.example"], &[]);
     let names = engine.set_names(WHO, name).await;
     let names = names
         .expect("the failed renewal does not block it")
@@ -34,7 +20,7 @@ async fn a_failed_renewal_or_repair_does_not_block_the_next_operation() {
     let renewal = renew(&engine)
         .await
         .expect("the failed repair does not block it");
-    ends(&engine, &renewal, "done").await;
+    done(&engine, &renewal).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -42,17 +28,15 @@ async fn automatic_renewal_backs_off_after_a_failure() {
     let (world, _store, engine) = formed().await;
     world.state().refused.insert("renew-certificates");
     let almost_a_year = 364 * 24 * 3600;
-    world.state().nodes.get_mut("n2").expect("n2").issued_unix -= almost_a_year;
+    edit_node(&world, "n2", |it| it.issued_unix -= almost_a_year);
     let begun = async || {
-        let all = ListOperationsRequest::default();
-        let listed = engine.list_operations(WHO, all).await.expect("listed");
-        let kinds = listed.operations.into_iter().map(|it| it.kind);
+        let kinds = list_operations(&engine).await.into_iter().map(|it| it.kind);
         kinds.filter(|it| it == "certificates-renew").count()
     };
-    tokio::time::sleep(Duration::from_secs(50 * 60)).await;
+    sleep_secs(50 * 60).await;
     assert_eq!(begun().await, 1);
     world.state().refused.clear();
-    tokio::time::sleep(Duration::from_secs(15 * 60)).await;
+    sleep_secs(15 * 60).await;
     assert_eq!(begun().await, 2);
     assert_eq!(renewals(&world), ["n2"]);
 }
@@ -60,21 +44,15 @@ async fn automatic_renewal_backs_off_after_a_failure() {
 #[tokio::test(start_paused = true)]
 async fn waiting_for_a_dead_machine_ends_at_the_progress_deadline() {
     let (world, _store, engine) = formed().await;
-    world.state().nodes.get_mut("n3").expect("n3").alive = false;
-    tokio::time::sleep(Duration::from_secs(60)).await;
+    power_off(&world, &["n3"]).await;
     let renewal = renew(&engine).await.expect("begun");
-    let dead = RemovalRequest {
-        node: "n3".into(),
-        dead: true,
-        ..RemovalRequest::default()
-    };
-    tokio::time::sleep(Duration::from_secs(9 * 60)).await;
-    let early = engine.remove_node(WHO, dead.clone()).await;
+
+    sleep_secs(9 * 60).await;
+    let early = engine.remove_node(WHO, dead(removal("n3"))).await;
     assert_eq!(early.expect_err("it may come back").code, "refused-busy");
-    tokio::time::sleep(Duration::from_secs(90)).await;
+    sleep_secs(90).await;
     let problem = ends(&engine, &renewal, "failed").await;
     assert!(problem.cause.contains("n3: its agent"), "{problem}");
-    let removal = engine.remove_node(WHO, dead).await.expect("begun");
-    ends(&engine, &removal.operation, "done").await;
+    remove(&engine, dead(removal("n3"))).await;
     assert_eq!(voters(&world), ["n1", "n2"]);
 }

@@ -11,11 +11,8 @@ async fn the_frontend_in_use_keeps_its_name() {
     let (_world, _store, engine) = formed().await;
     for port in [443, 7379] {
         let to = RotateEndpointRequest {
-            to: Some(Endpoint {
-                host: NEW.into(),
-                port,
-            }),
-            ..to_new(600)
+            soak_seconds: 600,
+            ..to(NEW, port)
         };
         engine.rotate_endpoint(WHO, to).await.expect("begun");
         let mut record = engine.shared.cluster_entry("c").expect("c").value;
@@ -31,10 +28,7 @@ async fn the_frontend_in_use_keeps_its_name() {
             let expected = [("api".to_owned(), 2379), (format!("api-{port}"), port)];
             assert_eq!(found, expected);
         }
-        let request = RollBackEndpointRequest {
-            cluster: "c".into(),
-        };
-        let begun = engine.roll_back_endpoint(WHO, request).await;
-        end(&engine, &begun.expect("begun").operation).await;
+        let rollback = roll_back(&engine).await;
+        end(&engine, &rollback).await;
     }
 }

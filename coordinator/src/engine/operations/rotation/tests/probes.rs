@@ -15,7 +15,7 @@ async fn a_control_planes_own_address_leads_only_to_that_node() {
     let Observation {
         mut desired, facts, ..
     } = Observation::of(shared, &record).expect("facts");
-    let all = vec!["n1", "n2", "n3"];
+    let all = THREE.to_vec();
     for (host, external, names) in [
         ("10.0.0.2", false, vec!["n2"]),
         ("10.0.0.2", true, all.clone()),

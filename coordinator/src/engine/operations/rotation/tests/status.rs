@@ -7,7 +7,7 @@ async fn the_status_shows_when_the_soak_ends() {
     let (_world, _store, engine) = formed().await;
     rotate(&engine, 600).await;
     until_stage(&engine, "soak").await;
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    sleep_secs(2).await;
     let rotation = show(&engine).await.rotation.expect("a rotation");
     assert!(rotation.soak_ends_unix_ms > 0, "{rotation:?}");
     let unknown = |it: &String| it.contains("not yet known") || it.contains("unknown");
