@@ -62,7 +62,7 @@ impl EtcdAccess {
 
     /// The same credentials for another member, by one of its client URLs ("https://10.0.0.2:2379").
     pub fn for_url(&self, client_url: &str) -> Option<Self> {
-        let authority = ca_of(client_url)?;
+        let authority = authority_of(client_url)?;
         Some(EtcdAccess {
             authority: authority.to_owned(),
             fallback: None,
@@ -165,7 +165,7 @@ fn candidates(paths: &Paths) -> [Credentials; 3] {
 }
 
 /// The `host:port` of a URL of the form `https://host:port`, with an optional trailing slash. `None` for any other URL.
-fn ca_of(client_url: &str) -> Option<&str> {
+fn authority_of(client_url: &str) -> Option<&str> {
     let authority = client_url.strip_prefix("https://")?.trim_end_matches('/');
     let uri: http::Uri = format!("https://{authority}").parse().ok()?;
     let whole = uri.authority()?.as_str() == authority && uri.port().is_some();
@@ -191,7 +191,7 @@ mod tests {
             ("https://", None),
             ("", None),
         ] {
-            assert_eq!(ca_of(url), expected, "{url:?}");
+            assert_eq!(authority_of(url), expected, "{url:?}");
         }
     }
 

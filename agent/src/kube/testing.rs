@@ -35,7 +35,7 @@ impl FakeApi {
     pub async fn start() -> Self {
         let root = tempfile::tempdir().expect("folder");
         let paths = Paths::under(root.path());
-        let ca = Ca::create("kubernetes", DAY, SystemTime::now()).expect("authority");
+        let ca = Ca::create("kubernetes", DAY, SystemTime::now()).expect("CA");
         let issue = |usage, names: &[&str]| {
             let leaf = Leaf {
                 common_name: "test".into(),

@@ -118,7 +118,7 @@ fn alarm(alarm: AlarmMember) -> EtcdAlarm {
 fn expects_member(markers: &Markers) -> bool {
     [&markers.init, &markers.prepared, &markers.finished]
         .iter()
-        .any(|mark| !mark.is_empty())
+        .any(|marker| !marker.is_empty())
 }
 
 fn credentials_missing() -> Problem {

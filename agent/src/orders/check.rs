@@ -115,7 +115,7 @@ impl Roles {
     fn of(distribution: Distribution, markers: &Markers, voter: bool) -> Self {
         let marked = [&markers.init, &markers.finished]
             .iter()
-            .any(|mark| !mark.is_empty());
+            .any(|marker| !marker.is_empty());
         let member = marked || voter;
         let worker = !markers.worker.is_empty();
         let (etcd, containers) = match distribution {
@@ -138,19 +138,19 @@ mod tests {
     #[test]
     fn roles_follow_from_markers_and_voter_status() {
         use Distribution::{Etcd, Kubeadm, Unspecified};
-        let mark = || "sha256:0".to_owned();
+        let marker = || "sha256:0".to_owned();
         let member = Markers {
-            finished: mark(),
+            finished: marker(),
             ..Markers::default()
         };
         let worker = Markers {
-            worker: mark(),
-            load_balancer: mark(),
+            worker: marker(),
+            load_balancer: marker(),
             ..Markers::default()
         };
         let prepared = Markers {
-            prepared: mark(),
-            install: mark(),
+            prepared: marker(),
+            install: marker(),
             ..Markers::default()
         };
         for (distribution, markers, voter, expected) in [

@@ -28,7 +28,7 @@ pub const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 pub fn ca() -> Ca {
-    Ca::create("test authority", 10 * DAY, SystemTime::now()).expect("authority")
+    Ca::create("test CA", 10 * DAY, SystemTime::now()).expect("CA")
 }
 
 fn leaf(usage: Usage, role: Role, id: &str, validity: Duration) -> Leaf {

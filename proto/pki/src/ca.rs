@@ -30,7 +30,7 @@ pub struct Ca {
 
 impl fmt::Debug for Ca {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Authority")
+        f.debug_struct("Ca")
             .field("subject", &self.info.subject)
             .field("fingerprint", &self.info.fingerprint)
             .field("key", &"[redacted]")

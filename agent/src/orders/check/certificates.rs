@@ -194,7 +194,7 @@ mod tests {
         let (_root, paths) = temp_paths();
         let now = SystemTime::now();
         let write = |path: &str, days: u32| {
-            let ca = Ca::create("x", days * DAY, now).expect("authority");
+            let ca = Ca::create("x", days * DAY, now).expect("CA");
             write_at(&paths, path, ca.cert_pem());
         };
         write("/etc/kubernetes/pki/ca.crt", 3650);

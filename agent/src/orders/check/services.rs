@@ -28,7 +28,7 @@ pub async fn check(distribution: Distribution, markers: &Markers, voter: bool) -
 
 /// A kubelet is configured when the node joins, not when it is installed.
 fn expected(distribution: Distribution, markers: &Markers, voter: bool) -> Vec<&'static str> {
-    let set = |markers: &[&String]| markers.iter().any(|mark| !mark.is_empty());
+    let set = |markers: &[&String]| markers.iter().any(|marker| !marker.is_empty());
     let joined = voter
         || set(&[
             &markers.init,
@@ -101,22 +101,22 @@ mod tests {
     #[test]
     fn markers_determine_the_expected_units() {
         use Distribution::{Etcd, Kubeadm, Unspecified};
-        let mark = || "sha256:0".to_owned();
+        let marker = || "sha256:0".to_owned();
         let installed = Markers {
-            install: mark(),
+            install: marker(),
             ..Markers::default()
         };
         let first = Markers {
-            init: mark(),
+            init: marker(),
             ..Markers::default()
         };
         let worker = Markers {
-            worker: mark(),
+            worker: marker(),
             ..Markers::default()
         };
         let both = Markers {
-            finished: mark(),
-            load_balancer: mark(),
+            finished: marker(),
+            load_balancer: marker(),
             ..Markers::default()
         };
         type Row<'a> = (Distribution, &'a Markers, &'a [&'a str]);

@@ -215,9 +215,9 @@ mod tests {
         let (balancer, member) = (DrillPart::LoadBalancer, DrillPart::ControlPlane);
         assert_eq!(refused(balancer), Err("drill-nothing".to_owned()));
         assert_eq!(refused(member), Err("not-prepared".to_owned()));
-        markers::update(&paths, |markers| markers.cluster_id = "c".to_owned()).expect("marks");
+        markers::update(&paths, |markers| markers.cluster_id = "c".to_owned()).expect("markers");
         assert_eq!(refused(DrillPart::Node), Err("drill-nothing".to_owned()));
-        markers::update(&paths, |markers| markers.load_balancer = "d".to_owned()).expect("marks");
+        markers::update(&paths, |markers| markers.load_balancer = "d".to_owned()).expect("markers");
         let all = [Role::Balancer, Role::Kubernetes(ContainerScope::All)];
         assert_eq!(refused(DrillPart::Node), Ok(all.to_vec()));
     }

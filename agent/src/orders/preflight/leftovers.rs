@@ -74,16 +74,16 @@ pub async fn check(
 }
 
 /// `file` holds the marker. Only a reset by quorate removes it, so it must be removed by hand if that cluster no longer exists.
-fn evaluate_marker(mark: &str, cluster: &str, file: &Path) -> Finding {
+fn evaluate_marker(marker: &str, cluster: &str, file: &Path) -> Finding {
     const NAME: &str = "OtherCluster";
-    if mark.is_empty() || mark == cluster {
+    if marker.is_empty() || marker == cluster {
         return ok(NAME, "this node is not part of another cluster");
     }
     fatal(
         NAME,
         Problem::new(
             "other-cluster",
-            format!("this node is part of the cluster {mark}"),
+            format!("this node is part of the cluster {marker}"),
         )
         .because("it was not reset: it was never removed from that cluster, or was unreachable during its removal")
         .next(format!(
@@ -314,8 +314,8 @@ mod tests {
     fn the_next_step_frees_a_node_from_another_cluster() {
         let (_root, paths) = temp_paths();
         let judge = || {
-            let mark = markers::load(&paths).expect("marks").cluster_id;
-            evaluate_marker(&mark, "ours", &paths.markers())
+            let marker = markers::load(&paths).expect("markers").cluster_id;
+            evaluate_marker(&marker, "ours", &paths.markers())
         };
         markers::update(&paths, |markers| markers.cluster_id = "theirs".into()).expect("marked");
         let next = judge().problem.expect("a problem").next;
@@ -329,9 +329,9 @@ mod tests {
 
     #[test]
     fn evaluates_markers_runtimes_networks_and_kubelets() {
-        for (mark, expected) in [("", Good), ("ours", Good), ("theirs", Fatal)] {
-            let finding = evaluate_marker(mark, "ours", Path::new("marks.json"));
-            assert_eq!(finding.severity(), expected, "{mark}");
+        for (marker, expected) in [("", Good), ("ours", Good), ("theirs", Fatal)] {
+            let finding = evaluate_marker(marker, "ours", Path::new("marks.json"));
+            assert_eq!(finding.severity(), expected, "{marker}");
         }
         let some = |count: usize| vec!["x".to_owned(); count];
         for (count, expected) in [(0, Good), (1, Good), (2, Warning)] {

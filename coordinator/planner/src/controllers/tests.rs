@@ -201,9 +201,9 @@ fn labels_can_be_reverted_and_removed() {
         let digest = |it: &str| Digest(it.to_owned());
         desired.nodes[1].markers.configure = wanted.map(digest);
         let of = desired.nodes[1].name.clone();
-        for (node, mark) in desired.nodes.iter().zip(markers) {
+        for (node, marker) in desired.nodes.iter().zip(markers) {
             let configured = &mut markers_mut(node_mut(&mut facts, &node.name.0)).configured;
-            configured.extend(mark.map(|it| (of.clone(), digest(it))));
+            configured.extend(marker.map(|it| (of.clone(), digest(it))));
         }
         let now = controller_steps(&facts, &desired, NOW);
         let expected = through.map(|via| Step::ConfigureNode {

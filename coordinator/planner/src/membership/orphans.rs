@@ -8,7 +8,7 @@
 //! | unstarted voter of a listed node without etcd | removed after the delay; it only reduces the fault tolerance                    |
 //! | unstarted learner of a silent listed node     | removed after the delay; it blocks all joins. The node is reset on its return   |
 //!
-//! At the operator's request ([`OrphanRemoval`](crate::model::Stray)) any orphan is removed that the quorum does not need.
+//! At the operator's request ([`OrphanRemoval`](crate::model::OrphanRemoval)) any orphan is removed that the quorum does not need.
 
 use super::join::adopt;
 use super::removal::release_or_wait;

@@ -152,9 +152,9 @@ fn warning(one: &NodeCertificate, style: &Style) -> String {
         (None, "ends-soon") => format!("expires {}", relative(style.now_ms, end)),
         (None, other) => clean(other).into_owned(),
     };
-    let mark = style.symbol(tone(&one.state));
+    let symbol = style.symbol(tone(&one.state));
     let mut out = format!(
-        "{mark} {}  {}: {what}\n",
+        "{symbol} {}  {}: {what}\n",
         clean(&one.node),
         clean(&info.location)
     );
@@ -182,9 +182,9 @@ fn summary(all: &[NodeCertificate], style: &Style) -> String {
         Some(end) => format!("; earliest expiry: {}", rfc3339(ms(end))),
         None => String::new(),
     };
-    let (mark, status) = match bad {
+    let (symbol, status) = match bad {
         0 => (style.symbol(Tone::Good), "all ok".to_owned()),
         bad => (style.symbol(Tone::Bad), format!("{bad} not ok")),
     };
-    format!("\n{mark} {total}, {status}{first}\n")
+    format!("\n{symbol} {total}, {status}{first}\n")
 }

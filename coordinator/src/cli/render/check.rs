@@ -63,17 +63,17 @@ fn section(lines: &[&CheckLine], style: &Style) -> String {
         .iter()
         .filter(|it| !short || severity(it) != Severity::Ok);
     let mut visible: Vec<String> = visible.map(|line| check_line(line, style)).collect();
-    let (mark, passed) = (style.symbol(Tone::Good), lines.len() - visible.len());
+    let (symbol, passed) = (style.symbol(Tone::Good), lines.len() - visible.len());
     if passed > 0 {
         visible.push(format!(
-            "  {mark} {passed} passed (use -o wide to list all)\n"
+            "  {symbol} {passed} passed (use -o wide to list all)\n"
         ));
     }
     visible.concat()
 }
 
 fn check_line(line: &CheckLine, style: &Style) -> String {
-    let mark = match severity(line) {
+    let symbol = match severity(line) {
         Severity::Ok => style.symbol(Tone::Good),
         Severity::Warning => style.symbol(Tone::Warn),
         Severity::Fatal => style.symbol(Tone::Bad),
@@ -81,7 +81,7 @@ fn check_line(line: &CheckLine, style: &Style) -> String {
         Severity::Unspecified => style.paint(Tone::Warn, "?"),
     };
     let finding = line.finding.clone().unwrap_or_default();
-    let mut out = format!("  {mark} {}  {}", clean(&line.node), clean(&finding.name));
+    let mut out = format!("  {symbol} {}  {}", clean(&line.node), clean(&finding.name));
     match &finding.problem {
         None => out.push('\n'),
         Some(problem) => {

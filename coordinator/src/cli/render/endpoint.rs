@@ -204,11 +204,11 @@ fn manual_steps(all: &[EndpointRefStatus], style: &Style) -> String {
         if one.next.is_empty() {
             continue;
         }
-        let mark = style.symbol(Tone::Warn);
+        let symbol = style.symbol(Tone::Warn);
         let (location, value) = (clean(&one.location), clean(&one.value));
         let next = style.paint(Tone::Dim, "next: ");
         out.push_str(&format!(
-            "{mark} {}  {location}: {value}\n    {next}{}\n",
+            "{symbol} {}  {location}: {value}\n    {next}{}\n",
             clean(&nodes),
             one_line(&one.next)
         ));
@@ -243,12 +243,12 @@ fn summary(response: &ShowEndpointResponse, style: &Style) -> String {
         ));
     }
     let healthy = is_in_sync(response);
-    let mark = style.symbol(if healthy { Tone::Good } else { Tone::Bad });
+    let symbol = style.symbol(if healthy { Tone::Good } else { Tone::Bad });
     if parts.is_empty() {
         // In an etcd cluster, only the certificates contain the address.
         let members = count(response.members.len(), "certificate", "certificates");
-        return format!("\n{mark} {members} with all SANs\n");
+        return format!("\n{symbol} {members} with all SANs\n");
     }
     let references = count(response.references.len(), "reference", "references");
-    format!("\n{mark} {references}: {}\n", parts.join(", "))
+    format!("\n{symbol} {references}: {}\n", parts.join(", "))
 }

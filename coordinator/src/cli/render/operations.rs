@@ -70,29 +70,29 @@ pub fn result_line(operation: &OperationInfo, style: &Style) -> String {
     let cluster = clean(&operation.cluster);
     let took = duration_of(operation, style.now_ms);
     if succeeded(operation) {
-        let mark = style.symbol(Tone::Good);
+        let symbol = style.symbol(Tone::Good);
         if operation.kind != "apply" {
             let kind = clean(&operation.kind);
-            return format!("{mark} {cluster}: {kind} completed in {took}\n");
+            return format!("{symbol} {cluster}: {kind} completed in {took}\n");
         }
         let held = duration(Duration::from_millis(operation.membership_held_ms));
         if !operation.pending_settings.is_empty() {
-            let mark = style.symbol(Tone::Warn);
+            let symbol = style.symbol(Tone::Warn);
             let pending = operation.pending_settings.iter();
             let lines: String = pending
                 .map(|it| format!("  {}\n", clean(&it.message)))
                 .collect();
             return format!(
-                "{mark} {cluster}: apply completed in {took} (membership changes: {held}), but the cluster still differs from its file:\n{lines}"
+                "{symbol} {cluster}: apply completed in {took} (membership changes: {held}), but the cluster still differs from its file:\n{lines}"
             );
         }
         return format!(
-            "{mark} {cluster}: apply completed in {took} (membership changes: {held})\n"
+            "{symbol} {cluster}: apply completed in {took} (membership changes: {held})\n"
         );
     }
-    let mark = style.symbol(Tone::Bad);
+    let symbol = style.symbol(Tone::Bad);
     let mut out = format!(
-        "{mark} {cluster}: {} after {took}\n",
+        "{symbol} {cluster}: {} after {took}\n",
         clean(&operation.state)
     );
     if let Some(problem) = &operation.problem {

@@ -14,10 +14,10 @@ impl Show for PlanResponse {
         let changes = steps.filter(|step| step.membership_change).count();
         let changes = count(changes, "membership change", "membership changes");
         if self.only_pending_settings && self.refusals.is_empty() {
-            let mark = style.symbol(Tone::Warn);
+            let symbol = style.symbol(Tone::Warn);
             let name = clean(&self.cluster);
             let end = format!(
-                "\n{mark} {name} differs from its file in the settings above, which apply does not roll out.\n"
+                "\n{symbol} {name} differs from its file in the settings above, which apply does not roll out.\n"
             );
             return [
                 heading(self, style),
@@ -236,15 +236,18 @@ fn remarks(warnings: &[String], refusals: &[Problem], style: &Style) -> String {
         out.push('\n');
     }
     for warning in warnings {
-        let mark = style.symbol(Tone::Warn);
-        out.push_str(&format!("{mark} {}\n", clean(warning)));
+        let symbol = style.symbol(Tone::Warn);
+        out.push_str(&format!("{symbol} {}\n", clean(warning)));
     }
     if !refusals.is_empty() {
         out.push('\n');
     }
     for refusal in refusals {
-        let mark = style.symbol(Tone::Bad);
-        out.push_str(&format!("{mark} {}", problem_lines(refusal, "    ", style)));
+        let symbol = style.symbol(Tone::Bad);
+        out.push_str(&format!(
+            "{symbol} {}",
+            problem_lines(refusal, "    ", style)
+        ));
     }
     out
 }

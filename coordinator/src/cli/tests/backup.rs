@@ -108,7 +108,7 @@ async fn export_is_complete_or_absent() {
     let cli = Harness::new().await;
     let line = "snapshot export 01K9SNAP @s";
     cli.state().download = vec![b"sav".to_vec()];
-    cli.run(1, line).await.err_has("truncated");
+    cli.run(1, line).await.err_has("cut short");
     assert!(!cli.path("s").exists());
     cli.state().download = vec![b"sav".to_vec(), b"ed".to_vec()];
     cli.run(0, line).await;

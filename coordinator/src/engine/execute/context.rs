@@ -26,7 +26,7 @@ pub struct Context {
     pub observer: Observer,
     pub pacer: Pacer,
     pub reporter: ProgressReporter,
-    /// The ID of the operation to which `troubles` belong.
+    /// The ID of the operation to which `failures` belong.
     pub operation: String,
     pub failures: Vec<StepFailure>,
     /// The steps whose prerequisites are being fetched.

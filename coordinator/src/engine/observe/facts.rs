@@ -153,7 +153,7 @@ fn markers(sources: &Sources<'_>, name: &NodeName, report: &NodeReport) -> Marke
     let none = quorate_proto::v1::Markers::default();
     let wire = report.markers.as_ref().unwrap_or(&none);
     let ours = !wire.cluster_id.is_empty() && wire.cluster_id == sources.record.id;
-    let set = |mark: &str| ours && !mark.is_empty();
+    let set = |marker: &str| ours && !marker.is_empty();
     Markers {
         preflight: Digest(wire.preflight.clone()),
         install: Digest(wire.install.clone()),
