@@ -94,6 +94,8 @@ pub struct Runner {
     records: Mutex<Records>,
     unit_queue: mpsc::Sender<Work>,
     short_permits: Arc<Semaphore>,
+    /// Held while an exclusive order runs.
+    exclusive: tokio::sync::Mutex<()>,
     tasks: TaskTracker,
     /// Whether an order has written Kubernetes objects since the last report started.
     wrote_objects: AtomicBool,
@@ -125,6 +127,7 @@ impl Runner {
             }),
             unit_queue,
             short_permits: Arc::new(Semaphore::new(IN_PROCESS_CONCURRENCY)),
+            exclusive: tokio::sync::Mutex::new(()),
             tasks: TaskTracker::new(),
             wrote_objects: AtomicBool::new(false),
             weak_self: weak_self.clone(),

@@ -10,6 +10,8 @@ pub struct Properties {
     pub in_unit: bool,
     /// It waits until the queued orders before it have finished.
     pub queued: bool,
+    /// It waits until no other exclusive order runs, but not for queued ones.
+    pub exclusive: bool,
     /// It is refused in a standalone etcd cluster.
     pub needs_kubernetes: bool,
     /// It changes nothing on the node or in the cluster, apart from completion markers.
@@ -27,6 +29,7 @@ const CALL: Properties = Properties {
     kind: "",
     in_unit: false,
     queued: false,
+    exclusive: false,
     needs_kubernetes: false,
     read_only: false,
     cancellable: false,
@@ -50,7 +53,8 @@ impl Action {
             Action::Init(_) => Properties { kind: "init", cancellable: true, ..UNIT },
             Action::ExportJoinMaterial(_) => Properties { kind: "export-join-material", sealed_result: true, ..CALL },
             Action::PrepareMember(_) => Properties { kind: "prepare-member", cancellable: true, ..UNIT },
-            Action::AddMember(_) => Properties { kind: "add-member", ..CALL },
+            // The order of an abandoned join may arrive together with the next one. Each must see the learner that the other has added.
+            Action::AddMember(_) => Properties { kind: "add-member", exclusive: true, ..CALL },
             Action::StartMember(_) => Properties { kind: "start-member", ..UNIT },
             Action::PromoteMember(_) => Properties { kind: "promote-member", ..CALL },
             Action::RemoveMember(_) => Properties { kind: "remove-member", ..CALL },

@@ -89,6 +89,10 @@ async fn step(runner: &Runner, work: Work) {
 pub async fn run_unqueued(runner: &Runner, id: &str) {
     let entry = runner.records().journal.get(id).ok().flatten();
     let action = entry.and_then(|entry| entry.order.action);
+    let _exclusive = match action.as_ref().is_some_and(|it| it.properties().exclusive) {
+        true => Some(runner.exclusive.lock().await),
+        false => None,
+    };
     let launcher: Arc<dyn Launcher> = match action.is_some_and(|it| it.runs_in_unit()) {
         true => runner.settings.units.clone(),
         false => runner.settings.short.clone(),

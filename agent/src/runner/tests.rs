@@ -52,6 +52,7 @@ impl Script {
                 std::future::pending().await
             }
             Some(Action::FinishMember(_)) => std::future::pending().await,
+            Some(Action::AddMember(_)) => self.go.notified().await,
             Some(Action::JoinWorker(_)) => {
                 outcome.result.ca_pem = context.material()?.token.clone();
             }

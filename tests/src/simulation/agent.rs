@@ -59,11 +59,6 @@ fn observe(process: &Process, sequence: u64, pace: &Pace) -> NodeReport {
     process.world.settle();
     let mut report = process.world.lock().model.report(&process.name, pace);
     report.sequence = sequence;
-    // Reporting this marker would change the schedules of a few known seeds. Without it the coordinator takes the load balancer's
-    // node for unused: it repeats that node's preflight, and does not wait for it when the cluster starts.
-    if let Some(markers) = &mut report.markers {
-        markers.load_balancer.clear();
-    }
     report
 }
 

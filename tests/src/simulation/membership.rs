@@ -63,6 +63,9 @@ impl Client<'_> {
                 add::Decision::VotersDiffer => {
                     return Err(refused("voters-changed", "the voters have changed"));
                 }
+                add::Decision::OtherLearner => {
+                    return Err(Abort::Failed(Refusal::TooManyLearners.into()));
+                }
                 add::Decision::Add => {}
             }
             match self.call(Change::Add(order)).await? {

@@ -270,7 +270,7 @@ fn file(members: usize, balancer: bool) -> String {
 /// Pursues the goals one after the other, and returns when the last is met.
 pub async fn operate(world: Arc<World>, coordinators: Arc<Coordinators>, goals: Vec<Goal>) {
     for (at, goal) in goals.iter().enumerate() {
-        world.trace(&format!("wish: {goal:?}"));
+        world.trace(&format!("goal: {goal:?}"));
         prepare(&world, goal).await;
         let removed = goal.removed().map(|it| (name_of(it), peer_url_of(it)));
         world.lock().checks.expect_removal(removed);

@@ -24,6 +24,8 @@ pub enum Decision {
     AddressTaken(u64),
     /// The order was planned for different voters.
     VotersDiffer,
+    /// Another node is joining. etcd would accept a second learner if `--max-learners` is raised.
+    OtherLearner,
 }
 
 pub fn decide(members: &[Member], order: &AddMember) -> Decision {
@@ -38,9 +40,12 @@ pub fn decide(members: &[Member], order: &AddMember) -> Decision {
         };
     }
     let expected: BTreeSet<u64> = order.expected_voters.iter().copied().collect();
-    match voters(members) == expected {
-        true => Decision::Add,
-        false => Decision::VotersDiffer,
+    if voters(members) != expected {
+        Decision::VotersDiffer
+    } else if members.iter().any(|member| member.is_learner) {
+        Decision::OtherLearner
+    } else {
+        Decision::Add
     }
 }
 
@@ -57,6 +62,9 @@ pub(super) async fn add(
             Decision::VotersDiffer => {
                 let problem = voters_differ(&members, &order.expected_voters, &order.peer_url);
                 return Err(Abort::Refused(problem));
+            }
+            Decision::OtherLearner => {
+                return Err(Abort::Failed(too_many_learners(&members, order)));
             }
             Decision::Add => {}
         }
@@ -154,7 +162,7 @@ fn too_many_learners(members: &[Member], order: &AddMember) -> Problem {
     Problem::new(
         "learner-in-the-way",
         format!(
-            "etcd cannot add another learner while it has {}",
+            "cannot add another learner while etcd has {}",
             learners.join("; ")
         ),
     )
@@ -187,8 +195,7 @@ mod tests {
             (two(), vec![1, 2, 3], Decision::VotersDiffer),
             (two(), vec![], Decision::VotersDiffer),
             (vec![], vec![], Decision::Add),
-            // etcd decides whether a second learner is allowed. Newer versions allow several.
-            (with(learner(3, "")), vec![1, 2], Decision::Add),
+            (with(learner(3, "")), vec![1, 2], Decision::OtherLearner),
             (with(learner(4, "")), vec![1, 2], Decision::AlreadyAdded(4)),
             (with(learner(4, "n4")), vec![1], Decision::AlreadyAdded(4)),
             (with(voter(4)), vec![1, 2], Decision::AlreadyAdded(4)),

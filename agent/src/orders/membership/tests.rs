@@ -104,7 +104,7 @@ pub async fn a_second_member_joins_and_leaves() {
     // Only one learner is allowed at a time, and the error names the existing one.
     let third = add(&cluster, &order_to_add(&cluster, 3, first.clone())).await;
     assert_eq!(code(&third), "learner-in-the-way");
-    assert_eq!(third.result.rejected_calls, 1);
+    assert_eq!(third.result.rejected_calls, 0);
     let text = third.result.problem.unwrap().what;
     assert!(text.contains(&format!("{:x}", added.member_id)), "{text}");
 

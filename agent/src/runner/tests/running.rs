@@ -46,6 +46,23 @@ async fn unit_orders_run_in_sequence_and_short_orders_concurrently() {
 }
 
 #[tokio::test]
+async fn members_are_added_one_at_a_time() {
+    let (node, _coordinator, agent, mut session) = connected().await;
+    for number in [1, 2] {
+        let add = order(number, Action::AddMember(Default::default()));
+        session.deliver(&add, &[]).await;
+    }
+    session.deliver(&short(3), &[]).await;
+    wait_for_result(&mut session, 3).await;
+    assert_eq!(node.script.runs(), 2, "the second addition has to wait");
+    node.script.go.notify_one();
+    node.script.go.notify_one();
+    wait_for_result(&mut session, 2).await;
+    drop(session);
+    agent.kill().await;
+}
+
+#[tokio::test]
 async fn orders_are_rerun_or_reported_as_interrupted_after_a_crash() {
     let (node, mut coordinator) = Node::new().await;
     let paths = node.paths();
