@@ -49,7 +49,7 @@ impl Files {
         // The creation time gives each CA a unique, readable name.
         let name = format!("quorate {}", crate::clock::to_unix(now));
         let ca = Ca::create(&name, CA_VALIDITY, now).map_err(problem)?;
-        self.write_ca(ca.cert_pem(), &ca.key_pem())?;
+        self.write_ca(ca.cert_pem(), ca.key_pem())?;
         Ok(ca)
     }
 
