@@ -105,7 +105,7 @@ struct Watchdog {
     node: String,
     api_ms: Option<u64>,
     saved_ms: u64,
-    /// The last contact that a previous agent process recorded since this boot.
+    /// The last contact that a previous agent process recorded since this boot, or that running pods imply.
     restored_ms: Option<u64>,
     renew_attempt_ms: u64,
     checked_ms: u64,
@@ -183,6 +183,14 @@ impl Watchdog {
         }
         self.save_contact()?;
         let known = self.current_state(terms.as_ref(), control_plane).await;
+        if let Some(at) = known.contact_implied_by_pods()
+            && known.now_ms.saturating_sub(self.checked_ms) >= RETRY_INTERVAL_MS
+        {
+            self.checked_ms = known.now_ms;
+            if workload::has_pods(self.paths(), &self.node).await {
+                self.restored_ms = Some(at);
+            }
+        }
         match decide::next(&known) {
             Action::Nothing => {}
             Action::RenewLease => self.renew_lease(&known, terms.as_ref()).await?,
@@ -307,7 +315,8 @@ impl Watchdog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::files;
+    use crate::host::tool::Output;
+    use crate::host::{fault_injection, files};
     use crate::state::markers;
     use crate::testing::temp_root::temp_paths;
 
@@ -376,6 +385,32 @@ mod tests {
             (view(paths), gate(&isolation)),
             (Some(policy(12_000)), false)
         );
+    }
+
+    #[tokio::test]
+    async fn running_pods_start_the_deadline_of_a_control_plane_without_contact() {
+        for (tasks, has_deadline) in [("", false), ("web 7 RUNNING\n", true)] {
+            let (_root, isolation) = worker();
+            let paths = &isolation.paths;
+            let manifest = paths.kubernetes().join("manifests/kube-apiserver.yaml");
+            files::make_folder(manifest.parent().unwrap(), 0o700).unwrap();
+            files::write_atomic(&manifest, b"kind: Pod", 0o600).unwrap();
+            isolation.set_policy(&policy(12_000));
+            let terms = record::load(paths).unwrap().unwrap();
+            record::arm(paths, &terms, false, 1).unwrap();
+            let mut watchdog = Watchdog::new(isolation.clone(), "n1".into());
+            watchdog.restored_ms = None; // A boot deletes the record of the last contact.
+            let tasks = Output::fake(0, &format!("TASK PID STATUS\n{tasks}"));
+            let programs = fault_injection::Programs {
+                is_read_only: |_| true,
+                play: Box::new(move |_, _| Some(tasks.clone())),
+            };
+            fault_injection::begin(programs, None);
+            watchdog.tick().await.expect_err("there is no API server");
+            fault_injection::end();
+            let known = watchdog.current_state(Some(&terms), true).await;
+            assert_eq!(known.remaining_ms().is_some(), has_deadline);
+        }
     }
 
     /// A restart of the agent neither stops the pods nor extends their deadline.

@@ -37,6 +37,16 @@ impl IsolationState {
             PodState::Stopped => None,
         }
     }
+
+    /// The last contact to assume if pods other than static ones are found running, or `None` if that would tell nothing new.
+    ///
+    /// After a boot, a control plane's kubelet may reach the API server and start pods before the agent has renewed the Lease. The pods
+    /// must still stop if that contact was the last one. It is dated back, because they are found only some seconds later.
+    pub fn contact_implied_by_pods(&self) -> Option<u64> {
+        let has_contact = self.coordinator_ms.or(self.api_ms).is_some();
+        let applies = self.control_plane && self.pods == PodState::MayRun && !has_contact;
+        applies.then_some(self.now_ms.saturating_sub(self.fence_ms? / 2))
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,6 +121,17 @@ mod tests {
             still_running: false,
             control_plane: false,
         }
+    }
+
+    #[test]
+    fn pods_that_started_after_a_boot_without_contact_are_stopped() {
+        let mut booted = known();
+        (booted.coordinator_ms, booted.control_plane) = (None, true);
+        booted.coordinator_ms = booted.contact_implied_by_pods();
+        assert_eq!(next(&booted), Action::RenewLease);
+        booted.now_ms += FENCE / 2;
+        assert_eq!(booted.contact_implied_by_pods(), None);
+        assert_eq!(next(&booted), Action::Stop);
     }
 
     type Change = fn(&mut IsolationState);

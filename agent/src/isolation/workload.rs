@@ -52,6 +52,11 @@ pub async fn still_running(paths: &Paths, node: &str) -> bool {
     !stopped || !containers(paths, node).await.is_ok_and(|it| it.is_empty())
 }
 
+/// Whether pods other than static ones are seen running. containerd may not answer yet after a boot, and has started nothing then.
+pub async fn has_pods(paths: &Paths, node: &str) -> bool {
+    containers(paths, node).await.is_ok_and(|it| !it.is_empty())
+}
+
 async fn stop_kubelet() -> Result<(), Problem> {
     let stop = Tool::new("systemctl").args(["stop", kubelet::UNIT]);
     if stop.timeout(KUBELET_STOP_TIMEOUT).ok().await.is_ok() {

@@ -95,7 +95,8 @@ fn a_skipped_storage_check_is_caught() {
 
 #[test]
 fn no_pod_runs_twice() {
-    for seed in 1..=POD_SEEDS {
+    // In the last one, a control plane starts the pod within a second of contact after a boot.
+    for seed in (1..=POD_SEEDS).chain([2_036_781]) {
         let report = pods::run(seed, dead::next, false).expect("run");
         assert_eq!(report.violation, None, "seed {seed}");
     }

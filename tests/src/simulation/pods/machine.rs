@@ -174,6 +174,9 @@ impl Machine {
             still_running: self.runs_pod(),
             control_plane: self.is_member(),
         };
+        if let Some(at) = known.contact_implied_by_pods().filter(|_| self.runs_pod()) {
+            self.coordinator_ms = Some(at);
+        }
         match decide::next(&known) {
             Action::Nothing => {}
             Action::RenewLease => self.renew(run.now, api),
