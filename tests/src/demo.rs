@@ -33,7 +33,7 @@ pub fn kubernetes() -> Result<()> {
     let fleet = Fleet::new(lab, &["n1", "n2", "n3", "w1", "lb"])?;
     kubernetes::add_artifacts(&fleet)?;
     let text = kubernetes::file(&fleet, "demo", &CONTROL_PLANES, &["w1"], Some("lb"))?;
-    form(&fleet, &text)?;
+    form(&fleet, &text.replace(kubernetes::UNUSED_FRONTEND, ""))?;
 
     let n1 = fleet.node("n1")?;
     println!("\nStarting the Deployment hello on the worker, and the pod client on {n1}.");

@@ -7,6 +7,10 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::time::Duration;
 
+/// A second frontend of the load balancer. Nothing listens behind it, so `quorate check` reports it.
+pub const UNUSED_FRONTEND: &str =
+    "  frontends:\n    - {name: web, port: 80, backendPort: 30080, to: workers}\n";
+
 /// The settings that a lab host needs because it is a container: it has cgroup v1, no kernel configuration, and no
 /// right to lower OOM scores.
 const LAB_CONFIG: &str = r"
@@ -117,9 +121,7 @@ pub fn file_at(
     }
     if !balancers.is_empty() {
         text.push_str("loadBalancer:\n  mode: managed\n");
-        text.push_str(
-            "  frontends:\n    - {name: web, port: 80, backendPort: 30080, to: workers}\n",
-        );
+        text.push_str(UNUSED_FRONTEND);
     }
     // All hosts see the machine's network cards in /sys.
     text.push_str("ignorePreflightErrors: [SystemVerification, KernelModules, EtcdDiskLatency, UniqueMac]\nkubernetes:\n");
