@@ -1,4 +1,4 @@
-//! Installs Kubernetes from a source like pkgs.k8s.io, and all other packages from the machines' own sources.
+//! Installs Kubernetes from a source like Kubernetes' own apt repository, and all other packages from the machines' own sources.
 
 use crate::formation::says_nothing_to_do;
 use crate::kubernetes::{FORM, all_ready};

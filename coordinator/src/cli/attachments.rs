@@ -130,7 +130,7 @@ kubernetes:
     dropIns:
       mirror: mirror.toml
 install:
-  apt: {uri: 'https://pkgs.k8s.io', suite: /, key: k8s.asc}
+  apt: {uri: 'https://pkgs.example.org', suite: /, key: k8s.asc}
 nodes:
   - {name: cp1, roles: [control-plane]}
 ";

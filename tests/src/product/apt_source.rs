@@ -32,7 +32,7 @@ const SUITES: Layout = Layout {
     components: "Components: main\n",
 };
 
-/// The layout of pkgs.k8s.io: one list of all versions, under a path with colons.
+/// The layout of Kubernetes' apt repository: one list of all versions, under a path with colons.
 const FLAT: Layout = Layout {
     at: "/core:/stable:/v1/deb/",
     release: "",

@@ -144,7 +144,7 @@ mod tests {
     use crate::testing::context::{FakeArtifacts, context_under};
 
     const FIELDS: &str =
-        "Types: deb\nURIs: https://pkgs.k8s.io/core:/stable:/v1.33/deb/\nSuites: /";
+        "Types: deb\nURIs: https://pkgs.example.org/core:/stable:/v1.33/deb/\nSuites: /";
 
     fn source() -> AptSource {
         AptSource {
@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn a_source_that_the_host_lists_is_not_duplicated() {
-        const GUIDE: &str = "deb [arch=amd64 signed-by=/etc/apt/keyrings/k8s.gpg] https://pkgs.k8s.io/core:/stable:/v1.33/deb/ /\n";
+        const GUIDE: &str = "deb [arch=amd64 signed-by=/etc/apt/keyrings/k8s.gpg] https://pkgs.example.org/core:/stable:/v1.33/deb/ /\n";
         let (_root, paths) = temp_paths();
         let context = context_at(&paths);
         let source = source();

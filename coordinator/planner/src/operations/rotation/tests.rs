@@ -171,6 +171,7 @@ fn unknown_facts_block_the_rotation() {
     assert_eq!(decision.advance, None);
     let unknown = WaitReason::StateUnknown(name("n2"));
     assert!(decision.waits.contains(&unknown) || !decision.steps.is_empty());
+    assert!(!decision.steps.contains(&Step::SetSans { node: name("n2") }));
     let (mut facts, _) = cluster(1);
     desired.endpoint.address = address("lb");
     desired.operation = Some(ActiveOperation::Rotation(rotation(RotationStage::Switch)));
