@@ -61,7 +61,8 @@ pub fn preflight_gate(facts: &Facts, desired: &DesiredState, now: Time) -> Gate 
         if !known.preflight_fatal.is_empty() || facts.is_given_up(StepKind::Preflight, &node.name) {
             return Gate::Closed;
         }
-        if !passed_preflight(facts, node) {
+        // A node that has failed gets no further step, so its checks would never run. It may have been reinstalled since it passed them.
+        if !passed_preflight(facts, node) && facts.failed(&node.name).is_none() {
             gate = Gate::Pending;
         }
     }

@@ -113,6 +113,17 @@ fn installed_machines_pass_preflight_before_the_bootstrap() {
 }
 
 #[test]
+fn a_failed_node_that_was_reinstalled_does_not_hold_up_the_others() {
+    let (mut facts, desired) = (healthy(2), desired(3));
+    facts.nodes.insert(name("n3"), fresh_node());
+    assert_eq!(preflight_gate(&facts, &desired, NOW), Gate::Pending);
+    fail(&mut facts, "n3", StepKind::Prepare, MAX_ATTEMPTS);
+    assert_eq!(preflight_gate(&facts, &desired, NOW), Gate::Open);
+    fail(&mut facts, "n3", StepKind::Preflight, MAX_ATTEMPTS);
+    assert_eq!(preflight_gate(&facts, &desired, NOW), Gate::Closed);
+}
+
+#[test]
 fn only_a_node_with_state_of_this_cluster_is_reset() {
     let (mut facts, desired) = (healthy(2), desired(3));
     facts.dirty = [name("n3")].into();
