@@ -52,7 +52,7 @@ fn lose(world: &World, name: &str) {
 
 /// Replaces or reinstalls the machine. It keeps its name and enrolls again.
 async fn replace_machine(world: &Arc<World>, name: &str) {
-    world.power_off(name);
+    lose(world, name);
     world.sleep(500, 5_000).await;
     world.reinstall(name);
     world.machine(name, |it| (it.gone, it.lost_voter) = (false, true));
