@@ -207,8 +207,10 @@ impl Checks {
         if let Action::AddMember(add) = action {
             self.addition(&add.peer_url, &truth.learners, &voters);
         }
+        // A member that never started is also removed at rest, when reports may be 45 s old. It has no vote to lose.
         if let Action::RemoveMember(remove) = action
             && !remove.learner_only
+            && !remove.unstarted_only
         {
             self.removal(remove.member_id, &voters, "is to be removed");
         }
