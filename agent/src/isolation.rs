@@ -400,7 +400,7 @@ mod tests {
             record::arm(paths, &terms, false, 1).unwrap();
             let mut watchdog = Watchdog::new(isolation.clone(), "n1".into());
             watchdog.restored_ms = None; // A boot deletes the record of the last contact.
-            let tasks = Output::fake(0, &format!("TASK PID STATUS\n{tasks}"));
+            let tasks = Output::fake(0, format!("TASK PID STATUS\n{tasks}"));
             let programs = fault_injection::Programs {
                 is_read_only: |_| true,
                 play: Box::new(move |_, _| Some(tasks.clone())),
