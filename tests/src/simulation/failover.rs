@@ -2,6 +2,7 @@
 //! turns out to have run all along.
 
 use super::coordinator::Coordinators;
+use super::operator::POLL;
 use super::state::World;
 use quorate_proto::limits::EPOCH_RESTORE_SHIFT;
 use std::sync::Arc;
@@ -13,6 +14,10 @@ const SESSION_MS: (u64, u64) = (20_000, 200_000);
 pub async fn fail_over(world: Arc<World>, coordinators: Arc<Coordinators>) {
     let (old, new) = (&coordinators.all[0], &coordinators.all[1]);
     world.sleep(1_000, 60_000).await;
+    // A coordinator whose backup predates the cluster refuses nodes that the old one has formed meanwhile, as those of another cluster.
+    while old.site().disk.keys("cluster").is_empty() {
+        tokio::time::sleep(POLL).await;
+    }
     let is_dead = world.lock().random.chance(500);
     if is_dead {
         old.crash();

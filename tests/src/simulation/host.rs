@@ -99,8 +99,9 @@ impl World {
         });
     }
 
+    /// Does nothing to a running machine. Booting it again would restart an etcd that a running order has stopped.
     pub fn power_on(&self, name: &str) {
-        if self.machine(name, |it| it.gone) {
+        if self.machine(name, |it| it.gone || it.alive) {
             return;
         }
         let _ = std::fs::remove_dir_all(self.paths(name).runtime());

@@ -244,9 +244,7 @@ fn end_faults(world: &Arc<World>, coordinators: &Coordinators) {
         state.storage = Answer::Yes;
     }
     for name in world.names() {
-        if world.machine(&name, |it| !it.alive) {
-            world.power_on(&name);
-        }
+        world.power_on(&name);
         agent::start(world, &name);
     }
     coordinators.start();
