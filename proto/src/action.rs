@@ -63,6 +63,8 @@ impl Action {
             Action::ConfigureLoadBalancer(_) => Properties { kind: "configure-load-balancer", ..UNIT },
             Action::ApplyManifests(_) => Properties { kind: "apply-manifests", needs_kubernetes: true, cancellable: true, ..UNIT },
             Action::UploadConfig(_) => Properties { kind: "upload-config", needs_kubernetes: true, ..UNIT },
+            Action::ConfigureLocalProxy(_) => Properties { kind: "configure-local-proxy", needs_kubernetes: true, ..UNIT },
+            Action::SpreadDns(_) => Properties { kind: "spread-dns", needs_kubernetes: true, writes_objects: true, ..CALL },
             Action::ConfigureNode(_) => Properties { kind: "configure-node", needs_kubernetes: true, ..CALL },
             Action::DeleteNode(_) => Properties { kind: "delete-node", needs_kubernetes: true, ..CALL },
             Action::Reset(_) => Properties { kind: "reset", ..UNIT },

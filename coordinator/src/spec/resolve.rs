@@ -30,6 +30,10 @@ pub const STATS_PORT: u16 = 8080;
 pub struct Spec {
     pub cluster: ClusterConfig,
     pub mode: Mode,
+    #[serde(default)]
+    pub virtual_ip: Option<String>,
+    #[serde(default)]
+    pub node_local: bool,
     pub stats_port: u16,
     pub frontends: Vec<SpecFrontend>,
     pub nodes: IndexedVec<SpecNode>,

@@ -11,6 +11,10 @@ use std::collections::BTreeSet;
 pub struct DesiredState {
     pub distribution: Distribution,
     pub balancing: Balancing,
+    /// The address that keepalived moves between the managed load balancers.
+    pub virtual_ip: Option<String>,
+    /// Whether each Kubernetes node reaches the API servers through its own proxy.
+    pub node_local: bool,
     pub nodes: IndexedVec<DesiredNode>,
     /// The digest of the add-on manifests, unless they are recorded as applied.
     pub manifests: Option<Digest>,

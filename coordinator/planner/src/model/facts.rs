@@ -57,6 +57,18 @@ pub struct Facts {
     pub orphaned_nodes: BTreeMap<NodeName, OrphanedNode>,
     /// `kubernetes.config` has changed since kubeadm's ConfigMaps were written.
     pub config_changed: bool,
+    /// Unknown also if the cluster has no CoreDNS Deployment.
+    pub dns: Observed<DnsFacts>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct DnsFacts {
+    /// The nodes that run a ready DNS pod.
+    pub nodes: BTreeSet<NodeName>,
+    /// DNS has its placement rules and its disruption budget, and no pod shares a node or a zone without need.
+    pub spread: bool,
+    /// quorate has placed DNS in this cluster before.
+    pub managed: bool,
 }
 
 /// A Node object that belongs to no node of the cluster file.
@@ -87,6 +99,8 @@ pub struct NodeFacts {
     pub api_ready: Observed<bool>,
     pub node_ready: Observed<bool>,
     pub balancer: Observed<BalancerFacts>,
+    /// `None` if the node has no node-local proxy.
+    pub local_proxy: Observed<Option<BalancerFacts>>,
     pub endpoint: Observed<EndpointFacts>,
     /// When its oldest renewable certificate was issued. `None` if it has none.
     pub oldest_issue_unix: Observed<Option<i64>>,
@@ -201,6 +215,17 @@ pub struct BalancerFacts {
     pub current: bool,
     /// It no longer serves the API, and so has no backends.
     pub retired: bool,
+    pub virtual_ip: VirtualIpState,
+}
+
+/// A load balancer's part in the virtual IP.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum VirtualIpState {
+    /// keepalived does not run.
+    #[default]
+    Off,
+    Standby,
+    Holder,
 }
 
 #[derive(Clone, Debug, PartialEq)]
