@@ -2,6 +2,13 @@
 
 use tonic_prost_build::{Builder, FileDescriptorSet};
 
+/// Fields that were added to a message from which the coordinator computes a digest. The digest must not change while they are unset, or
+/// an upgraded coordinator would reconfigure running nodes.
+const OMITTED_BY_DEFAULT: &[&str] = &[
+    "ClusterConfig.node_local",
+    "ConfigureLoadBalancer.virtual_ip",
+];
+
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=quorate");
     println!("cargo:rerun-if-changed=etcd");
@@ -25,7 +32,14 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let bytes = prost::Message::encode_to_vec(&ours);
     std::fs::write(out.join("descriptor.bin"), bytes)?;
 
-    keep_json_names(tonic_prost_build::configure(), &ours)
+    let builder =
+        OMITTED_BY_DEFAULT
+            .iter()
+            .fold(tonic_prost_build::configure(), |builder, field| {
+                let attribute = r#"#[serde(skip_serializing_if = "crate::is_default")]"#;
+                builder.field_attribute(format!(".quorate.v1.{field}"), attribute)
+            });
+    keep_json_names(builder, &ours)
         // BTreeMap keeps encodings, and so digests, the same from run to run.
         .btree_map(".")
         // Queues have room for dozens of messages, each as large as the largest kind.

@@ -7,7 +7,7 @@ mod objects;
 use crate::etcd::standalone::environment;
 use crate::fuzz;
 use crate::haproxy::config::{IpFamily, intact_digest, render};
-use crate::haproxy::stats;
+use crate::haproxy::{Instance, stats};
 use crate::host::{routes, version};
 use crate::kube::kubeconfig;
 use crate::kube::objects::{cluster_info, kube_proxy, kubeadm_config};
@@ -256,7 +256,7 @@ proptest! {
             ("sha256:0a", frontend("api", "n1", &address)),
         ] {
             let order = ConfigureLoadBalancer { digest: digest.into(), frontends: vec![frontend], stats_port: 0 };
-            texts.extend(render(&order, IpFamily::Both));
+            texts.extend(render(Instance::Balancer, &order, IpFamily::Both));
         }
         for text in texts {
             prop_assert!(text.lines().all(is_expected_line), "{}", text);
@@ -288,7 +288,7 @@ proptest! {
         let text = serde_json::to_vec(&entry).expect("JSON");
         prop_assert_eq!(serde_json::from_slice::<Entry>(&text).expect("the same form").order, order.clone());
         if let Some(Action::ConfigureLoadBalancer(action)) = &order.action
-            && let Ok(text) = render(action, IpFamily::V4)
+            && let Ok(text) = render(Instance::Balancer, action, IpFamily::V4)
         {
             prop_assert!(text.lines().all(is_expected_line), "{}", text);
         }

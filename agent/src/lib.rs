@@ -9,7 +9,7 @@
 //! - [`isolation`]: stops the pods of a node that has lost contact with its cluster.
 //! - [`link`]: the mTLS connection to the coordinator.
 //! - [`kubeadm`]: the files, kubelet and static pods of a kubeadm node.
-//! - [`etcd`], [`kube`], [`haproxy`], [`containerd`]: the programs that the agent manages.
+//! - [`etcd`], [`kube`], [`keepalived`], [`haproxy`], [`containerd`]: the programs that the agent manages.
 //! - [`state`]: what the agent stores on disk.
 //! - [`net`], [`host`]: the network, files, services and kernel of the machine.
 //! - [`context`], [`findings`], [`paths`], `json`: what all layers share.
@@ -29,6 +29,7 @@ pub mod haproxy;
 pub mod host;
 pub mod isolation;
 mod json;
+pub mod keepalived;
 pub mod kube;
 pub mod kubeadm;
 pub mod link;

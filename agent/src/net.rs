@@ -1,6 +1,7 @@
 //! Network clients and socket-level operations that do not depend on the program at the other end.
 
 pub mod http;
+pub mod interfaces;
 pub mod kill_connections;
 pub mod listeners;
 pub mod tls_probe;

@@ -12,6 +12,7 @@ pub mod load_balancer;
 mod silent_nodes;
 
 use crate::etcd::standalone::environment_file;
+use crate::haproxy::Instance;
 use crate::host::clock::now_ms;
 use crate::isolation;
 use crate::kube::endpoint::HostPort;
@@ -72,11 +73,12 @@ impl Observer {
         let known = markers.clone().unwrap_or_default();
         let certificates = memory.certificates.view(paths);
         let api_probe = memory.api_startup.probe(paths).await;
-        let (host, mut etcd, mut kube, load_balancer, endpoint) = tokio::join!(
+        let (host, mut etcd, mut kube, load_balancer, local_proxy, endpoint) = tokio::join!(
             host::facts(paths),
             etcd::view(paths, &known),
             kube::view(paths, &known, &api_probe),
             load_balancer::view(paths, &known),
+            load_balancer::of(paths, Instance::LocalProxy, &known),
             endpoint::view(
                 paths,
                 &known,
@@ -104,6 +106,7 @@ impl Observer {
             etcd,
             kube,
             load_balancer,
+            local_proxy,
             endpoint: Some(endpoint),
             certificates,
             same_certificates: false,

@@ -21,6 +21,7 @@ pub mod storage;
 mod testing;
 
 use crate::context::{Context, Distro, Done, Outcome, malformed};
+use crate::haproxy::Instance;
 use crate::host::key_pair;
 use crate::state::markers;
 use certificates::{renewal, serving, sign_client};
@@ -41,7 +42,14 @@ pub async fn execute(context: &Context) -> Done {
         Action::TryPorts(order) => Ok(preflight::probe_ports(order).await),
         Action::Install(order) => install::run(context, order).await,
         Action::Check(order) => check::run(context, order).await,
-        Action::ConfigureLoadBalancer(order) => load_balancer::run(context, order).await,
+        Action::ConfigureLoadBalancer(order) => {
+            load_balancer::run(context, Instance::Balancer, order).await
+        }
+        Action::ConfigureLocalProxy(order) => {
+            load_balancer::run(context, Instance::LocalProxy, order).await
+        }
+        Action::ProbeVirtualIp(order) => probe::virtual_ip::run(order).await,
+        Action::SpreadDns(_) => kubeadm::spread_dns::run(context).await,
         Action::AddMember(order) => membership::add::run(context, order).await,
         Action::PromoteMember(order) => membership::promote::run(context, order).await,
         Action::RemoveMember(order) => membership::remove::run(context, order).await,
@@ -120,6 +128,10 @@ async fn reset(context: &Context, order: &Reset) -> Done {
     // The cluster ID is written before anything else and removed last. Check it, because the coordinator's view of this machine may be
     // stale or missing.
     let present = markers::load(&context.paths)?.cluster_id;
+    // The proxy is set up before the node joins. It goes first, because nothing retries a reset once the cluster ID is gone.
+    if present.is_empty() || present == context.cluster()?.id {
+        load_balancer::local_proxy::remove(context).await?;
+    }
     if present.is_empty() || present != context.cluster()?.id {
         let owner = match present.as_str() {
             "" => "no cluster that quorate manages".to_owned(),

@@ -7,12 +7,26 @@ pub mod documents;
 pub mod guard;
 pub mod ours;
 
+use crate::v1::{ClusterConfig, Endpoint};
 use std::net::IpAddr;
 
 /// containerd's socket, in the form that kubeadm expects.
 pub const CRI_SOCKET: &str = "unix:///run/containerd/containerd.sock";
 /// The API server's port. The load balancer's backends, preflight and the endpoint's health check depend on it.
 pub const API_PORT: u16 = 6443;
+/// Where the node-local proxy listens.
+pub const LOCAL_PROXY: (&str, u16) = ("127.0.0.1", 6444);
+
+/// The address at which nodes reach the API servers.
+pub fn node_endpoint(cluster: &ClusterConfig) -> Option<Endpoint> {
+    match cluster.node_local {
+        true => Some(Endpoint {
+            host: LOCAL_PROXY.0.to_owned(),
+            port: LOCAL_PROXY.1.into(),
+        }),
+        false => cluster.endpoint.clone(),
+    }
+}
 
 /// Whether `image` matches `wanted`. If `wanted` has no tag, any tag matches.
 pub fn is_image(image: &str, wanted: &str) -> bool {

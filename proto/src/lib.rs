@@ -34,3 +34,7 @@ pub mod token;
 
 /// The compiled descriptor of [`v1`], for tests that walk every method.
 pub const DESCRIPTOR: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptor.bin"));
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}

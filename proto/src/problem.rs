@@ -30,6 +30,26 @@ impl Problem {
         .contains(&self.code.as_str())
     }
 
+    /// Several load balancers hold the virtual IP.
+    pub fn split_virtual_ip(address: &str, holders: &[String]) -> Self {
+        let what = format!(
+            "{} hold the virtual IP {address} at the same time",
+            holders.join(" and ")
+        );
+        Problem::new("virtual-ip-split", what)
+            .because("they do not receive each other's VRRP packets, so the network does not carry the virtual IP correctly")
+            .next("allow IP protocol 112 between the load balancers in firewalls and security groups")
+    }
+
+    pub fn unheld_virtual_ip(address: &str) -> Self {
+        Problem::new(
+            "virtual-ip-unheld",
+            format!("no load balancer holds the virtual IP {address}"),
+        )
+        .because("keepalived does not run, or HAProxy does not answer on its statistics port")
+        .next("quorate logs NODE keepalived")
+    }
+
     pub fn new(code: &str, what: impl Into<String>) -> Self {
         Problem {
             code: code.to_owned(),

@@ -1,9 +1,9 @@
 //! Renders HAProxy's configuration for an order. Every value is validated, so none can inject a line.
 
-use super::socket::SOCKET;
-use crate::haproxy;
+use super::instance::Instance;
 use crate::paths::Paths;
 use quorate_pki::Name;
+use quorate_proto::kubeadm::LOCAL_PROXY;
 use quorate_proto::v1::{Backend, ConfigureLoadBalancer, Frontend, HealthCheck, Problem};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
@@ -11,6 +11,9 @@ use std::fmt::Write;
 
 /// The frontend of the statistics page, which is not one of the cluster's frontends.
 pub const STATS: &str = "quorate-stats";
+/// With a virtual IP, this path on the statistics port fails while the API frontend has no healthy server.
+pub const HEALTH_PATH: &str = "/healthz";
+const API: &str = "api";
 /// etcd serves its health check here without TLS. Its client port requires a certificate.
 const ETCD_HEALTH_PORT: u16 = 2381;
 const MAX_NAME: usize = 63;
@@ -27,7 +30,7 @@ const TLS_CHECK_TIMING: &str = "inter 1s fastinter 600ms downinter 500ms fall 3"
 /// thread is idle (backports from early 2024 to autumn 2025).
 const HEAD: &str = "\
 global
-    log /dev/log local0 notice
+    {log}
     chroot /var/lib/haproxy
     stats socket {socket} mode 600 level admin expose-fd listeners
     stats timeout 30s
@@ -53,12 +56,31 @@ defaults
     timeout check 2s
 ";
 
+/// A process that a reload has replaced checks no health, but keeps the node's connections. Keepalive probes end those to a dead machine
+/// within six seconds. The server's kernel answers them, so a busy API server keeps its connections.
+const LOCAL_PROXY_DEFAULTS: &str = "    srvtcpka-idle 2s
+    srvtcpka-intvl 1s
+    srvtcpka-cnt 4
+    default-server tcp-ut 6s
+";
+/// Without a limit, HAProxy reserves memory for as many connections as it may open files.
+const LOCAL_PROXY_GLOBAL: &str = "log stdout format raw local0 notice\n    maxconn 4096";
+
 /// The IP families that the machine can listen on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IpFamily {
     Both,
     /// IPv6 is disabled in the kernel.
     V4,
+}
+
+/// Where the frontends of an instance listen.
+fn bind(instance: Instance, family: IpFamily, port: u16) -> String {
+    match (instance, family) {
+        (Instance::LocalProxy, _) => format!("bind {}:{port}", LOCAL_PROXY.0),
+        (Instance::Balancer, IpFamily::Both) => format!("bind :::{port} v4v6"),
+        (Instance::Balancer, IpFamily::V4) => format!("bind 0.0.0.0:{port}"),
+    }
 }
 
 impl IpFamily {
@@ -68,28 +90,46 @@ impl IpFamily {
             false => IpFamily::V4,
         }
     }
-
-    fn bind(self, port: u16) -> String {
-        match self {
-            IpFamily::Both => format!("bind :::{port} v4v6"),
-            IpFamily::V4 => format!("bind 0.0.0.0:{port}"),
-        }
-    }
 }
 
-pub fn render(order: &ConfigureLoadBalancer, family: IpFamily) -> Result<String, Problem> {
+pub fn render(
+    instance: Instance,
+    order: &ConfigureLoadBalancer,
+    family: IpFamily,
+) -> Result<String, Problem> {
     check_unique(order)?;
+    let (global, defaults) = match instance {
+        Instance::Balancer => ("log /dev/log local0 notice", ""),
+        Instance::LocalProxy => (LOCAL_PROXY_GLOBAL, LOCAL_PROXY_DEFAULTS),
+    };
     let mut body = HEAD
-        .replace("{socket}", SOCKET)
-        .replace("{health}", haproxy::STATE_FILE);
+        .replace("{log}", global)
+        .replace("{socket}", instance.socket())
+        .replace("{health}", instance.state_file())
+        + defaults;
     for frontend in &order.frontends {
-        body += &proxy(frontend, family)?;
+        let bind = bind(instance, family, port(&frontend.name, frontend.port)?);
+        body += &proxy(frontend, &bind)?;
     }
     if order.stats_port != 0 {
-        let bind = family.bind(port("loadBalancer.statsPort", order.stats_port)?);
+        let bind = bind(
+            instance,
+            family,
+            port("loadBalancer.statsPort", order.stats_port)?,
+        );
         body += &format!(
             "\nfrontend {STATS}\n    mode http\n    {bind}\n    timeout client 30s\n    stats enable\n    stats uri /\n    stats refresh 5s\n"
         );
+        if order.virtual_ip.is_some() {
+            let fails = match order.frontends.iter().any(|it| it.name == API) {
+                true => format!("{{ nbsrv({API}) lt 1 }}"),
+                false => "TRUE".to_owned(),
+            };
+            let _ = writeln!(
+                body,
+                "    monitor-uri {HEALTH_PATH}\n    monitor fail if {fails}"
+            );
+        }
     }
     Ok(format!(
         "# Written by quorate-agent; changes are overwritten.\n# digest {}\n# content {}\n{body}",
@@ -110,9 +150,8 @@ fn content_hash(body: &str) -> String {
     format!("sha256:{}", hex::encode(Sha256::digest(body.as_bytes())))
 }
 
-fn proxy(frontend: &Frontend, family: IpFamily) -> Result<String, Problem> {
+fn proxy(frontend: &Frontend, bind: &str) -> Result<String, Problem> {
     let name = proxy_name(&frontend.name)?;
-    let bind = family.bind(port(name, frontend.port)?);
     let (checks, options) = health_check(frontend)?;
     // One section for both sides: HAProxy 3.3 and later refuse a frontend and a backend of the same name.
     let mut text = format!("\nlisten {name}\n    {bind}\n    balance leastconn\n");

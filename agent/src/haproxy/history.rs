@@ -121,7 +121,7 @@ mod tests {
                 digest: format!("sha256:{change}"),
                 ..ConfigureLoadBalancer::default()
             };
-            let own = render(&order, IpFamily::Both).unwrap();
+            let own = render(crate::haproxy::Instance::Balancer, &order, IpFamily::Both).unwrap();
             back_up(&file, own.as_bytes()).unwrap();
         }
         let copy = |number: &u64| folder.path().join(format!("haproxy.cfg.quorate-{number}"));

@@ -2,7 +2,8 @@
 //! machine that is busy for half a second, as during the reload, fails the first check of every server, which would cut all client
 //! connections. With the saved state it takes several failures in a row, as usual.
 
-use super::{CONFIG_FILE, STATE_FILE, socket};
+use super::instance::Instance;
+use super::socket;
 use crate::host::files;
 use crate::paths::Paths;
 use quorate_proto::v1::{Backend, ConfigureLoadBalancer, Problem};
@@ -12,23 +13,27 @@ use std::collections::HashMap;
 const EMPTY_STATE: &str = "1\n";
 
 /// Saves the state before a reload. A failure is only logged; a server is then marked down at its first failed check.
-pub async fn save(paths: &Paths, order: &ConfigureLoadBalancer) {
-    let kept = match socket::send_command(paths, "show servers state").await {
+pub async fn save(paths: &Paths, instance: Instance, order: &ConfigureLoadBalancer) {
+    let kept = match socket::send_command(paths, instance, "show servers state").await {
         Ok(state) => files::write_atomic(
-            &paths.at(STATE_FILE),
+            &paths.at(instance.state_file()),
             unchanged_state(&state, order).as_bytes(),
             0o644,
         ),
         Err(problem) => Err(problem),
     };
     if let Err(problem) = kept {
-        tracing::warn!(%problem, "cannot save HAProxy's server state; reloading {CONFIG_FILE} without it");
+        tracing::warn!(%problem, "cannot save HAProxy's server state; reloading without it");
     }
 }
 
 /// Clears the state after the reload, so that a later start does not use stale health.
-pub fn clear(paths: &Paths) -> Result<(), Problem> {
-    files::write_atomic(&paths.at(STATE_FILE), EMPTY_STATE.as_bytes(), 0o644)
+pub fn clear(paths: &Paths, instance: Instance) -> Result<(), Problem> {
+    files::write_atomic(
+        &paths.at(instance.state_file()),
+        EMPTY_STATE.as_bytes(),
+        0o644,
+    )
 }
 
 /// Keeps only the state of unchanged servers. Besides health, HAProxy would restore the old port in place of the configured one, and the

@@ -1,5 +1,6 @@
 //! Sends commands to HAProxy's runtime socket, one per connection.
 
+use super::instance::Instance;
 use super::stats::{self, Row};
 use crate::paths::Paths;
 use quorate_proto::v1::Problem;
@@ -8,41 +9,45 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
-pub const SOCKET: &str = "/run/haproxy/admin.sock";
 /// HAProxy responds from memory.
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// Enough for a table of several thousand servers.
 const MAX_RESPONSE: u64 = 4 * 1024 * 1024;
 
 /// The proxies and servers of the running process.
-pub async fn stats(paths: &Paths) -> Result<Vec<Row>, Problem> {
-    let table = send_command(paths, "show stat").await?;
+pub async fn stats(paths: &Paths, instance: Instance) -> Result<Vec<Row>, Problem> {
+    let table = send_command(paths, instance, "show stat").await?;
     stats::parse(&table).ok_or_else(|| {
         Problem::new(
             "haproxy-unreadable",
             "cannot parse HAProxy's server statistics",
         )
-        .at(SOCKET)
+        .at(instance.socket())
         .because("the agent does not support this version of HAProxy")
         .next("check the version with `haproxy -v` on the node")
     })
 }
 
 /// The ID of the process that serves the socket. It changes with every reload.
-pub async fn process_id(paths: &Paths) -> Result<u32, Problem> {
-    let info = send_command(paths, "show info").await?;
+pub async fn process_id(paths: &Paths, instance: Instance) -> Result<u32, Problem> {
+    let info = send_command(paths, instance, "show info").await?;
     info.lines()
         .find_map(|line| line.strip_prefix("Pid: "))
         .and_then(|pid| pid.trim().parse().ok())
         .ok_or_else(|| {
-            Problem::new("haproxy-unreadable", "cannot read HAProxy's process id").at(SOCKET)
+            Problem::new("haproxy-unreadable", "cannot read HAProxy's process id")
+                .at(instance.socket())
         })
 }
 
 /// Sends one command. It must not contain a line break or a semicolon, which would start another command.
-pub async fn send_command(paths: &Paths, command: &str) -> Result<String, Problem> {
+pub async fn send_command(
+    paths: &Paths,
+    instance: Instance,
+    command: &str,
+) -> Result<String, Problem> {
     let work = async {
-        let mut stream = UnixStream::connect(paths.at(SOCKET)).await?;
+        let mut stream = UnixStream::connect(paths.at(instance.socket())).await?;
         stream.write_all(format!("{command}\n").as_bytes()).await?;
         let mut answer = Vec::new();
         stream.take(MAX_RESPONSE).read_to_end(&mut answer).await?;
@@ -50,19 +55,20 @@ pub async fn send_command(paths: &Paths, command: &str) -> Result<String, Proble
     };
     match tokio::time::timeout(TIMEOUT, work).await {
         Ok(Ok(answer)) => Ok(answer),
-        Ok(Err(error)) => Err(unreachable(format!(
-            "cannot reach HAProxy's runtime socket: {error}"
-        ))),
-        Err(_) => Err(unreachable(format!(
-            "HAProxy did not respond within {} ms",
-            TIMEOUT.as_millis()
-        ))),
+        Ok(Err(error)) => Err(unreachable(
+            instance,
+            format!("cannot reach HAProxy's runtime socket: {error}"),
+        )),
+        Err(_) => Err(unreachable(
+            instance,
+            format!("HAProxy did not respond within {} ms", TIMEOUT.as_millis()),
+        )),
     }
 }
 
-fn unreachable(what: String) -> Problem {
+fn unreachable(instance: Instance, what: String) -> Problem {
     Problem::new("haproxy-down", what)
-        .at(SOCKET)
-        .because("haproxy.service is not running")
-        .next("quorate logs NODE haproxy")
+        .at(instance.socket())
+        .because(format!("{} is not running", instance.unit()))
+        .next(instance.logs())
 }

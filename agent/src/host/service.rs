@@ -1,11 +1,34 @@
 //! Controls this host's systemd units. State is read from properties, never from the text of `systemctl status`.
 
+use super::files;
 use super::tool::Tool;
+use crate::paths::Paths;
 use quorate_proto::v1::Problem;
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// Slightly longer than systemd's own 90 s timeout for a start or stop, so that systemd's error is the one reported.
 const UNIT_TIMEOUT: Duration = Duration::from_secs(100);
+
+pub fn unit_file(paths: &Paths, unit: &str) -> PathBuf {
+    paths.at("/etc/systemd/system").join(unit)
+}
+
+/// Writes one of quorate's own units, and has systemd read it.
+pub async fn install(paths: &Paths, unit: &str, text: &str) -> Result<(), Problem> {
+    let wrote = files::write_if_changed(&unit_file(paths, unit), text.as_bytes(), 0o644)?;
+    match wrote || property(unit, "NeedDaemonReload").await? == "yes" {
+        true => daemon_reload().await,
+        false => Ok(()),
+    }
+}
+
+/// Stops and deletes one of quorate's own units.
+pub async fn uninstall(paths: &Paths, unit: &str) -> Result<(), Problem> {
+    stop_and_disable(unit).await?;
+    files::remove(&unit_file(paths, unit))?;
+    daemon_reload().await
+}
 
 pub async fn daemon_reload() -> Result<(), Problem> {
     systemctl(&["daemon-reload"]).await

@@ -1,6 +1,7 @@
 //! Decides which files of a node refer to the cluster's endpoint, and which to the node's own API server.
 
 use crate::net::http::authority;
+use quorate_proto::kubeadm::LOCAL_PROXY;
 use quorate_proto::v1::EndpointRefKind;
 use std::net::IpAddr;
 
@@ -33,6 +34,10 @@ pub fn kind(file: &str, server: &HostPort, own: Option<&HostPort>) -> EndpointRe
         }
         _ => EndpointRefKind::Outside,
     }
+}
+
+pub fn is_local_proxy(server: &HostPort) -> bool {
+    (server.0.as_str(), server.1) == LOCAL_PROXY
 }
 
 fn is_own(server: &HostPort, own: &HostPort) -> bool {

@@ -8,8 +8,9 @@ use super::config::Config;
 use super::layout::{KUBECONFIGS, KUBELET, Layout, SUPER_ADMIN};
 use crate::context::Context;
 use crate::host::{files, service};
-use crate::kube::kubeconfig::{Kubeconfig, with_pair_file};
+use crate::kube::kubeconfig::{Kubeconfig, with_pair_file, with_server};
 use crate::net::http::Target;
+use quorate_proto::kubeadm::LOCAL_PROXY;
 use quorate_proto::v1::Problem;
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -38,6 +39,13 @@ pub async fn write_kubeconfigs(
         }
     }
     phase(context, &["kubeconfig", "all"], &config.for_init()).await?;
+    if context.cluster()?.node_local {
+        // kubeadm points a control plane's kubelet to its own API server.
+        let (file, (host, port)) = (layout.kubernetes("kubelet.conf"), LOCAL_PROXY);
+        let text = zeroize::Zeroizing::new(files::read_text(&file)?);
+        let text = zeroize::Zeroizing::new(with_server(&text, &format!("https://{host}:{port}")));
+        files::write_atomic(&file, text.as_bytes(), 0o600)?;
+    }
     if !first {
         // `kubeadm join` does not create super-admin.conf.
         files::remove(&layout.kubernetes(SUPER_ADMIN))?;

@@ -1,7 +1,9 @@
 //! Answers the coordinator's log queries. A query is not an order: it is not journaled and does not wait for running orders.
 
+use crate::haproxy::Instance;
 use crate::host::logs::{self, Attempt, Container, Page, Range, Unit};
 use crate::host::service;
+use crate::keepalived;
 use crate::link::outbox::Outbox;
 use crate::paths::Paths;
 use quorate_proto::v1::{LogComponent, LogLine, LogPage, LogQuery, LogReply, Problem};
@@ -87,7 +89,9 @@ fn source(paths: &Paths, query: &LogQuery) -> Result<Source, Problem> {
         LogComponent::Agent => Source::Journal(Unit::Agent),
         LogComponent::Kubelet => service("kubelet.service"),
         LogComponent::Containerd => service("containerd.service"),
-        LogComponent::Haproxy => service("haproxy.service"),
+        LogComponent::Haproxy => service(Instance::Balancer.unit()),
+        LogComponent::LocalProxy => service(Instance::LocalProxy.unit()),
+        LogComponent::Keepalived => service(keepalived::UNIT),
         LogComponent::Etcd if etcd_is_a_pod(paths, &query.cursor) => Source::Pod("etcd"),
         LogComponent::Etcd => service("etcd.service"),
         LogComponent::KubeApiserver => Source::Pod("kube-apiserver"),

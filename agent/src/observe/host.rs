@@ -3,10 +3,10 @@
 use crate::host::files::nearest_existing;
 use crate::host::machine::{boot_id, hostname, machine_id, read_trimmed};
 use crate::host::tool::Tool;
+use crate::keepalived;
 use crate::link::dial;
+use crate::net::interfaces;
 use crate::paths::Paths;
-use nix::ifaddrs::getifaddrs;
-use nix::net::if_::InterfaceFlags;
 use nix::sys::statvfs::statvfs;
 use quorate_proto::v1::HostFacts;
 use std::collections::{BTreeMap, BTreeSet};
@@ -116,20 +116,11 @@ fn uptime(uptime: &str) -> i64 {
 
 /// The addresses at which other machines may reach this one. The first is the node's address unless the cluster file sets one.
 fn addresses(paths: &Paths) -> Vec<String> {
-    let Ok(interfaces) = getifaddrs() else {
-        return Vec::new();
-    };
-    let found: Vec<(String, IpAddr)> = interfaces
-        .filter(|interface| {
-            interface.flags.contains(InterfaceFlags::IFF_UP)
-                && !interface.flags.contains(InterfaceFlags::IFF_LOOPBACK)
-        })
-        .filter_map(|interface| {
-            let address = interface.address?;
-            let four = address.as_sockaddr_in().map(|a| IpAddr::from(a.ip()));
-            let address = four.or_else(|| address.as_sockaddr_in6().map(|a| IpAddr::from(a.ip())));
-            Some((interface.interface_name, address.filter(is_reachable)?))
-        })
+    let virtual_ip = keepalived::address(paths);
+    let found: Vec<(String, IpAddr)> = interfaces::addresses()
+        .into_iter()
+        .map(|it| (it.interface, it.network.addr()))
+        .filter(|(_, address)| is_reachable(address) && Some(*address) != virtual_ip)
         .collect();
     let routes = read_trimmed(paths, "/proc/net/route");
     let ordered = preferred_first(&found, dial::local_address(), &routes);

@@ -1,17 +1,25 @@
 //! Reports the state of this node's HAProxy and of its backends.
 
 use crate::haproxy::stats::Row;
-use crate::haproxy::{self, config, socket};
+use crate::haproxy::{Instance, config, socket};
 use crate::host::files;
+use crate::keepalived;
 use crate::paths::Paths;
 use quorate_proto::v1::{BackendState, FrontendState, LoadBalancerView, Markers, Problem};
 
 /// Always returns a view, because not being a load balancer is a known state.
 pub async fn view(paths: &Paths, markers: &Markers) -> Option<LoadBalancerView> {
-    if markers.load_balancer.is_empty() {
-        return Some(LoadBalancerView::default());
-    }
-    let mut view = match socket::stats(paths).await {
+    let haproxy = of(paths, Instance::Balancer, markers).await;
+    Some(LoadBalancerView {
+        virtual_ip: keepalived::view(paths),
+        ..haproxy.unwrap_or_default()
+    })
+}
+
+/// `None` if quorate does not manage this instance.
+pub async fn of(paths: &Paths, instance: Instance, markers: &Markers) -> Option<LoadBalancerView> {
+    let marker = Some(instance.marker(markers)).filter(|it| !it.is_empty())?;
+    let mut view = match socket::stats(paths, instance).await {
         Ok(rows) => LoadBalancerView {
             running: true,
             backends: backends(&rows),
@@ -23,7 +31,7 @@ pub async fn view(paths: &Paths, markers: &Markers) -> Option<LoadBalancerView> 
             ..LoadBalancerView::default()
         },
     };
-    match digest(paths, markers) {
+    match digest(paths, instance, marker) {
         Ok(digest) => view.digest = digest,
         Err(problem) => {
             view.problem.get_or_insert(problem);
@@ -33,11 +41,11 @@ pub async fn view(paths: &Paths, markers: &Markers) -> Option<LoadBalancerView> 
 }
 
 /// The digest of the applied configuration. Fails if the file no longer matches it.
-fn digest(paths: &Paths, markers: &Markers) -> Result<String, Problem> {
-    let file = paths.at(haproxy::CONFIG_FILE);
+fn digest(paths: &Paths, instance: Instance, marker: &str) -> Result<String, Problem> {
+    let file = paths.at(instance.config_file());
     let text = files::read_text(&file)?;
-    if config::intact_digest(&text) == Some(&markers.load_balancer) {
-        return Ok(markers.load_balancer.clone());
+    if config::intact_digest(&text) == Some(marker) {
+        return Ok(marker.to_owned());
     }
     Err(Problem::new(
         "load-balancer-changed",

@@ -10,6 +10,7 @@ mod services;
 
 use crate::context::{Context, Done, Outcome};
 use crate::findings::{ignore, ok, warning};
+use crate::haproxy::Instance;
 use crate::kubeadm::user_settings::Documents;
 use crate::observe;
 use crate::state::markers;
@@ -49,13 +50,14 @@ async fn check_all(
 ) -> Vec<Finding> {
     let roles = Roles::of(cluster.distribution(), markers, action.voter);
     let paths = &context.paths;
-    let (services, clock, disks, etcd, kube, balancer, causes) = tokio::join!(
+    let (services, clock, disks, etcd, kube, balancer, proxy, causes) = tokio::join!(
         services::check(cluster.distribution(), markers, action.voter),
         host::clock(),
         host::disks(context, documents, roles.etcd, roles.containers),
         observe::etcd::view(paths, markers),
         observe::kube::view(paths, markers, &Ok(())),
         observe::load_balancer::view(paths, markers),
+        observe::load_balancer::of(paths, Instance::LocalProxy, markers),
         crashes::find(context, roles.containers, roles.etcd),
     );
     let mut findings = services;
@@ -80,6 +82,9 @@ async fn check_all(
     }
     if roles.load_balancer {
         findings.extend(load_balancer::evaluate(balancer.as_ref()));
+    }
+    if let Some(proxy) = &proxy {
+        findings.push(load_balancer::evaluate_local_proxy(proxy));
     }
     findings.extend(certificates::check(paths, SystemTime::now()));
     findings.extend(disks);

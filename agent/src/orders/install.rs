@@ -8,8 +8,10 @@ pub mod packages;
 pub mod prepare_host;
 mod runtime;
 
+use super::preflight::virtual_ip;
 use crate::containerd::{self, host_config};
 use crate::context::{Context, Done, Outcome};
+use crate::findings;
 use crate::host::{files, kernel, swap};
 use crate::kubeadm::user_settings::Documents;
 use crate::state::markers;
@@ -24,9 +26,10 @@ use runtime::sandbox_image;
 
 pub async fn run(context: &Context, action: &Install) -> Done {
     let archives = images::for_role(&action.artifacts, context.node()?.member);
-    match action.images_only {
-        true => images::ensure_imported(context, &archives, &mut Downloads::default()).await?,
-        false => install_all(context, action, &archives).await?,
+    match (action.images_only, action.packages_only) {
+        (true, _) => images::ensure_imported(context, &archives, &mut Downloads::default()).await?,
+        (false, true) => add_packages(context, action).await?,
+        (false, false) => install_all(context, action, &archives).await?,
     }
     // The artifacts are now in containerd, dpkg and the binary directory, so the cached copies can be deleted.
     // The cache may be a mount point or a link, so only its entries are removed. They are named by digest.
@@ -37,12 +40,31 @@ pub async fn run(context: &Context, action: &Install) -> Done {
     }
     files::remove_if_empty(&cache);
     markers::update(&context.paths, |markers| {
-        markers.images.clone_from(&action.images_digest);
+        if !action.packages_only {
+            markers.images.clone_from(&action.images_digest);
+        }
         if !action.images_only {
+            markers.packages.clone_from(&action.packages_digest);
+        }
+        if !action.images_only && !action.packages_only {
             markers.install.clone_from(&action.digest);
         }
     })?;
     Ok(Outcome::done())
+}
+
+/// Adds packages to a running node. Such a node has no preflight checks, so the virtual IP is checked here.
+async fn add_packages(context: &Context, action: &Install) -> Result<(), Problem> {
+    let cluster = context.cluster()?;
+    let mut findings = Vec::from_iter(virtual_ip::check(&action.unused_address).await);
+    findings::ignore(&mut findings, &cluster.ignore_preflight_errors);
+    if findings::any_fatal(&findings) {
+        return Err(findings.remove(0).problem.unwrap_or_default());
+    }
+    let inventory = Inventory::make(context, action, cluster, &[]).await?;
+    let mut fetches = Downloads::start(context, inventory.artifacts());
+    let (plan, installed) = (&inventory.plan, &inventory.installed);
+    packages::ensure_installed(context, action, plan, installed, &mut fetches).await
 }
 
 async fn install_all(

@@ -1,11 +1,13 @@
-//! Applies a new HAProxy configuration without dropping connections, and verifies that the running process uses it.
+//! Applies a new configuration to an HAProxy instance without dropping connections, and verifies that the running process uses it.
 
+pub mod local_proxy;
 pub mod remove;
 #[cfg(test)]
 mod tests;
+pub mod virtual_ip;
 
 use crate::context::{Context, Done, Outcome};
-use crate::haproxy::{self, UNIT, config, diff, history, server_state, socket};
+use crate::haproxy::{Instance, config, diff, history, server_state, socket};
 use crate::host::backups::BackupKind;
 use crate::host::tool::Tool;
 use crate::host::{files, logs, service};
@@ -25,35 +27,56 @@ const POLL: Duration = Duration::from_millis(100);
 /// How many lines of HAProxy's output an error shows.
 const MESSAGE_LINES: usize = 8;
 
-pub async fn run(context: &Context, order: &ConfigureLoadBalancer) -> Done {
+pub async fn run(context: &Context, instance: Instance, order: &ConfigureLoadBalancer) -> Done {
+    match (instance, order.digest.is_empty()) {
+        (Instance::Balancer, true) => remove::run(context).await?,
+        (Instance::LocalProxy, true) => local_proxy::remove(context).await?,
+        (Instance::Balancer, false) => {
+            apply(context, instance, order).await?;
+            virtual_ip::apply(context, order).await?;
+        }
+        (Instance::LocalProxy, false) => {
+            local_proxy::install_unit(context).await?;
+            apply(context, instance, order).await?;
+        }
+    }
+    // The marker comes last, so that the coordinator repeats an interrupted order.
+    markers::update(&context.paths, |markers| {
+        instance.set_marker(markers, &order.digest);
+    })?;
+    Ok(Outcome::done())
+}
+
+async fn apply(
+    context: &Context,
+    instance: Instance,
+    order: &ConfigureLoadBalancer,
+) -> Result<(), Problem> {
     let paths = &context.paths;
-    let text = config::render(order, config::IpFamily::of(paths))?;
-    let file = paths.at(haproxy::CONFIG_FILE);
+    let text = config::render(instance, order, config::IpFamily::of(paths))?;
+    let file = paths.at(instance.config_file());
     let present = files::read_optional(&file)?;
     let same = present.as_deref() == Some(text.as_bytes());
-    let known = markers::load(paths)?.load_balancer == order.digest;
-    if same && known && is_serving(paths, order).await {
-        return Ok(Outcome::done());
+    let known = instance.marker(&markers::load(paths)?) == order.digest;
+    if same && known && is_serving(paths, instance, order).await {
+        return Ok(());
     }
-    server_state::clear(paths)?;
+    server_state::clear(paths, instance)?;
     if !same {
         check(&file, &text).await?;
-        check_ports_free(paths, order)?;
-        drain_removed_servers(context, order).await;
-        if let Some(present) = &present {
+        check_ports_free(paths, instance, order)?;
+        drain_removed_servers(context, instance, order).await;
+        if let (Instance::Balancer, Some(present)) = (instance, &present) {
             history::back_up(&file, present)?;
         }
         files::write_atomic(&file, text.as_bytes(), 0o644)?;
     }
-    let activated = activate(context, order).await;
-    if let Err(problem) = activated.and(server_state::clear(paths)) {
-        restore(context, &file, present.as_deref()).await;
+    let activated = activate(context, instance, order).await;
+    if let Err(problem) = activated.and(server_state::clear(paths, instance)) {
+        restore(context, instance, &file, present.as_deref()).await;
         return Err(problem);
     }
-    markers::update(paths, |markers| {
-        markers.load_balancer.clone_from(&order.digest)
-    })?;
-    Ok(Outcome::done())
+    Ok(())
 }
 
 /// Has HAProxy validate a draft next to the real configuration file.
@@ -81,7 +104,11 @@ async fn check(file: &Path, text: &str) -> Result<(), Problem> {
 }
 
 /// Reports which process holds a required port. HAProxy itself would log only that it cannot bind.
-fn check_ports_free(paths: &Paths, order: &ConfigureLoadBalancer) -> Result<(), Problem> {
+fn check_ports_free(
+    paths: &Paths,
+    instance: Instance,
+    order: &ConfigureLoadBalancer,
+) -> Result<(), Problem> {
     let holder = listeners::port_owners(paths);
     let listens = order.frontends.iter().map(|frontend| frontend.port);
     let taken = listens.chain([order.stats_port]).filter_map(|port| {
@@ -94,68 +121,78 @@ fn check_ports_free(paths: &Paths, order: &ConfigureLoadBalancer) -> Result<(), 
         return Ok(());
     }
     Err(Problem::new("port-in-use", taken.join(", "))
-        .at(UNIT)
+        .at(instance.unit())
         .because("another service is running on this machine")
         .next("stop and disable it, or choose another port in the cluster file"))
 }
 
 /// Drains the servers that are being removed, before their machines are changed. They get no new connections, and existing ones may
 /// finish. This is best effort, because HAProxy may not be running.
-async fn drain_removed_servers(context: &Context, order: &ConfigureLoadBalancer) {
-    let Ok(rows) = socket::stats(&context.paths).await else {
+async fn drain_removed_servers(
+    context: &Context,
+    instance: Instance,
+    order: &ConfigureLoadBalancer,
+) {
+    let Ok(rows) = socket::stats(&context.paths, instance).await else {
         return;
     };
     for (proxy, server) in diff::servers_to_disable(&rows, order) {
         context.say(format!("taking {server} out of {proxy}"));
         let command = format!("set server {proxy}/{server} state drain");
-        if let Err(problem) = socket::send_command(&context.paths, &command).await {
+        if let Err(problem) = socket::send_command(&context.paths, instance, &command).await {
             tracing::warn!(%problem, "cannot drain a server; it stays in the backend until the reload");
         }
     }
 }
 
 /// Starts or reloads HAProxy, and waits until the new process serves the new configuration.
-async fn activate(context: &Context, order: &ConfigureLoadBalancer) -> Result<(), Problem> {
+async fn activate(
+    context: &Context,
+    instance: Instance,
+    order: &ConfigureLoadBalancer,
+) -> Result<(), Problem> {
     let paths = &context.paths;
-    let old = socket::process_id(paths).await.ok();
-    service::enable(UNIT).await?;
-    if service::active_state(UNIT).await? == "active" {
+    let old = socket::process_id(paths, instance).await.ok();
+    service::enable(instance.unit()).await?;
+    if service::active_state(instance.unit()).await? == "active" {
         context.say("reloading HAProxy");
-        server_state::save(paths, order).await;
-        service::reload(UNIT).await?;
+        server_state::save(paths, instance, order).await;
+        service::reload(instance.unit()).await?;
     } else {
         context.say("starting HAProxy");
-        service::reset_failed(UNIT).await?;
-        service::start(UNIT).await?;
+        service::reset_failed(instance.unit()).await?;
+        service::start(instance.unit()).await?;
     }
     let since = Instant::now();
     loop {
-        let new = socket::process_id(paths).await.ok();
-        if new.is_some() && new != old && is_serving(paths, order).await {
+        let new = socket::process_id(paths, instance).await.ok();
+        if new.is_some() && new != old && is_serving(paths, instance, order).await {
             return Ok(());
         }
         if since.elapsed() > ACTIVATION_TIMEOUT || context.time_left() < POLL {
-            return Err(activation_failed().await);
+            return Err(activation_failed(instance).await);
         }
         tokio::time::sleep(POLL).await;
     }
 }
 
 /// Whether the running process has exactly the ordered servers.
-async fn is_serving(paths: &Paths, order: &ConfigureLoadBalancer) -> bool {
-    socket::stats(paths)
+async fn is_serving(paths: &Paths, instance: Instance, order: &ConfigureLoadBalancer) -> bool {
+    socket::stats(paths, instance)
         .await
         .is_ok_and(|rows| diff::serves_exactly(&rows, order))
 }
 
 /// Restores the old file, so that HAProxy uses it after a reboot. The old process is still running.
-async fn restore(context: &Context, file: &Path, present: Option<&[u8]>) {
+async fn restore(context: &Context, instance: Instance, file: &Path, present: Option<&[u8]>) {
     let restored = match present {
         Some(bytes) => BackupKind::Rotated.restore(file, bytes, 0o644),
         None => files::remove(file),
     };
-    let reloaded = match service::active_state(UNIT).await {
-        Ok(state) if state == "active" && present.is_some() => service::reload(UNIT).await,
+    let reloaded = match service::active_state(instance.unit()).await {
+        Ok(state) if state == "active" && present.is_some() => {
+            service::reload(instance.unit()).await
+        }
         Ok(_) => Ok(()),
         Err(problem) => Err(problem),
     };
@@ -164,13 +201,16 @@ async fn restore(context: &Context, file: &Path, present: Option<&[u8]>) {
     }
 }
 
-async fn activation_failed() -> Problem {
-    let log = logs::unit_tail(UNIT, 8).await;
+async fn activation_failed(instance: Instance) -> Problem {
+    let log = logs::unit_tail(instance.unit(), 8).await;
     Problem::new(
         "load-balancer-not-taken-over",
         "HAProxy did not load the new configuration; the old one was restored",
     )
-    .at(UNIT)
+    .at(instance.unit())
     .because(log.join("\n"))
-    .next("quorate logs NODE haproxy; the usual cause is a port that another process uses")
+    .next(format!(
+        "{}; the usual cause is a port that another process uses",
+        instance.logs()
+    ))
 }

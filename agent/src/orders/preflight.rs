@@ -9,12 +9,13 @@ mod leftovers;
 pub mod machine;
 mod network;
 mod ports;
-mod reachability;
+pub mod reachability;
 mod role;
 mod software;
 mod subnets;
 mod system;
 mod tools;
+pub mod virtual_ip;
 
 use crate::containerd::host_config;
 use crate::context::{Context, Done, Outcome};
@@ -63,7 +64,7 @@ async fn check_all(
     let markers = markers::load(&context.paths)?;
     let documents = Documents::of(cluster)?;
     let role = Role::of(cluster, node, &markers);
-    let (network, leftovers, environment, software, reach, latency, images) = tokio::join!(
+    let (network, leftovers, environment, software, reach, latency, images, virtual_ip) = tokio::join!(
         network::check(cluster, node),
         leftovers::check(context, role, cluster, &markers, &documents),
         environment::check(context, role, cluster, node),
@@ -71,6 +72,7 @@ async fn check_all(
         reachability::check(&action.reach),
         check_latency(context, role, &documents),
         images::check(&context.paths, &action.images, action.registries),
+        virtual_ip::check(&action.unused_address),
     );
     let mut findings = machine::check(context, role, &documents);
     findings.extend(system::check(context, role, cluster, &documents));
@@ -79,6 +81,7 @@ async fn check_all(
     findings.extend(network);
     findings.extend(subnets::check(context, role, cluster, node));
     findings.extend(reach);
+    findings.extend(virtual_ip);
     findings.extend(latency);
     if role.runs_containers() {
         findings.push(images);

@@ -5,6 +5,7 @@ mod dial;
 #[cfg(test)]
 mod tests;
 mod verdict;
+pub mod virtual_ip;
 
 use crate::context::{self, Context, Done, Outcome};
 use client::ProbeClient;

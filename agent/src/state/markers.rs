@@ -38,12 +38,14 @@ pub fn clear_finished(paths: &Paths) -> Result<(), Problem> {
     }
 }
 
-/// Clears the cluster's markers. Keeps those of preflight, installation and the load balancer, which outlast membership.
+/// Clears the cluster's markers. Keeps those of preflight, installation and HAProxy, which outlast membership.
 pub fn forget_cluster(markers: &mut Markers) {
     *markers = Markers {
         preflight: std::mem::take(&mut markers.preflight),
         install: std::mem::take(&mut markers.install),
         load_balancer: std::mem::take(&mut markers.load_balancer),
+        local_proxy: std::mem::take(&mut markers.local_proxy),
+        packages: std::mem::take(&mut markers.packages),
         ..Markers::default()
     };
 }

@@ -5,11 +5,13 @@ pub mod balancer;
 pub mod dead;
 pub mod images;
 mod limits;
+pub mod local_proxy;
 pub mod nodes;
 mod objects;
 pub mod orphaned_nodes;
 #[cfg(test)]
 mod tests;
+pub mod virtual_ip;
 
 use crate::model::{Context, NodeName, Step};
 use std::collections::BTreeSet;
@@ -24,6 +26,7 @@ pub fn steps(cx: Context<'_>, out_of_balancers: &BTreeSet<NodeName>) -> Vec<Step
     let mut steps = nodes::steps(cx, out_of_balancers);
     steps.extend(objects::steps(facts, desired));
     steps.extend(balancer::verification(facts, desired));
+    steps.extend(virtual_ip::verification(facts, desired));
     steps.retain(|step| {
         let subject = step.subject();
         !facts.is_running(step.kind(), subject)

@@ -4,6 +4,7 @@
 //! arm to `active`. An operation that works node by node implements [`Rollout`](crate::rollout::Rollout) too.
 
 pub mod drill;
+mod node_local;
 pub mod orphan_removal;
 mod recovery;
 mod removal;
@@ -62,6 +63,7 @@ pub(crate) struct Planned<'a> {
 /// The only place that dispatches on the kind of operation.
 pub(crate) fn active(desired: &DesiredState) -> &dyn Operation {
     match &desired.operation {
+        None if desired.switching_nodes => &node_local::Switch,
         None => &NoOperation,
         Some(ActiveOperation::Recovery(it)) => it,
         Some(ActiveOperation::Shutdown(it)) => it,

@@ -105,6 +105,7 @@ fn complete_removal(facts: &mut Facts, desired: &mut DesiredState) {
             connected: true,
             markers: Observed::Known(Markers::default()),
             etcd_running: Observed::Known(false),
+            local_proxy: Observed::Known(None),
             ..NodeFacts::default()
         };
         facts.nodes.insert(removal.node, machine);

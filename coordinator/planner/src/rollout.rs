@@ -196,7 +196,7 @@ pub enum Backend {
     Removed,
 }
 
-/// Waits until the other load balancers have added or removed the node. An unreachable one is not waited for, because its own health
+/// Waits until the other load balancers and local proxies have added or removed the node. An unreachable one is not waited for, because its own health
 /// checks follow whether the node serves.
 pub fn wait_for_balancers(
     cx: Context<'_>,
@@ -216,11 +216,18 @@ pub fn wait_for_balancers(
         .desired
         .balancers()
         .filter(|it| it.name != node.name && node.runs_workloads());
-    Decision::blocked_by(
-        others
-            .filter(outdated)
-            .map(|it| WaitReason::BalancerOutdated(it.name.clone())),
-    )
+    let proxy_differs = |other: &&DesiredNode| {
+        let known = cx.facts.node(&other.name);
+        let proxy = known.local_proxy.known();
+        known.connected
+            && proxy.is_none_or(|it| it.as_ref().is_some_and(|it| it.running && differs(it)))
+    };
+    let with_proxy = cx.desired.nodes.iter().filter(|it| it.name != node.name);
+    let with_proxy = with_proxy.take_while(|_| cx.desired.node_local && node.control_plane);
+    let waiting = others
+        .filter(outdated)
+        .chain(with_proxy.filter(proxy_differs));
+    Decision::blocked_by(waiting.map(|it| WaitReason::BalancerOutdated(it.name.clone())))
 }
 
 /// Decides on a step about `node` that another control plane runs, or waits until one can.

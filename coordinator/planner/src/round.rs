@@ -145,7 +145,10 @@ fn convergence(
     // This is also false while the probes cannot start, because a control plane is not known to serve.
     let proven = controllers::balancer::unproven(facts, desired)
         .next()
-        .is_none();
+        .is_none()
+        && controllers::virtual_ip::unproven(facts, desired)
+            .next()
+            .is_none();
     match (failed.is_empty(), others_rest) {
         (true, true) if proven && *membership == MembershipDecision::Settled => Outcome::Settled,
         (false, true) => Outcome::Stuck(failed),

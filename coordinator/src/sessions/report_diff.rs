@@ -14,6 +14,7 @@ pub fn is_same(one: &NodeReport, other: &NodeReport) -> bool {
         etcd,
         kube,
         load_balancer,
+        local_proxy,
         endpoint,
         certificates,
         same_certificates: _,
@@ -24,6 +25,7 @@ pub fn is_same(one: &NodeReport, other: &NodeReport) -> bool {
         && both(etcd, &other.etcd, same_etcd)
         && *kube == other.kube
         && both(load_balancer, &other.load_balancer, same_load_balancer)
+        && both(local_proxy, &other.local_proxy, same_load_balancer)
         && both(endpoint, &other.endpoint, same_endpoint)
         && (other.same_certificates || *certificates == other.certificates)
         && *snapshots == other.snapshots
@@ -57,6 +59,7 @@ fn same_load_balancer(one: &LoadBalancerView, other: &LoadBalancerView) -> bool 
         problem,
         backends,
         digest,
+        virtual_ip,
         // These are only connection counts, which matter only while an endpoint is being dropped.
         frontends: _,
     } = one;
@@ -64,6 +67,7 @@ fn same_load_balancer(one: &LoadBalancerView, other: &LoadBalancerView) -> bool 
         && *problem == other.problem
         && *backends == other.backends
         && *digest == other.digest
+        && *virtual_ip == other.virtual_ip
 }
 
 fn same_endpoint(one: &EndpointView, other: &EndpointView) -> bool {

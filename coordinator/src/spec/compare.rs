@@ -10,6 +10,17 @@ pub fn refusals(old: &Spec, new: &Spec) -> Vec<Problem> {
     let nodes = old.nodes.iter();
     let mut refusals: Vec<Problem> = nodes.flat_map(|node| of_node(old, new, node)).collect();
     refusals.extend(of_cluster(&old.cluster, &new.cluster));
+    let is_endpoint = |ip: &&String| old.cluster.endpoint.iter().any(|it| it.host == **ip);
+    if let Some(ip) = old.virtual_ip.as_ref().filter(is_endpoint)
+        && old.virtual_ip != new.virtual_ip
+    {
+        refusals.push(fixed(
+            "loadBalancer.virtualIP",
+            ip,
+            new.virtual_ip.as_deref().unwrap_or_default(),
+            "it is the cluster's endpoint, so move the endpoint first, for example to a load balancer's own address: quorate endpoint rotate --cluster NAME HOST:PORT",
+        ));
+    }
     refusals
 }
 

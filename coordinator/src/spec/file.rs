@@ -145,6 +145,12 @@ pub enum Mode {
 pub struct LoadBalancer {
     #[serde(default)]
     pub mode: Mode,
+    /// An address that moves between the managed load balancers.
+    #[serde(default, rename = "virtualIP", alias = "virtualIp")]
+    pub virtual_ip: Option<String>,
+    /// Each node reaches the API servers through its own proxy.
+    #[serde(default)]
+    pub node_local: bool,
     #[serde(default)]
     pub stats_port: Option<u16>,
     /// How long an external load balancer may take to route to all control planes or etcd members.

@@ -3,6 +3,7 @@
 mod cluster;
 mod documents;
 mod endpoint;
+mod high_availability;
 mod install;
 mod nodes;
 #[cfg(test)]
@@ -32,8 +33,6 @@ pub struct Spec {
     pub mode: Mode,
     #[serde(default)]
     pub virtual_ip: Option<String>,
-    #[serde(default)]
-    pub node_local: bool,
     pub stats_port: u16,
     pub frontends: Vec<SpecFrontend>,
     pub nodes: IndexedVec<SpecNode>,
@@ -206,11 +205,14 @@ impl Resolver<'_> {
         self.check_name("name", &self.file.name.clone());
         let nodes = self.nodes();
         self.check_topology(&nodes);
-        let endpoint = self.endpoint(&nodes);
+        let virtual_ip = self.virtual_ip(&nodes);
+        let endpoint = self.endpoint(&nodes, virtual_ip.as_deref());
         self.check_ports(&nodes, &endpoint);
         let kubeadm = self.file.distribution == DistributionField::Kubeadm;
         let documents = self.read_documents(texts);
         let mut cluster = self.cluster(&nodes, endpoint, texts, &documents);
+        cluster.node_local = self.node_local();
+        self.check_virtual_ip_subnets(virtual_ip.as_deref(), &cluster);
         cluster.kubeadm_documents = self.check_documents(documents, &cluster, &nodes);
         let manifests = self.manifests();
         if kubeadm {
@@ -224,6 +226,7 @@ impl Resolver<'_> {
         Spec {
             cluster,
             mode: self.file.load_balancer.mode,
+            virtual_ip,
             stats_port: self.file.load_balancer.stats_port.unwrap_or(STATS_PORT),
             frontends: self.frontends(),
             nodes: nodes.into(),

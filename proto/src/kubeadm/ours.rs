@@ -1,7 +1,7 @@
 //! Generates a node's base kubeadm documents, over which the user's documents are merged.
 
 use super::documents::Kind;
-use super::{API_PORT, CRI_SOCKET};
+use super::{API_PORT, CRI_SOCKET, node_endpoint};
 use crate::v1::{ClusterConfig, NodeConfig};
 use serde_json::{Value, json};
 
@@ -75,7 +75,7 @@ fn cluster_config(cluster: &ClusterConfig) -> Value {
 }
 
 fn endpoint(cluster: &ClusterConfig) -> String {
-    match &cluster.endpoint {
+    match node_endpoint(cluster) {
         Some(endpoint) if endpoint.port > u16::MAX.into() => String::new(),
         Some(endpoint) if endpoint.host.contains(':') => {
             format!("[{}]:{}", endpoint.host, endpoint.port)
@@ -85,10 +85,11 @@ fn endpoint(cluster: &ClusterConfig) -> String {
     }
 }
 
-fn cert_sans(cluster: &ClusterConfig) -> Vec<&String> {
-    let mut names: Vec<&String> = Vec::new();
-    let host = cluster.endpoint.as_ref().map(|endpoint| &endpoint.host);
-    for name in host.into_iter().chain(&cluster.extra_names) {
+fn cert_sans(cluster: &ClusterConfig) -> Vec<String> {
+    let mut names = Vec::new();
+    let endpoints = [cluster.endpoint.clone(), node_endpoint(cluster)];
+    let hosts = endpoints.into_iter().flatten().map(|it| it.host);
+    for name in hosts.chain(cluster.extra_names.iter().cloned()) {
         if !names.contains(&name) {
             names.push(name);
         }

@@ -3,6 +3,7 @@
 use crate::kubernetes::{Api, Component, StaticPod, cluster_names, host_port};
 use crate::node::{EtcdConfig, Start};
 use crate::{Execution, Model, Node, Randomness};
+use quorate_proto::kubeadm::node_endpoint;
 use quorate_proto::v1::*;
 
 /// The content of every key and token, so that a test can search for leaks.
@@ -45,6 +46,9 @@ pub enum Effect<'a> {
     EndRecovery,
 
     ConfigureBalancer(&'a ConfigureLoadBalancer),
+    ConfigureLocalProxy(&'a ConfigureLoadBalancer),
+    ProbeVirtualIp(&'a ProbeVirtualIp),
+    SpreadDns,
     RunBalancer(bool),
     RemoveBalancer,
     RunPart(DrillPart, bool),
@@ -105,6 +109,7 @@ impl<X> Model<X> {
                 node.markers.preflight = old.preflight;
                 node.markers.install = old.install;
                 node.markers.load_balancer = old.load_balancer;
+                node.markers.packages = old.packages;
             }
             Effect::Claim => {
                 let owner = &mut node.markers.cluster_id;
@@ -196,6 +201,21 @@ impl<X> Model<X> {
                 node.balancer = Some(balancer(order));
                 node.markers.load_balancer.clone_from(&order.digest);
             }
+            Effect::ConfigureLocalProxy(order) => {
+                node.local_proxy = (!order.digest.is_empty()).then(|| balancer(order));
+                node.markers.local_proxy.clone_from(&order.digest);
+            }
+            Effect::ProbeVirtualIp(order) => {
+                require(
+                    order.holders.len() < 2,
+                    "virtual-ip-split",
+                    "several nodes hold the virtual IP",
+                )?;
+            }
+            Effect::SpreadDns => api
+                .dns
+                .iter_mut()
+                .for_each(|it| (it.spread, it.managed) = (true, true)),
             Effect::RunBalancer(running) => node.run_balancer(running),
             Effect::RemoveBalancer => {
                 node.balancer = None;
@@ -206,6 +226,7 @@ impl<X> Model<X> {
                 (node.etcd.process, node.etcd.config) = (None, None);
                 (node.etcd.stopped, node.etcd.disabled) = (false, false);
                 node.kubeadm = Default::default();
+                node.local_proxy = None;
             }
 
             Effect::StartKubelet => {
@@ -215,7 +236,7 @@ impl<X> Model<X> {
                     api.config.clone()
                 };
                 node.kubeadm.kubelet = Some(component(config));
-                node.kubeadm.endpoint = host_port(cluster.endpoint.as_ref());
+                node.kubeadm.endpoint = host_port(node_endpoint(cluster).as_ref());
             }
             Effect::RunKubelet(running) => node.kubeadm.run_kubelet(running),
             Effect::SetNodeEndpoint(it) => node.kubeadm.endpoint = host_port(it.endpoint.as_ref()),
@@ -315,6 +336,11 @@ fn balancer(order: &ConfigureLoadBalancer) -> LoadBalancerView {
         running: true,
         digest: order.digest.clone(),
         backends: backends.collect(),
+        virtual_ip: order.virtual_ip.as_ref().map(|it| VirtualIpView {
+            address: it.address.clone(),
+            running: true,
+            held: false,
+        }),
         ..LoadBalancerView::default()
     }
 }

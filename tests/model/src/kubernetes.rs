@@ -1,6 +1,7 @@
 //! Kubernetes as kubeadm sets it up: the kubelet, kubeconfigs and static pods of a node, and the objects in the API.
 
 use crate::{Model, Node};
+use quorate_proto::kubeadm::node_endpoint;
 use quorate_proto::v1::*;
 use std::collections::BTreeMap;
 
@@ -65,6 +66,8 @@ pub struct Api {
     pub objects: ClusterObjects,
     /// The `kubernetes.config` in kubeadm's ConfigMaps. Workers join with it.
     pub config: String,
+    /// Cluster DNS. A test that needs it sets it.
+    pub dns: Option<DnsView>,
     /// The endpoint that kube-proxy's pod template is annotated with. It is empty until the first restart.
     proxy_template: String,
 }
@@ -89,7 +92,7 @@ impl Api {
     pub(crate) fn new(cluster: &ClusterConfig) -> Self {
         let mut api = Api::default();
         api.set_endpoint(&SetClusterEndpoint {
-            endpoint: cluster.endpoint.clone(),
+            endpoint: node_endpoint(cluster),
             names: cluster_names(cluster).collect(),
             drop: Vec::new(),
         });
@@ -219,8 +222,12 @@ impl<X> Model<X> {
 
 /// The SANs that all serving certificates of a cluster have.
 pub(crate) fn cluster_names(cluster: &ClusterConfig) -> impl Iterator<Item = String> {
-    let endpoint = cluster.endpoint.iter().map(|it| it.host.clone());
-    endpoint.chain(cluster.extra_names.iter().cloned())
+    let endpoints = [cluster.endpoint.clone(), node_endpoint(cluster)];
+    endpoints
+        .into_iter()
+        .flatten()
+        .map(|it| it.host)
+        .chain(cluster.extra_names.iter().cloned())
 }
 
 pub(crate) fn host_port(endpoint: Option<&Endpoint>) -> String {

@@ -27,6 +27,7 @@ pub struct Node<X = ()> {
     pub etcd: EtcdService,
     pub kubeadm: Kubeadm,
     pub balancer: Option<LoadBalancerView>,
+    pub local_proxy: Option<LoadBalancerView>,
     pub snapshots: Vec<SnapshotInfo>,
     pub extra: X,
 }
@@ -118,7 +119,7 @@ impl<X> Node<X> {
         self.etcd.recovery.clear();
         self.etcd.force_new_cluster = false;
         self.kubeadm = Kubeadm::default();
-        self.balancer = None;
+        (self.balancer, self.local_proxy) = (None, None);
         self.snapshots.clear();
     }
 

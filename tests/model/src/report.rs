@@ -2,6 +2,7 @@
 
 use crate::kubernetes::{StaticPod, host_port};
 use crate::{Model, Node};
+use quorate_proto::kubeadm::LOCAL_PROXY;
 use quorate_proto::v1::*;
 
 impl<X> Model<X> {
@@ -17,7 +18,8 @@ impl<X> Model<X> {
             markers: Some(node.markers.clone()),
             etcd: self.etcd_view(node, pace),
             kube: self.kube_view(node, pace, api_ready),
-            load_balancer: node.balancer.clone(),
+            load_balancer: self.balancer_view(node),
+            local_proxy: node.local_proxy.clone(),
             endpoint: Some(EndpointView {
                 references: node.endpoint_references(),
                 serving: node.serving_certificate(),
@@ -29,6 +31,27 @@ impl<X> Model<X> {
             snapshots: node.snapshots.clone(),
             ..NodeReport::default()
         }
+    }
+
+    /// In each network partition, the first running load balancer holds the virtual IP.
+    fn balancer_view(&self, node: &Node<X>) -> Option<LoadBalancerView> {
+        let mut view = node.balancer.clone()?;
+        if let Some(virtual_ip) = &mut view.virtual_ip {
+            let competes = |it: &&Node<X>| {
+                let runs = it
+                    .balancer
+                    .as_ref()
+                    .is_some_and(|it| it.running && it.virtual_ip.is_some());
+                runs && it.alive && it.partition == node.partition
+            };
+            virtual_ip.running = view.running;
+            virtual_ip.held = self
+                .nodes
+                .values()
+                .find(competes)
+                .is_some_and(|it| it.name == node.name);
+        }
+        Some(view)
     }
 
     fn etcd_view(&self, node: &Node<X>, pace: &Pace) -> Option<EtcdView> {
@@ -92,6 +115,7 @@ impl<X> Model<X> {
                 .clone();
             view.nodes = objects.values().map(|it| it.node.clone()).collect();
             view.lives = pace.suspects.iter().filter_map(life).collect();
+            view.dns.clone_from(&self.kubernetes.dns);
         }
         Some(view)
     }
@@ -143,7 +167,10 @@ impl<X> Node<X> {
             Some(_) if !self.has_ca => vec![follows("kubelet")],
             Some(_) => vec![
                 follows("admin"),
-                local("kubelet"),
+                match self.kubeadm.endpoint.starts_with(LOCAL_PROXY.0) {
+                    true => follows("kubelet"),
+                    false => local("kubelet"),
+                },
                 local("controller-manager"),
                 local("scheduler"),
             ],

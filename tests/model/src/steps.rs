@@ -74,11 +74,15 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         // Any node
         Action::Preflight(it) => steps![Work(100, 800), Mark(|m| &mut m.preflight, &it.digest)],
         Action::TryPorts(_) | Action::Check(_) => steps![Work(1, 50)],
+        Action::Install(it) if it.packages_only => steps![Work(300, 3_000), Mark(|m| &mut m.packages, &it.packages_digest)],
         Action::Install(it) => steps![
             Work(300, 3_000), Mark(|m| &mut m.images, &it.images_digest),
-            when(!it.images_only, steps![Mark(|m| &mut m.install, &it.digest)]),
+            when(!it.images_only, steps![Mark(|m| &mut m.install, &it.digest), Mark(|m| &mut m.packages, &it.packages_digest)]),
         ],
+        Action::ConfigureLoadBalancer(it) if it.digest.is_empty() => steps![Work(10, 200), RemoveBalancer],
         Action::ConfigureLoadBalancer(it) => steps![Work(10, 200), ConfigureBalancer(it)],
+        Action::ConfigureLocalProxy(it) => steps![Work(10, 200), ConfigureLocalProxy(it)],
+        Action::ProbeVirtualIp(it) => steps![Work(10, 200), ProbeVirtualIp(it)],
         Action::CheckStorage(it) => steps![CheckStorage(it)],
         Action::Reset(it) => steps![
             Work(10, 200), RemoveServices, Settle,
@@ -191,6 +195,7 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         // Other objects in the Kubernetes API
         Action::ApplyManifests(it) => api(steps![Mark(|m| &mut m.manifests, &it.digest)]),
         Action::UploadConfig(_) => api(steps![UploadConfig]),
+        Action::SpreadDns(_) => api(steps![SpreadDns]),
         Action::ConfigureNode(it) => api(steps![ConfigureNode(it)]),
         Action::TaintNode(it) => api(steps![Taint(it)]),
         Action::UntaintNode(it) => api(steps![Untaint(&it.name)]),

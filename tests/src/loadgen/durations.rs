@@ -43,7 +43,7 @@ const fn real_ms(action: &Action) -> u64 {
         Action::RemoveMember(_) => 20,
         Action::FinishMember(_) => 8_000,
         Action::JoinWorker(_) => 4_000,
-        Action::ConfigureLoadBalancer(_) => 300,
+        Action::ConfigureLoadBalancer(_) | Action::ConfigureLocalProxy(_) => 300,
         Action::ApplyManifests(_) => 2_000,
         Action::ConfigureNode(_) => 50,
         Action::DeleteNode(_) => 50,
@@ -52,9 +52,9 @@ const fn real_ms(action: &Action) -> u64 {
         Action::Check(_) => 500,
         // The API server reloads the key pair by itself, and a handshake verifies it.
         Action::SetServingNames(_) => 500,
-        Action::ProbeEndpoint(_) | Action::TryPorts(_) => 100,
+        Action::ProbeEndpoint(_) | Action::ProbeVirtualIp(_) | Action::TryPorts(_) => 100,
         // Three objects are updated, and the controller manager signs one of them.
-        Action::SetClusterEndpoint(_) | Action::UploadConfig(_) => 500,
+        Action::SetClusterEndpoint(_) | Action::UploadConfig(_) | Action::SpreadDns(_) => 500,
         // The kubelet restarts and renews its Lease.
         Action::SetNodeEndpoint(_) => 1_500,
         // Ten pods are replaced and become ready.

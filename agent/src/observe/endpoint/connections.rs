@@ -64,7 +64,7 @@ impl Connections {
             fs::read_to_string(paths.at("/proc/net").join(table)).unwrap_or_default()
         });
         let mine = own_inodes(&paths.at("/proc/self/fd"));
-        let balancer = match markers.load_balancer.is_empty() {
+        let balancer = match markers.load_balancer.is_empty() && markers.local_proxy.is_empty() {
             true => None,
             false => User::from_name(HAPROXY)
                 .ok()

@@ -2,7 +2,7 @@
 
 use crate::host::files;
 use crate::kube::endpoint::{
-    HostPort, KUBECONFIGS, ROOT_KUBECONFIG, format_host_port, kind, mentions,
+    HostPort, KUBECONFIGS, ROOT_KUBECONFIG, format_host_port, is_local_proxy, kind, mentions,
 };
 use crate::kube::kubeconfig::{current_server, split_url};
 use crate::kubeadm::pending_restarts;
@@ -39,8 +39,8 @@ pub fn find(
         .iter()
         .filter(|it| it.kind() == EndpointRefKind::Follows);
     wanted.extend(follows.filter_map(|it| split_url(&format!("https://{}", it.value))));
-    // The node's own address is expected in its manifests.
-    wanted.retain(|location| Some(location) != own);
+    // The node's own addresses are expected in its manifests.
+    wanted.retain(|location| Some(location) != own && !is_local_proxy(location));
     wanted.sort_unstable();
     wanted.dedup();
     found.extend(in_manifests(paths, &wanted));

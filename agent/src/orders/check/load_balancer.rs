@@ -44,6 +44,18 @@ pub fn evaluate(view: Option<&LoadBalancerView>) -> Vec<Finding> {
     findings
 }
 
+pub fn evaluate_local_proxy(view: &LoadBalancerView) -> Finding {
+    const NAME: &str = "LocalProxy";
+    match &view.problem {
+        Some(problem) if view.running => warning(NAME, problem.clone()),
+        Some(problem) => fatal(NAME, problem.clone()),
+        None => Finding {
+            name: NAME.to_owned(),
+            ..evaluate_frontend("api", &Vec::from_iter(&view.backends))
+        },
+    }
+}
+
 fn evaluate_frontend(frontend: &str, backends: &[&BackendState]) -> Finding {
     let name = format!("Backends-{frontend}");
     let down: Vec<String> = backends

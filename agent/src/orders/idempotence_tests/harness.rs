@@ -2,7 +2,7 @@
 
 use super::fake_machine::{self, Machine, below};
 use crate::context::Done;
-use crate::haproxy::socket::SOCKET;
+use crate::haproxy::Instance;
 use crate::host::fault_injection::{self, EffectLog, Programs};
 use crate::host::files;
 use crate::host::key_pair::first_certificate;
@@ -106,7 +106,7 @@ impl<'a> TestEnv<'a> {
         let root = root.expect("a folder");
         let paths = Paths::under(root.path());
         let machine = Arc::new(Mutex::new(Machine::at(root.path())));
-        let socket = paths.at(SOCKET);
+        let socket = paths.at(Instance::Balancer.socket());
         fs::create_dir_all(socket.parent().expect("a folder")).expect("made");
         let listener = UnixListener::bind(&socket).expect("a socket");
         let haproxy = tokio::spawn(answer(listener, machine.clone()));

@@ -3,7 +3,7 @@
 use super::*;
 use crate::etcd::testing::unique_network;
 use crate::haproxy::config::{IpFamily, intact_digest, render};
-use crate::haproxy::{CONFIG_FILE, server_state};
+use crate::haproxy::{Instance::Balancer, server_state};
 use crate::observe::load_balancer::view;
 use crate::orders::testing::{Process, temp_paths, write_at};
 use quorate_proto::v1::{Backend, Frontend, HealthCheck, Markers};
@@ -55,10 +55,10 @@ fn full() -> ConfigureLoadBalancer {
 #[test]
 fn a_port_in_use_is_reported_before_anything_changes() {
     let (_root, paths) = temp_paths();
-    check_ports_free(&paths, &full()).expect("nobody listens");
+    check_ports_free(&paths, Balancer, &full()).expect("nobody listens");
     let listens = "0: 00000000:01BB 00000000:0000 0A 0:0 0:0 0 0 0 77 1\n";
     write_at(&paths, "/proc/net/tcp", listens);
-    let problem = check_ports_free(&paths, &full()).expect_err("443 is taken");
+    let problem = check_ports_free(&paths, Balancer, &full()).expect_err("443 is taken");
     assert!(problem.what.contains("port 443 is in use by"), "{problem}");
 }
 
@@ -90,7 +90,7 @@ fn require_haproxy() {
 
 #[test]
 fn renders_each_kind_of_health_check() {
-    let text = render(&full(), IpFamily::Both).unwrap();
+    let text = render(Balancer, &full(), IpFamily::Both).unwrap();
     for line in [
         "    bind :::6443 v4v6",
         "    option httpchk GET /readyz",
@@ -102,13 +102,13 @@ fn renders_each_kind_of_health_check() {
     ] {
         assert!(text.lines().any(|l| l == line), "{line} not in\n{text}");
     }
-    let v4 = render(&full(), IpFamily::V4).unwrap();
+    let v4 = render(Balancer, &full(), IpFamily::V4).unwrap();
     assert!(v4.contains("bind 0.0.0.0:6443\n") && !v4.contains("v4v6"));
 }
 
 #[test]
 fn a_manual_edit_is_detected() {
-    let text = render(&full(), IpFamily::Both).unwrap();
+    let text = render(Balancer, &full(), IpFamily::Both).unwrap();
     assert_eq!(intact_digest(&text), Some("sha256:0a"));
     assert_eq!(intact_digest(&text.replace("fall 2", "fall 9")), None);
     assert_eq!(intact_digest("global\n"), None);
@@ -138,7 +138,7 @@ fn values_cannot_inject_configuration_lines() {
     let with = |change: &dyn Fn(&mut ConfigureLoadBalancer)| {
         let mut order = full();
         change(&mut order);
-        render(&order, IpFamily::Both)
+        render(Balancer, &order, IpFamily::Both)
     };
     for hostile in HOSTILE {
         let long = "x".repeat(64);
@@ -183,11 +183,11 @@ async fn haproxy_accepts_valid_and_explains_invalid_configurations() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("haproxy.cfg");
     for family in [IpFamily::Both, IpFamily::V4] {
-        check(&file, &render(&full(), family).unwrap())
+        check(&file, &render(Balancer, &full(), family).unwrap())
             .await
             .unwrap();
     }
-    let broken = render(&full(), IpFamily::Both).unwrap() + "    servre n9 10.0.0.9:1\n";
+    let broken = render(Balancer, &full(), IpFamily::Both).unwrap() + "    servre n9 10.0.0.9:1\n";
     let problem = check(&file, &broken).await.unwrap_err();
     assert_eq!(problem.code, "load-balancer-invalid");
     assert!(problem.cause.contains("servre"), "{problem}");
@@ -238,8 +238,8 @@ async fn the_running_process_is_observed() {
         .map(|n| backend(&format!("n{n}"), &address(n).to_string(), 2379))
         .collect();
     let order = etcd_order(servers);
-    let text = render(&order, IpFamily::V4).unwrap();
-    write_at(&paths, CONFIG_FILE, &text);
+    let text = render(Balancer, &order, IpFamily::V4).unwrap();
+    write_at(&paths, Balancer.config_file(), &text);
     let markers = Markers {
         load_balancer: order.digest.clone(),
         ..Markers::default()
@@ -271,11 +271,11 @@ async fn the_running_process_is_observed() {
     assert_eq!(seen.problem, None);
     assert_eq!(seen.backends[2].frontend, "etcd");
     assert!(seen.backends[2].detail.contains("L4CON"), "{seen:?}");
-    assert!(is_serving(&paths, &order).await);
-    assert!(socket::process_id(&paths).await.unwrap() > 0);
+    assert!(is_serving(&paths, Balancer, &order).await);
+    assert!(socket::process_id(&paths, Balancer).await.unwrap() > 0);
 
     // A draining server accepts no new connections and keeps its existing ones.
-    socket::send_command(&paths, "set server etcd/n1 state drain")
+    socket::send_command(&paths, Balancer, "set server etcd/n1 state drain")
         .await
         .unwrap();
     let seen = view(&paths, &markers).await.unwrap();
@@ -284,7 +284,7 @@ async fn the_running_process_is_observed() {
         "{seen:?}"
     );
 
-    write_at(&paths, CONFIG_FILE, "global\n");
+    write_at(&paths, Balancer.config_file(), "global\n");
     let edited = view(&paths, &markers).await.unwrap();
     assert!(edited.running && edited.digest.is_empty());
     assert_eq!(edited.problem.unwrap().code, "load-balancer-changed");
@@ -301,11 +301,11 @@ async fn a_new_process_loads_the_saved_server_state() {
     serve_health(SocketAddr::new(address(1), 2381), r#"{"health":"true"}"#).await;
     let servers = vec![backend("n1", &address(1).to_string(), 2379)];
     let order = etcd_order(servers);
-    let text = render(&order, IpFamily::V4).unwrap();
+    let text = render(Balancer, &order, IpFamily::V4).unwrap();
     let start = || start_haproxy(root.path(), &text, address(9));
     // HAProxy's operational state and health counter for the server.
     let health = async || {
-        let known = socket::send_command(&paths, "show servers state")
+        let known = socket::send_command(&paths, Balancer, "show servers state")
             .await
             .ok()?;
         let server: Vec<&str> = known.lines().nth(2)?.split(' ').collect();
@@ -319,19 +319,19 @@ async fn a_new_process_loads_the_saved_server_state() {
         }
     };
 
-    server_state::clear(&paths).unwrap();
+    server_state::clear(&paths, Balancer).unwrap();
     let first = start();
     until("2 3").await;
-    server_state::save(&paths, &order).await;
-    let kept = std::fs::read_to_string(paths.at(haproxy::STATE_FILE)).unwrap();
+    server_state::save(&paths, Balancer, &order).await;
+    let kept = std::fs::read_to_string(paths.at(Balancer.state_file())).unwrap();
     let (head, server) = kept.trim_end().rsplit_once('\n').unwrap();
     let mut server: Vec<&str> = server.split(' ').collect();
     assert_eq!((server[3], server[5], server[12]), ("n1", "2", "3"));
     (server[5], server[12]) = ("0", "0");
     let edited = format!("{head}\n{}\n", server.join(" "));
-    std::fs::write(paths.at(haproxy::STATE_FILE), edited).unwrap();
+    std::fs::write(paths.at(Balancer.state_file()), edited).unwrap();
     drop(first);
-    std::fs::remove_file(paths.at(socket::SOCKET)).unwrap();
+    std::fs::remove_file(paths.at(Balancer.socket())).unwrap();
     let _second = start();
     let since = Instant::now();
     let found = loop {

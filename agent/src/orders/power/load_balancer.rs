@@ -1,7 +1,7 @@
 //! Stops and starts HAProxy without changing its configuration.
 
 use crate::context::Context;
-use crate::haproxy::UNIT;
+use crate::haproxy::Instance::Balancer;
 use crate::host::service;
 use crate::state::markers;
 use quorate_proto::v1::Problem;
@@ -9,7 +9,7 @@ use quorate_proto::v1::Problem;
 pub async fn stop(context: &Context) -> Result<(), Problem> {
     if is_managed(context)? {
         context.say("stopping HAProxy");
-        service::stop_and_disable(UNIT).await?;
+        service::stop_and_disable(Balancer.unit()).await?;
     }
     Ok(())
 }
@@ -17,9 +17,9 @@ pub async fn stop(context: &Context) -> Result<(), Problem> {
 pub async fn start(context: &Context) -> Result<(), Problem> {
     if is_managed(context)? {
         context.say("starting HAProxy");
-        service::enable(UNIT).await?;
-        service::reset_failed(UNIT).await?;
-        service::start(UNIT).await?;
+        service::enable(Balancer.unit()).await?;
+        service::reset_failed(Balancer.unit()).await?;
+        service::start(Balancer.unit()).await?;
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 use super::role::Role;
 use crate::context::Context;
 use crate::findings::{fatal, ok, path_check_name, warning};
-use crate::haproxy::{self, config};
+use crate::haproxy::{Instance::Balancer, config};
 use crate::host::{files, service};
 use crate::kubeadm::ownership::RESET_WARNING;
 use crate::kubeadm::user_settings::Documents;
@@ -50,8 +50,8 @@ pub async fn check(
         &paths.markers(),
     )];
     if role.load_balancer && markers.load_balancer.is_empty() {
-        let config = files::read(&paths.at(haproxy::CONFIG_FILE)).unwrap_or_default();
-        let state = service::active_state(haproxy::UNIT).await;
+        let config = files::read(&paths.at(Balancer.config_file())).unwrap_or_default();
+        let state = service::active_state(Balancer.unit()).await;
         let active = state.is_ok_and(|state| state == "active");
         findings.push(evaluate_haproxy(&String::from_utf8_lossy(&config), active));
     }
@@ -178,7 +178,7 @@ fn evaluate_haproxy(config: &str, active: bool) -> Finding {
     }
     let what = format!("HAProxy would no longer serve these frontends of the host: {frontends}");
     let problem = Problem::new("haproxy-in-use", what)
-        .at(haproxy::CONFIG_FILE)
+        .at(Balancer.config_file())
         .because("quorate replaces the file, and restores it when the node is removed")
         .next("use another machine as the load balancer, or add HAProxyConfig to ignorePreflightErrors to have the file replaced");
     match active {

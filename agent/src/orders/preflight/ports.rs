@@ -4,6 +4,7 @@ use super::role::Role;
 use crate::context::Context;
 use crate::findings::{fatal, ok, warning};
 use crate::net::listeners::{HAPROXY, port_owners};
+use quorate_proto::kubeadm::LOCAL_PROXY;
 use quorate_proto::ports;
 use quorate_proto::v1::{ClusterConfig, Finding, OwnPort, Problem};
 use std::collections::BTreeMap;
@@ -57,6 +58,9 @@ fn required_ports(role: Role, cluster: &ClusterConfig, balancer: &[OwnPort]) -> 
         .into_iter()
         .map(|(port, name)| (port, Purpose::Member(name)))
         .collect();
+    if cluster.node_local && role.runs_containers() {
+        wanted.insert(LOCAL_PROXY.1, Purpose::Balancer("node-local".to_owned()));
+    }
     if role.load_balancer {
         let endpoint = cluster.endpoint.iter();
         let endpoint = endpoint.map(|endpoint| (endpoint.port, "the endpoint"));

@@ -1,7 +1,10 @@
 //! Keeps the backends of managed load balancers up to date, and verifies external ones.
 
+use super::virtual_ip;
 use crate::health::{joined, sans, serves};
-use crate::model::{Balancing, DesiredNode, DesiredState, Facts, NodeName, Step, StepKind, Time};
+use crate::model::{
+    Balancing, DesiredNode, DesiredState, Facts, NodeName, Step, StepKind, Time, VirtualIpState,
+};
 use std::collections::BTreeSet;
 
 pub fn step(
@@ -11,10 +14,16 @@ pub fn step(
     excluded: &BTreeSet<NodeName>,
     now: Time,
 ) -> Option<Step> {
-    if !node.balancer || is_abandoned(facts, desired, &node.name) {
+    let balancer = facts.node(&node.name).balancer.known()?;
+    if !node.balancer {
+        // A former load balancer must not keep the virtual IP. Without one it is left running, because clients may still use it.
+        let node = node.name.clone();
+        return (balancer.virtual_ip != VirtualIpState::Off)
+            .then_some(Step::RemoveBalancer { node });
+    }
+    if is_abandoned(facts, desired, &node.name) || virtual_ip::awaits_peers(facts, desired, node) {
         return None;
     }
-    let balancer = facts.node(&node.name).balancer.known()?;
     let members = wanted_backends(facts, desired, &balancer.members, excluded, now);
     let pool = balancer.retired || balancer.members == members;
     let current = balancer.running && balancer.current && pool;
@@ -76,7 +85,7 @@ fn lacks_endpoint_name(
 /// Whether clients reach the rotation's target through managed load balancers. If they do not, all of those may be down.
 pub fn needs_balancer(desired: &DesiredState) -> bool {
     let rotation = desired.rotation();
-    rotation.is_some_and(|it| !it.external && desired.control_plane_at(&it.target.host).is_none())
+    rotation.is_some_and(|it| !it.external && desired.control_plane_at(&it.target).is_none())
 }
 
 /// Whether clients may reach the rotation's target through this load balancer. The name or address of a load balancer leads only to that

@@ -1,11 +1,11 @@
 //! Takes each node from preflight to joined, with at most one step per node and round.
 
-use super::{balancer, images, objects};
+use super::{balancer, images, local_proxy, objects, virtual_ip};
 use crate::health::{self, api_control_plane, installed, joined};
 use crate::membership::{bootstrap, join::JOINER_DOWN_MS};
 use crate::model::{
-    Balancing, ChangeKind, Context, DesiredNode, DesiredState, Distribution, Facts, Markers,
-    MemberList, NodeName, Step, StepKind, Time,
+    Balancing, Capability, ChangeKind, Context, DesiredNode, DesiredState, Distribution, Facts,
+    Markers, MemberList, NodeName, ObjectFacts, Step, StepKind, Time,
 };
 use std::collections::BTreeSet;
 
@@ -95,14 +95,21 @@ fn node_step(
         let import = images::step(facts, node).filter(|_| repairs);
         return import.or_else(|| stalled.then(|| Step::Finish { node: name.clone() }));
     }
-    let balancer_step =
-        || balancer::step(facts, desired, node, shared.out_of_balancers, shared.now);
+    let has_packages =
+        node.markers.packages.0.is_empty() || markers.packages == node.markers.packages;
+    let balancer_step = || {
+        let excluded = shared.out_of_balancers;
+        let step = local_proxy::step(facts, desired, node, excluded);
+        let step = step.or_else(|| balancer::step(facts, desired, node, excluded, shared.now));
+        step.filter(|_| has_packages)
+    };
     if desired.is_being_removed(name) {
         // Its replacement cannot be promoted until the bootstrap has finished.
         if health::unfinished_bootstrap(facts, desired).as_ref() == Some(name) {
             return Some(Step::Finish { node: name.clone() });
         }
-        return balancer_step();
+        // What the reset has removed must stay removed.
+        return balancer_step().filter(|_| desired.removal().is_some_and(|it| !it.reset));
     }
     if facts.dirty.contains(name) {
         return (!facts.is_clean(name)).then(|| Step::Reset { node: name.clone() });
@@ -115,6 +122,12 @@ fn node_step(
     if !set_up && !joined(facts, node) {
         return install_step(facts, node, shared);
     }
+    if !has_packages {
+        let able = facts
+            .missing_capability(name, Capability::HighAvailability)
+            .is_none();
+        return able.then(|| Step::AddPackages { node: name.clone() });
+    }
     if let Some(step) = balancer_step().or_else(|| images::step(facts, node)) {
         return Some(step);
     }
@@ -123,6 +136,9 @@ fn node_step(
     }
     if node.worker && !markers.worker {
         let via = shared.via.clone()?;
+        if desired.node_local && !local_proxy::forwards(facts, name) {
+            return None;
+        }
         return Some(Step::JoinWorker {
             node: name.clone(),
             via,
@@ -225,11 +241,25 @@ fn ca_source(facts: &Facts, desired: &DesiredState) -> Option<NodeName> {
 
 fn joins_via(facts: &Facts, desired: &DesiredState) -> Option<NodeName> {
     let via = api_control_plane(facts, desired).filter(|_| endpoint_serves(facts, desired));
+    // A joining node takes its address from cluster-info.
+    let switched = |it: &ObjectFacts| it.kubeadm == desired.node_endpoint().to_string();
     via.filter(|via| !objects::uploads_config(facts, desired, via))
+        .filter(|_| !desired.switching_nodes || facts.objects.known().is_some_and(switched))
 }
 
 fn endpoint_serves(facts: &Facts, desired: &DesiredState) -> bool {
+    let is_virtual = desired.virtual_ip.as_ref() == Some(&desired.endpoint.address.host);
     match desired.balancing {
+        _ if desired.node_local
+            || desired
+                .control_plane_at(&desired.endpoint.address)
+                .is_some() =>
+        {
+            true
+        }
+        Balancing::Managed if is_virtual => virtual_ip::holders(facts, desired)
+            .iter()
+            .any(|it| health::forwards(facts, it)),
         Balancing::Managed => desired.balancers().any(|it| health::forwards(facts, it)),
         Balancing::None | Balancing::External => api_control_plane(facts, desired).is_some(),
     }

@@ -28,6 +28,18 @@ pub fn steps(facts: &Facts, desired: &DesiredState) -> Vec<Step> {
     if pending {
         steps.push(Step::ApproveServing { via: via.clone() });
     }
+    // Only an apply introduces quorate's placement to a cluster.
+    if let Some(dns) = facts.dns.known().filter(|it| !it.spread)
+        && facts
+            .missing_capability(&via, Capability::HighAvailability)
+            .is_none()
+    {
+        let via = via.clone();
+        steps.push(match dns.managed && !facts.verify_balancer {
+            true => Step::SpreadDns { via },
+            false => Step::PlaceDns { via },
+        });
+    }
     if uploads_config(facts, desired, &via) {
         steps.push(Step::UploadConfig { via: via.clone() });
     } else if let Some(wanted) = &desired.manifests

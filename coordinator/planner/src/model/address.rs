@@ -10,6 +10,16 @@ pub struct Address {
     pub port: u16,
 }
 
+impl Address {
+    /// Where the node-local proxy listens.
+    pub fn local_proxy() -> Self {
+        Address {
+            host: "127.0.0.1".to_owned(),
+            port: 6444,
+        }
+    }
+}
+
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.host.contains(':') {

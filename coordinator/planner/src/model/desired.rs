@@ -15,6 +15,8 @@ pub struct DesiredState {
     pub virtual_ip: Option<String>,
     /// Whether each Kubernetes node reaches the API servers through its own proxy.
     pub node_local: bool,
+    /// `node_local` has changed, and no apply has moved all endpoint references since.
+    pub switching_nodes: bool,
     pub nodes: IndexedVec<DesiredNode>,
     /// The digest of the add-on manifests, unless they are recorded as applied.
     pub manifests: Option<Digest>,
@@ -58,13 +60,15 @@ pub struct DesiredMarkers {
     pub install: Digest,
     /// The image archives; empty if there are none.
     pub images: Digest,
+    /// The packages of the virtual IP and the node-local proxy; empty if the node needs neither.
+    pub packages: Digest,
     /// Labels, taints and zone; none for an etcd cluster.
     pub configure: Option<Digest>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DesiredEndpoint {
-    /// The address that every endpoint reference should hold now.
+    /// The address that clients use now.
     pub address: Address,
     /// Additional SANs of the serving certificates.
     pub extra_names: BTreeSet<String>,
@@ -139,10 +143,19 @@ impl DesiredState {
         self.nodes.central().filter(|node| node.balancer)
     }
 
-    /// The control plane with this address, unless a load balancer listens there too.
-    pub fn control_plane_at(&self, host: &str) -> Option<&DesiredNode> {
+    /// The control plane that serves this address itself, and not through a load balancer on its machine.
+    pub fn control_plane_at(&self, address: &Address) -> Option<&DesiredNode> {
+        let direct = address.port == self.distribution.server_port();
         self.control_planes()
-            .find(|node| node.address == host && !node.balancer)
+            .find(|node| node.address == address.host && (direct || !node.balancer))
+    }
+
+    /// The address that every endpoint reference on the nodes and in the API objects should hold now.
+    pub fn node_endpoint(&self) -> Address {
+        match self.node_local {
+            true => Address::local_proxy(),
+            false => self.endpoint.address.clone(),
+        }
     }
 
     pub fn by_peer_url(&self, peer_url: &str) -> Option<&DesiredNode> {
@@ -193,6 +206,7 @@ impl DesiredState {
     pub fn required_sans(&self) -> BTreeSet<String> {
         let mut names = self.endpoint.extra_names.clone();
         names.insert(self.endpoint.address.host.clone());
+        names.insert(self.node_endpoint().host);
         if let Some(rotation) = self.rotation() {
             names.insert(rotation.target.host.clone());
             if let Some(other) = &rotation.previous

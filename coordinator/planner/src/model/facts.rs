@@ -32,7 +32,7 @@ pub struct Facts {
     pub objects: Observed<ObjectFacts>,
     /// Nodes that missed a rotation. Load balancers do not forward to them until they have caught up. This is persisted.
     pub missed_rotation: BTreeSet<NodeName>,
-    /// Whether an external load balancer must be probed before the operation ends.
+    /// Whether an apply is running. It ends only once the endpoint has been probed and DNS is spread.
     pub verify_balancer: bool,
     /// Nodes from which a probe of the endpoint, or of the rotation's target, has reached this cluster.
     pub probed: BTreeSet<NodeName>,
@@ -189,6 +189,7 @@ pub struct Markers {
     pub preflight: Digest,
     pub install: Digest,
     pub images: Digest,
+    pub packages: Digest,
     /// The node holds some state of this cluster, possibly from an unfinished step.
     pub claimed: bool,
     /// The node has created this cluster's CAs. Another cluster's marker counts as absent here, and preflight reports it.

@@ -27,10 +27,22 @@ pub enum Capability {
     UploadConfig,
     /// Imports images without repeating the installation.
     Images,
+    /// Runs keepalived and the node-local proxy, and adds their packages to a running node.
+    HighAvailability,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Distribution {
     Kubeadm,
     Etcd,
+}
+
+impl Distribution {
+    /// The port on which a control plane serves clients.
+    pub fn server_port(self) -> u16 {
+        match self {
+            Distribution::Kubeadm => 6443,
+            Distribution::Etcd => 2379,
+        }
+    }
 }

@@ -24,6 +24,31 @@ pub enum Step {
         node: NodeName,
         members: BTreeSet<NodeName>,
     },
+    /// Removes the load balancer from a node that has lost that role.
+    RemoveBalancer {
+        node: NodeName,
+    },
+    /// Adds the packages of the virtual IP or the node-local proxy to an installed node.
+    AddPackages {
+        node: NodeName,
+    },
+    ConfigureLocalProxy {
+        node: NodeName,
+        /// The backends. `None` removes the proxy.
+        members: Option<BTreeSet<NodeName>>,
+    },
+    /// Checks from this node that the network carries the virtual IP.
+    ProbeVirtualIp {
+        node: NodeName,
+    },
+    /// Spreads cluster DNS as a part of an apply.
+    PlaceDns {
+        via: NodeName,
+    },
+    /// Spreads it again in the background, for example after a node has returned or kubeadm has replaced the Deployment.
+    SpreadDns {
+        via: NodeName,
+    },
     CreateCa {
         node: NodeName,
     },
@@ -139,7 +164,14 @@ impl Step {
         match self {
             Step::Preflight { .. } => StepKind::Preflight,
             Step::Install { .. } => StepKind::Install,
-            Step::ConfigureBalancer { .. } => StepKind::ConfigureBalancer,
+            Step::ConfigureBalancer { .. } | Step::RemoveBalancer { .. } => {
+                StepKind::ConfigureBalancer
+            }
+            Step::AddPackages { .. } => StepKind::AddPackages,
+            Step::ConfigureLocalProxy { .. } => StepKind::ConfigureLocalProxy,
+            Step::ProbeVirtualIp { .. } => StepKind::ProbeVirtualIp,
+            Step::PlaceDns { .. } => StepKind::PlaceDns,
+            Step::SpreadDns { .. } => StepKind::SpreadDns,
             Step::CreateCa { .. } => StepKind::CreateCa,
             Step::Prepare { .. } => StepKind::Prepare,
             Step::Finish { .. } => StepKind::Finish,
@@ -196,6 +228,10 @@ impl Step {
             Step::Preflight { node }
             | Step::Install { node, .. }
             | Step::ConfigureBalancer { node, .. }
+            | Step::RemoveBalancer { node }
+            | Step::AddPackages { node }
+            | Step::ConfigureLocalProxy { node, .. }
+            | Step::ProbeVirtualIp { node }
             | Step::CreateCa { node }
             | Step::Prepare { node, .. }
             | Step::Finish { node }
@@ -219,6 +255,8 @@ impl Step {
             | Step::Drain { node, via } => (via, node),
             Step::ApplyManifests { via }
             | Step::UploadConfig { via }
+            | Step::PlaceDns { via }
+            | Step::SpreadDns { via }
             | Step::UpdateEndpointObjects { via }
             | Step::RestartProxies { via, .. }
             | Step::ApproveServing { via } => (via, via),

@@ -74,6 +74,7 @@ pub enum WaitReason {
         needed: usize,
     },
     BalancerOutdated(NodeName),
+    LocalProxyNotReady(NodeName),
     StateUnknown(NodeName),
     ObjectsUnknown,
     OneAtATime(NodeName),

@@ -195,12 +195,14 @@ impl Teardown<'_> {
         let elapsed_ms = facts
             .out_of_balancers_since
             .map_or(0, |since| now.since(since));
-        (desired.balancing == Balancing::Managed && elapsed_ms < CONNECTIONS_END_MS).then(|| {
-            self.after_storage_check(Decision::wait([WaitReason::ConnectionsDraining {
-                node: self.node.name.clone(),
-                remaining_ms: CONNECTIONS_END_MS - elapsed_ms,
-            }]))
-        })
+        ((desired.balancing == Balancing::Managed || desired.node_local)
+            && elapsed_ms < CONNECTIONS_END_MS)
+            .then(|| {
+                self.after_storage_check(Decision::wait([WaitReason::ConnectionsDraining {
+                    node: self.node.name.clone(),
+                    remaining_ms: CONNECTIONS_END_MS - elapsed_ms,
+                }]))
+            })
     }
 
     /// Moves the leadership to the most up-to-date other voter, if the member itself reports that it leads: its own view is the most

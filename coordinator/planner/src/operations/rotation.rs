@@ -127,6 +127,11 @@ fn switch(cx: Context<'_>) -> Decision {
     prepare(cx).then(|| references::update(cx))
 }
 
+/// Updates the SANs and then the references, without regard to the load balancers.
+pub(super) fn update_nodes(cx: Context<'_>) -> Decision {
+    control_planes::update_sans(cx).then(|| references::update(cx))
+}
+
 fn soak(cx: Context<'_>, rotation: &Rotation) -> Decision {
     switch(cx).then(|| {
         let away = reachable::unreachable(cx.facts, cx.desired).into_iter();
@@ -186,7 +191,7 @@ fn balancer_blockers(cx: Context<'_>) -> Vec<WaitReason> {
 
 /// The nodes that missed a rotation and have been updated since.
 pub fn caught_up(facts: &Facts, desired: &DesiredState) -> BTreeSet<NodeName> {
-    let wanted = desired.endpoint.address.to_string();
+    let wanted = desired.node_endpoint().to_string();
     let proxy = |name: &NodeName| {
         let objects = facts.objects.known();
         objects

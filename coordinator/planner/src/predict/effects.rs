@@ -1,5 +1,6 @@
 //! The predicted effect of each step on the facts.
 
+use crate::controllers::virtual_ip;
 use crate::model::*;
 use crate::safety;
 use std::collections::{BTreeMap, BTreeSet};
@@ -122,7 +123,7 @@ fn new_member(
 }
 
 pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
-    let endpoint = || desired.endpoint.address.to_string();
+    let endpoint = || desired.node_endpoint().to_string();
     let markers = |name: &NodeName| {
         desired
             .node(name)
@@ -140,7 +141,7 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
             edit(facts, node, |known, markers| {
                 markers.images = want.images;
                 if !images_only {
-                    markers.install = want.install;
+                    (markers.install, markers.packages) = (want.install, want.packages);
                 }
                 if known.balancer == Observed::Unknown {
                     known.balancer = Observed::Known(BalancerFacts::default());
@@ -151,16 +152,35 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
             });
         }
         Step::ConfigureBalancer { node, members } => {
-            let members = members.clone();
+            let is_held = virtual_ip::holders(facts, desired)
+                .iter()
+                .any(|it| it.name != *node);
+            let virtual_ip = match desired.virtual_ip {
+                None => VirtualIpState::Off,
+                Some(_) if is_held => VirtualIpState::Standby,
+                Some(_) => VirtualIpState::Holder,
+            };
             edit(facts, node, |known, _| {
                 known.balancer = Observed::Known(BalancerFacts {
-                    running: true,
-                    up: members.clone(),
-                    members,
-                    current: true,
-                    retired: false,
+                    virtual_ip,
+                    ..forwarding_to(members)
                 });
             });
+        }
+        Step::RemoveBalancer { node } => edit(facts, node, |known, _| {
+            known.balancer = Observed::Known(BalancerFacts::default());
+        }),
+        Step::AddPackages { node } => {
+            let want = markers(node).packages;
+            edit(facts, node, |_, markers| markers.packages = want);
+        }
+        Step::ConfigureLocalProxy { node, members } => edit(facts, node, |known, _| {
+            known.local_proxy = Observed::Known(members.as_ref().map(forwarding_to));
+        }),
+        Step::PlaceDns { .. } | Step::SpreadDns { .. } => {
+            if let Observed::Known(dns) = &mut facts.dns {
+                (dns.spread, dns.managed) = (true, true);
+            }
         }
         Step::CreateCa { node } => {
             facts.bootstrap_node = Some(node.clone());
@@ -238,7 +258,7 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
                 serving.names.extend(names);
             });
         }
-        Step::Probe { node } => {
+        Step::Probe { node } | Step::ProbeVirtualIp { node } => {
             facts.probed.insert(node.clone());
         }
         Step::UpdateEndpointObjects { .. } => {
@@ -284,13 +304,25 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
             facts.dirty.remove(node);
             edit(facts, node, |known, markers| {
                 known.etcd_running = Observed::Known(false);
+                known.local_proxy = Observed::Known(None);
                 *markers = Markers {
+                    packages: std::mem::take(&mut markers.packages),
                     preflight: std::mem::take(&mut markers.preflight),
                     install: std::mem::take(&mut markers.install),
                     ..Markers::default()
                 };
             });
         }
+    }
+}
+
+fn forwarding_to(members: &BTreeSet<NodeName>) -> BalancerFacts {
+    BalancerFacts {
+        running: true,
+        members: members.clone(),
+        up: members.clone(),
+        current: true,
+        ..BalancerFacts::default()
     }
 }
 

@@ -41,6 +41,8 @@ pub enum Component {
     KubeScheduler,
     KubeProxy,
     Haproxy,
+    Keepalived,
+    LocalProxy,
 }
 
 impl From<Component> for LogComponent {
@@ -55,6 +57,8 @@ impl From<Component> for LogComponent {
             Component::KubeScheduler => LogComponent::KubeScheduler,
             Component::KubeProxy => LogComponent::KubeProxy,
             Component::Haproxy => LogComponent::Haproxy,
+            Component::Keepalived => LogComponent::Keepalived,
+            Component::LocalProxy => LogComponent::LocalProxy,
         }
     }
 }

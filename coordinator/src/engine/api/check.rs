@@ -12,7 +12,10 @@ use crate::engine::operations::Operation;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired};
 
+use quorate_planner::controllers::virtual_ip;
+use quorate_planner::model::{DesiredState, Facts};
 use quorate_planner::operations::renewal;
+use quorate_proto::kubeadm::node_endpoint;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -186,7 +189,13 @@ fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLin
         };
         lines.push(line(finding("LoadBalancer", severity, problem)));
     }
-    lines.extend(expiry_findings(shared, record)?.into_iter().map(line));
+    let Observation { desired, facts, .. } = Observation::of(shared, record)?;
+    lines.extend(virtual_ip_finding(&facts, &desired).map(line));
+    lines.extend(
+        expiry_findings(record, &facts, &desired)
+            .into_iter()
+            .map(line),
+    );
     let agents = shared.agents_of(record);
     for problem in dead_nodes::findings(record, &agents) {
         lines.push(line(finding("DeadNodes", Severity::Warning, Some(problem))));
@@ -213,9 +222,8 @@ fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLin
 }
 
 /// Control planes with expired certificates. These can cause other findings, such as an unknown etcd state.
-fn expiry_findings(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Finding>, Problem> {
-    let Observation { desired, facts, .. } = Observation::of(shared, record)?;
-    let found = renewal::expired(&facts, &desired).into_iter().map(|node| {
+fn expiry_findings(record: &ClusterRecord, facts: &Facts, desired: &DesiredState) -> Vec<Finding> {
+    let found = renewal::expired(facts, desired).into_iter().map(|node| {
         let what =
             format!("the certificates of {node} have expired, so clients cannot connect to it");
         let problem = Problem::new("certificates-ended", what)
@@ -229,7 +237,25 @@ fn expiry_findings(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Findin
             ));
         finding("Certificates", Severity::Fatal, Some(problem))
     });
-    Ok(found.collect())
+    found.collect()
+}
+
+fn virtual_ip_finding(facts: &Facts, desired: &DesiredState) -> Option<Finding> {
+    let address = desired.virtual_ip.as_ref()?;
+    let holders = virtual_ip::holders(facts, desired).into_iter();
+    let holders: Vec<String> = holders.map(|it| it.name.0.clone()).collect();
+    let (severity, problem) = match &holders[..] {
+        [] => (Severity::Fatal, Problem::unheld_virtual_ip(address)),
+        [one] => (
+            Severity::Ok,
+            Problem::new("ok", format!("{one} holds {address}")),
+        ),
+        [_, _, ..] => (
+            Severity::Fatal,
+            Problem::split_virtual_ip(address, &holders),
+        ),
+    };
+    Some(finding("VirtualIP", severity, Some(problem)))
 }
 
 /// Counts the current endpoint references, and reports the other references and any certificate that lacks a SAN.
@@ -243,7 +269,7 @@ fn endpoint_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Finding
         .filter(|it| it.state == "in-line");
     let current = current.count();
     if current > 0 {
-        let endpoint = desired::address(response.endpoint.as_ref());
+        let endpoint = desired::address(node_endpoint(&record.spec.cluster).as_ref());
         let what = format!("{current} endpoint references point to {endpoint}");
         let inventory = Problem::new("endpoint-in-line", what);
         findings.push(finding("Endpoint", Severity::Ok, Some(inventory)));

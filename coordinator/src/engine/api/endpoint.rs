@@ -46,20 +46,18 @@ pub fn show(shared: &Shared, cluster: &str) -> Result<ShowEndpointResponse, Prob
     Ok(ShowEndpointResponse {
         cluster: record.name.clone(),
         endpoint: record.spec.cluster.endpoint.clone(),
-        served_by: served_by(&record).to_owned(),
+        served_by: served_by(&record, &desired).to_owned(),
         rotation,
         references: references(&record, &desired, &facts, &agents),
         members: members(&desired, &facts),
     })
 }
 
-fn served_by(record: &ClusterRecord) -> &'static str {
-    let host = record.spec.cluster.endpoint.as_ref().map(|it| &it.host);
-    let member = record
-        .spec
-        .members()
-        .any(|node| Some(&node.config.address) == host);
-    if member {
+fn served_by(record: &ClusterRecord, desired: &DesiredState) -> &'static str {
+    if desired
+        .control_plane_at(&desired.endpoint.address)
+        .is_some()
+    {
         return "first-member";
     }
     match record.spec.mode {
@@ -87,7 +85,10 @@ fn members(desired: &DesiredState, facts: &Facts) -> Vec<MemberNames> {
 }
 
 struct Classifier {
+    /// The address for the references that quorate manages.
     wanted: String,
+    /// The address for other clients. It differs if the nodes use their local proxies.
+    public: String,
     other: Option<String>,
 }
 
@@ -96,12 +97,12 @@ impl Classifier {
         match kind {
             EndpointRefKind::Local => "local",
             EndpointRefKind::Outside | EndpointRefKind::User | EndpointRefKind::Unspecified
-                if value == self.wanted =>
+                if value == self.wanted || value == self.public =>
             {
                 "in-line"
             }
             EndpointRefKind::Outside | EndpointRefKind::Unspecified => "outside",
-            EndpointRefKind::User | EndpointRefKind::Follows if value == self.wanted => "in-line",
+            EndpointRefKind::Follows if value == self.wanted => "in-line",
             EndpointRefKind::User | EndpointRefKind::Follows
                 if Some(value) == self.other.as_deref() =>
             {
@@ -147,7 +148,8 @@ fn references(
         Some(if present == other { &it.target } else { other }.to_string())
     });
     let classifier = Classifier {
-        wanted: desired.endpoint.address.to_string(),
+        wanted: desired.node_endpoint().to_string(),
+        public: desired.endpoint.address.to_string(),
         other,
     };
     let mut references = objects(&classifier, facts, agents);

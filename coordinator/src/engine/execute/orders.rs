@@ -11,11 +11,13 @@ use crate::engine::observe::endpoint::servers_behind_target;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, OrderRecord, desired, load_balancer};
 
+use quorate_planner::controllers::virtual_ip;
 use quorate_planner::model::{
     Address, DRAIN_SECONDS, DesiredState, Facts, MANIFEST_WAIT_SECONDS, MembershipStep, NodeName,
     Step, StepKind,
 };
 use quorate_planner::operations::renewal;
+use quorate_proto::kubeadm::node_endpoint;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 
@@ -101,8 +103,12 @@ impl<'a> OrderBuilder<'a> {
         }
     }
 
-    fn previous_address(&self) -> Option<&Address> {
-        self.record.active.rotation()?.previous.as_ref()
+    /// The address that the nodes are leaving, unless it keeps working.
+    fn previous_address(&self) -> Option<Address> {
+        match self.record.active.rotation() {
+            Some(rotation) => rotation.previous.clone(),
+            None => (!self.desired.node_local).then(Address::local_proxy),
+        }
     }
 
     fn step_action(&self, step: &Step) -> Option<Action> {
@@ -123,6 +129,29 @@ impl<'a> OrderBuilder<'a> {
             Step::ConfigureBalancer { node, members } => {
                 Action::ConfigureLoadBalancer(load_balancer::action(self.record, &node.0, members))
             }
+            Step::RemoveBalancer { .. } => {
+                Action::ConfigureLoadBalancer(ConfigureLoadBalancer::default())
+            }
+            Step::AddPackages { node } => {
+                self.add_packages(spec.node(&node.0)?, &desired.node(node)?.markers)
+            }
+            Step::ConfigureLocalProxy { members, .. } => {
+                let order = members
+                    .as_ref()
+                    .map(|it| load_balancer::local_proxy(spec, it));
+                Action::ConfigureLocalProxy(order.unwrap_or_default())
+            }
+            Step::ProbeVirtualIp { .. } => {
+                let holders = virtual_ip::holders(self.facts, desired);
+                Action::ProbeVirtualIp(ProbeVirtualIp {
+                    endpoint: Some(Endpoint {
+                        host: spec.virtual_ip.clone()?,
+                        port: desired.endpoint.address.port.into(),
+                    }),
+                    holders: holders.iter().map(|it| name(&it.name)).collect(),
+                })
+            }
+            Step::PlaceDns { .. } | Step::SpreadDns { .. } => Action::SpreadDns(SpreadDns {}),
             Step::CreateCa { node } => Action::CreateCa(CreateCa {
                 digest: digest(node),
             }),
@@ -228,18 +257,18 @@ impl<'a> OrderBuilder<'a> {
                 names_pending: false,
             }),
             Step::UpdateEndpointObjects { .. } => Action::SetClusterEndpoint(SetClusterEndpoint {
-                endpoint: spec.cluster.endpoint.clone(),
+                endpoint: node_endpoint(&spec.cluster),
                 names: desired.required_sans().into_iter().collect(),
                 drop: desired.forbidden_sans().into_iter().collect(),
             }),
             Step::UpdateKubeconfigs { .. } => Action::SetNodeEndpoint(SetNodeEndpoint {
-                endpoint: spec.cluster.endpoint.clone(),
-                from: self.previous_address().map(desired::endpoint),
+                endpoint: node_endpoint(&spec.cluster),
+                from: self.previous_address().as_ref().map(desired::endpoint),
             }),
             Step::RestartProxies { nodes, .. } => {
                 let stale_nodes = &self.facts.stale_proxies;
                 Action::RestartKubeProxy(RestartKubeProxy {
-                    endpoint: spec.cluster.endpoint.clone(),
+                    endpoint: node_endpoint(&spec.cluster),
                     nodes: nodes.iter().map(name).collect(),
                     stale_nodes: nodes.intersection(stale_nodes).map(name).collect(),
                 })

@@ -264,7 +264,7 @@ fn succeeded(
                     cluster.map(|it| it.kubeadm_documents.clone());
             }
         }
-        (StepKind::Probe, _) => {
+        (StepKind::Probe | StepKind::ProbeVirtualIp, _) => {
             cx.observer.probed.insert(NodeName(subject.clone()));
         }
         (_, Some(Action::ApplyManifests(order))) => {

@@ -16,7 +16,8 @@ const FAST_REVIEW_INTERVAL_MS: u64 = 3_000;
 /// The process name of kube-proxy.
 const KUBE_PROXY: &str = "kube-proxy";
 
-pub fn endpoint(report: &NodeReport) -> Observed<EndpointFacts> {
+/// With `node_local`, the kubelet of a control plane uses the proxy too.
+pub fn endpoint(report: &NodeReport, node_local: bool) -> Observed<EndpointFacts> {
     let Some(view) = &report.endpoint else {
         return Observed::Unknown;
     };
@@ -31,7 +32,8 @@ pub fn endpoint(report: &NodeReport) -> Observed<EndpointFacts> {
             .map(|reference| EndpointReference {
                 location: reference.location.clone(),
                 value: reference.value.clone(),
-                follows: reference.kind() == EndpointRefKind::Follows,
+                follows: reference.kind() == EndpointRefKind::Follows
+                    || (node_local && reference.location == "/etc/kubernetes/kubelet.conf"),
             })
             .collect(),
     })
@@ -134,8 +136,8 @@ pub fn servers(facts: &Facts) -> Vec<ServingMember> {
 /// The control planes that are expected behind the endpoint or the rotation's target. A node's own address leads only to that node.
 pub fn servers_behind_target(facts: &Facts, desired: &DesiredState) -> Vec<ServingMember> {
     let rotation = desired.rotation();
-    let target = rotation.filter(|it| !it.external).map(|it| &it.target.host);
-    let alone = target.and_then(|host| desired.control_plane_at(host));
+    let target = rotation.filter(|it| !it.external).map(|it| &it.target);
+    let alone = target.and_then(|address| desired.control_plane_at(address));
     let mut servers = servers(facts);
     servers.retain(|it| alone.is_none_or(|node| node.name.0 == it.name));
     servers

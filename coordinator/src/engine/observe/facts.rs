@@ -11,7 +11,7 @@ use crate::engine::agents::AgentState;
 use crate::engine::state::desired;
 use crate::engine::state::load_balancer::{self, API};
 use quorate_planner::model::*;
-use quorate_proto::v1::{EtcdView, NodeReport};
+use quorate_proto::v1::{BackendState, EtcdView, LoadBalancerView, NodeReport};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
@@ -75,9 +75,27 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
         fencing_armed: isolation::armed(sources.record, sources.desired),
         dirty_objects: orphans::dirty_objects(sources),
         orphaned_nodes: orphans::observe(sources, tracker),
+        dns: dns(sources),
         config_changed: (sources.record.uploaded_documents.as_ref())
             .is_some_and(|it| *it != sources.record.spec.cluster.kubeadm_documents),
     }
+}
+
+/// Cluster DNS as the first control plane that knows it sees it. That is also the one that runs the step, so its report follows the step.
+fn dns(sources: &Sources<'_>) -> Observed<DnsFacts> {
+    let agents = sources
+        .desired
+        .control_planes()
+        .filter_map(|it| sources.agents.get(&it.name.0));
+    let mut views =
+        agents.filter_map(|agent| fresh_report(sources, agent)?.kube.as_ref()?.dns.as_ref());
+    views.next().map_or(Observed::Unknown, |view| {
+        Observed::Known(DnsFacts {
+            nodes: view.nodes.iter().cloned().map(NodeName).collect(),
+            spread: view.spread,
+            managed: view.managed,
+        })
+    })
 }
 
 /// Whether all reachable load balancers have dropped the node that is being removed. `None` if one has not reported.
@@ -93,6 +111,10 @@ fn is_out_of_balancers(
             out &= !known.balancer.known()?.members.contains(removal);
         }
     }
+    let mut proxies = nodes
+        .values()
+        .filter_map(|it| it.local_proxy.known()?.as_ref());
+    out &= !proxies.any(|it| it.members.contains(removal));
     Some(out)
 }
 
@@ -117,20 +139,26 @@ fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>
     facts.etcd_running = Observed::Known(report.etcd.as_ref().is_some_and(|view| view.running));
     facts.api_ready = Observed::Known(report.kube.as_ref().is_some_and(|it| it.api_ready));
     facts.balancer = Observed::Known(balancer(sources, name, report));
+    facts.local_proxy = Observed::Known(report.local_proxy.as_ref().map(|view| {
+        haproxy(view, |members| {
+            load_balancer::local_proxy(&sources.record.spec, members).digest
+        })
+    }));
     facts.markers = Observed::Known(markers);
-    facts.endpoint = endpoint::endpoint(report);
+    facts.endpoint = endpoint::endpoint(report, sources.desired.node_local);
     facts.oldest_issue_unix = endpoint::oldest_issue(report);
     facts.expired = endpoint::has_expired(report, sources.now);
     facts
 }
 
 /// The protocol version that introduced each capability.
-const SINCE: [(Capability, u32); 5] = [
+const SINCE: [(Capability, u32); 6] = [
     (Capability::TransferLeadership, 1),
     (Capability::RemoveUnstarted, 1),
     (Capability::Drill, 2),
     (Capability::UploadConfig, 3),
     (Capability::Images, 3),
+    (Capability::HighAvailability, 4),
 ];
 
 fn missing_capabilities(agent: &AgentState) -> BTreeSet<Capability> {
@@ -158,8 +186,11 @@ fn markers(sources: &Sources<'_>, name: &NodeName, report: &NodeReport) -> Marke
         preflight: Digest(wire.preflight.clone()),
         install: Digest(wire.install.clone()),
         images: Digest(wire.images.clone()),
-        // A dedicated load balancer has no cluster ID marker.
-        claimed: ours || !wire.load_balancer.is_empty(),
+        packages: Digest(wire.packages.clone()),
+        // A dedicated load balancer has no cluster ID marker, and a node gets its proxy before it has one.
+        claimed: ours
+            || !wire.load_balancer.is_empty()
+            || (wire.cluster_id.is_empty() && !wire.local_proxy.is_empty()),
         ca: set(&wire.ca),
         bootstrapped: set(&wire.init),
         prepared: set(&wire.prepared),
@@ -190,18 +221,37 @@ fn balancer(sources: &Sources<'_>, name: &NodeName, report: &NodeReport) -> Bala
     let Some(view) = &report.load_balancer else {
         return BalancerFacts::default();
     };
+    let facts = haproxy(view, |members| {
+        load_balancer::action(sources.record, &name.0, members).digest
+    });
+    let virtual_ip = match view.virtual_ip.as_ref().filter(|it| it.running) {
+        None => VirtualIpState::Off,
+        Some(it) if it.held => VirtualIpState::Holder,
+        Some(_) => VirtualIpState::Standby,
+    };
+    let lacks_keepalived =
+        sources.desired.virtual_ip.is_some() && virtual_ip == VirtualIpState::Off;
+    BalancerFacts {
+        current: facts.current && !lacks_keepalived,
+        retired: !load_balancer::serves_api(sources.record, &name.0),
+        virtual_ip,
+        ..facts
+    }
+}
+
+/// `wanted` returns the digest of the desired configuration with these backends.
+fn haproxy(
+    view: &LoadBalancerView,
+    wanted: impl Fn(&BTreeSet<NodeName>) -> String,
+) -> BalancerFacts {
     let of_api = || view.backends.iter().filter(|b| b.frontend == API);
-    let members = of_api().map(|b| NodeName(b.name.clone())).collect();
-    let up = of_api()
-        .filter(|b| b.up)
-        .map(|b| NodeName(b.name.clone()))
-        .collect();
-    let wanted = load_balancer::action(sources.record, &name.0, &members).digest;
+    let name = |backend: &BackendState| NodeName(backend.name.clone());
+    let members = of_api().map(name).collect();
     BalancerFacts {
         running: view.running,
-        current: view.digest == wanted,
-        retired: !load_balancer::serves_api(sources.record, &name.0),
+        current: view.digest == wanted(&members),
+        up: of_api().filter(|b| b.up).map(name).collect(),
         members,
-        up,
+        ..BalancerFacts::default()
     }
 }

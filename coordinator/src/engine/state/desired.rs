@@ -33,6 +33,9 @@ pub fn desired_state(record: &ClusterRecord) -> DesiredState {
             Mode::External => Balancing::External,
             Mode::Managed => Balancing::Managed,
         },
+        virtual_ip: spec.virtual_ip.clone(),
+        node_local: spec.cluster.node_local,
+        switching_nodes: record.switching_nodes,
         nodes: spec
             .nodes
             .iter()
@@ -88,7 +91,7 @@ fn desired_node(record: &ClusterRecord, node: &SpecNode, inputs: &mut SharedInpu
     let roles = (config.member, config.worker, balancer);
     let install = inputs.installs.entry(roles).or_insert_with(|| {
         let (distribution, version) = (&spec.cluster.distribution, &spec.cluster.version);
-        let packages = packages(spec, node);
+        let packages = role_packages(spec, node);
         digest(&(
             distribution,
             version,
@@ -98,6 +101,10 @@ fn desired_node(record: &ClusterRecord, node: &SpecNode, inputs: &mut SharedInpu
             &spec.apt,
         ))
     });
+    let virtual_ip = spec.virtual_ip.as_ref().filter(|_| balancer);
+    let added = added_packages(spec, node);
+    // The ID is included so that another cluster from the same file checks the machine again.
+    let preflight = digest(&(&record.id, &inputs.cluster, config, listens));
     DesiredNode {
         name: NodeName(config.name.clone()),
         address: config.address.clone(),
@@ -107,8 +114,14 @@ fn desired_node(record: &ClusterRecord, node: &SpecNode, inputs: &mut SharedInpu
         peer_url: node.peer_url(),
         zone: (!config.zone.is_empty()).then(|| config.zone.clone()),
         markers: DesiredMarkers {
-            // The ID is included so that another cluster from the same file checks the machine again.
-            preflight: digest(&(&record.id, &inputs.cluster, config, listens)),
+            preflight: virtual_ip
+                .map(|ip| digest(&(&preflight, ip)))
+                .unwrap_or(preflight),
+            // The address is included so that a new one is checked before it is used.
+            packages: match added.is_empty() {
+                true => Digest::default(),
+                false => digest(&(added, virtual_ip)),
+            },
             install: install.clone(),
             images: Digest(record.images.clone()),
             configure: configure_digest(record, node),
@@ -149,8 +162,25 @@ fn configure_digest(record: &ClusterRecord, node: &SpecNode) -> Option<Digest> {
 /// The Kubernetes programs, which are installed as packages or as binaries.
 pub const PROGRAMS: [&str; 3] = ["kubeadm", "kubelet", "kubectl"];
 
-/// The Debian packages that a node's roles need, without [`PROGRAMS`].
+/// The Debian packages that a node needs, without [`PROGRAMS`].
 pub fn packages(spec: &Spec, node: &SpecNode) -> Vec<&'static str> {
+    [role_packages(spec, node), added_packages(spec, node)].concat()
+}
+
+/// The packages of the settings that an apply can turn on. They are added to a running node without a new installation.
+pub fn added_packages(spec: &Spec, node: &SpecNode) -> Vec<&'static str> {
+    let config = &node.config;
+    let mut packages = Vec::new();
+    if spec.virtual_ip.is_some() && config.load_balancer {
+        packages.push("keepalived");
+    }
+    if spec.cluster.node_local && (config.member || config.worker) && !config.load_balancer {
+        packages.push("haproxy");
+    }
+    packages
+}
+
+fn role_packages(spec: &Spec, node: &SpecNode) -> Vec<&'static str> {
     let mut packages = Vec::new();
     if node.config.load_balancer {
         packages.push("haproxy");

@@ -1,10 +1,12 @@
-//! Derives the configuration of a managed load balancer. During a rotation it serves both the old and the new endpoint.
+//! Derives the configuration of a managed load balancer, and of the node-local proxy. During a rotation a load balancer serves both the old
+//! and the new endpoint.
 
 use super::desired;
 use super::records::ClusterRecord;
-use crate::spec::SpecNode;
+use crate::spec::{Spec, SpecNode};
 use quorate_planner::model::{Address, NodeName, Rotation, RotationStage};
-use quorate_proto::v1::{Backend, ConfigureLoadBalancer, Frontend, HealthCheck};
+use quorate_proto::kubeadm::LOCAL_PROXY;
+use quorate_proto::v1::{Backend, ConfigureLoadBalancer, Frontend, HealthCheck, VirtualIp};
 use std::collections::BTreeSet;
 
 /// The name of the frontend for the API, or for etcd's client port.
@@ -17,29 +19,8 @@ pub fn action(
     members: &BTreeSet<NodeName>,
 ) -> ConfigureLoadBalancer {
     let spec = &record.spec;
-    let backend = |node: &SpecNode, port: u32| Backend {
-        name: node.config.name.clone(),
-        address: node.config.address.clone(),
-        port,
-    };
-    let api_port = u32::from(spec.api_port());
-    let backends: Vec<Backend> = spec
-        .members()
-        .filter(|node| members.contains(&NodeName(node.config.name.clone())))
-        .map(|node| backend(node, api_port))
-        .collect();
-    let api = api_names(record, node)
-        .into_iter()
-        .map(|(port, name)| Frontend {
-            name,
-            port: port.into(),
-            backends: backends.clone(),
-            check: if spec.is_kubeadm() {
-                HealthCheck::Readyz
-            } else {
-                HealthCheck::Etcd
-            } as i32,
-        });
+    let api = api_names(record, node).into_iter();
+    let api = api.map(|(port, name)| api_frontend(spec, name, port, members));
     let extra = spec.frontends.iter().map(|frontend| Frontend {
         name: frontend.name.clone(),
         port: frontend.port.into(),
@@ -48,17 +29,66 @@ pub fn action(
             .iter()
             .filter(|node| frontend.leads_to(&node.config))
             .filter(|node| !is_being_removed(record, node, members))
-            .map(|node| backend(node, frontend.backend_port.into()))
+            .map(|node| backend(node, frontend.backend_port))
             .collect(),
         check: HealthCheck::Tcp as i32,
     });
-    let mut action = ConfigureLoadBalancer {
+    let peers = balancers(record).filter(|it| it.config.name != node);
+    with_digest(ConfigureLoadBalancer {
         digest: String::new(),
         frontends: api.chain(extra).collect(),
         stats_port: spec.stats_port.into(),
-    };
+        virtual_ip: spec.virtual_ip.clone().map(|address| VirtualIp {
+            address,
+            peers: peers.map(|it| it.config.address.clone()).collect(),
+        }),
+    })
+}
+
+/// Builds the configuration of a node-local proxy, which is the same on every node.
+pub fn local_proxy(spec: &Spec, members: &BTreeSet<NodeName>) -> ConfigureLoadBalancer {
+    with_digest(ConfigureLoadBalancer {
+        frontends: vec![api_frontend(spec, API.to_owned(), LOCAL_PROXY.1, members)],
+        ..ConfigureLoadBalancer::default()
+    })
+}
+
+fn with_digest(mut action: ConfigureLoadBalancer) -> ConfigureLoadBalancer {
     action.digest = desired::digest(&action).0;
     action
+}
+
+fn api_frontend(spec: &Spec, name: String, port: u16, members: &BTreeSet<NodeName>) -> Frontend {
+    let is_listed = |node: &&SpecNode| members.contains(&NodeName(node.config.name.clone()));
+    let backends = spec.members().filter(is_listed);
+    Frontend {
+        name,
+        port: port.into(),
+        backends: backends
+            .map(|node| backend(node, spec.api_port()))
+            .collect(),
+        check: if spec.is_kubeadm() {
+            HealthCheck::Readyz
+        } else {
+            HealthCheck::Etcd
+        } as i32,
+    }
+}
+
+fn backend(node: &SpecNode, port: u16) -> Backend {
+    Backend {
+        name: node.config.name.clone(),
+        address: node.config.address.clone(),
+        port: port.into(),
+    }
+}
+
+fn balancers(record: &ClusterRecord) -> impl Iterator<Item = &SpecNode> {
+    record
+        .spec
+        .nodes
+        .central()
+        .filter(|it| it.config.load_balancer)
 }
 
 /// Whether `node` is being removed and must leave the extra frontends. A control plane stays for as long as it is an API backend.
@@ -71,7 +101,7 @@ fn is_being_removed(record: &ClusterRecord, node: &SpecNode, members: &BTreeSet<
 /// Ports under which this load balancer serves the API.
 fn api_ports(record: &ClusterRecord, node: &str) -> BTreeSet<u16> {
     let mut ports = BTreeSet::new();
-    if !serves_api(record, node) {
+    if is_retired(record, node) {
         return ports;
     }
     ports.insert(desired::address(record.spec.cluster.endpoint.as_ref()).port);
@@ -82,6 +112,10 @@ fn api_ports(record: &ClusterRecord, node: &str) -> BTreeSet<u16> {
         {
             ports.insert(other.port);
         }
+    }
+    // The endpoint is a control plane's own server, and this node runs one too.
+    if record.spec.node(node).is_some_and(|it| it.config.member) {
+        ports.remove(&record.spec.api_port());
     }
     ports
 }
@@ -124,8 +158,12 @@ pub fn retiring_frontends(record: &ClusterRecord, node: &str) -> BTreeSet<String
 }
 
 pub fn serves_api(record: &ClusterRecord, node: &str) -> bool {
+    !api_ports(record, node).is_empty()
+}
+
+fn is_retired(record: &ClusterRecord, node: &str) -> bool {
     let at_rest = !record.retired.contains(node);
-    match record.active.rotation() {
+    !match record.active.rotation() {
         None => at_rest,
         Some(rotation) => {
             let afterwards = !retired_after(record, rotation).contains(node);
@@ -135,12 +173,15 @@ pub fn serves_api(record: &ClusterRecord, node: &str) -> bool {
     }
 }
 
-/// The load balancers whose address or name is the host of `address`.
+/// The load balancers that `address` leads to: the one with that address or name, or all of them if it is the virtual IP.
 fn balancers_at(record: &ClusterRecord, address: &Address) -> BTreeSet<String> {
-    let nodes = record.spec.nodes.iter();
-    nodes
-        .filter(|node| node.config.load_balancer)
-        .filter(|node| [&node.config.address, &node.config.name].contains(&&address.host))
+    let is_virtual = record.spec.virtual_ip.as_ref() == Some(&address.host);
+    let is_server_port = address.port == record.spec.api_port();
+    balancers(record)
+        .filter(|node| !(node.config.member && is_server_port))
+        .filter(|node| {
+            is_virtual || [&node.config.address, &node.config.name].contains(&&address.host)
+        })
         .map(|node| node.config.name.clone())
         .collect()
 }
@@ -159,10 +200,9 @@ fn is_served_by(record: &ClusterRecord, node: &str, rotation: &Rotation) -> bool
 /// The load balancers that no longer serve the API after the rotation: the one at the old address, or all of them if the new address is
 /// external. A DNS name that matches no node may resolve to any of them.
 pub fn retired_after(record: &ClusterRecord, rotation: &Rotation) -> BTreeSet<String> {
-    let balancers = || record.spec.nodes.iter().filter(|n| n.config.load_balancer);
     let name = |node: &SpecNode| node.config.name.clone();
     if rotation.external {
-        return balancers().map(name).collect();
+        return balancers(record).map(name).collect();
     }
     let Some(other) = &rotation.previous else {
         return record.retired.clone();

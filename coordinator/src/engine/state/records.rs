@@ -42,9 +42,12 @@ pub struct ClusterRecord {
     /// The bootstrap tokens that were valid at the last rotation. Join commands with these tokens name an earlier endpoint.
     #[serde(default)]
     pub join_tokens: BTreeSet<String>,
-    /// No apply has verified the external load balancer yet.
+    /// No apply has verified the external load balancer or the virtual IP yet.
     #[serde(default, rename = "unproven")]
     pub balancer_unverified: bool,
+    /// `loadBalancer.nodeLocal` has changed, and no apply has finished since.
+    #[serde(default)]
+    pub switching_nodes: bool,
     /// The endpoint is an external load balancer, regardless of the mode in the cluster file.
     #[serde(default)]
     pub external: bool,
@@ -101,6 +104,7 @@ impl ClusterRecord {
             dropped_sans: BTreeSet::new(),
             join_tokens: BTreeSet::new(),
             balancer_unverified: false,
+            switching_nodes: false,
             external: false,
             retired: BTreeSet::new(),
             formed: false,

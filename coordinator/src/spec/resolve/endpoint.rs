@@ -4,16 +4,21 @@ use super::{API_PORT, ETCD_CLIENT_PORT, Resolver, STATS_PORT, SpecFrontend, Spec
 use crate::spec::address;
 use crate::spec::file::{self, DistributionField, Mode};
 use crate::spec::syntax::is_reserved;
+use quorate_proto::kubeadm::LOCAL_PROXY;
 use quorate_proto::ports;
 use quorate_proto::v1::{Endpoint, NodeConfig};
 use std::collections::BTreeSet;
 
 impl Resolver<'_> {
-    pub(super) fn endpoint(&mut self, nodes: &[SpecNode]) -> Endpoint {
-        let port = match self.file.distribution {
+    fn server_port(&self) -> u16 {
+        match self.file.distribution {
             DistributionField::Kubeadm => API_PORT,
             DistributionField::Etcd => ETCD_CLIENT_PORT,
-        };
+        }
+    }
+
+    pub(super) fn endpoint(&mut self, nodes: &[SpecNode], virtual_ip: Option<&str>) -> Endpoint {
+        let port = self.server_port();
         if let Some(text) = &self.file.endpoint {
             return address::parse_endpoint(text, port).unwrap_or_else(|error| {
                 self.report("endpoint", error);
@@ -29,7 +34,10 @@ impl Resolver<'_> {
             }
         });
         Endpoint {
-            host: node.map(|n| n.config.address.clone()).unwrap_or_default(),
+            host: virtual_ip
+                .or(node.map(|n| n.config.address.as_str()))
+                .unwrap_or_default()
+                .to_owned(),
             port: port.into(),
         }
     }
@@ -55,24 +63,33 @@ impl Resolver<'_> {
                 );
             }
         }
+        // While the endpoint is a control plane's own server, no load balancer on a control plane listens on that port.
+        let is_server =
+            |node: &SpecNode| node.config.member && node.config.address == endpoint.host;
+        let direct = endpoint.port == u32::from(self.server_port())
+            && self.file.endpoint.is_some()
+            && nodes.iter().any(is_server);
         let balancers = nodes.iter().map(|node| &node.config);
         for node in balancers.filter(|node| node.load_balancer) {
-            self.check_balancer_ports(node, endpoint, stats);
+            let listens = !(direct && node.member);
+            self.check_balancer_ports(node, listens.then_some(endpoint.port), stats);
         }
     }
 
     /// Finds ports that conflict with the node's other roles, and frontends that would forward to the load balancer itself.
-    fn check_balancer_ports(&mut self, node: &NodeConfig, endpoint: &Endpoint, stats: u16) {
+    fn check_balancer_ports(&mut self, node: &NodeConfig, endpoint: Option<u32>, stats: u16) {
         const FRONTENDS: &str = "loadBalancer.frontends";
         let frontends = self.frontends();
-        let own = [
-            ("endpoint", endpoint.port),
-            ("loadBalancer.statsPort", u32::from(stats)),
-        ];
+        let own = endpoint.map(|port| ("endpoint", port)).into_iter();
+        let own = own.chain([("loadBalancer.statsPort", u32::from(stats))]);
         let extra = frontends.iter().map(|it| (FRONTENDS, u32::from(it.port)));
-        let listens: Vec<(&str, u32)> = own.into_iter().chain(extra).collect();
+        let listens: Vec<(&str, u32)> = own.chain(extra).collect();
 
-        for (port, purpose) in ports::for_roles(self.distribution(), node.member, node.worker) {
+        let mut taken = ports::for_roles(self.distribution(), node.member, node.worker);
+        if self.file.load_balancer.node_local && (node.member || node.worker) {
+            taken.insert(LOCAL_PROXY.1, "the node-local proxy");
+        }
+        for (port, purpose) in taken {
             for (field, _) in listens.iter().filter(|(_, it)| *it == u32::from(port)) {
                 let name = &node.name;
                 self.report(field, format!("port {port} conflicts with another role of load balancer {name}: {purpose}. Choose another port or another machine"));

@@ -184,7 +184,7 @@ impl Resolver<'_> {
 
 /// kubeadm accepts only such addresses for an API server. A link-local address is valid on one link only, and in IPv6 also needs an
 /// interface.
-fn is_reachable(ip: IpAddr) -> bool {
+pub(super) fn is_reachable(ip: IpAddr) -> bool {
     let link_local = match ip {
         IpAddr::V4(four) => four.is_link_local(),
         IpAddr::V6(six) => six.is_unicast_link_local(),

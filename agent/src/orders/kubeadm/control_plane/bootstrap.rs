@@ -14,7 +14,7 @@ use crate::kubeadm::layout::{Layout, SUPER_ADMIN};
 use crate::kubeadm::user_settings::Documents;
 use crate::kubeadm::wait;
 use crate::net::http::authority;
-use quorate_proto::kubeadm::API_PORT;
+use quorate_proto::kubeadm::{API_PORT, node_endpoint};
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 
@@ -99,7 +99,7 @@ fn local_url(context: &Context) -> Result<String, Problem> {
 }
 
 fn endpoint_url(context: &Context) -> Result<String, Problem> {
-    match &context.cluster()?.endpoint {
+    match node_endpoint(context.cluster()?) {
         Some(endpoint) => {
             let port = u16::try_from(endpoint.port).unwrap_or(API_PORT);
             Ok(format!("https://{}", authority(&endpoint.host, port)))

@@ -1,8 +1,9 @@
 //! Decides which kubeconfigs of a node must use the endpoint, and computes their new content.
 
 use super::url;
-use crate::kube::endpoint::{HostPort, kind};
+use crate::kube::endpoint::{HostPort, is_local_proxy, kind};
 use crate::kube::kubeconfig::{current_server, split_url, with_endpoint};
+use crate::kubeadm::layout::KUBELET_CONF;
 use quorate_proto::v1::EndpointRefKind;
 
 /// Returns the new text of a kubeadm kubeconfig, or `None` if it is unchanged. `own` is the address of this node's API server, if any.
@@ -13,6 +14,12 @@ pub fn rewrite_kubeadm(
     own: Option<&HostPort>,
 ) -> Result<Option<String>, String> {
     let server = split_url(&current_server(text)?).ok_or("its server is not https://HOST:PORT")?;
+    // With the node-local proxy, a control plane's kubelet outlives its API server. Without it, the kubelet goes back to that server.
+    match own.filter(|_| name == KUBELET_CONF) {
+        Some(_) if is_local_proxy(endpoint) => return with_endpoint(text, &url(endpoint)),
+        Some(own) if is_local_proxy(&server) => return with_endpoint(text, &url(own)),
+        Some(_) | None => {}
+    }
     match kind(name, &server, own) {
         EndpointRefKind::Follows => with_endpoint(text, &url(endpoint)),
         EndpointRefKind::Local
@@ -60,6 +67,23 @@ mod tests {
             assert_eq!(changed, expected, "{name} {server}");
         }
         assert!(rewrite_kubeadm("admin.conf", "users: []", &lb, None).is_err());
+    }
+
+    #[test]
+    fn a_control_planes_kubelet_moves_between_its_api_server_and_the_proxy() {
+        let (proxy, lb) = (("127.0.0.1".to_owned(), 6444), ("lb".to_owned(), 6443));
+        let own = ("10.0.0.1".to_owned(), 6443);
+        let at = |server| kubeconfig_for(&url(server));
+        for (name, from, endpoint, to) in [
+            ("kubelet.conf", &own, &proxy, Some(&proxy)),
+            ("kubelet.conf", &proxy, &proxy, None),
+            ("kubelet.conf", &proxy, &lb, Some(&own)),
+            ("admin.conf", &proxy, &lb, Some(&lb)),
+            ("scheduler.conf", &own, &proxy, None),
+        ] {
+            let changed = rewrite_kubeadm(name, &at(from), endpoint, Some(&own)).unwrap();
+            assert_eq!(changed, to.map(at), "{name} {from:?} {endpoint:?}");
+        }
     }
 
     #[test]

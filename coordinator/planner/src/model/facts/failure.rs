@@ -24,8 +24,9 @@ impl Keyed for StepFailure {
 impl StepFailure {
     /// Whether the operation ends at once, without waiting for the other nodes.
     pub fn is_fatal(&self) -> bool {
-        // Workers and add-ons would wait for the upload.
-        let blocks = self.kind == StepKind::UploadConfig && self.is_exhausted();
+        // Workers and add-ons would wait for the upload, or for the virtual IP.
+        let blocks = [StepKind::UploadConfig, StepKind::ProbeVirtualIp].contains(&self.kind)
+            && self.is_exhausted();
         blocks || (self.permanent && self.kind.properties().fails_fast)
     }
 

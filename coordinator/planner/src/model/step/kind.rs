@@ -55,6 +55,11 @@ pub enum StepKind {
     Measure,
     TakeDown,
     UploadConfig,
+    AddPackages,
+    ConfigureLocalProxy,
+    ProbeVirtualIp,
+    PlaceDns,
+    SpreadDns,
 }
 
 /// How the planner and the engine treat one kind of step.
@@ -162,6 +167,37 @@ impl StepKind {
                 occupies_node: true,
                 during_rotation: true,
                 ..row("load-balancer", Phase::Finish, 60)
+            },
+            StepKind::AddPackages => Properties {
+                description: "installing packages",
+                occupies_node: true,
+                ..row("packages", Phase::Install, 900)
+            },
+            StepKind::ConfigureLocalProxy => Properties {
+                description: "configuring the node-local proxy",
+                at_rest: AtRest::Always,
+                occupies_node: true,
+                during_rotation: true,
+                ..row("local-proxy", Phase::Prepare, 60)
+            },
+            StepKind::ProbeVirtualIp => Properties {
+                description: "verifying that the network carries the virtual IP",
+                lost_when: LostWhen::SilentPastTimeout,
+                ..row("virtual-ip", Phase::Endpoint, 30)
+            },
+            StepKind::PlaceDns => Properties {
+                description: "spreading cluster DNS over the nodes",
+                lost_when: LostWhen::SilentPastTimeout,
+                ..row("dns", Phase::Finish, 60)
+            },
+            // It is never given up, because that would also stop the other steps of its control plane.
+            StepKind::SpreadDns => Properties {
+                description: "spreading cluster DNS over the nodes",
+                max_attempts: u32::MAX,
+                lost_when: LostWhen::SilentPastTimeout,
+                at_rest: AtRest::Always,
+                background: true,
+                ..row("dns", Phase::Finish, 60)
             },
             StepKind::CreateCa => Properties {
                 description: "creating the cluster's CAs",

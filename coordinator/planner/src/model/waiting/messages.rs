@@ -81,6 +81,7 @@ impl fmt::Display for WaitReason {
                 f,
                 "{present} control planes are reachable, and the rotation needs {needed}"
             ),
+            LocalProxyNotReady(node) => write!(f, "the node-local proxy on {node} is not ready"),
             BalancerOutdated(node) => {
                 write!(
                     f,
@@ -220,6 +221,7 @@ impl fmt::Display for WaitReason {
                     Capability::UploadConfig => "update kubeadm's ConfigMaps",
                     Capability::Drill => "take part in a drill",
                     Capability::Images => "update images",
+                    Capability::HighAvailability => "run a virtual IP or a node-local proxy",
                 };
                 write!(
                     f,

@@ -3,6 +3,7 @@
 //! kube-proxy starts early if only administrators' kubeconfigs are left, because its new pods take longer than those do.
 
 use super::control_planes::Update;
+use crate::controllers::local_proxy;
 use crate::health::{self, reachable};
 use crate::model::{
     Context, Decision, DesiredNode, DesiredState, Distribution, EndpointReference, Facts, NodeName,
@@ -25,7 +26,7 @@ pub(super) fn update(cx: Context<'_>) -> Decision {
     if desired.distribution == Distribution::Etcd {
         return Decision::default(); // only the certificates refer to the endpoint
     }
-    update_objects(cx).then(|| {
+    await_proxies(cx).then(|| update_objects(cx)).then(|| {
         let control_planes = Update {
             is_current: |facts, desired, node| node_is_current(facts, desired, &node.name),
             step: |node| Step::UpdateKubeconfigs { node },
@@ -44,6 +45,24 @@ pub(super) fn update(cx: Context<'_>) -> Decision {
     })
 }
 
+/// kube-proxy's configuration is the same for all nodes, so all of them need a proxy before it changes, even those that cannot be reached.
+fn await_proxies(cx: Context<'_>) -> Decision {
+    let Context { facts, desired, .. } = cx;
+    let switched = |it: &ObjectFacts| it.proxy == desired.node_endpoint().to_string();
+    if !desired.node_local
+        || !desired.switching_nodes
+        || facts.objects.known().is_some_and(switched)
+    {
+        return Decision::default();
+    }
+    let nodes = desired
+        .nodes
+        .iter()
+        .filter(|it| reachable::belongs(facts, it));
+    let lacking = nodes.filter(|it| !local_proxy::forwards(facts, &it.name));
+    Decision::wait(lacking.map(|it| WaitReason::LocalProxyNotReady(it.name.clone())))
+}
+
 pub(super) fn update_objects(cx: Context<'_>) -> Decision {
     match &cx.facts.objects {
         _ if cx.desired.distribution == Distribution::Etcd => Decision::default(),
@@ -56,7 +75,7 @@ pub(super) fn update_objects(cx: Context<'_>) -> Decision {
 }
 
 fn objects_are_current(objects: &ObjectFacts, desired: &DesiredState) -> bool {
-    let wanted = desired.endpoint.address.to_string();
+    let wanted = desired.node_endpoint().to_string();
     let names = desired.required_sans();
     let unwanted = desired.forbidden_sans();
     objects.kubeadm == wanted
@@ -77,7 +96,7 @@ fn outdated<'a>(
     desired: &DesiredState,
     node: &NodeName,
 ) -> Option<impl Iterator<Item = &'a EndpointReference>> {
-    let wanted = desired.endpoint.address.to_string();
+    let wanted = desired.node_endpoint().to_string();
     let references = facts.node(node).endpoint.known()?.references.iter();
     Some(references.filter(move |it| it.follows && it.value != wanted))
 }
@@ -154,7 +173,8 @@ fn proxy_is_outdated(
     let rotation = desired.rotation();
     let moves = rotation.is_some_and(|it| it.previous.is_some() && !it.rolling_back);
     match current {
-        "" => moves || facts.missed_rotation.contains(node),
+        "" if desired.switching_nodes => true,
+        "" => !desired.node_local && (moves || facts.missed_rotation.contains(node)),
         current => current != wanted,
     }
 }
@@ -165,7 +185,7 @@ fn restart_proxies(cx: Context<'_>) -> Decision {
     let Some(objects) = facts.objects.known().filter(|it| !it.proxy.is_empty()) else {
         return Decision::default();
     };
-    let wanted = desired.endpoint.address.to_string();
+    let wanted = desired.node_endpoint().to_string();
     let reachable = BTreeSet::from_iter(reachable::nodes(facts, desired));
     let nodes: BTreeSet<NodeName> = objects
         .proxies

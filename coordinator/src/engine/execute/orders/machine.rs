@@ -8,7 +8,7 @@ use crate::engine::state::desired::{self, PROGRAMS};
 use crate::engine::state::{images, load_balancer};
 use crate::spec::SpecNode;
 use quorate_planner::health;
-use quorate_planner::model::{DesiredMarkers, NodeName};
+use quorate_planner::model::{DesiredMarkers, DesiredNode, NodeName, StepKind};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{ArtifactRef, Install, NodeConfig, OwnPort, Preflight};
 use std::collections::BTreeSet;
@@ -41,6 +41,50 @@ impl OrderBuilder<'_> {
             apt: spec.apt.is_some(),
             own_ports: self.own_ports(&node.config),
             extra_findings: Vec::new(),
+            unused_address: self.unused_address(&node.config),
+        })
+    }
+
+    /// The virtual IP, unless one of the cluster's own load balancers may hold it.
+    fn unused_address(&self, node: &NodeConfig) -> String {
+        let Some(address) = self
+            .record
+            .spec
+            .virtual_ip
+            .as_ref()
+            .filter(|_| node.load_balancer)
+        else {
+            return String::new();
+        };
+        let may_hold = |other: &DesiredNode| {
+            let report = self
+                .view
+                .agents
+                .get(&other.name.0)
+                .and_then(|it| it.report.as_ref());
+            let configured = report.map(|it| it.load_balancer.as_ref()?.virtual_ip.as_ref());
+            self.facts
+                .is_running(StepKind::ConfigureBalancer, &other.name)
+                || configured.is_none_or(|it| it.is_some_and(|it| it.address == *address))
+        };
+        match self.desired.balancers().any(may_hold) {
+            true => String::new(),
+            false => address.clone(),
+        }
+    }
+
+    pub fn add_packages(&self, node: &SpecNode, markers: &DesiredMarkers) -> Action {
+        let spec = &self.record.spec;
+        let packages = desired::added_packages(spec, node).into_iter();
+        Action::Install(Install {
+            packages: packages.map(str::to_owned).collect(),
+            artifacts: self.artifacts(node),
+            apt: spec.apt.clone(),
+            hold: spec.hold,
+            packages_digest: markers.packages.0.clone(),
+            packages_only: true,
+            unused_address: self.unused_address(&node.config),
+            ..Install::default()
         })
     }
 
@@ -112,6 +156,8 @@ impl OrderBuilder<'_> {
             containerd,
             images_digest: markers.images.0.clone(),
             images_only,
+            packages_digest: markers.packages.0.clone(),
+            ..Install::default()
         })
     }
 }

@@ -93,7 +93,9 @@ fn endpoint(spec: &Spec, from: &NodeConfig, found: &[PeerPort]) -> Option<PeerPo
     let endpoint = spec.cluster.endpoint.as_ref()?;
     let (host, port) = (&endpoint.host, endpoint.port);
     let called = |it: &PeerPort| it.address == *host && it.port == port;
-    let known = host.is_empty() || *host == from.address || found.iter().any(called);
+    // The virtual IP has a check of its own.
+    let is_virtual = spec.virtual_ip.as_ref() == Some(host);
+    let known = host.is_empty() || is_virtual || *host == from.address || found.iter().any(called);
     (!known).then(|| PeerPort {
         node: ENDPOINT.to_owned(),
         address: host.clone(),

@@ -78,7 +78,9 @@ async fn start(
     let mut record = proposal.record;
     // An operation without a conflict is superseded.
     record.active.clear();
-    record.balancer_unverified = proposal.observation.desired.balancing == Balancing::External;
+    let desired = &proposal.observation.desired;
+    record.balancer_unverified =
+        desired.balancing == Balancing::External || desired.virtual_ip.is_some();
     admission.begin(kind, record, expected, transaction).await
 }
 

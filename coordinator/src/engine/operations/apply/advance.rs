@@ -13,7 +13,7 @@ pub async fn settled(cx: &mut Context, view: &View) -> Result<(), Problem> {
     let mut record = ClusterRecord::clone(&view.record);
     // A replacement and a recovery end here too, once their new members have joined.
     if operation.kind == OperationKind::Apply {
-        record.balancer_unverified = false;
+        (record.balancer_unverified, record.switching_nodes) = (false, false);
         let lines = components::lines(&record, &view.agents, view.now);
         operation.pending_settings = pending_settings::abridged(&record, &view.facts, &lines);
     }

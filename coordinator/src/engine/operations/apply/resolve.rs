@@ -7,7 +7,7 @@ use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired, images, pending_settings};
 use crate::spec::resolve::{self, Examined};
 use crate::spec::{Spec, compare};
-use quorate_planner::model::{Facts, NodeName};
+use quorate_planner::model::{Capability, Facts, NodeName};
 use quorate_planner::safety::quorum;
 use quorate_proto::v1::*;
 use std::cell::LazyCell;
@@ -79,6 +79,8 @@ pub fn evaluate(
     refusals.extend(nodes_in_other_clusters(shared, &spec));
     let mut record = match existing.clone() {
         Some(old) => ClusterRecord {
+            switching_nodes: old.switching_nodes
+                || (formed.is_some() && old.spec.cluster.node_local != spec.cluster.node_local),
             spec,
             uploaded_documents: (old.uploaded_documents)
                 .or(Some(old.spec.cluster.kubeadm_documents)),
@@ -89,6 +91,7 @@ pub fn evaluate(
     record.images = images;
     let seen = Observation::of(shared, &record)?;
     refusals.extend(unreachable(&seen.facts, &record.spec, &known_nodes));
+    refusals.extend(too_old(&seen.facts, &record.spec));
     if let Some(old) = &existing {
         record.in_effect =
             pending_settings::after_apply(old, &record.spec, &record.images, &seen.facts);
@@ -167,6 +170,27 @@ fn unreachable(facts: &Facts, spec: &Spec, known: &BTreeSet<String>) -> Vec<Prob
         }));
     }
     problems
+}
+
+/// Refuses a virtual IP or node-local proxies if an agent that would run them is too old.
+fn too_old(facts: &Facts, spec: &Spec) -> impl Iterator<Item = Problem> {
+    let nodes = spec.nodes.iter().map(|node| &node.config);
+    let concerned = nodes.filter(|node| {
+        (spec.virtual_ip.is_some() && node.load_balancer)
+            || (spec.cluster.node_local && (node.member || node.worker))
+    });
+    let connected = concerned
+        .map(|node| NodeName(node.name.clone()))
+        .filter(|name| facts.node(name).connected);
+    connected.filter_map(|name| {
+        let reason = facts.missing_capability(&name, Capability::HighAvailability)?;
+        let problem = Problem::new("refused-agent-too-old", reason.to_string());
+        Some(
+            problem
+                .at(name.0)
+                .next("upgrade the quorate-agent package on the node"),
+        )
+    })
 }
 
 /// The refusals that will still apply after the running rotation or renewal, so that the operator sees them without waiting.

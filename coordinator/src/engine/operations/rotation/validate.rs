@@ -6,6 +6,7 @@ use crate::spec::file::Mode;
 use quorate_pki::Name;
 use quorate_planner::health::sans;
 use quorate_planner::model::Address;
+use quorate_proto::kubeadm::LOCAL_PROXY;
 use quorate_proto::v1::{Endpoint, Problem};
 use std::collections::BTreeSet;
 
@@ -84,6 +85,15 @@ pub fn port_taken(record: &ClusterRecord, target: &Address) -> Option<Problem> {
     }
     if spec.stats_port == target.port {
         return Some(taken("the statistics page (loadBalancer.statsPort)".into()));
+    }
+    if spec.cluster.node_local && target.port == LOCAL_PROXY.1 {
+        return Some(taken("the node-local proxy".into()));
+    }
+    if desired::desired_state(record)
+        .control_plane_at(target)
+        .is_some()
+    {
+        return None;
     }
     let colocated = |node: &&crate::spec::SpecNode| node.config.load_balancer && node.config.member;
     let node = spec.nodes.iter().find(colocated)?;
