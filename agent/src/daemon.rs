@@ -2,6 +2,7 @@
 
 pub mod status;
 
+use crate::cluster_dns::failover;
 use crate::host::{files, key_pair};
 use crate::isolation::{self, Isolation};
 use crate::link::Link;
@@ -65,12 +66,14 @@ pub async fn run(paths: Paths) -> Result<(), Problem> {
         redial,
         announced: announced_here,
     };
+    let dns_failover = tokio::spawn(failover::run(paths.clone()));
     notify(&[NotifyState::Ready]);
     tokio::join!(
         link.run(stop.clone()),
         renewal.run(stop.clone()),
         feed_watchdog(stop),
     );
+    dns_failover.abort();
     notify(&[NotifyState::Stopping]);
     if tokio::time::timeout(STOP_GRACE, runner.short_orders_done())
         .await

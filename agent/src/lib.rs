@@ -6,6 +6,7 @@
 //! - [`runner`]: admits orders and runs them, also across a restart of the agent.
 //! - [`orders`]: what each order does.
 //! - [`observe`]: what the agent reports. It only reads.
+//! - [`cluster_dns`]: decides where the cluster DNS runs, and withdraws its pods on a dead node.
 //! - [`isolation`]: stops the pods of a node that has lost contact with its cluster.
 //! - [`link`]: the mTLS connection to the coordinator.
 //! - [`kubeadm`]: the files, kubelet and static pods of a kubeadm node.
@@ -15,6 +16,7 @@
 //! - [`context`], [`findings`], [`paths`], `json`: what all layers share.
 
 pub mod cli;
+pub mod cluster_dns;
 pub mod containerd;
 pub mod context;
 pub mod daemon;

@@ -183,7 +183,8 @@ impl Api {
             .then(|| String::from_utf8_lossy(&answer.body).into_owned())
     }
 
-    async fn get_one(&mut self, path: &str) -> Result<Option<Value>, Problem> {
+    /// Makes a single request, so it returns only the first page of a list.
+    pub async fn get_one(&mut self, path: &str) -> Result<Option<Value>, Problem> {
         let answer = self.call(Call::get(path)).await?;
         object_unless(&[404], path, answer)
     }

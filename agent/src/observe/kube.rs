@@ -1,6 +1,8 @@
 //! Reports the state of the local API server and kubelet and, on a control plane, the list of nodes. All calls use one connection to the
 //! local API server. The list is requested as a table, which is much smaller than the Node objects.
 
+pub mod dns;
+
 use crate::kube::kubelet_probe::kubelet_health;
 use crate::kube::objects::nodes::node_path;
 use crate::kube::{api, objects};

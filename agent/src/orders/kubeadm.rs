@@ -9,4 +9,5 @@ pub mod join_material;
 pub mod join_worker;
 pub mod nodes;
 pub mod reset;
+pub mod spread_dns;
 pub mod upload_config;

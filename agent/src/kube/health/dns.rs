@@ -12,10 +12,13 @@ use std::time::Duration;
 use tokio::net::UdpSocket;
 
 pub const SERVICE: &str = "/api/v1/namespaces/kube-system/services/kube-dns";
+pub const SLICES: &str = "/apis/discovery.k8s.io/v1/namespaces/kube-system/endpointslices";
 const QUERY_TIMEOUT: Duration = Duration::from_millis(700);
 /// A datagram may be lost.
 const TRIES: usize = 2;
 const HEADER_BYTES: usize = 12;
+const A: u8 = 1;
+const AAAA: u8 = 28;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Resolution {
@@ -33,7 +36,7 @@ pub async fn resolve(api: &mut Api, paths: &Paths) -> Result<Resolution, Problem
     let Some(service) = api.get(SERVICE).await? else {
         return Ok(Resolution::NotInstalled);
     };
-    let name = format!("kubernetes.default.svc.{}", cluster_domain(paths));
+    let name = service_name(paths);
     let failed = |cause: String| {
         Problem::new(
             DNS_UNAVAILABLE,
@@ -42,11 +45,7 @@ pub async fn resolve(api: &mut Api, paths: &Paths) -> Result<Resolution, Problem
         .because(cause)
         .next("kubectl -n kube-system logs -l k8s-app=kube-dns")
     };
-    let slices = format!(
-        "/apis/discovery.k8s.io/v1/namespaces/kube-system/endpointslices?labelSelector={}",
-        percent_encode("kubernetes.io/service-name=kube-dns")
-    );
-    let slices = api.get(&cached(&slices)).await?.unwrap_or_default();
+    let slices = api.get(&cached(&slices_path())).await?.unwrap_or_default();
     let (Some(address), Some(pod)) = (service_address(&service), ready_pod(&slices)) else {
         return Ok(Resolution::Failed(failed(
             "the Service kube-dns has no ready endpoint".to_owned(),
@@ -76,6 +75,17 @@ pub async fn resolve(api: &mut Api, paths: &Paths) -> Result<Resolution, Problem
     })
 }
 
+/// The list of the EndpointSlices of the `kube-dns` Service.
+pub fn slices_path() -> String {
+    let selector = percent_encode("kubernetes.io/service-name=kube-dns");
+    format!("{SLICES}?labelSelector={selector}")
+}
+
+/// The DNS name of the `kubernetes` Service.
+pub fn service_name(paths: &Paths) -> String {
+    format!("kubernetes.default.svc.{}", cluster_domain(paths))
+}
+
 /// The domain that the kubelet gives to pods.
 fn cluster_domain(paths: &Paths) -> String {
     let text = std::fs::read_to_string(paths.at("/var/lib/kubelet/config.yaml"));
@@ -96,7 +106,8 @@ fn ready_pod(slices: &Value) -> Option<SocketAddr> {
     })
 }
 
-fn address(ip: &Value, ports: &Value) -> Option<SocketAddr> {
+/// The IP address with the UDP port among `ports`.
+pub fn address(ip: &Value, ports: &Value) -> Option<SocketAddr> {
     let port = ports
         .as_array()?
         .iter()
@@ -105,17 +116,34 @@ fn address(ip: &Value, ports: &Value) -> Option<SocketAddr> {
     Some(SocketAddr::new(ip.as_str()?.parse().ok()?, port))
 }
 
-/// Succeeds if the server has an address record for the name.
-async fn query(server: SocketAddr, name: &str) -> io::Result<()> {
-    const A: u8 = 1;
-    const AAAA: u8 = 28;
-    // In a dual-stack cluster, the `kubernetes` Service has an address of one family only.
-    let (any, types): (IpAddr, _) = match server {
-        SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED.into(), [A, AAAA]),
-        SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED.into(), [AAAA, A]),
+/// Whether the server responds to a single query, even if with an error.
+pub async fn responds(server: SocketAddr, name: &str) -> bool {
+    let ask = async {
+        let socket = connect(server).await?;
+        socket.send(&question(name, A)?).await?;
+        socket.recv(&mut [0; HEADER_BYTES]).await
+    };
+    matches!(tokio::time::timeout(QUERY_TIMEOUT, ask).await, Ok(Ok(_)))
+}
+
+async fn connect(server: SocketAddr) -> io::Result<UdpSocket> {
+    let any: IpAddr = match server {
+        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
     let socket = UdpSocket::bind((any, 0)).await?;
     socket.connect(server).await?;
+    Ok(socket)
+}
+
+/// Succeeds if the server has an address record for the name.
+async fn query(server: SocketAddr, name: &str) -> io::Result<()> {
+    // In a dual-stack cluster, the `kubernetes` Service has an address of one family only.
+    let types = match server {
+        SocketAddr::V4(_) => [A, AAAA],
+        SocketAddr::V6(_) => [AAAA, A],
+    };
+    let socket = connect(server).await?;
     for record_type in types {
         let header = exchange(&socket, &question(name, record_type)?).await?;
         let answers = u16::from_be_bytes([header[6], header[7]]);
