@@ -1,7 +1,9 @@
-//! Orders for drills. [`take_down`] crashes a component on one node and restores it, while [`measure`] on another node records the
-//! effect on clients. [`pod`] evicts a pod and waits for its replacement.
+//! Orders for drills. [`take_down`] crashes a component on one node or cuts the node off, and restores it, while [`measure`] on another
+//! node records the effect on clients. [`pod`] evicts a pod and waits for its replacement.
 
 mod client;
+mod cut_off;
+mod dns;
 pub mod measure;
 pub mod pod;
 mod statistics;

@@ -1,10 +1,11 @@
 //! Writes through the cluster's endpoint while a component goes down and recovers, then checks that no acknowledged write was lost.
 
 use super::client::Client;
+use super::dns::DnsProbe;
 use super::statistics::WriteStats;
 use super::watch;
-use crate::context::{Context, Done, Outcome, malformed};
-use quorate_proto::v1::{Endpoint, Measure, Problem};
+use crate::context::{Context, Distro, Done, Outcome, malformed};
+use quorate_proto::v1::{Endpoint, Measure, Measured, Problem};
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 use tokio::time::MissedTickBehavior;
@@ -42,9 +43,20 @@ pub(super) async fn measure(
     settles: Option<Duration>,
 ) -> Done {
     let mut stats = WriteStats::default();
+    let mut dns = match context.distro()? {
+        Distro::Kubeadm => DnsProbe::open(&context.paths).await,
+        Distro::Etcd => None,
+    };
+    let resolve = async {
+        match &mut dns {
+            Some(probe) => probe.run().await,
+            None => std::future::pending().await,
+        }
+    };
     let downtime = tokio::select! {
         downtime = watch::wait_for_recovery(context, watched, settles) => downtime,
         never = write(context, client, &mut stats) => match never {},
+        never = resolve => match never {},
     };
     if stats.writes() < MIN_WRITES {
         return Err(Problem::new(
@@ -58,7 +70,10 @@ pub(super) async fn measure(
     context.say(stats.line());
     let stored = client.stored_writes().await?;
     let mut outcome = Outcome::done();
-    outcome.result.measured = Some(stats.measured(&stored, downtime));
+    outcome.result.measured = Some(Measured {
+        dns_outage_ms: dns.as_ref().map(DnsProbe::longest_outage_ms),
+        ..stats.measured(&stored, downtime)
+    });
     Ok(outcome)
 }
 

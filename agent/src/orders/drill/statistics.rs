@@ -62,6 +62,7 @@ impl WriteStats {
             lost: count(self.acknowledged.difference(stored).count()),
             detail: self.reason.clone(),
             volumes: 0,
+            dns_outage_ms: None,
         }
     }
 }

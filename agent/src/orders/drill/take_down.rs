@@ -1,6 +1,7 @@
 //! Kills a component of this node as a crash would, and restarts it. A systemd timer is set first, so the component also restarts if
-//! the agent dies. Nothing is disabled, so a reboot restores it too.
+//! the agent dies. Nothing is disabled, so a reboot restores it too. A network drill kills nothing; see [`cut_off`].
 
+use super::cut_off;
 use crate::containerd::containers::{self, ContainerScope};
 use crate::context::{Context, Distro, Done, Outcome};
 use crate::etcd::standalone::{health, ownership, unit};
@@ -28,9 +29,13 @@ enum Role {
 }
 
 pub async fn run(context: &Context, order: &TakeDown) -> Done {
+    let time = Duration::from_secs(order.seconds.into());
+    if order.part() == DrillPart::Network {
+        return disconnect(context, time).await;
+    }
     let roles = managed_roles(context, order.part())?;
     let down = match record_first_run(context)? {
-        true => kill_and_wait(context, &roles, Duration::from_secs(order.seconds.into())).await,
+        true => kill_and_wait(context, &roles, time).await,
         // An earlier run of this order was interrupted.
         false => Ok(()),
     };
@@ -39,6 +44,23 @@ pub async fn run(context: &Context, order: &TakeDown) -> Done {
     }
     cancel_timer().await?;
     down.map(|()| Outcome::done())
+}
+
+/// Cuts the node off, then waits until its member serves again.
+async fn disconnect(context: &Context, time: Duration) -> Done {
+    if record_first_run(context)? {
+        context.say(format!("cutting the network for {} s", time.as_secs()));
+        cut_off::begin(context, time).await?;
+        tokio::time::sleep(time).await;
+    }
+    cut_off::end().await;
+    if context.node()?.member {
+        match context.distro()? {
+            Distro::Kubeadm => wait::api_ready(context).await?,
+            Distro::Etcd => health::wait_serving(context, &health::client(context)?).await?,
+        }
+    }
+    Ok(Outcome::done())
 }
 
 /// Refuses components that quorate does not manage, because it could not restore them.
@@ -79,7 +101,9 @@ fn roles(part: DrillPart, node: &NodeConfig, distribution: Distro) -> Vec<Role> 
             let rest = of_cluster(ContainerScope::All).filter(|_| node.member || node.worker);
             balancer.into_iter().chain(rest).collect()
         }
-        DrillPart::ControlPlane | DrillPart::Pod | DrillPart::Unspecified => Vec::new(),
+        DrillPart::ControlPlane | DrillPart::Network | DrillPart::Pod | DrillPart::Unspecified => {
+            Vec::new()
+        }
     }
 }
 

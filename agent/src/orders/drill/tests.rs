@@ -71,7 +71,7 @@ async fn a_killed_etcd_shows_as_a_gap() {
     // etcd is down for two seconds, but a busy machine may notice the outage late.
     assert!(measured.longest_gap_ms >= 1_000, "{measured:?}");
     assert!(measured.away_ms >= 1_000, "{measured:?}");
-    assert_eq!(measured.lost, 0, "{measured:?}");
+    assert_eq!((measured.lost, measured.dns_outage_ms), (0, None));
 
     let keys = || async {
         let client = EtcdClient::new(&access, CALL);
@@ -87,6 +87,7 @@ async fn a_killed_etcd_shows_as_a_gap() {
 async fn kubernetes_writes_are_counted_and_removed() {
     const OBJECTS: &str = "/api/v1/namespaces/kube-system/configmaps";
     let api = FakeApi::start().await;
+    crate::kube::health::dns::serve(&api, 0).await;
     let left = json!({"metadata": {"name": "old-1", "labels": {"quorate.dev/drill": "old"}}});
     api.put(&format!("{OBJECTS}/old-1"), left);
     let other = json!({"metadata": {"name": "other"}});
@@ -114,6 +115,7 @@ async fn kubernetes_writes_are_counted_and_removed() {
     let measured = measured.expect("numbers");
     assert!(measured.writes > 10 && measured.failed == 0, "{measured:?}");
     assert_eq!(measured.lost, 1, "{measured:?}");
+    assert!(measured.dns_outage_ms.is_some(), "{measured:?}");
     client.clean().await.expect("removed");
     assert!(api.get(&format!("{OBJECTS}/01b-4")).is_null());
     assert!(!api.get(&format!("{OBJECTS}/other")).is_null());

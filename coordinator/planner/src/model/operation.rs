@@ -98,6 +98,8 @@ pub enum DrillTarget {
     LoadBalancer,
     /// All of the cluster's services on the node.
     Node,
+    /// The node's connection to the network. Its services keep running.
+    Network,
     /// A pod, which the observer evicts. No node goes down.
     Pod,
 }

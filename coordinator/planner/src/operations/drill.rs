@@ -14,7 +14,8 @@ use super::{Operation, Planned};
 use crate::health;
 use crate::model::{
     Advance, Balancing, Capability, Context, Decision, DesiredNode, DesiredState, Distribution,
-    Drill, DrillTarget, Facts, Member, NodeName, Outcome, Step, StepKind, WaitReason,
+    Drill, DrillTarget, Facts, Member, NodeName, Outcome, Step, StepKind, VirtualIpState,
+    WaitReason,
 };
 use crate::safety::{self, quorum, storage};
 
@@ -77,8 +78,9 @@ fn status(facts: &Facts, drill: &Drill, kind: StepKind, done: bool) -> Status {
 }
 
 fn if_safe(cx: Context<'_>, drill: &Drill, step: Step) -> Decision {
+    let whole_node = matches!(drill.part, DrillTarget::Node | DrillTarget::Network);
     Decision::blocked_by(blockers(cx.facts, cx.desired, drill))
-        .or_else(|| storage::check(cx, &drill.node).filter(|_| drill.part == DrillTarget::Node))
+        .or_else(|| storage::check(cx, &drill.node).filter(|_| whole_node))
         .unwrap_or_else(|| Decision::run([step]))
 }
 
@@ -93,6 +95,9 @@ pub fn blockers(facts: &Facts, desired: &DesiredState, drill: &Drill) -> Vec<Wai
             blockers.push(WaitReason::Offline(name.clone()));
         }
         blockers.extend(facts.missing_capability(name, Capability::Drill));
+    }
+    if drill.part == DrillTarget::Network {
+        blockers.extend(facts.missing_capability(&drill.node, Capability::NetworkDrill));
     }
     blockers.dedup();
     let members = match facts.member_list() {
@@ -115,14 +120,14 @@ pub fn blockers(facts: &Facts, desired: &DesiredState, drill: &Drill) -> Vec<Wai
 
 fn takes_member(drill: &Drill, node: &DesiredNode) -> bool {
     match drill.part {
-        DrillTarget::ControlPlane | DrillTarget::Node => node.control_plane,
+        DrillTarget::ControlPlane | DrillTarget::Node | DrillTarget::Network => node.control_plane,
         DrillTarget::LoadBalancer | DrillTarget::Pod => false,
     }
 }
 
 fn takes_balancer(drill: &Drill, node: &DesiredNode) -> bool {
     match drill.part {
-        DrillTarget::LoadBalancer | DrillTarget::Node => node.balancer,
+        DrillTarget::LoadBalancer | DrillTarget::Node | DrillTarget::Network => node.balancer,
         DrillTarget::ControlPlane | DrillTarget::Pod => false,
     }
 }
@@ -159,18 +164,35 @@ fn downtime(
     node: &DesiredNode,
 ) -> Option<WaitReason> {
     let host = &desired.endpoint.address.host;
-    let own = *host == node.address || *host == node.name.0;
+    let is_endpoint = |it: &DesiredNode| *host == it.address || *host == it.name.0;
     let serves = match desired.balancing {
         Balancing::Managed => takes_balancer(drill, node),
         Balancing::None | Balancing::External => takes_member(drill, node),
     };
-    if own && serves {
+    if is_endpoint(node) && serves {
         return Some(WaitReason::NodeIsEndpoint(node.name.clone()));
     }
-    let forwards = |it: &DesiredNode| it.name != node.name && health::forwards(facts, it);
+    // Clients of a virtual IP reach only a load balancer that can take the address over.
+    let floats = desired.virtual_ip.is_some() && !desired.nodes.iter().any(is_endpoint);
+    let forwards = |it: &DesiredNode| {
+        it.name != node.name
+            && health::forwards(facts, it)
+            && (!floats || virtual_ip(facts, it) != VirtualIpState::Off)
+    };
     let balances = desired.balancing == Balancing::Managed && takes_balancer(drill, node);
     (balances && !desired.balancers().any(forwards))
         .then(|| WaitReason::LastBalancer(node.name.clone()))
+}
+
+fn virtual_ip(facts: &Facts, node: &DesiredNode) -> VirtualIpState {
+    let balancer = facts.node(&node.name).balancer.known();
+    balancer.map_or(VirtualIpState::Off, |it| it.virtual_ip)
+}
+
+/// The load balancer that has the virtual IP.
+pub fn virtual_ip_holder(facts: &Facts, desired: &DesiredState) -> Option<NodeName> {
+    let holds = |it: &&DesiredNode| virtual_ip(facts, it) == VirtualIpState::Holder;
+    desired.balancers().find(holds).map(|it| it.name.clone())
 }
 
 /// The node whose loss affects clients most, which is etcd's leader.

@@ -25,7 +25,7 @@ pub enum DrillCommand {
     },
     /// Simulate the crash of a managed load balancer
     LoadBalancer {
-        /// Node name [default: the first load balancer]
+        /// Node name [default: the holder of the virtual IP, or the first load balancer]
         node: Option<String>,
         #[command(flatten)]
         down: DownArgs,
@@ -34,6 +34,15 @@ pub enum DrillCommand {
     },
     /// Simulate the crash of a node, including its pods
     Node {
+        /// Node name
+        node: String,
+        #[command(flatten)]
+        down: DownArgs,
+        #[command(flatten)]
+        drill: DrillArgs,
+    },
+    /// Cut a node off from the network by silently dropping its packets
+    Network {
         /// Node name
         node: String,
         #[command(flatten)]

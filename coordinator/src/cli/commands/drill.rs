@@ -20,6 +20,9 @@ pub async fn run(session: &Session<'_>, command: DrillCommand) -> Outcome<Exit> 
             (DrillPart::LoadBalancer, node, down.time, drill)
         }
         DrillCommand::Node { node, down, drill } => (DrillPart::Node, Some(node), down.time, drill),
+        DrillCommand::Network { node, down, drill } => {
+            (DrillPart::Network, Some(node), down.time, drill)
+        }
         DrillCommand::Pod { pod, drill } => (DrillPart::Pod, Some(pod), Duration::ZERO, drill),
     };
     let request = DrillRequest {

@@ -12,6 +12,7 @@ impl Show for PlanDrillResponse {
             DrillPart::ControlPlane => "the control plane of ",
             DrillPart::LoadBalancer => "the load balancer of ",
             DrillPart::Node => "the node ",
+            DrillPart::Network => "the network of ",
             DrillPart::Pod => "the pod ",
             DrillPart::Unspecified => "",
         };
@@ -54,8 +55,13 @@ impl Show for Measured {
             true => String::new(),
             false => format!(", last error: {}", clean(&self.detail)),
         };
+        let dns = self.dns_outage_ms.map(seconds);
+        let dns = dns.map_or_else(String::new, |it| {
+            format!("Longest DNS outage:        {it}\n")
+        });
         format!(
             "Longest client outage:     {}\n\
+             {dns}\
              Component downtime:        {}\n\
              Writes acknowledged:       {}\n\
              Writes failed:             {}{why}\n\

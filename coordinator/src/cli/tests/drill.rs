@@ -25,6 +25,7 @@ async fn confirms_and_reports_the_impact() {
         failed: 3,
         longest_gap_ms: 1_420,
         away_ms: 20_300,
+        dns_outage_ms: Some(8_100),
         detail: "connection reset".into(),
         ..Measured::default()
     };
@@ -35,6 +36,7 @@ async fn confirms_and_reports_the_impact() {
     output.err_has("Drill on the control plane of cp1");
     output.err_has("Start the drill on cp1?");
     output.out_has("1.4 s").out_has("20.3 s").out_has("512");
+    output.out_has("Longest DNS outage:        8.1 s");
     output
         .out_has("3, last error: connection reset")
         .out_has("none");
@@ -62,4 +64,6 @@ async fn refusal_starts_nothing() {
     }
     let plan = cli.document(7, "drill node cp1 --dry-run").await;
     assert_eq!(plan["part"], "node");
+    let plan = cli.document(7, "drill network cp1 --dry-run").await;
+    assert_eq!(plan["part"], "network");
 }

@@ -122,6 +122,7 @@ fn part_name(part: DrillPart) -> &'static str {
         DrillPart::ControlPlane => "control-plane",
         DrillPart::LoadBalancer => "load-balancer",
         DrillPart::Node => "node",
+        DrillPart::Network => "network",
         DrillPart::Pod => "pod",
     }
 }

@@ -40,7 +40,7 @@ fn cluster() -> (Facts, DesiredState) {
 /// Each row has a change to the cluster, the drill, and the expected blockers.
 #[test]
 fn each_rule_blocks_a_drill() {
-    use DrillTarget::{ControlPlane, LoadBalancer, Node, Pod};
+    use DrillTarget::{ControlPlane, LoadBalancer, Network, Node, Pod};
     use WaitReason::{LastBalancer, MemberListUnknown, NodeIsEndpoint, NodeLost, Offline};
     let dead: Edit = |f, _| health_mut(f, 1).serving = false;
     let own: Edit = |_, i| i.endpoint.address.host = "10.0.0.7".into();
@@ -74,6 +74,7 @@ fn each_rule_blocks_a_drill() {
         // One of the three members is already down.
         (dead, ControlPlane, "n1", vec![down("n1", 1), silent()]),
         (dead, Node, "n1", vec![down("n1", 1), silent()]),
+        (dead, Network, "n1", vec![down("n1", 1), silent()]),
         // Taking down the failed member costs no quorum, but the cluster is still unhealthy.
         (dead, ControlPlane, "n2", vec![silent()]),
         (dead, LoadBalancer, "n7", vec![silent()]),
@@ -83,6 +84,7 @@ fn each_rule_blocks_a_drill() {
         (full, ControlPlane, "n1", vec![alarm]),
         (own, LoadBalancer, "n7", vec![endpoint("n7")]),
         (own, Node, "n7", vec![endpoint("n7")]),
+        (own, Network, "n7", vec![endpoint("n7")]),
         (own, LoadBalancer, "n8", vec![]),
         (own, ControlPlane, "n1", vec![]),
         (lone, LoadBalancer, "n7", vec![LastBalancer(name("n7"))]),
@@ -105,6 +107,58 @@ fn each_rule_blocks_a_drill() {
         let lifted = |it: &WaitReason| matches!(it, NodeIsEndpoint(_) | LastBalancer(_));
         let left: Vec<WaitReason> = expected.into_iter().filter(|it| !lifted(it)).collect();
         assert_eq!(blockers(&facts, &desired, &accepted), left, "row {row}");
+    }
+}
+
+#[test]
+fn a_virtual_ip_needs_a_load_balancer_that_stands_by() {
+    use VirtualIpState::{Holder, Off, Standby};
+    let last = || vec![WaitReason::LastBalancer(name("n8"))];
+    for (other, expected) in [(Standby, vec![]), (Off, last())] {
+        let (mut facts, mut desired) = cluster();
+        desired.virtual_ip = Some("10.0.0.100".into());
+        desired.endpoint.address.host = "10.0.0.100".into();
+        for (node, virtual_ip) in [("n7", other), ("n8", Holder)] {
+            node_mut(&mut facts, node).balancer = Observed::Known(BalancerFacts {
+                running: true,
+                up: [name("n1")].into(),
+                virtual_ip,
+                ..BalancerFacts::default()
+            });
+        }
+        assert_eq!(virtual_ip_holder(&facts, &desired), Some(name("n8")));
+        for part in [DrillTarget::LoadBalancer, DrillTarget::Network] {
+            assert_eq!(blockers(&facts, &desired, &drill(part, "n8")), expected);
+        }
+    }
+}
+
+#[test]
+fn an_older_agent_is_not_asked_to_cut_its_network() {
+    let (mut facts, desired) = cluster();
+    node_mut(&mut facts, "n1").missing_capabilities = [Capability::NetworkDrill].into();
+    let found = |part| blockers(&facts, &desired, &drill(part, "n1"));
+    assert!(found(DrillTarget::Node).is_empty());
+    let refused = found(DrillTarget::Network);
+    assert!(matches!(refused[..], [WaitReason::AgentTooOld { .. }]));
+}
+
+/// The coordinator loses the node that is cut off, or all others if it runs there.
+#[test]
+fn a_network_drill_outlasts_lost_sessions() {
+    for lost in [&["n1"][..], &["n2", "n3"]] {
+        let (mut facts, mut desired) = cluster();
+        lost.iter().for_each(|it| disconnect(&mut facts, it));
+        for (via, kind) in [("n3", StepKind::Measure), ("n1", StepKind::TakeDown)] {
+            facts.running.push(running_via(via, kind, "n1"));
+        }
+        desired.operation = Some(ActiveOperation::Drill(Drill {
+            answered: true,
+            ..drill(DrillTarget::Network, "n1")
+        }));
+        let round = round::next(&facts, &desired, NOW.plus(120_000));
+        assert!(round.steps.is_empty() && !round.operation.is_complete());
+        assert_eq!(round.outcome, Outcome::Working);
     }
 }
 

@@ -36,9 +36,15 @@ fn watched(record: &ClusterRecord, drill: &Drill) -> Option<Endpoint> {
     let balancer = || spec.cluster.endpoint.as_ref().map(|it| it.port);
     let port = match drill.part {
         DrillTarget::LoadBalancer => balancer()?,
-        DrillTarget::ControlPlane | DrillTarget::Node if config.member => spec.api_port().into(),
-        DrillTarget::ControlPlane | DrillTarget::Node if config.worker => KUBELET_PORT,
-        DrillTarget::ControlPlane | DrillTarget::Node | DrillTarget::Pod => balancer()?,
+        DrillTarget::ControlPlane | DrillTarget::Node | DrillTarget::Network if config.member => {
+            spec.api_port().into()
+        }
+        DrillTarget::ControlPlane | DrillTarget::Node | DrillTarget::Network if config.worker => {
+            KUBELET_PORT
+        }
+        DrillTarget::ControlPlane | DrillTarget::Node | DrillTarget::Network | DrillTarget::Pod => {
+            balancer()?
+        }
     };
     Some(Endpoint {
         host: config.address.clone(),
@@ -51,6 +57,7 @@ pub fn part(part: DrillTarget) -> DrillPart {
         DrillTarget::ControlPlane => DrillPart::ControlPlane,
         DrillTarget::LoadBalancer => DrillPart::LoadBalancer,
         DrillTarget::Node => DrillPart::Node,
+        DrillTarget::Network => DrillPart::Network,
         DrillTarget::Pod => DrillPart::Pod,
     }
 }

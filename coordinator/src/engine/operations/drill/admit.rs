@@ -98,9 +98,10 @@ fn evaluate(admission: &Admission<'_>, request: &DrillRequest) -> Result<Proposa
         node: node.unwrap_or_else(|| observer.clone()),
         pod: match part {
             DrillTarget::Pod => request.subject.clone(),
-            DrillTarget::ControlPlane | DrillTarget::LoadBalancer | DrillTarget::Node => {
-                String::new()
-            }
+            DrillTarget::ControlPlane
+            | DrillTarget::LoadBalancer
+            | DrillTarget::Node
+            | DrillTarget::Network => String::new(),
         },
         observer,
         seconds: seconds(request, part)?,
@@ -131,6 +132,7 @@ fn part(request: &DrillRequest) -> Result<DrillTarget, Problem> {
         DrillPart::ControlPlane => Ok(DrillTarget::ControlPlane),
         DrillPart::LoadBalancer => Ok(DrillTarget::LoadBalancer),
         DrillPart::Node => Ok(DrillTarget::Node),
+        DrillPart::Network => Ok(DrillTarget::Network),
         DrillPart::Pod => Ok(DrillTarget::Pod),
         DrillPart::Unspecified => Err(invalid("the request does not name the drill's target")),
     }
@@ -157,7 +159,7 @@ fn subject(
     let has_role: fn(&DesiredNode) -> bool = match part {
         DrillTarget::ControlPlane => |it| it.control_plane,
         DrillTarget::LoadBalancer => |it| it.balancer,
-        DrillTarget::Node => |_| true,
+        DrillTarget::Node | DrillTarget::Network => |_| true,
         DrillTarget::Pod => return validate_pod(request, desired).map(|()| None),
     };
     if part == DrillTarget::LoadBalancer && desired.balancing != Balancing::Managed {
@@ -168,9 +170,12 @@ fn subject(
             .nodes
             .iter()
             .find(|it| has_role(it) && !record.retired.contains(&it.name.0));
-        let leader =
-            drill::default_target(facts, desired).filter(|_| part == DrillTarget::ControlPlane);
-        return Ok(leader.or_else(|| first.map(|it| it.name.clone())));
+        let worst = match part {
+            DrillTarget::ControlPlane => drill::default_target(facts, desired),
+            DrillTarget::LoadBalancer => drill::virtual_ip_holder(facts, desired),
+            DrillTarget::Node | DrillTarget::Network | DrillTarget::Pod => None,
+        };
+        return Ok(worst.or_else(|| first.map(|it| it.name.clone())));
     }
     match desired.node(&named).filter(|it| has_role(it)) {
         Some(_) => Ok(Some(named)),

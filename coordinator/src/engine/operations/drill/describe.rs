@@ -5,6 +5,7 @@ use crate::engine::execute::orders::drill;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan;
 use crate::spec::address::host_port;
+use quorate_planner::controllers::dead;
 use quorate_planner::model::{DesiredNode, Distribution, DrillTarget};
 use quorate_proto::v1::{DrillRequest, PlanDrillResponse, PlanStage, Problem};
 
@@ -29,9 +30,10 @@ fn response(proposal: Proposal) -> PlanDrillResponse {
     let drill = &proposal.drill;
     let subject = match drill.part {
         DrillTarget::Pod => drill.pod.clone(),
-        DrillTarget::ControlPlane | DrillTarget::LoadBalancer | DrillTarget::Node => {
-            drill.node.0.clone()
-        }
+        DrillTarget::ControlPlane
+        | DrillTarget::LoadBalancer
+        | DrillTarget::Node
+        | DrillTarget::Network => drill.node.0.clone(),
     };
     let stages = match proposal.refusals.is_empty() {
         true => stages(&proposal),
@@ -64,18 +66,24 @@ fn stages(proposal: &Proposal) -> Vec<PlanStage> {
     let endpoint = endpoint.map(host_port).unwrap_or_default();
     let node = &drill.node.0;
     let what = proposal.desired.node(&drill.node);
-    let what = what
-        .map(|it| killed_services(proposal, it))
-        .unwrap_or_default();
+    let what = what.map(|it| taken_down(proposal, it)).unwrap_or_default();
+    let action = match drill.part == DrillTarget::Network {
+        true => "cut-off",
+        false => "kill",
+    };
+    let dns = match proposal.desired.distribution {
+        Distribution::Kubeadm => " and queries the cluster DNS",
+        Distribution::Etcd => "",
+    };
     vec![
         step(
             observer,
             "measure",
-            format!("writes through {endpoint}, ten times a second"),
+            format!("writes through {endpoint}{dns}, ten times a second"),
         ),
         step(
             node,
-            "kill",
+            action,
             format!("{what}; restored after {} s", drill.seconds),
         ),
         step(
@@ -86,8 +94,8 @@ fn stages(proposal: &Proposal) -> Vec<PlanStage> {
     ]
 }
 
-/// Describes what the drill kills on the node, without a graceful shutdown.
-fn killed_services(proposal: &Proposal, node: &DesiredNode) -> String {
+/// Describes what the drill takes down on the node, without a graceful shutdown.
+fn taken_down(proposal: &Proposal, node: &DesiredNode) -> String {
     let kubernetes = proposal.desired.distribution == Distribution::Kubeadm;
     let control = match kubernetes {
         true => "its control plane and its kubelet",
@@ -103,6 +111,7 @@ fn killed_services(proposal: &Proposal, node: &DesiredNode) -> String {
         DrillTarget::ControlPlane => vec![control],
         DrillTarget::LoadBalancer => balancer.into_iter().collect(),
         DrillTarget::Node => balancer.into_iter().chain(cluster_services).collect(),
+        DrillTarget::Network => vec!["its network, by dropping all packets"],
         DrillTarget::Pod => Vec::new(),
     };
     parts.join(" and ")
@@ -115,10 +124,30 @@ fn warnings(proposal: &Proposal) -> Vec<String> {
     let mut warnings: Vec<String> = proposal.accepted.iter().map(ToString::to_string).collect();
     match proposal.drill.part {
         DrillTarget::Pod => {}
-        DrillTarget::ControlPlane | DrillTarget::LoadBalancer | DrillTarget::Node => warnings.push(
+        DrillTarget::ControlPlane | DrillTarget::LoadBalancer | DrillTarget::Node | DrillTarget::Network => warnings.push(
             "requests in flight on the node fail, and the cluster tolerates one failure fewer until it is back"
                 .to_owned(),
         ),
+    }
+    if proposal.drill.part == DrillTarget::Network {
+        warnings.extend(isolation_warnings(proposal));
+    }
+    warnings
+}
+
+/// The coordinator does not act on dead nodes during a drill, but a node fences itself without it.
+fn isolation_warnings(proposal: &Proposal) -> Vec<String> {
+    let node = &proposal.drill.node;
+    let mut warnings = vec![format!(
+        "SSH and all other connections to {node} hang meanwhile, and the drill cannot be ended early"
+    )];
+    let desired = proposal.desired.node(node);
+    let has_pods = desired.is_some_and(DesiredNode::runs_workloads);
+    if let Some(ms) = dead::fence_ms(&proposal.desired).filter(|_| has_pods) {
+        warnings.push(format!(
+            "under deadNodes.policy, {node} kills its pods after about {} s without contact, and restarts them when it is back",
+            ms / 1_000
+        ));
     }
     warnings
 }

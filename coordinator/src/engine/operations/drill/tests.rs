@@ -78,6 +78,18 @@ async fn the_leader_goes_down_while_another_measures() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_network_drill_says_what_follows() {
+    let (world, _store, engine) = formed().await;
+    let request = on(DrillPart::Network, "n2");
+    let plan = engine.plan_drill(WHO, request.clone()).await.expect("plan");
+    assert_eq!(plan.part(), DrillPart::Network);
+    assert_contains(&plan.warnings.join("; "), "connections to n2 hang");
+    let operation = start_drill(&engine, request).await;
+    done(&engine, &operation).await;
+    assert_eq!(count_orders(&world, "take-down"), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn refuses_unsafe_drills() {
     let (world, _store, engine) = formed().await;
     let load_balancer = on(DrillPart::LoadBalancer, "");
