@@ -1,5 +1,6 @@
 //! The preconditions of membership changes and of taking a node down. Each check returns all of its blockers, not only the first.
 
+pub mod availability;
 pub mod quorum;
 pub mod storage;
 

@@ -18,6 +18,33 @@ pub fn step(node: &str, action: &str, detail: &str, membership_change: bool) -> 
     }
 }
 
+/// Two voters in two zones, and a load balancer.
+fn availability() -> Availability {
+    let loss = |machine: &str, zone: &str, part: &str| Loss {
+        machine: machine.into(),
+        zone: zone.into(),
+        down: vec![part.into()],
+        outside_clients_only: part == "endpoint",
+    };
+    let problem = Problem::new(
+        "single-point-etcd",
+        "the loss of any one of cp1, cp2 takes down etcd",
+    );
+    Availability {
+        losses: vec![
+            loss("cp1", "", "etcd"),
+            loss("cp2", "", "etcd"),
+            loss("lb1", "", "endpoint"),
+            loss("", "a", "etcd"),
+            loss("", "b", "etcd"),
+        ],
+        other_machines: 4,
+        single_points_of_failure: vec![problem.next("list three control planes")],
+        notes: vec!["nodes resolve api.example to 10.0.0.10".into()],
+        ..Availability::default()
+    }
+}
+
 pub fn plan() -> PlanResponse {
     let stage = |steps: &[PlanStep]| PlanStage {
         steps: steps.to_vec(),
@@ -59,6 +86,7 @@ pub fn plan() -> PlanResponse {
         refusals: vec![],
         quorum: vec![effect("cp1 votes", 1, 1, 0), effect("cp2 votes", 2, 2, 0)],
         zones: vec![zone("a", 1, false), zone("b", 1, false)],
+        availability: Some(availability()),
         ..PlanResponse::default()
     }
 }
@@ -104,6 +132,8 @@ pub fn status() -> StatusResponse {
     StatusResponse {
         clusters: vec![ClusterStatus {
             shutdown_unix: 0,
+            availability: None,
+            virtual_ip: String::new(),
             id: "01j".into(),
             name: "prod".into(),
             distribution: Distribution::Kubeadm as i32,
@@ -140,6 +170,7 @@ pub fn status() -> StatusResponse {
                     backend("cp3", false),
                 ],
                 detail: String::new(),
+                holds_virtual_ip: false,
             }],
             certificates: vec![
                 certificate("cp2", "apiserver", 300),

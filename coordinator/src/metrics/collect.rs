@@ -32,6 +32,16 @@ pub fn collect(parts: &Components) -> Result<Registry, Problem> {
         Info::new(version),
     );
     nodes(parts, &mut registry)?;
+    let tolerances = Family::<Labels, Gauge>::default();
+    for (cluster, tolerates) in parts.engine.failure_tolerances() {
+        let labels = vec![("cluster", cluster)];
+        tolerances.get_or_create(&labels).set(i64::from(tolerates));
+    }
+    registry.register(
+        "quorate_cluster_failure_tolerance",
+        "Machines that may fail before etcd, the API, the endpoint or DNS goes down; 0 if that is unknown",
+        tolerances,
+    );
     let figures = parts.engine.gauges();
     let waiting = Family::<[(&str, &str); 1], Gauge>::default();
     for (queue, length) in [

@@ -1,15 +1,18 @@
 //! `quorate plan`: the steps in order and their effect on quorum. [`Outline`] is the layout of every kind of plan.
 
+pub(super) mod availability;
+
 use super::{Show, collapse, count, section, short_list};
 use crate::cli::failure::problem_lines;
-use crate::cli::text::{Cell, Column, Style, Table, Tone, clean};
-use quorate_proto::v1::{PlanResponse, PlanStage, PlanStep, Problem, QuorumEffect, ZoneEffect};
+use crate::cli::text::{Column, Style, Table, Tone, clean};
+use quorate_proto::v1::{Availability, PlanResponse, PlanStage, PlanStep, Problem, QuorumEffect};
 
 impl Show for PlanResponse {
     fn table(&self, style: &Style) -> String {
         let mut effects = quorum(&self.quorum, style);
-        let zones = zones(&self.zones, style);
-        section(&mut effects, "", "If a zone is lost", "", &zones, style);
+        if let Some(it) = &self.availability {
+            availability::append(&mut effects, "", &tolerates(it), it, style);
+        }
         let steps = self.stages.iter().flat_map(|stage| &stage.steps);
         let changes = steps.filter(|step| step.membership_change).count();
         let changes = count(changes, "membership change", "membership changes");
@@ -210,23 +213,16 @@ pub fn failures(tolerance: u32) -> String {
     count(tolerance as usize, "failure", "failures")
 }
 
-fn zones(zones: &[ZoneEffect], style: &Style) -> String {
-    const COLUMNS: &[Column] = &[
-        Column::new("ZONE"),
-        Column::new("VOTERS LOST"),
-        Column::new("VOTERS LEFT"),
-        Column::new("QUORUM KEPT"),
-    ];
-    let mut table = Table::new(COLUMNS);
-    for zone in zones {
-        table.row([
-            (&zone.zone).into(),
-            zone.voters_lost.to_string().into(),
-            zone.voters_left.to_string().into(),
-            Cell::state(if zone.quorum_kept { "yes" } else { "no" }),
-        ]);
+/// How many machines may fail. An unknown part makes it an upper bound.
+pub(super) fn tolerates(of: &Availability) -> String {
+    match of.tolerates_at_most > of.tolerates {
+        true => format!(
+            "tolerates at most {} (unknown: {})",
+            failures(of.tolerates_at_most),
+            availability::parts(&of.unknown)
+        ),
+        false => format!("tolerates {}", failures(of.tolerates)),
     }
-    table.render(style)
 }
 
 /// The warnings and refusals of a plan.

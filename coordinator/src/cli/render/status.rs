@@ -2,14 +2,14 @@
 
 mod nodes;
 
-use super::plan::failures;
+use super::plan::{availability, failures, tolerates};
 use super::{Show, section};
 use crate::cli::text::units::{bytes, ms, relative, rfc3339};
 use crate::cli::text::{Cell, Column, Style, Table, Tone, clean, json, one_line};
 use crate::spec::address::host_port;
 use quorate_proto::v1::{
-    BackendState, CertificateStatus, ClusterStatus, EtcdRow, EtcdStatus, LoadBalancerStatus,
-    Problem, StatusResponse,
+    Availability, BackendState, CertificateStatus, ClusterStatus, EtcdRow, EtcdStatus,
+    LoadBalancerStatus, Problem, StatusResponse,
 };
 
 /// The number of certificates to show without `-o wide`.
@@ -64,7 +64,20 @@ fn cluster(status: &ClusterStatus, style: &Style) -> String {
     let members = etcd_table(&etcd.members, style);
     section(&mut out, "  ", "etcd", &etcd_line(&etcd), &members, style);
     let balancers = load_balancers(&status.load_balancers, style);
-    section(&mut out, "  ", "Load balancers", "", &balancers, style);
+    let holders = virtual_ip(status);
+    section(
+        &mut out,
+        "  ",
+        "Load balancers",
+        &holders,
+        &balancers,
+        style,
+    );
+    // Nothing can be said of a cluster that is stopped, or whose members are unknown.
+    let runs = etcd.known && status.shutdown_unix == 0;
+    if let Some(it) = status.availability.as_ref().filter(|_| runs) {
+        availability::append(&mut out, "  ", "", it, style);
+    }
     section(
         &mut out,
         "  ",
@@ -88,7 +101,7 @@ fn heading(status: &ClusterStatus, etcd: &EtcdStatus, style: &Style) -> String {
         clean(&endpoint),
         style.paint(Tone::of_state(&status.health), clean(&status.health)),
         match status.shutdown_unix {
-            0 => tolerance(etcd),
+            0 => tolerance(etcd, status.availability.as_ref()),
             since => stopped_since(ms(since), style),
         },
     );
@@ -149,11 +162,13 @@ fn stopped_since(then_ms: i64, style: &Style) -> String {
     format!("since {} ({ago})", rfc3339(then_ms))
 }
 
-/// How many voters can fail before quorum is lost.
-fn tolerance(etcd: &EtcdStatus) -> String {
+/// How many machines can fail. An older coordinator only reports that for etcd.
+fn tolerance(etcd: &EtcdStatus, overall: Option<&Availability>) -> String {
     match (etcd.known, u32::try_from(etcd.failure_tolerance)) {
         (false, _) => "failure tolerance unknown".to_owned(),
-        (true, Ok(number)) => format!("tolerates {}", failures(number)),
+        (true, Ok(number)) => {
+            overall.map_or_else(|| format!("tolerates {}", failures(number)), tolerates)
+        }
         // A quorum listed the members a moment ago, so the others may only be slow to report.
         (true, Err(_)) => {
             let missing = etcd.failure_tolerance.unsigned_abs();
@@ -228,6 +243,21 @@ fn member_health(member: &EtcdRow) -> &'static str {
         // A started member that is being observed has a term.
         (false, false) if member.term == 0 && !member.name.is_empty() => "unknown",
         (false, false) => "unhealthy",
+    }
+}
+
+/// Which load balancers hold the virtual IP, if there is one.
+fn virtual_ip(status: &ClusterStatus) -> String {
+    let holders = status
+        .load_balancers
+        .iter()
+        .filter(|it| it.holds_virtual_ip);
+    let holders: Vec<&str> = holders.map(|it| it.node.as_str()).collect();
+    let address = clean(&status.virtual_ip);
+    match (address.is_empty(), holders.is_empty()) {
+        (true, _) => String::new(),
+        (false, true) => format!("virtual IP {address} has no known holder"),
+        (false, false) => format!("virtual IP {address} is on {}", clean(&holders.join(", "))),
     }
 }
 
@@ -319,4 +349,40 @@ fn certificates(all: &[CertificateStatus], style: &Style) -> (String, String) {
         false => String::new(),
     };
     (line, table.render(&style.indented()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::fixtures::{self, assert_contains};
+    use crate::cli::render::tests::STYLE;
+
+    #[test]
+    fn the_heading_shows_the_least_tolerance() {
+        let mut status = fixtures::status().clusters.remove(0);
+        status.etcd.as_mut().unwrap().failure_tolerance = 2;
+        status.virtual_ip = "10.0.0.10".into();
+        status.load_balancers[0].holds_virtual_ip = true;
+        for (tolerates, unknown, heading, row) in [
+            (1, vec![], "tolerates 1 failure\n", "any machine  nothing"),
+            (
+                0,
+                vec!["dns".to_owned()],
+                "at most 1 failure (unknown: DNS)\n",
+                "any machine  unknown: DNS",
+            ),
+        ] {
+            status.availability = Some(Availability {
+                tolerates,
+                tolerates_at_most: 1,
+                other_machines: 4,
+                unknown,
+                ..Availability::default()
+            });
+            let text = cluster(&status, &STYLE);
+            assert_contains(&text, heading);
+            assert_contains(&text, row);
+            assert_contains(&text, "virtual IP 10.0.0.10 is on lb1");
+        }
+    }
 }

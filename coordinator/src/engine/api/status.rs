@@ -10,7 +10,7 @@ mod tests;
 use crate::auth::NodeRecord;
 use crate::engine::agents::AgentState;
 use crate::engine::observe::certificates::summary;
-use crate::engine::observe::{FRESH_AT_REST_MS, components, facts_from, pace};
+use crate::engine::observe::{FRESH_AT_REST_MS, availability, components, facts_from, pace};
 use crate::engine::operations;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, unknown_cluster};
@@ -19,9 +19,12 @@ use crate::store::{Key, Kind, Prefix};
 use cache::{CachedStatus, StatusCache};
 
 use quorate_planner::model::{
-    DesiredState, Facts, Member, MemberList, MembershipDecision, Observed, Phase, Time, WaitReason,
+    DesiredState, Facts, Member, MemberList, MembershipDecision, Observed, Phase, Time,
+    VirtualIpState, WaitReason,
 };
 use quorate_planner::operations::renewal;
+use quorate_planner::safety::availability::faults::{self, Fault};
+use quorate_planner::safety::availability::layout::{self, Host};
 use quorate_planner::safety::quorum;
 use quorate_planner::{health, round, safety};
 use quorate_proto::v1::*;
@@ -113,6 +116,21 @@ pub fn coordinator(shared: &Shared) -> StatusResponse {
     }
 }
 
+/// How many failures each cluster tolerates, for the metrics. It runs no round of the planner. A cluster that cannot be read is omitted.
+pub fn tolerances(shared: &Shared) -> Vec<(String, u32)> {
+    let tolerance = |name: String| {
+        let cached = shared.cached_cluster(&name).ok()??;
+        let (record, desired, now) = (&cached.record, &cached.desired, shared.now());
+        let mut agents = shared.agents_of(record);
+        pace::disconnect_silent(&mut agents, desired, now);
+        let facts = facts_from(shared, record, desired, &agents, now).ok()?;
+        let around = availability::surroundings(&record.spec, desired, &agents);
+        Some((name, availability::live(&facts, desired, &around).tolerates))
+    };
+    let names = names(shared, "").unwrap_or_default();
+    names.into_iter().filter_map(tolerance).collect()
+}
+
 pub fn cluster_status(
     shared: &Shared,
     record: &ClusterRecord,
@@ -127,14 +145,36 @@ pub fn cluster_status(
     facts.failures = operation.map(|it| it.failures).unwrap_or_default().into();
     let round = round::next(&facts, desired, now);
     let etcd = etcd(&facts, &agents);
-    let down = match record.active.shutdown() {
+    let mut down = match record.active.shutdown() {
         Some(_) => Vec::new(),
         None => components::down(&components::lines(record, &agents, now)),
     };
-    let health = match health(record, desired, &facts, &round, &etcd) {
+    let health = health(record, desired, &facts, &round, &etcd);
+    // A cluster that is forming or stopped is not expected to run its virtual IP and its proxies.
+    let faults = match health {
+        "healthy" | "degraded" => faults::faults(&facts, desired),
+        _ => Vec::new(),
+    };
+    down.extend(
+        faults
+            .iter()
+            .map(|it| availability::fault_reason(it, desired)),
+    );
+    let around = availability::surroundings(&record.spec, desired, &agents);
+    let no_endpoint = faults.contains(&Fault::NoHolder)
+        && layout::host(desired, &around.resolved) == Host::VirtualIp;
+    let health = match health {
+        _ if no_endpoint => "unavailable",
         "healthy" if !down.is_empty() => "degraded",
         health => health,
     };
+    let mut nodes = nodes::node_statuses(record, &facts, &round, &agents, now);
+    nodes::note_proxies(&mut nodes, &faults);
+    let holders = faults::balancers_in(&facts, desired, Some(VirtualIpState::Holder));
+    let mut load_balancers = load_balancers(record, &agents, now);
+    for balancer in &mut load_balancers {
+        balancer.holds_virtual_ip = holders.iter().any(|it| it.0 == balancer.node);
+    }
     Ok(ClusterStatus {
         id: record.id.clone(),
         name: record.name.clone(),
@@ -142,9 +182,11 @@ pub fn cluster_status(
         version: record.spec.cluster.version.clone(),
         endpoint: record.spec.cluster.endpoint.clone(),
         health: health.to_owned(),
-        nodes: nodes::node_statuses(record, &facts, &round, &agents, now),
+        nodes,
         etcd: Some(etcd),
-        load_balancers: load_balancers(record, &agents, now),
+        load_balancers,
+        availability: Some(availability::live(&facts, desired, &around)),
+        virtual_ip: desired.virtual_ip.clone().unwrap_or_default(),
         certificates: certificates(shared, &agents),
         operation: record.operation.clone().unwrap_or_default(),
         membership: membership_line(
@@ -333,6 +375,7 @@ fn load_balancers(
                 running: view.running,
                 backends: view.backends,
                 detail,
+                holds_virtual_ip: false,
             }
         })
         .collect()

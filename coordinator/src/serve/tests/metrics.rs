@@ -145,7 +145,9 @@ async fn the_manual_dashboard_and_alerts_match_the_exported_metrics() {
     session.send(FromAgent::Report(Box::new(report))).await;
     until(|| async { get(&env, "/metrics").await.contains("/ca.crt") }).await;
     let answer = get(&env, "/metrics").await;
-    let exposed = exposed(&answer);
+    let mut exposed = exposed(&answer);
+    // This one has no series without a cluster.
+    exposed.insert("quorate_cluster_failure_tolerance");
     assert_eq!(named(MANUAL), exposed);
     let dashboard: serde_json::Value = serde_json::from_str(DASHBOARD).unwrap();
     let panels = dashboard["panels"].as_array().unwrap();

@@ -6,8 +6,9 @@ use crate::engine::state::ClusterRecord;
 use crate::engine::state::node_index::roles;
 use quorate_planner::model::{Facts, NodeName, Phase, Time};
 use quorate_planner::round;
+use quorate_planner::safety::availability::faults::Fault;
 use quorate_proto::v1::{ClusterNodeStatus, KubeNode};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Kubernetes takes up to 50 s to notice that a kubelet is gone. Until then, the Ready condition of a silent node may be stale.
 const NODE_MONITOR_GRACE_MS: u64 = 60_000;
@@ -68,6 +69,20 @@ pub fn node_statuses(
             }
         })
         .collect()
+}
+
+/// Marks each node whose proxy is down, because the cluster's own line names only the first few.
+pub fn note_proxies(nodes: &mut [ClusterNodeStatus], faults: &[Fault]) {
+    for fault in faults {
+        let Fault::LocalProxiesDown(down) = fault else {
+            continue;
+        };
+        let down: BTreeSet<&String> = down.iter().map(|it| &it.0).collect();
+        for node in nodes.iter_mut().filter(|it| down.contains(&it.name)) {
+            let separator = if node.detail.is_empty() { "" } else { "; " };
+            node.detail = format!("its node-local proxy is down{separator}{}", node.detail);
+        }
+    }
 }
 
 /// The newest list of Node objects that any control plane reported.

@@ -81,3 +81,24 @@ async fn a_cluster_is_degraded_while_a_component_is_down() {
         assert_eq!(failed.map(|it| it.name.as_str()), expected);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_single_point_of_failure_is_named_but_does_not_degrade() {
+    let (_world, _, engine) = unformed(&THREE);
+    let plan = plan_file(&engine, file(3, false)).await;
+    apply_and_wait(&engine, file(3, false)).await;
+    let reported = status(&engine).await;
+    assert_eq!(reported.health, "healthy");
+    assert_eq!(reported.availability, plan.availability);
+    let availability = reported.availability.unwrap_or_default();
+    let [problem] = &availability.single_points_of_failure[..] else {
+        panic!("{availability:#?}");
+    };
+    assert_eq!(problem.what, "the loss of n1 takes down the endpoint");
+    assert!(problem.next.contains("loadBalancer.virtualIP"), "{problem}");
+    assert_eq!(
+        (availability.tolerates, availability.other_machines),
+        (0, 2)
+    );
+    assert_eq!(engine.failure_tolerances(), [(reported.name, 0)]);
+}

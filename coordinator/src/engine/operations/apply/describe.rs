@@ -1,13 +1,14 @@
-//! The output of `quorate plan`: the predicted steps, and their effect on the quorum and the zones.
+//! The output of `quorate plan`: the predicted steps, their effect on the quorum, and what the cluster will survive.
 
 use super::architectures;
 use super::resolve::evaluate;
-use crate::engine::observe::{Observation, components};
+use crate::engine::observe::{Observation, availability, components};
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan;
 use crate::engine::state::pending_settings;
 use crate::spec::Spec;
-use quorate_planner::model::{Facts, NodeName, Outcome};
+use quorate_planner::model::{DesiredState, Facts, NodeName, Outcome};
+use quorate_planner::safety::availability::layout;
 use quorate_planner::safety::quorum;
 use quorate_planner::{health, round};
 use quorate_proto::v1::{PlanRequest, PlanResponse, Problem, ZoneEffect};
@@ -30,9 +31,11 @@ pub fn plan(admission: &Admission<'_>, request: &PlanRequest) -> Result<PlanResp
         facts,
         now,
     } = &proposal.observation;
-    let mut warnings = warnings(&record.spec, facts);
+    let mut warnings = warnings(&record.spec, desired, facts);
     warnings.extend_from_slice(&proposal.warnings);
-    let lines = components::lines(record, &shared.agents_of(record), *now);
+    let agents = shared.agents_of(record);
+    let around = availability::surroundings(&record.spec, desired, &agents);
+    let lines = components::lines(record, &agents, *now);
     let pending_settings = pending_settings::of(record, facts, &lines);
     warnings.extend(pending_settings.iter().map(|it| it.message.clone()));
     let down = components::down(&lines);
@@ -63,17 +66,19 @@ pub fn plan(admission: &Admission<'_>, request: &PlanRequest) -> Result<PlanResp
         warnings,
         refusals: proposal.refusals.clone(),
         quorum,
-        zones: zone_effects(&record.spec),
+        zones: zone_effects(desired),
+        availability: Some(availability::planned(desired, &around)),
         nothing_to_do: no_work && pending_settings.is_empty(),
         only_pending_settings: no_work && !pending_settings.is_empty(),
         pending_settings,
     })
 }
 
-fn warnings(spec: &Spec, facts: &Facts) -> Vec<String> {
-    let voters = spec.members().count();
+fn warnings(spec: &Spec, desired: &DesiredState, facts: &Facts) -> Vec<String> {
+    let voters = layout::voters(desired).count();
     let mut warnings = Vec::new();
-    if voters.is_multiple_of(2) {
+    // Fewer voters are reported as single points of failure.
+    if voters > 2 && voters.is_multiple_of(2) {
         let (even, odd) = (
             quorum::tolerance(voters, voters),
             quorum::tolerance(voters - 1, voters - 1),
@@ -84,9 +89,6 @@ fn warnings(spec: &Spec, facts: &Facts) -> Vec<String> {
             voters - 1,
             voters + 1
         ));
-    }
-    if voters == 1 {
-        warnings.push("one voter tolerates no failure; three tolerate one".into());
     }
     if spec.is_kubeadm() && spec.manifests.is_empty() && facts.bootstrap_node.is_none() {
         warnings.push(
@@ -100,20 +102,15 @@ fn warnings(spec: &Spec, facts: &Facts) -> Vec<String> {
             warnings.push(format!("{} is not connected", node.config.name));
         }
     }
-    for zone in zone_effects(spec).iter().filter(|zone| !zone.quorum_kept) {
-        warnings.push(format!(
-            "the loss of zone {} would leave {} of {voters} voters: no quorum",
-            zone.zone, zone.voters_left
-        ));
-    }
     warnings
 }
 
-fn zone_effects(spec: &Spec) -> Vec<ZoneEffect> {
-    let voters = spec.members().count();
+/// For the JSON output and older clients. `availability` says more.
+fn zone_effects(desired: &DesiredState) -> Vec<ZoneEffect> {
+    let voters = layout::voters(desired).count();
     let mut lost: BTreeMap<&str, usize> = BTreeMap::new();
-    for node in spec.members().filter(|node| !node.config.zone.is_empty()) {
-        *lost.entry(&node.config.zone).or_default() += 1;
+    for zone in layout::voters(desired).filter_map(|node| node.zone.as_deref()) {
+        *lost.entry(zone).or_default() += 1;
     }
     lost.into_iter()
         .map(|(zone, lost)| ZoneEffect {

@@ -1,0 +1,79 @@
+//! The section of `plan` and `status` that says what the loss of a machine or a zone takes down.
+
+use crate::cli::render::{section, short_list};
+use crate::cli::text::{Cell, Column, Style, Table, Tone, one_line};
+use quorate_proto::v1::{Availability, Loss};
+
+/// Appends the section at `indent`, with `note` after its title.
+pub fn append(out: &mut String, indent: &str, note: &str, of: &Availability, style: &Style) {
+    let mut body = losses(of, style);
+    for problem in &of.single_points_of_failure {
+        let symbol = style.symbol(Tone::Warn);
+        let (what, next) = (one_line(&problem.what), one_line(&problem.next));
+        body.push_str(&format!(
+            "{symbol} single point of failure: {what}\n  {next}\n"
+        ));
+    }
+    for note in &of.notes {
+        body.push_str(&format!("note: {}\n", one_line(note)));
+    }
+    section(out, indent, "Availability", note, &body, style);
+}
+
+/// "etcd, endpoint, DNS".
+pub fn parts(keys: &[String]) -> String {
+    let names = keys.iter().map(|key| match key.as_str() {
+        "api-servers" => "API",
+        "dns" => "DNS",
+        other => other,
+    });
+    one_line(&names.collect::<Vec<_>>().join(", "))
+}
+
+/// Machines with the same effect share a row, and so do zones.
+fn losses(of: &Availability, style: &Style) -> String {
+    const COLUMNS: &[Column] = &[Column::new("LOSS OF"), Column::text("TAKES DOWN")];
+    let nothing = match (of.unknown.is_empty(), of.down.is_empty()) {
+        (true, true) => "nothing".to_owned(),
+        (true, false) => "nothing more".to_owned(),
+        (false, _) => format!("unknown: {}", parts(&of.unknown)),
+    };
+    let mut table = Table::new(COLUMNS);
+    for (is_zone, others) in [(false, of.other_machines), (true, of.other_zones)] {
+        let mut rows: Vec<(String, Vec<&str>)> = Vec::new();
+        for loss in of
+            .losses
+            .iter()
+            .filter(|it| it.machine.is_empty() == is_zone)
+        {
+            let name = if is_zone { &loss.zone } else { &loss.machine };
+            let effect = effect(loss);
+            match rows.iter_mut().find(|row| row.0 == effect) {
+                Some(row) => row.1.push(name.as_str()),
+                None => rows.push((effect, vec![name.as_str()])),
+            }
+        }
+        let (kind, prefix) = if is_zone {
+            ("zone", "zone ")
+        } else {
+            ("machine", "")
+        };
+        for (effect, names) in &rows {
+            let names = format!("{prefix}{}", short_list(names));
+            table.row([names.into(), Cell::new(Tone::Bad, effect)]);
+        }
+        if others > 0 {
+            let any = if rows.is_empty() { "any" } else { "any other" };
+            table.row([format!("{any} {kind}").into(), (&nothing).into()]);
+        }
+    }
+    table.render(&style.indented())
+}
+
+fn effect(loss: &Loss) -> String {
+    let parts = parts(&loss.down);
+    match loss.outside_clients_only {
+        true => parts.replace("endpoint", "endpoint (outside clients only)"),
+        false => parts,
+    }
+}
