@@ -1,30 +1,27 @@
-# Three control planes in three zones and two workers, behind a load balancer that quorate manages.
+# A cluster that survives the loss of any one of its three machines, and needs no separate load balancer.
 # Preview it with "quorate plan -f kubeadm.yaml". "man quorate-cluster-file" describes every field.
 name: prod
 distribution: kubeadm
 version: v1.33.13
-# The address of the Kubernetes API. The name must resolve to lb1.
-endpoint: k8s.example.org:6443
+# The address of the Kubernetes API. HAProxy needs its own port, because the API servers use 6443 on the same machines.
+endpoint: 10.0.0.100:8443
 
 loadBalancer:
   mode: managed
+  # An unused address in the nodes' subnet, which keepalived moves between the load balancers. Most clouds do not support this.
+  virtualIP: 10.0.0.100
+  # Each node reaches the API servers through its own proxy.
+  nodeLocal: true
   # Web traffic to an ingress controller on the workers.
   frontends:
     - {name: https, port: 443, backendPort: 30443, to: workers}
 
-# With roles: [control-plane, worker], a control plane runs workloads too.
 nodes:
-  - {name: lb1, address: 10.0.0.10, roles: [load-balancer]}
-  - {name: cp1, address: 10.0.1.1, roles: [control-plane], zone: a}
-  - {name: cp2, address: 10.0.2.1, roles: [control-plane], zone: b}
-  - {name: cp3, address: 10.0.3.1, roles: [control-plane], zone: c}
-  - {name: w1, address: 10.0.1.11, roles: [worker], zone: a, labels: {disk: ssd}}
-  - name: w2
-    address: 10.0.2.11
-    roles: [worker]
-    zone: b
-    taints:
-      - dedicated=batch:NoSchedule
+  - {name: n1, address: 10.0.0.11, roles: [control-plane, worker, load-balancer], zone: a}
+  - {name: n2, address: 10.0.0.12, roles: [control-plane, worker, load-balancer], zone: b}
+  - {name: n3, address: 10.0.0.13, roles: [control-plane, worker, load-balancer], zone: c}
+  # To add a worker, list it and apply the file again:
+  # - {name: w1, address: 10.0.0.21, roles: [worker], zone: a, labels: {disk: ssd}, taints: ["dedicated=batch:NoSchedule"]}
 
 kubernetes:
   podSubnet: 10.244.0.0/16

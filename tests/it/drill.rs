@@ -113,7 +113,7 @@ pub fn of_kubernetes(fleet: &Fleet) -> Result<()> {
     Ok(())
 }
 
-fn run_drill(fleet: &Fleet, words: &[&str]) -> Result<Value> {
+pub fn run_drill(fleet: &Fleet, words: &[&str]) -> Result<Value> {
     let words: Vec<&str> = ["drill"].iter().chain(words).copied().collect();
     let words: Vec<&str> = words.into_iter().chain(["--yes", "-o", "json"]).collect();
     let output = fleet.quorate_output(&words, FORM)?;

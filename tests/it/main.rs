@@ -1,5 +1,6 @@
 //! Tests on real hosts, which need root. `tests/run` skips those marked `#[ignore]`, and `tests/run full` runs them too.
 
+mod any_machine;
 mod apt_source;
 mod apt_source_kubernetes;
 mod bring_up;
@@ -9,6 +10,7 @@ mod dead_kubernetes;
 mod dead_volume;
 mod diagnosis;
 mod drill;
+mod endpoint_modes;
 mod external;
 mod external_kubernetes;
 mod faults;
@@ -36,3 +38,4 @@ mod secrets;
 mod smoke;
 mod storage_kubernetes;
 mod uninstall;
+mod virtual_ip;

@@ -13,7 +13,7 @@ const LISTEN: &str =
     "my $port = IO::Socket::INET->new(LocalPort => shift, Listen => 5) or die; sleep";
 
 /// Runs an `apply` that must fail, and returns its output.
-fn refused(fleet: &Fleet, text: &str) -> Result<String> {
+pub fn refused(fleet: &Fleet, text: &str) -> Result<String> {
     let output = fleet.try_apply(text, FORM)?;
     let printed = format!("{}{}", output.stdout, output.stderr);
     ensure!(
@@ -24,7 +24,7 @@ fn refused(fleet: &Fleet, text: &str) -> Result<String> {
     Ok(printed)
 }
 
-fn ensure_contains(printed: &str, all: &[&str]) -> Result<()> {
+pub fn ensure_contains(printed: &str, all: &[&str]) -> Result<()> {
     for words in all {
         ensure!(printed.contains(words), "no {words:?} in: {printed}");
     }

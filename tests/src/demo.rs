@@ -2,19 +2,19 @@
 
 use crate::kit;
 use crate::lab::{Host, Lab};
-use crate::product::{Fleet, file, kubernetes, workload};
+use crate::product::{Fleet, file, kubernetes, virtual_ip, workload};
 use anyhow::{Context, Result, ensure};
 use std::process::Stdio;
 use std::time::Duration;
 
-const CONTROL_PLANES: [&str; 3] = ["n1", "n2", "n3"];
+const NODES: [&str; 3] = ["n1", "n2", "n3"];
 
 const NEXT_STEPS: &str = "
-The cluster is running: control planes n1, n2 and n3, worker w1, load balancer lb, and the coordinator on co.
+The cluster is running: n1, n2 and n3 are each a control plane, a worker and a load balancer. The coordinator is on n1.
 
   kubectl        tests/run lab sh n1 kubectl get pods --all-namespaces
-  quorate        tests/run lab sh co quorate check
-  a shell        tests/run lab sh co        (the cluster file is /root/cluster.yaml)
+  quorate        tests/run lab sh n1 quorate check
+  a shell        tests/run lab sh n1        (the cluster file is /root/cluster.yaml)
   take it down   tests/run lab down
 
 The next demo or test run also takes it down.";
@@ -29,14 +29,14 @@ pub fn kubernetes() -> Result<()> {
         kit::version(&folder)?,
         folder.display()
     );
-    println!("Booting six hosts, installing quorate and enrolling the nodes.");
-    let fleet = Fleet::new(lab, &["n1", "n2", "n3", "w1", "lb"])?;
+    println!("Booting three hosts, installing quorate and enrolling the nodes.");
+    let fleet = Fleet::on_first_node(lab, &NODES)?;
     kubernetes::add_artifacts(&fleet)?;
-    let text = kubernetes::file(&fleet, "demo", &CONTROL_PLANES, &["w1"], Some("lb"))?;
-    form(&fleet, &text.replace(kubernetes::UNUSED_FRONTEND, ""))?;
+    virtual_ip::add_artifacts(&fleet)?;
+    form(&fleet, &virtual_ip::file_all_roles(&fleet, "demo", &NODES)?)?;
 
     let n1 = fleet.node("n1")?;
-    println!("\nStarting the Deployment hello on the worker, and the pod client on {n1}.");
+    println!("\nStarting the Deployment hello on another node, and the pod client on {n1}.");
     workload::deploy(n1)?;
     workload::answer(n1)?;
     show(n1, "kubectl", &["get", "nodes"])?;

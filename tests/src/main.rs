@@ -166,7 +166,7 @@ struct Endpoint {
     /// Skip the real hosts, which need root and several minutes
     #[arg(long)]
     simulated_only: bool,
-    /// Client requests per second, in steps of 50. With Kubernetes, 500 alone keep two cores busy
+    /// Client requests per second. With Kubernetes, 500 alone keep two cores busy
     #[arg(long, value_name = "COUNT", default_value_t = 500, value_parser = clap::value_parser!(u32).range(50..))]
     rate: u32,
     /// Open a new connection for one in this many requests

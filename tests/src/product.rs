@@ -15,6 +15,8 @@ pub mod kubernetes_debs;
 pub mod load;
 pub mod observer;
 pub mod packages;
+pub mod probe;
+pub mod virtual_ip;
 pub mod workload;
 
 pub use fleet::Fleet;

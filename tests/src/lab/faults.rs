@@ -68,6 +68,12 @@ impl Host {
             .with_context(|| format!("{self}: cannot change its link state"))
     }
 
+    /// Starts or stops dropping all of the host's packets on the switch. Its link stays up, so it is told nothing.
+    pub fn set_silent(&self, silent: bool) -> Result<()> {
+        network::set_silent(self.layout(), self.name(), silent)
+            .with_context(|| format!("{self}: cannot change the switch's rules for it"))
+    }
+
     /// Drops all traffic between this host and `other`, both ways, silently.
     pub fn cut_from(&self, other: &Host) -> Result<()> {
         self.cut_towards(other)?;

@@ -17,6 +17,8 @@ const SWITCH: &str = "switch";
 const BRIDGE: &str = "br0";
 pub(super) const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 1);
 const GATEWAY6: &str = "fd77::1";
+/// Otherwise the bridge takes the address of one of its ports, and changes it when that host loses power.
+const GATEWAY_MAC: &str = "02:77:00:00:00:01";
 
 const CUTS: &str = "\
 table bridge lab {
@@ -26,6 +28,17 @@ table bridge lab {
     chain forward {
         type filter hook forward priority 0
         iifname . oifname @cuts drop
+    }
+    set silent {
+        type ifname
+    }
+    chain prerouting {
+        type filter hook prerouting priority 0
+        iifname @silent drop
+    }
+    chain postrouting {
+        type filter hook postrouting priority 0
+        oifname @silent drop
     }
 }
 ";
@@ -61,6 +74,8 @@ pub(super) fn make_switch(layout: &Layout) -> Result<()> {
         "link",
         "add",
         BRIDGE,
+        "address",
+        GATEWAY_MAC,
         "type",
         "bridge",
         "mcast_snooping",
@@ -122,10 +137,19 @@ pub(super) fn set_link(layout: &Layout, name: &str, up: bool) -> Result<()> {
 /// Blocks or unblocks traffic from one host to another.
 pub(super) fn set_blocked(layout: &Layout, from: &str, to: &str, blocked: bool) -> Result<()> {
     let pair = format!("{{ \"{}\" . \"{}\" }}", cable(from), cable(to));
+    set_element(layout, &format!("cuts {pair}"), blocked)
+}
+
+/// Blocks or unblocks all traffic of a host, including that with the switch itself.
+pub(super) fn set_silent(layout: &Layout, name: &str, silent: bool) -> Result<()> {
+    set_element(layout, &format!("silent {{ \"{}\" }}", cable(name)), silent)
+}
+
+fn set_element(layout: &Layout, element: &str, present: bool) -> Result<()> {
     // Always add the element first, because deleting a missing one is an error.
-    let mut rules = format!("add element bridge lab cuts {pair}\n");
-    if !blocked {
-        rules.push_str(&format!("delete element bridge lab cuts {pair}\n"));
+    let mut rules = format!("add element bridge lab {element}\n");
+    if !present {
+        rules.push_str(&format!("delete element bridge lab {element}\n"));
     }
     nft(layout, &rules)
 }

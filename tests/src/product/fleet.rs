@@ -38,16 +38,34 @@ impl Fleet {
         Self::start(lab, nodes, None, packages)
     }
 
+    /// Like [`Fleet::new`], but the coordinator runs on the first node.
+    pub fn on_first_node(lab: Lab, nodes: &[&str]) -> Result<Self> {
+        let packages = packages()?.clone();
+        let hosts = lab.hosts(nodes)?;
+        let coordinator = hosts.first().context("no nodes")?.clone();
+        Self::install(lab, coordinator, hosts, None, packages)
+    }
+
     fn start(lab: Lab, nodes: &[&str], second: Option<&str>, packages: Packages) -> Result<Self> {
         let names: Vec<&str> = std::iter::once(COORDINATOR)
             .chain(nodes.iter().copied())
             .collect();
         let mut hosts = lab.hosts(&names)?;
         let coordinator = hosts.remove(0);
+        Self::install(lab, coordinator, hosts, second, packages)
+    }
+
+    fn install(
+        lab: Lab,
+        coordinator: Host,
+        nodes: Vec<Host>,
+        second: Option<&str>,
+        packages: Packages,
+    ) -> Result<Self> {
         let fleet = Fleet {
             lab,
             coordinator,
-            nodes: hosts,
+            nodes,
             packages,
             tokens: Mutex::default(),
         };

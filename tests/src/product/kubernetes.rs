@@ -5,10 +5,11 @@ use crate::kit;
 use crate::lab::{Host, Lab};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A second frontend of the load balancer. Nothing listens behind it, so `quorate check` reports it.
-pub const UNUSED_FRONTEND: &str =
+const UNUSED_FRONTEND: &str =
     "  frontends:\n    - {name: web, port: 80, backendPort: 30080, to: workers}\n";
 
 /// The settings that a lab host needs because it is a container: it has cgroup v1, no kernel configuration, and no
@@ -213,4 +214,43 @@ pub fn nodes(host: &Host) -> Result<Vec<(String, bool, Value)>> {
             (name, ready, node["metadata"]["labels"].clone())
         })
         .collect())
+}
+
+/// Each node's Ready status with the time of its last change. It differs if the node was NotReady in between.
+pub fn readiness(host: &Host) -> Result<BTreeMap<String, String>> {
+    let ready = r#".status.conditions[?(@.type=="Ready")]"#;
+    let each =
+        format!("{{.metadata.name}} {{{ready}.status}} since {{{ready}.lastTransitionTime}}");
+    let format = format!(r#"jsonpath={{range .items[*]}}{each}{{"\n"}}{{end}}"#);
+    let text = kubectl(host, &["get", "nodes", "-o", &format])?;
+    let pairs = text.lines().filter_map(|line| line.split_once(' '));
+    Ok(pairs
+        .map(|(name, state)| (name.to_owned(), state.to_owned()))
+        .collect())
+}
+
+/// Checks that these nodes of an earlier [`readiness`] have been Ready ever since.
+pub fn ensure_stayed_ready(host: &Host, before: &BTreeMap<String, String>) -> Result<()> {
+    let now = readiness(host)?;
+    for (name, state) in before {
+        let same = state.starts_with("True") && now.get(name) == Some(state);
+        ensure!(
+            same,
+            "{name} did not stay Ready: it was {state}, and now the nodes are {now:?}"
+        );
+    }
+    Ok(())
+}
+
+/// The nodes that have a ready endpoint of the cluster's DNS service.
+pub fn dns_nodes(host: &Host) -> Result<BTreeSet<String>> {
+    let get = [
+        "get",
+        "endpointslices",
+        "--namespace=kube-system",
+        "--selector=kubernetes.io/service-name=kube-dns",
+        "--output=jsonpath={.items[*].endpoints[?(@.conditions.ready==true)].nodeName}",
+    ];
+    let names = kubectl(host, &get)?;
+    Ok(names.split_whitespace().map(str::to_owned).collect())
 }

@@ -9,10 +9,12 @@ mod connection;
 mod counts;
 mod handshake;
 mod watch;
+mod writes;
 
 pub use access::{Access, Target};
 pub use counts::Counts;
 pub use handshake::{certificate, serves_as};
+pub use writes::Writes;
 
 use crate::lab::Lab;
 use anyhow::{Context, Result, anyhow, ensure};
@@ -242,13 +244,18 @@ async fn drive(shared: Arc<Shared>, mut stopped: oneshot::Receiver<()>) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let begun = Instant::now();
     let mut number = 0_usize;
+    // Carries the remainder, so that a rate need not be a multiple of the ticks.
+    let mut owed = 0;
     loop {
         tokio::select! {
             _ = &mut stopped => break,
             _ = ticks.tick() => {}
         }
         shared.tally.lasted(begun.elapsed());
-        for _ in 0..shared.rate.load(Ordering::Relaxed) / TICKS {
+        owed += shared.rate.load(Ordering::Relaxed);
+        let due = owed / TICKS;
+        owed %= TICKS;
+        for _ in 0..due {
             let callers: Vec<_> = shared
                 .routes()
                 .iter()

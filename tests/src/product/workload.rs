@@ -19,7 +19,7 @@ pub const REQUEST: [&str; 8] = [
 ];
 const ANSWERED: Duration = Duration::from_secs(90);
 
-/// Starts the Deployment `hello` on a worker, its Service, and the pod `client` on the control plane `host`.
+/// Starts the Deployment `hello` on another node that runs workloads, its Service, and the pod `client` on the control plane `host`.
 pub fn deploy(host: &Host) -> Result<()> {
     let manifest = format!(
         r#"apiVersion: apps/v1
@@ -35,7 +35,7 @@ spec:
         nodeAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             nodeSelectorTerms:
-              - matchExpressions: [{{key: node-role.kubernetes.io/control-plane, operator: DoesNotExist}}]
+              - matchFields: [{{key: metadata.name, operator: NotIn, values: [{host}]}}]
       containers:
         - name: httpd
           image: {BUSYBOX}

@@ -1,5 +1,6 @@
 //! The load's credentials and target addresses.
 
+use super::writes::Writes;
 use crate::lab::Host;
 use crate::product::Fleet;
 use anyhow::{Context, Result};
@@ -32,7 +33,7 @@ impl Target {
         Self::at(host.ip6().into(), port)
     }
 
-    fn at(at: IpAddr, port: u16) -> Self {
+    pub fn at(at: IpAddr, port: u16) -> Self {
         Target {
             host: at.to_string(),
             port,
@@ -82,6 +83,7 @@ pub struct Access {
     pub(super) tls: Arc<ClientConfig>,
     /// Whether some requests to an API server are writes. With etcd, every other request is.
     pub(super) writes: bool,
+    pub(super) record: Option<Arc<Writes>>,
 }
 
 impl Access {
@@ -89,6 +91,14 @@ impl Access {
     pub fn writing(self) -> Self {
         Access {
             writes: true,
+            ..self
+        }
+    }
+
+    /// Makes half of the requests to an API server write new ConfigMaps, and records those that are acknowledged.
+    pub fn recording(self, record: &Arc<Writes>) -> Self {
+        Access {
+            record: Some(Arc::clone(record)),
             ..self
         }
     }
@@ -147,6 +157,7 @@ impl Access {
             service,
             tls: Arc::new(tls),
             writes: false,
+            record: None,
         })
     }
 }

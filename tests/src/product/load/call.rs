@@ -3,6 +3,7 @@
 use super::access::{Access, Service, Target};
 use super::connection::{Body, Connection, Unanswered, to_the_end};
 use super::counts::{Failure, Tally};
+use super::writes::Writes;
 use anyhow::Result;
 use bytes::Bytes;
 use h2::RecvStream;
@@ -80,7 +81,17 @@ impl Caller {
                 tokio::time::sleep(BUSY).await;
             }
         });
-        self.tally.answered(&self.shown, result.await);
+        let result = result.await;
+        if let (Ok(()), Some(record)) = (&result, self.record_of(turn)) {
+            record.acknowledge(object(turn));
+        }
+        self.tally.answered(&self.shown, result);
+    }
+
+    /// The record, if this turn's request is a recorded write.
+    fn record_of(&self, turn: usize) -> Option<&Writes> {
+        let record = self.access.record.as_deref();
+        record.filter(|_| turn.is_multiple_of(2))
     }
 
     async fn fresh(&self, turn: usize) -> Result<(), Failure> {
@@ -146,8 +157,11 @@ impl Caller {
 
     fn request(&self, turn: usize) -> Request<Body> {
         match self.access.service {
+            Service::Kubernetes if self.record_of(turn).is_some() => {
+                self.apply(&object(turn), turn)
+            }
             Service::Kubernetes if self.access.writes && turn.is_multiple_of(WRITES) => {
-                self.apply(turn / WRITES)
+                self.apply(&object(turn / WRITES % OBJECTS), turn / WRITES)
             }
             Service::Kubernetes => self.get("/api/v1/namespaces/default"),
             Service::Etcd if turn.is_multiple_of(2) => self.grpc("KV/Range", message(&[(1, KEY)])),
@@ -178,8 +192,7 @@ impl Caller {
     }
 
     /// A server-side apply, which creates or updates a ConfigMap.
-    fn apply(&self, turn: usize) -> Request<Body> {
-        let name = format!("load-{}", turn % OBJECTS);
+    fn apply(&self, name: &str, turn: usize) -> Request<Body> {
         let object = serde_json::json!({
             "apiVersion": "v1",
             "kind": "ConfigMap",
@@ -220,6 +233,10 @@ impl Caller {
             .parse()
             .unwrap_or_default();
     }
+}
+
+fn object(number: usize) -> String {
+    format!("load-{number}")
 }
 
 async fn send(connection: Connection, request: Request<Body>) -> Result<(), Unanswered> {
