@@ -80,6 +80,7 @@ fn order() -> Order {
         digest: "sha256:0a".into(),
         frontends: vec![frontend],
         stats_port: 8080,
+        virtual_ip: None,
     };
     Order {
         id: "01JD0000000000000000000001".into(),
@@ -255,7 +256,7 @@ proptest! {
             ("sha256:0a", frontend("api", &server, "10.0.0.1")),
             ("sha256:0a", frontend("api", "n1", &address)),
         ] {
-            let order = ConfigureLoadBalancer { digest: digest.into(), frontends: vec![frontend], stats_port: 0 };
+            let order = ConfigureLoadBalancer { digest: digest.into(), frontends: vec![frontend], ..Default::default() };
             texts.extend(render(Instance::Balancer, &order, IpFamily::Both));
         }
         for text in texts {

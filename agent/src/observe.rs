@@ -43,6 +43,7 @@ struct Caches {
     endpoint: endpoint::EndpointCache,
     certificates: certificates::CertificateCache,
     components: components::Components,
+    dns: kube::dns::DnsCache,
     api_startup: api_startup::StartupProbe,
     peer_traffic: silent_nodes::PeerTraffic,
 }
@@ -90,6 +91,8 @@ impl Observer {
         );
         memory.api_startup.record(kube.as_ref());
         memory.components.fill(paths, &known, kube.as_mut()).await;
+        let after_order = changed != Changed::Nothing;
+        memory.dns.fill(paths, after_order, kube.as_mut()).await;
         probe_suspects(
             paths,
             &pace.suspects,

@@ -48,7 +48,7 @@ macro_rules! tests {
 }
 
 tests! {
-    read_only: Preflight | TryPorts | Check | ProbeEndpoint | SendSnapshot => ReadOnly,
+    read_only: Preflight | TryPorts | Check | ProbeEndpoint | ProbeVirtualIp | SendSnapshot => ReadOnly,
     drills: Measure | ReplacePod => NeverRestarted,
     change_membership: AddMember | PromoteMember | RemoveMember => Test(membership::tests::a_second_member_joins_and_leaves),
     take_snapshot: TakeSnapshot => Test(snapshot::tests::a_snapshot_is_verified_and_saved_once),
@@ -68,6 +68,8 @@ tests! {
     finish_member: FinishMember => Run(vec![kubeadm::finish_member()]),
     join_worker: JoinWorker => Run(vec![kubeadm::join_worker()]),
     configure_load_balancer: ConfigureLoadBalancer => Run(vec![etcd::configure_load_balancer()]),
+    configure_local_proxy: ConfigureLocalProxy => Run(vec![kubeadm::configure_local_proxy(), kubeadm::remove_local_proxy()]),
+    spread_dns: SpreadDns => Run(vec![objects::spread_dns()]),
     apply_manifests: ApplyManifests => Run(vec![objects::apply_manifests()]),
     upload_config: UploadConfig => Run(vec![objects::upload_config()]),
     configure_node: ConfigureNode => Run(vec![objects::configure_node()]),

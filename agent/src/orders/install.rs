@@ -8,11 +8,11 @@ pub mod packages;
 pub mod prepare_host;
 mod runtime;
 
-use super::preflight::virtual_ip;
 use crate::containerd::{self, host_config};
 use crate::context::{Context, Done, Outcome};
 use crate::findings;
 use crate::host::{files, kernel, swap};
+use crate::keepalived::unused_address;
 use crate::kubeadm::user_settings::Documents;
 use crate::state::markers;
 use downloads::Downloads;
@@ -56,7 +56,7 @@ pub async fn run(context: &Context, action: &Install) -> Done {
 /// Adds packages to a running node. Such a node has no preflight checks, so the virtual IP is checked here.
 async fn add_packages(context: &Context, action: &Install) -> Result<(), Problem> {
     let cluster = context.cluster()?;
-    let mut findings = Vec::from_iter(virtual_ip::check(&action.unused_address).await);
+    let mut findings = Vec::from_iter(unused_address::check(&action.unused_address).await);
     findings::ignore(&mut findings, &cluster.ignore_preflight_errors);
     if findings::any_fatal(&findings) {
         return Err(findings.remove(0).problem.unwrap_or_default());

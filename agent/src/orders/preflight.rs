@@ -9,18 +9,18 @@ mod leftovers;
 pub mod machine;
 mod network;
 mod ports;
-pub mod reachability;
+mod reachability;
 mod role;
 mod software;
 mod subnets;
 mod system;
 mod tools;
-pub mod virtual_ip;
 
 use crate::containerd::host_config;
 use crate::context::{Context, Done, Outcome};
 use crate::findings::{self, is_ignored};
 use crate::host::files;
+use crate::keepalived::unused_address;
 use crate::kubeadm::user_settings::Documents;
 use crate::state::markers;
 use disk::DiskPurpose;
@@ -72,7 +72,7 @@ async fn check_all(
         reachability::check(&action.reach),
         check_latency(context, role, &documents),
         images::check(&context.paths, &action.images, action.registries),
-        virtual_ip::check(&action.unused_address),
+        unused_address::check(&action.unused_address),
     );
     let mut findings = machine::check(context, role, &documents);
     findings.extend(system::check(context, role, cluster, &documents));

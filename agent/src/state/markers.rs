@@ -105,12 +105,16 @@ mod tests {
             configured_nodes: [("n".to_owned(), "d".to_owned())].into(),
             stopped: "c".to_owned(),
             images: "a".to_owned(),
+            local_proxy: "x".to_owned(),
+            packages: "k".to_owned(),
         };
         forget_cluster(&mut markers);
         let expected = Markers {
             preflight: "p".to_owned(),
             install: "i".to_owned(),
             load_balancer: "l".to_owned(),
+            local_proxy: "x".to_owned(),
+            packages: "k".to_owned(),
             ..Markers::default()
         };
         assert_eq!(markers, expected);

@@ -52,6 +52,9 @@ pub fn desired(members: usize) -> DesiredState {
     DesiredState {
         distribution: Distribution::Etcd,
         balancing: Balancing::None,
+        virtual_ip: None,
+        node_local: false,
+        switching_nodes: false,
         nodes: (1..=members).map(desired_node).collect(),
         manifests: None,
         endpoint: DesiredEndpoint::default(),

@@ -177,6 +177,11 @@ impl Engine {
         self.shared.node_placements()
     }
 
+    /// How many failures each cluster tolerates.
+    pub fn failure_tolerances(&self) -> Vec<(String, u32)> {
+        status::tolerances(&self.shared)
+    }
+
     pub fn gauges(&self) -> EngineGauges {
         EngineGauges {
             events_waiting: self.shared.events_waiting(),

@@ -1,6 +1,7 @@
 //! Turns the agents' reports and the stored records into the planner's facts. This is the only layer that converts
 //! incoming wire types to planner types.
 
+pub mod availability;
 pub mod certificates;
 pub mod components;
 pub mod current;

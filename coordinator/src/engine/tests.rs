@@ -20,6 +20,7 @@ mod crash_loops;
 mod first_reports;
 mod forged_results;
 mod harness;
+mod high_availability;
 mod interrupted;
 pub mod large_clusters;
 mod multiple_clusters;

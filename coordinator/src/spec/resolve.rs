@@ -211,7 +211,6 @@ impl Resolver<'_> {
         let kubeadm = self.file.distribution == DistributionField::Kubeadm;
         let documents = self.read_documents(texts);
         let mut cluster = self.cluster(&nodes, endpoint, texts, &documents);
-        cluster.node_local = self.node_local();
         self.check_virtual_ip_subnets(virtual_ip.as_deref(), &cluster);
         cluster.kubeadm_documents = self.check_documents(documents, &cluster, &nodes);
         let manifests = self.manifests();

@@ -87,14 +87,14 @@ pub fn service_name(paths: &Paths) -> String {
 }
 
 /// The domain that the kubelet gives to pods.
-fn cluster_domain(paths: &Paths) -> String {
+pub fn cluster_domain(paths: &Paths) -> String {
     let text = std::fs::read_to_string(paths.at("/var/lib/kubelet/config.yaml"));
     let config: Value = serde_saphyr::from_str(&text.unwrap_or_default()).unwrap_or_default();
     let domain = config["clusterDomain"].as_str().filter(|it| !it.is_empty());
     domain.unwrap_or("cluster.local").to_owned()
 }
 
-fn service_address(service: &Value) -> Option<SocketAddr> {
+pub fn service_address(service: &Value) -> Option<SocketAddr> {
     address(&service["spec"]["clusterIP"], &service["spec"]["ports"])
 }
 
@@ -137,7 +137,7 @@ async fn connect(server: SocketAddr) -> io::Result<UdpSocket> {
 }
 
 /// Succeeds if the server has an address record for the name.
-async fn query(server: SocketAddr, name: &str) -> io::Result<()> {
+pub async fn query(server: SocketAddr, name: &str) -> io::Result<()> {
     // In a dual-stack cluster, the `kubernetes` Service has an address of one family only.
     let types = match server {
         SocketAddr::V4(_) => [A, AAAA],

@@ -5,7 +5,7 @@ use super::cut_off;
 use crate::containerd::containers::{self, ContainerScope};
 use crate::context::{Context, Distro, Done, Outcome};
 use crate::etcd::standalone::{health, ownership, unit};
-use crate::haproxy;
+use crate::haproxy::Instance;
 use crate::host::tool::Tool;
 use crate::host::{files, service};
 use crate::kubeadm::{kubelet, wait};
@@ -122,7 +122,7 @@ async fn kill_and_wait(context: &Context, roles: &[Role], time: Duration) -> Res
     set_timer(roles, time + TIMER_DELAY).await?;
     for role in roles {
         match role {
-            Role::Balancer => service::kill(haproxy::UNIT).await?,
+            Role::Balancer => service::kill(Instance::Balancer.unit()).await?,
             Role::Etcd => service::kill(unit::NAME).await?,
             Role::Kubernetes(whose) => {
                 service::kill(kubelet::UNIT).await?;
@@ -175,7 +175,7 @@ fn timer(roles: &[Role], after: Duration) -> Vec<String> {
         "start".to_owned(),
     ];
     let units = roles.iter().map(|role| match role {
-        Role::Balancer => haproxy::UNIT,
+        Role::Balancer => Instance::Balancer.unit(),
         Role::Etcd => unit::NAME,
         Role::Kubernetes(_) => kubelet::UNIT,
     });

@@ -172,8 +172,8 @@ pub fn check_storage() -> Case {
 }
 
 /// Replaces a configuration that an administrator wrote.
-pub fn configure_load_balancer() -> Case {
-    let order = ConfigureLoadBalancer {
+pub fn balancer_order() -> ConfigureLoadBalancer {
+    ConfigureLoadBalancer {
         digest: "sha256:0a".into(),
         frontends: vec![Frontend {
             name: "api".into(),
@@ -186,11 +186,15 @@ pub fn configure_load_balancer() -> Case {
             check: HealthCheck::Readyz as i32,
         }],
         stats_port: 8404,
-    };
+        virtual_ip: None,
+    }
+}
+
+pub fn configure_load_balancer() -> Case {
     let setup = |env: &TestEnv<'_>| {
         env.write("/etc/haproxy/haproxy.cfg", "global\n");
         env.runs(BALANCER);
     };
-    let order = case(Etcd, Action::ConfigureLoadBalancer(order), setup);
+    let order = case(Etcd, Action::ConfigureLoadBalancer(balancer_order()), setup);
     with_balancer(order, false)
 }

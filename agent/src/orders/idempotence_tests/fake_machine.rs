@@ -9,7 +9,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 /// What each unit reads when it starts.
-const CONFIGURATIONS: [(&str, &str); 3] = [
+const CONFIGURATIONS: [(&str, &str); 4] = [
+    ("quorate-local-proxy.service", "etc/quorate/local-proxy.cfg"),
     ("haproxy.service", "etc/haproxy/haproxy.cfg"),
     ("containerd.service", "etc/containerd/config.toml"),
     ("etcd.service", "etc/quorate/etcd/etcd.env"),
@@ -351,8 +352,8 @@ impl Machine {
     }
 
     /// Answers a command on HAProxy's runtime socket. The answer is empty if HAProxy is not running.
-    pub fn haproxy(&self, command: &str) -> String {
-        let unit = self.units.get("haproxy.service");
+    pub fn haproxy(&self, unit: &str, command: &str) -> String {
+        let unit = self.units.get(unit);
         let Some(unit) = unit.filter(|it| it.active) else {
             return String::new();
         };

@@ -90,7 +90,7 @@ pub struct TestEnv<'a> {
     pub paths: Paths,
     pub api: &'a FakeApi,
     machine: Arc<Mutex<Machine>>,
-    _haproxy: AbortOnDropHandle<()>,
+    _haproxy: [AbortOnDropHandle<()>; 2],
 }
 
 impl<'a> TestEnv<'a> {
@@ -106,16 +106,18 @@ impl<'a> TestEnv<'a> {
         let root = root.expect("a folder");
         let paths = Paths::under(root.path());
         let machine = Arc::new(Mutex::new(Machine::at(root.path())));
-        let socket = paths.at(Instance::Balancer.socket());
-        fs::create_dir_all(socket.parent().expect("a folder")).expect("made");
-        let listener = UnixListener::bind(&socket).expect("a socket");
-        let haproxy = tokio::spawn(answer(listener, machine.clone()));
+        let haproxy = [Instance::Balancer, Instance::LocalProxy].map(|instance| {
+            let socket = paths.at(instance.socket());
+            fs::create_dir_all(socket.parent().expect("a folder")).expect("made");
+            let listener = UnixListener::bind(&socket).expect("a socket");
+            AbortOnDropHandle::new(tokio::spawn(answer(listener, instance, machine.clone())))
+        });
         let env = TestEnv {
             root,
             paths,
             api,
             machine,
-            _haproxy: AbortOnDropHandle::new(haproxy),
+            _haproxy: haproxy,
         };
         setup(&env);
         env.machine().read();
@@ -292,12 +294,15 @@ async fn catch_kill(
     polled.await
 }
 
-async fn answer(listener: UnixListener, machine: Arc<Mutex<Machine>>) {
+async fn answer(listener: UnixListener, instance: Instance, machine: Arc<Mutex<Machine>>) {
     while let Ok((mut stream, _)) = listener.accept().await {
         let mut command = [0; 256];
         let read = stream.read(&mut command).await.unwrap_or_default();
         let command = String::from_utf8_lossy(&command[..read]).into_owned();
-        let answer = machine.lock().expect("lock").haproxy(&command);
+        let answer = machine
+            .lock()
+            .expect("lock")
+            .haproxy(instance.unit(), &command);
         let _ = stream.write_all(answer.as_bytes()).await;
     }
 }

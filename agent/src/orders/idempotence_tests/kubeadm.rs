@@ -235,3 +235,24 @@ pub fn set_node_endpoint() -> Case {
         }
     })
 }
+
+pub fn configure_local_proxy() -> Case {
+    let order = Action::ConfigureLocalProxy(super::etcd::balancer_order());
+    case(Kubeadm, order, |_| {})
+}
+
+pub fn remove_local_proxy() -> Case {
+    case(
+        Kubeadm,
+        Action::ConfigureLocalProxy(Default::default()),
+        |env| {
+            env.belongs(|markers| markers.local_proxy = "d".into());
+            env.write("/etc/quorate/local-proxy.cfg", "global\n");
+            env.write(
+                "/etc/systemd/system/quorate-local-proxy.service",
+                "[Unit]\n",
+            );
+            env.runs("quorate-local-proxy.service");
+        },
+    )
+}

@@ -190,3 +190,18 @@ pub fn restart_kube_proxy() -> Case {
         env.api.put(kube_proxy::PODS, json!({"items": [old, new]}));
     })
 }
+
+pub fn spread_dns() -> Case {
+    case(Kubeadm, Action::SpreadDns(Default::default()), |env| {
+        is_control_plane(env);
+        let labels = json!({"k8s-app": "kube-dns"});
+        let template = json!({"metadata": {"labels": labels}, "spec": {}});
+        let spec =
+            json!({"replicas": 0, "selector": {"matchLabels": labels}, "template": template});
+        let path = crate::kube::health::workload::Workload::coredns().path();
+        env.api.put(
+            &path,
+            json!({"metadata": {"name": "coredns"}, "spec": spec}),
+        );
+    })
+}

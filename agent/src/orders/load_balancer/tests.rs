@@ -34,6 +34,7 @@ fn order(frontends: Vec<Frontend>) -> ConfigureLoadBalancer {
         digest: "sha256:0a".into(),
         frontends,
         stats_port: 8404,
+        virtual_ip: None,
     }
 }
 

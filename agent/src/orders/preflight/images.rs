@@ -1,9 +1,9 @@
 //! Checks that each container image without an artifact is already on the node or has a reachable registry.
 
-use super::reachability::{DialResult, connect};
 use crate::containerd::host_config;
 use crate::containerd::images::list_or_empty;
 use crate::findings::{fatal, ok, warning};
+use crate::net::dial::{DialResult, connect};
 use crate::paths::Paths;
 use quorate_proto::kubeadm::is_image;
 use quorate_proto::v1::{Finding, Problem};

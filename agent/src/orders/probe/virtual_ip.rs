@@ -1,7 +1,7 @@
 //! Finds out, by trying, whether the network carries a virtual IP.
 
 use crate::context::{Done, Outcome, malformed};
-use crate::orders::preflight::reachability::{DialResult, connect};
+use crate::net::dial::{DialResult, connect};
 use quorate_proto::v1::{ProbeVirtualIp, Problem};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};

@@ -24,6 +24,7 @@ pub enum Capability {
     /// Removes a member, or a Node object, only if it never started.
     RemoveUnstarted,
     Drill,
+    NetworkDrill,
     UploadConfig,
     /// Imports images without repeating the installation.
     Images,

@@ -41,10 +41,15 @@ Quorum
   cp1 votes  1       1       0 failures
   cp2 votes  2       2       0 failures
 
-If a zone is lost
-  ZONE  VOTERS LOST  VOTERS LEFT  QUORUM KEPT
-  a     1            1            no
-  b     1            1            no
+Availability  tolerates 0 failures
+  LOSS OF            TAKES DOWN
+  cp1, cp2           etcd
+  lb1                endpoint (outside clients only)
+  any other machine  nothing
+  zone a, b          etcd
+  ‼ single point of failure: the loss of any one of cp1, cp2 takes down etcd
+    list three control planes
+  note: nodes resolve api.example to 10.0.0.10
 
 ‼ 2 voters tolerate no more failures than 1
 

@@ -152,13 +152,14 @@ fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>
 }
 
 /// The protocol version that introduced each capability.
-const SINCE: [(Capability, u32); 6] = [
+const SINCE: [(Capability, u32); 7] = [
     (Capability::TransferLeadership, 1),
     (Capability::RemoveUnstarted, 1),
     (Capability::Drill, 2),
     (Capability::UploadConfig, 3),
     (Capability::Images, 3),
     (Capability::HighAvailability, 4),
+    (Capability::NetworkDrill, 4),
 ];
 
 fn missing_capabilities(agent: &AgentState) -> BTreeSet<Capability> {

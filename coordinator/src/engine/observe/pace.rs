@@ -141,6 +141,9 @@ mod tests {
         DesiredState {
             distribution: Distribution::Kubeadm,
             balancing: Balancing::External,
+            virtual_ip: None,
+            node_local: false,
+            switching_nodes: false,
             nodes: (0..=workers).map(node).collect(),
             manifests: None,
             endpoint: Default::default(),

@@ -228,5 +228,7 @@ async fn a_plan_warns_of_even_voters_and_of_a_zone_with_half_of_them() {
     assert_eq!(kept, [false, true, true]);
     let warnings = plan.warnings.join("; ");
     assert_contains(&warnings, "4 tolerate 1, and 3 tolerate 1");
-    assert_contains(&warnings, "zone a would leave 2 of 4 voters");
+    let weak = plan.availability.unwrap_or_default();
+    let first = &weak.single_points_of_failure[0];
+    assert_eq!(first.what, "the loss of zone a takes down etcd");
 }

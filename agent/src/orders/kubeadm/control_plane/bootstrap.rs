@@ -14,6 +14,7 @@ use crate::kubeadm::layout::{Layout, SUPER_ADMIN};
 use crate::kubeadm::user_settings::Documents;
 use crate::kubeadm::wait;
 use crate::net::http::authority;
+use crate::orders::kubeadm::spread_dns;
 use quorate_proto::kubeadm::{API_PORT, node_endpoint};
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
@@ -51,6 +52,7 @@ async fn create_objects(context: &Context, config: &Config) -> Result<(), Proble
 async fn install_addons(context: &Context, config: &str) -> Result<(), Problem> {
     if let Some(addon) = addon_phase(&Documents::of(context.cluster()?)?) {
         phase(context, &["addon", addon], config).await?;
+        spread_dns::patch_new_deployment(context).await?;
     }
     request_cpu_for_kube_proxy(context).await
 }

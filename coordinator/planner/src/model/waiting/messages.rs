@@ -220,6 +220,7 @@ impl fmt::Display for WaitReason {
                     Capability::RemoveUnstarted => "remove orphans safely",
                     Capability::UploadConfig => "update kubeadm's ConfigMaps",
                     Capability::Drill => "take part in a drill",
+                    Capability::NetworkDrill => "take part in a network drill",
                     Capability::Images => "update images",
                     Capability::HighAvailability => "run a virtual IP or a node-local proxy",
                 };

@@ -1,8 +1,8 @@
 //! Checks that the virtual IP is on a network segment of this load balancer, and that no machine uses it.
 
-use super::reachability::{DialResult, connect};
 use crate::findings::{fatal, ok};
 use crate::host::tool::Tool;
+use crate::net::dial::{DialResult, connect};
 use crate::net::interfaces::{self, Address};
 use quorate_proto::v1::{Finding, Problem};
 use std::net::IpAddr;
