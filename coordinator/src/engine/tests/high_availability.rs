@@ -131,7 +131,8 @@ async fn a_removed_control_plane_leaves_the_proxies_and_keeps_nothing() {
         "{orders:?}"
     );
     let state = world.state();
-    assert!(state.nodes["n1"].balancer.is_none() && state.nodes["n1"].local_proxy.is_none());
+    let last = orders.iter().rfind(|it| it.ends_with(" n1"));
+    assert_eq!(last.map(String::as_str), Some("reset n1"), "{orders:?}");
     assert_eq!(
         state.nodes["n4"]
             .local_proxy
