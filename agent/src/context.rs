@@ -43,6 +43,11 @@ pub struct Context {
 }
 
 impl Context {
+    /// Whether this node is a control plane whose etcd runs on other nodes.
+    pub fn has_external_etcd(&self) -> bool {
+        self.cluster().is_ok_and(|it| !it.etcd_servers.is_empty())
+    }
+
     pub fn cluster(&self) -> Result<&ClusterConfig, Problem> {
         self.order
             .cluster

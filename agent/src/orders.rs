@@ -95,6 +95,7 @@ pub async fn execute(context: &Context) -> Done {
         Action::JoinWorker(order) => kubeadm::join_worker::run(context, order).await,
         Action::ApplyManifests(order) => kubeadm::addons::run(context, order).await,
         Action::UploadConfig(order) => kubeadm::upload_config::run(context, order).await,
+        Action::SetEtcdServers(_) => control_plane::etcd_servers::run(context).await,
         Action::ConfigureNode(order) => nodes::object::configure(context, order).await,
         Action::DeleteNode(order) => nodes::object::delete(context, order).await,
         Action::DrainNode(order) => nodes::drain::run(context, order).await,

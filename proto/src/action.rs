@@ -65,6 +65,7 @@ impl Action {
             Action::UploadConfig(_) => Properties { kind: "upload-config", needs_kubernetes: true, ..UNIT },
             Action::ConfigureLocalProxy(_) => Properties { kind: "configure-local-proxy", needs_kubernetes: true, ..UNIT },
             Action::SpreadDns(_) => Properties { kind: "spread-dns", needs_kubernetes: true, writes_objects: true, ..CALL },
+            Action::SetEtcdServers(_) => Properties { kind: "set-etcd-servers", needs_kubernetes: true, ..UNIT },
             Action::ConfigureNode(_) => Properties { kind: "configure-node", needs_kubernetes: true, ..CALL },
             Action::DeleteNode(_) => Properties { kind: "delete-node", needs_kubernetes: true, ..CALL },
             Action::Reset(_) => Properties { kind: "reset", ..UNIT },

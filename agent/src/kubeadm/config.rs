@@ -43,6 +43,16 @@ impl Config {
             config.user_algorithm |= user["encryptionAlgorithm"].is_string();
             merge(config.document_mut(kind), &user);
         }
+        if !cluster.etcd_servers.is_empty() {
+            let file = |name: &str| format!("{}/{name}", ours::CERTIFICATES);
+            // This replaces the user's `etcd.local`, which kubeadm refuses beside `etcd.external`.
+            config.cluster["etcd"] = json!({"external": {
+                "endpoints": cluster.etcd_servers,
+                "caFile": file("etcd/ca.crt"),
+                "certFile": file("apiserver-etcd-client.crt"),
+                "keyFile": file("apiserver-etcd-client.key"),
+            }});
+        }
         config.user_tokens = config.init["bootstrapTokens"].is_array();
         Ok(config)
     }

@@ -5,11 +5,13 @@ use super::command::phase;
 use super::config::Config;
 use super::layout::{Layout, SHARED_KEYS};
 use crate::context::Context;
+use crate::etcd::standalone::certificates::LEAF_VALIDITY;
 use crate::host::files;
-use quorate_pki::Ca;
+use quorate_pki::{Ca, Leaf, Usage};
 use quorate_proto::v1::Problem;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 use zeroize::Zeroizing;
 
 /// The files that all control planes of a cluster share, by path relative to the pki directory.
@@ -79,13 +81,16 @@ pub async fn issue(
         files::write_atomic(&staged.join(name), bytes, mode(name))?;
     }
     let folder = staged.display().to_string();
-    if shared.is_none() {
+    if shared.is_none_or(|it| !it.contains_key("sa.key")) {
         // `certs all` keeps a key that exists.
         let text = config.for_service_account_key(&folder);
         phase(context, &["certs", "sa"], &text).await?;
     }
     let text = config.for_certificates(&folder);
     phase(context, &["certs", "all"], &text).await?;
+    if context.has_external_etcd() {
+        issue_etcd_client(&staged)?;
+    }
     install(&layout)
 }
 
@@ -144,6 +149,47 @@ pub fn load_ca(layout: &Layout<'_>, name: &str) -> Result<Ca, Problem> {
     })
 }
 
+/// The etcd CA under kubeadm's file names, if an etcd node exported the material. It then has nothing else.
+pub fn only_etcd_ca(material: &BTreeMap<String, Vec<u8>>) -> Option<SharedKeys> {
+    let renamed = |(name, bytes): (&String, &Vec<u8>)| {
+        (format!("etcd/{name}"), Zeroizing::new(bytes.clone()))
+    };
+    material
+        .keys()
+        .eq(["ca.crt", CA_KEY])
+        .then(|| material.iter().map(renamed).collect())
+}
+
+/// kubeadm issues no etcd certificates for an external etcd.
+fn issue_etcd_client(folder: &Path) -> Result<(), Problem> {
+    let failed = |error| {
+        Problem::new(
+            "certificates",
+            format!("cannot issue the API server's etcd client certificate: {error}"),
+        )
+    };
+    let key = Zeroizing::new(files::read_text(&folder.join("etcd/ca.key"))?);
+    let ca = Ca::load(&files::read_text(&folder.join("etcd/ca.crt"))?, &key).map_err(failed)?;
+    let leaf = Leaf {
+        common_name: "kube-apiserver-etcd-client".to_owned(),
+        organization: Vec::new(),
+        names: Vec::new(),
+        uri: None,
+        usage: Usage::Client,
+        validity: LEAF_VALIDITY,
+    };
+    let pair = ca
+        .of_cluster()
+        .issue(&leaf, SystemTime::now())
+        .map_err(failed)?;
+    let stem = folder.join("apiserver-etcd-client");
+    files::write_atomic(&stem.with_extension("key"), pair.key_pem.as_bytes(), 0o600)?;
+    files::write_atomic(
+        &stem.with_extension("crt"),
+        pair.issued.cert_pem.as_bytes(),
+        0o644,
+    )
+}
 #[cfg(test)]
 mod tests {
     use super::*;

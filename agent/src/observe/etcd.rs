@@ -13,6 +13,9 @@ const TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Always returns a view, because the absence of a member is a known state.
 pub async fn view(paths: &Paths, markers: &Markers) -> Option<EtcdView> {
+    if !markers.etcd_servers.is_empty() {
+        return Some(EtcdView::default());
+    }
     let view = match EtcdAccess::locate(paths) {
         Ok(Some(access)) => EtcdView {
             db_quota: quota::local_quota(paths),

@@ -49,10 +49,11 @@ async fn check_all(
 ) -> Vec<Finding> {
     let roles = Roles::of(cluster.distribution(), markers, action.voter);
     let paths = &context.paths;
+    let local_etcd = roles.etcd && !context.has_external_etcd();
     let (services, clock, disks, etcd, kube, balancer, causes) = tokio::join!(
         services::check(cluster.distribution(), markers, action.voter),
         host::clock(),
-        host::disks(context, documents, roles.etcd, roles.containers),
+        host::disks(context, documents, local_etcd, roles.containers),
         observe::etcd::view(paths, markers),
         observe::kube::view(paths, markers, &Ok(())),
         observe::load_balancer::view(paths, markers),
@@ -62,11 +63,11 @@ async fn check_all(
     if findings.is_empty() {
         findings.push(ok("Role", "no cluster component runs on this node yet"));
     }
-    if roles.etcd {
+    if local_etcd {
         findings.extend(unfinished(&cluster.name, markers));
         findings.extend(etcd::evaluate(&etcd.unwrap_or_default()));
     }
-    if roles.containers && roles.etcd {
+    if roles.containers && local_etcd {
         findings.extend(etcd::evaluate_pod(paths));
     }
     if roles.containers {

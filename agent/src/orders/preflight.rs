@@ -97,7 +97,7 @@ async fn check_all(
 }
 
 async fn check_latency(context: &Context, role: Role, documents: &Documents) -> Option<Finding> {
-    if !role.member {
+    if !role.member || context.has_external_etcd() {
         return None;
     }
     let folder: PathBuf = context.paths.at(documents.etcd_data());

@@ -3,6 +3,7 @@
 
 pub mod balancer;
 pub mod dead;
+pub mod external_etcd;
 pub mod images;
 mod limits;
 pub mod nodes;

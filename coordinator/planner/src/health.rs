@@ -5,15 +5,20 @@ pub mod reachable;
 pub mod sans;
 
 use crate::model::{
-    DesiredNode, DesiredState, Distribution, Facts, Member, MemberList, NodeName, Observed,
+    DesiredNode, DesiredState, Distribution, EtcdPlacement, Facts, Member, MemberList, NodeName,
+    Observed,
 };
 
 /// Whether this control plane answers clients, or `None` if that is unknown.
 pub fn serves(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> Option<bool> {
+    let api_ready = || facts.node(&node.name).api_ready.known().copied();
+    if node.etcd == EtcdPlacement::Remote {
+        return api_ready();
+    }
     let member = facts.member(&node.peer_url)?;
     match desired.distribution {
-        Distribution::Etcd => Some(member.is_healthy()),
-        Distribution::Kubeadm => facts.node(&node.name).api_ready.known().copied(),
+        Distribution::Kubeadm if node.control_plane => api_ready(),
+        Distribution::Kubeadm | Distribution::Etcd => Some(member.is_healthy()),
     }
 }
 
@@ -44,9 +49,12 @@ pub fn api_member_where(
     if unfinished_bootstrap(facts, desired).is_some() {
         return None;
     }
+    // With external etcd, the first API server is ready before the cluster's objects exist.
+    let is_set_up =
+        |it: &DesiredNode| it.holds_etcd() || facts.node(&it.name).is_marked(|m| m.finished);
     let node = desired
         .control_planes()
-        .find(|it| eligible(&it.name) && is_usable(facts, desired, it))?;
+        .find(|it| eligible(&it.name) && is_set_up(it) && is_usable(facts, desired, it))?;
     Some(node.name.clone())
 }
 
@@ -82,7 +90,8 @@ pub fn unfinished_bootstrap(facts: &Facts, desired: &DesiredState) -> Option<Nod
     else {
         return None;
     };
-    let name = &desired.by_peer_url(&only.peer_url)?.name;
+    let node = desired.by_peer_url(&only.peer_url);
+    let name = &node.filter(|it| it.control_plane)?.name;
     let finished = facts.node(name).is_marked(|it| it.finished);
     (!finished).then(|| name.clone())
 }
@@ -100,16 +109,16 @@ pub fn joined(facts: &Facts, node: &DesiredNode) -> bool {
         return false;
     };
     let as_member = match &facts.etcd.list {
-        MemberList::Known(_) => {
+        MemberList::Known(_) if node.holds_etcd() => {
             markers.finished && facts.member(&node.peer_url).is_some_and(|m| !m.learner)
         }
-        MemberList::Unknown | MemberList::Conflict(_) => markers.finished,
+        MemberList::Known(_) | MemberList::Unknown | MemberList::Conflict(_) => markers.finished,
     };
     let balancer = known.balancer.known();
     let as_balancer = balancer.is_some_and(|b| b.running && b.current);
     // A control plane that is also a worker joins only as a control plane.
     let as_worker = node.control_plane || markers.worker;
-    (!node.control_plane || as_member)
+    (!node.is_server() || as_member)
         && (!node.worker || as_worker)
         && (!node.balancer || as_balancer)
 }

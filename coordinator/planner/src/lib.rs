@@ -30,6 +30,7 @@
 //! - [`safety::quorum`] contains all arithmetic on voters.
 
 pub mod controllers;
+pub mod etcd_servers;
 pub mod health;
 pub mod membership;
 pub mod model;

@@ -1,13 +1,16 @@
 //! The phase and the status line that are displayed for each node.
 
+use crate::controllers::external_etcd;
 use crate::controllers::nodes::{Gate, preflight_gate};
-use crate::health;
 use crate::model::{
-    ChangeKind, DesiredNode, DesiredState, Facts, MembershipDecision, NodeName, Phase, StepKind,
-    Time, WaitReason,
+    ChangeKind, Context, DesiredNode, DesiredState, Facts, MembershipDecision, NodeName, Phase,
+    StepKind, Time, WaitReason,
 };
+use crate::{etcd_servers, health};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+
+const NO_ENDPOINT: &str = "waiting for the cluster's endpoint";
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Progress {
@@ -86,10 +89,10 @@ fn of_node(
         blocked.transient = false;
         return blocked;
     }
-    if node.control_plane {
+    if node.holds_etcd() {
         return of_control_plane(facts, node, membership);
     }
-    Progress::waiting("waiting for the cluster's endpoint")
+    Progress::waiting(NO_ENDPOINT)
 }
 
 fn of_control_plane(
@@ -160,5 +163,31 @@ impl Progress {
 
     pub fn waiting(detail: impl Into<String>) -> Self {
         Progress::idle(Phase::Waiting, detail)
+    }
+}
+
+/// Says what control planes with external etcd wait for. One whose API server has yet to follow the members is not ready.
+pub fn report_external_etcd(cx: Context<'_>, progress: &mut BTreeMap<NodeName, Progress>) {
+    for node in cx.desired.control_planes().filter(|it| !it.holds_etcd()) {
+        if let Some(line) = progress
+            .get_mut(&node.name)
+            .filter(|it| it.detail == NO_ENDPOINT)
+            && let Err(wait) = external_etcd::join_step(cx.facts, cx.desired, node, cx.now)
+        {
+            line.detail = wait.to_string();
+        }
+    }
+    for node in etcd_servers::due(cx) {
+        if let Some(line) = progress
+            .get_mut(&node.name)
+            .filter(|it| it.phase == Phase::Ready)
+        {
+            let mut waits = vec![WaitReason::EtcdServersOutdated(node.name.clone())];
+            waits.extend(etcd_servers::next(cx).waits);
+            *line = Progress {
+                transient: cx.facts.failed_nodes().next().is_none(),
+                ..Progress::waiting(join(&waits))
+            };
+        }
     }
 }

@@ -16,7 +16,8 @@ mod tests;
 
 use crate::health::{self, reachable};
 use crate::model::{
-    Advance, BalancerFacts, Context, Decision, DesiredNode, NodeName, Step, WaitReason,
+    Advance, BalancerFacts, Context, Decision, DesiredNode, EtcdPlacement, NodeName, Step,
+    WaitReason,
 };
 use crate::safety::storage;
 use std::collections::BTreeSet;
@@ -170,7 +171,7 @@ pub fn disrupted_control_plane(cx: Context<'_>) -> Option<NodeName> {
             && cx
                 .desired
                 .node(&run.subject)
-                .is_some_and(|node| node.control_plane)
+                .is_some_and(DesiredNode::is_server)
     })?;
     Some(run.subject.clone())
 }
@@ -178,12 +179,19 @@ pub fn disrupted_control_plane(cx: Context<'_>) -> Option<NodeName> {
 /// The problem of the first other control plane that can be reached but does not serve.
 pub fn unhealthy_peer(cx: Context<'_>, node: &DesiredNode) -> Option<WaitReason> {
     let Context { facts, desired, .. } = cx;
-    let mut peers = reachable::control_planes(facts, desired).into_iter();
+    let mut peers = match node.etcd {
+        EtcdPlacement::Dedicated => reachable::etcd_members(facts, desired),
+        EtcdPlacement::Stacked | EtcdPlacement::Remote => reachable::control_planes(facts, desired),
+    }
+    .into_iter();
     let peer = peers
         .find(|it| it.name != node.name && health::serves(facts, desired, it) != Some(true))?;
     Some(
         match health::has_expired_certificates(facts, desired, peer) {
             true => WaitReason::CertificatesExpired(peer.name.clone()),
+            false if !peer.control_plane => WaitReason::MemberNotServing {
+                name: peer.name.0.clone(),
+            },
             false => WaitReason::ApiNotReady(peer.name.clone()),
         },
     )

@@ -8,6 +8,7 @@ use crate::controllers::{
     dead::{self, Dead},
     images, orphaned_nodes,
 };
+use crate::etcd_servers;
 use crate::health;
 use crate::membership::{self, bootstrap};
 use crate::model::{
@@ -53,6 +54,7 @@ pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
         steps: &side,
     };
     let mut progress = progress::all(facts, desired, &membership, now);
+    progress::report_external_etcd(cx, &mut progress);
     operation.report(cx, planned, &mut progress);
     let outcome = operation
         .outcome(cx, planned)
@@ -78,7 +80,11 @@ fn with_controllers(
         desired,
         now,
     } = cx;
-    let mut steps = controllers::steps(cx, &decision.out_of_balancers);
+    let following = etcd_servers::next(cx);
+    let mut steps = controllers::steps(
+        cx,
+        &(&decision.out_of_balancers | &following.out_of_balancers),
+    );
     let membership = membership::with_request(cx, decision.membership.clone());
     let mut membership = images::before_membership_change(membership, &steps);
     if let MembershipDecision::Begin(change, _) = &membership
@@ -89,6 +95,7 @@ fn with_controllers(
     steps.retain(|step| operation.allows_step(cx, step));
     let dead = dead::next(facts, desired, now);
     steps.extend_from_slice(&decision.steps);
+    steps.extend(following.steps);
     steps.extend_from_slice(&dead.steps);
     steps.extend(orphaned_nodes::steps(facts, desired, now));
     (membership, steps, dead)

@@ -36,6 +36,7 @@ pub fn desired_node(n: usize) -> DesiredNode {
         balancer: false,
         peer_url: peer_url(n),
         zone: None,
+        etcd: EtcdPlacement::Stacked,
         markers: DesiredMarkers {
             preflight: Digest("p".into()),
             install: Digest("i".into()),

@@ -292,7 +292,7 @@ fn reset_cluster(mut cluster: ClusterRecord) -> ClusterRecord {
             ActiveOperation::Rotation(_) | ActiveOperation::Renewal(_)
         )
     });
-    let unsure = cluster.spec.members().filter(|_| !cluster.formed);
+    let unsure = cluster.spec.etcd_members().filter(|_| !cluster.formed);
     let may_hold = unsure.map(|it| it.config.name.clone()).collect();
     ClusterRecord {
         may_hold_data: may_hold,

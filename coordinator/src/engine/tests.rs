@@ -17,6 +17,7 @@ use tokio::sync::mpsc;
 
 mod coordinator_crashes;
 mod crash_loops;
+mod external_etcd;
 mod first_reports;
 mod forged_results;
 mod harness;

@@ -10,6 +10,16 @@ pub fn refusals(old: &Spec, new: &Spec) -> Vec<Problem> {
     let nodes = old.nodes.iter();
     let mut refusals: Vec<Problem> = nodes.flat_map(|node| of_node(old, new, node)).collect();
     refusals.extend(of_cluster(&old.cluster, &new.cluster));
+    if old.has_external_etcd() != new.has_external_etcd() && old.is_kubeadm() == new.is_kubeadm() {
+        let topology = |it: &Spec| {
+            if it.has_external_etcd() {
+                "external"
+            } else {
+                "stacked"
+            }
+        };
+        refusals.push(fixed("etcd topology", topology(old), topology(new), "keep the nodes with the role etcd as they are, or create a new cluster with another name"));
+    }
     refusals
 }
 
@@ -34,7 +44,8 @@ fn of_node(old: &Spec, new: &Spec, node: &SpecNode) -> Vec<Problem> {
             "remove the node and add it again with its new address",
         ));
     }
-    if desired.config.member != node.config.member || desired.config.worker != node.config.worker {
+    let roles = |it: &SpecNode| (it.config.member, it.config.worker, it.config.etcd);
+    if roles(desired) != roles(node) {
         refusals.push(fixed(
             &format!("role of {name}"),
             role(old, node),
@@ -105,6 +116,7 @@ fn role(spec: &Spec, node: &SpecNode) -> &'static str {
         (true, _) if spec.is_kubeadm() => "control-plane",
         (true, _) => "etcd",
         (false, true) => "worker",
+        (false, false) if node.config.etcd => "etcd",
         (false, false) => "load-balancer",
     }
 }

@@ -88,13 +88,36 @@ impl Keyed for SpecNode {
     }
 
     fn is_central(&self) -> bool {
-        self.config.member || self.config.load_balancer
+        self.config.member || self.config.load_balancer || self.config.etcd
     }
 }
 
 impl Spec {
     pub fn members(&self) -> impl Iterator<Item = &SpecNode> {
         self.nodes.central().filter(|node| node.config.member)
+    }
+
+    /// Whether nodes of their own hold the etcd of this kubeadm cluster.
+    pub fn has_external_etcd(&self) -> bool {
+        self.nodes.central().any(|node| node.config.etcd)
+    }
+
+    pub fn holds_etcd(&self, node: &NodeConfig) -> bool {
+        node.etcd || (node.member && !self.has_external_etcd())
+    }
+
+    /// The nodes that hold etcd. Unless etcd is external, they are the same as [`Spec::members`].
+    pub fn etcd_members(&self) -> impl Iterator<Item = &SpecNode> {
+        self.nodes
+            .central()
+            .filter(|node| self.holds_etcd(&node.config))
+    }
+
+    /// The nodes that run an API server, an etcd member or both.
+    pub fn servers(&self) -> impl Iterator<Item = &SpecNode> {
+        self.nodes
+            .central()
+            .filter(|node| node.config.member || node.config.etcd)
     }
 
     pub fn node(&self, name: &str) -> Option<&SpecNode> {
@@ -212,6 +235,7 @@ impl Resolver<'_> {
         let documents = self.read_documents(texts);
         let mut cluster = self.cluster(&nodes, endpoint, texts, &documents);
         cluster.kubeadm_documents = self.check_documents(documents, &cluster, &nodes);
+        self.check_external_etcd(&nodes, &cluster);
         let manifests = self.manifests();
         if kubeadm {
             for manifest in &manifests {

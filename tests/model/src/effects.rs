@@ -60,6 +60,12 @@ pub enum Effect<'a> {
     RestoreManifests(&'a [StaticPod]),
 
     RequireApi,
+    /// With external etcd: marks the node as the first control plane if its join material lacks the Kubernetes keys.
+    MarkIfFirst(&'a str),
+    WriteEtcdServers,
+    /// Sets or clears the marker of the API server's external etcd members.
+    MarkEtcdServers(bool),
+    CreateObjectsIfFirst,
     CreateObjects,
     /// Uploads the configuration on the bootstrap node only.
     UploadInitialConfig,
@@ -119,7 +125,33 @@ impl<X> Model<X> {
 
             Effect::CreateCa => node.has_ca = true,
             Effect::RequireCa => require(node.has_ca, "no-authority", "the node has no CA")?,
-            Effect::ExportMaterial(order) => run.exported = Some(join_material(order)),
+            Effect::ExportMaterial(order) => {
+                let mut material = join_material(order);
+                if order.member && !cluster.etcd_servers.is_empty() {
+                    material.files.insert("sa.key".to_owned(), Vec::new());
+                }
+                run.exported = Some(material);
+            }
+            Effect::MarkIfFirst(digest) => {
+                if run
+                    .material
+                    .as_ref()
+                    .is_some_and(|it| !it.files.contains_key("sa.key"))
+                {
+                    digest.clone_into(&mut node.markers.ca);
+                }
+            }
+            Effect::WriteEtcdServers => node.kubeadm.etcd_servers.clone_from(&cluster.etcd_servers),
+            Effect::MarkEtcdServers(true) => {
+                node.markers.etcd_servers.clone_from(&cluster.etcd_servers)
+            }
+            Effect::MarkEtcdServers(false) => node.markers.etcd_servers.clear(),
+            Effect::CreateObjectsIfFirst => {
+                if !node.markers.ca.is_empty() && node.markers.finished.is_empty() {
+                    *api = Api::new(cluster);
+                    api.config = config();
+                }
+            }
             Effect::RequireMaterial => {
                 let is_valid = (run.material.as_ref()).is_some_and(|it| it.token == JOIN_SECRET);
                 require(is_valid, "order-malformed", "the join material is missing")?;

@@ -13,6 +13,8 @@ pub struct Kubeadm {
     pub endpoint: String,
     /// The `host:port` that kube-proxy read when it started.
     pub proxy_endpoint: String,
+    /// The client URLs of the external etcd in the API server's manifest.
+    pub etcd_servers: Vec<String>,
     /// The API server's certificate gets a new serial number whenever its SANs change.
     pub(crate) serial: u64,
 }
@@ -188,7 +190,21 @@ impl<X> Model<X> {
     /// An API server is ready if its pod runs and its local etcd member serves.
     pub fn api_ready(&self, name: &str) -> bool {
         let runs = |it: &Node<X>| it.kubeadm.runs(StaticPod::ApiServer);
-        self.nodes.get(name).is_some_and(runs) && self.read(name).is_ok()
+        let reaches_etcd = |node: &Node<X>| {
+            let servers = &node.kubeadm.etcd_servers;
+            let answers = |it: &Node<X>| {
+                servers.contains(&format!("https://{}:2379", it.address))
+                    && it.partition == node.partition
+                    && self.read(&it.name).is_ok()
+            };
+            match servers.is_empty() {
+                true => self.read(name).is_ok(),
+                false => self.etcd_nodes().any(answers),
+            }
+        };
+        self.nodes
+            .get(name)
+            .is_some_and(|it| runs(it) && reaches_etcd(it))
     }
 
     /// Renews the node's Lease if its kubelet runs, and marks the Node as not ready otherwise.

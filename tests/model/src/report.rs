@@ -102,7 +102,7 @@ impl<X> Node<X> {
         CertificateInfo {
             not_before_unix: self.issued_unix - quorate_pki::SKEW.as_secs().cast_signed(),
             not_after_unix: self.expires_unix(),
-            renewable: self.etcd.runs(),
+            renewable: self.etcd.runs() || !self.kubeadm.etcd_servers.is_empty(),
             ..CertificateInfo::default()
         }
     }

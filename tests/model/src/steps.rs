@@ -67,7 +67,8 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
     let cluster = order.cluster.as_ref();
     let cluster_id = cluster.map_or("", |it| &it.id);
     let is_kubeadm = cluster.is_some_and(|it| it.distribution() == Distribution::Kubeadm);
-    let is_member = order.node.as_ref().is_some_and(|it| it.member);
+    let is_external = cluster.is_some_and(|it| !it.etcd_servers.is_empty());
+    let is_member = !is_external && order.node.as_ref().is_some_and(|it| it.member);
     let kubeadm = |steps| when(is_kubeadm, steps);
     let api = |steps: Vec<Step<'a>>| steps![Work(10, 500), RequireApi, steps];
     match action {
@@ -103,7 +104,7 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         Action::ExportJoinMaterial(it) => steps![RequireCa, Work(1, 30), ExportMaterial(it)],
         Action::PrepareMember(it) => steps![
             Claim, Work(50, 400),
-            If(LacksCa, steps![RequireMaterial, CreateCa, Work(1, 20)]),
+            If(LacksCa, steps![RequireMaterial, CreateCa, when(is_external, steps![MarkIfFirst(&it.digest)]), Work(1, 20)]),
             IssueCertificates,
             kubeadm(steps![StartKubelet]),
             Work(1, 20), Mark(|m| &mut m.prepared, &it.digest),
@@ -115,6 +116,21 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
             start_etcd(Start::Join(it.member_id), &it.initial_cluster),
         ],
         Action::PromoteMember(it) => steps![ChangeMembership(Change::Promote(it))],
+        Action::FinishMember(it) if is_external => steps![
+            RequireClaim,
+            WriteEtcdServers, WriteManifests(CONTROL_PLANE),
+            api(steps![CreateObjectsIfFirst, RegisterNode, MarkEtcdServers(true), Mark(|m| &mut m.finished, &it.digest)]),
+        ],
+        Action::SetEtcdServers(_) => steps![
+            RequireClaim,
+            MarkEtcdServers(false), MoveManifestsAside(&[ApiServer]),
+            Work(100, 5_000), WriteEtcdServers, RestoreManifests(CONTROL_PLANE),
+            api(steps![MarkEtcdServers(true)]),
+        ],
+        Action::StopServing(it) if it.for_good && is_external => steps![
+            RequireClaim,
+            MarkEtcdServers(false), Work(1, 100), MoveManifestsAside(CONTROL_PLANE),
+        ],
         Action::FinishMember(it) => steps![
             RequireClaim, Await(EtcdServes),
             kubeadm(steps![StartKubelet, WriteManifests(CONTROL_PLANE), UploadInitialConfig, RegisterNode]),

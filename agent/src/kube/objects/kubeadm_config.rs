@@ -45,7 +45,29 @@ pub fn endpoint_patch(
         }
         configuration["apiServer"]["certSANs"] = json!(names);
     }
-    if configuration == before {
+    replacement(object, &before, configuration)
+}
+
+/// The patch that sets the members of an external etcd, or `None` if they are set already.
+pub fn etcd_patch(object: &Value, servers: &[String]) -> Result<Option<Value>, Problem> {
+    let mut configuration = parse(object)?;
+    let before = configuration.clone();
+    if let Some(endpoints) = configuration.pointer_mut("/etcd/external/endpoints") {
+        *endpoints = json!(servers);
+    }
+    // Since Kubernetes 1.35, kubeadm defaults this field to the endpoints.
+    if let Some(probed) = configuration.pointer_mut("/etcd/external/httpEndpoints") {
+        *probed = json!(servers);
+    }
+    replacement(object, &before, configuration)
+}
+
+fn replacement(
+    object: &Value,
+    before: &Value,
+    configuration: Value,
+) -> Result<Option<Value>, Problem> {
+    if configuration == *before {
         return Ok(None);
     }
     let yaml = serde_saphyr::to_string(&configuration)

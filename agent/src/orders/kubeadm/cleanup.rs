@@ -63,7 +63,7 @@ fn remove_control_plane(context: &Context) -> Result<(), Problem> {
     let layout = Layout::of(paths);
     // The data goes before the manifest that says where it is.
     files::remove_entries(&paths.at(&etcd_data(context)), |name| {
-        name == "member" || recover::is_backup(name)
+        !context.has_external_etcd() && (name == "member" || recover::is_backup(name))
     })?;
     if let Some(wal) = etcd_manifest::wal_dir(&recover::manifest(paths).unwrap_or_default()) {
         files::remove_entries(&paths.at(&wal), is_wal)?;

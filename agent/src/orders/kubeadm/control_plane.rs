@@ -7,6 +7,7 @@
 pub mod bootstrap;
 pub mod create_ca;
 mod etcd_member;
+pub mod etcd_servers;
 pub mod finish;
 mod images;
 pub mod init;

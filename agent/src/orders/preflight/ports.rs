@@ -5,7 +5,7 @@ use crate::context::Context;
 use crate::findings::{fatal, ok, warning};
 use crate::net::listeners::{HAPROXY, port_owners};
 use quorate_proto::ports;
-use quorate_proto::v1::{ClusterConfig, Finding, OwnPort, Problem};
+use quorate_proto::v1::{ClusterConfig, Distribution, Finding, OwnPort, Problem};
 use std::collections::BTreeMap;
 
 /// The purpose of each required port.
@@ -52,7 +52,11 @@ fn name(port: u16) -> String {
 }
 
 fn required_ports(role: Role, cluster: &ClusterConfig, balancer: &[OwnPort]) -> RequiredPorts {
-    let own = ports::for_roles(role.distribution, role.member, role.worker);
+    let mut own = ports::for_roles(role.distribution, role.member, role.worker);
+    if !cluster.etcd_servers.is_empty() {
+        let etcd = ports::for_roles(Distribution::Etcd, true, false);
+        own.retain(|port, _| !etcd.contains_key(port));
+    }
     let mut wanted: RequiredPorts = own
         .into_iter()
         .map(|(port, name)| (port, Purpose::Member(name)))

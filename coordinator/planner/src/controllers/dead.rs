@@ -256,9 +256,12 @@ fn cluster_blockers(facts: &Facts, desired: &DesiredState) -> Vec<WaitReason> {
         (
             Role::ControlPlane,
             healthy(|node| node.control_plane),
-            policy
-                .min_healthy_control_planes
-                .unwrap_or_else(|| quorum::quorum(control_planes)),
+            policy.min_healthy_control_planes.unwrap_or_else(|| {
+                match desired.has_external_etcd() {
+                    true => 1,
+                    false => quorum::quorum(control_planes),
+                }
+            }),
         ),
         (
             Role::Worker,

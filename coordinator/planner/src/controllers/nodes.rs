@@ -1,11 +1,11 @@
 //! Takes each node from preflight to joined, with at most one step per node and round.
 
-use super::{balancer, images, objects};
+use super::{balancer, external_etcd, images, objects};
 use crate::health::{self, api_control_plane, installed, joined};
 use crate::membership::{bootstrap, join::JOINER_DOWN_MS};
 use crate::model::{
-    Balancing, ChangeKind, Context, DesiredNode, DesiredState, Distribution, Facts, Markers,
-    MemberList, NodeName, Step, StepKind, Time,
+    Balancing, ChangeKind, Context, DesiredNode, DesiredState, Distribution, EtcdPlacement, Facts,
+    Markers, MemberList, NodeName, Step, StepKind, Time,
 };
 use std::collections::BTreeSet;
 
@@ -118,7 +118,12 @@ fn node_step(
     if let Some(step) = balancer_step().or_else(|| images::step(facts, node)) {
         return Some(step);
     }
-    if node.control_plane {
+    if node.etcd == EtcdPlacement::Remote {
+        return external_etcd::join_step(facts, desired, node, shared.now)
+            .ok()
+            .flatten();
+    }
+    if node.holds_etcd() {
         return control_plane_step(facts, desired, node, markers, shared);
     }
     if node.worker && !markers.worker {
@@ -170,7 +175,7 @@ fn is_stalled(facts: &Facts, desired: &DesiredState, node: &DesiredNode, now: Ti
                 && (joins || (markers.bootstrapped && !facts.formed))
         }
     };
-    desired.distribution == Distribution::Kubeadm && down && votes
+    desired.distribution == Distribution::Kubeadm && node.control_plane && down && votes
 }
 
 fn control_plane_step(
@@ -214,7 +219,10 @@ fn control_plane_step(
 fn ca_source(facts: &Facts, desired: &DesiredState) -> Option<NodeName> {
     let has_cas = |name: &NodeName| {
         let known = facts.node(name);
-        known.connected && known.is_marked(|m| m.ca || m.finished)
+        let is_remote = desired
+            .node(name)
+            .is_some_and(|it| it.etcd == EtcdPlacement::Remote);
+        known.connected && known.is_marked(|m| m.ca || m.finished) && !is_remote
     };
     let stays = |name: &NodeName| has_cas(name) && !desired.is_being_removed(name);
     let bootstrap_node = facts.bootstrap_node.clone().filter(stays);

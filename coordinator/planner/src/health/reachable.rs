@@ -62,3 +62,16 @@ pub fn reconnecting(cx: Context<'_>) -> impl Iterator<Item = WaitReason> {
         })
         .map(|name| WaitReason::Reconnecting(name.clone()))
 }
+
+/// Whether the node has joined as an etcd member. A node whose markers are unknown may have.
+pub fn is_etcd_member(facts: &Facts, node: &DesiredNode) -> bool {
+    let markers = facts.node(&node.name).markers.known();
+    node.holds_etcd() && (belongs(facts, node) || markers.is_none_or(|it| it.finished))
+}
+
+/// The connected nodes that have joined as etcd members.
+pub fn etcd_members<'a>(facts: &Facts, desired: &'a DesiredState) -> Vec<&'a DesiredNode> {
+    let present =
+        |node: &&DesiredNode| is_etcd_member(facts, node) && facts.node(&node.name).connected;
+    desired.etcd_members().filter(present).collect()
+}

@@ -20,14 +20,14 @@ pub fn candidate(facts: &Facts, desired: &DesiredState) -> Option<NodeName> {
     let markers = |node: &DesiredNode| facts.node(&node.name).markers.known();
     let is_part = |markers: &Markers| markers.ca || markers.prepared || markers.finished;
     let formed = desired
-        .control_planes()
+        .etcd_members()
         .any(|it| markers(it).is_some_and(is_part));
     let bootstraps = |node: &&DesiredNode| match formed {
         true => markers(node).is_some_and(|it| it.ca),
         false => facts.node(&node.name).connected,
     };
     desired
-        .control_planes()
+        .etcd_members()
         .find(bootstraps)
         .map(|it| it.name.clone())
 }
@@ -40,7 +40,7 @@ pub fn joined_control_plane(facts: &Facts, desired: &DesiredState) -> Option<Nod
             .is_marked(|it| it.prepared && it.finished)
     };
     desired
-        .control_planes()
+        .etcd_members()
         .find(joined)
         .map(|it| it.name.clone())
 }

@@ -27,7 +27,7 @@ pub const JOINER_SYNC_MS: u64 = 30 * 60 * 1_000;
 /// Begins the join of the first node that is ready. Nodes that are not ready do not delay it.
 pub fn begin(facts: &Facts, desired: &DesiredState, now: Time) -> MembershipDecision {
     let candidates: Vec<&DesiredNode> = desired
-        .control_planes()
+        .etcd_members()
         .filter(|node| !desired.is_being_removed(&node.name))
         .filter(|node| facts.member(&node.peer_url).is_none() && facts.failed(&node.name).is_none())
         .collect();

@@ -120,7 +120,7 @@ fn replacement_order(
     let known = facts.node(&old.name);
     // A node counts as serving until it is known to be unreachable.
     let awaited = !removal.dead && known.may_reconnect(now);
-    if !old.control_plane {
+    if !old.holds_etcd() {
         return match known.connected || awaited {
             true => Replacement::JoinFirst,
             false => Replacement::RemoveFirst,
@@ -149,7 +149,7 @@ pub fn awaited_replacement(
         .as_ref()
         .filter(|it| **it != removal.node)?;
     let (old, new) = (desired.node(&removal.node)?, desired.node(replacement)?);
-    let serves = !new.control_plane || health::serves(facts, desired, new) == Some(true);
+    let serves = !new.is_server() || health::serves(facts, desired, new) == Some(true);
     if health::joined(facts, new) && serves {
         return None;
     }

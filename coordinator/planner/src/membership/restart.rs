@@ -19,7 +19,7 @@ pub fn step(facts: &Facts, desired: &DesiredState, now: Time) -> Option<Step> {
         && presence(facts, node) == Presence::Present
         && facts.node(name).etcd_running == Observed::Known(false);
     // If no other member is connected, the coordinator itself may be partitioned.
-    let mut others = desired.control_planes().filter(|it| it.name != *name);
+    let mut others = desired.etcd_members().filter(|it| it.name != *name);
     let quorum_lost = now.since(facts.etcd.unknown_since?) >= AFTER_MS
         && others.any(|it| facts.node(&it.name).connected);
     let kinds = [StepKind::StopServing, StepKind::StartNode, StepKind::Reset];
@@ -42,5 +42,6 @@ pub fn is_running_again(facts: &Facts, desired: &DesiredState) -> bool {
 fn removed_member(desired: &DesiredState) -> Option<&DesiredNode> {
     let removal = desired.removal().filter(|it| !it.removed && !it.reset)?;
     let node = desired.node(&removal.node)?;
-    (node.control_plane && desired.distribution == Distribution::Etcd).then_some(node)
+    let standalone = desired.distribution == Distribution::Etcd || !node.control_plane;
+    (node.holds_etcd() && standalone).then_some(node)
 }

@@ -49,6 +49,19 @@ pub struct DesiredNode {
     pub peer_url: String,
     pub zone: Option<String>,
     pub markers: DesiredMarkers,
+    pub etcd: EtcdPlacement,
+}
+
+/// How a node relates to the cluster's etcd.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum EtcdPlacement {
+    /// The node holds an etcd member if it is a control plane.
+    #[default]
+    Stacked,
+    /// The node holds a member of a Kubernetes cluster's external etcd.
+    Dedicated,
+    /// The node is a control plane whose etcd runs on other nodes.
+    Remote,
 }
 
 /// The completion markers that the node has when it is in its desired state.
@@ -115,11 +128,24 @@ impl Keyed for DesiredNode {
     }
 
     fn is_central(&self) -> bool {
-        self.control_plane || self.balancer
+        self.control_plane || self.balancer || self.holds_etcd()
     }
 }
 
 impl DesiredNode {
+    pub fn holds_etcd(&self) -> bool {
+        match self.etcd {
+            EtcdPlacement::Stacked => self.control_plane,
+            EtcdPlacement::Dedicated => true,
+            EtcdPlacement::Remote => false,
+        }
+    }
+
+    /// Whether it runs an API server, an etcd member or both.
+    pub fn is_server(&self) -> bool {
+        self.control_plane || self.holds_etcd()
+    }
+
     /// Whether the node is a control plane or a worker, and not only a load balancer.
     pub fn runs_workloads(&self) -> bool {
         self.control_plane || self.worker
@@ -146,7 +172,16 @@ impl DesiredState {
     }
 
     pub fn by_peer_url(&self, peer_url: &str) -> Option<&DesiredNode> {
-        self.control_planes().find(|node| node.peer_url == peer_url)
+        self.etcd_members().find(|node| node.peer_url == peer_url)
+    }
+
+    /// The nodes that hold etcd. Unless etcd is external, they are the control planes.
+    pub fn etcd_members(&self) -> impl Iterator<Item = &DesiredNode> {
+        self.nodes.central().filter(|node| node.holds_etcd())
+    }
+
+    pub fn has_external_etcd(&self) -> bool {
+        self.etcd_members().any(|node| !node.control_plane)
     }
 
     /// The active or suspended rotation.

@@ -44,6 +44,8 @@ pub struct Facts {
     pub stale_proxies: BTreeSet<NodeName>,
     /// The cluster has, or once had, a second member. It must never be bootstrapped again or get new CAs.
     pub formed: bool,
+    /// With external etcd: a control plane has finished joining, so the Kubernetes CAs must never be created again.
+    pub api_formed: bool,
     /// Control planes that may hold a cluster that the restored coordinator does not know of. They block a bootstrap.
     pub may_hold_data: BTreeSet<NodeName>,
     /// Since when no load balancer has listed the node that is being removed. `None` while one does or may.
@@ -203,6 +205,8 @@ pub struct Markers {
     pub configured: BTreeMap<NodeName, Digest>,
     /// The cluster's services on the node were stopped, and are kept down.
     pub stopped: bool,
+    /// The client URLs of the external etcd members that its API server uses. Empty while they change.
+    pub etcd_servers: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -27,6 +27,8 @@ pub enum Capability {
     UploadConfig,
     /// Imports images without repeating the installation.
     Images,
+    /// Running a control plane whose etcd is on other nodes.
+    ExternalEtcd,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -132,6 +132,10 @@ pub enum Step {
     TakeDown {
         node: NodeName,
     },
+    /// Restarts the node's API server with the current members of the external etcd.
+    SetEtcdServers {
+        node: NodeName,
+    },
 }
 
 impl Step {
@@ -166,6 +170,7 @@ impl Step {
             Step::CheckStorage { .. } => StepKind::CheckStorage,
             Step::Measure { .. } => StepKind::Measure,
             Step::TakeDown { .. } => StepKind::TakeDown,
+            Step::SetEtcdServers { .. } => StepKind::SetEtcdServers,
         }
     }
 
@@ -209,6 +214,7 @@ impl Step {
             | Step::StopNode { node }
             | Step::StartNode { node }
             | Step::TakeDown { node }
+            | Step::SetEtcdServers { node }
             | Step::Renew { node } => (node, node),
             Step::ConfigureNode { node, via }
             | Step::DeleteNode { node, via, .. }

@@ -153,6 +153,12 @@ pub enum WaitReason {
     /// The node was unreachable when the cluster was stopped.
     StoppedOnReturn(NodeName),
     NodeNotReady(NodeName),
+    /// Its API server does not use the current members of the external etcd yet.
+    EtcdServersOutdated(NodeName),
+    /// No control plane that has the Kubernetes CAs can be reached.
+    NoCaSource,
+    /// The first control plane starts once the external etcd has all its members.
+    EtcdForming,
     StepRunning(NodeName),
     AgentTooOld {
         node: NodeName,

@@ -62,18 +62,21 @@ struct StopOthers<'a>(&'a Recovery);
 
 impl Rollout for StopOthers<'_> {
     fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
-        vec![
-            cx.desired
-                .control_planes()
-                .filter(|it| it.name != self.0.node)
-                .collect(),
-        ]
+        // API servers with external etcd stop first, because their caches may hold writes that the recovery discards.
+        let api_servers = cx.desired.control_planes().filter(|it| !it.holds_etcd());
+        let members = cx
+            .desired
+            .etcd_members()
+            .filter(|it| it.name != self.0.node);
+        vec![api_servers.collect(), members.collect()]
     }
 
     fn state(&self, cx: Context<'_>, node: &DesiredNode) -> NodeState {
         let (name, known) = (&node.name, cx.facts.node(&node.name));
         // A node that was reset or never prepared has nothing that could start, and would refuse the order.
-        let stays_down = self.0.stopped.contains(name) || cx.facts.is_clean(name);
+        let unprepared =
+            !node.holds_etcd() && known.is_marked(|it| !it.prepared) && !cx.facts.busy(name);
+        let stays_down = self.0.stopped.contains(name) || cx.facts.is_clean(name) || unprepared;
         match known.etcd_running {
             _ if !known.connected && self.0.lost.contains(name) => NodeState::Done,
             _ if !known.connected => NodeState::Blocked(WaitReason::Offline(name.clone())),

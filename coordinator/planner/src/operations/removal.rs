@@ -11,6 +11,7 @@
 mod tests;
 
 use super::{Operation, Planned};
+use crate::controllers::external_etcd;
 use crate::health::{self, Presence, presence};
 use crate::membership::{removal, restart};
 use crate::model::{
@@ -130,14 +131,30 @@ struct Teardown<'a> {
 }
 
 impl Teardown<'_> {
+    /// Stops the API server of a control plane with external etcd, once its connections have ended.
+    fn stop_api_server(&self) -> Option<Decision> {
+        let (facts, name) = (self.cx.facts, &self.node.name);
+        let serves =
+            !facts.node(name).api_ready.is(&false) || facts.is_running(StepKind::StopServing, name);
+        if !self.node.control_plane
+            || !serves
+            || self.removal.stopped
+            || !is_live(self.removal, facts, self.node)
+        {
+            return None;
+        }
+        let stop = || self.disrupt(vec![Step::StopServing { node: name.clone() }]);
+        Some(self.wait_for_connections().unwrap_or_else(stop))
+    }
+
     fn remove_member(&self) -> Option<Decision> {
         let Context {
             facts,
             desired,
             now,
         } = self.cx;
-        if !self.node.control_plane {
-            return None;
+        if !self.node.holds_etcd() {
+            return self.stop_api_server();
         }
         if let Err(wait) = facts.member_list() {
             return Some(Decision::wait([wait]));
@@ -170,8 +187,8 @@ impl Teardown<'_> {
             return Some(stop());
         }
         let serving = match desired.distribution {
-            Distribution::Etcd => &known.etcd_running,
-            Distribution::Kubeadm => &known.api_ready,
+            Distribution::Kubeadm if self.node.control_plane => &known.api_ready,
+            Distribution::Kubeadm | Distribution::Etcd => &known.etcd_running,
         };
         if restart::is_starting(facts, name) || *serving == Observed::Unknown {
             return Some(Decision::wait([WaitReason::StateUnknown(name.clone())]));
@@ -181,6 +198,7 @@ impl Teardown<'_> {
         }
         self.wait_for_connections()
             .or_else(|| Decision::blocked_by(safety::removal_blockers(facts, member, now)))
+            .or_else(|| Decision::blocked_by(external_etcd::removal_blockers(facts, desired, now)))
             .or_else(|| self.transfer_leadership(member))
             .or_else(|| safety::can_stop(facts.members(), member).then(stop))
     }
@@ -195,12 +213,15 @@ impl Teardown<'_> {
         let elapsed_ms = facts
             .out_of_balancers_since
             .map_or(0, |since| now.since(since));
-        (desired.balancing == Balancing::Managed && elapsed_ms < CONNECTIONS_END_MS).then(|| {
-            self.after_storage_check(Decision::wait([WaitReason::ConnectionsDraining {
-                node: self.node.name.clone(),
-                remaining_ms: CONNECTIONS_END_MS - elapsed_ms,
-            }]))
-        })
+        (self.node.control_plane
+            && desired.balancing == Balancing::Managed
+            && elapsed_ms < CONNECTIONS_END_MS)
+            .then(|| {
+                self.after_storage_check(Decision::wait([WaitReason::ConnectionsDraining {
+                    node: self.node.name.clone(),
+                    remaining_ms: CONNECTIONS_END_MS - elapsed_ms,
+                }]))
+            })
     }
 
     /// Moves the leadership to the most up-to-date other voter, if the member itself reports that it leads: its own view is the most
@@ -242,7 +263,7 @@ impl Teardown<'_> {
             return None;
         }
         // For a dead worker this is the only step, so the storage check has not run yet.
-        let unchecked = !node.control_plane && !removal.reset && !removal.deleted;
+        let unchecked = !node.holds_etcd() && !removal.reset && !removal.deleted;
         let delete = |via: NodeName| {
             let steps = vec![Step::DeleteNode {
                 node: node.name.clone(),

@@ -43,8 +43,13 @@ impl Rollout for Renewal {
     /// Nodes with expired certificates go first, because the others wait for them.
     fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
         let nodes = self.nodes.iter().filter_map(|name| cx.desired.node(name));
-        let mut nodes: Vec<_> = nodes.filter(|node| node.control_plane).collect();
-        nodes.sort_by_key(|node| !has_expired_certificates(cx.facts, cx.desired, node));
+        let mut nodes: Vec<_> = nodes.filter(|node| node.is_server()).collect();
+        nodes.sort_by_key(|node| {
+            (
+                !has_expired_certificates(cx.facts, cx.desired, node),
+                !node.holds_etcd(),
+            )
+        });
         rollout::one_at_a_time(nodes)
     }
 
@@ -84,7 +89,10 @@ impl Rollout for Renewal {
 
 /// The reachable control planes whose certificates have expired.
 pub fn expired(facts: &Facts, desired: &DesiredState) -> Vec<NodeName> {
-    let nodes = reachable::control_planes(facts, desired).into_iter();
+    let external = reachable::etcd_members(facts, desired).into_iter();
+    let nodes = external
+        .filter(|it| !it.control_plane)
+        .chain(reachable::control_planes(facts, desired));
     let expired = nodes.filter(|node| has_expired_certificates(facts, desired, node));
     expired.map(|node| node.name.clone()).collect()
 }
@@ -92,9 +100,9 @@ pub fn expired(facts: &Facts, desired: &DesiredState) -> Vec<NodeName> {
 /// Whether etcd may still lack a quorum once this node is renewed, because too many others have expired certificates or are unreachable.
 pub fn lacks_quorum(facts: &Facts, desired: &DesiredState, renewed: &NodeName) -> bool {
     let all = desired
-        .control_planes()
-        .filter(|node| reachable::belongs(facts, node));
-    let nodes = reachable::control_planes(facts, desired).into_iter();
+        .etcd_members()
+        .filter(|node| reachable::is_etcd_member(facts, node));
+    let nodes = reachable::etcd_members(facts, desired).into_iter();
     let valid =
         nodes.filter(|it| &it.name == renewed || !has_expired_certificates(facts, desired, it));
     valid.count() < quorum::quorum(all.count())

@@ -132,6 +132,7 @@ impl Rollout for Shutdown {
             now,
         } = cx;
         let waits = match tier(first) {
+            Tier::Etcd => return member_list_blockers(facts, desired).unwrap_or_default(),
             Tier::ControlPlane => match quorum_blockers(facts, desired) {
                 Some(waits) => return waits,
                 None => control_planes_not_serving(facts, desired),
@@ -165,12 +166,15 @@ enum Tier {
     Worker,
     Balancer,
     ControlPlane,
+    Etcd,
 }
 
 /// A node with several roles is in the tier that others depend on most.
 fn tier(node: &DesiredNode) -> Tier {
     if node.control_plane {
         Tier::ControlPlane
+    } else if node.holds_etcd() {
+        Tier::Etcd
     } else if node.balancer {
         Tier::Balancer
     } else {
@@ -187,11 +191,16 @@ pub fn order(desired: &DesiredState, wanted: ShutdownTarget) -> Vec<Batch<'_>> {
         of(Tier::Balancer).collect(),
         of(Tier::Worker).collect(),
     );
+    let etcd: Vec<_> = of(Tier::Etcd).collect();
     let groups = match wanted {
-        ShutdownTarget::Running => vec![control_planes, balancers, workers],
+        ShutdownTarget::Running => vec![etcd, control_planes, balancers, workers],
         ShutdownTarget::Forgotten => vec![desired.nodes.iter().collect()],
         ShutdownTarget::Stopped => {
-            let reversed = control_planes.into_iter().rev().map(|it| vec![it]);
+            let reversed = etcd
+                .into_iter()
+                .chain(control_planes)
+                .rev()
+                .map(|it| vec![it]);
             [workers, balancers].into_iter().chain(reversed).collect()
         }
     };
@@ -211,9 +220,17 @@ pub fn is_down(facts: &Facts, node: &DesiredNode) -> Observed<bool> {
 
 /// The member list is read linearizably, so a known list proves a quorum.
 fn quorum_blockers(facts: &Facts, desired: &DesiredState) -> Option<Vec<WaitReason>> {
+    member_list_blockers(facts, desired).or_else(|| {
+        health::api_control_plane(facts, desired)
+            .is_none()
+            .then(|| vec![WaitReason::NoHealthyMember])
+    })
+}
+
+fn member_list_blockers(facts: &Facts, desired: &DesiredState) -> Option<Vec<WaitReason>> {
     if facts.member_list().is_err() {
         let offline = desired
-            .control_planes()
+            .etcd_members()
             .filter(|it| !facts.node(&it.name).connected);
         let offline = offline.map(|it| WaitReason::Offline(it.name.clone()));
         return Some(
@@ -223,9 +240,7 @@ fn quorum_blockers(facts: &Facts, desired: &DesiredState) -> Option<Vec<WaitReas
                 .collect(),
         );
     }
-    health::api_control_plane(facts, desired)
-        .is_none()
-        .then(|| vec![WaitReason::NoHealthyMember])
+    None
 }
 
 fn control_planes_not_serving(facts: &Facts, desired: &DesiredState) -> Vec<WaitReason> {

@@ -1,5 +1,6 @@
 //! The predicted effect of each step on the facts.
 
+use crate::controllers::external_etcd;
 use crate::model::*;
 use crate::safety;
 use std::collections::{BTreeMap, BTreeSet};
@@ -169,7 +170,16 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
         Step::Prepare { node, .. } => edit(facts, node, |_, markers| {
             (markers.prepared, markers.outdated) = (true, false);
         }),
+        Step::SetEtcdServers { node } => follow_members(facts, desired, node),
         Step::Finish { node } => {
+            if desired
+                .node(node)
+                .is_some_and(|it| it.etcd == EtcdPlacement::Remote)
+            {
+                facts.config_changed &= facts.api_formed;
+                facts.api_formed = true;
+                follow_members(facts, desired, node);
+            }
             // The bootstrap node creates the ConfigMaps.
             facts.config_changed &= facts.formed || facts.bootstrap_node.as_ref() != Some(node);
             edit(facts, node, |known, markers| {
@@ -220,7 +230,10 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
         }
         Step::StopServing { node } => {
             let url = desired.node(node).map(|it| it.peer_url.clone());
-            let kubernetes = desired.distribution == Distribution::Kubeadm;
+            let stacked = desired
+                .node(node)
+                .is_some_and(|it| it.etcd == EtcdPlacement::Stacked);
+            let kubernetes = desired.distribution == Distribution::Kubeadm && stacked;
             if let (MemberList::Known(members), Some(url)) = (&mut facts.etcd.list, url) {
                 move_leadership(members, &url, kubernetes);
             }
@@ -326,4 +339,12 @@ fn edit(facts: &mut Facts, node: &NodeName, change: impl FnOnce(&mut NodeFacts, 
     let mut markers = known.markers.known().cloned().unwrap_or_default();
     change(known, &mut markers);
     known.markers = Observed::Known(markers);
+}
+
+fn follow_members(facts: &mut Facts, desired: &DesiredState, node: &NodeName) {
+    let servers = external_etcd::servers(facts, desired, Time(u64::MAX));
+    edit(facts, node, |known, markers| {
+        markers.etcd_servers = servers;
+        known.api_ready = Observed::Known(true);
+    });
 }

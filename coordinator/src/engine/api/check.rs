@@ -133,7 +133,7 @@ fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLin
     };
     let mut lines = Vec::new();
     let members = if !etcd.known {
-        let member = record.spec.members().next();
+        let member = record.spec.etcd_members().next();
         let member = member.map_or("NODE", |node| &node.config.name);
         Some(
             Problem::new(

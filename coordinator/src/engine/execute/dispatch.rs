@@ -86,7 +86,7 @@ fn choose_bootstrap_node(view: &View, node: &NodeName) -> Option<Transaction> {
     let mut record = ClusterRecord::clone(&view.record);
     if record.bootstrap_node.is_some() {
         // The CAs are created again, so members that may hold certificates of the lost ones must be reset.
-        let others = view.desired.control_planes().map(|it| &it.name);
+        let others = view.desired.etcd_members().map(|it| &it.name);
         let outdated = others.filter(|it| *it != node && !view.facts.is_clean(it));
         record.dirty.extend(outdated.map(|it| it.0.clone()));
     }

@@ -1,6 +1,7 @@
 //! Builds the order for each step. This is the only place that converts planner types to outgoing wire types.
 
 pub mod drill;
+mod external_etcd;
 mod initial_cluster;
 mod machine;
 pub mod ports;
@@ -38,6 +39,10 @@ pub fn standalone(
 ) -> Order {
     let mut cluster = record.spec.cluster.clone();
     cluster.id = record.id.clone();
+    let mut node = record.spec.node(on).map(|node| node.config.clone());
+    if let Some(node) = &mut node {
+        external_etcd::adapt(&record.spec, &mut cluster, node);
+    }
     Order {
         id: shared.new_id().to_string(),
         operation: String::new(),
@@ -45,7 +50,7 @@ pub fn standalone(
         epoch: shared.epoch,
         timeout_seconds: seconds,
         cluster: Some(cluster),
-        node: record.spec.node(on).map(|node| node.config.clone()),
+        node,
         action: Some(action),
     }
 }
@@ -73,10 +78,12 @@ impl<'a> OrderBuilder<'a> {
     /// Builds an order of the running operation.
     pub fn order(&self, on: &str, seconds: u32, action: Action) -> Order {
         let operation = self.view.operation.as_ref();
-        Order {
+        let mut order = Order {
             operation: operation.map(|it| it.id.clone()).unwrap_or_default(),
             ..standalone(self.shared, self.record, on, seconds, action)
-        }
+        };
+        external_etcd::use_voters(self.view, &mut order);
+        order
     }
 
     fn stored(
@@ -208,6 +215,7 @@ impl<'a> OrderBuilder<'a> {
             Step::StopNode { .. } => Action::StopNode(StopNode {
                 reason: "the cluster is being stopped".into(),
             }),
+            Step::SetEtcdServers { .. } => Action::SetEtcdServers(SetEtcdServers {}),
             Step::StartNode { .. } => Action::StartNode(StartNode {}),
             Step::Measure { .. } => drill::measure(self.record, self.record.active.drill()?)?,
             Step::TakeDown { .. } => drill::take_down(self.record.active.drill()?),

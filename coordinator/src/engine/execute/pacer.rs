@@ -38,7 +38,7 @@ impl Pacer {
 
     /// Makes the members report now, because the next step waits for fresh reports. An agent reports whenever it is sent its pace.
     pub fn request_member_reports(&mut self, view: &StoredView) {
-        for member in view.desired.control_planes() {
+        for member in view.desired.etcd_members() {
             self.paced.remove(&member.name.0);
         }
     }

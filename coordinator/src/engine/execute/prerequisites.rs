@@ -100,7 +100,9 @@ fn port_checks(shared: &Shared, view: &View, nodes: &[NodeName]) -> Vec<(String,
     };
     let checks = view
         .desired
-        .control_planes()
+        .nodes
+        .central()
+        .filter(|it| it.is_server())
         .filter(serves)
         .filter_map(|member| {
             let caller = &spec.node(&member.name.0)?.config;

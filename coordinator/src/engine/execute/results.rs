@@ -254,6 +254,20 @@ fn succeeded(
                 out_of_service::record_untainted(changes.record_mut(view), subject, transaction);
         }
         (StepKind::Measure, _) => changes.measured.clone_from(&result.measured),
+        (StepKind::Finish, _) if view.record.spec.has_external_etcd() => {
+            let cluster = pending.order.cluster.as_ref();
+            if let Some(cluster) = cluster.filter(|it| !it.etcd_servers.is_empty())
+                && !changes.record(view).api_formed
+            {
+                let record = changes.record_mut(view);
+                // The external etcd now holds a Kubernetes cluster, so neither is ever bootstrapped again.
+                (record.api_formed, record.formed) = (true, true);
+                record.uploaded_documents = Some(cluster.kubeadm_documents.clone());
+                record.in_effect.bootstrap.take_if(|_| {
+                    cluster.kubeadm_documents == record.spec.cluster.kubeadm_documents
+                });
+            }
+        }
         (StepKind::Finish | StepKind::UploadConfig, _) => {
             // The bootstrap node creates the ConfigMaps when it finishes.
             let record = &view.record;

@@ -56,7 +56,7 @@ pub fn members(shared: &Shared, record: &ClusterRecord) -> Vec<MemberView> {
     };
     record
         .spec
-        .members()
+        .etcd_members()
         .filter_map(|member| view(&member.config.name))
         .collect()
 }

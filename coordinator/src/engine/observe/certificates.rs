@@ -138,7 +138,7 @@ pub fn due(
     };
     let nodes: BTreeSet<NodeName> = record
         .spec
-        .members()
+        .servers()
         .filter(|node| {
             let agent = agents.get(&node.config.name).filter(|it| it.connected);
             let report = agent.and_then(|it| it.report.as_ref());

@@ -63,6 +63,7 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
         old_endpoint_clients: dialers,
         stale_proxies: endpoint::stale_proxies(sources),
         formed: sources.record.formed,
+        api_formed: sources.record.api_formed,
         may_hold_data: names(&sources.record.may_hold_data),
         out_of_balancers_since: tracker.out_of_balancers_since(),
         out_of_service: sources
@@ -168,6 +169,7 @@ fn markers(sources: &Sources<'_>, name: &NodeName, report: &NodeReport) -> Marke
             && desired::is_outdated(sources.record, name, &wire.prepared),
         finished: set(&wire.finished),
         worker: set(&wire.worker),
+        etcd_servers: wire.etcd_servers.iter().cloned().collect(),
         manifests: Digest(if ours {
             wire.manifests.clone()
         } else {

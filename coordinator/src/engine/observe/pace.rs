@@ -24,7 +24,7 @@ const WATCHED_HEARTBEAT_MS: u32 = 2_000;
 
 /// Decisions wait for the reports of members and load balancers, but never for those of workers.
 pub fn is_watched(node: &DesiredNode) -> bool {
-    node.control_plane || node.balancer
+    node.is_server() || node.balancer
 }
 
 pub fn worker_ms(desired: &DesiredState, at_work: bool) -> u32 {
@@ -132,6 +132,7 @@ mod tests {
             name: NodeName(format!("n{n}")),
             address: String::new(),
             control_plane: n == 0,
+            etcd: quorate_planner::model::EtcdPlacement::Stacked,
             worker: n != 0,
             balancer: false,
             peer_url: String::new(),

@@ -5,7 +5,7 @@ use crate::spec::file::Mode;
 use crate::spec::{Spec, SpecNode};
 use quorate_planner::model::{
     Address, Balancing, DesiredEndpoint, DesiredMarkers, DesiredNode, DesiredState, Digest,
-    Distribution, NodeName,
+    Distribution, EtcdPlacement, NodeName,
 };
 use quorate_proto::kubeadm::first_service;
 use quorate_proto::v1::Endpoint;
@@ -78,7 +78,7 @@ pub fn endpoint(address: &Address) -> Endpoint {
 struct SharedInputs {
     cluster: Box<RawValue>,
     /// The install digest for each combination of roles.
-    installs: BTreeMap<(bool, bool, bool), Digest>,
+    installs: BTreeMap<((bool, bool, bool), bool), Digest>,
 }
 
 fn desired_node(record: &ClusterRecord, node: &SpecNode, inputs: &mut SharedInputs) -> DesiredNode {
@@ -86,18 +86,21 @@ fn desired_node(record: &ClusterRecord, node: &SpecNode, inputs: &mut SharedInpu
     let balancer = config.load_balancer;
     let listens = balancer.then_some((spec.stats_port, &spec.frontends));
     let roles = (config.member, config.worker, balancer);
-    let install = inputs.installs.entry(roles).or_insert_with(|| {
-        let (distribution, version) = (&spec.cluster.distribution, &spec.cluster.version);
-        let packages = packages(spec, node);
-        digest(&(
-            distribution,
-            version,
-            roles,
-            packages,
-            &spec.containerd,
-            &spec.apt,
-        ))
-    });
+    let install = inputs
+        .installs
+        .entry((roles, config.etcd))
+        .or_insert_with(|| {
+            let (distribution, version) = (&spec.cluster.distribution, &spec.cluster.version);
+            let packages = packages(spec, node);
+            digest(&(
+                distribution,
+                version,
+                roles,
+                packages,
+                &spec.containerd,
+                &spec.apt,
+            ))
+        });
     DesiredNode {
         name: NodeName(config.name.clone()),
         address: config.address.clone(),
@@ -105,6 +108,11 @@ fn desired_node(record: &ClusterRecord, node: &SpecNode, inputs: &mut SharedInpu
         worker: config.worker,
         balancer: config.load_balancer,
         peer_url: node.peer_url(),
+        etcd: match (config.member, spec.holds_etcd(config)) {
+            (false, true) => EtcdPlacement::Dedicated,
+            (true, false) => EtcdPlacement::Remote,
+            (true, true) | (false, false) => EtcdPlacement::Stacked,
+        },
         zone: (!config.zone.is_empty()).then(|| config.zone.clone()),
         markers: DesiredMarkers {
             // The ID is included so that another cluster from the same file checks the machine again.
@@ -165,7 +173,7 @@ pub fn packages(spec: &Spec, node: &SpecNode) -> Vec<&'static str> {
             "socat",
         ]);
     }
-    if !spec.is_kubeadm() && node.config.member {
+    if node.config.etcd || (!spec.is_kubeadm() && node.config.member) {
         packages.extend(["etcd-server", "etcd-client"]);
     }
     packages

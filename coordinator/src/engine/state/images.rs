@@ -82,6 +82,8 @@ fn wanted(spec: &Spec, node: &NodeConfig) -> Vec<String> {
             "kube-controller-manager",
             "kube-scheduler",
         ]);
+    }
+    if spec.holds_etcd(node) {
         images.push(chosen("/etcd/local", "etcd"));
     }
     let version = &spec.cluster.version;

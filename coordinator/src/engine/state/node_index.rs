@@ -103,6 +103,7 @@ pub fn roles(node: &NodeConfig) -> String {
     let mut roles = Vec::new();
     for (has, role) in [
         (node.member, "member"),
+        (node.etcd, "etcd"),
         (node.worker, "worker"),
         (node.load_balancer, "load-balancer"),
     ] {

@@ -56,6 +56,9 @@ pub struct ClusterRecord {
     /// The name of the bootstrap node may belong to another machine by now.
     #[serde(default)]
     pub formed: bool,
+    /// With external etcd: a control plane has finished joining, so the Kubernetes CAs must never be created again.
+    #[serde(default)]
+    pub api_formed: bool,
     /// The bootstrap node has bootstrapped the cluster.
     #[serde(default, rename = "founded")]
     pub bootstrapped: bool,
@@ -104,6 +107,7 @@ impl ClusterRecord {
             external: false,
             retired: BTreeSet::new(),
             formed: false,
+            api_formed: false,
             bootstrapped: false,
             may_hold_data: BTreeSet::new(),
             out_of_service: BTreeMap::new(),

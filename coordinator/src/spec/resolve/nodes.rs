@@ -3,12 +3,34 @@
 use super::{Resolver, SpecNode};
 use crate::spec::file::{self, DistributionField, Mode, Role};
 use crate::spec::syntax::{is_label_key, is_label_value};
+use quorate_proto::kubeadm::documents::parse;
 use quorate_proto::token::is_dns_name;
-use quorate_proto::v1::{NodeConfig, Taint};
+use quorate_proto::v1::{ClusterConfig, NodeConfig, Taint};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 impl Resolver<'_> {
+    /// Without nodes that hold only etcd, `roles: [control-plane, etcd]` describes a stacked control plane.
+    pub(super) fn check_external_etcd(&mut self, nodes: &[SpecNode], cluster: &ClusterConfig) {
+        if !nodes.iter().any(|node| node.config.etcd) {
+            return;
+        }
+        for (at, node) in self.file.nodes.iter().enumerate() {
+            let has = |role| node.roles.contains(&role);
+            if has(Role::Etcd) && (has(Role::ControlPlane) || has(Role::Worker)) {
+                self.report(&format!("nodes[{at}] ({})", node.name), "a node of an external etcd cannot also be a control plane or a worker: remove the role etcd from this node, or its other roles");
+            }
+        }
+        let documents = parse(&cluster.kubeadm_documents).unwrap_or_default();
+        if documents
+            .iter()
+            .any(|(_, it)| it.pointer("/etcd/local").is_some())
+        {
+            let warning = "etcd.local in the ClusterConfiguration has no effect, because the nodes with the role etcd hold etcd";
+            self.findings.warnings.push(warning.to_owned());
+        }
+    }
+
     pub(super) fn nodes(&mut self) -> Vec<SpecNode> {
         let mut names = BTreeSet::new();
         let mut addresses = BTreeSet::new();
@@ -38,6 +60,7 @@ impl Resolver<'_> {
                     member,
                     worker,
                     load_balancer,
+                    etcd: !member && node.roles.contains(&Role::Etcd),
                     zone: node.zone.clone().unwrap_or_default(),
                     labels: node.labels.clone(),
                     taints: node
@@ -100,21 +123,15 @@ impl Resolver<'_> {
             )
         } else {
             // Every control plane runs etcd; files from other installers list both roles.
-            let member = has(Role::ControlPlane);
-            (member, has(Role::Etcd) && !member)
+            (has(Role::ControlPlane), false)
         };
         if node.roles.is_empty() {
             self.report(field, "the node has no role");
         }
         if foreign {
-            let known = if etcd_cluster {
-                "etcd, load-balancer"
-            } else {
-                "control-plane, worker, load-balancer"
-            };
             self.report(
                 field,
-                format!("the node has a role that this distribution does not support; the supported roles are: {known}"),
+                "the node has a role that this distribution does not support; the supported roles are: etcd, load-balancer",
             );
         }
         (member, has(Role::Worker), has(Role::LoadBalancer))

@@ -68,7 +68,8 @@ pub async fn run(context: &Context, since: SystemTime, without_quorum: bool) -> 
     }
     let address = context.node_address()?;
     for (stem, port) in SERVING {
-        if !is_verifiable(port, without_quorum) {
+        if !is_verifiable(port, without_quorum) || (port != API_PORT && context.has_external_etcd())
+        {
             continue;
         }
         let serving = ServingPair {

@@ -3,8 +3,8 @@
 
 mod controllers;
 
-use super::bootstrap;
 use super::reconfigure::{self, Role};
+use super::{bootstrap, stop};
 use crate::context::{Context, Done, Outcome};
 use crate::host::files;
 use crate::kube::api::Api;
@@ -25,15 +25,25 @@ pub async fn run(context: &Context, action: &FinishMember) -> Done {
     let config = Config::build(context.cluster()?, context.node()?)?;
     let markers = markers::load(&context.paths)?;
     // A bootstrap node that has rejoined was prepared like any other joining node.
-    let bootstraps =
-        !markers.init.is_empty() && markers.prepared.is_empty() && markers.finished.is_empty();
+    let external = context.has_external_etcd();
+    let first = match external {
+        true => !markers.ca.is_empty(),
+        false => !markers.init.is_empty() && markers.prepared.is_empty(),
+    };
+    let bootstraps = first && markers.finished.is_empty();
     if markers.finished.is_empty() {
-        let role = if bootstraps {
+        let role = if bootstraps && !external {
             Role::Bootstrap
         } else {
             Role::Joining
         };
         reconfigure::run(context, &config, role).await?;
+    }
+    if external {
+        stop::discard_parked(&context.paths)?;
+    }
+    if external && bootstraps {
+        phase(context, &["control-plane", "apiserver"], &config.for_init()).await?;
     }
     match bootstraps {
         true => bootstrap_cluster(context, &config).await?,
@@ -43,7 +53,9 @@ pub async fn run(context: &Context, action: &FinishMember) -> Done {
     wait::kubelet(context).await?;
     kubelet::flush(&Layout::of(&context.paths))?;
     root_kubeconfig::refresh(context);
+    let servers = context.cluster()?.etcd_servers.clone();
     markers::update(&context.paths, |markers| {
+        markers.etcd_servers = servers;
         markers.finished = action.digest.clone();
     })?;
     Ok(Outcome::done())

@@ -17,7 +17,14 @@ pub async fn run(context: &Context, action: &PrepareMember) -> Done {
     // A member that has already started is past this step, and its certificates are in use.
     if !done && !layout.etcd_manifest().exists() {
         let config = Config::build(context.cluster()?, context.node()?)?;
-        let shared = pki::validate_shared(&context.material()?.files)?;
+        let material = &context.material()?.files;
+        // With external etcd, the first control plane receives only the etcd CA, and creates the others.
+        let etcd_ca = pki::only_etcd_ca(material).filter(|_| context.has_external_etcd());
+        let first = etcd_ca.is_some();
+        let shared = match etcd_ca {
+            Some(etcd_ca) => pki::read_shared(&layout)?.unwrap_or(etcd_ca),
+            None => pki::validate_shared(material)?,
+        };
         // Kubeconfigs from an earlier attempt may be signed by other CAs.
         for name in crate::kubeadm::layout::KUBECONFIGS
             .iter()
@@ -29,9 +36,18 @@ pub async fn run(context: &Context, action: &PrepareMember) -> Done {
             pki::issue(context, &config, Some(&shared)),
             images::pull(context, &config)
         )?;
-        kubelet::write_kubeconfigs(context, &config, false).await?;
+        kubelet::write_kubeconfigs(context, &config, first).await?;
         kubelet::start(context, &config).await?;
         reconfigure::record(context, &config)?;
+        if context.has_external_etcd() {
+            markers::update(&context.paths, |markers| {
+                markers.ca = if first {
+                    action.digest.clone()
+                } else {
+                    String::new()
+                };
+            })?;
+        }
     }
     markers::update(&context.paths, |markers| {
         markers.prepared = action.digest.clone();

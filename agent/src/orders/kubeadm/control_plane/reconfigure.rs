@@ -85,6 +85,9 @@ async fn static_pods(context: &Context, config: &Config, role: Role) -> Result<(
         files::remove(&layout.manifests().join(name))?;
     }
     phase(context, &["control-plane", "apiserver"], &config.for_init()).await?;
+    if context.has_external_etcd() {
+        return Ok(());
+    }
     if role == Role::Joining {
         context.say("etcd keeps its settings, because this member already votes");
         return Ok(());

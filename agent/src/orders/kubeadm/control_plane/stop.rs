@@ -14,12 +14,13 @@ use crate::kubeadm::wait::until;
 use crate::kubeadm::{etcd_manifest, ownership};
 use crate::net::http::Connection;
 use crate::paths::Paths;
+use crate::state::markers;
 use quorate_proto::v1::{Problem, StopServing};
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-const MANIFEST: &str = "kube-apiserver.yaml";
+pub const MANIFEST: &str = "kube-apiserver.yaml";
 /// The components that call etcd or cache its data.
 const CLIENTS: [&str; 3] = [
     MANIFEST,
@@ -39,16 +40,40 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 pub async fn run(context: &Context, order: &StopServing) -> Done {
     ownership::require(context)?;
     if order.for_good {
+        // Without this marker, the coordinator starts the control plane again once its external etcd serves.
+        if context.has_external_etcd() {
+            markers::update(&context.paths, |markers| markers.etcd_servers.clear())?;
+        }
         context.say(format!("stopping this control plane: {}", order.reason));
         let config = Config::build(context.cluster()?, context.node()?)?;
         all(context, &config).await?;
         return Ok(Outcome::done());
     }
     context.say(format!("stopping kube-apiserver: {}", order.reason));
+    api_server(context).await?;
+    Ok(Outcome::done())
+}
+
+/// Sets the API server's manifest aside, and lets its requests complete.
+pub async fn api_server(context: &Context) -> Result<(), Problem> {
     set_aside(&context.paths, MANIFEST)?;
     wait_api_server_stopped(context).await?;
     wait_for_requests(context).await;
-    Ok(Outcome::done())
+    Ok(())
+}
+
+/// Whether a recovery has set the controllers' manifests aside.
+pub fn are_controllers_parked(paths: &Paths) -> bool {
+    CLIENTS
+        .iter()
+        .any(|it| *it != MANIFEST && parked_path(paths, it).exists())
+}
+
+/// Deletes the manifests that were set aside, so that they never replace newer ones.
+pub fn discard_parked(paths: &Paths) -> Result<(), Problem> {
+    CLIENTS
+        .iter()
+        .try_for_each(|it| files::remove(&parked_path(paths, it)))
 }
 
 /// Stops all control plane components and waits until etcd has unlocked its database.
@@ -57,6 +82,9 @@ pub async fn all(context: &Context, config: &Config) -> Result<(), Problem> {
         set_aside(&context.paths, manifest)?;
     }
     wait_api_server_stopped(context).await?;
+    if context.has_external_etcd() {
+        return Ok(());
+    }
     set_aside(&context.paths, etcd_manifest::MANIFEST)?;
     stop_if_kubelet_down(context, Stage::Etcd).await;
     etcd_member::wait_stopped(context, config).await

@@ -82,7 +82,7 @@ fn kubelet(facts: &Facts, node: &DesiredNode) -> Observed<Absence> {
 }
 
 fn etcd(facts: &Facts, node: &DesiredNode) -> Observed<Absence> {
-    if !node.control_plane {
+    if !node.holds_etcd() {
         return Observed::Known(Absence::NotApplicable);
     }
     match &facts.etcd.list {

@@ -54,6 +54,7 @@ pub enum StepKind {
     CheckStorage,
     Measure,
     TakeDown,
+    SetEtcdServers,
     UploadConfig,
 }
 
@@ -319,6 +320,14 @@ impl StepKind {
                 ..row("approve", Phase::Finish, 30)
             },
             // kubectl's own timeout expires first, and the drain is then undone.
+            StepKind::SetEtcdServers => Properties {
+                description: "pointing its API server to the etcd members",
+                lost_when: LostWhen::SilentForLong,
+                at_rest: AtRest::Always,
+                occupies_node: true,
+                disrupts_control_plane: true,
+                ..row("etcd-servers", Phase::Finish, 420)
+            },
             StepKind::Drain => Properties {
                 description: "draining the node",
                 lost_when: LostWhen::SilentPastTimeout,

@@ -208,6 +208,15 @@ impl fmt::Display for WaitReason {
                 "{node} cannot be reached and is stopped when it reconnects"
             ),
             NodeNotReady(node) => write!(f, "the Node {node} is not Ready"),
+            EtcdServersOutdated(node) => write!(
+                f,
+                "the API server on {node} does not use the current etcd members yet"
+            ),
+            NoCaSource => write!(
+                f,
+                "no control plane that has the Kubernetes CAs can be reached"
+            ),
+            EtcdForming => write!(f, "the etcd nodes are still joining"),
             StepRunning(node) => write!(f, "a step is running on {node}"),
             AgentTooOld {
                 node,
@@ -220,6 +229,7 @@ impl fmt::Display for WaitReason {
                     Capability::UploadConfig => "update kubeadm's ConfigMaps",
                     Capability::Drill => "take part in a drill",
                     Capability::Images => "update images",
+                    Capability::ExternalEtcd => "use an external etcd",
                 };
                 write!(
                     f,

@@ -34,7 +34,7 @@ pub fn node_statuses(
             let progress = round.progress.get(&name);
             let state = dead_nodes::detail(&round.dead, facts, agents.get(&name.0), &name);
             let object = kube.get(&node.config.name);
-            let component = if record.spec.is_kubeadm() {
+            let component = if record.spec.is_kubeadm() && !node.config.etcd {
                 "kubelet"
             } else {
                 "etcd"

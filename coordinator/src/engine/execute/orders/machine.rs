@@ -20,7 +20,7 @@ impl OrderBuilder<'_> {
             .record
             .bootstrap_node
             .clone()
-            .or_else(|| spec.members().next().map(|n| n.config.name.clone()));
+            .or_else(|| spec.etcd_members().next().map(|n| n.config.name.clone()));
         let artifacts = self.artifacts(node);
         Action::Preflight(Preflight {
             digest: digest.to_owned(),

@@ -33,7 +33,7 @@ pub fn ports(spec: &Spec, from: &NodeConfig, peer: impl Fn(&str) -> Peer) -> Vec
         .into_iter()
         .flat_map(|to| ports_of(spec, from, &to.config, peer(&to.config.name)))
         .collect();
-    found.extend(endpoint(spec, from, &found));
+    found.extend(endpoint(spec, from, &found).filter(|_| !from.etcd));
     found
 }
 
@@ -61,11 +61,15 @@ fn between<'a>(spec: &'a Spec, from: &NodeConfig, to: &NodeConfig) -> BTreeMap<u
     let mut add = |port: u32, purpose: &'a str, listens: bool| {
         ports.entry(port).or_insert((purpose, listens));
     };
-    if from.member && to.member {
+    if spec.holds_etcd(from) && spec.holds_etcd(to) {
         add(ETCD_PEER_PORT.into(), "etcd peer", true);
         add(ETCD_CLIENT_PORT.into(), "etcd client", true);
     }
-    if kubernetes && to.member {
+    if from.member && to.etcd {
+        add(ETCD_CLIENT_PORT.into(), "etcd client", true);
+    }
+    let only_etcd = from.etcd && !from.load_balancer;
+    if kubernetes && to.member && !only_etcd {
         // The Service "kubernetes" sends the pods of every node to every API server.
         add(API_PORT.into(), "API", true);
     } else if to.member && from.load_balancer {

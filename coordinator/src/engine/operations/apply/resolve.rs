@@ -130,7 +130,7 @@ fn stored_addresses(shared: &Shared, file: &str) -> BTreeMap<String, String> {
 
 /// Refuses new nodes that are not connected, because a voter that never starts lowers the failure tolerance.
 fn unreachable(facts: &Facts, spec: &Spec, known: &BTreeSet<String>) -> Vec<Problem> {
-    let voters = spec.members().count();
+    let voters = spec.etcd_members().count();
     let mut problems = Vec::new();
     for node in spec
         .nodes
@@ -152,7 +152,7 @@ fn unreachable(facts: &Facts, spec: &Spec, known: &BTreeSet<String>) -> Vec<Prob
             format!("{name} cannot be reached: {what}"),
         )
         .at(name.clone());
-        if node.config.member {
+        if spec.holds_etcd(&node.config) {
             problem = problem.because(format!(
                 "{voters} voters need {} healthy ones, and a voter that never starts lowers the failure tolerance",
                 quorum::quorum(voters)

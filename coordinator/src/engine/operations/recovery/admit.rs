@@ -244,6 +244,12 @@ fn side_effect_warnings(survey: &Survey<'_>, recovery: &Recovery) -> Vec<String>
             change.node
         ));
     }
+    if survey.record.spec.has_external_etcd() {
+        warnings.push("all API servers are stopped until etcd serves again".to_owned());
+        if recovery.snapshot.is_some() {
+            warnings.push("an etcd that cannot bump the revision, such as Debian 12's, leaves workers and pods with outdated watches: restart them afterwards with quorate cluster stop and quorate cluster start".to_owned());
+        }
+    }
     if let Some(removal) = survey.record.active.removal() {
         warnings.push(format!("the removal of {} is abandoned", removal.node));
     }

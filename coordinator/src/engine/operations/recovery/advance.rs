@@ -75,7 +75,7 @@ fn recovered_record(mut record: ClusterRecord, recovery: &Recovery) -> ClusterRe
     record.spec.nodes.retain(|it| !is_lost(&it.config.name));
     record.retired.retain(|it| !is_lost(it));
     record.missed_rotation.retain(|it| !is_lost(it));
-    let others = record.spec.members().map(|it| it.config.name.clone());
+    let others = record.spec.etcd_members().map(|it| it.config.name.clone());
     let others: Vec<String> = others.filter(|it| *it != recovery.node.0).collect();
     record
         .dirty

@@ -20,7 +20,7 @@ pub fn plan(
         response.source = recovery.node.0.clone();
         response.lost = recovery.lost.iter().map(|it| it.0.clone()).collect();
         let rejoins = |name: &String| *name != recovery.node.0 && !response.lost.contains(name);
-        let names = record.spec.members().map(|it| it.config.name.clone());
+        let names = record.spec.etcd_members().map(|it| it.config.name.clone());
         response.rejoin = names.filter(rejoins).collect();
     }
     Ok(response)

@@ -55,7 +55,7 @@ pub fn survey<'a>(
     let mut listed = 0;
     let members: Vec<Survivor> = record
         .spec
-        .members()
+        .etcd_members()
         .map(|member| {
             let name = member.config.name.clone();
             let known = facts.node(&NodeName(name.clone()));
@@ -101,6 +101,34 @@ pub fn survey<'a>(
 }
 
 impl Survey<'_> {
+    /// With external etcd, every API server is stopped for the recovery, unless its machine is given up.
+    fn api_server_refusals(&self) -> Vec<Problem> {
+        let spec = &self.record.spec;
+        if !spec.has_external_etcd() {
+            return Vec::new();
+        }
+        let names = || spec.members().map(|it| NodeName(it.config.name.clone()));
+        if names().all(|it| self.without.contains(&it)) {
+            let what = "--without lists every control plane".to_owned();
+            return vec![
+                self.refused("refused-no-survivor", what)
+                    .because("only the control planes have the Kubernetes CAs")
+                    .next("bring up one control plane, and leave it out of --without"),
+            ];
+        }
+        let refusal = |name: NodeName| {
+            let problem = match (self.without.contains(&name), self.facts.node(&name).connected) {
+            (true, true) => Problem::new("refused-alive", format!("{name} is connected")).next("leave it out of --without"),
+            (false, false) => Problem::new("refused-away", format!("{name} cannot be reached"))
+                .because("its API server must be stopped, or it would keep serving data that the recovery discards")
+                .next(format!("bring it up and wait for its agent; if it is permanently lost, add --without {name}")),
+            (true, false) | (false, true) => return None,
+        };
+            Some(problem.at(name.0))
+        };
+        names().filter_map(refusal).collect()
+    }
+
     fn is_excluded(&self, member: &Survivor) -> bool {
         self.without.contains(&NodeName(member.name.clone()))
     }
@@ -146,6 +174,7 @@ impl Survey<'_> {
         let quorum = self.quorum_refusal().filter(|_| !from_snapshot);
         let mut problems: Vec<Problem> = quorum.into_iter().collect();
         problems.extend(self.reachability_refusals());
+        problems.extend(self.api_server_refusals());
         if problems.is_empty() {
             problems.extend(match from_snapshot {
                 true => self.snapshot_refusal(requested).into_iter().collect(),
@@ -232,7 +261,12 @@ impl Survey<'_> {
     fn reachability_refusals(&self) -> Vec<Problem> {
         let mut problems = Vec::new();
         for named in self.without {
-            if !self.members.iter().any(|it| it.name == named.0) {
+            if !self
+                .record
+                .spec
+                .servers()
+                .any(|it| it.config.name == named.0)
+            {
                 let what = format!("{named} is not an etcd member of {}", self.record.name);
                 let next = format!("list the members: quorate status {}", self.record.name);
                 let problem = Problem::new("not-found-node", what).at(named.to_string());

@@ -82,7 +82,7 @@ fn without_node(mut record: ClusterRecord, removal: &Removal) -> ClusterRecord {
     if removal.replacement.as_ref() != Some(&removal.node) {
         record.spec.nodes.retain(|it| &it.config.name != node);
         if record.bootstrap_node.as_ref() == Some(node) {
-            let first = record.spec.members().next();
+            let first = record.spec.etcd_members().next();
             record.bootstrap_node = first.map(|it| it.config.name.clone());
         }
         record.retired.remove(node);
@@ -119,7 +119,7 @@ pub async fn record_restart(cx: &Context, view: &View, removal: &Removal) -> Res
 /// Whether the node still serves as before, so that its removal can be abandoned.
 pub fn can_stay(view: &View, removal: &Removal) -> bool {
     let node = view.record.spec.node(&removal.node.0);
-    let member = node.filter(|node| node.config.member);
+    let member = node.filter(|node| view.record.spec.holds_etcd(&node.config));
     let listed = member.is_none_or(|node| view.facts.member(&node.peer_url()).is_some());
     listed && !removal.is_irreversible()
 }

@@ -59,7 +59,7 @@ fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> V
     let config = updated.spec.node(&node.0).map(|it| it.config.clone());
     let config = config.unwrap_or_default();
     if let (Some(first), Some(last)) = (effects.first(), effects.last())
-        && config.member
+        && updated.spec.holds_etcd(&config)
         && last.tolerance < first.tolerance
     {
         warnings.push(format!(
@@ -75,7 +75,7 @@ fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> V
     let lowest = effects.iter().min_by_key(|it| it.tolerance);
     if let Some(lowest) = lowest
         && removal.replacement.is_some()
-        && config.member
+        && updated.spec.holds_etcd(&config)
         && lowest.tolerance == 0
     {
         warnings.push(format!(
@@ -123,7 +123,7 @@ fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> V
 fn even_voters_warning(updated: &ClusterRecord, removal: &Removal) -> Option<String> {
     let names: BTreeSet<&str> = updated
         .spec
-        .members()
+        .etcd_members()
         .map(|it| it.config.name.as_str())
         .collect();
     let left = names.len() - usize::from(names.contains(removal.node.0.as_str()));

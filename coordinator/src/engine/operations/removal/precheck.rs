@@ -26,6 +26,7 @@ pub fn refusals(case: &Case<'_>) -> Vec<Problem> {
     problems.extend(endpoint(case));
     problems.extend(balancer(case));
     problems.extend(quorum(case));
+    problems.extend(last_control_plane(case));
     problems
 }
 
@@ -93,7 +94,7 @@ fn balancer(case: &Case<'_>) -> Option<Problem> {
 }
 
 fn quorum(case: &Case<'_>) -> Option<Problem> {
-    if !case.node.config.member {
+    if !case.record.spec.holds_etcd(&case.node.config) {
         return None;
     }
     let members = match &case.facts.etcd.list {
@@ -147,7 +148,7 @@ fn quorum_loss(case: &Case<'_>, voters: usize, healthy: usize) -> Problem {
 
 /// The refusal when no member returns a member list that a majority agrees on.
 fn no_quorum(case: &Case<'_>) -> Problem {
-    let members: Vec<&SpecNode> = case.record.spec.members().collect();
+    let members: Vec<&SpecNode> = case.record.spec.etcd_members().collect();
     let answers = |node: &&&SpecNode| {
         let name = NodeName(node.config.name.clone());
         case.facts.node(&name).etcd_running.is(&true)
@@ -167,4 +168,25 @@ fn no_quorum(case: &Case<'_>) -> Problem {
         "restore the failed members: quorate status {0}; if they will not come back: quorate recover --cluster {0} --without NODE,NODE",
         case.record.name
     ))
+}
+
+/// With external etcd, the quorum does not protect the last control plane, which has the only copy of the Kubernetes CAs.
+fn last_control_plane(case: &Case<'_>) -> Option<Problem> {
+    let (spec, removal) = (&case.record.spec, case.removal);
+    let stays = |it: &NodeName| {
+        *it != removal.node && !(removal.dead && removal.replacement.as_ref() == Some(it))
+    };
+    let last = !case.desired.control_planes().any(|it| stays(&it.name));
+    (spec.has_external_etcd() && case.node.config.member && last).then(|| {
+        let name = name(case);
+        Problem::new(
+            "refused-last-control-plane",
+            format!("{name} is the last control plane"),
+        )
+        .at(name)
+        .because("it has the only copy of the Kubernetes CAs")
+        .next(format!(
+            "while it runs, replace it with another machine: quorate node replace {name} NEW"
+        ))
+    })
 }

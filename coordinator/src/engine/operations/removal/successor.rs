@@ -151,7 +151,7 @@ fn is_already_pending(
         return Ok(false);
     };
     let (new, old) = (&known.config, &old.config);
-    let roles = |it: &NodeConfig| (it.member, it.worker, it.load_balancer);
+    let roles = |it: &NodeConfig| (it.member, it.worker, it.load_balancer, it.etcd);
     let joined = has_joined(shared, updated, &new.name);
     let moved = !request.address.is_empty() && request.address != new.address;
     if joined || moved || roles(new) != roles(old) {

@@ -15,7 +15,7 @@ pub async fn begin(
     let control_planes: BTreeSet<String> = entry
         .value
         .spec
-        .members()
+        .servers()
         .map(|it| it.config.name.clone())
         .collect();
     if let Some(node) = request

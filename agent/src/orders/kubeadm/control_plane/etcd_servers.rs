@@ -1,0 +1,112 @@
+//! Points this node's API server to the members of an external etcd. Nothing else in its manifest changes.
+
+use super::stop::{self, MANIFEST};
+use crate::context::{Context, Done, Outcome, malformed};
+use crate::host::{files, service};
+use crate::kube::api::Api;
+use crate::kube::objects::kubeadm_config;
+use crate::kubeadm::layout::Layout;
+use crate::kubeadm::{kubelet, ownership, wait};
+use crate::state::markers;
+use quorate_proto::v1::Problem;
+use std::time::Duration;
+
+const FLAG: &str = "--etcd-servers=";
+/// The time that clients get to move to other API servers after this one has left the load balancers, as in a removal.
+const CONNECTIONS_END: Duration = Duration::from_secs(5);
+/// An update of kubeadm-config fails only if it conflicts with another writer or etcd elects a leader.
+const UPDATE_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub async fn run(context: &Context) -> Done {
+    ownership::require(context)?;
+    let (paths, servers) = (&context.paths, &context.cluster()?.etcd_servers);
+    if servers.is_empty() {
+        return Err(malformed("the order has no etcd servers"));
+    }
+    markers::update(paths, |markers| markers.etcd_servers.clear())?;
+    let live = Layout::of(paths).manifests().join(MANIFEST);
+    let parked = stop::parked_path(paths, MANIFEST);
+    if live.exists() {
+        let text = files::read_text(&live)?;
+        if with_servers(&text, servers)? == text {
+            files::remove(&parked)?;
+        } else {
+            tokio::time::sleep(CONNECTIONS_END).await;
+            context.say(format!(
+                "restarting kube-apiserver with {}",
+                servers.join(", ")
+            ));
+            stop::api_server(context).await?;
+        }
+    }
+    if !live.exists() {
+        let text = with_servers(&files::read_text(&parked)?, servers)?;
+        files::write_like(&parked, &parked, text.as_bytes())?;
+    }
+    let recovered = stop::are_controllers_parked(paths);
+    stop::restore_manifests(paths)?;
+    wait::api_ready(context).await?;
+    if recovered {
+        // The kubelet's watches may be ahead of the recovered data.
+        context.say("restarting the kubelet");
+        service::restart(kubelet::UNIT).await?;
+        wait::kubelet(context).await?;
+    }
+    update_kubeadm_config(context, servers).await?;
+    markers::update(paths, |markers| markers.etcd_servers.clone_from(servers))?;
+    Ok(Outcome::done())
+}
+
+/// `kubeadm upgrade` writes the API server's manifest from kubeadm-config.
+async fn update_kubeadm_config(context: &Context, servers: &[String]) -> Result<(), Problem> {
+    let (mut api, path) = (Api::new(&context.paths)?, kubeadm_config::PATH);
+    wait::until(context, "kubeadm-config", UPDATE_TIMEOUT, async || {
+        let Some(object) = api.get(path).await? else {
+            return Ok(());
+        };
+        let Some(patch) = kubeadm_config::etcd_patch(&object, servers)? else {
+            return Ok(());
+        };
+        let updated = api.merge(path, &patch).await?;
+        updated
+            .map(drop)
+            .ok_or_else(|| Problem::new("api-refused", "the update conflicted").at(path))
+    })
+    .await
+}
+
+fn with_servers(manifest: &str, servers: &[String]) -> Result<String, Problem> {
+    let Some((before, rest)) = manifest.rsplit_once(FLAG) else {
+        return Err(Problem::new(
+            "manifest",
+            "the API server's manifest has no --etcd-servers",
+        )
+        .at(MANIFEST)
+        .because("the manifest was edited by hand")
+        .next("restore the flag, then apply the cluster file again"));
+    };
+    let after =
+        rest.trim_start_matches(|it: char| !it.is_whitespace() && !matches!(it, '"' | '\''));
+    Ok(format!("{before}{FLAG}{}{after}", servers.join(",")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_servers_change() {
+        let servers = [
+            "https://10.0.0.2:2379".to_owned(),
+            "https://[fd00::3]:2379".to_owned(),
+        ];
+        for quote in ["", "\"", "'"] {
+            let manifest = |list: &str| {
+                format!("  - {quote}--etcd-servers={list}{quote}\n  - --etcd-servers-overrides=x\n")
+            };
+            let changed = with_servers(&manifest("https://10.0.0.1:2379"), &servers);
+            assert_eq!(changed.unwrap(), manifest(&servers.join(",")));
+        }
+        assert!(with_servers("kind: Pod\n", &servers).is_err());
+    }
+}

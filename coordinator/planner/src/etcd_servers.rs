@@ -1,0 +1,87 @@
+//! Makes API servers follow the members of an external etcd, one control plane at a time.
+
+#[cfg(test)]
+mod tests;
+
+use crate::controllers::external_etcd::{is_outdated, is_settled, leaving, servers};
+use crate::health;
+use crate::model::{Context, Decision, DesiredNode, Step, StepKind, WaitReason};
+use crate::rollout::{self, Batch, NodeState, Rollout};
+
+pub fn next(cx: Context<'_>) -> Decision {
+    // A rotation and a renewal restart control planes themselves.
+    if !cx.desired.has_external_etcd()
+        || cx.desired.rotation().is_some()
+        || cx.desired.renewal().is_some()
+    {
+        return Decision::default();
+    }
+    rollout::next(&Follow, cx)
+}
+
+/// The control planes that are to be restarted now. Those that are restarting or down come first.
+pub fn due(cx: Context<'_>) -> Vec<&DesiredNode> {
+    let Context {
+        facts,
+        desired,
+        now,
+    } = cx;
+    if !desired.has_external_etcd() {
+        return Vec::new();
+    }
+    let wanted = servers(facts, desired, now);
+    let may_disrupt = match desired.removal() {
+        Some(_) => leaving(facts, desired, now).is_some_and(|it| {
+            facts.node(&it.name).connected && facts.member(&it.peer_url).is_some()
+        }),
+        None => is_settled(facts, desired),
+    };
+    let runs = |node: &DesiredNode| facts.is_running(StepKind::SetEtcdServers, &node.name);
+    let mut nodes: Vec<_> = desired
+        .control_planes()
+        .filter(|it| is_outdated(facts, it, &wanted) && !desired.is_being_removed(&it.name))
+        .filter(|it| may_disrupt || runs(it) || is_down(cx, it))
+        .collect();
+    nodes.sort_by_key(|it| (!runs(it), !is_down(cx, it)));
+    nodes
+}
+
+fn is_down(cx: Context<'_>, node: &DesiredNode) -> bool {
+    health::serves(cx.facts, cx.desired, node) == Some(false)
+}
+
+struct Follow;
+
+impl Rollout for Follow {
+    fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
+        rollout::one_at_a_time(due(cx))
+    }
+
+    fn state(&self, cx: Context<'_>, node: &DesiredNode) -> NodeState {
+        match cx.facts.failed(&node.name) {
+            Some(_) => NodeState::Skipped(WaitReason::EtcdServersOutdated(node.name.clone())),
+            None => NodeState::Pending,
+        }
+    }
+
+    /// An API server that is down has nothing to lose, so it does not wait for the others.
+    fn admission_blocker(&self, cx: Context<'_>, node: &DesiredNode) -> Option<WaitReason> {
+        if cx.facts.is_running(StepKind::SetEtcdServers, &node.name) || is_down(cx, node) {
+            return None;
+        }
+        let other = rollout::disrupted_control_plane(cx).map(WaitReason::OneAtATime);
+        other.or_else(|| rollout::unhealthy_peer(cx, node))
+    }
+
+    fn leaves_balancers(&self, cx: Context<'_>, node: &DesiredNode) -> bool {
+        health::api_member_where(cx.facts, cx.desired, |it| *it != node.name).is_some()
+    }
+
+    fn act(&self, cx: Context<'_>, node: &DesiredNode) -> Option<Decision> {
+        let node = node.name.clone();
+        Some(match cx.facts.busy(&node) {
+            true => Decision::wait([WaitReason::StepRunning(node)]),
+            false => rollout::attempt(cx, vec![Step::SetEtcdServers { node }]),
+        })
+    }
+}

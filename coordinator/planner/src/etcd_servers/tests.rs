@@ -1,0 +1,129 @@
+use super::*;
+use crate::controllers::external_etcd::{client_url, join_step, removal_blockers};
+use crate::model::{ActiveOperation, Capability, DesiredState, EtcdPlacement, Facts, Observed};
+use crate::testing::*;
+
+/// n1 to n3 hold etcd, and n4 and n5 are control planes that have been installed.
+fn installed() -> (Facts, DesiredState) {
+    let (mut facts, mut desired) = (healthy(3), kubeadm(5));
+    for (at, node) in desired.nodes.iter_mut().enumerate() {
+        (node.control_plane, node.etcd) = match at < 3 {
+            true => (false, EtcdPlacement::Dedicated),
+            false => (true, EtcdPlacement::Remote),
+        };
+    }
+    for node in ["n4", "n5"] {
+        facts.nodes.insert(name(node), installed_node());
+    }
+    (facts, desired)
+}
+
+/// Both API servers serve, and use these members.
+fn using(members: &[usize]) -> (Facts, DesiredState) {
+    let (mut facts, desired) = installed();
+    for node in ["n4", "n5"] {
+        let known = node_mut(&mut facts, node);
+        known.api_ready = Observed::Known(true);
+        let markers = markers_mut(known);
+        (markers.prepared, markers.finished) = (true, true);
+        markers.etcd_servers = members.iter().map(|n| client_url(&peer_url(*n))).collect();
+    }
+    (facts, desired)
+}
+
+fn join(facts: &Facts, desired: &DesiredState, node: &str) -> Result<Option<Step>, WaitReason> {
+    join_step(facts, desired, desired.node(&name(node)).unwrap(), NOW)
+}
+
+fn prepare(node: &str, from: &str) -> Result<Option<Step>, WaitReason> {
+    Ok(Some(Step::Prepare {
+        node: name(node),
+        from: name(from),
+    }))
+}
+
+fn follow(node: &str) -> Vec<Step> {
+    vec![Step::SetEtcdServers { node: name(node) }]
+}
+
+#[test]
+fn only_the_first_control_plane_creates_the_kubernetes_cas() {
+    let (mut facts, desired) = installed();
+    assert_eq!(join(&facts, &desired, "n4"), prepare("n4", "n1"));
+    assert_eq!(
+        join(&facts, &desired, "n5"),
+        Err(WaitReason::ApiNotReady(name("n4")))
+    );
+    markers_mut(node_mut(&mut facts, "n4")).finished = true;
+    assert_eq!(join(&facts, &desired, "n5"), prepare("n5", "n4"));
+}
+
+#[test]
+fn the_cas_are_not_created_while_they_may_exist() {
+    let (mut facts, desired) = installed();
+    node_mut(&mut facts, "n5").markers = Observed::Unknown;
+    assert_eq!(
+        join(&facts, &desired, "n4"),
+        Err(WaitReason::StateUnknown(name("n5")))
+    );
+    let (mut facts, desired) = installed();
+    facts.api_formed = true;
+    assert_eq!(join(&facts, &desired, "n4"), Err(WaitReason::NoCaSource));
+}
+
+#[test]
+fn a_second_set_of_cas_is_discarded() {
+    let (mut facts, desired) = using(&[1, 2, 3]);
+    let markers = markers_mut(node_mut(&mut facts, "n5"));
+    (markers.ca, markers.finished) = (true, false);
+    assert_eq!(
+        join(&facts, &desired, "n5"),
+        Ok(Some(Step::Reset { node: name("n5") }))
+    );
+}
+
+#[test]
+fn an_old_agent_does_not_join() {
+    let (mut facts, desired) = installed();
+    node_mut(&mut facts, "n4")
+        .missing_capabilities
+        .insert(Capability::ExternalEtcd);
+    assert!(matches!(
+        join(&facts, &desired, "n4"),
+        Err(WaitReason::AgentTooOld { .. })
+    ));
+}
+
+#[test]
+fn api_servers_follow_one_at_a_time_and_out_of_the_balancers() {
+    let (facts, desired) = using(&[1, 2, 3]);
+    assert!(next(context(&facts, &desired, NOW)).is_idle());
+    let (mut facts, desired) = using(&[1, 2]);
+    let decision = next(context(&facts, &desired, NOW));
+    assert_eq!(
+        (decision.steps, decision.out_of_balancers),
+        (follow("n4"), names(&["n4"]))
+    );
+    facts.running.push(running("n4", StepKind::SetEtcdServers));
+    let decision = next(context(&facts, &desired, NOW));
+    assert_eq!(
+        (decision.steps, decision.out_of_balancers),
+        (vec![], names(&["n4"]))
+    );
+}
+
+#[test]
+fn an_api_server_that_is_down_goes_first() {
+    let (mut facts, desired) = using(&[1, 2]);
+    node_mut(&mut facts, "n5").api_ready = Observed::Known(false);
+    assert_eq!(next(context(&facts, &desired, NOW)).steps, follow("n5"));
+}
+
+#[test]
+fn a_member_stays_until_no_api_server_uses_it() {
+    for (members, blockers) in [(&[1, 2, 3][..], 2), (&[1, 2], 0)] {
+        let (facts, mut desired) = using(members);
+        desired.operation = Some(ActiveOperation::Removal(removal("n3")));
+        assert_eq!(removal_blockers(&facts, &desired, NOW).len(), blockers);
+    }
+}

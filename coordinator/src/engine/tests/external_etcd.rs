@@ -1,0 +1,227 @@
+//! A kubeadm cluster whose etcd runs on nodes of its own.
+
+use super::*;
+use quorate_proto::v1::{CreateSnapshotRequest, PowerRequest, RecoveryRequest, RemovalRequest};
+
+const HOSTS: [&str; 8] = ["n1", "n2", "n3", "n4", "n5", "n6", "n7", "lb"];
+const CONTROL_PLANES: [&str; 2] = ["n4", "n5"];
+
+fn file_with(etcd: &[&str], control_planes: &[&str]) -> String {
+    let control_planes = etcd_nodes(control_planes).replace("[etcd]", "[control-plane, worker]");
+    let lb = "  - {name: lb, address: 10.0.0.99, roles: [load-balancer]}\n";
+    let head = "name: c\ndistribution: kubeadm\nversion: v1.33.13\nloadBalancer: {mode: managed}";
+    format!("{head}\nnodes:\n{control_planes}{}{lb}", etcd_nodes(etcd))
+}
+
+async fn formed() -> Cluster {
+    bootstrap(World::new(&HOSTS), file_with(&THREE, &CONTROL_PLANES)).await
+}
+
+fn replacement(old: &str, new: &str) -> RemovalRequest {
+    RemovalRequest {
+        replace: true,
+        successor: new.into(),
+        address: format!("10.0.0.{}", &new[1..]),
+        ..removal(old)
+    }
+}
+
+/// Exactly these nodes vote, every API server uses exactly them, and one control plane has created the Kubernetes CAs.
+async fn assert_healthy(world: &World, engine: &Engine, etcd: &[&str], control_planes: &[&str]) {
+    assert_eq!(voters(world), etcd);
+    let urls: Vec<String> = etcd
+        .iter()
+        .map(|it| format!("https://10.0.0.{}:2379", &it[1..]))
+        .collect();
+    for name in control_planes {
+        assert!(in_pool(world, name), "{name}");
+        let state = world.state();
+        let node = &state.nodes[*name];
+        assert_eq!(node.kubeadm.etcd_servers, urls, "{name}");
+        assert!(
+            state.api_ready(name) && node.etcd.config.is_none(),
+            "{name}"
+        );
+        assert_eq!(node.markers.ca.is_empty(), *name != "n4", "{name}");
+    }
+    assert_bootstrapped_once(world);
+    assert_eq!(status(engine).await.health, "healthy");
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_forms_as_planned_without_restarting_an_api_server() {
+    let (world, _, engine) = unformed(&HOSTS);
+    let file = file_with(&THREE, &CONTROL_PLANES);
+    let plan = plan_file(&engine, file.clone()).await;
+    let steps = plan.stages.iter().flat_map(|it| &it.steps);
+    let finished: Vec<_> = steps
+        .filter(|it| it.action == "finish")
+        .map(|it| it.node.as_str())
+        .collect();
+    assert_eq!(finished, ["n1", "n2", "n3", "n4", "n5"]);
+    converge(&engine, file.clone()).await;
+    assert_healthy(&world, &engine, &THREE, &CONTROL_PLANES).await;
+    assert_eq!(count_orders(&world, "set-etcd-servers"), 0);
+    assert!(world.state().nodes["n1"].kubeadm.kubelet.is_none());
+    assert!(apply(&engine, file).await.expect("applied").1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn api_servers_move_between_the_promotion_and_the_removal() {
+    let (world, _, engine) = formed().await;
+    let since = world.state().done.len();
+    let operation = begin_removal(&engine, replacement("n3", "n6")).await;
+    until("the replacement ends", || {
+        let serves = |name: &&str| world.state().api_ready(name);
+        let pool: Vec<&str> = CONTROL_PLANES
+            .into_iter()
+            .filter(|it| in_pool(&world, it))
+            .collect();
+        assert!(!pool.is_empty() && pool.iter().all(serves), "{pool:?}");
+        has_finished(&engine, &operation)
+    })
+    .await;
+    done(&engine, &operation).await;
+    let mut orders = orders_since(&world, since);
+    orders.retain(|it| {
+        ["finish", "set-etcd", "stop"]
+            .iter()
+            .any(|kind| it.starts_with(kind))
+    });
+    assert_eq!(
+        orders,
+        [
+            "finish-member n6",
+            "set-etcd-servers n4",
+            "set-etcd-servers n5",
+            "stop-serving n3"
+        ]
+    );
+    assert_healthy(&world, &engine, &["n1", "n2", "n6"], &CONTROL_PLANES).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_etcd_node_is_replaced() {
+    let (world, _, engine) = formed().await;
+    power_off(&world, &["n1"]).await;
+    remove(&engine, dead(replacement("n1", "n6"))).await;
+    assert_eq!(recipients(&world, "set-etcd-servers"), CONTROL_PLANES);
+    assert_healthy(&world, &engine, &["n2", "n3", "n6"], &CONTROL_PLANES).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn control_planes_come_and_go_without_a_membership_change() {
+    let (world, _, engine) = formed().await;
+    remove(&engine, replacement("n4", "n7")).await;
+    assert_healthy(&world, &engine, &THREE, &["n5", "n7"]).await;
+    remove(&engine, removal("n5")).await;
+    assert_healthy(&world, &engine, &THREE, &["n7"]).await;
+    assert_eq!(recipients(&world, "stop-serving"), CONTROL_PLANES);
+    assert_eq!(count_orders(&world, "remove-member"), 0);
+    let last = engine.remove_node(WHO, removal("n7")).await;
+    assert_contains(
+        &last.expect_err("refused").to_string(),
+        "last control plane",
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn certificates_are_renewed_on_etcd_nodes_and_control_planes() {
+    let (world, _, engine) = formed().await;
+    sleep_secs(60).await;
+    done(&engine, &renew(&engine).await.expect("begun")).await;
+    assert_eq!(recipients(&world, "renew-certificates"), HOSTS[..5]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn api_servers_are_stopped_while_a_snapshot_is_restored() {
+    let (world, _, engine) = formed().await;
+    let request = CreateSnapshotRequest {
+        cluster: "c".into(),
+    };
+    let created = engine
+        .create_snapshot(WHO, request)
+        .await
+        .expect("a snapshot");
+    let snapshot = created.snapshots[0]
+        .snapshot
+        .clone()
+        .expect("its description")
+        .id;
+    sleep_secs(2).await;
+    let since = world.state().done.len();
+    recover(
+        &engine,
+        RecoveryRequest {
+            snapshot,
+            ..recovery("", &[])
+        },
+    )
+    .await;
+    let orders = orders_since(&world, since);
+    assert_eq!(orders[..2], ["stop-serving n4", "stop-serving n5"]);
+    assert_eq!(world.state().restored.len(), 1);
+    assert_healthy(&world, &engine, &THREE, &CONTROL_PLANES).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_quorum_is_recovered_only_with_every_control_plane_accounted_for() {
+    let (world, _, engine) = formed().await;
+    power_off(&world, &["n2", "n3", "n5"]).await;
+    let refused = engine.recover(WHO, recovery("n1", &["n2", "n3"])).await;
+    assert_contains(
+        &refused.expect_err("refused").to_string(),
+        "n5 cannot be reached",
+    );
+    recover(&engine, recovery("n1", &["n2", "n3", "n5"])).await;
+    assert_healthy(&world, &engine, &["n1"], &["n4"]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn etcd_stops_last_and_starts_first() {
+    let (world, _, engine) = formed().await;
+    for on in [false, true] {
+        let request = PowerRequest {
+            cluster: "c".into(),
+            on,
+            ..PowerRequest::default()
+        };
+        done(
+            &engine,
+            &engine
+                .set_power(WHO, request)
+                .await
+                .expect("begun")
+                .operation,
+        )
+        .await;
+    }
+    assert_eq!(
+        recipients(&world, "stop-node"),
+        ["lb", "n5", "n4", "n3", "n2", "n1"]
+    );
+    assert_eq!(
+        recipients(&world, "start-node"),
+        ["n1", "n2", "n3", "n4", "n5", "lb"]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn topologies_that_make_no_sense_are_refused() {
+    let (_world, _, engine) = bootstrap(World::new(&HOSTS), file_with(&[], &CONTROL_PLANES)).await;
+    let external = file_with(&THREE, &CONTROL_PLANES);
+    for (file, refusal) in [
+        (external.clone(), "etcd topology cannot be changed"),
+        (
+            external.replacen("[etcd]", "[etcd, worker]", 1),
+            "cannot also be",
+        ),
+        (external.replacen("worker]", "etcd]", 1), "cannot also be"),
+        (file_with(&THREE, &[]), "no node has the role control-plane"),
+    ] {
+        assert_contains(
+            &format!("{:?}", plan_file(&engine, file).await.refusals),
+            refusal,
+        );
+    }
+}
