@@ -1,5 +1,6 @@
 //! A Kubernetes cluster whose etcd runs on nodes of its own.
 
+use crate::certificates;
 use crate::formation::{ensure_voters, says_nothing_to_do};
 use crate::kubernetes::{FORM, all_ready};
 use crate::lifecycle::{Step, run_steps};
@@ -97,8 +98,7 @@ fn renew(fleet: &Fleet) -> Result<()> {
     let files = [("e2", "/etc/quorate/etcd/pki/server.crt"), ("n2", "/etc/kubernetes/pki/apiserver-etcd-client.crt")];
     let read = |(name, file): (&str, &str)| fleet.node(name)?.ok(["cat", file]);
     let before = files.into_iter().map(read).collect::<Result<Vec<_>>>()?;
-    let words = ["certificates", "renew", "--cluster", CLUSTER, "--yes", "--no-wait"];
-    fleet.wait_operation(fleet.quorate(&words)?.trim(), FORM)?;
+    certificates::change(fleet, &["renew"])?;
     for (file, before) in files.into_iter().zip(before) {
         ensure!(read(file)? != before, "{file:?} was not renewed");
     }

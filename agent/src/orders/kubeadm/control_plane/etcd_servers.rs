@@ -1,6 +1,7 @@
 //! Points this node's API server to the members of an external etcd. Nothing else in its manifest changes.
 
 use super::stop::{self, MANIFEST};
+use crate::containerd::containers::{self, Stage};
 use crate::context::{Context, Done, Outcome, malformed};
 use crate::host::{files, service};
 use crate::kube::api::Api;
@@ -37,6 +38,8 @@ pub async fn run(context: &Context) -> Done {
                 servers.join(", ")
             ));
             stop::api_server(context).await?;
+            // A second signal ends the open watches. They would delay the restart by 30 s, and the kubelet could lose its Lease meanwhile.
+            containers::stop(context, Stage::ApiServer).await?;
         }
     }
     if !live.exists() {
