@@ -6,15 +6,17 @@
 //! - [`runner`]: admits orders and runs them, also across a restart of the agent.
 //! - [`orders`]: what each order does.
 //! - [`observe`]: what the agent reports. It only reads.
+//! - [`cluster_dns`]: decides where the cluster DNS runs, and withdraws its pods on a dead node.
 //! - [`isolation`]: stops the pods of a node that has lost contact with its cluster.
 //! - [`link`]: the mTLS connection to the coordinator.
 //! - [`kubeadm`]: the files, kubelet and static pods of a kubeadm node.
-//! - [`etcd`], [`kube`], [`haproxy`], [`containerd`]: the programs that the agent manages.
+//! - [`etcd`], [`kube`], [`keepalived`], [`haproxy`], [`containerd`]: the programs that the agent manages.
 //! - [`state`]: what the agent stores on disk.
 //! - [`net`], [`host`]: the network, files, services and kernel of the machine.
 //! - [`context`], [`findings`], [`paths`], `json`: what all layers share.
 
 pub mod cli;
+pub mod cluster_dns;
 pub mod containerd;
 pub mod context;
 pub mod daemon;
@@ -29,6 +31,7 @@ pub mod haproxy;
 pub mod host;
 pub mod isolation;
 mod json;
+pub mod keepalived;
 pub mod kube;
 pub mod kubeadm;
 pub mod link;

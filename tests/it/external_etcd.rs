@@ -67,7 +67,8 @@ fn form(fleet: &Fleet) -> Result<()> {
     }
     fleet.apply(&text, FORM)?;
     ensure_topology(fleet, &FIRST, &["n1", "n2"])?;
-    fleet.quorate(&["check", CLUSTER])?;
+    let check = fleet.quorate_output(&["check", CLUSTER, "-o", "json"], SOON)?.stdout;
+ensure!(check.contains("ApiServer") && !check.contains("\"fatal\""), "{check}");
     says_nothing_to_do(&fleet.apply(&text, FORM)?)
 }
 

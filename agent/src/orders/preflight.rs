@@ -20,6 +20,7 @@ use crate::containerd::host_config;
 use crate::context::{Context, Done, Outcome};
 use crate::findings::{self, is_ignored};
 use crate::host::files;
+use crate::keepalived::unused_address;
 use crate::kubeadm::user_settings::Documents;
 use crate::state::markers;
 use disk::DiskPurpose;
@@ -63,7 +64,7 @@ async fn check_all(
     let markers = markers::load(&context.paths)?;
     let documents = Documents::of(cluster)?;
     let role = Role::of(cluster, node, &markers);
-    let (network, leftovers, environment, software, reach, latency, images) = tokio::join!(
+    let (network, leftovers, environment, software, reach, latency, images, virtual_ip) = tokio::join!(
         network::check(cluster, node),
         leftovers::check(context, role, cluster, &markers, &documents),
         environment::check(context, role, cluster, node),
@@ -71,6 +72,7 @@ async fn check_all(
         reachability::check(&action.reach),
         check_latency(context, role, &documents),
         images::check(&context.paths, &action.images, action.registries),
+        unused_address::check(&action.unused_address),
     );
     let mut findings = machine::check(context, role, &documents);
     findings.extend(system::check(context, role, cluster, &documents));
@@ -79,6 +81,7 @@ async fn check_all(
     findings.extend(network);
     findings.extend(subnets::check(context, role, cluster, node));
     findings.extend(reach);
+    findings.extend(virtual_ip);
     findings.extend(latency);
     if role.runs_containers() {
         findings.push(images);

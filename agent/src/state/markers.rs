@@ -38,12 +38,14 @@ pub fn clear_finished(paths: &Paths) -> Result<(), Problem> {
     }
 }
 
-/// Clears the cluster's markers. Keeps those of preflight, installation and the load balancer, which outlast membership.
+/// Clears the cluster's markers. Keeps those of preflight, installation and HAProxy, which outlast membership.
 pub fn forget_cluster(markers: &mut Markers) {
     *markers = Markers {
         preflight: std::mem::take(&mut markers.preflight),
         install: std::mem::take(&mut markers.install),
         load_balancer: std::mem::take(&mut markers.load_balancer),
+        local_proxy: std::mem::take(&mut markers.local_proxy),
+        packages: std::mem::take(&mut markers.packages),
         ..Markers::default()
     };
 }
@@ -103,12 +105,16 @@ mod tests {
             configured_nodes: [("n".to_owned(), "d".to_owned())].into(),
             stopped: "c".to_owned(),
             images: "a".to_owned(),
+            local_proxy: "x".to_owned(),
+            packages: "k".to_owned(),
         };
         forget_cluster(&mut markers);
         let expected = Markers {
             preflight: "p".to_owned(),
             install: "i".to_owned(),
             load_balancer: "l".to_owned(),
+            local_proxy: "x".to_owned(),
+            packages: "k".to_owned(),
             ..Markers::default()
         };
         assert_eq!(markers, expected);

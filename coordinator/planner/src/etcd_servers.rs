@@ -46,6 +46,31 @@ pub fn due(cx: Context<'_>) -> Vec<&DesiredNode> {
     nodes
 }
 
+/// Adds the restarts to the round's other steps. A node first finishes those, such as taking itself out of its own load balancer.
+pub fn add_steps(cx: Context<'_>, following: Decision, steps: &mut Vec<Step>) {
+    // A control plane's state is unknown for a moment after each of its steps. If backends changed then, the node that is about to
+    // restart would return to the load balancers, and leave them again, without end.
+    let is_unknown = |node: &DesiredNode| {
+        let known = cx.facts.node(&node.name);
+        known.connected && known.markers.known().is_none()
+    };
+    if cx.facts.api_formed && cx.desired.control_planes().any(is_unknown) {
+        steps.retain(|it| {
+            !matches!(
+                it,
+                Step::ConfigureBalancer { .. } | Step::ConfigureLocalProxy { .. }
+            )
+        });
+    }
+    for restart in following.steps {
+        let occupies =
+            |it: &Step| it.kind().properties().occupies_node && it.subject() == restart.subject();
+        if !steps.iter().any(occupies) {
+            steps.push(restart);
+        }
+    }
+}
+
 fn is_down(cx: Context<'_>, node: &DesiredNode) -> bool {
     health::serves(cx.facts, cx.desired, node) == Some(false)
 }

@@ -95,7 +95,7 @@ fn with_controllers(
     steps.retain(|step| operation.allows_step(cx, step));
     let dead = dead::next(facts, desired, now);
     steps.extend_from_slice(&decision.steps);
-    steps.extend(following.steps);
+    etcd_servers::add_steps(cx, following, &mut steps);
     steps.extend_from_slice(&dead.steps);
     steps.extend(orphaned_nodes::steps(facts, desired, now));
     (membership, steps, dead)
@@ -152,7 +152,10 @@ fn convergence(
     // This is also false while the probes cannot start, because a control plane is not known to serve.
     let proven = controllers::balancer::unproven(facts, desired)
         .next()
-        .is_none();
+        .is_none()
+        && controllers::virtual_ip::unproven(facts, desired)
+            .next()
+            .is_none();
     match (failed.is_empty(), others_rest) {
         (true, true) if proven && *membership == MembershipDecision::Settled => Outcome::Settled,
         (false, true) => Outcome::Stuck(failed),

@@ -21,6 +21,7 @@ mod external_etcd;
 mod first_reports;
 mod forged_results;
 mod harness;
+mod high_availability;
 mod interrupted;
 pub mod large_clusters;
 mod multiple_clusters;

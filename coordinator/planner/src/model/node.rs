@@ -24,9 +24,12 @@ pub enum Capability {
     /// Removes a member, or a Node object, only if it never started.
     RemoveUnstarted,
     Drill,
+    NetworkDrill,
     UploadConfig,
     /// Imports images without repeating the installation.
     Images,
+    /// Runs keepalived and the node-local proxy, and adds their packages to a running node.
+    HighAvailability,
     /// Running a control plane whose etcd is on other nodes.
     ExternalEtcd,
 }
@@ -35,4 +38,14 @@ pub enum Capability {
 pub enum Distribution {
     Kubeadm,
     Etcd,
+}
+
+impl Distribution {
+    /// The port on which a control plane serves clients.
+    pub fn server_port(self) -> u16 {
+        match self {
+            Distribution::Kubeadm => 6443,
+            Distribution::Etcd => 2379,
+        }
+    }
 }

@@ -214,7 +214,7 @@ impl Teardown<'_> {
             .out_of_balancers_since
             .map_or(0, |since| now.since(since));
         (self.node.control_plane
-            && desired.balancing == Balancing::Managed
+            && (desired.balancing == Balancing::Managed || desired.node_local)
             && elapsed_ms < CONNECTIONS_END_MS)
             .then(|| {
                 self.after_storage_check(Decision::wait([WaitReason::ConnectionsDraining {

@@ -101,6 +101,24 @@ async fn api_servers_move_between_the_promotion_and_the_removal() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn api_servers_follow_behind_local_proxies_and_their_own_load_balancers() {
+    let file = file_with(&THREE, &CONTROL_PLANES)
+        .replace("worker]", "worker, load-balancer]")
+        .replace(
+            "managed}",
+            "managed, nodeLocal: true}\nendpoint: 10.0.0.99:8443",
+        );
+    let (world, _, engine) = bootstrap(World::new(&HOSTS), file).await;
+    let since = world.state().done.len();
+    remove(&engine, replacement("n3", "n6")).await;
+    assert_healthy(&world, &engine, &["n1", "n2", "n6"], &CONTROL_PLANES).await;
+    let orders = orders_since(&world, since);
+    let changes = orders.iter().filter(|it| *it == "configure-local-proxy n5");
+    assert!(changes.count() <= 4, "{orders:?}");
+    assert!(!recipients(&world, "configure-local-proxy").contains(&"n1".to_owned()));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_dead_etcd_node_is_replaced() {
     let (world, _, engine) = formed().await;
     power_off(&world, &["n1"]).await;

@@ -14,7 +14,8 @@ use crate::kubeadm::layout::{Layout, SUPER_ADMIN};
 use crate::kubeadm::user_settings::Documents;
 use crate::kubeadm::wait;
 use crate::net::http::authority;
-use quorate_proto::kubeadm::API_PORT;
+use crate::orders::kubeadm::spread_dns;
+use quorate_proto::kubeadm::{API_PORT, node_endpoint};
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 
@@ -51,6 +52,7 @@ async fn create_objects(context: &Context, config: &Config) -> Result<(), Proble
 async fn install_addons(context: &Context, config: &str) -> Result<(), Problem> {
     if let Some(addon) = addon_phase(&Documents::of(context.cluster()?)?) {
         phase(context, &["addon", addon], config).await?;
+        spread_dns::patch_new_deployment(context).await?;
     }
     request_cpu_for_kube_proxy(context).await
 }
@@ -99,7 +101,7 @@ fn local_url(context: &Context) -> Result<String, Problem> {
 }
 
 fn endpoint_url(context: &Context) -> Result<String, Problem> {
-    match &context.cluster()?.endpoint {
+    match node_endpoint(context.cluster()?) {
         Some(endpoint) => {
             let port = u16::try_from(endpoint.port).unwrap_or(API_PORT);
             Ok(format!("https://{}", authority(&endpoint.host, port)))

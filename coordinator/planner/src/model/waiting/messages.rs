@@ -81,6 +81,7 @@ impl fmt::Display for WaitReason {
                 f,
                 "{present} control planes are reachable, and the rotation needs {needed}"
             ),
+            LocalProxyNotReady(node) => write!(f, "the node-local proxy on {node} is not ready"),
             BalancerOutdated(node) => {
                 write!(
                     f,
@@ -228,7 +229,9 @@ impl fmt::Display for WaitReason {
                     Capability::RemoveUnstarted => "remove orphans safely",
                     Capability::UploadConfig => "update kubeadm's ConfigMaps",
                     Capability::Drill => "take part in a drill",
+                    Capability::NetworkDrill => "take part in a network drill",
                     Capability::Images => "update images",
+                    Capability::HighAvailability => "run a virtual IP or a node-local proxy",
                     Capability::ExternalEtcd => "use an external etcd",
                 };
                 write!(

@@ -2,6 +2,7 @@
 
 use super::ports::KUBELET_PORT;
 use crate::engine::state::ClusterRecord;
+use crate::spec::resolve::ETCD_CLIENT_PORT;
 use quorate_planner::model::{Drill, DrillTarget};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{DrillPart, Endpoint, Measure, ReplacePod, TakeDown};
@@ -36,9 +37,18 @@ fn watched(record: &ClusterRecord, drill: &Drill) -> Option<Endpoint> {
     let balancer = || spec.cluster.endpoint.as_ref().map(|it| it.port);
     let port = match drill.part {
         DrillTarget::LoadBalancer => balancer()?,
-        DrillTarget::ControlPlane | DrillTarget::Node if config.member => spec.api_port().into(),
-        DrillTarget::ControlPlane | DrillTarget::Node if config.worker => KUBELET_PORT,
-        DrillTarget::ControlPlane | DrillTarget::Node | DrillTarget::Pod => balancer()?,
+        DrillTarget::ControlPlane | DrillTarget::Node | DrillTarget::Network if config.etcd => {
+            ETCD_CLIENT_PORT.into()
+        }
+        DrillTarget::ControlPlane | DrillTarget::Node | DrillTarget::Network if config.member => {
+            spec.api_port().into()
+        }
+        DrillTarget::ControlPlane | DrillTarget::Node | DrillTarget::Network if config.worker => {
+            KUBELET_PORT
+        }
+        DrillTarget::ControlPlane | DrillTarget::Node | DrillTarget::Network | DrillTarget::Pod => {
+            balancer()?
+        }
     };
     Some(Endpoint {
         host: config.address.clone(),
@@ -51,6 +61,7 @@ pub fn part(part: DrillTarget) -> DrillPart {
         DrillTarget::ControlPlane => DrillPart::ControlPlane,
         DrillTarget::LoadBalancer => DrillPart::LoadBalancer,
         DrillTarget::Node => DrillPart::Node,
+        DrillTarget::Network => DrillPart::Network,
         DrillTarget::Pod => DrillPart::Pod,
     }
 }

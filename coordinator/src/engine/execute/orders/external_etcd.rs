@@ -13,6 +13,7 @@ pub fn adapt(spec: &Spec, cluster: &mut ClusterConfig, node: &mut NodeConfig) {
         // The version and the names are those of Kubernetes.
         cluster.version.clear();
         cluster.extra_names.clear();
+        cluster.node_local = false;
         cluster.endpoint.take_if(|_| !node.load_balancer);
     } else if node.member && spec.has_external_etcd() {
         let members = spec.etcd_members();
