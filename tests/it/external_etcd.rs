@@ -49,7 +49,15 @@ fn ensure_topology(fleet: &Fleet, etcd: &[&str], control_planes: &[&str]) -> Res
         let pods = host.ok(["ls", MANIFESTS])?;
         ensure!(!pods.contains("etcd"), "{name} runs {pods}");
     }
-    let words = ["-n", "kube-system", "get", "configmap", "kubeadm-config", "-o", "jsonpath={.data}"];
+    let words = [
+        "-n",
+        "kube-system",
+        "get",
+        "configmap",
+        "kubeadm-config",
+        "-o",
+        "jsonpath={.data}",
+    ];
     let config = done(fleet.node("n2")?, &words)?;
     for name in ["e1", "e2", "e3", "e4"] {
         let listed = config.contains(&url(&name)?);
@@ -60,15 +68,21 @@ fn ensure_topology(fleet: &Fleet, etcd: &[&str], control_planes: &[&str]) -> Res
 }
 
 fn form(fleet: &Fleet) -> Result<()> {
-    let mut text = kubernetes::file(fleet, CLUSTER, &["n1", "n2"], &[], Some("lb"))?.replace("[control-plane]", "[control-plane, worker]");
+    let mut text = kubernetes::file(fleet, CLUSTER, &["n1", "n2"], &[], Some("lb"))?
+        .replace("[control-plane]", "[control-plane, worker]");
     for name in FIRST {
         let address = fleet.node(name)?.ip();
         text += &format!("  - {{name: {name}, address: {address}, roles: [etcd]}}\n");
     }
     fleet.apply(&text, FORM)?;
     ensure_topology(fleet, &FIRST, &["n1", "n2"])?;
-    let check = fleet.quorate_output(&["check", CLUSTER, "-o", "json"], SOON)?.stdout;
-ensure!(check.contains("ApiServer") && !check.contains("\"fatal\""), "{check}");
+    let check = fleet
+        .quorate_output(&["check", CLUSTER, "-o", "json"], SOON)?
+        .stdout;
+    ensure!(
+        check.contains("ApiServer") && !check.contains("\"fatal\""),
+        "{check}"
+    );
     says_nothing_to_do(&fleet.apply(&text, FORM)?)
 }
 
@@ -79,7 +93,16 @@ fn replace(fleet: &Fleet, old: &str, new: &str) -> Result<()> {
     load.handshake_every(10.try_into()?);
     load.answered(SOME, ANSWERED)?;
     let address = fleet.node(new)?.ip().to_string();
-    let words = ["node", "replace", old, new, "--address", &address, "--yes", "--no-wait"];
+    let words = [
+        "node",
+        "replace",
+        old,
+        new,
+        "--address",
+        &address,
+        "--yes",
+        "--no-wait",
+    ];
     fleet.wait_operation(fleet.quorate(&words)?.trim(), FORM)?;
     load.answered(SOME, ANSWERED)?;
     ensure_no_failures(&load.finish()?, SOME)
@@ -96,7 +119,10 @@ fn replace_control_plane(fleet: &Fleet) -> Result<()> {
 }
 
 fn renew(fleet: &Fleet) -> Result<()> {
-    let files = [("e2", "/etc/quorate/etcd/pki/server.crt"), ("n2", "/etc/kubernetes/pki/apiserver-etcd-client.crt")];
+    let files = [
+        ("e2", "/etc/quorate/etcd/pki/server.crt"),
+        ("n2", "/etc/kubernetes/pki/apiserver-etcd-client.crt"),
+    ];
     let read = |(name, file): (&str, &str)| fleet.node(name)?.ok(["cat", file]);
     let before = files.into_iter().map(read).collect::<Result<Vec<_>>>()?;
     certificates::change(fleet, &["renew"])?;

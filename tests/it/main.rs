@@ -12,6 +12,7 @@ mod diagnosis;
 mod drill;
 mod endpoint_modes;
 mod external;
+mod external_etcd;
 mod external_kubernetes;
 mod faults;
 mod forget_and_reform;

@@ -63,9 +63,10 @@ tests! {
     // For a standalone etcd, Init, StartMember and FinishMember need the real process, so only the host tests interrupt them.
     init: Init => Run(vec![kubeadm::init()]),
     export_join_material: ExportJoinMaterial => Run(vec![etcd::export()]),
-    prepare_member: PrepareMember => Run(vec![etcd::prepare_member(), kubeadm::prepare_member()]),
+    prepare_member: PrepareMember => Run(vec![etcd::prepare_member(), kubeadm::prepare_member(), kubeadm::prepare_first_control_plane()]),
     start_member: StartMember => Run(vec![kubeadm::start_member()]),
     finish_member: FinishMember => Run(vec![kubeadm::finish_member()]),
+    set_etcd_servers: SetEtcdServers => Run(vec![kubeadm::set_etcd_servers()]),
     join_worker: JoinWorker => Run(vec![kubeadm::join_worker()]),
     configure_load_balancer: ConfigureLoadBalancer => Run(vec![etcd::configure_load_balancer()]),
     configure_local_proxy: ConfigureLocalProxy => Run(vec![kubeadm::configure_local_proxy(), kubeadm::remove_local_proxy()]),

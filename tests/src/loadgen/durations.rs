@@ -59,7 +59,7 @@ const fn real_ms(action: &Action) -> u64 {
         Action::SetNodeEndpoint(_) => 1_500,
         // Ten pods are replaced and become ready.
         Action::RestartKubeProxy(_) => 4_000,
-        Action::RenewCertificates(_) => 20_000,
+        Action::RenewCertificates(_) | Action::SetEtcdServers(_) => 20_000,
         Action::ApproveServing(_) | Action::TaintNode(_) | Action::UntaintNode(_) => 50,
         Action::DrainNode(_) => 5_000,
         Action::TransferLeadership(_) => 200,

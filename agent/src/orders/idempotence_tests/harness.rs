@@ -41,6 +41,7 @@ const IGNORED: [&str; 2] = ["run/", "var/lib/quorate-agent/programs.json"];
 pub struct Case {
     pub distribution: Distribution,
     pub node: NodeConfig,
+    pub etcd_servers: Vec<String>,
     pub material: Option<JoinMaterial>,
     pub action: Action,
     pub setup: fn(&TestEnv<'_>),
@@ -51,6 +52,7 @@ pub fn case(distribution: Distribution, action: Action, setup: fn(&TestEnv<'_>))
     Case {
         distribution,
         node: member(),
+        etcd_servers: Vec::new(),
         material: None,
         action,
         setup,
@@ -170,7 +172,10 @@ impl<'a> TestEnv<'a> {
         context.material = case.material.clone().map(Arc::new);
         context.order = Arc::new(Order {
             id: "01JD0000000000000000000001".into(),
-            cluster: Some(cluster(case.distribution)),
+            cluster: Some(ClusterConfig {
+                etcd_servers: case.etcd_servers.clone(),
+                ..cluster(case.distribution)
+            }),
             node: Some(case.node.clone()),
             action: Some(case.action.clone()),
             ..Order::default()

@@ -3,19 +3,21 @@
 use super::fake_machine::NO_SWAP;
 use super::harness::{Case, TestEnv, case};
 use crate::kube::kubeconfig::with_server;
-use crate::kube::objects::nodes;
+use crate::kube::objects::{kubeadm_config, nodes};
 use crate::kube::testing::kubeconfig_for;
 use crate::kubeadm::layout::SHARED_KEYS;
 use crate::orders::testing::{binary_artifact, endpoint_at};
+use quorate_pki::Ca;
 use quorate_proto::v1::Distribution::Kubeadm;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
     ArtifactKind, ArtifactRef, ContainerdConfig, CreateCa, FinishMember, Init, Install,
-    JoinMaterial, JoinWorker, MemberAddress, PrepareMember, Reset, SetNodeEndpoint, StartMember,
-    StopNode, StopServing,
+    JoinMaterial, JoinWorker, MemberAddress, PrepareMember, Reset, SetEtcdServers, SetNodeEndpoint,
+    StartMember, StopNode, StopServing,
 };
 use serde_json::json;
 use sha2::{Digest, Sha256};
+use std::time::{Duration, SystemTime};
 
 const KUBELET: &str = "kubelet.service";
 const CONTAINERD: &str = "containerd.service";
@@ -28,6 +30,7 @@ kubectl\t1.33.13-1.1\tinstall\tinstalled\t
 kubelet\t1.33.13-1.1\tinstall\tinstalled\t
 ";
 const OLD: &str = "https://old:6443";
+const EXTERNAL_ETCD: &str = "https://10.0.0.9:2379";
 
 fn worker(mut case: Case) -> Case {
     (case.node.member, case.node.worker) = (false, true);
@@ -255,4 +258,42 @@ pub fn remove_local_proxy() -> Case {
             env.runs("quorate-local-proxy.service");
         },
     )
+}
+
+/// With external etcd, the first control plane receives only the etcd CA.
+pub fn prepare_first_control_plane() -> Case {
+    let ca = Ca::create("etcd", Duration::from_secs(3_600), SystemTime::now()).expect("a CA");
+    let file = |name: &str, text: &str| (name.to_owned(), text.as_bytes().to_vec());
+    Case {
+        etcd_servers: vec![EXTERNAL_ETCD.into()],
+        material: Some(JoinMaterial {
+            files: [file("ca.crt", ca.cert_pem()), file("ca.key", ca.key_pem())].into(),
+            ..JoinMaterial::default()
+        }),
+        ..prepare_member()
+    }
+}
+
+/// A recovery has set the manifests aside.
+pub fn set_etcd_servers() -> Case {
+    let setup = |env: &TestEnv<'_>| {
+        is_prepared(env);
+        env.control_plane();
+        env.write("/etc/kubernetes/manifests/.keep", "");
+        env.write(
+            "/etc/kubernetes/tmp/kube-apiserver.yaml",
+            "- --etcd-servers=https://old:2379\n",
+        );
+        env.write("/etc/kubernetes/tmp/kube-scheduler.yaml", "kind: Pod\n");
+        env.api.put("/readyz", json!("ok"));
+        let data = json!({"ClusterConfiguration": "etcd: {external: {endpoints: [old]}}\n"});
+        env.api.put(
+            kubeadm_config::PATH,
+            json!({"metadata": {"name": "x"}, "data": data}),
+        );
+    };
+    Case {
+        etcd_servers: vec![EXTERNAL_ETCD.into()],
+        ..case(Kubeadm, Action::SetEtcdServers(SetEtcdServers {}), setup)
+    }
 }

@@ -151,6 +151,7 @@ pub enum WaitReason {
     /// The cluster's endpoint is this node's address.
     NodeIsEndpoint(NodeName),
     LastBalancer(NodeName),
+    LastControlPlane(NodeName),
     /// The node was unreachable when the cluster was stopped.
     StoppedOnReturn(NodeName),
     NodeNotReady(NodeName),

@@ -169,6 +169,10 @@ fn downtime(
         Balancing::Managed => takes_balancer(drill, node),
         Balancing::None | Balancing::External => takes_member(drill, node),
     };
+    // With stacked etcd, the quorum already protects the last control plane.
+    if takes_member(drill, node) && !node.holds_etcd() && desired.control_planes().count() == 1 {
+        return Some(WaitReason::LastControlPlane(node.name.clone()));
+    }
     if is_endpoint(node) && serves {
         return Some(WaitReason::NodeIsEndpoint(node.name.clone()));
     }

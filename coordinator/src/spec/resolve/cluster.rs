@@ -48,6 +48,7 @@ impl Resolver<'_> {
             kubeadm_documents: texts.to_vec(),
             ignore_preflight_errors: self.file.ignore_preflight_errors.clone(),
             token_ttl: "15m".into(),
+            etcd_servers: Vec::new(),
             node_local: self.node_local(),
         }
     }

@@ -46,15 +46,13 @@ pub async fn run(context: &Context) -> Done {
         let text = with_servers(&files::read_text(&parked)?, servers)?;
         files::write_like(&parked, &parked, text.as_bytes())?;
     }
-    let recovered = stop::are_controllers_parked(paths);
-    stop::restore_manifests(paths)?;
-    wait::api_ready(context).await?;
-    if recovered {
+    if stop::are_controllers_parked(paths) {
         // The kubelet's watches may be ahead of the recovered data.
         context.say("restarting the kubelet");
         service::restart(kubelet::UNIT).await?;
-        wait::kubelet(context).await?;
     }
+    stop::restore_manifests(paths)?;
+    wait::api_ready(context).await?;
     update_kubeadm_config(context, servers).await?;
     markers::update(paths, |markers| markers.etcd_servers.clone_from(servers))?;
     Ok(Outcome::done())

@@ -213,6 +213,7 @@ impl fmt::Display for WaitReason {
                 f,
                 "the API server on {node} does not use the current etcd members yet"
             ),
+            LastControlPlane(node) => write!(f, "{node} is the only control plane"),
             NoCaSource => write!(
                 f,
                 "no control plane that has the Kubernetes CAs can be reached"

@@ -217,7 +217,9 @@ fn refusal(record: &ClusterRecord, blocker: &WaitReason) -> Problem {
     }
     if matches!(
         blocker,
-        WaitReason::NodeIsEndpoint(_) | WaitReason::LastBalancer(_)
+        WaitReason::NodeIsEndpoint(_)
+            | WaitReason::LastBalancer(_)
+            | WaitReason::LastControlPlane(_)
     ) {
         return problem("refused-downtime")
             .because("clients could not reach the cluster during the drill")

@@ -96,13 +96,14 @@ fn stages(proposal: &Proposal) -> Vec<PlanStage> {
 
 /// Describes what the drill takes down on the node, without a graceful shutdown.
 fn taken_down(proposal: &Proposal, node: &DesiredNode) -> String {
-    let kubernetes = proposal.desired.distribution == Distribution::Kubeadm;
+    let kubernetes =
+        proposal.desired.distribution == Distribution::Kubeadm && node.runs_workloads();
     let control = match kubernetes {
         true => "its control plane and its kubelet",
         false => "its etcd",
     };
     let balancer = node.balancer.then_some("its load balancer");
-    let cluster_services = match (kubernetes, node.control_plane || node.worker) {
+    let cluster_services = match (kubernetes, node.is_server() || node.worker) {
         (true, true) => Some("its kubelet and all containers"),
         (false, true) => Some(control),
         (true | false, false) => None,
