@@ -9,7 +9,7 @@ use crate::model::{
     Observed,
 };
 
-/// Whether this control plane answers clients, or `None` if that is unknown.
+/// Whether this control plane or etcd member answers clients, or `None` if that is unknown.
 pub fn serves(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> Option<bool> {
     let api_ready = || facts.node(&node.name).api_ready.known().copied();
     if node.etcd == EtcdPlacement::Remote {

@@ -24,10 +24,11 @@ pub async fn run(context: &Context, action: &FinishMember) -> Done {
     ownership::require(context)?;
     let config = Config::build(context.cluster()?, context.node()?)?;
     let markers = markers::load(&context.paths)?;
-    // A bootstrap node that has rejoined was prepared like any other joining node.
     let external = context.has_external_etcd();
     let first = match external {
+        // With external etcd, the control plane that created the CAs bootstraps the cluster.
         true => !markers.ca.is_empty(),
+        // A bootstrap node that has rejoined was prepared like any other joining node.
         false => !markers.init.is_empty() && markers.prepared.is_empty(),
     };
     let bootstraps = first && markers.finished.is_empty();
