@@ -33,7 +33,11 @@ pub fn unproven<'a>(
 ) -> impl Iterator<Item = &'a NodeName> {
     let verify = facts.verify_balancer && desired.virtual_ip.is_some();
     let split = verify && holders(facts, desired).len() > 1;
-    let names = desired.nodes.central().map(|node| &node.name);
+    let callers = desired
+        .nodes
+        .central()
+        .filter(|it| it.control_plane || it.balancer);
+    let names = callers.map(|node| &node.name);
     names.filter(move |name| verify && (split || !facts.probed.contains(name)))
 }
 

@@ -30,6 +30,8 @@ pub enum Capability {
     Images,
     /// Runs keepalived and the node-local proxy, and adds their packages to a running node.
     HighAvailability,
+    /// Running a control plane whose etcd is on other nodes.
+    ExternalEtcd,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -157,6 +157,10 @@ pub enum Step {
     TakeDown {
         node: NodeName,
     },
+    /// Restarts the node's API server with the current members of the external etcd.
+    SetEtcdServers {
+        node: NodeName,
+    },
 }
 
 impl Step {
@@ -198,6 +202,7 @@ impl Step {
             Step::CheckStorage { .. } => StepKind::CheckStorage,
             Step::Measure { .. } => StepKind::Measure,
             Step::TakeDown { .. } => StepKind::TakeDown,
+            Step::SetEtcdServers { .. } => StepKind::SetEtcdServers,
         }
     }
 
@@ -245,6 +250,7 @@ impl Step {
             | Step::StopNode { node }
             | Step::StartNode { node }
             | Step::TakeDown { node }
+            | Step::SetEtcdServers { node }
             | Step::Renew { node } => (node, node),
             Step::ConfigureNode { node, via }
             | Step::DeleteNode { node, via, .. }

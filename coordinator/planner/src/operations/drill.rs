@@ -120,7 +120,7 @@ pub fn blockers(facts: &Facts, desired: &DesiredState, drill: &Drill) -> Vec<Wai
 
 fn takes_member(drill: &Drill, node: &DesiredNode) -> bool {
     match drill.part {
-        DrillTarget::ControlPlane | DrillTarget::Node | DrillTarget::Network => node.control_plane,
+        DrillTarget::ControlPlane | DrillTarget::Node | DrillTarget::Network => node.is_server(),
         DrillTarget::LoadBalancer | DrillTarget::Pod => false,
     }
 }
@@ -169,6 +169,10 @@ fn downtime(
         Balancing::Managed => takes_balancer(drill, node),
         Balancing::None | Balancing::External => takes_member(drill, node),
     };
+    // With stacked etcd, the quorum already protects the last control plane.
+    if takes_member(drill, node) && !node.holds_etcd() && desired.control_planes().count() == 1 {
+        return Some(WaitReason::LastControlPlane(node.name.clone()));
+    }
     if is_endpoint(node) && serves {
         return Some(WaitReason::NodeIsEndpoint(node.name.clone()));
     }

@@ -63,6 +63,7 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
         old_endpoint_clients: dialers,
         stale_proxies: endpoint::stale_proxies(sources),
         formed: sources.record.formed,
+        api_formed: sources.record.api_formed,
         may_hold_data: names(&sources.record.may_hold_data),
         out_of_balancers_since: tracker.out_of_balancers_since(),
         out_of_service: sources
@@ -152,7 +153,7 @@ fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>
 }
 
 /// The protocol version that introduced each capability.
-const SINCE: [(Capability, u32); 7] = [
+const SINCE: [(Capability, u32); 8] = [
     (Capability::TransferLeadership, 1),
     (Capability::RemoveUnstarted, 1),
     (Capability::Drill, 2),
@@ -160,6 +161,7 @@ const SINCE: [(Capability, u32); 7] = [
     (Capability::Images, 3),
     (Capability::HighAvailability, 4),
     (Capability::NetworkDrill, 4),
+    (Capability::ExternalEtcd, 4),
 ];
 
 fn missing_capabilities(agent: &AgentState) -> BTreeSet<Capability> {
@@ -200,6 +202,7 @@ fn markers(sources: &Sources<'_>, name: &NodeName, report: &NodeReport) -> Marke
             && desired::is_outdated(sources.record, name, &wire.prepared),
         finished: set(&wire.finished),
         worker: set(&wire.worker),
+        etcd_servers: wire.etcd_servers.iter().cloned().collect(),
         manifests: Digest(if ours {
             wire.manifests.clone()
         } else {

@@ -6,7 +6,7 @@ use crate::spec::file::{self, DistributionField, Mode};
 use crate::spec::syntax::is_reserved;
 use quorate_proto::kubeadm::LOCAL_PROXY;
 use quorate_proto::ports;
-use quorate_proto::v1::{Endpoint, NodeConfig};
+use quorate_proto::v1::{Distribution, Endpoint, NodeConfig};
 use std::collections::BTreeSet;
 
 impl Resolver<'_> {
@@ -85,7 +85,10 @@ impl Resolver<'_> {
         let extra = frontends.iter().map(|it| (FRONTENDS, u32::from(it.port)));
         let listens: Vec<(&str, u32)> = own.chain(extra).collect();
 
-        let mut taken = ports::for_roles(self.distribution(), node.member, node.worker);
+        let mut taken = match node.etcd {
+            true => ports::for_roles(Distribution::Etcd, true, false),
+            false => ports::for_roles(self.distribution(), node.member, node.worker),
+        };
         if self.file.load_balancer.node_local && (node.member || node.worker) {
             taken.insert(LOCAL_PROXY.1, "the node-local proxy");
         }

@@ -209,6 +209,16 @@ impl fmt::Display for WaitReason {
                 "{node} cannot be reached and is stopped when it reconnects"
             ),
             NodeNotReady(node) => write!(f, "the Node {node} is not Ready"),
+            EtcdServersOutdated(node) => write!(
+                f,
+                "the API server on {node} does not use the current etcd members yet"
+            ),
+            LastControlPlane(node) => write!(f, "{node} is the only control plane"),
+            NoCaSource => write!(
+                f,
+                "no control plane that has the Kubernetes CAs can be reached"
+            ),
+            EtcdForming => write!(f, "the etcd nodes are still joining"),
             StepRunning(node) => write!(f, "a step is running on {node}"),
             AgentTooOld {
                 node,
@@ -223,6 +233,7 @@ impl fmt::Display for WaitReason {
                     Capability::NetworkDrill => "take part in a network drill",
                     Capability::Images => "update images",
                     Capability::HighAvailability => "run a virtual IP or a node-local proxy",
+                    Capability::ExternalEtcd => "use an external etcd",
                 };
                 write!(
                     f,

@@ -68,7 +68,7 @@ pub struct Surroundings {
 
 /// The nodes that the cluster file makes etcd voters.
 pub fn voters(desired: &DesiredState) -> impl Iterator<Item = &DesiredNode> {
-    desired.control_planes()
+    desired.etcd_members()
 }
 
 /// The cluster as its file will make it.

@@ -2,6 +2,7 @@
 
 use super::ports::KUBELET_PORT;
 use crate::engine::state::ClusterRecord;
+use crate::spec::resolve::ETCD_CLIENT_PORT;
 use quorate_planner::model::{Drill, DrillTarget};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{DrillPart, Endpoint, Measure, ReplacePod, TakeDown};
@@ -36,6 +37,9 @@ fn watched(record: &ClusterRecord, drill: &Drill) -> Option<Endpoint> {
     let balancer = || spec.cluster.endpoint.as_ref().map(|it| it.port);
     let port = match drill.part {
         DrillTarget::LoadBalancer => balancer()?,
+        DrillTarget::ControlPlane | DrillTarget::Node | DrillTarget::Network if config.etcd => {
+            ETCD_CLIENT_PORT.into()
+        }
         DrillTarget::ControlPlane | DrillTarget::Node | DrillTarget::Network if config.member => {
             spec.api_port().into()
         }

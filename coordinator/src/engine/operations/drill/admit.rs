@@ -157,7 +157,7 @@ fn subject(
     let cluster = &record.name;
     let named = NodeName(request.subject.clone());
     let has_role: fn(&DesiredNode) -> bool = match part {
-        DrillTarget::ControlPlane => |it| it.control_plane,
+        DrillTarget::ControlPlane => DesiredNode::is_server,
         DrillTarget::LoadBalancer => |it| it.balancer,
         DrillTarget::Node | DrillTarget::Network => |_| true,
         DrillTarget::Pod => return validate_pod(request, desired).map(|()| None),
@@ -217,7 +217,9 @@ fn refusal(record: &ClusterRecord, blocker: &WaitReason) -> Problem {
     }
     if matches!(
         blocker,
-        WaitReason::NodeIsEndpoint(_) | WaitReason::LastBalancer(_)
+        WaitReason::NodeIsEndpoint(_)
+            | WaitReason::LastBalancer(_)
+            | WaitReason::LastControlPlane(_)
     ) {
         return problem("refused-downtime")
             .because("clients could not reach the cluster during the drill")
