@@ -20,18 +20,21 @@ pub fn refusals(old: &Spec, new: &Spec) -> Vec<Problem> {
         };
         refusals.push(fixed("etcd topology", topology(old), topology(new), "keep the nodes with the role etcd as they are, or create a new cluster with another name"));
     }
-    let is_endpoint = |ip: &&String| old.cluster.endpoint.iter().any(|it| it.host == **ip);
-    if let Some(ip) = old.virtual_ip.as_ref().filter(is_endpoint)
-        && old.virtual_ip != new.virtual_ip
-    {
-        refusals.push(fixed(
+    refusals
+}
+
+/// The refusal of a change to the virtual IP that is the endpoint.
+pub fn virtual_ip(old: &Spec, new: &Spec) -> Option<Problem> {
+    let ip = old.virtual_ip.as_ref()?;
+    let is_endpoint = old.cluster.endpoint.iter().any(|it| it.host == *ip);
+    (is_endpoint && old.virtual_ip != new.virtual_ip).then(|| {
+        fixed(
             "loadBalancer.virtualIP",
             ip,
             new.virtual_ip.as_deref().unwrap_or_default(),
             "it is the cluster's endpoint, so move the endpoint first, for example to a load balancer's own address: quorate endpoint rotate --cluster NAME HOST:PORT",
-        ));
-    }
-    refusals
+        )
+    })
 }
 
 fn of_node(old: &Spec, new: &Spec, node: &SpecNode) -> Vec<Problem> {

@@ -35,7 +35,7 @@ fn evaluate(address: &str, holders: &[String], answer: &DialResult) -> Result<()
             format!("the network does not carry the virtual IP {address}: {holder} holds it, but this node cannot reach it ({reason})"),
         )
         .because("most clouds deliver only the addresses that they have assigned to a machine, and a firewall may drop the packets")
-        .next("allow the address on the load balancers' ports (in OpenStack, as an allowed address pair), or remove loadBalancer.virtualIP and use loadBalancer.nodeLocal or an external load balancer")),
+        .next("allow the address on the load balancers' ports (in OpenStack, as an allowed address pair), or remove loadBalancer.virtualIP and use loadBalancer.nodeLocal or an external load balancer; if it is the endpoint of a new cluster, first run quorate cluster forget --reset")),
     }
 }
 

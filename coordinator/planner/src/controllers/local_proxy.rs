@@ -12,7 +12,8 @@ pub fn step(
     let proxy = facts.node(&node.name).local_proxy.known()?.as_ref();
     let is_needed =
         node.runs_workloads() && (proxy.is_some() || !desired.is_being_removed(&node.name));
-    let members = if desired.node_local && is_needed {
+    let in_use = || proxy.is_some() && !is_unused(facts, &node.name);
+    let members = if is_needed && (desired.node_local || in_use()) {
         let none = BTreeSet::new();
         let wanted = backends(
             facts,
@@ -24,7 +25,7 @@ pub fn step(
             return None;
         }
         Some(wanted)
-    } else if proxy.is_some() && is_unused(facts, &node.name) {
+    } else if proxy.is_some() {
         None
     } else {
         return None;

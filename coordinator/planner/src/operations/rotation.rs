@@ -197,7 +197,8 @@ pub fn caught_up(facts: &Facts, desired: &DesiredState) -> BTreeSet<NodeName> {
         objects
             .filter(|it| !it.proxy.is_empty())
             .and_then(|it| it.proxies.get(name))
-            .is_none_or(|held| held == &wanted)
+            // A pod without a recorded address started with the proxy's, which no rotation changes.
+            .is_none_or(|held| held == &wanted || (held.is_empty() && desired.node_local))
     };
     let caught_up = |name: &&NodeName| match desired.node(name) {
         None => true,

@@ -33,14 +33,17 @@ pub fn action(
             .collect(),
         check: HealthCheck::Tcp as i32,
     });
-    let peers = balancers(record).filter(|it| it.config.name != node);
+    let own = spec.node(node).map(|it| &it.config.address);
+    let peers = balancers(record).map(|it| &it.config.address);
+    let mut peers: BTreeSet<&String> = peers.chain(&record.lost_balancers).collect();
+    peers.retain(|it| Some(*it) != own);
     with_digest(ConfigureLoadBalancer {
         digest: String::new(),
         frontends: api.chain(extra).collect(),
         stats_port: spec.stats_port.into(),
         virtual_ip: spec.virtual_ip.clone().map(|address| VirtualIp {
             address,
-            peers: peers.map(|it| it.config.address.clone()).collect(),
+            peers: peers.into_iter().cloned().collect(),
         }),
     })
 }
@@ -212,7 +215,13 @@ pub fn retired_after(record: &ClusterRecord, rotation: &Rotation) -> BTreeSet<St
         balancers_at(record, &rotation.target),
     );
     if new.is_empty() {
-        return old;
+        // A name that replaces the virtual IP usually resolves to it.
+        let from_virtual = record.spec.virtual_ip.as_ref() == Some(&other.host);
+        let to_member = (record.spec.members()).any(|it| it.config.address == rotation.target.host);
+        return match from_virtual && !to_member {
+            true => record.retired.clone(),
+            false => old,
+        };
     }
     let retired: BTreeSet<String> = record.retired.union(&old).cloned().collect();
     retired.difference(&new).cloned().collect()

@@ -15,6 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The name under which the coordinator itself appears: in the audit log, and as the owner of its certificates.
 pub const COORDINATOR: &str = "coordinator";
+/// The holder of the virtual IP sends each of them two packets a second.
+const MAX_LOST_BALANCERS: usize = 4;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ClusterRecord {
@@ -55,6 +57,10 @@ pub struct ClusterRecord {
     #[serde(default)]
     pub retired: BTreeSet<String>,
 
+    /// The addresses of load balancers that were removed without a reset, oldest first. They stay peers of the virtual IP: if one starts
+    /// again and hears no holder, it takes the address too.
+    #[serde(default)]
+    pub lost_balancers: Vec<String>,
     /// The cluster is never bootstrapped again: a second member has joined, a node was removed or replaced, or the cluster was recovered.
     /// The name of the bootstrap node may belong to another machine by now.
     #[serde(default)]
@@ -110,6 +116,7 @@ impl ClusterRecord {
             switching_nodes: false,
             external: false,
             retired: BTreeSet::new(),
+            lost_balancers: Vec::new(),
             formed: false,
             api_formed: false,
             bootstrapped: false,
@@ -121,6 +128,16 @@ impl ClusterRecord {
             removed_at_revision: BTreeMap::new(),
             in_effect: InEffect::default(),
             uploaded_documents: None,
+        }
+    }
+
+    /// Call this before a node that was not reset leaves the desired state.
+    pub fn remember_lost(&mut self, node: &str) {
+        let node = self.spec.node(node).map(|it| &it.config);
+        if let Some(node) = node.filter(|it| it.load_balancer && self.spec.virtual_ip.is_some()) {
+            self.lost_balancers.push(node.address.clone());
+            let excess = self.lost_balancers.len().saturating_sub(MAX_LOST_BALANCERS);
+            self.lost_balancers.drain(..excess);
         }
     }
 

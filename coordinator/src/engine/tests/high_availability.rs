@@ -1,7 +1,8 @@
 //! The virtual IP, the node-local proxies and the placement of DNS.
 
 use super::*;
-use quorate_proto::v1::{DnsView, Endpoint, RotateEndpointRequest};
+use crate::engine::state::load_balancer;
+use quorate_proto::v1::{DnsView, Endpoint, RepairEndpointRequest, RotateEndpointRequest};
 
 const PROXY: &str = "127.0.0.1:6444";
 const FIRST: &str = "10.0.0.1:6443";
@@ -143,6 +144,38 @@ async fn a_removed_control_plane_leaves_the_proxies_and_keeps_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_dead_load_balancer_stays_a_peer_after_its_removal() {
+    let (world, _, engine) = bootstrap(World::new(&FOUR), cluster(VIRTUAL, BOTH)).await;
+    power_off(&world, &["n3"]).await;
+    remove(&engine, dead(removal("n3"))).await;
+    let order = load_balancer::action(&cluster_record(&engine), "n1", &Default::default());
+    assert_eq!(
+        order.virtual_ip.expect("a virtual IP").peers,
+        ["10.0.0.2", "10.0.0.3"]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_name_for_the_virtual_ip_keeps_the_load_balancers_and_an_absent_node_catches_up() {
+    let (world, _, engine) = bootstrap(World::new(&FOUR), cluster(VIRTUAL, BOTH)).await;
+    rotate(&engine, "api.example:8443").await;
+    assert_eq!(THREE.map(|it| api_backends(&world, it)), [3; 3]);
+    power_off(&world, &["n4"]).await;
+    let repair = engine
+        .repair_endpoint(
+            WHO,
+            RepairEndpointRequest {
+                cluster: "c".into(),
+            },
+        )
+        .await;
+    done(&engine, &repair.expect("admitted").operation).await;
+    set_alive(&world, &["n4"], true);
+    sleep_secs(60).await;
+    assert_eq!(cluster_record(&engine).missed_rotation.len(), 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn two_holders_fail_an_apply_and_a_check() {
     let file = file(3, true).replace("mode: managed", "mode: managed, virtualIP: 10.0.0.100");
     let (world, _, engine) =
@@ -190,6 +223,10 @@ async fn mistakes_in_the_file_are_named() {
         ),
         ("mode: managed, virtualIP: 10.0.0.4", "is the address of n4"),
         ("mode: managed, virtualIP: 'fd00::1'", "IP family"),
+        (
+            "mode: managed, virtualIP: 10.0.0.100, statsPort: 0",
+            "cannot be 0",
+        ),
         ("mode: managed, virtualIP: 10.96.0.9", "serviceSubnet"),
         (
             "mode: managed, nodeLocal: true, statsPort: 6444",

@@ -16,6 +16,12 @@ impl Resolver<'_> {
         if self.file.load_balancer.mode != Mode::Managed {
             self.report(VIRTUAL_IP, "a virtual IP moves between managed load balancers: set loadBalancer.mode to managed, and give nodes the role load-balancer");
         }
+        if self.file.load_balancer.stats_port == Some(0) {
+            self.report(
+                "loadBalancer.statsPort",
+                "keepalived checks HAProxy on this port, so it cannot be 0 with a virtual IP",
+            );
+        }
         // keepalived's own configuration has a prefix length, which is not needed here.
         let bare = text.trim_matches(['[', ']']).parse().ok();
         let parsed: Option<IpAddr> = bare.or_else(|| Some(cidr::parse(text)?.addr()));

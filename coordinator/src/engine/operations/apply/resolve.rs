@@ -7,7 +7,7 @@ use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired, images, pending_settings};
 use crate::spec::resolve::{self, Examined};
 use crate::spec::{Spec, compare};
-use quorate_planner::model::{Capability, Facts, NodeName};
+use quorate_planner::model::{Capability, Facts, NodeName, VirtualIpState};
 use quorate_planner::safety::quorum;
 use quorate_proto::v1::*;
 use std::cell::LazyCell;
@@ -91,6 +91,9 @@ pub fn evaluate(
     record.images = images;
     let seen = Observation::of(shared, &record)?;
     refusals.extend(unreachable(&seen.facts, &record.spec, &known_nodes));
+    if let Some(old) = formed {
+        refusals.extend(virtual_ip_in_use(&seen.facts, &old.spec, &record.spec));
+    }
     refusals.extend(too_old(&seen.facts, &record.spec));
     if let Some(old) = &existing {
         record.in_effect =
@@ -170,6 +173,19 @@ fn unreachable(facts: &Facts, spec: &Spec, known: &BTreeSet<String>) -> Vec<Prob
         }));
     }
     problems
+}
+
+/// Refuses to take away the virtual IP that is the endpoint, unless it is known that quorate has never brought it up.
+fn virtual_ip_in_use(facts: &Facts, old: &Spec, new: &Spec) -> Option<Problem> {
+    let mut balancers = old.nodes.central().filter(|it| it.config.load_balancer);
+    let may_run = balancers.any(|node| {
+        let balancer = facts
+            .node(&NodeName(node.config.name.clone()))
+            .balancer
+            .known();
+        balancer.is_none_or(|it| it.virtual_ip != VirtualIpState::Off)
+    });
+    compare::virtual_ip(old, new).filter(|_| may_run)
 }
 
 /// Refuses a virtual IP or node-local proxies if an agent that would run them is too old.

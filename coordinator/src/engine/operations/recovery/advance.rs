@@ -72,6 +72,9 @@ fn recovered_record(mut record: ClusterRecord, recovery: &Recovery) -> ClusterRe
 
     record.revision += 1;
     record.bootstrap_node = Some(recovery.node.0.clone());
+    for node in &recovery.lost {
+        record.remember_lost(&node.0);
+    }
     record.spec.nodes.retain(|it| !is_lost(&it.config.name));
     record.retired.retain(|it| !is_lost(it));
     record.missed_rotation.retain(|it| !is_lost(it));

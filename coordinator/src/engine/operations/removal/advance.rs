@@ -79,6 +79,9 @@ fn without_node(mut record: ClusterRecord, removal: &Removal) -> ClusterRecord {
     let node = &removal.node.0;
 
     record.revision += 1;
+    if !removal.reset {
+        record.remember_lost(node);
+    }
     if removal.replacement.as_ref() != Some(&removal.node) {
         record.spec.nodes.retain(|it| &it.config.name != node);
         if record.bootstrap_node.as_ref() == Some(node) {
