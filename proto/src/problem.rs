@@ -11,6 +11,12 @@ pub const POD_CANNOT_START: &str = "pod-cannot-start";
 pub const MANIFESTS_REFUSED: &str = "manifests-refused";
 /// The code for a cluster DNS that does not resolve Services.
 pub const DNS_UNAVAILABLE: &str = "dns-unavailable";
+/// The code for an update whose checks found a fatal problem before anything changed.
+pub const UPDATE_REFUSED: &str = "update-refused";
+/// The code for an update that failed, after which the node runs as it did before.
+pub const UPDATE_ROLLED_BACK: &str = "update-rolled-back";
+/// The code for an update that failed, and could not be undone.
+pub const UPDATE_FAILED: &str = "update-failed";
 /// The code for an order that was ended by `CancelOrder`.
 pub const ORDER_CANCELLED: &str = "order-cancelled";
 /// The text of the DNS or kube-proxy finding if the cluster does not have that component.
@@ -26,6 +32,9 @@ impl Problem {
             POD_CANNOT_START,
             MANIFESTS_REFUSED,
             DNS_UNAVAILABLE,
+            UPDATE_REFUSED,
+            UPDATE_ROLLED_BACK,
+            UPDATE_FAILED,
         ]
         .contains(&self.code.as_str())
     }

@@ -30,6 +30,8 @@ pub enum Capability {
     Images,
     /// Runs keepalived and the node-local proxy, and adds their packages to a running node.
     HighAvailability,
+    /// Updates and reboots a running node.
+    Update,
     /// Running a control plane whose etcd is on other nodes.
     ExternalEtcd,
 }

@@ -116,6 +116,11 @@ pub enum Step {
         node: NodeName,
         via: NodeName,
     },
+    /// Makes a drained node schedulable again.
+    Uncordon {
+        node: NodeName,
+        via: NodeName,
+    },
     /// Taints a dead node as out of service, which frees its pods and volumes.
     TaintNode {
         node: NodeName,
@@ -193,6 +198,7 @@ impl Step {
             Step::Renew { .. } => StepKind::Renew,
             Step::ApproveServing { .. } => StepKind::ApproveServing,
             Step::Drain { .. } => StepKind::Drain,
+            Step::Uncordon { .. } => StepKind::Uncordon,
             Step::TransferLeadership { .. } => StepKind::TransferLeadership,
             Step::StopServing { .. } => StepKind::StopServing,
             Step::TaintNode { .. } => StepKind::TaintNode,
@@ -258,6 +264,7 @@ impl Step {
             | Step::UntaintNode { node, via }
             | Step::CheckStorage { node, via }
             | Step::Measure { node, via }
+            | Step::Uncordon { node, via }
             | Step::Drain { node, via } => (via, node),
             Step::ApplyManifests { via }
             | Step::UploadConfig { via }

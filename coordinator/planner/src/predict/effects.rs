@@ -227,6 +227,7 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
             });
         }
         Step::Drain { .. }
+        | Step::Uncordon { .. }
         | Step::TaintNode { .. }
         | Step::UntaintNode { .. }
         | Step::StopNode { .. }

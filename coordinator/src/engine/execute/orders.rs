@@ -224,6 +224,12 @@ impl<'a> OrderBuilder<'a> {
             Step::Drain { node, .. } => Action::DrainNode(DrainNode {
                 name: name(node),
                 within_seconds: DRAIN_SECONDS,
+                temporary: !desired.is_being_removed(node),
+                force: false,
+            }),
+            Step::Uncordon { node, .. } => Action::UncordonNode(UncordonNode {
+                name: name(node),
+                only_temporary: true,
             }),
             Step::TransferLeadership {
                 leader, transferee, ..

@@ -153,7 +153,7 @@ fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>
 }
 
 /// The protocol version that introduced each capability.
-const SINCE: [(Capability, u32); 8] = [
+const SINCE: [(Capability, u32); 9] = [
     (Capability::TransferLeadership, 1),
     (Capability::RemoveUnstarted, 1),
     (Capability::Drill, 2),
@@ -161,6 +161,7 @@ const SINCE: [(Capability, u32); 8] = [
     (Capability::Images, 3),
     (Capability::HighAvailability, 4),
     (Capability::NetworkDrill, 4),
+    (Capability::Update, 5),
     (Capability::ExternalEtcd, 4),
 ];
 

@@ -43,6 +43,7 @@ pub enum StepKind {
     Renew,
     ApproveServing,
     Drain,
+    Uncordon,
     #[serde(rename = "HandOver")]
     TransferLeadership,
     StopServing,
@@ -369,6 +370,11 @@ impl StepKind {
                 lost_when: LostWhen::SilentPastTimeout,
                 during_rotation: true,
                 ..row("drain", Phase::Removal, DRAIN_SECONDS + 30)
+            },
+            StepKind::Uncordon => Properties {
+                description: "making the node schedulable again",
+                lost_when: LostWhen::SilentPastTimeout,
+                ..row("uncordon", Phase::Finish, 20)
             },
             // Holds clients a few times, for a second each.
             StepKind::TransferLeadership => Properties {

@@ -231,6 +231,7 @@ impl fmt::Display for WaitReason {
                     Capability::UploadConfig => "update kubeadm's ConfigMaps",
                     Capability::Drill => "take part in a drill",
                     Capability::NetworkDrill => "take part in a network drill",
+                    Capability::Update => "update or reboot a running node",
                     Capability::Images => "update images",
                     Capability::HighAvailability => "run a virtual IP or a node-local proxy",
                     Capability::ExternalEtcd => "use an external etcd",
