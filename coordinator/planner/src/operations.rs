@@ -4,6 +4,7 @@
 //! arm to `active`. An operation that works node by node implements [`Rollout`](crate::rollout::Rollout) too.
 
 pub mod drill;
+pub mod maintenance;
 mod node_local;
 pub mod orphan_removal;
 mod recovery;
@@ -68,6 +69,7 @@ pub(crate) fn active(desired: &DesiredState) -> &dyn Operation {
         Some(ActiveOperation::Recovery(it)) => it,
         Some(ActiveOperation::Shutdown(it)) => it,
         Some(ActiveOperation::Drill(it)) => it,
+        Some(ActiveOperation::Maintenance(it)) => it,
         Some(ActiveOperation::Rotation(it)) => it,
         Some(ActiveOperation::Renewal(it)) => it,
         Some(ActiveOperation::Removal(it)) => it,

@@ -11,6 +11,7 @@ pub mod drill;
 pub mod endpoint;
 pub mod local;
 pub mod logs;
+mod maintenance;
 pub mod node;
 pub mod operation;
 pub mod recover;

@@ -6,6 +6,7 @@ pub mod cluster;
 pub mod drill;
 pub mod endpoint;
 pub mod lists;
+mod maintenance;
 pub mod nodes;
 pub mod operations;
 pub mod plan;

@@ -11,6 +11,7 @@
 pub mod admission;
 pub mod apply;
 pub mod drill;
+pub mod maintenance;
 pub mod operation;
 pub mod orphan_removal;
 mod plan;
@@ -35,6 +36,7 @@ use std::sync::Arc;
 pub fn of(operation: &ActiveOperation) -> &dyn Operation {
     match operation {
         ActiveOperation::Drill(drill) => drill,
+        ActiveOperation::Maintenance(maintenance) => maintenance,
         ActiveOperation::OrphanRemoval(removal) => removal,
         ActiveOperation::Recovery(recovery) => recovery,
         ActiveOperation::Removal(removal) => removal,

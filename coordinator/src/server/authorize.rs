@@ -60,12 +60,14 @@ pub const METHODS: [(&str, Allowed); 49] = [
     ("/quorate.v1.Operator/PlanRecovery", Allowed::Readers),
     ("/quorate.v1.Operator/PlanPower", Allowed::Readers),
     ("/quorate.v1.Operator/PlanDrill", Allowed::Readers),
+    ("/quorate.v1.Operator/PlanMaintenance", Allowed::Readers),
     ("/quorate.v1.Operator/ListSnapshots", Allowed::Readers),
     ("/quorate.v1.Operator/Apply", Allowed::Operators),
     ("/quorate.v1.Operator/CancelOperation", Allowed::Operators),
     ("/quorate.v1.Operator/RemoveNode", Allowed::Operators),
     ("/quorate.v1.Operator/SetPower", Allowed::Operators),
     ("/quorate.v1.Operator/RunDrill", Allowed::Operators),
+    ("/quorate.v1.Operator/MaintainNodes", Allowed::Operators),
     ("/quorate.v1.Operator/CreateSnapshot", Allowed::Operators),
     ("/quorate.v1.Operator/RotateEndpoint", Allowed::Operators),
     ("/quorate.v1.Operator/RollBackEndpoint", Allowed::Operators),
@@ -317,6 +319,7 @@ pub(crate) mod tests {
             "PlanRecovery",
             "PlanPower",
             "PlanDrill",
+            "PlanMaintenance",
             "ListSnapshots",
         ];
         let operates = [
@@ -337,6 +340,7 @@ pub(crate) mod tests {
             "RemoveNode",
             "SetPower",
             "RunDrill",
+            "MaintainNodes",
             "CreateSnapshot",
         ];
         for path in described() {

@@ -83,6 +83,8 @@ impl Operator for OperatorService {
         remove_node(RemovalRequest) -> ApplyResponse;
         plan_power(PowerRequest) -> PlanPowerResponse;
         set_power(PowerRequest) -> ApplyResponse;
+        plan_maintenance(MaintenanceRequest) -> PlanMaintenanceResponse;
+        maintain_nodes(MaintenanceRequest) -> ApplyResponse;
         plan_drill(DrillRequest) -> PlanDrillResponse;
         run_drill(DrillRequest) -> ApplyResponse;
         plan_recovery(RecoveryRequest) -> PlanRecoveryResponse;

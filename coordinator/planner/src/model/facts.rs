@@ -100,6 +100,8 @@ pub struct NodeFacts {
     pub etcd_down_since: Option<Time>,
     pub api_ready: Observed<bool>,
     pub node_ready: Observed<bool>,
+    pub kubelet_healthy: Observed<bool>,
+    pub boot_id: Observed<String>,
     pub balancer: Observed<BalancerFacts>,
     /// `None` if the node has no node-local proxy.
     pub local_proxy: Observed<Option<BalancerFacts>>,

@@ -2,8 +2,10 @@
 //!
 //! The coordinator stores these types in its records, so their serde form must not change. Their logic is in [`crate::operations`].
 
+mod maintenance;
 mod rotation;
 
+pub use maintenance::*;
 pub use rotation::*;
 
 use super::{Facts, NodeName, Time, UNREACHABLE_AFTER_MS};
@@ -20,6 +22,7 @@ pub enum ActiveOperation {
     Renewal(Renewal),
     Removal(Removal),
     OrphanRemoval(OrphanRemoval),
+    Maintenance(NodeMaintenance),
 }
 
 /// A recovery from the loss of quorum, or the restore of a snapshot.

@@ -116,6 +116,9 @@ pub enum Step {
         node: NodeName,
         via: NodeName,
     },
+    Reboot {
+        node: NodeName,
+    },
     /// Makes a drained node schedulable again.
     Uncordon {
         node: NodeName,
@@ -199,6 +202,7 @@ impl Step {
             Step::ApproveServing { .. } => StepKind::ApproveServing,
             Step::Drain { .. } => StepKind::Drain,
             Step::Uncordon { .. } => StepKind::Uncordon,
+            Step::Reboot { .. } => StepKind::Reboot,
             Step::TransferLeadership { .. } => StepKind::TransferLeadership,
             Step::StopServing { .. } => StepKind::StopServing,
             Step::TaintNode { .. } => StepKind::TaintNode,
@@ -256,6 +260,7 @@ impl Step {
             | Step::StopNode { node }
             | Step::StartNode { node }
             | Step::TakeDown { node }
+            | Step::Reboot { node }
             | Step::SetEtcdServers { node }
             | Step::Renew { node } => (node, node),
             Step::ConfigureNode { node, via }

@@ -155,6 +155,7 @@ pub enum WaitReason {
     /// The node was unreachable when the cluster was stopped.
     StoppedOnReturn(NodeName),
     NodeNotReady(NodeName),
+    Rebooting(NodeName),
     /// Its API server does not use the current members of the external etcd yet.
     EtcdServersOutdated(NodeName),
     /// No control plane that has the Kubernetes CAs can be reached.

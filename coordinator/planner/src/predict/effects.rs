@@ -228,6 +228,7 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
         }
         Step::Drain { .. }
         | Step::Uncordon { .. }
+        | Step::Reboot { .. }
         | Step::TaintNode { .. }
         | Step::UntaintNode { .. }
         | Step::StopNode { .. }

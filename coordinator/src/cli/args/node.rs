@@ -62,6 +62,20 @@ pub enum NodeCommand {
     ///   quorate node replace cp3 cp4 --dead
     #[command(verbatim_doc_comment)]
     Replace(ReplaceArgs),
+    /// Reboot nodes without downtime, for example after a kernel update
+    ///
+    /// Each node is taken out of the load balancers, drained, rebooted, and put back
+    /// once it is healthy. Control planes go one at a time. See quorate-node(7).
+    ///
+    /// Examples:
+    ///   # Reboot the nodes that need it
+    ///   quorate node reboot --required
+    #[command(verbatim_doc_comment)]
+    Reboot(RebootArgs),
+    /// Make nodes unschedulable and evict their pods, respecting disruption budgets
+    Drain(DrainArgs),
+    /// Make nodes schedulable again
+    Uncordon(UncordonArgs),
     /// Revoke the certificate of a node's agent, without changing its cluster membership
     Revoke {
         /// Node name
@@ -70,6 +84,51 @@ pub enum NodeCommand {
         #[arg(long)]
         yes: bool,
     },
+}
+
+#[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("selection").required(true))]
+pub struct RebootArgs {
+    /// Nodes to reboot
+    #[arg(group = "selection", value_name = "NAME")]
+    pub names: Vec<String>,
+    /// Reboot every node of the cluster
+    #[arg(long, group = "selection")]
+    pub all: bool,
+    /// Reboot the nodes on which a package update needs it
+    #[arg(long, group = "selection")]
+    pub required: bool,
+    /// Also reboot a node whose loss takes down the endpoint or the quorum
+    #[arg(long)]
+    pub accept_downtime: bool,
+    /// Skip the storage check (`storage` in the cluster file)
+    #[arg(long)]
+    pub without_storage_check: bool,
+    #[command(flatten)]
+    pub cluster: ClusterArgs,
+    #[command(flatten)]
+    pub plan: DryRunArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct DrainArgs {
+    /// Nodes to drain
+    #[arg(required = true, value_name = "NAME")]
+    pub names: Vec<String>,
+    /// Skip the storage check (`storage` in the cluster file)
+    #[arg(long)]
+    pub without_storage_check: bool,
+    #[command(flatten)]
+    pub plan: DryRunArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct UncordonArgs {
+    /// Nodes to make schedulable
+    #[arg(required = true, value_name = "NAME")]
+    pub names: Vec<String>,
+    #[command(flatten)]
+    pub plan: DryRunArgs,
 }
 
 #[derive(Debug, Args)]

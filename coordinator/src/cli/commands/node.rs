@@ -1,6 +1,6 @@
 //! `quorate nodes` and `quorate node`.
 
-use super::{Session, removal};
+use super::{Session, maintenance, removal};
 use crate::cli::args::{Format, NodeCommand, NodeState, NodesArgs, word};
 use crate::cli::confirm;
 use crate::cli::connect::{Client, SHORT, call};
@@ -72,6 +72,9 @@ pub async fn run(session: &Session<'_>, command: NodeCommand) -> Outcome<Exit> {
     match command {
         NodeCommand::Remove(args) => removal::remove(session, args).await,
         NodeCommand::Replace(args) => removal::replace(session, args).await,
+        NodeCommand::Reboot(args) => maintenance::reboot(session, args).await,
+        NodeCommand::Drain(args) => maintenance::drain(session, args).await,
+        NodeCommand::Uncordon(args) => maintenance::uncordon(session, args).await,
         NodeCommand::Revoke { name, yes } => revoke(session, name, yes).await,
     }
 }

@@ -14,7 +14,7 @@ use crate::engine::state::{ClusterRecord, OrderRecord, desired, load_balancer};
 
 use quorate_planner::controllers::virtual_ip;
 use quorate_planner::model::{
-    Address, DRAIN_SECONDS, DesiredState, Facts, MANIFEST_WAIT_SECONDS, MembershipStep, NodeName,
+    Address, DRAIN_SECONDS, DesiredState, Facts, MANIFEST_WAIT_SECONDS, Maintenance, MembershipStep, NodeName,
     Step, StepKind,
 };
 use quorate_planner::operations::renewal;
@@ -116,6 +116,10 @@ impl<'a> OrderBuilder<'a> {
             Some(rotation) => rotation.previous.clone(),
             None => (!self.desired.node_local).then(Address::local_proxy),
         }
+    }
+
+    fn maintains(&self, action: Maintenance) -> bool {
+        self.record.active.maintenance().is_some_and(|it| it.action == action)
     }
 
     fn step_action(&self, step: &Step) -> Option<Action> {
@@ -229,7 +233,10 @@ impl<'a> OrderBuilder<'a> {
             }),
             Step::Uncordon { node, .. } => Action::UncordonNode(UncordonNode {
                 name: name(node),
-                only_temporary: true,
+                only_temporary: !self.maintains(Maintenance::Uncordon),
+            }),
+            Step::Reboot { node } => Action::Reboot(Reboot {
+                boot_id: self.record.active.maintenance()?.node(node)?.boot_id.clone(),
             }),
             Step::TransferLeadership {
                 leader, transferee, ..

@@ -6,7 +6,7 @@ mod tests;
 use std::mem::discriminant;
 
 use quorate_planner::model::{
-    ActiveOperation, Drill, OrphanRemoval, Recovery, Removal, Renewal, Rotation, Shutdown,
+    ActiveOperation, Drill, NodeMaintenance, OrphanRemoval, Recovery, Removal, Renewal, Rotation, Shutdown,
 };
 use serde::{Deserialize, Serialize};
 
@@ -110,4 +110,5 @@ stored_operations! {
     "renewal" => renewal: Renewal(Renewal),
     "leaving" => removal: Removal(Removal),
     "stray" => orphan_removal: OrphanRemoval(OrphanRemoval),
+    "maintenance" => maintenance: Maintenance(NodeMaintenance),
 }

@@ -19,8 +19,11 @@ pub enum OperationKind {
     EndpointRollback,
     EndpointRotate,
     MemberRemove,
+    NodeDrain,
+    NodeReboot,
     NodeRemove,
     NodeReplace,
+    NodeUncordon,
     Recover,
     /// A kind that a newer release stored. Such operations can still be listed after a downgrade.
     #[serde(untagged)]

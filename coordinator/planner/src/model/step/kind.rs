@@ -44,6 +44,7 @@ pub enum StepKind {
     ApproveServing,
     Drain,
     Uncordon,
+    Reboot,
     #[serde(rename = "HandOver")]
     TransferLeadership,
     StopServing,
@@ -370,6 +371,13 @@ impl StepKind {
                 lost_when: LostWhen::SilentPastTimeout,
                 during_rotation: true,
                 ..row("drain", Phase::Removal, DRAIN_SECONDS + 30)
+            },
+            // The timeout covers the graceful stop of an API server.
+            StepKind::Reboot => Properties {
+                description: "rebooting",
+                occupies_node: true,
+                disrupts_control_plane: true,
+                ..row("reboot", Phase::Stop, 120)
             },
             StepKind::Uncordon => Properties {
                 description: "making the node schedulable again",

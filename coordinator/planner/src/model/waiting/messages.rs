@@ -208,6 +208,7 @@ impl fmt::Display for WaitReason {
                 f,
                 "{node} cannot be reached and is stopped when it reconnects"
             ),
+            Rebooting(node) => write!(f, "{node} is rebooting"),
             NodeNotReady(node) => write!(f, "the Node {node} is not Ready"),
             EtcdServersOutdated(node) => write!(
                 f,

@@ -197,6 +197,10 @@ handlers! {
         let flags = [flag(it.reset, " reset"), flag(it.without_snapshot, " without snapshot")].concat();
         state.start(format!("{verb} {}{}{flags}", it.cluster, it.forget))?
     }
+    plan_maintenance(MaintenanceRequest) -> PlanMaintenanceResponse {
+        PlanMaintenanceResponse { cluster: it.cluster, nodes: it.nodes, refusals: state.plan_refusals(), ..Default::default() }
+    }
+    maintain_nodes(MaintenanceRequest) -> ApplyResponse { state.start(format!("{:?} {}", it.action(), it.nodes.join(" ")))? }
     plan_drill(DrillRequest) -> PlanDrillResponse { responses::drill(it, state.plan_refusals()) }
     run_drill(DrillRequest) -> ApplyResponse {
         let downtime = flag(it.accept_downtime, ", with downtime");

@@ -1,0 +1,65 @@
+//! `quorate node reboot`, `quorate node drain` and `quorate node uncordon`.
+
+use super::change::Change;
+use super::{Session, resolve_cluster};
+use crate::cli::args::{DrainArgs, DryRunArgs, RebootArgs, UncordonArgs};
+use crate::cli::connect::{LONG, call};
+use crate::cli::exit::Exit;
+use crate::cli::failure::Outcome;
+use crate::cli::text::clean;
+use quorate_proto::v1::{MaintenanceAction, MaintenanceRequest};
+
+pub async fn reboot(session: &Session<'_>, args: RebootArgs) -> Outcome<Exit> {
+    let request = MaintenanceRequest {
+        action: MaintenanceAction::Reboot.into(),
+        nodes: args.names,
+        cluster: args.cluster.cluster.unwrap_or_default(),
+        only_required: args.required,
+        accept_downtime: args.accept_downtime,
+        without_storage: args.without_storage_check,
+    };
+    run(session, request, &args.plan, Some("Reboot")).await
+}
+
+pub async fn drain(session: &Session<'_>, args: DrainArgs) -> Outcome<Exit> {
+    let request = MaintenanceRequest {
+        action: MaintenanceAction::Drain.into(),
+        nodes: args.names,
+        without_storage: args.without_storage_check,
+        ..MaintenanceRequest::default()
+    };
+    run(session, request, &args.plan, Some("Drain")).await
+}
+
+pub async fn uncordon(session: &Session<'_>, args: UncordonArgs) -> Outcome<Exit> {
+    let request = MaintenanceRequest {
+        action: MaintenanceAction::Uncordon.into(),
+        nodes: args.names,
+        ..MaintenanceRequest::default()
+    };
+    run(session, request, &args.plan, None).await
+}
+
+/// `verb` begins the question. Without one, the command disrupts nothing and does not ask.
+async fn run(session: &Session<'_>, mut request: MaintenanceRequest, args: &DryRunArgs, verb: Option<&str>) -> Outcome<Exit> {
+    let (context, mut client) = session.open().await?;
+    if request.nodes.is_empty() && request.cluster.is_empty() {
+        request.cluster = resolve_cluster(&context, &client, None).await?;
+    }
+    let plan = call(&context, LONG, client.plan_maintenance(request.clone())).await?;
+    let change = Change::new(session.console, &context, &client, &args.change);
+    if let Some(exit) = change.present_plan(&plan, &plan.refusals, args.dry_run())? {
+        return Ok(exit);
+    }
+    let subject = match &plan.nodes[..] {
+        [] => return Ok(Exit::Ok),
+        [one] => clean(one).to_string(),
+        several => format!("these {} nodes", several.len()),
+    };
+    if let Some(verb) = verb {
+        change.confirm(&format!("{verb} {subject}?"))?;
+    }
+    // Only the nodes that were shown, even if more need a reboot by now.
+    request.nodes = plan.nodes;
+    change.run(client.maintain_nodes(request)).await
+}

@@ -1,0 +1,75 @@
+use crate::engine::api::Engine;
+use crate::engine::testing::World;
+use crate::engine::tests::*;
+use quorate_proto::v1::{MaintenanceAction, MaintenanceRequest, Problem};
+
+const FOUR: [&str; 4] = ["n1", "n2", "n3", "n4"];
+
+fn cluster(settings: &str) -> String {
+    let nodes = kubeadm_nodes(3, 1);
+    format!("name: c\ndistribution: kubeadm\nversion: v1.33.4\n{settings}\nnodes:\n{nodes}")
+}
+
+fn three_machines() -> String {
+    cluster("endpoint: 10.0.0.100:8443\nloadBalancer: {mode: managed, virtualIP: 10.0.0.100, nodeLocal: true}")
+        .replace("[control-plane]", "[control-plane, worker, load-balancer]")
+}
+
+fn request(action: MaintenanceAction, nodes: &[&str]) -> MaintenanceRequest {
+    MaintenanceRequest {
+        action: action.into(),
+        cluster: "c".into(),
+        nodes: owned(nodes),
+        ..MaintenanceRequest::default()
+    }
+}
+
+async fn run(engine: &Engine, request: MaintenanceRequest) -> Result<(), Problem> {
+    let answer = engine.maintain_nodes(WHO, request).await?;
+    done(engine, &answer.operation).await;
+    Ok(())
+}
+
+fn is_cordoned(world: &World, node: &str) -> bool {
+    world.state().kubernetes.nodes[node].node.unschedulable
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_node_is_back_in_service_before_the_next_reboots() {
+    let (world, _, engine) = bootstrap(World::new(&FOUR), three_machines()).await;
+    let since = world.state().done.len();
+    run(&engine, request(MaintenanceAction::Reboot, &[])).await.expect("admitted");
+    assert_eq!(recipients(&world, "reboot"), FOUR);
+    let orders = orders_since(&world, since);
+    let kinds = orders.iter().filter_map(|it| it.split(' ').next());
+    let kinds: Vec<&str> = kinds.filter(|it| ["drain-node", "reboot", "uncordon-node"].contains(it)).collect();
+    assert_eq!(kinds, ["drain-node", "reboot", "uncordon-node"].repeat(4));
+    let of_worker = orders.iter().filter(|it| *it == "configure-local-proxy n4");
+    assert_eq!(of_worker.count(), 6, "each control plane leaves and returns once: {orders:?}");
+    assert!(FOUR.iter().all(|it| !is_cordoned(&world, it)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reboot_that_costs_the_endpoint_or_the_quorum_is_refused() {
+    let (world, _, engine) = bootstrap(World::new(&FOUR), cluster("")).await;
+    let reboot = |node| request(MaintenanceAction::Reboot, &[node]);
+    assert_code(run(&engine, reboot("n1")).await, "refused-downtime");
+    let accepted = MaintenanceRequest { accept_downtime: true, ..reboot("n1") };
+    run(&engine, accepted).await.expect("admitted");
+    power_off(&world, &["n3"]).await;
+    assert_code(run(&engine, reboot("n2")).await, "refused-quorum");
+    assert_code(run(&engine, reboot("n3")).await, "refused-unreachable");
+    assert_code(run(&engine, reboot("n9")).await, "not-found-node");
+    assert_eq!(recipients(&world, "reboot"), ["n1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_stays_drained_until_it_is_uncordoned() {
+    let (world, _, engine) = bootstrap(World::new(&FOUR), cluster("")).await;
+    run(&engine, request(MaintenanceAction::Drain, &["n4"])).await.expect("admitted");
+    assert!(is_cordoned(&world, "n4"));
+    run(&engine, request(MaintenanceAction::Uncordon, &["n4"])).await.expect("admitted");
+    assert!(!is_cordoned(&world, "n4"));
+    let required = MaintenanceRequest { only_required: true, ..request(MaintenanceAction::Reboot, &[]) };
+    assert!(engine.maintain_nodes(WHO, required).await.expect("admitted").nothing_to_do);
+}
