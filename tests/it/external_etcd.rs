@@ -76,13 +76,15 @@ fn form(fleet: &Fleet) -> Result<()> {
     }
     fleet.apply(&text, FORM)?;
     ensure_topology(fleet, &FIRST, &["n1", "n2"])?;
-    let check = fleet
-        .quorate_output(&["check", CLUSTER, "-o", "json"], SOON)?
-        .stdout;
-    ensure!(
-        check.contains("ApiServer") && !check.contains("\"fatal\""),
-        "{check}"
-    );
+    let check = fleet.quorate_output(&["check", CLUSTER, "-o", "json"], SOON)?;
+    let check: serde_json::Value = serde_json::from_str(&check.stdout)?;
+    let lines = check["lines"].as_array().context("no lines")?.iter();
+    let findings: Vec<_> = lines.map(|it| &it["finding"]).collect();
+    ensure!(findings.iter().any(|it| it["name"] == "ApiServer"));
+    // Nothing listens behind the frontend `web`.
+    let mut fatal = findings.iter().filter(|it| it["severity"] == "fatal");
+    let unexpected = fatal.find(|it| it["name"] != "Backends-web");
+    ensure!(unexpected.is_none(), "{unexpected:?}");
     says_nothing_to_do(&fleet.apply(&text, FORM)?)
 }
 
