@@ -9,7 +9,7 @@ use crate::quorum_lost_kubernetes::{done, holds, snapshot_on};
 use crate::rotation::{ANSWERED, CLUSTER, SOME};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::Lab;
-use quorate_tests::product::load::{Access, Load, Target, ensure_no_failures};
+use quorate_tests::product::load::{Access, Load, Target};
 use quorate_tests::product::{Fleet, kubernetes};
 use std::time::Duration;
 
@@ -107,7 +107,10 @@ fn replace(fleet: &Fleet, old: &str, new: &str) -> Result<()> {
     ];
     fleet.wait_operation(fleet.quorate(&words)?.trim(), FORM)?;
     load.answered(SOME, ANSWERED)?;
-    ensure_no_failures(&load.finish()?, SOME)
+    // A watch ends when its API server restarts, and clients open it again.
+    let counts = load.finish()?;
+    ensure!(counts.failed == 0, "clients saw failures: {counts}");
+    Ok(())
 }
 
 fn replace_etcd_node(fleet: &Fleet) -> Result<()> {
