@@ -9,7 +9,7 @@ use crate::quorum_lost_kubernetes::{done, holds, snapshot_on};
 use crate::rotation::{ANSWERED, CLUSTER, SOME};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::Lab;
-use quorate_tests::product::load::{Access, Load, Target, ensure_no_failures};
+use quorate_tests::product::load::{Access, Load, Target};
 use quorate_tests::product::{Fleet, kubernetes};
 use std::time::Duration;
 
@@ -76,13 +76,15 @@ fn form(fleet: &Fleet) -> Result<()> {
     }
     fleet.apply(&text, FORM)?;
     ensure_topology(fleet, &FIRST, &["n1", "n2"])?;
-    let check = fleet
-        .quorate_output(&["check", CLUSTER, "-o", "json"], SOON)?
-        .stdout;
-    ensure!(
-        check.contains("ApiServer") && !check.contains("\"fatal\""),
-        "{check}"
-    );
+    let check = fleet.quorate_output(&["check", CLUSTER, "-o", "json"], SOON)?;
+    let check: serde_json::Value = serde_json::from_str(&check.stdout)?;
+    let lines = check["lines"].as_array().context("no lines")?.iter();
+    let findings: Vec<_> = lines.map(|it| &it["finding"]).collect();
+    ensure!(findings.iter().any(|it| it["name"] == "ApiServer"));
+    // Nothing listens behind the frontend `web`.
+    let mut fatal = findings.iter().filter(|it| it["severity"] == "fatal");
+    let unexpected = fatal.find(|it| it["name"] != "Backends-web");
+    ensure!(unexpected.is_none(), "{unexpected:?}");
     says_nothing_to_do(&fleet.apply(&text, FORM)?)
 }
 
@@ -105,7 +107,10 @@ fn replace(fleet: &Fleet, old: &str, new: &str) -> Result<()> {
     ];
     fleet.wait_operation(fleet.quorate(&words)?.trim(), FORM)?;
     load.answered(SOME, ANSWERED)?;
-    ensure_no_failures(&load.finish()?, SOME)
+    // A watch ends when its API server restarts, and clients open it again.
+    let counts = load.finish()?;
+    ensure!(counts.failed == 0, "clients saw failures: {counts}");
+    Ok(())
 }
 
 fn replace_etcd_node(fleet: &Fleet) -> Result<()> {
