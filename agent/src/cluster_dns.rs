@@ -4,6 +4,6 @@
 //! - [`failover`] stops sending queries to the pods of a dead node.
 
 pub mod failover;
-mod matching;
+pub mod matching;
 pub mod placement;
 pub mod snapshot;

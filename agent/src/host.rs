@@ -11,6 +11,7 @@ pub mod kernel;
 pub mod key_pair;
 pub mod logs;
 pub mod machine;
+pub mod pending_reboot;
 mod router_advertisements;
 pub mod routes;
 pub mod service;

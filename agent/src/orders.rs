@@ -15,15 +15,17 @@ pub mod membership;
 pub mod power;
 pub mod preflight;
 pub mod probe;
+mod reboot;
 pub mod snapshot;
 pub mod storage;
 #[cfg(test)]
 mod testing;
+mod update;
 
 use crate::context::{Context, Distro, Done, Outcome, malformed};
 use crate::haproxy::Instance;
 use crate::host::key_pair;
-use crate::state::markers;
+use crate::state::{markers, rollback};
 use certificates::{renewal, serving, sign_client};
 use kubeadm::{control_plane, endpoint, nodes};
 use quorate_proto::v1::order::Action;
@@ -68,6 +70,12 @@ pub async fn execute(context: &Context) -> Done {
         Action::CheckStorage(order) => storage::run(context, order).await,
         Action::TakeDown(order) => drill::take_down::run(context, order).await,
         Action::Measure(order) => drill::measure::run(context, order).await,
+        Action::Reboot(order) => reboot::run(context, order).await,
+        Action::WriteFiles(order) => update::node_files::run(context, order),
+        Action::PrepareUpdate(order) => Box::pin(update::prepare::run(context, order)).await,
+        Action::UpdateControlPlane(order) => update::member(context, order).await,
+        Action::UpdateCluster(order) => Box::pin(update::cluster::run(context, order)).await,
+        Action::UpdateNode(order) => Box::pin(update::node::run(context, order)).await,
         Action::CreateCa(order) => match context.distro()? {
             Distro::Kubeadm => control_plane::create_ca::run(context, order).await,
             Distro::Etcd => etcd::create_ca::run(context, order).await,
@@ -107,6 +115,7 @@ pub async fn execute(context: &Context) -> Done {
         Action::ConfigureNode(order) => nodes::object::configure(context, order).await,
         Action::DeleteNode(order) => nodes::object::delete(context, order).await,
         Action::DrainNode(order) => nodes::drain::run(context, order).await,
+        Action::UncordonNode(order) => nodes::cordon::uncordon(context, order).await,
         Action::SetClusterEndpoint(order) => endpoint::cluster::run(context, order).await,
         Action::SetNodeEndpoint(order) => endpoint::node::run(context, order).await,
         Action::RestartKubeProxy(order) => endpoint::restart_proxy::run(context, order).await,
@@ -129,9 +138,11 @@ async fn reset(context: &Context, order: &Reset) -> Done {
     // The cluster ID is written before anything else and removed last. Check it, because the coordinator's view of this machine may be
     // stale or missing.
     let present = markers::load(&context.paths)?.cluster_id;
-    // The proxy is set up before the node joins. It goes first, because nothing retries a reset once the cluster ID is gone.
+    // The proxy and the files are set up before the node joins. They go first, because nothing retries a reset once the cluster ID is gone.
     if present.is_empty() || present == context.cluster()?.id {
         load_balancer::local_proxy::remove(context).await?;
+        update::node_files::remove_all(context)?;
+        rollback::discard_all(&context.paths)?;
     }
     if present.is_empty() || present != context.cluster()?.id {
         let owner = match present.as_str() {

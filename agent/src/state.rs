@@ -5,4 +5,5 @@ pub mod identity;
 pub mod journal;
 pub mod markers;
 pub mod order_id;
+pub mod rollback;
 pub mod snapshot_store;

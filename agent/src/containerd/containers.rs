@@ -108,9 +108,12 @@ pub async fn kill(context: &Context, whose: ContainerScope) -> Result<(), Proble
 
 /// Whether the container of this control plane component runs.
 pub async fn is_running(component: &str) -> Result<bool, Problem> {
-    Ok(!running(&[control_plane_filter(component)])
-        .await?
-        .is_empty())
+    Ok(!ids(component).await?.is_empty())
+}
+
+/// The running containers of this control plane component.
+pub async fn ids(component: &str) -> Result<BTreeSet<String>, Problem> {
+    running(&[control_plane_filter(component)]).await
 }
 
 /// Waits for the stage's containers to exit, and returns those that are still running at the timeout.

@@ -49,3 +49,12 @@ pub fn condition<'a>(status: &'a Value, kind: &str) -> &'a Value {
 pub fn is_ready(object: &Value) -> bool {
     condition(&object["status"], "Ready")["status"] == "True"
 }
+
+/// The PodDisruptionBudgets of all namespaces.
+pub const BUDGETS: &str = "/apis/policy/v1/poddisruptionbudgets";
+
+/// `NAMESPACE/NAME`.
+pub fn qualified_name(object: &Value) -> String {
+    let field = |name: &str| object["metadata"][name].as_str().unwrap_or_default();
+    format!("{}/{}", field("namespace"), field("name"))
+}

@@ -4,6 +4,7 @@ use crate::context::Context;
 use crate::host::files;
 use crate::host::tool::{Output, Tool};
 use quorate_proto::v1::Problem;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -29,6 +30,37 @@ pub async fn capture_stdout(
     Ok(output.stdout)
 }
 
+/// Runs `kubeadm init phase ... --dry-run`, and returns the files that the phase would write, by name.
+pub async fn dry_run(
+    context: &Context,
+    words: &[&str],
+    config: &str,
+) -> Result<BTreeMap<String, String>, Problem> {
+    let folder = dry_run_folder(context);
+    files::remove_tree(&folder)?;
+    files::make_folder(&folder, 0o700)?;
+    let words = [&["init", "phase"][..], words, &["--dry-run"][..]].concat();
+    capture_stdout(context, &words, config).await?;
+    // Older versions of kubeadm write to a subdirectory with a random name.
+    let (mut written, mut folders) = (BTreeMap::new(), vec![folder.clone()]);
+    while let Some(parent) = folders.pop() {
+        for name in files::entries(&parent)? {
+            let path = parent.join(&name);
+            if path.is_dir() {
+                folders.push(path);
+            } else {
+                written.insert(name, files::read_text(&path)?);
+            }
+        }
+    }
+    files::remove_tree(&folder)?;
+    Ok(written)
+}
+
+fn dry_run_folder(context: &Context) -> PathBuf {
+    context.paths.runtime().join("kubeadm/dry-run")
+}
+
 async fn run(
     context: &Context,
     words: &[&str],
@@ -41,6 +73,10 @@ async fn run(
         .args(["--config", &file.0.display().to_string()])
         // kubeadm runs only briefly, and would spend a third of that time on garbage collection.
         .env("GOGC", "800")
+        .env(
+            "KUBEADM_INIT_DRYRUN_DIR",
+            &dry_run_folder(context).display().to_string(),
+        )
         .timeout(context.time_left())
         .on_line(say)
         .run()

@@ -129,6 +129,25 @@ impl Config {
         documents::render([&init, &self.cluster, &self.kubelet, &self.kube_proxy])
     }
 
+    /// For a running cluster, in which kubeadm would create the user's expired tokens again.
+    pub fn without_user_tokens(mut self) -> Self {
+        self.user_tokens = false;
+        self
+    }
+
+    /// Makes the `init` phases configure the kubelet as `kubeadm join` does.
+    pub fn with_join_settings(mut self) -> Self {
+        for field in ["nodeRegistration", "patches"] {
+            self.init[field] = self.join[field].clone();
+        }
+        self
+    }
+
+    pub fn has_cert_san(&self, name: &str) -> bool {
+        let names = self.cluster["apiServer"]["certSANs"].as_array();
+        names.is_some_and(|names| names.iter().any(|it| it == name))
+    }
+
     /// Whether the user configured bootstrap tokens. quorate does not change those.
     pub fn has_user_tokens(&self) -> bool {
         self.user_tokens

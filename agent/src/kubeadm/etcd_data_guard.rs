@@ -54,7 +54,7 @@ pub fn restore(paths: &Paths) -> Result<bool, Problem> {
 }
 
 /// The manifest with the guard volume added, or `None` if it already has the volume.
-fn kept(manifest: &str) -> Result<Option<String>, Problem> {
+pub fn kept(manifest: &str) -> Result<Option<String>, Problem> {
     let patch = patch(&etcd_manifest::data_dir(manifest)?);
     let spec = &patch["spec"];
     let mount = &spec["containers"][0]["volumeMounts"][0];

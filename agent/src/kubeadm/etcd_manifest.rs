@@ -111,7 +111,7 @@ fn add(list: &mut Value, item: &Value) {
 }
 
 /// Serializes the pod, and verifies that the text parses back to the same value.
-fn to_yaml(pod: &Value) -> Result<String, Problem> {
+pub fn to_yaml(pod: &Value) -> Result<String, Problem> {
     let text = serde_saphyr::to_string(pod).map_err(|error| malformed(&error.to_string()))?;
     let back: Option<Value> = serde_saphyr::from_str(&text).ok();
     match back.as_ref() == Some(pod) {
@@ -133,7 +133,7 @@ pub fn image(manifest: &str) -> Result<String, Problem> {
         .ok_or_else(|| malformed("its first container has no image"))
 }
 
-fn parse(manifest: &str) -> Result<Value, Problem> {
+pub fn parse(manifest: &str) -> Result<Value, Problem> {
     let pod: Value =
         serde_saphyr::from_str(manifest).map_err(|error| malformed(&error.to_string()))?;
     match pod["kind"] == "Pod" {
@@ -150,7 +150,7 @@ fn value(pod: &Value, option: &str) -> Option<String> {
     values.next().map(str::to_owned)
 }
 
-fn arguments_mut(pod: &mut Value) -> Result<&mut Vec<Value>, Problem> {
+pub fn arguments_mut(pod: &mut Value) -> Result<&mut Vec<Value>, Problem> {
     let command = pod["spec"]["containers"][0]["command"].as_array_mut();
     command.ok_or_else(|| malformed("its first container has no command"))
 }

@@ -68,6 +68,7 @@ pub async fn facts(paths: &Paths) -> HostFacts {
         versions: versions(paths).await,
         product_uuid: read_trimmed(paths, "/sys/class/dmi/id/product_uuid"),
         mac_addresses: mac_addresses(paths),
+        reboot_required: crate::host::pending_reboot::is_required(paths),
         uptime_seconds: uptime(&read_trimmed(paths, "/proc/uptime")),
     }
 }

@@ -7,6 +7,7 @@ mod fake_machine;
 mod harness;
 mod kubeadm;
 mod objects;
+mod update;
 
 use super::{membership, snapshot};
 use crate::kube::testing::FakeApi;
@@ -84,6 +85,11 @@ tests! {
     renew_certificates: RenewCertificates => Run(vec![etcd::renew_certificates()]),
     approve_serving: ApproveServing => Run(vec![objects::approve_serving()]),
     drain_node: DrainNode => Run(vec![objects::drain_node()]),
+    uncordon_node: UncordonNode => Run(vec![objects::uncordon_node()]),
+    write_files: WriteFiles => Run(vec![update::write_files()]),
+    reboot: Reboot => Run(vec![update::reboot()]),
+    // The fake machine has no dry run of kubeadm and does not replace containers, so only the host tests interrupt these orders.
+    updates: PrepareUpdate | UpdateControlPlane | UpdateCluster | UpdateNode => Test(crate::state::rollback::tests::a_resumed_update_goes_back_to_the_original_files),
     stop_serving: StopServing => Run(vec![etcd::stop_serving(), kubeadm::stop_serving()]),
     taint_node: TaintNode => Run(vec![objects::taint_node()]),
     untaint_node: UntaintNode => Run(vec![objects::untaint_node()]),

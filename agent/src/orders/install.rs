@@ -7,6 +7,7 @@ pub(crate) mod images;
 pub mod packages;
 pub mod prepare_host;
 mod runtime;
+pub mod update;
 
 use crate::containerd::{self, host_config};
 use crate::context::{Context, Done, Outcome};
@@ -31,6 +32,12 @@ pub async fn run(context: &Context, action: &Install) -> Done {
         (false, true) => add_packages(context, action).await?,
         (false, false) => install_all(context, action, &archives).await?,
     }
+    finish(context, action)?;
+    Ok(Outcome::done())
+}
+
+/// Clears the artifact cache, and records the markers.
+pub fn finish(context: &Context, action: &Install) -> Result<(), Problem> {
     // The artifacts are now in containerd, dpkg and the binary directory, so the cached copies can be deleted.
     // The cache may be a mount point or a link, so only its entries are removed. They are named by digest.
     let cache = context.paths.artifacts();
@@ -49,8 +56,7 @@ pub async fn run(context: &Context, action: &Install) -> Done {
         if !action.images_only && !action.packages_only {
             markers.install.clone_from(&action.digest);
         }
-    })?;
-    Ok(Outcome::done())
+    })
 }
 
 /// Adds packages to a running node. Such a node has no preflight checks, so the virtual IP is checked here.

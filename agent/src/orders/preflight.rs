@@ -25,7 +25,7 @@ use crate::kubeadm::user_settings::Documents;
 use crate::state::markers;
 use disk::DiskPurpose;
 use quorate_proto::problem::WARNING;
-use quorate_proto::v1::{Finding, Preflight, Severity, TryPorts};
+use quorate_proto::v1::{Finding, Install, Preflight, Problem, Severity, TryPorts};
 use role::Role;
 use std::path::PathBuf;
 use std::time::SystemTime;
@@ -55,10 +55,34 @@ pub async fn probe_ports(action: &TryPorts) -> Outcome {
     outcome
 }
 
-async fn check_all(
-    context: &Context,
-    action: &Preflight,
-) -> Result<Vec<Finding>, quorate_proto::v1::Problem> {
+/// The checks that also apply to a running node whose version or settings change.
+pub async fn check_update(context: &Context, install: &Install) -> Result<Vec<Finding>, Problem> {
+    let (paths, cluster) = (&context.paths, context.cluster()?);
+    let role = Role::of(cluster, context.node()?, &markers::load(paths)?);
+    let action = Preflight {
+        wanted_packages: install.packages.clone(),
+        artifacts: install.artifacts.clone(),
+        apt: install.apt.is_some(),
+        ..Preflight::default()
+    };
+    let mut findings = software::check(paths, role, cluster, &action).await;
+    findings.extend(system::check(
+        context,
+        role,
+        cluster,
+        &Documents::of(cluster)?,
+    ));
+    findings.push(match role.runs_containers() {
+        true => disk::check_space(
+            paths.at(&host_config::current(paths).root()),
+            DiskPurpose::Images,
+        ),
+        false => disk::check_space(paths.state(), DiskPurpose::Etcd),
+    });
+    Ok(findings)
+}
+
+async fn check_all(context: &Context, action: &Preflight) -> Result<Vec<Finding>, Problem> {
     let cluster = context.cluster()?;
     let node = context.node()?;
     let markers = markers::load(&context.paths)?;
@@ -107,7 +131,7 @@ async fn check_latency(context: &Context, role: Role, documents: &Documents) -> 
     Some(disk::check_latency(files::nearest_existing(folder)).await)
 }
 
-fn report_findings(context: &Context, findings: &[Finding], ignored: &[String]) {
+pub fn report_findings(context: &Context, findings: &[Finding], ignored: &[String]) {
     for finding in findings {
         let (name, problem) = (&finding.name, finding.problem.clone().unwrap_or_default());
         context.say(match finding.severity() {

@@ -8,7 +8,7 @@ use quorate_proto::v1::Distribution::Kubeadm;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
     ApplyManifests, ApproveServing, ConfigureNode, DeleteNode, DrainNode, Manifest, NodeConfig,
-    RestartKubeProxy, SetClusterEndpoint, TaintNode, UntaintNode, UploadConfig,
+    RestartKubeProxy, SetClusterEndpoint, TaintNode, UncordonNode, UntaintNode, UploadConfig,
 };
 use serde_json::{Value, json};
 use std::sync::LazyLock;
@@ -109,8 +109,21 @@ pub fn drain_node() -> Case {
     let order = DrainNode {
         name: NODE.into(),
         within_seconds: 60,
+        ..DrainNode::default()
     };
     case(Kubeadm, Action::DrainNode(order), has_node)
+}
+
+pub fn uncordon_node() -> Case {
+    let order = UncordonNode {
+        name: NODE.into(),
+        only_temporary: false,
+    };
+    case(Kubeadm, Action::UncordonNode(order), |env| {
+        is_control_plane(env);
+        let node = json!({"metadata": {"name": NODE}, "spec": {"unschedulable": true}});
+        env.api.put(&nodes::node_path(NODE), node);
+    })
 }
 
 /// The node has a pod to force-delete.

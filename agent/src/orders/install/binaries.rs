@@ -9,6 +9,7 @@ use crate::host::files::{self, TEMP_PREFIX, write_config};
 use crate::host::{backups, service};
 use crate::kubeadm::kubelet;
 use crate::paths::Paths;
+use crate::state::rollback::Rollback;
 use digests::{Digests, Origin};
 use quorate_proto::v1::{ArtifactRef, ClusterConfig, Install, Problem};
 use std::fs::{File, Metadata, Permissions};
@@ -132,6 +133,29 @@ pub async fn install(
         let metadata = copy(&cached, &target)?;
         digests.remember(&target, &metadata, &artifact.digest, Origin::Installed)?;
         context.say(format!("installed {}", target.display()));
+    }
+    Ok(())
+}
+
+/// Keeps the binaries that are about to be replaced.
+pub fn keep(
+    paths: &Paths,
+    changed: &[ArtifactRef],
+    rollback: &mut Rollback,
+) -> Result<(), Problem> {
+    let mut digests = Digests::load(paths);
+    for artifact in changed {
+        let target = install_path(paths, artifact);
+        let ours = target
+            .metadata()
+            .ok()
+            .filter(|_| digests.is_installed(&target));
+        let digest = ours.and_then(|metadata| digests.of(&target, &metadata));
+        rollback.keep(&target)?;
+        // A new link changes the file's ctime, after which it would be mistaken for the administrator's.
+        if let (Some(digest), Ok(metadata)) = (digest, target.metadata()) {
+            digests.remember(&target, &metadata, &digest, Origin::Installed)?;
+        }
     }
     Ok(())
 }

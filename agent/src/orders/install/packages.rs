@@ -7,6 +7,7 @@ mod dpkg_repair;
 mod etcd_guard;
 pub mod installed;
 pub mod origin;
+pub mod previous;
 pub mod required;
 
 use super::downloads::Downloads;
@@ -91,6 +92,16 @@ impl Plan {
         }
     }
 
+    /// The packages that the installation may replace, except for dependencies that come from an apt source.
+    pub fn changes(&self) -> Vec<String> {
+        let from_source = self.origins.iter().filter(|it| as_source(it.1).is_some());
+        let mut names: Vec<String> = from_source.map(|it| it.0.clone()).collect();
+        if !self.wanted_files().is_empty() {
+            names.extend(self.files.iter().map(|file| file.package.clone()));
+        }
+        names
+    }
+
     /// The packages of the chosen artifacts, which may only provide the wanted names.
     fn wanted_files(&self) -> Vec<String> {
         let is_chosen = |file: &&ArtifactRef| {
@@ -117,6 +128,34 @@ fn as_source(way: &Origin) -> Option<&String> {
     }
 }
 
+/// Returns whether the cluster file names an apt source.
+fn configure_source(context: &Context, action: &Install) -> Result<bool, Problem> {
+    match action
+        .apt
+        .as_ref()
+        .filter(|apt| apt_source::is_specified(apt))
+    {
+        Some(apt) => apt_source::configure(context, apt),
+        None => Ok(false),
+    }
+}
+
+/// Downloads the planned packages that come from an apt source into apt's cache.
+pub async fn download(context: &Context, action: &Install, plan: &Plan) -> Result<(), Problem> {
+    let names = plan.names();
+    if names.is_empty() {
+        return Ok(());
+    }
+    let request = Request {
+        names,
+        held: true,
+        download: true,
+        download_only: true,
+        ..Request::default()
+    };
+    apt::install_from_sources(context, &request, configure_source(context, action)?).await
+}
+
 /// Installs the planned packages. Does nothing if all are present.
 pub async fn ensure_installed(
     context: &Context,
@@ -125,14 +164,7 @@ pub async fn ensure_installed(
     installed: &Installed,
     fetches: &mut Downloads,
 ) -> Result<(), Problem> {
-    let named = match action
-        .apt
-        .as_ref()
-        .filter(|apt| apt_source::is_specified(apt))
-    {
-        Some(apt) => apt_source::configure(context, apt)?,
-        None => false,
-    };
+    let named = configure_source(context, action)?;
     dpkg_repair::repair(context, &installed.broken).await?;
     let names = plan.names();
     let wanted = plan.wanted_files();
@@ -172,6 +204,7 @@ fn request(
         files: chosen.map(|deb| deb.path.clone()).collect(),
         held: packages.iter().any(|package| installed.held(package)),
         download: action.apt.is_some(),
+        download_only: false,
         names,
         packages,
     }

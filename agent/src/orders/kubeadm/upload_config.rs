@@ -13,6 +13,9 @@ use crate::kubeadm::ownership;
 use quorate_proto::v1::{Problem, UploadConfig};
 use serde_json::{Value, json};
 
+/// The revision of the cluster file that kube-proxy was last restarted for.
+const REVISION: &str = "quorate.dev/config-revision";
+
 pub async fn run(context: &Context, action: &UploadConfig) -> Done {
     ownership::require(context)?;
     let mut cluster = context.cluster()?.clone();
@@ -33,9 +36,7 @@ pub async fn run(context: &Context, action: &UploadConfig) -> Done {
         update_coredns(context, &config.for_init()).await?;
     }
     if changes.proxy {
-        phase(context, &["addon", "kube-proxy"], &config.for_init()).await?;
-        bootstrap::request_cpu_for_kube_proxy(context).await?;
-        restart_kube_proxy(context).await?;
+        update_kube_proxy(context, &config.for_init()).await?;
     }
     Ok(Outcome::done())
 }
@@ -43,17 +44,31 @@ pub async fn run(context: &Context, action: &UploadConfig) -> Done {
 /// Installs CoreDNS, or changes its image, which is all that the documents decide about it. kubeadm's phase would replace the whole
 /// Deployment, and also a Corefile that differs from the default one only in its upstream server.
 async fn update_coredns(context: &Context, config: &str) -> Result<(), Problem> {
-    let (mut api, path) = (Api::new(&context.paths)?, Workload::coredns().path());
-    let Some(mut deployment) = api.get(&path).await? else {
-        return phase(context, &["addon", "coredns"], config).await;
-    };
+    let coredns = Workload::coredns();
+    match Api::new(&context.paths)?.get(&coredns.path()).await? {
+        Some(_) => set_image(context, &coredns, config).await,
+        None => phase(context, &["addon", "coredns"], config).await,
+    }
+}
+
+/// Gives CoreDNS or kube-proxy the image that kubeadm chooses for this configuration.
+pub async fn set_image(
+    context: &Context,
+    workload: &Workload,
+    config: &str,
+) -> Result<(), Problem> {
+    let (mut api, path) = (Api::new(&context.paths)?, workload.path());
+    let mut deployment = api.get(&path).await?.unwrap_or_default();
     let listed = capture_stdout(context, &["config", "images", "list"], config).await?;
-    let image = listed.lines().find(|it| it.contains("/coredns:"));
+    let name = format!("/{}:", workload.name);
+    let image = listed.lines().find(|it| it.contains(&name));
     let field = deployment.pointer_mut("/spec/template/spec/containers/0/image");
     let (Some(image), Some(field)) = (image, field) else {
-        return Err(
-            Problem::new("kubeadm-failed", "cannot determine the image of CoreDNS").at(&path),
-        );
+        return Err(Problem::new(
+            "kubeadm-failed",
+            format!("cannot determine the image of {}", workload.name),
+        )
+        .at(&path));
     };
     *field = json!(image.trim());
     let containers = &deployment["spec"]["template"]["spec"]["containers"];
@@ -62,11 +77,19 @@ async fn update_coredns(context: &Context, config: &str) -> Result<(), Problem> 
 }
 
 /// kube-proxy reads its ConfigMap only when it starts. A changed pod template replaces its pods one at a time.
-async fn restart_kube_proxy(context: &Context) -> Result<(), Problem> {
+async fn update_kube_proxy(context: &Context, config: &str) -> Result<(), Problem> {
     let mut api = Api::new(&context.paths)?;
+    let before = api.get(kube_proxy::DAEMON_SET).await?.unwrap_or_default();
+    let revision = context.order.generation.to_string();
+    // kubeadm replaces the DaemonSet, and with it the annotations.
+    let mut annotations = before["spec"]["template"]["metadata"]["annotations"].clone();
+    if annotations[REVISION] == revision {
+        return Ok(());
+    }
+    annotations[REVISION] = json!(revision);
+    phase(context, &["addon", "kube-proxy"], config).await?;
+    bootstrap::request_cpu_for_kube_proxy(context).await?;
     if api.get(kube_proxy::DAEMON_SET).await?.is_some() {
-        let annotations =
-            json!({"quorate.dev/config-revision": context.order.generation.to_string()});
         let patch = json!({"spec": {"template": {"metadata": {"annotations": annotations}}}});
         api.merge(kube_proxy::DAEMON_SET, &patch).await?;
     }

@@ -40,6 +40,8 @@ pub struct Request {
     pub held: bool,
     /// Whether apt may download packages that are not among the files.
     pub download: bool,
+    /// Whether the packages are only put into apt's cache.
+    pub download_only: bool,
     /// The names of all packages that this request installs.
     pub packages: Vec<String>,
 }
@@ -51,6 +53,9 @@ impl Request {
             .into();
         if !self.download {
             arguments.extend(ONLY_FILES.map(str::to_owned));
+        }
+        if self.download_only {
+            arguments.push("--download-only".into());
         }
         if self.held {
             arguments.push("--allow-change-held-packages".into());

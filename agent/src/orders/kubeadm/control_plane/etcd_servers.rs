@@ -1,7 +1,6 @@
 //! Points this node's API server to the members of an external etcd. Nothing else in its manifest changes.
 
 use super::stop::{self, MANIFEST};
-use crate::containerd::containers::{self, Stage};
 use crate::context::{Context, Done, Outcome, malformed};
 use crate::host::{files, service};
 use crate::kube::api::Api;
@@ -13,8 +12,6 @@ use quorate_proto::v1::Problem;
 use std::time::Duration;
 
 const FLAG: &str = "--etcd-servers=";
-/// The time that clients get to move to other API servers after this one has left the load balancers, as in a removal.
-const CONNECTIONS_END: Duration = Duration::from_secs(5);
 /// An update of kubeadm-config fails only if it conflicts with another writer or etcd elects a leader.
 const UPDATE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -32,14 +29,11 @@ pub async fn run(context: &Context) -> Done {
         if with_servers(&text, servers)? == text {
             files::remove(&parked)?;
         } else {
-            tokio::time::sleep(CONNECTIONS_END).await;
             context.say(format!(
                 "restarting kube-apiserver with {}",
                 servers.join(", ")
             ));
-            stop::api_server(context).await?;
-            // A second signal ends the open watches. They would delay the restart by 30 s, and the kubelet could lose its Lease meanwhile.
-            containers::stop(context, Stage::ApiServer).await?;
+            stop::api_server_for_restart(context).await?;
         }
     }
     if !live.exists() {

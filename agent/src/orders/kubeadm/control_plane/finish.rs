@@ -1,7 +1,7 @@
 //! Completes a control plane whose etcd member votes: starts its components and labels and taints its Node as kubeadm does. It does not
 //! wait for the Node to be Ready, because an add-on may install the pod network later.
 
-mod controllers;
+pub mod controllers;
 
 use super::reconfigure::{self, Role};
 use super::{bootstrap, stop};

@@ -31,6 +31,8 @@ const CLIENTS: [&str; 3] = [
 const STOP_TIMEOUT: Duration = Duration::from_secs(75);
 /// A process that is still listening accepts a connection at once.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time that clients get to move to other API servers after this one has left the load balancers, as in a removal.
+const CONNECTIONS_END: Duration = Duration::from_secs(5);
 /// The API server's process name in /proc.
 const PROCESS: &str = "kube-apiserver";
 /// The API server closes its port and then finishes the requests in flight. With open watches, it runs until the kubelet kills it after 30
@@ -60,6 +62,14 @@ pub async fn api_server(context: &Context) -> Result<(), Problem> {
     wait_api_server_stopped(context).await?;
     wait_for_requests(context).await;
     Ok(())
+}
+
+/// Like [`api_server`], but also waits until its container has exited.
+pub async fn api_server_for_restart(context: &Context) -> Result<(), Problem> {
+    tokio::time::sleep(CONNECTIONS_END).await;
+    api_server(context).await?;
+    // A second signal ends the open watches. They would delay the restart by 30 s, and the kubelet could lose its Lease meanwhile.
+    containers::stop(context, Stage::ApiServer).await
 }
 
 /// Whether a recovery has set the controllers' manifests aside.

@@ -1,18 +1,22 @@
 //! Drains a node with `kubectl drain`, which cordons it and evicts its pods, so disruption budgets are respected.
 
+use super::cordon::{self, Change, Purpose};
+use crate::cluster_dns::matching::selects;
 use crate::context::{Context, Done, Outcome};
+use crate::json::array;
 use crate::kube::api::Api;
 use crate::kube::kubectl::kubectl;
 use crate::kube::objects::{self, nodes};
 use crate::kubeadm::command::report_line;
 use crate::kubeadm::ownership;
 use quorate_proto::v1::{DrainNode, Problem};
+use serde_json::Value;
 use std::time::Duration;
 
 /// Added to kubectl's own timeout, so that it can print its reasons before it is killed.
 const MARGIN: Duration = Duration::from_secs(15);
-/// Uncordoning is a single write.
-const UNCORDON_TIMEOUT: Duration = Duration::from_secs(15);
+/// Bounds the pods that an error names.
+const NAMED_PODS: usize = 10;
 /// An unreachable kubelet never confirms that a pod has stopped. One second after its grace period, the pod is left to the reset.
 const WITHOUT_KUBELET: &str = "--skip-wait-for-delete-timeout=1";
 /// How many lines of kubectl's output to quote. They name the pods that were not evicted.
@@ -25,53 +29,108 @@ pub async fn run(context: &Context, order: &DrainNode) -> Done {
         context.say(format!("node {} not found", order.name));
         return Ok(Outcome::done());
     };
-    let within = Duration::from_secs(order.within_seconds.into());
-    let say = |line: &str| report_line(context, line);
-    let drained = kubectl(&context.paths)?
-        .args(arguments(order))
-        .args((!objects::is_ready(&node)).then_some(WITHOUT_KUBELET))
-        .timeout((within + MARGIN).min(context.time_left()))
-        .on_line(&say)
-        .run()
-        .await;
-    let problem = match drained {
-        Ok(output) if output.success() => return Ok(Outcome::done()),
-        Ok(output) => blocked(order, &output.tail(REASON_LINES).join(" | ")),
-        Err(problem) => problem,
+    let purpose = match order.temporary {
+        true => Purpose::Temporary,
+        false => Purpose::Removal,
     };
+    cordon::apply(&mut api, &order.name, Change::Cordon(purpose)).await?;
+    let ready = objects::is_ready(&node);
+    let mut drained = drain(context, order, arguments(order), ready).await;
+    if order.force && drained.is_err() {
+        context.say("deleting the remaining pods in spite of their disruption budgets");
+        let mut arguments = arguments(order);
+        arguments.push("--disable-eviction".to_owned());
+        drained = drain(context, order, arguments, ready).await;
+    }
+    let Err(mut problem) = drained else {
+        return Ok(Outcome::done());
+    };
+    if let (Ok(Some(pods)), Ok(Some(budgets))) = (
+        api.get(&nodes::pods_path(&order.name)).await,
+        api.get(objects::BUDGETS).await,
+    ) {
+        let mut causes = protected(&pods, &budgets);
+        causes.push(std::mem::take(&mut problem.cause));
+        problem.cause = causes.join("; ");
+    }
     // The node stays in the cluster, so make it schedulable again.
-    let uncordon = kubectl(&context.paths)?
-        .args(["uncordon", &order.name])
-        .timeout(UNCORDON_TIMEOUT);
-    if let Err(other) = uncordon.ok().await {
+    if let Err(other) = cordon::apply(&mut api, &order.name, Change::Undo(purpose)).await {
         context.say(format!("cannot uncordon {}: {other}", order.name));
     }
     Err(problem)
 }
 
-/// Unmanaged pods and emptyDir volumes would block the drain forever, and are lost with the node anyway.
-fn arguments(order: &DrainNode) -> [String; 6] {
-    [
+async fn drain(
+    context: &Context,
+    order: &DrainNode,
+    arguments: Vec<String>,
+    ready: bool,
+) -> Result<(), Problem> {
+    let within = Duration::from_secs(order.within_seconds.into());
+    let say = |line: &str| report_line(context, line);
+    let output = kubectl(&context.paths)?
+        .args(arguments)
+        .args((!ready).then_some(WITHOUT_KUBELET))
+        .timeout((within + MARGIN).min(context.time_left()))
+        .on_line(&say)
+        .run()
+        .await?;
+    match output.success() {
+        true => Ok(()),
+        false => Err(blocked(order, &output.tail(REASON_LINES).join(" | "))),
+    }
+}
+
+/// Pods without a controller are lost with a node that is removed. On a node that returns, kubectl names them and evicts nothing.
+fn arguments(order: &DrainNode) -> Vec<String> {
+    let mut arguments = vec![
         "drain".to_owned(),
         order.name.clone(),
         "--ignore-daemonsets".to_owned(),
         "--delete-emptydir-data".to_owned(),
-        "--force".to_owned(),
         format!("--timeout={}s", order.within_seconds),
-    ]
+    ];
+    if order.force || !order.temporary {
+        arguments.push("--force".to_owned());
+    }
+    arguments
+}
+
+/// Names the pods whose disruption budgets allow no eviction.
+fn protected(pods: &Value, budgets: &Value) -> Vec<String> {
+    let mut found = Vec::new();
+    for pod in array(&pods["items"]) {
+        for budget in array(&budgets["items"]) {
+            if budget["metadata"]["namespace"] == pod["metadata"]["namespace"]
+                && budget["status"]["disruptionsAllowed"] == 0
+                && selects(&budget["spec"]["selector"], &pod["metadata"]["labels"])
+            {
+                let (pod, budget) = (
+                    objects::qualified_name(pod),
+                    objects::qualified_name(budget),
+                );
+                found.push(format!(
+                    "pod {pod} is protected by PodDisruptionBudget {budget}"
+                ));
+            }
+        }
+    }
+    found.truncate(NAMED_PODS);
+    found
 }
 
 fn blocked(order: &DrainNode, said: &str) -> Problem {
-    Problem::new(
-        "drain-blocked",
-        format!(
-            "node {} was not drained within {} s; it is schedulable again",
-            order.name, order.within_seconds
-        ),
-    )
-    .at(&order.name)
-    .because(said)
-    .next("check the PodDisruptionBudgets with `kubectl get pdb -A`, then remove the node again")
+    let what = format!(
+        "node {} was not drained within {} s",
+        order.name, order.within_seconds
+    );
+    Problem::new("drain-blocked", what)
+        .at(&order.name)
+        .because(said)
+        .next(match order.temporary {
+            true => "check the pods and their budgets with `kubectl get pdb -A`; raise rollout.drainTimeout to wait longer, or set rollout.forceDrain to delete the pods",
+            false => "check the PodDisruptionBudgets with `kubectl get pdb -A`, then remove the node again",
+        })
 }
 
 #[cfg(test)]
@@ -79,10 +138,27 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_temporary_drain_deletes_pods_without_a_controller_only_if_forced() {
+        for (temporary, force, deletes) in [
+            (true, false, false),
+            (true, true, true),
+            (false, false, true),
+        ] {
+            let order = DrainNode {
+                temporary,
+                force,
+                ..DrainNode::default()
+            };
+            assert_eq!(arguments(&order).contains(&"--force".to_owned()), deletes);
+        }
+    }
+
+    #[test]
     fn evicts_within_the_limit_and_never_forces_past_a_budget() {
         let order = DrainNode {
             name: "w1".into(),
             within_seconds: 300,
+            ..DrainNode::default()
         };
         let arguments = arguments(&order);
         assert_eq!(arguments[..2], ["drain", "w1"]);

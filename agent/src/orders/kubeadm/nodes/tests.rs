@@ -71,6 +71,7 @@ async fn a_missing_node_counts_as_drained() {
     let order = DrainNode {
         name: NODE.into(),
         within_seconds: 1,
+        ..DrainNode::default()
     };
     let foreign = drain::run(&on_control_plane(&api), &order).await.err();
     let code = foreign.map(|problem| problem.code);

@@ -23,18 +23,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(90);
 pub async fn wait_started(context: &Context) -> Result<(), Problem> {
     let pods = Component::ALL.map(Component::name);
     for component in Component::ALL {
-        let manifest = Layout::of(&context.paths)
-            .manifests()
-            .join(format!("{}.yaml", component.name()));
-        let Some(address) = address(component, &files::read_text(&manifest)?) else {
-            continue;
-        };
-        let serves = async || {
-            tls_probe::probe(address, "localhost", HANDSHAKE_TIMEOUT)
-                .await
-                .map(drop)
-        };
-        wait::until_started(context, component.name(), &pods, serves).await?;
+        wait_serving(context, component, &pods).await?;
     }
     // Some invalid settings crash the controller manager only after it becomes the leader. With default settings, skip this wait.
     let documents = Documents::of(context.cluster()?)?;
@@ -55,6 +44,26 @@ pub async fn wait_started(context: &Context) -> Result<(), Problem> {
         // The settings may have turned that controller off.
         Ok(_) | Err(_) => Ok(()),
     }
+}
+
+/// Waits until the component accepts connections. Fails early if one of `pods` cannot start.
+pub async fn wait_serving(
+    context: &Context,
+    component: Component,
+    pods: &[&'static str],
+) -> Result<(), Problem> {
+    let manifest = Layout::of(&context.paths)
+        .manifests()
+        .join(format!("{}.yaml", component.name()));
+    let Some(address) = address(component, &files::read_text(&manifest)?) else {
+        return Ok(());
+    };
+    let serves = async || {
+        tls_probe::probe(address, "localhost", HANDSHAKE_TIMEOUT)
+            .await
+            .map(drop)
+    };
+    wait::until_started(context, component.name(), pods, serves).await
 }
 
 /// Where the component serves its health endpoint. `None` if its manifest turns that off or cannot be understood.

@@ -1,0 +1,37 @@
+//! Cases for the orders that write files and reboot.
+
+use super::harness::{Case, case};
+use crate::orders::testing::write_at;
+use quorate_proto::v1::Distribution::Kubeadm;
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::{JoinMaterial, NodeFile, Reboot, WriteFiles};
+
+const FILE: &str = "/etc/audit-policy.yaml";
+
+/// The administrator has a file of that name.
+pub fn write_files() -> Case {
+    let order = WriteFiles {
+        digest: "files".into(),
+        files: vec![NodeFile {
+            path: FILE.into(),
+            mode: 0o600,
+        }],
+    };
+    let mut material = JoinMaterial::default();
+    material.files.insert(FILE.into(), b"new".to_vec());
+    Case {
+        material: Some(material),
+        ..case(Kubeadm, Action::WriteFiles(order), |env| {
+            write_at(&env.api.paths, FILE, "old")
+        })
+    }
+}
+
+pub fn reboot() -> Case {
+    let order = Reboot {
+        boot_id: "1".into(),
+    };
+    case(Kubeadm, Action::Reboot(order), |env| {
+        write_at(&env.api.paths, "/proc/sys/kernel/random/boot_id", "1");
+    })
+}

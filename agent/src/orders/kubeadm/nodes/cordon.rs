@@ -1,0 +1,95 @@
+//! Cordons and uncordons a Node. An annotation records that quorate cordoned it, so that an administrator's cordon is kept.
+
+use super::{ATTEMPTS, conflict};
+use crate::context::{Context, Done, Outcome};
+use crate::kube::api::Api;
+use crate::kube::objects::nodes;
+use crate::kubeadm::ownership;
+use quorate_proto::v1::{Problem, UncordonNode};
+use serde_json::{Value, json};
+
+const ANNOTATION: &str = "quorate.dev/cordoned";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    Temporary,
+    Removal,
+}
+
+impl Purpose {
+    fn value(self) -> &'static str {
+        match self {
+            Purpose::Temporary => "temporary",
+            Purpose::Removal => "removal",
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    Cordon(Purpose),
+    /// Uncordons only a Node that quorate cordoned for this purpose.
+    Undo(Purpose),
+    Uncordon,
+}
+
+pub async fn uncordon(context: &Context, order: &UncordonNode) -> Done {
+    ownership::require(context)?;
+    let change = match order.only_temporary {
+        true => Change::Undo(Purpose::Temporary),
+        false => Change::Uncordon,
+    };
+    apply(&mut Api::new(&context.paths)?, &order.name, change).await?;
+    Ok(Outcome::done())
+}
+
+/// Does nothing if the Node does not exist.
+pub async fn apply(api: &mut Api, name: &str, change: Change) -> Result<(), Problem> {
+    let path = nodes::node_path(name);
+    for _ in 0..ATTEMPTS {
+        let Some(patch) = api.get(&path).await?.and_then(|node| patch(&node, change)) else {
+            return Ok(());
+        };
+        if api.merge(&path, &patch).await?.is_some() {
+            return Ok(());
+        }
+    }
+    Err(conflict(&path))
+}
+
+fn patch(node: &Value, change: Change) -> Option<Value> {
+    let cordoned = node["spec"]["unschedulable"] == true;
+    let recorded = node["metadata"]["annotations"][ANNOTATION].as_str();
+    let (needed, purpose) = match change {
+        Change::Cordon(purpose) => (!cordoned, Some(purpose.value())),
+        Change::Undo(purpose) => (recorded == Some(purpose.value()), None),
+        Change::Uncordon => (cordoned || recorded.is_some(), None),
+    };
+    needed.then(|| {
+        json!({
+            "metadata": {"resourceVersion": node["metadata"]["resourceVersion"], "annotations": {ANNOTATION: purpose}},
+            "spec": {"unschedulable": purpose.map(|_| true)},
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_administrators_cordon_is_neither_claimed_nor_undone() {
+        let (cordon, undo) = (
+            Change::Cordon(Purpose::Temporary),
+            Change::Undo(Purpose::Temporary),
+        );
+        let theirs = json!({"spec": {"unschedulable": true}});
+        assert_eq!(patch(&theirs, cordon), None);
+        assert_eq!(patch(&theirs, undo), None);
+        assert!(patch(&theirs, Change::Uncordon).is_some());
+        let ours = patch(&json!({}), cordon).unwrap();
+        assert_eq!(ours["spec"]["unschedulable"], true);
+        assert!(patch(&ours, undo).unwrap()["spec"]["unschedulable"].is_null());
+        assert_eq!(patch(&ours, Change::Undo(Purpose::Removal)), None);
+    }
+}

@@ -1,0 +1,24 @@
+//! Orders that change the version or the settings of a running node.
+
+mod attempt;
+mod checks;
+pub mod cluster;
+mod control_plane;
+mod etcd;
+mod manifests;
+pub mod node;
+pub mod node_files;
+pub mod prepare;
+
+use crate::context::{Context, Distro, Done, malformed};
+use quorate_proto::v1::UpdateControlPlane;
+
+/// Updates a control plane or a member of a standalone etcd.
+pub async fn member(context: &Context, order: &UpdateControlPlane) -> Done {
+    let install = order.install.as_ref();
+    let install = install.ok_or_else(|| malformed("the order has nothing to install"))?;
+    match context.distro()? {
+        Distro::Kubeadm => Box::pin(control_plane::run(context, order, install)).await,
+        Distro::Etcd => Box::pin(etcd::run(context, order, install)).await,
+    }
+}

@@ -1,0 +1,74 @@
+//! Updates the objects that kubeadm keeps in the cluster. An upgrade changes only the images of kube-proxy and CoreDNS, so the Corefile,
+//! the replicas and all other changes to them are kept.
+
+use crate::context::{Context, Done, Outcome};
+use crate::kube::api::Api;
+use crate::kube::health::workload::Workload;
+use crate::kubeadm::bootstrap_token::Token;
+use crate::kubeadm::command::phase;
+use crate::kubeadm::config::Config;
+use crate::kubeadm::user_settings::Documents;
+use crate::kubeadm::{ownership, wait};
+use crate::orders::install::packages::required;
+use crate::orders::kubeadm::upload_config;
+use quorate_proto::v1::{Problem, UpdateCluster, UploadConfig};
+use serde_json::json;
+
+pub async fn run(context: &Context, order: &UpdateCluster) -> Done {
+    ownership::require(context)?;
+    let cluster = context.cluster()?;
+    let documents = Documents::of(cluster)?;
+    let mut api = Api::new(&context.paths)?;
+    let mut addons = Vec::new();
+    for (key, workload) in [
+        ("proxy", Workload::kube_proxy()),
+        ("dns", Workload::coredns()),
+    ] {
+        let disabled =
+            documents.field("ClusterConfiguration", &[key, "disabled"]) == Some(&json!(true));
+        if !disabled && let Some(before) = workload.rollout(&mut api).await? {
+            addons.push((workload, before.available));
+        }
+    }
+    if !required::same(&order.from_version, &cluster.version) {
+        let token = Token::random();
+        let config = Config::build(cluster, context.node()?)?.without_user_tokens();
+        let text = config.for_cluster_objects(&token.full());
+        // This phase writes cluster-info and the RBAC rules for nodes.
+        phase(context, &["bootstrap-token", "--skip-token-print"], &text).await?;
+        api.delete(&token.secret_path()).await?;
+        phase(context, &["upload-config", "all"], &text).await?;
+        for (workload, _) in &addons {
+            upload_config::set_image(context, workload, &text).await?;
+        }
+    }
+    let settings = UploadConfig {
+        previous_documents: order.previous_documents.clone(),
+    };
+    upload_config::run(context, &settings).await?;
+    for (workload, available) in &addons {
+        wait_for_rollout(context, &mut api, workload, *available).await?;
+    }
+    Ok(Outcome::done())
+}
+
+/// Pods that were unavailable before the update need not become available.
+async fn wait_for_rollout(
+    context: &Context,
+    api: &mut Api,
+    workload: &Workload,
+    available: u64,
+) -> Result<(), Problem> {
+    let what = format!("the rollout of {}", workload.name);
+    wait::until(context, &what, context.time_left(), async || {
+        let Some(mut rollout) = workload.rollout(api).await? else {
+            return Ok(());
+        };
+        if rollout.updated && rollout.available >= available.min(rollout.desired) {
+            return Ok(());
+        }
+        rollout.pods = workload.pods(api, &rollout).await?;
+        Err(rollout.problem(api, workload).await)
+    })
+    .await
+}

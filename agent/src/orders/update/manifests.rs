@@ -1,0 +1,139 @@
+//! Adapts the static pod manifests that kubeadm generates to a running control plane, and compares them. Pure.
+
+use crate::host::version::parse_version;
+use crate::json::array;
+use crate::kubeadm::etcd_data_guard;
+use crate::kubeadm::etcd_manifest::{self, arguments_mut, parse, to_yaml};
+use quorate_proto::v1::Problem;
+use serde_json::{Value, json};
+use std::path::Path;
+
+const OUR_ANNOTATIONS: &str = "quorate.dev/";
+/// Changes with the mounted files, so that the kubelet recreates the pod.
+const FILES_ANNOTATION: &str = "quorate.dev/files";
+/// Matches `--initial-cluster`, `--initial-cluster-state` and `--initial-cluster-token`.
+const MEMBERSHIP: &str = "--initial-cluster";
+
+/// The generated manifest with quorate's annotations from the previous one. `files` is a checksum, if mounted files have changed.
+pub fn annotated(generated: &str, previous: &str, files: Option<&str>) -> Result<String, Problem> {
+    let (mut pod, previous) = (parse(generated)?, parse(previous)?);
+    let annotations = previous["metadata"]["annotations"].as_object();
+    for (key, value) in annotations.into_iter().flatten() {
+        if key.starts_with(OUR_ANNOTATIONS) {
+            pod["metadata"]["annotations"][key] = value.clone();
+        }
+    }
+    if let Some(checksum) = files {
+        pod["metadata"]["annotations"][FILES_ANNOTATION] = json!(checksum);
+    }
+    to_yaml(&pod)
+}
+
+/// The generated manifest with the member's initial cluster and data guard. The image stays if the new one has a lower minor version.
+pub fn for_member(generated: &str, current: &str) -> Result<String, Problem> {
+    let (mut pod, mut before) = (parse(generated)?, parse(current)?);
+    let is_membership = |it: &Value| it.as_str().is_some_and(|it| it.starts_with(MEMBERSHIP));
+    let command = arguments_mut(&mut pod)?;
+    command.retain(|it| !is_membership(it));
+    let kept = arguments_mut(&mut before)?;
+    kept.retain(is_membership);
+    command.append(kept);
+    if lowers_etcd(current, generated) {
+        pod["spec"]["containers"][0]["image"] = json!(etcd_manifest::image(current)?);
+    }
+    let text = to_yaml(&pod)?;
+    match etcd_data_guard::has_data_guard(current) {
+        true => Ok(etcd_data_guard::kept(&text)?.unwrap_or(text)),
+        false => Ok(text),
+    }
+}
+
+/// Whether `to` has a lower minor version of etcd than `from`.
+pub fn lowers_etcd(from: &str, to: &str) -> bool {
+    let versions = etcd_version(from).zip(etcd_version(to));
+    versions.is_some_and(|(from, to)| (to.0, to.1) < (from.0, from.1))
+}
+
+pub fn etcd_version(manifest: &str) -> Option<(u32, u32, u32)> {
+    let image = etcd_manifest::image(manifest).ok()?;
+    parse_version(image.split('@').next()?.rsplit_once(':')?.1)
+}
+
+/// Whether the pod mounts this file, or a directory that contains it.
+pub fn mounts(manifest: &str, file: &str) -> bool {
+    let pod = parse(manifest).unwrap_or_default();
+    let volumes = array(&pod["spec"]["volumes"]).iter();
+    let mut paths = volumes.filter_map(|it| it["hostPath"]["path"].as_str());
+    paths.any(|path| Path::new(file).starts_with(path))
+}
+
+/// Whether two manifests differ only in formatting, empty fields, and the order of flags and volumes.
+pub fn same(one: &str, other: &str) -> bool {
+    let normal = |text: &str| parse(text).ok().map(|pod| normalized("", pod));
+    normal(one).is_some_and(|one| Some(one) == normal(other))
+}
+
+fn normalized(key: &str, value: Value) -> Value {
+    match value {
+        Value::Object(fields) => {
+            let fields = fields.into_iter().map(|(key, value)| {
+                let value = normalized(&key, value);
+                (key, value)
+            });
+            Value::Object(
+                fields
+                    .filter(|it| !it.1.is_null() && it.1 != json!({}))
+                    .collect(),
+            )
+        }
+        Value::Array(items) => {
+            let mut items: Vec<Value> = items.into_iter().map(|it| normalized("", it)).collect();
+            if matches!(key, "command" | "volumes" | "volumeMounts") {
+                // The sort is stable, because the order of a repeated flag matters.
+                items.sort_by_key(|it| {
+                    let name = it.as_str().or(it["name"].as_str()).unwrap_or_default();
+                    name.split('=').next().map(str::to_owned)
+                });
+            }
+            Value::Array(items)
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => value,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kubeadm::etcd_manifest::SAMPLE;
+
+    fn generated() -> String {
+        let alone = SAMPLE.replace("n1=https://10.77.0.11:2380,", "");
+        alone.replace("    - --initial-cluster-state=existing\n", "")
+    }
+
+    #[test]
+    fn an_unchanged_member_keeps_its_manifest() {
+        let current = etcd_data_guard::kept(SAMPLE).unwrap().unwrap();
+        assert!(!same(&generated(), &current));
+        assert!(same(&for_member(&generated(), &current).unwrap(), &current));
+    }
+
+    #[test]
+    fn etcd_is_upgraded_but_never_lowered_by_a_minor_version() {
+        let newer = SAMPLE.replace("3.5.24", "3.6.5");
+        for (generated, current) in [(newer.as_str(), SAMPLE), (SAMPLE, newer.as_str())] {
+            let manifest = for_member(generated, current).unwrap();
+            assert_eq!(etcd_version(&manifest), Some((3, 6, 5)));
+        }
+    }
+
+    #[test]
+    fn a_changed_file_restarts_a_pod_once() {
+        let changed = annotated(SAMPLE, SAMPLE, Some("sha256-1")).unwrap();
+        assert!(!same(&changed, SAMPLE));
+        assert!(same(&annotated(SAMPLE, &changed, None).unwrap(), &changed));
+        let guarded = etcd_data_guard::kept(SAMPLE).unwrap().unwrap();
+        assert!(mounts(&guarded, "/var/lib/etcd/member/x"));
+        assert!(!mounts(&guarded, "/var/lib/etcd/members"));
+    }
+}

@@ -1,0 +1,141 @@
+//! Updates containerd, the kubelet and their settings. kubeadm generates the kubelet's files in a dry run, on workers too, so they have
+//! the flags of the new version and what kubeadm detects on this node, such as `resolvConf`.
+
+use super::{attempt, node_files};
+use crate::containerd;
+use crate::context::{Context, Done, Outcome, malformed};
+use crate::host::{files, service};
+use crate::kube::objects::{self, nodes};
+use crate::kubeadm::config::Config;
+use crate::kubeadm::kubelet::kubelet_target;
+use crate::kubeadm::layout::{KUBELET_SETTINGS, Layout};
+use crate::kubeadm::{command, ownership, pending_restarts, wait};
+use crate::net::http::{Call, Connection};
+use crate::orders::install::packages::required;
+use crate::orders::install::update::{self as software, Scope};
+use crate::state::rollback::{Part, Rollback};
+use quorate_proto::v1::{Install, Problem, UpdateNode};
+use serde_json::Value;
+use std::time::Duration;
+
+/// An API server returns a Node within milliseconds.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub async fn run(context: &Context, order: &UpdateNode) -> Done {
+    let install = order.install.as_ref();
+    let install = install.ok_or_else(|| malformed("the order has nothing to install"))?;
+    ownership::require(context)?;
+    let mut rollback = Rollback::open(&context.paths, Part::Node)?;
+    let limited = attempt::context(context);
+    let updated = Box::pin(update(&limited, order, install, &mut rollback)).await;
+    if let Err(problem) = updated {
+        context.say(format!("rolling back: {problem}"));
+        let undone = Box::pin(undo(context, &rollback)).await;
+        return Err(attempt::failure(context, rollback, problem, undone));
+    }
+    rollback.discard()?;
+    node_files::record(context, order.files.as_ref())?;
+    crate::orders::install::finish(context, install)?;
+    Ok(Outcome::done())
+}
+
+async fn update(
+    context: &Context,
+    order: &UpdateNode,
+    install: &Install,
+    rollback: &mut Rollback,
+) -> Result<(), Problem> {
+    let node = context.node()?;
+    let mut config = Config::build(context.cluster()?, node)?;
+    if !node.member {
+        config = config.with_join_settings();
+    }
+    rollback.keep(&context.paths.at(containerd::CONFIG))?;
+    node_files::update(context, order.files.as_ref(), rollback)?;
+    software::install(context, install, Scope::All, rollback).await?;
+    let generated = command::dry_run(context, &["kubelet-start"], &config.for_init()).await?;
+    if !generated.contains_key("config.yaml") {
+        return Err(Problem::new(
+            "kubeadm-failed",
+            "kubeadm has not generated the kubelet's configuration",
+        ));
+    }
+    for name in KUBELET_SETTINGS {
+        let file = Layout::of(&context.paths).kubelet(name);
+        if let Some(text) = generated.get(name)
+            && files::read_optional(&file)?.as_deref() != Some(text.as_bytes())
+        {
+            rollback.keep(&file)?;
+            files::write_atomic(&file, text.as_bytes(), 0o644)?;
+            context.say(format!("wrote {}", context.paths.on_host(&file)));
+        }
+    }
+    restart_kubelet_if_affected(context, rollback).await
+}
+
+async fn undo(context: &Context, rollback: &Rollback) -> Result<(), Problem> {
+    rollback.restore_files()?;
+    software::restore(context, rollback).await?;
+    // An interrupted rollback cannot know which configuration containerd runs with. Containers survive its restart.
+    service::restart(containerd::UNIT).await?;
+    restart_kubelet_if_affected(context, rollback).await
+}
+
+async fn restart_kubelet_if_affected(
+    context: &Context,
+    rollback: &Rollback,
+) -> Result<(), Problem> {
+    if affects_kubelet(context, rollback) {
+        service::daemon_reload().await?;
+        pending_restarts::restart_kubelet(context).await?;
+    }
+    wait_ready(context).await
+}
+
+/// Whether the update has replaced the kubelet, its settings, or a file that they name.
+fn affects_kubelet(context: &Context, rollback: &Rollback) -> bool {
+    let settings = KUBELET_SETTINGS.map(|name| Layout::of(&context.paths).kubelet(name));
+    let texts = settings
+        .iter()
+        .filter_map(|file| files::read_text(file).ok());
+    let text: String = texts.collect();
+    rollback.record.packages.contains_key("kubelet")
+        || rollback.files().any(|file| {
+            settings.contains(file)
+                || file.ends_with("kubelet")
+                || text.contains(&context.paths.on_host(file))
+        })
+}
+
+/// The Node must have the installed kubelet's version, because its status may still be the previous kubelet's.
+async fn wait_ready(context: &Context) -> Result<(), Problem> {
+    let path = nodes::node_path(&context.node()?.name);
+    let version = required::version("kubelet").await;
+    wait::until_started(context, "the Node to become Ready", &[], async || {
+        let target = kubelet_target(&Layout::of(&context.paths)).ok_or_else(|| {
+            Problem::new(
+                "kubeconfig",
+                "the kubelet's kubeconfig is missing or invalid",
+            )
+        })?;
+        let mut connection = Connection::open(&target, REQUEST_TIMEOUT).await?;
+        let answer = connection.call(Call::get(&path), REQUEST_TIMEOUT).await?;
+        let node: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let reported = node["status"]["nodeInfo"]["kubeletVersion"].as_str();
+        if version.is_some() && reported != version.as_deref() {
+            return Err(Problem::new(
+                "not-ready",
+                "the Node does not report the installed kubelet's version",
+            ));
+        }
+        let message = objects::condition(&node["status"], "Ready")["message"].as_str();
+        match objects::is_ready(&node) {
+            true => Ok(()),
+            false => Err(Problem::new(
+                "not-ready",
+                message.unwrap_or("the Node is not Ready"),
+            )),
+        }
+    })
+    .await
+}

@@ -1,0 +1,177 @@
+//! Writes the cluster file's `files`. A file that quorate did not write gets a backup, which is restored when the file leaves the list.
+
+use crate::context::{Context, Done, Outcome, malformed};
+use crate::host::backups::{self, BackupKind};
+use crate::host::files;
+use crate::state::markers;
+use crate::state::rollback::Rollback;
+use quorate_proto::v1::{NodeFile, Problem, WriteFiles};
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Component, Path, PathBuf};
+
+/// The files that quorate has written, each with the number of the backup of the file that it replaced.
+type Written = BTreeMap<String, Option<u64>>;
+
+pub fn run(context: &Context, order: &WriteFiles) -> Done {
+    write(context, &order.files, None)?;
+    record(context, Some(order))?;
+    Ok(Outcome::done())
+}
+
+/// Writes the files of an update. Without a list, the files stay as they are.
+pub fn update(
+    context: &Context,
+    order: Option<&WriteFiles>,
+    rollback: &mut Rollback,
+) -> Result<(), Problem> {
+    match order {
+        Some(order) => write(context, &order.files, Some(rollback)),
+        None => Ok(()),
+    }
+}
+
+/// Records the files marker.
+pub fn record(context: &Context, order: Option<&WriteFiles>) -> Result<(), Problem> {
+    match order {
+        Some(order) => markers::update(&context.paths, |it| it.files.clone_from(&order.digest)),
+        None => Ok(()),
+    }
+}
+
+/// Removes or restores all files, for a reset.
+pub fn remove_all(context: &Context) -> Result<(), Problem> {
+    if !record_file(context).exists() {
+        return Ok(());
+    }
+    record(context, Some(&WriteFiles::default()))?;
+    write(context, &[], None)
+}
+
+fn write(
+    context: &Context,
+    wanted: &[NodeFile],
+    mut rollback: Option<&mut Rollback>,
+) -> Result<(), Problem> {
+    let record = record_file(context);
+    let mut keep = |file: &Path| match rollback.as_mut() {
+        Some(rollback) => rollback.keep(file),
+        None => Ok(()),
+    };
+    let mut written = load(&record)?;
+    for entry in wanted {
+        let (content, mode) = (content(context, entry)?, entry.mode & 0o777);
+        let file = context.paths.at(&entry.path);
+        if !written.contains_key(&entry.path) {
+            keep(&record)?;
+            let mut backup = None;
+            if file.symlink_metadata().is_ok() {
+                backups::back_up(context, &file)?;
+                backup = BackupKind::Permanent.list(&file)?.pop().map(|it| it.0);
+            }
+            written.insert(entry.path.clone(), backup);
+            files::write_json(&record, &written)?;
+        }
+        let same_mode = file.metadata().is_ok_and(|it| it.mode() & 0o7777 == mode);
+        if !same_mode || files::read(&file)? != content {
+            keep(&file)?;
+            files::write_atomic(&file, content, mode)?;
+            context.say(format!("wrote {}", entry.path));
+        }
+    }
+    for (path, backup) in written.clone() {
+        if wanted.iter().any(|it| it.path == path) {
+            continue;
+        }
+        let file = context.paths.at(&path);
+        keep(&record)?;
+        keep(&file)?;
+        let backup = backup.map(|number| BackupKind::Permanent.path(&file, number));
+        match backup.filter(|it| it.symlink_metadata().is_ok()) {
+            Some(backup) => {
+                let original = files::read_optional(&backup)?.unwrap_or_default();
+                files::write_or_link_like(&file, &backup, &original)?;
+                context.say(format!("restored the original {path}"));
+            }
+            None => {
+                files::remove(&file)?;
+                context.say(format!("removed {path}"));
+            }
+        }
+        written.remove(&path);
+        match written.is_empty() {
+            true => files::remove(&record)?,
+            false => files::write_json(&record, &written)?,
+        }
+    }
+    Ok(())
+}
+
+fn content<'a>(context: &'a Context, file: &NodeFile) -> Result<&'a [u8], Problem> {
+    let path = Path::new(&file.path);
+    let climbs = path.components().any(|it| it == Component::ParentDir);
+    if !path.is_absolute() || climbs || path.file_name().is_none() {
+        return Err(malformed(format!(
+            "{:?} is not the absolute path of a file",
+            file.path
+        )));
+    }
+    match context.material()?.files.get(&file.path) {
+        Some(content) => Ok(content.as_slice()),
+        None => Err(malformed(format!(
+            "the order has no content for {}",
+            file.path
+        ))),
+    }
+}
+
+fn load(record: &Path) -> Result<Written, Problem> {
+    let Some(bytes) = files::read_optional(record)? else {
+        return Ok(Written::new());
+    };
+    // Without the record, every file counts as the administrator's, and so gets a backup.
+    Ok(serde_json::from_slice(&bytes).unwrap_or_default())
+}
+
+fn record_file(context: &Context) -> PathBuf {
+    context.paths.state().join("files.json")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::temp_root::{temp_context, write_private};
+    use quorate_proto::v1::JoinMaterial;
+    use std::sync::Arc;
+
+    #[test]
+    fn the_administrators_file_returns_and_others_are_removed() {
+        let (_root, mut context) = temp_context();
+        let names = ["/etc/theirs", "/etc/ours"];
+        let mut material = JoinMaterial::default();
+        material
+            .files
+            .extend(names.map(|it| (it.to_owned(), b"new".to_vec())));
+        context.material = Some(Arc::new(material));
+        write_private(&context.paths, names[0], "old");
+        let wanted = names.map(|it| NodeFile {
+            path: it.to_owned(),
+            mode: 0o600,
+        });
+        let read = |path: &str| files::read_text(&context.paths.at(path)).ok();
+        for _ in 0..2 {
+            write(&context, &wanted, None).unwrap();
+            assert_eq!(read(names[0]).as_deref(), Some("new"));
+        }
+        remove_all(&context).unwrap();
+        assert_eq!(names.map(read), [Some("old".to_owned()), None]);
+        for path in ["etc/x", "/etc/../x", "/"] {
+            let file = NodeFile {
+                path: path.to_owned(),
+                mode: 0o600,
+            };
+            let problem = write(&context, &[file], None).unwrap_err();
+            assert!(problem.what.contains("absolute"), "{path}");
+        }
+    }
+}
