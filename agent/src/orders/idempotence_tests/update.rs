@@ -22,7 +22,7 @@ pub fn write_files() -> Case {
     Case {
         material: Some(material),
         ..case(Kubeadm, Action::WriteFiles(order), |env| {
-            write_at(&env.api.paths, FILE, "old")
+            write_at(&env.paths, FILE, "old")
         })
     }
 }
@@ -32,6 +32,6 @@ pub fn reboot() -> Case {
         boot_id: "1".into(),
     };
     case(Kubeadm, Action::Reboot(order), |env| {
-        write_at(&env.api.paths, "/proc/sys/kernel/random/boot_id", "1");
+        write_at(&env.paths, "/proc/sys/kernel/random/boot_id", "1");
     })
 }

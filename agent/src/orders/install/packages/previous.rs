@@ -88,7 +88,7 @@ async fn repack(context: &Context, package: &str, deb: &Path) -> Result<(), Prob
         files::write_atomic(&meta.join(name), text.as_bytes(), mode)?;
     }
     let listed = query(&["--listfiles", package]).await?;
-    let contents = make_folders(&root, &listed)?;
+    let contents = copy_contents(&root, &listed)?;
     // dpkg-query does not list this control file.
     let conffiles = conffiles(
         &query(&["--show", "--showformat", "${Conffiles}", package]).await?,
@@ -96,22 +96,14 @@ async fn repack(context: &Context, package: &str, deb: &Path) -> Result<(), Prob
     );
     files::write_atomic(&meta.join("conffiles"), conffiles.as_bytes(), 0o644)?;
     let (tree, file) = (root.display().to_string(), deb.display().to_string());
-    if !contents.is_empty() {
-        let copy =
-            Tool::new("cp").args(["--archive", "--parents", "--target-directory", &tree, "--"]);
-        copy.args(contents)
-            .timeout(context.time_left())
-            .ok()
-            .await?;
-    }
     let build = Tool::new("dpkg-deb").args(["-Znone", "--build", &tree, &file]);
     build.timeout(context.time_left()).ok().await?;
     files::flush(deb)?;
     files::remove_tree(&root)
 }
 
-/// Creates the package's directories under `root`, and returns its other files that exist.
-fn make_folders(root: &Path, listed: &str) -> Result<Vec<String>, Problem> {
+/// Copies the package's files that exist to `root`, and returns those that are not directories.
+fn copy_contents(root: &Path, listed: &str) -> Result<Vec<String>, Problem> {
     let mut contents = Vec::new();
     for path in listed
         .lines()
@@ -120,10 +112,19 @@ fn make_folders(root: &Path, listed: &str) -> Result<Vec<String>, Problem> {
         let Ok(metadata) = Path::new(path).symlink_metadata() else {
             continue;
         };
+        let target = root.join(path.trim_start_matches('/'));
         // A directory of the package may be a link on this host, as /lib is.
         if metadata.is_dir() || listed.contains(&format!("\n{path}/")) {
-            files::make_folder(&root.join(path.trim_start_matches('/')), 0o755)?;
+            files::make_folder(&target, 0o755)?;
         } else {
+            files::make_folder(target.parent().unwrap_or(root), 0o755)?;
+            let copied = match std::fs::read_link(path) {
+                Ok(link) => std::os::unix::fs::symlink(link, &target),
+                Err(_) => std::fs::copy(path, &target).map(drop),
+            };
+            copied.map_err(|error| {
+                Problem::new("file", format!("cannot copy a package's file: {error}")).at(path)
+            })?;
             contents.push(path.to_owned());
         }
     }
