@@ -107,6 +107,7 @@ impl Fixture {
 }
 
 #[test]
+#[ignore = "runs in tests/run full"]
 fn an_external_load_balancer_is_verified_before_use() -> Result<()> {
     let fixture = Fixture::new()?;
     let solo = fixture.fleet.node("solo")?;

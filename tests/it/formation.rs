@@ -50,6 +50,7 @@ pub fn says_nothing_to_do(output: &Output) -> Result<()> {
 }
 
 #[test]
+#[ignore = "runs in tests/run full"]
 fn three_then_five_behind_a_load_balancer() -> Result<()> {
     let mut fleet = fleet(&["n1", "n2", "n3", "lb"])?;
     let text = behind_lb(&fleet, &["n1", "n2", "n3"])?;

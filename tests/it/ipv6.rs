@@ -14,6 +14,7 @@ use std::time::Duration;
 const HEALTHY: Duration = Duration::from_secs(60);
 
 #[test]
+#[ignore = "runs in tests/run full"]
 fn forms_serves_and_moves_on_ipv6_alone() -> Result<()> {
     let fleet = fleet(&["n1", "n2", "n3", "lb1", "lb2"])?;
     let members = hosts(&fleet, &MEMBERS)?;

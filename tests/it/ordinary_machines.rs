@@ -39,17 +39,22 @@ apiServer:
   extraArgs: {audit-log-maxage: '7'}
 ";
 
+const CRASH: &str = "a crashing API server";
+const BROKEN_DNS: &str = "broken cluster DNS";
+/// The steps that mostly wait, and that no later step depends on. Only `tests/run full` runs them.
+const SLOW: [&str; 2] = [CRASH, BROKEN_DNS];
+
 const STEPS: [Step; 10] = [
     ("prepare the machines", prepare),
     ("plan names mistakes", diagnosis::plan_names_mistakes),
-    ("a crashing API server", diagnosis::a_crash_is_explained),
+    (CRASH, diagnosis::a_crash_is_explained),
     ("form from the corrected file", form),
     (
         "a setting that is not applied",
         diagnosis::pending_settings_are_named,
     ),
     ("an image with new content", image_is_replaced),
-    ("broken cluster DNS", diagnosis::broken_dns_is_not_healthy),
+    (BROKEN_DNS, diagnosis::broken_dns_is_not_healthy),
     ("reboot", settings_hold_after_a_reboot),
     (
         "remove a worker with a busy volume",
@@ -60,6 +65,14 @@ const STEPS: [Step; 10] = [
 
 #[test]
 fn users_machines_and_files_are_accepted_and_kept() -> Result<()> {
+    let mut steps = STEPS.to_vec();
+    steps.retain(|(name, _)| !SLOW.contains(name));
+    run_steps(&fleet(&["n1", "w1"])?, &steps)
+}
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn the_same_with_faults_that_are_explained() -> Result<()> {
     run_steps(&fleet(&["n1", "w1"])?, &STEPS)
 }
 

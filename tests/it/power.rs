@@ -16,6 +16,7 @@ const ALL: [&str; 4] = ["n1", "n2", "n3", "lb"];
 
 /// The same cluster also tests a wrong first file and `cluster forget`.
 #[test]
+#[ignore = "runs in tests/run full"]
 fn a_cluster_survives_power_cuts_and_stops_and_starts() -> Result<()> {
     let fleet = fleet(&ALL)?;
     let members = hosts(&fleet, &MEMBERS)?;

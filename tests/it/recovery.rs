@@ -122,6 +122,7 @@ fn apply_on_new_coordinator(fleet: &Fleet, new: &Host, text: &str) -> Result<()>
 /// Two members take snapshots, on schedule and on request, and Debian's etcdctl verifies them. Finally the
 /// coordinator's machine dies.
 #[test]
+#[ignore = "runs in tests/run full"]
 fn two_members_take_valid_snapshots_and_agents_find_another_coordinator() -> Result<()> {
     let fleet = fleet_also_at(&["n1", "n2", "n3"], Some("n3"))?;
     let text = file::etcd("prod", &hosts(&fleet, &["n1", "n2", "n3"])?, None);
