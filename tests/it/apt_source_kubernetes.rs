@@ -24,7 +24,7 @@ fn kubernetes_comes_from_its_own_source() -> Result<()> {
     let debian = AptSource::serve(&lab, &folder.join("debs"))?;
     let fleet = Fleet::new(lab, &["n1", "w1"])?;
     // No registry can be reached.
-    kubernetes::add_parts(&fleet, &["images"])?;
+    kubernetes::add_parts(&fleet, &folder, &["images"])?;
     for node in &fleet.nodes {
         add_debian_source(node, &debian)?;
     }

@@ -1,5 +1,6 @@
 //! Steps of [`crate::ordinary_machines`] in which quorate must explain a fault without anyone logging in to a node.
 
+use crate::formation::says_nothing_to_do;
 use crate::kubernetes::FORM;
 use crate::ordinary_machines::{SOON, file, file_with};
 use crate::rotation::CLUSTER;
@@ -8,9 +9,6 @@ use quorate_tests::lab::eventually;
 use quorate_tests::product::{Fleet, kubernetes};
 use std::time::{Duration, Instant};
 
-const UP_TO_DATE: &str = "✓ prod: apply completed";
-const PENDING: &str =
-    "not in effect on n1: ClusterConfiguration.apiServer.extraArgs.audit-log-maxage";
 const CRASH: &str = "unknown flag: --no-such-flag";
 
 /// Runs a command that has to fail, and returns all that it printed.
@@ -93,20 +91,22 @@ pub fn a_crash_is_explained(fleet: &Fleet) -> Result<()> {
     Ok(())
 }
 
-/// A changed flag does not reach a running API server, and every apply says so until the file is changed back.
-pub fn pending_settings_are_named(fleet: &Fleet) -> Result<()> {
+/// A changed flag is named by the plan, and reaches the only API server. So does the earlier file.
+pub fn a_changed_setting_is_rolled_out(fleet: &Fleet) -> Result<()> {
     let changed = with_api_server_flag(fleet, "audit-log-maxage")?;
-    for _ in 0..2 {
-        let output = fleet.try_apply(&changed, FORM)?;
-        let printed = output.stdout + &output.stderr;
-        ensure!(
-            !printed.contains(UP_TO_DATE) && printed.contains(PENDING),
-            "{printed}"
-        );
+    let plan = fleet.quorate(&["plan", "-f", &fleet.write_file("changed.yaml", &changed)?])?;
+    ensure!(plan.contains("audit-log-maxage"), "{plan}");
+    for (text, flag) in [
+        (changed, "--audit-log-maxage=9"),
+        (file(fleet)?, "--audit-log-maxage=7"),
+    ] {
+        fleet.apply(&text, FORM)?;
+        let list = ["pgrep", "--list-full", "--exact", "kube-apiserver"];
+        let running = fleet.node("n1")?.ok(list)?;
+        ensure!(running.contains(flag), "no {flag} in: {running}");
+        says_nothing_to_do(&fleet.apply(&text, FORM)?)?;
     }
-    let output = fleet.apply(&file(fleet)?, FORM)?;
-    ensure!(!format!("{output:?}").contains(PENDING), "{output:?}");
-    Ok(())
+    fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
 }
 
 pub fn broken_dns_is_not_healthy(fleet: &Fleet) -> Result<()> {

@@ -40,19 +40,17 @@ apiServer:
 ";
 
 const CRASH: &str = "a crashing API server";
+const SETTING: &str = "a changed setting";
 const BROKEN_DNS: &str = "broken cluster DNS";
 /// The steps that mostly wait, and that no later step depends on. Only `tests/run full` runs them.
-const SLOW: [&str; 2] = [CRASH, BROKEN_DNS];
+const SLOW: [&str; 3] = [CRASH, SETTING, BROKEN_DNS];
 
 const STEPS: [Step; 10] = [
     ("prepare the machines", prepare),
     ("plan names mistakes", diagnosis::plan_names_mistakes),
     (CRASH, diagnosis::a_crash_is_explained),
     ("form from the corrected file", form),
-    (
-        "a setting that is not applied",
-        diagnosis::pending_settings_are_named,
-    ),
+    (SETTING, diagnosis::a_changed_setting_is_rolled_out),
     ("an image with new content", image_is_replaced),
     (BROKEN_DNS, diagnosis::broken_dns_is_not_healthy),
     ("reboot", settings_hold_after_a_reboot),

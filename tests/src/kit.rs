@@ -14,12 +14,17 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const CONDA: [&str; 4] = [
-    "kubernetes-server=1.33.4",
-    "kubernetes-node=1.33.4",
-    "kubernetes-client=1.33.4",
-    "coredns=1.8.4",
-];
+/// The Kubernetes of most tests.
+pub const VERSION: &str = "1.33.4";
+/// The minor version before [`VERSION`], from which the upgrade tests start.
+pub const PREVIOUS: &str = "1.32.3";
+/// An earlier patch release of [`PREVIOUS`].
+pub const PREVIOUS_PATCH: &str = "1.32.2";
+/// The oldest minor version that quorate supports.
+pub const OLDEST: &str = "1.31.4";
+const GIVEN: &str = "QUORATE_KUBERNETES";
+const GIVEN_NEXT: &str = "QUORATE_KUBERNETES_NEXT";
+const COREDNS: &str = "coredns=1.8.4";
 /// Debian keeps only the newest patch release of a package, so the pin is on the minor version.
 const ETCD: [&str; 2] = ["etcd-server=3.5.*", "etcd-client=3.5.*"];
 /// What a node needs from Debian.
@@ -44,13 +49,17 @@ pub const BUSYBOX: &str = "lab.example/busybox:1";
 
 /// The folder that `QUORATE_KUBERNETES` names, if it is set.
 pub fn given() -> Result<Option<PathBuf>> {
-    let Some(folder) = std::env::var_os("QUORATE_KUBERNETES").map(PathBuf::from) else {
+    named_by(GIVEN)
+}
+
+fn named_by(variable: &str) -> Result<Option<PathBuf>> {
+    let Some(folder) = std::env::var_os(variable).map(PathBuf::from) else {
         return Ok(None);
     };
     for part in ["bin/kubeadm", "images", "debs", "manifests/cni.yaml"] {
         ensure!(
             folder.join(part).exists(),
-            "QUORATE_KUBERNETES={} has no {part}. The folder needs bin/{{kubeadm,kubelet,kubectl}}, images/*.tar, debs/*.deb \
+            "{variable}={} has no {part}. The folder needs bin/{{kubeadm,kubelet,kubectl}}, images/*.tar, debs/*.deb \
              and manifests/cni.yaml; unset the variable to use the lab's own Kubernetes",
             folder.display()
         );
@@ -60,12 +69,34 @@ pub fn given() -> Result<Option<PathBuf>> {
 
 /// The given folder, or else the lab's own, which is packed on first use.
 pub fn folder() -> Result<PathBuf> {
-    if let Some(folder) = given()? {
-        return Ok(folder);
+    given()?.map_or_else(|| release(VERSION), Ok)
+}
+
+/// The folder with which a cluster is formed before it is upgraded to [`next`].
+pub fn before_upgrade() -> Result<PathBuf> {
+    if given()?.is_some() || named_by(GIVEN_NEXT)?.is_some() {
+        return folder();
     }
+    release(PREVIOUS)
+}
+
+/// The target of an upgrade: the folder that `QUORATE_KUBERNETES_NEXT` names, or else the lab's own. There is none if only
+/// `QUORATE_KUBERNETES` is set.
+pub fn next() -> Result<Option<PathBuf>> {
+    match (given()?, named_by(GIVEN_NEXT)?) {
+        (None, None) => release(VERSION).map(Some),
+        (_, next) => Ok(next),
+    }
+}
+
+/// The lab's own folder for a version that conda-forge has, such as `1.33.4`. It is packed on first use.
+pub fn release(version: &str) -> Result<PathBuf> {
+    let [server, node, client] =
+        ["server", "node", "client"].map(|it| format!("kubernetes-{it}={version}"));
+    let programs = [server.as_str(), node.as_str(), client.as_str(), COREDNS];
     let texts = [REVISION, POD_NETWORK, PAUSE, START_COREDNS];
-    let key = [&texts[..], &CONDA, &ETCD, &NODE_PACKAGES].concat();
-    cache::folder("kubernetes", &key, pack)
+    let key = [&texts[..], &programs, &ETCD, &NODE_PACKAGES].concat();
+    cache::folder("kubernetes", &key, |out| pack(out, &programs))
 }
 
 /// A folder with the image [`BUSYBOX`].
@@ -102,13 +133,13 @@ fn kubeadm(folder: &Path, arguments: &[&str]) -> Result<String> {
     )
 }
 
-fn pack(out: &Path) -> Result<()> {
+fn pack(out: &Path, packages: &[&str]) -> Result<()> {
     for part in ["bin", "images", "debs", "manifests"] {
         fs::create_dir(out.join(part))?;
     }
     let work = tempfile::tempdir_in(out)?;
     let prefix = work.path().join("conda");
-    conda::install(&prefix, &CONDA)?;
+    conda::install(&prefix, packages)?;
     let programs = prefix.join("bin");
     for program in ["kubeadm", "kubelet", "kubectl"] {
         fs::copy(programs.join(program), out.join("bin").join(program))?;

@@ -266,6 +266,39 @@ impl Fleet {
         Ok(output)
     }
 
+    /// The cluster file that was last passed to [`Self::try_apply`], [`Self::apply`] or [`Self::begin_apply`].
+    pub fn applied(&self) -> Result<String> {
+        self.coordinator.read_text("/root/cluster.yaml")
+    }
+
+    /// Starts to apply a cluster file, and returns the operation's ID.
+    pub fn begin_apply(&self, text: &str) -> Result<String> {
+        let file = self.write_file("cluster.yaml", text)?;
+        self.quorate(&["apply", "-f", &file, "--yes", "--no-wait"])?;
+        self.newest_operation()
+    }
+
+    /// Like [`eventually`], but gives up as soon as the newest operation has failed.
+    pub fn during_operation(
+        &self,
+        timeout: Duration,
+        what: &str,
+        mut happened: impl FnMut() -> Result<bool>,
+    ) -> Result<()> {
+        let failed = eventually(timeout, what, || {
+            if happened()? {
+                return Ok(Some(None));
+            }
+            let newest = self.json(&["operation", "list"])?["operations"][0].clone();
+            ensure!(newest["state"] == "failed", "the operation is {newest}");
+            Ok(Some(Some(newest)))
+        })?;
+        match failed {
+            None => Ok(()),
+            Some(it) => bail!("failed while waiting for {what}: {it}\n{}", self.journals()),
+        }
+    }
+
     /// The ID of the newest operation.
     pub fn newest_operation(&self) -> Result<String> {
         let operations = self.json(&["operation", "list"])?;

@@ -6,6 +6,7 @@ use crate::lab::{Host, Lab};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::time::Duration;
 
 /// A second frontend of the load balancer. Nothing listens behind it, so `quorate check` reports it.
@@ -47,8 +48,13 @@ pub fn lab_config() -> String {
 
 /// Enrolled hosts, and a coordinator that has all the artifacts of [`kit::folder`].
 pub fn fleet(lab: Lab, nodes: &[&str]) -> Result<Fleet> {
+    fleet_of(lab, nodes, &kit::folder()?)
+}
+
+/// Like [`fleet`], with the artifacts of another Kubernetes.
+pub fn fleet_of(lab: Lab, nodes: &[&str], folder: &Path) -> Result<Fleet> {
     let fleet = Fleet::new(lab, nodes)?;
-    add_artifacts(&fleet)?;
+    add_artifacts_of(&fleet, folder)?;
     install_etcdctl(&fleet)?;
     Ok(fleet)
 }
@@ -61,13 +67,29 @@ pub fn install_etcdctl(fleet: &Fleet) -> Result<()> {
 }
 
 pub fn add_artifacts(fleet: &Fleet) -> Result<()> {
+    add_artifacts_of(fleet, &kit::folder()?)
+}
+
+fn add_artifacts_of(fleet: &Fleet, folder: &Path) -> Result<()> {
     fleet.add_artifacts(&fleet.lab.debs(&["haproxy"])?)?;
-    add_parts(fleet, &["bin", "images", "debs"])
+    add_parts(fleet, folder, &["bin", "images", "debs"])
+}
+
+/// Adds the programs and images that an upgrade to the folder's Kubernetes needs.
+pub fn add_release(fleet: &Fleet, folder: &Path) -> Result<()> {
+    fleet.add_artifacts(&folder.join("bin"))?;
+    fleet.add_artifacts(&folder.join("images"))
+}
+
+/// The cluster file with the version of this folder.
+pub fn with_version(text: &str, folder: &Path) -> Result<String> {
+    let line = text.lines().find(|it| it.starts_with("version: "));
+    let line = line.context("the cluster file has no version")?;
+    Ok(text.replacen(line, &format!("version: {}", kit::version(folder)?), 1))
 }
 
 /// Some parts of the folder, the network add-on, and the image of test workloads.
-pub fn add_parts(fleet: &Fleet, parts: &[&str]) -> Result<()> {
-    let folder = kit::folder()?;
+pub fn add_parts(fleet: &Fleet, folder: &Path, parts: &[&str]) -> Result<()> {
     for part in parts {
         fleet.add_artifacts(&folder.join(part))?;
     }
