@@ -1,9 +1,9 @@
 //! `tests/run faults`: injects faults at every step of every operation, on real hosts with either [`distribution`].
 //!
-//! A cluster is formed and then cycles through join, rotate, replace and remove. Each operation gets one fault, either
-//! when an agent receives a certain order or throughout. A case passes if, without intervention, the operation
-//! succeeds, etcd's member list never breaks an invariant ([`crate::product::observer`]), and no acknowledged write is
-//! lost.
+//! A cluster is formed and then cycles through join, rotate, replace and remove; with Kubernetes, it is also updated.
+//! Each operation gets one fault, either when an agent receives a certain order or throughout. A case passes if, without
+//! intervention, the operation succeeds, etcd's member list never breaks an invariant ([`crate::product::observer`]), and
+//! no acknowledged write is lost.
 //!
 //! [`case`] lists the cases, [`inject`] implements the faults, [`testbed`] runs a case, and [`table`] records the
 //! results.

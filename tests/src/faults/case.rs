@@ -57,6 +57,9 @@ impl Case {
 }
 
 fn moments(fault: Fault, steps: &[Moment]) -> Vec<Moment> {
+    if steps.is_empty() {
+        return Vec::new();
+    }
     match fault.span() {
         Span::EachStep => steps.to_vec(),
         Span::OneStep => steps[..1].to_vec(),

@@ -9,8 +9,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 const ANSWER: Duration = Duration::from_secs(90);
-/// Covers an installation and waiting for members.
-const ORDER: Duration = Duration::from_secs(120);
+/// Covers an installation and waiting for members, or the update of three control planes.
+const ORDER: Duration = Duration::from_secs(360);
 /// About the duration of the shortest orders.
 const POLL: Duration = Duration::from_millis(10);
 

@@ -16,15 +16,18 @@ pub enum Operation {
     Rotate,
     Replace,
     Remove,
+    /// Rolls out new settings of the API server and the kubelet. Unlike an upgrade, it can be repeated on one cluster.
+    Update,
 }
 
 impl Operation {
-    pub const ALL: [Operation; 5] = [
+    pub const ALL: [Operation; 6] = [
         Operation::Form,
         Operation::Join,
         Operation::Rotate,
         Operation::Replace,
         Operation::Remove,
+        Operation::Update,
     ];
     /// A cycle: each operation starts from the state that the previous one leaves. The first can also follow `Form`.
     pub const ROUND: [Operation; 4] = [
@@ -41,10 +44,12 @@ impl Operation {
             Operation::Rotate => "rotate",
             Operation::Replace => "replace",
             Operation::Remove => "remove",
+            Operation::Update => "update",
         }
     }
 
-    /// The orders that change a machine or the cluster, with the riskiest first.
+    /// The orders that change a machine or the cluster, with the riskiest first. There are none if the distribution
+    /// lacks the operation.
     pub fn steps(self, distribution: Distribution) -> Vec<Moment> {
         match distribution {
             Distribution::Etcd => self.common_steps().to_vec(),
@@ -64,6 +69,14 @@ impl Operation {
             Operation::Replace | Operation::Remove => {
                 &[Order("drain-node", 1), Order("delete-node", 1)]
             }
+            Operation::Update => &[
+                Order("update-control-plane", 1),
+                Order("update-node", 1),
+                Order("update-control-plane", 3),
+                Order("update-cluster", 1),
+                Order("prepare-update", 1),
+                Order("configure-load-balancer", 1),
+            ],
         }
     }
 
@@ -110,13 +123,14 @@ impl Operation {
                 Order("reset", 1),
                 Order("configure-load-balancer", 1),
             ],
+            Operation::Update => &[],
         }
     }
 
     /// The target node for faults that are not tied to an order.
     pub fn subject(self) -> &'static str {
         match self {
-            Operation::Form | Operation::Rotate => MEMBERS[1],
+            Operation::Form | Operation::Rotate | Operation::Update => MEMBERS[1],
             Operation::Join => JOINER,
             Operation::Replace | Operation::Remove => SUCCESSOR,
         }
@@ -125,7 +139,7 @@ impl Operation {
     /// The fourth member that exists before the operation, if any.
     pub fn extra_before(self) -> Option<&'static str> {
         match self {
-            Operation::Form | Operation::Join => None,
+            Operation::Form | Operation::Join | Operation::Update => None,
             Operation::Rotate | Operation::Replace => Some(JOINER),
             Operation::Remove => Some(SUCCESSOR),
         }
@@ -133,7 +147,7 @@ impl Operation {
 
     pub fn extra_after(self) -> Option<&'static str> {
         match self {
-            Operation::Form | Operation::Remove => None,
+            Operation::Form | Operation::Remove | Operation::Update => None,
             Operation::Join | Operation::Rotate => Some(JOINER),
             Operation::Replace => Some(SUCCESSOR),
         }
@@ -146,7 +160,7 @@ impl Operation {
     /// The node that the operation removes, which must be enrolled again afterwards.
     pub fn leaves(self) -> Option<&'static str> {
         match self {
-            Operation::Form | Operation::Join | Operation::Rotate => None,
+            Operation::Form | Operation::Join | Operation::Rotate | Operation::Update => None,
             Operation::Replace => Some(JOINER),
             Operation::Remove => Some(SUCCESSOR),
         }

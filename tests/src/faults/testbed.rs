@@ -25,6 +25,8 @@ const ANSWER: Duration = Duration::from_secs(90);
 const CONVERGE: Duration = Duration::from_secs(120);
 /// The limit with a fault that lasts for the whole operation.
 const CONVERGE_LASTING: Duration = Duration::from_secs(180);
+/// The limit for an update, which restarts three control planes in turn.
+const CONVERGE_UPDATE: Duration = Duration::from_secs(360);
 
 pub struct Testbed {
     pub fleet: Fleet,
@@ -37,6 +39,8 @@ pub struct Testbed {
     extra: Option<&'static str>,
     stage: Stage,
     injected: usize,
+    /// The number of finished updates, which selects the settings in the cluster file.
+    updates: usize,
 }
 
 #[derive(PartialEq)]
@@ -62,6 +66,7 @@ impl Testbed {
             extra: None,
             stage: Stage::Fresh,
             injected: 0,
+            updates: 0,
         };
         if again {
             testbed.each_host(Host::shut_down)?;
@@ -192,10 +197,19 @@ impl Testbed {
         })
     }
 
-    fn text(&self, members: &[&str]) -> Result<String> {
+    fn text(&self, members: &[&str], updates: usize) -> Result<String> {
         let endpoint = self.balancer(self.at)?.to_string();
-        self.distribution
-            .file(&self.fleet, &endpoint, members, &BALANCERS)
+        let text = self
+            .distribution
+            .file(&self.fleet, &endpoint, members, &BALANCERS)?;
+        if updates.is_multiple_of(2) {
+            return Ok(text);
+        }
+        let text = text.replace("maxage, value: '7'", "maxage, value: '8'");
+        Ok(text.replace(
+            "imageGCHighThresholdPercent: 100",
+            "imageGCHighThresholdPercent: 99",
+        ))
     }
 
     fn balancer(&self, which: usize) -> Result<Target> {
@@ -286,9 +300,10 @@ impl Testbed {
     fn begin(&self, operation: Operation) -> Result<String> {
         let fleet = &self.fleet;
         match operation {
-            Operation::Form | Operation::Join => {
-                let path =
-                    fleet.write_file("faults.yaml", &self.text(&operation.voters_after())?)?;
+            Operation::Form | Operation::Join | Operation::Update => {
+                let updates = self.updates + usize::from(operation == Operation::Update);
+                let text = self.text(&operation.voters_after(), updates)?;
+                let path = fleet.write_file("faults.yaml", &text)?;
                 self.submit(&["apply", "-f", &path, "--yes", "--no-wait"])
             }
             Operation::Rotate => {
@@ -335,7 +350,11 @@ impl Testbed {
 
     /// Waits, without intervening, until the operation succeeds and the cluster is healthy.
     fn converged(&self, id: &str, operation: Operation, lasts: bool) -> Result<()> {
-        let bound = if lasts { CONVERGE_LASTING } else { CONVERGE };
+        let bound = match (operation == Operation::Update, lasts) {
+            (true, _) => CONVERGE_UPDATE,
+            (false, true) => CONVERGE_LASTING,
+            (false, false) => CONVERGE,
+        };
         events::ended_well(&self.fleet, id, bound)?;
         self.wait_healthy(operation)
     }
@@ -360,6 +379,7 @@ impl Testbed {
         if operation == Operation::Rotate {
             self.at = 1 - self.at;
         }
+        self.updates += usize::from(operation == Operation::Update);
         self.extra = operation.extra_after();
         self.stage = Stage::Formed;
         match operation.leaves() {
