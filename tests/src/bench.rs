@@ -1,8 +1,8 @@
 //! `tests/run bench`: how long it takes to form three control planes with the plain tools and with quorate, on the same
 //! hosts in one run.
 //!
-//! The other benchmarks measure an endpoint rotation ([`endpoint`]), the cost of thousands of agents ([`fleet`]),
-//! resource leaks ([`soak`]) and the cost of one agent on its host ([`agent`]).
+//! The other benchmarks measure an endpoint rotation ([`endpoint`]), an [`upgrade`], the cost of thousands of agents
+//! ([`fleet`]), resource leaks ([`soak`]) and the cost of one agent on its host ([`agent`]).
 
 pub mod agent;
 pub mod endpoint;
@@ -15,6 +15,7 @@ mod rejections;
 mod report;
 pub mod soak;
 mod testbed;
+pub mod upgrade;
 
 use crate::kit;
 use anyhow::{Context, Result, ensure};

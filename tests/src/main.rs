@@ -112,6 +112,11 @@ enum Bench {
     Forming(Forming),
     /// Time an endpoint rotation, and how it scales with the number of workers
     Endpoint(Endpoint),
+    /// Time a Kubernetes upgrade and count failed requests, with quorate and with kubeadm
+    Upgrade {
+        /// JSON output file [default: target/bench/upgrade.json]
+        out: Option<PathBuf>,
+    },
     /// Measure a coordinator with thousands of agents, and etcd and NATS under the same load
     Fleet(Fleet),
     /// Check that a coordinator's memory and open files do not grow under churn
@@ -223,6 +228,7 @@ fn main() -> Result<()> {
                 order_ms: args.order_ms,
                 out: args.out,
             }),
+            Bench::Upgrade { out } => bench::upgrade::run(out),
             Bench::Fleet(args) if args.quick => bench::fleet::quick::run(args.out),
             Bench::Fleet(args) => bench::fleet::run(&bench::fleet::Options {
                 agents: args.agents,

@@ -1,0 +1,179 @@
+//! `tests/run bench upgrade`: a minor upgrade of three control planes and a worker under load, with quorate and with the
+//! procedure in kubeadm's documentation.
+//!
+//! Each method gets a fresh cluster that quorate has formed. Both times include bringing the programs and images to the nodes.
+
+use crate::kit;
+use crate::lab::{Host, Lab, eventually};
+use crate::product::kubernetes::{self, kubectl};
+use crate::product::load::{Access, Load, Target};
+use crate::product::{Fleet, budget};
+use anyhow::{Context, Result, ensure};
+use serde::Serialize;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+const WORKER: &str = "w1";
+/// The control planes come first.
+const NODES: [&str; 4] = ["n1", "n2", "n3", WORKER];
+/// The limit for forming or upgrading the cluster on two cores.
+const LONG: Duration = Duration::from_secs(900);
+const SOON: Duration = Duration::from_secs(120);
+/// Two cores can serve this many requests per second while a control plane starts.
+const RATE: u32 = 30;
+const ARCHIVE: &str = "/root/image.tar";
+
+#[derive(Serialize)]
+struct Figure {
+    method: &'static str,
+    wall_seconds: f64,
+    requests: u64,
+    failed_requests: u64,
+}
+
+pub fn run(out: Option<PathBuf>) -> Result<()> {
+    let from = kit::before_upgrade()?;
+    let to =
+        kit::next()?.context("QUORATE_KUBERNETES is set, so set QUORATE_KUBERNETES_NEXT too")?;
+    println!("{} to {}", kit::version(&from)?, kit::version(&to)?);
+    let figures = [
+        measure("quorate", &from, &to, with_quorate)?,
+        measure("kubeadm", &from, &to, with_kubeadm)?,
+    ];
+    println!("\nmethod      wall  requests  failed");
+    for it in &figures {
+        println!(
+            "{:8} {:5.0} s {:9} {:7}",
+            it.method, it.wall_seconds, it.requests, it.failed_requests
+        );
+    }
+    let ratio = figures[0].wall_seconds / figures[1].wall_seconds;
+    println!("quorate takes {ratio:.2} of kubeadm's time");
+    let out = out.unwrap_or_else(|| super::default_out("upgrade.json"));
+    super::write_json(&out, &figures)?;
+    println!("as JSON: {}", out.display());
+    Ok(())
+}
+
+/// The time ends when the method has finished and the cluster has settled on the new version.
+fn measure(
+    method: &'static str,
+    from: &Path,
+    to: &Path,
+    upgrade: fn(&Fleet, &Path) -> Result<()>,
+) -> Result<Figure> {
+    println!("forming a cluster for {method} (not timed)");
+    let fleet = kubernetes::fleet_of(Lab::open()?, &[&NODES[..], &["lb"]].concat(), from)?;
+    let text = kubernetes::file(&fleet, super::CLUSTER, &super::NODES, &[WORKER], Some("lb"))?;
+    fleet.apply(&kubernetes::with_version(&text, from)?, LONG)?;
+    kubernetes::add_release(&fleet, to)?;
+    let n1 = fleet.node("n1")?;
+    budget::deploy(n1, WORKER, 1)?;
+    let access = Access::kubernetes(n1)?.writing();
+    let load = Load::start(&fleet.lab, access, &[Target::ip(fleet.node("lb")?, 6443)])?;
+    load.at_rate(RATE);
+    load.handshake_every(10.try_into()?);
+
+    let begun = Instant::now();
+    upgrade(&fleet, to)?;
+    settled(n1, &kit::version(to)?)?;
+    let wall_seconds = super::seconds(begun.elapsed());
+    let counts = load.finish()?;
+    println!("{method}: {wall_seconds:.0} s, {counts}");
+    Ok(Figure {
+        method,
+        wall_seconds,
+        requests: counts.sent,
+        failed_requests: counts.failed,
+    })
+}
+
+fn settled(host: &Host, version: &str) -> Result<()> {
+    eventually(SOON, "the cluster to settle", || {
+        let nodes = kubectl(host, &["get", "nodes", "--no-headers"])?;
+        let done = |line: &str| line.contains(" Ready ") && line.ends_with(version);
+        ensure!(nodes.lines().all(done), "{nodes}");
+        for object in ["daemonset/kube-proxy", "deployment/coredns"] {
+            let status = [
+                "--namespace=kube-system",
+                "rollout",
+                "status",
+                object,
+                "--timeout=5s",
+            ];
+            kubectl(host, &status)?;
+        }
+        Ok(Some(()))
+    })
+}
+
+fn with_quorate(fleet: &Fleet, to: &Path) -> Result<()> {
+    let text = kubernetes::with_version(&fleet.applied()?, to)?;
+    fleet.apply(&text, LONG).map(drop)
+}
+
+/// Node by node: upgrade kubeadm, run it, drain, upgrade the kubelet, restart it, and uncordon. The optional early stop of the
+/// API server before etcd restarts is left out.
+fn with_kubeadm(fleet: &Fleet, to: &Path) -> Result<()> {
+    fleet
+        .coordinator
+        .ok(["systemctl", "stop", "quorate-coordinator"])?;
+    for host in &fleet.nodes {
+        host.ok(["systemctl", "stop", "quorate-agent"])?;
+    }
+    let (n1, version) = (fleet.node("n1")?, kit::version(to)?);
+    // Once the last control plane is upgraded, kube-proxy's new image is needed on every node.
+    for name in NODES {
+        import_images(fleet.node(name)?, to)?;
+    }
+    for name in NODES {
+        let host = fleet.node(name)?;
+        replace(host, to, "kubeadm")?;
+        let mut upgrade = vec!["kubeadm", "upgrade"];
+        if name == n1.name() {
+            upgrade.extend(["apply", version.as_str(), "--yes"]);
+        } else {
+            upgrade.push("node");
+        }
+        upgrade.push("--ignore-preflight-errors=SystemVerification");
+        host.ok(upgrade)?;
+        let admin = "--kubeconfig=/etc/kubernetes/admin.conf";
+        eventually(SOON, &format!("{name} to be drained"), || {
+            n1.ok(["kubectl", admin, "drain", name, "--ignore-daemonsets"])
+                .map(Some)
+        })?;
+        replace(host, to, "kubelet")?;
+        replace(host, to, "kubectl")?;
+        host.ok(["systemctl", "daemon-reload"])?;
+        host.ok(["systemctl", "restart", "kubelet"])?;
+        eventually(SOON, &format!("{name} to be uncordoned"), || {
+            kubectl(n1, &["uncordon", name]).map(Some)
+        })?;
+    }
+    Ok(())
+}
+
+/// This stands in for the pulls from a registry, so a worker gets no image of the control plane.
+fn import_images(host: &Host, folder: &Path) -> Result<()> {
+    let unused = [
+        "etcd",
+        "kube-apiserver",
+        "kube-controller-manager",
+        "kube-scheduler",
+    ];
+    for entry in std::fs::read_dir(folder.join("images"))? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if host.name() == WORKER && unused.iter().any(|it| name.starts_with(*it)) {
+            continue;
+        }
+        host.push(&entry.path(), ARCHIVE, 0o600)?;
+        host.ok(["ctr", "--namespace", "k8s.io", "images", "import", ARCHIVE])?;
+    }
+    Ok(())
+}
+
+fn replace(host: &Host, folder: &Path, program: &str) -> Result<()> {
+    let installed = host.ok(["which", program])?;
+    host.push(&folder.join("bin").join(program), installed.trim(), 0o755)
+}
