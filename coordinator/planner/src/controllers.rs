@@ -5,7 +5,7 @@ pub mod balancer;
 pub mod dead;
 pub mod external_etcd;
 pub mod images;
-mod limits;
+pub(crate) mod limits;
 pub mod local_proxy;
 pub mod nodes;
 mod objects;

@@ -11,6 +11,7 @@ mod observed;
 mod operation;
 mod step;
 mod time;
+mod update;
 mod waiting;
 
 pub use address::*;
@@ -24,4 +25,5 @@ pub use observed::*;
 pub use operation::*;
 pub use step::*;
 pub use time::*;
+pub use update::*;
 pub use waiting::*;

@@ -11,6 +11,7 @@ mod removal;
 pub mod renewal;
 pub mod rotation;
 pub mod shutdown;
+pub mod update;
 
 use crate::model::{
     ActiveOperation, ChangeKind, Context, Decision, DesiredState, MembershipDecision, NodeName,

@@ -4,7 +4,7 @@ mod effects;
 
 use crate::model::{
     ActiveOperation, Advance, DesiredState, Facts, Markers, MembershipStep, NodeFacts, Observed,
-    Outcome, Rotation, Step, Time,
+    DesiredUpdate, Outcome, Rotation, Step, StepKind, Time,
 };
 use crate::operations::rotation;
 use crate::round;
@@ -19,9 +19,15 @@ pub struct Stage {
     pub voters: Option<usize>,
 }
 
+/// The prediction of an update ends here. Each stage looks at all nodes, and each of thousands of workers may take three stages.
+pub const MAX_UPDATE_STAGES: usize = 200;
+
 /// A longer plan would be a loop, since a node takes about ten stages.
 fn max_stages(desired: &DesiredState) -> usize {
-    20 + 12 * desired.nodes.len()
+    match desired.update.active {
+        true => MAX_UPDATE_STAGES,
+        false => 20 + 12 * desired.nodes.len(),
+    }
 }
 
 /// The stages until the cluster is settled, or until no more progress is possible.
@@ -31,8 +37,9 @@ pub fn unroll(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<Stage> {
     let mut stages = Vec::new();
     assume_unreachable(&mut facts);
     for _ in 0..max_stages(&desired) {
-        // Assume that the connections to a removed node have ended.
-        facts.out_of_balancers_since = desired.removal().map(|_| Time(0));
+        // Assume that the connections to a removed or updated node have ended.
+        let leaves = desired.removal().is_some() || desired.update.active;
+        facts.out_of_balancers_since = leaves.then_some(Time(0));
         let round = round::next(&facts, &desired, now);
         if round.outcome == Outcome::Settled {
             break;
@@ -47,6 +54,7 @@ pub fn unroll(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<Stage> {
         for side in &round.steps {
             apply_side(&mut facts, &desired, side);
             record_removal_step(&mut desired, side);
+            record_update_step(&mut desired.update, side);
         }
         now = now.plus(STABLE_FOR_MS + 1);
         for node in facts.nodes.values_mut().filter(|node| node.connected) {
@@ -87,6 +95,27 @@ fn record_removal_step(desired: &mut DesiredState, step: &Step) {
     removal.drained |= matches!(step, Step::Drain { .. });
     removal.reset |= matches!(step, Step::Reset { .. });
     removal.deleted |= matches!(step, Step::DeleteNode { .. });
+}
+
+/// Records a step of an update, as the engine would.
+fn record_update_step(update: &mut DesiredUpdate, step: &Step) {
+    let node = step.subject();
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other steps are no part of an update")]
+    match step.kind() {
+        StepKind::PrepareUpdate => drop(update.prepared.insert(node.clone())),
+        StepKind::TakeSnapshot => (update.snapshot, update.begun) = (false, true),
+        StepKind::UpdateCluster => (update.cluster, update.begun) = (false, true),
+        StepKind::UpdateControlPlane => {
+            update.begun |= update.servers.remove(node);
+            update.restarts_etcd.remove(node);
+        }
+        StepKind::UpdateNode => update.begun |= update.nodes.remove(node),
+        StepKind::Drain if update.active && update.to_drain.remove(node) => {
+            update.begun |= update.cordoned.insert(node.clone());
+        }
+        StepKind::Uncordon => drop(update.cordoned.remove(node)),
+        _ => {}
+    }
 }
 
 /// Completes the removal, as the engine would.

@@ -15,6 +15,7 @@ use crate::model::{
     Context, Decision, DesiredState, Facts, MembershipDecision, NodeName, Outcome, Phase, Step,
     StepFailure, StepKind, Time,
 };
+use crate::operations::update::{self, Update};
 use crate::operations::{self, Operation, Planned};
 use crate::progress::{self, Progress};
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,7 +38,11 @@ pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
         desired,
         now,
     };
-    let operation = operations::active(desired);
+    let due = Update::due(cx);
+    let operation: &dyn Operation = match &due {
+        Some(update) => update,
+        None => operations::active(desired),
+    };
     let decision = operation.next(cx);
     let (membership, side, dead) = if operation.is_exclusive() {
         let membership = decision
@@ -58,7 +63,7 @@ pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
     operation.report(cx, planned, &mut progress);
     let outcome = operation
         .outcome(cx, planned)
-        .unwrap_or_else(|| convergence(facts, desired, &membership, &side, &progress));
+        .unwrap_or_else(|| convergence(cx, &membership, &side, &progress));
     Round {
         membership,
         steps: side,
@@ -94,7 +99,14 @@ fn with_controllers(
     }
     steps.retain(|step| operation.allows_step(cx, step));
     let dead = dead::next(facts, desired, now);
-    steps.extend_from_slice(&decision.steps);
+    // A node first finishes the controllers' steps, such as taking itself out of its own load balancer.
+    let occupying = steps.iter().filter(|it| it.kind().properties().occupies_node);
+    let occupied: BTreeSet<NodeName> = occupying.map(|it| it.nodes().0.clone()).collect();
+    let may_start = |step: &&Step| {
+        let it = step.kind().properties();
+        !(it.phase == Phase::Update && it.occupies_node && occupied.contains(step.nodes().0))
+    };
+    steps.extend(decision.steps.iter().filter(may_start).cloned());
     etcd_servers::add_steps(cx, following, &mut steps);
     steps.extend_from_slice(&dead.steps);
     steps.extend(orphaned_nodes::steps(facts, desired, now));
@@ -103,12 +115,12 @@ fn with_controllers(
 
 /// Whether the cluster has reached its desired state, is getting there, or cannot.
 fn convergence(
-    facts: &Facts,
-    desired: &DesiredState,
+    cx: Context<'_>,
     membership: &MembershipDecision,
     side: &[Step],
     progress: &BTreeMap<NodeName, Progress>,
 ) -> Outcome {
+    let Context { facts, desired, .. } = cx;
     let fatal = || facts.failures.iter().filter(|it| it.is_fatal());
     // A learner that cannot start is removed first, which takes seconds.
     let rolls_back = |failure: &StepFailure| {
@@ -146,9 +158,10 @@ fn convergence(
         .collect();
     // Once a node has failed, some others wait for the operator, and not for time to pass.
     let blocked = |it: &Progress| it.phase == Phase::Waiting && !failed.is_empty() && !it.transient;
-    let others_rest = progress
-        .values()
-        .all(|it| matches!(it.phase, Phase::Ready | Phase::Failed) || blocked(it));
+    let left_behind = |name| desired.node(name).is_some_and(|it| update::is_left_behind(cx, it));
+    let others_rest = progress.iter().all(|(name, it)| {
+        matches!(it.phase, Phase::Ready | Phase::Failed) || blocked(it) || left_behind(name)
+    });
     // This is also false while the probes cannot start, because a control plane is not known to serve.
     let proven = controllers::balancer::unproven(facts, desired)
         .next()

@@ -304,6 +304,7 @@ fn reset_cluster(mut cluster: ClusterRecord) -> ClusterRecord {
             ..IsolationRecord::default()
         },
         operation: None,
+        update: cluster.update.restarted(),
         dirty: Default::default(),
         ..cluster
     }

@@ -41,6 +41,10 @@ pub fn path_fields(text: &str) -> Vec<PathField> {
             path,
         ));
     }
+    let files = value["files"].as_array();
+    for (at, file) in files.into_iter().flatten().enumerate() {
+        found.extend(path_field(format!("files[{at}].source"), &file["source"]));
+    }
     if let Some(path) = value.pointer("/install/apt/key") {
         found.extend(path_field("install.apt.key".to_owned(), path));
     }

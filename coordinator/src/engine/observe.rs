@@ -16,6 +16,7 @@ mod orphans;
 pub mod pace;
 pub mod sources;
 pub mod tracker;
+pub mod versions;
 pub mod view;
 
 pub use current::{Observation, facts_from};

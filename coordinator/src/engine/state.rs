@@ -13,9 +13,11 @@ pub mod load_balancer;
 pub mod node_index;
 pub mod pending_settings;
 pub mod records;
+pub mod updates;
 
 pub use artifacts::ArtifactChoice;
 pub use errors::{store_error, unknown_cluster, unknown_operation};
+pub use in_effect::UpdateRecord;
 pub use kind::OperationKind;
 pub use records::{
     COORDINATOR, ClusterRecord, FindingsRecord, IsolationRecord, MembershipLockRecord,

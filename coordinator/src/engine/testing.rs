@@ -89,6 +89,8 @@ pub struct State {
     added_ms: u64,
     /// The nodes whose certificates were revoked.
     pub revoked: Vec<String>,
+    /// The nodes whose servers were updated while a load balancer or a proxy forwarded to them.
+    pub updated_in_service: Vec<String>,
     /// The IDs of recoveries.
     pub recovered: BTreeSet<String>,
     /// The snapshots that recoveries have restored.

@@ -30,6 +30,7 @@ mod power_loss;
 mod repeated_bootstrap;
 mod retention;
 mod starting_over;
+mod updates;
 
 /// Simulates restoring a backup that contains `record`.
 async fn restore(world: &World, store: &Store, record: &ClusterRecord) {

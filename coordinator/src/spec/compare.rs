@@ -80,14 +80,6 @@ fn of_cluster(old: &ClusterConfig, new: &ClusterConfig) -> Vec<Problem> {
             "create a new cluster with another name",
         ));
     }
-    if old.version != new.version {
-        refusals.push(fixed(
-            "version",
-            &old.version,
-            &new.version,
-            "keep the current version in the file. quorate does not upgrade Kubernetes or etcd; use kubeadm upgrade and apt, one node at a time",
-        ));
-    }
     if old.endpoint != new.endpoint {
         let text = |e: &Option<quorate_proto::v1::Endpoint>| {
             e.as_ref()

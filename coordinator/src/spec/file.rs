@@ -38,6 +38,49 @@ pub struct ClusterFile {
     pub storage: Storage,
     #[serde(default)]
     pub orphans: Orphans,
+    #[serde(default)]
+    pub rollout: Rollout,
+    #[serde(default)]
+    pub files: Vec<NodeFile>,
+}
+
+/// How changes reach the workers of a running cluster.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Rollout {
+    /// A number, or a percentage such as "25%".
+    #[serde(default)]
+    pub max_unavailable: Option<serde_json::Value>,
+    #[serde(default)]
+    pub drain_timeout: Option<String>,
+    #[serde(default)]
+    pub force_drain: bool,
+}
+
+/// A file on the nodes of some roles.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct NodeFile {
+    pub path: String,
+    #[serde(default)]
+    pub source: Option<String>,
+    #[serde(default)]
+    pub content: Option<Secret>,
+    #[serde(default)]
+    pub mode: Option<String>,
+    #[serde(deserialize_with = "forms::one_or_list")]
+    pub roles: Vec<Role>,
+}
+
+/// Text that is stored, but never printed.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Secret(pub String);
+
+impl std::fmt::Debug for Secret {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("<redacted>")
+    }
 }
 
 /// Cleanup of cluster members and objects that belong to no node in the file.
@@ -291,7 +334,17 @@ pub struct Apt {
 
 /// Parses the text; the error names line and column.
 pub fn parse(text: &str) -> Result<ClusterFile, String> {
-    serde_saphyr::from_str(without_empty_documents(text)).map_err(|error| error.to_string())
+    serde_saphyr::from_str(without_empty_documents(text)).map_err(|error| {
+        // The parser's message quotes values and the surrounding lines, which may be the content of a file.
+        if !(text.contains("files") && text.contains("content")) {
+            return error.to_string();
+        }
+        let place = error.location().map(|it| format!("line {} column {}", it.line(), it.column()));
+        format!(
+            "{} has a syntax error, an unknown or missing field, or a wrong value; details are withheld because the content of files is secret",
+            place.as_deref().unwrap_or("the file")
+        )
+    })
 }
 
 /// Strips a trailing `---` that is followed only by comments, so that it does not start a second document.

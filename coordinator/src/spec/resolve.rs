@@ -10,7 +10,9 @@ mod nodes;
 mod tests;
 
 use super::file::{self, ClusterFile, DistributionField, Mode};
+use super::files::{self, SpecFile};
 use super::kubeadm::Findings;
+use super::rollout::{self, Rollout};
 use super::snapshots::{self, Snapshots};
 use super::storage::{self, Storage};
 use super::{FieldError, addon_subnets, address, dead_nodes, images, orphans, probes};
@@ -55,6 +57,10 @@ pub struct Spec {
     /// The images that the add-ons use.
     #[serde(default)]
     pub images: Vec<String>,
+    #[serde(default)]
+    pub rollout: Rollout,
+    #[serde(default)]
+    pub files: Vec<SpecFile>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -263,6 +269,8 @@ impl Resolver<'_> {
             dead_nodes: self.or_report(dead_nodes::resolve(self.file)),
             probes: self.or_report(probes::resolve(prove_within)),
             orphans_after_ms: self.or_report(orphans::resolve(&self.file.orphans)),
+            rollout: self.or_report(rollout::resolve(&self.file.rollout)),
+            files: self.or_report(files::resolve(&self.file.files, self.attachments, kubeadm)),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The settings of a cluster file that are applied only once, as flat maps that can be compared (pure).
+//! The settings of a cluster file that only an update carries to running nodes, as flat maps that can be compared (pure).
 //!
 //! Their names and digests are stored with the cluster, so both have to stay the same from release to release.
 
@@ -22,6 +22,78 @@ const TRANSIENT: [&str; 6] = [
     "nodeRegistration.imagePullPolicy",
     "nodeRegistration.imagePullSerial",
 ];
+
+/// The version of the API servers, or of a standalone etcd.
+pub const VERSION: &str = "version";
+pub const KUBELET_VERSION: &str = "version.kubelet";
+/// These prefixes are followed by a file's path.
+pub const MEMBER_FILES: &str = "files.members:";
+pub const WORKER_FILES: &str = "files.workers:";
+/// A longer value is cut off in a plan.
+const MAX_SHOWN_CHARS: usize = 120;
+
+/// The versions, which are kept as they are written, and the files.
+pub fn of_release(spec: &Spec) -> Settings {
+    let versions = [VERSION, KUBELET_VERSION];
+    let mut settings = Settings::from(versions.map(|it| (it.to_owned(), spec.cluster.version.clone())));
+    for file in &spec.files {
+        let roles = [(MEMBER_FILES, file.members), (WORKER_FILES, file.workers)];
+        for (prefix, _) in roles.iter().filter(|it| it.1) {
+            settings.insert(format!("{prefix}{}", file.path), digest(&(file.mode, &file.content)));
+        }
+    }
+    settings
+}
+
+/// One line for each setting that differs. It leaves out the values that may be secret.
+pub fn diff(old: &Spec, new: &Spec) -> Vec<String> {
+    let values = |spec: &Spec| {
+        let mut values = flattened(&spec.cluster.kubeadm_documents, shown);
+        values.insert(VERSION.to_owned(), spec.cluster.version.clone());
+        values.insert("install.hold".to_owned(), spec.hold.to_string());
+        if let Some(it) = &spec.containerd {
+            values.extend([
+                ("sandboxImage", it.sandbox_image.clone()),
+                ("systemdCgroup", it.systemd_cgroup.to_string()),
+                ("restrictOomScoreAdj", it.restrict_oom_score_adj.to_string()),
+            ].map(|(name, value)| (format!("kubernetes.containerd.{name}"), value)));
+        }
+        values.retain(|name, it| !it.is_empty() && !name.contains("oken") && !name.contains("extraEnvs"));
+        values
+    };
+    let digests = |spec: &Spec| {
+        let mut all = of_documents(&spec.cluster.kubeadm_documents);
+        all.extend(of_install(spec));
+        all.insert(VERSION.to_owned(), spec.cluster.version.clone());
+        all.extend(spec.files.iter().map(|it| (format!("file {}", it.path), digest(it))));
+        all
+    };
+    let (before, after) = (digests(old), digests(new));
+    let (old_values, new_values) = (values(old), values(new));
+    let line = |name: &str| match (old_values.get(name), new_values.get(name)) {
+        (None, None) if !before.contains_key(name) => format!("{name}: added"),
+        (None, None) if !after.contains_key(name) => format!("{name}: removed"),
+        (None, None) => format!("{name}: changed"),
+        (old, new) => {
+            let [old, new] = [old, new].map(|it| it.map_or("(unset)", String::as_str));
+            format!("{name}: {old} -> {new}")
+        }
+    };
+    differences(&before, &after).into_iter().map(line).collect()
+}
+
+/// An argument is shown as its value alone.
+fn shown(value: &Value) -> String {
+    let value = match value.as_array().map(Vec::as_slice) {
+        Some([only]) => only.get("value").unwrap_or(value),
+        Some(_) | None => value,
+    };
+    let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    match text.char_indices().nth(MAX_SHOWN_CHARS) {
+        Some((at, _)) => format!("{}...", &text[..at]),
+        None => text,
+    }
+}
 
 /// What the install step applies.
 pub fn of_install(spec: &Spec) -> Settings {
@@ -47,16 +119,20 @@ pub fn of_install(spec: &Spec) -> Settings {
 /// What kubeadm applies, under names such as `ClusterConfiguration.apiServer.extraArgs.v`. Comments, the order of fields and the
 /// split into files make no difference.
 pub fn of_documents(texts: &[String]) -> Settings {
+    flattened(texts, digest)
+}
+
+fn flattened(texts: &[String], render: fn(&Value) -> String) -> Settings {
     let mut settings = Settings::new();
     // Documents are checked before they are stored.
     for (kind, document) in parse(texts).unwrap_or_default() {
-        flatten(kind, "", &document, &mut settings);
+        flatten(kind, "", &document, render, &mut settings);
     }
     settings
 }
 
 /// Later documents override earlier ones as they do when the agent merges them.
-fn flatten(kind: Kind, field: &str, value: &Value, settings: &mut Settings) {
+fn flatten(kind: Kind, field: &str, value: &Value, render: fn(&Value) -> String, settings: &mut Settings) {
     if TRANSIENT.contains(&field) || is_managed(kind, field) {
         return;
     }
@@ -71,7 +147,7 @@ fn flatten(kind: Kind, field: &str, value: &Value, settings: &mut Settings) {
         (Value::Null, _) => {}
         (Value::Object(map), _) => {
             for (name, value) in map {
-                flatten(kind, &below(name), value, settings);
+                flatten(kind, &below(name), value, render, settings);
             }
         }
         (Value::Array(list), "extraArgs" | "kubeletExtraArgs" | "extraEnvs" | "certSANs") => {
@@ -81,10 +157,10 @@ fn flatten(kind: Kind, field: &str, value: &Value, settings: &mut Settings) {
                 by_name.entry(name).or_default().push(item);
             }
             for (name, items) in by_name {
-                set(&below(name), digest(&items));
+                set(&below(name), render(&items.into_iter().cloned().collect()));
             }
         }
-        _ => set(field, digest(value)),
+        _ => set(field, render(value)),
     }
 }
 
@@ -99,7 +175,7 @@ pub fn is_true(settings: &Settings, name: &str) -> bool {
     settings.get(name) == Some(&digest(&true))
 }
 
-fn digest(value: &impl Serialize) -> String {
+pub fn digest<T: Serialize>(value: &T) -> String {
     let bytes = serde_json::to_vec(value).unwrap_or_default();
     hex::encode(&Sha256::digest(bytes)[..8])
 }

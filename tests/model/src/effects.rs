@@ -58,6 +58,10 @@ pub enum Effect<'a> {
     /// Writes the kubeconfigs and the kubelet's configuration, and starts it.
     StartKubelet,
     RunKubelet(bool),
+    /// Restarts the kubelet with the order's version and configuration.
+    UpdateKubelet,
+    /// Takes the content of the files from the order's sealed part.
+    WriteFiles(Option<&'a WriteFiles>),
     SetNodeEndpoint(&'a SetNodeEndpoint),
     WriteManifests(&'a [StaticPod]),
     MoveManifestsAside(&'a [StaticPod]),
@@ -81,6 +85,7 @@ pub enum Effect<'a> {
     ConfigureNode(&'a ConfigureNode),
     DeleteNode(&'a DeleteNode),
     Cordon(&'a str),
+    Uncordon(&'a str),
     EvictPods(&'a str),
     Taint(&'a TaintNode),
     Untaint(&'a str),
@@ -270,6 +275,21 @@ impl<X> Model<X> {
                 node.kubeadm.kubelet = Some(component(config));
                 node.kubeadm.endpoint = host_port(node_endpoint(cluster).as_ref());
             }
+            Effect::UpdateKubelet => {
+                node.kubeadm.kubelet = Some(component(config()));
+                if let Some(object) = api.nodes.get_mut(name) {
+                    object.node.kubelet_version.clone_from(&cluster.version);
+                }
+            }
+            Effect::WriteFiles(None) => {}
+            Effect::WriteFiles(Some(order)) => {
+                for file in &order.files {
+                    let content = run.material.as_ref().and_then(|it| it.files.get(&file.path));
+                    require(content.is_some(), "order-malformed", "a file has no content")?;
+                    node.files.extend(content.map(|it| (file.path.clone(), it.clone())));
+                }
+                node.markers.files.clone_from(&order.digest);
+            }
             Effect::RunKubelet(running) => node.kubeadm.run_kubelet(running),
             Effect::SetNodeEndpoint(it) => node.kubeadm.endpoint = host_port(it.endpoint.as_ref()),
             Effect::WriteManifests(pods) => {
@@ -303,6 +323,7 @@ impl<X> Model<X> {
                 node.markers.configured_nodes.remove(&order.name);
             }
             Effect::Cordon(target) => api.cordon(target),
+            Effect::Uncordon(target) => api.uncordon(target),
             Effect::EvictPods(target) => api.evict_pods(target)?,
             Effect::Taint(order) => api.taint(order)?,
             Effect::Untaint(target) => api.untaint(target),

@@ -152,6 +152,12 @@ impl Api {
         }
     }
 
+    pub(crate) fn uncordon(&mut self, name: &str) {
+        if let Some(object) = self.nodes.get_mut(name) {
+            object.node.unschedulable = false;
+        }
+    }
+
     /// Moves the pods to a schedulable node, if there is one. A drain that a budget blocks uncordons the node and fails.
     pub(crate) fn evict_pods(&mut self, name: &str) -> Result<(), Problem> {
         let Some(object) = self.nodes.get_mut(name).filter(|it| it.pods > 0) else {

@@ -2,7 +2,7 @@
 
 use crate::kubernetes::Kubeadm;
 use quorate_proto::v1::{LoadBalancerView, Markers, SnapshotInfo};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
 
 const CERTIFICATE_VALIDITY_SECONDS: i64 = 365 * 24 * 3_600;
@@ -29,6 +29,8 @@ pub struct Node<X = ()> {
     pub balancer: Option<LoadBalancerView>,
     pub local_proxy: Option<LoadBalancerView>,
     pub snapshots: Vec<SnapshotInfo>,
+    /// The cluster file's `files`, by path.
+    pub files: BTreeMap<String, Vec<u8>>,
     pub extra: X,
 }
 
@@ -121,6 +123,7 @@ impl<X> Node<X> {
         self.kubeadm = Kubeadm::default();
         (self.balancer, self.local_proxy) = (None, None);
         self.snapshots.clear();
+        self.files.clear();
     }
 
     pub(crate) fn run_balancer(&mut self, running: bool) {

@@ -163,6 +163,25 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         Action::RemoveMember(it) => steps![ChangeMembership(Change::Remove(it))],
         Action::DeleteNode(it) => api(steps![DeleteNode(it)]),
 
+        // Updates
+        Action::WriteFiles(it) => steps![Work(1, 50), WriteFiles(Some(it))],
+        Action::PrepareUpdate(it) => steps![Work(300, 3_000), Mark(|m| &mut m.prepared_update, &it.digest)],
+        Action::UpdateControlPlane(it) if is_kubeadm => steps![
+            RequireClaim, WriteFiles(it.files.as_ref()), MoveManifestsAside(&[ApiServer]),
+            Work(100, 5_000), WriteManifests(if is_external { CONTROL_PLANE } else { ALL_PODS }), api(Vec::new()),
+        ],
+        Action::UpdateControlPlane(it) => steps![
+            RequireClaim, WriteFiles(it.files.as_ref()), StopEtcd, Settle,
+            Work(100, 2_000), EnableEtcd, Settle, Await(EtcdServes),
+        ],
+        Action::UpdateCluster(_) => api(steps![UploadConfig]),
+        Action::UpdateNode(it) => steps![
+            RequireClaim, WriteFiles(it.files.as_ref()), Work(500, 4_000), UpdateKubelet,
+            Mark(|m| &mut m.install, it.install.as_ref().map_or("", |it| &it.digest)),
+        ],
+        Action::UncordonNode(it) => api(steps![Uncordon(&it.name)]),
+        Action::Reboot(_) => steps![Work(10, 100)],
+
         // Snapshots and recovery
         Action::TakeSnapshot(it) => steps![Work(50, 2_000), Await(EtcdServes), SaveSnapshot(&it.snapshot)],
         Action::SendSnapshot(_) => steps![Work(50, 2_000)],

@@ -45,7 +45,7 @@ pub(super) fn are_pending(facts: &Facts, desired: &DesiredState) -> bool {
     })
 }
 
-/// A node gets its images before its etcd is started from them.
+/// A node gets its images and files before its etcd is started from them.
 pub fn before_membership_change(
     membership: MembershipDecision,
     side: &[Step],
@@ -62,7 +62,7 @@ pub fn before_membership_change(
         node: node.clone(),
         images_only: true,
     };
-    match side.contains(&import) {
+    match side.contains(&import) || side.contains(&Step::WriteFiles { node: node.clone() }) {
         true => MembershipDecision::Wait(vec![WaitReason::NotPrepared(node.clone())]),
         false => membership,
     }

@@ -22,6 +22,7 @@ pub fn apply(facts: &Facts, steps: Vec<Step>) -> Vec<Step> {
     let limits = [
         (StepKind::JoinWorker, joins),
         (StepKind::Install, MAX_PARALLEL_INSTALLS),
+        (StepKind::PrepareUpdate, MAX_PARALLEL_INSTALLS),
     ];
     let mut capacity = limits.map(|(kind, limit)| {
         let running = facts.running.iter().filter(|run| run.kind == kind);

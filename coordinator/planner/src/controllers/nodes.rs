@@ -55,7 +55,8 @@ pub fn preflight_gate(facts: &Facts, desired: &DesiredState, now: Time) -> Gate 
         let known = facts.node(&node.name);
         let removing = desired.is_being_removed(&node.name);
         let unreachable = !known.connected && known.reconnect_grace_ms(now) == 0;
-        if removing || joined(facts, node) || is_provisioning(facts, node) || unreachable {
+        let in_service = joined(facts, node) || keeps_installation(facts, desired, node);
+        if removing || in_service || is_provisioning(facts, node) || unreachable {
             continue;
         }
         if !known.preflight_fatal.is_empty() || facts.is_given_up(StepKind::Preflight, &node.name) {
@@ -92,7 +93,8 @@ fn node_step(
         if repairs && !joined(facts, node) && !installed(facts, node) {
             return install_step(facts, node, shared);
         }
-        let import = images::step(facts, node).filter(|_| repairs);
+        let import = images::step(facts, node).or_else(|| files_step(desired, node, markers));
+        let import = import.filter(|_| repairs);
         return import.or_else(|| stalled.then(|| Step::Finish { node: name.clone() }));
     }
     let has_packages =
@@ -119,7 +121,7 @@ fn node_step(
         return Some(Step::StartNode { node: name.clone() });
     }
     let set_up = preflight_done(facts, node) && installed(facts, node);
-    if !set_up && !joined(facts, node) {
+    if !set_up && !joined(facts, node) && !keeps_installation(facts, desired, node) {
         return install_step(facts, node, shared);
     }
     if !has_packages {
@@ -129,6 +131,9 @@ fn node_step(
         return able.then(|| Step::AddPackages { node: name.clone() });
     }
     if let Some(step) = balancer_step().or_else(|| images::step(facts, node)) {
+        return Some(step);
+    }
+    if let Some(step) = files_step(desired, node, markers) {
         return Some(step);
     }
     if node.etcd == EtcdPlacement::Remote {
@@ -150,6 +155,29 @@ fn node_step(
         });
     }
     None
+}
+
+/// Whether the node is in service, although it may not count as joined, for example while its load balancer's backends change. Only an
+/// update may change what is installed on it. A node that has just become a load balancer still needs its package.
+fn keeps_installation(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> bool {
+    let known = facts.node(&node.name);
+    let balancer = known.balancer.known();
+    let balances = balancer.is_some_and(|it| it.running || it.current || !it.members.is_empty());
+    let earlier = desired.update.installed_earlier.contains(&node.name);
+    known.is_marked(|it| match (it.finished || it.worker, node.balancer) {
+        (true, true) => balances,
+        (true, false) => earlier,
+        (false, true) => earlier && balances && !node.is_server() && !node.worker,
+        (false, false) => false,
+    })
+}
+
+/// A node gets its files before anything starts on it. Once it has joined, an update changes them.
+fn files_step(desired: &DesiredState, node: &DesiredNode, markers: &Markers) -> Option<Step> {
+    let wanted = desired.update.files.get(&node.name)?;
+    let node = node.name.clone();
+    (!markers.finished && !markers.worker && markers.files != *wanted)
+        .then_some(Step::WriteFiles { node })
 }
 
 fn preflight_done(facts: &Facts, node: &DesiredNode) -> bool {

@@ -1,7 +1,7 @@
 //! The desired state: the resolved cluster file, and the active operation.
 
 use super::{
-    ActiveOperation, Address, Digest, Distribution, IndexedVec, Keyed, NodeName, OrphanRemoval,
+    ActiveOperation, Address, DesiredUpdate, Digest, Distribution, IndexedVec, Keyed, NodeName, OrphanRemoval,
     Removal, Renewal, Rotation, RotationStage, Shutdown,
 };
 use serde::{Deserialize, Serialize};
@@ -29,6 +29,7 @@ pub struct DesiredState {
     pub storage: bool,
     /// How long an etcd member or a Node object must be orphaned before it is removed.
     pub orphans_after_ms: u64,
+    pub update: DesiredUpdate,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

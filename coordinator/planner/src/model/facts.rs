@@ -48,7 +48,7 @@ pub struct Facts {
     pub api_formed: bool,
     /// Control planes that may hold a cluster that the restored coordinator does not know of. They block a bootstrap.
     pub may_hold_data: BTreeSet<NodeName>,
-    /// Since when no load balancer has listed the node that is being removed. `None` while one does or may.
+    /// Since when no load balancer has listed the node that is being removed or updated. `None` while one does or may.
     pub out_of_balancers_since: Option<Time>,
     pub out_of_service: BTreeMap<NodeName, OutOfService>,
     /// The latest result of the storage check. It is not persisted, so the check is repeated after a restart.
@@ -192,6 +192,7 @@ pub struct Markers {
     pub install: Digest,
     pub images: Digest,
     pub packages: Digest,
+    pub files: Digest,
     /// The node holds some state of this cluster, possibly from an unfinished step.
     pub claimed: bool,
     /// The node has created this cluster's CAs. Another cluster's marker counts as absent here, and preflight reports it.

@@ -49,6 +49,30 @@ pub enum Step {
     SpreadDns {
         via: NodeName,
     },
+    /// Writes the cluster file's `files` on a node that has not joined yet.
+    WriteFiles {
+        node: NodeName,
+    },
+    /// Checks that the node can be updated, and downloads what it needs.
+    PrepareUpdate {
+        node: NodeName,
+    },
+    /// Saves an etcd snapshot before an update.
+    TakeSnapshot {
+        node: NodeName,
+    },
+    /// Restarts the changed static pods of a control plane, or a member of a standalone etcd.
+    UpdateControlPlane {
+        node: NodeName,
+    },
+    /// Updates kubeadm's ConfigMaps, kube-proxy and CoreDNS.
+    UpdateCluster {
+        via: NodeName,
+    },
+    /// Updates the node's kubelet and container runtime.
+    UpdateNode {
+        node: NodeName,
+    },
     CreateCa {
         node: NodeName,
     },
@@ -181,6 +205,12 @@ impl Step {
             Step::ProbeVirtualIp { .. } => StepKind::ProbeVirtualIp,
             Step::PlaceDns { .. } => StepKind::PlaceDns,
             Step::SpreadDns { .. } => StepKind::SpreadDns,
+            Step::WriteFiles { .. } => StepKind::WriteFiles,
+            Step::PrepareUpdate { .. } => StepKind::PrepareUpdate,
+            Step::TakeSnapshot { .. } => StepKind::TakeSnapshot,
+            Step::UpdateControlPlane { .. } => StepKind::UpdateControlPlane,
+            Step::UpdateCluster { .. } => StepKind::UpdateCluster,
+            Step::UpdateNode { .. } => StepKind::UpdateNode,
             Step::CreateCa { .. } => StepKind::CreateCa,
             Step::Prepare { .. } => StepKind::Prepare,
             Step::Finish { .. } => StepKind::Finish,
@@ -243,6 +273,11 @@ impl Step {
             | Step::AddPackages { node }
             | Step::ConfigureLocalProxy { node, .. }
             | Step::ProbeVirtualIp { node }
+            | Step::WriteFiles { node }
+            | Step::PrepareUpdate { node }
+            | Step::TakeSnapshot { node }
+            | Step::UpdateControlPlane { node }
+            | Step::UpdateNode { node }
             | Step::CreateCa { node }
             | Step::Prepare { node, .. }
             | Step::Finish { node }
@@ -268,6 +303,7 @@ impl Step {
             | Step::Drain { node, via } => (via, node),
             Step::ApplyManifests { via }
             | Step::UploadConfig { via }
+            | Step::UpdateCluster { via }
             | Step::PlaceDns { via }
             | Step::SpreadDns { via }
             | Step::UpdateEndpointObjects { via }

@@ -161,6 +161,8 @@ pub enum WaitReason {
     NoCaSource,
     /// The first control plane starts once the external etcd has all its members.
     EtcdForming,
+    /// New nodes join once the control planes are updated.
+    UpdateInProgress,
     StepRunning(NodeName),
     AgentTooOld {
         node: NodeName,

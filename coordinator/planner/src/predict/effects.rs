@@ -207,7 +207,7 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
                 known.api_ready = Observed::Known(true);
             });
         }
-        Step::UploadConfig { .. } => facts.config_changed = false,
+        Step::UploadConfig { .. } | Step::UpdateCluster { .. } => facts.config_changed = false,
         Step::JoinWorker { node, .. } => edit(facts, node, |_, markers| markers.worker = true),
         Step::ApplyManifests { via } => {
             let want = desired.manifests.clone().unwrap_or_default();
@@ -226,7 +226,17 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
                 markers.configured.remove(&node);
             });
         }
+        Step::WriteFiles { node } => {
+            let want = desired.update.files.get(node).cloned().unwrap_or_default();
+            edit(facts, node, |_, markers| markers.files = want);
+        }
+        Step::UpdateControlPlane { node } => edit(facts, node, |known, _| {
+            known.api_ready = Observed::Known(true);
+        }),
         Step::Drain { .. }
+        | Step::PrepareUpdate { .. }
+        | Step::TakeSnapshot { .. }
+        | Step::UpdateNode { .. }
         | Step::Uncordon { .. }
         | Step::TaintNode { .. }
         | Step::UntaintNode { .. }

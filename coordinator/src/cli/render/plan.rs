@@ -30,7 +30,7 @@ impl Show for PlanResponse {
             .concat();
         }
         Outline {
-            heading: heading(self, style),
+            heading: heading(self, style) + &changes_section(&self.changes, style),
             stages: &self.stages,
             effects,
             warnings: &self.warnings,
@@ -44,6 +44,13 @@ impl Show for PlanResponse {
     fn names(&self) -> Vec<String> {
         nodes(&self.stages)
     }
+}
+
+fn changes_section(changes: &[String], style: &Style) -> String {
+    let lines: String = changes.iter().map(|it| format!("{}\n", clean(it))).collect();
+    let mut out = String::new();
+    section(&mut out, "", "Changes", "", &lines, style);
+    out
 }
 
 /// The parts of every plan: steps, effects, warnings, refusals and a summary line.

@@ -108,6 +108,9 @@ fn heading(status: &ClusterStatus, etcd: &EtcdStatus, style: &Style) -> String {
     if !status.membership.is_empty() {
         out.push_str(&format!("  membership: {}\n", one_line(&status.membership)));
     }
+    for note in &status.version_notes {
+        out.push_str(&format!("  differs: {}\n", one_line(note)));
+    }
     let waits = if style.wide { usize::MAX } else { MAX_WAITS };
     for reason in status.waiting_on.iter().take(waits) {
         out.push_str(&format!("  waiting for: {}\n", one_line(reason)));

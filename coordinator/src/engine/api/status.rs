@@ -10,7 +10,7 @@ mod tests;
 use crate::auth::NodeRecord;
 use crate::engine::agents::AgentState;
 use crate::engine::observe::certificates::summary;
-use crate::engine::observe::{FRESH_AT_REST_MS, availability, components, facts_from, pace};
+use crate::engine::observe::{FRESH_AT_REST_MS, availability, components, facts_from, pace, versions};
 use crate::engine::operations;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, unknown_cluster};
@@ -195,6 +195,7 @@ pub fn cluster_status(
             record.active.shutdown().is_some(),
         ),
         waiting_on: [waiting_on(&facts, desired, &round, now), down].concat(),
+        version_notes: versions::notes(record, &agents),
         orphans: orphans::describe(record, &facts, desired, now),
         shutdown_unix: record
             .active

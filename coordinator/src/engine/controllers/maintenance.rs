@@ -1,12 +1,12 @@
-//! Repairs the endpoint on nodes that were unreachable during a rotation, and renews certificates before they expire.
+//! Brings along the nodes that were unreachable during a rotation or an update, and renews certificates before they expire.
 
 use crate::engine::observe::{View, certificates};
 use crate::engine::operations::Admission;
 use crate::engine::operations::rotation::admit;
-use crate::engine::state::OperationKind;
+use crate::engine::state::{ClusterRecord, OperationKind};
 use crate::store::Transaction;
-use quorate_planner::model::{ActiveOperation, Time};
-use quorate_planner::operations::rotation;
+use quorate_planner::model::{ActiveOperation, NodeName, Time};
+use quorate_planner::operations::{rotation, update};
 use quorate_proto::v1::Problem;
 
 /// The delay before a failed operation is started again. Its steps were already tried three times, and certificates have months left.
@@ -41,7 +41,7 @@ impl Maintenance {
                 ActiveOperation::Renewal(renewal),
             )
         } else {
-            return Ok(false);
+            return update_returned(admission, view).await;
         };
         let record = view.record.with(operation);
         admission
@@ -49,4 +49,20 @@ impl Maintenance {
             .await?;
         Ok(true)
     }
+}
+
+/// Starts the update of the workers that have returned. Each gets one operation: if that fails, the next apply takes over.
+async fn update_returned(admission: &Admission<'_>, view: &View) -> Result<bool, Problem> {
+    let mut returned = view.record.update.behind.clone();
+    returned.retain(|it| update::has_returned(&view.facts, &view.desired, &NodeName(it.clone())));
+    if returned.is_empty() {
+        return Ok(false);
+    }
+    let mut record = ClusterRecord::clone(&view.record);
+    record.update = record.update.restarted();
+    record.update.behind.retain(|it| !returned.contains(it));
+    (record.update.active, record.update.only) = (true, returned);
+    let kind = OperationKind::NodeUpdate;
+    admission.begin(kind, record, Some(view.stored), Transaction::new()).await?;
+    Ok(true)
 }

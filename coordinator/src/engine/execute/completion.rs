@@ -55,6 +55,7 @@ pub async fn store(
     operation: OperationRecord,
 ) -> Result<(), Problem> {
     record.operation = None;
+    record.update = record.update.restarted();
     let detail = format!("{}: {}", operation.id, operation.state.as_str());
     let transaction = view
         .if_unchanged()

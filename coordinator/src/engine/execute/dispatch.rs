@@ -6,7 +6,7 @@ use super::orders::OrderBuilder;
 use super::preflight::DuplicateMachines;
 use super::{out_of_service, prerequisites};
 use crate::engine::observe::View;
-use crate::engine::state::{ClusterRecord, OrderRecord};
+use crate::engine::state::{ClusterRecord, OrderRecord, updates};
 use crate::store::Transaction;
 use quorate_planner::model::{NodeName, Step};
 use quorate_proto::v1::Problem;
@@ -17,7 +17,9 @@ pub async fn start(cx: &mut Context, view: &View, steps: &[&Step]) -> Result<boo
     let mut written = false;
     let mut orders = Vec::new();
     let mut new_nodes = Vec::new();
-    for step in steps {
+    let (changes, steps): (Vec<&Step>, Vec<&Step>) =
+        steps.iter().partition(|it| updates::is_change(&view.record, it));
+    for step in &steps {
         #[expect(
             clippy::wildcard_enum_match_arm,
             reason = "most steps need nothing but their order"
@@ -46,6 +48,11 @@ pub async fn start(cx: &mut Context, view: &View, steps: &[&Step]) -> Result<boo
             ),
         }
     }
+    // The record can be written only once in a round. The next round decides these steps again.
+    if !written && !changes.is_empty() {
+        send_changes(cx, view, &changes).await?;
+        written = true;
+    }
     send_in_batches(cx, view, &orders).await?;
     let duplicates = DuplicateMachines::among(&view.agents);
     // The first orders are already on their way while the next ones are built.
@@ -54,6 +61,17 @@ pub async fn start(cx: &mut Context, view: &View, steps: &[&Step]) -> Result<boo
         send_in_batches(cx, view, &orders).await?;
     }
     Ok(written)
+}
+
+/// Stores the orders of an update together with what they may leave behind, and sends them.
+async fn send_changes(cx: &mut Context, view: &View, steps: &[&Step]) -> Result<(), Problem> {
+    let mut record = ClusterRecord::clone(&view.record);
+    let mut orders = Vec::new();
+    for step in steps.iter().take(ORDER_BATCH) {
+        orders.extend(OrderBuilder::new(&cx.shared, view).for_step(step).map(Arc::new));
+        updates::before_step(&mut record, step);
+    }
+    delivery::write_and_send(cx, view, &orders, view.update(&record)).await
 }
 
 async fn send_in_batches(

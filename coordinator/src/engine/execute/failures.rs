@@ -8,6 +8,7 @@ use crate::store::{Key, Transaction};
 use quorate_planner::membership::join::JOINER_SILENT_MS;
 use quorate_planner::model::{LostWhen, NodeName, StepFailure, StepKind};
 use quorate_proto::problem::ORDER_CANCELLED;
+use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{OrderResult, Problem};
 
 /// An agent ends an order at its deadline. The order counts as lost if no result has arrived this long afterwards.
@@ -32,7 +33,11 @@ pub fn failed(cx: &mut Context, view: &StoredView, pending: &OrderRecord, result
     let operation = view.operation.as_ref();
     let earlier = operation.is_some_and(|it| it.id != pending.order.operation);
     let cancelled = problem.code == ORDER_CANCELLED;
-    let permanent = cancelled || (problem.is_permanent() && pending.step.properties().fails_fast);
+    // The timeout of an update's drain is the operator's limit, so it is not tried three times.
+    let timed_out = view.record.update.cordoned.contains(&pending.subject)
+        && matches!(&pending.order.action, Some(Action::DrainNode(it))
+            if result.duration_ms / 1_000 >= it.within_seconds.into());
+    let permanent = cancelled || timed_out || (problem.is_permanent() && pending.step.properties().fails_fast);
     if earlier && permanent {
         return;
     }

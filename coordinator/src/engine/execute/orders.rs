@@ -6,6 +6,7 @@ mod initial_cluster;
 mod machine;
 pub mod ports;
 pub mod storage;
+pub mod update;
 
 use crate::engine::observe::View;
 use crate::engine::observe::endpoint::servers_behind_target;
@@ -21,6 +22,9 @@ use quorate_planner::operations::renewal;
 use quorate_proto::kubeadm::node_endpoint;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
+
+/// The time that a forced drain gets after its timeout, for the deleted pods to terminate.
+const FORCED_DRAIN_SECONDS: u32 = 120;
 
 /// Builds the orders of one round.
 pub struct OrderBuilder<'a> {
@@ -94,8 +98,13 @@ impl<'a> OrderBuilder<'a> {
         (on, subject): (&NodeName, &NodeName),
         action: Action,
     ) -> OrderRecord {
+        let mut seconds = step.properties().timeout_seconds;
+        if let Action::DrainNode(drain) = &action {
+            seconds += drain.within_seconds + u32::from(drain.force) * FORCED_DRAIN_SECONDS;
+            seconds -= DRAIN_SECONDS;
+        }
         OrderRecord {
-            order: self.order(&on.0, step.properties().timeout_seconds, action),
+            order: self.order(&on.0, seconds, action),
             step,
             on: on.0.clone(),
             subject: subject.0.clone(),
@@ -159,6 +168,12 @@ impl<'a> OrderBuilder<'a> {
                 })
             }
             Step::PlaceDns { .. } | Step::SpreadDns { .. } => Action::SpreadDns(SpreadDns {}),
+            Step::WriteFiles { node } => Action::WriteFiles(self.files(node)?),
+            Step::PrepareUpdate { node } => self.prepare_update(node)?,
+            Step::TakeSnapshot { .. } => self.take_snapshot(),
+            Step::UpdateControlPlane { node } => self.update_control_plane(node)?,
+            Step::UpdateCluster { .. } => self.update_cluster(),
+            Step::UpdateNode { node } => self.update_node(node)?,
             Step::CreateCa { node } => Action::CreateCa(CreateCa {
                 digest: digest(node),
             }),
@@ -223,9 +238,9 @@ impl<'a> OrderBuilder<'a> {
             Step::UntaintNode { node, .. } => Action::UntaintNode(UntaintNode { name: name(node) }),
             Step::Drain { node, .. } => Action::DrainNode(DrainNode {
                 name: name(node),
-                within_seconds: DRAIN_SECONDS,
+                within_seconds: self.drain_limits(node).0,
                 temporary: !desired.is_being_removed(node),
-                force: false,
+                force: self.drain_limits(node).1,
             }),
             Step::Uncordon { node, .. } => Action::UncordonNode(UncordonNode {
                 name: name(node),

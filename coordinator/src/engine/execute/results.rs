@@ -6,10 +6,11 @@ use super::{failures, out_of_service, preflight_retry, storage};
 use crate::engine::observe::StoredView;
 use crate::engine::observe::sources::OrderEnd;
 use crate::engine::state::history::{self, StepEntry};
-use crate::engine::state::{ClusterRecord, FindingsRecord, OrderRecord, pending_settings};
+use crate::engine::state::{ClusterRecord, FindingsRecord, OrderRecord, pending_settings, updates};
 use crate::sessions::Share;
 use crate::store::{Key, Transaction};
 use quorate_planner::model::{ActiveOperation, NodeName, StepKind};
+use quorate_proto::problem::UPDATE_ROLLED_BACK;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{Measured, OrderDone, OrderResult, OrderStatus, Problem};
 use std::collections::BTreeSet;
@@ -175,6 +176,9 @@ async fn commit_batch(
                 changes.record_mut(view).active = active;
             }
         } else {
+            if result.problem.as_ref().is_some_and(|it| it.code == UPDATE_ROLLED_BACK) {
+                updates::after_rollback(changes.record_mut(view), pending);
+            }
             failures::failed(cx, view, pending, result);
         }
     }
@@ -281,6 +285,10 @@ fn succeeded(
         (StepKind::Probe | StepKind::ProbeVirtualIp, _) => {
             cx.observer.probed.insert(NodeName(subject.clone()));
         }
+        (_, Some(Action::TakeSnapshot(order))) => {
+            let line = format!("saved the snapshot {} before the update", order.snapshot);
+            cx.log(view, subject, &line);
+        }
         (_, Some(Action::ApplyManifests(order))) => {
             changes.record_mut(view).applied_addons = Some(order.digest.clone())
         }
@@ -289,6 +297,9 @@ fn succeeded(
             cx.observer.restarted_proxies.extend(nodes);
         }
         _ => {}
+    }
+    if updates::is_recorded(changes.record(view), pending) {
+        updates::after_step(changes.record_mut(view), pending);
     }
     let record = changes.record(view);
     if let Some(in_effect) = pending_settings::after_step(record, &view.desired, pending) {

@@ -37,7 +37,8 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
     let dialers = endpoint::old_endpoint_clients(sources);
     tracker.observe_old_endpoint_clients(&dialers, sources.now);
     let dialers = dialers.by;
-    tracker.observe_balancers(is_out_of_balancers(sources, &nodes), sources.now);
+    let out = is_out_of_balancers(sources, &nodes).or_else(|| is_out_for_update(sources, &nodes));
+    tracker.observe_balancers(out, sources.now);
     let follow = views.iter().filter(|(_, it)| it.running && it.leader != 0);
     tracker.observe_followers(follow.map(|(_, it)| it.member_id), sources.now);
     let list = tracker.observe(member_list(&views), sources.now);
@@ -119,6 +120,27 @@ fn is_out_of_balancers(
     Some(out)
 }
 
+/// The same for a control plane that an update has yet to restart.
+fn is_out_for_update(sources: &Sources<'_>, nodes: &BTreeMap<NodeName, NodeFacts>) -> Option<bool> {
+    let update = &sources.desired.update;
+    if !update.active || sources.desired.operation.is_some() {
+        return None;
+    }
+    let proxies = nodes.values().filter_map(|it| it.local_proxy.known()?.as_ref());
+    let mut balancers: Vec<_> = proxies.collect();
+    for balancer in sources.desired.balancers() {
+        let known = nodes.get(&balancer.name)?;
+        if known.connected || known.may_reconnect(sources.now) {
+            balancers.push(known.balancer.known()?);
+        }
+    }
+    let is_out = |node: &NodeName| balancers.iter().all(|it| !it.members.contains(node));
+    let has_joined = |node: &&NodeName| {
+        nodes.get(*node).is_some_and(|it| it.connected && !it.is_marked(|it| !it.finished))
+    };
+    Some(update.servers.iter().filter(has_joined).any(is_out))
+}
+
 fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>) -> NodeFacts {
     let Some(agent) = agent.filter(|agent| !agent.revoked) else {
         return NodeFacts::default();
@@ -191,6 +213,7 @@ fn markers(sources: &Sources<'_>, name: &NodeName, report: &NodeReport) -> Marke
         install: Digest(wire.install.clone()),
         images: Digest(wire.images.clone()),
         packages: Digest(wire.packages.clone()),
+        files: Digest(wire.files.clone()),
         // A dedicated load balancer has no cluster ID marker, and a node gets its proxy before it has one.
         claimed: ours
             || !wire.load_balancer.is_empty()

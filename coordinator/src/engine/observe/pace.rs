@@ -153,6 +153,7 @@ mod tests {
             dead_nodes: Default::default(),
             storage: false,
             orphans_after_ms: 0,
+            update: Default::default(),
         }
     }
 

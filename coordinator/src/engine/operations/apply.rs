@@ -3,5 +3,8 @@
 pub mod admit;
 pub mod advance;
 mod architectures;
+mod changes;
 pub mod describe;
 mod resolve;
+mod skew;
+mod update;

@@ -123,6 +123,9 @@ fn cancelled(view: &View, after: &ClusterRecord, caller: &str) -> Problem {
 fn next_step(record: &ClusterRecord) -> String {
     match conflict_after(record) {
         Some(problem) => format!("fix the cause, then: {}", problem.next),
+        None if record.update.active && record.update.begun => {
+            "fix the cause, then apply the file again, or apply the earlier file to roll back; finished steps are not repeated".to_owned()
+        }
         None => {
             "fix the cause, then apply the file again; finished steps are not repeated".to_owned()
         }

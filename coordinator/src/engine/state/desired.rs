@@ -1,6 +1,7 @@
 //! Derives the desired state from a cluster record, including the completion markers that each node should report.
 
 use super::records::ClusterRecord;
+use super::updates;
 use crate::spec::file::Mode;
 use crate::spec::{Spec, SpecNode};
 use quorate_planner::model::{
@@ -58,6 +59,7 @@ pub fn desired_state(record: &ClusterRecord) -> DesiredState {
         storage: spec.storage.is_some(),
 
         orphans_after_ms: spec.orphans_after_ms,
+        update: updates::desired(record),
     }
 }
 

@@ -313,12 +313,12 @@ mod tests {
             )
         };
         let file = format!("{FILE}install: {{hold: false}}\n");
-        let hold = "install.hold on n1 n2";
+        let hold = "install.hold on n2";
         set_old(true);
         assert_eq!(pending(&file).await, [hold]);
         *archive.0.lock().unwrap() = "newer";
-        assert_eq!(pending(&file).await, [hold, "images on n2"]);
+        assert_eq!(pending(&file).await, ["images install.hold on n2"]);
         set_old(false);
-        assert_eq!(pending(&file).await, [hold]);
+        assert!(pending(&file).await.is_empty());
     }
 }

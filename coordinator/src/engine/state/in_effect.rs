@@ -10,12 +10,65 @@ use std::collections::BTreeSet;
 pub struct InEffect {
     pub install: Groups,
     pub kubeadm: Groups,
+    /// The versions and the files.
+    pub release: Groups,
     /// The image archives of nodes whose agents neither report nor replace them.
     pub images: Groups,
     /// The documents from which the bootstrap or a later upload made the cluster's own objects, such as the kubelet's and kube-proxy's ConfigMaps.
     pub bootstrap: Option<Settings>,
     /// The documents changed before the bootstrap had made these objects.
     pub bootstrapping: bool,
+}
+
+/// How far the rollout of the cluster file has come.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct UpdateRecord {
+    /// The running operation rolls the file out. Only a request or a returning worker sets this, never a new release of quorate.
+    pub active: bool,
+    /// The operation has sent its first order that changes something.
+    pub begun: bool,
+    /// If it is not empty, the operation updates only these workers.
+    pub only: BTreeSet<String>,
+    /// The lowest version of a server when the file was applied.
+    pub from_version: String,
+    /// The nodes that had not joined then.
+    pub joining: BTreeSet<String>,
+    pub prepared: BTreeSet<String>,
+    pub snapshot_due: bool,
+    /// The version and the ID of the last snapshot that was taken before a version was left.
+    pub snapshot: Option<(String, String)>,
+    /// The nodes that are drained for their update.
+    pub drains: BTreeSet<String>,
+    /// The nodes that a drain was ordered for, until they are uncordoned.
+    pub cordoned: BTreeSet<String>,
+    /// Those of them whose drain has succeeded.
+    pub drained: BTreeSet<String>,
+    /// The nodes that may run either state, from the order of an update until it has succeeded or was rolled back.
+    pub uncertain_servers: BTreeSet<String>,
+    pub uncertain_nodes: BTreeSet<String>,
+    /// The version that the cluster's objects were made for, if it is not the file's.
+    pub objects_version: Option<String>,
+    /// The documents of an update of those objects that has not succeeded.
+    pub attempted_objects: Option<Vec<String>>,
+    /// The documents of earlier files that control planes still run with.
+    pub earlier_documents: Vec<Vec<String>>,
+    /// The workers that were unreachable, and are updated when they return.
+    pub behind: BTreeSet<String>,
+}
+
+impl UpdateRecord {
+    /// The record without what holds for only one operation.
+    pub fn restarted(&self) -> Self {
+        UpdateRecord {
+            active: false,
+            begun: false,
+            only: BTreeSet::new(),
+            prepared: BTreeSet::new(),
+            snapshot_due: false,
+            ..self.clone()
+        }
+    }
 }
 
 /// Nodes, grouped by the settings that they have. A node in no group has the file's.

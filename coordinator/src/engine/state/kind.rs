@@ -21,6 +21,8 @@ pub enum OperationKind {
     MemberRemove,
     NodeRemove,
     NodeReplace,
+    /// The coordinator updates workers that were unreachable during an apply.
+    NodeUpdate,
     Recover,
     /// A kind that a newer release stored. Such operations can still be listed after a downgrade.
     #[serde(untagged)]

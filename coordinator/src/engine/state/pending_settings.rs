@@ -1,11 +1,13 @@
 //! Settings of the cluster file that have not reached the running cluster (pure).
 //!
-//! The install step and kubeadm apply their settings once, when a node joins. When `apply` changes such a setting, the cluster's record
-//! keeps what each joined node still has. The difference to the file is reported until the file changes back or the node joins again.
+//! When `apply` changes a setting, the cluster's record keeps what each joined node still has. The rollout works the difference off. What
+//! it cannot carry to a node is reported until the file changes back or the node joins again.
 
 use super::in_effect::InEffect;
 use super::records::{ClusterRecord, OrderRecord};
+use super::updates;
 use crate::spec::Spec;
+use crate::spec::reach::{self, Reach};
 use crate::spec::settings::{self, Settings};
 use quorate_planner::model::{Capability, DesiredState, Facts, NodeName, StepKind};
 use quorate_proto::problem::NOT_INSTALLED;
@@ -56,6 +58,7 @@ pub fn after_apply(old: &ClusterRecord, new: &Spec, images: &str, facts: &Facts)
             &settings::of_install(&old.spec),
             &settings::of_install(new),
         ),
+        release: before.release.changed(&joined, &settings::of_release(&old.spec), &settings::of_release(new)),
         kubeadm: (before.kubeadm).changed(&joined, &old_documents, &new_documents),
         bootstrap: (differs && !bootstrapping).then(|| bootstrap.clone()),
         bootstrapping: bootstrapping && (differs || before.bootstrapping),
@@ -72,7 +75,7 @@ fn keeps_images(spec: &Spec, facts: &Facts, node: &str) -> bool {
 }
 
 /// A node that has not reported counts as joined. If it joins later, [`after_step`] corrects that.
-fn may_have_joined(facts: &Facts, node: &NodeConfig) -> bool {
+pub fn may_have_joined(facts: &Facts, node: &NodeConfig) -> bool {
     let name = NodeName(node.name.clone());
     let last_steps = [StepKind::Finish, StepKind::JoinWorker];
     let joins = last_steps.iter().any(|it| facts.is_running(*it, &name));
@@ -92,6 +95,7 @@ pub fn after_step(
         StepKind::Install,
         StepKind::Bootstrap,
         StepKind::UploadConfig,
+        StepKind::UpdateCluster,
     ];
     if !(joins || others.contains(&done.step)) || record.in_effect == InEffect::default() {
         return None;
@@ -106,7 +110,7 @@ pub fn after_step(
         if install.images_digest == record.images {
             after.images.remove(node);
         }
-    } else if done.step == StepKind::UploadConfig {
+    } else if [StepKind::UploadConfig, StepKind::UpdateCluster].contains(&done.step) {
         let uploaded = settings::of_documents(&done.order.cluster.as_ref()?.kubeadm_documents);
         let current = settings::of_documents(&record.spec.cluster.kubeadm_documents);
         let before = after.bootstrap.as_ref().unwrap_or(&current);
@@ -160,31 +164,32 @@ enum Remedy {
     ReplaceNodes,
     ClusterObjects,
     UpgradeAgents,
+    AwaitNodes,
 }
 
 /// The settings of the record's file that the cluster lacks, one entry for each set of nodes.
 pub fn of(record: &ClusterRecord, facts: &Facts, components: &[CheckLine]) -> Vec<PendingSettings> {
     let (spec, in_effect) = (&record.spec, &record.in_effect);
-    let install = settings::of_install(spec);
     let documents = settings::of_documents(&spec.cluster.kubeadm_documents);
-    let mut lacking: BTreeMap<(Remedy, &str), Vec<&str>> = BTreeMap::new();
-    for (groups, wanted) in [
-        (&in_effect.install, &install),
-        (&in_effect.kubeadm, &documents),
-    ] {
-        for (has, nodes) in &groups.0 {
-            for setting in settings::differences(has, wanted) {
-                let nodes = nodes.iter().filter_map(|name| spec.node(name));
-                for node in nodes.filter(|node| is_applied_on(setting, &node.config)) {
-                    let key = (Remedy::ReplaceNodes, setting);
-                    lacking.entry(key).or_default().push(&node.config.name);
-                }
-            }
-        }
-    }
+    let too_old = |node: &NodeConfig| {
+        let known = facts.node(&NodeName(node.name.clone()));
+        known.connected && known.missing_capabilities.contains(&Capability::Update)
+    };
+    let no_rollout = spec.members().any(|it| too_old(&it.config));
+    let mut lacking: BTreeMap<(Remedy, String), Vec<&str>> = BTreeMap::new();
+    updates::each_lacking(record, |setting, node, reach| {
+        let is_away = !node.member && !facts.node(&NodeName(node.name.clone())).connected;
+        let remedy = match reach {
+            Reach::Join => Remedy::ReplaceNodes,
+            Reach::Server | Reach::Node if no_rollout || too_old(node) => Remedy::UpgradeAgents,
+            Reach::Node if is_away => Remedy::AwaitNodes,
+            Reach::Nothing | Reach::Server | Reach::Node => return,
+        };
+        lacking.entry((remedy, setting.to_owned())).or_default().push(&node.name);
+    });
     for node in in_effect.images.0.iter().flat_map(|(_, nodes)| nodes) {
         if keeps_images(spec, facts, node) {
-            let key = (Remedy::UpgradeAgents, IMAGES);
+            let key = (Remedy::UpgradeAgents, IMAGES.to_owned());
             lacking.entry(key).or_default().push(node);
         }
     }
@@ -192,14 +197,19 @@ pub fn of(record: &ClusterRecord, facts: &Facts, components: &[CheckLine]) -> Ve
     for setting in settings::differences(bootstrap, &documents) {
         let done_by_hand =
             settings::is_true(&documents, setting) && is_deleted(setting, components);
-        if is_cluster_wide(setting) && !done_by_hand {
-            lacking.insert((Remedy::ClusterObjects, setting), Vec::new());
+        let disables = ADDONS_DISABLED.iter().any(|it| it.0 == setting) && settings::is_true(&documents, setting);
+        let remedy = match disables || setting.starts_with(BOOTSTRAP_TOKENS) {
+            true => Some(Remedy::ClusterObjects),
+            false => no_rollout.then_some(Remedy::UpgradeAgents),
+        };
+        if let Some(remedy) = remedy.filter(|_| reach::is_cluster_wide(setting) && !done_by_hand) {
+            lacking.entry((remedy, setting.to_owned())).or_default();
         }
     }
     let mut by_nodes: BTreeMap<(Remedy, Vec<&str>), Vec<&str>> = BTreeMap::new();
-    for ((remedy, setting), mut nodes) in lacking {
+    for ((remedy, setting), nodes) in &mut lacking {
         nodes.sort_unstable();
-        by_nodes.entry((remedy, nodes)).or_default().push(setting);
+        by_nodes.entry((*remedy, nodes.clone())).or_default().push(setting);
     }
     let entries = by_nodes.into_iter();
     let entries = entries.map(|((remedy, nodes), settings)| entry(remedy, &settings, &nodes));
@@ -231,47 +241,25 @@ pub fn abridged(
     pending
 }
 
-/// Whether a node takes this setting from the file when it joins.
-fn is_applied_on(setting: &str, node: &NodeConfig) -> bool {
-    match setting.split('.').next().unwrap_or_default() {
-        "install" => true,
-        "kubernetes" | "KubeletConfiguration" => node.member || node.worker,
-        "JoinConfiguration" => node.worker && !node.member,
-        _ if setting == IMAGE_REPOSITORY => node.member,
-        _ => node.member && !is_cluster_wide(setting),
-    }
-}
-
-/// This setting applies to the images of the control planes, CoreDNS and kube-proxy.
-const IMAGE_REPOSITORY: &str = "ClusterConfiguration.imageRepository";
-
-fn is_cluster_wide(setting: &str) -> bool {
-    const PREFIXES: [&str; 5] = [
-        "KubeProxyConfiguration.",
-        "ClusterConfiguration.dns.",
-        "ClusterConfiguration.proxy.",
-        BOOTSTRAP_TOKENS,
-        IMAGE_REPOSITORY,
-    ];
-    PREFIXES.iter().any(|prefix| setting.starts_with(prefix))
-}
-
 fn entry(remedy: Remedy, settings: &[&str], nodes: &[&str]) -> PendingSettings {
     let (location, next) = match remedy {
         Remedy::ReplaceNodes => (
             listed(nodes),
-            "A node keeps the settings that it joined with. Replace these nodes one at a time (quorate node replace NODE), or change the \
+            "A node takes these settings only when it joins. Replace these nodes one at a time (quorate node replace NODE), or change the \
              file back",
         ),
         Remedy::ClusterObjects => (
             "any node".to_owned(),
-            "quorate updates kube-proxy and CoreDNS only before the next join or add-on, never deletes them, and creates bootstrap tokens \
-             only at bootstrap. To change them now, edit or delete them with kubectl",
+            "quorate never deletes kube-proxy or CoreDNS, and creates bootstrap tokens only at bootstrap. Change them with kubectl",
         ),
         Remedy::UpgradeAgents => (
+            if nodes.is_empty() { "any node".to_owned() } else { listed(nodes) },
+            "The agents of these nodes or of the control planes are too old to roll this out. Upgrade quorate-agent on them, then \
+             apply the cluster file again",
+        ),
+        Remedy::AwaitNodes => (
             listed(nodes),
-            "The image archives have changed, and the agents of these nodes are too old to replace images. Upgrade quorate-agent on \
-             them, then apply the cluster file again",
+            "These workers are unreachable. The coordinator updates them when they return",
         ),
     };
     let owned = |names: &[&str]| names.iter().map(|it| (*it).to_owned()).collect();

@@ -1,7 +1,7 @@
 //! The records that the engine stores. Everything else is observed again after a restart.
 
 use super::active::ActiveOperations;
-use super::in_effect::InEffect;
+use super::in_effect::{InEffect, UpdateRecord};
 use super::kind::OperationKind;
 use crate::spec::Spec;
 use quorate_planner::model::{
@@ -92,6 +92,8 @@ pub struct ClusterRecord {
     /// Settings that joined nodes have kept although the file has changed.
     #[serde(default)]
     pub in_effect: InEffect,
+    #[serde(default)]
+    pub update: UpdateRecord,
     /// The `kubernetes.config` that kubeadm's ConfigMaps were written from. None: the one in `spec`.
     #[serde(default)]
     pub uploaded_documents: Option<Vec<String>>,
@@ -127,6 +129,7 @@ impl ClusterRecord {
             images: String::new(),
             removed_at_revision: BTreeMap::new(),
             in_effect: InEffect::default(),
+            update: UpdateRecord::default(),
             uploaded_documents: None,
         }
     }

@@ -5,7 +5,7 @@ use crate::engine::agents::AgentEvent;
 use crate::sessions::Share;
 use prost::Message;
 use quorate_model::REMOVAL_REFUSED;
-use quorate_proto::problem::{CRASH_LOOP, ORDER_CANCELLED};
+use quorate_proto::problem::{CRASH_LOOP, ORDER_CANCELLED, UPDATE_ROLLED_BACK};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use std::sync::Arc;
@@ -139,7 +139,8 @@ impl State {
                     Problem::new(ORDER_CANCELLED, "cancelled"),
                 )
             } else if node.crashes_at == Some(kind) && config.contains("broken") {
-                let problem = Problem::new(CRASH_LOOP, "a container keeps crashing");
+                let code = if kind.starts_with("update-") { UPDATE_ROLLED_BACK } else { CRASH_LOOP };
+                let problem = Problem::new(code, "a container keeps crashing");
                 (OrderStatus::Failed, problem.because(World::LAST_LINE))
             } else {
                 return None;
@@ -163,6 +164,11 @@ impl State {
             assert!(!runs, "another member runs during a recovery");
             let snapshot = Some(it.snapshot.clone()).filter(|id| !id.is_empty());
             self.restored.extend(snapshot);
+        }
+        if let Action::UpdateControlPlane(_) = action {
+            let views = self.nodes.values().flat_map(|it| it.balancer.iter().chain(&it.local_proxy));
+            let forwards = views.flat_map(|it| &it.backends).any(|it| it.name == name);
+            self.updated_in_service.extend(forwards.then(|| name.to_owned()));
         }
         let (mut result, exported) = self.execute(name, order, material);
         if let Some(problem) = &result.problem {

@@ -60,6 +60,12 @@ pub enum StepKind {
     AddPackages,
     ConfigureLocalProxy,
     ProbeVirtualIp,
+    WriteFiles,
+    PrepareUpdate,
+    TakeSnapshot,
+    UpdateControlPlane,
+    UpdateCluster,
+    UpdateNode,
     PlaceDns,
     SpreadDns,
 }
@@ -80,7 +86,7 @@ pub struct Properties {
     pub occupies_node: bool,
     /// It is part of an etcd membership change.
     pub changes_membership: bool,
-    /// It brings up a node or an add-on, and a permanent failure ends the operation at once.
+    /// It brings up or updates a node or an add-on, and a permanent failure ends the operation at once.
     pub fails_fast: bool,
     /// It changes the facts that a rotation decides on.
     pub moves_endpoint: bool,
@@ -200,6 +206,51 @@ impl StepKind {
                 at_rest: AtRest::Always,
                 background: true,
                 ..row("dns", Phase::Finish, 60)
+            },
+            StepKind::WriteFiles => Properties {
+                description: "writing files",
+                occupies_node: true,
+                ..row("files", Phase::Install, 60)
+            },
+            // It downloads as much as an installation does, and changes nothing that runs.
+            StepKind::PrepareUpdate => Properties {
+                description: "checking the update and downloading what it needs",
+                lost_when: LostWhen::SilentForLong,
+                occupies_node: true,
+                fails_fast: true,
+                ..row("prepare-update", Phase::Update, 1_800)
+            },
+            // The timeout allows for the largest database, 8 GiB, at 20 MiB/s.
+            StepKind::TakeSnapshot => Properties {
+                description: "taking a snapshot of etcd",
+                lost_when: LostWhen::SilentForLong,
+                ..row("snapshot", Phase::Update, 420)
+            },
+            // The timeout allows four static pods to start, and then to be restored.
+            StepKind::UpdateControlPlane => Properties {
+                description: "updating its control plane or etcd member",
+                lost_when: LostWhen::SilentPastTimeout,
+                occupies_node: true,
+                fails_fast: true,
+                disrupts_control_plane: true,
+                ..row("update-control-plane", Phase::Update, 1_200)
+            },
+            // kube-proxy is replaced on one node after the other.
+            StepKind::UpdateCluster => Properties {
+                description: "updating kubeadm's ConfigMaps, kube-proxy and CoreDNS",
+                lost_when: LostWhen::SilentPastTimeout,
+                fails_fast: true,
+                writes_endpoint_objects: true,
+                ..row("update-cluster", Phase::Update, 1_800)
+            },
+            // The timeout allows the packages to be installed and the node to become Ready, and then the same for the way back.
+            StepKind::UpdateNode => Properties {
+                description: "updating its kubelet and container runtime",
+                lost_when: LostWhen::SilentPastTimeout,
+                occupies_node: true,
+                fails_fast: true,
+                disrupts_control_plane: true,
+                ..row("update-node", Phase::Update, 900)
             },
             StepKind::CreateCa => Properties {
                 description: "creating the cluster's CAs",
@@ -374,6 +425,7 @@ impl StepKind {
             StepKind::Uncordon => Properties {
                 description: "making the node schedulable again",
                 lost_when: LostWhen::SilentPastTimeout,
+                at_rest: AtRest::Always,
                 ..row("uncordon", Phase::Finish, 20)
             },
             // Holds clients a few times, for a second each.

@@ -25,6 +25,7 @@ impl fmt::Display for WaitReason {
             MemberHealthUnknown { name } => write!(f, "health of etcd member {name} is unknown"),
             MemberNotServing { name } => write!(f, "etcd member {name} is not serving"),
             NoLeader { name } => write!(f, "etcd member {name} sees no leader"),
+            UpdateInProgress => write!(f, "the control planes are updated first"),
             LeadersDisagree => write!(f, "etcd members see different leaders"),
             TermsDisagree => write!(f, "etcd members are in different terms"),
             Alarm { alarm } => write!(f, "etcd raised an alarm: {alarm}"),

@@ -140,6 +140,10 @@ impl OrderBuilder<'_> {
     }
 
     pub fn install(&self, node: &SpecNode, markers: &DesiredMarkers, images_only: bool) -> Action {
+        Action::Install(self.installation(node, markers, images_only))
+    }
+
+    pub fn installation(&self, node: &SpecNode, markers: &DesiredMarkers, images_only: bool) -> Install {
         let spec = &self.record.spec;
         let container = node.config.member || node.config.worker;
         let artifacts = self.artifacts(node);
@@ -147,7 +151,7 @@ impl OrderBuilder<'_> {
         if let Some(containerd) = containerd.as_mut().filter(|it| it.sandbox_image.is_empty()) {
             containerd.sandbox_image = images::pause_image(spec, &artifacts).unwrap_or_default();
         }
-        Action::Install(Install {
+        Install {
             digest: markers.install.0.clone(),
             packages: self.packages(node, &artifacts),
             artifacts,
@@ -158,6 +162,6 @@ impl OrderBuilder<'_> {
             images_only,
             packages_digest: markers.packages.0.clone(),
             ..Install::default()
-        })
+        }
     }
 }

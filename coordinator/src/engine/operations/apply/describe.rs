@@ -10,7 +10,7 @@ use crate::spec::Spec;
 use quorate_planner::model::{DesiredState, Facts, NodeName, Outcome};
 use quorate_planner::safety::availability::layout;
 use quorate_planner::safety::quorum;
-use quorate_planner::{health, round};
+use quorate_planner::{health, predict, round};
 use quorate_proto::v1::{PlanRequest, PlanResponse, Problem, ZoneEffect};
 use std::collections::BTreeMap;
 
@@ -58,11 +58,15 @@ pub fn plan(admission: &Admission<'_>, request: &PlanRequest) -> Result<PlanResp
     let mut idle = proposal.observation.clone();
     idle.facts.running = Default::default();
     let (stages, quorum) = plan::predict(record, &idle);
+    if desired.update.active && stages.len() >= predict::MAX_UPDATE_STAGES {
+        warnings.push("the plan shows only the first stages; the remaining workers follow in the same way".to_owned());
+    }
     let no_work = proposal.unchanged && outcome == Outcome::Settled && !record.balancer_unverified;
     Ok(PlanResponse {
         cluster: record.name.clone(),
         revision: shared.cluster(&record.name)?.map_or(0, |r| r.revision),
         stages,
+        changes: proposal.changes.clone(),
         warnings,
         refusals: proposal.refusals.clone(),
         quorum,

@@ -1,10 +1,11 @@
 //! Resolves a cluster file and compares it with the cluster's current desired state.
 
+use super::{changes, update};
 use crate::engine::observe::Observation;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::refusals::nodes_in_other_clusters;
 use crate::engine::shared::Shared;
-use crate::engine::state::{ClusterRecord, desired, images, pending_settings};
+use crate::engine::state::{ClusterRecord, desired, images, pending_settings, updates};
 use crate::spec::resolve::{self, Examined};
 use crate::spec::{Spec, compare};
 use quorate_planner::model::{Capability, Facts, NodeName, VirtualIpState};
@@ -22,6 +23,8 @@ pub struct Proposal {
     pub refusals: Vec<Problem>,
     /// Warnings about the file itself.
     pub warnings: Vec<String>,
+    /// The settings that change on a running cluster, and what restarts for them.
+    pub changes: Vec<String>,
 }
 
 pub fn evaluate(
@@ -89,7 +92,7 @@ pub fn evaluate(
         None => ClusterRecord::new(shared.new_id().to_string().to_ascii_lowercase(), spec),
     };
     record.images = images;
-    let seen = Observation::of(shared, &record)?;
+    let mut seen = Observation::of(shared, &record)?;
     refusals.extend(unreachable(&seen.facts, &record.spec, &known_nodes));
     if let Some(old) = formed {
         refusals.extend(virtual_ip_in_use(&seen.facts, &old.spec, &record.spec));
@@ -99,7 +102,15 @@ pub fn evaluate(
         record.in_effect =
             pending_settings::after_apply(old, &record.spec, &record.images, &seen.facts);
     }
+    let mut changes = Vec::new();
+    if let Some(old) = formed {
+        refusals.extend(update::begin(shared, old, &mut record, &seen.facts, &mut warnings));
+        seen.desired.update = updates::desired(&record);
+        changes = changes::lines(old, &record, &seen.desired.update);
+    }
+    refusals.extend(update::cannot_write_files(&seen.facts, &seen.desired.update));
     Ok(Ok(Proposal {
+        changes,
         record,
         unchanged,
         observation: seen,

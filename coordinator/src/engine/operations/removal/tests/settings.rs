@@ -2,11 +2,11 @@
 
 use super::*;
 
-const API_FLAG: &str = "config: {apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, \
-                        apiServer: {extraArgs: [{name: audit-log-maxage, value: '7'}]}}";
+const CERT_SAN: &str = "config: {apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, \
+                        apiServer: {certSANs: [a.example]}}";
 const NO_PROXY: &str = "config: {apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, proxy: {disabled: true}}";
 const N5: &str = "  - {name: n5, address: 10.0.0.5, roles: [worker]}\n";
-const FLAG: &str = "ClusterConfiguration.apiServer.extraArgs.audit-log-maxage";
+const SAN: &str = "ClusterConfiguration.apiServer.certSANs.a.example";
 
 /// The first of `members` also runs workloads; n4 is a worker.
 fn cluster_file(members: &[&str], kubernetes: &str) -> String {
@@ -41,8 +41,8 @@ async fn applied(engine: &Engine, file: String) -> Vec<String> {
 #[tokio::test(start_paused = true)]
 async fn a_changed_setting_is_pending_until_the_file_changes_back() {
     let (_world, engine) = formed().await;
-    let changed = || cluster_file(&THREE, API_FLAG);
-    let expected = [format!("{FLAG} on n1 n2 n3")];
+    let changed = || cluster_file(&THREE, CERT_SAN);
+    let expected = [format!("{SAN} on n1 n2 n3")];
     let first = plan_file(&engine, changed()).await;
     assert_eq!(lines(&first.pending_settings), expected);
     assert_eq!(applied(&engine, changed()).await, expected);
@@ -60,31 +60,30 @@ async fn a_changed_setting_is_pending_until_the_file_changes_back() {
 #[tokio::test(start_paused = true)]
 async fn a_node_that_joins_afterwards_has_the_setting() {
     let (_world, engine) = formed().await;
-    let both = format!("{API_FLAG}, containerd: {{sandboxImage: 'pause:9'}}");
+    let both = format!("{CERT_SAN}, containerd: {{sandboxImage: 'pause:9'}}");
     applied(&engine, cluster_file(&THREE, &both)).await;
     remove(&engine, replacement("n2", "n5", "10.0.0.5")).await;
     let later = plan_file(&engine, cluster_file(&["n1", "n5", "n3"], &both)).await;
-    let image = "kubernetes.containerd.sandboxImage";
     assert_eq!(
         lines(&later.pending_settings),
-        [format!("{FLAG} on n1 n3"), format!("{image} on n1 n3 n4")]
+        [format!("{SAN} on n1 n3")]
     );
     assert_eq!(
         applied(&engine, cluster_file(&["n1", "n5", "n3"], "")).await,
-        [format!("{FLAG} {image} on n5")]
+        [format!("{SAN} on n5")]
     );
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_config_maps_are_updated_before_a_new_worker_joins() {
-    let (_world, engine) = formed().await;
+    let (world, engine) = formed().await;
     let config = "config: [{apiVersion: kubelet.config.k8s.io/v1beta1, kind: KubeletConfiguration, maxPods: 50}, \
                   {apiVersion: kubeproxy.config.k8s.io/v1alpha1, kind: KubeProxyConfiguration, mode: ipvs}]";
     let more = cluster_file(&THREE, config) + N5;
-    assert_eq!(
-        applied(&engine, more).await,
-        ["KubeletConfiguration.maxPods on n1 n2 n3 n4"]
-    );
+    assert_eq!(applied(&engine, more).await, [""; 0]);
+    assert_eq!(recipients(&world, "update-node"), ["n1", "n2", "n3", "n4"]);
+    let kubelet = world.state().nodes["n5"].kubeadm.kubelet.clone();
+    assert_contains(&kubelet.expect("a kubelet").config, "maxPods");
 }
 
 #[tokio::test(start_paused = true)]

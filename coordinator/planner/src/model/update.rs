@@ -1,0 +1,44 @@
+//! What running nodes lack of the cluster file, and how far the rollout of it has come.
+
+use super::{Digest, NodeName};
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct DesiredUpdate {
+    /// An operation is rolling the changes out. Otherwise only the nodes that it left cordoned are put back.
+    pub active: bool,
+    /// The checks have passed, and this operation has begun to change the cluster.
+    pub begun: bool,
+    /// A snapshot has yet to be taken.
+    pub snapshot: bool,
+    /// The control planes, or the members of a standalone etcd, whose servers lack a change.
+    pub servers: BTreeSet<NodeName>,
+    /// Those of them whose etcd member restarts.
+    pub restarts_etcd: BTreeSet<NodeName>,
+    /// Those of them whose last update has no result that says what they run.
+    pub uncertain: BTreeSet<NodeName>,
+    /// kubeadm's ConfigMaps, kube-proxy or CoreDNS lack a change.
+    pub cluster: bool,
+    /// The nodes whose kubelet, container runtime or files lack a change.
+    pub nodes: BTreeSet<NodeName>,
+    /// The nodes that have passed this operation's checks.
+    pub prepared: BTreeSet<NodeName>,
+    /// The nodes that have yet to be drained for their update.
+    pub to_drain: BTreeSet<NodeName>,
+    /// The nodes that a drain may have cordoned.
+    pub cordoned: BTreeSet<NodeName>,
+    /// The nodes that had not joined when the file was applied.
+    pub joining: BTreeSet<NodeName>,
+    /// The nodes that were installed from an earlier file.
+    pub installed_earlier: BTreeSet<NodeName>,
+    /// The digest of the `files` of each node that has any.
+    pub files: BTreeMap<NodeName, Digest>,
+    /// How many workers are updated at a time.
+    pub max_unavailable: usize,
+}
+
+impl DesiredUpdate {
+    pub fn is_empty(&self) -> bool {
+        self.servers.is_empty() && self.nodes.is_empty() && !self.cluster
+    }
+}

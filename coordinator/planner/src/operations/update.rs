@@ -1,0 +1,166 @@
+//! Rolls a changed cluster file out to the running nodes. It is a part of an apply.
+//!
+//! ```text
+//!   prepare all nodes ─> storage check ─> snapshot ─> servers, one at a time ─> the cluster's objects ─> kubelets
+//! ```
+//!
+//! The engine records what each node still lacks, so each round simply continues with the first stage that has work left.
+
+mod kubelets;
+mod servers;
+mod work;
+
+use super::{Operation, Planned};
+use crate::controllers::limits;
+use crate::controllers::nodes::{Gate, preflight_gate};
+use crate::health;
+use crate::model::{
+    ChangeKind, Context, Decision, NodeName, Outcome, Step, StepKind, WaitReason,
+};
+use crate::progress::Progress;
+use crate::rollout::attempt;
+use crate::safety::storage;
+use std::collections::{BTreeMap, BTreeSet};
+use work::Work;
+pub use work::{agents_are_too_old, has_returned, is_left_behind};
+
+/// The steps that leave a node or the cluster between two states until they end.
+const CHANGES: [StepKind; 4] = [
+    StepKind::UpdateControlPlane,
+    StepKind::UpdateCluster,
+    StepKind::UpdateNode,
+    StepKind::Drain,
+];
+
+pub(crate) struct Update<'a>(Work<'a>);
+
+impl<'a> Update<'a> {
+    /// The update, unless another operation is active or there is nothing to do.
+    pub(crate) fn due(cx: Context<'a>) -> Option<Self> {
+        let update = &cx.desired.update;
+        if cx.desired.operation.is_some() || (!update.active && update.cordoned.is_empty()) {
+            return None;
+        }
+        let work = Work::of(cx);
+        (!work.is_empty() || !update.cordoned.is_empty()).then_some(Update(work))
+    }
+
+    /// New nodes join with the new version and settings, so the control planes must have them first.
+    fn holds_joins(&self) -> bool {
+        !self.0.servers.is_empty() || self.0.cluster
+    }
+
+    fn stages(&self, cx: Context<'_>) -> Decision {
+        let work = &self.0;
+        let away = work.control_planes.iter();
+        let away = away.filter(|it| !cx.facts.node(&it.name).connected);
+        let waits = away.map(|it| WaitReason::Offline(it.name.clone()));
+        let joiner = cx.facts.membership_lock.iter();
+        let waits = waits.chain(joiner.map(|it| WaitReason::StepRunning(it.node.clone())));
+        Decision::wait(waits)
+            .then(|| checks(cx, work))
+            .then(|| snapshot(cx, work))
+            .then(|| servers::next(cx, work))
+            .then(|| cluster(cx, work))
+            .then(|| kubelets::next(cx, work))
+    }
+}
+
+impl Operation for Update<'_> {
+    fn next(&self, cx: Context<'_>) -> Decision {
+        let mut decision = match self.0.is_empty() || is_halted(cx) {
+            true => Decision::default(),
+            false => self.stages(cx),
+        };
+        decision.merge(kubelets::uncordon(cx, &self.0));
+        decision.out_of_balancers.extend(servers::restarting(cx));
+        decision.steps = limits::apply(cx.facts, decision.steps);
+        decision
+    }
+
+    fn is_exclusive(&self) -> bool {
+        false
+    }
+
+    fn allows_step(&self, _: Context<'_>, step: &Step) -> bool {
+        let held = [StepKind::Prepare, StepKind::JoinWorker, StepKind::UploadConfig];
+        !(self.holds_joins() && held.contains(&step.kind()))
+    }
+
+    fn change_blocker(&self, kind: ChangeKind) -> Option<WaitReason> {
+        (self.holds_joins() && kind == ChangeKind::Join).then_some(WaitReason::UpdateInProgress)
+    }
+
+    fn report(
+        &self,
+        _: Context<'_>,
+        planned: Planned<'_>,
+        progress: &mut BTreeMap<NodeName, Progress>,
+    ) {
+        planned.report_waits(progress);
+    }
+
+    fn outcome(&self, cx: Context<'_>, _: Planned<'_>) -> Option<Outcome> {
+        if !is_halted(cx) || cx.facts.running.iter().any(|it| CHANGES.contains(&it.kind)) {
+            return Some(Outcome::Working);
+        }
+        let failed = BTreeSet::from_iter(cx.facts.failed_nodes().cloned());
+        let is_stuck = !failed.is_empty() && cx.facts.membership_lock.is_none();
+        is_stuck.then(|| Outcome::Stuck(failed.into_iter().collect()))
+    }
+}
+
+/// One failure stops the whole rollout, because the next node would fail in the same way.
+fn is_halted(cx: Context<'_>) -> bool {
+    cx.facts.failed_nodes().next().is_some()
+        || preflight_gate(cx.facts, cx.desired, cx.now) == Gate::Closed
+}
+
+/// Everything that can refuse the update does so before the first change.
+fn checks(cx: Context<'_>, work: &Work<'_>) -> Decision {
+    let update = &cx.desired.update;
+    if update.begun {
+        return Decision::default();
+    }
+    let only_kubelet = work.nodes.iter().filter(|it| !update.servers.contains(&it.name));
+    let nodes = || work.servers.iter().chain(only_kubelet.clone());
+    let mut decision = Decision::default();
+    for node in nodes().filter(|it| !update.prepared.contains(&it.name)) {
+        decision.merge(work::prepare(cx, node));
+    }
+    // A control plane that an earlier update left broken may be the only one that could run the storage check.
+    let first = nodes().next().filter(|_| update.uncertain.is_empty());
+    decision.then(|| first.and_then(|it| storage::check(cx, &it.name)).unwrap_or_default())
+}
+
+fn snapshot(cx: Context<'_>, work: &Work<'_>) -> Decision {
+    if !cx.desired.update.snapshot || work.servers.is_empty() {
+        return Decision::default();
+    }
+    once(cx, StepKind::TakeSnapshot, || {
+        health::etcd_member(cx.facts, cx.desired).map(|node| Step::TakeSnapshot { node })
+    })
+}
+
+fn cluster(cx: Context<'_>, work: &Work<'_>) -> Decision {
+    if !work.cluster {
+        return Decision::default();
+    }
+    Decision::wait(servers::not_in_service(cx, &work.control_planes)).then(|| {
+        once(cx, StepKind::UpdateCluster, || {
+            let via = health::api_control_plane(cx.facts, cx.desired);
+            via.map(|via| Step::UpdateCluster { via })
+        })
+    })
+}
+
+/// Starts a step that any healthy member can run, unless one of them is running it.
+fn once(cx: Context<'_>, kind: StepKind, step: impl FnOnce() -> Option<Step>) -> Decision {
+    if let Some(run) = cx.facts.running.iter().find(|it| it.kind == kind) {
+        return Decision::wait([WaitReason::StepRunning(run.on.clone())]);
+    }
+    match step() {
+        Some(step) => attempt(cx, vec![step]),
+        None => Decision::wait([WaitReason::NoHealthyMember]),
+    }
+}

@@ -1,0 +1,165 @@
+//! Updates the control planes, or the members of a standalone etcd, one at a time.
+//!
+//! ```text
+//!   the others are in service ─> out of the load balancers ─> connections end ─> transfer etcd leadership ─> update
+//! ```
+//!
+//! A node's state is unknown for a moment after each of its steps. The node whose turn it is then stays where it is, in or out of the load
+//! balancers. Otherwise each change of their backends could undo the one before.
+
+use super::work::{self, Work};
+use crate::etcd_servers;
+use crate::health;
+use crate::model::{
+    BalancerFacts, Balancing, Context, Decision, DesiredNode, Distribution, Member, NodeName, Step,
+    StepKind, WaitReason,
+};
+use crate::rollout::{self, Backend, CONNECTIONS_END_MS, attempt};
+use crate::safety;
+
+pub fn next(cx: Context<'_>, work: &Work<'_>) -> Decision {
+    let Context { facts, desired, .. } = cx;
+    let is_uncertain = |it: &DesiredNode| desired.update.uncertain.contains(&it.name);
+    let servers = work.servers.iter().copied();
+    let Some(node) = servers.min_by_key(|it| (!is_uncertain(it), !is_down(cx, it))) else {
+        return Decision::default();
+    };
+    if let Some(other) = rollout::disrupted_control_plane(cx) {
+        return Decision::wait([WaitReason::OneAtATime(other)]);
+    }
+    if let Some(other) = etcd_servers::due(cx).first().filter(|_| !is_down(cx, node)) {
+        return Decision::wait([WaitReason::EtcdServersOutdated(other.name.clone())]);
+    }
+    let mut peers = work.control_planes.clone();
+    peers.retain(|it| it.name != node.name);
+    // A node that an earlier update left broken may be the reason why the others do not serve.
+    if is_uncertain(node) && is_down(cx, node) {
+        return Decision::wait(quorum_blockers(cx, node)).then(|| update(cx, node));
+    }
+    let waits = [not_in_service(cx, &peers), quorum_blockers(cx, node)].concat();
+    let is_needed = peers.iter().any(|it| health::serves(facts, desired, it) == Some(false));
+    let leaves = !peers.is_empty() && !is_needed && (waits.is_empty() || is_out(cx, &node.name));
+    let mut decision = Decision::wait(waits)
+        .then(|| if leaves { leave(cx, node) } else { Decision::default() })
+        .then(|| transfer_leadership(cx, node).unwrap_or_default())
+        .then(|| update(cx, node));
+    decision.out_of_balancers.extend(leaves.then(|| node.name.clone()));
+    decision
+}
+
+/// The nodes that stay out of the load balancers because their update is running.
+pub fn restarting(cx: Context<'_>) -> impl Iterator<Item = NodeName> {
+    let running = cx.facts.running.iter();
+    running
+        .filter(move |it| it.kind == StepKind::UpdateControlPlane && is_out(cx, &it.subject))
+        .map(|it| it.subject.clone())
+}
+
+/// Why these control planes are not known to serve and to be healthy in every load balancer.
+pub fn not_in_service(cx: Context<'_>, nodes: &[&DesiredNode]) -> Vec<WaitReason> {
+    let Context { facts, desired, .. } = cx;
+    let problem = |node: &&DesiredNode| {
+        let name = node.name.clone();
+        if facts.node(&name).markers.known().is_none() {
+            return Some(WaitReason::StateUnknown(name));
+        }
+        if health::serves(facts, desired, node) != Some(true) {
+            return Some(match desired.distribution {
+                Distribution::Kubeadm => WaitReason::ApiNotReady(name),
+                Distribution::Etcd => WaitReason::MemberNotServing { name: name.0 },
+            });
+        }
+        let lagging = balancers(cx).find(|(_, it)| !it.up.contains(&name));
+        lagging.map(|(on, _)| WaitReason::BalancerOutdated(on.clone()))
+    };
+    let unreported = desired.balancers().filter(|it| {
+        let known = facts.node(&it.name);
+        known.connected && known.balancer.known().is_none()
+    });
+    let unreported = unreported.map(|it| WaitReason::StateUnknown(it.name.clone()));
+    nodes.iter().filter_map(problem).chain(unreported).collect()
+}
+
+/// The load balancers and local proxies that are known to forward to the API.
+fn balancers(cx: Context<'_>) -> impl Iterator<Item = (&NodeName, &BalancerFacts)> {
+    let all = cx.desired.nodes.iter().flat_map(move |node| {
+        let known = cx.facts.node(&node.name);
+        let balancer = known.balancer.known().filter(|_| node.balancer);
+        let proxy = known.local_proxy.known().and_then(Option::as_ref);
+        balancer.into_iter().chain(proxy).map(|it| (&node.name, it))
+    });
+    all.filter(|(_, it)| it.running && !it.retired)
+}
+
+fn is_out(cx: Context<'_>, node: &NodeName) -> bool {
+    balancers(cx).any(|(_, it)| !it.members.contains(node))
+}
+
+fn is_down(cx: Context<'_>, node: &DesiredNode) -> bool {
+    let known = cx.facts.node(&node.name);
+    match cx.desired.distribution {
+        Distribution::Kubeadm => known.api_ready.is(&false),
+        Distribution::Etcd => known.etcd_running.is(&false),
+    }
+}
+
+/// A member that runs is restarted only while all other voters can vote.
+fn quorum_blockers(cx: Context<'_>, node: &DesiredNode) -> Vec<WaitReason> {
+    let is_stopped = cx.facts.node(&node.name).etcd_running.is(&false);
+    if !cx.desired.update.restarts_etcd.contains(&node.name) || is_stopped {
+        return Vec::new();
+    }
+    let members = match cx.facts.member_list() {
+        Ok(members) => members,
+        Err(wait) => return vec![wait],
+    };
+    let others = members.iter().filter(|it| !it.learner && it.peer_url != node.peer_url);
+    let unable = others.filter(|it| !safety::can_vote(it));
+    let name = |it: &Member| it.name.clone().unwrap_or_else(|| it.peer_url.clone());
+    unable.map(|it| WaitReason::MemberNotServing { name: name(it) }).collect()
+}
+
+/// Waits until no load balancer forwards to the node, and its requests have had time to finish.
+fn leave(cx: Context<'_>, node: &DesiredNode) -> Decision {
+    if cx.desired.balancing != Balancing::Managed && !cx.desired.node_local {
+        return Decision::default();
+    }
+    let since = cx.facts.out_of_balancers_since;
+    let remaining_ms = CONNECTIONS_END_MS.saturating_sub(since.map_or(0, |it| cx.now.since(it)));
+    let draining = (remaining_ms > 0).then(|| WaitReason::ConnectionsDraining {
+        node: node.name.clone(),
+        remaining_ms,
+    });
+    rollout::wait_for_balancers(cx, node, Backend::Removed).unwrap_or(Decision::wait(draining))
+}
+
+/// Prefers a member that is updated already, so that the leadership moves at most twice.
+fn transfer_leadership(cx: Context<'_>, node: &DesiredNode) -> Option<Decision> {
+    let Context { facts, desired, .. } = cx;
+    if let Some(run) = facts.running.iter().find(|it| it.kind == StepKind::TransferLeadership) {
+        return Some(Decision::wait([WaitReason::StepRunning(run.on.clone())]));
+    }
+    let restarts = &desired.update.restarts_etcd;
+    let member = facts.member(&node.peer_url).filter(|_| restarts.contains(&node.name))?;
+    member.health.known().filter(|it| it.leader == member.id)?;
+    if facts.node(&node.name).markers.known().is_none() {
+        return Some(Decision::wait([WaitReason::StateUnknown(node.name.clone())]));
+    }
+    let voters = facts.members().iter().filter(|it| safety::can_vote(it));
+    let voters = voters.filter_map(|it| Some((it, &desired.by_peer_url(&it.peer_url)?.name)));
+    let others = voters.clone().filter(|(it, _)| it.id != member.id);
+    let (transferee, _) = others.max_by_key(|(it, name)| {
+        (!restarts.contains(*name), it.health.known().map(|health| health.applied))
+    })?;
+    let steps = voters.map(|(_, name)| Step::TransferLeadership {
+        node: name.clone(),
+        leader: member.id,
+        transferee: transferee.id,
+    });
+    Some(attempt(cx, steps.collect()))
+}
+
+fn update(cx: Context<'_>, node: &DesiredNode) -> Decision {
+    let node = node.name.clone();
+    work::start(cx, Step::UpdateControlPlane { node })
+}

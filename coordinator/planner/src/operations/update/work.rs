@@ -1,0 +1,103 @@
+//! Which of the recorded changes can be rolled out now.
+
+use crate::health::reachable;
+use crate::model::{
+    Capability, Context, Decision, DesiredNode, DesiredState, Facts, NodeName, Step, StepKind,
+    WaitReason,
+};
+use crate::rollout::attempt;
+
+#[derive(Default)]
+pub struct Work<'a> {
+    /// The control planes that have joined.
+    pub control_planes: Vec<&'a DesiredNode>,
+    pub servers: Vec<&'a DesiredNode>,
+    pub cluster: bool,
+    pub nodes: Vec<&'a DesiredNode>,
+}
+
+impl<'a> Work<'a> {
+    pub fn of(cx: Context<'a>) -> Self {
+        let Context { facts, desired, .. } = cx;
+        let update = &desired.update;
+        let control_planes = desired.control_planes().filter(|it| has_joined(facts, it));
+        let control_planes: Vec<_> = control_planes.collect();
+        let forming =
+            control_planes.is_empty() || (desired.has_external_etcd() && !facts.api_formed);
+        if !update.active || forming || agents_are_too_old(facts, desired) {
+            return Work::default();
+        }
+        let servers = control_planes.iter().copied();
+        let nodes = desired.nodes.iter().filter(|it| {
+            update.nodes.contains(&it.name)
+                && has_joined(facts, it)
+                && !is_too_old(facts, &it.name)
+                && !is_left_behind(cx, it)
+        });
+        Work {
+            servers: servers.filter(|it| update.servers.contains(&it.name)).collect(),
+            cluster: update.cluster,
+            nodes: nodes.collect(),
+            control_planes,
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.servers.is_empty() && self.nodes.is_empty() && !self.cluster
+    }
+}
+
+/// A node without a report is assumed to have joined, unless etcd shows that it has not.
+fn has_joined(facts: &Facts, node: &DesiredNode) -> bool {
+    let unlisted =
+        node.holds_etcd() && facts.member_list().is_ok() && facts.member(&node.peer_url).is_none();
+    reachable::belongs(facts, node) && !unlisted && !facts.dirty.contains(&node.name)
+}
+
+fn is_too_old(facts: &Facts, node: &NodeName) -> bool {
+    let known = facts.node(node);
+    known.connected && known.missing_capabilities.contains(&Capability::Update)
+}
+
+/// Nothing is rolled out while a control plane cannot take part, because everything else follows the control planes.
+pub fn agents_are_too_old(facts: &Facts, desired: &DesiredState) -> bool {
+    desired.control_planes().any(|it| is_too_old(facts, &it.name))
+}
+
+/// Whether the rollout ends without this unreachable worker. One that went silent during its update is waited for, because the update may
+/// be the cause.
+pub fn is_left_behind(cx: Context<'_>, node: &DesiredNode) -> bool {
+    let (update, known) = (&cx.desired.update, cx.facts.node(&node.name));
+    update.active
+        && node.worker
+        && !node.control_plane
+        && !update.joining.contains(&node.name)
+        && !known.connected
+        && !known.may_reconnect(cx.now)
+        && !cx.facts.is_running(StepKind::UpdateNode, &node.name)
+}
+
+/// Whether a worker that was left behind can be updated now.
+pub fn has_returned(facts: &Facts, desired: &DesiredState, node: &NodeName) -> bool {
+    desired.update.nodes.contains(node)
+        && facts.node(node).is_marked(|it| it.worker && !it.stopped)
+        && !is_too_old(facts, node)
+        && desired.control_planes().all(|it| facts.node(&it.name).connected)
+}
+
+pub fn prepare(cx: Context<'_>, node: &DesiredNode) -> Decision {
+    let node = node.name.clone();
+    start(cx, Step::PrepareUpdate { node })
+}
+
+/// Starts the step once its node is free and has reported. The decision is never idle.
+pub fn start(cx: Context<'_>, step: Step) -> Decision {
+    let node = step.subject().clone();
+    if cx.facts.busy(&node) || cx.facts.is_running(step.kind(), &node) {
+        return Decision::wait([WaitReason::StepRunning(node)]);
+    }
+    if cx.facts.node(&node).markers.known().is_none() {
+        return Decision::wait([WaitReason::StateUnknown(node)]);
+    }
+    attempt(cx, vec![step]).then(|| Decision::wait([WaitReason::StepRunning(node)]))
+}

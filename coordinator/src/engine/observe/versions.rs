@@ -1,0 +1,120 @@
+//! The versions that a cluster's nodes really run.
+
+use crate::engine::agents::AgentState;
+use crate::engine::state::{ClusterRecord, updates};
+use crate::spec::settings::{KUBELET_VERSION, VERSION};
+use std::collections::BTreeMap;
+
+/// The most nodes that a message names.
+const MAX_NAMED: usize = 8;
+
+/// The major, minor and patch numbers of `v1.33.4`, or of a package version such as `3.5.21-1`.
+pub fn numbers(version: &str) -> Option<(u32, u32, u32)> {
+    let version = version.split_once(':').map_or(version, |(_, rest)| rest);
+    let mut parts = version.trim_start_matches('v').split(|c: char| !c.is_ascii_digit());
+    let mut next = || parts.next()?.parse().ok();
+    Some((next()?, next()?, next().unwrap_or(0)))
+}
+
+/// The version of one component on one node.
+pub struct Running {
+    pub node: String,
+    /// What the node reports, or else what quorate has installed.
+    pub version: String,
+    /// It is neither the file's version nor the one that quorate has installed.
+    pub by_hand: bool,
+}
+
+/// The nodes whose version is unknown are left out.
+pub struct Versions {
+    /// The API servers, or the members of a standalone etcd.
+    pub servers: Vec<Running>,
+    pub kubelets: Vec<Running>,
+}
+
+pub fn of(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> Versions {
+    let (spec, update) = (&record.spec, &record.update);
+    let report = |name: &str| agents.get(name).filter(|it| it.connected)?.report.as_deref();
+    let views = spec.members().filter_map(|it| report(&it.config.name)?.kube.as_ref());
+    let listed = views.filter(|it| it.nodes_known).take(1).flat_map(|it| &it.nodes);
+    let listed: BTreeMap<_, _> = listed.map(|it| (&it.name, &it.kubelet_version)).collect();
+    let running = |node: &String, setting: &str, reported: Option<&String>| {
+        let earlier = record.in_effect.release.of(node).and_then(|it| it.get(setting));
+        let installed = earlier.unwrap_or(&spec.cluster.version);
+        let reported = reported.filter(|it| numbers(it).is_some());
+        let version = reported.or(earlier)?;
+        let is_ours = [installed, &spec.cluster.version]
+            .iter()
+            .any(|it| it.is_empty() || numbers(it) == numbers(version));
+        let uncertain =
+            update.uncertain_servers.contains(node) || update.uncertain_nodes.contains(node);
+        Some(Running {
+            node: node.clone(),
+            version: version.clone(),
+            by_hand: !is_ours && !uncertain,
+        })
+    };
+    let servers = spec.members().filter_map(|node| {
+        let name = &node.config.name;
+        let reported = report(name).and_then(|it| match spec.is_kubeadm() {
+            true => Some(&it.kube.as_ref()?.api_version),
+            false => Some(&it.etcd.as_ref()?.version),
+        });
+        running(name, VERSION, reported)
+    });
+    let nodes = spec.nodes.iter().map(|it| &it.config);
+    let kubelets = nodes
+        .filter(|it| spec.is_kubeadm() && (it.member || it.worker))
+        .filter_map(|it| running(&it.name, KUBELET_VERSION, listed.get(&it.name).copied()));
+    Versions {
+        servers: servers.collect(),
+        kubelets: kubelets.collect(),
+    }
+}
+
+/// For `quorate status`: the versions that differ from the file's, and a rollout that has stopped.
+pub fn notes(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> Vec<String> {
+    let (versions, wanted) = (of(record, agents), &record.spec.cluster.version);
+    let server = if record.spec.is_kubeadm() { "kube-apiserver" } else { "etcd" };
+    let mut notes = Vec::new();
+    for (component, running) in [(server, &versions.servers), ("kubelet", &versions.kubelets)] {
+        let mut groups: BTreeMap<(&str, bool), Vec<&str>> = BTreeMap::new();
+        for it in running {
+            if !wanted.is_empty() && numbers(&it.version) != numbers(wanted) {
+                groups.entry((&it.version, it.by_hand)).or_default().push(&it.node);
+            }
+        }
+        notes.extend(groups.iter().map(|((version, by_hand), nodes)| {
+            let cause = match by_hand {
+                true => "; it was changed by hand, so set the version in the file and apply it",
+                false => "",
+            };
+            let nodes = named(nodes);
+            format!("{component} runs {version} on {nodes}, and the cluster file says {wanted}{cause}")
+        }));
+    }
+    let update = &record.update;
+    if !update.active && !update.from_version.is_empty() {
+        let left = updates::desired(record);
+        let nodes = left.servers.union(&left.nodes).map(|it| it.0.as_str());
+        let (behind, stopped): (Vec<_>, Vec<_>) = nodes.partition(|it| update.behind.contains(*it));
+        for (nodes, next) in [
+            (behind, "an unreachable worker is updated when it returns"),
+            (stopped, "apply the file again, or apply the earlier file to roll back"),
+        ] {
+            if !nodes.is_empty() {
+                notes.push(format!("the cluster file has not reached {}; {next}", named(&nodes)));
+            }
+        }
+    }
+    notes
+}
+
+pub fn named(nodes: &[&str]) -> String {
+    match nodes.split_at_checked(MAX_NAMED) {
+        Some((first, rest)) if !rest.is_empty() => {
+            format!("{} and {} more", first.join(", "), rest.len())
+        }
+        Some(_) | None => nodes.join(", "),
+    }
+}

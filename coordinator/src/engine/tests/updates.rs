@@ -1,0 +1,268 @@
+//! Tests the rollout of a changed cluster file to running nodes.
+
+use super::*;
+use quorate_proto::v1::PlanResponse;
+
+const NODES: [&str; 7] = ["n1", "n2", "n3", "n4", "n5", "n6", "lb"];
+const OLD: &str = "v1.32.3";
+const NEW: &str = "v1.33.4";
+const SECRET: &str = "top-secret-policy";
+
+/// Three control planes behind a load balancer, and the workers n4 and up.
+fn cluster(version: &str, workers: usize, more: &str) -> String {
+    let nodes = kubeadm_nodes(3, workers);
+    format!(
+        "name: c\ndistribution: kubeadm\nversion: {version}\nloadBalancer: {{mode: managed}}\nnodes:\n{nodes}  \
+         - {{name: lb, address: 10.0.0.99, roles: [load-balancer]}}\n{more}"
+    )
+}
+
+fn flag(value: &str) -> String {
+    format!(
+        "kubernetes: {{config: {{apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, \
+         apiServer: {{extraArgs: [{{name: audit-log-path, value: {value}}}]}}}}}}\n"
+    )
+}
+
+async fn formed(workers: usize) -> Cluster {
+    let cluster = bootstrap(World::new(&NODES), cluster(OLD, workers, "")).await;
+    cluster.0.state().done.clear();
+    cluster
+}
+
+/// The orders that change nodes or the cluster's objects. A drain and an uncordon show no node, because a peer runs them.
+fn changes(world: &World) -> Vec<String> {
+    let kinds = ["update-", "take-snapshot", "drain", "uncordon", "install", "join"];
+    let mut orders = orders_since(world, 0);
+    orders.retain(|it| kinds.iter().any(|kind| it.starts_with(kind)));
+    let shorten = |it: &String| match it.starts_with("update-control") || it.starts_with("update-node") {
+        true => it.clone(),
+        false => it.split(' ').next().unwrap_or_default().to_owned(),
+    };
+    orders.iter().map(shorten).collect()
+}
+
+fn kubelets(world: &World) -> Vec<String> {
+    let state = world.state();
+    let nodes = state.kubernetes.nodes.values();
+    nodes.map(|it| it.node.kubelet_version.clone()).collect()
+}
+
+fn is_any_cordoned(world: &World) -> bool {
+    world.state().kubernetes.nodes.values().any(|it| it.node.unschedulable)
+}
+
+fn planned(plan: &PlanResponse, action: &str) -> Vec<String> {
+    let steps = plan.stages.iter().flat_map(|it| &it.steps);
+    steps.filter(|it| it.action == action).map(|it| it.node.clone()).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_minor_upgrade_goes_through_the_control_planes_and_then_the_kubelets() {
+    let (world, _, engine) = formed(1).await;
+    let plan = plan_file(&engine, cluster(NEW, 1, "")).await;
+    assert_eq!(plan.changes[0], "version: v1.32.3 -> v1.33.4");
+    assert_eq!(planned(&plan, "update-control-plane"), THREE);
+    assert_eq!(planned(&plan, "uncordon"), NODES[..4]);
+    converge(&engine, cluster(NEW, 1, "")).await;
+    let mut expected = owned(&["take-snapshot"]);
+    expected.extend(THREE.map(|it| format!("update-control-plane {it}")));
+    expected.push("update-cluster".into());
+    for node in &NODES[..4] {
+        expected.extend(owned(&["drain-node", &format!("update-node {node}"), "uncordon-node"]));
+    }
+    assert_eq!(changes(&world), expected);
+    assert_eq!(world.state().updated_in_service, [""; 0]);
+    assert_eq!(kubelets(&world), [NEW; 4]);
+    assert!(THREE.iter().all(|it| in_pool(&world, it)) && !is_any_cordoned(&world));
+    assert!(plan_file(&engine, cluster(NEW, 1, "")).await.nothing_to_do);
+    let back = plan_file(&engine, cluster(OLD, 1, "")).await;
+    let snapshot = cluster_record(&engine).update.snapshot.expect("a snapshot").1;
+    assert_contains(&back.refusals[0].next, &snapshot);
+}
+
+#[tokio::test(start_paused = true)]
+async fn control_planes_that_are_load_balancers_and_have_proxies_are_not_installed_again() {
+    let file = |version: &str| {
+        let nodes = kubeadm_nodes(3, 1).replace("[control-plane]", "[control-plane, load-balancer]");
+        format!(
+            "name: c\ndistribution: kubeadm\nversion: {version}\nendpoint: 10.0.0.50:8443\n\
+             loadBalancer: {{mode: managed, virtualIP: 10.0.0.50, nodeLocal: true}}\nnodes:\n{nodes}"
+        )
+    };
+    let (world, _, engine) = bootstrap(World::new(&NODES[..4]), file(OLD)).await;
+    world.state().done.clear();
+    converge(&engine, file("v1.32.4")).await;
+    assert_eq!(recipients(&world, "update-control-plane"), THREE);
+    assert_eq!(world.state().updated_in_service, [""; 0]);
+    for kind in ["install", "preflight", "drain-node"] {
+        assert_eq!(count_orders(&world, kind), 0, "{kind}");
+    }
+    assert_eq!(count_orders(&world, "configure-load-balancer"), 3 * 6);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flag_touches_only_the_control_planes() {
+    let (world, _, engine) = formed(1).await;
+    let plan = plan_file(&engine, cluster(OLD, 1, &flag("a"))).await;
+    let expected = [
+        "ClusterConfiguration.apiServer.extraArgs.audit-log-path: (unset) -> a",
+        "restarts on n1, n2, n3: kube-apiserver",
+    ];
+    assert_eq!(plan.changes, expected);
+    converge(&engine, cluster(OLD, 1, &flag("a"))).await;
+    let servers = THREE.map(|it| format!("update-control-plane {it}"));
+    assert_eq!(changes(&world), [&servers[..], &owned(&["update-cluster"])].concat());
+    assert_eq!(count_orders(&world, "transfer-leadership"), 0);
+    assert!(orders_since(&world, 0).iter().all(|it| !it.ends_with("n4")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failure_stops_the_rollout_and_the_earlier_file_undoes_what_changed() {
+    for (failing, changed) in [("n1", &[][..]), ("n2", &["n1"])] {
+        let (world, _, engine) = formed(1).await;
+        edit_node(&world, failing, |it| it.crashes_at = Some("update-control-plane"));
+        let operation = begin_apply(&engine, cluster(OLD, 1, &flag("broken"))).await;
+        assert_contains(&ends(&engine, &operation, "failed").await.to_string(), World::LAST_LINE);
+        sleep_secs(60).await;
+        assert_eq!(recipients(&world, "update-control-plane"), changed);
+        assert!(THREE.iter().all(|it| in_pool(&world, it)));
+        assert_contains(&status(&engine).await.version_notes.concat(), "has not reached");
+
+        world.state().done.clear();
+        let plan = plan_file(&engine, cluster(OLD, 1, "")).await;
+        assert_eq!(plan.changes.concat().contains("Nothing to do"), changed.is_empty());
+        converge(&engine, cluster(OLD, 1, "")).await;
+        assert_eq!(recipients(&world, "update-control-plane"), changed);
+        assert_eq!(changes(&world).len(), changed.len());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_is_uncordoned_after_its_update_has_failed() {
+    let (world, _, engine) = formed(1).await;
+    edit_node(&world, "n4", |it| it.refuses = Some("update-node"));
+    ends(&engine, &begin_apply(&engine, cluster(NEW, 1, "")).await, "failed").await;
+    sleep_secs(30).await;
+    assert!(!is_any_cordoned(&world));
+    assert_eq!(count_orders(&world, "uncordon-node"), 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_absent_worker_is_updated_when_it_returns_and_a_new_one_joins_with_the_new_version() {
+    let (world, _, engine) = formed(2).await;
+    power_off(&world, &["n4"]).await;
+    let ended = apply_and_wait(&engine, cluster(NEW, 3, "")).await;
+    assert_eq!(ended.state.as_str(), "done", "{:?}", ended.problem);
+    assert_eq!(ended.pending_settings[0].nodes, ["n4"]);
+    assert_eq!(kubelets(&world), [NEW, NEW, NEW, OLD, NEW, NEW]);
+    let position = |kind: &str| changes(&world).iter().position(|it| it == kind).expect(kind);
+    assert!(position("update-cluster") < position("join-worker"));
+    assert_contains(&status(&engine).await.version_notes[0], "kubelet runs v1.32.3 on n4");
+
+    world.state().done.clear();
+    set_alive(&world, &["n4"], true);
+    sleep_secs(90).await;
+    assert_eq!(changes(&world), ["drain-node", "update-node n4", "uncordon-node"]);
+    assert!(cluster_record(&engine).operation.is_none());
+    assert_eq!(status(&engine).await.version_notes, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_absent_control_plane_blocks_the_rollout() {
+    let (world, _, engine) = formed(1).await;
+    power_off(&world, &["n3"]).await;
+    begin_apply(&engine, cluster(NEW, 1, "")).await;
+    sleep_secs(120).await;
+    assert_eq!(changes(&world), [""; 0]);
+    assert_contains(&wait_reasons(&engine).await, "n3");
+}
+
+#[tokio::test(start_paused = true)]
+async fn workers_are_drained_in_batches_within_a_zone() {
+    let file = |version| {
+        cluster(version, 3, "rollout: {maxUnavailable: 3}\n").replace("name: n6,", "name: n6, zone: b,")
+    };
+    let (_world, _, engine) = bootstrap(World::new(&NODES), file(OLD)).await;
+    let plan = plan_file(&engine, file(NEW)).await;
+    let drains = plan.stages.iter().map(|it| it.steps.iter().filter(|it| it.action == "drain").count());
+    assert_eq!(Vec::from_iter(drains.filter(|it| *it > 0)), [1, 1, 1, 2, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_upgrade_survives_a_coordinator_restart_at_every_step() {
+    let (world, store, mut engine) = formed(1).await;
+    let operation = begin_apply(&engine, cluster(NEW, 1, "")).await;
+    let mut seen = 0;
+    let count = || world.state().received.len() + world.state().done.len();
+    for _ in 0..300 {
+        until("a step", || count() > seen || has_finished(&engine, &operation)).await;
+        if has_finished(&engine, &operation) {
+            break;
+        }
+        engine = restart(&world, &store, &engine, &NODES).await;
+        sleep_ms(100).await;
+        seen = count();
+    }
+    done(&engine, &operation).await;
+    assert_eq!(recipients(&world, "update-control-plane"), THREE);
+    assert_eq!(recipients(&world, "update-node"), NODES[..4]);
+    assert_eq!(world.state().updated_in_service, [""; 0]);
+    assert!(!is_any_cordoned(&world));
+}
+
+#[tokio::test(start_paused = true)]
+async fn files_reach_their_nodes_and_appear_in_no_order_or_plan() {
+    let files = |n: u8| format!("files: [{{path: /etc/kubernetes/audit.yaml, content: {SECRET}{n}, roles: [control-plane]}}]\n");
+    let (world, _, engine) = unformed(&NODES);
+    for n in [1, 2] {
+        let file = cluster(OLD, 1, &files(n));
+        assert!(!format!("{:?}", plan_file(&engine, file.clone()).await).contains(SECRET));
+        let operation = begin_apply(&engine, file).await;
+        until("the end", || {
+            let orders = engine.shared.pending_orders("c").expect("store");
+            assert!(!format!("{orders:?}").contains(SECRET));
+            has_finished(&engine, &operation)
+        })
+        .await;
+        done(&engine, &operation).await;
+        let state = world.state();
+        let content = Vec::from_iter(state.nodes["n3"].files.values().cloned());
+        assert_eq!(content, [format!("{SECRET}{n}").into_bytes()]);
+        assert!(state.nodes["n4"].files.is_empty());
+    }
+    let orders = orders_since(&world, 0);
+    let position = |order: &str| orders.iter().position(|it| it == order).expect(order);
+    assert!(position("write-files n1") < position("init n1"));
+    assert!(!format!("{:?}", cluster_record(&engine)).contains(SECRET));
+    let wrong = plan_file(&engine, cluster(OLD, 1, &files(1).replace("roles", "role"))).await;
+    assert!(!wrong.refusals.is_empty() && !format!("{wrong:?}").contains(SECRET));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upgrade_by_hand_is_shown_accepted_and_never_undone() {
+    let (world, _, engine) = formed(1).await;
+    for node in THREE {
+        edit_node(&world, node, |it| {
+            it.kubeadm.static_pods.values_mut().for_each(|it| it.version = NEW.into());
+        });
+    }
+    sleep_secs(5).await;
+    assert_contains(&status(&engine).await.version_notes[0], "by hand");
+    let flagged = plan_file(&engine, cluster(OLD, 1, &flag("a"))).await;
+    assert_contains(&flagged.refusals[0].next, NEW);
+    assert_eq!(plan_file(&engine, cluster("v1.34.1", 1, "")).await.refusals, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_members_of_a_standalone_etcd_are_upgraded_one_at_a_time() {
+    let text = |version: &str| format!("version: {version}\n{}", file(3, true));
+    let (world, _, engine) = bootstrap(World::new(&NODES), text("3.5.20")).await;
+    world.state().done.clear();
+    converge(&engine, text("3.5.21")).await;
+    let servers = THREE.map(|it| format!("update-control-plane {it}"));
+    assert_eq!(changes(&world), [&owned(&["take-snapshot"]), &servers[..]].concat());
+    assert_eq!(world.state().updated_in_service, [""; 0]);
+    assert!(count_orders(&world, "transfer-leadership") > 0);
+    assert!(plan_file(&engine, text("3.5.21")).await.nothing_to_do);
+}
