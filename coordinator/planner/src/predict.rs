@@ -3,8 +3,8 @@
 mod effects;
 
 use crate::model::{
-    ActiveOperation, Advance, DesiredState, Facts, Markers, MembershipStep, NodeFacts, Observed,
-    DesiredUpdate, Outcome, Rotation, Step, StepKind, Time,
+    ActiveOperation, Advance, DesiredState, DesiredUpdate, Facts, Markers, MembershipStep,
+    NodeFacts, Observed, Outcome, Rotation, Step, StepKind, Time,
 };
 use crate::operations::rotation;
 use crate::round;
@@ -100,7 +100,10 @@ fn record_removal_step(desired: &mut DesiredState, step: &Step) {
 /// Records a step of an update, as the engine would.
 fn record_update_step(update: &mut DesiredUpdate, step: &Step) {
     let node = step.subject();
-    #[expect(clippy::wildcard_enum_match_arm, reason = "other steps are no part of an update")]
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "other steps are no part of an update"
+    )]
     match step.kind() {
         StepKind::PrepareUpdate => drop(update.prepared.insert(node.clone())),
         StepKind::TakeSnapshot => (update.snapshot, update.begun) = (false, true),

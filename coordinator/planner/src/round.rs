@@ -100,7 +100,9 @@ fn with_controllers(
     steps.retain(|step| operation.allows_step(cx, step));
     let dead = dead::next(facts, desired, now);
     // A node first finishes the controllers' steps, such as taking itself out of its own load balancer.
-    let occupying = steps.iter().filter(|it| it.kind().properties().occupies_node);
+    let occupying = steps
+        .iter()
+        .filter(|it| it.kind().properties().occupies_node);
     let occupied: BTreeSet<NodeName> = occupying.map(|it| it.nodes().0.clone()).collect();
     let may_start = |step: &&Step| {
         let it = step.kind().properties();
@@ -158,7 +160,11 @@ fn convergence(
         .collect();
     // Once a node has failed, some others wait for the operator, and not for time to pass.
     let blocked = |it: &Progress| it.phase == Phase::Waiting && !failed.is_empty() && !it.transient;
-    let left_behind = |name| desired.node(name).is_some_and(|it| update::is_left_behind(cx, it));
+    let left_behind = |name| {
+        desired
+            .node(name)
+            .is_some_and(|it| update::is_left_behind(cx, it))
+    };
     let others_rest = progress.iter().all(|(name, it)| {
         matches!(it.phase, Phase::Ready | Phase::Failed) || blocked(it) || left_behind(name)
     });

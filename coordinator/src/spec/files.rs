@@ -73,13 +73,21 @@ pub fn resolve(
         let invalid = |what: &str| ("files", format!("{:?} {what}", entry.path));
         let file = resolve_one(entry, attachments, kubeadm).map_err(invalid)?;
         let nested = |a: &str, b: &str| Path::new(a).starts_with(b);
-        if files.iter().any(|it| nested(&it.path, &file.path) || nested(&file.path, &it.path)) {
-            return Err(invalid("is listed twice, or as both a file and a directory"));
+        if files
+            .iter()
+            .any(|it| nested(&it.path, &file.path) || nested(&file.path, &it.path))
+        {
+            return Err(invalid(
+                "is listed twice, or as both a file and a directory",
+            ));
         }
         files.push(file);
     }
     if files.iter().map(|it| it.content.0.len()).sum::<usize>() > MAX_TOTAL_BYTES {
-        return Err(("files", "the files are larger than 1 MiB in total".to_owned()));
+        return Err((
+            "files",
+            "the files are larger than 1 MiB in total".to_owned(),
+        ));
     }
     files.sort_by(|a, b| a.path.cmp(&b.path));
     Ok(files)
@@ -94,7 +102,10 @@ fn resolve_one(
     let content = match (&entry.source, &entry.content) {
         (Some(source), None) => {
             let text = attachments.get(source);
-            Secret(text.ok_or("has a source that was not sent with the cluster file")?.clone())
+            Secret(
+                text.ok_or("has a source that was not sent with the cluster file")?
+                    .clone(),
+            )
         }
         (None, Some(content)) => content.clone(),
         (Some(_), Some(_)) | (None, None) => return Err("needs either source or content"),
@@ -108,7 +119,11 @@ fn resolve_one(
             &[Role::ControlPlane, Role::Worker],
             "needs the roles control-plane, worker or both",
         ),
-        false => (Role::Etcd, &[Role::Etcd], "needs the role etcd and no other"),
+        false => (
+            Role::Etcd,
+            &[Role::Etcd],
+            "needs the role etcd and no other",
+        ),
     };
     if entry.roles.is_empty() || !entry.roles.iter().all(|it| allowed.contains(it)) {
         return Err(expected);
@@ -123,14 +138,22 @@ fn resolve_one(
 }
 
 fn check_path(text: &str) -> Result<(), &'static str> {
-    let is_plain = |part: &str| !["", ".", ".."].contains(&part) && !part.contains(char::is_control);
-    if !text.strip_prefix('/').is_some_and(|it| it.split('/').all(is_plain)) {
+    let is_plain =
+        |part: &str| !["", ".", ".."].contains(&part) && !part.contains(char::is_control);
+    if !text
+        .strip_prefix('/')
+        .is_some_and(|it| it.split('/').all(is_plain))
+    {
         return Err("is not an absolute path without empty, . or .. parts");
     }
     let path = Path::new(text);
     let is_pki = path.parent() == Some(Path::new("/etc/kubernetes/pki"))
-        && path.file_stem().is_some_and(|stem| PKI.iter().any(|it| stem == *it));
-    let is_owned = OWNED.iter().any(|it| path.starts_with(it) || Path::new(it).starts_with(path));
+        && path
+            .file_stem()
+            .is_some_and(|stem| PKI.iter().any(|it| stem == *it));
+    let is_owned = OWNED
+        .iter()
+        .any(|it| path.starts_with(it) || Path::new(it).starts_with(path));
     match is_pki || is_owned || text.contains("quorate") {
         true => Err("belongs to quorate, kubeadm or the kernel; choose another path"),
         false => Ok(()),
@@ -143,7 +166,10 @@ mod tests {
 
     #[test]
     fn only_normalized_paths_that_nobody_owns_are_accepted() {
-        for path in ["/etc/kubernetes/audit.yaml", "/etc/kubernetes/pki/oidc-ca.crt"] {
+        for path in [
+            "/etc/kubernetes/audit.yaml",
+            "/etc/kubernetes/pki/oidc-ca.crt",
+        ] {
             assert_eq!(check_path(path), Ok(()), "{path}");
         }
         for path in [

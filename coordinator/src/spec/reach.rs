@@ -10,7 +10,10 @@ pub const ETCD: &str = "etcd";
 const STATIC_PODS: [(&str, &str); 4] = [
     ("ClusterConfiguration.etcd.local.", ETCD),
     ("ClusterConfiguration.apiServer.", "kube-apiserver"),
-    ("ClusterConfiguration.controllerManager.", "kube-controller-manager"),
+    (
+        "ClusterConfiguration.controllerManager.",
+        "kube-controller-manager",
+    ),
     ("ClusterConfiguration.scheduler.", "kube-scheduler"),
 ];
 
@@ -28,14 +31,21 @@ pub enum Reach {
 
 pub fn of(spec: &Spec, setting: &str, node: &NodeConfig) -> Reach {
     let kubernetes = spec.is_kubeadm() && (node.member || node.worker);
-    let files = if node.member { Reach::Server } else { Reach::Node };
+    let files = if node.member {
+        Reach::Server
+    } else {
+        Reach::Node
+    };
     let registration = match setting.contains(".nodeRegistration.kubeletExtraArgs.") {
         true => Reach::Node,
         false => Reach::Join,
     };
     let (concerned, reach) = match setting.split('.').next().unwrap_or_default() {
         // Without a version, any version of etcd will do.
-        _ if setting == VERSION => (node.member && !spec.cluster.version.is_empty(), Reach::Server),
+        _ if setting == VERSION => (
+            node.member && !spec.cluster.version.is_empty(),
+            Reach::Server,
+        ),
         _ if setting == KUBELET_VERSION => (kubernetes, Reach::Node),
         _ if setting.starts_with(MEMBER_FILES) => (node.member, files),
         _ if setting.starts_with(WORKER_FILES) => (node.worker, files),
@@ -45,6 +55,10 @@ pub fn of(spec: &Spec, setting: &str, node: &NodeConfig) -> Reach {
         "install" => (setting != "install.apt", Reach::Join),
         "kubernetes" | "KubeletConfiguration" => (kubernetes, Reach::Node),
         "JoinConfiguration" => (node.worker && !node.member, registration),
+        // The API server reloads its certificate without a restart.
+        _ if setting.starts_with("ClusterConfiguration.apiServer.certSANs.") => {
+            (node.member, Reach::Server)
+        }
         _ if !static_pods(setting).is_empty() => (node.member, Reach::Server),
         _ => (node.member && !is_cluster_wide(setting), registration),
     };
@@ -66,9 +80,9 @@ pub fn is_cluster_wide(setting: &str) -> bool {
 fn static_pods(setting: &str) -> Vec<&'static str> {
     let all = [VERSION, IMAGE_REPOSITORY].contains(&setting)
         || setting.starts_with("ClusterConfiguration.featureGates.");
-    let at_join = setting.contains("ertSANs") || setting.ends_with("etcd.local.dataDir");
+    let in_no_manifest = setting.contains("ertSANs") || setting.ends_with("etcd.local.dataDir");
     let pods = STATIC_PODS.iter();
-    let pods = pods.filter(|(prefix, _)| !at_join && (all || setting.starts_with(prefix)));
+    let pods = pods.filter(|(prefix, _)| !in_no_manifest && (all || setting.starts_with(prefix)));
     pods.map(|(_, pod)| *pod).collect()
 }
 

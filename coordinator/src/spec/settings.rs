@@ -35,11 +35,15 @@ const MAX_SHOWN_CHARS: usize = 120;
 /// The versions, which are kept as they are written, and the files.
 pub fn of_release(spec: &Spec) -> Settings {
     let versions = [VERSION, KUBELET_VERSION];
-    let mut settings = Settings::from(versions.map(|it| (it.to_owned(), spec.cluster.version.clone())));
+    let mut settings =
+        Settings::from(versions.map(|it| (it.to_owned(), spec.cluster.version.clone())));
     for file in &spec.files {
         let roles = [(MEMBER_FILES, file.members), (WORKER_FILES, file.workers)];
         for (prefix, _) in roles.iter().filter(|it| it.1) {
-            settings.insert(format!("{prefix}{}", file.path), digest(&(file.mode, &file.content)));
+            settings.insert(
+                format!("{prefix}{}", file.path),
+                digest(&(file.mode, &file.content)),
+            );
         }
     }
     settings
@@ -52,20 +56,29 @@ pub fn diff(old: &Spec, new: &Spec) -> Vec<String> {
         values.insert(VERSION.to_owned(), spec.cluster.version.clone());
         values.insert("install.hold".to_owned(), spec.hold.to_string());
         if let Some(it) = &spec.containerd {
-            values.extend([
-                ("sandboxImage", it.sandbox_image.clone()),
-                ("systemdCgroup", it.systemd_cgroup.to_string()),
-                ("restrictOomScoreAdj", it.restrict_oom_score_adj.to_string()),
-            ].map(|(name, value)| (format!("kubernetes.containerd.{name}"), value)));
+            values.extend(
+                [
+                    ("sandboxImage", it.sandbox_image.clone()),
+                    ("systemdCgroup", it.systemd_cgroup.to_string()),
+                    ("restrictOomScoreAdj", it.restrict_oom_score_adj.to_string()),
+                ]
+                .map(|(name, value)| (format!("kubernetes.containerd.{name}"), value)),
+            );
         }
-        values.retain(|name, it| !it.is_empty() && !name.contains("oken") && !name.contains("extraEnvs"));
+        values.retain(|name, it| {
+            !it.is_empty() && !name.contains("oken") && !name.contains("extraEnvs")
+        });
         values
     };
     let digests = |spec: &Spec| {
         let mut all = of_documents(&spec.cluster.kubeadm_documents);
         all.extend(of_install(spec));
         all.insert(VERSION.to_owned(), spec.cluster.version.clone());
-        all.extend(spec.files.iter().map(|it| (format!("file {}", it.path), digest(it))));
+        all.extend(
+            spec.files
+                .iter()
+                .map(|it| (format!("file {}", it.path), digest(it))),
+        );
         all
     };
     let (before, after) = (digests(old), digests(new));
@@ -88,7 +101,9 @@ fn shown(value: &Value) -> String {
         Some([only]) => only.get("value").unwrap_or(value),
         Some(_) | None => value,
     };
-    let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let text = value
+        .as_str()
+        .map_or_else(|| value.to_string(), str::to_owned);
     match text.char_indices().nth(MAX_SHOWN_CHARS) {
         Some((at, _)) => format!("{}...", &text[..at]),
         None => text,
@@ -132,7 +147,13 @@ fn flattened(texts: &[String], render: fn(&Value) -> String) -> Settings {
 }
 
 /// Later documents override earlier ones as they do when the agent merges them.
-fn flatten(kind: Kind, field: &str, value: &Value, render: fn(&Value) -> String, settings: &mut Settings) {
+fn flatten(
+    kind: Kind,
+    field: &str,
+    value: &Value,
+    render: fn(&Value) -> String,
+    settings: &mut Settings,
+) {
     if TRANSIENT.contains(&field) || is_managed(kind, field) {
         return;
     }

@@ -284,9 +284,17 @@ impl<X> Model<X> {
             Effect::WriteFiles(None) => {}
             Effect::WriteFiles(Some(order)) => {
                 for file in &order.files {
-                    let content = run.material.as_ref().and_then(|it| it.files.get(&file.path));
-                    require(content.is_some(), "order-malformed", "a file has no content")?;
-                    node.files.extend(content.map(|it| (file.path.clone(), it.clone())));
+                    let content = run
+                        .material
+                        .as_ref()
+                        .and_then(|it| it.files.get(&file.path));
+                    require(
+                        content.is_some(),
+                        "order-malformed",
+                        "a file has no content",
+                    )?;
+                    node.files
+                        .extend(content.map(|it| (file.path.clone(), it.clone())));
                 }
                 node.markers.files.clone_from(&order.digest);
             }

@@ -1,8 +1,8 @@
 //! The desired state: the resolved cluster file, and the active operation.
 
 use super::{
-    ActiveOperation, Address, DesiredUpdate, Digest, Distribution, IndexedVec, Keyed, NodeName, OrphanRemoval,
-    Removal, Renewal, Rotation, RotationStage, Shutdown,
+    ActiveOperation, Address, DesiredUpdate, Digest, Distribution, IndexedVec, Keyed, NodeName,
+    OrphanRemoval, Removal, Renewal, Rotation, RotationStage, Shutdown,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;

@@ -14,9 +14,7 @@ use super::{Operation, Planned};
 use crate::controllers::limits;
 use crate::controllers::nodes::{Gate, preflight_gate};
 use crate::health;
-use crate::model::{
-    ChangeKind, Context, Decision, NodeName, Outcome, Step, StepKind, WaitReason,
-};
+use crate::model::{ChangeKind, Context, Decision, NodeName, Outcome, Step, StepKind, WaitReason};
 use crate::progress::Progress;
 use crate::rollout::attempt;
 use crate::safety::storage;
@@ -83,7 +81,11 @@ impl Operation for Update<'_> {
     }
 
     fn allows_step(&self, _: Context<'_>, step: &Step) -> bool {
-        let held = [StepKind::Prepare, StepKind::JoinWorker, StepKind::UploadConfig];
+        let held = [
+            StepKind::Prepare,
+            StepKind::JoinWorker,
+            StepKind::UploadConfig,
+        ];
         !(self.holds_joins() && held.contains(&step.kind()))
     }
 
@@ -122,7 +124,10 @@ fn checks(cx: Context<'_>, work: &Work<'_>) -> Decision {
     if update.begun {
         return Decision::default();
     }
-    let only_kubelet = work.nodes.iter().filter(|it| !update.servers.contains(&it.name));
+    let only_kubelet = work
+        .nodes
+        .iter()
+        .filter(|it| !update.servers.contains(&it.name));
     let nodes = || work.servers.iter().chain(only_kubelet.clone());
     let mut decision = Decision::default();
     for node in nodes().filter(|it| !update.prepared.contains(&it.name)) {
@@ -130,7 +135,11 @@ fn checks(cx: Context<'_>, work: &Work<'_>) -> Decision {
     }
     // A control plane that an earlier update left broken may be the only one that could run the storage check.
     let first = nodes().next().filter(|_| update.uncertain.is_empty());
-    decision.then(|| first.and_then(|it| storage::check(cx, &it.name)).unwrap_or_default())
+    decision.then(|| {
+        first
+            .and_then(|it| storage::check(cx, &it.name))
+            .unwrap_or_default()
+    })
 }
 
 fn snapshot(cx: Context<'_>, work: &Work<'_>) -> Decision {

@@ -47,7 +47,10 @@ impl Show for PlanResponse {
 }
 
 fn changes_section(changes: &[String], style: &Style) -> String {
-    let lines: String = changes.iter().map(|it| format!("{}\n", clean(it))).collect();
+    let lines: String = changes
+        .iter()
+        .map(|it| format!("{}\n", clean(it)))
+        .collect();
     let mut out = String::new();
     section(&mut out, "", "Changes", "", &lines, style);
     out

@@ -10,7 +10,9 @@ mod tests;
 use crate::auth::NodeRecord;
 use crate::engine::agents::AgentState;
 use crate::engine::observe::certificates::summary;
-use crate::engine::observe::{FRESH_AT_REST_MS, availability, components, facts_from, pace, versions};
+use crate::engine::observe::{
+    FRESH_AT_REST_MS, availability, components, facts_from, pace, versions,
+};
 use crate::engine::operations;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, unknown_cluster};

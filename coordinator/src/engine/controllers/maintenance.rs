@@ -63,6 +63,8 @@ async fn update_returned(admission: &Admission<'_>, view: &View) -> Result<bool,
     record.update.behind.retain(|it| !returned.contains(it));
     (record.update.active, record.update.only) = (true, returned);
     let kind = OperationKind::NodeUpdate;
-    admission.begin(kind, record, Some(view.stored), Transaction::new()).await?;
+    admission
+        .begin(kind, record, Some(view.stored), Transaction::new())
+        .await?;
     Ok(true)
 }

@@ -64,6 +64,11 @@ pub fn redeliver(cx: &mut Context, view: &View, interrupts: &mut Interrupts) {
         // Agents refuse orders from an earlier epoch. The stored order is unchanged.
         let mut order = pending.order.clone();
         order.epoch = cx.shared.epoch;
-        send(cx, &pending.on, &order, update::sealed(&view.record, &order));
+        send(
+            cx,
+            &pending.on,
+            &order,
+            update::sealed(&view.record, &order),
+        );
     }
 }

@@ -17,8 +17,9 @@ pub async fn start(cx: &mut Context, view: &View, steps: &[&Step]) -> Result<boo
     let mut written = false;
     let mut orders = Vec::new();
     let mut new_nodes = Vec::new();
-    let (changes, steps): (Vec<&Step>, Vec<&Step>) =
-        steps.iter().partition(|it| updates::is_change(&view.record, it));
+    let (changes, steps): (Vec<&Step>, Vec<&Step>) = steps
+        .iter()
+        .partition(|it| updates::is_change(&view.record, it));
     for step in &steps {
         #[expect(
             clippy::wildcard_enum_match_arm,
@@ -68,7 +69,11 @@ async fn send_changes(cx: &mut Context, view: &View, steps: &[&Step]) -> Result<
     let mut record = ClusterRecord::clone(&view.record);
     let mut orders = Vec::new();
     for step in steps.iter().take(ORDER_BATCH) {
-        orders.extend(OrderBuilder::new(&cx.shared, view).for_step(step).map(Arc::new));
+        orders.extend(
+            OrderBuilder::new(&cx.shared, view)
+                .for_step(step)
+                .map(Arc::new),
+        );
         updates::before_step(&mut record, step);
     }
     delivery::write_and_send(cx, view, &orders, view.update(&record)).await

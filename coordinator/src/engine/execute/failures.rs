@@ -37,7 +37,8 @@ pub fn failed(cx: &mut Context, view: &StoredView, pending: &OrderRecord, result
     let timed_out = view.record.update.cordoned.contains(&pending.subject)
         && matches!(&pending.order.action, Some(Action::DrainNode(it))
             if result.duration_ms / 1_000 >= it.within_seconds.into());
-    let permanent = cancelled || timed_out || (problem.is_permanent() && pending.step.properties().fails_fast);
+    let permanent =
+        cancelled || timed_out || (problem.is_permanent() && pending.step.properties().fails_fast);
     if earlier && permanent {
         return;
     }

@@ -176,7 +176,11 @@ async fn commit_batch(
                 changes.record_mut(view).active = active;
             }
         } else {
-            if result.problem.as_ref().is_some_and(|it| it.code == UPDATE_ROLLED_BACK) {
+            if result
+                .problem
+                .as_ref()
+                .is_some_and(|it| it.code == UPDATE_ROLLED_BACK)
+            {
                 updates::after_rollback(changes.record_mut(view), pending);
             }
             failures::failed(cx, view, pending, result);

@@ -126,7 +126,9 @@ fn is_out_for_update(sources: &Sources<'_>, nodes: &BTreeMap<NodeName, NodeFacts
     if !update.active || sources.desired.operation.is_some() {
         return None;
     }
-    let proxies = nodes.values().filter_map(|it| it.local_proxy.known()?.as_ref());
+    let proxies = nodes
+        .values()
+        .filter_map(|it| it.local_proxy.known()?.as_ref());
     let mut balancers: Vec<_> = proxies.collect();
     for balancer in sources.desired.balancers() {
         let known = nodes.get(&balancer.name)?;
@@ -136,7 +138,9 @@ fn is_out_for_update(sources: &Sources<'_>, nodes: &BTreeMap<NodeName, NodeFacts
     }
     let is_out = |node: &NodeName| balancers.iter().all(|it| !it.members.contains(node));
     let has_joined = |node: &&NodeName| {
-        nodes.get(*node).is_some_and(|it| it.connected && !it.is_marked(|it| !it.finished))
+        nodes
+            .get(*node)
+            .is_some_and(|it| it.connected && !it.is_marked(|it| !it.finished))
     };
     Some(update.servers.iter().filter(has_joined).any(is_out))
 }

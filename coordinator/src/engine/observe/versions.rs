@@ -11,7 +11,9 @@ const MAX_NAMED: usize = 8;
 /// The major, minor and patch numbers of `v1.33.4`, or of a package version such as `3.5.21-1`.
 pub fn numbers(version: &str) -> Option<(u32, u32, u32)> {
     let version = version.split_once(':').map_or(version, |(_, rest)| rest);
-    let mut parts = version.trim_start_matches('v').split(|c: char| !c.is_ascii_digit());
+    let mut parts = version
+        .trim_start_matches('v')
+        .split(|c: char| !c.is_ascii_digit());
     let mut next = || parts.next()?.parse().ok();
     Some((next()?, next()?, next().unwrap_or(0)))
 }
@@ -34,12 +36,27 @@ pub struct Versions {
 
 pub fn of(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> Versions {
     let (spec, update) = (&record.spec, &record.update);
-    let report = |name: &str| agents.get(name).filter(|it| it.connected)?.report.as_deref();
-    let views = spec.members().filter_map(|it| report(&it.config.name)?.kube.as_ref());
-    let listed = views.filter(|it| it.nodes_known).take(1).flat_map(|it| &it.nodes);
+    let report = |name: &str| {
+        agents
+            .get(name)
+            .filter(|it| it.connected)?
+            .report
+            .as_deref()
+    };
+    let views = spec
+        .members()
+        .filter_map(|it| report(&it.config.name)?.kube.as_ref());
+    let listed = views
+        .filter(|it| it.nodes_known)
+        .take(1)
+        .flat_map(|it| &it.nodes);
     let listed: BTreeMap<_, _> = listed.map(|it| (&it.name, &it.kubelet_version)).collect();
     let running = |node: &String, setting: &str, reported: Option<&String>| {
-        let earlier = record.in_effect.release.of(node).and_then(|it| it.get(setting));
+        let earlier = record
+            .in_effect
+            .release
+            .of(node)
+            .and_then(|it| it.get(setting));
         let installed = earlier.unwrap_or(&spec.cluster.version);
         let reported = reported.filter(|it| numbers(it).is_some());
         let version = reported.or(earlier)?;
@@ -75,13 +92,20 @@ pub fn of(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> Vers
 /// For `quorate status`: the versions that differ from the file's, and a rollout that has stopped.
 pub fn notes(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> Vec<String> {
     let (versions, wanted) = (of(record, agents), &record.spec.cluster.version);
-    let server = if record.spec.is_kubeadm() { "kube-apiserver" } else { "etcd" };
+    let server = if record.spec.is_kubeadm() {
+        "kube-apiserver"
+    } else {
+        "etcd"
+    };
     let mut notes = Vec::new();
     for (component, running) in [(server, &versions.servers), ("kubelet", &versions.kubelets)] {
         let mut groups: BTreeMap<(&str, bool), Vec<&str>> = BTreeMap::new();
         for it in running {
             if !wanted.is_empty() && numbers(&it.version) != numbers(wanted) {
-                groups.entry((&it.version, it.by_hand)).or_default().push(&it.node);
+                groups
+                    .entry((&it.version, it.by_hand))
+                    .or_default()
+                    .push(&it.node);
             }
         }
         notes.extend(groups.iter().map(|((version, by_hand), nodes)| {
@@ -90,7 +114,9 @@ pub fn notes(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> V
                 false => "",
             };
             let nodes = named(nodes);
-            format!("{component} runs {version} on {nodes}, and the cluster file says {wanted}{cause}")
+            format!(
+                "{component} runs {version} on {nodes}, and the cluster file says {wanted}{cause}"
+            )
         }));
     }
     let update = &record.update;
@@ -100,10 +126,16 @@ pub fn notes(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> V
         let (behind, stopped): (Vec<_>, Vec<_>) = nodes.partition(|it| update.behind.contains(*it));
         for (nodes, next) in [
             (behind, "an unreachable worker is updated when it returns"),
-            (stopped, "apply the file again, or apply the earlier file to roll back"),
+            (
+                stopped,
+                "apply the file again, or apply the earlier file to roll back",
+            ),
         ] {
             if !nodes.is_empty() {
-                notes.push(format!("the cluster file has not reached {}; {next}", named(&nodes)));
+                notes.push(format!(
+                    "the cluster file has not reached {}; {next}",
+                    named(&nodes)
+                ));
             }
         }
     }

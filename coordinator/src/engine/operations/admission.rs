@@ -100,7 +100,8 @@ impl Admission<'_> {
         if let Some(previous) = &previous {
             transaction = transaction.put(Key::operation(&previous.id), previous);
         }
-        record.update.active &= [OperationKind::Apply, OperationKind::NodeUpdate].contains(&operation.kind);
+        record.update.active &=
+            [OperationKind::Apply, OperationKind::NodeUpdate].contains(&operation.kind);
         record.revision += 1;
         record.operation = Some(operation.id.clone());
         let detail = format!(

@@ -58,7 +58,11 @@ pub fn after_apply(old: &ClusterRecord, new: &Spec, images: &str, facts: &Facts)
             &settings::of_install(&old.spec),
             &settings::of_install(new),
         ),
-        release: before.release.changed(&joined, &settings::of_release(&old.spec), &settings::of_release(new)),
+        release: before.release.changed(
+            &joined,
+            &settings::of_release(&old.spec),
+            &settings::of_release(new),
+        ),
         kubeadm: (before.kubeadm).changed(&joined, &old_documents, &new_documents),
         bootstrap: (differs && !bootstrapping).then(|| bootstrap.clone()),
         bootstrapping: bootstrapping && (differs || before.bootstrapping),
@@ -185,7 +189,10 @@ pub fn of(record: &ClusterRecord, facts: &Facts, components: &[CheckLine]) -> Ve
             Reach::Node if is_away => Remedy::AwaitNodes,
             Reach::Nothing | Reach::Server | Reach::Node => return,
         };
-        lacking.entry((remedy, setting.to_owned())).or_default().push(&node.name);
+        lacking
+            .entry((remedy, setting.to_owned()))
+            .or_default()
+            .push(&node.name);
     });
     for node in in_effect.images.0.iter().flat_map(|(_, nodes)| nodes) {
         if keeps_images(spec, facts, node) {
@@ -197,7 +204,8 @@ pub fn of(record: &ClusterRecord, facts: &Facts, components: &[CheckLine]) -> Ve
     for setting in settings::differences(bootstrap, &documents) {
         let done_by_hand =
             settings::is_true(&documents, setting) && is_deleted(setting, components);
-        let disables = ADDONS_DISABLED.iter().any(|it| it.0 == setting) && settings::is_true(&documents, setting);
+        let disables = ADDONS_DISABLED.iter().any(|it| it.0 == setting)
+            && settings::is_true(&documents, setting);
         let remedy = match disables || setting.starts_with(BOOTSTRAP_TOKENS) {
             true => Some(Remedy::ClusterObjects),
             false => no_rollout.then_some(Remedy::UpgradeAgents),
@@ -209,7 +217,10 @@ pub fn of(record: &ClusterRecord, facts: &Facts, components: &[CheckLine]) -> Ve
     let mut by_nodes: BTreeMap<(Remedy, Vec<&str>), Vec<&str>> = BTreeMap::new();
     for ((remedy, setting), nodes) in &mut lacking {
         nodes.sort_unstable();
-        by_nodes.entry((*remedy, nodes.clone())).or_default().push(setting);
+        by_nodes
+            .entry((*remedy, nodes.clone()))
+            .or_default()
+            .push(setting);
     }
     let entries = by_nodes.into_iter();
     let entries = entries.map(|((remedy, nodes), settings)| entry(remedy, &settings, &nodes));
@@ -253,7 +264,11 @@ fn entry(remedy: Remedy, settings: &[&str], nodes: &[&str]) -> PendingSettings {
             "quorate never deletes kube-proxy or CoreDNS, and creates bootstrap tokens only at bootstrap. Change them with kubectl",
         ),
         Remedy::UpgradeAgents => (
-            if nodes.is_empty() { "any node".to_owned() } else { listed(nodes) },
+            if nodes.is_empty() {
+                "any node".to_owned()
+            } else {
+                listed(nodes)
+            },
             "The agents of these nodes or of the control planes are too old to roll this out. Upgrade quorate-agent on them, then \
              apply the cluster file again",
         ),

@@ -2,10 +2,10 @@
 
 use super::in_effect::Groups;
 use super::records::{ClusterRecord, OrderRecord};
+use crate::spec::Spec;
 use crate::spec::files::SpecFile;
 use crate::spec::reach::{self, Reach};
 use crate::spec::settings::{self, Settings};
-use crate::spec::Spec;
 use quorate_planner::model::{DesiredUpdate, Digest, NodeName, Step, StepKind};
 use quorate_proto::v1::NodeConfig;
 use quorate_proto::v1::order::Action;
@@ -38,7 +38,11 @@ pub fn each_lacking<'a>(
         for (has, nodes) in &groups.0 {
             for setting in settings::differences(has, &wanted) {
                 for node in nodes.iter().filter_map(|name| spec.node(name)) {
-                    visit(setting, &node.config, reach::of(spec, setting, &node.config));
+                    visit(
+                        setting,
+                        &node.config,
+                        reach::of(spec, setting, &node.config),
+                    );
                 }
             }
         }
@@ -94,7 +98,9 @@ pub fn desired(record: &ClusterRecord) -> DesiredUpdate {
     for node in nodes().filter(|it| files(spec, it).next().is_some()) {
         let digest = digests.entry((node.member, node.worker));
         let digest = digest.or_insert_with(|| Digest(files_digest(record, node)));
-        update.files.insert(NodeName(node.name.clone()), digest.clone());
+        update
+            .files
+            .insert(NodeName(node.name.clone()), digest.clone());
     }
     update
 }
@@ -111,7 +117,10 @@ pub fn files_digest(record: &ClusterRecord, node: &NodeConfig) -> String {
 /// The settings that kubeadm's ConfigMaps, kube-proxy and CoreDNS lack.
 pub fn lacking_in_objects(record: &ClusterRecord) -> Vec<String> {
     let current = &record.spec.cluster.kubeadm_documents;
-    let uploaded = record.uploaded_documents.as_ref().filter(|it| *it != current);
+    let uploaded = record
+        .uploaded_documents
+        .as_ref()
+        .filter(|it| *it != current);
     let Some(uploaded) = uploaded.map(|it| settings::of_documents(it)) else {
         return Vec::new();
     };
@@ -159,7 +168,10 @@ pub fn is_change(record: &ClusterRecord, step: &Step) -> bool {
 pub fn before_step(record: &mut ClusterRecord, step: &Step) {
     let (update, node) = (&mut record.update, step.subject().0.clone());
     update.begun = true;
-    #[expect(clippy::wildcard_enum_match_arm, reason = "other steps leave nothing behind")]
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "other steps leave nothing behind"
+    )]
     match step.kind() {
         StepKind::UpdateControlPlane => drop(update.uncertain_servers.insert(node)),
         StepKind::UpdateNode => drop(update.uncertain_nodes.insert(node)),
@@ -203,7 +215,11 @@ pub fn after_step(record: &mut ClusterRecord, done: &OrderRecord) {
         (_, Some(Action::TakeSnapshot(order))) => {
             update.snapshot_due = false;
             // The first snapshot of a version is the one that no later version has touched.
-            if update.snapshot.as_ref().is_none_or(|it| it.0 != update.from_version) {
+            if update
+                .snapshot
+                .as_ref()
+                .is_none_or(|it| it.0 != update.from_version)
+            {
                 update.snapshot = Some((update.from_version.clone(), order.snapshot.clone()));
             }
         }
@@ -244,7 +260,12 @@ fn catch_up(record: &mut ClusterRecord, name: &str, reached: Reach) {
             continue;
         };
         has.retain(|setting, _| !is_reached(setting));
-        has.extend(wanted.clone().into_iter().filter(|(setting, _)| is_reached(setting)));
+        has.extend(
+            wanted
+                .clone()
+                .into_iter()
+                .filter(|(setting, _)| is_reached(setting)),
+        );
         groups.remove(name);
         if has != wanted {
             groups.add(name, &has);

@@ -139,7 +139,11 @@ impl State {
                     Problem::new(ORDER_CANCELLED, "cancelled"),
                 )
             } else if node.crashes_at == Some(kind) && config.contains("broken") {
-                let code = if kind.starts_with("update-") { UPDATE_ROLLED_BACK } else { CRASH_LOOP };
+                let code = if kind.starts_with("update-") {
+                    UPDATE_ROLLED_BACK
+                } else {
+                    CRASH_LOOP
+                };
                 let problem = Problem::new(code, "a container keeps crashing");
                 (OrderStatus::Failed, problem.because(World::LAST_LINE))
             } else {
@@ -166,9 +170,13 @@ impl State {
             self.restored.extend(snapshot);
         }
         if let Action::UpdateControlPlane(_) = action {
-            let views = self.nodes.values().flat_map(|it| it.balancer.iter().chain(&it.local_proxy));
+            let views = self
+                .nodes
+                .values()
+                .flat_map(|it| it.balancer.iter().chain(&it.local_proxy));
             let forwards = views.flat_map(|it| &it.backends).any(|it| it.name == name);
-            self.updated_in_service.extend(forwards.then(|| name.to_owned()));
+            self.updated_in_service
+                .extend(forwards.then(|| name.to_owned()));
         }
         let (mut result, exported) = self.execute(name, order, material);
         if let Some(problem) = &result.problem {

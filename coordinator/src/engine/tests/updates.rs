@@ -32,13 +32,21 @@ async fn formed(workers: usize) -> Cluster {
 
 /// The orders that change nodes or the cluster's objects. A drain and an uncordon show no node, because a peer runs them.
 fn changes(world: &World) -> Vec<String> {
-    let kinds = ["update-", "take-snapshot", "drain", "uncordon", "install", "join"];
+    let kinds = [
+        "update-",
+        "take-snapshot",
+        "drain",
+        "uncordon",
+        "install",
+        "join",
+    ];
     let mut orders = orders_since(world, 0);
     orders.retain(|it| kinds.iter().any(|kind| it.starts_with(kind)));
-    let shorten = |it: &String| match it.starts_with("update-control") || it.starts_with("update-node") {
-        true => it.clone(),
-        false => it.split(' ').next().unwrap_or_default().to_owned(),
-    };
+    let shorten =
+        |it: &String| match it.starts_with("update-control") || it.starts_with("update-node") {
+            true => it.clone(),
+            false => it.split(' ').next().unwrap_or_default().to_owned(),
+        };
     orders.iter().map(shorten).collect()
 }
 
@@ -49,12 +57,20 @@ fn kubelets(world: &World) -> Vec<String> {
 }
 
 fn is_any_cordoned(world: &World) -> bool {
-    world.state().kubernetes.nodes.values().any(|it| it.node.unschedulable)
+    world
+        .state()
+        .kubernetes
+        .nodes
+        .values()
+        .any(|it| it.node.unschedulable)
 }
 
 fn planned(plan: &PlanResponse, action: &str) -> Vec<String> {
     let steps = plan.stages.iter().flat_map(|it| &it.steps);
-    steps.filter(|it| it.action == action).map(|it| it.node.clone()).collect()
+    steps
+        .filter(|it| it.action == action)
+        .map(|it| it.node.clone())
+        .collect()
 }
 
 #[tokio::test(start_paused = true)]
@@ -69,7 +85,11 @@ async fn a_minor_upgrade_goes_through_the_control_planes_and_then_the_kubelets()
     expected.extend(THREE.map(|it| format!("update-control-plane {it}")));
     expected.push("update-cluster".into());
     for node in &NODES[..4] {
-        expected.extend(owned(&["drain-node", &format!("update-node {node}"), "uncordon-node"]));
+        expected.extend(owned(&[
+            "drain-node",
+            &format!("update-node {node}"),
+            "uncordon-node",
+        ]));
     }
     assert_eq!(changes(&world), expected);
     assert_eq!(world.state().updated_in_service, [""; 0]);
@@ -77,14 +97,19 @@ async fn a_minor_upgrade_goes_through_the_control_planes_and_then_the_kubelets()
     assert!(THREE.iter().all(|it| in_pool(&world, it)) && !is_any_cordoned(&world));
     assert!(plan_file(&engine, cluster(NEW, 1, "")).await.nothing_to_do);
     let back = plan_file(&engine, cluster(OLD, 1, "")).await;
-    let snapshot = cluster_record(&engine).update.snapshot.expect("a snapshot").1;
+    let snapshot = cluster_record(&engine)
+        .update
+        .snapshot
+        .expect("a snapshot")
+        .1;
     assert_contains(&back.refusals[0].next, &snapshot);
 }
 
 #[tokio::test(start_paused = true)]
 async fn control_planes_that_are_load_balancers_and_have_proxies_are_not_installed_again() {
     let file = |version: &str| {
-        let nodes = kubeadm_nodes(3, 1).replace("[control-plane]", "[control-plane, load-balancer]");
+        let nodes =
+            kubeadm_nodes(3, 1).replace("[control-plane]", "[control-plane, load-balancer]");
         format!(
             "name: c\ndistribution: kubeadm\nversion: {version}\nendpoint: 10.0.0.50:8443\n\
              loadBalancer: {{mode: managed, virtualIP: 10.0.0.50, nodeLocal: true}}\nnodes:\n{nodes}"
@@ -112,8 +137,11 @@ async fn a_flag_touches_only_the_control_planes() {
     assert_eq!(plan.changes, expected);
     converge(&engine, cluster(OLD, 1, &flag("a"))).await;
     let servers = THREE.map(|it| format!("update-control-plane {it}"));
-    assert_eq!(changes(&world), [&servers[..], &owned(&["update-cluster"])].concat());
-    assert_eq!(count_orders(&world, "transfer-leadership"), 0);
+    assert_eq!(
+        changes(&world),
+        [&servers[..], &owned(&["update-cluster"])].concat()
+    );
+    assert_eq!(count_orders(&world, "hand-over"), 0);
     assert!(orders_since(&world, 0).iter().all(|it| !it.ends_with("n4")));
 }
 
@@ -121,17 +149,28 @@ async fn a_flag_touches_only_the_control_planes() {
 async fn a_failure_stops_the_rollout_and_the_earlier_file_undoes_what_changed() {
     for (failing, changed) in [("n1", &[][..]), ("n2", &["n1"])] {
         let (world, _, engine) = formed(1).await;
-        edit_node(&world, failing, |it| it.crashes_at = Some("update-control-plane"));
+        edit_node(&world, failing, |it| {
+            it.crashes_at = Some("update-control-plane")
+        });
         let operation = begin_apply(&engine, cluster(OLD, 1, &flag("broken"))).await;
-        assert_contains(&ends(&engine, &operation, "failed").await.to_string(), World::LAST_LINE);
+        assert_contains(
+            &ends(&engine, &operation, "failed").await.to_string(),
+            World::LAST_LINE,
+        );
         sleep_secs(60).await;
         assert_eq!(recipients(&world, "update-control-plane"), changed);
         assert!(THREE.iter().all(|it| in_pool(&world, it)));
-        assert_contains(&status(&engine).await.version_notes.concat(), "has not reached");
+        assert_contains(
+            &status(&engine).await.version_notes.concat(),
+            "has not reached",
+        );
 
         world.state().done.clear();
         let plan = plan_file(&engine, cluster(OLD, 1, "")).await;
-        assert_eq!(plan.changes.concat().contains("Nothing to do"), changed.is_empty());
+        assert_eq!(
+            plan.changes.concat().contains("Nothing to do"),
+            changed.is_empty()
+        );
         converge(&engine, cluster(OLD, 1, "")).await;
         assert_eq!(recipients(&world, "update-control-plane"), changed);
         assert_eq!(changes(&world).len(), changed.len());
@@ -142,7 +181,12 @@ async fn a_failure_stops_the_rollout_and_the_earlier_file_undoes_what_changed() 
 async fn a_node_is_uncordoned_after_its_update_has_failed() {
     let (world, _, engine) = formed(1).await;
     edit_node(&world, "n4", |it| it.refuses = Some("update-node"));
-    ends(&engine, &begin_apply(&engine, cluster(NEW, 1, "")).await, "failed").await;
+    ends(
+        &engine,
+        &begin_apply(&engine, cluster(NEW, 1, "")).await,
+        "failed",
+    )
+    .await;
     sleep_secs(30).await;
     assert!(!is_any_cordoned(&world));
     assert_eq!(count_orders(&world, "uncordon-node"), 4);
@@ -156,14 +200,25 @@ async fn an_absent_worker_is_updated_when_it_returns_and_a_new_one_joins_with_th
     assert_eq!(ended.state.as_str(), "done", "{:?}", ended.problem);
     assert_eq!(ended.pending_settings[0].nodes, ["n4"]);
     assert_eq!(kubelets(&world), [NEW, NEW, NEW, OLD, NEW, NEW]);
-    let position = |kind: &str| changes(&world).iter().position(|it| it == kind).expect(kind);
+    let position = |kind: &str| {
+        changes(&world)
+            .iter()
+            .position(|it| it == kind)
+            .expect(kind)
+    };
     assert!(position("update-cluster") < position("join-worker"));
-    assert_contains(&status(&engine).await.version_notes[0], "kubelet runs v1.32.3 on n4");
+    assert_contains(
+        &status(&engine).await.version_notes[0],
+        "kubelet runs v1.32.3 on n4",
+    );
 
     world.state().done.clear();
     set_alive(&world, &["n4"], true);
     sleep_secs(90).await;
-    assert_eq!(changes(&world), ["drain-node", "update-node n4", "uncordon-node"]);
+    assert_eq!(
+        changes(&world),
+        ["drain-node", "update-node n4", "uncordon-node"]
+    );
     assert!(cluster_record(&engine).operation.is_none());
     assert_eq!(status(&engine).await.version_notes, [""; 0]);
 }
@@ -181,11 +236,15 @@ async fn an_absent_control_plane_blocks_the_rollout() {
 #[tokio::test(start_paused = true)]
 async fn workers_are_drained_in_batches_within_a_zone() {
     let file = |version| {
-        cluster(version, 3, "rollout: {maxUnavailable: 3}\n").replace("name: n6,", "name: n6, zone: b,")
+        cluster(version, 3, "rollout: {maxUnavailable: 3}\n")
+            .replace("name: n6,", "name: n6, zone: b,")
     };
     let (_world, _, engine) = bootstrap(World::new(&NODES), file(OLD)).await;
     let plan = plan_file(&engine, file(NEW)).await;
-    let drains = plan.stages.iter().map(|it| it.steps.iter().filter(|it| it.action == "drain").count());
+    let drains = plan
+        .stages
+        .iter()
+        .map(|it| it.steps.iter().filter(|it| it.action == "drain").count());
     assert_eq!(Vec::from_iter(drains.filter(|it| *it > 0)), [1, 1, 1, 2, 1]);
 }
 
@@ -196,7 +255,10 @@ async fn the_upgrade_survives_a_coordinator_restart_at_every_step() {
     let mut seen = 0;
     let count = || world.state().received.len() + world.state().done.len();
     for _ in 0..300 {
-        until("a step", || count() > seen || has_finished(&engine, &operation)).await;
+        until("a step", || {
+            count() > seen || has_finished(&engine, &operation)
+        })
+        .await;
         if has_finished(&engine, &operation) {
             break;
         }
@@ -213,7 +275,11 @@ async fn the_upgrade_survives_a_coordinator_restart_at_every_step() {
 
 #[tokio::test(start_paused = true)]
 async fn files_reach_their_nodes_and_appear_in_no_order_or_plan() {
-    let files = |n: u8| format!("files: [{{path: /etc/kubernetes/audit.yaml, content: {SECRET}{n}, roles: [control-plane]}}]\n");
+    let files = |n: u8| {
+        format!(
+            "files: [{{path: /etc/kubernetes/audit.yaml, content: {SECRET}{n}, roles: [control-plane]}}]\n"
+        )
+    };
     let (world, _, engine) = unformed(&NODES);
     for n in [1, 2] {
         let file = cluster(OLD, 1, &files(n));
@@ -244,14 +310,20 @@ async fn an_upgrade_by_hand_is_shown_accepted_and_never_undone() {
     let (world, _, engine) = formed(1).await;
     for node in THREE {
         edit_node(&world, node, |it| {
-            it.kubeadm.static_pods.values_mut().for_each(|it| it.version = NEW.into());
+            it.kubeadm
+                .static_pods
+                .values_mut()
+                .for_each(|it| it.version = NEW.into());
         });
     }
     sleep_secs(5).await;
     assert_contains(&status(&engine).await.version_notes[0], "by hand");
     let flagged = plan_file(&engine, cluster(OLD, 1, &flag("a"))).await;
     assert_contains(&flagged.refusals[0].next, NEW);
-    assert_eq!(plan_file(&engine, cluster("v1.34.1", 1, "")).await.refusals, []);
+    assert_eq!(
+        plan_file(&engine, cluster("v1.34.1", 1, "")).await.refusals,
+        []
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -261,8 +333,11 @@ async fn the_members_of_a_standalone_etcd_are_upgraded_one_at_a_time() {
     world.state().done.clear();
     converge(&engine, text("3.5.21")).await;
     let servers = THREE.map(|it| format!("update-control-plane {it}"));
-    assert_eq!(changes(&world), [&owned(&["take-snapshot"]), &servers[..]].concat());
+    assert_eq!(
+        changes(&world),
+        [&owned(&["take-snapshot"]), &servers[..]].concat()
+    );
     assert_eq!(world.state().updated_in_service, [""; 0]);
-    assert!(count_orders(&world, "transfer-leadership") > 0);
+    assert!(count_orders(&world, "hand-over") > 0);
     assert!(plan_file(&engine, text("3.5.21")).await.nothing_to_do);
 }

@@ -32,7 +32,9 @@ fn window<'a>(cx: Context<'a>, work: &Work<'a>) -> Vec<&'a DesiredNode> {
     if first.control_plane || cx.desired.storage {
         return vec![first];
     }
-    let alike = nodes.into_iter().take_while(|it| !it.control_plane && it.zone == first.zone);
+    let alike = nodes
+        .into_iter()
+        .take_while(|it| !it.control_plane && it.zone == first.zone);
     alike.take(update.max_unavailable.max(1)).collect()
 }
 

@@ -37,13 +37,23 @@ pub fn next(cx: Context<'_>, work: &Work<'_>) -> Decision {
         return Decision::wait(quorum_blockers(cx, node)).then(|| update(cx, node));
     }
     let waits = [not_in_service(cx, &peers), quorum_blockers(cx, node)].concat();
-    let is_needed = peers.iter().any(|it| health::serves(facts, desired, it) == Some(false));
+    let is_needed = peers
+        .iter()
+        .any(|it| health::serves(facts, desired, it) == Some(false));
     let leaves = !peers.is_empty() && !is_needed && (waits.is_empty() || is_out(cx, &node.name));
     let mut decision = Decision::wait(waits)
-        .then(|| if leaves { leave(cx, node) } else { Decision::default() })
+        .then(|| {
+            if leaves {
+                leave(cx, node)
+            } else {
+                Decision::default()
+            }
+        })
         .then(|| transfer_leadership(cx, node).unwrap_or_default())
         .then(|| update(cx, node));
-    decision.out_of_balancers.extend(leaves.then(|| node.name.clone()));
+    decision
+        .out_of_balancers
+        .extend(leaves.then(|| node.name.clone()));
     decision
 }
 
@@ -103,20 +113,24 @@ fn is_down(cx: Context<'_>, node: &DesiredNode) -> bool {
     }
 }
 
-/// A member that runs is restarted only while all other voters can vote.
+/// A node whose member runs is updated only while all other voters can vote. Its agent has the last word on whether etcd restarts.
 fn quorum_blockers(cx: Context<'_>, node: &DesiredNode) -> Vec<WaitReason> {
     let is_stopped = cx.facts.node(&node.name).etcd_running.is(&false);
-    if !cx.desired.update.restarts_etcd.contains(&node.name) || is_stopped {
+    if !node.holds_etcd() || is_stopped {
         return Vec::new();
     }
     let members = match cx.facts.member_list() {
         Ok(members) => members,
         Err(wait) => return vec![wait],
     };
-    let others = members.iter().filter(|it| !it.learner && it.peer_url != node.peer_url);
+    let others = members
+        .iter()
+        .filter(|it| !it.learner && it.peer_url != node.peer_url);
     let unable = others.filter(|it| !safety::can_vote(it));
     let name = |it: &Member| it.name.clone().unwrap_or_else(|| it.peer_url.clone());
-    unable.map(|it| WaitReason::MemberNotServing { name: name(it) }).collect()
+    unable
+        .map(|it| WaitReason::MemberNotServing { name: name(it) })
+        .collect()
 }
 
 /// Waits until no load balancer forwards to the node, and its requests have had time to finish.
@@ -136,20 +150,31 @@ fn leave(cx: Context<'_>, node: &DesiredNode) -> Decision {
 /// Prefers a member that is updated already, so that the leadership moves at most twice.
 fn transfer_leadership(cx: Context<'_>, node: &DesiredNode) -> Option<Decision> {
     let Context { facts, desired, .. } = cx;
-    if let Some(run) = facts.running.iter().find(|it| it.kind == StepKind::TransferLeadership) {
+    if let Some(run) = facts
+        .running
+        .iter()
+        .find(|it| it.kind == StepKind::TransferLeadership)
+    {
         return Some(Decision::wait([WaitReason::StepRunning(run.on.clone())]));
     }
     let restarts = &desired.update.restarts_etcd;
-    let member = facts.member(&node.peer_url).filter(|_| restarts.contains(&node.name))?;
+    let member = facts
+        .member(&node.peer_url)
+        .filter(|_| restarts.contains(&node.name))?;
     member.health.known().filter(|it| it.leader == member.id)?;
     if facts.node(&node.name).markers.known().is_none() {
-        return Some(Decision::wait([WaitReason::StateUnknown(node.name.clone())]));
+        return Some(Decision::wait([WaitReason::StateUnknown(
+            node.name.clone(),
+        )]));
     }
     let voters = facts.members().iter().filter(|it| safety::can_vote(it));
     let voters = voters.filter_map(|it| Some((it, &desired.by_peer_url(&it.peer_url)?.name)));
     let others = voters.clone().filter(|(it, _)| it.id != member.id);
     let (transferee, _) = others.max_by_key(|(it, name)| {
-        (!restarts.contains(*name), it.health.known().map(|health| health.applied))
+        (
+            !restarts.contains(*name),
+            it.health.known().map(|health| health.applied),
+        )
     })?;
     let steps = voters.map(|(_, name)| Step::TransferLeadership {
         node: name.clone(),

@@ -35,7 +35,9 @@ impl<'a> Work<'a> {
                 && !is_left_behind(cx, it)
         });
         Work {
-            servers: servers.filter(|it| update.servers.contains(&it.name)).collect(),
+            servers: servers
+                .filter(|it| update.servers.contains(&it.name))
+                .collect(),
             cluster: update.cluster,
             nodes: nodes.collect(),
             control_planes,
@@ -61,7 +63,9 @@ fn is_too_old(facts: &Facts, node: &NodeName) -> bool {
 
 /// Nothing is rolled out while a control plane cannot take part, because everything else follows the control planes.
 pub fn agents_are_too_old(facts: &Facts, desired: &DesiredState) -> bool {
-    desired.control_planes().any(|it| is_too_old(facts, &it.name))
+    desired
+        .control_planes()
+        .any(|it| is_too_old(facts, &it.name))
 }
 
 /// Whether the rollout ends without this unreachable worker. One that went silent during its update is waited for, because the update may
@@ -82,7 +86,9 @@ pub fn has_returned(facts: &Facts, desired: &DesiredState, node: &NodeName) -> b
     desired.update.nodes.contains(node)
         && facts.node(node).is_marked(|it| it.worker && !it.stopped)
         && !is_too_old(facts, node)
-        && desired.control_planes().all(|it| facts.node(&it.name).connected)
+        && desired
+            .control_planes()
+            .all(|it| facts.node(&it.name).connected)
 }
 
 pub fn prepare(cx: Context<'_>, node: &DesiredNode) -> Decision {

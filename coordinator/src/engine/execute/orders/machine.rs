@@ -143,7 +143,12 @@ impl OrderBuilder<'_> {
         Action::Install(self.installation(node, markers, images_only))
     }
 
-    pub fn installation(&self, node: &SpecNode, markers: &DesiredMarkers, images_only: bool) -> Install {
+    pub fn installation(
+        &self,
+        node: &SpecNode,
+        markers: &DesiredMarkers,
+        images_only: bool,
+    ) -> Install {
         let spec = &self.record.spec;
         let container = node.config.member || node.config.worker;
         let artifacts = self.artifacts(node);

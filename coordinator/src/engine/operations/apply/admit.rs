@@ -36,10 +36,12 @@ pub async fn begin(
     let files = &proposal.record.spec.files;
     let stored = entry.as_ref().map_or(&[][..], |it| &it.value.spec.files);
     if files != stored && !admission.caller.starts_with("admin/") {
-        return Err(Problem::new("denied-files", "only an admin may change the files")
-            .at("cluster file, files")
-            .because("they are written as root on the nodes")
-            .next("ask an admin to apply the file once"));
+        return Err(
+            Problem::new("denied-files", "only an admin may change the files")
+                .at("cluster file, files")
+                .because("they are written as root on the nodes")
+                .next("ask an admin to apply the file once"),
+        );
     }
     let revision = entry.as_ref().map_or(0, |e| e.value.revision);
     if proposal.unchanged {

@@ -21,19 +21,31 @@ pub fn lines(old: &ClusterRecord, record: &ClusterRecord, work: &DesiredUpdate) 
     });
     let mut components: BTreeMap<Vec<&str>, Vec<&str>> = BTreeMap::new();
     for (component, nodes) in nodes {
-        components.entry(Vec::from_iter(nodes)).or_default().push(component);
+        components
+            .entry(Vec::from_iter(nodes))
+            .or_default()
+            .push(component);
     }
     let restarts = components.iter();
-    lines.extend(restarts.map(|(nodes, it)| format!("restarts on {}: {}", named(nodes), it.join(", "))));
+    lines.extend(
+        restarts.map(|(nodes, it)| format!("restarts on {}: {}", named(nodes), it.join(", "))),
+    );
     let lacking = updates::lacking_in_objects(record);
     let changes = |prefix: &str| {
         let concerns = |it: &String| it.starts_with(prefix) || it == reach::IMAGE_REPOSITORY;
         record.update.objects_version.is_some() || lacking.iter().any(concerns)
     };
-    for (prefix, component) in [("KubeProxy", "kube-proxy"), ("ClusterConfiguration.dns.image", "CoreDNS")] {
+    for (prefix, component) in [
+        ("KubeProxy", "kube-proxy"),
+        ("ClusterConfiguration.dns.image", "CoreDNS"),
+    ] {
         lines.extend(changes(prefix).then(|| format!("restarts in the cluster: {component}")));
     }
-    let drained = Vec::from_iter(work.to_drain.intersection(&work.nodes).map(|it| it.0.as_str()));
+    let drained = Vec::from_iter(
+        work.to_drain
+            .intersection(&work.nodes)
+            .map(|it| it.0.as_str()),
+    );
     lines.extend((!drained.is_empty()).then(|| format!("drains {}", named(&drained))));
     lines
 }

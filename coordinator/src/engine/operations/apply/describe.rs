@@ -59,7 +59,10 @@ pub fn plan(admission: &Admission<'_>, request: &PlanRequest) -> Result<PlanResp
     idle.facts.running = Default::default();
     let (stages, quorum) = plan::predict(record, &idle);
     if desired.update.active && stages.len() >= predict::MAX_UPDATE_STAGES {
-        warnings.push("the plan shows only the first stages; the remaining workers follow in the same way".to_owned());
+        warnings.push(
+            "the plan shows only the first stages; the remaining workers follow in the same way"
+                .to_owned(),
+        );
     }
     let no_work = proposal.unchanged && outcome == Outcome::Settled && !record.balancer_unverified;
     Ok(PlanResponse {

@@ -104,11 +104,20 @@ pub fn evaluate(
     }
     let mut changes = Vec::new();
     if let Some(old) = formed {
-        refusals.extend(update::begin(shared, old, &mut record, &seen.facts, &mut warnings));
+        refusals.extend(update::begin(
+            shared,
+            old,
+            &mut record,
+            &seen.facts,
+            &mut warnings,
+        ));
         seen.desired.update = updates::desired(&record);
         changes = changes::lines(old, &record, &seen.desired.update);
     }
-    refusals.extend(update::cannot_write_files(&seen.facts, &seen.desired.update));
+    refusals.extend(update::cannot_write_files(
+        &seen.facts,
+        &seen.desired.update,
+    ));
     Ok(Ok(Proposal {
         changes,
         record,

@@ -29,7 +29,10 @@ pub fn refusal(
         Some(problem.because(cause).next(next))
     };
     let kubelets = |is_wrong: &dyn Fn((u32, u32)) -> bool| {
-        let wrong = versions.kubelets.iter().filter(|it| minor(&it.version).is_some_and(is_wrong));
+        let wrong = versions
+            .kubelets
+            .iter()
+            .filter(|it| minor(&it.version).is_some_and(is_wrong));
         named(&Vec::from_iter(wrong.map(|it| it.node.as_str())))
     };
     if wanted.0 != has.0 {
@@ -38,7 +41,9 @@ pub fn refusal(
     }
     if wanted.1 > has.1.saturating_add(1) {
         // The list is for reading, and the target may be any number.
-        let between = (has.1 + 1..wanted.1).take(20).map(|it| format!("{}.{it}", has.0));
+        let between = (has.1 + 1..wanted.1)
+            .take(20)
+            .map(|it| format!("{}.{it}", has.0));
         let between = Vec::from_iter(between).join(", then ");
         let cause = format!("{node} runs {version}, and an upgrade cannot skip a minor version");
         return refused(cause, format!("upgrade to {between} first"));
@@ -89,12 +94,27 @@ mod tests {
             ("v1.32.3", "v1.32.3", "v1.33.4", None),
             ("v1.32.3", "v1.32.3", "v1.32.1", None),
             ("v1.33.4 v1.32.3", "v1.32.3", "v1.32.3", None),
-            ("v1.33.4 v1.32.3", "v1.32.3", "v1.34.0", Some("to 1.33 first")),
+            (
+                "v1.33.4 v1.32.3",
+                "v1.32.3",
+                "v1.34.0",
+                Some("to 1.33 first"),
+            ),
             ("v1.31.0", "v1.31.0", "v1.34.0", Some("1.32, then 1.33")),
             ("v1.33.4", "v1.32.3", "v1.32.3", Some("snapshot S1")),
-            ("v1.33.4 v1.32.3", "v1.33.4", "v1.32.3", Some("would be newer")),
+            (
+                "v1.33.4 v1.32.3",
+                "v1.33.4",
+                "v1.32.3",
+                Some("would be newer"),
+            ),
             ("v1.33.4", "v1.31.0", "v1.34.0", None),
-            ("v1.34.0", "v1.31.0", "v1.35.0", Some("minor versions older")),
+            (
+                "v1.34.0",
+                "v1.31.0",
+                "v1.35.0",
+                Some("minor versions older"),
+            ),
         ] {
             let versions = Versions {
                 servers: running(servers),
@@ -102,8 +122,15 @@ mod tests {
             };
             let problem = refusal(&versions, target, Some(&snapshot));
             let text = problem.map(|it| format!("{it:?}"));
-            assert_eq!(text.is_some(), said.is_some(), "{servers} {target} {text:?}");
-            assert!(text.unwrap_or_default().contains(said.unwrap_or_default()), "{said:?}");
+            assert_eq!(
+                text.is_some(),
+                said.is_some(),
+                "{servers} {target} {text:?}"
+            );
+            assert!(
+                text.unwrap_or_default().contains(said.unwrap_or_default()),
+                "{said:?}"
+            );
         }
     }
 }

@@ -21,7 +21,11 @@ pub fn begin(
     warnings: &mut Vec<String>,
 ) -> Vec<Problem> {
     let target = record.spec.cluster.version.clone();
-    let objects = old.update.objects_version.as_ref().unwrap_or(&old.spec.cluster.version);
+    let objects = old
+        .update
+        .objects_version
+        .as_ref()
+        .unwrap_or(&old.spec.cluster.version);
     record.update = UpdateRecord {
         objects_version: (record.spec.is_kubeadm() && *objects != target).then(|| objects.clone()),
         ..old.update.restarted()
@@ -43,7 +47,11 @@ pub fn begin(
     if changes_version && !record.spec.members().any(has_joined) {
         let what = "the version cannot be changed before the first member has finished starting";
         let next = "apply the file with the earlier version first, or start over: quorate cluster forget NAME --reset";
-        refusals.push(Problem::new("refused-change", what).at("cluster file, version").next(next));
+        refusals.push(
+            Problem::new("refused-change", what)
+                .at("cluster file, version")
+                .next(next),
+        );
     }
     if work.is_empty() {
         return refusals;
@@ -52,15 +60,23 @@ pub fn begin(
     for node in record.spec.members().filter(|it| has_joined(it)) {
         let (node, version) = (node.config.name.clone(), old.spec.cluster.version.clone());
         if numbers(&version).is_some() && running.servers.iter().all(|it| it.node != node) {
-            running.servers.push(Running { node, version, by_hand: false });
+            running.servers.push(Running {
+                node,
+                version,
+                by_hand: false,
+            });
         }
     }
-    let from = skew::lowest(&running.servers).map_or(&target, |it| &it.version).clone();
-    refusals.extend(match changes_version {
-        true => None,
-        false => changed_by_hand(&running, &target),
-    }
-    .or_else(|| skew::refusal(&running, &target, old.update.snapshot.as_ref())));
+    let from = skew::lowest(&running.servers)
+        .map_or(&target, |it| &it.version)
+        .clone();
+    refusals.extend(
+        match changes_version {
+            true => None,
+            false => changed_by_hand(&running, &target),
+        }
+        .or_else(|| skew::refusal(&running, &target, old.update.snapshot.as_ref())),
+    );
     refusals.extend(new_balancers(&old.spec, &record.spec, &work));
     if changes_version {
         refusals.extend(too_old(facts, &work));
@@ -103,14 +119,24 @@ fn drains(old: &ClusterRecord, spec: &Spec, running: &Versions) -> BTreeSet<Stri
     let reported = running.kubelets.iter().map(|it| (&it.node, &it.version));
     let reported: std::collections::BTreeMap<_, _> = reported.collect();
     let nodes = old.spec.nodes.iter().map(|it| &it.config);
-    let nodes: Vec<_> = nodes.filter(|it| spec.is_kubeadm() && (it.member || it.worker)).collect();
+    let nodes: Vec<_> = nodes
+        .filter(|it| spec.is_kubeadm() && (it.member || it.worker))
+        .collect();
     let changes = |name: &&String| {
         let interrupted =
             old.update.uncertain_nodes.contains(*name) && old.update.drains.contains(*name);
-        let version = reported.get(*name).copied().unwrap_or(&old.spec.cluster.version);
+        let version = reported
+            .get(*name)
+            .copied()
+            .unwrap_or(&old.spec.cluster.version);
         nodes.len() > 1 && (interrupted || minor(version) != wanted)
     };
-    nodes.iter().map(|it| &it.name).filter(changes).cloned().collect()
+    nodes
+        .iter()
+        .map(|it| &it.name)
+        .filter(changes)
+        .cloned()
+        .collect()
 }
 
 /// Any update installs the file's version, which would undo an upgrade that was made by hand.
@@ -132,7 +158,9 @@ fn new_balancers(old: &Spec, new: &Spec, work: &DesiredUpdate) -> Vec<Problem> {
     let added = nodes.filter(|node| {
         let name = NodeName(node.name.clone());
         node.load_balancer
-            && old.node(&node.name).is_some_and(|it| !it.config.load_balancer)
+            && old
+                .node(&node.name)
+                .is_some_and(|it| !it.config.load_balancer)
             && (work.servers.contains(&name) || work.nodes.contains(&name))
     });
     let refusal = |name: &String| {
@@ -158,17 +186,28 @@ fn cannot_update(facts: &Facts, node: &NodeName) -> Option<Problem> {
     let reason = facts.missing_capability(node, Capability::Update);
     let reason = reason.filter(|_| facts.node(node).connected)?;
     let problem = Problem::new("refused-agent-too-old", reason.to_string());
-    Some(problem.at(&node.0).next("upgrade the quorate-agent package on the node"))
+    Some(
+        problem
+            .at(&node.0)
+            .next("upgrade the quorate-agent package on the node"),
+    )
 }
 
 /// Without an apt source, a program that came from the artifacts must be there in the new version too.
-fn missing_artifacts(shared: &Shared, old: &Spec, new: &Spec, running: &Versions) -> Option<Problem> {
+fn missing_artifacts(
+    shared: &Shared,
+    old: &Spec,
+    new: &Spec,
+    running: &Versions,
+) -> Option<Problem> {
     let target = &new.cluster.version;
     let (names, running): (&[&str], _) = match new.is_kubeadm() {
         true => (&desired::PROGRAMS, &running.kubelets),
         false => (&["etcd-server", "etcd-client"], &running.servers),
     };
-    let outdated = running.iter().filter(|it| numbers(&it.version) != numbers(target));
+    let outdated = running
+        .iter()
+        .filter(|it| numbers(&it.version) != numbers(target));
     let mut seen = BTreeSet::new();
     for Running { node, .. } in outdated.filter(|_| new.apt.is_none()) {
         let agent = shared.agents.get(node);
@@ -177,16 +216,26 @@ fn missing_artifacts(shared: &Shared, old: &Spec, new: &Spec, running: &Versions
             continue;
         }
         let provides = |spec: &Spec, name: &str| {
-            let needs = spec.node(node).map(|it| desired::needs(spec, it, architecture));
+            let needs = spec
+                .node(node)
+                .map(|it| desired::needs(spec, it, architecture));
             let chosen = shared.artifacts.choose(&needs.unwrap_or_default());
-            chosen.iter().any(|it| it.package == name || it.name == name)
+            chosen
+                .iter()
+                .any(|it| it.package == name || it.name == name)
         };
-        let missing = names.iter().filter(|it| provides(old, it) && !provides(new, it));
+        let missing = names
+            .iter()
+            .filter(|it| provides(old, it) && !provides(new, it));
         let missing = Vec::from_iter(missing.copied()).join(", ");
         if !missing.is_empty() {
             let what = format!("the artifacts lack {target} of {missing} for {node}");
             let next = "add them with quorate artifacts add PATH, or set install.apt";
-            return Some(Problem::new("refused-change", what).at("cluster file, version").next(next));
+            return Some(
+                Problem::new("refused-change", what)
+                    .at("cluster file, version")
+                    .next(next),
+            );
         }
     }
     None
@@ -200,12 +249,18 @@ fn consequences(spec: &Spec, work: &DesiredUpdate, from: &str) -> Vec<String> {
         warnings.push(format!(
             "once the last server runs {target}, applying the earlier file no longer leads back to {from}; only the snapshot that is taken first has the earlier data"
         ));
-        if spec.is_kubeadm() && !spec.has_external_etcd() && minor(target) == Some(FIRST_WITH_ETCD_3_6) {
+        if spec.is_kubeadm()
+            && !spec.has_external_etcd()
+            && minor(target) == Some(FIRST_WITH_ETCD_3_6)
+        {
             warnings.push("etcd goes from 3.5 to 3.6 with Kubernetes 1.34, and cannot go back once all members run 3.6".to_owned());
         }
     }
     if !work.restarts_etcd.is_empty() && spec.etcd_members().count() < 3 {
-        warnings.push("with fewer than three etcd members, the cluster does not serve while one restarts".to_owned());
+        warnings.push(
+            "with fewer than three etcd members, the cluster does not serve while one restarts"
+                .to_owned(),
+        );
     } else if !work.servers.is_empty() && spec.members().count() == 1 {
         warnings.push("the only API server does not serve while it restarts".to_owned());
     }

@@ -3,10 +3,10 @@
 use super::*;
 
 const CERT_SAN: &str = "config: {apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, \
-                        apiServer: {certSANs: [a.example]}}";
+                        etcd: {local: {peerCertSANs: [a.example]}}}";
 const NO_PROXY: &str = "config: {apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, proxy: {disabled: true}}";
 const N5: &str = "  - {name: n5, address: 10.0.0.5, roles: [worker]}\n";
-const SAN: &str = "ClusterConfiguration.apiServer.certSANs.a.example";
+const SAN: &str = "ClusterConfiguration.etcd.local.peerCertSANs";
 
 /// The first of `members` also runs workloads; n4 is a worker.
 fn cluster_file(members: &[&str], kubernetes: &str) -> String {
@@ -64,10 +64,7 @@ async fn a_node_that_joins_afterwards_has_the_setting() {
     applied(&engine, cluster_file(&THREE, &both)).await;
     remove(&engine, replacement("n2", "n5", "10.0.0.5")).await;
     let later = plan_file(&engine, cluster_file(&["n1", "n5", "n3"], &both)).await;
-    assert_eq!(
-        lines(&later.pending_settings),
-        [format!("{SAN} on n1 n3")]
-    );
+    assert_eq!(lines(&later.pending_settings), [format!("{SAN} on n1 n3")]);
     assert_eq!(
         applied(&engine, cluster_file(&["n1", "n5", "n3"], "")).await,
         [format!("{SAN} on n5")]
