@@ -16,10 +16,10 @@ mod tests;
 
 use crate::health::{self, reachable};
 use crate::model::{
-    Advance, BalancerFacts, Context, Decision, DesiredNode, EtcdPlacement, NodeName, Step,
+    Advance, BalancerFacts, Context, Decision, DesiredNode, EtcdPlacement, NodeName, Step, StepKind,
     WaitReason,
 };
-use crate::safety::storage;
+use crate::safety::{self, storage};
 use std::collections::BTreeSet;
 
 /// How long requests get to finish once no load balancer forwards to a node. Clients with longer connections are told to reconnect when
@@ -236,6 +236,43 @@ pub fn wait_for_balancers(
         .filter(outdated)
         .chain(with_proxy.filter(proxy_differs));
     Decision::blocked_by(waiting.map(|it| WaitReason::BalancerOutdated(it.name.clone())))
+}
+
+/// Moves etcd's leadership away from the node if it is among the `restarts` that are still to come. It prefers a member that is not, so
+/// that the leadership moves at most twice.
+pub fn transfer_leadership(cx: Context<'_>, node: &DesiredNode, restarts: &BTreeSet<NodeName>) -> Option<Decision> {
+    let Context { facts, desired, .. } = cx;
+    if let Some(run) = facts
+        .running
+        .iter()
+        .find(|it| it.kind == StepKind::TransferLeadership)
+    {
+        return Some(Decision::wait([WaitReason::StepRunning(run.on.clone())]));
+    }
+    let member = facts
+        .member(&node.peer_url)
+        .filter(|_| restarts.contains(&node.name))?;
+    member.health.known().filter(|it| it.leader == member.id)?;
+    if facts.node(&node.name).markers.known().is_none() {
+        return Some(Decision::wait([WaitReason::StateUnknown(
+            node.name.clone(),
+        )]));
+    }
+    let voters = facts.members().iter().filter(|it| safety::can_vote(it));
+    let voters = voters.filter_map(|it| Some((it, &desired.by_peer_url(&it.peer_url)?.name)));
+    let others = voters.clone().filter(|(it, _)| it.id != member.id);
+    let (transferee, _) = others.max_by_key(|(it, name)| {
+        (
+            !restarts.contains(*name),
+            it.health.known().map(|health| health.applied),
+        )
+    })?;
+    let steps = voters.map(|(_, name)| Step::TransferLeadership {
+        node: name.clone(),
+        leader: member.id,
+        transferee: transferee.id,
+    });
+    Some(attempt(cx, steps.collect()))
 }
 
 /// Decides on a step about `node` that another control plane runs, or waits until one can.

@@ -2,7 +2,7 @@
 
 use crate::kubernetes::Kubeadm;
 use quorate_proto::v1::{LoadBalancerView, Markers, SnapshotInfo};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
 
 const CERTIFICATE_VALIDITY_SECONDS: i64 = 365 * 24 * 3_600;
@@ -15,6 +15,8 @@ pub struct Node<X = ()> {
     pub peer_url: String,
     /// The node has power.
     pub alive: bool,
+    /// The number of ordered reboots, which is also the boot ID.
+    pub boots: u32,
     /// etcd members reach each other only within a network partition. The main one is 0.
     pub partition: u8,
     pub markers: Markers,
@@ -29,6 +31,8 @@ pub struct Node<X = ()> {
     pub balancer: Option<LoadBalancerView>,
     pub local_proxy: Option<LoadBalancerView>,
     pub snapshots: Vec<SnapshotInfo>,
+    /// The cluster file's `files`, by path.
+    pub files: BTreeMap<String, Vec<u8>>,
     pub extra: X,
 }
 
@@ -121,6 +125,7 @@ impl<X> Node<X> {
         self.kubeadm = Kubeadm::default();
         (self.balancer, self.local_proxy) = (None, None);
         self.snapshots.clear();
+        self.files.clear();
     }
 
     pub(crate) fn run_balancer(&mut self, running: bool) {

@@ -149,8 +149,8 @@ impl Rollout for NodeMaintenance {
 
     fn act(&self, cx: Context<'_>, node: &DesiredNode) -> Option<Decision> {
         let reboot = || attempt(cx, vec![Step::Reboot { node: node.name.clone() }]);
-        let member = cx.facts.member(&node.peer_url);
-        let decision = member.and_then(|it| rollout::transfer_leadership(cx, it));
+        let restarts = self.batches.iter().flatten().map(|it| it.name.clone());
+        let decision = rollout::transfer_leadership(cx, node, &restarts.collect());
         Some(rollout::after_storage_check(self, cx, node, decision.unwrap_or_else(reboot)))
     }
 

@@ -13,6 +13,7 @@ const ANNOTATION: &str = "quorate.dev/cordoned";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     Temporary,
+    Requested,
     Removal,
 }
 
@@ -20,6 +21,7 @@ impl Purpose {
     fn value(self) -> &'static str {
         match self {
             Purpose::Temporary => "temporary",
+            Purpose::Requested => "requested",
             Purpose::Removal => "removal",
         }
     }
@@ -61,7 +63,10 @@ fn patch(node: &Value, change: Change) -> Option<Value> {
     let cordoned = node["spec"]["unschedulable"] == true;
     let recorded = node["metadata"]["annotations"][ANNOTATION].as_str();
     let (needed, purpose) = match change {
-        Change::Cordon(purpose) => (!cordoned, Some(purpose.value())),
+        Change::Cordon(purpose) => {
+            let takes_over = purpose == Purpose::Requested && recorded == Some(Purpose::Temporary.value());
+            (!cordoned || takes_over, Some(purpose.value()))
+        }
         Change::Undo(purpose) => (recorded == Some(purpose.value()), None),
         Change::Uncordon => (cordoned || recorded.is_some(), None),
     };

@@ -30,6 +30,7 @@ pub async fn run(context: &Context, order: &DrainNode) -> Done {
         return Ok(Outcome::done());
     };
     let purpose = match order.temporary {
+        true if order.requested => Purpose::Requested,
         true => Purpose::Temporary,
         false => Purpose::Removal,
     };

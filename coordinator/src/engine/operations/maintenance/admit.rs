@@ -87,8 +87,17 @@ pub fn evaluate(admission: &Admission<'_>, request: &MaintenanceRequest) -> Resu
 
 /// Servers and load balancers go one at a time, and the workers follow as they do in an upgrade.
 fn batches<'a>(seen: &Observation, nodes: Vec<&'a DesiredNode>) -> Vec<Vec<&'a DesiredNode>> {
-    let (single, workers): (Vec<_>, Vec<_>) = nodes.into_iter().partition(|it| it.is_server() || it.balancer);
-    [quorate_planner::rollout::one_at_a_time(single), WORKER_BATCHES].concat()
+    let (single, mut workers): (Vec<_>, Vec<_>) = nodes.into_iter().partition(|it| it.is_server() || it.balancer);
+    // A storage check approves one node, on the condition that all others run.
+    let size = match seen.desired.storage {
+        true => 1,
+        false => seen.desired.update.max_unavailable.max(1),
+    };
+    workers.sort_by_key(|it| it.zone.as_deref());
+    let zones = workers.chunk_by(|one, other| one.zone == other.zone);
+    let mut batches = quorate_planner::rollout::one_at_a_time(single);
+    batches.extend(zones.flat_map(|it| it.chunks(size)).map(<[_]>::to_vec));
+    batches
 }
 
 fn refusal(seen: &Observation, action: Maintenance, node: &DesiredNode) -> Option<Problem> {
