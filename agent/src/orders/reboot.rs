@@ -1,19 +1,16 @@
 //! Schedules a clean reboot, once for each boot.
 
-use crate::containerd::containers::{self, Stage};
+use super::kubeadm::control_plane::stop;
 use crate::context::{Context, Done, Outcome, malformed};
 use crate::host::tool::Tool;
 use crate::host::{machine, service};
 use crate::kube::local_api_server::is_control_plane;
 use crate::kubeadm::kubelet;
 use quorate_proto::v1::{Problem, Reboot};
-use std::time::Duration;
 
 const UNIT: &str = "quorate-reboot";
 /// Leaves time to journal the result and to send it.
 const DELAY: &str = "--on-active=2s";
-/// The time for requests in flight. After it, a second signal ends the open watches.
-const REQUESTS_END: Duration = Duration::from_secs(10);
 
 pub async fn run(context: &Context, order: &Reboot) -> Done {
     let boot_id = machine::boot_id(&context.paths);
@@ -28,7 +25,7 @@ pub async fn run(context: &Context, order: &Reboot) -> Done {
         return Ok(Outcome::done());
     }
     let control_plane = is_control_plane(&context.paths);
-    if control_plane && let Err(problem) = stop_api_server(context).await {
+    if control_plane && let Err(problem) = stop::kubelet_and_api_server(context).await {
         // A reboot is a common remedy for a container runtime that hangs.
         context.say(format!("cannot stop kube-apiserver gracefully: {problem}"));
     }
@@ -43,13 +40,4 @@ pub async fn run(context: &Context, order: &Reboot) -> Done {
         service::start(kubelet::UNIT).await?;
     }
     scheduled.map(|_| Outcome::done())
-}
-
-/// The manifest stays and the kubelet stays enabled, so the API server returns with the next boot.
-async fn stop_api_server(context: &Context) -> Result<(), Problem> {
-    kubelet::stop().await?;
-    match tokio::time::timeout(REQUESTS_END, containers::stop(context, Stage::ApiServer)).await {
-        Ok(stopped) => stopped,
-        Err(_) => containers::stop(context, Stage::ApiServer).await,
-    }
 }

@@ -34,6 +34,8 @@ pub struct Record {
     pub held: BTreeSet<String>,
     /// The IDs of the containers whose manifests have been replaced.
     pub replaced: BTreeSet<String>,
+    /// The kubelet of a control plane changes its minor version.
+    pub recreates_static_pods: bool,
 }
 
 pub struct Rollback {

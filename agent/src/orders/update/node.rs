@@ -3,16 +3,19 @@
 
 use super::{attempt, node_files};
 use crate::containerd;
+use crate::containerd::containers::{self, Stage};
 use crate::context::{Context, Done, Outcome, malformed};
+use crate::host::version::parse_version;
 use crate::host::{files, service};
 use crate::kube::objects::{self, nodes};
 use crate::kubeadm::config::Config;
-use crate::kubeadm::kubelet::kubelet_target;
+use crate::kubeadm::kubelet::{self, kubelet_target};
 use crate::kubeadm::layout::{KUBELET_SETTINGS, Layout};
 use crate::kubeadm::{command, ownership, pending_restarts, wait};
 use crate::net::http::{Call, Connection};
 use crate::orders::install::packages::required;
 use crate::orders::install::update::{self as software, Scope};
+use crate::orders::kubeadm::control_plane::stop;
 use crate::state::rollback::{Part, Rollback};
 use quorate_proto::v1::{Install, Problem, UpdateNode};
 use serde_json::Value;
@@ -49,6 +52,11 @@ async fn update(
     let mut config = Config::build(context.cluster()?, node)?;
     if !node.member {
         config = config.with_join_settings();
+    }
+    let installed = required::version("kubelet").await.unwrap_or_default();
+    if node.member && minors_differ(&installed, config.version()) {
+        rollback.record.recreates_static_pods = true;
+        rollback.save()?;
     }
     rollback.keep(&context.paths.at(containerd::CONFIG))?;
     node_files::update(context, order.files.as_ref(), rollback)?;
@@ -87,9 +95,30 @@ async fn restart_kubelet_if_affected(
 ) -> Result<(), Problem> {
     if affects_kubelet(context, rollback) {
         service::daemon_reload().await?;
+        if rollback.record.recreates_static_pods {
+            Box::pin(recreate_static_pods(context)).await?;
+        }
+        // This also ends the backoff of a kubelet that has started without its API server.
         pending_restarts::restart_kubelet(context).await?;
     }
     wait_ready(context).await
+}
+
+fn minors_differ(one: &str, other: &str) -> bool {
+    let versions = parse_version(one).zip(parse_version(other));
+    versions.is_some_and(|(one, other)| (one.0, one.1) != (other.0, other.1))
+}
+
+/// A static pod's UID is a hash of the kubelet's own Pod type, which gains fields with each minor version. The new kubelet therefore
+/// replaces all static pods, and would kill the API server and etcd together. They are stopped gracefully and in order instead.
+async fn recreate_static_pods(context: &Context) -> Result<(), Problem> {
+    context.say("restarting the static pods for the kubelet's other minor version");
+    let mut stopped = stop::kubelet_and_api_server(context).await;
+    if stopped.is_ok() {
+        stopped = containers::stop(context, Stage::Etcd).await;
+    }
+    stopped.and(service::start(kubelet::UNIT).await)?;
+    wait::api_ready(context).await
 }
 
 /// Whether the update has replaced the kubelet, its settings, or a file that they name.
@@ -138,4 +167,16 @@ async fn wait_ready(context: &Context) -> Result<(), Problem> {
         }
     })
     .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_another_minor_version_recreates_the_static_pods() {
+        assert!(minors_differ("v1.32.3", "v1.33.4"));
+        assert!(!minors_differ("v1.32.2", "v1.32.3"));
+        assert!(!minors_differ("", "v1.32.3"));
+    }
 }

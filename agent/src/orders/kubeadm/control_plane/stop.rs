@@ -11,7 +11,7 @@ use crate::kube::kubelet_probe::kubelet_health;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::wait::until;
-use crate::kubeadm::{etcd_manifest, ownership};
+use crate::kubeadm::{etcd_manifest, kubelet, ownership};
 use crate::net::http::Connection;
 use crate::paths::Paths;
 use crate::state::markers;
@@ -70,6 +70,16 @@ pub async fn api_server_for_restart(context: &Context) -> Result<(), Problem> {
     api_server(context).await?;
     // A second signal ends the open watches. They would delay the restart by 30 s, and the kubelet could lose its Lease meanwhile.
     containers::stop(context, Stage::ApiServer).await
+}
+
+/// The manifest stays and the kubelet stays enabled, so the API server returns when the kubelet starts.
+pub async fn kubelet_and_api_server(context: &Context) -> Result<(), Problem> {
+    kubelet::stop().await?;
+    match tokio::time::timeout(DRAIN_TIMEOUT, containers::stop(context, Stage::ApiServer)).await {
+        Ok(stopped) => stopped,
+        // A second signal ends the open watches.
+        Err(_) => containers::stop(context, Stage::ApiServer).await,
+    }
 }
 
 /// Whether a recovery has set the controllers' manifests aside.
