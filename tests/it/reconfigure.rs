@@ -202,7 +202,7 @@ fn blocked_drain(fleet: &Fleet) -> Result<()> {
     fleet.apply(&format!("{text}rollout: {{drainTimeout: 30s}}\n"), FORM)?;
     budget::deploy(n1, "n2", budget::REPLICAS)?;
     let (pods, node) = (budget::pods(n1)?, guarded_node(n1)?);
-    let output = fleet.quorate_output(&["node", "drain", &node, "--yes"], 2 * SOON)?;
+    let output = fleet.quorate_output(&["node", "drain", &node, "--yes"], FORM)?;
     let printed = format!("{}{}", output.stdout, output.stderr);
     println!("{printed}");
     let names_pod = pods.iter().any(|it| printed.contains(&it.0));

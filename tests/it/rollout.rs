@@ -22,6 +22,8 @@ pub const UPGRADE: Step = ("upgrade under load", upgrade_under_load);
 pub const ROLL_BACK: Step = ("roll back a bad API server flag", bad_flag_is_rolled_back);
 
 pub const SOON: Duration = Duration::from_secs(60);
+/// An upgrade restarts each control plane twice, one after the other, so it takes longer than a formation.
+pub const UPGRADED: Duration = Duration::from_secs(1_200);
 /// The API server's argument in [`kubernetes::USERS_CONFIG`].
 pub const ARGUMENT: &str = "{name: audit-log-maxage, value: '7'}";
 pub const API_SERVER: &str = "kube-apiserver";
@@ -77,7 +79,7 @@ fn upgrade_under_load(fleet: &Fleet) -> Result<()> {
 
     without_failed_requests(fleet, || {
         let start = Instant::now();
-        let output = fleet.apply(&text, FORM)?;
+        let output = fleet.apply(&text, UPGRADED)?;
         let took = start.elapsed();
         println!("{}{}upgraded in {took:.0?}", output.stdout, output.stderr);
         Ok(())

@@ -4,7 +4,7 @@ use crate::formation::{self, ensure_voters, hosts, says_nothing_to_do};
 use crate::kubernetes::{FORM, all_ready};
 use crate::lifecycle::{Step, run_steps};
 use crate::removal::none_failed;
-use crate::rollout::{API_SERVER, SOON, formed, kubelets, runs};
+use crate::rollout::{API_SERVER, SOON, UPGRADED, formed, kubelets, runs};
 use crate::rotation::{ANSWERED, CLUSTER, MEMBERS, SOME};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::kit;
@@ -64,7 +64,7 @@ fn upgrade_with_faults(fleet: &Fleet) -> Result<()> {
     last.power_cut()?;
     last.boot()?;
 
-    fleet.wait_operation(&operation, FORM)?;
+    fleet.wait_operation(&operation, UPGRADED)?;
     runs(fleet, &folder)?;
     ensure_voters(fleet.node("n1")?, &MEMBERS)?;
     says_nothing_to_do(&fleet.apply(&text, FORM)?)
@@ -93,7 +93,7 @@ fn upgrade_without_the_worker(fleet: &Fleet) -> Result<()> {
     let text = kubernetes::with_version(&fleet.applied()?, &folder)?;
     fleet.stop_agent_and_cut_power(w1)?;
     let operation = fleet.begin_apply(&text)?;
-    fleet.during_operation(FORM, "the control planes' kubelets to be upgraded", || {
+    fleet.during_operation(UPGRADED, "the control planes' kubelets to be upgraded", || {
         let kubelets = kubelets(n1)?;
         Ok(MEMBERS.iter().all(|it| kubelets.get(*it) == Some(&version)))
     })?;
@@ -105,7 +105,7 @@ fn upgrade_without_the_worker(fleet: &Fleet) -> Result<()> {
     fleet.during_operation(FORM, "w1 to be brought along", || {
         Ok(kubelets(n1)?.get("w1") == Some(&version))
     })?;
-    fleet.wait_operation(&operation, FORM)?;
+    fleet.wait_operation(&operation, UPGRADED)?;
     // The operation may have ended without the worker, which is then uncordoned a little later.
     fleet.wait_health(CLUSTER, "healthy", SOON)?;
     runs(fleet, &folder)?;
