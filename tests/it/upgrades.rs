@@ -93,10 +93,14 @@ fn upgrade_without_the_worker(fleet: &Fleet) -> Result<()> {
     let text = kubernetes::with_version(&fleet.applied()?, &folder)?;
     fleet.stop_agent_and_cut_power(w1)?;
     let operation = fleet.begin_apply(&text)?;
-    fleet.during_operation(UPGRADED, "the control planes' kubelets to be upgraded", || {
-        let kubelets = kubelets(n1)?;
-        Ok(MEMBERS.iter().all(|it| kubelets.get(*it) == Some(&version)))
-    })?;
+    fleet.during_operation(
+        UPGRADED,
+        "the control planes' kubelets to be upgraded",
+        || {
+            let kubelets = kubelets(n1)?;
+            Ok(MEMBERS.iter().all(|it| kubelets.get(*it) == Some(&version)))
+        },
+    )?;
     let status = fleet.quorate_output(&["status", CLUSTER], SOON)?.stdout;
     let mixed = status.contains(kit::PREVIOUS) && status.contains(kit::VERSION);
     ensure!(mixed, "the status does not show both versions: {status}");
