@@ -33,10 +33,9 @@ pub fn failed(cx: &mut Context, view: &StoredView, pending: &OrderRecord, result
     let operation = view.operation.as_ref();
     let earlier = operation.is_some_and(|it| it.id != pending.order.operation);
     let cancelled = problem.code == ORDER_CANCELLED;
-    // The timeout of an update's drain is the operator's limit, so it is not tried three times.
-    let timed_out = view.record.update.cordoned.contains(&pending.subject)
-        && matches!(&pending.order.action, Some(Action::DrainNode(it))
-            if result.duration_ms / 1_000 >= it.within_seconds.into());
+    // The timeout of a temporary drain is the operator's limit, so it is not tried three times.
+    let timed_out = matches!(&pending.order.action, Some(Action::DrainNode(it))
+        if it.temporary && result.duration_ms / 1_000 >= it.within_seconds.into());
     let permanent =
         cancelled || timed_out || (problem.is_permanent() && pending.step.properties().fails_fast);
     if earlier && permanent {

@@ -142,7 +142,9 @@ fn is_out_for_update(sources: &Sources<'_>, nodes: &BTreeMap<NodeName, NodeFacts
             .get(*node)
             .is_some_and(|it| it.connected && !it.is_marked(|it| !it.finished))
     };
-    Some(update.servers.iter().filter(has_joined).any(is_out))
+    let drained = update.cordoned.intersection(&update.nodes);
+    let restarting = update.servers.iter().chain(drained);
+    Some(restarting.filter(has_joined).any(is_out))
 }
 
 fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>) -> NodeFacts {

@@ -1,5 +1,6 @@
 //! Updates the kubelets and container runtimes: the control planes one at a time, and then the workers, zone by zone.
 
+use super::servers;
 use super::work::{self, Work};
 use crate::health;
 use crate::model::{Context, Decision, DesiredNode, NodeName, Step, StepKind, WaitReason};
@@ -46,12 +47,17 @@ fn stage(cx: Context<'_>, work: &Work<'_>, node: &DesiredNode) -> Decision {
     if !update.prepared.contains(name) {
         return work::prepare(cx, node);
     }
+    if let Some(other) = rollout::disrupted_control_plane(cx) {
+        return Decision::wait([WaitReason::OneAtATime(other)]);
+    }
+    // A node is drained for a kubelet of another minor version, which replaces all static pods.
+    if node.control_plane && update.cordoned.contains(name) && !update.to_drain.contains(name) {
+        let step = Step::UpdateNode { node: name.clone() };
+        return servers::restart(cx, work, node, &update.nodes, step);
+    }
     let mut peers = work.control_planes.iter().filter(|it| it.name != *name);
     if let Some(peer) = peers.find(|it| !health::is_usable(cx.facts, cx.desired, it)) {
         return Decision::wait([WaitReason::ApiNotReady(peer.name.clone())]);
-    }
-    if let Some(other) = rollout::disrupted_control_plane(cx) {
-        return Decision::wait([WaitReason::OneAtATime(other)]);
     }
     let node = name.clone();
     if !update.to_drain.contains(name) {

@@ -16,9 +16,10 @@ use crate::model::{
 };
 use crate::rollout::{self, Backend, CONNECTIONS_END_MS};
 use crate::safety;
+use std::collections::BTreeSet;
 
 pub fn next(cx: Context<'_>, work: &Work<'_>) -> Decision {
-    let Context { facts, desired, .. } = cx;
+    let desired = cx.desired;
     let is_uncertain = |it: &DesiredNode| desired.update.uncertain.contains(&it.name);
     let servers = work.servers.iter().copied();
     let Some(node) = servers.min_by_key(|it| (!is_uncertain(it), !is_down(cx, it))) else {
@@ -30,12 +31,28 @@ pub fn next(cx: Context<'_>, work: &Work<'_>) -> Decision {
     if let Some(other) = etcd_servers::due(cx).first().filter(|_| !is_down(cx, node)) {
         return Decision::wait([WaitReason::EtcdServersOutdated(other.name.clone())]);
     }
-    let mut peers = work.control_planes.clone();
-    peers.retain(|it| it.name != node.name);
+    let step = Step::UpdateControlPlane {
+        node: node.name.clone(),
+    };
     // A node that an earlier update left broken may be the reason why the others do not serve.
     if is_uncertain(node) && is_down(cx, node) {
-        return Decision::wait(quorum_blockers(cx, node)).then(|| update(cx, node));
+        return Decision::wait(quorum_blockers(cx, node)).then(|| work::start(cx, step));
     }
+    restart(cx, work, node, &desired.update.restarts_etcd, step)
+}
+
+/// Starts a step that restarts the node's server, once the others serve in its place. `restarts` are the nodes whose etcd has yet to
+/// restart.
+pub fn restart(
+    cx: Context<'_>,
+    work: &Work<'_>,
+    node: &DesiredNode,
+    restarts: &BTreeSet<NodeName>,
+    step: Step,
+) -> Decision {
+    let Context { facts, desired, .. } = cx;
+    let mut peers = work.control_planes.clone();
+    peers.retain(|it| it.name != node.name);
     let waits = [not_in_service(cx, &peers), quorum_blockers(cx, node)].concat();
     let is_needed = peers
         .iter()
@@ -49,8 +66,8 @@ pub fn next(cx: Context<'_>, work: &Work<'_>) -> Decision {
                 Decision::default()
             }
         })
-        .then(|| rollout::transfer_leadership(cx, node, &desired.update.restarts_etcd).unwrap_or_default())
-        .then(|| update(cx, node));
+        .then(|| rollout::transfer_leadership(cx, node, restarts).unwrap_or_default())
+        .then(|| work::start(cx, step));
     decision
         .out_of_balancers
         .extend(leaves.then(|| node.name.clone()));
@@ -61,7 +78,9 @@ pub fn next(cx: Context<'_>, work: &Work<'_>) -> Decision {
 pub fn restarting(cx: Context<'_>) -> impl Iterator<Item = NodeName> {
     let running = cx.facts.running.iter();
     running
-        .filter(move |it| it.kind == StepKind::UpdateControlPlane && is_out(cx, &it.subject))
+        .filter(|it| [StepKind::UpdateControlPlane, StepKind::UpdateNode].contains(&it.kind))
+        .filter(move |it| cx.desired.node(&it.subject).is_some_and(|it| it.control_plane))
+        .filter(move |it| is_out(cx, &it.subject))
         .map(|it| it.subject.clone())
 }
 
@@ -145,9 +164,4 @@ fn leave(cx: Context<'_>, node: &DesiredNode) -> Decision {
         remaining_ms,
     });
     rollout::wait_for_balancers(cx, node, Backend::Removed).unwrap_or(Decision::wait(draining))
-}
-
-fn update(cx: Context<'_>, node: &DesiredNode) -> Decision {
-    let node = node.name.clone();
-    work::start(cx, Step::UpdateControlPlane { node })
 }
