@@ -131,6 +131,7 @@ pub fn status() -> StatusResponse {
     };
     StatusResponse {
         clusters: vec![ClusterStatus {
+            version_notes: Vec::new(),
             shutdown_unix: 0,
             availability: None,
             virtual_ip: String::new(),
