@@ -16,8 +16,8 @@ mod tests;
 
 use crate::health::{self, reachable};
 use crate::model::{
-    Advance, BalancerFacts, Context, Decision, DesiredNode, EtcdPlacement, NodeName, Step, StepKind,
-    WaitReason,
+    Advance, BalancerFacts, Context, Decision, DesiredNode, EtcdPlacement, NodeName, Step,
+    StepKind, WaitReason,
 };
 use crate::safety::{self, storage};
 use std::collections::BTreeSet;
@@ -240,7 +240,11 @@ pub fn wait_for_balancers(
 
 /// Moves etcd's leadership away from the node if it is among the `restarts` that are still to come. It prefers a member that is not, so
 /// that the leadership moves at most twice.
-pub fn transfer_leadership(cx: Context<'_>, node: &DesiredNode, restarts: &BTreeSet<NodeName>) -> Option<Decision> {
+pub fn transfer_leadership(
+    cx: Context<'_>,
+    node: &DesiredNode,
+    restarts: &BTreeSet<NodeName>,
+) -> Option<Decision> {
     let Context { facts, desired, .. } = cx;
     if let Some(run) = facts
         .running

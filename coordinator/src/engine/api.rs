@@ -11,7 +11,8 @@ mod watch;
 use crate::engine::agents::{AgentEvent, Agents};
 use crate::engine::execute::snapshots;
 use crate::engine::operations::{
-    self, Admission, apply, drill, maintenance, orphan_removal, recovery, removal, renewal, rotation, shutdown,
+    self, Admission, apply, drill, maintenance, orphan_removal, recovery, removal, renewal,
+    rotation, shutdown,
 };
 use crate::engine::reconcile::{cluster, router};
 use crate::engine::shared::{Clock, Shared};
@@ -351,11 +352,22 @@ impl Engine {
         }
     }
 
-    pub async fn plan_maintenance(&self, caller: &str, request: MaintenanceRequest) -> Result<PlanMaintenanceResponse, Problem> {
-        Ok(maintenance::describe::plan(&self.admission(caller), &request))
+    pub async fn plan_maintenance(
+        &self,
+        caller: &str,
+        request: MaintenanceRequest,
+    ) -> Result<PlanMaintenanceResponse, Problem> {
+        Ok(maintenance::describe::plan(
+            &self.admission(caller),
+            &request,
+        ))
     }
 
-    pub async fn maintain_nodes(&self, caller: &str, request: MaintenanceRequest) -> Result<ApplyResponse, Problem> {
+    pub async fn maintain_nodes(
+        &self,
+        caller: &str,
+        request: MaintenanceRequest,
+    ) -> Result<ApplyResponse, Problem> {
         maintenance::admit::begin(&self.admission(caller), &request).await
     }
 

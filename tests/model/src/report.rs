@@ -14,7 +14,10 @@ impl<X> Model<X> {
         let api_ready = self.api_ready(name);
         NodeReport {
             unix_ms: i64::try_from(self.now_ms).unwrap_or(i64::MAX),
-            host: Some(HostFacts { boot_id: node.boots.to_string(), ..HostFacts::default() }),
+            host: Some(HostFacts {
+                boot_id: node.boots.to_string(),
+                ..HostFacts::default()
+            }),
             markers: Some(node.markers.clone()),
             etcd: self.etcd_view(node, pace),
             kube: self.kube_view(node, pace, api_ready),

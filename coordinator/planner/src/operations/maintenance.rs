@@ -8,8 +8,9 @@ use super::{Operation, Planned};
 use crate::health::{self, serves};
 use crate::model::MaintenanceStage::{Drained, Pending, Rebooting, Uncordoned};
 use crate::model::{
-    Advance, Context, Decision, DesiredNode, DesiredState, Distribution, Facts, MaintainedNode, Maintenance, MaintenanceStage,
-    NodeMaintenance, NodeName, Outcome, Step, VirtualIpState, WaitReason,
+    Advance, Context, Decision, DesiredNode, DesiredState, Distribution, Facts, MaintainedNode,
+    Maintenance, MaintenanceStage, NodeMaintenance, NodeName, Outcome, Step, VirtualIpState,
+    WaitReason,
 };
 use crate::progress::Progress;
 use crate::rollout::{self, Backend, Batch, NodeState, Rollout, attempt};
@@ -21,7 +22,9 @@ impl Operation for NodeMaintenance {
         let mut decision = match self.action {
             Maintenance::Reboot => return self.reboot(cx),
             Maintenance::Drain => self.each(cx, Drained, |node, via| Step::Drain { node, via }),
-            Maintenance::Uncordon => self.each(cx, Uncordoned, |node, via| Step::Uncordon { node, via }),
+            Maintenance::Uncordon => {
+                self.each(cx, Uncordoned, |node, via| Step::Uncordon { node, via })
+            }
         };
         decision.steps.retain(|step| cx.can_start(step));
         decision
@@ -31,7 +34,12 @@ impl Operation for NodeMaintenance {
         false
     }
 
-    fn report(&self, _: Context<'_>, planned: Planned<'_>, progress: &mut BTreeMap<NodeName, Progress>) {
+    fn report(
+        &self,
+        _: Context<'_>,
+        planned: Planned<'_>,
+        progress: &mut BTreeMap<NodeName, Progress>,
+    ) {
         planned.report_waits(progress);
     }
 
@@ -42,7 +50,12 @@ impl Operation for NodeMaintenance {
 
 impl NodeMaintenance {
     /// Runs one step for each node of the batch that has not reached `stage`.
-    fn each(&self, cx: Context<'_>, stage: MaintenanceStage, step: fn(NodeName, NodeName) -> Step) -> Decision {
+    fn each(
+        &self,
+        cx: Context<'_>,
+        stage: MaintenanceStage,
+        step: fn(NodeName, NodeName) -> Step,
+    ) -> Decision {
         let mut decision = Decision::default();
         for node in self.current().iter().filter(|it| it.stage < stage) {
             let run = match health::api_control_plane(cx.facts, cx.desired) {
@@ -60,7 +73,9 @@ impl NodeMaintenance {
         let Context { facts, desired, .. } = cx;
         let mut decision = rollout::next(self, cx);
         // A node's state is unknown for a moment after each step there, which must not put the rebooting one back in the load balancers.
-        let is_down = |it: &DesiredNode| !facts.node(&it.name).connected || serves(facts, desired, it) == Some(false);
+        let is_down = |it: &DesiredNode| {
+            !facts.node(&it.name).connected || serves(facts, desired, it) == Some(false)
+        };
         for node in self.current().iter().filter(|it| !has_rebooted(facts, it)) {
             let mut others = desired.control_planes().filter(|it| it.name != node.name);
             if others.any(|it| !is_down(it)) {
@@ -107,7 +122,8 @@ pub fn downtime(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> Op
         other.name != node.name && health::forwards(facts, other) && stands_by
     };
     let is_virtual = node.balancer && desired.virtual_ip.as_ref() == Some(host);
-    (is_virtual && !desired.balancers().any(takes_over)).then(|| WaitReason::LastBalancer(node.name.clone()))
+    (is_virtual && !desired.balancers().any(takes_over))
+        .then(|| WaitReason::LastBalancer(node.name.clone()))
 }
 
 impl Rollout for NodeMaintenance {
@@ -122,14 +138,19 @@ impl Rollout for NodeMaintenance {
             None => NodeState::Done,
             Some(it) if has_rebooted(cx.facts, it) => NodeState::Done,
             Some(it) if it.stage == Rebooting => NodeState::Blocked(WaitReason::Rebooting(name)),
-            Some(_) if cx.facts.node(&name).boot_id.known().is_none() => NodeState::Blocked(WaitReason::StateUnknown(name)),
+            Some(_) if cx.facts.node(&name).boot_id.known().is_none() => {
+                NodeState::Blocked(WaitReason::StateUnknown(name))
+            }
             Some(_) => NodeState::Pending,
         }
     }
 
     fn admission_blocker(&self, cx: Context<'_>, node: &DesiredNode) -> Option<WaitReason> {
         let Context { facts, desired, .. } = cx;
-        let unknown = node.holds_etcd().then(|| facts.member_list().err()).flatten();
+        let unknown = node
+            .holds_etcd()
+            .then(|| facts.member_list().err())
+            .flatten();
         let unhealthy = || rollout::unhealthy_peer(cx, node).filter(|_| node.is_server());
         let downtime = || downtime(facts, desired, node).filter(|_| !self.accept_downtime);
         unknown.or_else(unhealthy).or_else(downtime)
@@ -140,7 +161,8 @@ impl Rollout for NodeMaintenance {
     }
 
     fn needs_drain(&self, cx: Context<'_>, node: &DesiredNode) -> bool {
-        is_drained_for_reboot(cx.desired, node) && self.node(&node.name).is_some_and(|it| it.stage == Pending)
+        is_drained_for_reboot(cx.desired, node)
+            && self.node(&node.name).is_some_and(|it| it.stage == Pending)
     }
 
     fn checks_storage(&self, _: &DesiredNode) -> bool {
@@ -148,25 +170,47 @@ impl Rollout for NodeMaintenance {
     }
 
     fn act(&self, cx: Context<'_>, node: &DesiredNode) -> Option<Decision> {
-        let reboot = || attempt(cx, vec![Step::Reboot { node: node.name.clone() }]);
+        let reboot = || {
+            attempt(
+                cx,
+                vec![Step::Reboot {
+                    node: node.name.clone(),
+                }],
+            )
+        };
         let restarts = self.batches.iter().flatten().map(|it| it.name.clone());
         let decision = rollout::transfer_leadership(cx, node, &restarts.collect());
-        Some(rollout::after_storage_check(self, cx, node, decision.unwrap_or_else(reboot)))
+        Some(rollout::after_storage_check(
+            self,
+            cx,
+            node,
+            decision.unwrap_or_else(reboot),
+        ))
     }
 
     fn health_blockers(&self, cx: Context<'_>, batch: &[&DesiredNode]) -> Vec<WaitReason> {
         let Context { facts, desired, .. } = cx;
         let blocker = |node: &&DesiredNode| {
             let (name, known) = (node.name.clone(), facts.node(&node.name));
-            let has_kubelet = desired.distribution == Distribution::Kubeadm && node.runs_workloads();
-            if node.holds_etcd() && !facts.member(&node.peer_url).is_some_and(|it| it.is_healthy()) {
+            let has_kubelet =
+                desired.distribution == Distribution::Kubeadm && node.runs_workloads();
+            if node.holds_etcd()
+                && !facts
+                    .member(&node.peer_url)
+                    .is_some_and(|it| it.is_healthy())
+            {
                 Some(WaitReason::MemberNotServing { name: name.0 })
             } else if node.control_plane && serves(facts, desired, node) != Some(true) {
                 Some(WaitReason::ApiNotReady(name))
-            } else if has_kubelet && !(known.kubelet_healthy.is(&true) && known.node_ready.is(&true)) {
+            } else if has_kubelet
+                && !(known.kubelet_healthy.is(&true) && known.node_ready.is(&true))
+            {
                 Some(WaitReason::NodeNotReady(name))
             } else {
-                let runs = known.balancer.known().is_some_and(|it| it.running && it.current);
+                let runs = known
+                    .balancer
+                    .known()
+                    .is_some_and(|it| it.running && it.current);
                 (node.balancer && !runs).then_some(WaitReason::BalancerOutdated(name))
             }
         };
@@ -174,11 +218,22 @@ impl Rollout for NodeMaintenance {
     }
 
     fn put_back(&self, cx: Context<'_>, node: &DesiredNode) -> Option<Decision> {
-        let listed = || rollout::wait_for_balancers(cx, node, Backend::Listed).filter(|_| node.control_plane);
+        let listed = || {
+            rollout::wait_for_balancers(cx, node, Backend::Listed).filter(|_| node.control_plane)
+        };
         let stage = self.node(&node.name)?.stage;
-        let is_cordoned = is_drained_for_reboot(cx.desired, node) && (Drained..Uncordoned).contains(&stage);
+        let is_cordoned =
+            is_drained_for_reboot(cx.desired, node) && (Drained..Uncordoned).contains(&stage);
         listed().or_else(|| {
-            let uncordon = |via| attempt(cx, vec![Step::Uncordon { node: node.name.clone(), via }]);
+            let uncordon = |via| {
+                attempt(
+                    cx,
+                    vec![Step::Uncordon {
+                        node: node.name.clone(),
+                        via,
+                    }],
+                )
+            };
             is_cordoned.then(|| rollout::via_peer(cx, node, uncordon))
         })
     }

@@ -41,7 +41,12 @@ pub async fn uncordon(session: &Session<'_>, args: UncordonArgs) -> Outcome<Exit
 }
 
 /// `verb` begins the question. Without one, the command disrupts nothing and does not ask.
-async fn run(session: &Session<'_>, mut request: MaintenanceRequest, args: &DryRunArgs, verb: Option<&str>) -> Outcome<Exit> {
+async fn run(
+    session: &Session<'_>,
+    mut request: MaintenanceRequest,
+    args: &DryRunArgs,
+    verb: Option<&str>,
+) -> Outcome<Exit> {
     let (context, mut client) = session.open().await?;
     if request.nodes.is_empty() && request.cluster.is_empty() {
         request.cluster = resolve_cluster(&context, &client, None).await?;

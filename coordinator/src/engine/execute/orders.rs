@@ -15,8 +15,8 @@ use crate::engine::state::{ClusterRecord, OrderRecord, desired, load_balancer};
 
 use quorate_planner::controllers::virtual_ip;
 use quorate_planner::model::{
-    Address, DRAIN_SECONDS, DesiredState, Facts, MANIFEST_WAIT_SECONDS, Maintenance, MembershipStep, NodeName,
-    Step, StepKind,
+    Address, DRAIN_SECONDS, DesiredState, Facts, MANIFEST_WAIT_SECONDS, Maintenance,
+    MembershipStep, NodeName, Step, StepKind,
 };
 use quorate_planner::operations::renewal;
 use quorate_proto::kubeadm::node_endpoint;
@@ -128,7 +128,10 @@ impl<'a> OrderBuilder<'a> {
     }
 
     fn maintains(&self, action: Maintenance) -> bool {
-        self.record.active.maintenance().is_some_and(|it| it.action == action)
+        self.record
+            .active
+            .maintenance()
+            .is_some_and(|it| it.action == action)
     }
 
     fn step_action(&self, step: &Step) -> Option<Action> {
@@ -252,7 +255,13 @@ impl<'a> OrderBuilder<'a> {
                 only_temporary: !self.maintains(Maintenance::Uncordon),
             }),
             Step::Reboot { node } => Action::Reboot(Reboot {
-                boot_id: self.record.active.maintenance()?.node(node)?.boot_id.clone(),
+                boot_id: self
+                    .record
+                    .active
+                    .maintenance()?
+                    .node(node)?
+                    .boot_id
+                    .clone(),
             }),
             Step::TransferLeadership {
                 leader, transferee, ..

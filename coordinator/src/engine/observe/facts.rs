@@ -173,8 +173,13 @@ fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>
             load_balancer::local_proxy(&sources.record.spec, members).digest
         })
     }));
-    facts.kubelet_healthy = Observed::Known(report.kube.as_ref().is_some_and(|it| it.kubelet_healthy));
-    let boot_id = report.host.as_ref().map(|it| &it.boot_id).filter(|it| !it.is_empty());
+    facts.kubelet_healthy =
+        Observed::Known(report.kube.as_ref().is_some_and(|it| it.kubelet_healthy));
+    let boot_id = report
+        .host
+        .as_ref()
+        .map(|it| &it.boot_id)
+        .filter(|it| !it.is_empty());
     facts.boot_id = boot_id.cloned().map_or(Observed::Unknown, Observed::Known);
     facts.markers = Observed::Known(markers);
     facts.endpoint = endpoint::endpoint(report, sources.desired.node_local);

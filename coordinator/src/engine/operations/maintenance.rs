@@ -10,7 +10,9 @@ use super::refusals::busy;
 use crate::engine::execute::Context;
 use crate::engine::observe::View;
 use crate::engine::state::{ClusterRecord, OrderRecord};
-use quorate_planner::model::{ActiveOperation, Decision, Maintenance, MaintenanceStage, NodeMaintenance, StepKind};
+use quorate_planner::model::{
+    ActiveOperation, Decision, Maintenance, MaintenanceStage, NodeMaintenance, StepKind,
+};
 use quorate_proto::v1::Problem;
 
 #[tonic::async_trait]
@@ -26,15 +28,26 @@ impl Operation for NodeMaintenance {
 
     fn on_failure(&self, _view: &View) -> OnFailure {
         let cordoned = MaintenanceStage::Drained..MaintenanceStage::Uncordoned;
-        let nodes = self.current().iter().filter(|it| cordoned.contains(&it.stage));
+        let nodes = self
+            .current()
+            .iter()
+            .filter(|it| cordoned.contains(&it.stage));
         let names: Vec<&str> = nodes.map(|it| it.name.0.as_str()).collect();
         match self.action == Maintenance::Reboot && !names.is_empty() {
-            true => OnFailure::DiscardWithHint(format!("when they are healthy again: quorate node uncordon {}", names.join(" "))),
+            true => OnFailure::DiscardWithHint(format!(
+                "when they are healthy again: quorate node uncordon {}",
+                names.join(" ")
+            )),
             false => OnFailure::Discard,
         }
     }
 
-    async fn advance(&self, cx: &mut Context, view: &View, decision: &Decision) -> Result<Effect, Problem> {
+    async fn advance(
+        &self,
+        cx: &mut Context,
+        view: &View,
+        decision: &Decision,
+    ) -> Result<Effect, Problem> {
         if self.batches.len() <= 1 {
             return finish_if_complete(cx, view, decision).await;
         }
@@ -56,7 +69,11 @@ impl Operation for NodeMaintenance {
         ];
         let (_, stage) = stages.into_iter().find(|(step, _)| *step == order.step)?;
         let mut updated = self.clone();
-        let node = updated.batches.first_mut()?.iter_mut().find(|it| it.name.0 == order.subject)?;
+        let node = updated
+            .batches
+            .first_mut()?
+            .iter_mut()
+            .find(|it| it.name.0 == order.subject)?;
         node.stage = node.stage.max(stage);
         Some(ActiveOperation::Maintenance(updated))
     }

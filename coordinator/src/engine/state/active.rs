@@ -6,7 +6,8 @@ mod tests;
 use std::mem::discriminant;
 
 use quorate_planner::model::{
-    ActiveOperation, Drill, NodeMaintenance, OrphanRemoval, Recovery, Removal, Renewal, Rotation, Shutdown,
+    ActiveOperation, Drill, NodeMaintenance, OrphanRemoval, Recovery, Removal, Renewal, Rotation,
+    Shutdown,
 };
 use serde::{Deserialize, Serialize};
 

@@ -64,7 +64,8 @@ fn patch(node: &Value, change: Change) -> Option<Value> {
     let recorded = node["metadata"]["annotations"][ANNOTATION].as_str();
     let (needed, purpose) = match change {
         Change::Cordon(purpose) => {
-            let takes_over = purpose == Purpose::Requested && recorded == Some(Purpose::Temporary.value());
+            let takes_over =
+                purpose == Purpose::Requested && recorded == Some(Purpose::Temporary.value());
             (!cordoned || takes_over, Some(purpose.value()))
         }
         Change::Undo(purpose) => (recorded == Some(purpose.value()), None),

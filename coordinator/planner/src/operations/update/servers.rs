@@ -79,7 +79,11 @@ pub fn restarting(cx: Context<'_>) -> impl Iterator<Item = NodeName> {
     let running = cx.facts.running.iter();
     running
         .filter(|it| [StepKind::UpdateControlPlane, StepKind::UpdateNode].contains(&it.kind))
-        .filter(move |it| cx.desired.node(&it.subject).is_some_and(|it| it.control_plane))
+        .filter(move |it| {
+            cx.desired
+                .node(&it.subject)
+                .is_some_and(|it| it.control_plane)
+        })
         .filter(move |it| is_out(cx, &it.subject))
         .map(|it| it.subject.clone())
 }

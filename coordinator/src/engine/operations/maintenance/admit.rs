@@ -7,8 +7,8 @@ use crate::engine::state::{ClusterRecord, OperationKind};
 use crate::store::{Entry, Transaction};
 use quorate_planner::health::{self, reachable};
 use quorate_planner::model::{
-    ActiveOperation, Capability, DesiredNode, Distribution, MaintainedNode, Maintenance, MaintenanceStage, NodeMaintenance, NodeName,
-    WaitReason,
+    ActiveOperation, Capability, DesiredNode, Distribution, MaintainedNode, Maintenance,
+    MaintenanceStage, NodeMaintenance, NodeName, WaitReason,
 };
 use quorate_planner::operations::maintenance::downtime;
 use quorate_proto::v1::{ApplyResponse, MaintenanceAction, MaintenanceRequest, Problem};
@@ -21,8 +21,16 @@ pub struct Proposal {
     pub warnings: Vec<String>,
 }
 
-pub async fn begin(admission: &Admission<'_>, request: &MaintenanceRequest) -> Result<ApplyResponse, Problem> {
-    let Proposal { entry, maintenance, refusals, .. } = evaluate(admission, request)?;
+pub async fn begin(
+    admission: &Admission<'_>,
+    request: &MaintenanceRequest,
+) -> Result<ApplyResponse, Problem> {
+    let Proposal {
+        entry,
+        maintenance,
+        refusals,
+        ..
+    } = evaluate(admission, request)?;
     ensure_none(refusals)?;
     if maintenance.batches.is_empty() {
         return Ok(admission::nothing_to_do());
@@ -33,61 +41,104 @@ pub async fn begin(admission: &Admission<'_>, request: &MaintenanceRequest) -> R
         Maintenance::Uncordon => OperationKind::NodeUncordon,
     };
     let record = entry.value.with(ActiveOperation::Maintenance(maintenance));
-    admission.begin(kind, record, Some(entry.revision), Transaction::new()).await
+    admission
+        .begin(kind, record, Some(entry.revision), Transaction::new())
+        .await
 }
 
-pub fn evaluate(admission: &Admission<'_>, request: &MaintenanceRequest) -> Result<Proposal, Problem> {
+pub fn evaluate(
+    admission: &Admission<'_>,
+    request: &MaintenanceRequest,
+) -> Result<Proposal, Problem> {
     let action = match request.action() {
         MaintenanceAction::Reboot => Maintenance::Reboot,
         MaintenanceAction::Drain => Maintenance::Drain,
         MaintenanceAction::Uncordon => Maintenance::Uncordon,
         MaintenanceAction::Unspecified => {
-            return Err(Problem::new("invalid-action", "the request has no known action").next("use the same release of quorate as the coordinator"));
+            return Err(
+                Problem::new("invalid-action", "the request has no known action")
+                    .next("use the same release of quorate as the coordinator"),
+            );
         }
     };
     let cluster = match request.nodes.first().filter(|_| request.cluster.is_empty()) {
-        Some(node) => admission.shared.cluster_of(node).ok_or_else(|| unknown_node(node, "any cluster"))?,
+        Some(node) => admission
+            .shared
+            .cluster_of(node)
+            .ok_or_else(|| unknown_node(node, "any cluster"))?,
         None => request.cluster.clone(),
     };
     let entry = admission.idle(&cluster)?;
     let seen = Observation::of(admission.shared, &entry.value)?;
-    if let Some(node) = request.nodes.iter().find(|it| entry.value.spec.node(it).is_none()) {
+    if let Some(node) = request
+        .nodes
+        .iter()
+        .find(|it| entry.value.spec.node(it).is_none())
+    {
         return Err(unknown_node(node, &cluster));
     }
     let needs_reboot = |node: &DesiredNode| {
-        let report = admission.shared.agents.get(&node.name.0).and_then(|it| it.report);
+        let report = admission
+            .shared
+            .agents
+            .get(&node.name.0)
+            .and_then(|it| it.report);
         report.is_some_and(|it| it.host.as_ref().is_some_and(|it| it.reboot_required))
     };
     let nodes = seen.desired.nodes.iter();
     let nodes = nodes.filter(|it| request.nodes.is_empty() || request.nodes.contains(&it.name.0));
-    let nodes: Vec<&DesiredNode> = nodes.filter(|it| !request.only_required || needs_reboot(it)).collect();
-    let mut refusals: Vec<Problem> = nodes.iter().filter_map(|it| refusal(&seen, action, it)).collect();
+    let nodes: Vec<&DesiredNode> = nodes
+        .filter(|it| !request.only_required || needs_reboot(it))
+        .collect();
+    let mut refusals: Vec<Problem> = nodes
+        .iter()
+        .filter_map(|it| refusal(&seen, action, it))
+        .collect();
     let mut warnings = Vec::new();
     for node in nodes.iter().filter(|_| action == Maintenance::Reboot) {
         match downtime(&seen.facts, &seen.desired, node) {
-            Some(reason) if request.accept_downtime => warnings.push(format!("clients lose access while {} reboots: {reason}", node.name)),
+            Some(reason) if request.accept_downtime => warnings.push(format!(
+                "clients lose access while {} reboots: {reason}",
+                node.name
+            )),
             Some(reason) => refusals.push(downtime_refusal(&node.name, &reason)),
             None => {}
         }
     }
     let maintained = |node: &DesiredNode| MaintainedNode {
         name: node.name.clone(),
-        boot_id: seen.facts.node(&node.name).boot_id.known().cloned().unwrap_or_default(),
+        boot_id: seen
+            .facts
+            .node(&node.name)
+            .boot_id
+            .known()
+            .cloned()
+            .unwrap_or_default(),
         stage: MaintenanceStage::Pending,
     };
     let batches = batches(&seen, nodes).into_iter();
     let maintenance = NodeMaintenance {
         action,
-        batches: batches.map(|it| it.into_iter().map(maintained).collect()).collect(),
+        batches: batches
+            .map(|it| it.into_iter().map(maintained).collect())
+            .collect(),
         accept_downtime: request.accept_downtime,
         without_storage: request.without_storage,
     };
-    Ok(Proposal { entry, seen, maintenance, refusals, warnings })
+    Ok(Proposal {
+        entry,
+        seen,
+        maintenance,
+        refusals,
+        warnings,
+    })
 }
 
 /// Servers and load balancers go one at a time, and the workers follow as they do in an upgrade.
 fn batches<'a>(seen: &Observation, nodes: Vec<&'a DesiredNode>) -> Vec<Vec<&'a DesiredNode>> {
-    let (single, mut workers): (Vec<_>, Vec<_>) = nodes.into_iter().partition(|it| it.is_server() || it.balancer);
+    let (single, mut workers): (Vec<_>, Vec<_>) = nodes
+        .into_iter()
+        .partition(|it| it.is_server() || it.balancer);
     // A storage check approves one node, on the condition that all others run.
     let size = match seen.desired.storage {
         true => 1,
@@ -103,22 +154,39 @@ fn batches<'a>(seen: &Observation, nodes: Vec<&'a DesiredNode>) -> Vec<Vec<&'a D
 fn refusal(seen: &Observation, action: Maintenance, node: &DesiredNode) -> Option<Problem> {
     let Observation { facts, desired, .. } = seen;
     let (name, known) = (&node.name, facts.node(&node.name));
-    let refused = |code, what: String, next: String| Some(Problem::new(code, what).at(name.0.clone()).next(next));
+    let refused = |code, what: String, next: String| {
+        Some(Problem::new(code, what).at(name.0.clone()).next(next))
+    };
     // A control plane drains and uncordons on the node's behalf.
     let runs_on = match action {
         Maintenance::Reboot => name.clone(),
-        Maintenance::Drain | Maintenance::Uncordon => health::api_control_plane(facts, desired).unwrap_or_else(|| name.clone()),
+        Maintenance::Drain | Maintenance::Uncordon => {
+            health::api_control_plane(facts, desired).unwrap_or_else(|| name.clone())
+        }
     };
-    let is_kubernetes = desired.distribution == Distribution::Kubeadm && reachable::belongs(facts, node);
+    let is_kubernetes =
+        desired.distribution == Distribution::Kubeadm && reachable::belongs(facts, node);
     if action != Maintenance::Reboot && !is_kubernetes {
-        return refused("refused-role", format!("{name} is not a Kubernetes node, so it has no pods"), "leave it out".to_owned());
+        return refused(
+            "refused-role",
+            format!("{name} is not a Kubernetes node, so it has no pods"),
+            "leave it out".to_owned(),
+        );
     }
     if action == Maintenance::Reboot && known.boot_id.known().is_none() {
         let what = format!("{name} cannot be rebooted: its agent is not connected");
-        return refused("refused-unreachable", what, "name the other nodes, or retry when it is back".to_owned());
+        return refused(
+            "refused-unreachable",
+            what,
+            "name the other nodes, or retry when it is back".to_owned(),
+        );
     }
     let too_old = facts.missing_capability(&runs_on, Capability::Update)?;
-    refused("refused-agent-too-old", too_old.to_string(), format!("upgrade the quorate-agent package on {runs_on}"))
+    refused(
+        "refused-agent-too-old",
+        too_old.to_string(),
+        format!("upgrade the quorate-agent package on {runs_on}"),
+    )
 }
 
 fn downtime_refusal(node: &NodeName, reason: &WaitReason) -> Problem {
@@ -133,5 +201,9 @@ fn downtime_refusal(node: &NodeName, reason: &WaitReason) -> Problem {
 }
 
 fn unknown_node(node: &str, cluster: &str) -> Problem {
-    Problem::new("not-found-node", format!("{node:?} is not a node of {cluster}")).next("list the nodes: quorate nodes")
+    Problem::new(
+        "not-found-node",
+        format!("{node:?} is not a node of {cluster}"),
+    )
+    .next("list the nodes: quorate nodes")
 }

@@ -11,15 +11,25 @@ pub fn plan(admission: &Admission<'_>, request: &MaintenanceRequest) -> PlanMain
     let proposal = match evaluate(admission, request) {
         Ok(proposal) => proposal,
         Err(problem) => {
-            return PlanMaintenanceResponse { refusals: vec![problem], ..PlanMaintenanceResponse::default() };
+            return PlanMaintenanceResponse {
+                refusals: vec![problem],
+                ..PlanMaintenanceResponse::default()
+            };
         }
     };
     let batches = &proposal.maintenance.batches;
     PlanMaintenanceResponse {
         cluster: proposal.entry.value.name.clone(),
         revision: proposal.entry.value.revision,
-        nodes: batches.iter().flatten().map(|it| it.name.0.clone()).collect(),
-        stages: batches.iter().flat_map(|it| stages(&proposal, it)).collect(),
+        nodes: batches
+            .iter()
+            .flatten()
+            .map(|it| it.name.0.clone())
+            .collect(),
+        stages: batches
+            .iter()
+            .flat_map(|it| stages(&proposal, it))
+            .collect(),
         warnings: proposal.warnings,
         refusals: proposal.refusals,
     }
@@ -37,7 +47,15 @@ fn stages(proposal: &Proposal, batch: &[MaintainedNode]) -> Vec<PlanStage> {
         let nodes = batch.iter().filter_map(|it| desired.node(&it.name));
         let nodes = nodes.filter(|node| always || is_drained_for_reboot(desired, node));
         let row = kind.properties();
-        PlanStage { steps: nodes.map(|it| plan::step(&it.name.0, row.action, row.description.to_owned())).collect() }
+        PlanStage {
+            steps: nodes
+                .map(|it| plan::step(&it.name.0, row.action, row.description.to_owned()))
+                .collect(),
+        }
     };
-    kinds.iter().map(stage).filter(|it| !it.steps.is_empty()).collect()
+    kinds
+        .iter()
+        .map(stage)
+        .filter(|it| !it.steps.is_empty())
+        .collect()
 }

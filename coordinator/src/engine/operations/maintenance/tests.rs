@@ -38,14 +38,22 @@ fn is_cordoned(world: &World, node: &str) -> bool {
 async fn each_node_is_back_in_service_before_the_next_reboots() {
     let (world, _, engine) = bootstrap(World::new(&FOUR), three_machines()).await;
     let since = world.state().done.len();
-    run(&engine, request(MaintenanceAction::Reboot, &[])).await.expect("admitted");
+    run(&engine, request(MaintenanceAction::Reboot, &[]))
+        .await
+        .expect("admitted");
     assert_eq!(recipients(&world, "reboot"), FOUR);
     let orders = orders_since(&world, since);
     let kinds = orders.iter().filter_map(|it| it.split(' ').next());
-    let kinds: Vec<&str> = kinds.filter(|it| ["drain-node", "reboot", "uncordon-node"].contains(it)).collect();
+    let kinds: Vec<&str> = kinds
+        .filter(|it| ["drain-node", "reboot", "uncordon-node"].contains(it))
+        .collect();
     assert_eq!(kinds, ["drain-node", "reboot", "uncordon-node"].repeat(4));
     let of_worker = orders.iter().filter(|it| *it == "configure-local-proxy n4");
-    assert_eq!(of_worker.count(), 6, "each control plane leaves and returns once: {orders:?}");
+    assert_eq!(
+        of_worker.count(),
+        6,
+        "each control plane leaves and returns once: {orders:?}"
+    );
     assert!(FOUR.iter().all(|it| !is_cordoned(&world, it)));
 }
 
@@ -54,7 +62,10 @@ async fn a_reboot_that_costs_the_endpoint_or_the_quorum_is_refused() {
     let (world, _, engine) = bootstrap(World::new(&FOUR), cluster("")).await;
     let reboot = |node| request(MaintenanceAction::Reboot, &[node]);
     assert_code(run(&engine, reboot("n1")).await, "refused-downtime");
-    let accepted = MaintenanceRequest { accept_downtime: true, ..reboot("n1") };
+    let accepted = MaintenanceRequest {
+        accept_downtime: true,
+        ..reboot("n1")
+    };
     run(&engine, accepted).await.expect("admitted");
     power_off(&world, &["n3"]).await;
     assert_code(run(&engine, reboot("n2")).await, "refused-quorum");
@@ -66,10 +77,23 @@ async fn a_reboot_that_costs_the_endpoint_or_the_quorum_is_refused() {
 #[tokio::test(start_paused = true)]
 async fn a_node_stays_drained_until_it_is_uncordoned() {
     let (world, _, engine) = bootstrap(World::new(&FOUR), cluster("")).await;
-    run(&engine, request(MaintenanceAction::Drain, &["n4"])).await.expect("admitted");
+    run(&engine, request(MaintenanceAction::Drain, &["n4"]))
+        .await
+        .expect("admitted");
     assert!(is_cordoned(&world, "n4"));
-    run(&engine, request(MaintenanceAction::Uncordon, &["n4"])).await.expect("admitted");
+    run(&engine, request(MaintenanceAction::Uncordon, &["n4"]))
+        .await
+        .expect("admitted");
     assert!(!is_cordoned(&world, "n4"));
-    let required = MaintenanceRequest { only_required: true, ..request(MaintenanceAction::Reboot, &[]) };
-    assert!(engine.maintain_nodes(WHO, required).await.expect("admitted").nothing_to_do);
+    let required = MaintenanceRequest {
+        only_required: true,
+        ..request(MaintenanceAction::Reboot, &[])
+    };
+    assert!(
+        engine
+            .maintain_nodes(WHO, required)
+            .await
+            .expect("admitted")
+            .nothing_to_do
+    );
 }
