@@ -6,7 +6,7 @@ use crate::host::tool::Tool;
 use crate::host::{machine, service};
 use crate::kube::local_api_server::is_control_plane;
 use crate::kubeadm::kubelet;
-use quorate_proto::v1::{Problem, Reboot};
+use quorate_proto::v1::Reboot;
 
 const UNIT: &str = "quorate-reboot";
 /// Leaves time to journal the result and to send it.

@@ -105,6 +105,8 @@ mod tests {
             configured_nodes: [("n".to_owned(), "d".to_owned())].into(),
             stopped: "c".to_owned(),
             images: "a".to_owned(),
+            files: "f".to_owned(),
+            prepared_update: "u".to_owned(),
             etcd_servers: vec!["e".to_owned()],
             local_proxy: "x".to_owned(),
             packages: "k".to_owned(),

@@ -36,7 +36,7 @@ const ALLOWED_WHEN_SUPERSEDED: [&str; 4] = [
 
 const OPERATOR: &str = "/quorate.v1.Operator/";
 
-pub const METHODS: [(&str, Allowed); 49] = [
+pub const METHODS: [(&str, Allowed); 51] = [
     ("/quorate.v1.Enrollment/Enroll", Allowed::Anybody),
     ("/quorate.v1.Agent/Session", Allowed::Agents),
     ("/quorate.v1.Agent/FetchArtifact", Allowed::Agents),

@@ -51,6 +51,9 @@ const fn real_ms(action: &Action) -> u64 {
         Action::SignClient(_) => 20,
         Action::Check(_) => 500,
         // The API server reloads the key pair by itself, and a handshake verifies it.
+        Action::WriteFiles(_) | Action::UncordonNode(_) | Action::Reboot(_) => 100,
+        Action::PrepareUpdate(_) | Action::UpdateNode(_) => 10_000,
+        Action::UpdateControlPlane(_) | Action::UpdateCluster(_) => 30_000,
         Action::SetServingNames(_) => 500,
         Action::ProbeEndpoint(_) | Action::ProbeVirtualIp(_) | Action::TryPorts(_) => 100,
         // Three objects are updated, and the controller manager signs one of them.
