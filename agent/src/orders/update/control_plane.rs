@@ -169,16 +169,21 @@ async fn converge(
         context.say("stopping kube-apiserver");
         stop::api_server_for_restart(context).await?;
     }
-    for pod in CONTROL_PLANE {
-        let Some(text) = wanted.get(pod) else {
-            continue;
-        };
-        if differs(pod) {
-            context.say(format!("restarting {pod}"));
-            let old = containers::ids(pod).await?;
+    for pod in CONTROL_PLANE
+        .into_iter()
+        .filter(|it| wanted.contains_key(*it))
+    {
+        // The kubelet waits over ten seconds before it starts the successor of a static pod, so the controllers are replaced together.
+        let is_controller = |name: &str| Component::ALL.iter().any(|it| it.name() == name);
+        let together = wanted
+            .iter()
+            .filter(|(name, _)| *name == pod || (is_controller(pod) && is_controller(name)));
+        for (name, text) in together.filter(|(name, _)| differs(name)) {
+            context.say(format!("restarting {name}"));
+            let old = containers::ids(name).await?;
             rollback.record.replaced.extend(old);
             rollback.save()?;
-            files::write_atomic(&manifest(context, pod), text.as_bytes(), 0o600)?;
+            files::write_atomic(&manifest(context, name), text.as_bytes(), 0o600)?;
         }
         let replaced = &rollback.record.replaced;
         wait::until_started(context, pod, &[pod], async || {

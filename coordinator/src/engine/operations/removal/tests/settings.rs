@@ -127,6 +127,7 @@ async fn documents_that_an_earlier_release_stored_only_warn() {
 
     let mut record = cluster_record(&engine);
     record.spec.cluster.kubeadm_documents = vec![OLD.to_owned()];
+    record.uploaded_documents = None;
     let put = Transaction::new().put(Key::cluster("c"), &record);
     engine.shared.store.commit(put).await.expect("stored");
     let plan = plan_file(&engine, file()).await;
