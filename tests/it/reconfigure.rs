@@ -80,9 +80,14 @@ fn roll_out(fleet: &Fleet, text: &str, program: &str, kept: &[&str]) -> Result<(
 }
 
 fn audit_policy(fleet: &Fleet) -> Result<()> {
-    let policy = format!(
-        "{{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{{level: Metadata, resources: [{{resources: [configmaps], resourceNames: [{AUDITED}]}}]}}]}}"
-    );
+    let policy = serde_json::json!({
+        "apiVersion": "audit.k8s.io/v1",
+        "kind": "Policy",
+        "rules": [{
+            "level": "Metadata",
+            "resources": [{"resources": ["configmaps"], "resourceNames": [AUDITED]}],
+        }],
+    });
     let settings = format!(
         "{ARGUMENT}, {{name: audit-policy-file, value: {POLICY_FILE}}}, {{name: audit-log-path, value: /var/log/audit/api.log}}]
       extraVolumes:

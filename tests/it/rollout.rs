@@ -1,6 +1,4 @@
 //! Upgrades a running cluster under load, and rolls back a change that breaks the API server.
-//!
-//! The steps are also part of [`crate::lifecycle`]. They need the control planes [`MEMBERS`] and the worker w1.
 
 use crate::formation::{ensure_voters, hosts, says_nothing_to_do};
 use crate::kubernetes::{FORM, all_ready};

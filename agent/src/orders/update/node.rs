@@ -17,12 +17,14 @@ use crate::orders::install::packages::required;
 use crate::orders::install::update::{self as software, Scope};
 use crate::orders::kubeadm::control_plane::stop;
 use crate::state::rollback::{Part, Rollback};
+use quorate_proto::kubeadm::ours::CERTIFICATES;
 use quorate_proto::v1::{Install, Problem, UpdateNode};
 use serde_json::Value;
 use std::time::Duration;
 
 /// An API server returns a Node within milliseconds.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const NO_CERTIFICATES: &str = "/run/quorate-agent/no-certificates";
 
 pub async fn run(context: &Context, order: &UpdateNode) -> Done {
     let install = order.install.as_ref();
@@ -61,7 +63,12 @@ async fn update(
     rollback.keep(&context.paths.at(containerd::CONFIG))?;
     node_files::update(context, order.files.as_ref(), rollback)?;
     software::install(context, install, Scope::All, rollback).await?;
-    let generated = command::dry_run(context, &["kubelet-start"], &config.for_init()).await?;
+    // kubeadm takes a worker's CA certificate, which has no key, for an incomplete external CA. It is therefore shown no certificates.
+    let text = config.for_certificates(NO_CERTIFICATES);
+    let mut generated = command::dry_run(context, &["kubelet-start"], &text).await?;
+    for text in generated.values_mut() {
+        *text = text.replace(NO_CERTIFICATES, CERTIFICATES);
+    }
     if !generated.contains_key("config.yaml") {
         return Err(Problem::new(
             "kubeadm-failed",

@@ -3,7 +3,7 @@
 use crate::health::{installed, joined};
 use crate::model::{
     Capability, DesiredNode, DesiredState, Facts, MembershipDecision, MembershipStep, Step,
-    WaitReason,
+    StepKind, WaitReason,
 };
 
 /// Whether the node has imported another set of archives than the desired one.
@@ -34,6 +34,28 @@ pub(super) fn is_import(step: &Step) -> bool {
             ..
         }
     )
+}
+
+/// An import keeps the disk busy enough to slow etcd down. On several running members at once, that fails clients' requests.
+pub(super) fn one_control_plane_at_a_time(
+    facts: &Facts,
+    desired: &DesiredState,
+    steps: &mut Vec<Step>,
+) {
+    let serving = |it: &&DesiredNode| facts.node(&it.name).is_marked(|it| it.finished);
+    let serving: Vec<_> = desired
+        .control_planes()
+        .filter(serving)
+        .map(|it| &it.name)
+        .collect();
+    let mut taken = serving
+        .iter()
+        .any(|it| facts.is_running(StepKind::Install, it));
+    steps.retain(|step| {
+        !(is_import(step)
+            && serving.contains(&step.subject())
+            && std::mem::replace(&mut taken, true))
+    });
 }
 
 /// Whether a node has yet to get its images. Add-ons wait for that, since a corrected image may be what they need.
