@@ -284,7 +284,7 @@ pub(crate) mod tests {
         let changes = [
             "Enroll", "Renew", "Apply", "Create", "Revoke", "Add", "Sign", "Rotate", "RollBack",
             "Drop", "Repair", "Set", "Send", "Export", "Remove", "Recover", "Run", "Cancel",
-            "ReadLogs",
+            "ReadLogs", "Maintain",
         ];
         for path in described() {
             let method = path.rsplit('/').next().unwrap();

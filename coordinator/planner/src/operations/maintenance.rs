@@ -20,11 +20,12 @@ use std::collections::BTreeMap;
 impl Operation for NodeMaintenance {
     fn next(&self, cx: Context<'_>) -> Decision {
         let mut decision = match self.action {
-            Maintenance::Reboot => return self.reboot(cx),
-            Maintenance::Drain => self.each(cx, Drained, |node, via| Step::Drain { node, via }),
-            Maintenance::Uncordon => {
-                self.each(cx, Uncordoned, |node, via| Step::Uncordon { node, via })
-            }
+            Maintenance::Reboot => return reboot(self, cx),
+            Maintenance::Drain => each(self, cx, Drained, |node, via| Step::Drain { node, via }),
+            Maintenance::Uncordon => each(self, cx, Uncordoned, |node, via| Step::Uncordon {
+                node,
+                via,
+            }),
         };
         decision.steps.retain(|step| cx.can_start(step));
         decision
@@ -48,42 +49,44 @@ impl Operation for NodeMaintenance {
     }
 }
 
-impl NodeMaintenance {
-    /// Runs one step for each node of the batch that has not reached `stage`.
-    fn each(
-        &self,
-        cx: Context<'_>,
-        stage: MaintenanceStage,
-        step: fn(NodeName, NodeName) -> Step,
-    ) -> Decision {
-        let mut decision = Decision::default();
-        for node in self.current().iter().filter(|it| it.stage < stage) {
-            let run = match health::api_control_plane(cx.facts, cx.desired) {
-                Some(via) => Decision::run([step(node.name.clone(), via)]),
-                None => Decision::wait([WaitReason::NoHealthyMember]),
-            };
-            let checks = stage == Drained && !self.without_storage;
-            let check = checks.then(|| safety::storage::check(cx, &node.name));
-            decision.merge(check.flatten().unwrap_or(run));
-        }
-        decision.advance_if_idle(Advance::Complete)
-    }
-
-    fn reboot(&self, cx: Context<'_>) -> Decision {
-        let Context { facts, desired, .. } = cx;
-        let mut decision = rollout::next(self, cx);
-        // A node's state is unknown for a moment after each step there, which must not put the rebooting one back in the load balancers.
-        let is_down = |it: &DesiredNode| {
-            !facts.node(&it.name).connected || serves(facts, desired, it) == Some(false)
+/// Runs one step for each node of the batch that has not reached `stage`.
+fn each(
+    maintenance: &NodeMaintenance,
+    cx: Context<'_>,
+    stage: MaintenanceStage,
+    step: fn(NodeName, NodeName) -> Step,
+) -> Decision {
+    let mut decision = Decision::default();
+    for node in maintenance.current().iter().filter(|it| it.stage < stage) {
+        let run = match health::api_control_plane(cx.facts, cx.desired) {
+            Some(via) => Decision::run([step(node.name.clone(), via)]),
+            None => Decision::wait([WaitReason::NoHealthyMember]),
         };
-        for node in self.current().iter().filter(|it| !has_rebooted(facts, it)) {
-            let mut others = desired.control_planes().filter(|it| it.name != node.name);
-            if others.any(|it| !is_down(it)) {
-                decision.out_of_balancers.insert(node.name.clone());
-            }
-        }
-        decision
+        let checks = stage == Drained && !maintenance.without_storage;
+        let check = checks.then(|| safety::storage::check(cx, &node.name));
+        decision.merge(check.flatten().unwrap_or(run));
     }
+    decision.advance_if_idle(Advance::Complete)
+}
+
+fn reboot(maintenance: &NodeMaintenance, cx: Context<'_>) -> Decision {
+    let Context { facts, desired, .. } = cx;
+    let mut decision = rollout::next(maintenance, cx);
+    // A node's state is unknown for a moment after each step there, which must not put the rebooting one back in the load balancers.
+    let is_down = |it: &DesiredNode| {
+        !facts.node(&it.name).connected || serves(facts, desired, it) == Some(false)
+    };
+    for node in maintenance
+        .current()
+        .iter()
+        .filter(|it| !has_rebooted(facts, it))
+    {
+        let mut others = desired.control_planes().filter(|it| it.name != node.name);
+        if others.any(|it| !is_down(it)) {
+            decision.out_of_balancers.insert(node.name.clone());
+        }
+    }
+    decision
 }
 
 /// A report from the new boot is the proof. An uncordon has followed one.

@@ -253,7 +253,10 @@ async fn the_upgrade_survives_a_coordinator_restart_at_every_step() {
     let (world, store, mut engine) = formed(1).await;
     let operation = begin_apply(&engine, cluster(NEW, 1, "")).await;
     let mut seen = 0;
-    let count = || world.state().received.len() + world.state().done.len();
+    let count = || {
+        let state = world.state();
+        state.received.len() + state.done.len()
+    };
     for _ in 0..300 {
         until("a step", || {
             count() > seen || has_finished(&engine, &operation)
