@@ -87,7 +87,8 @@ fn audit_policy(fleet: &Fleet) -> Result<()> {
             "level": "Metadata",
             "resources": [{"resources": ["configmaps"], "resourceNames": [AUDITED]}],
         }],
-    });
+    })
+    .to_string();
     let settings = format!(
         "{ARGUMENT}, {{name: audit-policy-file, value: {POLICY_FILE}}}, {{name: audit-log-path, value: /var/log/audit/api.log}}]
       extraVolumes:
