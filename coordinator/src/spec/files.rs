@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_normalized_paths_that_nobody_owns_are_accepted() {
+    fn only_normalized_and_unmanaged_paths_are_accepted() {
         for path in [
             "/etc/kubernetes/audit.yaml",
             "/etc/kubernetes/pki/oidc-ca.crt",

@@ -31,7 +31,7 @@ pub async fn patch_new_deployment(context: &Context) -> Result<(), Problem> {
     let (mut api, path) = (Api::new(&context.paths)?, Workload::coredns().path());
     let deployment = api.get(&path).await?;
     if let Some(mut patch) = deployment.as_ref().and_then(placement::deployment_patch) {
-        // The controller is writing the status of the new Deployment, and nobody has edited it yet.
+        // The controller is writing the status of the new Deployment, which has not been edited yet.
         patch["metadata"] = json!({});
         api.merge(&path, &patch).await?;
     }

@@ -11,7 +11,7 @@ pub fn holders<'a>(facts: &Facts, desired: &'a DesiredState) -> Vec<&'a DesiredN
     desired.balancers().filter(holds).collect()
 }
 
-/// Whether a new keepalived must wait for the running ones to list it as a peer. It would otherwise hear nobody, and take the address.
+/// Whether a new keepalived must wait for the running ones to list it as a peer. It would otherwise hear no peer, and take the address.
 pub fn awaits_peers(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> bool {
     let is_outdated = |peer: &DesiredNode| {
         let known = facts.node(&peer.name);

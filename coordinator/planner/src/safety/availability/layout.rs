@@ -133,15 +133,15 @@ fn serving(desired: &DesiredState, around: &Surroundings, facts: Option<&Facts>)
             .filter(|node| facts.is_none_or(|it| health::serves(it, desired, node) == Some(true)));
         groups.insert(Part::ApiServers, Group::any_of(serving));
     }
-    let carriers: Option<Vec<&DesiredNode>> = match &host {
+    let candidates: Option<Vec<&DesiredNode>> = match &host {
         Host::Machine(name) => Some(desired.node(name).into_iter().collect()),
         Host::VirtualIp => Some(desired.balancers().collect()),
         Host::Unverified(names) => Some(names.iter().filter_map(|it| desired.node(it)).collect()),
         Host::External => None,
     };
-    if let Some(mut carriers) = carriers {
-        carriers.retain(|node| facts.is_none_or(|it| carries(it, desired, &host, node)));
-        groups.insert(Part::Endpoint, Group::any_of(carriers.into_iter()));
+    if let Some(mut candidates) = candidates {
+        candidates.retain(|node| facts.is_none_or(|it| carries(it, desired, &host, node)));
+        groups.insert(Part::Endpoint, Group::any_of(candidates.into_iter()));
     }
     let unverified = matches!(host, Host::Unverified(_)).then_some(Part::Endpoint);
     Layout {
