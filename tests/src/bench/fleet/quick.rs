@@ -1,5 +1,8 @@
 //! Compares a small fleet's costs with `recorded.json`, as ratios that hold on any machine.
 //!
+//! The unit is a status call, which system calls and a busy machine slow down as much as the other work. A handshake in memory is
+//! hardly affected by either, so only the status call itself is compared with it, and with more room.
+//!
 //! When a ratio changes for a good reason, replace that file with the output of `tests/run bench fleet --quick`. The
 //! values are from an unoptimized build, as the tests use.
 
@@ -79,21 +82,23 @@ pub fn measure() -> Result<Vec<Ratio>> {
         "KiB of memory a session",
         session_kib(&mut fleet, first, more)?,
     );
-    let handshake = handshake()?.as_secs_f64();
     let reconnects = cpu(&fleet, || {
         let names = || more.iter().map(|node| node.name.as_str());
         (0..REDIALS).try_for_each(|_| fleet.redial(names()))
     })?;
-    let reconnect = reconnects / (REDIALS * MORE) as f64;
-    take("CPU of a reconnect, in handshakes", reconnect / handshake);
     apply(&fleet, &nodes[..CONTROL_PLANES])?;
     let order = cpu(&fleet, || ask(&fleet))? / ORDERS as f64;
-    take("CPU of an order, in handshakes", order / handshake);
     let call = cpu(&fleet, || call(&fleet))? / CALLS as f64;
-    take("CPU of a status, in handshakes", call / handshake);
+    take(
+        "CPU of a status, in handshakes",
+        call / handshake()?.as_secs_f64(),
+    );
+    let reconnect = reconnects / (REDIALS * MORE) as f64;
+    take("CPU of a reconnect, in status calls", reconnect / call);
+    take("CPU of an order, in status calls", order / call);
     let few = cpu(&fleet, || apply(&fleet, first))? / (FIRST - CONTROL_PLANES) as f64;
     let many = cpu(&fleet, || apply(&fleet, &nodes))? / MORE as f64;
-    take("CPU of a join, in handshakes", many / handshake);
+    take("CPU of a join, in status calls", many / call);
     take("CPU of a join, of that in a small cluster", many / few);
     let operator = fleet.operator.clone();
     let check = cpu(&fleet, || {
@@ -102,8 +107,8 @@ pub fn measure() -> Result<Vec<Ratio>> {
             .map(drop)
     })?;
     take(
-        "CPU of a node's check, in handshakes",
-        check / nodes.len() as f64 / handshake,
+        "CPU of a node's check, in status calls",
+        check / nodes.len() as f64 / call,
     );
     Ok(ratios)
 }
