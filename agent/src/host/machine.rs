@@ -11,8 +11,13 @@ pub fn machine_id(paths: &Paths) -> String {
     read_trimmed(paths, "/etc/machine-id")
 }
 
+/// Prefers the copy that the agent's unit makes outside its sandbox.
 pub fn boot_id(paths: &Paths) -> String {
-    read_trimmed(paths, "/proc/sys/kernel/random/boot_id")
+    let copy = read_trimmed(paths, "/run/quorate-agent/boot_id");
+    match copy.is_empty() {
+        true => read_trimmed(paths, "/proc/sys/kernel/random/boot_id"),
+        false => copy,
+    }
 }
 
 /// Returns an empty string, which means unknown, if the file cannot be read.

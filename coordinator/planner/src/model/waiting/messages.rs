@@ -209,7 +209,10 @@ impl fmt::Display for WaitReason {
                 f,
                 "{node} cannot be reached and is stopped when it reconnects"
             ),
-            Rebooting(node) => write!(f, "{node} is rebooting"),
+            Rebooting(node) => write!(
+                f,
+                "{node} was told to reboot, and has not reported from a new boot yet"
+            ),
             NodeNotReady(node) => write!(f, "the Node {node} is not Ready"),
             EtcdServersOutdated(node) => write!(
                 f,
