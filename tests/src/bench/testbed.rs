@@ -34,7 +34,7 @@ pub struct Testbed {
 
 impl Testbed {
     pub fn etcd() -> Result<Self> {
-        let lab = Lab::open()?;
+        let lab = Lab::open_with_syncs()?;
         let debs = lab.debs(&["etcd-server", "etcd-client"])?;
         let fleet = Fleet::new(lab, &NODES)?;
         fleet.add_artifacts(&debs)?;
@@ -44,7 +44,7 @@ impl Testbed {
     }
 
     pub fn kubeadm() -> Result<Self> {
-        let lab = Lab::open()?;
+        let lab = Lab::open_with_syncs()?;
         let tools = lab.debs(&["etcd-client"])?;
         let fleet = Fleet::new(lab, &NODES)?;
         kubernetes::add_artifacts(&fleet)?;

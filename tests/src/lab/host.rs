@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -102,6 +103,10 @@ impl Host {
             dir.join(UPPER).display(),
             dir.join(WORK).display()
         );
+        let options = match self.0.shared.syncs.load(Ordering::Relaxed) {
+            true => options,
+            false => format!("{options},volatile"),
+        };
         let overlay = Some("overlay");
         mount(
             overlay,

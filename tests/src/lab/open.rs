@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::thread;
 
@@ -32,6 +33,14 @@ impl Lab {
     /// Opens an empty lab with exclusive use of the machine. Waits for other tests, and removes what crashed runs left.
     pub fn open() -> Result<Self> {
         Self::open_on(Debian::Bookworm)
+    }
+
+    /// Like [`Self::open`], for benchmarks of work that waits for the disk. Other labs ignore `fsync`: their hosts share one disk, so one
+    /// host's downloads would stall another's etcd, and a host's power cut leaves the machine's page cache intact anyway.
+    pub fn open_with_syncs() -> Result<Self> {
+        let lab = Self::open()?;
+        lab.shared.syncs.store(true, Ordering::Relaxed);
+        Ok(lab)
     }
 
     /// Like [`Self::open`], with hosts of this release.

@@ -2,6 +2,7 @@
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anyhow::Result;
@@ -14,6 +15,8 @@ use super::record::Record;
 pub(super) struct Shared {
     pub layout: Layout,
     pub base: PathBuf,
+    /// Whether `fsync` on a host waits for the machine's disk.
+    pub syncs: AtomicBool,
     record: Mutex<Record>,
     shares: Mutex<Vec<(PathBuf, PathBuf)>>,
 }
@@ -24,6 +27,7 @@ impl Shared {
         Ok(Self {
             layout,
             base,
+            syncs: AtomicBool::new(false),
             record,
             shares: Mutex::default(),
         })

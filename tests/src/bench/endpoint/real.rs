@@ -47,7 +47,7 @@ pub struct Testbed {
 
 impl Testbed {
     fn form(folder: Option<&Path>, clients: Clients) -> Result<Self> {
-        let lab = Lab::open()?;
+        let lab = Lab::open_with_syncs()?;
         let names: Vec<&str> = MEMBERS.into_iter().chain(BALANCERS).collect();
         println!("forming three control planes behind a load balancer (not timed)");
         let (fleet, access) = match folder {
