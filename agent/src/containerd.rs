@@ -3,6 +3,7 @@
 pub mod config;
 mod config_versions;
 pub mod containers;
+pub mod cri;
 pub mod host_config;
 pub mod images;
 pub mod sandboxes;

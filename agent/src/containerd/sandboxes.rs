@@ -2,22 +2,14 @@
 //! address and rules. containerd's own tool is the fallback.
 
 use super::UNIT;
+use super::cri::Cri;
 use crate::context::Context;
 use crate::host::service;
-use http::Uri;
-use http::uri::PathAndQuery;
-use hyper_util::rt::TokioIo;
 use prost::Message;
-use quorate_proto::codec::SmallBufferCodec;
-use quorate_proto::kubeadm::CRI_SOCKET;
 use quorate_proto::v1::Problem;
 use std::cmp::Reverse;
-use std::path::PathBuf;
 use std::time::Duration;
-use tokio::net::UnixStream;
 use tokio::time::timeout;
-use tonic::client::Grpc;
-use tonic::transport::{Channel, Endpoint};
 
 /// One CRI call. A network plugin may hang while it waits for an API server that is gone.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -51,9 +43,8 @@ pub async fn remove_all(context: &Context) {
         context.say("containerd is not running; remaining containers stop at the next reboot");
         return;
     }
-    let socket = context.paths.at(CRI_SOCKET.trim_start_matches("unix://"));
     let limit = CRI_TIMEOUT.min(context.time_left() / 2);
-    let failure = match timeout(limit, remove_with_cri(socket)).await {
+    let failure = match timeout(limit, remove_with_cri(Cri::new(&context.paths))).await {
         Ok(Ok(())) => return,
         Ok(Err(failure)) => failure,
         Err(_) => format!("not finished within {} s", limit.as_secs()),
@@ -68,21 +59,16 @@ pub async fn remove_all(context: &Context) {
     }
 }
 
-async fn remove_with_cri(socket: PathBuf) -> Result<(), String> {
-    let connector = tower::service_fn(move |_: Uri| {
-        let socket = socket.clone();
-        async move { UnixStream::connect(socket).await.map(TokioIo::new) }
-    });
-    let channel = Endpoint::from_static("http://localhost").connect_with_connector_lazy(connector);
-    let mut cri = Grpc::new(channel);
-    let mut sandboxes: Sandboxes = call(&mut cri, LIST, ()).await?;
+async fn remove_with_cri(mut cri: Cri) -> Result<(), String> {
+    let mut sandboxes: Sandboxes = cri.call(LIST, (), CALL_TIMEOUT).await?;
     // Newest first, so that the network plugin's own pod still runs while the others are torn down.
     sandboxes.items.sort_by_key(|it| Reverse(it.created_at));
     let mut result = Ok(());
     for sandbox in sandboxes.items {
         // Both requests hold only the ID, as field 1, which is how prost encodes a bare string.
         for method in [STOP, REMOVE] {
-            let answer: Result<(), String> = call(&mut cri, method, sandbox.id.clone()).await;
+            let answer: Result<(), String> =
+                cri.call(method, sandbox.id.clone(), CALL_TIMEOUT).await;
             if answer.is_err() {
                 result = answer;
                 break;
@@ -90,26 +76,6 @@ async fn remove_with_cri(socket: PathBuf) -> Result<(), String> {
         }
     }
     result
-}
-
-async fn call<Q, R>(cri: &mut Grpc<Channel>, method: &'static str, request: Q) -> Result<R, String>
-where
-    Q: Message + 'static,
-    R: Message + Default + 'static,
-{
-    let exchange = async {
-        cri.ready().await.map_err(|error| error.to_string())?;
-        let path = PathAndQuery::from_static(method);
-        let answer = cri.unary(
-            tonic::Request::new(request),
-            path,
-            SmallBufferCodec::<Q, R>::default(),
-        );
-        let answer = answer.await.map_err(|status| status.message().to_owned())?;
-        Ok(answer.into_inner())
-    };
-    let late = |_| Err(format!("no answer within {} s", CALL_TIMEOUT.as_secs()));
-    timeout(CALL_TIMEOUT, exchange).await.unwrap_or_else(late)
 }
 
 async fn remove_with_ctr() -> Result<(), Problem> {
@@ -132,14 +98,15 @@ mod tests {
     use http_body_util::{BodyExt, Full};
     use hyper::body::Incoming;
     use hyper::server::conn::http2;
-    use hyper_util::rt::TokioExecutor;
+    use hyper_util::rt::{TokioExecutor, TokioIo};
     use std::convert::Infallible;
     use std::sync::{Arc, Mutex};
 
     #[tokio::test]
     async fn the_newest_pod_goes_first_and_one_failure_does_not_stop_the_rest() {
-        let folder = tempfile::tempdir().unwrap();
-        let socket = folder.path().join("cri.sock");
+        let (_root, paths) = crate::testing::temp_root::temp_paths();
+        std::fs::create_dir_all(paths.at("/run/containerd")).unwrap();
+        let socket = paths.at("/run/containerd/containerd.sock");
         let listener = tokio::net::UnixListener::bind(&socket).unwrap();
         let calls = Arc::new(Mutex::new(Vec::new()));
         let seen = calls.clone();
@@ -174,7 +141,7 @@ mod tests {
             let server = http2::Builder::new(TokioExecutor::new());
             let _ = server.serve_connection(stream, runtime).await;
         });
-        assert!(remove_with_cri(socket).await.is_err());
+        assert!(remove_with_cri(Cri::new(&paths)).await.is_err());
         let expected = [
             (LIST, ""),
             (STOP, "new"),

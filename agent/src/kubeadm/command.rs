@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
+pub const KUBEADM: &str = "kubeadm";
+
 /// Runs `kubeadm init phase ...`.
 pub async fn phase(context: &Context, words: &[&str], config: &str) -> Result<(), Problem> {
     let words: Vec<&str> = ["init", "phase"].iter().chain(words).copied().collect();
@@ -17,7 +19,7 @@ pub async fn phase(context: &Context, words: &[&str], config: &str) -> Result<()
 /// Runs kubeadm with these arguments and this configuration, which may contain a token.
 pub async fn kubeadm(context: &Context, words: &[&str], config: &str) -> Result<(), Problem> {
     let say = |line: &str| report_line(context, line);
-    run(context, words, config, &say).await.map(drop)
+    run(context, KUBEADM, words, config, &say).await.map(drop)
 }
 
 /// Runs kubeadm and returns its standard output.
@@ -26,7 +28,7 @@ pub async fn capture_stdout(
     words: &[&str],
     config: &str,
 ) -> Result<String, Problem> {
-    let output = run(context, words, config, &|_| ()).await?;
+    let output = run(context, KUBEADM, words, config, &|_| ()).await?;
     Ok(output.stdout)
 }
 
@@ -61,14 +63,16 @@ fn dry_run_folder(context: &Context) -> PathBuf {
     context.paths.runtime().join("kubeadm/dry-run")
 }
 
-async fn run(
+/// `program` is the installed kubeadm, or the path of another.
+pub async fn run(
     context: &Context,
+    program: &str,
     words: &[&str],
     config: &str,
     say: &(dyn Fn(&str) + Send + Sync),
 ) -> Result<Output, Problem> {
     let file = ConfigFile::write(context, config)?;
-    let output = Tool::new("kubeadm")
+    let output = Tool::new(program)
         .args(words.iter().copied())
         .args(["--config", &file.0.display().to_string()])
         // kubeadm runs only briefly, and would spend a third of that time on garbage collection.

@@ -4,7 +4,9 @@ use super::failure::Failure;
 use crate::state::identity::AgentIdentity;
 use hyper_util::rt::TokioIo;
 use quorate_pki::{PkiError, Reloadable, TlsMaterial};
-use quorate_proto::limits::{KEEPALIVE_INTERVAL_SECONDS, KEEPALIVE_TIMEOUT_SECONDS};
+use quorate_proto::limits::{
+    ARTIFACT_CHUNK_BYTES, KEEPALIVE_INTERVAL_SECONDS, KEEPALIVE_TIMEOUT_SECONDS,
+};
 use quorate_proto::token::parse_endpoint;
 use quorate_proto::v1::Problem;
 use rustls::ClientConfig;
@@ -95,6 +97,8 @@ pub async fn connect(endpoint: &str, config: ClientConfig) -> Result<Channel, Fa
     let http2 = Endpoint::from_static("http://quorate")
         .http2_keep_alive_interval(Duration::from_secs(KEEPALIVE_INTERVAL_SECONDS))
         .keep_alive_timeout(Duration::from_secs(KEEPALIVE_TIMEOUT_SECONDS))
+        // With the default of 16 KiB, each chunk of an artifact would take 17 frames.
+        .max_frame_size(u32::try_from(2 * ARTIFACT_CHUNK_BYTES).ok())
         .keep_alive_while_idle(true);
     let dialled = http2.connect_with_connector(connector);
     match tokio::time::timeout(CONNECT_TIMEOUT, dialled).await {

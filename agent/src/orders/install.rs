@@ -4,6 +4,7 @@
 mod binaries;
 mod downloads;
 pub(crate) mod images;
+pub mod next_kubeadm;
 pub mod packages;
 pub mod prepare_host;
 mod runtime;

@@ -53,7 +53,7 @@ async fn take(
     }
     let store = SnapshotStore::open(paths, cluster)?;
     if let Some(present) = store.get(&order.snapshot) {
-        store.prune(kept)?;
+        store.prune(kept, &order.pinned)?;
         return Ok(present);
     }
     let client = EtcdClient::new(access, CALL_TIMEOUT);
@@ -78,7 +78,7 @@ async fn take(
         location: String::new(),
     };
     let info = store.put(info)?;
-    store.prune(kept)?;
+    store.prune(kept, &order.pinned)?;
     Ok(info)
 }
 

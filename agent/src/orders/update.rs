@@ -4,6 +4,7 @@ mod attempt;
 mod checks;
 pub mod cluster;
 mod control_plane;
+mod daemon_set;
 mod etcd;
 mod manifests;
 pub mod node;
@@ -12,6 +13,10 @@ pub mod prepare;
 
 use crate::context::{Context, Distro, Done, malformed};
 use quorate_proto::v1::UpdateControlPlane;
+use std::time::Duration;
+
+/// How long a rollback waits for a newer minor version of etcd to serve, before it puts the earlier one back.
+const ETCD_START: Duration = Duration::from_secs(30);
 
 /// Updates a control plane or a member of a standalone etcd.
 pub async fn member(context: &Context, order: &UpdateControlPlane) -> Done {

@@ -79,8 +79,8 @@ impl SnapshotStore {
         found
     }
 
-    /// Keeps the newest `kept` complete snapshots, and removes all others and any partial files.
-    pub fn prune(&self, kept: usize) -> Result<(), Problem> {
+    /// Keeps the newest `kept` complete snapshots and the pinned one, and removes all others and any partial files.
+    pub fn prune(&self, kept: usize, pinned: &str) -> Result<(), Problem> {
         let complete = self.list();
         let keep: BTreeSet<&str> = complete
             .iter()
@@ -89,7 +89,7 @@ impl SnapshotStore {
             .map(|info| info.id.as_str())
             .collect();
         for id in self.ids() {
-            if !keep.contains(id.as_str()) {
+            if !keep.contains(id.as_str()) && id != pinned {
                 files::remove(&self.metadata_file(&id))?;
                 files::remove(&self.database(&id))?;
             }
@@ -169,10 +169,12 @@ mod tests {
         fs::write(store.database(&id(2)), "conte").unwrap();
         fs::write(store.part(), "half").unwrap();
         assert_eq!(ids(&paths), [id(1), id(3)]);
-        store.prune(1).unwrap();
+        store.prune(1, &id(1)).unwrap();
+        assert_eq!(ids(&paths), [id(1), id(3)]);
+        store.prune(1, "").unwrap();
         assert_eq!(ids(&paths), [id(3)]);
         assert_eq!(fs::read_dir(&store.folder).unwrap().count(), 2);
-        store.prune(1).unwrap();
+        store.prune(1, "").unwrap();
         assert_eq!(ids(&paths), [id(3)]);
     }
 }

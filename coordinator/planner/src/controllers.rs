@@ -34,6 +34,5 @@ pub fn steps(cx: Context<'_>, out_of_balancers: &BTreeSet<NodeName>) -> Vec<Step
             && facts.backoff(step.kind(), subject, now).is_none()
             && (facts.failed(subject).is_none() || images::is_import(step))
     });
-    images::one_control_plane_at_a_time(facts, desired, &mut steps);
     limits::apply(facts, steps)
 }

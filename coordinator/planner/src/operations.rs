@@ -43,9 +43,10 @@ pub(crate) trait Operation {
     fn report(
         &self,
         _cx: Context<'_>,
-        _planned: Planned<'_>,
-        _progress: &mut BTreeMap<NodeName, Progress>,
+        planned: Planned<'_>,
+        progress: &mut BTreeMap<NodeName, Progress>,
     ) {
+        planned.report_waits(progress);
     }
 
     /// Whether the operation can go on. With `None`, the outcome depends on whether the cluster has reached its desired state.
@@ -132,6 +133,17 @@ impl Planned<'_> {
             progressing,
             BTreeSet::from_iter(cx.facts.failed_nodes()),
         )
+    }
+
+    /// Like [`Self::report_waits`], for nodes that stay: their drains and leadership transfers are no part of a removal.
+    fn report_as_update(self, progress: &mut BTreeMap<NodeName, Progress>) {
+        for node in progress
+            .values_mut()
+            .filter(|it| it.phase == Phase::Removal)
+        {
+            node.phase = Phase::Update;
+        }
+        self.report_waits(progress);
     }
 
     /// Shows what the operation waits for on the nodes that have nothing else to report.

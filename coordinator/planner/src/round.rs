@@ -12,8 +12,8 @@ use crate::etcd_servers;
 use crate::health;
 use crate::membership::{self, bootstrap};
 use crate::model::{
-    Context, Decision, DesiredState, Facts, MembershipDecision, NodeName, Outcome, Phase, Step,
-    StepFailure, StepKind, Time,
+    ChangeKind, Context, Decision, DesiredState, Facts, MembershipDecision, NodeName, Outcome,
+    Phase, Step, StepFailure, StepKind, Time, WaitReason,
 };
 use crate::operations::update::{self, Update};
 use crate::operations::{self, Operation, Planned};
@@ -51,7 +51,12 @@ pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
             .unwrap_or(MembershipDecision::Settled);
         (membership, decision.steps.clone(), Dead::default())
     } else {
-        with_controllers(cx, operation, &decision)
+        with_controllers(
+            cx,
+            operation,
+            &decision,
+            update::holds_joins(cx, due.as_ref()),
+        )
     };
     let planned = Planned {
         decision: &decision,
@@ -79,6 +84,7 @@ fn with_controllers(
     cx: Context<'_>,
     operation: &dyn Operation,
     decision: &Decision,
+    holds_joins: bool,
 ) -> (MembershipDecision, Vec<Step>, Dead) {
     let Context {
         facts,
@@ -92,12 +98,15 @@ fn with_controllers(
     );
     let membership = membership::with_request(cx, decision.membership.clone());
     let mut membership = images::before_membership_change(membership, &steps);
+    let held =
+        |kind| (holds_joins && kind == ChangeKind::Join).then_some(WaitReason::UpdateInProgress);
     if let MembershipDecision::Begin(change, _) = &membership
-        && let Some(wait) = operation.change_blocker(change.kind)
+        && let Some(wait) = operation.change_blocker(change.kind).or(held(change.kind))
     {
         membership = MembershipDecision::Wait(vec![wait]);
     }
     steps.retain(|step| operation.allows_step(cx, step));
+    steps.retain(|step| !(holds_joins && update::JOINS.contains(&step.kind())));
     let dead = dead::next(facts, desired, now);
     // A node first finishes the controllers' steps, such as taking itself out of its own load balancer.
     let occupying = steps
@@ -109,6 +118,7 @@ fn with_controllers(
         !(it.phase == Phase::Update && it.occupies_node && occupied.contains(step.nodes().0))
     };
     steps.extend(decision.steps.iter().filter(may_start).cloned());
+    images::one_control_plane_at_a_time(facts, desired, &mut steps);
     etcd_servers::add_steps(cx, following, &mut steps);
     steps.extend_from_slice(&dead.steps);
     steps.extend(orphaned_nodes::steps(facts, desired, now));

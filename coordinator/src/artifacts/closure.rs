@@ -77,16 +77,15 @@ impl<'a> Pool<'a> {
             Some((package, version)) => (package, Some(version)),
             None => (text, None),
         };
-        let named = self.debs.iter().copied().find(|deb| {
-            deb.package == package
-                && version.is_none_or(|version| version::matches(&deb.version, version))
-        });
+        let fits = |deb: &&ArtifactRef| version.is_none_or(|it| version::matches(&deb.version, it));
+        let mut debs = self.debs.iter().copied().filter(fits);
+        let named = debs.clone().find(|deb| deb.package == package);
         // Docker's containerd.io only provides containerd.
         let provides = |deb: &&ArtifactRef| {
             let provided = relation::provided(&deb.provides);
-            version.is_none() && provided.iter().any(|(name, _)| name == package)
+            provided.iter().any(|(name, _)| name == package)
         };
-        named.or_else(|| self.debs.iter().copied().find(provides))
+        named.or_else(|| debs.find(provides))
     }
 
     /// Prefers a package with that name to one that only provides it.

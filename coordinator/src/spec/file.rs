@@ -299,6 +299,9 @@ pub struct Containerd {
     /// The paths of TOML files that are merged after quorate's configuration, by file name.
     #[serde(default)]
     pub drop_ins: BTreeMap<String, String>,
+    /// The version of the package. Without it, an installed containerd stays.
+    #[serde(default)]
+    pub version: Option<String>,
     #[serde(default)]
     pub sandbox_image: Option<String>,
     #[serde(default)]

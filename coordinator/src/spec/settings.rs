@@ -26,6 +26,7 @@ const TRANSIENT: [&str; 6] = [
 /// The version of the API servers, or of a standalone etcd.
 pub const VERSION: &str = "version";
 pub const KUBELET_VERSION: &str = "version.kubelet";
+const CONTAINERD_VERSION: &str = "kubernetes.containerd.version";
 /// These prefixes are followed by a file's path.
 pub const MEMBER_FILES: &str = "files.members:";
 pub const WORKER_FILES: &str = "files.workers:";
@@ -54,6 +55,10 @@ pub fn diff(old: &Spec, new: &Spec) -> Vec<String> {
     let values = |spec: &Spec| {
         let mut values = flattened(&spec.cluster.kubeadm_documents, shown);
         values.insert(VERSION.to_owned(), spec.cluster.version.clone());
+        values.insert(
+            CONTAINERD_VERSION.to_owned(),
+            spec.cluster.containerd_version.clone(),
+        );
         values.insert("install.hold".to_owned(), spec.hold.to_string());
         if let Some(it) = &spec.containerd {
             values.extend(
@@ -116,6 +121,10 @@ pub fn of_install(spec: &Spec) -> Settings {
         ("install.apt".to_owned(), digest(&spec.apt)),
         ("install.hold".to_owned(), digest(&spec.hold)),
     ]);
+    let version = &spec.cluster.containerd_version;
+    if !version.is_empty() {
+        settings.insert(CONTAINERD_VERSION.to_owned(), digest(version));
+    }
     if let Some(it) = &spec.containerd {
         let drop_ins = it.drop_ins.iter();
         let drop_ins = drop_ins.map(|(name, text)| (format!("dropIns.{name}"), digest(text)));

@@ -10,9 +10,14 @@ pub fn compare(a: &str, b: &str) -> Ordering {
         .then_with(|| compare_part(a.revision, b.revision))
 }
 
-/// Whether `version` equals the requested version, or has it as its upstream part.
+/// Whether `version` equals the requested version, or has it as its upstream part. Debian's marks for repacked sources are ignored.
 pub fn matches(version: &str, asked: &str) -> bool {
-    compare(version, asked).is_eq() || Version::split(version).upstream == asked
+    let is_mark = |rest: &str| {
+        let mark = rest.strip_prefix(['~', '+']);
+        rest.is_empty() || mark.is_some_and(|it| it.starts_with("ds") || it.starts_with("dfsg"))
+    };
+    let rest = Version::split(version).upstream.strip_prefix(asked);
+    compare(version, asked).is_eq() || rest.is_some_and(is_mark)
 }
 
 struct Version<'a> {
@@ -122,6 +127,8 @@ mod tests {
             ("0:1.33.13-1.1", "1.33.13-1.1", true),
             ("3.4.23+dfsg-4+b6", "3.4.23+dfsg-4+b6", true),
             ("3.4.23+dfsg-4+b6", "3.4.23+dfsg", true),
+            ("1.7.24~ds1-6", "1.7.24", true),
+            ("1.7.24~rc1-1", "1.7.24", false),
         ] {
             assert_eq!(matches(version, asked), same, "{version} for {asked}");
         }

@@ -3,6 +3,8 @@
 mod digests;
 
 use super::downloads::Downloads;
+use super::packages::Plan;
+use super::packages::installed::Installed;
 use super::packages::origin::{PROGRAMS, program};
 use crate::context::Context;
 use crate::host::files::{self, TEMP_PREFIX, write_config};
@@ -11,6 +13,7 @@ use crate::kubeadm::kubelet;
 use crate::paths::Paths;
 use crate::state::rollback::Rollback;
 use digests::{Digests, Origin};
+use quorate_proto::problem::UPDATE_REFUSED;
 use quorate_proto::v1::{ArtifactRef, ClusterConfig, Install, Problem};
 use std::fs::{File, Metadata, Permissions};
 use std::io;
@@ -137,6 +140,22 @@ pub async fn install(
     Ok(())
 }
 
+/// A package cannot take the place of a binary, which comes first in PATH.
+pub fn refuse_packages(paths: &Paths, plan: &Plan, installed: &Installed) -> Result<(), Problem> {
+    let is_hidden = |name: &&str| {
+        plan.comes_as_package(name)
+            && installed.version(name).is_none()
+            && paths.at(FOLDER).join(name).exists()
+    };
+    let Some(name) = PROGRAMS.into_iter().find(is_hidden) else {
+        return Ok(());
+    };
+    let what = format!("{name} is installed as a binary, and a package cannot replace it");
+    Err(Problem::new(UPDATE_REFUSED, what)
+        .at(format!("{FOLDER}/{name}"))
+        .next("add the new version's binaries with `quorate artifacts add`; to move a node to packages, replace it"))
+}
+
 /// Keeps the binaries that are about to be replaced.
 pub fn keep(
     paths: &Paths,
@@ -172,7 +191,7 @@ fn remove_partial_copies(folder: &Path) -> Result<(), Problem> {
 }
 
 /// Replaces the file atomically, so a running kubelet keeps the binary that it started from.
-fn copy(from: &Path, to: &Path) -> Result<Metadata, Problem> {
+pub fn copy(from: &Path, to: &Path) -> Result<Metadata, Problem> {
     let folder = to.parent().unwrap_or(Path::new("/"));
     files::make_folder(folder, 0o755)?;
     let write = || -> io::Result<Metadata> {

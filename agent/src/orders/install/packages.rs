@@ -14,7 +14,7 @@ use super::downloads::Downloads;
 use crate::context::Context;
 use crate::host::files;
 use crate::host::tool::Tool;
-use apt::Request;
+use apt::{Mode, Request};
 use dependencies::{Closure, Control, closure, parse_control};
 use installed::Installed;
 use origin::{Available, Origin, candidates, choose_origin};
@@ -140,20 +140,15 @@ fn configure_source(context: &Context, action: &Install) -> Result<bool, Problem
     }
 }
 
-/// Downloads the planned packages that come from an apt source into apt's cache.
-pub async fn download(context: &Context, action: &Install, plan: &Plan) -> Result<(), Problem> {
-    let names = plan.names();
-    if names.is_empty() {
-        return Ok(());
-    }
-    let request = Request {
-        names,
-        held: true,
-        download: true,
-        download_only: true,
-        ..Request::default()
-    };
-    apt::install_from_sources(context, &request, configure_source(context, action)?).await
+/// Fetches the planned packages and resolves their dependencies, without installing anything.
+pub async fn download(
+    context: &Context,
+    action: &Install,
+    plan: &Plan,
+    installed: &Installed,
+    fetches: &mut Downloads,
+) -> Result<(), Problem> {
+    run_apt(context, action, plan, installed, fetches, Mode::Download).await
 }
 
 /// Installs the planned packages. Does nothing if all are present.
@@ -164,27 +159,44 @@ pub async fn ensure_installed(
     installed: &Installed,
     fetches: &mut Downloads,
 ) -> Result<(), Problem> {
+    run_apt(context, action, plan, installed, fetches, Mode::Install).await?;
+    hold(context, action, plan).await
+}
+
+async fn run_apt(
+    context: &Context,
+    action: &Install,
+    plan: &Plan,
+    installed: &Installed,
+    fetches: &mut Downloads,
+    mode: Mode,
+) -> Result<(), Problem> {
     let named = configure_source(context, action)?;
     dpkg_repair::repair(context, &installed.broken).await?;
     let names = plan.names();
     let wanted = plan.wanted_files();
-    if !names.is_empty() || !wanted.is_empty() {
-        let folder = StagingDir::new(context)?;
-        let debs = folder.fill(&plan.files, fetches).await?;
-        let controls: Vec<Control> = debs.iter().map(|deb| deb.control.clone()).collect();
-        let closure = closure(&wanted, &controls, installed);
-        let request = request(action, &debs, &closure, names, installed);
+    if names.is_empty() && wanted.is_empty() {
+        return Ok(());
+    }
+    let folder = StagingDir::new(context)?;
+    let debs = folder.fill(&plan.files, fetches).await?;
+    let controls: Vec<Control> = debs.iter().map(|deb| deb.control.clone()).collect();
+    let closure = closure(&wanted, &controls, installed);
+    let request = Request {
+        mode,
+        ..request(action, &debs, &closure, names, installed)
+    };
+    if mode == Mode::Install {
         if etcd_guard::needed(&request.packages) {
             etcd_guard::install(&context.paths).await?;
         }
         context.say(format!("installing {}", request.packages.join(", ")));
-        let done = match action.apt {
-            Some(_) => apt::install_from_sources(context, &request, named).await,
-            None => apt::install(context, &request).await,
-        };
-        done.map_err(|problem| explain(problem, &closure, action.apt.is_some()))?;
     }
-    hold(context, action, plan).await
+    let done = match action.apt {
+        Some(_) => apt::install_from_sources(context, &request, named).await,
+        None => apt::install(context, &request).await,
+    };
+    done.map_err(|problem| explain(problem, &closure, action.apt.is_some()))
 }
 
 fn request(
@@ -204,7 +216,7 @@ fn request(
         files: chosen.map(|deb| deb.path.clone()).collect(),
         held: packages.iter().any(|package| installed.held(package)),
         download: action.apt.is_some(),
-        download_only: false,
+        mode: Mode::Install,
         names,
         packages,
     }

@@ -1,6 +1,7 @@
 //! Replaces the packages and binaries of a running node, and keeps the previous ones for a rollback.
 
 use super::downloads::Downloads;
+use super::next_kubeadm::NextKubeadm;
 use super::packages::previous;
 use super::{Inventory, binaries, images, install_all, packages, verify_kubeadm_version};
 use crate::context::Context;
@@ -16,21 +17,21 @@ pub enum Scope {
 
 const TOOLS: [&str; 2] = ["kubeadm", "kubectl"];
 
-/// Fills the artifact cache and apt's cache, and imports the images.
-pub async fn download(context: &Context, action: &Install) -> Result<(), Problem> {
+/// Fills the artifact cache and apt's cache, and imports the images. Returns the new kubeadm, if there is one.
+pub async fn download(context: &Context, action: &Install) -> Result<Option<NextKubeadm>, Problem> {
     let archives = images::for_role(&action.artifacts, context.node()?.member);
     let inventory = Inventory::make(context, action, context.cluster()?, &archives).await?;
+    let (plan, installed) = (&inventory.plan, &inventory.installed);
+    binaries::refuse_packages(&context.paths, plan, installed)?;
     let mut fetches = Downloads::start(context, inventory.artifacts());
-    for artifact in &inventory.plan.files {
-        fetches.wait_for(artifact).await?;
-    }
+    packages::download(context, action, plan, installed, &mut fetches).await?;
     for artifact in &inventory.changed_programs {
         fetches.wait_for(artifact).await?;
     }
     if action.containerd.is_some() {
         images::ensure_imported(context, &archives, &mut fetches).await?;
     }
-    packages::download(context, action, &inventory.plan).await
+    NextKubeadm::unpack(context, &inventory).await
 }
 
 /// Keeps the packages and binaries that [`install`] will replace.

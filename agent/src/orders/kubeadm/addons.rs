@@ -1,6 +1,6 @@
 //! Applies the add-ons, and waits until their workloads have rolled out and the cluster DNS resolves a Service.
 
-mod rollouts;
+pub mod rollouts;
 
 use crate::context::{Context, Done, Outcome};
 use crate::json::array;

@@ -1,9 +1,13 @@
-//! Prepares the local member to stop before its removal: checks that the others keep a quorum, and transfers leadership.
+//! Prepares the local member to stop for its removal or its update: checks that the others keep a quorum, and transfers leadership.
 
 use super::LocalMember;
 use super::remove::{healthy_members, keeps_quorum};
+use crate::context::Context;
 use quorate_proto::etcd::Member;
 use quorate_proto::v1::Problem;
+use std::time::Duration;
+
+const POLL: Duration = Duration::from_secs(1);
 
 /// Fails unless the other voters form a quorum now. The order was planned from reports, and a voter may have died since its last one.
 pub(crate) async fn require_quorum_of_others(via: &LocalMember) -> Result<(), Problem> {
@@ -24,6 +28,22 @@ pub(crate) async fn require_quorum_of_others(via: &LocalMember) -> Result<(), Pr
     Err(Problem::new("quorum-would-be-lost", what)
         .because("another voter is unreachable from this node")
         .next("quorate check"))
+}
+
+/// Waits until a restart of the local member would not cost the quorum. With fewer than three voters it always does, as the plan has said.
+pub(crate) async fn wait_until_restart_is_safe(context: &Context) -> Result<(), Problem> {
+    let via = LocalMember::local(context)?;
+    loop {
+        // A member that does not answer is not part of a quorum.
+        let members = via.client.member_list(false).await.unwrap_or_default();
+        if members.iter().filter(|it| !it.is_learner).count() < 3 {
+            return Ok(());
+        }
+        match require_quorum_of_others(&via).await {
+            Err(_) if context.time_left() > POLL => tokio::time::sleep(POLL).await,
+            result => return result,
+        }
+    }
 }
 
 /// If the local member is the leader, transfers leadership to the voter with the highest applied index.

@@ -51,7 +51,7 @@ pub async fn check(
             version_of("kubelet", &["--version"], 1),
             future_containerd(cluster, &offer)
         );
-        let stays = !replaces_kubelet(cluster, &offer);
+        let stays = !replaces_kubelet(role, cluster, &offer);
         findings.push(evaluate_kubelet(
             kubelet.filter(|_| stays),
             parse_version(&cluster.version),
@@ -87,15 +87,15 @@ async fn check_packages(
 }
 
 /// Whether the installation replaces the current kubelet with the cluster's version. A binary replaces a binary, and a package
-/// replaces an older package.
-fn replaces_kubelet(cluster: &ClusterConfig, offer: &Available<'_>) -> bool {
+/// replaces a package. Only a node of this cluster goes back to an older one.
+fn replaces_kubelet(role: Role, cluster: &ClusterConfig, offer: &Available<'_>) -> bool {
     const NAME: &str = "kubelet";
     let package = offer.installed.version(NAME);
     let wanted = cluster.version.trim_start_matches('v');
     match choose_origin(NAME, cluster, offer) {
         Origin::Binary => true,
         Origin::Artifact(_) | Origin::Source(_) => {
-            package.is_some_and(|there| compare(there, wanted) == Ordering::Less)
+            package.is_some_and(|there| role.managed || compare(there, wanted) == Ordering::Less)
         }
         Origin::Present | Origin::Missing(_) => false,
     }
@@ -133,6 +133,9 @@ async fn future_containerd(
                 .find(|it| it.digest == digest)?
                 .version,
         ),
+        Origin::Source(_) if !cluster.containerd_version.is_empty() => {
+            upstream(&cluster.containerd_version)
+        }
         Origin::Source(_) => {
             let policy = Tool::new("apt-cache").args(["policy", NAME]);
             let policy = policy.env("LC_ALL", "C").ok().await.ok()?.stdout;
@@ -250,6 +253,7 @@ fn evaluate_containerd(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::orders::preflight::role::testing::control_plane;
     use crate::orders::preflight::role::testing::etcd_member;
     use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
     use quorate_proto::v1::{ArtifactKind, ArtifactRef, Distribution};
@@ -293,7 +297,7 @@ mod tests {
             (Some("1.29.9-1.1"), &deb, false, true),
             (Some("1.29.9-1.1"), &program, false, false),
             (Some("1.29.9-1.1"), &[], false, false),
-            // apt does not downgrade packages.
+            // Only a node of this cluster is downgraded.
             (Some("1.34.0-1.1"), &[], true, false),
             (Some("1.34.0-1.1"), &deb, false, false),
             // A kubelet that was installed by hand.
@@ -311,8 +315,17 @@ mod tests {
                 artifacts,
                 apt,
             };
-            let seen = replaces_kubelet(&cluster, &offer);
+            let seen = replaces_kubelet(control_plane(), &cluster, &offer);
             assert_eq!(seen, expected, "{package:?} {artifacts:?} {apt}");
+            let joined = Role {
+                managed: true,
+                ..control_plane()
+            };
+            let goes_back = package == Some("1.34.0-1.1");
+            assert_eq!(
+                replaces_kubelet(joined, &cluster, &offer),
+                expected || goes_back
+            );
         }
     }
 

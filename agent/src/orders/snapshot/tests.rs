@@ -13,6 +13,7 @@ fn order(number: u32, keep: u32) -> TakeSnapshot {
     TakeSnapshot {
         snapshot: format!("01JD{number:022}"),
         keep,
+        pinned: String::new(),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Divides an order's time between the update and its rollback, and reports how a failed update has ended.
+//! Runs an update, and undoes it if it fails.
 
 use crate::context::Context;
 use crate::state::rollback::Rollback;
@@ -8,45 +8,45 @@ use quorate_proto::v1::Problem;
 /// The rollback gets at least a third of the order's time. It downloads nothing, so it is faster than the update.
 const ROLLBACK_DIVISOR: u32 = 3;
 
-/// The context for the update itself, whose deadline leaves time to undo it.
-pub fn context(context: &Context) -> Context {
-    Context {
+/// If the rollback fails too, the previous state stays on disk for the next attempt.
+pub async fn run(
+    context: &Context,
+    mut rollback: Rollback,
+    update: impl AsyncFnOnce(&Context, &mut Rollback) -> Result<(), Problem>,
+    undo: impl AsyncFnOnce(&mut Rollback) -> Result<(), Problem>,
+) -> Result<(), Problem> {
+    let limited = Context {
         deadline: context.deadline - context.time_left() / ROLLBACK_DIVISOR,
         ..context.clone()
-    }
-}
-
-/// If the rollback has failed too, the previous state stays on disk for the next attempt.
-pub fn failure(
-    context: &Context,
-    rollback: Rollback,
-    problem: Problem,
-    undone: Result<(), Problem>,
-) -> Problem {
-    let node = context.node().map_or("NODE", |node| &node.name);
-    let cause = match problem.cause.is_empty() {
-        true => problem.what,
-        false => format!("{}: {}", problem.what, problem.cause),
     };
-    if let Err(other) = undone {
-        return Problem::new(UPDATE_FAILED, format!("the update of {node} failed, and could not be undone"))
-            .at(node)
-            .because(format!("{cause}; the rollback failed too: {other}"))
-            .next(format!("run `quorate check` and `quorate logs {node} kubelet`, correct the cause, then apply the cluster file again"));
+    let Err(problem) = Box::pin(update(&limited, &mut rollback)).await else {
+        return rollback.discard();
+    };
+    context.say(format!("rolling back: {problem}"));
+    let cause = with_cause(&problem);
+    if let Err(other) = Box::pin(undo(&mut rollback)).await {
+        let node = context.node().map_or("NODE", |node| &node.name);
+        return Err(Problem::new(UPDATE_FAILED, "the update failed, and could not be undone")
+            .because(format!("{cause}; the rollback failed too: {}", with_cause(&other)))
+            .next(format!("run `quorate check` and `quorate logs {node} kubelet`, correct the cause, then apply the cluster file again")));
     }
     if let Err(other) = rollback.discard() {
         context.say(format!(
             "cannot delete the copies of the previous files: {other}"
         ));
     }
-    Problem::new(
-        UPDATE_ROLLED_BACK,
-        format!("the update of {node} failed, and was rolled back"),
-    )
-    .at(node)
-    .because(cause)
-    .next(match problem.next.is_empty() {
+    let next = match problem.next.is_empty() {
         true => "correct the cause, then apply the cluster file again".to_owned(),
         false => problem.next,
-    })
+    };
+    let failure = Problem::new(UPDATE_ROLLED_BACK, "the update failed, and was rolled back");
+    Err(failure.because(cause).next(next))
+}
+
+/// A problem on one line, as the cause of another.
+pub fn with_cause(problem: &Problem) -> String {
+    match problem.cause.is_empty() {
+        true => problem.what.clone(),
+        false => format!("{}: {}", problem.what, problem.cause),
+    }
 }

@@ -3,6 +3,7 @@
 use crate::findings::{fatal, ok, warning};
 use crate::host::version::parse_version;
 use crate::json::array;
+use crate::kube::objects::qualified_name;
 use quorate_proto::v1::{Finding, Problem};
 use serde_json::Value;
 
@@ -84,7 +85,7 @@ pub fn budgets(list: &Value) -> Finding {
     for budget in array(&list["items"]) {
         let count = |field: &str| budget["status"][field].as_u64().unwrap_or(0);
         if count("expectedPods") > 0 && count("desiredHealthy") >= count("expectedPods") {
-            names.push(crate::kube::objects::qualified_name(budget));
+            names.push(qualified_name(budget));
         }
     }
     if names.is_empty() {
@@ -95,6 +96,36 @@ pub fn budgets(list: &Value) -> Finding {
         names.join(", ")
     );
     let next = "add replicas, relax the budgets, or set rollout.forceDrain";
+    fatal(NAME, Problem::new("drain-blocked", what).next(next))
+}
+
+/// The pods that a drain would lose for good, because nothing recreates them.
+pub fn without_controller(list: &Value) -> impl Iterator<Item = String> {
+    let is_lost = |pod: &&Value| {
+        let mut owners = array(&pod["metadata"]["ownerReferences"]).iter();
+        let has_ended = matches!(
+            pod["status"]["phase"].as_str(),
+            Some("Succeeded" | "Failed")
+        );
+        !has_ended && !owners.any(|it| it["controller"] == true)
+    };
+    array(&list["items"])
+        .iter()
+        .filter(is_lost)
+        .map(qualified_name)
+}
+
+pub fn unmanaged_pods(names: &[String]) -> Finding {
+    const NAME: &str = "UnmanagedPods";
+    const NAMED: usize = 20;
+    if names.is_empty() {
+        return ok(NAME, "every pod has a controller");
+    }
+    let what = format!(
+        "a drain would delete pods that no controller recreates: {}",
+        names[..names.len().min(NAMED)].join(", ")
+    );
+    let next = "delete those pods, or set rollout.forceDrain";
     fatal(NAME, Problem::new("drain-blocked", what).next(next))
 }
 
@@ -136,5 +167,20 @@ apiserver_requested_deprecated_apis{group="",removed_release="",resource="endpoi
             let list = json!({"items": [{"status": {"expectedPods": expected, "desiredHealthy": desired}}]});
             assert_eq!(budgets(&list).severity(), severity);
         }
+    }
+
+    #[test]
+    fn only_running_pods_without_a_controller_are_lost_in_a_drain() {
+        let pod = |name: &str, phase: &str, controller: bool| {
+            let owners = [serde_json::json!({"controller": controller})];
+            serde_json::json!({"metadata": {"namespace": "a", "name": name, "ownerReferences": owners}, "status": {"phase": phase}})
+        };
+        let pods = [
+            pod("bare", "Running", false),
+            pod("ended", "Succeeded", false),
+            pod("owned", "Running", true),
+        ];
+        let list = serde_json::json!({"items": pods});
+        assert_eq!(Vec::from_iter(without_controller(&list)), ["a/bare"]);
     }
 }

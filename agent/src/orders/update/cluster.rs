@@ -1,6 +1,7 @@
 //! Updates the objects that kubeadm keeps in the cluster. An upgrade changes only the images of kube-proxy and CoreDNS, so the Corefile,
 //! the replicas and all other changes to them are kept.
 
+use super::daemon_set::Replaced;
 use crate::context::{Context, Done, Outcome};
 use crate::kube::api::Api;
 use crate::kube::health::workload::Workload;
@@ -10,6 +11,7 @@ use crate::kubeadm::config::Config;
 use crate::kubeadm::user_settings::Documents;
 use crate::kubeadm::{ownership, wait};
 use crate::orders::install::packages::required;
+use crate::orders::kubeadm::addons::rollouts::{Failures, read_workloads};
 use crate::orders::kubeadm::upload_config;
 use quorate_proto::v1::{Problem, UpdateCluster, UploadConfig};
 use serde_json::json;
@@ -60,15 +62,23 @@ async fn wait_for_rollout(
     available: u64,
 ) -> Result<(), Problem> {
     let what = format!("the rollout of {}", workload.name);
+    let (mut failures, mut replaced) = (Failures::default(), Replaced::default());
+    // The inner result ends the wait.
     wait::until(context, &what, context.time_left(), async || {
-        let Some(mut rollout) = workload.rollout(api).await? else {
-            return Ok(());
+        let seen = read_workloads(api, std::slice::from_ref(workload)).await?;
+        let Some((_, rollout)) = seen.first() else {
+            return Ok(Ok(()));
         };
         if rollout.updated && rollout.available >= available.min(rollout.desired) {
-            return Ok(());
+            return Ok(Ok(()));
         }
-        rollout.pods = workload.pods(api, &rollout).await?;
+        if let Some(problem) = failures.permanent(api, &seen, false).await? {
+            return Ok(Err(problem));
+        }
+        if *workload == Workload::kube_proxy() && replaced.advance(context, api).await? {
+            return Ok(Ok(()));
+        }
         Err(rollout.problem(api, workload).await)
     })
-    .await
+    .await?
 }

@@ -16,6 +16,7 @@ use crate::orders::certificates::serving;
 use crate::orders::install::update::{self as software, Scope};
 use crate::orders::kubeadm::control_plane::finish::controllers;
 use crate::orders::kubeadm::control_plane::{images, reconfigure, stop};
+use crate::orders::membership::before_stop;
 use crate::state::rollback::{Part, Rollback};
 use quorate_proto::v1::{Install, Problem, SetServingNames, UpdateControlPlane};
 use sha2::{Digest, Sha256};
@@ -38,14 +39,13 @@ pub async fn run(context: &Context, order: &UpdateControlPlane, install: &Instal
         }
         rollback.save()?;
     }
-    let limited = attempt::context(context);
-    let updated = Box::pin(update(&limited, order, install, &config, &mut rollback)).await;
-    if let Err(problem) = updated {
-        context.say(format!("rolling back: {problem}"));
-        let undone = Box::pin(undo(context, &config, &mut rollback)).await;
-        return Err(attempt::failure(context, rollback, problem, undone));
-    }
-    rollback.discard()?;
+    attempt::run(
+        context,
+        rollback,
+        async |context, rollback| update(context, order, install, &config, rollback).await,
+        async |rollback| undo(context, &config, rollback).await,
+    )
+    .await?;
     reconfigure::record(context, &config)?;
     node_files::record(context, order.files.as_ref())?;
     Ok(Outcome::done())
@@ -85,7 +85,10 @@ async fn undo(context: &Context, config: &Config, rollback: &mut Rollback) -> Re
     if let Some(previous) = wanted.get_mut(ETCD) {
         // A newer minor version that serves may have migrated the data.
         let running = current(context, ETCD)?;
-        if manifests::lowers_etcd(&running, previous) && etcd_probe::health(config).await.is_ok() {
+        let serves = wait::until(context, ETCD, super::ETCD_START, async || {
+            etcd_probe::health(config).await
+        });
+        if manifests::lowers_etcd(&running, previous) && serves.await.is_ok() {
             context.say("etcd keeps its new version, because it is never downgraded");
             *previous = running;
         }
@@ -149,66 +152,90 @@ fn changed_files(
     Ok(hash.map(|hash| format!("sha256-{}", hex::encode(hash.finalize()))))
 }
 
-/// Replaces the manifests that differ, one at a time, and waits until every component serves.
+/// Replaces the manifests that differ, and waits until every component serves.
 async fn converge(
     context: &Context,
     config: &Config,
     wanted: &Manifests,
     rollback: &mut Rollback,
 ) -> Result<(), Problem> {
-    let differs = |pod: &str| {
-        let live = files::read_text(&manifest(context, pod)).unwrap_or_default();
-        wanted
-            .get(pod)
-            .is_some_and(|it| !manifests::same(it, &live))
-    };
-    if differs(ETCD) {
+    let restarts_etcd = differs(context, wanted, ETCD);
+    if restarts_etcd {
         require_data(context)?;
     }
-    if differs(ETCD) || differs(API_SERVER) {
+    let restarts_api = restarts_etcd || differs(context, wanted, API_SERVER);
+    if restarts_api {
         context.say("stopping kube-apiserver");
-        stop::api_server_for_restart(context).await?;
+        stop::close_api_server(context).await?;
     }
-    for pod in CONTROL_PLANE
-        .into_iter()
-        .filter(|it| wanted.contains_key(*it))
-    {
-        // The kubelet waits over ten seconds before it starts the successor of a static pod, so the controllers are replaced together.
-        let is_controller = |name: &str| Component::ALL.iter().any(|it| it.name() == name);
-        let together = wanted
-            .iter()
-            .filter(|(name, _)| *name == pod || (is_controller(pod) && is_controller(name)));
-        for (name, text) in together.filter(|(name, _)| differs(name)) {
-            context.say(format!("restarting {name}"));
-            let old = containers::ids(name).await?;
-            rollback.record.replaced.extend(old);
-            rollback.save()?;
-            files::write_atomic(&manifest(context, name), text.as_bytes(), 0o600)?;
-        }
-        let replaced = &rollback.record.replaced;
-        wait::until_started(context, pod, &[pod], async || {
-            let running = containers::ids(pod).await?;
-            if running.is_empty() || !running.is_disjoint(replaced) {
-                return Err(Problem::new(
-                    "not-ready",
-                    "its new container is not running",
-                ));
-            }
-            match pod {
-                ETCD => etcd_probe::health(config).await,
-                _ => Ok(()),
-            }
+    // The kubelet waits over ten seconds before it starts the successor of a static pod, so the controllers' turn begins early. They
+    // talk only to this node's API server, and so never to an older one.
+    for component in Component::ALL {
+        replace(context, wanted, component.name(), rollback).await?;
+    }
+    if restarts_api {
+        stop::end_api_server(context).await?;
+    }
+    if restarts_etcd {
+        before_stop::wait_until_restart_is_safe(context).await?;
+    }
+    if wanted.contains_key(ETCD) {
+        replace(context, wanted, ETCD, rollback).await?;
+        wait_replaced(context, ETCD, rollback).await?;
+        wait::until_started(context, ETCD, &[ETCD], async || {
+            etcd_probe::health(config).await
         })
         .await?;
-        if pod == API_SERVER {
-            files::remove(&stop::parked_path(&context.paths, stop::MANIFEST))?;
-            wait::api_ready(context).await?;
-        }
-        if let Some(component) = Component::ALL.into_iter().find(|it| it.name() == pod) {
-            controllers::wait_serving(context, component, &[pod]).await?;
-        }
+    }
+    replace(context, wanted, API_SERVER, rollback).await?;
+    wait_replaced(context, API_SERVER, rollback).await?;
+    files::remove(&stop::parked_path(&context.paths, stop::MANIFEST))?;
+    wait::api_ready(context).await?;
+    for component in Component::ALL {
+        wait_replaced(context, component.name(), rollback).await?;
+        controllers::wait_serving(context, component, &[component.name()]).await?;
     }
     Ok(())
+}
+
+fn differs(context: &Context, wanted: &Manifests, pod: &str) -> bool {
+    let live = files::read_text(&manifest(context, pod)).unwrap_or_default();
+    let text = wanted.get(pod);
+    text.is_some_and(|it| !manifests::same(it, &live))
+}
+
+/// Writes a manifest if it differs, and records the containers that it replaces.
+async fn replace(
+    context: &Context,
+    wanted: &Manifests,
+    pod: &str,
+    rollback: &mut Rollback,
+) -> Result<(), Problem> {
+    let Some(text) = wanted.get(pod).filter(|_| differs(context, wanted, pod)) else {
+        return Ok(());
+    };
+    context.say(format!("restarting {pod}"));
+    rollback.record.replaced.extend(containers::ids(pod).await?);
+    rollback.save()?;
+    files::write_atomic(&manifest(context, pod), text.as_bytes(), 0o600)
+}
+
+async fn wait_replaced(
+    context: &Context,
+    pod: &'static str,
+    rollback: &Rollback,
+) -> Result<(), Problem> {
+    wait::until_started(context, pod, &[pod], async || {
+        let running = containers::ids(pod).await?;
+        match !running.is_empty() && running.is_disjoint(&rollback.record.replaced) {
+            true => Ok(()),
+            false => Err(Problem::new(
+                "not-ready",
+                "its new container is not running",
+            )),
+        }
+    })
+    .await
 }
 
 /// Without its data, a member would form a second cluster or return without the writes that it has acknowledged.

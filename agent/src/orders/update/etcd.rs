@@ -4,9 +4,13 @@ use super::{attempt, node_files};
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::standalone::{data_folder, health, ownership, quiesce, unit};
 use crate::host::service;
+use crate::host::version::parse_version;
+use crate::orders::install::packages::installed::Installed;
 use crate::orders::install::update::{self as software, Scope};
+use crate::orders::membership::before_stop;
 use crate::state::rollback::{Part, Rollback};
 use quorate_proto::v1::{Install, Problem, UpdateControlPlane};
+use tokio::time::timeout;
 
 const SERVER_PACKAGE: &str = "etcd-server";
 
@@ -19,15 +23,14 @@ pub async fn run(context: &Context, order: &UpdateControlPlane, install: &Instal
                 .next("man quorate-recovery"),
         );
     }
-    let mut rollback = Rollback::open(&context.paths, Part::ControlPlane)?;
-    let limited = attempt::context(context);
-    let updated = Box::pin(update(&limited, order, install, &mut rollback)).await;
-    if let Err(problem) = updated {
-        context.say(format!("rolling back: {problem}"));
-        let undone = Box::pin(undo(context, &rollback)).await;
-        return Err(attempt::failure(context, rollback, problem, undone));
-    }
-    rollback.discard()?;
+    let rollback = Rollback::open(&context.paths, Part::ControlPlane)?;
+    attempt::run(
+        context,
+        rollback,
+        async |context, rollback| update(context, order, install, rollback).await,
+        async |rollback| undo(context, rollback).await,
+    )
+    .await?;
     node_files::record(context, order.files.as_ref())?;
     // No other order follows on such a node.
     crate::orders::install::finish(context, install)?;
@@ -50,9 +53,12 @@ async fn update(
     start(context).await
 }
 
-/// etcd itself refuses to start with an older minor version once the cluster has moved to the newer one.
 async fn undo(context: &Context, rollback: &Rollback) -> Result<(), Problem> {
     rollback.restore_files()?;
+    if serves_newer_minor(context, rollback).await {
+        context.say("etcd keeps its new version, because it is never downgraded");
+        return Ok(());
+    }
     if rollback.record.packages.contains_key(SERVER_PACKAGE) {
         stop(context).await?;
     }
@@ -60,7 +66,18 @@ async fn undo(context: &Context, rollback: &Rollback) -> Result<(), Problem> {
     start(context).await
 }
 
+/// Such a member may have moved the cluster to its version, after which the earlier one refuses to start.
+async fn serves_newer_minor(context: &Context, rollback: &Rollback) -> bool {
+    let minor = |version: &str| parse_version(version).map(|it| (it.0, it.1));
+    let installed = Installed::read().await.unwrap_or_default();
+    let previous = rollback.record.packages.get(SERVER_PACKAGE);
+    let minors = previous.and_then(|it| minor(it).zip(minor(installed.version(SERVER_PACKAGE)?)));
+    minors.is_some_and(|(previous, now)| previous < now)
+        && matches!(timeout(super::ETCD_START, start(context)).await, Ok(Ok(())))
+}
+
 async fn stop(context: &Context) -> Result<(), Problem> {
+    before_stop::wait_until_restart_is_safe(context).await?;
     context.say("stopping etcd");
     match service::active_state(unit::NAME).await? == "active" {
         true => quiesce::stop(context).await,

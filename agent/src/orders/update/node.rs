@@ -30,15 +30,14 @@ pub async fn run(context: &Context, order: &UpdateNode) -> Done {
     let install = order.install.as_ref();
     let install = install.ok_or_else(|| malformed("the order has nothing to install"))?;
     ownership::require(context)?;
-    let mut rollback = Rollback::open(&context.paths, Part::Node)?;
-    let limited = attempt::context(context);
-    let updated = Box::pin(update(&limited, order, install, &mut rollback)).await;
-    if let Err(problem) = updated {
-        context.say(format!("rolling back: {problem}"));
-        let undone = Box::pin(undo(context, &rollback)).await;
-        return Err(attempt::failure(context, rollback, problem, undone));
-    }
-    rollback.discard()?;
+    let rollback = Rollback::open(&context.paths, Part::Node)?;
+    attempt::run(
+        context,
+        rollback,
+        async |context, rollback| update(context, order, install, rollback).await,
+        async |rollback| undo(context, rollback).await,
+    )
+    .await?;
     node_files::record(context, order.files.as_ref())?;
     crate::orders::install::finish(context, install)?;
     Ok(Outcome::done())
@@ -63,6 +62,11 @@ async fn update(
     rollback.keep(&context.paths.at(containerd::CONFIG))?;
     node_files::update(context, order.files.as_ref(), rollback)?;
     software::install(context, install, Scope::All, rollback).await?;
+    // Not every package restarts its service.
+    let mut packages = rollback.record.packages.keys();
+    if packages.any(|it| it.starts_with("containerd")) {
+        service::restart(containerd::UNIT).await?;
+    }
     // kubeadm takes a worker's CA certificate, which has no key, for an incomplete external CA. It is therefore shown no certificates.
     let text = config.for_certificates(NO_CERTIFICATES);
     let mut generated = command::dry_run(context, &["kubelet-start"], &text).await?;

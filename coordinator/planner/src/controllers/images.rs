@@ -26,7 +26,7 @@ pub(super) fn step(facts: &Facts, node: &DesiredNode) -> Option<Step> {
 }
 
 /// An import runs even if another step of the node has failed permanently, since a broken image may be the cause.
-pub(super) fn is_import(step: &Step) -> bool {
+pub fn is_import(step: &Step) -> bool {
     matches!(
         step,
         Step::Install {
@@ -36,23 +36,21 @@ pub(super) fn is_import(step: &Step) -> bool {
     )
 }
 
-/// An import keeps the disk busy enough to slow etcd down. On several running members at once, that fails clients' requests.
-pub(super) fn one_control_plane_at_a_time(
-    facts: &Facts,
-    desired: &DesiredState,
-    steps: &mut Vec<Step>,
-) {
+/// An import keeps the disk busy enough to slow etcd down. On several running members at once, that fails clients' requests. The
+/// preparation of an update imports images too.
+pub fn one_control_plane_at_a_time(facts: &Facts, desired: &DesiredState, steps: &mut Vec<Step>) {
     let serving = |it: &&DesiredNode| facts.node(&it.name).is_marked(|it| it.finished);
     let serving: Vec<_> = desired
         .control_planes()
         .filter(serving)
         .map(|it| &it.name)
         .collect();
-    let mut taken = serving
-        .iter()
-        .any(|it| facts.is_running(StepKind::Install, it));
+    let kinds = [StepKind::Install, StepKind::PrepareUpdate];
+    let is_importing =
+        |node: &DesiredNode| kinds.iter().any(|it| facts.is_running(*it, &node.name));
+    let mut taken = desired.control_planes().any(is_importing);
     steps.retain(|step| {
-        !(is_import(step)
+        !((is_import(step) || step.kind() == StepKind::PrepareUpdate)
             && serving.contains(&step.subject())
             && std::mem::replace(&mut taken, true))
     });

@@ -9,6 +9,8 @@ pub struct DesiredUpdate {
     pub active: bool,
     /// The checks have passed, and this operation has begun to change the cluster.
     pub begun: bool,
+    /// The last apply ended before it had rolled the file out.
+    pub halted: bool,
     /// A snapshot has yet to be taken.
     pub snapshot: bool,
     /// The control planes, or the members of a standalone etcd, whose servers lack a change.
@@ -39,6 +41,16 @@ pub struct DesiredUpdate {
 
 impl DesiredUpdate {
     pub fn is_empty(&self) -> bool {
-        self.servers.is_empty() && self.nodes.is_empty() && !self.cluster
+        !self.lacks_control_plane() && self.nodes.is_empty()
+    }
+
+    /// Whether the servers or the cluster's objects lack a change.
+    pub fn lacks_control_plane(&self) -> bool {
+        !self.servers.is_empty() || self.cluster
+    }
+
+    /// Whether a node that joined now would be ahead of the control planes.
+    pub fn is_halted(&self) -> bool {
+        self.halted && self.lacks_control_plane()
     }
 }

@@ -41,7 +41,7 @@ impl Operation for NodeMaintenance {
         planned: Planned<'_>,
         progress: &mut BTreeMap<NodeName, Progress>,
     ) {
-        planned.report_waits(progress);
+        planned.report_as_update(progress);
     }
 
     fn outcome(&self, cx: Context<'_>, planned: Planned<'_>) -> Option<Outcome> {
@@ -124,9 +124,15 @@ pub fn downtime(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> Op
         let stands_by = balancer.is_some_and(|it| it.virtual_ip != VirtualIpState::Off);
         other.name != node.name && health::forwards(facts, other) && stands_by
     };
-    let is_virtual = node.balancer && desired.virtual_ip.as_ref() == Some(host);
-    (is_virtual && !desired.balancers().any(takes_over))
-        .then(|| WaitReason::LastBalancer(node.name.clone()))
+    let is_last = match desired.virtual_ip.as_ref() == Some(host) {
+        true => !desired.balancers().any(takes_over),
+        // The endpoint is a name or an address that leads to the load balancers, unless it is another node's.
+        false => {
+            let is_endpoint = |it: &DesiredNode| [&it.name.0, &it.address].contains(&host);
+            desired.balancers().count() == 1 && !desired.nodes.iter().any(is_endpoint)
+        }
+    };
+    (node.balancer && is_last).then(|| WaitReason::LastBalancer(node.name.clone()))
 }
 
 impl Rollout for NodeMaintenance {

@@ -2,9 +2,7 @@
 //! steps as a rotation. Both addresses keep working throughout, and the controller removes a proxy once nothing uses it.
 
 use super::{Operation, Planned, rotation};
-use crate::model::{Context, Decision, NodeName, Outcome};
-use crate::progress::Progress;
-use std::collections::BTreeMap;
+use crate::model::{Context, Decision, Outcome};
 
 pub struct Switch;
 
@@ -20,15 +18,6 @@ impl Operation for Switch {
 
     fn is_exclusive(&self) -> bool {
         false
-    }
-
-    fn report(
-        &self,
-        _: Context<'_>,
-        planned: Planned<'_>,
-        progress: &mut BTreeMap<NodeName, Progress>,
-    ) {
-        planned.report_waits(progress);
     }
 
     fn outcome(&self, cx: Context<'_>, planned: Planned<'_>) -> Option<Outcome> {

@@ -11,10 +11,8 @@ use crate::model::{
     Context, Decision, DesiredNode, DesiredState, Facts, NodeName, Outcome, Renewal, Step,
     StepKind, WaitReason,
 };
-use crate::progress::Progress;
 use crate::rollout::{self, Batch, NodeState, Rollout};
 use crate::safety::quorum;
-use std::collections::BTreeMap;
 
 impl Operation for Renewal {
     fn next(&self, cx: Context<'_>) -> Decision {
@@ -23,15 +21,6 @@ impl Operation for Renewal {
 
     fn is_exclusive(&self) -> bool {
         false
-    }
-
-    fn report(
-        &self,
-        _: Context<'_>,
-        planned: Planned<'_>,
-        progress: &mut BTreeMap<NodeName, Progress>,
-    ) {
-        planned.report_waits(progress);
     }
 
     fn outcome(&self, cx: Context<'_>, planned: Planned<'_>) -> Option<Outcome> {

@@ -11,10 +11,10 @@ mod servers;
 mod work;
 
 use super::{Operation, Planned};
-use crate::controllers::limits;
 use crate::controllers::nodes::{Gate, preflight_gate};
+use crate::controllers::{images, limits};
 use crate::health;
-use crate::model::{ChangeKind, Context, Decision, NodeName, Outcome, Step, StepKind, WaitReason};
+use crate::model::{Context, Decision, NodeName, Outcome, Step, StepKind, WaitReason};
 use crate::progress::Progress;
 use crate::rollout::attempt;
 use crate::safety::storage;
@@ -30,6 +30,13 @@ const CHANGES: [StepKind; 4] = [
     StepKind::Drain,
 ];
 
+/// The steps with which a node joins, besides its membership change.
+pub(crate) const JOINS: [StepKind; 3] = [
+    StepKind::Prepare,
+    StepKind::JoinWorker,
+    StepKind::UploadConfig,
+];
+
 pub(crate) struct Update<'a>(Work<'a>);
 
 impl<'a> Update<'a> {
@@ -41,11 +48,6 @@ impl<'a> Update<'a> {
         }
         let work = Work::of(cx);
         (!work.is_empty() || !update.cordoned.is_empty()).then_some(Update(work))
-    }
-
-    /// New nodes join with the new version and settings, so the control planes must have them first.
-    fn holds_joins(&self) -> bool {
-        !self.0.servers.is_empty() || self.0.cluster
     }
 
     fn stages(&self, cx: Context<'_>) -> Decision {
@@ -80,17 +82,9 @@ impl Operation for Update<'_> {
         false
     }
 
-    fn allows_step(&self, _: Context<'_>, step: &Step) -> bool {
-        let held = [
-            StepKind::Prepare,
-            StepKind::JoinWorker,
-            StepKind::UploadConfig,
-        ];
-        !(self.holds_joins() && held.contains(&step.kind()))
-    }
-
-    fn change_blocker(&self, kind: ChangeKind) -> Option<WaitReason> {
-        (self.holds_joins() && kind == ChangeKind::Join).then_some(WaitReason::UpdateInProgress)
+    /// The checks go first. They import the same images once they have passed.
+    fn allows_step(&self, cx: Context<'_>, step: &Step) -> bool {
+        self.0.is_empty() || cx.desired.update.begun || !images::is_import(step)
     }
 
     fn report(
@@ -99,7 +93,7 @@ impl Operation for Update<'_> {
         planned: Planned<'_>,
         progress: &mut BTreeMap<NodeName, Progress>,
     ) {
-        planned.report_waits(progress);
+        planned.report_as_update(progress);
     }
 
     fn outcome(&self, cx: Context<'_>, _: Planned<'_>) -> Option<Outcome> {
@@ -110,6 +104,13 @@ impl Operation for Update<'_> {
         let is_stuck = !failed.is_empty() && cx.facts.membership_lock.is_none();
         is_stuck.then(|| Outcome::Stuck(failed.into_iter().collect()))
     }
+}
+
+/// New nodes join with the file's version and settings, so the control planes must have them first. That also holds for the operations that
+/// follow a failed apply.
+pub(crate) fn holds_joins(cx: Context<'_>, due: Option<&Update<'_>>) -> bool {
+    due.is_some_and(|it| !it.0.servers.is_empty() || it.0.cluster)
+        || (cx.desired.operation.is_some() && cx.desired.update.is_halted())
 }
 
 /// One failure stops the whole rollout, because the next node would fail in the same way.

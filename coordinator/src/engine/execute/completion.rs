@@ -5,6 +5,7 @@ use crate::engine::events::progress::ProgressReporter;
 use crate::engine::observe::View;
 use crate::engine::state::{ClusterRecord, OperationRecord, OperationState, history};
 use crate::store::Key;
+use quorate_planner::model::NodeName;
 use quorate_planner::model::StepKind;
 use quorate_planner::round;
 use quorate_proto::v1::Problem;
@@ -47,6 +48,21 @@ pub fn ended(cx: &Context, view: &View, state: OperationState) -> Option<Operati
     Some(operation.into_finished(state, view.now.0))
 }
 
+/// Records what a rollout leaves undone. Unreachable workers follow later, unless it was cancelled or has stopped at another node.
+fn end_rollout(record: &mut ClusterRecord, view: &View, state: OperationState) {
+    let (update, left) = (&mut record.update, &view.desired.update);
+    if update.active {
+        let is_away = |node: &&NodeName| !view.facts.node(node).connected;
+        let only_away = !left.lacks_control_plane() && left.nodes.iter().all(|it| is_away(&it));
+        if state == OperationState::Done || (state == OperationState::Failed && only_away) {
+            let away = left.nodes.iter().filter(is_away);
+            update.behind.extend(away.map(|it| it.0.clone()));
+        }
+        update.halted |= state != OperationState::Done && left.lacks_control_plane();
+    }
+    *update = update.restarted();
+}
+
 /// Stores the final record of an operation together with the cluster's record.
 pub async fn store(
     cx: &mut Context,
@@ -55,7 +71,7 @@ pub async fn store(
     operation: OperationRecord,
 ) -> Result<(), Problem> {
     record.operation = None;
-    record.update = record.update.restarted();
+    end_rollout(&mut record, view, operation.state);
     let detail = format!("{}: {}", operation.id, operation.state.as_str());
     let transaction = view
         .if_unchanged()

@@ -38,7 +38,10 @@ pub fn failed(cx: &mut Context, view: &StoredView, pending: &OrderRecord, result
         if it.temporary && result.duration_ms / 1_000 >= it.within_seconds.into());
     let permanent =
         cancelled || timed_out || (problem.is_permanent() && pending.step.properties().fails_fast);
-    if earlier && permanent {
+    // The pods of a worker that has died never end. The rollout goes on without it.
+    let agent = cx.shared.agents.get(&pending.subject);
+    let is_gone = view.record.update.active && !agent.is_some_and(|it| it.connected);
+    if (earlier && permanent) || (timed_out && is_gone) {
         return;
     }
     let subject = NodeName(pending.subject.clone());

@@ -35,6 +35,15 @@ pub struct OrderBuilder<'a> {
     facts: &'a Facts,
 }
 
+pub fn take_snapshot(record: &ClusterRecord, snapshot: String) -> Action {
+    let pinned = record.update.snapshot.as_ref();
+    Action::TakeSnapshot(TakeSnapshot {
+        snapshot,
+        keep: record.spec.snapshots.keep,
+        pinned: pinned.map(|it| it.1.clone()).unwrap_or_default(),
+    })
+}
+
 /// Builds an order that belongs to no operation and is not stored. Send it with [`Shared::ask`].
 pub fn standalone(
     shared: &Shared,
@@ -177,7 +186,9 @@ impl<'a> OrderBuilder<'a> {
             Step::PlaceDns { .. } | Step::SpreadDns { .. } => Action::SpreadDns(SpreadDns {}),
             Step::WriteFiles { node } => Action::WriteFiles(self.files(node)?),
             Step::PrepareUpdate { node } => self.prepare_update(node)?,
-            Step::TakeSnapshot { .. } => self.take_snapshot(),
+            Step::TakeSnapshot { .. } => {
+                take_snapshot(self.record, self.shared.new_id().to_string())
+            }
             Step::UpdateControlPlane { node } => self.update_control_plane(node)?,
             Step::UpdateCluster { .. } => self.update_cluster(),
             Step::UpdateNode { node } => self.update_node(node)?,

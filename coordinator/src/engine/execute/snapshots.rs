@@ -90,10 +90,7 @@ pub async fn take(
     let mut tasks = JoinSet::new();
 
     for node in nodes {
-        let action = Action::TakeSnapshot(TakeSnapshot {
-            snapshot: snapshot.to_owned(),
-            keep: record.spec.snapshots.keep,
-        });
+        let action = orders::take_snapshot(record, snapshot.to_owned());
         let order = orders::standalone(shared, record, &node, TAKE_SECONDS, action);
         let shared = Arc::clone(shared);
         tasks.spawn(async move {

@@ -97,9 +97,26 @@ fn is_superseded(archive: &ArtifactRef, newer: &[ArtifactRef]) -> bool {
 fn is_needed(artifact: &ArtifactRef, needs: &ArtifactNeeds) -> bool {
     match artifact.kind() {
         ArtifactKind::Binary => needs.programs.iter().any(|it| is_program(artifact, it)),
-        ArtifactKind::Image => needs.images,
+        ArtifactKind::Image => needs.images && !is_of_other_version(artifact, needs),
         ArtifactKind::Deb | ArtifactKind::Manifest | ArtifactKind::Unspecified => false,
     }
+}
+
+/// Whether the archive holds only control plane images of another Kubernetes version, such as the one before an upgrade.
+fn is_of_other_version(archive: &ArtifactRef, needs: &ArtifactNeeds) -> bool {
+    const SERVERS: [&str; 3] = [
+        "/kube-apiserver",
+        "/kube-controller-manager",
+        "/kube-scheduler",
+    ];
+    let version = needs.programs.first().and_then(|it| it.split_once('='));
+    let is_other = |image: &String| {
+        let both = image.rsplit_once(":v").zip(version);
+        both.is_some_and(|((name, tag), (_, version))| {
+            SERVERS.iter().any(|it| name.ends_with(it)) && tag != version
+        })
+    };
+    !archive.images.is_empty() && archive.images.iter().all(is_other)
 }
 
 /// Whether `others` contain the same program, or all images of the archive.
@@ -163,6 +180,28 @@ mod tests {
             images,
             ..ArtifactRef::default()
         }
+    }
+
+    #[test]
+    fn the_control_plane_images_of_other_versions_are_left_out() {
+        let names = [
+            "kube-apiserver:v1.33.4",
+            "kube-apiserver:v1.32.3",
+            "coredns:v1.11.3",
+        ];
+        let all = names.map(|name| ArtifactRef {
+            images: vec![format!("registry.k8s.io/{name}")],
+            ..artifact(ArtifactKind::Image, name, "amd64")
+        });
+        let needs = ArtifactNeeds {
+            programs: vec!["kubeadm=1.33.4".into()],
+            images: true,
+            ..ArtifactNeeds::default()
+        };
+        assert_eq!(
+            choose(all.to_vec(), &needs),
+            [all[0].clone(), all[2].clone()]
+        );
     }
 
     #[test]

@@ -97,14 +97,18 @@ fn desired_node(record: &ClusterRecord, node: &SpecNode, inputs: &mut SharedInpu
         .or_insert_with(|| {
             let (distribution, version) = (&spec.cluster.distribution, &spec.cluster.version);
             let packages = role_packages(spec, node);
-            digest(&(
+            let inputs = (
                 distribution,
                 version,
                 roles,
                 packages,
                 &spec.containerd,
                 &spec.apt,
-            ))
+            );
+            match spec.cluster.containerd_version.as_str() {
+                "" => digest(&inputs),
+                containerd => digest(&(inputs, containerd)),
+            }
         });
     let virtual_ip = spec.virtual_ip.as_ref().filter(|_| balancer);
     let added = added_packages(spec, node);
@@ -237,17 +241,21 @@ pub fn needs(spec: &Spec, node: &SpecNode, architecture: &str) -> ArtifactNeeds 
     }
 }
 
-/// Appends the cluster's version to the name of a package or program that must match it.
+/// Appends the version that the cluster file requires to the name of a package or program.
 fn with_version(spec: &Spec, name: &str) -> String {
-    let version = spec.cluster.version.trim_start_matches('v');
     let follows = if spec.is_kubeadm() {
         PROGRAMS.contains(&name)
     } else {
         name.starts_with("etcd-")
     };
-    match follows && !version.is_empty() {
-        true => format!("{name}={version}"),
-        false => name.to_owned(),
+    let version = match name {
+        "containerd" => &spec.cluster.containerd_version,
+        _ if follows => spec.cluster.version.trim_start_matches('v'),
+        _ => "",
+    };
+    match version {
+        "" => name.to_owned(),
+        _ => format!("{name}={version}"),
     }
 }
 

@@ -28,6 +28,8 @@ pub struct UpdateRecord {
     pub active: bool,
     /// The operation has sent its first order that changes something.
     pub begun: bool,
+    /// The last apply ended before it had rolled the file out.
+    pub halted: bool,
     /// If it is not empty, the operation updates only these workers.
     pub only: BTreeSet<String>,
     /// The lowest version of a server when the file was applied.
@@ -47,7 +49,7 @@ pub struct UpdateRecord {
     /// The nodes that may run either state, from the order of an update until it has succeeded or was rolled back.
     pub uncertain_servers: BTreeSet<String>,
     pub uncertain_nodes: BTreeSet<String>,
-    /// The version that the cluster's objects were made for, if it is not the file's.
+    /// The version that the cluster's objects were made for, if it is not the file's. It is empty if they may be of either.
     pub objects_version: Option<String>,
     /// The documents of an update of those objects that has not succeeded.
     pub attempted_objects: Option<Vec<String>>,

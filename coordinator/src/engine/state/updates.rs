@@ -61,6 +61,7 @@ pub fn desired(record: &ClusterRecord) -> DesiredUpdate {
     let mut update = DesiredUpdate {
         active: stored.active,
         begun: stored.begun,
+        halted: stored.halted,
         snapshot: stored.snapshot_due,
         servers: names(&stored.uncertain_servers),
         restarts_etcd: names(&stored.uncertain_servers),
@@ -178,6 +179,7 @@ pub fn before_step(record: &mut ClusterRecord, step: &Step) {
         StepKind::Drain => drop(update.cordoned.insert(node)),
         StepKind::UpdateCluster => {
             update.attempted_objects = Some(record.spec.cluster.kubeadm_documents.clone());
+            update.objects_version.iter_mut().for_each(String::clear);
         }
         _ => {}
     }

@@ -1,7 +1,8 @@
 //! Tests the rollout of a changed cluster file to running nodes.
 
 use super::*;
-use quorate_proto::v1::PlanResponse;
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::{MaintenanceAction, MaintenanceRequest, PlanResponse, RemovalRequest};
 
 const NODES: [&str; 7] = ["n1", "n2", "n3", "n4", "n5", "n6", "lb"];
 const OLD: &str = "v1.32.3";
@@ -71,6 +72,19 @@ fn planned(plan: &PlanResponse, action: &str) -> Vec<String> {
         .filter(|it| it.action == action)
         .map(|it| it.node.clone())
         .collect()
+}
+
+/// Applies the file, and returns the actions of the orders that the coordinator has stored meanwhile.
+async fn actions_of(engine: &Engine, file: String) -> Vec<Action> {
+    let (operation, mut actions) = (begin_apply(engine, file).await, Vec::new());
+    until("the end", || {
+        let orders = engine.shared.pending_orders("c").expect("store");
+        actions.extend(orders.into_iter().filter_map(|it| it.order.action));
+        has_finished(engine, &operation)
+    })
+    .await;
+    done(engine, &operation).await;
+    actions
 }
 
 #[tokio::test(start_paused = true)]
@@ -175,6 +189,87 @@ async fn a_failure_stops_the_rollout_and_the_earlier_file_undoes_what_changed() 
         assert_eq!(recipients(&world, "update-control-plane"), changed);
         assert_eq!(changes(&world).len(), changed.len());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_node_joins_with_a_file_that_has_failed_on_the_control_planes() {
+    let (world, _, engine) = formed(1).await;
+    edit_node(&world, "n1", |it| it.refuses = Some("update-control-plane"));
+    ends(
+        &engine,
+        &begin_apply(&engine, cluster(NEW, 2, "")).await,
+        "failed",
+    )
+    .await;
+    let replace = || RemovalRequest {
+        replace: true,
+        successor: "n6".into(),
+        address: "10.0.0.6".into(),
+        ..removal("n4")
+    };
+    assert_code(engine.remove_node(WHO, replace()).await, "refused-change");
+    let reboot = MaintenanceRequest {
+        action: MaintenanceAction::Reboot.into(),
+        cluster: "c".into(),
+        nodes: owned(&["n4"]),
+        ..MaintenanceRequest::default()
+    };
+    let answer = engine.maintain_nodes(WHO, reboot).await.expect("admitted");
+    done(&engine, &answer.operation).await;
+    assert_eq!(count_orders(&world, "join-worker"), 0);
+
+    edit_node(&world, "n1", |it| it.refuses = None);
+    converge(&engine, cluster(OLD, 2, "")).await;
+    remove(&engine, replace()).await;
+    assert_eq!(kubelets(&world), [OLD; 5]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_earlier_file_resets_the_images_after_a_failed_update_of_the_clusters_objects() {
+    let (world, _, engine) = formed(1).await;
+    THREE
+        .iter()
+        .for_each(|node| edit_node(&world, node, |it| it.refuses = Some("update-cluster")));
+    ends(
+        &engine,
+        &begin_apply(&engine, cluster("v1.32.4", 1, "")).await,
+        "failed",
+    )
+    .await;
+    THREE
+        .iter()
+        .for_each(|node| edit_node(&world, node, |it| it.refuses = None));
+    let actions = actions_of(&engine, cluster(OLD, 1, "")).await;
+    let sets_images =
+        |it: &Action| matches!(it, Action::UpdateCluster(it) if it.from_version != OLD);
+    assert!(actions.iter().any(sets_images));
+}
+
+#[tokio::test(start_paused = true)]
+async fn budgets_are_checked_unless_the_drain_is_forced() {
+    for force in [false, true] {
+        let (_world, _, engine) = formed(1).await;
+        let file = cluster(NEW, 1, &format!("rollout: {{forceDrain: {force}}}\n"));
+        let checks = |it: &Action| matches!(it, Action::PrepareUpdate(it) if it.drains);
+        assert_eq!(actions_of(&engine, file).await.iter().any(checks), !force);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_version_of_containerd_touches_no_static_pod() {
+    let (world, _, engine) = formed(1).await;
+    let file = cluster(OLD, 1, "kubernetes: {containerd: {version: 1.7.24}}\n");
+    let expected = [
+        "kubernetes.containerd.version: (unset) -> 1.7.24",
+        "restarts on n1, n2, n3, n4: containerd",
+    ];
+    assert_eq!(plan_file(&engine, file.clone()).await.changes, expected);
+    converge(&engine, file.clone()).await;
+    assert_eq!(
+        changes(&world),
+        Vec::from_iter(NODES[..4].iter().map(|it| format!("update-node {it}")))
+    );
+    assert!(plan_file(&engine, file).await.nothing_to_do);
 }
 
 #[tokio::test(start_paused = true)]

@@ -50,6 +50,7 @@ impl Resolver<'_> {
             token_ttl: "15m".into(),
             etcd_servers: Vec::new(),
             node_local: self.node_local(),
+            containerd_version: kubernetes.containerd.version.clone().unwrap_or_default(),
         }
     }
 
@@ -155,6 +156,16 @@ impl Resolver<'_> {
             self.report(
                 "kubernetes.dnsDomain",
                 format!("{domain:?} is not a lower-case DNS name"),
+            );
+        }
+        if let Some(version) = &kubernetes.containerd.version
+            && !(is_word(version, b".+~:-")
+                && version.starts_with(|it: char| it.is_ascii_digit())
+                && version.matches('.').count() >= 2)
+        {
+            self.report(
+                "kubernetes.containerd.version",
+                format!("{version:?} is not a full version such as 1.7.24"),
             );
         }
         if let Some(image) = &kubernetes.containerd.sandbox_image

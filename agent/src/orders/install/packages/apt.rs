@@ -31,6 +31,14 @@ const SOURCE_FAILURES: [&str; 3] = ["Failed to fetch", "GPG error", "signature v
 
 const NAMED: &str = "Dir::Etc::sourcelist=/etc/apt/sources.list.d/quorate.sources";
 
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Mode {
+    #[default]
+    Install,
+    /// The packages are only put into apt's cache.
+    Download,
+}
+
 #[derive(Debug, Default)]
 pub struct Request {
     pub files: Vec<PathBuf>,
@@ -40,8 +48,7 @@ pub struct Request {
     pub held: bool,
     /// Whether apt may download packages that are not among the files.
     pub download: bool,
-    /// Whether the packages are only put into apt's cache.
-    pub download_only: bool,
+    pub mode: Mode,
     /// The names of all packages that this request installs.
     pub packages: Vec<String>,
 }
@@ -51,10 +58,12 @@ impl Request {
         let mut arguments: Vec<String> = ["install", "--no-install-recommends", "--no-remove"]
             .map(str::to_owned)
             .into();
+        // Only a package whose version the cluster file names is ever asked for in an older version.
+        arguments.push("--allow-downgrades".into());
         if !self.download {
             arguments.extend(ONLY_FILES.map(str::to_owned));
         }
-        if self.download_only {
+        if self.mode == Mode::Download {
             arguments.push("--download-only".into());
         }
         if self.held {

@@ -46,6 +46,12 @@ pub fn choose_origin(package: &str, cluster: &ClusterConfig, offer: &Available<'
         );
     }
     let asked = required_version(package, cluster);
+    // A version is that of the real package, such as Docker's containerd.io.
+    let real = offer.installed.provider(package).or_else(|| {
+        let own = newest(offer.artifacts, package, asked);
+        Some(&own.or(provider(offer.artifacts, package))?.package)
+    });
+    let package = real.filter(|_| asked.is_some()).unwrap_or(package);
     let artifact = newest(offer.artifacts, package, asked);
     let present = offer.installed.provided_version(package);
     if let Some(version) = present
@@ -72,6 +78,8 @@ pub fn choose_origin(package: &str, cluster: &ClusterConfig, offer: &Available<'
         return Origin::Source(match asked {
             // A version with a Debian revision is exact. Without one, any revision matches.
             Some(asked) if asked.contains('-') => format!("{package}={asked}"),
+            // Debian appends `~ds1` to containerd's version. apt takes one `*` for itself, and matches the rest as a pattern.
+            Some(asked) if package == "containerd" => format!("{package}={asked}[-~+]**"),
             Some(asked) => format!("{package}={asked}-*"),
             None => package.to_owned(),
         });
@@ -135,7 +143,7 @@ pub fn of_kind(
         .filter(move |artifact| artifact.kind() == kind)
 }
 
-/// The installable .deb artifacts: the newest of each package, if it is newer than the installed version.
+/// The installable .deb artifacts: the newest of each package, if it is newer than the installed one or that has the wrong version.
 pub fn candidates<'a>(
     artifacts: &'a [ArtifactRef],
     cluster: &ClusterConfig,
@@ -151,9 +159,11 @@ pub fn candidates<'a>(
             best.is_some_and(|best| best.digest == artifact.digest)
         })
         .filter(|artifact| {
-            installed
-                .version(&artifact.package)
-                .is_none_or(|version| compare(version, &artifact.version) == Ordering::Less)
+            let asked = required_version(&artifact.package, cluster);
+            installed.version(&artifact.package).is_none_or(|there| {
+                compare(there, &artifact.version) == Ordering::Less
+                    || asked.is_some_and(|asked| !version::matches(there, asked))
+            })
         })
         .collect()
 }
@@ -187,7 +197,7 @@ fn packaged(package: &str, there: &str, cluster: &ClusterConfig) -> Problem {
                 "{remove}; or, to upgrade it, add the .deb file of {package} {wanted} with `quorate artifacts add`"
             )
         }
-        // apt does not downgrade packages.
+        // A joining node's packages are not downgraded.
         Ordering::Equal | Ordering::Greater => remove,
     };
     Problem::new(
@@ -199,8 +209,11 @@ fn packaged(package: &str, there: &str, cluster: &ClusterConfig) -> Problem {
     .next(next)
 }
 
-/// The upstream version that a package must have, if it follows the cluster's version.
+/// The upstream version that a package must have, if the cluster file names one.
 pub fn required_version<'a>(package: &str, cluster: &'a ClusterConfig) -> Option<&'a str> {
+    if matches!(package, "containerd" | "containerd.io") {
+        return Some(cluster.containerd_version.as_str()).filter(|it| !it.is_empty());
+    }
     let follows = match cluster.distribution() {
         Distribution::Kubeadm => matches!(package, "kubeadm" | "kubelet" | "kubectl"),
         Distribution::Etcd => matches!(package, "etcd-server" | "etcd-client" | "etcd"),
@@ -296,6 +309,47 @@ mod tests {
         for (package, version, artifacts, apt, expected) in table {
             let way = origin(package, version, artifacts, apt);
             assert_eq!(kind(&way), expected, "{package} {version:?} apt {apt}");
+        }
+    }
+
+    #[test]
+    fn an_older_package_is_installed_only_if_the_cluster_file_names_its_version() {
+        let artifacts = [deb("kubelet", "1.33.13-1.1"), deb("runc", "1.1.5")];
+        let newer = installed(&[("kubelet", "1.33.14-1.1"), ("runc", "1.1.12")]);
+        assert_eq!(candidates(&artifacts, &cluster(), &newer), [&artifacts[0]]);
+    }
+
+    #[test]
+    fn containerd_gets_the_files_version_under_either_package_name() {
+        let cluster = ClusterConfig {
+            containerd_version: "1.7.24".into(),
+            ..cluster()
+        };
+        let docker = [ArtifactRef {
+            provides: "containerd, runc".into(),
+            ..deb("containerd.io", "1.7.24-1")
+        }];
+        let debians = |version| format!("containerd\t{version}\tinstall\tinstalled\t\n");
+        let dockers = "containerd.io\t1.7.1-1\tinstall\tinstalled\tcontainerd, runc\n";
+        let table: [(&str, &[ArtifactRef], _); 5] = [
+            (&debians("1.7.24~ds1-6"), &[], "present"),
+            (&debians("1.6.20~ds1-1"), &[], "containerd=1.7.24[-~+]**"),
+            (dockers, &[], "containerd.io=1.7.24-*"),
+            (dockers, &docker, "sha256:containerd.io1.7.24-1"),
+            ("", &docker, "sha256:containerd.io1.7.24-1"),
+        ];
+        for (listing, artifacts, expected) in table {
+            let installed = &Installed::parse(listing);
+            let way = choose_origin(
+                "containerd",
+                &cluster,
+                &Available {
+                    installed,
+                    artifacts,
+                    apt: true,
+                },
+            );
+            assert_eq!(kind(&way), expected, "{listing}");
         }
     }
 

@@ -88,7 +88,8 @@ async fn repack(context: &Context, package: &str, deb: &Path) -> Result<(), Prob
         files::write_atomic(&meta.join(name), text.as_bytes(), mode)?;
     }
     let listed = query(&["--listfiles", package]).await?;
-    let contents = copy_contents(&root, &listed)?;
+    let verified = Tool::new("dpkg").args(["--verify", package]).run().await?;
+    let contents = copy_contents(&root, &without_edited(&listed, &verified.stdout))?;
     // dpkg-query does not list this control file.
     let conffiles = conffiles(
         &query(&["--show", "--showformat", "${Conffiles}", package]).await?,
@@ -100,6 +101,14 @@ async fn repack(context: &Context, package: &str, deb: &Path) -> Result<(), Prob
     build.timeout(context.time_left()).ok().await?;
     files::flush(deb)?;
     files::remove_tree(&root)
+}
+
+/// Leaves out the configuration files that were edited. dpkg would take them for the package's own, and let the next upgrade replace them.
+fn without_edited(listed: &str, verified: &str) -> String {
+    let edited = verified.lines().filter_map(|it| it.split_once(" c "));
+    let edited: Vec<&str> = edited.map(|it| it.1).collect();
+    let kept = listed.lines().filter(|it| !edited.contains(it));
+    kept.flat_map(|it| [it, "\n"]).collect()
 }
 
 /// Copies the package's files that exist to `root`, and returns those that are not directories.

@@ -33,7 +33,8 @@ pub async fn run(context: &Context) -> Done {
                 "restarting kube-apiserver with {}",
                 servers.join(", ")
             ));
-            stop::api_server_for_restart(context).await?;
+            stop::close_api_server(context).await?;
+            stop::end_api_server(context).await?;
         }
     }
     if !live.exists() {

@@ -4,52 +4,63 @@
 //! A joining node pulls them in advance, as `kubeadm join` does. Its kubelet would pull them one at a time, after those of all
 //! DaemonSets, and only once etcd is a learner, which gets half a minute to start.
 
+use crate::containerd::cri::Cri;
 use crate::containerd::host_config;
-use crate::containerd::images::list_or_empty as there;
 use crate::context::Context;
 use crate::findings;
 use crate::kubeadm::command;
 use crate::kubeadm::config::Config;
 use crate::orders::preflight::images;
 use quorate_proto::v1::{Finding, Problem, Severity};
-use std::collections::BTreeSet;
 
 const LIST: [&str; 3] = ["config", "images", "list"];
-const PULL: [&str; 3] = ["config", "images", "pull"];
 
 pub async fn ensure_present(context: &Context, config: &Config) -> Result<(), Problem> {
-    let listed = command::capture_stdout(context, &LIST, &config.for_init()).await?;
-    let mut wanted = wanted(&listed);
-    // Require the exact tag, because containerd uses no other.
-    wanted.extend(
-        host_config::current(&context.paths)
-            .sandbox_image()
-            .filter(|it| is_comparable(it)),
-    );
+    let mut wanted = list(context, command::KUBEADM, config).await?;
+    wanted.extend(host_config::current(&context.paths).sandbox_image());
+    ensure_source(context, &wanted).await
+}
+
+/// The images that this kubeadm would run.
+pub async fn list(
+    context: &Context,
+    kubeadm: &str,
+    config: &Config,
+) -> Result<Vec<String>, Problem> {
+    let text = config.for_init();
+    let output = command::run(context, kubeadm, &LIST, &text, &|_| ()).await?;
+    Ok(wanted(&output.stdout))
+}
+
+/// Fails at once for the images that are missing and whose registry cannot be reached.
+pub async fn ensure_source(context: &Context, wanted: &[String]) -> Result<(), Problem> {
+    let wanted = Vec::from_iter(wanted.iter().filter(|it| is_comparable(it)).cloned());
     let found = images::check(&context.paths, &wanted, false).await;
     unless_ignored(found, &context.cluster()?.ignore_preflight_errors)
 }
 
-/// Pulls the missing images.
+/// Pulls the missing images of a control plane.
 pub async fn pull(context: &Context, config: &Config) -> Result<(), Problem> {
-    let text = config.for_init();
-    let listed = command::capture_stdout(context, &LIST, &text).await?;
-    if !lacks_any(&listed, &there().await) {
-        return Ok(());
-    }
-    context.say("pulling the control plane's images");
-    match command::kubeadm(context, &PULL, &text).await {
-        Ok(()) => Ok(()),
-        // The kubelet may have registry access that kubeadm lacks.
-        Err(problem) => unless_ignored(
-            findings::fatal(images::NAME, problem),
-            &context.cluster()?.ignore_preflight_errors,
-        ),
-    }
+    pull_missing(context, &list(context, command::KUBEADM, config).await?).await
 }
 
-fn lacks_any(listed: &str, there: &BTreeSet<String>) -> bool {
-    !images::absent(&wanted(listed), there).is_empty()
+pub async fn pull_missing(context: &Context, wanted: &[String]) -> Result<(), Problem> {
+    let mut cri = Cri::new(&context.paths);
+    for image in wanted {
+        match cri.pull_if_missing(image, context.time_left()).await {
+            Ok(true) => context.say(format!("pulled {image}")),
+            Ok(false) => {}
+            Err(cause) => {
+                let problem = Problem::new("images-missing", format!("cannot pull {image}"))
+                    .because(cause)
+                    .next("correct the image's name or the access to its registry, or add it with `quorate artifacts add`");
+                // The kubelet may have credentials that containerd lacks.
+                let ignored = &context.cluster()?.ignore_preflight_errors;
+                unless_ignored(findings::fatal(images::NAME, problem), ignored)?;
+            }
+        }
+    }
+    Ok(())
 }
 
 fn unless_ignored(found: Finding, ignored: &[String]) -> Result<(), Problem> {
@@ -89,21 +100,6 @@ mod tests {
             "registry.k8s.io/etcd:3.5.24-0",
         ];
         assert_eq!(wanted(listed), expected);
-    }
-
-    #[test]
-    fn a_joining_node_pulls_if_any_image_is_missing() {
-        const PROXY: &str = "registry.k8s.io/kube-proxy:v1";
-        let listed =
-            "registry.k8s.io/kube-proxy:v1\nregistry.k8s.io/pause:3\nregistry.k8s.io/etcd:3\n";
-        for (there, lacks) in [
-            (&[PROXY, "registry.k8s.io/etcd:3"][..], false),
-            (&[PROXY, "registry.k8s.io/etcd:2"], true),
-            (&[], true),
-        ] {
-            let there = there.iter().map(|image| (*image).to_owned()).collect();
-            assert_eq!(lacks_any(listed, &there), lacks, "{there:?}");
-        }
     }
 
     #[test]

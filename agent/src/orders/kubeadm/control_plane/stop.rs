@@ -31,13 +31,13 @@ const CLIENTS: [&str; 3] = [
 const STOP_TIMEOUT: Duration = Duration::from_secs(75);
 /// A process that is still listening accepts a connection at once.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The time that clients get to move to other API servers after this one has left the load balancers, as in a removal.
-const CONNECTIONS_END: Duration = Duration::from_secs(5);
 /// The API server's process name in /proc.
 const PROCESS: &str = "kube-apiserver";
 /// The API server closes its port and then finishes the requests in flight. With open watches, it runs until the kubelet kills it after 30
 /// s, long after all other clients have left.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// A restart waits less, because the node serves nothing meanwhile and the load balancers stopped sending it clients earlier.
+const RESTART_DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub async fn run(context: &Context, order: &StopServing) -> Done {
     ownership::require(context)?;
@@ -58,16 +58,20 @@ pub async fn run(context: &Context, order: &StopServing) -> Done {
 
 /// Sets the API server's manifest aside, and lets its requests complete.
 pub async fn api_server(context: &Context) -> Result<(), Problem> {
-    set_aside(&context.paths, MANIFEST)?;
-    wait_api_server_stopped(context).await?;
-    wait_for_requests(context).await;
+    close_api_server(context).await?;
+    wait_for_requests(context, DRAIN_TIMEOUT).await;
     Ok(())
 }
 
-/// Like [`api_server`], but also waits until its container has exited.
-pub async fn api_server_for_restart(context: &Context) -> Result<(), Problem> {
-    tokio::time::sleep(CONNECTIONS_END).await;
-    api_server(context).await?;
+/// Sets the API server's manifest aside, and waits until it has closed its port.
+pub async fn close_api_server(context: &Context) -> Result<(), Problem> {
+    set_aside(&context.paths, MANIFEST)?;
+    wait_api_server_stopped(context).await
+}
+
+/// Lets the requests of a closed API server complete, and waits until its container has exited.
+pub async fn end_api_server(context: &Context) -> Result<(), Problem> {
+    wait_for_requests(context, RESTART_DRAIN_TIMEOUT).await;
     // A second signal ends the open watches. They would delay the restart by 30 s, and the kubelet could lose its Lease meanwhile.
     containers::stop(context, Stage::ApiServer).await
 }
@@ -75,7 +79,8 @@ pub async fn api_server_for_restart(context: &Context) -> Result<(), Problem> {
 /// The manifest stays and the kubelet stays enabled, so the API server returns when the kubelet starts.
 pub async fn kubelet_and_api_server(context: &Context) -> Result<(), Problem> {
     kubelet::stop().await?;
-    match tokio::time::timeout(DRAIN_TIMEOUT, containers::stop(context, Stage::ApiServer)).await {
+    let stopping = containers::stop(context, Stage::ApiServer);
+    match tokio::time::timeout(RESTART_DRAIN_TIMEOUT, stopping).await {
         Ok(stopped) => stopped,
         // A second signal ends the open watches.
         Err(_) => containers::stop(context, Stage::ApiServer).await,
@@ -149,12 +154,12 @@ async fn wait_api_server_stopped(context: &Context) -> Result<(), Problem> {
     .await
 }
 
-/// Waits for the API server to finish its requests in flight, because this node's etcd member is removed next.
-async fn wait_for_requests(context: &Context) {
+/// Waits for the API server to finish its requests in flight, which need this node's etcd member.
+async fn wait_for_requests(context: &Context, limit: Duration) {
     let gone = until(
         context,
         "the kube-apiserver process to exit",
-        DRAIN_TIMEOUT,
+        limit,
         async || match is_running(&context.paths) {
             true => Err(Problem::new("api-still-serves", "it is still running")),
             false => Ok(()),

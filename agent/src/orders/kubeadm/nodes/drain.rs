@@ -50,9 +50,11 @@ pub async fn run(context: &Context, order: &DrainNode) -> Done {
         api.get(&nodes::pods_path(&order.name)).await,
         api.get(objects::BUDGETS).await,
     ) {
-        let mut causes = protected(&pods, &budgets);
-        causes.push(std::mem::take(&mut problem.cause));
-        problem.cause = causes.join("; ");
+        // kubectl's own words stay in the step's log. They name no budget.
+        let causes = protected(&pods, &budgets);
+        if !causes.is_empty() {
+            problem.cause = causes.join("; ");
+        }
     }
     // The node stays in the cluster, so make it schedulable again.
     if let Err(other) = cordon::apply(&mut api, &order.name, Change::Undo(purpose)).await {
@@ -121,10 +123,13 @@ fn protected(pods: &Value, budgets: &Value) -> Vec<String> {
 }
 
 fn blocked(order: &DrainNode, said: &str) -> Problem {
-    let what = format!(
-        "node {} was not drained within {} s",
-        order.name, order.within_seconds
-    );
+    let what = match said.contains("timeout") {
+        true => format!(
+            "node {} was not drained within {} s",
+            order.name, order.within_seconds
+        ),
+        false => format!("node {} cannot be drained", order.name),
+    };
     Problem::new("drain-blocked", what)
         .at(&order.name)
         .because(said)

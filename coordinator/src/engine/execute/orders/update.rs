@@ -26,20 +26,16 @@ impl OrderBuilder<'_> {
     }
 
     pub(super) fn prepare_update(&self, node: &NodeName) -> Option<Action> {
-        let record = self.record;
+        let (record, update) = (self.record, &self.desired.update);
         Some(Action::PrepareUpdate(PrepareUpdate {
             digest: desired::digest(&(&record.id, record.revision)).0,
             install: Some(self.update_install(node)?),
             from_version: record.update.from_version.clone(),
-            drains: !self.desired.update.to_drain.is_empty(),
+            // A broken control plane cannot read the budgets, and a forced drain overrides them.
+            drains: !update.to_drain.is_empty()
+                && !update.uncertain.contains(node)
+                && !record.spec.rollout.force_drain,
         }))
-    }
-
-    pub(super) fn take_snapshot(&self) -> Action {
-        Action::TakeSnapshot(TakeSnapshot {
-            snapshot: self.shared.new_id().to_string(),
-            keep: self.record.spec.snapshots.keep,
-        })
     }
 
     pub(super) fn update_control_plane(&self, node: &NodeName) -> Option<Action> {

@@ -11,11 +11,6 @@ pub async fn settled(cx: &mut Context, view: &View) -> Result<(), Problem> {
         return Ok(());
     };
     let mut record = ClusterRecord::clone(&view.record);
-    if record.update.active {
-        let left = view.desired.update.nodes.iter();
-        let away = left.filter(|it| !view.facts.node(it).connected);
-        record.update.behind.extend(away.map(|it| it.0.clone()));
-    }
     // A replacement and a recovery end here too, once their new members have joined.
     if operation.kind == OperationKind::Apply {
         (record.balancer_unverified, record.switching_nodes) = (false, false);

@@ -28,6 +28,7 @@ pub fn begin(
         .unwrap_or(&old.spec.cluster.version);
     record.update = UpdateRecord {
         objects_version: (record.spec.is_kubeadm() && *objects != target).then(|| objects.clone()),
+        halted: false,
         ..old.update.restarted()
     };
     keep_documents(old, record);
@@ -90,11 +91,15 @@ pub fn begin(
     update.joining = new.map(|it| it.config.name.clone()).collect();
     update.drains = drains;
     // A broken member may not allow a snapshot, and one was taken before it broke.
-    update.snapshot_due = work.uncertain.is_empty()
+    let runs_etcd = |node| facts.node(node).etcd_running.is(&true);
+    update.snapshot_due = work.uncertain.iter().all(runs_etcd)
         && !work.servers.is_empty()
         && (!work.restarts_etcd.is_empty() || update.objects_version.is_some());
     // While all servers still run one version, a newer snapshot of it is the better way back.
-    if update.snapshot_due && running.servers.iter().all(|it| it.version == from) {
+    if update.snapshot_due
+        && work.uncertain.is_empty()
+        && running.servers.iter().all(|it| it.version == from)
+    {
         update.snapshot = None;
     }
     update.behind.clear();

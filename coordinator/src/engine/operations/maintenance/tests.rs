@@ -75,6 +75,15 @@ async fn a_reboot_that_costs_the_endpoint_or_the_quorum_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_only_load_balancer_behind_a_name_is_not_rebooted() {
+    let file = cluster("endpoint: k8s.example:6443\nloadBalancer: {mode: managed}")
+        .replace("[worker]", "[load-balancer]");
+    let (_world, _, engine) = bootstrap(World::new(&FOUR), file).await;
+    let reboot = request(MaintenanceAction::Reboot, &["n4"]);
+    assert_code(run(&engine, reboot).await, "refused-downtime");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_node_stays_drained_until_it_is_uncordoned() {
     let (world, _, engine) = bootstrap(World::new(&FOUR), cluster("")).await;
     run(&engine, request(MaintenanceAction::Drain, &["n4"]))

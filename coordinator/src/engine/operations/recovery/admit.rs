@@ -4,6 +4,7 @@ use super::precheck::{self, RequestedSource, Survey};
 use crate::engine::observe::{facts_from, pace};
 use crate::engine::operations::admission::{self, Admission};
 use crate::engine::operations::refusals;
+use crate::engine::state::updates;
 use crate::engine::state::{ClusterRecord, MembershipLockRecord, OperationKind, desired};
 use crate::store::{Entry, Key, Revision, Transaction};
 
@@ -252,6 +253,9 @@ fn side_effect_warnings(survey: &Survey<'_>, recovery: &Recovery) -> Vec<String>
         if recovery.snapshot.is_some() {
             warnings.push("an etcd that cannot bump the revision, such as Debian 12's, leaves workers and pods with outdated watches: restart them afterwards with quorate cluster stop and quorate cluster start".to_owned());
         }
+    }
+    if updates::desired(survey.record).is_halted() {
+        warnings.push("the last apply ended early, and the members that join again take its version and settings".to_owned());
     }
     if let Some(removal) = survey.record.active.removal() {
         warnings.push(format!("the removal of {} is abandoned", removal.node));

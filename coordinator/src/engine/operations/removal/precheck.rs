@@ -27,11 +27,25 @@ pub fn refusals(case: &Case<'_>) -> Vec<Problem> {
     problems.extend(balancer(case));
     problems.extend(quorum(case));
     problems.extend(last_control_plane(case));
+    problems.extend(halted_rollout(case));
     problems
 }
 
 pub fn name<'a>(case: &'a Case<'_>) -> &'a str {
     &case.node.config.name
+}
+
+/// A replacement would join with the version and the settings that the rollout has failed to bring to the others.
+fn halted_rollout(case: &Case<'_>) -> Option<Problem> {
+    (case.removal.replacement.is_some() && case.desired.update.is_halted()).then(|| {
+        let what = "no node can be replaced while the cluster file has not reached the control planes";
+        Problem::new("refused-change", what)
+            .because("the last apply ended early, and the new node would join with its version and settings")
+            .next(format!(
+                "apply that file again or apply the earlier one; if this node blocks that, remove it first: quorate node remove {}",
+                name(case)
+            ))
+    })
 }
 
 /// Checks that `--dead` matches the node's actual state.

@@ -1,0 +1,83 @@
+//! A client for the few calls of the Container Runtime Interface that `ctr` has no equivalent for.
+
+use crate::paths::Paths;
+use http::Uri;
+use http::uri::PathAndQuery;
+use hyper_util::rt::TokioIo;
+use prost::Message;
+use quorate_proto::codec::SmallBufferCodec;
+use quorate_proto::kubeadm::CRI_SOCKET;
+use std::time::Duration;
+use tokio::net::UnixStream;
+use tokio::time::timeout;
+use tonic::client::Grpc;
+use tonic::transport::{Channel, Endpoint};
+
+const IMAGE_STATUS: &str = "/runtime.v1.ImageService/ImageStatus";
+const PULL_IMAGE: &str = "/runtime.v1.ImageService/PullImage";
+
+/// The request of both image calls, and the response of `ImageStatus`.
+#[derive(Clone, PartialEq, Message)]
+struct WithImage {
+    #[prost(message, tag = "1")]
+    image: Option<Image>,
+}
+
+/// The CRI's `ImageSpec`, or its `Image`.
+#[derive(Clone, PartialEq, Message)]
+struct Image {
+    #[prost(string, tag = "1")]
+    name: String,
+}
+
+pub struct Cri(Grpc<Channel>);
+
+impl Cri {
+    /// Connects on the first call.
+    pub fn new(paths: &Paths) -> Self {
+        let socket = paths.at(CRI_SOCKET.trim_start_matches("unix://"));
+        let connector = tower::service_fn(move |_: Uri| {
+            let socket = socket.clone();
+            async move { UnixStream::connect(socket).await.map(TokioIo::new) }
+        });
+        let endpoint = Endpoint::from_static("http://localhost");
+        Cri(Grpc::new(endpoint.connect_with_connector_lazy(connector)))
+    }
+
+    /// Pulls the image unless it is present, with the mirrors and credentials that the kubelet's pulls get. Returns whether it did.
+    pub async fn pull_if_missing(&mut self, name: &str, within: Duration) -> Result<bool, String> {
+        let name = name.to_owned();
+        let request = WithImage {
+            image: Some(Image { name }),
+        };
+        let status: WithImage = self.call(IMAGE_STATUS, request.clone(), within).await?;
+        if status.image.is_some() {
+            return Ok(false);
+        }
+        self.call(PULL_IMAGE, request, within).await.map(|()| true)
+    }
+
+    pub async fn call<Q, R>(
+        &mut self,
+        method: &'static str,
+        request: Q,
+        within: Duration,
+    ) -> Result<R, String>
+    where
+        Q: Message + 'static,
+        R: Message + Default + 'static,
+    {
+        let exchange = async {
+            self.0.ready().await.map_err(|error| error.to_string())?;
+            let answer = self.0.unary(
+                tonic::Request::new(request),
+                PathAndQuery::from_static(method),
+                SmallBufferCodec::<Q, R>::default(),
+            );
+            let answer = answer.await.map_err(|status| status.message().to_owned())?;
+            Ok(answer.into_inner())
+        };
+        let late = |_| Err(format!("no answer within {} s", within.as_secs()));
+        timeout(within, exchange).await.unwrap_or_else(late)
+    }
+}
