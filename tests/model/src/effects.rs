@@ -33,6 +33,7 @@ pub enum Effect<'a> {
 
     /// Writes etcd's configuration and starts it.
     ConfigureEtcd(Start, &'a [MemberAddress]),
+    InstallEtcd,
     EnableEtcd,
     StopEtcd,
     DisableEtcd,
@@ -201,6 +202,7 @@ impl<X> Model<X> {
                 node.etcd.start(now_ms);
                 self.etcd_nodes.insert(name.to_owned());
             }
+            Effect::InstallEtcd => node.etcd.version.clone_from(&cluster.version),
             Effect::EnableEtcd => node.etcd.enable(now_ms),
             Effect::StopEtcd => node.etcd.stop(),
             Effect::DisableEtcd => node.etcd.disabled = true,

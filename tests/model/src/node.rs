@@ -39,6 +39,8 @@ pub struct Node<X = ()> {
 /// etcd on one node, as a systemd unit or as a static pod. Either is restarted when it exits.
 #[derive(Default)]
 pub struct EtcdService {
+    /// The cluster file's version when its packages were last installed.
+    pub version: String,
     pub config: Option<EtcdConfig>,
     pub data: Option<Data>,
     pub process: Option<Process>,

@@ -77,6 +77,11 @@ impl<X> Model<X> {
         let ids = cluster.members.iter().map(|it| it.id);
         Some(EtcdView {
             running: true,
+            version: if node.kubeadm.kubelet.is_some() {
+                String::new()
+            } else {
+                node.etcd.version.clone()
+            },
             cluster_id: cluster.id,
             member_id: via.member,
             leader: cluster.leader.filter(|it| via.reaches(*it)).unwrap_or(0),

@@ -78,7 +78,7 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         Action::Install(it) if it.packages_only => steps![Work(300, 3_000), Mark(|m| &mut m.packages, &it.packages_digest)],
         Action::Install(it) => steps![
             Work(300, 3_000), Mark(|m| &mut m.images, &it.images_digest),
-            when(!it.images_only, steps![Mark(|m| &mut m.install, &it.digest), Mark(|m| &mut m.packages, &it.packages_digest)]),
+            when(!it.images_only, steps![InstallEtcd, Mark(|m| &mut m.install, &it.digest), Mark(|m| &mut m.packages, &it.packages_digest)]),
         ],
         Action::ConfigureLoadBalancer(it) if it.digest.is_empty() => steps![Work(10, 200), RemoveBalancer],
         Action::ConfigureLoadBalancer(it) => steps![Work(10, 200), ConfigureBalancer(it)],
@@ -171,8 +171,8 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
             Work(100, 5_000), WriteManifests(if is_external { CONTROL_PLANE } else { ALL_PODS }), api(Vec::new()),
         ],
         Action::UpdateControlPlane(it) => steps![
-            RequireClaim, WriteFiles(it.files.as_ref()), StopEtcd, Settle,
-            Work(100, 2_000), EnableEtcd, Settle, Await(EtcdServes),
+            RequireClaim, WriteFiles(it.files.as_ref()), Settle, RequireQuorumOfOthers, StopEtcd, Settle,
+            Work(100, 2_000), InstallEtcd, EnableEtcd, Settle, Await(EtcdServes),
         ],
         Action::UpdateCluster(_) => api(steps![UploadConfig]),
         Action::UpdateNode(it) => steps![

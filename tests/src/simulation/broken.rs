@@ -7,7 +7,7 @@ use quorate_planner::controllers::dead::Dead;
 use quorate_planner::membership::{self};
 use quorate_planner::model::{
     ChangeKind, DesiredState, Facts, MemberList, MembershipChange, MembershipDecision,
-    MembershipStep, Time,
+    MembershipStep, Step, StepKind, Time,
 };
 use quorate_planner::round::{self, Round};
 use std::sync::Arc;
@@ -22,6 +22,8 @@ pub enum Missing {
     Target,
     /// A node is taken down without a storage check.
     Storage,
+    /// All members are updated at once.
+    OneAtATime,
 }
 
 impl Missing {
@@ -31,6 +33,7 @@ impl Missing {
             Missing::StaleLearnerCleanup => Arc::new(without_cleanup),
             Missing::Target => Arc::new(without_target),
             Missing::Storage => Arc::new(without_storage),
+            Missing::OneAtATime => Arc::new(without_turns),
         }
     }
 }
@@ -78,6 +81,19 @@ fn without_storage(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
     let mut unchecked = desired.clone();
     unchecked.storage = false;
     round::next(facts, &unchecked, now)
+}
+
+fn without_turns(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
+    let mut round = round::next(facts, desired, now);
+    if round
+        .steps
+        .iter()
+        .any(|it| it.kind() == StepKind::UpdateControlPlane)
+    {
+        let all = desired.update.servers.iter().cloned();
+        round.steps = all.map(|node| Step::UpdateControlPlane { node }).collect();
+    }
+    round
 }
 
 fn without_target(facts: &Facts, desired: &DesiredState, now: Time) -> Round {

@@ -48,6 +48,8 @@ pub struct Checks {
     /// The subject of each membership order that has no result yet, by coordinator and order ID.
     in_flight: BTreeMap<(usize, String), String>,
     running_changes: BTreeMap<u64, RunningChange>,
+    /// The node of each update of a member, by coordinator and order ID.
+    updates: BTreeMap<(usize, String), String>,
     /// What each order did to the membership.
     effects: BTreeMap<String, String>,
     /// Operations that were acknowledged to the operator.
@@ -163,6 +165,18 @@ impl Checks {
             return self.violated("an order without an action");
         };
         self.storage_agreed(order, action);
+        if matches!(action, Action::UpdateControlPlane(_)) {
+            self.updates
+                .retain(|(at, id), _| *at != by || on_record.contains(id));
+            let node = order.node.as_ref().map(|it| it.name.clone());
+            self.updates
+                .insert((by, order.id.clone()), node.unwrap_or_default());
+            let own = self.updates.iter().filter(|((at, _), _)| *at == by);
+            let nodes: BTreeSet<&String> = own.map(|it| it.1).collect();
+            if nodes.len() > 1 {
+                self.violated(format!("{nodes:?} are updated at once"));
+            }
+        }
         let subject = membership_subject(action);
         let starts = matches!(action, Action::StartNode(_) | Action::StartMember(_));
         if self.shut_down && !truth.stale && (starts || subject.is_some()) {
@@ -285,7 +299,7 @@ impl Checks {
         }
     }
 
-    /// A voter that stops before its removal is still on the list, so the others must be a quorum of the whole list.
+    /// A voter that stops for its removal or its update is still on the list, so the others must be a quorum of the whole list.
     pub fn stop(&mut self, member: u64, voters: &[Voter]) {
         let alive = others_alive(voters, member);
         if voters.iter().any(|it| it.member == member) && alive < voters.len() / 2 + 1 {

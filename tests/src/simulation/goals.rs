@@ -7,12 +7,15 @@ use std::collections::BTreeSet;
 
 pub const BALANCER: &str = "lb";
 pub const BALANCER_ADDRESS: &str = "10.0.0.99";
+pub const NEW_VERSION: &str = "3.5.21";
 
 /// A new operation of quorate is a new variant, with its request in the operator and its condition in [`unmet`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Goal {
     /// Apply a cluster file with this many members.
     Members { count: usize, balancer: bool },
+    /// Apply the same file with [`NEW_VERSION`].
+    Upgrade { count: usize, balancer: bool },
     /// Move the endpoint to the load balancer.
     Rotation,
     /// Remove a member, or replace it. A successor with the same name is a new machine.
@@ -59,7 +62,7 @@ pub fn voters_of(goals: &[Goal]) -> BTreeSet<String> {
     for goal in goals {
         match goal {
             Goal::Members { count, .. } => voters.extend((1..=*count).map(name_of)),
-            Goal::Rotation | Goal::Snapshot | Goal::Power { .. } => {}
+            Goal::Upgrade { .. } | Goal::Rotation | Goal::Snapshot | Goal::Power { .. } => {}
             Goal::Recovery { gone, .. } => {
                 let gone: BTreeSet<String> = gone.iter().copied().map(name_of).collect();
                 voters.retain(|it| !gone.contains(it));
@@ -96,6 +99,11 @@ pub fn unmet(goals: &[Goal], world: &World) -> Option<String> {
     let voters: BTreeSet<String> = voters.map(|it| it.name.clone()).collect();
     if voters != wanted {
         return Some(format!("the voters are {voters:?}, not {wanted:?}"));
+    }
+    let upgraded = goals.iter().any(|it| matches!(it, Goal::Upgrade { .. }));
+    let is_old = |name: &&String| upgraded && state.model.nodes[*name].etcd.version != NEW_VERSION;
+    if let Some(name) = voters.iter().find(is_old) {
+        return Some(format!("{name} does not have the new version"));
     }
     let rotated = goals.contains(&Goal::Rotation);
     let lacks = state.model.nodes.values().find(|machine| {

@@ -3,7 +3,8 @@
 use super::coordinator::Coordinators;
 use super::faults;
 use super::goals::{
-    BALANCER, BALANCER_ADDRESS, Goal, NodeState, address_of, name_of, peer_url_of, unmet,
+    BALANCER, BALANCER_ADDRESS, Goal, NEW_VERSION, NodeState, address_of, name_of, peer_url_of,
+    unmet,
 };
 use super::interventions::{is_revoked, prepare, replace_if_revoked, restart_as_advised};
 use super::state::World;
@@ -33,6 +34,13 @@ impl Goal {
     async fn ask(&self, engine: &Engine, world: &World) -> Result<Reply, Problem> {
         let answer = match self {
             Goal::Members { count, balancer } => apply(engine, file(*count, *balancer)).await?,
+            Goal::Upgrade { count, balancer } => {
+                apply(
+                    engine,
+                    format!("version: {NEW_VERSION}\n{}", file(*count, *balancer)),
+                )
+                .await?
+            }
             Goal::Rotation => {
                 let request = RotateEndpointRequest {
                     cluster: CLUSTER.to_owned(),

@@ -143,8 +143,10 @@ impl Worker {
         effect: Effect<'_>,
     ) -> Result<(), Problem> {
         let state = &mut *self.world.lock();
-        if let (Effect::StopEtcd, Action::StopServing(stop)) = (effect, action)
-            && !stop.for_good
+        let keeps_serving = matches!(action, Action::StopServing(it) if !it.for_good)
+            || matches!(action, Action::UpdateControlPlane(_));
+        if let Effect::StopEtcd = effect
+            && keeps_serving
             && let Some(process) = state.model.nodes[&self.name].etcd.process
         {
             let voters = state.voters();

@@ -100,6 +100,17 @@ fn goals_of(random: &mut Random) -> Vec<Goal> {
     goals
 }
 
+/// Upgrades some of the clusters that have no other goal than their members. It has its own stream, so that other schedules stay the same.
+fn with_upgrade(mut goals: Vec<Goal>, random: &mut Random) -> Vec<Goal> {
+    if let Some(&Goal::Members { count, balancer }) = goals.last()
+        && count >= 3
+        && random.chance(600)
+    {
+        goals.push(Goal::Upgrade { count, balancer });
+    }
+    goals
+}
+
 /// Removes a member that the others do not need. The first node's address is the endpoint unless that was rotated.
 fn leave(random: &mut Random, members: usize, rotated: bool) -> Goal {
     let first = if rotated { 1 } else { 2 };
@@ -138,7 +149,12 @@ fn recovery(random: &mut Random, members: usize) -> Vec<Goal> {
 
 async fn run_schedule(seed: u64, folder: &Path, options: &Options) -> Report {
     let goals = options.goals.clone();
-    let goals = goals.unwrap_or_else(|| goals_of(&mut Random::new(seed ^ 3)));
+    let goals = goals.unwrap_or_else(|| {
+        with_upgrade(
+            goals_of(&mut Random::new(seed ^ 3)),
+            &mut Random::new(seed ^ 18),
+        )
+    });
     let mut random = Random::new(seed ^ 4);
     // In some schedules the coordinator is restored at a second site.
     let sites = if random.chance(150) { SITES } else { 1 };
@@ -147,7 +163,11 @@ async fn run_schedule(seed: u64, folder: &Path, options: &Options) -> Report {
     let world = World::new(seed, folder.to_owned(), options.keep_trace, sites);
     let most = goals.iter().map(|goal| match goal {
         Goal::Members { count, .. } => *count,
-        Goal::Rotation | Goal::Snapshot | Goal::Recovery { .. } | Goal::Power { .. } => 0,
+        Goal::Upgrade { .. }
+        | Goal::Rotation
+        | Goal::Snapshot
+        | Goal::Recovery { .. }
+        | Goal::Power { .. } => 0,
         Goal::Leave { successor, .. } => successor.unwrap_or_default(),
     });
     let balancer = goals

@@ -94,6 +94,20 @@ fn a_skipped_storage_check_is_caught() {
 }
 
 #[test]
+fn members_that_are_updated_at_once_are_caught() {
+    let upgrade = Goal::Upgrade {
+        count: 3,
+        balancer: false,
+    };
+    let seed = caught(
+        Missing::OneAtATime,
+        &[members(3), upgrade],
+        "are updated at once",
+    );
+    println!("caught by seed {seed}");
+}
+
+#[test]
 fn no_pod_runs_twice() {
     // In the last one, a control plane starts the pod within a second of contact after a boot.
     for seed in (1..=POD_SEEDS).chain([2_036_781]) {
