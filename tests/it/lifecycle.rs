@@ -5,6 +5,7 @@ use crate::formation::{ensure_voters, says_nothing_to_do};
 use crate::kubernetes::{FORM, all_ready};
 use crate::quorum_lost::{ready, recovered};
 use crate::quorum_lost_kubernetes::{done, holds, snapshot_on};
+use crate::rollout;
 use crate::rotation::{self, ANSWERED, CLUSTER, MEMBERS, SOME};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::kit;
@@ -21,8 +22,10 @@ const SOON: Duration = Duration::from_secs(60);
 
 pub type Step = (&'static str, fn(&Fleet) -> Result<()>);
 
-const STEPS: [Step; 6] = [
+const STEPS: [Step; 8] = [
     ("form", form),
+    rollout::UPGRADE,
+    rollout::ROLL_BACK,
     ("DNS and pod traffic", pod_traffic),
     ("rotate the endpoint under load", rotate_under_load),
     ("a dead worker", dead_worker),
@@ -35,14 +38,15 @@ const STEPS: [Step; 6] = [
 
 #[test]
 fn a_kubernetes_cluster_through_its_life() -> Result<()> {
-    run_steps(&kubernetes::fleet(Lab::open()?, &HOSTS)?, &STEPS)
+    let fleet = kubernetes::fleet_of(Lab::open()?, &HOSTS, &kit::before_upgrade()?)?;
+    run_steps(&fleet, &STEPS)
 }
 
 #[test]
 #[ignore = "runs in tests/run full"]
 fn the_same_on_debian_13_with_containerd_2() -> Result<()> {
     let fleet = Fleet::new(Lab::open_on(Debian::Trixie)?, &HOSTS)?;
-    kubernetes::add_parts(&fleet, &kit::folder()?, &["bin", "images"])?;
+    kubernetes::add_parts(&fleet, &kit::before_upgrade()?, &["bin", "images"])?;
     let mut packages = vec!["haproxy", "runc"];
     packages.extend(kit::NODE_PACKAGES.iter().filter(|it| **it != "containerd"));
     fleet.add_artifacts(&fleet.lab.debs(&packages)?)?;
@@ -79,6 +83,7 @@ fn form(fleet: &Fleet) -> Result<()> {
         &workers,
         &balancers,
     )?;
+    let text = kubernetes::with_version(&text, &kit::before_upgrade()?)?;
     let text = with_policy(&text, "{policy: taint}");
     fleet.apply(&text, FORM)?;
     ensure_voters(fleet.node("n1")?, &MEMBERS)?;

@@ -41,5 +41,6 @@ mod secrets;
 mod smoke;
 mod storage_kubernetes;
 mod uninstall;
+mod upgrade_packages;
 mod upgrades;
 mod virtual_ip;

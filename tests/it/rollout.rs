@@ -46,6 +46,7 @@ const IMAGES: [&str; 6] = [
 /// Two cores can serve this many requests per second while a control plane starts.
 const RATE: u32 = 30;
 
+/// The two steps of [`crate::lifecycle`] alone, for trying another version.
 #[test]
 #[ignore = "runs in tests/run full"]
 fn upgrade_and_rollback() -> Result<()> {

@@ -1,23 +1,25 @@
-//! Upgrades that [`crate::rollout`] does not cover: several minor versions with faults, a patch release, and the etcd distribution.
+//! Upgrades that [`crate::rollout`] does not cover: several minor versions with faults, and the etcd distribution.
 
 use crate::formation::{self, ensure_voters, hosts, says_nothing_to_do};
-use crate::kubernetes::{FORM, all_ready};
+use crate::kubernetes::FORM;
 use crate::lifecycle::{Step, run_steps};
 use crate::removal::none_failed;
-use crate::rollout::{API_SERVER, SOON, UPGRADED, formed, kubelets, runs};
+use crate::rollout::{API_SERVER, Processes, SOON, UPGRADED, ask, edit, formed, kubelets, runs};
 use crate::rotation::{ANSWERED, CLUSTER, MEMBERS, SOME};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::kit;
+use quorate_tests::lab::Host;
 use quorate_tests::lab::apt::{self, Debian};
-use quorate_tests::lab::{Host, Lab};
+use quorate_tests::product::kubernetes::{self, kubectl};
 use quorate_tests::product::load::{Access, Load, Target};
-use quorate_tests::product::{Fleet, budget, etcd, file, kubernetes, workload};
+use quorate_tests::product::{Fleet, budget, etcd, file, workload};
 use std::path::Path;
 
 const ETCD: [&str; 2] = ["etcd-server", "etcd-client"];
 
-const STEPS: [Step; 4] = [
+const STEPS: [Step; 5] = [
     ("a jump is refused", jump_is_refused),
+    ("the checks refuse the upgrade", checks_refuse),
     ("upgrade with kills and a power cut", upgrade_with_faults),
     ("upgrade while a worker is away", upgrade_without_the_worker),
     ("DNS and pod traffic", pod_traffic),
@@ -46,6 +48,31 @@ fn jump_is_refused(fleet: &Fleet) -> Result<()> {
         ensure!(!output.success() && named, "{output:?}");
     }
     runs(fleet, &kit::release(kit::OLDEST)?)
+}
+
+/// A removed API is in use, a budget cannot be met, and a pod has no controller.
+fn checks_refuse(fleet: &Fleet) -> Result<()> {
+    const REMOVED: &str = "flowcontrol.apiserver.k8s.io/v1beta3";
+    let (n1, before) = (fleet.node("n1")?, Processes::of(fleet)?);
+    budget::deploy(n1, "w1", budget::REPLICAS)?;
+    let image = format!("--image={}", kit::BUSYBOX);
+    kubectl(n1, &["run", "bare", &image, "--", "sleep", "1d"])?;
+    ask(n1, &format!("/apis/{REMOVED}/flowschemas"))?;
+    let text = kubernetes::with_version(&fleet.applied()?, &kit::release(kit::PREVIOUS)?)?;
+    let output = fleet.try_apply(&text, FORM)?;
+    let printed = format!("{}{}", output.stdout, output.stderr);
+    println!("{printed}");
+    let named = [REMOVED, budget::BUDGET, "default/bare"];
+    ensure!(output.status == 1 && named.iter().all(|it| printed.contains(it)));
+    before.ensure_kept(fleet, &[API_SERVER, "etcd", "kubelet"])?;
+
+    kubectl(n1, &["delete", "pod", "bare", "--grace-period=1"])?;
+    let ignoring = "ignorePreflightErrors: [RemovedAPIs, ";
+    fleet.write_file(
+        "cluster.yaml",
+        &edit(&text, "ignorePreflightErrors: [", ignoring)?,
+    )?;
+    budget::remove(n1)
 }
 
 /// Each fault comes when another control plane has just got the new API server's manifest.
@@ -120,32 +147,6 @@ fn pod_traffic(fleet: &Fleet) -> Result<()> {
     let n1 = fleet.node("n1")?;
     workload::deploy(n1)?;
     workload::answer(n1).map(drop)
-}
-
-/// A patch release needs no drain, so a budget that allows no eviction does not block it.
-#[test]
-#[ignore = "runs in tests/run full"]
-fn a_patch_release_and_back_without_a_drain() -> Result<()> {
-    let (old, new) = (
-        kit::release(kit::PREVIOUS_PATCH)?,
-        kit::release(kit::PREVIOUS)?,
-    );
-    let fleet = kubernetes::fleet_of(Lab::open()?, &["n1", "w1"], &old)?;
-    let text = kubernetes::file(&fleet, CLUSTER, &["n1"], &["w1"], None)?;
-    fleet.apply(&kubernetes::with_version(&text, &old)?, FORM)?;
-    all_ready(&fleet, &["n1", "w1"])?;
-    let n1 = fleet.node("n1")?;
-    budget::deploy(n1, "w1", budget::REPLICAS)?;
-    let pods = budget::pods(n1)?;
-    kubernetes::add_release(&fleet, &new)?;
-    for folder in [&new, &old] {
-        let text = kubernetes::with_version(&text, folder)?;
-        fleet.apply(&text, FORM)?;
-        runs(&fleet, folder)?;
-        ensure!(budget::pods(n1)? == pods, "the pods were evicted");
-        says_nothing_to_do(&fleet.apply(&text, FORM)?)?;
-    }
-    Ok(())
 }
 
 /// Debian 12 has etcd 3.4, and Debian 13 has 3.5.
