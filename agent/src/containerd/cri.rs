@@ -15,6 +15,9 @@ use tonic::transport::{Channel, Endpoint};
 
 const IMAGE_STATUS: &str = "/runtime.v1.ImageService/ImageStatus";
 const PULL_IMAGE: &str = "/runtime.v1.ImageService/PullImage";
+/// Registries fail now and then. A pull keeps the layers that an earlier attempt has completed.
+const PULL_ATTEMPTS: u32 = 3;
+const PULL_RETRY: Duration = Duration::from_secs(2);
 
 /// The request of both image calls, and the response of `ImageStatus`.
 #[derive(Clone, PartialEq, Message)]
@@ -54,7 +57,17 @@ impl Cri {
         if status.image.is_some() {
             return Ok(false);
         }
-        self.call(PULL_IMAGE, request, within).await.map(|()| true)
+        for _ in 1..PULL_ATTEMPTS {
+            if let Ok(()) = self
+                .call(PULL_IMAGE, request.clone(), within / PULL_ATTEMPTS)
+                .await
+            {
+                return Ok(true);
+            }
+            tokio::time::sleep(PULL_RETRY).await;
+        }
+        let last = self.call(PULL_IMAGE, request, within / PULL_ATTEMPTS);
+        last.await.map(|()| true)
     }
 
     pub async fn call<Q, R>(

@@ -299,7 +299,7 @@ pub struct Containerd {
     /// The paths of TOML files that are merged after quorate's configuration, by file name.
     #[serde(default)]
     pub drop_ins: BTreeMap<String, String>,
-    /// The version of the package. Without it, an installed containerd stays.
+    /// The version that the package must have.
     #[serde(default)]
     pub version: Option<String>,
     #[serde(default)]

@@ -94,8 +94,7 @@ impl Plan {
 
     /// The packages that the installation may replace, except for dependencies that come from an apt source.
     pub fn changes(&self) -> Vec<String> {
-        let from_source = self.origins.iter().filter(|it| as_source(it.1).is_some());
-        let mut names: Vec<String> = from_source.map(|it| it.0.clone()).collect();
+        let mut names: Vec<String> = self.names().iter().map(|it| without_version(it)).collect();
         if !self.wanted_files().is_empty() {
             names.extend(self.files.iter().map(|file| file.package.clone()));
         }
@@ -119,6 +118,10 @@ impl Plan {
             .cloned()
             .collect()
     }
+}
+
+fn without_version(name: &str) -> String {
+    name.split('=').next().unwrap_or(name).to_owned()
 }
 
 fn as_source(way: &Origin) -> Option<&String> {
@@ -172,10 +175,13 @@ async fn run_apt(
     mode: Mode,
 ) -> Result<(), Problem> {
     let named = configure_source(context, action)?;
-    dpkg_repair::repair(context, &installed.broken).await?;
-    let names = plan.names();
-    let wanted = plan.wanted_files();
-    if names.is_empty() && wanted.is_empty() {
+    let (names, wanted) = (plan.names(), plan.wanted_files());
+    let is_complete = names.is_empty() && wanted.is_empty();
+    // apt does not even download while dpkg is interrupted.
+    if mode == Mode::Install || !is_complete {
+        dpkg_repair::repair(context, &installed.broken).await?;
+    }
+    if is_complete {
         return Ok(());
     }
     let folder = StagingDir::new(context)?;
@@ -209,9 +215,8 @@ fn request(
     let chosen = debs
         .iter()
         .filter(|deb| closure.packages.contains(&deb.control.package));
-    let bare = |name: &String| name.split('=').next().unwrap_or(name).to_owned();
     let mut packages: Vec<String> = closure.packages.iter().cloned().collect();
-    packages.extend(names.iter().map(bare));
+    packages.extend(names.iter().map(|it| without_version(it)));
     Request {
         files: chosen.map(|deb| deb.path.clone()).collect(),
         held: packages.iter().any(|package| installed.held(package)),

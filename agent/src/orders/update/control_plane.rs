@@ -162,6 +162,7 @@ async fn converge(
     let restarts_etcd = differs(context, wanted, ETCD);
     if restarts_etcd {
         require_data(context)?;
+        before_stop::wait_until_restart_is_safe(context).await?;
     }
     let restarts_api = restarts_etcd || differs(context, wanted, API_SERVER);
     if restarts_api {
@@ -176,6 +177,7 @@ async fn converge(
     if restarts_api {
         stop::end_api_server(context).await?;
     }
+    // Another member may have failed while the API server stopped.
     if restarts_etcd {
         before_stop::wait_until_restart_is_safe(context).await?;
     }

@@ -55,25 +55,22 @@ async fn update(
 
 async fn undo(context: &Context, rollback: &Rollback) -> Result<(), Problem> {
     rollback.restore_files()?;
-    if serves_newer_minor(context, rollback).await {
-        context.say("etcd keeps its new version, because it is never downgraded");
-        return Ok(());
-    }
-    if rollback.record.packages.contains_key(SERVER_PACKAGE) {
+    let installed = Installed::read().await?;
+    let now = installed.version(SERVER_PACKAGE);
+    let previous = rollback.record.packages.get(SERVER_PACKAGE);
+    if let Some(previous) = previous.filter(|it| Some(it.as_str()) != now) {
+        // A newer minor version that serves may have moved the cluster to its version, after which the earlier one refuses to start.
+        let minor = |version: &str| parse_version(version).map(|it| (it.0, it.1));
+        if minor(previous) < now.and_then(minor)
+            && matches!(timeout(super::ETCD_START, start(context)).await, Ok(Ok(())))
+        {
+            context.say("etcd keeps its new version, because it is never downgraded");
+            return Ok(());
+        }
         stop(context).await?;
     }
     software::restore(context, rollback).await?;
     start(context).await
-}
-
-/// Such a member may have moved the cluster to its version, after which the earlier one refuses to start.
-async fn serves_newer_minor(context: &Context, rollback: &Rollback) -> bool {
-    let minor = |version: &str| parse_version(version).map(|it| (it.0, it.1));
-    let installed = Installed::read().await.unwrap_or_default();
-    let previous = rollback.record.packages.get(SERVER_PACKAGE);
-    let minors = previous.and_then(|it| minor(it).zip(minor(installed.version(SERVER_PACKAGE)?)));
-    minors.is_some_and(|(previous, now)| previous < now)
-        && matches!(timeout(super::ETCD_START, start(context)).await, Ok(Ok(())))
 }
 
 async fn stop(context: &Context) -> Result<(), Problem> {

@@ -16,6 +16,7 @@ use crate::net::http::{Call, Connection};
 use crate::orders::install::packages::required;
 use crate::orders::install::update::{self as software, Scope};
 use crate::orders::kubeadm::control_plane::stop;
+use crate::orders::membership::before_stop;
 use crate::state::rollback::{Part, Rollback};
 use quorate_proto::kubeadm::ours::CERTIFICATES;
 use quorate_proto::v1::{Install, Problem, UpdateNode};
@@ -123,6 +124,9 @@ fn minors_differ(one: &str, other: &str) -> bool {
 /// A static pod's UID is a hash of the kubelet's own Pod type, which gains fields with each minor version. The new kubelet therefore
 /// replaces all static pods, and would kill the API server and etcd together. They are stopped gracefully and in order instead.
 async fn recreate_static_pods(context: &Context) -> Result<(), Problem> {
+    if !context.has_external_etcd() {
+        before_stop::wait_until_restart_is_safe(context).await?;
+    }
     context.say("restarting the static pods for the kubelet's other minor version");
     let mut stopped = stop::kubelet_and_api_server(context).await;
     if stopped.is_ok() {

@@ -197,7 +197,7 @@ fn packaged(package: &str, there: &str, cluster: &ClusterConfig) -> Problem {
                 "{remove}; or, to upgrade it, add the .deb file of {package} {wanted} with `quorate artifacts add`"
             )
         }
-        // A joining node's packages are not downgraded.
+        // The preflight checks refuse a newer kubelet.
         Ordering::Equal | Ordering::Greater => remove,
     };
     Problem::new(

@@ -50,9 +50,9 @@ pub async fn run(context: &Context, order: &DrainNode) -> Done {
         api.get(&nodes::pods_path(&order.name)).await,
         api.get(objects::BUDGETS).await,
     ) {
-        // kubectl's own words stay in the step's log. They name no budget.
+        // After a timeout, kubectl's own words name no budget. They stay in the step's log.
         let causes = protected(&pods, &budgets);
-        if !causes.is_empty() {
+        if !causes.is_empty() && is_timeout(&problem.cause) {
             problem.cause = causes.join("; ");
         }
     }
@@ -122,8 +122,12 @@ fn protected(pods: &Value, budgets: &Value) -> Vec<String> {
     found
 }
 
+fn is_timeout(said: &str) -> bool {
+    said.contains("timeout reached") || said.contains("deadline exceeded")
+}
+
 fn blocked(order: &DrainNode, said: &str) -> Problem {
-    let what = match said.contains("timeout") {
+    let what = match is_timeout(said) {
         true => format!(
             "node {} was not drained within {} s",
             order.name, order.within_seconds

@@ -114,7 +114,8 @@ pub fn evaluate(
         seen.desired.update = updates::desired(&record);
         changes = changes::lines(old, &record, &seen.desired.update);
     }
-    refusals.extend(update::cannot_write_files(
+    refusals.extend(update::unsupported_fields(
+        &record.spec,
         &seen.facts,
         &seen.desired.update,
     ));

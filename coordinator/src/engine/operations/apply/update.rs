@@ -181,10 +181,20 @@ fn too_old(facts: &Facts, work: &DesiredUpdate) -> Vec<Problem> {
     nodes.filter_map(|it| cannot_update(facts, it)).collect()
 }
 
-/// Refuses `files` for nodes whose agents cannot write them.
-pub fn cannot_write_files(facts: &Facts, work: &DesiredUpdate) -> Vec<Problem> {
-    let nodes = work.files.keys();
-    nodes.filter_map(|it| cannot_update(facts, it)).collect()
+/// Refuses `files` and a version of containerd for nodes whose agents would ignore them.
+pub fn unsupported_fields(spec: &Spec, facts: &Facts, work: &DesiredUpdate) -> Vec<Problem> {
+    let mut nodes = BTreeSet::from_iter(work.files.keys().cloned());
+    if !spec.cluster.containerd_version.is_empty() {
+        let all = spec.nodes.iter().map(|it| &it.config);
+        nodes.extend(
+            all.filter(|it| it.member || it.worker)
+                .map(|it| NodeName(it.name.clone())),
+        );
+    }
+    nodes
+        .iter()
+        .filter_map(|it| cannot_update(facts, it))
+        .collect()
 }
 
 fn cannot_update(facts: &Facts, node: &NodeName) -> Option<Problem> {
