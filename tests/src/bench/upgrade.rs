@@ -37,8 +37,8 @@ pub fn run(out: Option<PathBuf>) -> Result<()> {
         kit::next()?.context("QUORATE_KUBERNETES is set, so set QUORATE_KUBERNETES_NEXT too")?;
     println!("{} to {}", kit::version(&from)?, kit::version(&to)?);
     let figures = [
-        measure("quorate", &from, &to, with_quorate)?,
         measure("kubeadm", &from, &to, with_kubeadm)?,
+        measure("quorate", &from, &to, with_quorate)?,
     ];
     println!("\nmethod      wall  requests  failed");
     for it in &figures {
@@ -47,7 +47,7 @@ pub fn run(out: Option<PathBuf>) -> Result<()> {
             it.method, it.wall_seconds, it.requests, it.failed_requests
         );
     }
-    let ratio = figures[0].wall_seconds / figures[1].wall_seconds;
+    let ratio = figures[1].wall_seconds / figures[0].wall_seconds;
     println!("quorate takes {ratio:.2} of kubeadm's time");
     let out = out.unwrap_or_else(|| super::default_out("upgrade.json"));
     super::write_json(&out, &figures)?;
