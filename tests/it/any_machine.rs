@@ -22,6 +22,8 @@ const HANDOVER: Duration = Duration::from_secs(2);
 const QUIET: f64 = 4.0;
 /// Longer than the 50 seconds after which Kubernetes marks a silent node NotReady.
 const LONG: Duration = Duration::from_secs(55);
+/// A holder that is cut off needs about nine seconds to find that it reaches no API server. Until then it may win the address back.
+const PARTITION: Duration = Duration::from_secs(14);
 const SOON: Duration = Duration::from_secs(90);
 /// Requests per second, and so also a second's worth of answers.
 const RATE: u32 = 20;
@@ -127,6 +129,9 @@ impl Cluster {
                 let noticed = nodes.iter().any(|it| it.0 == victim.name() && !it.1);
                 Ok((noticed && start.elapsed() >= LONG).then_some(()))
             })?;
+        }
+        if held && matches!(cut, Cut::Packets) {
+            std::thread::sleep(PARTITION.saturating_sub(start.elapsed()));
         }
         let heir = virtual_ip::holder(&others)?;
         let away = start.elapsed();
