@@ -11,6 +11,7 @@ const KEY: &str = "site.asc";
 
 /// The resulting one-member cluster is also used to test the load clients and uninstallation.
 #[test]
+#[ignore = "runs in tests/run full"]
 fn packages_come_from_the_source_that_the_file_names() -> Result<()> {
     // Runs alone, because no request may fail until a member is killed.
     let lab = Lab::open()?;
