@@ -9,6 +9,8 @@ const OMITTED_BY_DEFAULT: &[&str] = &[
     "ClusterConfig.etcd_servers",
     "ClusterConfig.node_local",
     "ConfigureLoadBalancer.virtual_ip",
+    "Manifest.chart",
+    "Manifest.wait",
     "NodeConfig.etcd",
 ];
 
@@ -61,6 +63,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "quorate.v1.EnrollRequest",
             "quorate.v1.CreateTokenResponse",
             "quorate.v1.FileChunk",
+            "quorate.v1.ExportClusterResponse",
+            "quorate.v1.Proxy",
+            "quorate.v1.Registry",
+            "quorate.v1.Chart",
             "quorate.v1.SnapshotPart",
             "quorate.v1.SnapshotPart.part",
         ])

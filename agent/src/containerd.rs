@@ -1,11 +1,13 @@
 //! Generates containerd's configuration, and manages its containers and images through `ctr` and the CRI.
 
+pub mod access;
 pub mod config;
 mod config_versions;
 pub mod containers;
 pub mod cri;
 pub mod host_config;
 pub mod images;
+pub mod leases;
 pub mod sandboxes;
 mod toml_tables;
 

@@ -2,7 +2,8 @@
 
 use crate::paths::Paths;
 use quorate_proto::v1::{
-    ClusterConfig, Distribution, JoinMaterial, NodeConfig, Order, OrderResult, OrderStatus, Problem,
+    ClusterConfig, Distribution, JoinMaterial, NetworkAccess, NodeConfig, Order, OrderResult,
+    OrderStatus, Problem,
 };
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -93,6 +94,11 @@ impl Context {
         self.material
             .as_deref()
             .ok_or_else(|| malformed("the order has no join secrets"))
+    }
+
+    /// The proxy and the registries of the cluster file.
+    pub fn access(&self) -> Option<&NetworkAccess> {
+        self.material.as_ref()?.access.as_ref()
     }
 
     pub fn say(&self, line: impl AsRef<str>) {

@@ -11,6 +11,7 @@ use crate::link::dial::Dialer;
 use crate::link::outbox::Outbox;
 use crate::link::renewal::Renewal;
 use crate::observe::Observer;
+use crate::orders::install::images::keeper;
 use crate::paths::Paths;
 use crate::runner::executor::{Executor, built_in};
 use crate::runner::in_process::InProcess;
@@ -67,6 +68,7 @@ pub async fn run(paths: Paths) -> Result<(), Problem> {
         announced: announced_here,
     };
     let dns_failover = tokio::spawn(failover::run(paths.clone()));
+    let image_keeper = tokio::spawn(keeper::run(paths.clone()));
     notify(&[NotifyState::Ready]);
     tokio::join!(
         link.run(stop.clone()),
@@ -74,6 +76,7 @@ pub async fn run(paths: Paths) -> Result<(), Problem> {
         feed_watchdog(stop),
     );
     dns_failover.abort();
+    image_keeper.abort();
     notify(&[NotifyState::Stopping]);
     if tokio::time::timeout(STOP_GRACE, runner.short_orders_done())
         .await

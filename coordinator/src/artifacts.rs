@@ -1,20 +1,26 @@
-//! The artifact store: packages, binaries, images and manifests that nodes download by content digest. The files are in one directory and
+//! The artifact store: packages, binaries, images, manifests and charts that nodes download by content digest. The files are in one directory and
 //! their metadata is in the store. A file without a record is ignored.
 
 mod architecture;
+mod charts;
 mod closure;
 mod describe;
 mod images;
+mod platform;
 mod receive;
 
 pub use architecture::supports_architecture;
+pub use charts::find_addon;
 pub use closure::{Closure, closure, several_versions};
 pub use describe::describe;
+pub use platform::Platform;
 pub use quorate_proto::debian::version::compare as compare_versions;
-pub use receive::{Chunks, Upload};
+pub use receive::{Chunks, Upload, merged_releases};
 
 use crate::files::problem as file_problem;
+use crate::spec::addons::Source;
 use crate::store::{Key, Kind, Prefix, Store, StoreError, Transaction};
+use quorate_proto::limits::MAX_MESSAGE_BYTES;
 use quorate_proto::v1::{ArtifactRef, Problem};
 use std::io::SeekFrom;
 use std::os::unix::fs::DirBuilderExt;
@@ -83,6 +89,13 @@ impl Artifacts {
         let mut file = tokio::fs::File::open(&path).await.map_err(fail)?;
         file.seek(SeekFrom::Start(offset)).await.map_err(fail)?;
         Ok((file, left))
+    }
+
+    /// The content of an add-on, if it is among the artifacts and small enough to be applied.
+    pub fn read_addon(&self, source: &Source) -> Option<Vec<u8>> {
+        let all = self.oldest_first().ok()?;
+        let found = find_addon(&all, source).filter(|it| it.size <= MAX_MESSAGE_BYTES as u64)?;
+        std::fs::read(self.path(&found.digest).ok()?).ok()
     }
 
     /// Downloads in progress complete. Later requests fail with a next step.

@@ -16,8 +16,11 @@ mod users;
 pub use enroll::{AGENT_VALIDITY, Enrolled};
 pub use files::{Files, server_names};
 pub use rate_limit::source;
-pub use records::{CertificateRecord, NodeRecord, TokenRecord, TokenUse, UserRecord};
-pub use tokens::NewToken;
+pub use records::{
+    CertificateRecord, JoinRecord, JoinState, NodeRecord, Placement, TokenRecord, TokenUse,
+    UserRecord,
+};
+pub use tokens::{NewToken, TokenScope};
 
 use crate::clock;
 use crate::store::{Entry, Key, Kind, Store, StoreError};
@@ -43,6 +46,8 @@ pub struct Auth {
     store: Arc<Store>,
     denied: RwLock<Denied>,
     failures: Mutex<FailureLimit>,
+    /// Enrollments with a token for several machines take turns, because each rewrites the token's record.
+    shared_tokens: tokio::sync::Mutex<()>,
     material: Mutex<TlsMaterial>,
     mutual: Reloadable<ServerConfig>,
     enroll: Reloadable<ServerConfig>,
@@ -66,6 +71,7 @@ impl Auth {
             store,
             denied: RwLock::new(denied),
             failures: Mutex::default(),
+            shared_tokens: tokio::sync::Mutex::default(),
             material: Mutex::new(material),
             mutual: Reloadable::new(mutual),
             enroll: Reloadable::new(enroll),

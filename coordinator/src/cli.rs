@@ -4,11 +4,13 @@
 
 mod args;
 mod attachments;
+mod bundle;
 mod commands;
 mod confirm;
 mod connect;
 mod console;
 pub(crate) mod context;
+mod download;
 mod etcd_credentials;
 mod exit;
 mod failure;
@@ -18,7 +20,9 @@ mod fixtures;
 mod kubeconfig;
 mod output;
 mod paging;
+mod progress;
 mod render;
+mod starter;
 #[cfg(test)]
 mod tests;
 mod text;

@@ -3,6 +3,7 @@
 //! A connection passes through `listener` (TLS handshake), `connection` (identity), `http2` and `authorize` (the table of roles).
 
 mod agent;
+mod agent_package;
 mod agent_runtime;
 pub mod authorize;
 mod connection;
@@ -134,6 +135,7 @@ pub async fn serve_enrollment(
         Handle::current(),
         shutdown.clone(),
     );
+    let incoming = agent_package::serve_downloads(incoming, parts.artifacts, shutdown.clone());
     let authorize = Authorize::new(Arc::clone(&parts.auth), Arc::clone(&parts.epoch));
     let enrollment = EnrollmentServer::new(EnrollmentService::new(parts.auth, parts.sessions))
         .max_decoding_message_size(MAX_ENROLL_BYTES)

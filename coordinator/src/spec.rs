@@ -1,13 +1,16 @@
 //! The cluster file, which describes the desired state of a cluster.
 //!
-//! [`file`] parses the YAML, [`resolve`] validates it and fills in defaults, and [`compare`] decides which changes `apply` accepts. The
-//! other modules each handle one section or kind of value.
+//! [`file`] parses the YAML, [`resolve`] validates it and fills in defaults, and [`compare`] decides which changes `apply` accepts.
+//! [`export`] writes it again. The other modules each handle one section or kind of value.
 
+pub mod access;
 pub mod addon_subnets;
+pub mod addons;
 pub mod address;
 pub mod compare;
 pub mod dead_nodes;
 mod duration;
+pub mod export;
 pub mod file;
 pub mod files;
 pub mod images;
@@ -24,6 +27,7 @@ mod subnets;
 mod syntax;
 
 pub use resolve::{Spec, SpecNode};
+pub use syntax::is_label_value;
 
 /// The path of an invalid field, and the error message.
 type FieldError = (&'static str, String);

@@ -3,8 +3,11 @@
 /// The agent's protocol level. It increases with each order or condition that an older agent would reject or ignore. The coordinator then
 /// waits and names the nodes to upgrade. 1: etcd leadership transfer, removal of members that never started. 2: drills. 3: importing images
 /// on an installed node, updates of kubeadm's ConfigMaps, cancellation of orders. 4: virtual IPs, the node-local proxy, the placement of
-/// cluster DNS, external etcd. 5: updates and reboots of running nodes.
-pub const PROTOCOL: u32 = 5;
+/// cluster DNS, external etcd. 5: updates and reboots of running nodes. 6: proxies, registries, charts, add-ons in stages.
+pub const PROTOCOL: u32 = 6;
+
+/// The agent's Debian package. An agent reports the version that it was started from under this name.
+pub const AGENT_PACKAGE: &str = "quorate-agent";
 /// The largest message in a session or an operator's call. A cluster file with its add-on manifests must fit.
 pub const MAX_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
 /// The upper bits of an epoch hold the time of the coordinator's last restore from a backup, or 0. The lower bits increase with each start.

@@ -2,9 +2,22 @@
 
 use crate::v1::snapshot_part::Part;
 use crate::v1::{
-    CreateTokenResponse, Delivery, EnrollRequest, FileChunk, JoinMaterial, OrderDone, SnapshotPart,
+    Chart, CreateTokenResponse, Delivery, EnrollRequest, ExportClusterResponse, FileChunk,
+    JoinMaterial, OrderDone, Proxy, Registry, SnapshotPart,
 };
 use std::fmt;
+
+macro_rules! redacted {
+    ($($message:ident),*) => {$(
+        impl fmt::Debug for $message {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str(concat!(stringify!($message), "(redacted)"))
+            }
+        }
+    )*};
+}
+
+redacted!(Chart, ExportClusterResponse, Proxy, Registry);
 
 impl fmt::Debug for JoinMaterial {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

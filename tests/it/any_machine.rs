@@ -50,19 +50,17 @@ struct Cluster {
 #[test]
 fn three_machines_survive_the_loss_of_each() -> Result<()> {
     let cluster = Cluster::form()?;
-    for cut in [Cut::Power, Cut::Packets] {
-        let mut left: Vec<&Host> = cluster.fleet.nodes.iter().collect();
-        while !left.is_empty() {
-            // Take the holder whenever it has not had its turn, so the first victim always is one.
-            let holder = cluster.holder()?.name();
-            let at = left.iter().position(|it| it.name() == holder);
-            let victim = left.remove(at.unwrap_or(0));
-            let lost = cluster.lose(victim, cut, Until::Recovered);
-            lost.with_context(|| format!("{victim} cut off by {cut:?}"))?;
-        }
-    }
+    cluster.lose_each([Cut::Power, Cut::Packets, Cut::Power])?;
     cluster.stopping_haproxy_hands_over()?;
     cluster.drill()
+}
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn each_machine_is_lost_in_each_way() -> Result<()> {
+    let cluster = Cluster::form()?;
+    cluster.lose_each([Cut::Power; 3])?;
+    cluster.lose_each([Cut::Packets; 3])
 }
 
 #[test]
@@ -104,6 +102,20 @@ impl Cluster {
     fn others(&self, host: &Host) -> Vec<Host> {
         let all = self.fleet.nodes.iter();
         all.filter(|it| it.name() != host.name()).cloned().collect()
+    }
+
+    /// Loses each machine once, with one cut for each.
+    fn lose_each(&self, cuts: [Cut; 3]) -> Result<()> {
+        let mut left: Vec<&Host> = self.fleet.nodes.iter().collect();
+        for cut in cuts {
+            // Take the holder whenever it has not had its turn, so the first victim always is one.
+            let holder = self.holder()?.name();
+            let at = left.iter().position(|it| it.name() == holder);
+            let victim = left.remove(at.unwrap_or(0));
+            let lost = self.lose(victim, cut, Until::Recovered);
+            lost.with_context(|| format!("{victim} cut off by {cut:?}"))?;
+        }
+        Ok(())
     }
 
     /// Cuts a machine off and brings it back. The gaps cover its return too.

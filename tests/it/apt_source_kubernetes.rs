@@ -26,7 +26,7 @@ fn kubernetes_comes_from_its_own_source() -> Result<()> {
     // No registry can be reached.
     kubernetes::add_parts(&fleet, &folder, &["images"])?;
     for node in &fleet.nodes {
-        add_debian_source(node, &debian)?;
+        debian.add_to(node)?;
     }
     install_as_upstream_documents(fleet.node("w1")?, &upstream, &debs.version)?;
 
@@ -42,14 +42,6 @@ fn kubernetes_comes_from_its_own_source() -> Result<()> {
         runs_the_packages(node, &debs.version)?;
     }
     says_nothing_to_do(&fleet.apply(&text, FORM)?)
-}
-
-/// Configures the machine's source of Debian packages.
-fn add_debian_source(host: &Host, debian: &AptSource) -> Result<()> {
-    const KEY: &str = "/etc/apt/keyrings/debian.asc";
-    host.write(KEY, &debian.key, 0o644)?;
-    let line = format!("deb [signed-by={KEY}] {} lab main\n", debian.uri);
-    host.write("/etc/apt/sources.list", line, 0o644)
 }
 
 /// Follows the Kubernetes installation guide. The kubelet then restarts in a loop, because it has no configuration yet.

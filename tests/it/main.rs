@@ -17,6 +17,7 @@ mod external_kubernetes;
 mod faults;
 mod forget_and_reform;
 mod formation;
+mod fresh_machines;
 mod ipv6;
 mod kubernetes;
 mod lifecycle;

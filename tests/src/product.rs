@@ -17,6 +17,7 @@ pub mod load;
 pub mod observer;
 pub mod packages;
 pub mod probe;
+pub mod registry;
 pub mod virtual_ip;
 pub mod workload;
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 use tonic::client::Grpc;
+use tonic::metadata::MetadataValue;
 use tonic::transport::{Channel, Endpoint};
 
 const IMAGE_STATUS: &str = "/runtime.v1.ImageService/ImageStatus";
@@ -82,8 +83,13 @@ impl Cri {
     {
         let exchange = async {
             self.0.ready().await.map_err(|error| error.to_string())?;
+            let mut request = tonic::Request::new(request);
+            // containerd's own services, which share the socket, need the namespace.
+            request
+                .metadata_mut()
+                .insert("containerd-namespace", MetadataValue::from_static("k8s.io"));
             let answer = self.0.unary(
-                tonic::Request::new(request),
+                request,
                 PathAndQuery::from_static(method),
                 SmallBufferCodec::<Q, R>::default(),
             );

@@ -20,6 +20,7 @@ const WAIT_AFTER_APPLY: Duration = Duration::from_secs(2);
 struct Reading {
     own: Vec<Finding>,
     cluster: Vec<Finding>,
+    addons: Vec<Finding>,
 }
 
 #[derive(Default)]
@@ -57,6 +58,7 @@ impl Components {
         }
         view.own_components.clone_from(&self.last.own);
         view.cluster_components.clone_from(&self.last.cluster);
+        view.addons.clone_from(&self.last.addons);
     }
 
     fn interval(&self) -> Duration {
@@ -86,9 +88,12 @@ impl Components {
 
 async fn read(paths: &Paths) -> Result<Reading, Problem> {
     let mut api = Api::new(paths)?;
+    let own = findings::check_node(&mut api, paths, &node_name(paths)?).await?;
+    let (cluster, addons) = findings::check_cluster_and_addons(&mut api, paths).await?;
     Ok(Reading {
-        own: findings::check_node(&mut api, paths, &node_name(paths)?).await?,
-        cluster: findings::check_cluster(&mut api, paths).await?,
+        own,
+        cluster,
+        addons,
     })
 }
 
@@ -120,7 +125,7 @@ fn unknown(cause: Problem) -> Reading {
             severity: Severity::Warning as i32,
             problem: Some(problem),
         }],
-        cluster: Vec::new(),
+        ..Reading::default()
     }
 }
 

@@ -8,6 +8,7 @@ use crate::link::dial;
 use crate::net::interfaces;
 use crate::paths::Paths;
 use nix::sys::statvfs::statvfs;
+use quorate_proto::limits::AGENT_PACKAGE;
 use quorate_proto::v1::HostFacts;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -184,12 +185,31 @@ fn is_reachable(address: &IpAddr) -> bool {
 
 async fn versions(paths: &Paths) -> BTreeMap<String, String> {
     let mut versions = BTreeMap::from([("agent".to_owned(), env!("CARGO_PKG_VERSION").to_owned())]);
+    versions.extend(own_package().await.map(|it| (AGENT_PACKAGE.to_owned(), it)));
     for (name, arguments) in TOOLS {
         if let Some(version) = version(paths, name, arguments).await {
             versions.insert(name.to_owned(), version);
         }
     }
     versions
+}
+
+/// It is read once, so that an upgrade shows only after the new agent has started.
+async fn own_package() -> Option<String> {
+    static VERSION: tokio::sync::OnceCell<String> = tokio::sync::OnceCell::const_new();
+    let query = || async {
+        let output = Tool::new("dpkg-query")
+            .args(["--show", "--showformat=${Version}", AGENT_PACKAGE])
+            .run()
+            .await;
+        output.map(|it| it.stdout.trim().to_owned())
+    };
+    VERSION
+        .get_or_try_init(query)
+        .await
+        .ok()
+        .filter(|it| !it.is_empty())
+        .cloned()
 }
 
 async fn version(paths: &Paths, name: &str, arguments: &[&str]) -> Option<String> {

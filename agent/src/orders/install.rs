@@ -1,17 +1,17 @@
 //! Installs the host settings, packages, binaries, container runtime and images that the node's role needs.
 //! Anything that is already correct is left alone. If something has no source, the order fails before it changes anything.
 
-mod binaries;
+pub mod binaries;
 mod downloads;
 pub(crate) mod images;
 pub mod next_kubeadm;
 pub mod packages;
 pub mod prepare_host;
-mod runtime;
+pub mod runtime;
 pub mod update;
 
 use crate::containerd::{self, host_config};
-use crate::context::{Context, Done, Outcome};
+use crate::context::{Context, Done, Outcome, malformed};
 use crate::findings;
 use crate::host::{files, kernel, swap};
 use crate::keepalived::unused_address;
@@ -147,6 +147,11 @@ impl<'a> Inventory<'a> {
         cluster: &ClusterConfig,
         archives: &[&ArtifactRef],
     ) -> Result<Self, Problem> {
+        if action.sealed_access && context.access().is_none() {
+            return Err(malformed(
+                "the order lacks the settings of the proxy and the registries",
+            ));
+        }
         let installed = Installed::read().await?;
         let containers = action.containerd.is_some();
         let offer = Available {

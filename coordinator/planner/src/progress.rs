@@ -51,11 +51,17 @@ fn of_node(
 ) -> Progress {
     let name = &node.name;
     let known = facts.node(name);
-    if let Some(run) = facts
+    let running = facts
         .running
         .by_name(&name.0)
-        .find(|run| &run.subject == name)
-    {
+        .find(|run| &run.subject == name);
+    // Outside an apply, a joined node imports images in the background and stays ready.
+    let imports =
+        |kind| kind == StepKind::Install && !facts.verify_balancer && health::joined(facts, node);
+    if let Some(run) = running {
+        if imports(run.kind) && known.connected {
+            return Progress::new(Phase::Ready, "importing images");
+        }
         let step = run.kind.properties();
         return Progress::new(step.phase, step.description);
     }
@@ -71,7 +77,11 @@ fn of_node(
     if !known.connected {
         return Progress::waiting("its agent is not connected");
     }
-    if let Some(failure) = facts.failures.by_name(&name.0).find(|t| t.retry_at > now) {
+    if let Some(failure) = facts
+        .failures
+        .by_name(&name.0)
+        .find(|t| t.retry_at > now && !imports(t.kind))
+    {
         let seconds = failure.retry_at.since(now).div_ceil(1_000);
         return Progress::waiting(format!(
             "retrying in {seconds} s after: {}",

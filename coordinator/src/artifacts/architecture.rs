@@ -24,7 +24,7 @@ pub fn supports_architecture(artifact: &ArtifactRef, architecture: &str) -> bool
 }
 
 /// Translates a kernel architecture name to Debian's.
-fn debian(name: &str) -> &str {
+pub fn debian(name: &str) -> &str {
     match name {
         "x86_64" => "amd64",
         "aarch64" => "arm64",

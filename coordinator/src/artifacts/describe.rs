@@ -1,7 +1,7 @@
 //! Inspects a file on the machine that uploads it, to build its artifact metadata.
 
 use super::architecture::{self, HEADER};
-use super::images;
+use super::{charts, images};
 use quorate_proto::v1::{ArtifactKind, ArtifactRef, Problem};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -36,6 +36,15 @@ pub fn describe(path: &Path) -> Result<ArtifactRef, Problem> {
     let ends = |suffixes: &[&str]| suffixes.iter().any(|suffix| lower.ends_with(suffix));
     if ends(&[".deb"]) {
         package(path, base)
+    } else if let Some(chart) = ends(&[".tar.gz", ".tgz"])
+        .then(|| charts::inspect(path))
+        .flatten()
+    {
+        Ok(ArtifactRef {
+            package: chart.name,
+            version: chart.version,
+            ..with_kind(base, ArtifactKind::Chart)
+        })
     } else if ends(&[".tar", ".tar.gz", ".tgz"]) {
         let images = images::inspect(path)?;
         Ok(ArtifactRef {
@@ -58,7 +67,7 @@ pub fn describe(path: &Path) -> Result<ArtifactRef, Problem> {
         )
         .at(show(path))
         .next(
-            "add .deb packages, image archives (.tar, .tar.gz), ELF binaries or .yaml manifests",
+            "add .deb packages, image archives (.tar, .tar.gz), ELF binaries, .yaml manifests or charts (.tgz)",
         ))
     }
 }

@@ -6,6 +6,7 @@ use crate::store::{Key, Transaction};
 use bytes::Bytes;
 use quorate_proto::v1::{ArtifactKind, ArtifactRef, Problem};
 use sha2::{Digest, Sha256};
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::pin::Pin;
 use std::time::Duration;
@@ -42,9 +43,11 @@ impl Artifacts {
     ) -> Result<Upload, Problem> {
         check(&header)?;
         let target = self.path(&header.digest)?;
-        if let Some(known) = self.get(&header.digest)?.filter(|_| target.exists()) {
+        if let Some(mut known) = self.get(&header.digest)?.filter(|_| target.exists()) {
+            let releases = merged_releases(&known, &header);
             // Uploading an earlier archive again is how users roll back to its images.
-            if known.kind() == ArtifactKind::Image {
+            if known.kind() == ArtifactKind::Image || releases != known.releases {
+                known.releases = releases;
                 self.record(who, known).await?;
             }
             return Ok(Upload::AlreadyThere);
@@ -96,6 +99,16 @@ impl Artifacts {
             .next("free up disk space on the coordinator"));
         }
         Ok(())
+    }
+}
+
+/// The releases of a package that is added again, possibly for another one.
+pub fn merged_releases(known: &ArtifactRef, added: &ArtifactRef) -> Vec<String> {
+    match known.releases.is_empty() || added.releases.is_empty() {
+        true => Vec::new(),
+        false => Vec::from_iter(BTreeSet::from_iter(
+            known.releases.iter().chain(&added.releases).cloned(),
+        )),
     }
 }
 
@@ -174,6 +187,7 @@ fn check(header: &ArtifactRef) -> Result<(), Problem> {
         &header.depends,
         &header.provides,
         &header.architecture,
+        &header.releases.concat(),
     ];
     if header.images.len() > MAX_IMAGES || fields.iter().any(|field| field.len() > MAX_FIELD) {
         return refuse("its metadata is too large");
@@ -181,8 +195,10 @@ fn check(header: &ArtifactRef) -> Result<(), Problem> {
     match header.kind() {
         ArtifactKind::Unspecified => refuse("it has no kind"),
         ArtifactKind::Deb if header.package.is_empty() => refuse("it has no package name"),
-        ArtifactKind::Deb | ArtifactKind::Binary | ArtifactKind::Image | ArtifactKind::Manifest => {
-            Ok(())
-        }
+        ArtifactKind::Deb
+        | ArtifactKind::Binary
+        | ArtifactKind::Image
+        | ArtifactKind::Manifest
+        | ArtifactKind::Chart => Ok(()),
     }
 }

@@ -29,17 +29,20 @@ pub fn decide(
     holder: Option<Holder<'_>>,
     now: i64,
 ) -> Admission {
+    let is_repeated = |it: &&TokenUse| {
+        it.key == key && it.node_name == name && now - it.unix < super::seconds(REPEAT_WINDOW)
+    };
+    if let Some(used) = token.uses().find(is_repeated) {
+        return Admission::Repeat(used.clone());
+    }
     if let Some(used) = &token.used {
-        let repeated = used.key == key
-            && used.node_name == name
-            && now - used.unix < super::seconds(REPEAT_WINDOW);
-        return match repeated {
-            true => Admission::Repeat(used.clone()),
-            false => Admission::Refuse(
-                denied("denied-token-used", "this token has already been used")
-                    .because(format!("node {} enrolled with it", used.node_name)),
-            ),
+        let cause = match token.uses().count() {
+            1 => format!("node {} enrolled with it", used.node_name),
+            count => format!("{count} nodes enrolled with it, which is its limit"),
         };
+        return Admission::Refuse(
+            denied("denied-token-used", "this token has already been used").because(cause),
+        );
     }
     if token.revoked_unix.is_some() {
         return Admission::Refuse(denied("denied-token-revoked", "this token was revoked"));
@@ -96,6 +99,9 @@ mod tests {
             expires_unix: 1000,
             revoked_unix: None,
             used: None,
+            earlier_uses: Vec::new(),
+            count: None,
+            placement: None,
         }
     }
 

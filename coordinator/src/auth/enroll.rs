@@ -3,7 +3,8 @@
 use super::admission::{Admission, Holder, decide, denied};
 use super::tokens::{check_node_name, hash};
 use super::{
-    Auth, CertificateRecord, MAX_CONFLICTS, NodeRecord, TokenRecord, TokenUse, agent_identity, lock,
+    Auth, CertificateRecord, JoinRecord, JoinState, MAX_CONFLICTS, NodeRecord, TokenRecord,
+    TokenUse, agent_identity, lock,
 };
 use crate::clock;
 use crate::sessions::Node;
@@ -84,6 +85,10 @@ impl Auth {
         request: &EnrollRequest,
         connected: bool,
     ) -> Result<Enrolled, Problem> {
+        let _turn = match self.matching_token(request)?.value.count {
+            Some(_) => Some(self.shared_tokens.lock().await),
+            None => None,
+        };
         let token = self.matching_token(request)?;
         let name = requested_name(&token.value, request)?;
         let holder = self.node_by_name(name)?;
@@ -169,10 +174,7 @@ impl Auth {
         holder: Option<&Entry<NodeRecord>>,
     ) -> Result<(), Problem> {
         let token_key = Key::token(&token.value.id);
-        let consumed = TokenRecord {
-            used: Some(used),
-            ..token.value
-        };
+        let consumed = token.value.with_use(used);
         let mut transaction = Transaction::new()
             .unchanged(token_key.clone(), token.revision)
             .put(token_key, &consumed)
@@ -187,6 +189,15 @@ impl Auth {
                     node.name, consumed.id, consumed.created_by
                 ),
             );
+        if let Some(placement) = consumed.placement {
+            let join = JoinRecord {
+                node_id: node.id.clone(),
+                placement,
+                requested_by: consumed.created_by,
+                state: JoinState::Waiting,
+            };
+            transaction = transaction.put(Key::join(&node.name), &join);
+        }
         transaction = match holder {
             None => transaction.absent(Key::node_name(&node.name)),
             Some(old) => {

@@ -66,17 +66,14 @@ impl Auth {
         now: i64,
     ) -> Result<(), Problem> {
         let shortened = tokens.iter().filter_map(|(id, token)| {
-            let used = token.used.as_ref()?;
-            let over = now.saturating_sub(used.unix) > super::seconds(REPEAT_WINDOW);
-            let used = TokenUse {
-                certificate_pem: String::new(),
-                ..used.clone()
-            };
-            let shorter = TokenRecord {
-                used: Some(used),
-                ..token.clone()
-            };
-            (over && shorter != *token).then_some((id, shorter))
+            let is_over =
+                |it: &TokenUse| now.saturating_sub(it.unix) > super::seconds(REPEAT_WINDOW);
+            // A live token may be written by an enrollment at the same time.
+            let mut shorter = Some(token.clone()).filter(|it| it.state(now) != "live")?;
+            let uses = shorter.earlier_uses.iter_mut().chain(&mut shorter.used);
+            uses.filter(|it| is_over(it))
+                .for_each(|it| it.certificate_pem.clear());
+            (shorter != *token).then_some((id, shorter))
         });
         let shortened: Vec<_> = shortened.collect();
         for some in shortened.chunks(BATCH_RECORDS) {

@@ -1,5 +1,7 @@
-//! The stored records of certificates, nodes, tokens and users.
+//! The stored records of certificates, nodes, tokens, joins and users.
 
+use crate::spec::file::Role;
+use quorate_proto::v1::Problem;
 use serde::{Deserialize, Serialize};
 
 /// An issued certificate. The record is kept until shortly after the certificate expires.
@@ -43,7 +45,50 @@ pub struct TokenRecord {
     pub created_unix: i64,
     pub expires_unix: i64,
     pub revoked_unix: Option<i64>,
+    /// The use that has exhausted the token.
     pub used: Option<TokenUse>,
+    /// The uses before that one, of a token for several machines.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier_uses: Vec<TokenUse>,
+    /// The number of machines that may enroll. `None` means one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub count: Option<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub placement: Option<Placement>,
+}
+
+/// Where the machines that enroll with a token go.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Placement {
+    pub cluster: String,
+    /// Distinguishes the cluster from a later one with the same name.
+    pub cluster_id: String,
+    pub roles: Vec<Role>,
+    pub zone: String,
+}
+
+impl Placement {
+    pub fn role_names(&self) -> Vec<String> {
+        self.roles.iter().map(|it| it.as_str().to_owned()).collect()
+    }
+}
+
+/// A machine that has enrolled to join a cluster. The record is deleted once it has joined.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct JoinRecord {
+    pub node_id: String,
+    pub placement: Placement,
+    /// Who created the token.
+    pub requested_by: String,
+    pub state: JoinState,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum JoinState {
+    Waiting,
+    /// The node is in the cluster's desired state.
+    Admitted,
+    Refused(Problem),
 }
 
 /// Holds enough to repeat the enrollment response.
@@ -66,6 +111,19 @@ pub struct UserRecord {
 }
 
 impl TokenRecord {
+    /// Oldest first.
+    pub fn uses(&self) -> impl Iterator<Item = &TokenUse> {
+        self.earlier_uses.iter().chain(&self.used)
+    }
+
+    pub fn with_use(mut self, used: TokenUse) -> Self {
+        match self.earlier_uses.len() + 1 < self.count.unwrap_or(1) as usize {
+            true => self.earlier_uses.push(used),
+            false => self.used = Some(used),
+        }
+        self
+    }
+
     pub fn state(&self, now_unix: i64) -> &'static str {
         if self.used.is_some() {
             "used"

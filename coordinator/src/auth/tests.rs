@@ -30,11 +30,23 @@ pub(crate) fn setup() -> TestEnv {
     }
 }
 
+fn only_for(node: &str) -> TokenScope {
+    TokenScope {
+        node: node.to_owned(),
+        ..TokenScope::default()
+    }
+}
+
 impl TestEnv {
     async fn token(&self, node: &str) -> JoinToken {
         let made = self
             .auth
-            .create_token("admin/root", node, None, &addresses("c:7444", "c:7443"))
+            .create_token(
+                "admin/root",
+                only_for(node),
+                None,
+                &addresses("c:7444", "c:7443"),
+            )
             .await
             .unwrap();
         JoinToken::decode(&made.text).unwrap()

@@ -1,6 +1,6 @@
 //! Join tokens. A token is shown once and stored only as a hash.
 
-use super::{Auth, TokenRecord};
+use super::{Auth, Placement, TokenRecord};
 use crate::clock;
 use crate::store::{Key, Kind, StoreError, Transaction};
 use data_encoding::BASE64URL_NOPAD;
@@ -17,6 +17,18 @@ const DEFAULT_TTL: Duration = Duration::from_secs(3600);
 /// A token lets its holder become a node, so it must be short-lived. A week covers the delivery of machines.
 const MAX_TTL: Duration = Duration::from_secs(7 * 24 * 3600);
 const SECRET_BYTES: usize = 32;
+/// The token's record holds the certificate of each machine, and is rewritten for each.
+const MAX_COUNT: u32 = 250;
+
+/// Which machines may enroll with a token.
+#[derive(Default)]
+pub struct TokenScope {
+    /// The only name that may use it. Empty allows any.
+    pub node: String,
+    /// 0 means one.
+    pub count: u32,
+    pub placement: Option<Placement>,
+}
 
 /// `text` is shown to the operator; only the record is stored.
 pub struct NewToken {
@@ -29,7 +41,11 @@ impl Auth {
     pub async fn create_token(
         &self,
         who: &str,
-        node: &str,
+        TokenScope {
+            node,
+            count,
+            placement,
+        }: TokenScope,
         ttl: Option<Duration>,
         addresses: &[Address],
     ) -> Result<NewToken, Problem> {
@@ -37,7 +53,13 @@ impl Auth {
             .split_first()
             .ok_or_else(|| Problem::new("internal", "the coordinator has no address"))?;
         if !node.is_empty() {
-            check_node_name(node)?;
+            check_node_name(&node)?;
+        }
+        if count > MAX_COUNT || (count > 1 && !node.is_empty()) {
+            let what = format!(
+                "a token is for one named node, or for up to {MAX_COUNT} machines with any names"
+            );
+            return Err(Problem::new("invalid-count", what).next("create several tokens"));
         }
         let ttl = ttl.unwrap_or(DEFAULT_TTL);
         if ttl.is_zero() || ttl > MAX_TTL {
@@ -52,12 +74,15 @@ impl Auth {
         let record = TokenRecord {
             id: Ulid::new().to_string().to_lowercase(),
             secret_sha256: hash(&secret),
-            node: node.to_owned(),
+            node,
             created_by: who.to_owned(),
             created_unix: now,
             expires_unix: now.saturating_add(super::seconds(ttl)),
             revoked_unix: None,
             used: None,
+            earlier_uses: Vec::new(),
+            count: Some(count).filter(|it| *it > 1),
+            placement,
         };
         let token = JoinToken {
             id: record.id.clone(),
@@ -70,14 +95,19 @@ impl Auth {
         };
         let text = Zeroizing::new(token.encode()?);
         let key = Key::token(&record.id);
+        let mut detail = format!("{} node {:?}", record.id, record.node);
+        detail.extend(record.count.map(|it| format!(" count {it}")));
+        detail.extend(record.placement.as_ref().map(|it| {
+            format!(
+                " cluster {} roles {}",
+                it.cluster,
+                it.role_names().join(",")
+            )
+        }));
         let transaction = Transaction::new()
             .absent(key.clone())
             .put(key, &record)
-            .audit(
-                who,
-                "create-token",
-                format!("{} node {:?}", record.id, record.node),
-            );
+            .audit(who, "create-token", detail);
         self.store.commit(transaction).await?;
         Ok(NewToken { text, record })
     }

@@ -2,6 +2,7 @@
 
 mod access;
 mod apply;
+mod artifacts;
 mod certificates;
 mod cluster;
 mod common;
@@ -16,7 +17,9 @@ use super::exit;
 use clap::{ArgAction, Args, Parser, Subcommand};
 use std::path::PathBuf;
 
-pub use {access::*, apply::*, certificates::*, cluster::*, common::*, coordinator::*};
+pub use {
+    access::*, apply::*, artifacts::*, certificates::*, cluster::*, common::*, coordinator::*,
+};
 pub use {drill::*, endpoint::*, logs::*, node::*, recovery::*};
 
 #[derive(Debug, Parser)]
@@ -111,7 +114,7 @@ pub enum Command {
     ///   quorate nodes 'w*' -o wide
     #[command(verbatim_doc_comment)]
     Nodes(NodesArgs),
-    /// Remove, replace or revoke a node
+    /// Remove, replace, reboot or revoke nodes, or upgrade their agents
     #[command(subcommand)]
     Node(NodeCommand),
     /// Manage etcd members
@@ -180,7 +183,7 @@ pub enum Command {
     ///   quorate recover --cluster prod --without cp2,cp3 --dry-run
     #[command(verbatim_doc_comment)]
     Recover(RecoverArgs),
-    /// Stop, start or forget a cluster
+    /// Write a cluster file, or stop, start or forget a cluster
     #[command(subcommand)]
     Cluster(ClusterCommand),
     /// Simulate a failure in a running cluster and measure its impact on clients
@@ -198,7 +201,7 @@ pub enum Command {
     ///   quorate kubeconfig prod --ttl 7d -f prod.kubeconfig
     #[command(verbatim_doc_comment)]
     Kubeconfig(KubeconfigArgs),
-    /// Manage the packages, binaries and images that nodes install
+    /// Manage the packages, binaries, images and charts that nodes install
     #[command(subcommand, alias = "artifact")]
     Artifacts(ArtifactsCommand),
     /// Manage users of the coordinator

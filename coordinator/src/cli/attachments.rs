@@ -1,11 +1,15 @@
 //! Bundles a cluster file and the files that it references into one request. The coordinator validates the contents;
 //! this module only finds the paths.
 
-use super::files;
+use super::{bundle, files};
+use crate::spec::addons::{self, Location};
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
 use quorate_proto::v1::{PlanRequest, Problem};
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::io;
 use std::path::Path;
 
 /// A file cannot be larger than the request that carries it.
@@ -29,7 +33,17 @@ pub fn path_fields(text: &str) -> Vec<PathField> {
     ] {
         let list = value.pointer(pointer).and_then(Value::as_array);
         for (at, path) in list.into_iter().flatten().enumerate() {
-            found.extend(path_field(format!("{field}[{at}]"), path));
+            let field = format!("{field}[{at}]");
+            found.extend(path_field(field.clone(), path.get("path").unwrap_or(path)));
+            let values = &path["valuesFiles"];
+            let values = values
+                .as_array()
+                .map_or(std::slice::from_ref(values), Vec::as_slice);
+            found.extend(
+                values
+                    .iter()
+                    .filter_map(|it| path_field(format!("{field}.valuesFiles"), it)),
+            );
         }
     }
     let drop_ins = value
@@ -44,6 +58,12 @@ pub fn path_fields(text: &str) -> Vec<PathField> {
     let files = value["files"].as_array();
     for (at, file) in files.into_iter().flatten().enumerate() {
         found.extend(path_field(format!("files[{at}].source"), &file["source"]));
+    }
+    for (host, registry) in value["registries"].as_object().into_iter().flatten() {
+        let fields = ["ca", "passwordFile"].iter();
+        found.extend(
+            fields.filter_map(|it| path_field(format!("registries.{host}.{it}"), &registry[it])),
+        );
     }
     if let Some(path) = value.pointer("/install/apt/key") {
         found.extend(path_field("install.apt.key".to_owned(), path));
@@ -66,6 +86,9 @@ pub fn collect(text: String, folder: &Path, label: &str) -> Result<PlanRequest, 
         }
         let full = folder.join(&path);
         let next = match path.contains("://") {
+            true if field.starts_with("kubernetes.addons") => {
+                "write an add-on's URL as `url: URL`, with `sha256: DIGEST`".to_owned()
+            }
             true => "URLs are not supported; download the file and use its path".to_owned(),
             false => format!("paths are relative to {}", folder.display()),
         };
@@ -80,6 +103,18 @@ pub fn collect(text: String, folder: &Path, label: &str) -> Result<PlanRequest, 
             }),
         }
     }
+    for source in addons::sources(&text).iter().filter(|it| it.is_chart) {
+        if let Location::Path(path) = &source.location {
+            match read_chart(&folder.join(path)) {
+                Ok(archive) => attachments.extend(source.attachment(archive).map(|it| (path.clone(), it))),
+                Err(error) => problems.push(
+                    Problem::new("file-unreadable", format!("cannot read the chart {}: {error}", folder.join(path).display()))
+                        .at(format!("{label}, kubernetes.addons"))
+                        .next("give the path of a chart's directory or .tgz file; a chart in a repository needs repo and version"),
+                ),
+            }
+        }
+    }
     if !problems.is_empty() {
         return Err(problems);
     }
@@ -91,7 +126,31 @@ pub fn collect(text: String, folder: &Path, label: &str) -> Result<PlanRequest, 
     Ok(request)
 }
 
-fn check_size(request: &PlanRequest, label: &str) -> Result<(), Problem> {
+/// A directory is packed without its hidden files, and always gives the same archive.
+fn read_chart(path: &Path) -> io::Result<Vec<u8>> {
+    if !path.is_dir() {
+        return match path.metadata()? {
+            it if it.is_file() && it.len() <= MAX_FILE_BYTES => std::fs::read(path),
+            _ => Err(io::Error::other("it is not a file of at most 4 MiB")),
+        };
+    }
+    if !path.join("Chart.yaml").is_file() {
+        return Err(io::Error::other("it has no Chart.yaml"));
+    }
+    let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
+    for file in files::below(path)? {
+        let name = Path::new("chart").join(file.strip_prefix(path).unwrap_or(&file));
+        bundle::append(
+            &mut archive,
+            &name.to_string_lossy(),
+            file.metadata()?.len(),
+            std::fs::File::open(&file)?,
+        )?;
+    }
+    archive.into_inner()?.finish()
+}
+
+pub fn check_size(request: &PlanRequest, label: &str) -> Result<(), Problem> {
     // An `ApplyRequest` adds a few bytes around the request.
     const OVERHEAD: usize = 64;
     let size = prost::Message::encoded_len(request);

@@ -99,6 +99,10 @@ fn explain_version(failure: Failure, command: &str) -> Failure {
     if failure.problems.iter().all(|it| it.code != "denied-method") {
         return failure;
     }
+    too_old(command)
+}
+
+fn too_old(command: &str) -> Failure {
     let what = format!("the coordinator is too old for `quorate {command}`");
     Problem::new("coordinator-too-old", what)
         .next("upgrade the quorate-coordinator package on the coordinator host")

@@ -40,6 +40,23 @@ pub fn decode(bytes: Vec<u8>, limit: u64) -> Result<String, Problem> {
     String::from_utf8(bytes).map_err(|_| Problem::new("file-unreadable", "not valid UTF-8"))
 }
 
+/// The files in a directory and below it, in order and without hidden ones. Symlinks to directories could form a loop, and are not followed.
+pub fn below(folder: &Path) -> std::io::Result<Vec<PathBuf>> {
+    let mut entries: Vec<_> = folder.read_dir()?.collect::<Result<_, _>>()?;
+    entries.retain(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
+    entries.sort_by_key(std::fs::DirEntry::file_name);
+    let mut found = Vec::new();
+    for entry in entries {
+        let path = entry.path();
+        if entry.file_type()?.is_dir() {
+            found.extend(below(&path)?);
+        } else if path.is_file() {
+            found.push(path);
+        }
+    }
+    Ok(found)
+}
+
 /// A file for secrets. It has mode 0600 and appears under its name only when it is complete.
 pub struct PrivateFile {
     path: PathBuf,

@@ -196,6 +196,7 @@ pub fn status() -> StatusResponse {
                     certificate("cp1", "etcd", 20),
                 ],
             }),
+            ..Default::default()
         }],
         epoch: 4,
         version: "0.1.0".into(),

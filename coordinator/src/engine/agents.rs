@@ -2,8 +2,12 @@
 
 pub mod bridge;
 
+use crate::artifacts::Platform;
 use crate::sessions::Share;
-use quorate_proto::v1::{CoordinatorMessage, NodeReport, OrderDone, OrderProgress, Problem};
+use quorate_proto::limits::AGENT_PACKAGE;
+use quorate_proto::v1::{
+    CoordinatorMessage, HostFacts, NodeReport, OrderDone, OrderProgress, Problem,
+};
 use std::sync::Arc;
 
 #[derive(Clone, Debug, Default)]
@@ -25,10 +29,18 @@ pub struct AgentState {
 }
 
 impl AgentState {
-    /// The machine's architecture. Empty until the first report.
-    pub fn architecture(&self) -> &str {
-        let host = self.report.as_ref().and_then(|it| it.host.as_ref());
-        host.map_or("", |host| host.architecture.as_str())
+    pub fn host(&self) -> Option<&HostFacts> {
+        self.report.as_ref()?.host.as_ref()
+    }
+
+    /// Empty until the first report.
+    pub fn platform(&self) -> Platform {
+        self.host().map(Platform::of).unwrap_or_default()
+    }
+
+    /// The version of the package from which the agent was started. Older agents do not report it.
+    pub fn package_version(&self) -> Option<&str> {
+        self.host()?.versions.get(AGENT_PACKAGE).map(String::as_str)
     }
 }
 

@@ -3,11 +3,13 @@
 mod cancel;
 pub mod certificates;
 mod check;
+mod cluster_file;
 mod endpoint;
 mod status;
 mod users;
 mod watch;
 
+use crate::auth::Placement;
 use crate::engine::agents::{AgentEvent, Agents};
 use crate::engine::execute::snapshots;
 use crate::engine::operations::{
@@ -102,6 +104,19 @@ impl Engine {
         request: ApplyRequest,
     ) -> Result<ApplyResponse, Problem> {
         apply::admit::begin(&self.admission(caller), request).await
+    }
+
+    pub async fn export_cluster(
+        &self,
+        caller: &str,
+        request: ExportClusterRequest,
+    ) -> Result<ExportClusterResponse, Problem> {
+        cluster_file::export(&self.shared, caller, &request.cluster)
+    }
+
+    /// Where the machines that enroll with the requested token go.
+    pub fn placement(&self, request: &CreateTokenRequest) -> Result<Option<Placement>, Problem> {
+        cluster_file::placement(&self.shared, request)
     }
 
     pub async fn list_operations(

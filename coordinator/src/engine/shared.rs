@@ -4,6 +4,7 @@ pub mod inbox;
 mod per_cluster;
 pub mod timers;
 
+use crate::auth::JoinRecord;
 use crate::engine::agents::{AgentState, Agents};
 use crate::engine::events::operation::OperationEvents;
 use crate::engine::events::status::StatusEvents;
@@ -229,6 +230,16 @@ impl Shared {
             .scan(&Prefix::under(Kind::Order, &[cluster]))
             .map_err(store_error)?;
         Ok(found.into_iter().map(|(_, record)| record).collect())
+    }
+
+    /// The machines that have enrolled to join the cluster, by name.
+    pub fn joins(&self, cluster: &str) -> Result<Vec<(String, JoinRecord)>, Problem> {
+        let mut all: Vec<(String, JoinRecord)> = self
+            .store
+            .scan(&Prefix::all(Kind::Join))
+            .map_err(store_error)?;
+        all.retain(|(_, it)| it.placement.cluster == cluster);
+        Ok(all)
     }
 
     pub fn agents_of(&self, record: &ClusterRecord) -> BTreeMap<String, AgentState> {

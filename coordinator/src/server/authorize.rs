@@ -36,7 +36,7 @@ const ALLOWED_WHEN_SUPERSEDED: [&str; 4] = [
 
 const OPERATOR: &str = "/quorate.v1.Operator/";
 
-pub const METHODS: [(&str, Allowed); 51] = [
+pub const METHODS: [(&str, Allowed); 52] = [
     ("/quorate.v1.Enrollment/Enroll", Allowed::Anybody),
     ("/quorate.v1.Agent/Session", Allowed::Agents),
     ("/quorate.v1.Agent/FetchArtifact", Allowed::Agents),
@@ -63,6 +63,7 @@ pub const METHODS: [(&str, Allowed); 51] = [
     ("/quorate.v1.Operator/PlanMaintenance", Allowed::Readers),
     ("/quorate.v1.Operator/ListSnapshots", Allowed::Readers),
     ("/quorate.v1.Operator/Apply", Allowed::Operators),
+    ("/quorate.v1.Operator/ExportCluster", Allowed::Operators),
     ("/quorate.v1.Operator/CancelOperation", Allowed::Operators),
     ("/quorate.v1.Operator/RemoveNode", Allowed::Operators),
     ("/quorate.v1.Operator/SetPower", Allowed::Operators),
@@ -324,6 +325,7 @@ pub(crate) mod tests {
         ];
         let operates = [
             "Apply",
+            "ExportCluster",
             "CancelOperation",
             "ReadLogs",
             "CreateToken",

@@ -64,6 +64,7 @@ impl Operator for OperatorService {
     forward_to_engine! {
         plan(PlanRequest) -> PlanResponse;
         apply(ApplyRequest) -> ApplyResponse;
+        export_cluster(ExportClusterRequest) -> ExportClusterResponse;
         list_operations(ListOperationsRequest) -> ListOperationsResponse;
         cancel_operation(CancelOperationRequest) -> CancelOperationResponse;
         status(StatusRequest) -> StatusResponse;

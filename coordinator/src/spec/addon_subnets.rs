@@ -122,6 +122,7 @@ mod tests {
             let manifest = Manifest {
                 name: "cni.yaml".into(),
                 yaml: yaml.into(),
+                ..Default::default()
             };
             let found = warnings(&[manifest], pod_subnet);
             assert_eq!(found.len(), named.iter().len(), "{yaml}: {found:?}");

@@ -41,7 +41,10 @@ fn of_node(old: &Spec, new: &Spec, node: &SpecNode) -> Vec<Problem> {
     let name = &node.config.name;
     let Some(desired) = new.node(name) else {
         let what = format!("{name} is part of the cluster but missing from the file");
-        let next = format!("add it back, or remove it explicitly: quorate node remove {name}");
+        let next = format!(
+            "add it back, or remove it explicitly: quorate node remove {name}\nto get the file with the current nodes: quorate cluster export {}",
+            old.cluster.name
+        );
         let problem = Problem::new("refused-omission", what).at("cluster file, nodes");
         return vec![
             problem

@@ -42,6 +42,63 @@ pub struct ClusterFile {
     pub rollout: Rollout,
     #[serde(default)]
     pub files: Vec<NodeFile>,
+    #[serde(default)]
+    pub proxy: Option<Proxy>,
+    /// By host.
+    #[serde(default)]
+    pub registries: BTreeMap<String, Registry>,
+}
+
+/// The HTTP proxy through which apt and containerd download. Its URLs may contain a password.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Proxy {
+    #[serde(default, alias = "httpProxy")]
+    pub http: Option<Secret>,
+    /// Defaults to `http`.
+    #[serde(default, alias = "httpsProxy")]
+    pub https: Option<Secret>,
+    #[serde(default, deserialize_with = "forms::one_or_list")]
+    pub no_proxy: Vec<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Registry {
+    #[serde(default, deserialize_with = "forms::one_or_list")]
+    pub mirrors: Vec<String>,
+    /// The path of the CA certificates.
+    #[serde(default)]
+    pub ca: Option<String>,
+    #[serde(default)]
+    pub username: Option<String>,
+    #[serde(default)]
+    pub password: Option<Secret>,
+    #[serde(default)]
+    pub password_file: Option<String>,
+}
+
+/// A manifest or a Helm chart.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct Addon {
+    pub name: Option<String>,
+    pub path: Option<String>,
+    pub url: Option<String>,
+    pub sha256: Option<String>,
+    pub chart: Option<String>,
+    #[serde(alias = "repository")]
+    pub repo: Option<String>,
+    pub version: Option<String>,
+    pub namespace: Option<String>,
+    #[serde(deserialize_with = "forms::documents")]
+    pub values: Option<String>,
+    #[serde(deserialize_with = "forms::one_or_list")]
+    pub values_files: Vec<String>,
+    pub wait: Option<bool>,
+    /// It was written as a path alone.
+    #[serde(skip)]
+    pub plain: bool,
 }
 
 /// How changes reach the workers of a running cluster.
@@ -286,9 +343,12 @@ pub struct Kubernetes {
     pub config: Option<String>,
     #[serde(default)]
     pub config_files: Vec<String>,
-    /// Manifests that are applied once the first control plane is ready, usually at least a CNI plugin.
+    /// Applied once the first control plane is ready. They usually include a CNI plugin.
+    #[serde(default, deserialize_with = "forms::addons")]
+    pub addons: Vec<Addon>,
+    /// Images that no add-on names, for `quorate artifacts pull` and the preflight checks.
     #[serde(default)]
-    pub addons: Vec<String>,
+    pub images: Vec<String>,
     #[serde(default)]
     pub containerd: Containerd,
 }
@@ -339,8 +399,12 @@ pub struct Apt {
 pub fn parse(text: &str) -> Result<ClusterFile, String> {
     serde_saphyr::from_str(without_empty_documents(text)).map_err(|error| {
         // The parser's message quotes values and the surrounding lines, which may be the content of a file.
-        if !(text.contains("files") && text.contains("content")) {
-            return error.to_string();
+        let mentions = |words: [&str; 2]| words.iter().all(|it| text.contains(it));
+        if !mentions(["files", "content"]) {
+            return match mentions(["registries", "password"]) || mentions(["proxy", "@"]) {
+                true => without_values(&error.without_snippet().to_string()),
+                false => error.to_string(),
+            };
         }
         let place = error.location().map(|it| format!("line {} column {}", it.line(), it.column()));
         format!(
@@ -348,6 +412,35 @@ pub fn parse(text: &str) -> Result<ClusterFile, String> {
             place.as_deref().unwrap_or("the file")
         )
     })
+}
+
+/// Removes what a parser's message quotes as a value. It puts the names of fields in backticks.
+fn without_values(message: &str) -> String {
+    match message.split_once('"').zip(message.rsplit_once('"')) {
+        Some(((before, _), (_, after))) => format!("{before}\"...\"{after}"),
+        None => message.to_owned(),
+    }
+}
+
+impl ClusterFile {
+    /// Whether the text itself holds a secret, and not only the path of one.
+    pub fn has_inline_secrets(&self) -> bool {
+        let proxies = self.proxy.iter().flat_map(|it| [&it.http, &it.https]);
+        self.files.iter().any(|it| it.content.is_some())
+            || self.registries.values().any(|it| it.password.is_some())
+            || proxies.flatten().any(|it| it.0.contains('@'))
+    }
+}
+
+impl Role {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Role::ControlPlane => "control-plane",
+            Role::Worker => "worker",
+            Role::Etcd => "etcd",
+            Role::LoadBalancer => "load-balancer",
+        }
+    }
 }
 
 /// Strips a trailing `---` that is followed only by comments, so that it does not start a second document.

@@ -29,12 +29,16 @@ fn collect(value: &Value, found: &mut BTreeSet<String>) {
                 .filter_map(|name| fields.get(*name)?.as_array());
             let images = lists.flatten().filter_map(|it| it["image"].as_str());
             // Skip template placeholders and other invalid names.
-            found.extend(images.filter(|it| is_word(it, b"._-/:@")).map(full_name));
+            found.extend(images.filter(|it| is_name(it)).map(full_name));
             fields.values().for_each(|value| collect(value, found));
         }
         Value::Array(items) => items.iter().for_each(|value| collect(value, found)),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
+}
+
+pub fn is_name(image: &str) -> bool {
+    is_word(image, b"._-/:@")
 }
 
 /// Adds the registry and tag that Docker lets users omit, as containerd does.

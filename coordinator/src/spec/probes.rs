@@ -6,7 +6,7 @@ use quorate_planner::model::MAX_PROBES;
 use std::ops::RangeInclusive;
 
 /// The engine's pause between two probes.
-const PAUSE_SECONDS: u32 = 10;
+pub const PAUSE_SECONDS: u32 = 10;
 /// A health check reacts within seconds, but a backend that is slow for a minute stays out for that long.
 const WITHIN: RangeInclusive<u32> = PAUSE_SECONDS..=MAX_PROBES * PAUSE_SECONDS;
 

@@ -1,7 +1,7 @@
 //! Which step carries a changed setting to a running node, and what restarts for it (pure).
 
 use super::Spec;
-use super::settings::{KUBELET_VERSION, MEMBER_FILES, VERSION, WORKER_FILES};
+use super::settings::{KUBELET_VERSION, MEMBER_FILES, PROXY, VERSION, WORKER_FILES};
 use quorate_proto::v1::NodeConfig;
 
 /// It applies to the images of the control planes, CoreDNS and kube-proxy.
@@ -53,7 +53,7 @@ pub fn of(spec: &Spec, setting: &str, node: &NodeConfig) -> Reach {
         "install" if node.member => (true, Reach::Server),
         // The source changes with each minor version of Kubernetes, of which these nodes have no package.
         "install" => (setting != "install.apt", Reach::Join),
-        "kubernetes" | "KubeletConfiguration" => (kubernetes, Reach::Node),
+        "kubernetes" | "KubeletConfiguration" | PROXY | "registries" => (kubernetes, Reach::Node),
         "JoinConfiguration" => (node.worker && !node.member, registration),
         // The API server reloads its certificate without a restart.
         _ if setting.starts_with("ClusterConfiguration.apiServer.certSANs.") => {
@@ -100,7 +100,13 @@ pub fn restarts(spec: &Spec, setting: &str, node: &NodeConfig) -> Vec<&'static s
             pods.retain(|it| *it != ETCD || spec.holds_etcd(node));
             pods
         }
-        Reach::Node if setting.starts_with("kubernetes.containerd.") => vec!["containerd"],
+        Reach::Node
+            if ["kubernetes.containerd.", PROXY, "registries."]
+                .iter()
+                .any(|it| setting.starts_with(it)) =>
+        {
+            vec!["containerd"]
+        }
         Reach::Node => vec!["kubelet"],
     }
 }

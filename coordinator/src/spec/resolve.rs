@@ -15,10 +15,11 @@ use super::kubeadm::Findings;
 use super::rollout::{self, Rollout};
 use super::snapshots::{self, Snapshots};
 use super::storage::{self, Storage};
-use super::{FieldError, addon_subnets, address, dead_nodes, images, orphans, probes};
+use super::{FieldError, access, addon_subnets, address, dead_nodes, orphans, probes};
 use quorate_planner::model::{DeadNodeSettings, IndexedVec, Keyed};
 use quorate_proto::v1::{
-    AptSource, ClusterConfig, ContainerdConfig, Distribution, Manifest, NodeConfig, Problem,
+    AptSource, ClusterConfig, ContainerdConfig, Distribution, Manifest, NetworkAccess, NodeConfig,
+    Problem,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -54,13 +55,15 @@ pub struct Spec {
     /// How long an orphan must exist before it is cleaned up.
     #[serde(default = "orphans::default_after_ms")]
     pub orphans_after_ms: u64,
-    /// The images that the add-ons use.
+    /// The images that the add-ons' manifests use, and `kubernetes.images`.
     #[serde(default)]
     pub images: Vec<String>,
     #[serde(default)]
     pub rollout: Rollout,
     #[serde(default)]
     pub files: Vec<SpecFile>,
+    #[serde(default)]
+    pub access: NetworkAccess,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -131,6 +134,10 @@ impl Spec {
 
     pub fn is_kubeadm(&self) -> bool {
         self.cluster.distribution == Distribution::Kubeadm as i32
+    }
+
+    pub fn has_charts(&self) -> bool {
+        self.manifests.iter().any(|it| it.chart.is_some())
     }
 
     pub fn api_port(&self) -> u16 {
@@ -245,7 +252,7 @@ impl Resolver<'_> {
         self.check_external_etcd(&nodes, &cluster);
         let manifests = self.manifests();
         if kubeadm {
-            for manifest in &manifests {
+            for manifest in manifests.iter().filter(|it| it.chart.is_none()) {
                 self.check_manifest(manifest);
             }
             let differing = addon_subnets::warnings(&manifests, &cluster.pod_subnet);
@@ -259,7 +266,7 @@ impl Resolver<'_> {
             stats_port: self.file.load_balancer.stats_port.unwrap_or(STATS_PORT),
             frontends: self.frontends(),
             nodes: nodes.into(),
-            images: images::of(&manifests),
+            images: self.images(&manifests),
             manifests,
             containerd: kubeadm.then(|| self.containerd()),
             apt: self.apt(),
@@ -271,6 +278,7 @@ impl Resolver<'_> {
             orphans_after_ms: self.or_report(orphans::resolve(&self.file.orphans)),
             rollout: self.or_report(rollout::resolve(&self.file.rollout)),
             files: self.or_report(files::resolve(&self.file.files, self.attachments, kubeadm)),
+            access: self.or_report(access::resolve(self.file, self.attachments)),
         }
     }
 

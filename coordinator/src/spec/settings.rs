@@ -26,6 +26,7 @@ const TRANSIENT: [&str; 6] = [
 /// The version of the API servers, or of a standalone etcd.
 pub const VERSION: &str = "version";
 pub const KUBELET_VERSION: &str = "version.kubelet";
+pub const PROXY: &str = "proxy";
 const CONTAINERD_VERSION: &str = "kubernetes.containerd.version";
 /// These prefixes are followed by a file's path.
 pub const MEMBER_FILES: &str = "files.members:";
@@ -121,6 +122,14 @@ pub fn of_install(spec: &Spec) -> Settings {
         ("install.apt".to_owned(), digest(&spec.apt)),
         ("install.hold".to_owned(), digest(&spec.hold)),
     ]);
+    settings.extend(
+        spec.access
+            .proxy
+            .iter()
+            .map(|it| (PROXY.to_owned(), digest(it))),
+    );
+    let registries = spec.access.registries.iter();
+    settings.extend(registries.map(|(host, it)| (format!("registries.{host}"), digest(it))));
     let version = &spec.cluster.containerd_version;
     if !version.is_empty() {
         settings.insert(CONTAINERD_VERSION.to_owned(), digest(version));

@@ -12,6 +12,8 @@ pub enum Kind {
     Finding,
     /// The steps of an operation.
     History,
+    /// A machine that has enrolled to join a cluster.
+    Join,
     Meta,
     Node,
     /// Maps a node name to its ID until the node is revoked.
@@ -20,6 +22,8 @@ pub enum Kind {
     Order,
     /// A cluster's membership lock.
     MembershipLock,
+    /// The text of the cluster file that was last applied.
+    Source,
     Token,
     User,
 }
@@ -33,12 +37,14 @@ impl Kind {
             Kind::Cluster => "cluster",
             Kind::Finding => "finding",
             Kind::History => "history",
+            Kind::Join => "join",
             Kind::Meta => "meta",
             Kind::Node => "node",
             Kind::NodeName => "node-name",
             Kind::Operation => "operation",
             Kind::Order => "order",
             Kind::MembershipLock => "slot",
+            Kind::Source => "source",
             Kind::Token => "token",
             Kind::User => "user",
         }
@@ -82,6 +88,10 @@ impl Key {
         Key::new(Kind::History, &[operation])
     }
 
+    pub fn join(node: &str) -> Self {
+        Key::new(Kind::Join, &[node])
+    }
+
     pub fn meta(name: &str) -> Self {
         Key::new(Kind::Meta, &[name])
     }
@@ -104,6 +114,10 @@ impl Key {
 
     pub fn membership_lock(cluster: &str) -> Self {
         Key::new(Kind::MembershipLock, &[cluster])
+    }
+
+    pub fn source(cluster: &str) -> Self {
+        Key::new(Kind::Source, &[cluster])
     }
 
     pub fn token(id: &str) -> Self {

@@ -79,6 +79,18 @@ fn compare_number(a: &str, b: &str) -> Ordering {
     a.len().cmp(&b.len()).then_with(|| a.cmp(b))
 }
 
+/// The argument with which `apt-get install` gets a version that [`matches`] accepts.
+pub fn apt_argument(package: &str, asked: Option<&str>) -> String {
+    match asked {
+        // A version with a Debian revision is exact. Without one, any revision matches.
+        Some(asked) if asked.contains('-') => format!("{package}={asked}"),
+        // Debian appends `~ds1` to containerd's version. apt takes one `*` for itself, and matches the rest as a pattern.
+        Some(asked) if package == "containerd" => format!("{package}={asked}[-~+]**"),
+        Some(asked) => format!("{package}={asked}-*"),
+        None => package.to_owned(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

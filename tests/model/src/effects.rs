@@ -386,6 +386,7 @@ fn join_material(order: &ExportJoinMaterial) -> JoinMaterial {
         token: JOIN_SECRET.to_owned(),
         files: order.member.then_some(key).into_iter().collect(),
         ca_hashes: vec![format!("sha256:{:064}", 0)],
+        ..Default::default()
     }
 }
 

@@ -44,6 +44,7 @@ impl Operator {
         let request = CreateTokenRequest {
             node: node.to_owned(),
             ttl_seconds: 0,
+            ..Default::default()
         };
         let made = self.0.clone().create_token(request).await?.into_inner();
         JoinToken::decode(&made.token).map_err(|problem| anyhow!("{problem}"))

@@ -1,6 +1,6 @@
 //! A signed apt repository on the lab's network, like that of a site without access to Debian's mirrors.
 
-use crate::lab::Lab;
+use crate::lab::{Host, Lab};
 use anyhow::{Context, Result, ensure};
 use sha2::{Digest, Sha256};
 use std::fs;
@@ -58,11 +58,48 @@ impl AptSource {
         Self::laid_out(lab, debs, &FLAT)
     }
 
+    /// Serves the packages of these folders, and an empty one that stands for all that `host` has installed, so that apt can resolve
+    /// them for an empty system.
+    pub fn serve_with_base(lab: &Lab, host: &Host, folders: &[PathBuf]) -> Result<Self> {
+        let (base, debs) = (tempfile::tempdir()?, tempfile::tempdir()?);
+        for folder in folders {
+            for entry in fs::read_dir(folder)? {
+                let entry = entry?;
+                fs::copy(entry.path(), debs.path().join(entry.file_name()))?;
+            }
+        }
+        let format = "--showformat=${Package} (= ${Version}), ${Provides}, ";
+        let listed = host.ok(["dpkg-query", "--show", format])?;
+        let provided = Vec::from_iter(listed.split(", ").filter(|it| !it.is_empty())).join(", ");
+        let control = format!(
+            "Package: lab-base\nVersion: 1\nArchitecture: amd64\nMulti-Arch: allowed\nMaintainer: quorate lab <lab@localhost>\nProvides: {provided}\nDescription: base\n"
+        );
+        let root = base.path().join("root");
+        fs::create_dir_all(root.join("DEBIAN"))?;
+        fs::write(root.join("DEBIAN/control"), control)?;
+        output(
+            Command::new("dpkg-deb")
+                .arg("--build")
+                .arg(root)
+                .arg(debs.path()),
+        )?;
+        Self::serve(lab, debs.path())
+    }
+
+    /// Makes this the host's source of Debian packages.
+    pub fn add_to(&self, host: &Host) -> Result<()> {
+        const KEY: &str = "/etc/apt/keyrings/debian.asc";
+        host.write(KEY, &self.key, 0o644)?;
+        let line = format!("deb [signed-by={KEY}] {} {SUITE} main\n", self.uri);
+        host.write("/etc/apt/sources.list", line, 0o644)
+    }
+
     fn laid_out(lab: &Lab, debs: &Path, layout: &Layout) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let root = folder.path().join("root");
         let release = lay_out(&root, debs, layout)?;
         let key = sign(&folder.path().join("gpg"), &release)?;
+        fs::write(release.join("Release.key"), &key)?;
         let listener = lab.beside_hosts(|| TcpListener::bind((Lab::GATEWAY, 0)))??;
         let uri = format!("http://{}{}", listener.local_addr()?, layout.at);
         std::thread::spawn(move || {

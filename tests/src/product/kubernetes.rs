@@ -46,6 +46,17 @@ pub fn lab_config() -> String {
         .collect()
 }
 
+/// The part of a cluster file that lab hosts need. It ends within `kubernetes.config`.
+pub fn lab_settings() -> String {
+    // All hosts see the machine's network cards in /sys.
+    format!(
+        "ignorePreflightErrors: [SystemVerification, KernelModules, EtcdDiskLatency, UniqueMac]
+kubernetes:
+  containerd: {{systemdCgroup: false, restrictOomScoreAdj: true}}
+  config: |{LAB_CONFIG}"
+    )
+}
+
 /// Enrolled hosts, and a coordinator that has all the artifacts of [`kit::folder`].
 pub fn fleet(lab: Lab, nodes: &[&str]) -> Result<Fleet> {
     fleet_of(lab, nodes, &kit::folder()?)
@@ -146,11 +157,10 @@ pub fn file_at(
         text.push_str("loadBalancer:\n  mode: managed\n");
         text.push_str(UNUSED_FRONTEND);
     }
-    // All hosts see the machine's network cards in /sys.
-    text.push_str("ignorePreflightErrors: [SystemVerification, KernelModules, EtcdDiskLatency, UniqueMac]\nkubernetes:\n");
-    text.push_str("  addons: [cni.yaml]\n");
-    text.push_str("  containerd: {systemdCgroup: false, restrictOomScoreAdj: true}\n");
-    text.push_str(&format!("  config: |{LAB_CONFIG}{USERS_CONFIG}"));
+    text.push_str(&format!(
+        "{}{USERS_CONFIG}",
+        lab_settings().replacen("kubernetes:\n", "kubernetes:\n  addons: [cni.yaml]\n", 1)
+    ));
     text.push_str("nodes:\n");
     let zones = ["a", "b", "c"];
     for (at, member) in members.iter().enumerate() {

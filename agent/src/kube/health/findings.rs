@@ -20,15 +20,42 @@ type Verdict = (Severity, Problem);
 
 /// DNS, kube-proxy and the add-ons.
 pub async fn check_cluster(api: &mut Api, paths: &Paths) -> Result<Vec<Finding>, Problem> {
+    Ok(check_cluster_and_addons(api, paths).await?.0)
+}
+
+/// The same, and one finding for each add-on.
+pub async fn check_cluster_and_addons(
+    api: &mut Api,
+    paths: &Paths,
+) -> Result<(Vec<Finding>, Vec<Finding>), Problem> {
     let proxy = assess(api, &Workload::kube_proxy()).await?;
     let mut findings = vec![
         finding("DNS", check_dns(api, paths).await?),
         finding("KubeProxy", proxy.unwrap_or_else(|| ok(NOT_INSTALLED))),
     ];
+    let mut each = Vec::new();
     if let Some(addons) = workload::recorded_addons(api).await? {
-        findings.push(finding("Addons", check_addons(api, &addons).await?));
+        let mut worst = ok(format!(
+            "{0} of {0} workloads available",
+            addons.iter().flat_map(|it| &it.workloads).count()
+        ));
+        for addon in addons {
+            let mut verdict = check_addons(api, &addon.workloads).await?;
+            if verdict.0 > worst.0 {
+                worst = verdict.clone();
+            }
+            if !addon.applied && verdict.0 == Severity::Ok {
+                verdict = (
+                    Severity::Warning,
+                    Problem::new("addon-pending", "it has not been applied yet")
+                        .next("apply the cluster file"),
+                );
+            }
+            each.push(finding(&addon.name, verdict));
+        }
+        findings.push(finding("Addons", worst));
     }
-    Ok(findings)
+    Ok((findings, each))
 }
 
 /// The controller manager and the scheduler of a control plane.
@@ -267,7 +294,12 @@ mod tests {
         let api = FakeApi::start().await;
         let addon = Workload::system(Controller::DaemonSet, "cni");
         let mut client = Api::new(&api.paths).unwrap();
-        workload::record_addons(&mut client, std::slice::from_ref(&addon))
+        let applied = workload::Addon {
+            name: "cni".to_owned(),
+            applied: true,
+            workloads: vec![addon.clone()],
+        };
+        workload::record_addons(&mut client, &[applied])
             .await
             .unwrap();
         let scheduler = "/api/v1/namespaces/kube-system/pods/kube-scheduler-n1";

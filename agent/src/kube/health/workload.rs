@@ -298,11 +298,22 @@ pub fn explain(pod: &Pod, failure: &Failure, lines: &[String]) -> Problem {
         .next(next)
 }
 
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Addon {
+    pub name: String,
+    /// The API server has accepted all of it.
+    pub applied: bool,
+    pub workloads: Vec<Workload>,
+}
+
 /// Records in the cluster which workloads the add-ons have.
-pub async fn record_addons(api: &mut Api, workloads: &[Workload]) -> Result<(), Problem> {
+pub async fn record_addons(api: &mut Api, addons: &[Addon]) -> Result<(), Problem> {
     let path = format!("{CONFIG_MAPS}/{ADDONS}");
-    let object =
-        json!({"metadata": {"name": ADDONS}, "data": {"workloads": json!(workloads).to_string()}});
+    // Older agents read only the first key.
+    let workloads = Vec::from_iter(addons.iter().flat_map(|it| &it.workloads));
+    let data =
+        json!({"workloads": json!(workloads).to_string(), "addons": json!(addons).to_string()});
+    let object = json!({"metadata": {"name": ADDONS}, "data": data});
     let written = match api.get(&path).await? {
         Some(_) => api.merge(&path, &object).await?,
         None => api.create(CONFIG_MAPS, &object).await?,
@@ -313,9 +324,25 @@ pub async fn record_addons(api: &mut Api, workloads: &[Workload]) -> Result<(), 
 }
 
 /// `None` if no add-ons have been applied, or an older agent has applied them.
-pub async fn recorded_addons(api: &mut Api) -> Result<Option<Vec<Workload>>, Problem> {
-    let object = api.get(&format!("{CONFIG_MAPS}/{ADDONS}")).await?;
-    Ok(object.and_then(|it| serde_json::from_str(it["data"]["workloads"].as_str()?).ok()))
+pub async fn recorded_addons(api: &mut Api) -> Result<Option<Vec<Addon>>, Problem> {
+    let object = api
+        .get(&format!("{CONFIG_MAPS}/{ADDONS}"))
+        .await?
+        .unwrap_or_default();
+    let text = |key: &str| object["data"][key].as_str().unwrap_or_default();
+    let Ok(workloads) = serde_json::from_str::<Vec<Workload>>(text("workloads")) else {
+        return Ok(None);
+    };
+    let addons = serde_json::from_str::<Vec<Addon>>(text("addons")).ok();
+    // An older agent has written the first key alone.
+    let addons = addons.filter(|it| it.iter().flat_map(|it| &it.workloads).eq(&workloads));
+    Ok(Some(addons.unwrap_or_else(|| {
+        vec![Addon {
+            name: String::new(),
+            applied: true,
+            workloads,
+        }]
+    })))
 }
 
 #[cfg(test)]

@@ -128,15 +128,16 @@ fn kernel(paths: &Paths, cluster: &ClusterConfig) -> Vec<Finding> {
     findings
 }
 
-/// If images are missing, changes the images marker so that the next apply imports them again.
+/// If images are missing, changes the images marker so that the coordinator has them imported again.
 async fn imported_images(paths: &Paths) -> Option<Finding> {
     const NAME: &str = "Images";
     let lost = images::missing_tags(paths).await?;
     if lost.is_empty() {
         return Some(ok(NAME, "containerd has every image from the artifacts"));
     }
-    if let Err(problem) = markers::update(paths, |markers| markers.images = "incomplete".to_owned())
-    {
+    if let Err(problem) = markers::update(paths, |markers| {
+        markers.images = images::keeper::INCOMPLETE.to_owned()
+    }) {
         return Some(warning(NAME, problem));
     }
     let what = format!(
@@ -147,7 +148,7 @@ async fn imported_images(paths: &Paths) -> Option<Finding> {
         .because(
             "the kubelet deleted them to free disk space, or they were removed or replaced by hand",
         )
-        .next("apply the cluster file again to import them");
+        .next("they are imported again in the background; if this warning stays, apply the cluster file to see why");
     Some(warning(NAME, problem))
 }
 

@@ -38,9 +38,11 @@ pub fn apply_manifests() -> Case {
         manifests: vec![Manifest {
             name: "web.yaml".into(),
             yaml: MANIFEST.into(),
+            ..Default::default()
         }],
         wait_seconds: 60,
         nodes: 0,
+        ..Default::default()
     };
     case(Kubeadm, Action::ApplyManifests(order), |env| {
         is_control_plane(env);

@@ -2,6 +2,7 @@
 //! that it had when the right archive was imported. Of several archives with the same tag, the last one in the order wins.
 
 mod backoff;
+pub mod keeper;
 
 use super::downloads::Downloads;
 use super::packages::origin::of_kind;
@@ -118,6 +119,10 @@ pub async fn ensure_imported(
     fetches: &mut Downloads,
 ) -> Result<(), Problem> {
     let paths = &context.paths;
+    // A coordinator that cannot read its artifacts sends none. What was imported is then kept.
+    if archives.is_empty() {
+        return Ok(());
+    }
     let (recorded, before) = (imports(paths), list().await?);
     let needed = outdated(archives, &recorded, &before);
     fetches.add(context, &needed);

@@ -188,7 +188,7 @@ async fn run_apt(
     let debs = folder.fill(&plan.files, fetches).await?;
     let controls: Vec<Control> = debs.iter().map(|deb| deb.control.clone()).collect();
     let closure = closure(&wanted, &controls, installed);
-    let request = Request {
+    let mut request = Request {
         mode,
         ..request(action, &debs, &closure, names, installed)
     };
@@ -198,9 +198,17 @@ async fn run_apt(
         }
         context.say(format!("installing {}", request.packages.join(", ")));
     }
-    let done = match action.apt {
-        Some(_) => apt::install_from_sources(context, &request, named).await,
-        None => apt::install(context, &request).await,
+    // In an air gap, each source takes many seconds to time out. The sources are therefore asked only if the artifacts do not suffice.
+    let mut done = None;
+    if action.apt.is_none() || (request.names.is_empty() && closure.missing.is_empty()) {
+        request.download = false;
+        done = Some(apt::install(context, &request).await)
+            .filter(|it| it.is_ok() || action.apt.is_none());
+        request.download = true;
+    }
+    let done = match done {
+        Some(done) => done,
+        None => apt::install_from_sources(context, &request, named).await,
     };
     done.map_err(|problem| explain(problem, &closure, action.apt.is_some()))
 }

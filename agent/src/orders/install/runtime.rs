@@ -5,13 +5,13 @@ pub mod sandbox_image;
 use crate::containerd::config::{
     CNI_ADDONS_DIR, CNI_DEBIAN_DIR, Generation, HostConfig, Settings, is_generated, render,
 };
-use crate::containerd::{CONFIG, UNIT};
+use crate::containerd::{CONFIG, UNIT, access};
 use crate::context::Context;
 use crate::host::backups::{self, BackupKind};
 use crate::host::tool::{Output, Tool};
 use crate::host::{files, service};
-use quorate_proto::v1::{ContainerdConfig, Problem};
-use std::path::Path;
+use quorate_proto::v1::{ContainerdConfig, NetworkAccess, Problem};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Exists from before the configuration is replaced until containerd runs with it, so that an interrupted run is detected.
@@ -37,9 +37,19 @@ pub async fn configure(
         sandbox_image: config.sandbox_image.clone(),
         restrict_oom_score_adj: config.restrict_oom_score_adj,
     };
-    let text = render(&settings, host, &config.drop_ins)?;
-    let mode = if host.private { 0o600 } else { 0o644 };
+    let wanted = context.access().cloned().unwrap_or_default();
+    let mut drop_ins = config.drop_ins.clone();
+    // The empty name sorts first, so the user's drop-ins override it.
+    drop_ins.extend(access::drop_in(&wanted, generation, host).map(|it| (String::new(), it)));
+    let text = render(&settings, host, &drop_ins)?;
+    let has_password = wanted.registries.values().any(|it| !it.password.is_empty());
+    let mode = if host.private || has_password {
+        0o600
+    } else {
+        0o644
+    };
     let previous = write(context, &text, mode).await?;
+    write_access_files(context, &wanted).await?;
     cni_plugins(context, generation)?;
     super::binaries::enable(context, UNIT).await?;
     let draft = context.paths.at(DRAFT);
@@ -52,6 +62,43 @@ pub async fn configure(
     }
     check_ready().await?;
     crictl(context)
+}
+
+/// The files that the cluster file's proxy and registries have or will have.
+pub fn access_files(context: &Context) -> Vec<PathBuf> {
+    let wanted = context.access().map(|it| access::files(&context.paths, it));
+    wanted
+        .unwrap_or_default()
+        .into_keys()
+        .chain(access::existing_files(&context.paths))
+        .collect()
+}
+
+async fn write_access_files(context: &Context, wanted: &NetworkAccess) -> Result<(), Problem> {
+    let wanted = access::files(&context.paths, wanted);
+    let mut changed = access_files(context);
+    changed.retain(|file| files::read_text(file).ok().as_ref() != wanted.get(file));
+    let draft = context.paths.at(DRAFT);
+    if !changed.is_empty() && !draft.exists() {
+        files::write_atomic(&draft, b"", 0o600)?;
+    }
+    for file in &changed {
+        match (wanted.get(file), file.parent()) {
+            (Some(text), _) => files::write_atomic(file, text.as_bytes(), access::mode(file))?,
+            (None, folder) => {
+                files::remove(file)?;
+                // An empty directory would hide the host's own for that registry.
+                folder.into_iter().for_each(files::remove_if_empty);
+            }
+        }
+    }
+    // An interrupted run may have written or removed the drop-in.
+    match draft.exists()
+        && (!changed.is_empty() || service::property(UNIT, "NeedDaemonReload").await? == "yes")
+    {
+        true => service::daemon_reload().await,
+        false => Ok(()),
+    }
 }
 
 async fn restart() -> Result<(), Problem> {

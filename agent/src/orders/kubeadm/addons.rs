@@ -1,5 +1,6 @@
 //! Applies the add-ons, and waits until their workloads have rolled out and the cluster DNS resolves a Service.
 
+mod helm;
 pub mod rollouts;
 
 use crate::context::{Context, Done, Outcome};
@@ -9,7 +10,7 @@ use crate::kube::health::dns::{self, Resolution};
 use crate::kube::health::findings::{lacks_network, no_network};
 use crate::kube::health::pod::{Pod, State};
 use crate::kube::health::quote;
-use crate::kube::health::workload::{self, Controller, Workload, items};
+use crate::kube::health::workload::{self, Addon, Controller, Workload, items};
 use crate::kube::kubectl::kubectl;
 use crate::kubeadm::{crash_loop, ownership};
 use crate::state::markers;
@@ -62,12 +63,63 @@ pub async fn run(context: &Context, action: &ApplyManifests) -> Done {
     Ok(Outcome::done())
 }
 
+/// Applies one stage after the other. A stage ends with an add-on that is waited for.
 async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Problem> {
+    let mut api = Api::new(&context.paths)?;
+    let earlier = workload::recorded_addons(&mut api)
+        .await?
+        .unwrap_or_default();
+    // An add-on keeps its record until its stage begins.
+    let record = |manifest: &Manifest| {
+        let known = earlier.iter().find(|it| it.name == manifest.name).cloned();
+        known.unwrap_or(Addon {
+            name: manifest.name.clone(),
+            applied: false,
+            workloads: Vec::new(),
+        })
+    };
+    let mut records = Vec::from_iter(action.manifests.iter().map(record));
+    let mut done = 0;
+    for stage in action.manifests.split_inclusive(|it| it.wait) {
+        let range = done..done + stage.len();
+        done = range.end;
+        for (manifest, record) in stage.iter().zip(&mut records[range.clone()]) {
+            record.workloads = match &manifest.chart {
+                Some(chart) => {
+                    helm::install(context, &mut api, action, &manifest.name, chart).await?
+                }
+                None => parse(std::slice::from_ref(manifest))?.1,
+            };
+            record.applied = true;
+        }
+        workload::record_addons(&mut api, &records).await?;
+        let workloads = records[range]
+            .iter()
+            .flat_map(|it| it.workloads.clone())
+            .collect();
+        roll_out(
+            context,
+            action,
+            &parse(stage)?.0,
+            workloads,
+            done == records.len(),
+        )
+        .await?;
+    }
+    Ok(())
+}
+
+/// Applies the files, and waits for the workloads. The last stage also waits for DNS.
+async fn roll_out(
+    context: &Context,
+    action: &ApplyManifests,
+    files: &[&Manifest],
+    addons: Vec<Workload>,
+    is_last: bool,
+) -> Result<(), Problem> {
     let end =
         Instant::now() + Duration::from_secs(action.wait_seconds.into()).min(context.time_left());
-    let (files, addons) = parse(&action.manifests)?;
-    let mut api = Api::new(&context.paths)?;
-    workload::record_addons(&mut api, &addons).await?;
+    let api = Api::new(&context.paths)?;
     let mut wait = AddonWaiter {
         context,
         api,
@@ -83,13 +135,13 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
         pod_responds_since: None,
         dns_failing_since: None,
     };
-    let mut deferred = apply(context, &files).await?;
+    let mut deferred = apply(context, files).await?;
     let seen = rollouts::read_workloads(&mut wait.api, &wait.workloads).await?;
     rollouts::replace_failing(&mut wait.api, &seen).await?;
     let mut said = String::new();
     loop {
         let began = Instant::now();
-        let waiting_for = match wait.poll(deferred.is_some()).await {
+        let waiting_for = match wait.poll(deferred.is_some() || !is_last).await {
             Ok(waiting_for) => waiting_for,
             Err(problem) if problem.is_permanent() => return Err(problem),
             // The API server may be busy while other control planes join.
@@ -218,7 +270,7 @@ impl AddonWaiter<'_> {
             .is_some_and(|it| it.elapsed() >= OPERATOR_GRACE)
     }
 
-    /// Returns what is still pending. A permanent error ends the wait.
+    /// Returns what is still pending. A permanent error ends the wait. While more is to be applied, DNS is not waited for.
     async fn poll(&mut self, applying: bool) -> Result<Option<Problem>, Problem> {
         // A poll that ends early, as with an overloaded API server, restarts the grace period.
         let dns_fails = self.dns_failing_since.take();

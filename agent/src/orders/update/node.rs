@@ -61,6 +61,9 @@ async fn update(
         rollback.save()?;
     }
     rollback.keep(&context.paths.at(containerd::CONFIG))?;
+    for file in crate::orders::install::runtime::access_files(context) {
+        rollback.keep(&file)?;
+    }
     node_files::update(context, order.files.as_ref(), rollback)?;
     software::install(context, install, Scope::All, rollback).await?;
     // Not every package restarts its service.
@@ -96,6 +99,7 @@ async fn update(
 async fn undo(context: &Context, rollback: &Rollback) -> Result<(), Problem> {
     rollback.restore_files()?;
     software::restore(context, rollback).await?;
+    service::daemon_reload().await?;
     // An interrupted rollback cannot know which configuration containerd runs with. Containers survive its restart.
     service::restart(containerd::UNIT).await?;
     restart_kubelet_if_affected(context, rollback).await

@@ -15,9 +15,13 @@ fn are_outdated(facts: &Facts, node: &DesiredNode) -> bool {
         && (installed(facts, node) || joined(facts, node))
 }
 
-/// An older agent would repeat the whole installation on a running node, and import nothing.
-pub(super) fn step(facts: &Facts, node: &DesiredNode) -> Option<Step> {
+/// An older agent would repeat the whole installation on a running node, and import nothing. A joined node waits for the end of an
+/// operation, so that a broken archive cannot make that fail.
+pub(super) fn step(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> Option<Step> {
     let known = facts.node(&node.name);
+    if desired.operation.is_some() && known.is_marked(|it| it.finished || it.worker) {
+        return None;
+    }
     let able = known.connected && !known.missing_capabilities.contains(&Capability::Images);
     (able && are_outdated(facts, node)).then(|| Step::Install {
         node: node.name.clone(),
@@ -59,7 +63,7 @@ pub fn one_control_plane_at_a_time(facts: &Facts, desired: &DesiredState, steps:
 /// Whether a node has yet to get its images. Add-ons wait for that, since a corrected image may be what they need.
 pub(super) fn are_pending(facts: &Facts, desired: &DesiredState) -> bool {
     desired.nodes.iter().any(|node| {
-        step(facts, node).is_some()
+        step(facts, desired, node).is_some()
             && !desired.is_being_removed(&node.name)
             && facts.failed(&node.name).is_none()
     })

@@ -93,7 +93,8 @@ fn node_step(
         if repairs && !joined(facts, node) && !installed(facts, node) {
             return install_step(facts, node, shared);
         }
-        let import = images::step(facts, node).or_else(|| files_step(desired, node, markers));
+        let import =
+            images::step(facts, desired, node).or_else(|| files_step(desired, node, markers));
         let import = import.filter(|_| repairs);
         return import.or_else(|| stalled.then(|| Step::Finish { node: name.clone() }));
     }
@@ -130,7 +131,7 @@ fn node_step(
             .is_none();
         return able.then(|| Step::AddPackages { node: name.clone() });
     }
-    if let Some(step) = balancer_step().or_else(|| images::step(facts, node)) {
+    if let Some(step) = balancer_step().or_else(|| images::step(facts, desired, node)) {
         return Some(step);
     }
     if let Some(step) = files_step(desired, node, markers) {

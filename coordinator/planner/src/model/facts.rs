@@ -114,6 +114,8 @@ pub struct NodeFacts {
     /// The capabilities that its agent is too old to have.
     pub missing_capabilities: BTreeSet<Capability>,
     pub agent_version: String,
+    /// The version of the package from which the running agent was started.
+    pub agent_package: Observed<String>,
 }
 
 /// Independent signals of whether the node is alive.

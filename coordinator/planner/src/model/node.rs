@@ -34,6 +34,10 @@ pub enum Capability {
     Update,
     /// Running a control plane whose etcd is on other nodes.
     ExternalEtcd,
+    /// Configures a proxy and registries.
+    NetworkAccess,
+    /// Installs charts, and waits between add-ons.
+    StagedAddons,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

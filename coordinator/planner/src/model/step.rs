@@ -143,6 +143,9 @@ pub enum Step {
     Reboot {
         node: NodeName,
     },
+    UpgradeAgent {
+        node: NodeName,
+    },
     /// Makes a drained node schedulable again.
     Uncordon {
         node: NodeName,
@@ -233,6 +236,7 @@ impl Step {
             Step::Drain { .. } => StepKind::Drain,
             Step::Uncordon { .. } => StepKind::Uncordon,
             Step::Reboot { .. } => StepKind::Reboot,
+            Step::UpgradeAgent { .. } => StepKind::UpgradeAgent,
             Step::TransferLeadership { .. } => StepKind::TransferLeadership,
             Step::StopServing { .. } => StepKind::StopServing,
             Step::TaintNode { .. } => StepKind::TaintNode,
@@ -257,6 +261,13 @@ impl Step {
             AtRest::Never => false,
             AtRest::Always => true,
             AtRest::OnKubeadm => distribution == Distribution::Kubeadm,
+            AtRest::ForImports => matches!(
+                self,
+                Step::Install {
+                    images_only: true,
+                    ..
+                }
+            ),
             AtRest::ForOrphans => matches!(
                 self,
                 Step::DeleteNode {
@@ -296,6 +307,7 @@ impl Step {
             | Step::StartNode { node }
             | Step::TakeDown { node }
             | Step::Reboot { node }
+            | Step::UpgradeAgent { node }
             | Step::SetEtcdServers { node }
             | Step::Renew { node } => (node, node),
             Step::ConfigureNode { node, via }

@@ -156,6 +156,7 @@ pub enum WaitReason {
     StoppedOnReturn(NodeName),
     NodeNotReady(NodeName),
     Rebooting(NodeName),
+    AgentRestarting(NodeName),
     /// Its API server does not use the current members of the external etcd yet.
     EtcdServersOutdated(NodeName),
     /// No control plane that has the Kubernetes CAs can be reached.

@@ -1,4 +1,4 @@
-//! Reboots, drains or uncordons nodes, one batch after the other.
+//! Reboots, drains or uncordons nodes, or upgrades their agents, one batch after the other.
 //!
 //! ```text
 //!   out of the load balancers ─> drain ─> transfer etcd leadership ─> reboot ─> healthy ─> back in the load balancers ─> uncordon
@@ -6,7 +6,7 @@
 
 use super::{Operation, Planned};
 use crate::health::{self, serves};
-use crate::model::MaintenanceStage::{Drained, Pending, Rebooting, Uncordoned};
+use crate::model::MaintenanceStage::{AgentInstalled, Drained, Pending, Rebooting, Uncordoned};
 use crate::model::{
     Advance, Context, Decision, DesiredNode, DesiredState, Distribution, Facts, MaintainedNode,
     Maintenance, MaintenanceStage, NodeMaintenance, NodeName, Outcome, Step, VirtualIpState,
@@ -21,6 +21,7 @@ impl Operation for NodeMaintenance {
     fn next(&self, cx: Context<'_>) -> Decision {
         let mut decision = match self.action {
             Maintenance::Reboot => return reboot(self, cx),
+            Maintenance::UpgradeAgent => upgrade_agents(self, cx),
             Maintenance::Drain => each(self, cx, Drained, |node, via| Step::Drain { node, via }),
             Maintenance::Uncordon => each(self, cx, Uncordoned, |node, via| Step::Uncordon {
                 node,
@@ -65,6 +66,25 @@ fn each(
         let checks = stage == Drained && !maintenance.without_storage;
         let check = checks.then(|| safety::storage::check(cx, &node.name));
         decision.merge(check.flatten().unwrap_or(run));
+    }
+    decision.advance_if_idle(Advance::Complete)
+}
+
+/// An agent is back once it reports the new version and the result of its order.
+fn upgrade_agents(maintenance: &NodeMaintenance, cx: Context<'_>) -> Decision {
+    let mut decision = Decision::default();
+    for node in maintenance.current() {
+        let (name, known) = (node.name.clone(), cx.facts.node(&node.name));
+        if node.stage == AgentInstalled {
+            let is_back = known.agent_package.is(&node.agent_package);
+            decision
+                .waits
+                .extend((!is_back).then_some(WaitReason::AgentRestarting(name)));
+        } else if known.markers.known().is_none() || cx.facts.busy(&name) {
+            decision.waits.push(WaitReason::AgentRestarting(name));
+        } else {
+            decision.steps.push(Step::UpgradeAgent { node: name });
+        }
     }
     decision.advance_if_idle(Advance::Complete)
 }

@@ -239,6 +239,7 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
         | Step::UpdateNode { .. }
         | Step::Uncordon { .. }
         | Step::Reboot { .. }
+        | Step::UpgradeAgent { .. }
         | Step::TaintNode { .. }
         | Step::UntaintNode { .. }
         | Step::StopNode { .. }

@@ -158,13 +158,13 @@ async fn tokens_can_be_revoked_and_do_not_store_their_secret() {
     let long = Some(Duration::from_secs(8 * 24 * 3600));
     assert!(
         env.auth
-            .create_token("a", "", long, &addresses("c:1", "c:2"))
+            .create_token("a", only_for(""), long, &addresses("c:1", "c:2"))
             .await
             .is_err()
     );
     assert!(
         env.auth
-            .create_token("a", "Not/A/Name", None, &addresses("c:1", "c:2"))
+            .create_token("a", only_for("Not/A/Name"), None, &addresses("c:1", "c:2"))
             .await
             .is_err()
     );

@@ -8,20 +8,18 @@ use std::time::Duration;
 
 #[derive(Debug, Subcommand)]
 pub enum TokenCommand {
-    /// Create a single-use join token and print the command that enrolls a node
+    /// Create a join token and print the command that enrolls a machine
+    ///
+    /// If the artifacts have the quorate-agent package, the command can install it too.
     ///
     /// Examples:
     ///   # Create a token that only cp1 can use, valid for 30 minutes
     ///   quorate token create --node cp1 --ttl 30m
+    ///
+    ///   # Print user data with which ten new machines join prod as workers
+    ///   quorate token create --count 10 --cluster prod --role worker --cloud-init
     #[command(verbatim_doc_comment)]
-    Create {
-        /// Restrict the token to this node name
-        #[arg(long, value_name = "NAME")]
-        node: Option<String>,
-        /// Lifetime of the token
-        #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_duration)]
-        ttl: Duration,
-    },
+    Create(CreateTokenArgs),
     /// List join tokens, without their secrets
     List(TokensArgs),
     /// Revoke a join token
@@ -29,6 +27,34 @@ pub enum TokenCommand {
         /// Token ID, from `quorate token list`
         id: String,
     },
+}
+
+#[derive(Debug, Args)]
+pub struct CreateTokenArgs {
+    /// Restrict the token to this node name
+    #[arg(long, value_name = "NAME")]
+    pub node: Option<String>,
+    /// Lifetime of the token
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_duration)]
+    pub ttl: Duration,
+    /// Number of machines that can use the token
+    #[arg(long, value_name = "N", default_value_t = 1, conflicts_with = "node", value_parser = clap::value_parser!(u32).range(1..))]
+    pub count: u32,
+    /// Make the machines join this cluster once they have enrolled
+    #[arg(long, value_name = "CLUSTER", requires = "role")]
+    pub cluster: Option<String>,
+    /// Their roles in the cluster, separated by commas
+    #[arg(long, requires = "cluster", value_delimiter = ',', value_parser = ["control-plane", "worker", "etcd", "load-balancer"])]
+    pub role: Vec<String>,
+    /// Their zone in the cluster
+    #[arg(long, requires = "cluster")]
+    pub zone: Option<String>,
+    /// Print only the line that installs the agent and enrolls it
+    #[arg(long)]
+    pub install: bool,
+    /// Print that line as cloud-init user data
+    #[arg(long, conflicts_with = "install")]
+    pub cloud_init: bool,
 }
 
 #[derive(Debug, Args)]

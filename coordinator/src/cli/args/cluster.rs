@@ -2,9 +2,29 @@
 
 use super::{DryRunArgs, OutputArgs};
 use clap::{Args, Subcommand};
+use std::net::IpAddr;
+use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
+    /// Write a starter cluster file for the enrolled machines that are in no cluster
+    ///
+    /// Examples:
+    ///   quorate cluster init prod --virtual-ip 10.0.0.100
+    ///   quorate apply -f cluster.yaml
+    #[command(verbatim_doc_comment)]
+    Init(StarterArgs),
+    /// Print the cluster file with the cluster's current nodes and endpoint
+    ///
+    /// The comments and the paths are those of the file that was last applied.
+    ///
+    /// Examples:
+    ///   quorate cluster export prod > cluster.yaml
+    #[command(verbatim_doc_comment)]
+    Export {
+        /// Cluster name; optional if there is only one
+        cluster: Option<String>,
+    },
     /// Shut down a cluster gracefully
     ///
     /// Takes an etcd snapshot, then stops the workers, the load balancers and the
@@ -16,6 +36,31 @@ pub enum ClusterCommand {
     Start(StartArgs),
     /// Stop managing a cluster, so that its name and nodes can be reused
     Forget(ForgetArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct StarterArgs {
+    /// Cluster name
+    #[arg(default_value = "default")]
+    pub name: String,
+    /// File to write
+    #[arg(short, long, value_name = "FILE", default_value = "cluster.yaml")]
+    pub output: PathBuf,
+    /// Overwrite the file if it exists
+    #[arg(long)]
+    pub force: bool,
+    /// Unused address in the nodes' subnet, at which clients reach the API whichever machine fails
+    #[arg(long, value_name = "IP")]
+    pub virtual_ip: Option<IpAddr>,
+    /// Kubernetes version [default: the newest among the artifacts, or a recent one]
+    #[arg(long, value_name = "VERSION")]
+    pub kubernetes_version: Option<String>,
+    /// Flat apt repository with Kubernetes and a Release.key [default: the Kubernetes project's]
+    #[arg(long, value_name = "URL")]
+    pub kubernetes_repository: Option<String>,
+    /// Manifest of the pod network [default: Flannel]
+    #[arg(long, value_name = "FILE")]
+    pub network: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]

@@ -1,7 +1,6 @@
-//! Arguments of `init`, `serve`, `backup`, `restore` and `artifacts`.
+//! Arguments of `init`, `serve`, `backup` and `restore`.
 
-use super::OutputArgs;
-use clap::{Args, Subcommand};
+use clap::Args;
 use std::path::PathBuf;
 
 /// The configuration directory that the systemd unit reads.
@@ -76,28 +75,4 @@ pub struct RestoreArgs {
     pub force: bool,
     #[command(flatten)]
     pub setup: SetupArgs,
-}
-
-#[derive(Debug, Subcommand)]
-pub enum ArtifactsCommand {
-    /// Upload files, or directories recursively
-    ///
-    /// Files that the coordinator already has are skipped.
-    ///
-    /// Examples:
-    ///   quorate artifacts add ./debs ./images.tar
-    #[command(verbatim_doc_comment)]
-    Add {
-        /// Files or directories to upload
-        #[arg(required = true, value_name = "PATH")]
-        paths: Vec<PathBuf>,
-    },
-    /// List artifacts
-    List(OutputArgs),
-    /// Remove an artifact
-    Remove {
-        /// Name or digest, from `quorate artifacts list -o wide`
-        #[arg(value_name = "NAME|DIGEST")]
-        artifact: String,
-    },
 }

@@ -76,6 +76,17 @@ pub enum NodeCommand {
     Drain(DrainArgs),
     /// Make nodes schedulable again
     Uncordon(UncordonArgs),
+    /// Upgrade agents to the newest quorate-agent package among the artifacts
+    ///
+    /// One worker goes first, then the others in batches, then the control planes one
+    /// at a time. The upgrade stops at the first agent that does not come back. Pods
+    /// are not affected. See quorate-upgrade(7).
+    ///
+    /// Examples:
+    ///   quorate artifacts add quorate-agent_*.deb
+    ///   quorate node upgrade-agent
+    #[command(verbatim_doc_comment)]
+    UpgradeAgent(UpgradeAgentArgs),
     /// Revoke the certificate of a node's agent, without changing its cluster membership
     Revoke {
         /// Node name
@@ -104,6 +115,20 @@ pub struct RebootArgs {
     /// Skip the storage check (`storage` in the cluster file)
     #[arg(long)]
     pub without_storage_check: bool,
+    #[command(flatten)]
+    pub cluster: ClusterArgs,
+    #[command(flatten)]
+    pub plan: DryRunArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct UpgradeAgentArgs {
+    /// Nodes whose agents to upgrade [default: every node of the cluster]
+    #[arg(value_name = "NAME")]
+    pub names: Vec<String>,
+    /// Number of workers to upgrade at a time
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
+    pub batch_size: u32,
     #[command(flatten)]
     pub cluster: ClusterArgs,
     #[command(flatten)]

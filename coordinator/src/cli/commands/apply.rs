@@ -2,22 +2,27 @@
 
 use super::Session;
 use super::change::{self, Change};
+use crate::artifacts::find_addon;
 use crate::cli::args::{ApplyArgs, Format, PlanArgs};
 use crate::cli::attachments::{self, MAX_FILE_BYTES};
-use crate::cli::connect::{LONG, call};
+use crate::cli::connect::{Client, LONG, SHORT, call};
 use crate::cli::console::Console;
+use crate::cli::context::Context;
+use crate::cli::download::{self, cache::Cache};
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::files;
 use crate::cli::output::show;
 use crate::cli::render::Show;
 use crate::cli::text::clean_path;
-use quorate_proto::v1::{ApplyRequest, PlanRequest, Problem};
+use crate::spec::addons::{self, Location};
+use quorate_proto::v1::{ApplyRequest, ListArtifactsRequest, PlanRequest, Problem};
 use std::path::Path;
 
 pub async fn plan(session: &Session<'_>, args: PlanArgs) -> Outcome<Exit> {
-    let request = read(session.console, &args.file.file)?;
+    let mut request = read(session.console, &args.file.file)?;
     let (context, mut client) = session.open().await?;
+    download_addons(session.console, &context, &mut client, &mut request).await?;
     let plan = call(&context, LONG, client.plan(request)).await?;
     show(session.console, args.output.output, &plan)?;
     if let Some(exit) = change::refused(&plan.refusals) {
@@ -37,8 +42,9 @@ pub async fn plan(session: &Session<'_>, args: PlanArgs) -> Outcome<Exit> {
 
 pub async fn apply(session: &Session<'_>, args: ApplyArgs) -> Outcome<Exit> {
     let console = session.console;
-    let request = read(console, &args.file.file)?;
+    let mut request = read(console, &args.file.file)?;
     let (context, mut client) = session.open().await?;
+    download_addons(console, &context, &mut client, &mut request).await?;
     let mut change = Change::new(console, &context, &client, &args.change);
     loop {
         let plan = call(&context, LONG, client.plan(request.clone())).await?;
@@ -67,7 +73,37 @@ pub async fn apply(session: &Session<'_>, args: ApplyArgs) -> Outcome<Exit> {
     }
 }
 
-fn read(console: &Console, path: &Path) -> Outcome<PlanRequest> {
+/// Downloads the add-ons that are neither local files nor among the artifacts. The coordinator itself never downloads anything.
+async fn download_addons(
+    console: &Console,
+    context: &Context,
+    client: &mut Client,
+    request: &mut PlanRequest,
+) -> Outcome<()> {
+    let mut sources = addons::sources(&request.file);
+    sources.retain(|it| !matches!(it.location, Location::Path(_)));
+    if !sources.is_empty() {
+        let artifacts = call(
+            context,
+            SHORT,
+            client.list_artifacts(ListArtifactsRequest {}),
+        )
+        .await?
+        .artifacts;
+        sources.retain(|it| find_addon(&artifacts, it).is_none());
+    }
+    if !sources.is_empty() {
+        let cache = Cache::of_user(console)?;
+        let registries = download::addons::registries(&cache, request);
+        download::addons::attach(&registries, request, &sources).await.map_err(|problem| Problem {
+            next: format!("{}\nfor an air gap, run on a connected machine: quorate artifacts pull -f FILE -o BUNDLE", problem.next),
+            ..problem
+        })?;
+    }
+    Ok(())
+}
+
+pub fn read(console: &Console, path: &Path) -> Outcome<PlanRequest> {
     let from_input = path == Path::new("-");
     let label = if from_input {
         "standard input".to_owned()

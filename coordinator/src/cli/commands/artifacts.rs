@@ -1,39 +1,27 @@
 //! `quorate artifacts`.
 
+mod pull;
+mod upload;
+
 use super::Session;
 use crate::artifacts::describe;
 use crate::cli::args::ArtifactsCommand;
-use crate::cli::connect::{Client, SHORT, call};
-use crate::cli::console::Console;
-use crate::cli::context::Context;
+use crate::cli::bundle::{self, LocalArtifact};
+use crate::cli::connect::{SHORT, call};
 use crate::cli::exit::Exit;
-use crate::cli::failure::{Failure, Outcome};
+use crate::cli::failure::Outcome;
+use crate::cli::files;
 use crate::cli::output::show;
 use crate::cli::render::count;
-use crate::cli::text::units::bytes;
 use crate::cli::text::{clean, clean_path};
 use crate::files::problem;
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
-use quorate_proto::v1::add_artifact_request::Part;
-use quorate_proto::v1::{
-    AddArtifactRequest, ArtifactRef, ListArtifactsRequest, Problem, RemoveArtifactRequest,
-};
-use std::collections::BTreeSet;
+use quorate_proto::v1::{ArtifactRef, ListArtifactsRequest, Problem, RemoveArtifactRequest};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
-use tokio::io::AsyncReadExt;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
-
-/// Enough for the largest artifact, 8 GiB, at 20 Mbit/s.
-const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
-/// The number of chunks to read ahead of the upload.
-const READ_AHEAD: usize = 4;
 
 pub async fn run(session: &Session<'_>, command: ArtifactsCommand) -> Outcome<Exit> {
     match command {
         ArtifactsCommand::Add { paths } => add(session, &paths).await,
+        ArtifactsCommand::Pull(args) => pull::run(session, &args).await,
         ArtifactsCommand::List(output) => {
             let (context, mut client) = session.open().await?;
             let request = ListArtifactsRequest {};
@@ -77,58 +65,35 @@ async fn add(session: &Session<'_>, paths: &[PathBuf]) -> Outcome<Exit> {
     let console = session.console;
     let candidates = candidates(paths)?;
     let (context, mut client) = session.open().await?;
-    let request = ListArtifactsRequest {};
-    let list = call(&context, SHORT, client.list_artifacts(request)).await?;
-    let (mut sent, mut unchanged, mut skipped) = (0, 0, 0);
-    let mut files = Vec::new();
-    for candidate in candidates {
-        match inspect(&candidate.path).await {
-            Ok(artifact) => files.push((candidate.path, artifact)),
-            Err(problem) if !candidate.named => {
-                let path = clean_path(&candidate.path);
-                console.note(format!("skipped {path}: {}", clean(&problem.what)));
+    let (mut all, mut skipped) = (Vec::new(), 0);
+    for Candidate { path, named } in candidates {
+        if bundle::is_bundle(&path) {
+            all.extend(bundle::read(&path)?);
+            continue;
+        }
+        match inspect(&path).await {
+            Ok(artifact) => all.push(LocalArtifact {
+                artifact,
+                path,
+                offset: 0,
+            }),
+            Err(problem) if !named => {
+                console.note(format!(
+                    "skipped {}: {}",
+                    clean_path(&path),
+                    clean(&problem.what)
+                ));
                 skipped += 1;
             }
             Err(problem) => return Err(problem.into()),
         }
     }
-    let adding: BTreeSet<&str> = files.iter().map(|(_, it)| it.digest.as_str()).collect();
-    let mut known = up_to_date(&list.artifacts, &adding);
-    for (path, artifact) in &files {
-        if !known.insert(&artifact.digest) {
-            unchanged += 1;
-            continue;
-        }
-        upload(console, &context, &mut client, path, artifact).await?;
-        sent += 1;
-    }
-    let mut line = format!(
-        "{} added, {unchanged} unchanged",
-        count(sent, "artifact", "artifacts")
-    );
+    let mut line = upload::all(console, &context, &mut client, &all).await?;
     if skipped > 0 {
         line.push_str(&format!(", {} skipped", count(skipped, "file", "files")));
     }
     console.note(line);
     Ok(Exit::Ok)
-}
-
-/// The digests that need no upload. An image archive is uploaded again if one outside this command has taken over its
-/// tag.
-fn up_to_date<'a>(stored: &'a [ArtifactRef], adding: &BTreeSet<&str>) -> BTreeSet<&'a str> {
-    let others = || {
-        stored
-            .iter()
-            .filter(|it| !adding.contains(it.digest.as_str()))
-    };
-    let is_overridden = |archive: &ArtifactRef| {
-        let mut newer = others().filter(|it| {
-            it.sequence >= archive.sequence && it.architecture == archive.architecture
-        });
-        newer.any(|it| it.images.iter().any(|tag| archive.images.contains(tag)))
-    };
-    let current = stored.iter().filter(|it| !is_overridden(it));
-    current.map(|it| it.digest.as_str()).collect()
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -144,7 +109,12 @@ fn candidates(paths: &[PathBuf]) -> Result<Vec<Candidate>, Problem> {
     for path in paths {
         let fail = |error| problem("read", path, &error);
         if path.metadata().map_err(fail)?.is_dir() {
-            walk(path, &mut found)?;
+            found.extend(
+                files::below(path)
+                    .map_err(fail)?
+                    .into_iter()
+                    .map(|path| Candidate { path, named: false }),
+            );
         } else {
             found.push(Candidate {
                 path: path.clone(),
@@ -155,113 +125,11 @@ fn candidates(paths: &[PathBuf]) -> Result<Vec<Candidate>, Problem> {
     Ok(found)
 }
 
-/// Does not follow symlinks to directories, which could form a loop.
-fn walk(folder: &Path, found: &mut Vec<Candidate>) -> Result<(), Problem> {
-    let fail = |error: std::io::Error| problem("read", folder, &error);
-    let entries = folder.read_dir().map_err(fail)?;
-    let mut entries: Vec<_> = entries.collect::<Result<_, _>>().map_err(fail)?;
-    entries.retain(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
-    entries.sort_by_key(std::fs::DirEntry::file_name);
-    for entry in entries {
-        let path = entry.path();
-        if entry.file_type().map_err(fail)?.is_dir() {
-            walk(&path, found)?;
-        } else if path.is_file() {
-            found.push(Candidate { path, named: false });
-        }
-    }
-    Ok(())
-}
-
 async fn inspect(path: &Path) -> Result<ArtifactRef, Problem> {
     let path = path.to_owned();
     tokio::task::spawn_blocking(move || describe(&path))
         .await
         .unwrap_or_else(|error| Err(Problem::new("artifact-unreadable", error.to_string())))
-}
-
-async fn upload(
-    console: &Console,
-    context: &Context,
-    client: &mut Client,
-    path: &Path,
-    artifact: &ArtifactRef,
-) -> Outcome<()> {
-    let bar = bar(console, artifact);
-    let (sender, receiver) = mpsc::channel(READ_AHEAD);
-    let feeding = tokio::spawn(feed(path.to_owned(), artifact.clone(), sender, bar.clone()));
-    let response = client.add_artifact(ReceiverStream::new(receiver));
-    let response = call(context, UPLOAD_TIMEOUT, response).await;
-    bar.finish_and_clear();
-    // A local read error is the cause of any error from the coordinator.
-    if let Ok(Err(problem)) = feeding.await {
-        return Err(problem.into());
-    }
-    let response = response.map_err(|failure| locate(failure, path))?;
-    if response.digest != artifact.digest {
-        let what = "the digest of the upload does not match the file";
-        return Err(Problem::new("artifact-changed", what)
-            .at(path.display().to_string())
-            .because("the file changed during the upload")
-            .next("add the file again")
-            .into());
-    }
-    console.note(format!(
-        "added {} ({})",
-        clean(&artifact.name),
-        bytes(artifact.size)
-    ));
-    Ok(())
-}
-
-fn locate(mut failure: Failure, path: &Path) -> Failure {
-    for problem in &mut failure.problems {
-        if problem.r#where.is_empty() {
-            problem.r#where = path.display().to_string();
-        }
-    }
-    failure
-}
-
-/// Sends the header and then the content. A read error cuts the stream short, so that the coordinator rejects it.
-async fn feed(
-    path: PathBuf,
-    artifact: ArtifactRef,
-    sender: mpsc::Sender<AddArtifactRequest>,
-    bar: ProgressBar,
-) -> Result<(), Problem> {
-    let fail = |error: std::io::Error| problem("read", &path, &error);
-    let mut file = tokio::fs::File::open(&path).await.map_err(fail)?;
-    let mut part = Part::Header(artifact);
-    loop {
-        let sending = sender.send(AddArtifactRequest { part: Some(part) });
-        if sending.await.is_err() {
-            // The call has ended, and its response has the reason.
-            return Ok(());
-        }
-        let mut chunk = Vec::with_capacity(ARTIFACT_CHUNK_BYTES);
-        let mut next = (&mut file).take(ARTIFACT_CHUNK_BYTES as u64);
-        let read = next.read_to_end(&mut chunk).await.map_err(fail)?;
-        if read == 0 {
-            return Ok(());
-        }
-        bar.inc(read as u64);
-        part = Part::Data(chunk);
-    }
-}
-
-fn bar(console: &Console, artifact: &ArtifactRef) -> ProgressBar {
-    let target = if console.live && !console.quiet {
-        ProgressDrawTarget::stderr()
-    } else {
-        ProgressDrawTarget::hidden()
-    };
-    let bar = ProgressBar::with_draw_target(Some(artifact.size), target);
-    let template = "{msg}  {wide_bar} {binary_bytes}/{binary_total_bytes} {binary_bytes_per_sec}";
-    if let Ok(bar_style) = ProgressStyle::with_template(template) {
-        bar.set_style(bar_style);
-    }
-    bar.with_message(clean(&artifact.name).into_owned())
 }
 
 #[cfg(test)]
@@ -324,21 +192,5 @@ mod tests {
         }
         let several = find_one("kubelet", all).unwrap_err();
         assert!(several.what.contains("sha256:a, sha256:b"), "{several}");
-    }
-
-    #[test]
-    fn an_archive_that_lost_its_tag_is_sent_again() {
-        let stored = [("old", 1), ("new", 2)].map(|(digest, sequence)| ArtifactRef {
-            digest: digest.into(),
-            sequence,
-            images: vec!["a:1".into()],
-            ..ArtifactRef::default()
-        });
-        let is_sent = |digest, adding: &[&str]| {
-            !up_to_date(&stored, &adding.iter().copied().collect()).contains(digest)
-        };
-        assert!(is_sent("old", &["old"]));
-        assert!(!is_sent("new", &["new"]));
-        assert!(!is_sent("old", &["old", "new"]));
     }
 }

@@ -1,17 +1,21 @@
-//! `quorate cluster stop`, `quorate cluster start` and `quorate cluster forget`.
+//! `quorate cluster`.
 
-use super::Session;
+mod init;
+
 use super::change::Change;
 use super::snapshot::SNAPSHOT_TIMEOUT;
+use super::{Session, explain_version, resolve_cluster};
 use crate::cli::args::{ClusterCommand, DryRunArgs};
-use crate::cli::connect::{LONG, call};
+use crate::cli::connect::{LONG, SHORT, call};
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::text::clean;
-use quorate_proto::v1::PowerRequest;
+use quorate_proto::v1::{ExportClusterRequest, PowerRequest};
 
 pub async fn run(session: &Session<'_>, command: ClusterCommand) -> Outcome<Exit> {
     match command {
+        ClusterCommand::Init(args) => init::run(session, &args).await,
+        ClusterCommand::Export { cluster } => export(session, cluster).await,
         ClusterCommand::Stop(args) => {
             let request = PowerRequest {
                 cluster: args.cluster,
@@ -37,6 +41,28 @@ pub async fn run(session: &Session<'_>, command: ClusterCommand) -> Outcome<Exit
             set(session, request, args.plan).await
         }
     }
+}
+
+async fn export(session: &Session<'_>, cluster: Option<String>) -> Outcome<Exit> {
+    let (context, mut client) = session.open().await?;
+    let cluster = resolve_cluster(&context, &client, cluster).await?;
+    let response = call(
+        &context,
+        SHORT,
+        client.export_cluster(ExportClusterRequest { cluster }),
+    )
+    .await;
+    let file = response
+        .map_err(|it| explain_version(it, "cluster export"))?
+        .file;
+    // A file must get the exact text, and a terminal no control characters.
+    session
+        .console
+        .print(&match session.console.out_style(false).is_terminal() {
+            true => file.lines().map(|it| format!("{}\n", clean(it))).collect(),
+            false => file,
+        })?;
+    Ok(Exit::Ok)
 }
 
 async fn set(session: &Session<'_>, request: PowerRequest, args: DryRunArgs) -> Outcome<Exit> {

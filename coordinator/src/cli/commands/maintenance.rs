@@ -1,8 +1,8 @@
-//! `quorate node reboot`, `quorate node drain` and `quorate node uncordon`.
+//! `quorate node reboot`, `node drain`, `node uncordon` and `node upgrade-agent`.
 
 use super::change::Change;
 use super::{Session, resolve_cluster};
-use crate::cli::args::{DrainArgs, DryRunArgs, RebootArgs, UncordonArgs};
+use crate::cli::args::{DrainArgs, DryRunArgs, RebootArgs, UncordonArgs, UpgradeAgentArgs};
 use crate::cli::connect::{LONG, call};
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
@@ -17,6 +17,7 @@ pub async fn reboot(session: &Session<'_>, args: RebootArgs) -> Outcome<Exit> {
         only_required: args.required,
         accept_downtime: args.accept_downtime,
         without_storage: args.without_storage_check,
+        ..MaintenanceRequest::default()
     };
     run(session, request, &args.plan, Some("Reboot")).await
 }
@@ -38,6 +39,17 @@ pub async fn uncordon(session: &Session<'_>, args: UncordonArgs) -> Outcome<Exit
         ..MaintenanceRequest::default()
     };
     run(session, request, &args.plan, None).await
+}
+
+pub async fn upgrade_agent(session: &Session<'_>, args: UpgradeAgentArgs) -> Outcome<Exit> {
+    let request = MaintenanceRequest {
+        action: MaintenanceAction::UpgradeAgent.into(),
+        nodes: args.names,
+        cluster: args.cluster.cluster.unwrap_or_default(),
+        batch_size: args.batch_size,
+        ..MaintenanceRequest::default()
+    };
+    run(session, request, &args.plan, Some("Upgrade the agent on")).await
 }
 
 /// `verb` begins the question. Without one, the command disrupts nothing and does not ask.

@@ -40,7 +40,7 @@ pub async fn list(session: &Session<'_>, args: NodesArgs) -> Outcome<Exit> {
     Ok(Exit::Ok)
 }
 
-async fn nodes(
+pub async fn nodes(
     context: &Context,
     client: &Client,
     request: &ListNodesRequest,
@@ -75,6 +75,7 @@ pub async fn run(session: &Session<'_>, command: NodeCommand) -> Outcome<Exit> {
         NodeCommand::Reboot(args) => maintenance::reboot(session, args).await,
         NodeCommand::Drain(args) => maintenance::drain(session, args).await,
         NodeCommand::Uncordon(args) => maintenance::uncordon(session, args).await,
+        NodeCommand::UpgradeAgent(args) => maintenance::upgrade_agent(session, args).await,
         NodeCommand::Revoke { name, yes } => revoke(session, name, yes).await,
     }
 }

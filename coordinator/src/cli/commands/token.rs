@@ -1,19 +1,22 @@
 //! `quorate token`.
 
-use super::Session;
-use crate::cli::args::{TokenCommand, TokensArgs};
+use super::{Session, too_old};
+use crate::cli::args::{CreateTokenArgs, TokenCommand, TokensArgs};
 use crate::cli::connect::{SHORT, call};
 use crate::cli::exit::Exit;
-use crate::cli::failure::Outcome;
+use crate::cli::failure::{Failure, Outcome};
 use crate::cli::paging;
 use crate::cli::text::clean;
 use crate::cli::text::units::{duration, ms, rfc3339, seconds};
-use quorate_proto::v1::{CreateTokenRequest, ListTokensRequest, RevokeTokenRequest};
-use std::time::Duration;
+use quorate_proto::v1::{
+    CreateTokenRequest, CreateTokenResponse, ListTokensRequest, Problem, RevokeTokenRequest,
+};
+
+const ADD_AGENT: &str = "quorate artifacts add quorate-agent_*.deb";
 
 pub async fn run(session: &Session<'_>, command: TokenCommand) -> Outcome<Exit> {
     match command {
-        TokenCommand::Create { node, ttl } => create(session, node, ttl).await,
+        TokenCommand::Create(args) => create(session, args).await,
         TokenCommand::List(args) => list(session, args).await,
         TokenCommand::Revoke { id } => {
             let (context, mut client) = session.open().await?;
@@ -44,30 +47,90 @@ async fn list(session: &Session<'_>, args: TokensArgs) -> Outcome<Exit> {
     Ok(Exit::Ok)
 }
 
-async fn create(session: &Session<'_>, node: Option<String>, ttl: Duration) -> Outcome<Exit> {
+async fn create(session: &Session<'_>, args: CreateTokenArgs) -> Outcome<Exit> {
     let (context, mut client) = session.open().await?;
     let request = CreateTokenRequest {
-        node: node.clone().unwrap_or_default(),
-        ttl_seconds: seconds(ttl),
+        node: args.node.clone().unwrap_or_default(),
+        ttl_seconds: seconds(args.ttl),
+        count: args.count,
+        cluster: args.cluster.clone().unwrap_or_default(),
+        roles: args.role.clone(),
+        zone: args.zone.clone().unwrap_or_default(),
     };
     let response = call(&context, SHORT, client.create_token(request)).await?;
+    if let Some(failure) = unmet(&args, &response) {
+        call(
+            &context,
+            SHORT,
+            client.revoke_token(RevokeTokenRequest { id: response.id }),
+        )
+        .await?;
+        return Err(failure);
+    }
     let console = session.console;
-    let location = match &node {
-        Some(node) => format!("on {}", clean(node)),
-        None => "on the new node".to_owned(),
+    let location = match (&args.node, args.count) {
+        (Some(node), _) => clean(node).into_owned(),
+        (None, 1) => "the new node".to_owned(),
+        (None, _) => "each new node".to_owned(),
     };
-    console.note(format!("Run this command {location}:"));
-    // No `sudo` prefix, because not every machine has it. The agent says so if it needs root.
-    console.print(&format!(
-        "quorate-agent enroll {}\n",
-        clean(&response.token)
-    ))?;
+    let install = clean(&response.install_command);
+    if args.cloud_init {
+        console.print(&String::from_iter(
+            response
+                .cloud_init
+                .lines()
+                .map(|it| format!("{}\n", clean(it))),
+        ))?;
+    } else if args.install {
+        console.print(&format!("{install}\n"))?;
+    } else {
+        console.note(match install.is_empty() {
+            true => format!("Run this command on {location}:"),
+            false => format!("Paste this line on {location}. It installs the agent and enrolls it:\n\n{install}\n\nIf the agent is installed already, this is enough:"),
+        });
+        // No `sudo` prefix, because not every machine has it. The agent says so if it needs root.
+        console.print(&format!(
+            "quorate-agent enroll {}\n",
+            clean(&response.token)
+        ))?;
+    }
+    let uses = if args.count == 1 {
+        "once".to_owned()
+    } else {
+        format!("{} times", args.count)
+    };
+    let (id, expires) = (clean(&response.id), rfc3339(ms(response.expires_unix)));
     console.note(format!(
-        "Token {} can be used once and expires in {} ({}).\n\
-         To check that the node enrolled, run: quorate nodes",
-        clean(&response.id),
-        duration(ttl),
-        rfc3339(ms(response.expires_unix))
+        "Token {id} can be used {uses} and expires in {} ({expires}).",
+        duration(args.ttl)
     ));
+    console.note(match &args.cluster {
+        Some(cluster) => format!(
+            "To watch the nodes join, run: quorate status {} --watch",
+            clean(cluster)
+        ),
+        None => "To check that the node enrolled, run: quorate nodes".to_owned(),
+    });
+    if install.is_empty() && response.count > 0 {
+        console.note(format!(
+            "For a line that also installs the agent, first run: {ADD_AGENT}"
+        ));
+    }
     Ok(Exit::Ok)
+}
+
+/// What was asked for and the coordinator has not provided.
+fn unmet(args: &CreateTokenArgs, response: &CreateTokenResponse) -> Option<Failure> {
+    let installs = args.install || args.cloud_init;
+    if response.count == 0 && (installs || args.count > 1 || args.cluster.is_some()) {
+        return Some(too_old(
+            "token create --count, --cluster, --install or --cloud-init",
+        ));
+    }
+    let problem = Problem::new(
+        "missing-artifact",
+        "the artifacts have no quorate-agent package",
+    )
+    .next(ADD_AGENT);
+    (installs && response.install_command.is_empty()).then(|| problem.into())
 }

@@ -18,14 +18,17 @@ impl Show for ListTokensResponse {
             Column::new("USED BY"),
             Column::wide("CREATED"),
             Column::wide("EXPIRES AT"),
+            Column::wide("JOINS"),
         ];
         let mut table = Table::new(COLUMNS);
         for token in &self.tokens {
-            let node = if token.node.is_empty() {
-                "any"
-            } else {
-                &token.node
+            let node = match (token.node.as_str(), token.count) {
+                ("", 0 | 1) => "any".to_owned(),
+                ("", count) => format!("any {count}"),
+                (node, _) => node.to_owned(),
             };
+            let joins = (!token.cluster.is_empty())
+                .then(|| format!("{} as {}", token.cluster, token.roles.join(",")));
             table.row([
                 (&token.id).into(),
                 Cell::state(&token.state),
@@ -34,6 +37,7 @@ impl Show for ListTokensResponse {
                 (&token.used_by).into(),
                 rfc3339(ms(token.created_unix)).into(),
                 rfc3339(ms(token.expires_unix)).into(),
+                joins.unwrap_or_default().into(),
             ]);
         }
         table.render_or("No tokens. Create one: quorate token create", style)
@@ -162,6 +166,7 @@ impl Show for ListArtifactsResponse {
             Column::new("VERSION"),
             Column::wide("ARCHITECTURE"),
             Column::wide("DIGEST"),
+            Column::wide("RELEASES"),
         ];
         let mut table = Table::new(COLUMNS);
         for one in &self.artifacts {
@@ -178,6 +183,7 @@ impl Show for ListArtifactsResponse {
                 (&one.version).into(),
                 (&one.architecture).into(),
                 (&one.digest).into(),
+                one.releases.join(", ").into(),
             ]);
         }
         table.render_or("No artifacts. Add some: quorate artifacts add PATH", style)

@@ -1,4 +1,4 @@
-//! The plans of `quorate node reboot`, `node drain` and `node uncordon`.
+//! The plans of `quorate node reboot`, `node drain`, `node uncordon` and `node upgrade-agent`.
 
 use super::Show;
 use super::plan::Outline;

@@ -1,5 +1,6 @@
 //! `quorate status`: each cluster's health, failure tolerance and pending work.
 
+mod addons;
 mod nodes;
 
 use super::plan::{availability, failures, tolerates};
@@ -61,6 +62,14 @@ fn cluster(status: &ClusterStatus, style: &Style) -> String {
     let mut out = heading(status, &etcd, style);
     let (line, table) = nodes::summary_and_table(status, style);
     section(&mut out, "  ", "Nodes", &line, &table, style);
+    section(
+        &mut out,
+        "  ",
+        "Joining",
+        "",
+        &with_next_steps(&status.joins),
+        style,
+    );
     let members = etcd_table(&etcd.members, style);
     section(&mut out, "  ", "etcd", &etcd_line(&etcd), &members, style);
     let balancers = load_balancers(&status.load_balancers, style);
@@ -73,6 +82,16 @@ fn cluster(status: &ClusterStatus, style: &Style) -> String {
         &balancers,
         style,
     );
+    if status.shutdown_unix == 0 {
+        section(
+            &mut out,
+            "  ",
+            "Add-ons",
+            "",
+            &addons::table(&status.addons, style),
+            style,
+        );
+    }
     // Nothing can be said of a cluster that is stopped, or whose members are unknown.
     let runs = etcd.known && status.shutdown_unix == 0;
     if let Some(it) = status.availability.as_ref().filter(|_| runs) {
@@ -83,7 +102,7 @@ fn cluster(status: &ClusterStatus, style: &Style) -> String {
         "  ",
         "Orphans",
         "",
-        &orphans(&status.orphans),
+        &with_next_steps(&status.orphans),
         style,
     );
     let (line, table) = certificates(&status.certificates, style);
@@ -152,11 +171,9 @@ fn own_certificates(status: &ClusterStatus, style: &Style) -> String {
     format!("  certificates: {line}\n")
 }
 
-/// Each orphan with its next step.
-fn orphans(orphans: &[Problem]) -> String {
-    let line =
-        |orphan: &Problem| format!("{}\n  {}\n", one_line(&orphan.what), one_line(&orphan.next));
-    orphans.iter().map(line).collect()
+fn with_next_steps(problems: &[Problem]) -> String {
+    let line = |it: &Problem| format!("{}\n  {}\n", one_line(&it.what), one_line(&it.next));
+    problems.iter().map(line).collect()
 }
 
 /// When the cluster was stopped.

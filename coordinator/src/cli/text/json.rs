@@ -134,6 +134,7 @@ pub fn artifact_kind_name(kind: ArtifactKind) -> &'static str {
         ArtifactKind::Binary => "binary",
         ArtifactKind::Image => "image",
         ArtifactKind::Manifest => "manifest",
+        ArtifactKind::Chart => "chart",
     }
 }
 

@@ -9,6 +9,7 @@ mod tests;
 
 use crate::auth::NodeRecord;
 use crate::engine::agents::AgentState;
+use crate::engine::controllers::joins;
 use crate::engine::observe::certificates::summary;
 use crate::engine::observe::{
     FRESH_AT_REST_MS, availability, components, facts_from, pace, versions,
@@ -198,6 +199,8 @@ pub fn cluster_status(
         ),
         waiting_on: [waiting_on(&facts, desired, &round, now), down].concat(),
         version_notes: versions::notes(record, &agents),
+        addons: components::addons(record, &agents, now),
+        joins: joins::describe(shared, record, desired, &facts)?,
         orphans: orphans::describe(record, &facts, desired, now),
         shutdown_unix: record
             .active

@@ -3,7 +3,8 @@
 use crate::engine::execute::Context;
 use crate::engine::observe::{View, isolation};
 use crate::engine::operations::rotation::admit;
-use crate::engine::state::ClusterRecord;
+use crate::engine::state::{ClusterRecord, images, pending_settings};
+use crate::store::Kind;
 use quorate_planner::health::sans;
 use quorate_planner::membership::bootstrap;
 use quorate_planner::model::{ActiveOperation, DesiredState, NodeName, Rotation, RotationStage};
@@ -52,6 +53,31 @@ pub async fn record_formed(cx: &Context, view: &View) -> Result<bool, Problem> {
     record.formed = true;
     record.bootstrap_node.get_or_insert(joiner.0);
     cx.write(view, &record, "formed").await?;
+    Ok(true)
+}
+
+/// Makes the image archives among the artifacts the desired ones. An empty set changes nothing, because the artifact list may be
+/// unreadable. `seen` is the store's count of changes to the artifacts at the last comparison.
+pub async fn record_images(
+    cx: &Context,
+    view: &View,
+    seen: &mut Option<u64>,
+) -> Result<bool, Problem> {
+    let changes = Some(cx.shared.store.changes(Kind::Artifact));
+    if view.is_busy() || *seen == changes {
+        return Ok(false);
+    }
+    let images = images::digest(&view.record.spec, &*cx.shared.artifacts);
+    if images.is_empty() || images == view.record.images {
+        *seen = changes;
+        return Ok(false);
+    }
+    let record = ClusterRecord {
+        in_effect: pending_settings::after_new_images(&view.record, &images, &view.facts),
+        images,
+        ..ClusterRecord::clone(&view.record)
+    };
+    cx.write(view, &record, "images-changed").await?;
     Ok(true)
 }
 

@@ -2,7 +2,7 @@
 
 use super::context::Context;
 use super::interrupt::Interrupts;
-use super::orders::update;
+use super::orders::sealed;
 use crate::engine::observe::View;
 use crate::engine::state::OrderRecord;
 use crate::store::{Key, Transaction};
@@ -22,7 +22,7 @@ pub async fn write_and_send(
 ) -> Result<(), Problem> {
     write_orders(cx, view, orders, transaction).await?;
     for record in orders {
-        let sealed = update::sealed(&view.record, &record.order);
+        let sealed = sealed::of(&view.record, &record.order);
         send(cx, &record.on, &record.order, sealed);
     }
     Ok(())
@@ -64,11 +64,6 @@ pub fn redeliver(cx: &mut Context, view: &View, interrupts: &mut Interrupts) {
         // Agents refuse orders from an earlier epoch. The stored order is unchanged.
         let mut order = pending.order.clone();
         order.epoch = cx.shared.epoch;
-        send(
-            cx,
-            &pending.on,
-            &order,
-            update::sealed(&view.record, &order),
-        );
+        send(cx, &pending.on, &order, sealed::of(&view.record, &order));
     }
 }

@@ -6,7 +6,7 @@ use crate::engine::state::OrderRecord;
 use crate::engine::state::history::{self, StepEntry, is_not_ready};
 use crate::store::{Key, Transaction};
 use quorate_planner::membership::join::JOINER_SILENT_MS;
-use quorate_planner::model::{LostWhen, NodeName, StepFailure, StepKind};
+use quorate_planner::model::{LostWhen, NodeName, StepFailure, StepKind, Time};
 use quorate_proto::problem::ORDER_CANCELLED;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{OrderResult, Problem};
@@ -15,6 +15,8 @@ use quorate_proto::v1::{OrderResult, Problem};
 const LOST_AFTER_DEADLINE_MS: u64 = 60_000;
 /// A node that is being updated blocks the others. This is longer than a busy agent's silence, and shorter than an order's timeout.
 const LONG_SILENCE_MS: u64 = 30_000;
+/// The usual cause, a full disk or a broken archive, does not go away quickly.
+const IMPORT_RETRY_MS: u64 = 300_000;
 
 pub fn failed(cx: &mut Context, view: &StoredView, pending: &OrderRecord, result: &OrderResult) {
     let problem = result
@@ -47,8 +49,17 @@ pub fn failed(cx: &mut Context, view: &StoredView, pending: &OrderRecord, result
     let subject = NodeName(pending.subject.clone());
     let failure = cx.record_failure(pending.step, &subject, problem.to_string(), view.now);
     failure.permanent = permanent;
+    keep_importing(failure, pending, view.now);
     if pending.step == StepKind::Probe {
         limit_probe_attempts(cx, view.record.spec.probes);
+    }
+}
+
+/// An import outside an operation is never given up, because that would also stop the node's other steps.
+fn keep_importing(failure: &mut StepFailure, pending: &OrderRecord, now: Time) {
+    if pending.step == StepKind::Install && pending.order.operation.is_empty() {
+        (failure.attempts, failure.permanent) = (1, false);
+        failure.retry_at = now.plus(IMPORT_RETRY_MS);
     }
 }
 
@@ -100,7 +111,8 @@ pub async fn expire_lost_orders(cx: &mut Context, view: &mut View) -> Result<(),
         cx.log(view, &pending.subject, &format!("{step}: {error}"));
         if pending.step != StepKind::PromoteMember {
             let subject = NodeName(pending.subject.clone());
-            cx.record_failure(pending.step, &subject, error, view.now);
+            let failure = cx.record_failure(pending.step, &subject, error, view.now);
+            keep_importing(failure, pending, view.now);
         }
     }
     if !lost.is_empty()

@@ -5,6 +5,7 @@ mod external_etcd;
 mod initial_cluster;
 mod machine;
 pub mod ports;
+pub mod sealed;
 pub mod storage;
 pub mod update;
 
@@ -112,6 +113,14 @@ impl<'a> OrderBuilder<'a> {
             seconds += drain.within_seconds + u32::from(drain.force) * FORCED_DRAIN_SECONDS;
             seconds -= DRAIN_SECONDS;
         }
+        if let Action::ApplyManifests(addons) = &action {
+            // Each stage has its own wait, and Helm waits for a chart's hooks before that.
+            let waits = addons
+                .manifests
+                .iter()
+                .map(|it| u32::from(it.wait) + u32::from(it.chart.is_some()));
+            seconds += waits.sum::<u32>() * addons.wait_seconds;
+        }
         OrderRecord {
             order: self.order(&on.0, seconds, action),
             step,
@@ -204,9 +213,11 @@ impl<'a> OrderBuilder<'a> {
             Step::JoinWorker { node, .. } => Action::JoinWorker(JoinWorker {
                 digest: digest(node),
             }),
-            Step::ApplyManifests { .. } => Action::ApplyManifests(ApplyManifests {
+            Step::UpgradeAgent { node } => self.upgrade_agent(spec.node(&node.0)?)?,
+            Step::ApplyManifests { via } => Action::ApplyManifests(ApplyManifests {
                 digest: desired.manifests.clone()?.0,
                 manifests: spec.manifests.clone(),
+                helm: self.helm(spec.node(&via.0)?),
                 wait_seconds: MANIFEST_WAIT_SECONDS,
                 nodes: desired
                     .nodes

@@ -5,7 +5,7 @@ use super::pace::FRESH_AT_REST_MS;
 use crate::engine::agents::AgentState;
 use crate::engine::state::ClusterRecord;
 use quorate_planner::model::Time;
-use quorate_proto::v1::{CheckLine, Finding, Severity};
+use quorate_proto::v1::{CheckLine, Finding, KubeView, Manifest, Severity};
 use std::collections::BTreeMap;
 
 /// Empty if the agents are older and do not report components.
@@ -21,15 +21,9 @@ pub fn lines(
     };
     let mut of_cluster: Vec<&Finding> = Vec::new();
     let mut of_nodes = Vec::new();
-    for node in record.spec.members() {
-        let agent = agents.get(&node.config.name);
-        let agent =
-            agent.filter(|it| it.connected && now.since(Time(it.reported_ms)) <= FRESH_AT_REST_MS);
-        let Some(view) = agent.and_then(|it| it.report.as_ref()?.kube.as_ref()) else {
-            continue;
-        };
+    for (node, view) in views(record, agents, now) {
         let own = view.own_components.iter();
-        of_nodes.extend(own.map(|it| line("node", &node.config.name, it)));
+        of_nodes.extend(own.map(|it| line("node", node, it)));
         // The best view counts: a control plane that has just joined cannot reach DNS yet, and a recovery is seen by one of them first.
         for finding in &view.cluster_components {
             match of_cluster.iter_mut().find(|it| it.name == finding.name) {
@@ -45,6 +39,40 @@ pub fn lines(
         .into_iter()
         .map(|it| line("cluster", &record.name, it));
     of_cluster.chain(of_nodes).collect()
+}
+
+/// The views of the control planes that have reported recently.
+fn views<'a>(
+    record: &'a ClusterRecord,
+    agents: &'a BTreeMap<String, AgentState>,
+    now: Time,
+) -> impl Iterator<Item = (&'a str, &'a KubeView)> {
+    let members = record
+        .spec
+        .members()
+        .filter_map(|it| agents.get(&it.config.name));
+    let fresh = members
+        .filter(move |it| it.connected && now.since(Time(it.reported_ms)) <= FRESH_AT_REST_MS);
+    fresh.filter_map(|it| Some((it.name.as_str(), it.report.as_ref()?.kube.as_ref()?)))
+}
+
+/// The best view of each add-on of the cluster file.
+pub fn addons(
+    record: &ClusterRecord,
+    agents: &BTreeMap<String, AgentState>,
+    now: Time,
+) -> Vec<Finding> {
+    let addon = |manifest: &Manifest| {
+        let reported = views(record, agents, now).flat_map(|(_, it)| &it.addons);
+        let best = reported
+            .filter(|it| it.name == manifest.name)
+            .min_by_key(|it| it.severity());
+        best.cloned().unwrap_or_else(|| Finding {
+            name: manifest.name.clone(),
+            ..Finding::default()
+        })
+    };
+    record.spec.manifests.iter().map(addon).collect()
 }
 
 /// One line for each component that is down, with the reason. It completes the phrase "waits for".

@@ -181,6 +181,9 @@ fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>
         .map(|it| &it.boot_id)
         .filter(|it| !it.is_empty());
     facts.boot_id = boot_id.cloned().map_or(Observed::Unknown, Observed::Known);
+    facts.agent_package = agent
+        .package_version()
+        .map_or(Observed::Unknown, |it| Observed::Known(it.to_owned()));
     facts.markers = Observed::Known(markers);
     facts.endpoint = endpoint::endpoint(report, sources.desired.node_local);
     facts.oldest_issue_unix = endpoint::oldest_issue(report);
@@ -189,7 +192,7 @@ fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>
 }
 
 /// The protocol version that introduced each capability.
-const SINCE: [(Capability, u32); 9] = [
+const SINCE: [(Capability, u32); 11] = [
     (Capability::TransferLeadership, 1),
     (Capability::RemoveUnstarted, 1),
     (Capability::Drill, 2),
@@ -199,6 +202,8 @@ const SINCE: [(Capability, u32); 9] = [
     (Capability::NetworkDrill, 4),
     (Capability::Update, 5),
     (Capability::ExternalEtcd, 4),
+    (Capability::NetworkAccess, 6),
+    (Capability::StagedAddons, 6),
 ];
 
 fn missing_capabilities(agent: &AgentState) -> BTreeSet<Capability> {

@@ -89,7 +89,7 @@ pub fn of(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> Vers
     }
 }
 
-/// For `quorate status`: the versions that differ from the file's, and a rollout that has stopped.
+/// For `quorate status`: the versions and images that differ from the desired ones, and a rollout that has stopped.
 pub fn notes(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> Vec<String> {
     let (versions, wanted) = (of(record, agents), &record.spec.cluster.version);
     let server = if record.spec.is_kubeadm() {
@@ -118,6 +118,31 @@ pub fn notes(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> V
                 "{component} runs {version} on {nodes}, and the cluster file says {wanted}{cause}"
             )
         }));
+    }
+    let lacks_images = |agent: &&AgentState| {
+        let markers = agent.report.as_ref().and_then(|it| it.markers.as_ref());
+        markers.is_some_and(|it| {
+            (!it.finished.is_empty() || !it.worker.is_empty()) && it.images != record.images
+        })
+    };
+    let runs_pods = |it: &&AgentState| {
+        record
+            .spec
+            .node(&it.name)
+            .is_some_and(|it| it.config.member || it.config.worker)
+    };
+    let lacking = Vec::from_iter(
+        agents
+            .values()
+            .filter(runs_pods)
+            .filter(lacks_images)
+            .map(|it| it.name.as_str()),
+    );
+    if !lacking.is_empty() && !record.images.is_empty() && record.operation.is_none() {
+        notes.push(format!(
+            "the image archives have not reached {} yet; if that lasts, apply the file to see why",
+            named(&lacking)
+        ));
     }
     let update = &record.update;
     if !update.active && !update.from_version.is_empty() {

@@ -1,6 +1,7 @@
-//! `quorate node reboot`, `node drain` and `node uncordon`.
+//! `quorate node reboot`, `node drain`, `node uncordon` and `node upgrade-agent`.
 
 pub mod admit;
+mod agents;
 pub mod describe;
 #[cfg(test)]
 mod tests;
@@ -22,11 +23,16 @@ impl Operation for NodeMaintenance {
             Maintenance::Reboot => "nodes are being rebooted",
             Maintenance::Drain => "nodes are being drained",
             Maintenance::Uncordon => "nodes are being uncordoned",
+            Maintenance::UpgradeAgent => "agents are being upgraded",
         };
         Some(busy(record, what).next(format!("quorate status {}, then retry", record.name)))
     }
 
     fn on_failure(&self, _view: &View) -> OnFailure {
+        if self.action == Maintenance::UpgradeAgent {
+            let hint = "the later nodes keep their agents; if one stays disconnected, see journalctl -u quorate-agent on its machine";
+            return OnFailure::DiscardWithHint(hint.to_owned());
+        }
         let cordoned = MaintenanceStage::Drained..MaintenanceStage::Uncordoned;
         let nodes = self
             .current()
@@ -66,6 +72,7 @@ impl Operation for NodeMaintenance {
             (StepKind::Drain, MaintenanceStage::Drained),
             (StepKind::Reboot, MaintenanceStage::Rebooting),
             (StepKind::Uncordon, MaintenanceStage::Uncordoned),
+            (StepKind::UpgradeAgent, MaintenanceStage::AgentInstalled),
         ];
         let (_, stage) = stages.into_iter().find(|(step, _)| *step == order.step)?;
         let mut updated = self.clone();

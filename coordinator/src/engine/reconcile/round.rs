@@ -2,9 +2,9 @@
 
 use super::deadline::ProgressDeadline;
 use super::failure::{self, Failure};
-use crate::engine::controllers::bookkeeping;
 use crate::engine::controllers::maintenance::Maintenance;
 use crate::engine::controllers::purge::Purge;
+use crate::engine::controllers::{bookkeeping, joins};
 use crate::engine::events::progress::ProgressReporter;
 use crate::engine::execute::interrupt::Interrupts;
 use crate::engine::execute::{Context, delivery, dispatch, failures, membership};
@@ -35,6 +35,7 @@ pub struct Reconciler {
     deadline: ProgressDeadline,
     purge: Purge,
     maintenance: Maintenance,
+    seen_artifacts: Option<u64>,
 }
 
 impl Reconciler {
@@ -46,6 +47,7 @@ impl Reconciler {
             deadline: ProgressDeadline::default(),
             purge: Purge::default(),
             maintenance: Maintenance::default(),
+            seen_artifacts: None,
         }
     }
 
@@ -113,7 +115,10 @@ impl Reconciler {
         if let Some(node) = &round.dead.purge {
             self.purge.run(&admission, view, node).await?;
         }
-        if bookkeeping::record_caught_up(&self.cx, view).await? {
+        if bookkeeping::record_caught_up(&self.cx, view).await?
+            || bookkeeping::record_images(&self.cx, view, &mut self.seen_artifacts).await?
+            || joins::run(&mut self.cx, &admission, view, round).await?
+        {
             return Ok(true);
         }
         let Some(operation) = operations::current(&view.record) else {

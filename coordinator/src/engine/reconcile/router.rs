@@ -1,8 +1,10 @@
 //! Routes each event from an agent to the request that waits for it, or to the loop of the node's cluster.
 
+use crate::auth::JoinRecord;
 use crate::engine::agents::AgentEvent;
 use crate::engine::shared::Shared;
 use crate::engine::shared::inbox::LoopEvent;
+use crate::store::Key;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
@@ -30,6 +32,8 @@ pub async fn run(shared: Arc<Shared>, mut events: mpsc::Receiver<impl Into<Agent
             if let LoopEvent::Done(node, done, ..) = event {
                 let id = done.result.map(|r| r.id).unwrap_or_default();
                 shared.acknowledge(&node, &id);
+            } else if let Ok(Some(join)) = shared.store.read::<JoinRecord>(&Key::join(&node)) {
+                shared.wake(&join.placement.cluster);
             }
             continue;
         };

@@ -4,6 +4,7 @@
 use super::desired::ArtifactNeeds;
 use crate::artifacts::{self, Artifacts};
 use crate::engine::mutex::lock;
+use crate::spec::addons::Source;
 use crate::store::{Kind, Store};
 use quorate_proto::v1::{ArtifactKind, ArtifactRef};
 use std::collections::HashMap;
@@ -36,6 +37,10 @@ impl ArtifactChooser {
 }
 
 impl ArtifactChoice for ArtifactChooser {
+    fn read_addon(&self, source: &Source) -> Option<Vec<u8>> {
+        self.artifacts.read_addon(source)
+    }
+
     fn choose(&self, needs: &ArtifactNeeds) -> Vec<ArtifactRef> {
         let mut cache = lock(&self.cache);
         let changes = self.store.changes(Kind::Artifact);
@@ -65,10 +70,9 @@ impl ArtifactChoice for ArtifactChooser {
 
 /// `all` and the returned programs and archives are ordered oldest first, because on a node the last one with a name or tag wins.
 fn choose(mut all: Vec<ArtifactRef>, needs: &ArtifactNeeds) -> Vec<ArtifactRef> {
-    let mut chosen = artifacts::closure(&needs.packages, &all, &needs.architecture).debs;
-    all.retain(|it| {
-        is_needed(it, needs) && artifacts::supports_architecture(it, &needs.architecture)
-    });
+    all.retain(|it| needs.platform.supports(it));
+    let mut chosen = artifacts::closure(&needs.packages, &all, &needs.platform.architecture).debs;
+    all.retain(|it| is_needed(it, needs));
     let (with_architecture, mut legacy): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|it| !it.architecture.is_empty());
     // An earlier release stored these without an architecture, so they are used only if no other artifact has the same content.
@@ -98,7 +102,10 @@ fn is_needed(artifact: &ArtifactRef, needs: &ArtifactNeeds) -> bool {
     match artifact.kind() {
         ArtifactKind::Binary => needs.programs.iter().any(|it| is_program(artifact, it)),
         ArtifactKind::Image => needs.images && !is_of_other_version(artifact, needs),
-        ArtifactKind::Deb | ArtifactKind::Manifest | ArtifactKind::Unspecified => false,
+        ArtifactKind::Deb
+        | ArtifactKind::Manifest
+        | ArtifactKind::Chart
+        | ArtifactKind::Unspecified => false,
     }
 }
 
@@ -138,11 +145,17 @@ fn is_program(artifact: &ArtifactRef, wanted: &str) -> bool {
 /// Chooses a node's artifacts: packages with their dependencies, programs and images.
 pub trait ArtifactChoice: Send + Sync + 'static {
     fn choose(&self, needs: &ArtifactNeeds) -> Vec<ArtifactRef>;
+
+    /// The content of an add-on that the cluster file names by its URL or its repository.
+    fn read_addon(&self, _source: &Source) -> Option<Vec<u8>> {
+        None
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::artifacts::Platform;
     use crate::store::{Key, Transaction};
 
     #[tokio::test]
@@ -167,9 +180,10 @@ mod tests {
         let (package, images) = match kind {
             ArtifactKind::Deb => (name.to_owned(), vec![]),
             ArtifactKind::Image => (String::new(), vec![format!("registry.k8s.io/{name}:1")]),
-            ArtifactKind::Binary | ArtifactKind::Manifest | ArtifactKind::Unspecified => {
-                (String::new(), vec![])
-            }
+            ArtifactKind::Binary
+            | ArtifactKind::Manifest
+            | ArtifactKind::Chart
+            | ArtifactKind::Unspecified => (String::new(), vec![]),
         };
         ArtifactRef {
             digest: format!("{name} {machine}").trim_end().to_owned(),
@@ -264,7 +278,10 @@ mod tests {
             let names =
                 |all: &[&str]| -> Vec<String> { all.iter().map(|it| (*it).to_owned()).collect() };
             let needs = ArtifactNeeds {
-                architecture: machine.to_owned(),
+                platform: Platform {
+                    architecture: machine.to_owned(),
+                    ..Platform::default()
+                },
                 packages: names(&["socat", "ethtool", "kubelet"]),
                 programs: names(&["kubelet", "kubeadm"]),
                 images: true,
@@ -308,7 +325,10 @@ mod tests {
         ];
         for (machine, expected) in [("amd64", &[1, 3][..]), ("", &[1, 3, 4])] {
             let needs = ArtifactNeeds {
-                architecture: machine.to_owned(),
+                platform: Platform {
+                    architecture: machine.to_owned(),
+                    ..Platform::default()
+                },
                 images: true,
                 ..ArtifactNeeds::default()
             };

@@ -2,14 +2,15 @@
 
 use super::records::ClusterRecord;
 use super::updates;
+use crate::artifacts::Platform;
 use crate::spec::file::Mode;
 use crate::spec::{Spec, SpecNode};
 use quorate_planner::model::{
-    Address, Balancing, DesiredEndpoint, DesiredMarkers, DesiredNode, DesiredState, Digest,
-    Distribution, EtcdPlacement, NodeName,
+    Address, Balancing, Capability, DesiredEndpoint, DesiredMarkers, DesiredNode, DesiredState,
+    Digest, Distribution, EtcdPlacement, NodeName,
 };
 use quorate_proto::kubeadm::first_service;
-use quorate_proto::v1::Endpoint;
+use quorate_proto::v1::{Endpoint, NodeConfig};
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 use sha2::{Digest as _, Sha256};
@@ -105,9 +106,17 @@ fn desired_node(record: &ClusterRecord, node: &SpecNode, inputs: &mut SharedInpu
                 &spec.containerd,
                 &spec.apt,
             );
-            match spec.cluster.containerd_version.as_str() {
+            let install = match spec.cluster.containerd_version.as_str() {
                 "" => digest(&inputs),
                 containerd => digest(&(inputs, containerd)),
+            };
+            // Only containerd keeps these settings. apt gets the proxy with each order.
+            match spec.access != Default::default()
+                && spec.is_kubeadm()
+                && (config.member || config.worker)
+            {
+                true => digest(&(install, &spec.access)),
+                false => install,
             }
         });
     let virtual_ip = spec.virtual_ip.as_ref().filter(|_| balancer);
@@ -173,6 +182,25 @@ fn configure_digest(record: &ClusterRecord, node: &SpecNode) -> Option<Digest> {
     })
 }
 
+/// What the node's agent must be able to do for the settings of the cluster file.
+pub fn capabilities(spec: &Spec, node: &NodeConfig) -> impl Iterator<Item = Capability> + use<> {
+    let runs_pods = node.member || node.worker;
+    let balances =
+        (spec.virtual_ip.is_some() && node.load_balancer) || (spec.cluster.node_local && runs_pods);
+    let has_access =
+        spec.access.proxy.is_some() || (runs_pods && !spec.access.registries.is_empty());
+    let stages = spec
+        .manifests
+        .iter()
+        .any(|it| it.wait || it.chart.is_some());
+    let all = [
+        (Capability::HighAvailability, balances),
+        (Capability::NetworkAccess, has_access),
+        (Capability::StagedAddons, stages && node.member),
+    ];
+    all.into_iter().filter(|it| it.1).map(|it| it.0)
+}
+
 /// The Kubernetes programs, which are installed as packages or as binaries.
 pub const PROGRAMS: [&str; 3] = ["kubeadm", "kubelet", "kubectl"];
 
@@ -218,15 +246,14 @@ fn role_packages(spec: &Spec, node: &SpecNode) -> Vec<&'static str> {
 /// What a node needs from the artifacts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ArtifactNeeds {
-    /// The node's architecture. Empty if it is unknown or irrelevant.
-    pub architecture: String,
+    pub platform: Platform,
     /// "socat", or "kubelet=1.33.13" if the version matters. Includes the Kubernetes programs, which may come in either form.
     pub packages: Vec<String>,
     pub programs: Vec<String>,
     pub images: bool,
 }
 
-pub fn needs(spec: &Spec, node: &SpecNode, architecture: &str) -> ArtifactNeeds {
+pub fn needs(spec: &Spec, node: &SpecNode, platform: Platform) -> ArtifactNeeds {
     let kubernetes = spec.is_kubeadm() && (node.config.member || node.config.worker);
     let asked = |name: &&str| with_version(spec, name);
     let programs: &[&str] = if kubernetes { &PROGRAMS } else { &[] };
@@ -234,10 +261,27 @@ pub fn needs(spec: &Spec, node: &SpecNode, architecture: &str) -> ArtifactNeeds 
     let mut packages: Vec<String> = packages(spec, node).iter().map(asked).collect();
     packages.extend_from_slice(&programs);
     ArtifactNeeds {
-        architecture: architecture.to_owned(),
+        platform,
         packages,
         programs,
         images: kubernetes,
+    }
+}
+
+pub fn needs_package(platform: Platform, package: String) -> ArtifactNeeds {
+    ArtifactNeeds {
+        platform,
+        packages: vec![package],
+        ..ArtifactNeeds::default()
+    }
+}
+
+/// What a control plane needs to install charts.
+pub fn needs_helm(platform: Platform) -> ArtifactNeeds {
+    ArtifactNeeds {
+        platform,
+        programs: vec!["helm".to_owned()],
+        ..ArtifactNeeds::default()
     }
 }
 

@@ -40,12 +40,18 @@ pub fn missing(spec: &Spec, node: &NodeConfig, artifacts: &[ArtifactRef]) -> Vec
     missing
 }
 
-/// Whether the cluster file configures registries for containerd, which may then pull images that the node cannot reach directly.
+/// Whether the cluster file configures registries or a proxy for containerd, which may then pull images that the node cannot reach directly.
 pub fn has_registries(spec: &Spec) -> bool {
     let containerd = spec.containerd.iter();
-    containerd
-        .flat_map(|it| it.drop_ins.values())
-        .any(|settings| configures_registries(settings))
+    spec.access.proxy.is_some()
+        || spec
+            .access
+            .registries
+            .values()
+            .any(|it| !it.mirrors.is_empty())
+        || containerd
+            .flat_map(|it| it.drop_ins.values())
+            .any(|settings| configures_registries(settings))
 }
 
 /// The images that `node` needs. Those whose version kubeadm chooses have no tag, because kubeadm is not installed yet.

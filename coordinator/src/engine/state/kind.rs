@@ -20,12 +20,15 @@ pub enum OperationKind {
     EndpointRotate,
     MemberRemove,
     NodeDrain,
+    /// Machines that have enrolled with a token for the cluster join it.
+    NodeJoin,
     NodeReboot,
     NodeRemove,
     NodeReplace,
     NodeUncordon,
     /// The coordinator updates workers that were unreachable during an apply.
     NodeUpdate,
+    NodeUpgradeAgent,
     Recover,
     /// A kind that a newer release stored. Such operations can still be listed after a downgrade.
     #[serde(untagged)]

@@ -48,11 +48,8 @@ pub fn after_apply(old: &ClusterRecord, new: &Spec, images: &str, facts: &Facts)
         markers.is_some_and(|it| !it.finished && !it.prepared && (!old.formed || it.bootstrapped));
     let bootstrap = before.bootstrap.as_ref().unwrap_or(&old_documents);
     let differs = *bootstrap != new_documents;
-    let mut keeping_images = joined.clone();
-    keeping_images.retain(|node| keeps_images(&old.spec, facts, node));
-    let archives = |digest: &str| Settings::from([(IMAGES.to_owned(), digest.to_owned())]);
     InEffect {
-        images: (before.images).changed(&keeping_images, &archives(&old.images), &archives(images)),
+        images: after_new_images(old, images, facts).images,
         install: before.install.changed(
             &joined,
             &settings::of_install(&old.spec),
@@ -66,6 +63,19 @@ pub fn after_apply(old: &ClusterRecord, new: &Spec, images: &str, facts: &Facts)
         kubeadm: (before.kubeadm).changed(&joined, &old_documents, &new_documents),
         bootstrap: (differs && !bootstrapping).then(|| bootstrap.clone()),
         bootstrapping: bootstrapping && (differs || before.bootstrapping),
+    }
+}
+
+/// What is in effect once the image archives with this digest are the desired ones.
+pub fn after_new_images(old: &ClusterRecord, images: &str, facts: &Facts) -> InEffect {
+    let nodes = old.spec.nodes.iter().map(|node| &node.config);
+    let keeping =
+        nodes.filter(|it| may_have_joined(facts, it) && keeps_images(&old.spec, facts, &it.name));
+    let keeping = Vec::from_iter(keeping.map(|it| it.name.as_str()));
+    let archives = |digest: &str| Settings::from([(IMAGES.to_owned(), digest.to_owned())]);
+    InEffect {
+        images: (old.in_effect.images).changed(&keeping, &archives(&old.images), &archives(images)),
+        ..old.in_effect.clone()
     }
 }
 

@@ -83,7 +83,7 @@ pub struct ClusterRecord {
     /// them.
     #[serde(default, rename = "applied")]
     pub applied_addons: Option<String>,
-    /// The digest of the image archives at the last apply. Archives that were added since reach running nodes with the next one.
+    /// The digest of the image archives that the nodes should have. It follows the artifacts while no operation runs.
     #[serde(default)]
     pub images: String,
     /// Nodes that were removed, with the revision, while a control plane was unreachable. Its label markers do not apply to a replacement.

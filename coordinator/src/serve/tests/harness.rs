@@ -123,6 +123,7 @@ impl TestEnv {
         let request = CreateTokenRequest {
             node: node.to_owned(),
             ttl_seconds: 0,
+            ..Default::default()
         };
         let mut admin = self.operator(&self.admin).await;
         let made = admin.create_token(request).await.unwrap().into_inner();

@@ -1,8 +1,9 @@
 //! Creates, lists and revokes join tokens.
 
+use crate::auth::TokenScope;
 use crate::clock;
 use crate::pagination;
-use crate::server::Components;
+use crate::server::{Components, agent_package};
 use quorate_proto::v1::*;
 use std::time::Duration;
 
@@ -15,14 +16,27 @@ pub async fn create(
         0 => None,
         seconds => Some(Duration::from_secs(u64::from(seconds))),
     };
+    let scope = TokenScope {
+        node: request.node.clone(),
+        count: request.count,
+        placement: parts.engine.placement(request)?,
+    };
     let made = parts
         .auth
-        .create_token(who, &request.node, ttl, &parts.addresses)
+        .create_token(who, scope, ttl, &parts.addresses)
         .await?;
+    let command =
+        agent_package::install_command(&parts.artifacts.list()?, &parts.addresses, &made.text);
     Ok(CreateTokenResponse {
         token: made.text.to_string(),
         id: made.record.id,
         expires_unix: made.record.expires_unix,
+        count: made.record.count.unwrap_or(1),
+        cloud_init: command
+            .as_deref()
+            .map(agent_package::cloud_init)
+            .unwrap_or_default(),
+        install_command: command.unwrap_or_default(),
     })
 }
 
@@ -33,7 +47,15 @@ pub fn list(
     let now = clock::unix();
     let tokens = parts.auth.tokens()?.into_iter().map(|token| TokenInfo {
         state: token.state(now).to_owned(),
-        used_by: token.used.map(|used| used.node_name).unwrap_or_default(),
+        used_by: Vec::from_iter(token.uses().map(|it| it.node_name.as_str())).join(","),
+        count: token.count.unwrap_or(1),
+        uses: token.uses().count() as u32,
+        roles: token
+            .placement
+            .iter()
+            .flat_map(|it| it.role_names())
+            .collect(),
+        cluster: token.placement.map(|it| it.cluster).unwrap_or_default(),
         id: token.id,
         node: token.node,
         created_unix: token.created_unix,
@@ -43,7 +65,10 @@ pub fn list(
         it.id > request.page_token
             && (request.state.is_empty() || request.state == it.state)
             && (pagination::matches_pattern(&request.node, &it.node)
-                || pagination::matches_pattern(&request.node, &it.used_by))
+                || it
+                    .used_by
+                    .split(',')
+                    .any(|it| pagination::matches_pattern(&request.node, it)))
     });
     let size = pagination::size(request.page_size, pagination::TOKENS);
     let tokens: Vec<TokenInfo> = wanted.by_ref().take(size).collect();

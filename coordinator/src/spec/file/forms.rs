@@ -1,6 +1,6 @@
 //! Fields of the cluster file that can be written in more than one form.
 
-use super::Taint;
+use super::{Addon, Taint};
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{Error, IntoDeserializer, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -53,42 +53,73 @@ pub fn labels<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, Str
         .collect())
 }
 
+/// A value that is a map, or a text as a short form.
+trait FromText {
+    const EXPECTING: &str;
+    fn from_text(text: &str) -> Self;
+}
+
+struct TextOrMap<T>(T);
+
+impl<'de, T: FromText + Deserialize<'de>> Deserialize<'de> for TextOrMap<T> {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        struct Either<T>(PhantomData<T>);
+        impl<'de, T: FromText + Deserialize<'de>> Visitor<'de> for Either<T> {
+            type Value = T;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str(T::EXPECTING)
+            }
+
+            fn visit_str<E: Error>(self, text: &str) -> Result<T, E> {
+                Ok(T::from_text(text))
+            }
+
+            fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<T, A::Error> {
+                T::deserialize(MapAccessDeserializer::new(map))
+            }
+        }
+        from.deserialize_any(Either(PhantomData)).map(TextOrMap)
+    }
+}
+
+impl FromText for Taint {
+    const EXPECTING: &str =
+        "a taint such as key=value:NoSchedule, or a map of key, value and effect";
+
+    // What is missing stays empty, and is reported with the node's other mistakes.
+    fn from_text(text: &str) -> Self {
+        let (pair, effect) = text.rsplit_once(':').unwrap_or((text, ""));
+        let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+        Taint {
+            key: key.to_owned(),
+            value: value.to_owned(),
+            effect: effect.to_owned(),
+        }
+    }
+}
+
+impl FromText for Addon {
+    const EXPECTING: &str = "the path of a manifest, or a map with path, url or chart";
+
+    fn from_text(text: &str) -> Self {
+        Addon {
+            path: Some(text.to_owned()),
+            plain: true,
+            ..Addon::default()
+        }
+    }
+}
+
 /// Each taint is a map, or `key=value:Effect` as kubectl takes it.
 pub fn taints<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Taint>, D::Error> {
-    struct Either(Taint);
-    struct TextOrMap;
-
-    impl<'de> Deserialize<'de> for Either {
-        fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-            from.deserialize_any(TextOrMap).map(Either)
-        }
-    }
-
-    impl<'de> Visitor<'de> for TextOrMap {
-        type Value = Taint;
-
-        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("a taint such as key=value:NoSchedule, or a map of key, value and effect")
-        }
-
-        // What is missing stays empty, and is reported with the node's other mistakes.
-        fn visit_str<E: Error>(self, text: &str) -> Result<Taint, E> {
-            let (pair, effect) = text.rsplit_once(':').unwrap_or((text, ""));
-            let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-            Ok(Taint {
-                key: key.to_owned(),
-                value: value.to_owned(),
-                effect: effect.to_owned(),
-            })
-        }
-
-        fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Taint, A::Error> {
-            Taint::deserialize(MapAccessDeserializer::new(map))
-        }
-    }
-
-    let taints = one_or_list::<D, Either>(from)?.into_iter();
+    let taints = one_or_list::<D, TextOrMap<Taint>>(from)?.into_iter();
     Ok(taints.map(|it| it.0).collect())
+}
+
+pub fn addons<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Addon>, D::Error> {
+    let addons = Vec::<TextOrMap<Addon>>::deserialize(from)?.into_iter();
+    Ok(addons.map(|it| it.0).collect())
 }
 
 /// A text of YAML documents, or one document or a list of them written as YAML of the cluster file itself.

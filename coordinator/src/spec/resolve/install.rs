@@ -1,22 +1,65 @@
 //! Resolves the package sources, the containerd settings and the add-ons.
 
 use super::Resolver;
+use crate::spec::{addons, images};
 use quorate_proto::kubeadm::documents::read;
+use quorate_proto::limits::MAX_MESSAGE_BYTES;
 use quorate_proto::v1::{AptSource, ContainerdConfig, Manifest, Problem};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Room for the cluster's settings in the order that carries the add-ons.
+const ORDER_OVERHEAD: usize = 16 * 1024;
 
 impl Resolver<'_> {
     pub(super) fn manifests(&mut self) -> Vec<Manifest> {
-        self.file
-            .kubernetes
-            .addons
+        let all = &self.file.kubernetes.addons;
+        let mut manifests: Vec<Manifest> = Vec::new();
+        for (at, addon) in all.iter().enumerate() {
+            let field = match addon.plain {
+                true => "kubernetes.addons".to_owned(),
+                false => format!("kubernetes.addons[{at}]"),
+            };
+            match addons::resolve(all, at, self.attachments) {
+                Ok(new) if !addon.plain && manifests.iter().any(|it| it.name == new.name) => {
+                    self.report(
+                        &field,
+                        format!(
+                            "an earlier add-on is also called {}; set another name",
+                            new.name
+                        ),
+                    );
+                }
+                Ok(new) => manifests.push(new),
+                Err(what) => self.report(&field, what),
+            }
+        }
+        if manifests
             .iter()
-            .map(|path| Manifest {
-                name: path.clone(),
-                yaml: self.attachment("kubernetes.addons", path),
-            })
-            .collect()
+            .map(prost::Message::encoded_len)
+            .sum::<usize>()
+            > MAX_MESSAGE_BYTES - ORDER_OVERHEAD
+        {
+            self.report(
+                "kubernetes.addons",
+                "the add-ons are larger than 4 MiB in total; apply large ones with kubectl or helm",
+            );
+        }
+        manifests
+    }
+
+    pub(super) fn images(&mut self, manifests: &[Manifest]) -> Vec<String> {
+        let mut all = BTreeSet::from_iter(images::of(manifests));
+        for image in &self.file.kubernetes.images {
+            match images::is_name(image) {
+                true => drop(all.insert(images::full_name(image))),
+                false => self.report(
+                    "kubernetes.images",
+                    format!("{image:?} is not an image name"),
+                ),
+            }
+        }
+        all.into_iter().collect()
     }
 
     /// Otherwise an invalid add-on would fail only in kubectl, after the first control plane is bootstrapped.
@@ -41,9 +84,7 @@ impl Resolver<'_> {
         )
         .at("cluster file, kubernetes.addons")
         .because(cause)
-        .next(
-            "correct the file or download it again; render a Helm chart with `helm template` first",
-        );
+        .next("correct the file or download it again; list a Helm chart as `chart: PATH`");
         self.problems.push(problem);
     }
 

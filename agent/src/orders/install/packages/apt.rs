@@ -1,6 +1,7 @@
 //! Runs apt-get non-interactively, waits for its locks, and holds packages.
 
 use super::dpkg_repair::LOCK_WAIT;
+use crate::containerd::access;
 use crate::context::Context;
 use crate::host::tool::{Output, Tool};
 use quorate_proto::v1::Problem;
@@ -214,7 +215,14 @@ async fn run_once(
             context.say(line);
         }
     };
-    Tool::new("apt-get")
+    let proxy = context.access().and_then(|it| it.proxy.as_ref());
+    let variables = proxy.map(access::proxy_variables).unwrap_or_default();
+    let with_proxy = variables
+        .iter()
+        .fold(Tool::new("apt-get"), |tool, (name, value)| {
+            tool.env(name, value)
+        });
+    with_proxy
         .args(["-q", "-y", "-o", &lock_timeout])
         .args(["-o", "Dpkg::Options::=--force-confold"])
         .args(["-o", "Dpkg::Options::=--force-confdef"])

@@ -75,14 +75,7 @@ pub fn choose_origin(package: &str, cluster: &ClusterConfig, offer: &Available<'
         };
     }
     if offer.apt {
-        return Origin::Source(match asked {
-            // A version with a Debian revision is exact. Without one, any revision matches.
-            Some(asked) if asked.contains('-') => format!("{package}={asked}"),
-            // Debian appends `~ds1` to containerd's version. apt takes one `*` for itself, and matches the rest as a pattern.
-            Some(asked) if package == "containerd" => format!("{package}={asked}[-~+]**"),
-            Some(asked) => format!("{package}={asked}-*"),
-            None => package.to_owned(),
-        });
+        return Origin::Source(version::apt_argument(package, asked));
     }
     Origin::Missing(missing(package, asked, present))
 }

@@ -17,6 +17,7 @@ fn file(yaml: &str) -> Manifest {
     Manifest {
         name: "x.yaml".to_owned(),
         yaml: yaml.to_owned(),
+        ..Default::default()
     }
 }
 

@@ -1,4 +1,4 @@
-//! The state of a reboot, a drain or an uncordon.
+//! The state of a reboot, a drain, an uncordon or an upgrade of agents.
 
 use crate::model::NodeName;
 use serde::{Deserialize, Serialize};
@@ -19,6 +19,7 @@ pub enum Maintenance {
     Reboot,
     Drain,
     Uncordon,
+    UpgradeAgent,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +27,9 @@ pub struct MaintainedNode {
     pub name: NodeName,
     /// The boot at the time of the request. The node has rebooted once it reports another.
     pub boot_id: String,
+    /// The version of the package that its agent is upgraded to.
+    #[serde(default)]
+    pub agent_package: String,
     /// The last step that has succeeded.
     pub stage: MaintenanceStage,
 }
@@ -36,6 +40,7 @@ pub enum MaintenanceStage {
     Drained,
     Rebooting,
     Uncordoned,
+    AgentInstalled,
 }
 
 impl NodeMaintenance {

@@ -69,6 +69,7 @@ pub enum StepKind {
     UpdateNode,
     PlaceDns,
     SpreadDns,
+    UpgradeAgent,
 }
 
 /// How the planner and the engine treat one kind of step.
@@ -131,6 +132,8 @@ pub enum AtRest {
     OnKubeadm,
     /// Only for an orphaned Node object.
     ForOrphans,
+    /// Only to import image archives.
+    ForImports,
 }
 
 /// A row of the table, with defaults in the remaining columns.
@@ -167,6 +170,7 @@ impl StepKind {
             },
             StepKind::Install => Properties {
                 description: "installing packages, binaries and images",
+                at_rest: AtRest::ForImports,
                 occupies_node: true,
                 ..row("install", Phase::Install, 1_800)
             },
@@ -429,6 +433,14 @@ impl StepKind {
                 occupies_node: true,
                 disrupts_control_plane: true,
                 ..row("reboot", Phase::Stop, 120)
+            },
+            // The result comes from the new agent. If that stays silent, the upgrade stops.
+            StepKind::UpgradeAgent => Properties {
+                description: "upgrading its agent",
+                max_attempts: 1,
+                lost_when: LostWhen::SilentForLong,
+                occupies_node: true,
+                ..row("upgrade-agent", Phase::Install, 600)
             },
             StepKind::Uncordon => Properties {
                 description: "making the node schedulable again",

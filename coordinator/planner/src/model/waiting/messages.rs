@@ -213,6 +213,10 @@ impl fmt::Display for WaitReason {
                 f,
                 "{node} was told to reboot, and has not reported from a new boot yet"
             ),
+            AgentRestarting(node) => write!(
+                f,
+                "the agent on {node} has not reported its new version yet"
+            ),
             NodeNotReady(node) => write!(f, "the Node {node} is not Ready"),
             EtcdServersOutdated(node) => write!(
                 f,
@@ -240,6 +244,8 @@ impl fmt::Display for WaitReason {
                     Capability::Images => "update images",
                     Capability::HighAvailability => "run a virtual IP or a node-local proxy",
                     Capability::ExternalEtcd => "use an external etcd",
+                    Capability::NetworkAccess => "use a proxy or registries",
+                    Capability::StagedAddons => "install charts or wait between add-ons",
                 };
                 write!(
                     f,

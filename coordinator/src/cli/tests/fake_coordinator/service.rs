@@ -43,10 +43,14 @@ macro_rules! handlers {
 handlers! {
     |fake, state, it|
 
+    export_cluster(ExportClusterRequest) -> ExportClusterResponse {
+        ExportClusterResponse { file: format!("name: {}\n", it.cluster) }
+    }
+
     create_token(CreateTokenRequest) -> CreateTokenResponse {
         state.change(format!("create-token {} {}", it.node, it.ttl_seconds))?;
         let expires_unix = crate::clock::unix() + i64::from(it.ttl_seconds);
-        CreateTokenResponse { token: "q1.c2VjcmV0".into(), id: "tok1".into(), expires_unix }
+        CreateTokenResponse { token: "q1.c2VjcmV0".into(), id: "tok1".into(), expires_unix, ..Default::default() }
     }
     list_tokens(ListTokensRequest) -> ListTokensResponse { Default::default() }
     revoke_token(RevokeTokenRequest) -> RevokeTokenResponse {

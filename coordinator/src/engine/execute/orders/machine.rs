@@ -2,13 +2,15 @@
 
 use super::OrderBuilder;
 use super::ports::{self, Peer};
+use crate::artifacts::Platform;
 use crate::clock;
 use crate::engine::agents::AgentState;
 use crate::engine::state::desired::{self, PROGRAMS};
 use crate::engine::state::{images, load_balancer};
-use crate::spec::SpecNode;
+use crate::spec::{SpecNode, access};
 use quorate_planner::health;
 use quorate_planner::model::{DesiredMarkers, DesiredNode, NodeName, StepKind};
+use quorate_proto::limits::AGENT_PACKAGE;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{ArtifactRef, Install, NodeConfig, OwnPort, Preflight};
 use std::collections::BTreeSet;
@@ -83,6 +85,7 @@ impl OrderBuilder<'_> {
             hold: spec.hold,
             packages_digest: markers.packages.0.clone(),
             packages_only: true,
+            sealed_access: access::for_node(spec, &node.config).is_some(),
             unused_address: self.unused_address(&node.config),
             ..Install::default()
         })
@@ -92,9 +95,42 @@ impl OrderBuilder<'_> {
         self.view.agents.get(&node.config.name)
     }
 
+    fn platform(&self, node: &SpecNode) -> Platform {
+        self.agent(node)
+            .map(AgentState::platform)
+            .unwrap_or_default()
+    }
+
+    pub fn helm(&self, node: &SpecNode) -> Option<ArtifactRef> {
+        let needs = desired::needs_helm(self.platform(node));
+        self.shared
+            .artifacts
+            .choose(&needs)
+            .pop()
+            .filter(|_| self.record.spec.has_charts())
+    }
+
+    /// An order that every release of the agent understands. The oldest ones ignore `packages_only`, so the markers are the node's own.
+    pub fn upgrade_agent(&self, node: &SpecNode) -> Option<Action> {
+        let name = NodeName(node.config.name.clone());
+        let version = &self.record.active.maintenance()?.node(&name)?.agent_package;
+        let markers = self.facts.node(&name).markers.known()?;
+        Some(Action::Install(Install {
+            digest: markers.install.0.clone(),
+            images_digest: markers.images.0.clone(),
+            packages_digest: markers.packages.0.clone(),
+            packages: vec![AGENT_PACKAGE.to_owned()],
+            artifacts: self.shared.artifacts.choose(&desired::needs_package(
+                self.platform(node),
+                format!("{AGENT_PACKAGE}={version}"),
+            )),
+            packages_only: true,
+            ..Install::default()
+        }))
+    }
+
     fn artifacts(&self, node: &SpecNode) -> Vec<ArtifactRef> {
-        let architecture = self.agent(node).map_or("", AgentState::architecture);
-        let needs = desired::needs(&self.record.spec, node, architecture);
+        let needs = desired::needs(&self.record.spec, node, self.platform(node));
         self.shared.artifacts.choose(&needs)
     }
 
@@ -165,6 +201,7 @@ impl OrderBuilder<'_> {
             containerd,
             images_digest: markers.images.0.clone(),
             images_only,
+            sealed_access: !images_only && access::for_node(spec, &node.config).is_some(),
             packages_digest: markers.packages.0.clone(),
             ..Install::default()
         }

@@ -1,8 +1,7 @@
 //! Builds the orders that update a running node.
 
 use super::OrderBuilder;
-use crate::engine::state::{ClusterRecord, desired, updates};
-use prost::Message;
+use crate::engine::state::{desired, updates};
 use quorate_planner::model::{DRAIN_SECONDS, NodeName};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
@@ -75,28 +74,5 @@ impl OrderBuilder<'_> {
             true => (DRAIN_SECONDS, false),
             false => (rollout.drain_seconds, rollout.force_drain),
         }
-    }
-}
-
-/// The content of the order's files, which is sent beside it and never stored with it. An order whose files have changed since gets none.
-pub fn sealed(record: &ClusterRecord, order: &Order) -> Vec<u8> {
-    #[expect(clippy::wildcard_enum_match_arm, reason = "other orders have no files")]
-    let listed = order.action.as_ref().and_then(|action| match action {
-        Action::WriteFiles(it) => Some(it),
-        Action::UpdateControlPlane(it) => it.files.as_ref(),
-        Action::UpdateNode(it) => it.files.as_ref(),
-        _ => None,
-    });
-    match (listed, &order.node) {
-        (Some(listed), Some(node)) if listed.digest == updates::files_digest(record, node) => {
-            let files = updates::files(&record.spec, node);
-            let files = files.map(|it| (it.path.clone(), it.content.0.clone().into_bytes()));
-            let material = JoinMaterial {
-                files: files.collect(),
-                ..JoinMaterial::default()
-            };
-            material.encode_to_vec()
-        }
-        _ => Vec::new(),
     }
 }

@@ -58,6 +58,19 @@ pub async fn begin(
         } = &proposal.observation;
         let outcome = round::next(facts, desired, *now).outcome;
         if outcome == Outcome::Settled && !proposal.record.balancer_unverified {
+            let (shared, key) = (admission.shared, Key::source(&proposal.record.name));
+            // The comments may be new, or an earlier release has applied the file.
+            if shared
+                .store
+                .read::<String>(&key)
+                .map_err(store_error)?
+                .as_ref()
+                != Some(&plan.file)
+            {
+                shared
+                    .commit(Transaction::new().put(key, &plan.file))
+                    .await?;
+            }
             return Ok(admission::nothing_to_do());
         }
     }
@@ -73,18 +86,21 @@ pub async fn begin(
         .because("the cluster was changed after the plan was made")
         .next("review quorate plan -f FILE, then apply again"));
     }
-    start(admission, proposal, entry.map(|e| e.revision)).await
+    start(admission, proposal, &plan.file, entry.map(|e| e.revision)).await
 }
 
 async fn start(
     admission: &Admission<'_>,
     proposal: Proposal,
+    text: &str,
     expected: Option<crate::store::Revision>,
 ) -> Result<ApplyResponse, Problem> {
     // Discard the findings of earlier attempts, so that the preflight checks run again.
     let findings = Prefix::under(crate::store::Kind::Finding, &[&proposal.record.name]);
     let kind = OperationKind::Apply;
-    let transaction = Transaction::new().delete_all(findings);
+    let transaction = Transaction::new()
+        .delete_all(findings)
+        .put(Key::source(&proposal.record.name), text);
     let mut record = proposal.record;
     // An operation without a conflict is superseded.
     record.active.clear();

@@ -1,5 +1,6 @@
-//! Warns when an artifact exists for some architectures, but not for that of a joining machine.
+//! Warns when an artifact exists for some platforms, but not for that of a joining machine.
 
+use crate::artifacts::Platform;
 use crate::engine::state::ArtifactChoice;
 use crate::engine::state::desired::{self, ArtifactNeeds};
 use crate::spec::{Spec, SpecNode};
@@ -9,22 +10,22 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The most nodes or artifacts that one warning names.
 const MAX_NAMED: usize = 8;
 
-/// Returns one warning for each group of nodes with the same needs. `new_architecture` returns `None` if a node needs no installation.
+/// Returns one warning for each group of nodes with the same needs. `new_platform` returns `None` if a node needs no installation.
 pub fn warnings(
     artifacts: &dyn ArtifactChoice,
     spec: &Spec,
-    new_architecture: impl Fn(&SpecNode) -> Option<String>,
+    new_platform: impl Fn(&SpecNode) -> Option<Platform>,
 ) -> Vec<String> {
     let mut groups: BTreeMap<ArtifactNeeds, BTreeSet<&str>> = BTreeMap::new();
     for node in &spec.nodes {
-        if let Some(architecture) = new_architecture(node) {
-            let needs = desired::needs(spec, node, &architecture);
+        if let Some(platform) = new_platform(node) {
+            let needs = desired::needs(spec, node, platform);
             groups.entry(needs).or_default().insert(&node.config.name);
         }
     }
     let warning = |needs: &ArtifactNeeds, nodes: &BTreeSet<&str>| {
         let any = ArtifactNeeds {
-            architecture: String::new(),
+            platform: Platform::default(),
             ..needs.clone()
         };
         let (all, own) = (artifacts.choose(&any), artifacts.choose(needs));
@@ -32,7 +33,7 @@ pub fn warnings(
         (!missing.is_empty()).then(|| {
             format!(
                 "artifacts are missing for {} ({}): {}; add them: quorate artifacts add PATH",
-                needs.architecture,
+                needs.platform,
                 list(nodes),
                 list(&missing)
             )
@@ -91,7 +92,8 @@ mod tests {
     impl ArtifactChoice for Amd64 {
         fn choose(&self, needs: &ArtifactNeeds) -> Vec<ArtifactRef> {
             let fits = |package: &&str| {
-                *package == "etcd-client" || ["", "amd64"].contains(&needs.architecture.as_str())
+                *package == "etcd-client"
+                    || ["", "amd64"].contains(&needs.platform.architecture.as_str())
             };
             let packages = ["etcd-client", "etcd-server"].into_iter().filter(fits);
             let deb = |package: &str| ArtifactRef {

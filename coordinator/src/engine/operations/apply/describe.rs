@@ -50,7 +50,7 @@ pub fn plan(admission: &Admission<'_>, request: &PlanRequest) -> Result<PlanResp
             let name = &node.config.name;
             let known = desired.node(&NodeName(name.clone()))?;
             let agent = shared.agents.get(name)?;
-            (!health::joined(facts, known)).then(|| agent.architecture().to_owned())
+            (!health::joined(facts, known)).then(|| agent.platform())
         },
     ));
     let outcome = round::next(facts, desired, *now).outcome;

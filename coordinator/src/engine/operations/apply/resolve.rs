@@ -7,11 +7,12 @@ use crate::engine::operations::refusals::nodes_in_other_clusters;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired, images, pending_settings, updates};
 use crate::spec::resolve::{self, Examined};
-use crate::spec::{Spec, compare};
-use quorate_planner::model::{Capability, Facts, NodeName, VirtualIpState};
+use crate::spec::{Spec, addons, compare};
+use quorate_planner::model::{Facts, NodeName, VirtualIpState};
 use quorate_planner::safety::quorum;
 use quorate_proto::v1::*;
 use std::cell::LazyCell;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A resolved cluster file, compared with the current desired state.
@@ -32,7 +33,17 @@ pub fn evaluate(
     request: &PlanRequest,
 ) -> Result<Result<Proposal, Vec<Problem>>, Problem> {
     let shared = admission.shared;
-    let attachments: BTreeMap<String, String> = request.attachments.clone().into_iter().collect();
+    let mut attachments = request.attachments.clone();
+    for source in addons::sources(&request.file) {
+        if let Entry::Vacant(entry) = attachments.entry(source.key())
+            && let Some(content) = shared
+                .artifacts
+                .read_addon(&source)
+                .and_then(|it| source.attachment(it))
+        {
+            entry.insert(content);
+        }
+    }
     // Read only if a node has no address in the file.
     let stored = LazyCell::new(|| stored_addresses(shared, &request.file));
     let known = |name: &str| default_address(shared, &stored, name);
@@ -98,6 +109,7 @@ pub fn evaluate(
         refusals.extend(virtual_ip_in_use(&seen.facts, &old.spec, &record.spec));
     }
     refusals.extend(too_old(&seen.facts, &record.spec));
+    refusals.extend(lacks_helm(shared, &record.spec).filter(|_| seen.desired.manifests.is_some()));
     if let Some(old) = &existing {
         record.in_effect =
             pending_settings::after_apply(old, &record.spec, &record.images, &seen.facts);
@@ -209,25 +221,44 @@ fn virtual_ip_in_use(facts: &Facts, old: &Spec, new: &Spec) -> Option<Problem> {
     compare::virtual_ip(old, new).filter(|_| may_run)
 }
 
-/// Refuses a virtual IP or node-local proxies if an agent that would run them is too old.
+/// Refuses settings that the agent of a node would ignore.
 fn too_old(facts: &Facts, spec: &Spec) -> impl Iterator<Item = Problem> {
-    let nodes = spec.nodes.iter().map(|node| &node.config);
-    let concerned = nodes.filter(|node| {
-        (spec.virtual_ip.is_some() && node.load_balancer)
-            || (spec.cluster.node_local && (node.member || node.worker))
-    });
-    let connected = concerned
-        .map(|node| NodeName(node.name.clone()))
-        .filter(|name| facts.node(name).connected);
-    connected.filter_map(|name| {
-        let reason = facts.missing_capability(&name, Capability::HighAvailability)?;
+    spec.nodes.iter().filter_map(|node| {
+        let name = NodeName(node.config.name.clone());
+        let mut needed =
+            desired::capabilities(spec, &node.config).filter(|_| facts.node(&name).connected);
+        let reason = needed.find_map(|it| facts.missing_capability(&name, it))?;
         let problem = Problem::new("refused-agent-too-old", reason.to_string());
         Some(
-            problem
-                .at(name.0)
-                .next("upgrade the quorate-agent package on the node"),
+            problem.at(name.0).next(
+                "upgrade the quorate-agent package on the node, or: quorate node upgrade-agent",
+            ),
         )
     })
+}
+
+/// Any control plane may have to install the charts.
+fn lacks_helm(shared: &Shared, spec: &Spec) -> Option<Problem> {
+    let agents = spec
+        .members()
+        .filter_map(|it| shared.agents.get(&it.config.name));
+    let mut platforms = agents.filter(|_| spec.has_charts()).map(|it| it.platform());
+    let platform = platforms.find(|it| {
+        shared
+            .artifacts
+            .choose(&desired::needs_helm(it.clone()))
+            .is_empty()
+    })?;
+    let what = format!(
+        "the add-ons include a chart, and the artifacts have no helm binary for {}",
+        platform.architecture
+    );
+    let next = "quorate artifacts pull -f FILE, or add your own: quorate artifacts add PATH/helm";
+    Some(
+        Problem::new("refused-missing-helm", what)
+            .at("cluster file, kubernetes.addons")
+            .next(next),
+    )
 }
 
 /// The refusals that will still apply after the running rotation or renewal, so that the operator sees them without waiting.

@@ -226,14 +226,14 @@ fn missing_artifacts(
     let mut seen = BTreeSet::new();
     for Running { node, .. } in outdated.filter(|_| new.apt.is_none()) {
         let agent = shared.agents.get(node);
-        let architecture = agent.as_ref().map_or("", |it| it.architecture());
-        if !seen.insert(architecture.to_owned()) {
+        let platform = agent.map(|it| it.platform()).unwrap_or_default();
+        if !seen.insert(platform.clone()) {
             continue;
         }
         let provides = |spec: &Spec, name: &str| {
             let needs = spec
                 .node(node)
-                .map(|it| desired::needs(spec, it, architecture));
+                .map(|it| desired::needs(spec, it, platform.clone()));
             let chosen = shared.artifacts.choose(&needs.unwrap_or_default());
             chosen
                 .iter()

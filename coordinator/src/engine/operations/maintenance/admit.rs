@@ -1,5 +1,6 @@
-//! Selects the nodes of a reboot, a drain or an uncordon, puts them in order, and starts the operation.
+//! Selects the nodes of a maintenance, puts them in order, and starts the operation.
 
+use super::agents;
 use crate::engine::observe::Observation;
 use crate::engine::operations::admission::{self, Admission};
 use crate::engine::operations::refusals::ensure_none;
@@ -39,6 +40,7 @@ pub async fn begin(
         Maintenance::Reboot => OperationKind::NodeReboot,
         Maintenance::Drain => OperationKind::NodeDrain,
         Maintenance::Uncordon => OperationKind::NodeUncordon,
+        Maintenance::UpgradeAgent => OperationKind::NodeUpgradeAgent,
     };
     let record = entry.value.with(ActiveOperation::Maintenance(maintenance));
     admission
@@ -54,6 +56,7 @@ pub fn evaluate(
         MaintenanceAction::Reboot => Maintenance::Reboot,
         MaintenanceAction::Drain => Maintenance::Drain,
         MaintenanceAction::Uncordon => Maintenance::Uncordon,
+        MaintenanceAction::UpgradeAgent => Maintenance::UpgradeAgent,
         MaintenanceAction::Unspecified => {
             return Err(
                 Problem::new("invalid-action", "the request has no known action")
@@ -90,6 +93,20 @@ pub fn evaluate(
     let nodes: Vec<&DesiredNode> = nodes
         .filter(|it| !request.only_required || needs_reboot(it))
         .collect();
+    if action == Maintenance::UpgradeAgent {
+        let agents::Selection {
+            maintenance,
+            refusals,
+            warnings,
+        } = agents::select(admission.shared, request, nodes);
+        return Ok(Proposal {
+            entry,
+            seen,
+            maintenance,
+            refusals,
+            warnings,
+        });
+    }
     let mut refusals: Vec<Problem> = nodes
         .iter()
         .filter_map(|it| refusal(&seen, action, it))
@@ -114,6 +131,7 @@ pub fn evaluate(
             .known()
             .cloned()
             .unwrap_or_default(),
+        agent_package: String::new(),
         stage: MaintenanceStage::Pending,
     };
     let batches = batches(&seen, nodes).into_iter();
@@ -159,7 +177,7 @@ fn refusal(seen: &Observation, action: Maintenance, node: &DesiredNode) -> Optio
     };
     // A control plane drains and uncordons on the node's behalf.
     let runs_on = match action {
-        Maintenance::Reboot => name.clone(),
+        Maintenance::Reboot | Maintenance::UpgradeAgent => name.clone(),
         Maintenance::Drain | Maintenance::Uncordon => {
             health::api_control_plane(facts, desired).unwrap_or_else(|| name.clone())
         }

@@ -1,4 +1,4 @@
-//! The plan of a reboot, a drain or an uncordon.
+//! The plan of a maintenance.
 
 use super::admit::{Proposal, evaluate};
 use crate::engine::operations::admission::Admission;
@@ -41,15 +41,24 @@ fn stages(proposal: &Proposal, batch: &[MaintainedNode]) -> Vec<PlanStage> {
         Maintenance::Reboot => &[StepKind::Drain, StepKind::Reboot, StepKind::Uncordon],
         Maintenance::Drain => &[StepKind::Drain],
         Maintenance::Uncordon => &[StepKind::Uncordon],
+        Maintenance::UpgradeAgent => &[StepKind::UpgradeAgent],
     };
     let stage = |kind: &StepKind| {
         let always = action != Maintenance::Reboot || *kind == StepKind::Reboot;
-        let nodes = batch.iter().filter_map(|it| desired.node(&it.name));
-        let nodes = nodes.filter(|node| always || is_drained_for_reboot(desired, node));
+        let is_drained = |it: &MaintainedNode| {
+            desired
+                .node(&it.name)
+                .is_some_and(|it| is_drained_for_reboot(desired, it))
+        };
+        let nodes = batch.iter().filter(|it| always || is_drained(it));
         let row = kind.properties();
+        let detail = |node: &MaintainedNode| match node.agent_package.as_str() {
+            "" => row.description.to_owned(),
+            version => format!("{} to {version}", row.description),
+        };
         PlanStage {
             steps: nodes
-                .map(|it| plan::step(&it.name.0, row.action, row.description.to_owned()))
+                .map(|it| plan::step(&it.name.0, row.action, detail(it)))
                 .collect(),
         }
     };

@@ -46,9 +46,13 @@ async fn forget(cx: &mut Context, view: &View) -> Result<Effect, Problem> {
         .if_unchanged()
         .delete(Key::cluster(name))
         .delete(Key::membership_lock(name))
+        .delete(Key::source(name))
         .delete_all(Prefix::under(Kind::Order, &[name]))
         .delete_all(Prefix::under(Kind::Finding, &[name]))
         .audit(view.ordered_by(), "cluster-forgotten", detail);
+    for (node, _) in cx.shared.joins(name)? {
+        transaction = transaction.delete(Key::join(&node));
+    }
     if let Some(operation) = &ended {
         transaction = transaction.put(Key::operation(&operation.id), operation);
     }

@@ -98,6 +98,7 @@ async fn a_token_is_bound_to_its_node_name_and_ttl() {
     let request = CreateTokenRequest {
         node: String::new(),
         ttl_seconds: 1,
+        ..Default::default()
     };
     let made = admin.create_token(request).await.unwrap().into_inner();
     let brief = JoinToken::decode(&made.token).unwrap();

@@ -1,0 +1,194 @@
+//! Installs and upgrades charts with the helm binary from the artifacts.
+//!
+//! Each revision that quorate creates has a label with the digest of its chart and values. The label shows that a release is up to date,
+//! and that a pending revision is one of quorate's own that was interrupted. Helm refuses to touch a release that has one.
+
+use crate::context::{Context, malformed};
+use crate::host::files;
+use crate::host::logs::redact;
+use crate::host::tool::Tool;
+use crate::kube::api::{Api, local_endpoint};
+use crate::kube::health::workload::{Workload, items};
+use crate::kube::health::{blames_dependency, quote};
+use crate::net::http::authority;
+use crate::orders::install::binaries;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use quorate_proto::problem::MANIFESTS_REFUSED;
+use quorate_proto::v1::{ApplyManifests, Chart, Problem};
+use serde_json::Value;
+use std::path::Path;
+
+const DIGEST_LABEL: &str = "quorate.dev/digest";
+/// A label value has at most 63 characters.
+const DIGEST_LENGTH: usize = 32;
+const REVISIONS_KEPT: &str = "--history-max=5";
+
+/// Returns the release's workloads.
+pub async fn install(
+    context: &Context,
+    api: &mut Api,
+    action: &ApplyManifests,
+    name: &str,
+    chart: &Chart,
+) -> Result<Vec<Workload>, Problem> {
+    let mut digest =
+        files::sha256(serde_json::json!(chart).to_string().as_bytes()).unwrap_or_default();
+    digest.truncate(DIGEST_LENGTH);
+    if !is_current(context, api, name, &chart.namespace, &digest).await? {
+        // The values may be secret, so they stay in memory.
+        let folder = context.paths.runtime().join("helm");
+        files::remove_tree(&folder)?;
+        let upgraded = upgrade(context, action, name, chart, &digest, &folder).await;
+        files::remove_tree(&folder)?;
+        upgraded?;
+        context.say(format!("installed the chart {name}"));
+    }
+    workloads(api, name, &chart.namespace).await
+}
+
+/// Deletes the newest revision if it is pending and quorate's own.
+async fn is_current(
+    context: &Context,
+    api: &mut Api,
+    name: &str,
+    namespace: &str,
+    digest: &str,
+) -> Result<bool, Problem> {
+    let secrets = format!("/api/v1/namespaces/{namespace}/secrets");
+    let list = api
+        .get(&format!(
+            "{secrets}?labelSelector=owner%3Dhelm%2Cname%3D{name}"
+        ))
+        .await?
+        .unwrap_or_default();
+    let revision = |it: &&Value| {
+        it["labels"]["version"]
+            .as_str()
+            .and_then(|it| it.parse::<u64>().ok())
+    };
+    let Some(newest) = items(&list)
+        .iter()
+        .map(|it| &it["metadata"])
+        .max_by_key(revision)
+    else {
+        return Ok(false);
+    };
+    let (status, label) = (
+        newest["labels"]["status"].as_str().unwrap_or_default(),
+        &newest["labels"][DIGEST_LABEL],
+    );
+    if !status.starts_with("pending-") {
+        return Ok(status == "deployed" && label == digest);
+    }
+    if label.is_null() {
+        return Err(Problem::new(MANIFESTS_REFUSED, format!("the release {name} is {status}, and quorate has not started that"))
+            .next(format!("wait for the other helm command, or: helm --namespace {namespace} rollback {name}; then apply again")));
+    }
+    context.say(format!(
+        "removing the interrupted revision of the release {name}, which is {status}"
+    ));
+    api.delete(&format!(
+        "{secrets}/{}",
+        newest["name"].as_str().unwrap_or_default()
+    ))
+    .await?;
+    Ok(false)
+}
+
+async fn upgrade(
+    context: &Context,
+    action: &ApplyManifests,
+    name: &str,
+    chart: &Chart,
+    digest: &str,
+    folder: &Path,
+) -> Result<(), Problem> {
+    let artifact = action.helm.as_ref().ok_or_else(|| {
+        Problem::new(MANIFESTS_REFUSED, "the artifacts have no helm binary")
+            .next("quorate artifacts pull -f FILE")
+    })?;
+    // /run does not allow programs to be executed.
+    let helm = context.paths.state().join("helm");
+    binaries::copy(&context.artifacts.fetch(artifact).await?, &helm)?;
+    let write = |name: &str, content: &[u8]| {
+        let file = folder.join(name);
+        files::write_atomic(&file, content, 0o600).map(|()| file.display().to_string())
+    };
+    let archive = BASE64_STANDARD
+        .decode(&chart.archive)
+        .map_err(|_| malformed("the chart is not in base64"))?;
+    let (host, port) = local_endpoint(&context.paths)?;
+    let mut tool = Tool::new(helm.display().to_string())
+        .args([
+            "upgrade",
+            "--install",
+            "--create-namespace",
+            "--reset-values",
+            REVISIONS_KEPT,
+        ])
+        .arg(format!("--namespace={}", chart.namespace))
+        .arg(format!("--labels={DIGEST_LABEL}={digest}"))
+        .arg(format!("--timeout={}s", action.wait_seconds))
+        .arg(format!(
+            "--kubeconfig={}",
+            context.paths.kubernetes().join("admin.conf").display()
+        ))
+        .arg(format!(
+            "--kube-apiserver=https://{}",
+            authority(&host, port)
+        ))
+        .env("HOME", &folder.display().to_string());
+    for (at, values) in chart.values.iter().enumerate() {
+        tool = tool.arg(format!(
+            "--values={}",
+            write(&format!("values-{at}.yaml"), values.as_bytes())?
+        ));
+    }
+    let output = tool
+        .args(["--", name, &write("chart.tgz", &archive)?])
+        .timeout(context.time_left())
+        .run()
+        .await?;
+    if output.success() {
+        return Ok(());
+    }
+    let lines = Vec::from_iter(output.stderr.lines().map(redact));
+    let is_transient = blames_dependency(&lines)
+        || lines
+            .iter()
+            .any(|it| it.contains("etcdserver:") || it.contains("failed calling webhook"));
+    Err(Problem::new(
+        if is_transient {
+            "api-unavailable"
+        } else {
+            MANIFESTS_REFUSED
+        },
+        format!("helm cannot install the chart {name}"),
+    )
+    .because(quote(&lines))
+    .next("correct the chart or its values, and apply the cluster file again"))
+}
+
+/// Helm labels and annotates every object of a release, in whichever namespace.
+async fn workloads(api: &mut Api, name: &str, namespace: &str) -> Result<Vec<Workload>, Problem> {
+    let mut found = Vec::new();
+    for kind in ["DaemonSet", "Deployment", "StatefulSet"] {
+        let path = format!(
+            "/apis/apps/v1/{}s?labelSelector=app.kubernetes.io%2Fmanaged-by%3DHelm",
+            kind.to_lowercase()
+        );
+        for object in items(&api.get(&path).await?.unwrap_or_default()) {
+            let annotations = &object["metadata"]["annotations"];
+            if annotations["meta.helm.sh/release-name"] == name
+                && annotations["meta.helm.sh/release-namespace"] == namespace
+            {
+                // The items of a list have no kind.
+                found.extend(Workload::from_object(
+                    &serde_json::json!({"kind": kind, "metadata": object["metadata"]}),
+                ));
+            }
+        }
+    }
+    Ok(found)
+}

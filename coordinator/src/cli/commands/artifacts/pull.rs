@@ -1,0 +1,286 @@
+//! `quorate artifacts pull`.
+
+use super::{inspect, upload};
+use crate::artifacts::{Platform, merged_releases};
+use crate::cli::args::PullArgs;
+use crate::cli::bundle::{self, LocalArtifact};
+use crate::cli::commands::{Session, apply, node};
+use crate::cli::download::cache::Cache;
+use crate::cli::download::packages::{self, Sources};
+use crate::cli::download::{addons, helm, images};
+use crate::cli::exit::Exit;
+use crate::cli::failure::{Failure, Outcome};
+use crate::cli::render::count;
+use crate::cli::text::units::bytes;
+use crate::cli::text::{clean, clean_path};
+use crate::engine::state::{self, desired};
+use crate::spec::{self, Spec, file};
+use quorate_proto::v1::{ListNodesRequest, PlanRequest, Problem};
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+
+pub async fn run(session: &Session<'_>, args: &PullArgs) -> Outcome<Exit> {
+    let console = session.console;
+    let mut request = apply::read(console, &args.file.file)?;
+    // What can fail at once does so before the downloads.
+    let output = args.output.as_deref().map(bundle::create).transpose()?;
+    if output.is_none() {
+        session
+            .open()
+            .await
+            .map_err(|it| with_next(it, "to write a bundle instead: -o FILE"))?;
+    }
+    let cache = Cache::of_user(console)?;
+    let registries = addons::registries(&cache, &request);
+    let sources = spec::addons::sources(&request.file);
+    let mut found = Found::default();
+    for path in addons::attach(&registries, &mut request, &sources).await? {
+        found.add(path, None).await?;
+    }
+    let spec = resolve(&request)?;
+    let platforms = platforms(session, args, &spec).await?;
+
+    let defaults = add_packages(&mut found, &cache, args, &spec, &platforms).await?;
+    let mut wanted = images_of_nodes(&spec, &defaults);
+    let architectures = BTreeSet::from_iter(platforms.iter().map(|it| it.architecture.as_str()));
+    if spec.has_charts() {
+        wanted.extend(images_of_charts(&cache, args, &spec).await?);
+        for architecture in &architectures {
+            found
+                .add(
+                    helm::binary(&cache, &args.helm_downloads, architecture).await?,
+                    None,
+                )
+                .await?;
+        }
+    }
+    for image in &wanted {
+        for architecture in &architectures {
+            let size = found
+                .add(
+                    images::archive(&registries, image, architecture).await?,
+                    None,
+                )
+                .await?;
+            console.note(format!(
+                "pulled {} for {architecture} ({})",
+                clean(image),
+                bytes(size)
+            ));
+        }
+    }
+
+    let Some(output) = output else {
+        let (context, mut client) = session.open().await?;
+        console.note(upload::all(console, &context, &mut client, &found.0).await?);
+        return Ok(Exit::Ok);
+    };
+    let path = clean_path(args.output.as_deref().unwrap_or(output.path()));
+    bundle::write(output, &found.0)?;
+    let (number, size) = (
+        count(found.0.len(), "artifact", "artifacts"),
+        bytes(found.0.iter().map(|it| it.artifact.size).sum()),
+    );
+    console.note(format!(
+        "Wrote {number} ({size}) to {path}. Inside the air gap, run: quorate artifacts add {path}"
+    ));
+    Ok(Exit::Ok)
+}
+
+#[derive(Default)]
+struct Found(Vec<LocalArtifact>);
+
+impl Found {
+    /// Returns the file's size.
+    async fn add(&mut self, path: PathBuf, release: Option<&str>) -> Result<u64, Problem> {
+        let mut artifact = inspect(&path).await?;
+        artifact.releases.extend(release.map(str::to_owned));
+        let size = artifact.size;
+        match self
+            .0
+            .iter_mut()
+            .find(|it| it.artifact.digest == artifact.digest)
+        {
+            Some(known) => known.artifact.releases = merged_releases(&known.artifact, &artifact),
+            None => self.0.push(LocalArtifact {
+                artifact,
+                path,
+                offset: 0,
+            }),
+        }
+        Ok(size)
+    }
+}
+
+fn with_next(mut failure: Failure, next: &str) -> Failure {
+    failure
+        .problems
+        .iter_mut()
+        .for_each(|it| it.next = format!("{}\n{next}", it.next).trim().to_owned());
+    failure
+}
+
+/// No artifact depends on a node's address, so one that is not in the file is made up.
+fn resolve(request: &PlanRequest) -> Outcome<Spec> {
+    let nodes = file::parse(&request.file)
+        .map(|it| it.nodes)
+        .unwrap_or_default();
+    let address = |name: &str| {
+        let at = nodes.iter().position(|it| it.name == name)?;
+        Some(
+            Ipv4Addr::from_bits(Ipv4Addr::new(198, 18, 0, 1).to_bits() + u32::try_from(at).ok()?)
+                .to_string(),
+        )
+    };
+    let examined = spec::resolve::examine(&request.file, &request.attachments, &address);
+    Ok(examined
+        .map_err(|problems| Failure::all(Exit::Failure, problems))?
+        .spec)
+}
+
+async fn platforms(
+    session: &Session<'_>,
+    args: &PullArgs,
+    spec: &Spec,
+) -> Outcome<BTreeSet<Platform>> {
+    const NEXT: &str = "name the nodes' platforms, such as: --platform debian-12/amd64";
+    if !args.platform.is_empty() {
+        return Ok(args.platform.iter().cloned().collect());
+    }
+    let (context, client) = session
+        .open()
+        .await
+        .map_err(|it| with_next(it, &format!("without a coordinator, {NEXT}")))?;
+    let enrolled = node::nodes(&context, &client, &ListNodesRequest::default(), None, false)
+        .await?
+        .nodes;
+    let platform = |node: &spec::SpecNode| {
+        let name = &node.config.name;
+        let host = enrolled
+            .iter()
+            .filter(|it| it.name == *name)
+            .find_map(|it| it.host.as_ref());
+        let platform = host.map(Platform::of).filter(|it| !it.release.is_empty());
+        platform.ok_or_else(|| {
+            Problem::new(
+                "platform-unknown",
+                format!("the release and the architecture of {name} are unknown"),
+            )
+            .next(format!("enroll it, or {NEXT}"))
+            .into()
+        })
+    };
+    spec.nodes.iter().map(platform).collect()
+}
+
+/// Returns the images that the cluster's kubeadm uses by default.
+async fn add_packages(
+    found: &mut Found,
+    cache: &Cache<'_>,
+    args: &PullArgs,
+    spec: &Spec,
+    platforms: &BTreeSet<Platform>,
+) -> Result<Vec<String>, Problem> {
+    let version = &spec.cluster.version;
+    let named = args.kubernetes_repository.as_deref();
+    let mut extra = spec
+        .apt
+        .clone()
+        .filter(|it| !it.line.is_empty() && named.is_none());
+    if extra.is_none() && spec.is_kubeadm() {
+        extra = Some(
+            packages::kubernetes_source(cache, &packages::kubernetes_repository(named, version))
+                .await?,
+        );
+    }
+    let sources = Sources {
+        extra,
+        mirrors: &args.mirror,
+        keyring: args.keyring.as_deref(),
+    };
+    let wanted = spec
+        .nodes
+        .iter()
+        .flat_map(|it| desired::needs(spec, it, Platform::default()).packages);
+    let mut wanted = Vec::from_iter(BTreeSet::from_iter(wanted));
+    for platform in platforms {
+        let files = packages::download(cache, &sources, platform, &wanted).await?;
+        let (number, mut size) = (count(files.len(), "package", "packages"), 0);
+        for file in files {
+            size += found.add(file, Some(&platform.release)).await?;
+        }
+        cache
+            .console
+            .note(format!("pulled {number} for {platform} ({})", bytes(size)));
+    }
+    let Some(platform) = platforms.first().filter(|_| spec.is_kubeadm()) else {
+        return Ok(Vec::new());
+    };
+    let own = Platform {
+        architecture: packages::own_platform().architecture,
+        ..platform.clone()
+    };
+    let mut files = Vec::from_iter(
+        found
+            .0
+            .iter()
+            .filter(|it| it.artifact.architecture == own.architecture)
+            .map(|it| it.path.clone()),
+    );
+    if !platforms
+        .iter()
+        .any(|it| it.architecture == own.architecture)
+    {
+        wanted.retain(|it| it.starts_with("kubeadm="));
+        files = packages::download(cache, &sources, &own, &wanted).await?;
+    }
+    let kubeadm = files.iter().find(|it| {
+        it.file_name()
+            .is_some_and(|it| it.as_encoded_bytes().starts_with(b"kubeadm_"))
+    });
+    packages::kubeadm_images(
+        cache,
+        kubeadm.ok_or_else(|| Problem::new("package-missing", "apt has not downloaded kubeadm"))?,
+        version,
+    )
+    .await
+}
+
+/// An image whose tag kubeadm chooses gets it from `defaults`.
+fn images_of_nodes(spec: &Spec, defaults: &[String]) -> BTreeSet<String> {
+    let tagged = |image: String| {
+        let name = format!("/{}:", image.rsplit('/').next().unwrap_or_default());
+        let tag = defaults.iter().find_map(|it| Some(it.split_once(&name)?.1));
+        tag.map_or(image.clone(), |tag| format!("{image}:{tag}"))
+    };
+    let images = spec
+        .nodes
+        .iter()
+        .flat_map(|it| state::images::missing(spec, &it.config, &[]));
+    images
+        .map(|it| spec::images::full_name(&tagged(it)))
+        .collect()
+}
+
+async fn images_of_charts(
+    cache: &Cache<'_>,
+    args: &PullArgs,
+    spec: &Spec,
+) -> Result<Vec<String>, Problem> {
+    let helm = helm::binary(
+        cache,
+        &args.helm_downloads,
+        &packages::own_platform().architecture,
+    )
+    .await?;
+    let mut rendered = Vec::new();
+    for (name, chart) in spec
+        .manifests
+        .iter()
+        .filter_map(|it| Some((&it.name, it.chart.as_ref()?)))
+    {
+        rendered.push(helm::render(cache, &helm, name, chart, &spec.cluster.version).await?);
+    }
+    Ok(spec::images::of(&rendered))
+}

@@ -1,0 +1,179 @@
+//! Uploads the artifacts that the coordinator lacks.
+
+use crate::artifacts::merged_releases;
+use crate::cli::bundle::LocalArtifact;
+use crate::cli::connect::{Client, SHORT, call};
+use crate::cli::console::Console;
+use crate::cli::context::Context;
+use crate::cli::failure::{Failure, Outcome};
+use crate::cli::progress;
+use crate::cli::render::count;
+use crate::cli::text::clean;
+use crate::cli::text::units::bytes;
+use crate::files::problem;
+use indicatif::ProgressBar;
+use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
+use quorate_proto::v1::add_artifact_request::Part;
+use quorate_proto::v1::{AddArtifactRequest, ArtifactRef, ListArtifactsRequest, Problem};
+use std::collections::BTreeSet;
+use std::io::SeekFrom;
+use std::path::Path;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncSeekExt};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+
+/// Enough for the largest artifact, 8 GiB, at 20 Mbit/s.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
+/// The number of chunks to read ahead of the upload.
+const READ_AHEAD: usize = 4;
+
+/// Returns a summary.
+pub async fn all(
+    console: &Console,
+    context: &Context,
+    client: &mut Client,
+    all: &[LocalArtifact],
+) -> Outcome<String> {
+    let mut stored = call(
+        context,
+        SHORT,
+        client.list_artifacts(ListArtifactsRequest {}),
+    )
+    .await?
+    .artifacts;
+    // A package is added again if it is for another release too.
+    stored.retain(|known| {
+        let mut same = all.iter().filter(|it| it.artifact.digest == known.digest);
+        same.all(|it| merged_releases(known, &it.artifact) == known.releases)
+    });
+    let adding = BTreeSet::from_iter(all.iter().map(|it| it.artifact.digest.as_str()));
+    let known = up_to_date(&stored, &adding);
+    let mut sent = BTreeSet::new();
+    for local in all {
+        let LocalArtifact { artifact, .. } = local;
+        if !known.contains(&*artifact.digest) && sent.insert((&artifact.digest, &artifact.releases))
+        {
+            upload(console, context, client, local).await?;
+        }
+    }
+    Ok(format!(
+        "{} added, {} unchanged",
+        count(sent.len(), "artifact", "artifacts"),
+        all.len() - sent.len()
+    ))
+}
+
+/// The digests that need no upload. An image archive is uploaded again if one outside this command has taken over its
+/// tag.
+fn up_to_date<'a>(stored: &'a [ArtifactRef], adding: &BTreeSet<&str>) -> BTreeSet<&'a str> {
+    let others = || {
+        stored
+            .iter()
+            .filter(|it| !adding.contains(it.digest.as_str()))
+    };
+    let is_overridden = |archive: &ArtifactRef| {
+        let mut newer = others().filter(|it| {
+            it.sequence >= archive.sequence && it.architecture == archive.architecture
+        });
+        newer.any(|it| it.images.iter().any(|tag| archive.images.contains(tag)))
+    };
+    let current = stored.iter().filter(|it| !is_overridden(it));
+    current.map(|it| it.digest.as_str()).collect()
+}
+
+async fn upload(
+    console: &Console,
+    context: &Context,
+    client: &mut Client,
+    local: &LocalArtifact,
+) -> Outcome<()> {
+    let LocalArtifact { artifact, path, .. } = local;
+    let bar = progress::bytes(console, &artifact.name, Some(artifact.size));
+    let (sender, receiver) = mpsc::channel(READ_AHEAD);
+    let feeding = tokio::spawn(feed(local.clone(), sender, bar.clone()));
+    let response = client.add_artifact(ReceiverStream::new(receiver));
+    let response = call(context, UPLOAD_TIMEOUT, response).await;
+    bar.finish_and_clear();
+    // A local read error is the cause of any error from the coordinator.
+    if let Ok(Err(problem)) = feeding.await {
+        return Err(problem.into());
+    }
+    let response = response.map_err(|failure| locate(failure, path))?;
+    if response.digest != artifact.digest {
+        let what = "the digest of the upload does not match the file";
+        return Err(Problem::new("artifact-changed", what)
+            .at(path.display().to_string())
+            .because("the file changed during the upload")
+            .next("add the file again")
+            .into());
+    }
+    console.note(format!(
+        "added {} ({})",
+        clean(&artifact.name),
+        bytes(artifact.size)
+    ));
+    Ok(())
+}
+
+fn locate(mut failure: Failure, path: &Path) -> Failure {
+    for problem in &mut failure.problems {
+        if problem.r#where.is_empty() {
+            problem.r#where = path.display().to_string();
+        }
+    }
+    failure
+}
+
+/// Sends the header and then the content. A read error cuts the stream short, so that the coordinator rejects it.
+async fn feed(
+    LocalArtifact {
+        artifact,
+        path,
+        offset,
+    }: LocalArtifact,
+    sender: mpsc::Sender<AddArtifactRequest>,
+    bar: ProgressBar,
+) -> Result<(), Problem> {
+    let fail = |error: std::io::Error| problem("read", &path, &error);
+    let mut file = tokio::fs::File::open(&path).await.map_err(fail)?;
+    file.seek(SeekFrom::Start(offset)).await.map_err(fail)?;
+    let mut file = file.take(artifact.size);
+    let mut part = Part::Header(artifact);
+    loop {
+        let sending = sender.send(AddArtifactRequest { part: Some(part) });
+        if sending.await.is_err() {
+            // The call has ended, and its response has the reason.
+            return Ok(());
+        }
+        let mut chunk = Vec::with_capacity(ARTIFACT_CHUNK_BYTES);
+        let mut next = (&mut file).take(ARTIFACT_CHUNK_BYTES as u64);
+        let read = next.read_to_end(&mut chunk).await.map_err(fail)?;
+        if read == 0 {
+            return Ok(());
+        }
+        bar.inc(read as u64);
+        part = Part::Data(chunk);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_archive_that_lost_its_tag_is_sent_again() {
+        let stored = [("old", 1), ("new", 2)].map(|(digest, sequence)| ArtifactRef {
+            digest: digest.into(),
+            sequence,
+            images: vec!["a:1".into()],
+            ..ArtifactRef::default()
+        });
+        let is_sent = |digest, adding: &[&str]| {
+            !up_to_date(&stored, &adding.iter().copied().collect()).contains(digest)
+        };
+        assert!(is_sent("old", &["old"]));
+        assert!(!is_sent("new", &["new"]));
+        assert!(!is_sent("old", &["old", "new"]));
+    }
+}

@@ -1,0 +1,14 @@
+//! Downloads what a cluster file needs, on a machine that can reach its sources.
+//!
+//! [`cache`] holds verified files and resumes interrupted downloads. [`packages`] runs apt, [`images`] and [`addons`] read from web servers
+//! and, through [`registry`], from OCI registries, and [`helm`] finds the images of charts.
+
+pub mod addons;
+pub mod cache;
+pub mod helm;
+pub mod images;
+pub mod packages;
+pub mod registry;
+#[cfg(test)]
+mod tests;
+mod tool;

@@ -1,0 +1,269 @@
+//! The download cache, in which a file is named by its digest. An interrupted download continues where it stopped, also in a later run.
+
+use crate::cli::console::Console;
+use crate::cli::progress;
+use crate::files::problem;
+use bytes::Bytes;
+use nix::fcntl::{Flock, FlockArg};
+use quorate_proto::token::is_pin;
+use quorate_proto::v1::Problem;
+use reqwest::{StatusCode, header};
+use sha2::{Digest, Sha256};
+use std::error::Error;
+use std::fs::File;
+use std::io::{self, Seek, Write};
+use std::path::{Path, PathBuf};
+use std::pin::Pin;
+use std::time::Duration;
+use tokio_stream::{Stream, StreamExt};
+
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+pub const READ_TIMEOUT: Duration = Duration::from_secs(60);
+/// Attempts that bring no new data.
+const MAX_STALLED: u32 = 3;
+/// The index of a large chart repository has about 20 MiB.
+const MAX_DOCUMENT_BYTES: usize = 64 * 1024 * 1024;
+
+/// The response to a request for a file from an offset on.
+pub struct Body {
+    /// The server has honoured the offset.
+    pub is_partial: bool,
+    pub length: Option<u64>,
+    pub chunks: Pin<Box<dyn Stream<Item = io::Result<Bytes>>>>,
+}
+
+pub struct Cache<'a> {
+    pub console: &'a Console,
+    pub folder: PathBuf,
+    /// For the files of this run.
+    pub scratch: tempfile::TempDir,
+    client: reqwest::Client,
+}
+
+impl<'a> Cache<'a> {
+    pub fn of_user(console: &'a Console) -> Result<Self, Problem> {
+        let base = std::env::var_os("XDG_CACHE_HOME")
+            .map(PathBuf::from)
+            .filter(|it| it.is_absolute());
+        let base = base.or_else(|| Some(std::env::home_dir()?.join(".cache")));
+        let base = base.ok_or_else(|| {
+            Problem::new("file", "there is no directory for downloads").next("set XDG_CACHE_HOME")
+        })?;
+        Cache::open(console, base.join("quorate"))
+    }
+
+    pub fn open(console: &'a Console, folder: PathBuf) -> Result<Self, Problem> {
+        let scratch = std::fs::create_dir_all(folder.join("blobs"))
+            .and_then(|()| tempfile::tempdir_in(&folder));
+        let scratch = scratch.map_err(|error| {
+            problem("create", &folder, &error).next("set XDG_CACHE_HOME to a writable directory")
+        })?;
+        // This fails only if it was done before.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let client = reqwest::Client::builder()
+            .connect_timeout(CONNECT_TIMEOUT)
+            .read_timeout(READ_TIMEOUT);
+        let client = client
+            .user_agent(concat!("quorate/", env!("CARGO_PKG_VERSION")))
+            .build()
+            .map_err(|error| {
+                Problem::new("download-failed", "cannot set up HTTPS")
+                    .because(causes(&error))
+                    .next("install the package ca-certificates")
+            })?;
+        Ok(Cache {
+            console,
+            folder,
+            scratch,
+            client,
+        })
+    }
+
+    /// Reads a small document whose digest is not known.
+    pub async fn document(&self, url: &str) -> Result<Vec<u8>, Problem> {
+        let mut body = self
+            .request(url, 0)
+            .await
+            .map_err(|cause| failed(url, cause))?;
+        let mut content = Vec::new();
+        while let Some(chunk) = body.chunks.next().await {
+            content.extend(chunk.map_err(|error| failed(url, causes(&error)))?);
+            if content.len() > MAX_DOCUMENT_BYTES {
+                return Err(failed(url, "it is larger than 64 MiB".to_owned()));
+            }
+        }
+        Ok(content)
+    }
+
+    pub async fn url(&self, url: &str, digest: &str) -> Result<PathBuf, Problem> {
+        self.file(url, digest, async |offset| self.request(url, offset).await)
+            .await
+    }
+
+    async fn request(&self, url: &str, offset: u64) -> Result<Body, String> {
+        let mut request = self.client.get(url);
+        if offset > 0 {
+            request = request.header(header::RANGE, format!("bytes={offset}-"));
+        }
+        let response = request
+            .send()
+            .await
+            .and_then(reqwest::Response::error_for_status);
+        let response = response.map_err(|error| causes(&error.without_url()))?;
+        Ok(Body {
+            is_partial: response.status() == StatusCode::PARTIAL_CONTENT,
+            length: response.content_length(),
+            chunks: Box::pin(
+                response
+                    .bytes_stream()
+                    .map(|it| it.map_err(|it| io::Error::other(it.without_url()))),
+            ),
+        })
+    }
+
+    /// Returns the file with this digest, and downloads what is missing of it. `open` takes the offset.
+    pub async fn file(
+        &self,
+        label: &str,
+        digest: &str,
+        open: impl AsyncFn(u64) -> Result<Body, String>,
+    ) -> Result<PathBuf, Problem> {
+        let hex = digest.strip_prefix("sha256:").filter(|_| is_pin(digest));
+        let path = self
+            .folder
+            .join("blobs")
+            .join(hex.ok_or_else(|| failed(label, format!("{digest:?} is not a SHA-256 digest")))?);
+        let io_failed = |error| problem("write", &path, &error);
+        let file = File::options()
+            .read(true)
+            .append(true)
+            .create(true)
+            .open(&path)
+            .map_err(io_failed)?;
+        // Another process may be downloading it, within its own timeouts.
+        let mut file = Flock::lock(file, FlockArg::LockExclusive)
+            .map_err(|(_, errno)| io_failed(errno.into()))?;
+        let (mut stalled, mut furthest, mut cause) = (0, 0, String::new());
+        while digest_of(&mut file).map_err(io_failed)? != digest {
+            if stalled >= MAX_STALLED {
+                return Err(failed(label, cause));
+            }
+            let offset = size(&path);
+            let received = match open(offset).await {
+                Ok(body) => self
+                    .receive(label, body, &mut file)
+                    .await
+                    .map_err(io_failed)?,
+                // A damaged file may be as long as the whole.
+                Err(error) if error.contains("416") && offset > 0 => Ok(()),
+                Err(error) => Err(error),
+            };
+            stalled = if size(&path) > furthest && received.is_err() {
+                0
+            } else {
+                stalled + 1
+            };
+            furthest = furthest.max(size(&path));
+            let actual = digest_of(&mut file).map_err(io_failed)?;
+            cause = match received {
+                Ok(()) if actual == digest => break,
+                Ok(()) => {
+                    file.set_len(0).map_err(io_failed)?;
+                    format!("its digest is {actual}, not {digest}")
+                }
+                Err(error) => error,
+            };
+        }
+        Ok(path)
+    }
+
+    /// The inner error is the network's.
+    async fn receive(
+        &self,
+        label: &str,
+        mut body: Body,
+        file: &mut File,
+    ) -> io::Result<Result<(), String>> {
+        if !body.is_partial {
+            file.set_len(0)?;
+        }
+        let offset = file.metadata()?.len();
+        let bar = progress::bytes(
+            self.console,
+            &without_credentials(label),
+            body.length.map(|it| it + offset),
+        )
+        .with_position(offset);
+        while let Some(chunk) = body.chunks.next().await {
+            match chunk {
+                Ok(chunk) if bar.position() < crate::artifacts::MAX_ARTIFACT_BYTES => {
+                    file.write_all(&chunk)?;
+                    bar.inc(chunk.len() as u64);
+                }
+                Ok(_) => break,
+                Err(error) => return Ok(Err(causes(&error))),
+            }
+        }
+        Ok(Ok(()))
+    }
+
+    /// A path for a new file of this run.
+    pub fn scratch_file(&self, name: &str) -> Result<PathBuf, Problem> {
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "._+-".contains(c);
+        let name = String::from_iter(
+            name.chars()
+                .map(|c| if is_plain(c) { c } else { '_' })
+                .take(180),
+        );
+        let folder = tempfile::tempdir_in(&self.scratch)
+            .map_err(|error| problem("write", self.scratch.path(), &error))?;
+        Ok(folder.keep().join(name.trim_start_matches(['.', '-'])))
+    }
+
+    pub fn write_scratch(&self, name: &str, content: &[u8]) -> Result<PathBuf, Problem> {
+        let path = self.scratch_file(name)?;
+        std::fs::write(&path, content).map_err(|error| problem("write", &path, &error))?;
+        Ok(path)
+    }
+}
+
+fn size(path: &Path) -> u64 {
+    path.metadata().map_or(0, |it| it.len())
+}
+
+fn digest_of(file: &mut File) -> io::Result<String> {
+    file.rewind()?;
+    let mut hash = Sha256::new();
+    io::copy(
+        &mut io::BufReader::with_capacity(1024 * 1024, file),
+        &mut hash,
+    )?;
+    Ok(format!("sha256:{}", hex::encode(hash.finalize())))
+}
+
+pub fn read(path: &Path) -> Result<Vec<u8>, Problem> {
+    std::fs::read(path).map_err(|error| problem("read", path, &error))
+}
+
+/// An error with all of its sources, of which the last one is usually the telling one.
+pub fn causes(error: &(dyn Error + 'static)) -> String {
+    let mut all = Vec::from_iter(
+        std::iter::successors(Some(error), |&it| it.source()).map(ToString::to_string),
+    );
+    all.dedup();
+    all.join(": ")
+}
+
+fn without_credentials(url: &str) -> String {
+    let authority =
+        crate::spec::access::split_url(url).and_then(|(authority, _)| authority.rsplit_once('@'));
+    authority.map_or(url.to_owned(), |(credentials, _)| {
+        url.replacen(&format!("{credentials}@"), "", 1)
+    })
+}
+
+pub fn failed(what: &str, cause: String) -> Problem {
+    Problem::new("download-failed", format!("cannot download {}", without_credentials(what)))
+        .because(cause)
+        .next("check the address and this machine's network (HTTPS_PROXY applies), then run the command again; downloads resume")
+}

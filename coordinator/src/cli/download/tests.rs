@@ -1,0 +1,95 @@
+//! Downloads from a web server that misbehaves. `tests/it/` covers apt, registries and Helm.
+
+use super::cache::Cache;
+use crate::cli::console::Console;
+use sha2::{Digest, Sha256};
+use std::sync::{Arc, Mutex};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
+
+const CONTENT: &str = "0123456789";
+
+/// Sends at most `limit` bytes for each request. Returns its URL and the offsets that were requested.
+async fn server(limit: usize) -> (String, Arc<Mutex<Vec<usize>>>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://me:hunter2@{}/file", listener.local_addr().unwrap());
+    let offsets = Arc::new(Mutex::new(Vec::new()));
+    let seen = Arc::clone(&offsets);
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let mut request = [0; 1024];
+            let read = stream.read(&mut request).await.unwrap();
+            let request = String::from_utf8_lossy(&request[..read]);
+            let offset = request
+                .split_once("bytes=")
+                .map_or(0, |it| it.1.split('-').next().unwrap().parse().unwrap());
+            seen.lock().unwrap().push(offset);
+            let rest = &CONTENT[offset..];
+            let status = if rest.is_empty() {
+                416
+            } else if offset > 0 {
+                206
+            } else {
+                200
+            };
+            let response = format!(
+                "HTTP/1.1 {status} x\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{}",
+                rest.len(),
+                &rest[..limit.min(rest.len())]
+            );
+            stream.write_all(response.as_bytes()).await.unwrap();
+        }
+    });
+    (url, offsets)
+}
+
+fn digest(text: &str) -> String {
+    format!("sha256:{}", hex::encode(Sha256::digest(text)))
+}
+
+#[tokio::test]
+async fn a_download_resumes_and_a_damaged_file_is_replaced() {
+    let (console, folder) = (
+        Console::of_process(true, true, false),
+        tempfile::tempdir().unwrap(),
+    );
+    let cache = Cache::open(&console, folder.path().to_owned()).unwrap();
+    let (url, offsets) = server(2).await;
+
+    let path = cache.url(&url, &digest(CONTENT)).await.unwrap();
+    cache.url(&url, &digest(CONTENT)).await.unwrap();
+    assert_eq!(*offsets.lock().unwrap(), [0, 2, 4, 6, 8]);
+
+    std::fs::write(&path, "0123456780").unwrap();
+    cache
+        .url(&server(10).await.0, &digest(CONTENT))
+        .await
+        .unwrap();
+    assert_eq!(std::fs::read_to_string(path).unwrap(), CONTENT);
+}
+
+#[tokio::test]
+async fn other_content_and_a_server_that_sends_nothing_are_errors() {
+    let (console, folder) = (
+        Console::of_process(true, true, false),
+        tempfile::tempdir().unwrap(),
+    );
+    let cache = Cache::open(&console, folder.path().to_owned()).unwrap();
+    for limit in [3, 10] {
+        let problem = cache
+            .url(&server(limit).await.0, &digest("other"))
+            .await
+            .unwrap_err();
+        assert!(!format!("{problem:?}").contains("hunter2"), "{problem:?}");
+        assert!(
+            limit < 10
+                || problem
+                    .cause
+                    .starts_with(&format!("its digest is {}", digest(CONTENT))),
+            "{problem:?}"
+        );
+    }
+    let (url, offsets) = server(0).await;
+    assert!(cache.url(&url, &digest(CONTENT)).await.is_err());
+    assert_eq!(offsets.lock().unwrap().len(), 3);
+}

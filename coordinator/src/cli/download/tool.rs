@@ -1,0 +1,59 @@
+//! Runs a program on this machine.
+
+use quorate_proto::v1::Problem;
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
+use tokio::process::Command;
+
+/// Enough for apt to download a few hundred megabytes over a slow link.
+const TIMEOUT: Duration = Duration::from_secs(3_600);
+const QUOTED_LINES: usize = 8;
+
+/// Returns the standard output, and passes each line of it to `on_line` as it arrives.
+pub async fn run(command: &mut Command, on_line: impl Fn(&str)) -> Result<String, Problem> {
+    let program = command.as_std().get_program().display().to_string();
+    let name = program.rsplit('/').next().unwrap_or_default();
+    let failed =
+        |cause: String| Problem::new("tool-failed", format!("{name} failed")).because(cause);
+    let piped = command
+        .env("LC_ALL", "C.UTF-8")
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    let mut child = piped
+        .kill_on_drop(true)
+        .spawn()
+        .map_err(|error| failed(format!("cannot start it: {error}")))?;
+    let (Some(stdout), Some(mut stderr)) = (child.stdout.take(), child.stderr.take()) else {
+        return Err(failed("it has no output".to_owned()));
+    };
+    let (mut output, mut errors) = (String::new(), Vec::new());
+    let read = async {
+        let mut lines = BufReader::new(stdout).lines();
+        while let Some(line) = lines.next_line().await? {
+            on_line(&line);
+            output.extend([&line, "\n"]);
+        }
+        Ok(())
+    };
+    let all = async { tokio::try_join!(read, stderr.read_to_end(&mut errors), child.wait()) };
+    match tokio::time::timeout(TIMEOUT, all).await {
+        Ok(Ok((.., status))) if status.success() => Ok(output),
+        Ok(Ok(_)) => {
+            let errors = String::from_utf8_lossy(&errors);
+            // apt explains unmet dependencies on its standard output.
+            let lines = Vec::from_iter(
+                output
+                    .lines()
+                    .filter(|it| it.contains("Depends:"))
+                    .chain(errors.lines()),
+            );
+            Err(failed(
+                lines[lines.len().saturating_sub(QUOTED_LINES)..].join("\n"),
+            ))
+        }
+        Ok(Err(error)) => Err(failed(error.to_string())),
+        Err(_) => Err(failed("it did not finish within an hour".to_owned())),
+    }
+}

@@ -1,0 +1,31 @@
+//! Progress bars for transfers.
+
+use super::console::Console;
+use super::text::clean;
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
+
+pub fn bytes(console: &Console, label: &str, size: Option<u64>) -> ProgressBar {
+    bar(
+        console,
+        label,
+        size,
+        "{msg}  {wide_bar} {binary_bytes}/{binary_total_bytes} {binary_bytes_per_sec}",
+    )
+}
+
+pub fn percent(console: &Console, label: &str) -> ProgressBar {
+    bar(console, label, Some(100), "{msg}  {wide_bar} {percent}%")
+}
+
+/// The bar is shown only on a terminal, and disappears when it is dropped.
+fn bar(console: &Console, label: &str, length: Option<u64>, template: &str) -> ProgressBar {
+    let target = match console.live && !console.quiet {
+        true => ProgressDrawTarget::stderr(),
+        false => ProgressDrawTarget::hidden(),
+    };
+    let style =
+        ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
+    let bar = ProgressBar::with_draw_target(length, target).with_style(style);
+    bar.with_message(clean(label).into_owned())
+        .with_finish(ProgressFinish::AndClear)
+}

@@ -1,0 +1,295 @@
+//! The text of the starter file that `quorate cluster init` writes (pure).
+
+use super::exit::Exit;
+use super::failure::{Failure, Outcome};
+use crate::artifacts::Platform;
+use crate::spec::address::bracketed;
+use crate::spec::export::{field, node_item};
+use quorate_proto::cidr;
+use quorate_proto::v1::{NodeConfig, NodeInfo, Problem};
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+const FLANNEL: &str =
+    "https://raw.githubusercontent.com/flannel-io/flannel/v0.28.9/Documentation/kube-flannel.yml";
+const FLANNEL_SHA256: &str = "e875824be2f552b45711dbda91af81b17eb961d00025d914d9fef18fad8f09c0";
+/// Candidates, of which the first that holds no machine's address is taken. Flannel's manifest has the first pod subnet.
+const POD_SUBNETS: [&str; 2] = ["10.244.0.0/16", "172.29.0.0/16"];
+const SERVICE_SUBNETS: [&str; 3] = ["10.96.0.0/12", "172.30.0.0/16", "192.168.240.0/20"];
+
+pub struct Starter<'a> {
+    pub name: &'a str,
+    pub version: &'a str,
+    /// Sorted by name.
+    pub machines: &'a [NodeInfo],
+    pub virtual_ip: Option<IpAddr>,
+    /// The path of the pod network's manifest. `None` selects Flannel.
+    pub network: Option<String>,
+    pub software: Software,
+}
+
+/// Where Kubernetes comes from.
+pub enum Software {
+    Artifacts,
+    /// `key` is the path of the signing key.
+    Repository {
+        repository: String,
+        key: String,
+    },
+    Missing,
+}
+
+pub fn text(starter: &Starter<'_>) -> Outcome<String> {
+    let nodes = nodes(starter);
+    if nodes.is_empty() {
+        let problem = Problem::new(
+            "not-found-node",
+            "no connected machine is free for a new cluster",
+        );
+        return Err(problem
+            .next("enroll machines first: quorate token create --count 3")
+            .into());
+    }
+    let mut text = header(starter);
+    text += &field("name", &json!(starter.name));
+    text += "distribution: kubeadm\n# To upgrade, change the version and apply the file again.\n";
+    text += &field("version", &json!(starter.version));
+    text += &endpoint(starter, &nodes);
+    text += match nodes.len() {
+        1 | 2 => "\n# The cluster needs three control planes to survive the loss of one.\nnodes:\n",
+        _ => {
+            "\n# A control plane that is also a worker runs ordinary pods. A node may have a zone, labels and taints.\nnodes:\n"
+        }
+    };
+    text.extend(nodes.iter().map(|it| node_item(it, true, "  ")));
+    // The rest is not made of the user's arguments, and refers to files.
+    if let Err(problems) = crate::spec::resolve::resolve(
+        &(text.clone() + &subnets(starter)?),
+        &BTreeMap::new(),
+        &|_| None,
+    ) {
+        return Err(Failure::all(Exit::Failure, problems));
+    }
+    Ok(text + &subnets(starter)? + &addons(starter) + &install(starter) + OPTIONAL)
+}
+
+fn header(starter: &Starter<'_>) -> String {
+    let mut text = "# Preview this file with \"quorate plan -f FILE\". \"man quorate-cluster-file\" describes every field.\n".to_owned();
+    if matches!(starter.software, Software::Missing) {
+        let hosts = starter.machines.iter().filter_map(|it| it.host.as_ref());
+        let platforms = Vec::from_iter(BTreeSet::from_iter(
+            hosts.map(|it| super::text::one_line(&Platform::of(it).to_string())),
+        ))
+        .join(",");
+        text += &format!(
+            "# The Kubernetes repository cannot be reached from here. Before you apply the file:\n\
+             #   on a connected machine: quorate artifacts pull -f FILE --platform {platforms} -o bundle.tar\n\
+             #   here:                   quorate artifacts add bundle.tar\n"
+        );
+    }
+    text
+}
+
+/// Three control planes if there are that many machines, preferably those that are named like one.
+fn nodes(starter: &Starter<'_>) -> Vec<NodeConfig> {
+    let is_named_so = |name: &str| {
+        name.split(|c: char| !c.is_ascii_alphabetic())
+            .any(|it| ["cp", "control", "controlplane", "master"].contains(&it))
+    };
+    let mut machines = Vec::from_iter(starter.machines);
+    machines.sort_by_key(|it| !is_named_so(&it.name));
+    let members = if machines.len() >= 3 { 3 } else { 1 };
+    let node = |(at, machine): (usize, &&NodeInfo)| NodeConfig {
+        name: machine.name.clone(),
+        address: machine
+            .host
+            .iter()
+            .flat_map(|it| it.addresses.first())
+            .cloned()
+            .collect(),
+        member: at < members,
+        // Pods need a second node to move to.
+        worker: at >= members || machines.len() < members + 2,
+        load_balancer: at < members && starter.virtual_ip.is_some(),
+        ..NodeConfig::default()
+    };
+    machines.iter().enumerate().map(node).collect()
+}
+
+fn endpoint(starter: &Starter<'_>, nodes: &[NodeConfig]) -> String {
+    let (comment, endpoint, mode) = match starter.virtual_ip {
+        Some(ip) => (
+            "The address of the Kubernetes API. The virtual IP moves between the load balancers; most clouds do not support that.",
+            format!("{}:8443", bracketed(&ip.to_string())),
+            format!(
+                "  mode: managed\n  {}",
+                field("virtualIP", &json!(ip.to_string()))
+            ),
+        ),
+        None => (
+            "The address of the Kubernetes API. It is one machine's, so kubectl needs that machine, but the nodes do not.\n\
+             # To remove that limit, see \"quorate cluster init --virtual-ip\" and \"man quorate-endpoint\".",
+            format!("{}:6443", bracketed(&nodes[0].address)),
+            String::new(),
+        ),
+    };
+    let endpoint = field("endpoint", &json!(endpoint));
+    format!(
+        "\n# {comment}\n{endpoint}loadBalancer:\n{mode}  # Each node reaches the API servers through its own proxy.\n  nodeLocal: true\n"
+    )
+}
+
+fn subnets(starter: &Starter<'_>) -> Result<String, Problem> {
+    let hosts = || starter.machines.iter().filter_map(|it| it.host.as_ref());
+    let is_free = |subnet: &&str| {
+        let mut addresses = hosts()
+            .flat_map(|it| &it.addresses)
+            .filter_map(|it| it.parse::<IpAddr>().ok());
+        cidr::parse(subnet).is_some_and(|subnet| !addresses.any(|it| subnet.contains(&it)))
+    };
+    let is_ipv6 = hosts().any(|it| it.addresses.first().is_some_and(|it| it.contains(':')));
+    let pods = POD_SUBNETS.into_iter().find(is_free).filter(|_| !is_ipv6);
+    if starter.network.is_none() && pods != Some(POD_SUBNETS[0]) {
+        return Err(Problem::new("network-needed", "the default pod network does not fit these machines")
+            .because(format!("Flannel's manifest needs IPv4 nodes, and {} for itself", POD_SUBNETS[0]))
+            .next("name a manifest that does with --network FILE, and put its subnet into kubernetes.podSubnet"));
+    }
+    Ok(match pods.zip(SERVICE_SUBNETS.into_iter().find(is_free)) {
+        Some((pods, services)) => format!(
+            "\nkubernetes:\n  # These cannot change later, and must not overlap with your networks.\n  podSubnet: {pods}\n  serviceSubnet: {services}\n"
+        ),
+        None => "\nkubernetes:\n  dnsDomain: cluster.local\n".to_owned(),
+    })
+}
+
+fn addons(starter: &Starter<'_>) -> String {
+    let network = match &starter.network {
+        Some(path) => format!("path: {}", json!(path)),
+        None => format!("name: flannel\n      url: {FLANNEL}\n      sha256: {FLANNEL_SHA256}"),
+    };
+    format!(
+        "  # Each add-on is applied once the earlier ones run. The first is the pod network.
+  addons:
+    - {network}
+    # - chart: oci://registry.example.com/charts/app
+    #   version: 1.0.0
+    #   namespace: app
+    #   values: {{replicas: 2}}
+"
+    )
+}
+
+fn install(starter: &Starter<'_>) -> String {
+    match &starter.software {
+        Software::Repository { repository, key } => format!(
+            "\n# Packages that are not among the artifacts come from this source, and then from the machines' own.\n\
+             install:\n  apt:\n    uri: {}\n    suite: /\n    key: {key}\n",
+            json!(repository)
+        ),
+        Software::Artifacts | Software::Missing => {
+            "\n# Packages that are not among the artifacts come from the machines' own sources.\ninstall:\n  hostSources: true\n".to_owned()
+        }
+    }
+}
+
+const OPTIONAL: &str = "
+# proxy:
+#   http: http://proxy.example.com:3128
+# registries:
+#   docker.io:
+#     mirrors: [https://mirror.example.com]
+";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::spec::Spec;
+    use quorate_proto::v1::HostFacts;
+
+    fn written(
+        names: &[&str],
+        prefix: &str,
+        virtual_ip: Option<&str>,
+        network: Option<&str>,
+    ) -> Outcome<String> {
+        let machine = |(at, name): (usize, &&str)| NodeInfo {
+            name: (*name).to_owned(),
+            host: Some(HostFacts {
+                addresses: vec![format!("{prefix}{}", at + 1)],
+                ..HostFacts::default()
+            }),
+            ..NodeInfo::default()
+        };
+        text(&Starter {
+            name: "prod",
+            version: "v1.33.4",
+            machines: &Vec::from_iter(names.iter().enumerate().map(machine)),
+            virtual_ip: virtual_ip.map(|it| it.parse().unwrap()),
+            network: network.map(str::to_owned),
+            software: Software::Missing,
+        })
+    }
+
+    fn resolved(names: &[&str], prefix: &str, virtual_ip: Option<&str>) -> Spec {
+        let text = written(names, prefix, virtual_ip, Some("cni.yaml")).unwrap();
+        let attachments = BTreeMap::from([("cni.yaml".to_owned(), String::new())]);
+        crate::spec::resolve::resolve(&text, &attachments, &|_| None).unwrap()
+    }
+
+    #[test]
+    fn machines_get_their_roles_by_number_and_name() {
+        let roles = |names: &[&str]| {
+            let spec = resolved(names, "10.0.0.", None);
+            let role = |it: &NodeConfig| {
+                format!(
+                    "{}{}{}",
+                    it.name,
+                    if it.member { "+cp" } else { "" },
+                    if it.worker { "+w" } else { "" }
+                )
+            };
+            Vec::from_iter(spec.nodes.iter().map(|it| role(&it.config))).join(" ")
+        };
+        assert_eq!(roles(&["a", "b"]), "a+cp+w b+w");
+        assert_eq!(roles(&["a", "b", "c", "d"]), "a+cp+w b+cp+w c+cp+w d+w");
+        assert_eq!(
+            roles(&["a", "b", "k8s-master1", "scp", "x-cp-2"]),
+            "k8s-master1+cp x-cp-2+cp a+cp b+w scp+w"
+        );
+    }
+
+    #[test]
+    fn the_file_is_valid_in_any_network() {
+        let names = ["a", "b", "c"];
+        assert_eq!(
+            resolved(&names, "10.100.0.", Some("10.100.0.9"))
+                .cluster
+                .service_subnet,
+            "172.30.0.0/16"
+        );
+        assert_eq!(
+            resolved(&names, "10.244.0.", None).cluster.pod_subnet,
+            "172.29.0.0/16"
+        );
+        assert_eq!(
+            resolved(&names, "fd00::", Some("fd00::9"))
+                .virtual_ip
+                .unwrap(),
+            "fd00::9"
+        );
+    }
+
+    #[test]
+    fn flannel_is_the_default_where_it_works() {
+        let sources =
+            crate::spec::addons::sources(&written(&["a"], "10.0.0.", None, None).unwrap());
+        assert_eq!(sources[0].key(), FLANNEL);
+        for prefix in ["10.244.0.", "fd00::"] {
+            assert_eq!(
+                written(&["a"], prefix, None, None).unwrap_err().problems[0].code,
+                "network-needed"
+            );
+        }
+    }
+}

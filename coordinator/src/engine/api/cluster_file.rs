@@ -1,0 +1,86 @@
+//! Exports a cluster's file, and checks where a token places its machines.
+
+use crate::auth::Placement;
+use crate::engine::shared::Shared;
+use crate::engine::state::store_error;
+use crate::spec::file::{self, Role};
+use crate::spec::{export, is_label_value};
+use crate::store::Key;
+use quorate_proto::v1::{CreateTokenRequest, ExportClusterResponse, Problem};
+
+pub fn export(
+    shared: &Shared,
+    caller: &str,
+    cluster: &str,
+) -> Result<ExportClusterResponse, Problem> {
+    let record = shared.cluster_entry(cluster)?.value;
+    let applied: Option<String> = shared
+        .store
+        .read(&Key::source(cluster))
+        .map_err(store_error)?;
+    let file = export::file(&record.spec, applied.as_deref());
+    if !caller.starts_with("admin/") && file::parse(&file).is_ok_and(|it| it.has_inline_secrets()) {
+        return Err(Problem::new(
+            "denied-export",
+            "only an admin may export this cluster file",
+        )
+        .at(cluster)
+        .because("it contains a password or the content of a file")
+        .next("ask an admin, or move the secrets into files: passwordFile, source"));
+    }
+    Ok(ExportClusterResponse { file })
+}
+
+pub fn placement(
+    shared: &Shared,
+    request: &CreateTokenRequest,
+) -> Result<Option<Placement>, Problem> {
+    if request.cluster.is_empty() && request.roles.is_empty() {
+        return Ok(None);
+    }
+    let record = shared.cluster_entry(&request.cluster)?.value;
+    let spec = &record.spec;
+    let has = |role: &Role| match role {
+        Role::ControlPlane | Role::Worker => spec.is_kubeadm(),
+        Role::Etcd => !spec.is_kubeadm() || spec.has_external_etcd(),
+        Role::LoadBalancer => spec.mode == file::Mode::Managed,
+    };
+    let known = Vec::from_iter(
+        [
+            Role::ControlPlane,
+            Role::Worker,
+            Role::Etcd,
+            Role::LoadBalancer,
+        ]
+        .into_iter()
+        .filter(has),
+    );
+    let roles = request
+        .roles
+        .iter()
+        .map(|name| known.iter().find(|it| it.as_str() == name).copied());
+    let Some(roles) = roles
+        .collect::<Option<Vec<_>>>()
+        .filter(|it| !it.is_empty())
+    else {
+        let known = Vec::from_iter(known.iter().map(|it| it.as_str())).join(", ");
+        return Err(Problem::new(
+            "invalid-role",
+            format!("the roles of this cluster are {known}"),
+        )
+        .at(record.name)
+        .next("choose among them with --role"));
+    };
+    if !is_label_value(&request.zone) {
+        return Err(Problem::new(
+            "invalid-zone",
+            "a zone must be a valid label value, such as rack-1",
+        ));
+    }
+    Ok(Some(Placement {
+        cluster: record.name,
+        cluster_id: record.id,
+        roles,
+        zone: request.zone.clone(),
+    }))
+}

@@ -1,0 +1,195 @@
+//! Writes the cluster file of a desired state (pure).
+//!
+//! Commands other than `apply` change only the nodes, the endpoint and the certificate names. These are updated in the text that was last
+//! applied, which keeps its comments and its paths.
+
+mod rebuild;
+#[cfg(test)]
+mod tests;
+mod yaml;
+
+use super::address::{host_port, parse_endpoint, parse_host};
+use super::file::{self, ClusterFile, Mode, Role};
+use super::{Spec, SpecNode};
+use quorate_proto::v1::{Endpoint, NodeConfig, Problem};
+use rebuild::rebuild;
+use serde_json::{Value, json};
+use std::ops::Range;
+use yaml::nodes;
+pub use yaml::{field, node_item};
+
+/// `applied` is the last file that was applied, unless an earlier release has applied it.
+pub fn file(spec: &Spec, applied: Option<&str>) -> String {
+    let Some((text, parsed)) = applied.and_then(|it| Some((it, file::parse(it).ok()?))) else {
+        return rebuild(spec).0;
+    };
+    let edited = edit(text, &parsed, spec);
+    match file::parse(&edited).is_ok_and(|it| changed_fields(&it, spec).is_empty()) {
+        true => edited,
+        // The file is JSON, or its anchors are in the way.
+        false => rewrite(text, &parsed, spec).unwrap_or_else(|| rebuild(spec).0),
+    }
+}
+
+/// The errors that the cluster file would have with one more node.
+pub fn problems_with(spec: &Spec, node: &NodeConfig) -> Vec<Problem> {
+    let problems = |spec: &Spec| {
+        let (text, attachments) = rebuild(spec);
+        super::resolve::resolve(&text, &attachments, &|_| None)
+            .err()
+            .unwrap_or_default()
+    };
+    let mut spec = Spec {
+        manifests: Vec::new(),
+        ..spec.clone()
+    };
+    let known = problems(&spec);
+    spec.nodes.push(SpecNode {
+        config: node.clone(),
+    });
+    let mut found = problems(&spec);
+    found.retain(|it| !known.contains(it));
+    found
+}
+
+/// The top-level fields in which the file differs from the desired state, with their new values.
+fn changed_fields(file: &ClusterFile, spec: &Spec) -> Vec<(&'static str, Value)> {
+    let mut changed = Vec::new();
+    let endpoint = match &file.endpoint {
+        Some(text) => parse_endpoint(text, spec.api_port()).ok(),
+        None => default_endpoint(spec),
+    };
+    if endpoint != spec.cluster.endpoint {
+        changed.push((
+            "endpoint",
+            json!(spec.cluster.endpoint.as_ref().map(host_port)),
+        ));
+    }
+    let names = file
+        .certificate_names
+        .iter()
+        .map(|it| parse_host(it).unwrap_or(it.clone()));
+    if !names.eq(spec.cluster.extra_names.iter().cloned()) {
+        changed.push(("certificateNames", json!(spec.cluster.extra_names)));
+    }
+    let mut pairs = file.nodes.iter().zip(&spec.nodes);
+    if file.nodes.len() != spec.nodes.len() || !pairs.all(|(it, node)| describes(it, &node.config))
+    {
+        changed.push(("nodes", Value::Null));
+    }
+    changed
+}
+
+fn default_endpoint(spec: &Spec) -> Option<Endpoint> {
+    let is_front = |it: &&NodeConfig| {
+        if spec.mode == Mode::Managed {
+            it.load_balancer
+        } else {
+            it.member
+        }
+    };
+    let first = spec.nodes.iter().map(|it| &it.config).find(is_front);
+    Some(Endpoint {
+        host: spec
+            .virtual_ip
+            .clone()
+            .or(first.map(|it| it.address.clone()))?,
+        port: spec.api_port().into(),
+    })
+}
+
+/// A node that was removed and has joined again may differ in anything.
+fn describes(written: &file::Node, node: &NodeConfig) -> bool {
+    let has = |role| written.roles.contains(&role);
+    written.name == node.name
+        && written
+            .address
+            .as_ref()
+            .is_none_or(|it| parse_host(it).as_ref() == Ok(&node.address))
+        && (has(Role::ControlPlane) || has(Role::Etcd)) == (node.member || node.etcd)
+        && (has(Role::Worker), has(Role::LoadBalancer)) == (node.worker, node.load_balancer)
+        && written.zone.as_deref().unwrap_or_default() == node.zone
+        && (&written.labels, written.taints.len()) == (&node.labels, node.taints.len())
+}
+
+fn edit(text: &str, parsed: &ClusterFile, spec: &Spec) -> String {
+    let mut text = text.trim_start_matches('\u{feff}').trim_end().to_owned() + "\n";
+    for (key, value) in changed_fields(parsed, spec) {
+        let nodes = block(&text, "nodes").unwrap_or_default();
+        let range = block(&text, key).unwrap_or(nodes.start..nodes.start);
+        let new = match key {
+            "nodes" => edit_nodes(&text[range.clone()], parsed, spec),
+            _ => field(key, &value),
+        };
+        text.replace_range(range, &new);
+    }
+    text
+}
+
+/// The lines of a top-level field, without the comments and empty lines that follow it.
+fn block(text: &str, key: &str) -> Option<Range<usize>> {
+    let (mut found, mut at) = (None::<Range<usize>>, 0);
+    for line in text.split_inclusive('\n') {
+        let end = at + line.len();
+        let continues =
+            line.starts_with([' ', ']', '}']) || line.split_whitespace().next() == Some("-");
+        match &mut found {
+            None if line.strip_prefix(key).is_some_and(|it| it.starts_with(':')) => {
+                found = Some(at..end)
+            }
+            Some(range) if !is_blank(line) && continues => range.end = end,
+            Some(_) if !is_blank(line) => break,
+            Some(_) | None => {}
+        }
+        at = end;
+    }
+    found
+}
+
+fn is_blank(line: &str) -> bool {
+    line.trim().is_empty() || line.trim_start().starts_with('#')
+}
+
+/// Keeps the text of each node that is still in the cluster, with the comments above it.
+fn edit_nodes(block: &str, parsed: &ClusterFile, spec: &Spec) -> String {
+    let (head, rest) = block.split_at(block.find('\n').map_or(0, |at| at + 1));
+    let first = rest.lines().find(|it| !is_blank(it)).unwrap_or_default();
+    let indent = &first[..first.len() - first.trim_start().len()];
+    let (mut items, mut comments) = (Vec::<String>::new(), String::new());
+    for line in rest.split_inclusive('\n') {
+        comments.push_str(line);
+        if line
+            .strip_prefix(indent)
+            .is_some_and(|it| it.starts_with('-'))
+        {
+            items.push(std::mem::take(&mut comments));
+        } else if let Some(item) = items.last_mut().filter(|_| !is_blank(line)) {
+            item.push_str(&std::mem::take(&mut comments));
+        }
+    }
+    if items.len() != parsed.nodes.len() {
+        return nodes(spec);
+    }
+    let item = |node: &SpecNode| match parsed
+        .nodes
+        .iter()
+        .position(|it| describes(it, &node.config))
+    {
+        Some(at) => items[at].clone(),
+        None => node_item(&node.config, spec.is_kubeadm(), indent),
+    };
+    head.to_owned() + &String::from_iter(spec.nodes.iter().map(item))
+}
+
+/// Loses the comments and the order of the fields.
+fn rewrite(text: &str, parsed: &ClusterFile, spec: &Spec) -> Option<String> {
+    let mut fields: serde_json::Map<String, Value> =
+        serde_saphyr::from_str(file::without_empty_documents(text)).ok()?;
+    fields.extend(
+        changed_fields(parsed, spec)
+            .into_iter()
+            .map(|(key, it)| (key.to_owned(), it)),
+    );
+    fields.remove("nodes");
+    Some(String::from_iter(fields.iter().map(|(key, it)| field(key, it))) + &nodes(spec))
+}

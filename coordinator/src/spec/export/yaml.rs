@@ -1,0 +1,42 @@
+//! Writes fields and nodes as YAML.
+
+use crate::spec::Spec;
+use crate::spec::file::Role;
+use quorate_proto::v1::NodeConfig;
+use serde_json::{Value, json};
+
+pub fn field(key: &str, value: &Value) -> String {
+    serde_saphyr::to_string(&json!({ key: value })).unwrap_or_default()
+}
+
+pub fn nodes(spec: &Spec) -> String {
+    let items = spec
+        .nodes
+        .iter()
+        .map(|it| node_item(&it.config, spec.is_kubeadm(), "  "));
+    format!("nodes:\n{}", String::from_iter(items))
+}
+
+/// One entry of the list `nodes`.
+pub fn node_item(node: &NodeConfig, kubeadm: bool, indent: &str) -> String {
+    let roles = [
+        (Role::ControlPlane, node.member && kubeadm),
+        (Role::Etcd, node.etcd || (node.member && !kubeadm)),
+        (Role::Worker, node.worker),
+        (Role::LoadBalancer, node.load_balancer),
+    ];
+    let roles = Vec::from_iter(roles.iter().filter(|it| it.1).map(|it| it.0.as_str()));
+    let mut text = field("name", &json!(node.name)) + &field("address", &json!(node.address));
+    text += &format!("roles: [{}]\n", roles.join(", "));
+    for (key, value, is_set) in [
+        ("zone", json!(node.zone), !node.zone.is_empty()),
+        ("labels", json!(node.labels), !node.labels.is_empty()),
+        ("taints", json!(node.taints), !node.taints.is_empty()),
+    ] {
+        text.extend(is_set.then(|| field(key, &value)));
+    }
+    let lines = text.lines().enumerate();
+    lines
+        .map(|(at, line)| format!("{indent}{} {line}\n", if at == 0 { '-' } else { ' ' }))
+        .collect()
+}

@@ -1,0 +1,383 @@
+//! From machines that have nothing to an air-gapped cluster with an application: pasted lines, a starter file and a bundle.
+
+use crate::formation::says_nothing_to_do;
+use crate::kubernetes::{FORM, all_ready};
+use anyhow::{Context, Result, ensure};
+use quorate_tests::kit;
+use quorate_tests::lab::{Host, Lab, eventually};
+use quorate_tests::product::apt_source::AptSource;
+use quorate_tests::product::kubernetes::{self, kubectl};
+use quorate_tests::product::packages::packages;
+use quorate_tests::product::registry::{self, Registry};
+use quorate_tests::product::{Fleet, kubernetes_debs};
+use std::time::{Duration, Instant};
+
+const CLUSTER: &str = "prod";
+const FILE: &str = "/root/cluster.yaml";
+const SOON: Duration = Duration::from_secs(60);
+const CHART: &str = "apiVersion: v2\nname: app\nversion: 1.0.0\n";
+const TEMPLATE: &str = r#"apiVersion: apps/v1
+kind: Deployment
+metadata: {name: app}
+spec:
+  replicas: {{ .Values.replicas }}
+  selector: {matchLabels: {app: app}}
+  template:
+    metadata: {labels: {app: app}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      containers:
+        - {name: app, image: "{{ .Values.image }}", command: [sleep, "9999"]}
+"#;
+const REVERSION: &str = r"cd /var/tmp; dpkg-deb --raw-extract agent.deb agent
+sed -i 's/^Version: .*/Version: 9.0.0/' agent/DEBIAN/control
+dpkg-deb -Znone --build agent newer.deb";
+
+type Step = fn(&Site) -> Result<()>;
+
+/// These do not depend on each other, so all of them run.
+const STEPS: [(&str, Step); 6] = [
+    ("machines join by themselves", Site::machines_join),
+    ("a later image reaches the nodes", Site::later_image),
+    ("a deleted image comes back", Site::deleted_image),
+    ("nodes pull through the proxy", Site::pull_through_proxy),
+    ("a pending release is repaired", Site::pending_release),
+    ("agents are upgraded", Site::upgrade_agents),
+];
+
+struct Site {
+    fleet: Fleet,
+    registry: Registry,
+    kubernetes: AptSource,
+    _debian: AptSource,
+}
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn pasted_lines_and_a_bundle_make_a_cluster() -> Result<()> {
+    let site = Site::prepare()?;
+    site.paste(&["n1", "w1"], &[])?;
+    site.write_file()?;
+    site.bring_bundle()?;
+    site.fleet.apply(&site.fleet.applied()?, FORM)?;
+    all_ready(&site.fleet, &["n1", "w1"])?;
+    site.runs_replicas("2")?;
+    let failed = STEPS.iter().filter_map(|(name, step)| {
+        let (start, result) = (Instant::now(), step(&site));
+        println!("{name}: {result:?} after {:.0?}", start.elapsed());
+        result.is_err().then_some(name)
+    });
+    let failed = Vec::from_iter(failed);
+    ensure!(failed.is_empty(), "{failed:?}\n{}", site.fleet.journals());
+    Ok(())
+}
+
+impl Site {
+    /// The coordinator's host is also the connected machine. The nodes have no package source.
+    fn prepare() -> Result<Self> {
+        let folder = kit::folder()?;
+        let mut fleet = Fleet::new(Lab::open()?, &[])?;
+        fleet.nodes = fleet.lab.hosts(&["n1", "n2", "n3", "w1"])?;
+        let (lab, co) = (&fleet.lab, &fleet.coordinator);
+        let debs = kubernetes_debs::build(&folder)?;
+        let kubernetes = AptSource::serve_flat(lab, debs.folder.path())?;
+        let debian =
+            AptSource::serve_with_base(lab, co, &[folder.join("debs"), lab.debs(&["haproxy"])?])?;
+        debian.add_to(co)?;
+        let registry = Registry::start(lab, co)?;
+        registry.push_all(&folder.join("images"))?;
+        registry.push_all(&kit::busybox_image()?)?;
+        for name in ["app:1", "later:1", "pulled:1"] {
+            registry.tag("busybox:1", name)?;
+        }
+        package_chart(co)?;
+        let target = format!("oci://{}/charts", registry.address);
+        let login = [
+            "--username",
+            registry::USER,
+            "--password",
+            registry::PASSWORD,
+        ];
+        co.ok([
+            "helm",
+            "push",
+            "/root/app-1.0.0.tgz",
+            &target,
+            "--ca-file",
+            registry::CA,
+        ]
+        .iter()
+        .chain(&login))?;
+        co.push(&folder.join("manifests/cni.yaml"), "/root/cni.yaml", 0o644)?;
+        co.push(&packages()?.agent, "/var/tmp/agent.deb", 0o644)?;
+        fleet.quorate(&["artifacts", "add", "/var/tmp/agent.deb"])?;
+        Ok(Site {
+            fleet,
+            registry,
+            kubernetes,
+            _debian: debian,
+        })
+    }
+
+    /// Runs one line on all these machines at once.
+    fn paste(&self, names: &[&str], flags: &[&str]) -> Result<()> {
+        let count = names.len().to_string();
+        let create = [&["token", "create", "--install", "--count", &count], flags].concat();
+        let line = self.fleet.quorate(&create)?;
+        let start = |name: &&str| self.fleet.node(name)?.spawn(["sh", "-c", &line]);
+        for mut running in names.iter().map(start).collect::<Result<Vec<_>>>()? {
+            ensure!(running.wait(SOON)? == 0, "{}", running.printed()?);
+        }
+        names
+            .iter()
+            .try_for_each(|it| self.fleet.wait_connected(it))
+    }
+
+    /// The starter file, with the settings that containers need as nodes, a chart and the registry.
+    fn write_file(&self) -> Result<()> {
+        let version = kit::version(&kit::folder()?)?;
+        let unreachable = format!("{}missing", self.kubernetes.uri);
+        let mut init = vec![
+            "cluster",
+            "init",
+            CLUSTER,
+            "-o",
+            FILE,
+            "--network",
+            "/root/cni.yaml",
+        ];
+        init.extend([
+            "--kubernetes-version",
+            &version,
+            "--kubernetes-repository",
+            &unreachable,
+        ]);
+        self.fleet.quorate(&init)?;
+        let (at, user, password, ca) = (
+            &self.registry.address,
+            registry::USER,
+            registry::PASSWORD,
+            registry::CA,
+        );
+        let chart = format!(
+            "    - {{chart: \"oci://{at}/charts/app\", version: 1.0.0, namespace: app, values: {{replicas: 2, image: \"lab.example/app:1\"}}}}\n    # - chart:"
+        );
+        let text = self.fleet.applied()?.replacen("    # - chart:", &chart, 1);
+        let mut text = text.replacen(
+            "\nkubernetes:\n",
+            &format!("\n{}", kubernetes::lab_settings()),
+            1,
+        );
+        text += &format!(
+            "proxy: {{https: \"{}\"}}
+registries:
+  registry.k8s.io: {{mirrors: [\"https://{at}\"]}}
+  lab.example: {{mirrors: [\"https://{at}\"]}}
+  \"{at}\": {{ca: {ca}, username: {user}, password: {password}}}
+",
+            self.registry.proxy
+        );
+        self.fleet.write_file("cluster.yaml", &text).map(drop)
+    }
+
+    fn bring_bundle(&self) -> Result<()> {
+        let from = ["--kubernetes-repository", &self.kubernetes.uri];
+        self.succeeds(
+            &[
+                &["artifacts", "pull", "-f", FILE, "-o", "/root/bundle.tar"],
+                &from[..],
+            ]
+            .concat(),
+        )?;
+        self.succeeds(&["artifacts", "add", "/root/bundle.tar"])
+    }
+
+    fn succeeds(&self, arguments: &[&str]) -> Result<()> {
+        let output = self.fleet.quorate_output(arguments, FORM)?;
+        println!("{arguments:?}:\n{}{}", output.stdout, output.stderr);
+        ensure!(output.success(), "{arguments:?} failed");
+        Ok(())
+    }
+
+    fn export(&self) -> Result<String> {
+        self.fleet.quorate(&["cluster", "export", CLUSTER])
+    }
+
+    fn runs_replicas(&self, count: &str) -> Result<()> {
+        let get = [
+            "get",
+            "--namespace=app",
+            "deployment/app",
+            "--output=jsonpath={.status.readyReplicas}",
+        ];
+        let ready = kubectl(self.fleet.node("n1")?, &get)?;
+        ensure!(ready == count, "{ready} replicas are ready");
+        eventually(SOON, "status to show the add-on", || {
+            let addons = self.fleet.status(CLUSTER)?["addons"].clone();
+            ensure!(addons[1]["name"] == "app", "{addons}");
+            Ok(Some(()))
+        })
+    }
+
+    fn machines_join(&self) -> Result<()> {
+        self.paste(
+            &["n2", "n3"],
+            &["--cluster", CLUSTER, "--role", "control-plane"],
+        )?;
+        self.fleet.during_operation(FORM, "both to join", || {
+            let joined = kubernetes::nodes(self.fleet.node("n1")?)?.len() == 4;
+            Ok(joined
+                && self.fleet.json(&["operation", "list"])?["operations"][0]["state"]
+                    == "succeeded")
+        })?;
+        all_ready(&self.fleet, &["n1", "n2", "n3", "w1"])?;
+        println!(
+            "{}",
+            self.fleet
+                .quorate_output(&["status", CLUSTER], SOON)?
+                .stdout
+        );
+        let text = self.export()?;
+        println!("{text}");
+        ensure!(text.contains("name: n2") && text.contains("name: n3"));
+        says_nothing_to_do(&self.fleet.apply(&text, FORM)?)
+    }
+
+    fn later_image(&self) -> Result<()> {
+        let text = self.fleet.applied()?.replacen(
+            "\nkubernetes:\n",
+            "\nkubernetes:\n  images: [\"lab.example/later:1\"]\n",
+            1,
+        );
+        let file = self.fleet.write_file("later.yaml", &text)?;
+        self.succeeds(&[
+            "artifacts",
+            "pull",
+            "-f",
+            &file,
+            "--platform",
+            "debian-12/amd64",
+            "--kubernetes-repository",
+            &self.kubernetes.uri,
+        ])?;
+        self.fleet
+            .nodes
+            .iter()
+            .try_for_each(|it| gets_image(it, "lab.example/later:1"))
+    }
+
+    fn deleted_image(&self) -> Result<()> {
+        const IMAGE: &str = "lab.example/app:1";
+        let (co, node) = (&self.fleet.coordinator, self.fleet.node("w1")?);
+        co.ok([
+            "systemctl",
+            "stop",
+            "quorate-coordinator",
+            "docker-registry",
+        ])?;
+        node.ok(["ctr", "--namespace=k8s.io", "images", "rm", "--sync", IMAGE])?;
+        let back = gets_image(node, IMAGE);
+        co.ok([
+            "systemctl",
+            "start",
+            "quorate-coordinator",
+            "docker-registry",
+        ])?;
+        self.fleet.wait_none_lost()?;
+        back
+    }
+
+    fn pull_through_proxy(&self) -> Result<()> {
+        let n1 = self.fleet.node("n1")?;
+        kubectl(
+            n1,
+            &[
+                "run",
+                "pulled",
+                "--image=lab.example/pulled:1",
+                "--command",
+                "--",
+                "sleep",
+                "9999",
+            ],
+        )?;
+        eventually(SOON, "the pod to run", || {
+            let status = kubectl(n1, &["get", "pod/pulled", "--output=jsonpath={.status}"])?;
+            ensure!(status.contains(r#""phase":"Running""#), "{status}");
+            Ok(Some(()))
+        })?;
+        let log = self.registry.proxy_log()?;
+        ensure!(
+            log.contains(&format!("CONNECT {}", self.registry.address)),
+            "{log}"
+        );
+        let shown = self.fleet.journals() + &self.fleet.status(CLUSTER)?.to_string();
+        ensure!(
+            !shown.contains(registry::PASSWORD),
+            "the password has leaked"
+        );
+        Ok(())
+    }
+
+    fn pending_release(&self) -> Result<()> {
+        let n1 = self.fleet.node("n1")?;
+        package_chart(n1)?;
+        let helm = [
+            "helm",
+            "--kubeconfig=/etc/kubernetes/admin.conf",
+            "--namespace=app",
+        ];
+        let never_ready = [
+            "upgrade",
+            "app",
+            "/root/app",
+            "--wait",
+            "--set=replicas=2,image=lab.example/none:1",
+        ];
+        n1.run([&["timeout", "--signal=KILL", "5"], &helm[..], &never_ready].concat())?;
+        let status = || n1.ok([&helm[..], &["status", "app"]].concat());
+        ensure!(status()?.contains("STATUS: pending-upgrade"));
+        self.fleet.apply(
+            &self.export()?.replacen("replicas: 2", "replicas: 3", 1),
+            FORM,
+        )?;
+        ensure!(status()?.contains("STATUS: deployed"), "{}", status()?);
+        self.runs_replicas("3")
+    }
+
+    fn upgrade_agents(&self) -> Result<()> {
+        self.fleet.coordinator.ok(["sh", "-ec", REVERSION])?;
+        self.succeeds(&["artifacts", "add", "/var/tmp/newer.deb"])?;
+        self.succeeds(&["node", "upgrade-agent", "--batch-size", "2", "--yes"])?;
+        for node in &self.fleet.nodes {
+            let version = node.ok([
+                "dpkg-query",
+                "--show",
+                "--showformat=${Version}",
+                "quorate-agent",
+            ])?;
+            ensure!(version == "9.0.0", "{node} has {version}");
+            let program = node.ok(["sh", "-c", "readlink /proc/$(pidof -s quorate-agent)/exe"])?;
+            ensure!(!program.contains("deleted"), "{node} runs the old agent");
+        }
+        Ok(())
+    }
+}
+
+/// Installs Helm, and leaves the chart in `/root/app` and `/root/app-1.0.0.tgz`.
+fn package_chart(host: &Host) -> Result<()> {
+    host.push(&kit::helm()?, "/usr/bin/helm", 0o755)?;
+    host.ok(["mkdir", "-p", "/root/app/templates"])?;
+    host.write("/root/app/Chart.yaml", CHART, 0o644)?;
+    host.write("/root/app/templates/app.yaml", TEMPLATE, 0o644)?;
+    host.ok(["helm", "package", "/root/app", "--destination=/root"])
+        .map(drop)
+}
+
+fn gets_image(node: &Host, image: &str) -> Result<()> {
+    let complete = || {
+        let names = node.ok(["ctr", "--namespace=k8s.io", "images", "check", "--quiet"])?;
+        Ok(names.lines().any(|it| it == image).then_some(()))
+    };
+    eventually(SOON, "the image", complete).with_context(|| format!("{image} on {node}"))
+}
