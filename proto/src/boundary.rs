@@ -151,8 +151,9 @@ fn debug_output_omits_secrets() {
 /// A field whose name suggests a secret must be in a message that `redacted` covers, or be listed here with a reason.
 #[test]
 fn a_new_secret_field_needs_redaction() {
-    const REDACTED: [&str; 5] = [
+    const REDACTED: [&str; 6] = [
         "JoinMaterial",
+        "Registry",
         "Delivery",
         "OrderDone",
         "EnrollRequest",

@@ -227,8 +227,7 @@ registries:
         self.fleet.during_operation(FORM, "both to join", || {
             let joined = kubernetes::nodes(self.fleet.node("n1")?)?.len() == 4;
             Ok(joined
-                && self.fleet.json(&["operation", "list"])?["operations"][0]["state"]
-                    == "succeeded")
+                && self.fleet.json(&["operation", "list"])?["operations"][0]["state"] == "done")
         })?;
         all_ready(&self.fleet, &["n1", "n2", "n3", "w1"])?;
         println!(
@@ -319,6 +318,7 @@ registries:
         Ok(())
     }
 
+    /// Kills a helm command that has the label of quorate's own.
     fn pending_release(&self) -> Result<()> {
         let n1 = self.fleet.node("n1")?;
         package_chart(n1)?;
@@ -332,6 +332,7 @@ registries:
             "app",
             "/root/app",
             "--wait",
+            "--labels=quorate.dev/revision=2",
             "--set=replicas=2,image=lab.example/none:1",
         ];
         n1.run([&["timeout", "--signal=KILL", "5"], &helm[..], &never_ready].concat())?;

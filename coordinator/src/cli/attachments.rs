@@ -273,11 +273,11 @@ nodes:
     }
 
     #[test]
-    fn rejects_urls() {
+    fn a_url_in_place_of_a_path_names_the_field_for_it() {
         let folder = tempfile::tempdir().unwrap();
         let text = "kubernetes: {addons: ['https://example.org/cni.yaml']}";
         let problems = collect(text.into(), folder.path(), "f").unwrap_err();
-        assert!(problems[0].next.contains("download"), "{}", problems[0]);
+        assert!(problems[0].next.contains("`url: URL`"), "{}", problems[0]);
     }
 
     #[test]

@@ -423,10 +423,16 @@ fn without_values(message: &str) -> String {
 }
 
 impl ClusterFile {
-    /// Whether the text itself holds a secret, and not only the path of one.
+    /// Whether the text itself may hold a secret, and not only the path of one.
     pub fn has_inline_secrets(&self) -> bool {
         let proxies = self.proxy.iter().flat_map(|it| [&it.http, &it.https]);
+        let addons = &self.kubernetes.addons;
+        let urls = addons.iter().flat_map(|it| [&it.url, &it.repo, &it.chart]);
         self.files.iter().any(|it| it.content.is_some())
+            || addons.iter().any(|it| it.values.is_some())
+            || urls
+                .flatten()
+                .any(|it| it.split('/').nth(2).is_some_and(|host| host.contains('@')))
             || self.registries.values().any(|it| it.password.is_some())
             || proxies.flatten().any(|it| it.0.contains('@'))
     }

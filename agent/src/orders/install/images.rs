@@ -119,11 +119,17 @@ pub async fn ensure_imported(
     fetches: &mut Downloads,
 ) -> Result<(), Problem> {
     let paths = &context.paths;
-    // A coordinator that cannot read its artifacts sends none. What was imported is then kept.
-    if archives.is_empty() {
+    let recorded = imports(paths);
+    if archives.is_empty() && recorded.is_empty() {
         return Ok(());
     }
-    let (recorded, before) = (imports(paths), list().await?);
+    let before = list().await?;
+    // A coordinator that cannot read its artifacts sends none. What was imported is then kept, unless it is gone.
+    if archives.is_empty() {
+        let mut kept = recorded;
+        kept.retain(|tag, _| before.contains_key(tag));
+        return record(paths, &kept);
+    }
     let needed = outdated(archives, &recorded, &before);
     fetches.add(context, &needed);
     import_all(context, &needed, fetches).await?;
@@ -148,7 +154,11 @@ pub async fn ensure_imported(
     if imports == recorded {
         return Ok(());
     }
-    let bytes = serde_json::to_vec_pretty(&imports).unwrap_or_default();
+    record(paths, &imports)
+}
+
+fn record(paths: &Paths, imports: &Imports) -> Result<(), Problem> {
+    let bytes = serde_json::to_vec_pretty(imports).unwrap_or_default();
     files::write_atomic(&imports_file(paths), &bytes, 0o600)
 }
 

@@ -244,9 +244,14 @@ fn evaluate_containerd(
     if pins || !archives {
         return ok(NAME, shown);
     }
-    let problem = Problem::new("containerd-no-pinning", format!("{shown} cannot pin images"))
-        .because("when the disk fills up, the kubelet may delete images that came from artifacts")
-        .next("provide containerd 1.6.22, 1.7.3 or later; otherwise `quorate check` finds deleted images and `quorate apply` imports them again");
+    let problem = Problem::new(
+        "containerd-no-pinning",
+        format!("{shown} cannot pin images"),
+    )
+    .because("when the disk fills up, the kubelet may delete images that came from artifacts")
+    .next(
+        "provide containerd 1.6.22, 1.7.3 or later; otherwise the agent has to restore such images",
+    );
     warning(NAME, problem)
 }
 

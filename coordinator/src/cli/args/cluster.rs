@@ -19,7 +19,7 @@ pub enum ClusterCommand {
     /// The comments and the paths are those of the file that was last applied.
     ///
     /// Examples:
-    ///   quorate cluster export prod > cluster.yaml
+    ///   quorate cluster export prod
     #[command(verbatim_doc_comment)]
     Export {
         /// Cluster name; optional if there is only one

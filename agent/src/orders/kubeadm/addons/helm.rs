@@ -1,7 +1,8 @@
 //! Installs and upgrades charts with the helm binary from the artifacts.
 //!
-//! Each revision that quorate creates has a label with the digest of its chart and values. The label shows that a release is up to date,
-//! and that a pending revision is one of quorate's own that was interrupted. Helm refuses to touch a release that has one.
+//! Each revision that quorate creates has two labels. The digest of the chart and values shows that a release is up to date. The
+//! revision's own number shows that quorate created it, because Helm copies labels to the revisions of other commands too. Helm refuses
+//! to touch a release with a pending revision, so quorate deletes one of its own that was interrupted.
 
 use crate::context::{Context, malformed};
 use crate::host::files;
@@ -20,6 +21,7 @@ use serde_json::Value;
 use std::path::Path;
 
 const DIGEST_LABEL: &str = "quorate.dev/digest";
+const REVISION_LABEL: &str = "quorate.dev/revision";
 /// A label value has at most 63 characters.
 const DIGEST_LENGTH: usize = 32;
 const REVISIONS_KEPT: &str = "--history-max=5";
@@ -35,11 +37,12 @@ pub async fn install(
     let mut digest =
         files::sha256(serde_json::json!(chart).to_string().as_bytes()).unwrap_or_default();
     digest.truncate(DIGEST_LENGTH);
-    if !is_current(context, api, name, &chart.namespace, &digest).await? {
-        // The values may be secret, so they stay in memory.
+    if let Some(revision) = next_revision(context, api, name, &chart.namespace, &digest).await? {
+        let labels = format!("{DIGEST_LABEL}={digest},{REVISION_LABEL}={revision}");
+        // The values may be secret, so Helm reads them from /run.
         let folder = context.paths.runtime().join("helm");
         files::remove_tree(&folder)?;
-        let upgraded = upgrade(context, action, name, chart, &digest, &folder).await;
+        let upgraded = upgrade(context, action, name, chart, &labels, &folder).await;
         files::remove_tree(&folder)?;
         upgraded?;
         context.say(format!("installed the chart {name}"));
@@ -47,14 +50,14 @@ pub async fn install(
     workloads(api, name, &chart.namespace).await
 }
 
-/// Deletes the newest revision if it is pending and quorate's own.
-async fn is_current(
+/// The revision to create, unless the release is up to date. Deletes the newest revision if it is pending and quorate's own.
+async fn next_revision(
     context: &Context,
     api: &mut Api,
     name: &str,
     namespace: &str,
     digest: &str,
-) -> Result<bool, Problem> {
+) -> Result<Option<u64>, Problem> {
     let secrets = format!("/api/v1/namespaces/{namespace}/secrets");
     let list = api
         .get(&format!(
@@ -72,16 +75,18 @@ async fn is_current(
         .map(|it| &it["metadata"])
         .max_by_key(revision)
     else {
-        return Ok(false);
+        return Ok(Some(1));
     };
+    let number = revision(&newest).unwrap_or_default();
     let (status, label) = (
         newest["labels"]["status"].as_str().unwrap_or_default(),
         &newest["labels"][DIGEST_LABEL],
     );
     if !status.starts_with("pending-") {
-        return Ok(status == "deployed" && label == digest);
+        let is_current = status == "deployed" && label == digest;
+        return Ok((!is_current).then_some(number + 1));
     }
-    if label.is_null() {
+    if newest["labels"][REVISION_LABEL] != newest["labels"]["version"] {
         return Err(Problem::new(MANIFESTS_REFUSED, format!("the release {name} is {status}, and quorate has not started that"))
             .next(format!("wait for the other helm command, or: helm --namespace {namespace} rollback {name}; then apply again")));
     }
@@ -93,7 +98,7 @@ async fn is_current(
         newest["name"].as_str().unwrap_or_default()
     ))
     .await?;
-    Ok(false)
+    Ok(Some(number))
 }
 
 async fn upgrade(
@@ -101,7 +106,7 @@ async fn upgrade(
     action: &ApplyManifests,
     name: &str,
     chart: &Chart,
-    digest: &str,
+    labels: &str,
     folder: &Path,
 ) -> Result<(), Problem> {
     let artifact = action.helm.as_ref().ok_or_else(|| {
@@ -128,7 +133,7 @@ async fn upgrade(
             REVISIONS_KEPT,
         ])
         .arg(format!("--namespace={}", chart.namespace))
-        .arg(format!("--labels={DIGEST_LABEL}={digest}"))
+        .arg(format!("--labels={labels}"))
         .arg(format!("--timeout={}s", action.wait_seconds))
         .arg(format!(
             "--kubeconfig={}",
