@@ -28,16 +28,29 @@ const STEPS: [Step; 8] = [
     rollout::ROLL_BACK,
     ("DNS and pod traffic", pod_traffic),
     ("rotate the endpoint under load", rotate_under_load),
-    ("a dead worker", dead_worker),
+    DEAD_WORKER,
     (
         "replace the first control plane, with a dead join",
         replace_first_control_plane,
     ),
-    ("restore a snapshot", restore_snapshot),
+    RESTORE,
 ];
+const DEAD_WORKER: Step = ("a dead worker", dead_worker);
+const RESTORE: Step = ("restore a snapshot", restore_snapshot);
+/// `tests/run` has no time for these. No later step depends on them.
+const ONLY_IN_FULL: [Step; 3] = [rollout::ROLL_BACK, DEAD_WORKER, RESTORE];
 
 #[test]
 fn a_kubernetes_cluster_through_its_life() -> Result<()> {
+    let fleet = kubernetes::fleet_of(Lab::open()?, &HOSTS, &kit::before_upgrade()?)?;
+    let mut steps = STEPS.to_vec();
+    steps.retain(|step| ONLY_IN_FULL.iter().all(|it| it.0 != step.0));
+    run_steps(&fleet, &steps)
+}
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn the_same_with_every_step() -> Result<()> {
     let fleet = kubernetes::fleet_of(Lab::open()?, &HOSTS, &kit::before_upgrade()?)?;
     run_steps(&fleet, &STEPS)
 }
