@@ -62,6 +62,7 @@ const STEPS: [Step; 10] = [
 ];
 
 #[test]
+#[ignore = "runs in tests/run full"]
 fn users_machines_and_files_are_accepted_and_kept() -> Result<()> {
     let mut steps = STEPS.to_vec();
     steps.retain(|(name, _)| !SLOW.contains(name));
