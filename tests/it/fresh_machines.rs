@@ -56,7 +56,7 @@ struct Site {
 #[ignore = "runs in tests/run full"]
 fn pasted_lines_and_a_bundle_make_a_cluster() -> Result<()> {
     let site = Site::prepare()?;
-    site.paste(&["n1", "w1"], &[])?;
+    site.fleet.paste(&["n1", "w1"], &[])?;
     site.write_file()?;
     site.bring_bundle()?;
     site.fleet.apply(&site.fleet.applied()?, FORM)?;
@@ -117,20 +117,6 @@ impl Site {
             kubernetes,
             _debian: debian,
         })
-    }
-
-    /// Runs one line on all these machines at once.
-    fn paste(&self, names: &[&str], flags: &[&str]) -> Result<()> {
-        let count = names.len().to_string();
-        let create = [&["token", "create", "--install", "--count", &count], flags].concat();
-        let line = self.fleet.quorate(&create)?;
-        let start = |name: &&str| self.fleet.node(name)?.spawn(["sh", "-c", &line]);
-        for mut running in names.iter().map(start).collect::<Result<Vec<_>>>()? {
-            ensure!(running.wait(SOON)? == 0, "{}", running.printed()?);
-        }
-        names
-            .iter()
-            .try_for_each(|it| self.fleet.wait_connected(it))
     }
 
     /// The starter file, with the settings that containers need as nodes, a chart and the registry.
@@ -220,7 +206,7 @@ registries:
     }
 
     fn machines_join(&self) -> Result<()> {
-        self.paste(
+        self.fleet.paste(
             &["n2", "n3"],
             &["--cluster", CLUSTER, "--role", "control-plane"],
         )?;

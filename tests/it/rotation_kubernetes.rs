@@ -233,7 +233,7 @@ fn callers(node: &Host, target: &Target) -> Result<String> {
 /// Joins a fresh machine with the command that kubeadm prints.
 fn join_by_hand(fleet: &Fleet, endpoint: &Target, reissued: &str) -> Result<()> {
     let host = fleet.lab.host("w3")?;
-    by_hand::prepare_worker(&host)?;
+    by_hand::prepare(&host, &quorate_tests::kit::folder()?, by_hand::Role::Worker)?;
     let shown = endpoint::show(fleet, CLUSTER)?.to_string();
     ensure!(
         shown.contains(&format!("kubeadm join {endpoint}")),

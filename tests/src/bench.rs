@@ -1,13 +1,14 @@
-//! `tests/run bench`: how long it takes to form three control planes with the plain tools and with quorate, on the same
-//! hosts in one run.
+//! `tests/run bench forming`: how long it takes to form three control planes with the plain tools and with quorate, on the same
+//! hosts in one run, once all software is installed.
 //!
-//! The other benchmarks measure an endpoint rotation ([`endpoint`]), an [`upgrade`], the cost of thousands of agents
+//! The other benchmarks measure a cluster from [`fresh`] hosts, an endpoint rotation ([`endpoint`]), an [`upgrade`], the cost of thousands of agents
 //! ([`fleet`]), resource leaks ([`soak`]) and the cost of one agent on its host ([`agent`]).
 
 pub mod agent;
 pub mod endpoint;
 mod etcd_pki;
 pub mod fleet;
+pub mod fresh;
 mod plain_etcd;
 mod plain_kubeadm;
 mod product;
@@ -18,7 +19,7 @@ mod testbed;
 pub mod upgrade;
 
 use crate::kit;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use plain_etcd::PlainEtcd;
 use plain_kubeadm::PlainKubeadm;
 use report::{Figure, Method, Report};
@@ -37,7 +38,6 @@ pub struct Options {
 }
 
 pub fn run(options: &Options) -> Result<()> {
-    ensure!(options.rounds > 0, "--rounds must be at least 1");
     let out = options
         .out
         .clone()
@@ -47,7 +47,7 @@ pub fn run(options: &Options) -> Result<()> {
     let (testbed, plain, mut report): (Testbed, Box<dyn Plain>, Report) = match &folder {
         Some(folder) => {
             let testbed = Testbed::kubeadm()?;
-            let plain = PlainKubeadm::new(&testbed, folder)?;
+            let plain = PlainKubeadm::new(&testbed, folder);
             let version = kit::version(folder)?;
             let report = Report::new("kubeadm", &version, plain_kubeadm::NOT_COMPARABLE);
             (testbed, Box::new(plain), report)

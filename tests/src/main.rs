@@ -58,7 +58,7 @@ enum Verb {
     Simulate(Simulate),
     /// Inject faults at every step of every operation on real hosts, and print the results
     Faults(Faults),
-    /// Run a benchmark [default: forming]
+    /// Run a benchmark [default: fresh]
     #[command(args_conflicts_with_subcommands = true)]
     Bench {
         #[command(subcommand)]
@@ -108,7 +108,9 @@ struct Faults {
 
 #[derive(Subcommand)]
 enum Bench {
-    /// Time forming a cluster, with the plain tools and with quorate
+    /// Time forming a cluster from fresh hosts, with a plain script and with quorate
+    Fresh(Forming),
+    /// Time forming a cluster once all software is installed
     Forming(Forming),
     /// Time an endpoint rotation, and how it scales with the number of workers
     Endpoint(Endpoint),
@@ -134,9 +136,9 @@ enum Bench {
 #[derive(clap::Args)]
 struct Forming {
     /// Number of rounds per method; the best one counts
-    #[arg(long, default_value_t = 1, value_name = "COUNT")]
+    #[arg(long, default_value_t = 1, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// JSON output file [default: target/bench/forming.json]
+    /// JSON output file [default: target/bench/fresh.json or forming.json]
     out: Option<PathBuf>,
 }
 
@@ -216,7 +218,10 @@ fn main() -> Result<()> {
                 .unwrap_or_else(|| PathBuf::from("target/faults").join(args.distribution.name())),
         }),
         Verb::Simulate(args) => simulate(args),
-        Verb::Bench { what, forming } => match what.unwrap_or(Bench::Forming(forming)) {
+        Verb::Bench { what, forming } => match what.unwrap_or(Bench::Fresh(forming)) {
+            Bench::Fresh(Forming { rounds, out }) => {
+                bench::fresh::run(&bench::Options { rounds, out })
+            }
             Bench::Forming(Forming { rounds, out }) => bench::run(&bench::Options { rounds, out }),
             Bench::Endpoint(args) => bench::endpoint::run(&bench::endpoint::Options {
                 real: !args.simulated_only,

@@ -3,6 +3,7 @@
 use super::report::Figure;
 use super::testbed::{Plain, Testbed};
 use crate::lab::eventually;
+use crate::product::Fleet;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::io::{BufRead, BufReader};
@@ -13,21 +14,22 @@ const USABLE: Duration = Duration::from_secs(120);
 /// The phases in which a node has not yet created anything of the cluster.
 const BEFORE: [&str; 3] = ["waiting", "preflight", "install"];
 
-pub fn form(testbed: &Testbed, plain: &dyn Plain) -> Result<Figure> {
-    let path = testbed.fleet.write_file("bench.yaml", &testbed.text)?;
-    let words = [
+/// Applies the cluster file, and returns the moment at which the first node was past preflight and installation.
+pub fn apply(fleet: &Fleet, text: &str) -> Result<Instant> {
+    let path = fleet.write_file("bench.yaml", text)?;
+    let apply = [
+        "timeout",
+        "900",
         "quorate",
         "apply",
         "-f",
         &path,
         "--yes",
-        "--progress",
-        "json",
+        "--progress=json",
+        "--quiet",
     ];
-    let mut command = testbed.fleet.coordinator.command(words)?;
-    command.arg("--quiet");
+    let mut command = fleet.coordinator.command(apply)?;
     command.stdin(Stdio::null()).stdout(Stdio::piped());
-    let begun = Instant::now();
     let mut child = command.spawn().context("cannot run quorate")?;
     let stdout = child.stdout.take().context("no standard output")?;
     // Read the output as it arrives, because the time of each line is measured.
@@ -35,16 +37,22 @@ pub fn form(testbed: &Testbed, plain: &dyn Plain) -> Result<Figure> {
     for line in BufReader::new(stdout).lines() {
         let event: Value = serde_json::from_str(&line?).unwrap_or_default();
         if checks_done.is_none() && beyond_checks(&event) {
-            checks_done = Some(begun.elapsed());
+            checks_done = Some(Instant::now());
         }
     }
     let status = child.wait()?;
-    let wall = begun.elapsed();
     ensure!(
         status.success(),
         "quorate apply ended with {status}\n{}",
-        testbed.fleet.journals()
+        fleet.journals()
     );
+    checks_done.context("no node got past the installation")
+}
+
+pub fn form(testbed: &Testbed, plain: &dyn Plain) -> Result<Figure> {
+    let begun = Instant::now();
+    let checks_done = apply(&testbed.fleet, &testbed.text)?;
+    let (wall, forming) = (begun.elapsed(), checks_done.elapsed());
     eventually(USABLE, "the cluster to be usable", || {
         Ok(plain.usable()?.then_some(()))
     })?;
@@ -62,7 +70,7 @@ pub fn form(testbed: &Testbed, plain: &dyn Plain) -> Result<Figure> {
     Ok(Figure {
         wall,
         usable,
-        forming: checks_done.map(|done| wall.saturating_sub(done)),
+        forming: Some(forming),
         held_up: Some(Duration::from_millis(number("membership_held_ms")?)),
         rejected: number("rejected_etcd_calls")?,
     })

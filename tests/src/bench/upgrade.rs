@@ -5,6 +5,7 @@
 
 use crate::kit;
 use crate::lab::{Host, Lab, eventually};
+use crate::product::by_hand::{self, Role};
 use crate::product::kubernetes::{self, kubectl};
 use crate::product::load::{Access, Load, Target};
 use crate::product::{Fleet, budget};
@@ -21,7 +22,6 @@ const LONG: Duration = Duration::from_secs(900);
 const SOON: Duration = Duration::from_secs(120);
 /// Two cores can serve this many requests per second while a control plane starts.
 const RATE: u32 = 30;
-const ARCHIVE: &str = "/root/image.tar";
 
 #[derive(Serialize)]
 struct Figure {
@@ -124,7 +124,12 @@ fn with_kubeadm(fleet: &Fleet, to: &Path) -> Result<()> {
     let (n1, version) = (fleet.node("n1")?, kit::version(to)?);
     // Once the last control plane is upgraded, kube-proxy's new image is needed on every node.
     for name in NODES {
-        import_images(fleet.node(name)?, to)?;
+        let role = if name == WORKER {
+            Role::Worker
+        } else {
+            Role::ControlPlane
+        };
+        by_hand::import_images(fleet.node(name)?, &to.join("images"), role)?;
     }
     for name in NODES {
         let host = fleet.node(name)?;
@@ -149,26 +154,6 @@ fn with_kubeadm(fleet: &Fleet, to: &Path) -> Result<()> {
         eventually(SOON, &format!("{name} to be uncordoned"), || {
             kubectl(n1, &["uncordon", name]).map(Some)
         })?;
-    }
-    Ok(())
-}
-
-/// This stands in for the pulls from a registry, so a worker gets no image of the control plane.
-fn import_images(host: &Host, folder: &Path) -> Result<()> {
-    let unused = [
-        "etcd",
-        "kube-apiserver",
-        "kube-controller-manager",
-        "kube-scheduler",
-    ];
-    for entry in std::fs::read_dir(folder.join("images"))? {
-        let entry = entry?;
-        let name = entry.file_name().to_string_lossy().into_owned();
-        if host.name() == WORKER && unused.iter().any(|it| name.starts_with(*it)) {
-            continue;
-        }
-        host.push(&entry.path(), ARCHIVE, 0o600)?;
-        host.ok(["ctr", "--namespace", "k8s.io", "images", "import", ARCHIVE])?;
     }
     Ok(())
 }

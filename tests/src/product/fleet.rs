@@ -98,6 +98,22 @@ impl Fleet {
         Ok(())
     }
 
+    /// Runs the line of `token create --install` on all these hosts at once. The agent's package must be among the artifacts.
+    pub fn paste(&self, names: &[&str], flags: &[&str]) -> Result<()> {
+        let count = names.len().to_string();
+        let line =
+            self.quorate(&[&["token", "create", "--install", "--count", &count], flags].concat())?;
+        let start = |name: &&str| self.node(name)?.spawn(["sh", "-c", &line]);
+        for mut running in names.iter().map(start).collect::<Result<Vec<_>>>()? {
+            ensure!(
+                running.wait(Duration::from_secs(120))? == 0,
+                "{}",
+                running.printed()?
+            );
+        }
+        names.iter().try_for_each(|it| self.wait_connected(it))
+    }
+
     fn enroll_all(&self, hosts: &[Host]) -> Result<()> {
         let results: Vec<Result<()>> = thread::scope(|scope| {
             let tasks: Vec<_> = hosts

@@ -1,0 +1,163 @@
+//! `tests/run bench`: the time from fresh hosts to three control planes and a worker that are Ready and resolve names, with a plain
+//! parallel script and with quorate.
+//!
+//! The script reads its packages, programs and images from a local folder. quorate's coordinator has them among its artifacts, and its
+//! time includes installing and enrolling the agents.
+
+use super::testbed::on_each;
+use super::{CLUSTER, NODES, Options, seconds};
+use crate::kit;
+use crate::lab::{Host, Lab, eventually};
+use crate::product::by_hand::kubeadm::Kubeadm;
+use crate::product::by_hand::{self, Role};
+use crate::product::packages::packages;
+use crate::product::{Fleet, kubernetes};
+use anyhow::{Context, Result, ensure};
+use serde::Serialize;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+const WORKER: &str = "w1";
+const HOSTS: [&str; 4] = [NODES[0], NODES[1], NODES[2], WORKER];
+const LONG: Duration = Duration::from_secs(600);
+const BUSYBOX: &str = "/root/busybox";
+
+type Method = fn(&Path) -> Result<Figure>;
+
+/// All times are in seconds.
+#[derive(Clone, Copy, Serialize)]
+struct Figure {
+    method: &'static str,
+    /// Until the first control plane has what it needs to start.
+    installed: f64,
+    /// Until the last command has ended.
+    commands: f64,
+    /// Until all nodes are Ready and DNS answers, which is checked after the last command.
+    usable: f64,
+    /// The time that the machine's cores were busy, added up.
+    cpu: f64,
+}
+
+pub fn run(options: &Options) -> Result<()> {
+    let folder = kit::folder()?;
+    let mut methods: [Method; 2] = [with_script, with_quorate];
+    let mut figures = Vec::new();
+    println!("method   installed  commands    usable       CPU");
+    for _ in 0..options.rounds {
+        for method in methods {
+            let it = method(&folder)?;
+            let times = [it.installed, it.commands, it.usable, it.cpu];
+            println!(
+                "{:8}{}",
+                it.method,
+                times.map(|it| format!("{it:8.1} s")).concat()
+            );
+            figures.push(it);
+        }
+        // A machine that speeds up or slows down then favours no method.
+        methods.reverse();
+    }
+    let best = |method| {
+        let own = figures.iter().filter(|it| it.method == method);
+        own.map(|it| it.usable).fold(f64::INFINITY, f64::min)
+    };
+    println!(
+        "quorate takes {:.2} of the script's time",
+        best("quorate") / best("script")
+    );
+    let out = options
+        .out
+        .clone()
+        .unwrap_or_else(|| super::default_out("fresh.json"));
+    super::write_json(&out, &figures)?;
+    println!("as JSON: {}", out.display());
+    Ok(())
+}
+
+fn with_script(folder: &Path) -> Result<Figure> {
+    let lab = Lab::open_with_syncs()?;
+    let hosts = lab.hosts(&HOSTS)?;
+    let role = |host: &Host| match host.name() {
+        WORKER => Role::Worker,
+        _ => Role::ControlPlane,
+    };
+    measure("script", &hosts[0], || {
+        on_each(&hosts, |host| by_hand::prepare(host, folder, role(host)))?;
+        let installed = Instant::now();
+        let cluster = Kubeadm::init_shared(&hosts[0], folder)?;
+        on_each(&hosts[1..], |host| {
+            let mut join = cluster.begin_join(host, role(host))?;
+            ensure!(join.wait(LONG)? == 0, "{}", join.printed()?);
+            Ok(())
+        })?;
+        Ok(installed)
+    })
+}
+
+fn with_quorate(folder: &Path) -> Result<Figure> {
+    let mut fleet = Fleet::new(Lab::open_with_syncs()?, &[])?;
+    fleet.nodes = fleet.lab.hosts(&HOSTS)?;
+    kubernetes::add_parts(&fleet, folder, &["bin", "images", "debs"])?;
+    fleet
+        .coordinator
+        .push(&packages()?.agent, "/var/tmp/agent.deb", 0o644)?;
+    fleet.quorate(&["artifacts", "add", "/var/tmp/agent.deb"])?;
+    let text = kubernetes::file(&fleet, CLUSTER, &NODES, &[WORKER], None)?;
+    measure("quorate", &fleet.nodes[0], || {
+        fleet.paste(&HOSTS, &[])?;
+        super::product::apply(&fleet, &text)
+    })
+}
+
+/// `form` returns the moment at which the installation ended.
+fn measure(
+    method: &'static str,
+    first: &Host,
+    form: impl FnOnce() -> Result<Instant>,
+) -> Result<Figure> {
+    first.push(&kit::busybox()?.join("bin/busybox"), BUSYBOX, 0o755)?;
+    // Otherwise the method would wait for what the preparation has written.
+    nix::unistd::sync();
+    let (begun, busy) = (Instant::now(), busy_seconds()?);
+    let installed = form()?;
+    let commands = begun.elapsed();
+    eventually(LONG, "Ready nodes and DNS", || {
+        let nodes = kubernetes::nodes(first)?;
+        ensure!(
+            nodes.iter().filter(|it| it.1).count() == HOSTS.len(),
+            "{nodes:?}"
+        );
+        let name = "kubernetes.default.svc.cluster.local";
+        first
+            .ok([
+                "timeout",
+                "1",
+                BUSYBOX,
+                "nslookup",
+                "-type=a",
+                name,
+                "10.96.0.10",
+            ])
+            .map(Some)
+    })?;
+    Ok(Figure {
+        method,
+        installed: seconds(installed - begun),
+        commands: seconds(commands),
+        usable: seconds(begun.elapsed()),
+        cpu: busy_seconds()? - busy,
+    })
+}
+
+fn busy_seconds() -> Result<f64> {
+    const TICKS_PER_SECOND: f64 = 100.0;
+    let stat = std::fs::read_to_string("/proc/stat")?;
+    let ticks = Vec::from_iter(
+        stat.split_whitespace()
+            .skip(1)
+            .map_while(|it| it.parse::<f64>().ok()),
+    );
+    let [user, nice, system, _idle, _iowait, irq, softirq] =
+        ticks.first_chunk().context("cannot read /proc/stat")?;
+    Ok((user + nice + system + irq + softirq) / TICKS_PER_SECOND)
+}
