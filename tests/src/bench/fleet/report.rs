@@ -1,6 +1,6 @@
 //! The results, as a table and as JSON.
 
-use super::figures::{Figure, Target};
+use super::figures::Figure;
 use super::samples::Latency;
 use anyhow::Result;
 use serde_json::{Value, json};
@@ -36,7 +36,7 @@ pub enum Measured {
 }
 
 impl Measured {
-    /// The value that is compared with the targets. Times are in milliseconds.
+    /// The value that is compared with a peer's. Times are in milliseconds.
     fn decisive(self) -> f64 {
         match self {
             Measured::One(value) => value,
@@ -125,15 +125,6 @@ impl Report {
         &mut self.lines[at]
     }
 
-    /// Targets apply only to the largest fleet.
-    fn targets(&self, line: &Line) -> &'static [Target] {
-        let larger = |it: &Line| it.figure.key == line.figure.key && it.agents > line.agents;
-        match self.lines.iter().any(larger) {
-            true => &[],
-            false => line.figure.targets,
-        }
-    }
-
     pub fn one(
         &mut self,
         figure: &'static Figure,
@@ -171,7 +162,7 @@ impl Report {
             "benchmark": "a fleet of agents",
             "cores": std::thread::available_parallelism().map_or(0, usize::from),
             "versions": versions,
-            "figures": self.lines.iter().map(|line| line.document(self.targets(line))).collect::<Vec<_>>(),
+            "figures": self.lines.iter().map(Line::document).collect::<Vec<_>>(),
         })
     }
 }
@@ -186,38 +177,12 @@ impl Line {
         Some(self.of(Subject::Quorate)?.decisive() / self.of(subject)?.decisive())
     }
 
-    /// None if the target needs a peer that was not measured.
-    fn met(&self, target: Target) -> Option<bool> {
-        let ours = self.of(Subject::Quorate)?.decisive();
-        match target {
-            Target::AtMost(most) => Some(ours <= most),
-            Target::AtLeast(least) => Some(ours >= least),
-            Target::OfEtcd(most) => Some(self.ratio(Subject::Etcd)? <= most),
-            Target::OfNats(most) => Some(self.ratio(Subject::Nats)? <= most),
-        }
-    }
-
-    fn judged(&self, targets: &[Target]) -> String {
-        let targets = targets.iter().map(|target| {
-            let met = match self.met(*target) {
-                Some(true) => "",
-                Some(false) => " MISSED",
-                None => " ?",
-            };
-            format!("{target}{met}")
-        });
-        targets.collect::<Vec<_>>().join(", ")
-    }
-
-    fn document(&self, targets: &[Target]) -> Value {
+    fn document(&self) -> Value {
         let measured: BTreeMap<String, Value> = self
             .measured
             .iter()
             .map(|(subject, it)| (subject.to_string(), it.document()))
             .collect();
-        let targets = targets.iter();
-        let targets =
-            targets.map(|target| json!({"aim": target.to_string(), "met": self.met(*target)}));
         json!({
             "figure": self.figure.key,
             "what": self.figure.what,
@@ -226,19 +191,7 @@ impl Line {
             "measured": measured,
             "ratio_to_etcd": self.ratio(Subject::Etcd).map(rounded),
             "ratio_to_nats": self.ratio(Subject::Nats).map(rounded),
-            "aims": targets.collect::<Vec<_>>(),
         })
-    }
-}
-
-impl fmt::Display for Target {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Target::AtMost(most) => write!(f, "<= {most}"),
-            Target::AtLeast(least) => write!(f, ">= {least}"),
-            Target::OfEtcd(most) => write!(f, "<= {most} of etcd"),
-            Target::OfNats(most) => write!(f, "<= {most} of nats"),
-        }
     }
 }
 
@@ -252,7 +205,7 @@ impl fmt::Display for Report {
         for subject in Subject::ALL {
             write!(f, "{subject:>22}")?;
         }
-        writeln!(f, "{:>9}{:>9}  aim", "to etcd", "to nats")?;
+        writeln!(f, "{:>9}{:>9}", "to etcd", "to nats")?;
         for line in &self.lines {
             let what = format!("{}, {}", line.figure.what, line.figure.unit);
             write!(f, "{what:<58}{:>7}", line.agents)?;
@@ -264,7 +217,7 @@ impl fmt::Display for Report {
                 let ratio = line.ratio(subject).map_or("-".to_owned(), short);
                 write!(f, "{ratio:>9}")?;
             }
-            writeln!(f, "  {}", line.judged(self.targets(line)))?;
+            writeln!(f)?;
         }
         Ok(())
     }
@@ -293,7 +246,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn aims_and_ratios() {
+    fn ratios_are_to_the_measured_peers() {
         let folder = tempfile::tempdir().unwrap();
         let mut report = Report::new(folder.path().join("fleet.json"));
         for (subject, value) in [(Subject::Quorate, 30.0), (Subject::Etcd, 100.0)] {
@@ -304,18 +257,11 @@ mod tests {
         let line = &document["figures"][0];
         assert_eq!(line["ratio_to_etcd"], 0.3);
         assert_eq!(line["measured"]["etcd"], 100.0);
-        let met: Vec<&Value> = (0..3).map(|at| &line["aims"][at]["met"]).collect();
-        assert_eq!(met, [&json!(true), &json!(true), &Value::Null]);
-        report
-            .one(&figures::MEMORY, 10, Subject::Nats, 31.0)
-            .unwrap();
-        let shown = report.to_string();
-        assert!(shown.contains("<= 0.85 of nats MISSED"), "{shown}");
-        assert!(!shown.contains('?'), "{shown}");
+        assert_eq!(line["ratio_to_nats"], Value::Null);
     }
 
     #[test]
-    fn the_largest_fleet_is_judged_and_comes_last() {
+    fn the_largest_fleet_comes_last() {
         let folder = tempfile::tempdir().unwrap();
         let mut report = Report::new(folder.path().join("fleet.json"));
         for (agents, memory) in [(100, 10.0), (10, 900.0)] {
@@ -329,12 +275,10 @@ mod tests {
             .unwrap();
         let agents: Vec<usize> = report.lines.iter().map(|line| line.agents).collect();
         assert_eq!(agents, [10, 100, 10]);
-        let shown = report.to_string();
-        assert!(!shown.contains("MISSED"), "{shown}");
     }
 
     #[test]
-    fn latencies_are_judged_by_their_99th_percentile() {
+    fn latencies_are_shown_as_percentiles() {
         let folder = tempfile::tempdir().unwrap();
         let mut report = Report::new(folder.path().join("fleet.json"));
         let mut samples = vec![std::time::Duration::from_millis(1); 200];
@@ -344,6 +288,5 @@ mod tests {
             .unwrap();
         let shown = report.to_string();
         assert!(shown.contains("1.00 / 1.00 / 50.0"), "{shown}");
-        assert!(!shown.contains("MISSED"), "{shown}");
     }
 }
