@@ -1,7 +1,6 @@
 //! Downloads artifacts from the coordinator. A download resumes where it stopped, and is used only if its digest matches.
 //!
-//! The cache holds `<hex>/data` (complete and verified), `<hex>/data.part`, and `<hex>/files/<name>` (a link, for tools that need the
-//! name).
+//! The cache holds `<hex>/data`, and `<hex>/files/<name>`, a link for tools that need the name, which is made once the data is verified.
 
 pub mod cache;
 
@@ -10,7 +9,7 @@ use super::failure::Failure;
 use crate::context::Artifacts;
 use crate::paths::Paths;
 use crate::state::identity::AgentIdentity;
-use cache::{CacheEntry, Digest};
+use cache::{CacheEntry, Digest, Download};
 use quorate_proto::v1::agent_client::AgentClient;
 use quorate_proto::v1::{ArtifactRef, FetchArtifactRequest, Problem};
 use std::error::Error;
@@ -18,7 +17,6 @@ use std::future::Future;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::time::Duration;
-use tokio::io::AsyncWriteExt;
 use tonic::transport::Channel;
 
 /// The most consecutive attempts that may fail without receiving any data.
@@ -57,9 +55,7 @@ impl ArtifactClient {
         let entry = CacheEntry::open(&self.paths.artifacts(), &digest)?;
         // Orders in this process and in units share the lock. The second order finds the file complete.
         let _lock = entry.lock().await?;
-        if !entry.is_complete(artifact.size)? {
-            self.download(artifact, &digest, &entry).await?;
-        }
+        self.download(artifact, &digest, &entry).await?;
         entry.link_as(&artifact.name)
     }
 
@@ -70,15 +66,19 @@ impl ArtifactClient {
         entry: &CacheEntry,
     ) -> Result<(), Problem> {
         for _ in 0..MAX_DOWNLOADS {
-            self.receive(artifact, entry).await?;
-            if entry.digest_of_part().await? == *digest {
-                return entry.complete();
+            let mut download = entry.resume().await?;
+            let is_whole = artifact.size > 0 && download.size >= artifact.size;
+            if !is_whole && download.digest() != *digest {
+                self.receive(artifact, entry, &mut download).await?;
+            }
+            if download.digest() == *digest {
+                return Ok(());
             }
             tracing::warn!(
                 artifact = artifact.name,
                 "discarding a download with the wrong digest"
             );
-            entry.discard_part()?;
+            entry.discard()?;
         }
         Err(Problem::new(
             "artifact-digest",
@@ -89,15 +89,23 @@ impl ArtifactClient {
         .next("add the artifact to the coordinator again"))
     }
 
-    async fn receive(&self, artifact: &ArtifactRef, entry: &CacheEntry) -> Result<(), Problem> {
+    async fn receive(
+        &self,
+        artifact: &ArtifactRef,
+        entry: &CacheEntry,
+        download: &mut Download,
+    ) -> Result<(), Problem> {
         let mut stalled = 0;
         let mut connection = None;
         loop {
-            let before = entry.part_size(artifact.size)?;
+            let before = download.size;
             if artifact.size > 0 && before == artifact.size {
                 return Ok(());
             }
-            let broken = match self.stream(artifact, entry, before, &mut connection).await {
+            let broken = match self
+                .stream(artifact, entry, download, &mut connection)
+                .await
+            {
                 Ok(()) => return Ok(()),
                 Err(StreamError::Permanent(problem)) => return Err(problem),
                 Err(StreamError::Transient(problem)) => problem,
@@ -112,7 +120,7 @@ impl ArtifactClient {
                 }
             };
             connection = None;
-            let progressed = entry.part_size(artifact.size)? > before;
+            let progressed = download.size > before;
             stalled = if progressed { 0 } else { stalled + 1 };
             if stalled >= MAX_STALLED {
                 return Err(broken);
@@ -126,7 +134,7 @@ impl ArtifactClient {
         &self,
         artifact: &ArtifactRef,
         entry: &CacheEntry,
-        offset: u64,
+        download: &mut Download,
         connection: &mut Option<(String, Channel)>,
     ) -> Result<(), StreamError> {
         if connection.is_none() {
@@ -137,33 +145,27 @@ impl ArtifactClient {
         };
         let request = FetchArtifactRequest {
             digest: artifact.digest.clone(),
-            offset,
+            offset: download.size,
         };
         let mut client = AgentClient::new(channel);
         let mut chunks = with_timeout(&endpoint, client.fetch_artifact(request))
             .await?
             .into_inner();
-        let mut file = entry.append().await.map_err(StreamError::Permanent)?;
         let limit = if artifact.size > 0 {
             artifact.size
         } else {
             MAX_SIZE
         };
-        let mut size = offset;
         while let Some(chunk) = with_timeout(&endpoint, chunks.message()).await? {
-            size += chunk.data.len() as u64;
-            if size > limit {
+            if download.size + chunk.data.len() as u64 > limit {
                 return Err(StreamError::Permanent(too_long(artifact, limit)));
             }
             entry
-                .map_io_error(file.write_all(&chunk.data).await)
-                .map_err(StreamError::Permanent)?;
-            entry
-                .map_io_error(file.flush().await)
+                .map_io_error(download.append(chunk.data).await)
                 .map_err(StreamError::Permanent)?;
         }
-        if artifact.size > 0 && size < artifact.size {
-            return Err(StreamError::Transient(too_short(artifact, size)));
+        if download.size < artifact.size {
+            return Err(StreamError::Transient(too_short(artifact, download.size)));
         }
         Ok(())
     }

@@ -4,13 +4,16 @@ use crate::host::files;
 use nix::fcntl::{Flock, FlockArg};
 use quorate_proto::token::is_pin;
 use quorate_proto::v1::Problem;
+use sha2::{Digest as _, Sha256};
 use std::fs::{self, File};
-use std::io::{self, ErrorKind};
+use std::io::{self, BufReader, ErrorKind, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// The longest file name, safely below the limit of file systems.
 const MAX_NAME: usize = 200;
+const READ_BYTES: usize = 256 * 1024;
 
 /// A validated SHA-256 digest that is safe to use as a directory name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,66 +45,29 @@ impl CacheEntry {
     /// Excludes all other downloads of this digest on this machine.
     pub async fn lock(&self) -> Result<Flock<File>, Problem> {
         let path = self.folder.join("lock");
-        let locked = tokio::task::spawn_blocking(move || {
+        let locked = blocking(move || {
             let file = File::options().create(true).append(true).open(&path)?;
             Flock::lock(file, FlockArg::LockExclusive).map_err(|(_, errno)| io::Error::from(errno))
-        })
-        .await
-        .map_err(io::Error::other)
-        .and_then(|locked| locked);
-        self.map_io_error(locked)
+        });
+        self.map_io_error(locked.await)
     }
 
-    /// The file gets its final name only after its digest is verified, so checking the size is enough.
-    pub fn is_complete(&self, size: u64) -> Result<bool, Problem> {
-        match size_of(&self.data())? {
-            Some(found) if size == 0 || found == size => Ok(true),
-            Some(_) => {
-                files::remove(&self.data())?;
-                Ok(false)
-            }
-            None => Ok(false),
-        }
+    /// Opens the download, and hashes what an earlier attempt has left.
+    pub async fn resume(&self) -> Result<Download, Problem> {
+        let path = self.data();
+        let opened = blocking(move || {
+            let mut options = File::options();
+            let file = options.read(true).append(true).create(true).open(path)?;
+            let mut hash = Sha256::new();
+            let size = io::copy(&mut BufReader::with_capacity(READ_BYTES, &file), &mut hash)?;
+            let file = Arc::new(file);
+            Ok(Download { file, hash, size })
+        });
+        self.map_io_error(opened.await)
     }
 
-    /// Returns the size of the partial download. Discards it if it is larger than the artifact.
-    pub fn part_size(&self, size: u64) -> Result<u64, Problem> {
-        let found = size_of(&self.part())?.unwrap_or(0);
-        if size > 0 && found > size {
-            self.discard_part()?;
-            return Ok(0);
-        }
-        Ok(found)
-    }
-
-    pub async fn append(&self) -> Result<tokio::fs::File, Problem> {
-        let opened = tokio::fs::OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(self.part())
-            .await;
-        self.map_io_error(opened)
-    }
-
-    pub async fn digest_of_part(&self) -> Result<Digest, Problem> {
-        let part = self.part();
-        let hashed = tokio::task::spawn_blocking(move || hash(&part))
-            .await
-            .map_err(io::Error::other)
-            .and_then(|hashed| hashed);
-        self.map_io_error(hashed)
-    }
-
-    pub fn discard_part(&self) -> Result<(), Problem> {
-        files::remove(&self.part())
-    }
-
-    pub fn complete(&self) -> Result<(), Problem> {
-        let moved = File::open(self.part())
-            .and_then(|part| part.sync_all())
-            .and_then(|()| fs::rename(self.part(), self.data()))
-            .and_then(|()| File::open(&self.folder)?.sync_all());
-        self.map_io_error(moved)
+    pub fn discard(&self) -> Result<(), Problem> {
+        files::remove(&self.data())
     }
 
     /// Links the verified file under the artifact's name, and returns that path.
@@ -150,29 +116,33 @@ impl CacheEntry {
     fn data(&self) -> PathBuf {
         self.folder.join("data")
     }
+}
 
-    fn part(&self) -> PathBuf {
-        self.folder.join("data.part")
+/// The part of an artifact that is on disk, with its digest so far. It is never synced: it is hashed again before any later use, and is
+/// usually deleted before the kernel has written it.
+pub struct Download {
+    file: Arc<File>,
+    hash: Sha256,
+    pub size: u64,
+}
+
+impl Download {
+    pub async fn append(&mut self, data: Vec<u8>) -> io::Result<()> {
+        self.hash.update(&data);
+        self.size += data.len() as u64;
+        let file = Arc::clone(&self.file);
+        blocking(move || file.as_ref().write_all(&data)).await
+    }
+
+    pub fn digest(&self) -> Digest {
+        Digest(hex::encode(self.hash.clone().finalize()))
     }
 }
 
-fn size_of(path: &Path) -> Result<Option<u64>, Problem> {
-    match fs::metadata(path) {
-        Ok(meta) => Ok(Some(meta.len())),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => {
-            Err(Problem::new("artifact-store", error.to_string()).at(path.display().to_string()))
-        }
-    }
-}
-
-fn hash(path: &Path) -> io::Result<Digest> {
-    let digest = match File::open(path) {
-        // No file is written for an empty artifact.
-        Err(error) if error.kind() == ErrorKind::NotFound => files::sha256(io::empty()),
-        opened => files::sha256(opened?),
-    };
-    digest.map(Digest)
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    tokio::task::spawn_blocking(work).await?
 }
 
 /// Allows letters, digits and the punctuation of Debian file names. Rejects paths, hidden files and names that look like options.

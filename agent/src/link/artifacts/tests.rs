@@ -122,7 +122,17 @@ async fn a_repeated_digest_mismatch_fails_and_leaves_no_file() {
     assert_eq!(fixture.offsets().len(), 2);
     let hex = wanted.digest.trim_start_matches("sha256:");
     let folder = fixture.artifacts.paths.artifacts().join(hex);
-    assert!(!folder.join("data").exists() && !folder.join("data.part").exists());
+    assert!(!folder.join("data").exists());
+}
+
+#[tokio::test]
+async fn a_cached_file_that_a_power_cut_has_damaged_is_downloaded_again() {
+    let fixture = fixture(|from, _| chunks(&content()[from..])).await;
+    let file = fixture.fetch().await.expect("fetched");
+    fs::write(&file, vec![0; content().len()]).expect("written");
+    let file = fixture.fetch().await.expect("fetched");
+    assert_eq!(fs::read(file).expect("read"), content());
+    assert_eq!(fixture.offsets(), [0, 0]);
 }
 
 #[tokio::test]
