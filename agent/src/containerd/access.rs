@@ -1,10 +1,12 @@
 //! Turns the cluster file's proxy and registries into containerd's files and settings.
 
-use super::config::{Generation, HostConfig};
+use super::config::{Generation, HostConfig, without_passwords};
 use super::config_versions::{CRI_V1, IMAGES_V2};
 use super::toml_tables::set;
+use super::{CONFIG, host_config};
+use crate::host::files;
 use crate::paths::Paths;
-use quorate_proto::v1::{NetworkAccess, Proxy, Registry};
+use quorate_proto::v1::{NetworkAccess, Problem, Proxy, Registry};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use toml_edit::{DocumentMut, Table, Value};
@@ -15,6 +17,9 @@ const HOSTS_REGISTRIES: &str = "/etc/containerd/certs.d";
 const DROP_IN: &str = "/etc/systemd/system/containerd.service.d/quorate-proxy.conf";
 /// Every user can read a unit's own variables, so a password needs a file.
 const ENVIRONMENT: &str = "/etc/containerd/quorate-proxy.env";
+
+/// Marks the files in [`REGISTRIES`] that may be replaced or deleted. PEM allows text before a certificate.
+const HEADER: &str = "# Written by quorate.\n";
 
 /// apt reads the names in lower case, and containerd prefers them in upper case.
 pub fn proxy_variables(proxy: &Proxy) -> Vec<(String, String)> {
@@ -43,7 +48,7 @@ pub fn files(paths: &Paths, access: &NetworkAccess) -> BTreeMap<PathBuf, String>
         files.insert(paths.at(ENVIRONMENT), lines.collect());
         files.insert(
             paths.at(DROP_IN),
-            format!("# Written by quorate.\n[Service]\nEnvironmentFile=-{ENVIRONMENT}\n"),
+            format!("{HEADER}[Service]\nEnvironmentFile=-{ENVIRONMENT}\n"),
         );
     }
     // A name that could leave the directory is never sent.
@@ -53,9 +58,12 @@ pub fn files(paths: &Paths, access: &NetworkAccess) -> BTreeMap<PathBuf, String>
         .filter(|(host, _)| !host.contains('/') && !host.starts_with('.'))
     {
         let folder = paths.at(REGISTRIES).join(host);
-        files.extend(
-            (!registry.ca_pem.is_empty()).then(|| (folder.join("ca.crt"), registry.ca_pem.clone())),
-        );
+        files.extend((!registry.ca_pem.is_empty()).then(|| {
+            (
+                folder.join("ca.crt"),
+                format!("{HEADER}{}", registry.ca_pem),
+            )
+        }));
         files.extend((!registry.mirrors.is_empty()).then(|| {
             (
                 folder.join("hosts.toml"),
@@ -74,9 +82,23 @@ pub fn existing_files(paths: &Paths) -> Vec<PathBuf> {
         .flatten();
     let files = folders.flat_map(|it| ["ca.crt", "hosts.toml"].map(|name| it.path().join(name)));
     files
+        .filter(|it| std::fs::read_to_string(it).is_ok_and(|it| it.starts_with(HEADER)))
         .chain([DROP_IN, ENVIRONMENT].map(|it| paths.at(it)))
         .filter(|it| it.exists())
         .collect()
+}
+
+/// Removes the cluster's passwords from a node that leaves it. containerd forgets them when it next starts.
+pub fn remove_passwords(paths: &Paths) -> Result<(), Problem> {
+    for file in [DROP_IN, ENVIRONMENT] {
+        files::remove(&paths.at(file))?;
+    }
+    let config = paths.at(CONFIG);
+    let current = files::read_optional(&config)?.unwrap_or_default();
+    match without_passwords(&current, &host_config::load(paths).unwrap_or_default()) {
+        Some(text) => files::write_like(&config, &config, text.as_bytes()),
+        None => Ok(()),
+    }
 }
 
 /// Only the proxy's URL can hold a password.
@@ -101,7 +123,7 @@ fn hosts_toml(access: &NetworkAccess, host: &str, registry: &Registry) -> String
         false => String::new(),
     };
     // containerd 1.6 fails on a file that has no line before its first table.
-    let mut text = format!("# Written by quorate.\n{}", ca(host));
+    let mut text = format!("{HEADER}{}", ca(host));
     for mirror in &registry.mirrors {
         let (scheme, rest) = mirror.split_once("://").unwrap_or(("https", mirror));
         let (server, path) = rest.split_once('/').unwrap_or((rest, ""));
@@ -217,6 +239,16 @@ mod tests {
             Some("/etc/containerd/quorate-certs.d/m:5000/ca.crt")
         );
         assert!(hosts["host"]["http://plain/v2"].get("ca").is_none());
-        assert_eq!(files[1], "PEM");
+        assert_eq!(files[1], format!("{HEADER}PEM"));
+    }
+
+    #[test]
+    fn a_users_file_is_not_among_the_existing_ones() {
+        let (_folder, paths) = crate::testing::temp_root::temp_paths();
+        let folder = paths.at(REGISTRIES).join("m:5000");
+        std::fs::create_dir_all(&folder).unwrap();
+        std::fs::write(folder.join("ca.crt"), "PEM").unwrap();
+        std::fs::write(folder.join("hosts.toml"), HEADER).unwrap();
+        assert_eq!(existing_files(&paths), [folder.join("hosts.toml")]);
     }
 }

@@ -4,7 +4,7 @@
 use super::config_versions::{
     CRI_V1, IMAGES_V2, PLUGIN_LISTS, RUNTIME_V2, convert, names_below, version,
 };
-use super::toml_tables::{leaves, merge, set, strings, take};
+use super::toml_tables::{get, leaves, merge, merge_at, set, strings, take};
 use crate::host::version::parse_version;
 use quorate_proto::v1::Problem;
 use sha2::{Digest, Sha256};
@@ -245,8 +245,28 @@ pub fn render(
         let patterns: Array = patterns.chain(strings(&above, &["imports"])).collect();
         set(&mut file, &["imports"], patterns);
     }
+    Ok(with_header(file))
+}
+
+fn with_header(file: Table) -> String {
     let body = DocumentMut::from(file).to_string();
-    Ok(format!("{HEADER}{}\n{body}", digest(&body)))
+    format!("{HEADER}{}\n{body}", digest(&body))
+}
+
+/// A generated file with only the host's own registry credentials. `None` if it has no others, or is not quorate's.
+pub fn without_passwords(content: &[u8], host: &HostConfig) -> Option<String> {
+    let text = std::str::from_utf8(content).ok();
+    let (_, body) = text.filter(|_| is_generated(content))?.split_once('\n')?;
+    let mut file = body.parse::<DocumentMut>().ok()?.into_table();
+    let (before, own) = (leaves(&file), host.flatten(&host.imports, version(&file)));
+    for plugin in [CRI_V1, IMAGES_V2] {
+        let configs = ["plugins", plugin, "registry", "configs"];
+        take(&mut file, &configs);
+        if let Some(own) = get(&own, &configs) {
+            merge_at(&mut file, &configs, own.clone());
+        }
+    }
+    (leaves(&file) != before).then(|| with_header(file))
 }
 
 /// Whether containerd can import this file over the complete configuration without changing it.

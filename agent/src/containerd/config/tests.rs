@@ -161,3 +161,32 @@ fn mirrors_turn_the_default_config_path_off() {
         assert_eq!(text.contains("config_path = \"\""), expected, "{text}");
     }
 }
+
+#[test]
+fn only_the_clusters_passwords_are_removed() {
+    let auth = |host: &str, password: &str| {
+        format!("[plugins.{CRI_V1:?}.registry.configs.{host}.auth]\npassword = {password:?}\n")
+    };
+    let main = format!("version = 2\n{}", auth("own", "kept"));
+    let host = HostConfig {
+        main: main.parse::<DocumentMut>().unwrap().into_table(),
+        ..HostConfig::default()
+    };
+    let settings = Settings {
+        generation: Generation::One,
+        systemd_cgroup: true,
+        sandbox_image: String::new(),
+        restrict_oom_score_adj: false,
+    };
+    let drop_ins = BTreeMap::from([(String::new(), auth("clusters", "secret"))]);
+    let before = render(&settings, &host, &drop_ins).unwrap();
+    let after = without_passwords(before.as_bytes(), &host).unwrap();
+    assert!(
+        after.contains("kept") && !after.contains("secret"),
+        "{after}"
+    );
+    assert!(is_generated(after.as_bytes()));
+    assert_eq!(without_passwords(after.as_bytes(), &host), None);
+    let edited = format!("{before}# edited\n");
+    assert_eq!(without_passwords(edited.as_bytes(), &host), None);
+}

@@ -27,6 +27,7 @@ const MAX_CONCURRENT: usize = 2;
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(600);
 /// The kubelet's garbage collection skips images with this label, from containerd 1.6.22 and 1.7.3.
 const PINNED: &str = "io.cri-containerd.pinned=pinned";
+const UNPINNED: &str = "io.cri-containerd.pinned=";
 
 /// What was imported on this node, by tag.
 type Imports = BTreeMap<String, Imported>;
@@ -149,6 +150,11 @@ pub async fn ensure_imported(
         }
         let archive = archive.clone();
         imports.insert(tag.clone(), Imported { archive, digest });
+    }
+    // The kubelet may collect the images of an archive that has left the artifacts.
+    let is_removed = |tag: &&String| !imports.contains_key(*tag) && after.contains_key(*tag);
+    for tag in recorded.keys().filter(is_removed) {
+        ctr(&["images", "label", tag, UNPINNED]).ok().await?;
     }
     backoff::reset(context, &replaced).await?;
     if imports == recorded {

@@ -1,6 +1,7 @@
 //! Removes Kubernetes and the cluster's markers from this node. Its etcd member must already have been removed from the cluster.
 
 use super::cleanup;
+use crate::containerd::access;
 use crate::context::{Context, Done, Outcome};
 use crate::host::service;
 use crate::kubeadm::{kubelet, ownership};
@@ -13,6 +14,7 @@ pub async fn run(context: &Context, action: &Reset) -> Done {
         action.reason
     ));
     cleanup::run(context).await?;
+    access::remove_passwords(&context.paths)?;
     // Without its configuration, the kubelet would restart in a loop after the next boot.
     if service::property(kubelet::UNIT, "UnitFileState")
         .await
