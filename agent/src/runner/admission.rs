@@ -6,6 +6,7 @@ use crate::state::fence::Fence;
 use crate::state::journal::{Entry, State};
 use crate::state::order_id::is_order_id;
 use quorate_proto::v1::{Order, OrderResult, Problem};
+use serde_json::{Value, json};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Decision {
@@ -47,10 +48,27 @@ pub fn decide(entry: Option<&Entry>, order: &Order, fence: &Fence) -> Decision {
 
 /// Ignores the epoch, because a restarted coordinator redelivers orders under its new epoch.
 fn is_same(known: &Order, delivered: &Order) -> bool {
-    known.generation == delivered.generation
-        && known.cluster == delivered.cluster
-        && known.node == delivered.node
-        && known.action == delivered.action
+    let content = |it: &Order| json!([it.cluster, it.node, it.action]);
+    known.generation == delivered.generation && is_part_of(&content(known), &content(delivered))
+}
+
+/// An agent that was upgraded while the order ran has journaled it without the fields that it did not know then.
+fn is_part_of(known: &Value, delivered: &Value) -> bool {
+    match (known, delivered) {
+        (Value::Object(known), Value::Object(delivered)) => known.iter().all(|(key, it)| {
+            delivered
+                .get(key)
+                .is_some_and(|other| is_part_of(it, other))
+        }),
+        (Value::Array(known), Value::Array(delivered)) if known.len() == delivered.len() => known
+            .iter()
+            .zip(delivered)
+            .all(|(it, other)| is_part_of(it, other)),
+        _ => {
+            known == delivered
+                || [Value::Null, json!(false), json!(0), json!(""), json!([])].contains(known)
+        }
+    }
 }
 
 fn reused(id: &str) -> Problem {
@@ -66,7 +84,9 @@ fn reused(id: &str) -> Problem {
 mod tests {
     use super::*;
     use quorate_proto::v1::order::Action;
-    use quorate_proto::v1::{Check, ClusterConfig, ExportJoinMaterial, OrderStatus, PromoteMember};
+    use quorate_proto::v1::{
+        Check, ClusterConfig, ExportJoinMaterial, Install, OrderStatus, PromoteMember,
+    };
     use std::collections::BTreeMap;
 
     const ID: &str = "01JD0000000000000000000001";
@@ -144,6 +164,14 @@ mod tests {
         let mut no_cluster = check(0, 5);
         no_cluster.cluster = None;
         let promote = order(Action::PromoteMember(PromoteMember::default()), 7, 5);
+        let install = |package: &str, packages_only| {
+            let action = Install {
+                packages: vec![package.to_owned()],
+                packages_only,
+                ..Install::default()
+            };
+            order(Action::Install(action), 7, 5)
+        };
         #[rustfmt::skip]
         let table: Vec<(&str, Option<Entry>, Order, &str)> = vec![
             ("new", None, check(7, 5), "start"),
@@ -165,6 +193,8 @@ mod tests {
             ("sealed, running", known(export(7, 5), running()), export(7, 5), "running"),
             ("sealed, old epoch", known(export(7, 4), finished()), export(7, 4), "stale-coordinator"),
             ("sealed, old revision", known(export(6, 5), finished()), export(6, 5), "stale-generation"),
+            ("journaled by an older agent", known(install("a", false), finished()), install("a", true), &recorded),
+            ("id reused, other content", known(install("a", true), finished()), install("b", true), "order-id-reused"),
             ("id reused", known(check(7, 5), finished()), promote, "order-id-reused"),
             ("id reused, revision", known(check(7, 5), running()), check(8, 5), "order-id-reused"),
         ];
