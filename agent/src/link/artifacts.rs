@@ -68,10 +68,10 @@ impl ArtifactClient {
         for _ in 0..MAX_DOWNLOADS {
             let mut download = entry.resume().await?;
             let is_whole = artifact.size > 0 && download.size >= artifact.size;
-            if !is_whole && download.digest() != *digest {
+            if !is_whole && !download.matches(digest) {
                 self.receive(artifact, entry, &mut download).await?;
             }
-            if download.digest() == *digest {
+            if download.matches(digest) {
                 return Ok(());
             }
             tracing::warn!(

@@ -179,7 +179,7 @@ fn only_the_clusters_passwords_are_removed() {
         restrict_oom_score_adj: false,
     };
     let drop_ins = BTreeMap::from([(String::new(), auth("clusters", "secret"))]);
-    let before = render(&settings, &host, &drop_ins).unwrap();
+    let before = super::render(&settings, &host, &drop_ins).unwrap();
     let after = without_passwords(before.as_bytes(), &host).unwrap();
     assert!(
         after.contains("kept") && !after.contains("secret"),

@@ -134,8 +134,10 @@ impl Download {
         blocking(move || file.as_ref().write_all(&data)).await
     }
 
-    pub fn digest(&self) -> Digest {
-        Digest(hex::encode(self.hash.clone().finalize()))
+    /// The length is checked too, because the last write of a cancelled download may have arrived late.
+    pub fn matches(&self, digest: &Digest) -> bool {
+        self.file.metadata().is_ok_and(|it| it.len() == self.size)
+            && hex::encode(self.hash.clone().finalize()) == digest.0
     }
 }
 
