@@ -29,6 +29,7 @@ pub struct Options {
 struct Sample {
     at: Duration,
     usage: Usage,
+    compactions: usize,
 }
 
 pub fn run(options: &Options) -> Result<()> {
@@ -52,13 +53,22 @@ pub fn run(options: &Options) -> Result<()> {
             let (minutes, mib, files) = (at.as_secs() / 60, usage.resident / MIB, usage.files);
             println!("{minutes:>3} min: {mib} MiB, {files} open files; {churn}");
         }
-        samples.push(Sample { at, usage });
+        let compactions = churn.compactions();
+        samples.push(Sample {
+            at,
+            usage,
+            compactions,
+        });
     }
     evaluate(&samples, time, &out)
 }
 
 fn evaluate(samples: &[Sample], time: Duration, out: &Path) -> Result<()> {
-    let warm = samples.iter().filter(|it| it.at >= time.mul_f64(WARM_UP));
+    // Memory rises when compactions begin and then stays within a band, so samples from before and after are not compared.
+    let has_compacted = samples.iter().any(|it| it.compactions > 0);
+    let is_warm =
+        |it: &&Sample| it.at >= time.mul_f64(WARM_UP) && (it.compactions > 0) == has_compacted;
+    let warm = samples.iter().filter(is_warm);
     let warm: Vec<&Sample> = warm.collect();
     let of = |part: fn(&Usage) -> f64| {
         let row: Vec<f64> = warm.iter().map(|it| part(&it.usage)).collect();
@@ -68,12 +78,19 @@ fn evaluate(samples: &[Sample], time: Duration, out: &Path) -> Result<()> {
     let files = of(|it| it.files as f64)?;
     println!("MiB of memory: {memory}\nopen files: {files}");
     let rows = samples.iter();
-    let rows = rows.map(|it| json!([it.at.as_secs(), it.usage.resident, it.usage.files]));
+    let rows = rows.map(|it| {
+        json!([
+            it.at.as_secs(),
+            it.usage.resident,
+            it.usage.files,
+            it.compactions
+        ])
+    });
     let document = json!({
         "benchmark": "soak",
         "memory_growth": memory.growth(),
         "files_growth": files.growth(),
-        "seconds_resident_files": rows.collect::<Vec<_>>(),
+        "seconds_resident_files_compactions": rows.collect::<Vec<_>>(),
     });
     super::write_json(out, &document)?;
     println!("as JSON: {}", out.display());

@@ -12,6 +12,7 @@ use std::fs::File;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
+use std::time::SystemTime;
 use zeroize::Zeroizing;
 
 pub struct Coordinator {
@@ -89,6 +90,11 @@ impl Coordinator {
 
     pub fn usage(&self) -> Result<Usage> {
         Usage::of(self.process.id())
+    }
+
+    /// When the store's database was created, which changes with each compaction.
+    pub fn database_created(&self) -> Result<SystemTime> {
+        Ok(self.folder.join("state/store/db").metadata()?.created()?)
     }
 
     fn context(&self) -> PathBuf {

@@ -6,9 +6,9 @@ use crate::loadgen::fleet::Node;
 use crate::loadgen::{Durations, Fleet, Usage};
 use anyhow::Result;
 use quorate::store::AUDIT_KEPT;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 /// One in this many agents is in the cluster.
 const JOINED: usize = 10;
@@ -33,6 +33,8 @@ pub struct Churn {
     dialed: Instant,
     passing: VecDeque<String>,
     turns: usize,
+    /// The creation times of the databases that the store has had.
+    databases: BTreeSet<SystemTime>,
 }
 
 impl Churn {
@@ -48,6 +50,7 @@ impl Churn {
             nodes,
             passing: VecDeque::new(),
             turns: 0,
+            databases: BTreeSet::new(),
         };
         churn.apply()?;
         churn.sign(AUDIT_KEPT)?;
@@ -58,7 +61,13 @@ impl Churn {
         self.fleet.coordinator.usage()
     }
 
+    pub fn compactions(&self) -> usize {
+        self.databases.len().saturating_sub(1)
+    }
+
     pub fn turn(&mut self) -> Result<()> {
+        let created = self.fleet.coordinator.database_created()?;
+        self.databases.insert(created);
         self.turns += 1;
         if self.dialed.elapsed() >= DIALED_FOR {
             self.fleet.dial_operator()?;
@@ -112,11 +121,12 @@ impl fmt::Display for Churn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} operations, {} orders, {} reconnects, {} enrollments",
+            "{} operations, {} orders, {} reconnects, {} enrollments, {} compactions",
             self.turns,
             self.turns * (SIGNED + 1),
             self.turns * self.nodes.len() / REDIALS,
-            self.turns / TRANSIENT
+            self.turns / TRANSIENT,
+            self.compactions()
         )
     }
 }
