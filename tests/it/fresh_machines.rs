@@ -2,6 +2,7 @@
 
 use crate::formation::says_nothing_to_do;
 use crate::kubernetes::{FORM, all_ready};
+use crate::removal::done;
 use anyhow::{Context, Result, ensure};
 use quorate_tests::kit;
 use quorate_tests::lab::{Host, Lab, eventually};
@@ -10,6 +11,7 @@ use quorate_tests::product::kubernetes::{self, kubectl};
 use quorate_tests::product::packages::packages;
 use quorate_tests::product::registry::{self, Registry};
 use quorate_tests::product::{Fleet, kubernetes_debs};
+use sha2::{Digest, Sha256};
 use std::time::{Duration, Instant};
 
 const CLUSTER: &str = "prod";
@@ -18,7 +20,7 @@ const SOON: Duration = Duration::from_secs(60);
 const CHART: &str = "apiVersion: v2\nname: app\nversion: 1.0.0\n";
 const TEMPLATE: &str = r#"apiVersion: apps/v1
 kind: Deployment
-metadata: {name: app}
+metadata: {name: {{ .Release.Name }} }
 spec:
   replicas: {{ .Values.replicas }}
   selector: {matchLabels: {app: app}}
@@ -26,30 +28,40 @@ spec:
     metadata: {labels: {app: app}}
     spec:
       terminationGracePeriodSeconds: 1
+      tolerations: [{key: node.kubernetes.io/unreachable, effect: NoExecute, tolerationSeconds: 1}]
       containers:
         - {name: app, image: "{{ .Values.image }}", command: [sleep, "9999"]}
 "#;
-const REVERSION: &str = r"cd /var/tmp; dpkg-deb --raw-extract agent.deb agent
-sed -i 's/^Version: .*/Version: 9.0.0/' agent/DEBIAN/control
-dpkg-deb -Znone --build agent newer.deb";
+const SETTINGS: &str = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: from-url}\n";
+/// The kubelets collect every image that is not in use, at this interval.
+const COLLECTION_PERIOD: Duration = Duration::from_secs(300);
+const COLLECT_ALL: &str =
+    "imageGCHighThresholdPercent: 1\n    imageGCLowThresholdPercent: 0\n    imageMinimumGCAge: 1s";
+/// Cuts the downloaded layers short, as an interruption does.
+const INTERRUPT: &str = "find /root/.cache/quorate/blobs -size +9M -exec truncate --size=5M {} +";
 
 type Step = fn(&Site) -> Result<()>;
 
-/// These do not depend on each other, so all of them run.
-const STEPS: [(&str, Step); 6] = [
+/// A failed step does not keep the later ones from running.
+const STEPS: [(&str, Step); 8] = [
     ("machines join by themselves", Site::machines_join),
     ("a later image reaches the nodes", Site::later_image),
     ("a deleted image comes back", Site::deleted_image),
     ("nodes pull through the proxy", Site::pull_through_proxy),
     ("a pending release is repaired", Site::pending_release),
-    ("agents are upgraded", Site::upgrade_agents),
+    ("a collected image comes back", Site::collected_image),
+    (
+        "a reset removes the passwords",
+        Site::reset_removes_passwords,
+    ),
+    ("the application survives", Site::application_survives),
 ];
 
 struct Site {
     fleet: Fleet,
     registry: Registry,
     kubernetes: AptSource,
-    _debian: AptSource,
+    debian: AptSource,
 }
 
 #[test]
@@ -62,6 +74,8 @@ fn pasted_lines_and_a_bundle_make_a_cluster() -> Result<()> {
     site.fleet.apply(&site.fleet.applied()?, FORM)?;
     all_ready(&site.fleet, &["n1", "w1"])?;
     site.runs_replicas("2")?;
+    let n1 = site.fleet.node("n1")?;
+    kubectl(n1, &["get", "configmap/from-url", "deployment/indexed-app"])?;
     let failed = STEPS.iter().filter_map(|(name, step)| {
         let (start, result) = (Instant::now(), step(&site));
         println!("{name}: {result:?} after {:.0?}", start.elapsed());
@@ -115,7 +129,7 @@ impl Site {
             fleet,
             registry,
             kubernetes,
-            _debian: debian,
+            debian,
         })
     }
 
@@ -145,8 +159,14 @@ impl Site {
             registry::PASSWORD,
             registry::CA,
         );
+        let url = self.debian.publish("settings.yaml", SETTINGS.as_bytes())?;
+        let sha256 = hex::encode(Sha256::digest(SETTINGS));
+        let repository = self.chart_repository()?;
         let chart = format!(
-            "    - {{chart: \"oci://{at}/charts/app\", version: 1.0.0, namespace: app, values: {{replicas: 2, image: \"lab.example/app:1\"}}}}\n    # - chart:"
+            "    - {{chart: \"oci://{at}/charts/app\", version: 1.0.0, namespace: app, values: {{replicas: 2, image: \"lab.example/app:1\"}}}}
+    - {{url: \"{url}\", sha256: {sha256}}}
+    - {{name: indexed-app, chart: app, repo: \"{repository}\", version: 1.0.0, values: {{replicas: 0, image: \"lab.example/app:1\"}}}}
+    # - chart:"
         );
         let text = self.fleet.applied()?.replacen("    # - chart:", &chart, 1);
         let mut text = text.replacen(
@@ -154,6 +174,7 @@ impl Site {
             &format!("\n{}", kubernetes::lab_settings()),
             1,
         );
+        text = text.replacen("imageGCHighThresholdPercent: 100", COLLECT_ALL, 1);
         text += &format!(
             "proxy: {{https: \"{}\"}}
 registries:
@@ -166,15 +187,40 @@ registries:
         self.fleet.write_file("cluster.yaml", &text).map(drop)
     }
 
+    /// Publishes the chart with the index that Helm writes, and returns the repository's URL.
+    fn chart_repository(&self) -> Result<&str> {
+        let co = &self.fleet.coordinator;
+        co.ok(["helm", "repo", "index", "/root"])?;
+        for name in ["index.yaml", "app-1.0.0.tgz"] {
+            self.debian
+                .publish(name, &co.read(&format!("/root/{name}"))?)?;
+        }
+        Ok(&self.debian.uri)
+    }
+
     fn bring_bundle(&self) -> Result<()> {
-        let from = ["--kubernetes-repository", &self.kubernetes.uri];
-        self.succeeds(
-            &[
-                &["artifacts", "pull", "-f", FILE, "-o", "/root/bundle.tar"],
-                &from[..],
-            ]
-            .concat(),
-        )?;
+        let (co, from) = (
+            &self.fleet.coordinator,
+            ["--kubernetes-repository", &self.kubernetes.uri],
+        );
+        let pull = [
+            &["artifacts", "pull", "-f", FILE, "-o", "/root/bundle.tar"],
+            &from[..],
+        ]
+        .concat();
+        self.succeeds(&pull)?;
+        co.ok(["sh", "-ec", INTERRUPT])?;
+        self.succeeds(&pull)?;
+        co.ok([
+            "journalctl",
+            "--unit=docker-registry",
+            "--grep=http.response.status=206",
+        ])?;
+        // From here on, only the bundle has the add-ons.
+        for name in ["settings.yaml", "index.yaml", "app-1.0.0.tgz"] {
+            self.debian.publish(name, b"")?;
+        }
+        co.ok(["rm", "-r", "/root/.cache/quorate"])?;
         self.succeeds(&["artifacts", "add", "/root/bundle.tar"])
     }
 
@@ -234,6 +280,8 @@ registries:
             "\nkubernetes:\n  images: [\"lab.example/later:1\"]\n",
             1,
         );
+        self.debian.publish("settings.yaml", SETTINGS.as_bytes())?;
+        self.chart_repository()?;
         let file = self.fleet.write_file("later.yaml", &text)?;
         self.succeeds(&[
             "artifacts",
@@ -332,22 +380,46 @@ registries:
         self.runs_replicas("3")
     }
 
-    fn upgrade_agents(&self) -> Result<()> {
-        self.fleet.coordinator.ok(["sh", "-ec", REVERSION])?;
-        self.succeeds(&["artifacts", "add", "/var/tmp/newer.deb"])?;
-        self.succeeds(&["node", "upgrade-agent", "--batch-size", "2", "--yes"])?;
-        for node in &self.fleet.nodes {
-            let version = node.ok([
-                "dpkg-query",
-                "--show",
-                "--showformat=${Version}",
-                "quorate-agent",
-            ])?;
-            ensure!(version == "9.0.0", "{node} has {version}");
-            let program = node.ok(["sh", "-c", "readlink /proc/$(pidof -s quorate-agent)/exe"])?;
-            ensure!(!program.contains("deleted"), "{node} runs the old agent");
+    /// Debian 12's containerd cannot pin the pause image, so the kubelet takes it for unused.
+    fn collected_image(&self) -> Result<()> {
+        let node = self.fleet.node("w1")?;
+        for (unit, words) in [
+            ("kubelet", "Removing image to free bytes"),
+            ("quorate-agent", "restored an image.*pause"),
+        ] {
+            let grep = ["journalctl", "--quiet", "--unit", unit, "--grep", words];
+            let is_logged = || Ok(node.run(grep)?.success().then_some(()));
+            eventually(COLLECTION_PERIOD + SOON, words, is_logged)?;
         }
-        Ok(())
+        gets_image(node, &kubernetes::sandbox_image()?)
+    }
+
+    fn reset_removes_passwords(&self) -> Result<()> {
+        let search = ["grep", "-r", registry::PASSWORD, "/etc/containerd"];
+        let node = self.fleet.node("n3")?;
+        node.ok(search)?;
+        done(&self.fleet, &["remove", "n3"])?;
+        ensure!(node.run(search)?.status == 1, "the password is still there");
+        node.ok(["systemctl", "restart", "containerd"]).map(drop)
+    }
+
+    /// The coordinator's host has the registry, the proxy and the only copy of the artifacts.
+    fn application_survives(&self) -> Result<()> {
+        let n1 = self.fleet.node("n1")?;
+        let hosts = || {
+            let each = r#"--output=jsonpath={range .items[?(@.status.phase=="Running")]}{.spec.nodeName} {end}"#;
+            kubectl(n1, &["get", "--namespace=app", "pods", each])
+        };
+        let before = hosts()?;
+        ensure!(before.contains("w1"), "no pod is on w1: {before}");
+        self.fleet.coordinator.power_cut()?;
+        self.fleet.node("w1")?.power_cut()?;
+        eventually(2 * SOON, "all replicas to run elsewhere", || {
+            let now = hosts()?;
+            let elsewhere = now.split_whitespace().filter(|it| *it != "w1").count();
+            ensure!(elsewhere == before.split_whitespace().count(), "{now}");
+            Ok(Some(()))
+        })
     }
 }
 

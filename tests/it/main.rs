@@ -22,6 +22,7 @@ mod ipv6;
 mod kubernetes;
 mod lifecycle;
 mod load;
+mod many_machines;
 mod ordinary_machines;
 mod orphans;
 mod other_versions;

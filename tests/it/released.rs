@@ -51,8 +51,17 @@ fn a_cluster_of_an_earlier_release_goes_on() -> Result<()> {
     ensure_voters(n1, &["n1", "n2"])?;
     says_nothing_to_do(&fleet.apply(&grown, FORM)?)?;
 
-    for name in ["n1", "n2", "w2", "lb"] {
-        fleet.node(name)?.install_debs(&[&new.agent])?;
+    // The coordinator upgrades the agents of the cluster. w2 is in none yet.
+    fleet
+        .coordinator
+        .push(&new.agent, "/var/tmp/agent.deb", 0o644)?;
+    fleet.quorate(&["artifacts", "add", "/var/tmp/agent.deb"])?;
+    let upgraded = done(&fleet, &["upgrade-agent"])?;
+    println!("{}{}", upgraded.stdout, upgraded.stderr);
+    fleet.node("w2")?.install_debs(&[&new.agent])?;
+    let version = |host: &Host| host.ok(["quorate-agent", "--version"]);
+    for node in &fleet.nodes {
+        ensure!(version(node)? == version(w1)?, "{node} has the old agent");
     }
     fleet.wait_none_lost()?;
     fleet.wait_health(CLUSTER, "healthy", SOON)?;

@@ -44,7 +44,7 @@ pub struct AptSource {
     pub uri: String,
     /// The public key that it is signed with, armoured.
     pub key: String,
-    _folder: TempDir,
+    folder: TempDir,
 }
 
 impl AptSource {
@@ -94,6 +94,12 @@ impl AptSource {
         host.write("/etc/apt/sources.list", line, 0o644)
     }
 
+    /// Serves another file, and returns its URL. For a source with Debian's layout.
+    pub fn publish(&self, name: &str, content: &[u8]) -> Result<String> {
+        fs::write(self.folder.path().join("root").join(name), content)?;
+        Ok(format!("{}/{name}", self.uri))
+    }
+
     fn laid_out(lab: &Lab, debs: &Path, layout: &Layout) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let root = folder.path().join("root");
@@ -109,11 +115,7 @@ impl AptSource {
                 std::thread::spawn(move || answer(stream, &root));
             }
         });
-        Ok(AptSource {
-            uri,
-            key,
-            _folder: folder,
-        })
+        Ok(AptSource { uri, key, folder })
     }
 }
 
