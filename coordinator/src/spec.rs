@@ -1,7 +1,8 @@
 //! The cluster file, which describes the desired state of a cluster.
 //!
 //! [`file`] parses the YAML, [`resolve`] validates it and fills in defaults, and [`compare`] decides which changes `apply` accepts.
-//! [`export`] writes it again. The other modules each handle one section or kind of value.
+//! [`export`] writes it again, and [`import`] makes one from the files of other installers.
+//! The other modules each handle one section or kind of value.
 
 pub mod access;
 pub mod addon_subnets;
@@ -14,6 +15,7 @@ pub mod export;
 pub mod file;
 pub mod files;
 pub mod images;
+pub mod import;
 mod kubeadm;
 pub mod orphans;
 pub mod probes;

@@ -120,6 +120,21 @@ pub enum Command {
     /// Manage etcd members
     #[command(subcommand)]
     Member(MemberCommand),
+    /// Print a cluster file for another installer's configuration
+    ///
+    /// Reads a KubeKey Cluster, a kubeadm configuration, a kURL Installer or a kubespray
+    /// inventory, and lists what has no counterpart. Passwords and keys are never copied.
+    /// It needs no coordinator. See quorate-import(7).
+    ///
+    /// Examples:
+    ///   # Convert KubeKey's file
+    ///   quorate import config-sample.yaml
+    #[command(verbatim_doc_comment)]
+    Import {
+        /// The file to convert, or - for standard input
+        #[arg(value_name = "FILE")]
+        file: std::path::PathBuf,
+    },
     /// Show the changes that apply would make
     ///
     /// See quorate-cluster-file(5) for the format of the file.

@@ -9,6 +9,7 @@ pub mod cluster;
 pub mod credentials;
 pub mod drill;
 pub mod endpoint;
+pub mod import;
 pub mod local;
 pub mod logs;
 mod maintenance;

@@ -16,6 +16,7 @@ use crate::cli::output::show;
 use crate::cli::render::Show;
 use crate::cli::text::clean_path;
 use crate::spec::addons::{self, Location};
+use crate::spec::import;
 use quorate_proto::v1::{ApplyRequest, ListArtifactsRequest, PlanRequest, Problem};
 use std::path::Path;
 
@@ -103,7 +104,8 @@ async fn download_addons(
     Ok(())
 }
 
-pub fn read(console: &Console, path: &Path) -> Outcome<PlanRequest> {
+/// Returns the text of a file or, for `-`, of standard input, and its name for messages.
+pub fn read_text(console: &Console, path: &Path) -> Outcome<(String, String)> {
     let from_input = path == Path::new("-");
     let label = if from_input {
         "standard input".to_owned()
@@ -119,8 +121,24 @@ pub fn read(console: &Console, path: &Path) -> Outcome<PlanRequest> {
         let read = files::read_text(path, MAX_FILE_BYTES);
         read.map_err(|problem| problem.next("specify a cluster file; see quorate-cluster-file(5)"))?
     };
+    Ok((text, label))
+}
+
+pub fn read(console: &Console, path: &Path) -> Outcome<PlanRequest> {
+    let (text, label) = read_text(console, path)?;
+    if let Some(format) = import::detect(&text) {
+        let problem = Problem::new(
+            "file-syntax",
+            format!("this is {format}, not a cluster file"),
+        );
+        let next = format!(
+            "convert it: quorate import {} > cluster.yaml",
+            path.display()
+        );
+        return Err(problem.at(label).next(next).into());
+    }
     let folder = match path.parent() {
-        Some(folder) if !from_input && !folder.as_os_str().is_empty() => folder,
+        Some(folder) if !folder.as_os_str().is_empty() => folder,
         Some(_) | None => Path::new("."),
     };
     attachments::collect(text, folder, &label)

@@ -1,0 +1,29 @@
+//! `quorate import`.
+
+use super::apply;
+use crate::cli::console::Console;
+use crate::cli::exit::Exit;
+use crate::cli::failure::Outcome;
+use crate::cli::text::{clean, one_line};
+use crate::spec::import;
+use std::path::Path;
+
+pub fn run(console: &Console, path: &Path) -> Outcome<Exit> {
+    let (text, label) = apply::read_text(console, path)?;
+    let imported = import::convert(&text).map_err(|problem| problem.at(label))?;
+    let lines = imported.text.lines().map(|it| format!("{}\n", clean(it)));
+    console.print(&String::from_iter(lines))?;
+    for (title, items) in [
+        (
+            "These have no counterpart, and were left out:",
+            imported.left_out,
+        ),
+        ("Before you apply the file:", imported.to_do),
+    ] {
+        if !items.is_empty() {
+            let items = String::from_iter(items.iter().map(|it| format!("\n  - {}", one_line(it))));
+            console.note(format!("\n{title}{items}"));
+        }
+    }
+    Ok(Exit::Ok)
+}
