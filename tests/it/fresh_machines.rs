@@ -398,9 +398,15 @@ registries:
         let search = ["grep", "-r", registry::PASSWORD, "/etc/containerd"];
         let node = self.fleet.node("n3")?;
         node.ok(search)?;
+        let with_node = self.export()?;
         done(&self.fleet, &["remove", "n3"])?;
         ensure!(node.run(search)?.status == 1, "the password is still there");
-        node.ok(["systemctl", "restart", "containerd"]).map(drop)
+        node.ok(["systemctl", "restart", "containerd"])?;
+        self.fleet.enroll_again(node)?;
+        self.fleet.apply(&with_node, FORM)?;
+        node.ok(search)
+            .context("no password after the next join")
+            .map(drop)
     }
 
     /// The coordinator's host has the registry, the proxy and the only copy of the artifacts.

@@ -88,17 +88,24 @@ pub fn existing_files(paths: &Paths) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Removes the cluster's passwords from a node that leaves it. containerd forgets them when it next starts.
-pub fn remove_passwords(paths: &Paths) -> Result<(), Problem> {
+/// Removes the cluster's passwords from a node that leaves it. containerd forgets them when it next starts. If there are any, `before` runs
+/// first.
+pub fn remove_passwords(
+    paths: &Paths,
+    before: impl FnOnce() -> Result<(), Problem>,
+) -> Result<(), Problem> {
+    let config = paths.at(CONFIG);
+    let current = files::read_optional(&config)?.unwrap_or_default();
+    let stripped = without_passwords(&current, &host_config::load(paths).unwrap_or_default());
+    if stripped.is_some() || paths.at(ENVIRONMENT).exists() {
+        before()?;
+    }
     for file in [DROP_IN, ENVIRONMENT] {
         files::remove(&paths.at(file))?;
     }
-    let config = paths.at(CONFIG);
-    let current = files::read_optional(&config)?.unwrap_or_default();
-    match without_passwords(&current, &host_config::load(paths).unwrap_or_default()) {
-        Some(text) => files::write_like(&config, &config, text.as_bytes()),
-        None => Ok(()),
-    }
+    stripped.map_or(Ok(()), |it| {
+        files::write_like(&config, &config, it.as_bytes())
+    })
 }
 
 /// Only the proxy's URL can hold a password.

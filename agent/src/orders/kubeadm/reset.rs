@@ -14,7 +14,9 @@ pub async fn run(context: &Context, action: &Reset) -> Done {
         action.reason
     ));
     cleanup::run(context).await?;
-    access::remove_passwords(&context.paths)?;
+    // Only an installation brings the passwords back, so a node that joins again needs another one.
+    let needs_install = || markers::update(&context.paths, |it| it.install.clear());
+    access::remove_passwords(&context.paths, needs_install)?;
     // Without its configuration, the kubelet would restart in a loop after the next boot.
     if service::property(kubelet::UNIT, "UnitFileState")
         .await
