@@ -52,6 +52,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".quorate.v1.AgentMessage.message.done")
         .boxed(".quorate.v1.AgentMessage.message.log_reply")
         .boxed(".quorate.v1.CoordinatorMessage.message.delivery")
+        .boxed(".quorate.v1.OrderResult.discovered_cluster")
+        .boxed(".quorate.v1.OrderResult.discovered_node")
         .codec_path("crate::codec::SmallBufferCodec")
         .type_attribute(".", "#[derive(serde::Serialize, serde::Deserialize)]")
         // Stored orders and markers may come from an earlier release, which lacked the newest fields.

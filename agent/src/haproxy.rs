@@ -4,6 +4,7 @@ pub mod config;
 pub mod diff;
 pub mod history;
 mod instance;
+pub mod parse;
 pub mod server_state;
 pub mod socket;
 pub mod stats;

@@ -1,6 +1,7 @@
 //! Manages the parts of a kubeadm node: its configuration, certificates, kubelet and static pods. The orders that combine them are in
 //! [`crate::orders::kubeadm`].
 
+pub mod baseline;
 pub mod bootstrap_token;
 pub mod command;
 pub mod config;
@@ -13,6 +14,7 @@ pub mod etcd_manifest;
 pub mod etcd_probe;
 pub mod kubelet;
 pub mod layout;
+pub mod local_edits;
 pub mod ownership;
 pub mod pending_restarts;
 pub mod pki;

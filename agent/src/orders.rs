@@ -27,7 +27,7 @@ use crate::haproxy::Instance;
 use crate::host::key_pair;
 use crate::state::{markers, rollback};
 use certificates::{renewal, serving, sign_client};
-use kubeadm::{control_plane, endpoint, nodes};
+use kubeadm::{adoption, control_plane, endpoint, nodes};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{Problem, Reset};
 
@@ -108,6 +108,8 @@ pub async fn execute(context: &Context) -> Done {
             Distro::Kubeadm => control_plane::recover::run(context, order).await,
             Distro::Etcd => etcd::recover::run(context, order).await,
         },
+        Action::Discover(order) => Box::pin(adoption::discover(context, order)).await,
+        Action::Adopt(order) => Box::pin(adoption::adopt(context, order)).await,
         Action::JoinWorker(order) => kubeadm::join_worker::run(context, order).await,
         Action::ApplyManifests(order) => kubeadm::addons::run(context, order).await,
         Action::UploadConfig(order) => kubeadm::upload_config::run(context, order).await,

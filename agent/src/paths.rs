@@ -64,6 +64,11 @@ impl Paths {
         self.state().join("programs.json")
     }
 
+    /// The list of the cluster file's `files` that this node has. It exists only while there are any.
+    pub fn written_files(&self) -> PathBuf {
+        self.state().join("files.json")
+    }
+
     /// A tmpfs directory. Among other things, it passes the secrets of an order to its unit.
     pub fn runtime(&self) -> PathBuf {
         self.at("/run/quorate-agent")

@@ -1,5 +1,6 @@
 //! What the agent stores on disk, and reads again after a restart.
 
+pub mod earlier_coordinator;
 pub mod fence;
 pub mod identity;
 pub mod journal;

@@ -31,8 +31,8 @@ mod watch;
 use args::{Cli, Command};
 use clap::Parser;
 use commands::{
-    Session, apply, artifacts, backup, certificates, cluster, credentials, drill, endpoint, import,
-    local, logs, node, operation, recover, removal, snapshot, status, token, user,
+    Session, adopt, apply, artifacts, backup, certificates, cluster, credentials, drill, endpoint,
+    import, local, logs, node, operation, recover, removal, snapshot, status, token, user,
 };
 use console::Console;
 use context::ContextPaths;
@@ -91,6 +91,7 @@ async fn run(command: Command, console: &Console, paths: &ContextPaths) -> Outco
         Command::Nodes(args) => node::list(session, args).await,
         Command::Node(command) => node::run(session, command).await,
         Command::Member(command) => removal::member(session, command).await,
+        Command::Adopt(args) => adopt::run(session, args).await,
         Command::Import { file } => import::run(console, &file),
         Command::Plan(args) => apply::plan(session, args).await,
         Command::Apply(args) => apply::apply(session, args).await,

@@ -1,13 +1,14 @@
 //! The cluster file, which describes the desired state of a cluster.
 //!
 //! [`file`] parses the YAML, [`resolve`] validates it and fills in defaults, and [`compare`] decides which changes `apply` accepts.
-//! [`export`] writes it again, and [`import`] makes one from the files of other installers.
+//! [`export`] writes it again, [`import`] makes one from the files of other installers, and [`adopted`] from a running cluster.
 //! The other modules each handle one section or kind of value.
 
 pub mod access;
 pub mod addon_subnets;
 pub mod addons;
 pub mod address;
+pub mod adopted;
 pub mod compare;
 pub mod dead_nodes;
 mod duration;

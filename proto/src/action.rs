@@ -71,6 +71,8 @@ impl Action {
             Action::UpdateCluster(_) => Properties { kind: "update-cluster", needs_kubernetes: true, cancellable: true, writes_objects: true, ..UNIT },
             Action::UpdateNode(_) => Properties { kind: "update-node", needs_kubernetes: true, ..UNIT },
             Action::WriteFiles(_) => Properties { kind: "write-files", ..UNIT },
+            Action::Discover(_) => Properties { kind: "discover", read_only: true, ..UNIT },
+            Action::Adopt(_) => Properties { kind: "adopt", needs_kubernetes: true, ..UNIT },
             Action::UncordonNode(_) => Properties { kind: "uncordon-node", needs_kubernetes: true, ..CALL },
             Action::Reboot(_) => Properties { kind: "reboot", ..UNIT },
             Action::SetEtcdServers(_) => Properties { kind: "set-etcd-servers", needs_kubernetes: true, ..UNIT },

@@ -1,4 +1,4 @@
-//! One Kubernetes cluster through its life. Each step starts from the cluster that the step before it left.
+//! A Kubernetes cluster that quorate has formed, through its life. Each step starts from the cluster that the step before it left.
 
 use crate::dead_kubernetes::{self, with_policy};
 use crate::formation::{ensure_voters, says_nothing_to_do};
@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 const HOSTS: [&str; 8] = ["n1", "n2", "n3", "n4", "w1", "w2", "lb1", "lb2"];
 /// The control planes once n4 has replaced n1.
-const LATER: [&str; 3] = ["n2", "n3", "n4"];
+pub const LATER: [&str; 3] = ["n2", "n3", "n4"];
 const SOON: Duration = Duration::from_secs(60);
 
 pub type Step = (&'static str, fn(&Fleet) -> Result<()>);
@@ -28,29 +28,19 @@ const STEPS: [Step; 8] = [
     rollout::ROLL_BACK,
     ("DNS and pod traffic", pod_traffic),
     ("rotate the endpoint under load", rotate_under_load),
-    DEAD_WORKER,
-    (
-        "replace the first control plane, with a dead join",
-        replace_first_control_plane,
-    ),
+    ("a dead worker", dead_worker),
+    REPLACE,
     RESTORE,
 ];
-const DEAD_WORKER: Step = ("a dead worker", dead_worker);
+pub const REPLACE: Step = (
+    "replace the first control plane, with a dead join",
+    replace_first_control_plane,
+);
 const RESTORE: Step = ("restore a snapshot", restore_snapshot);
-/// `tests/run` has no time for these. No later step depends on them.
-const ONLY_IN_FULL: [Step; 3] = [rollout::ROLL_BACK, DEAD_WORKER, RESTORE];
-
-#[test]
-fn a_kubernetes_cluster_through_its_life() -> Result<()> {
-    let fleet = kubernetes::fleet_of(Lab::open()?, &HOSTS, &kit::before_upgrade()?)?;
-    let mut steps = STEPS.to_vec();
-    steps.retain(|step| ONLY_IN_FULL.iter().all(|it| it.0 != step.0));
-    run_steps(&fleet, &steps)
-}
 
 #[test]
 #[ignore = "runs in tests/run full"]
-fn the_same_with_every_step() -> Result<()> {
+fn a_kubernetes_cluster_through_its_life() -> Result<()> {
     let fleet = kubernetes::fleet_of(Lab::open()?, &HOSTS, &kit::before_upgrade()?)?;
     run_steps(&fleet, &STEPS)
 }
@@ -104,7 +94,7 @@ fn form(fleet: &Fleet) -> Result<()> {
     says_nothing_to_do(&fleet.apply(&text, FORM)?)
 }
 
-fn pod_traffic(fleet: &Fleet) -> Result<()> {
+pub fn pod_traffic(fleet: &Fleet) -> Result<()> {
     workload::deploy(fleet.node("n2")?)?;
     serves(fleet)
 }

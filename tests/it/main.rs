@@ -1,5 +1,7 @@
 //! Tests on real hosts, which need root. `tests/run` skips those marked `#[ignore]`, and `tests/run full` runs them too.
 
+mod adoption;
+mod adoption_faults;
 mod any_machine;
 mod apt_source;
 mod apt_source_kubernetes;

@@ -26,7 +26,7 @@ pub const UPGRADED: Duration = Duration::from_secs(1_200);
 pub const ARGUMENT: &str = "{name: audit-log-maxage, value: '7'}";
 pub const API_SERVER: &str = "kube-apiserver";
 /// Process names, which the kernel cuts off after 15 characters.
-const PROGRAMS: [&str; 7] = [
+pub const PROGRAMS: [&str; 7] = [
     "containerd",
     "etcd",
     API_SERVER,

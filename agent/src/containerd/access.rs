@@ -88,6 +88,10 @@ pub fn existing_files(paths: &Paths) -> Vec<PathBuf> {
         .collect()
 }
 
+pub fn has_proxy(paths: &Paths) -> bool {
+    paths.at(DROP_IN).exists()
+}
+
 /// Removes the cluster's passwords from a node that leaves it. containerd forgets them when it next starts. If there are any, `before` runs
 /// first.
 pub fn remove_passwords(

@@ -159,6 +159,32 @@ impl HostConfig {
         sockets.find(|socket| !SOCKETS.contains(&socket.as_str()))
     }
 
+    pub fn restricts_oom_score_adj(&self) -> bool {
+        let file = self.flatten(&self.imports, 2);
+        get(&file, &["plugins", CRI_V1, "restrict_oom_score_adj"]).and_then(Item::as_bool)
+            == Some(true)
+    }
+
+    /// Whether this generated configuration has settings that come neither from `host` nor from quorate itself.
+    pub fn has_drop_ins(&self, host: &HostConfig, generation: Generation) -> bool {
+        let with = |systemd_cgroup| Settings {
+            generation,
+            systemd_cgroup,
+            sandbox_image: self.sandbox_image().unwrap_or_default(),
+            restrict_oom_score_adj: self.restricts_oom_score_adj(),
+        };
+        let plain = [true, false].map(|it| {
+            render(&with(it), host, &BTreeMap::new())
+                .ok()?
+                .parse::<DocumentMut>()
+                .ok()
+        });
+        plain
+            .iter()
+            .flatten()
+            .all(|it| leaves(it.as_table()) != leaves(&self.main))
+    }
+
     /// The host's settings that quorate's override, as `key = value`, apart from those that every default file has.
     pub fn overridden_settings(&self, generation: Generation) -> Vec<String> {
         let mut file = self.flatten(&self.imports, generation.config_version());

@@ -142,7 +142,8 @@ pub fn parse(manifest: &str) -> Result<Value, Problem> {
     }
 }
 
-fn value(pod: &Value, option: &str) -> Option<String> {
+/// The value of a static pod's flag. `option` ends with `=`.
+pub fn value(pod: &Value, option: &str) -> Option<String> {
     let arguments = pod["spec"]["containers"][0]["command"].as_array()?;
     let mut values = arguments
         .iter()

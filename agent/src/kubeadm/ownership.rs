@@ -1,4 +1,4 @@
-//! Ensures that a node belongs to at most one cluster. Files of another cluster are never adopted or overwritten.
+//! Ensures that a node belongs to at most one cluster. Files of another cluster are never overwritten.
 
 use super::layout::{BOOTSTRAP_KUBELET, KUBECONFIGS, KUBELET_SETTINGS, Layout, SUPER_ADMIN};
 use super::pki;

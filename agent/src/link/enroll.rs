@@ -4,6 +4,7 @@ use super::dial;
 use super::failure::{Failure, details};
 use crate::host::{files, service};
 use crate::paths::Paths;
+use crate::state::earlier_coordinator;
 use crate::state::identity::{AgentIdentity, IssuedCertificate, merge_endpoints, not_enrolled};
 use quorate_pki::KeyRequest;
 use quorate_proto::limits::MAX_ENROLL_BYTES;
@@ -54,6 +55,7 @@ pub async fn enroll(
     let identity = identity_of(token, request, answer)?;
     if options.force {
         stop_daemon().await?;
+        earlier_coordinator::remember(paths, &identity)?;
         clear_journal_and_fence(paths)?;
     }
     identity.save(paths)?;

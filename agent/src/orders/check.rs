@@ -79,6 +79,7 @@ async fn check_all(
             roles.etcd,
         ));
         findings.extend(host::installed(context, cluster, documents).await);
+        findings.extend(kube::local_edits(paths));
         crashes::add(&mut findings, causes);
     }
     if roles.load_balancer {

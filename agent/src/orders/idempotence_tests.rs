@@ -49,7 +49,8 @@ macro_rules! tests {
 }
 
 tests! {
-    read_only: Preflight | TryPorts | Check | ProbeEndpoint | ProbeVirtualIp | SendSnapshot => ReadOnly,
+    read_only: Preflight | TryPorts | Check | ProbeEndpoint | ProbeVirtualIp | SendSnapshot | Discover => ReadOnly,
+    adopt: Adopt => Test(super::kubeadm::adoption::tests::adopting_twice_records_the_same_markers),
     drills: Measure | ReplacePod => NeverRestarted,
     change_membership: AddMember | PromoteMember | RemoveMember => Test(membership::tests::a_second_member_joins_and_leaves),
     take_snapshot: TakeSnapshot => Test(snapshot::tests::a_snapshot_is_verified_and_saved_once),

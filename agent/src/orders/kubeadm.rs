@@ -1,6 +1,7 @@
 //! Orders for the control planes and workers of a kubeadm cluster.
 
 pub mod addons;
+pub mod adoption;
 pub mod approve_csrs;
 mod cleanup;
 pub mod control_plane;

@@ -94,6 +94,15 @@ impl Rollback {
         self.save()
     }
 
+    /// The content that the file had before the first attempt of the update.
+    pub fn original(&self, file: &Path) -> Result<Option<Vec<u8>>, Problem> {
+        match self.record.files.get(file) {
+            Some(Some(name)) => files::read_optional(&self.folder.join(name)),
+            Some(None) => Ok(None),
+            None => files::read_optional(file),
+        }
+    }
+
     pub fn has(&self, file: &Path) -> bool {
         self.record.files.contains_key(file)
     }

@@ -3,8 +3,8 @@
 use crate::controllers::external_etcd;
 use crate::controllers::nodes::{Gate, preflight_gate};
 use crate::model::{
-    ChangeKind, Context, DesiredNode, DesiredState, Facts, MembershipDecision, NodeName, Phase,
-    StepKind, Time, WaitReason,
+    Capability, ChangeKind, Context, DesiredNode, DesiredState, Facts, MembershipDecision,
+    NodeName, Phase, StepKind, Time, WaitReason,
 };
 use crate::{etcd_servers, health};
 use serde::{Deserialize, Serialize};
@@ -87,6 +87,12 @@ fn of_node(
             "retrying in {seconds} s after: {}",
             failure.last_error
         ));
+    }
+    if facts.unadopted.contains(name) {
+        let reason = facts.missing_capability(name, Capability::Adoption);
+        return Progress::waiting(
+            reason.map_or("waiting to be adopted".into(), |it| it.to_string()),
+        );
     }
     if known.is_marked(|markers| markers.stopped) {
         return Progress::new(Phase::Stopped, "");

@@ -56,6 +56,7 @@ pub fn desired(members: usize) -> DesiredState {
         virtual_ip: None,
         node_local: false,
         switching_nodes: false,
+        as_adopted: false,
         nodes: (1..=members).map(desired_node).collect(),
         manifests: None,
         endpoint: DesiredEndpoint::default(),

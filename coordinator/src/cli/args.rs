@@ -120,6 +120,19 @@ pub enum Command {
     /// Manage etcd members
     #[command(subcommand)]
     Member(MemberCommand),
+    /// Take over a running kubeadm cluster, and write its cluster file
+    ///
+    /// Enroll the cluster's machines first. The command shows what it has found and asks
+    /// before it continues. Nothing on the nodes is restarted or rewritten.
+    /// See quorate-adopt(7).
+    ///
+    /// Examples:
+    ///   # See what would be adopted
+    ///   quorate adopt prod --from cp-1 --dry-run
+    ///   # Adopt it
+    ///   quorate adopt prod --from cp-1 --write cluster.yaml
+    #[command(verbatim_doc_comment)]
+    Adopt(AdoptArgs),
     /// Print a cluster file for another installer's configuration
     ///
     /// Reads a KubeKey Cluster, a kubeadm configuration, a kURL Installer or a kubespray

@@ -1,5 +1,6 @@
 //! The implementation of each command.
 
+pub mod adopt;
 pub mod apply;
 pub mod artifacts;
 pub mod backup;

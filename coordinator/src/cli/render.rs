@@ -1,5 +1,6 @@
 //! Formats the coordinator's responses. Rendering is pure: it depends only on the response and the style.
 
+mod adoption;
 pub mod certificates;
 pub mod check;
 pub mod cluster;

@@ -13,8 +13,8 @@ use crate::auth::Placement;
 use crate::engine::agents::{AgentEvent, Agents};
 use crate::engine::execute::snapshots;
 use crate::engine::operations::{
-    self, Admission, apply, drill, maintenance, orphan_removal, recovery, removal, renewal,
-    rotation, shutdown,
+    self, Admission, adoption, apply, drill, maintenance, orphan_removal, recovery, removal,
+    renewal, rotation, shutdown,
 };
 use crate::engine::reconcile::{cluster, router};
 use crate::engine::shared::{Clock, Shared};
@@ -104,6 +104,22 @@ impl Engine {
         request: ApplyRequest,
     ) -> Result<ApplyResponse, Problem> {
         apply::admit::begin(&self.admission(caller), request).await
+    }
+
+    pub async fn plan_adoption(
+        &self,
+        caller: &str,
+        request: AdoptRequest,
+    ) -> Result<PlanAdoptionResponse, Problem> {
+        adoption::admit::plan(&self.admission(caller), &request).await
+    }
+
+    pub async fn adopt(
+        &self,
+        caller: &str,
+        request: AdoptRequest,
+    ) -> Result<ApplyResponse, Problem> {
+        adoption::admit::begin(&self.admission(caller), &request).await
     }
 
     pub async fn export_cluster(

@@ -9,6 +9,7 @@
 //! The planner decides the steps. `apply` has no state of its own: it is what the loop does when no other operation is active.
 
 pub mod admission;
+pub mod adoption;
 pub mod apply;
 pub mod drill;
 pub mod maintenance;

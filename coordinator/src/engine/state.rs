@@ -1,6 +1,7 @@
 //! The records that the engine stores, and everything that is derived from them without looking at a node.
 
 mod active;
+mod adoption;
 pub mod artifacts;
 pub mod cache;
 pub mod desired;
@@ -15,6 +16,7 @@ pub mod pending_settings;
 pub mod records;
 pub mod updates;
 
+pub use adoption::Adoption;
 pub use artifacts::ArtifactChoice;
 pub use errors::{store_error, unknown_cluster, unknown_operation};
 pub use in_effect::UpdateRecord;

@@ -36,7 +36,7 @@ const ALLOWED_WHEN_SUPERSEDED: [&str; 4] = [
 
 const OPERATOR: &str = "/quorate.v1.Operator/";
 
-pub const METHODS: [(&str, Allowed); 52] = [
+pub const METHODS: [(&str, Allowed); 54] = [
     ("/quorate.v1.Enrollment/Enroll", Allowed::Anybody),
     ("/quorate.v1.Agent/Session", Allowed::Agents),
     ("/quorate.v1.Agent/FetchArtifact", Allowed::Agents),
@@ -90,6 +90,9 @@ pub const METHODS: [(&str, Allowed); 52] = [
     ("/quorate.v1.Operator/CreateUser", Allowed::Admins),
     ("/quorate.v1.Operator/RevokeUser", Allowed::Admins),
     ("/quorate.v1.Operator/ListAudit", Allowed::Admins),
+    // An adoption gives quorate's operators the cluster's CA, and its plan shows the cluster's whole configuration.
+    ("/quorate.v1.Operator/PlanAdoption", Allowed::Admins),
+    ("/quorate.v1.Operator/Adopt", Allowed::Admins),
     // A snapshot contains every secret of the cluster.
     ("/quorate.v1.Operator/ExportSnapshot", Allowed::Admins),
     // A backup contains the CA's private key.
@@ -283,9 +286,28 @@ pub(crate) mod tests {
     #[test]
     fn a_superseded_coordinator_rejects_all_writes() {
         let changes = [
-            "Enroll", "Renew", "Apply", "Create", "Revoke", "Add", "Sign", "Rotate", "RollBack",
-            "Drop", "Repair", "Set", "Send", "Export", "Remove", "Recover", "Run", "Cancel",
-            "ReadLogs", "Maintain",
+            "Enroll",
+            "Renew",
+            "Apply",
+            "Create",
+            "Revoke",
+            "Add",
+            "Sign",
+            "Rotate",
+            "RollBack",
+            "Drop",
+            "Repair",
+            "Set",
+            "Send",
+            "Export",
+            "Remove",
+            "Recover",
+            "Run",
+            "Cancel",
+            "ReadLogs",
+            "Maintain",
+            "Adopt",
+            "PlanAdoption",
         ];
         for path in described() {
             let method = path.rsplit('/').next().unwrap();

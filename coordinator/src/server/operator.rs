@@ -64,6 +64,8 @@ impl Operator for OperatorService {
     forward_to_engine! {
         plan(PlanRequest) -> PlanResponse;
         apply(ApplyRequest) -> ApplyResponse;
+        plan_adoption(AdoptRequest) -> PlanAdoptionResponse;
+        adopt(AdoptRequest) -> ApplyResponse;
         export_cluster(ExportClusterRequest) -> ExportClusterResponse;
         list_operations(ListOperationsRequest) -> ListOperationsResponse;
         cancel_operation(CancelOperationRequest) -> CancelOperationResponse;

@@ -152,7 +152,11 @@ fn exceptions(spec: &Spec, given: &[String]) -> Vec<String> {
     let mut all = Vec::from(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
     if spec.is_kubeadm() {
         let subnets = [&cluster.pod_subnet, &cluster.service_subnet].into_iter();
-        all.extend(subnets.flat_map(|it| it.split(',')).map(str::to_owned));
+        all.extend(
+            subnets
+                .flat_map(|it| it.split_terminator(','))
+                .map(str::to_owned),
+        );
         all.extend([".svc".to_owned(), format!(".{}", cluster.dns_domain)]);
     }
     all.extend(cluster.endpoint.iter().map(|it| it.host.clone()));

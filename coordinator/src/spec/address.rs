@@ -71,6 +71,26 @@ pub fn parse_host(text: &str) -> Result<String, String> {
     }
 }
 
+/// The address of a machine with several networks: the one that shares the longest prefix with a control plane's.
+pub fn nearest(control_plane: &str, addresses: &[String]) -> String {
+    let shared_bits = |address: &&String| match (address.parse(), control_plane.parse()) {
+        (Ok(IpAddr::V4(one)), Ok(IpAddr::V4(other))) => {
+            Some((one.to_bits() ^ other.to_bits()).leading_zeros())
+        }
+        (Ok(IpAddr::V6(one)), Ok(IpAddr::V6(other))) => {
+            Some((one.to_bits() ^ other.to_bits()).leading_zeros())
+        }
+        _ => None,
+    };
+    // Of equals, the last one is the maximum.
+    addresses
+        .iter()
+        .rev()
+        .max_by_key(shared_bits)
+        .cloned()
+        .unwrap_or_default()
+}
+
 /// Formats a host for use in a URL or in host:port.
 pub fn bracketed(host: &str) -> String {
     match host.parse::<IpAddr>() {

@@ -53,7 +53,7 @@ fn dotted(pointer: &str) -> String {
 }
 
 /// Removes the field at a JSON pointer and returns its value.
-fn take(document: &mut Value, pointer: &str) -> Option<Value> {
+pub fn take(document: &mut Value, pointer: &str) -> Option<Value> {
     let (parent, name) = pointer.rsplit_once('/')?;
     document.pointer_mut(parent)?.as_object_mut()?.remove(name)
 }

@@ -256,7 +256,10 @@ impl Resolver<'_> {
                 self.check_manifest(manifest);
             }
             let differing = addon_subnets::warnings(&manifests, &cluster.pod_subnet);
-            self.findings.warnings.extend(differing);
+            let has_subnet = !cluster.pod_subnet.is_empty();
+            self.findings
+                .warnings
+                .extend(differing.into_iter().filter(|_| has_subnet));
         }
         let prove_within = self.file.load_balancer.prove_within.as_deref();
         Spec {

@@ -9,6 +9,8 @@ use std::ops::RangeInclusive;
 /// The defaults for IPv4 and IPv6. Both have room for 256 nodes.
 const PODS: [&str; 2] = ["10.244.0.0/16", "fd00:10:244::/56"];
 const SERVICES: [&str; 2] = ["10.96.0.0/12", "fd00:10:96::/112"];
+/// As the pod subnet: Kubernetes gives the nodes no ranges, because the pod network assigns addresses itself.
+pub const NONE: &str = "none";
 /// kube-controller-manager arguments that change how the pod subnet is divided among nodes.
 const NODE_CIDR_ARGUMENTS: [&str; 2] = ["node-cidr-mask-size", "allocate-node-cidrs"];
 
@@ -72,7 +74,9 @@ impl Subnets {
             given.clone().unwrap_or_else(|| defaults[at].to_owned())
         };
         Subnets {
-            pods: or(&spec.pod_subnet, PODS),
+            pods: Some(or(&spec.pod_subnet, PODS))
+                .filter(|it| it != NONE)
+                .unwrap_or_default(),
             services: or(&spec.service_subnet, SERVICES),
         }
     }

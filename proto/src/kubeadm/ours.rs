@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 /// kubeadm's default directory. The configuration stored in the cluster never names another one.
 pub const CERTIFICATES: &str = "/etc/kubernetes/pki";
 /// An ECDSA key takes microseconds to generate and an RSA key hundreds of milliseconds. Each control plane needs a dozen keys.
-const KEY_ALGORITHM: &str = "ECDSA-P256";
+pub const KEY_ALGORITHM: &str = "ECDSA-P256";
 
 pub fn document(kind: Kind, cluster: &ClusterConfig, node: &NodeConfig) -> Value {
     match kind {

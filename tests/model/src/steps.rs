@@ -74,7 +74,8 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
     match action {
         // Any node
         Action::Preflight(it) => steps![Work(100, 800), Mark(|m| &mut m.preflight, &it.digest)],
-        Action::TryPorts(_) | Action::Check(_) => steps![Work(1, 50)],
+        // The model has no clusters that quorate did not form.
+        Action::TryPorts(_) | Action::Check(_) | Action::Discover(_) | Action::Adopt(_) => steps![Work(1, 50)],
         Action::Install(it) if it.packages_only => steps![Work(300, 3_000), Mark(|m| &mut m.packages, &it.packages_digest)],
         Action::Install(it) => steps![
             Work(300, 3_000), Mark(|m| &mut m.images, &it.images_digest),

@@ -90,6 +90,13 @@ impl Fleet {
         Ok(())
     }
 
+    /// Starts a coordinator with another CA and no state on a new host, and returns the earlier one's host. No node is enrolled with it.
+    pub fn replace_coordinator(&mut self, name: &str) -> Result<Host> {
+        let earlier = std::mem::replace(&mut self.coordinator, self.lab.host(name)?);
+        self.start_coordinator(None)?;
+        Ok(earlier)
+    }
+
     /// Creates and enrolls more hosts.
     pub fn add(&mut self, names: &[&str]) -> Result<()> {
         let hosts = self.lab.hosts(names)?;
@@ -133,7 +140,7 @@ impl Fleet {
     }
 
     /// Enrolls a host as a user would, with a new token.
-    fn enroll(&self, host: &Host) -> Result<()> {
+    pub fn enroll(&self, host: &Host) -> Result<()> {
         host.install_debs(&[&self.packages.agent])?;
         let token = self.new_token(host)?;
         host.ok(["quorate-agent", "enroll", &token])?;

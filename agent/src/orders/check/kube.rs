@@ -1,6 +1,8 @@
-//! Checks this node's kubelet, API server and Node object.
+//! Checks this node's kubelet, API server and Node object, and lists its local edits.
 
 use crate::findings::{fatal, ok, warning};
+use crate::kubeadm::{baseline, local_edits};
+use crate::paths::Paths;
 use quorate_proto::v1::{Finding, KubeView, Problem};
 
 /// `control_plane`: whether this node runs an API server.
@@ -11,6 +13,17 @@ pub fn evaluate(view: &KubeView, node: &str, control_plane: bool) -> Vec<Finding
         findings.extend(evaluate_node(view, node));
     }
     findings
+}
+
+pub fn local_edits(paths: &Paths) -> Option<Finding> {
+    match baseline::load(paths).and_then(|it| baseline::edits(paths, &it)) {
+        Ok(edits) if edits.is_empty() => None,
+        Ok(edits) => Some(ok(
+            local_edits::CHECK,
+            format!("updates keep these edits: {}", edits.join("; ")),
+        )),
+        Err(problem) => Some(warning(local_edits::CHECK, problem)),
+    }
 }
 
 fn evaluate_kubelet(view: &KubeView) -> Finding {

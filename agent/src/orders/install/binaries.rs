@@ -11,6 +11,7 @@ use crate::host::files::{self, TEMP_PREFIX, write_config};
 use crate::host::{backups, service};
 use crate::kubeadm::kubelet;
 use crate::paths::Paths;
+use crate::state::markers;
 use crate::state::rollback::Rollback;
 use digests::{Digests, Origin};
 use quorate_proto::problem::UPDATE_REFUSED;
@@ -164,6 +165,9 @@ pub fn keep(
 ) -> Result<(), Problem> {
     let mut digests = Digests::load(paths);
     for artifact in changed {
+        if artifact.name == "kubelet" {
+            rollback.keep(&paths.at(SECOND_DROPIN))?;
+        }
         let target = install_path(paths, artifact);
         let ours = target
             .metadata()
@@ -222,6 +226,7 @@ pub async fn ensure_kubelet_unit(
 ) -> Result<(), Problem> {
     let plain = chosen.iter().any(|artifact| artifact.name == "kubelet");
     let changed = match (plain, packaged) {
+        (true, _) if has_own_command(&context.paths)? => keep_own_command(context).await?,
         (true, _) => write_plain_unit(context)?,
         (false, true) => ensure_kubeadm_drop_in(context)?,
         (false, false) => return Ok(()),
@@ -245,6 +250,35 @@ fn write_plain_unit(context: &Context) -> Result<bool, Problem> {
         false => UNIT_DROPIN,
     };
     Ok(write_config(context, drop_in, UNIT_DROPIN_TEXT)? || unit)
+}
+
+/// Whether the node has joined with a kubelet that the administrator has set up, as in an adopted cluster.
+fn has_own_command(paths: &Paths) -> Result<bool, Problem> {
+    let markers = markers::load(paths)?;
+    let is_ours = |file: &&str| {
+        files::read_text(&paths.at(file)).is_ok_and(|it| it.starts_with(MANAGED_HEADER))
+    };
+    let has_joined = !markers.finished.is_empty() || !markers.worker.is_empty();
+    Ok(has_joined && ![UNIT_DROPIN, SECOND_DROPIN].iter().any(is_ours))
+}
+
+/// Makes the unit run the delivered kubelet with the arguments that it has. Returns whether anything changed.
+async fn keep_own_command(context: &Context) -> Result<bool, Problem> {
+    match with_delivered_kubelet(&service::property(kubelet::UNIT, "ExecStart").await?) {
+        Some(text) => write_config(context, SECOND_DROPIN, &text),
+        None => Ok(false),
+    }
+}
+
+/// `shown` is `ExecStart` as systemd prints it. `None` if it runs the delivered kubelet already, or a wrapper.
+fn with_delivered_kubelet(shown: &str) -> Option<String> {
+    let (command, _) = shown.split_once("argv[]=")?.1.split_once(" ; ")?;
+    let (program, arguments) = command.split_once(' ')?;
+    let delivered = format!("{FOLDER}/kubelet");
+    (program != delivered && program.ends_with("/kubelet")).then(|| {
+        let arguments = arguments.replace('%', "%%");
+        format!("# This node's own command, with the kubelet that quorate installed.\n[Service]\nExecStart=\nExecStart={delivered} {arguments}\n")
+    })
 }
 
 /// Whether the drop-in comes from the administrator or from an older package.
@@ -419,5 +453,26 @@ mod tests {
         assert_eq!(write_plain_unit(&context), Ok(false));
         assert_eq!([UNIT, UNIT_DROPIN].map(read), ["[Service]\nNice=-5\n"; 2]);
         assert_eq!(read(SECOND_DROPIN), UNIT_DROPIN_TEXT);
+    }
+
+    #[test]
+    fn a_kubelet_in_another_directory_keeps_its_arguments() {
+        let shown = |program: &str| {
+            format!(
+                "{{ path={program} ; argv[]={program} --eviction-hard=a<5% $MORE ; ignore_errors=no }}"
+            )
+        };
+        let text = with_delivered_kubelet(&shown("/usr/bin/kubelet")).unwrap();
+        assert!(
+            text.ends_with(
+                "ExecStart=\nExecStart=/usr/local/bin/kubelet --eviction-hard=a<5%% $MORE\n"
+            ),
+            "{text}"
+        );
+        assert!(!text.starts_with(MANAGED_HEADER));
+        assert_eq!(
+            with_delivered_kubelet(&shown("/usr/local/bin/kubelet")),
+            None
+        );
     }
 }

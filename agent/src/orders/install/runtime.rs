@@ -128,7 +128,7 @@ async fn roll_back(
     problem.next("correct kubernetes.containerd.dropIns in the cluster file or the host's settings; the previous configuration was restored")
 }
 
-async fn generation() -> Result<Generation, Problem> {
+pub async fn generation() -> Result<Generation, Problem> {
     let output = Tool::new("containerd")
         .arg("--version")
         .ok()

@@ -15,7 +15,7 @@ use crate::kubeadm::config::Config;
 use crate::kubeadm::layout::{
     BOOTSTRAP_KUBELET, ETCD_DATA, KUBECONFIGS, KUBELET_CONF, Layout, STATIC_PODS, SUPER_ADMIN,
 };
-use crate::kubeadm::{etcd_manifest, kubelet, pending_restarts, pki, root_kubeconfig};
+use crate::kubeadm::{baseline, etcd_manifest, kubelet, pending_restarts, pki, root_kubeconfig};
 use crate::state::markers;
 use quorate_proto::v1::Problem;
 
@@ -45,6 +45,7 @@ fn remove_files(context: &Context) -> Result<Vec<String>, Problem> {
     let backups = layout.kubernetes("tmp");
     files::remove_entries(&backups, |name| name.starts_with("kubeadm-"))?;
     files::remove_if_empty(&backups);
+    baseline::remove(paths)?;
     files::remove(&pending_restarts::record_file(paths))?;
     files::remove_tree(&paths.runtime().join("kubeadm"))?;
     Ok(networks)

@@ -8,8 +8,8 @@ use crate::kube::objects::nodes;
 use crate::kubeadm::command::kubeadm;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::kubelet::{self, kubelet_target};
-use crate::kubeadm::layout::{BOOTSTRAP_KUBELET, Layout};
-use crate::kubeadm::{crash_loop, ownership, wait};
+use crate::kubeadm::layout::{BOOTSTRAP_KUBELET, KUBELET_SETTINGS, Layout};
+use crate::kubeadm::{baseline, crash_loop, ownership, wait};
 use crate::net::http::{Call, Connection, ContentType, Response};
 use crate::state::markers;
 use hyper::Method;
@@ -49,6 +49,9 @@ pub async fn run(context: &Context, action: &JoinWorker) -> Done {
     }
     files::flush(&context.paths.kubernetes())?;
     kubelet::flush(&layout)?;
+    if !done {
+        baseline::store_written(&context.paths, &KUBELET_SETTINGS)?;
+    }
     markers::update(&context.paths, |markers| {
         markers.worker = action.digest.clone();
     })?;

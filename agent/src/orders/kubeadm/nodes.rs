@@ -2,7 +2,7 @@
 
 pub mod cordon;
 pub mod drain;
-mod labels;
+pub mod labels;
 pub mod object;
 pub mod out_of_service;
 #[cfg(test)]

@@ -87,7 +87,7 @@ fn evaluate_marker(marker: &str, cluster: &str, file: &Path) -> Finding {
         )
         .because("it was not reset: it was never removed from that cluster, or was unreachable during its removal")
         .next(format!(
-            "on that cluster's coordinator: quorate node remove NAME; if the cluster no longer exists, on this node: `kubeadm reset` or stop its etcd, then rm {} ({RESET_WARNING})",
+            "on that cluster's coordinator: quorate node remove NAME; if that coordinator is lost: quorate adopt; if the cluster no longer exists, on this node: `kubeadm reset` or stop its etcd, then rm {} ({RESET_WARNING})",
             file.display()
         )),
     )
@@ -237,7 +237,7 @@ fn evaluate_kubelet(active: bool, configured: bool) -> Finding {
         .at(KUBELET_CONF)
         .because("this machine is a node of a cluster that quorate did not create")
         .next(format!(
-            "remove it from that cluster: drain it, delete its Node object and run `kubeadm reset`; {RESET_WARNING}"
+            "to manage that cluster: quorate adopt; or remove the node from it: drain it, delete its Node object and run `kubeadm reset`; {RESET_WARNING}"
         )),
     )
 }

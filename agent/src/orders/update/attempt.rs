@@ -9,18 +9,19 @@ use quorate_proto::v1::Problem;
 const ROLLBACK_DIVISOR: u32 = 3;
 
 /// If the rollback fails too, the previous state stays on disk for the next attempt.
-pub async fn run(
+pub async fn run<T>(
     context: &Context,
     mut rollback: Rollback,
-    update: impl AsyncFnOnce(&Context, &mut Rollback) -> Result<(), Problem>,
+    update: impl AsyncFnOnce(&Context, &mut Rollback) -> Result<T, Problem>,
     undo: impl AsyncFnOnce(&mut Rollback) -> Result<(), Problem>,
-) -> Result<(), Problem> {
+) -> Result<T, Problem> {
     let limited = Context {
         deadline: context.deadline - context.time_left() / ROLLBACK_DIVISOR,
         ..context.clone()
     };
-    let Err(problem) = Box::pin(update(&limited, &mut rollback)).await else {
-        return rollback.discard();
+    let problem = match Box::pin(update(&limited, &mut rollback)).await {
+        Ok(result) => return rollback.discard().map(|()| result),
+        Err(problem) => problem,
     };
     context.say(format!("rolling back: {problem}"));
     let cause = with_cause(&problem);

@@ -1,4 +1,5 @@
 //! Updates the static pods of a control plane. kubeadm generates the manifests in a dry run, and only those that differ are replaced.
+//! They keep the edits that were made on the node.
 //! The rollback replaces them in the same way, with the previous manifests.
 
 use super::{attempt, manifests, node_files};
@@ -11,7 +12,7 @@ use crate::kubeadm::crash_loop::{API_SERVER, ETCD};
 use crate::kubeadm::documents::{self, Kind};
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::static_pod::Component;
-use crate::kubeadm::{command, etcd_manifest, etcd_probe, ownership, wait};
+use crate::kubeadm::{baseline, etcd_data_guard, etcd_manifest, etcd_probe, ownership, wait};
 use crate::orders::certificates::serving;
 use crate::orders::install::update::{self as software, Scope};
 use crate::orders::kubeadm::control_plane::finish::controllers;
@@ -39,13 +40,14 @@ pub async fn run(context: &Context, order: &UpdateControlPlane, install: &Instal
         }
         rollback.save()?;
     }
-    attempt::run(
+    let generated = attempt::run(
         context,
         rollback,
         async |context, rollback| update(context, order, install, &config, rollback).await,
         async |rollback| undo(context, &config, rollback).await,
     )
     .await?;
+    baseline::store(&context.paths, generated)?;
     reconfigure::record(context, &config)?;
     node_files::record(context, order.files.as_ref())?;
     Ok(Outcome::done())
@@ -57,13 +59,14 @@ async fn update(
     install: &Install,
     config: &Config,
     rollback: &mut Rollback,
-) -> Result<(), Problem> {
+) -> Result<baseline::Files, Problem> {
     software::install(context, install, Scope::Tools, rollback).await?;
     // Only the new kubeadm knows its version of etcd.
     images::ensure_present(context, config).await?;
     images::pull(context, config).await?;
     node_files::update(context, order.files.as_ref(), rollback)?;
-    let wanted = generate(context, config, rollback).await?;
+    let generated = generate(context, config, rollback).await?;
+    let wanted = adapt(context, config, &generated, rollback)?;
     Box::pin(converge(context, config, &wanted, rollback)).await?;
     let names = serving_names(
         &order.previous_documents,
@@ -76,7 +79,7 @@ async fn update(
         }
         serving::run(context, &names).await?;
     }
-    Ok(())
+    Ok(generated)
 }
 
 async fn undo(context: &Context, config: &Config, rollback: &mut Rollback) -> Result<(), Problem> {
@@ -101,20 +104,23 @@ async fn generate(
     context: &Context,
     config: &Config,
     rollback: &Rollback,
-) -> Result<Manifests, Problem> {
-    let mut generated =
-        command::dry_run(context, &["control-plane", "all"], &config.for_init()).await?;
-    if rollback.record.manifests.contains_key(ETCD) {
-        let running = current(context, ETCD)?;
-        let config = config
-            .clone()
-            .with_etcd_data(&etcd_manifest::data_dir(&running)?);
-        let mut staged = command::dry_run(context, &["etcd", "local"], &config.for_init()).await?;
-        if let Some(text) = staged.remove(etcd_manifest::MANIFEST) {
-            let text = manifests::for_member(&text, &running)?;
-            generated.insert(etcd_manifest::MANIFEST.to_owned(), text);
-        }
+) -> Result<baseline::Files, Problem> {
+    let has_etcd = rollback.record.manifests.contains_key(ETCD);
+    let running = has_etcd.then(|| current(context, ETCD)).transpose()?;
+    let mut generated = baseline::static_pods(context, config, running.as_deref()).await?;
+    if let Some((text, running)) = generated.get_mut(etcd_manifest::MANIFEST).zip(running) {
+        *text = manifests::for_member(text, &running)?;
     }
+    Ok(generated)
+}
+
+/// Adds the local edits and quorate's annotations of the previous manifests.
+fn adapt(
+    context: &Context,
+    config: &Config,
+    generated: &baseline::Files,
+    rollback: &Rollback,
+) -> Result<Manifests, Problem> {
     let mut wanted = Manifests::new();
     for (pod, previous) in &rollback.record.manifests {
         let text = generated.get(&file_name(pod)).ok_or_else(|| {
@@ -123,11 +129,14 @@ async fn generate(
                 format!("kubeadm has not generated a manifest for {pod}"),
             )
         })?;
-        let checksum = changed_files(context, text, rollback)?;
-        wanted.insert(
-            pod.clone(),
-            manifests::annotated(text, previous, checksum.as_deref())?,
-        );
+        let text = baseline::with_edits(context, &file_name(pod), previous, text)?;
+        let checksum = changed_files(context, &text, rollback)?;
+        let mut text = manifests::annotated(&text, previous, checksum.as_deref())?;
+        // An adopted member gets the guard when it restarts anyway.
+        if pod == ETCD && !config.is_rootless() && !manifests::same(&text, previous) {
+            text = etcd_data_guard::kept(&text)?.unwrap_or(text);
+        }
+        wanted.insert(pod.clone(), text);
     }
     Ok(wanted)
 }

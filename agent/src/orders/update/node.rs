@@ -1,5 +1,5 @@
 //! Updates containerd, the kubelet and their settings. kubeadm generates the kubelet's files in a dry run, on workers too, so they have
-//! the flags of the new version and what kubeadm detects on this node, such as `resolvConf`.
+//! the flags of the new version. They keep the edits that were made on the node.
 
 use super::{attempt, node_files};
 use crate::containerd;
@@ -11,34 +11,33 @@ use crate::kube::objects::{self, nodes};
 use crate::kubeadm::config::Config;
 use crate::kubeadm::kubelet::{self, kubelet_target};
 use crate::kubeadm::layout::{KUBELET_SETTINGS, Layout};
-use crate::kubeadm::{command, ownership, pending_restarts, wait};
+use crate::kubeadm::{baseline, ownership, pending_restarts, wait};
 use crate::net::http::{Call, Connection};
 use crate::orders::install::packages::required;
 use crate::orders::install::update::{self as software, Scope};
 use crate::orders::kubeadm::control_plane::stop;
 use crate::orders::membership::before_stop;
 use crate::state::rollback::{Part, Rollback};
-use quorate_proto::kubeadm::ours::CERTIFICATES;
 use quorate_proto::v1::{Install, Problem, UpdateNode};
 use serde_json::Value;
 use std::time::Duration;
 
 /// An API server returns a Node within milliseconds.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-const NO_CERTIFICATES: &str = "/run/quorate-agent/no-certificates";
 
 pub async fn run(context: &Context, order: &UpdateNode) -> Done {
     let install = order.install.as_ref();
     let install = install.ok_or_else(|| malformed("the order has nothing to install"))?;
     ownership::require(context)?;
     let rollback = Rollback::open(&context.paths, Part::Node)?;
-    attempt::run(
+    let generated = attempt::run(
         context,
         rollback,
         async |context, rollback| update(context, order, install, rollback).await,
         async |rollback| undo(context, rollback).await,
     )
     .await?;
+    baseline::store(&context.paths, generated)?;
     node_files::record(context, order.files.as_ref())?;
     crate::orders::install::finish(context, install)?;
     Ok(Outcome::done())
@@ -49,12 +48,9 @@ async fn update(
     order: &UpdateNode,
     install: &Install,
     rollback: &mut Rollback,
-) -> Result<(), Problem> {
+) -> Result<baseline::Files, Problem> {
     let node = context.node()?;
-    let mut config = Config::build(context.cluster()?, node)?;
-    if !node.member {
-        config = config.with_join_settings();
-    }
+    let config = Config::build(context.cluster()?, node)?;
     let installed = required::version("kubelet").await.unwrap_or_default();
     if node.member && minors_differ(&installed, config.version()) {
         rollback.record.recreates_static_pods = true;
@@ -71,29 +67,21 @@ async fn update(
     if packages.any(|it| it.starts_with("containerd")) {
         service::restart(containerd::UNIT).await?;
     }
-    // kubeadm takes a worker's CA certificate, which has no key, for an incomplete external CA. It is therefore shown no certificates.
-    let text = config.for_certificates(NO_CERTIFICATES);
-    let mut generated = command::dry_run(context, &["kubelet-start"], &text).await?;
-    for text in generated.values_mut() {
-        *text = text.replace(NO_CERTIFICATES, CERTIFICATES);
-    }
-    if !generated.contains_key("config.yaml") {
-        return Err(Problem::new(
-            "kubeadm-failed",
-            "kubeadm has not generated the kubelet's configuration",
-        ));
-    }
-    for name in KUBELET_SETTINGS {
+    let generated = baseline::kubelet(context, &config, node.member).await?;
+    for (name, text) in &generated {
         let file = Layout::of(&context.paths).kubelet(name);
-        if let Some(text) = generated.get(name)
-            && files::read_optional(&file)?.as_deref() != Some(text.as_bytes())
-        {
+        let text = match rollback.original(&file)? {
+            Some(own) => baseline::with_edits(context, name, &String::from_utf8_lossy(&own), text)?,
+            None => text.clone(),
+        };
+        if files::read_optional(&file)?.as_deref() != Some(text.as_bytes()) {
             rollback.keep(&file)?;
             files::write_atomic(&file, text.as_bytes(), 0o644)?;
             context.say(format!("wrote {}", context.paths.on_host(&file)));
         }
     }
-    restart_kubelet_if_affected(context, rollback).await
+    restart_kubelet_if_affected(context, rollback).await?;
+    Ok(generated)
 }
 
 async fn undo(context: &Context, rollback: &Rollback) -> Result<(), Problem> {

@@ -134,7 +134,7 @@ fn load(record: &Path) -> Result<Written, Problem> {
 }
 
 fn record_file(context: &Context) -> PathBuf {
-    context.paths.state().join("files.json")
+    context.paths.written_files()
 }
 
 #[cfg(test)]

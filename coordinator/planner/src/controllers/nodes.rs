@@ -55,7 +55,9 @@ pub fn preflight_gate(facts: &Facts, desired: &DesiredState, now: Time) -> Gate 
         let known = facts.node(&node.name);
         let removing = desired.is_being_removed(&node.name);
         let unreachable = !known.connected && known.reconnect_grace_ms(now) == 0;
-        let in_service = joined(facts, node) || keeps_installation(facts, desired, node);
+        let in_service = joined(facts, node)
+            || keeps_installation(facts, desired, node)
+            || facts.unadopted.contains(&node.name);
         if removing || in_service || is_provisioning(facts, node) || unreachable {
             continue;
         }
@@ -81,6 +83,13 @@ fn node_step(
     let markers = known.markers.known()?;
     if !known.connected || facts.busy(name) {
         return None;
+    }
+    if facts.unadopted.contains(name) {
+        let able = facts
+            .missing_capability(name, Capability::Adoption)
+            .is_none();
+        return (able && !desired.is_being_removed(name))
+            .then(|| Step::Adopt { node: name.clone() });
     }
     if facts
         .membership_lock

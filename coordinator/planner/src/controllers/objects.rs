@@ -30,6 +30,7 @@ pub fn steps(facts: &Facts, desired: &DesiredState) -> Vec<Step> {
     }
     // Only an apply introduces quorate's placement to a cluster.
     if let Some(dns) = facts.dns.known().filter(|it| !it.spread)
+        && (dns.managed || !desired.as_adopted)
         && facts
             .missing_capability(&via, Capability::HighAvailability)
             .is_none()

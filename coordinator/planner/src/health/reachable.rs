@@ -9,6 +9,7 @@ pub fn belongs(facts: &Facts, node: &DesiredNode) -> bool {
         return false;
     }
     match facts.node(&node.name).markers.known() {
+        Some(_) if facts.unadopted.contains(&node.name) => true,
         Some(markers) => {
             (node.control_plane && markers.finished) || (node.worker && markers.worker)
         }

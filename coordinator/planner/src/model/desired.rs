@@ -17,6 +17,8 @@ pub struct DesiredState {
     pub node_local: bool,
     /// `node_local` has changed, and no apply has moved all endpoint references since.
     pub switching_nodes: bool,
+    /// The cluster file is the one that an adoption wrote, so applying it must change nothing.
+    pub as_adopted: bool,
     pub nodes: IndexedVec<DesiredNode>,
     /// The digest of the add-on manifests, unless they are recorded as applied.
     pub manifests: Option<Digest>,

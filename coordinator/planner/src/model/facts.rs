@@ -26,6 +26,8 @@ pub struct Facts {
     pub dirty: BTreeSet<NodeName>,
     /// The dirty nodes that have a Node object.
     pub dirty_objects: BTreeSet<NodeName>,
+    /// The nodes of an adopted cluster whose agents have yet to record that. They are in service, whatever their markers say.
+    pub unadopted: BTreeSet<NodeName>,
     pub running: IndexedVec<RunningStep>,
     pub failures: IndexedVec<StepFailure>,
     /// The cluster's API objects, as a control plane last read them.

@@ -38,6 +38,7 @@ pub enum Capability {
     NetworkAccess,
     /// Installs charts, and waits between add-ons.
     StagedAddons,
+    Adoption,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

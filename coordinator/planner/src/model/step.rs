@@ -49,6 +49,10 @@ pub enum Step {
     SpreadDns {
         via: NodeName,
     },
+    /// Records on a running node that it belongs to the cluster.
+    Adopt {
+        node: NodeName,
+    },
     /// Writes the cluster file's `files` on a node that has not joined yet.
     WriteFiles {
         node: NodeName,
@@ -211,6 +215,7 @@ impl Step {
             Step::ProbeVirtualIp { .. } => StepKind::ProbeVirtualIp,
             Step::PlaceDns { .. } => StepKind::PlaceDns,
             Step::SpreadDns { .. } => StepKind::SpreadDns,
+            Step::Adopt { .. } => StepKind::Adopt,
             Step::WriteFiles { .. } => StepKind::WriteFiles,
             Step::PrepareUpdate { .. } => StepKind::PrepareUpdate,
             Step::TakeSnapshot { .. } => StepKind::TakeSnapshot,
@@ -288,6 +293,7 @@ impl Step {
             | Step::AddPackages { node }
             | Step::ConfigureLocalProxy { node, .. }
             | Step::ProbeVirtualIp { node }
+            | Step::Adopt { node }
             | Step::WriteFiles { node }
             | Step::PrepareUpdate { node }
             | Step::TakeSnapshot { node }

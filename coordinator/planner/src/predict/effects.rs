@@ -226,6 +226,13 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
                 markers.configured.remove(&node);
             });
         }
+        Step::Adopt { node } => {
+            facts.unadopted.remove(node);
+            let member = desired.node(node).is_some_and(|it| it.control_plane);
+            edit(facts, node, |_, markers| {
+                (markers.finished, markers.worker) = (member, !member)
+            });
+        }
         Step::WriteFiles { node } => {
             let want = desired.update.files.get(node).cloned().unwrap_or_default();
             edit(facts, node, |_, markers| markers.files = want);

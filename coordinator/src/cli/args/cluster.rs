@@ -111,3 +111,24 @@ pub struct CheckArgs {
     #[command(flatten)]
     pub output: OutputArgs,
 }
+
+#[derive(Debug, Args)]
+pub struct AdoptArgs {
+    /// Name that the cluster gets
+    #[arg(value_name = "NAME")]
+    pub cluster: String,
+    /// One of its control planes
+    #[arg(long, value_name = "CONTROL-PLANE")]
+    pub from: String,
+    /// Cluster file to write
+    #[arg(long, value_name = "FILE", default_value = "cluster.yaml")]
+    pub write: PathBuf,
+    /// Overwrite the file if it exists
+    #[arg(long)]
+    pub force: bool,
+    /// Confirm that the cluster's earlier coordinator, which is still running, has forgotten it
+    #[arg(long)]
+    pub forgotten: bool,
+    #[command(flatten)]
+    pub plan: DryRunArgs,
+}

@@ -203,12 +203,12 @@ fn objects(
         return Vec::new();
     };
     let follows = EndpointRefKind::Follows;
-    let mut references = vec![classifier.reference(
-        "",
-        "ConfigMap kube-system/kubeadm-config",
-        &objects.kubeadm,
-        follows,
-    )];
+    // A cluster that kubeadm has made without a controlPlaneEndpoint gets one with its first rotation.
+    let kubeadm = Some(&objects.kubeadm).filter(|it| !it.is_empty());
+    let mut references =
+        Vec::from_iter(kubeadm.map(|it| {
+            classifier.reference("", "ConfigMap kube-system/kubeadm-config", it, follows)
+        }));
     let has_info = references::has_cluster_info(objects);
     if has_info {
         references.push(classifier.reference(

@@ -12,14 +12,13 @@ use crate::engine::operations::Admission;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, OperationKind, OperationState};
 use crate::spec::file::Role;
-use crate::spec::{Spec, SpecNode, export};
+use crate::spec::{SpecNode, address, export};
 use crate::store::{Key, Transaction};
 use quorate_planner::health;
 use quorate_planner::model::{DesiredState, Facts, NodeName, Phase, StepKind};
 use quorate_planner::round::Round;
 use quorate_proto::limits::PROTOCOL;
 use quorate_proto::v1::{NodeConfig, Problem};
-use std::net::IpAddr;
 
 type Joins = [(String, JoinRecord)];
 
@@ -209,9 +208,10 @@ fn new_node(
 ) -> Result<NodeConfig, Problem> {
     let (spec, has) = (&record.spec, |role| placement.roles.contains(&role));
     let member = has(Role::ControlPlane) || (has(Role::Etcd) && !spec.is_kubeadm());
+    let first = spec.members().next().map_or("", |it| &it.config.address);
     let node = NodeConfig {
         name: agent.name.clone(),
-        address: nearest_address(spec, agent.host().map_or(&[], |it| &it.addresses)),
+        address: address::nearest(first, agent.host().map_or(&[], |it| &it.addresses)),
         member,
         worker: has(Role::Worker),
         load_balancer: has(Role::LoadBalancer),
@@ -238,30 +238,6 @@ fn new_node(
         true => Ok(node),
         false => Err(refusal(&node.name, &record.name, &causes)),
     }
-}
-
-/// A machine with several networks takes the address that shares the longest prefix with a control plane's.
-fn nearest_address(spec: &Spec, addresses: &[String]) -> String {
-    let member = spec
-        .members()
-        .next()
-        .and_then(|it| it.config.address.parse().ok());
-    let shared_bits = |address: &&String| match (address.parse(), member) {
-        (Ok(IpAddr::V4(one)), Some(IpAddr::V4(other))) => {
-            Some((one.to_bits() ^ other.to_bits()).leading_zeros())
-        }
-        (Ok(IpAddr::V6(one)), Some(IpAddr::V6(other))) => {
-            Some((one.to_bits() ^ other.to_bits()).leading_zeros())
-        }
-        _ => None,
-    };
-    // Of equals, the last one is the maximum.
-    addresses
-        .iter()
-        .rev()
-        .max_by_key(shared_bits)
-        .cloned()
-        .unwrap_or_default()
 }
 
 fn refusal(node: &str, cluster: &str, causes: &[String]) -> Problem {

@@ -3,7 +3,7 @@
 use crate::engine::observe::{View, certificates};
 use crate::engine::operations::Admission;
 use crate::engine::operations::rotation::admit;
-use crate::engine::state::{ClusterRecord, OperationKind};
+use crate::engine::state::{Adoption, ClusterRecord, OperationKind};
 use crate::store::Transaction;
 use quorate_planner::model::{ActiveOperation, NodeName, Time};
 use quorate_planner::operations::{rotation, update};
@@ -29,13 +29,18 @@ impl Maintenance {
         if view.is_busy() || self.failed_ms.is_some_and(is_recent) {
             return Ok(false);
         }
+        let adoption = view.record.adoption.as_ref();
+        let is_new =
+            adoption.is_some_and(|it| view.now.since(Time(it.at_ms)) < Adoption::RENEWAL_DELAY_MS);
         let (kind, operation) = if rotation::needs_repair(&view.facts, &view.desired) {
             let repair = admit::repair_rotation(&view.record);
             (
                 OperationKind::EndpointRepair,
                 ActiveOperation::Rotation(repair),
             )
-        } else if let Some(renewal) = certificates::due(&view.record, &view.agents, view.now.0) {
+        } else if let Some(renewal) =
+            certificates::due(&view.record, &view.agents, view.now.0).filter(|_| !is_new)
+        {
             (
                 OperationKind::CertificatesRenew,
                 ActiveOperation::Renewal(renewal),

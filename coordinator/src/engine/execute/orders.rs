@@ -193,6 +193,7 @@ impl<'a> OrderBuilder<'a> {
                 })
             }
             Step::PlaceDns { .. } | Step::SpreadDns { .. } => Action::SpreadDns(SpreadDns {}),
+            Step::Adopt { node } => self.adopt(node)?,
             Step::WriteFiles { node } => Action::WriteFiles(self.files(node)?),
             Step::PrepareUpdate { node } => self.prepare_update(node)?,
             Step::TakeSnapshot { .. } => {

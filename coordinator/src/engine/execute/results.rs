@@ -261,6 +261,7 @@ fn succeeded(
             changes.transaction =
                 out_of_service::record_untainted(changes.record_mut(view), subject, transaction);
         }
+        (StepKind::Adopt, _) => changes.record_mut(view).end_adoption_of(subject),
         (StepKind::Measure, _) => changes.measured.clone_from(&result.measured),
         (StepKind::Finish, _) if view.record.spec.has_external_etcd() => {
             let cluster = pending.order.cluster.as_ref();

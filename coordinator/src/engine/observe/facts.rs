@@ -54,6 +54,7 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
         bootstrap_node: sources.record.bootstrap_node.clone().map(NodeName),
         membership_lock: sources.membership_lock.clone(),
         dirty: names(&sources.record.dirty),
+        unadopted: sources.record.unadopted().cloned().map(NodeName).collect(),
         running: sources.running.clone().into(),
         failures: sources.failures.to_vec().into(),
         objects: endpoint::objects(sources),
@@ -191,8 +192,9 @@ fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>
     facts
 }
 
+pub const ADOPTION_PROTOCOL: u32 = 7;
 /// The protocol version that introduced each capability.
-const SINCE: [(Capability, u32); 11] = [
+const SINCE: [(Capability, u32); 12] = [
     (Capability::TransferLeadership, 1),
     (Capability::RemoveUnstarted, 1),
     (Capability::Drill, 2),
@@ -204,6 +206,7 @@ const SINCE: [(Capability, u32); 11] = [
     (Capability::ExternalEtcd, 4),
     (Capability::NetworkAccess, 6),
     (Capability::StagedAddons, 6),
+    (Capability::Adoption, ADOPTION_PROTOCOL),
 ];
 
 fn missing_capabilities(agent: &AgentState) -> BTreeSet<Capability> {

@@ -145,6 +145,7 @@ mod tests {
             virtual_ip: None,
             node_local: false,
             switching_nodes: false,
+            as_adopted: false,
             nodes: (0..=workers).map(node).collect(),
             manifests: None,
             endpoint: Default::default(),

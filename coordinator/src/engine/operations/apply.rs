@@ -1,6 +1,7 @@
 //! `quorate plan` and `quorate apply`: makes a cluster file the desired state.
 
 pub mod admit;
+mod adopted;
 pub mod advance;
 mod architectures;
 mod changes;

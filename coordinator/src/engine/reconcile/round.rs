@@ -11,7 +11,7 @@ use crate::engine::execute::{Context, delivery, dispatch, failures, membership};
 use crate::engine::observe::View;
 use crate::engine::observe::pace::FRESH_AT_WORK_MS;
 use crate::engine::operations::apply::advance;
-use crate::engine::operations::{self, Effect};
+use crate::engine::operations::{self, Effect, adoption};
 use crate::engine::shared::Shared;
 use crate::engine::shared::inbox::LoopEvent;
 use crate::engine::state::COORDINATOR;
@@ -118,6 +118,7 @@ impl Reconciler {
         if bookkeeping::record_caught_up(&self.cx, view).await?
             || bookkeeping::record_images(&self.cx, view, &mut self.seen_artifacts).await?
             || joins::run(&mut self.cx, &admission, view, round).await?
+            || adoption::advance::end_if_complete(&mut self.cx, view).await?
         {
             return Ok(true);
         }

@@ -38,6 +38,7 @@ pub fn desired_state(record: &ClusterRecord) -> DesiredState {
         virtual_ip: spec.virtual_ip.clone(),
         node_local: spec.cluster.node_local,
         switching_nodes: record.switching_nodes,
+        as_adopted: record.adoption.as_ref().is_some_and(|it| !it.changed),
         nodes: spec
             .nodes
             .iter()

@@ -95,7 +95,9 @@ pub fn may_have_joined(facts: &Facts, node: &NodeConfig) -> bool {
     let joins = last_steps.iter().any(|it| facts.is_running(*it, &name));
     let markers = facts.node(&name).markers.known();
     let balancer_only = !node.member && !node.worker;
-    joins || markers.is_none_or(|it| it.finished || it.worker || (balancer_only && it.claimed))
+    joins
+        || facts.unadopted.contains(&name)
+        || markers.is_none_or(|it| it.finished || it.worker || (balancer_only && it.claimed))
 }
 
 /// What is in effect after `done` has succeeded, if that changes it.

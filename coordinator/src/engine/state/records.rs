@@ -1,6 +1,7 @@
 //! The records that the engine stores. Everything else is observed again after a restart.
 
 use super::active::ActiveOperations;
+use super::adoption::Adoption;
 use super::in_effect::{InEffect, UpdateRecord};
 use super::kind::OperationKind;
 use crate::spec::Spec;
@@ -97,6 +98,8 @@ pub struct ClusterRecord {
     /// The `kubernetes.config` that kubeadm's ConfigMaps were written from. None: the one in `spec`.
     #[serde(default)]
     pub uploaded_documents: Option<Vec<String>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub adoption: Option<Adoption>,
 }
 
 impl ClusterRecord {
@@ -131,6 +134,19 @@ impl ClusterRecord {
             in_effect: InEffect::default(),
             update: UpdateRecord::default(),
             uploaded_documents: None,
+            adoption: None,
+        }
+    }
+
+    /// The nodes that were found in an adopted cluster, and whose agents have yet to record that.
+    pub fn unadopted(&self) -> impl Iterator<Item = &String> {
+        self.adoption.iter().flat_map(|it| &it.pending)
+    }
+
+    /// Call this when a node has been adopted, or leaves the cluster.
+    pub fn end_adoption_of(&mut self, node: &str) {
+        if let Some(adoption) = &mut self.adoption {
+            adoption.pending.remove(node);
         }
     }
 

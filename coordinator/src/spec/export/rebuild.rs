@@ -132,7 +132,7 @@ fn kubernetes(spec: &Spec, attachments: &mut Attachments) -> Value {
     }
     let cluster = &spec.cluster;
     json!({
-        "podSubnet": cluster.pod_subnet,
+        "podSubnet": Some(cluster.pod_subnet.as_str()).filter(|it| !it.is_empty()).unwrap_or(crate::spec::subnets::NONE),
         "serviceSubnet": cluster.service_subnet,
         "dnsDomain": cluster.dns_domain,
         "config": cluster.kubeadm_documents.join("\n---\n"),

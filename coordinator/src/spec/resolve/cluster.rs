@@ -5,7 +5,7 @@ use super::{Resolver, SpecNode};
 use crate::spec::address;
 use crate::spec::file::{DistributionField, Kubernetes};
 use crate::spec::kubeadm::managed;
-use crate::spec::subnets::{Subnets, has_address, is_subnets, overlap};
+use crate::spec::subnets::{self, Subnets, has_address, is_subnets, overlap};
 use crate::spec::syntax::is_word;
 use quorate_proto::token::is_dns_name;
 use quorate_proto::v1::{ClusterConfig, Endpoint, Problem};
@@ -144,11 +144,20 @@ impl Resolver<'_> {
 
     fn check_kubernetes(&mut self, kubernetes: &Kubernetes) {
         let subnets = [
-            ("kubernetes.podSubnet", &kubernetes.pod_subnet),
-            ("kubernetes.serviceSubnet", &kubernetes.service_subnet),
+            (
+                "kubernetes.podSubnet",
+                kubernetes
+                    .pod_subnet
+                    .as_ref()
+                    .filter(|it| *it != subnets::NONE),
+            ),
+            (
+                "kubernetes.serviceSubnet",
+                kubernetes.service_subnet.as_ref(),
+            ),
         ];
         for (field, text) in subnets {
-            if let Some(text) = text.as_ref().filter(|text| !is_subnets(text)) {
+            if let Some(text) = text.filter(|text| !is_subnets(text)) {
                 self.report(field, format!("{text:?} is not a CIDR such as 10.244.0.0/16, or an IPv4 and an IPv6 CIDR separated by a comma"));
             }
         }

@@ -6,7 +6,7 @@ use crate::host::{files, service};
 use crate::kube::api::Api;
 use crate::kube::objects::kubeadm_config;
 use crate::kubeadm::layout::Layout;
-use crate::kubeadm::{kubelet, ownership, wait};
+use crate::kubeadm::{baseline, kubelet, ownership, wait};
 use crate::state::markers;
 use quorate_proto::v1::Problem;
 use std::time::Duration;
@@ -40,6 +40,12 @@ pub async fn run(context: &Context) -> Done {
     if !live.exists() {
         let text = with_servers(&files::read_text(&parked)?, servers)?;
         files::write_like(&parked, &parked, text.as_bytes())?;
+    }
+    if let Some(generated) = baseline::load(paths)?.get(MANIFEST) {
+        baseline::store(
+            paths,
+            [(MANIFEST.to_owned(), with_servers(generated, servers)?)].into(),
+        )?;
     }
     if stop::are_controllers_parked(paths) {
         // The kubelet's watches may be ahead of the recovered data.

@@ -11,8 +11,8 @@ use crate::kube::api::Api;
 use crate::kube::objects::nodes;
 use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
-use crate::kubeadm::layout::Layout;
-use crate::kubeadm::{control_plane_role, kubelet, ownership, root_kubeconfig, wait};
+use crate::kubeadm::layout::{KUBELET_SETTINGS, Layout, STATIC_PODS};
+use crate::kubeadm::{baseline, control_plane_role, kubelet, ownership, root_kubeconfig, wait};
 use crate::state::markers;
 use quorate_proto::v1::{FinishMember, Problem};
 use std::time::Duration;
@@ -54,6 +54,12 @@ pub async fn run(context: &Context, action: &FinishMember) -> Done {
     wait::kubelet(context).await?;
     kubelet::flush(&Layout::of(&context.paths))?;
     root_kubeconfig::refresh(context);
+    if markers.finished.is_empty() {
+        baseline::store_written(
+            &context.paths,
+            &[&STATIC_PODS[..], &KUBELET_SETTINGS].concat(),
+        )?;
+    }
     let servers = context.cluster()?.etcd_servers.clone();
     markers::update(&context.paths, |markers| {
         markers.etcd_servers = servers;

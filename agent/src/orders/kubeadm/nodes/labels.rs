@@ -45,6 +45,31 @@ pub fn patch(node: &Value, target: &NodeConfig) -> Option<Value> {
     Some(patch)
 }
 
+/// The zone of a Node, and the labels and taints that quorate has given it.
+pub fn read(node: &Value) -> NodeConfig {
+    let (ours, labels) = (last_applied(node), &node["metadata"]["labels"]);
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let keys = ours
+        .labels
+        .iter()
+        .filter(|it| *it != ZONE && labels[it].is_string());
+    let taints = array(&node["spec"]["taints"]).iter();
+    let taints = taints
+        .filter(|it| ours.taints.contains(&taint_id(it)))
+        .map(|it| Taint {
+            key: text(&it["key"]),
+            value: text(&it["value"]),
+            effect: text(&it["effect"]),
+        });
+    NodeConfig {
+        name: text(&node["metadata"]["name"]),
+        zone: text(&labels[ZONE]),
+        labels: keys.map(|it| (it.clone(), text(&labels[it]))).collect(),
+        taints: taints.collect(),
+        ..NodeConfig::default()
+    }
+}
+
 fn last_applied(node: &Value) -> Applied {
     node["metadata"]["annotations"][APPLIED]
         .as_str()

@@ -70,6 +70,7 @@ pub enum StepKind {
     PlaceDns,
     SpreadDns,
     UpgradeAgent,
+    Adopt,
 }
 
 /// How the planner and the engine treat one kind of step.
@@ -211,6 +212,14 @@ impl StepKind {
                 at_rest: AtRest::Always,
                 background: true,
                 ..row("dns", Phase::Finish, 60)
+            },
+            // A node may be enrolled at any time after its cluster was adopted.
+            StepKind::Adopt => Properties {
+                description: "adopting the node",
+                at_rest: AtRest::Always,
+                occupies_node: true,
+                during_rotation: true,
+                ..row("adopt", Phase::Join, 90)
             },
             StepKind::WriteFiles => Properties {
                 description: "writing files",

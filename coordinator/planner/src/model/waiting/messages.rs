@@ -246,6 +246,7 @@ impl fmt::Display for WaitReason {
                     Capability::ExternalEtcd => "use an external etcd",
                     Capability::NetworkAccess => "use a proxy or registries",
                     Capability::StagedAddons => "install charts or wait between add-ons",
+                    Capability::Adoption => "adopt a running node",
                 };
                 write!(
                     f,

@@ -205,6 +205,10 @@ handlers! {
         PlanMaintenanceResponse { cluster: it.cluster, nodes: it.nodes, refusals: state.plan_refusals(), ..Default::default() }
     }
     maintain_nodes(MaintenanceRequest) -> ApplyResponse { state.start(format!("{:?} {}", it.action(), it.nodes.join(" ")))? }
+    plan_adoption(AdoptRequest) -> PlanAdoptionResponse {
+        PlanAdoptionResponse { file: format!("name: {}\n", it.cluster), cluster: it.cluster, refusals: state.plan_refusals(), ..Default::default() }
+    }
+    adopt(AdoptRequest) -> ApplyResponse { state.start(format!("adopt {} from {}", it.file.trim(), it.from))? }
     plan_drill(DrillRequest) -> PlanDrillResponse { responses::drill(it, state.plan_refusals()) }
     run_drill(DrillRequest) -> ApplyResponse {
         let downtime = flag(it.accept_downtime, ", with downtime");

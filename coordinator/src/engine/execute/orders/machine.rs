@@ -1,4 +1,4 @@
-//! Builds the preflight and install orders.
+//! Builds the orders that check, install and adopt a machine.
 
 use super::OrderBuilder;
 use super::ports::{self, Peer};
@@ -12,7 +12,7 @@ use quorate_planner::health;
 use quorate_planner::model::{DesiredMarkers, DesiredNode, NodeName, StepKind};
 use quorate_proto::limits::AGENT_PACKAGE;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{ArtifactRef, Install, NodeConfig, OwnPort, Preflight};
+use quorate_proto::v1::{Adopt, ArtifactRef, Install, NodeConfig, OwnPort, Preflight};
 use std::collections::BTreeSet;
 
 impl OrderBuilder<'_> {
@@ -23,7 +23,8 @@ impl OrderBuilder<'_> {
             .bootstrap_node
             .clone()
             .or_else(|| spec.etcd_members().next().map(|n| n.config.name.clone()));
-        let artifacts = self.artifacts(node);
+        let installed = self.to_install(node);
+        let artifacts = self.artifacts(&installed);
         Action::Preflight(Preflight {
             digest: digest.to_owned(),
             reach: ports::ports(spec, &node.config, |name| self.peer(name))
@@ -31,13 +32,13 @@ impl OrderBuilder<'_> {
                 // A node that is being removed need not be reachable, and may be dead.
                 .filter(|peer| !self.desired.is_being_removed(&NodeName(peer.node.clone())))
                 .collect(),
-            wanted_packages: self.packages(node, &artifacts),
+            wanted_packages: self.packages(&installed, &artifacts),
             // Use the wall clock, because the engine's clock does not follow changes of the system time.
             coordinator_unix_ms: clock::unix_ms(),
             clock_ahead_ms: self.agent(node).map_or(0, |it| it.clock_offset_ms.max(0)),
             first_member: !self.record.formed
                 && bootstrap_node.as_deref() == Some(&node.config.name),
-            images: images::missing(spec, &node.config, &artifacts),
+            images: images::missing(spec, &installed.config, &artifacts),
             registries: images::has_registries(spec),
             artifacts,
             apt: spec.apt.is_some(),
@@ -45,6 +46,39 @@ impl OrderBuilder<'_> {
             extra_findings: Vec::new(),
             unused_address: self.unused_address(&node.config),
         })
+    }
+
+    pub fn adopt(&self, node: &NodeName) -> Option<Action> {
+        let (adoption, markers) = (
+            self.record.adoption.as_ref()?,
+            &self.desired.node(node)?.markers,
+        );
+        // The labels and taints of the written file are those that the nodes have.
+        let nodes = self.desired.nodes.iter().filter(|_| !adoption.changed);
+        let configured =
+            nodes.filter_map(|it| Some((it.name.0.clone(), it.markers.configure.clone()?.0)));
+        let has_packages = !adoption.changed;
+        Some(Action::Adopt(Adopt {
+            found: Some(adoption.found.clone()),
+            ca_hash: adoption.ca_hash.clone(),
+            install: markers.install.0.clone(),
+            images: markers.images.0.clone(),
+            packages: has_packages
+                .then(|| markers.packages.0.clone())
+                .unwrap_or_default(),
+            joined: desired::once_marker(self.record, node),
+            configured_nodes: configured.collect(),
+        }))
+    }
+
+    /// A running node of an adopted cluster is installed only as a load balancer. The rest of its software changes with an update.
+    fn to_install(&self, node: &SpecNode) -> SpecNode {
+        let mut node = node.clone();
+        let known = self.facts.node(&NodeName(node.config.name.clone()));
+        if self.record.adoption.is_some() && known.is_marked(|it| it.finished || it.worker) {
+            (node.config.member, node.config.worker) = (false, false);
+        }
+        node
     }
 
     /// The virtual IP, unless one of the cluster's own load balancers may hold it.
@@ -176,7 +210,10 @@ impl OrderBuilder<'_> {
     }
 
     pub fn install(&self, node: &SpecNode, markers: &DesiredMarkers, images_only: bool) -> Action {
-        Action::Install(self.installation(node, markers, images_only))
+        Action::Install(match images_only {
+            true => self.installation(node, markers, true),
+            false => self.installation(&self.to_install(node), markers, false),
+        })
     }
 
     pub fn installation(

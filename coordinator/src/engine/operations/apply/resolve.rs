@@ -1,6 +1,6 @@
 //! Resolves a cluster file and compares it with the cluster's current desired state.
 
-use super::{changes, update};
+use super::{adopted, changes, update};
 use crate::engine::observe::Observation;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::refusals::nodes_in_other_clusters;
@@ -103,6 +103,9 @@ pub fn evaluate(
         None => ClusterRecord::new(shared.new_id().to_string().to_ascii_lowercase(), spec),
     };
     record.images = images;
+    if let Some(old) = existing.as_ref().filter(|_| !unchanged) {
+        refusals.extend(adopted::change(old, &mut record, &mut warnings));
+    }
     let mut seen = Observation::of(shared, &record)?;
     refusals.extend(unreachable(&seen.facts, &record.spec, &known_nodes));
     if let Some(old) = formed {

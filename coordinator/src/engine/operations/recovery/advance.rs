@@ -78,6 +78,10 @@ fn recovered_record(mut record: ClusterRecord, recovery: &Recovery) -> ClusterRe
     record.spec.nodes.retain(|it| !is_lost(&it.config.name));
     record.retired.retain(|it| !is_lost(it));
     record.missed_rotation.retain(|it| !is_lost(it));
+    record
+        .adoption
+        .iter_mut()
+        .for_each(|it| it.pending.retain(|it| !is_lost(it)));
     let others = record.spec.etcd_members().map(|it| it.config.name.clone());
     let others: Vec<String> = others.filter(|it| *it != recovery.node.0).collect();
     record

@@ -1,0 +1,71 @@
+//! Reads back a configuration that [`super::config`] has rendered (pure).
+
+use super::config::STATS;
+use quorate_proto::v1::{Backend, ConfigureLoadBalancer, Frontend};
+use std::net::SocketAddr;
+
+/// The frontends with their backends, and the statistics port.
+pub fn configuration(text: &str) -> ConfigureLoadBalancer {
+    let mut found = ConfigureLoadBalancer::default();
+    for line in text.lines() {
+        let words = Vec::from_iter(line.split_whitespace());
+        match (words.as_slice(), found.frontends.last_mut()) {
+            (["listen" | "frontend", name], _) => found.frontends.push(Frontend {
+                name: (*name).to_owned(),
+                ..Frontend::default()
+            }),
+            (["bind", address, ..], Some(frontend)) => {
+                let port = address.rsplit(':').next().and_then(|it| it.parse().ok());
+                frontend.port = port.unwrap_or_default();
+            }
+            (["server", name, address, ..], Some(frontend)) => {
+                frontend
+                    .backends
+                    .extend(address.parse().ok().map(|it: SocketAddr| Backend {
+                        name: (*name).to_owned(),
+                        address: it.ip().to_string(),
+                        port: it.port().into(),
+                    }));
+            }
+            _ => {}
+        }
+    }
+    let statistics = found.frontends.pop_if(|it| it.name == STATS);
+    found.stats_port = statistics.map_or(0, |it| it.port);
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::haproxy::Instance;
+    use crate::haproxy::config::{IpFamily, render};
+    use quorate_proto::v1::HealthCheck;
+
+    #[test]
+    fn a_rendered_configuration_is_read_back() {
+        let frontend = |name: &str, port, address: &str| Frontend {
+            name: name.into(),
+            port,
+            backends: vec![Backend {
+                name: "n1".into(),
+                address: address.into(),
+                port: 6443,
+            }],
+            check: HealthCheck::Tcp as i32,
+        };
+        let mut order = ConfigureLoadBalancer {
+            digest: "d".into(),
+            frontends: vec![
+                frontend("api", 8443, "fd00::1"),
+                frontend("web", 80, "10.0.0.1"),
+            ],
+            stats_port: 8080,
+            virtual_ip: None,
+        };
+        let text = render(Instance::Balancer, &order, IpFamily::Both).unwrap();
+        order.digest.clear();
+        order.frontends.iter_mut().for_each(|it| it.check = 0);
+        assert_eq!(configuration(&text), order);
+    }
+}

@@ -1,0 +1,136 @@
+//! Reads a cluster's configuration and nodes through the API server of this control plane or, failing that, from its files.
+
+use super::{ca_hash, node, others, read_yaml, refusal};
+use crate::json::array;
+use crate::kube::api::Api;
+use crate::kube::endpoint::format_host_port;
+use crate::kube::health::workload::Workload;
+use crate::kube::kubeconfig::read_server;
+use crate::kube::objects::{kube_proxy, kubeadm_config};
+use crate::kubeadm::control_plane_role::{CONTROL_PLANE, default_taint, same_taint};
+use crate::kubeadm::documents::Kind;
+use crate::kubeadm::etcd_manifest::value as flag;
+use crate::kubeadm::layout::Layout;
+use crate::orders::kubeadm::nodes::labels;
+use crate::paths::Paths;
+use quorate_proto::v1::{DiscoveredCluster, NodeConfig, Problem};
+use serde_json::{Value, json};
+
+const KUBELET_CONFIG: &str = "/api/v1/namespaces/kube-system/configmaps/kubelet-config";
+
+pub async fn discover(paths: &Paths) -> Result<DiscoveredCluster, Problem> {
+    let layout = Layout::of(paths);
+    let server = read_yaml(&layout.manifests().join("kube-apiserver.yaml"));
+    let admin = read_server(&layout.kubernetes("admin.conf"))?;
+    let Some(admin) = admin.filter(|_| server.is_object()) else {
+        return Err(
+            refusal("this machine is not a control plane that kubeadm has set up")
+                .because("it lacks /etc/kubernetes/admin.conf or the static pod of kube-apiserver")
+                .next("name a control plane with --from"),
+        );
+    };
+    let mut found = DiscoveredCluster {
+        ca_hash: ca_hash(paths)?,
+        ..DiscoveredCluster::default()
+    };
+    let mut documents = match through_api(paths, &mut found).await {
+        Ok(documents) => documents,
+        Err(problem) => {
+            (found.api_problem, found.nodes) = (Some(problem), Vec::new());
+            from_files(&layout, &server)
+        }
+    };
+    if let Some(cluster) = documents.first_mut().filter(|it| it.is_object()) {
+        // The ConfigMap is ahead of a control plane that an upgrade has not reached.
+        if let Some(version) = node::image_version(&server) {
+            cluster["kubernetesVersion"] = json!(version);
+        }
+        let endpoint = cluster["controlPlaneEndpoint"]
+            .as_str()
+            .filter(|it| !it.is_empty());
+        found.endpoint = endpoint.map_or_else(|| format_host_port(&admin), str::to_owned);
+    } else {
+        let problem = refusal("the cluster has no ClusterConfiguration")
+            .at("ConfigMap kube-system/kubeadm-config");
+        found
+            .refusals
+            .push(problem.next("restore it: kubeadm init phase upload-config all --config FILE"));
+    }
+    found.documents = documents
+        .iter()
+        .filter(|it| it.is_object())
+        .map(Value::to_string)
+        .collect();
+    Ok(found)
+}
+
+/// Returns the documents, beginning with the ClusterConfiguration. A missing one is null.
+async fn through_api(paths: &Paths, found: &mut DiscoveredCluster) -> Result<Vec<Value>, Problem> {
+    let mut api = Api::new(paths)?;
+    let mut documents = Vec::new();
+    for (path, key) in [
+        (kubeadm_config::PATH, "ClusterConfiguration"),
+        (KUBELET_CONFIG, "kubelet"),
+        (kube_proxy::PATH, "config.conf"),
+    ] {
+        let object = api.get(path).await?.unwrap_or_default();
+        let text = object["data"][key].as_str().unwrap_or_default();
+        documents.push(serde_saphyr::from_str::<Value>(text).unwrap_or_default());
+    }
+    for (key, addon) in [
+        ("proxy", Workload::kube_proxy()),
+        ("dns", Workload::coredns()),
+    ] {
+        if api.get(&addon.path()).await?.is_none() && documents[0].is_object() {
+            documents[0][key] = json!({"disabled": true});
+        }
+    }
+    for object in array(&api.get("/api/v1/nodes").await?.unwrap_or_default()["items"]) {
+        let node = node_of(object);
+        let runtime = object["status"]["nodeInfo"]["containerRuntimeVersion"].as_str();
+        if let Some(other) = runtime.filter(|it| !it.is_empty() && !it.starts_with("containerd://"))
+        {
+            found
+                .refusals
+                .push(node::other_runtime(other).at(&node.name));
+        }
+        // No kubelet has ever reported for a Node without an address.
+        found
+            .nodes
+            .extend((!node.address.is_empty()).then_some(node));
+    }
+    found.others = others::in_cluster(&mut api).await?;
+    Ok(documents)
+}
+
+pub(super) fn node_of(object: &Value) -> NodeConfig {
+    let member = object["metadata"]["labels"].get(CONTROL_PLANE).is_some();
+    let mut taints = array(&object["spec"]["taints"]).iter();
+    let mut addresses = array(&object["status"]["addresses"]).iter();
+    let address = addresses.find(|it| it["type"] == "InternalIP");
+    NodeConfig {
+        address: address
+            .and_then(|it| it["address"].as_str())
+            .unwrap_or_default()
+            .to_owned(),
+        member,
+        worker: !member || !taints.any(|it| same_taint(it, &default_taint())),
+        ..labels::read(object)
+    }
+}
+
+/// What the manifests and the kubelet's configuration show. Any other setting then counts as a local edit.
+fn from_files(layout: &Layout<'_>, server: &Value) -> Vec<Value> {
+    let pod = |name: &str| read_yaml(&layout.manifests().join(name));
+    let kubelet = read_yaml(&layout.kubelet("config.yaml"));
+    let image = server["spec"]["containers"][0]["image"].as_str();
+    let mut cluster = Kind::Cluster.document();
+    cluster["imageRepository"] = json!(image.and_then(|it| it.rsplit_once('/')).map(|it| it.0));
+    cluster["etcd"]["local"]["dataDir"] = json!(flag(&pod("etcd.yaml"), "--data-dir="));
+    cluster["networking"] = json!({
+        "serviceSubnet": flag(server, "--service-cluster-ip-range="),
+        "podSubnet": flag(&pod("kube-controller-manager.yaml"), "--cluster-cidr="),
+        "dnsDomain": kubelet["clusterDomain"],
+    });
+    vec![cluster, kubelet]
+}

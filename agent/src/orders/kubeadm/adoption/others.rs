@@ -1,0 +1,83 @@
+//! Finds the programs besides quorate that change a cluster. They are only named.
+
+use crate::host::files;
+use crate::json::array;
+use crate::kube::api::Api;
+use crate::kube::objects::qualified_name;
+use crate::kubeadm::layout::{Layout, STATIC_PODS};
+use crate::paths::Paths;
+use quorate_proto::v1::Problem;
+
+const KUBE_VIP: &str = "holds a virtual IP, which quorate neither moves nor sets up on new nodes";
+/// A part of a workload's name, the program, and what it does.
+const WORKLOADS: [(&str, &str, &str); 4] = [
+    (
+        "ekc-operator",
+        "EKCO",
+        "renews certificates and can purge nodes and etcd members",
+    ),
+    ("kube-vip", "kube-vip", KUBE_VIP),
+    ("kured", "kured", "drains and reboots nodes"),
+    (
+        "system-upgrade-controller",
+        "system-upgrade-controller",
+        "upgrades nodes",
+    ),
+];
+const CRON_FOLDERS: [&str; 5] = [
+    "/etc/cron.d",
+    "/etc/cron.daily",
+    "/etc/cron.weekly",
+    "/etc/cron.monthly",
+    "/var/spool/cron/crontabs",
+];
+const UNITS: &str = "/etc/systemd/system";
+
+pub async fn in_cluster(api: &mut Api) -> Result<Vec<String>, Problem> {
+    let mut found = Vec::new();
+    for path in ["/apis/apps/v1/deployments", "/apis/apps/v1/daemonsets"] {
+        for object in array(&api.get(path).await?.unwrap_or_default()["items"]) {
+            let name = object["metadata"]["name"].as_str().unwrap_or_default();
+            let known = WORKLOADS.iter().find(|it| name.contains(it.0));
+            found.extend(known.map(|(_, program, does)| {
+                format!("{program} ({}) {does}", qualified_name(object))
+            }));
+        }
+    }
+    Ok(found)
+}
+
+pub fn on_node(paths: &Paths) -> Vec<String> {
+    let entries = |folder: &str| files::entries(&paths.at(folder)).unwrap_or_default();
+    let renews = |file: &str| {
+        let text = files::read_text(&paths.at(file)).unwrap_or_default();
+        let mut lines = text.lines().filter(|it| !it.trim_start().starts_with('#'));
+        lines.any(|it| it.contains("renew") && ["kube", "k8s"].iter().any(|word| it.contains(word)))
+    };
+    let mut found = Vec::new();
+    for timer in entries(&format!("{UNITS}/timers.target.wants")) {
+        let service = format!("{UNITS}/{}", timer.replace(".timer", ".service"));
+        found.extend(renews(&service).then(|| format!("the timer {timer} renews certificates")));
+    }
+    let jobs = CRON_FOLDERS.iter().flat_map(|folder| {
+        entries(folder)
+            .into_iter()
+            .map(move |it| format!("{folder}/{it}"))
+    });
+    for file in jobs
+        .chain(["/etc/crontab".to_owned()])
+        .filter(|it| renews(it))
+    {
+        found.push(format!("a cron job in {file} renews certificates"));
+    }
+    for name in files::entries(&Layout::of(paths).manifests()).unwrap_or_default() {
+        if name.contains("kube-vip") {
+            found.push(format!("kube-vip (the static pod {name}) {KUBE_VIP}"));
+        } else if !name.starts_with('.') && !STATIC_PODS.contains(&name.as_str()) {
+            found.push(format!(
+                "the static pod {name} is kept, and new nodes do not get it"
+            ));
+        }
+    }
+    found
+}

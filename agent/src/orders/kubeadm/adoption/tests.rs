@@ -1,0 +1,228 @@
+use super::*;
+use crate::testing::temp_root::{temp_context, temp_paths, write_private};
+use quorate_pki::Ca;
+use quorate_proto::v1::{ClusterConfig, NodeConfig};
+use serde_json::json;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+fn write_pod(paths: &Paths, name: &str, flags: &[&str]) {
+    let pod = json!({"kind": "Pod", "spec": {"containers": [{"command": flags}]}});
+    write_private(
+        paths,
+        &format!("/etc/kubernetes/manifests/{name}.yaml"),
+        &pod.to_string(),
+    );
+}
+
+fn control_plane(paths: &Paths) -> NodeConfig {
+    write_pod(
+        paths,
+        "kube-apiserver",
+        &[
+            "--advertise-address=10.0.0.1",
+            "--secure-port=6443",
+            "--etcd-servers=https://127.0.0.1:2379",
+        ],
+    );
+    write_pod(
+        paths,
+        "etcd",
+        &[
+            "--name=n1",
+            "--initial-advertise-peer-urls=https://10.0.0.1:2380",
+        ],
+    );
+    for name in ["ca", "front-proxy-ca", "etcd/ca"] {
+        let ca = Ca::create("ca", Duration::from_secs(3_600), SystemTime::now()).unwrap();
+        write_private(
+            paths,
+            &format!("/etc/kubernetes/pki/{name}.crt"),
+            ca.cert_pem(),
+        );
+        write_private(
+            paths,
+            &format!("/etc/kubernetes/pki/{name}.key"),
+            ca.key_pem(),
+        );
+    }
+    let assumed = NodeConfig {
+        name: "n1".into(),
+        ..NodeConfig::default()
+    };
+    node::identify(paths, &assumed)
+}
+
+#[tokio::test]
+async fn each_thing_that_cannot_be_kept_is_one_refusal() {
+    type Case = (fn(&Paths), &'static str);
+    let cases: [Case; 5] = [
+        (
+            |it| files::remove(&it.at("/etc/kubernetes/pki/ca.key")).unwrap(),
+            "ca.key is missing",
+        ),
+        (
+            |it| {
+                write_pod(
+                    it,
+                    "kube-apiserver",
+                    &["--etcd-servers=https://10.0.0.9:2379"],
+                )
+            },
+            "etcd does not run",
+        ),
+        (
+            |it| {
+                write_pod(
+                    it,
+                    "kube-apiserver",
+                    &["--etcd-servers=https://10.0.0.1:2379", "--secure-port=443"],
+                )
+            },
+            "port 443",
+        ),
+        (
+            |it| {
+                write_pod(
+                    it,
+                    "etcd",
+                    &[
+                        "--name=n1",
+                        "--initial-advertise-peer-urls=https://10.9.0.1:2380",
+                    ],
+                )
+            },
+            "10.9.0.1",
+        ),
+        (
+            |it| {
+                write_private(
+                    it,
+                    "/var/lib/kubelet/kubeadm-flags.env",
+                    "A=\"--container-runtime-endpoint=unix:///run/crio/crio.sock\"",
+                )
+            },
+            "crio.sock",
+        ),
+    ];
+    for (spoil, expected) in cases {
+        let (_root, paths) = temp_paths();
+        let node = control_plane(&paths);
+        assert_eq!((node.member, node.address.as_str()), (true, "10.0.0.1"));
+        assert_eq!(node::refusals(&paths, &node).await, []);
+        spoil(&paths);
+        let found = node::refusals(&paths, &node).await;
+        assert!(
+            found.len() == 1 && found[0].what.contains(expected),
+            "{found:?}"
+        );
+    }
+}
+
+#[test]
+fn timers_cron_jobs_and_static_pods_are_named() {
+    let (_root, paths) = temp_paths();
+    control_plane(&paths);
+    for (file, text) in [
+        (
+            "/etc/systemd/system/timers.target.wants/k8s-certs-renew.timer",
+            "",
+        ),
+        (
+            "/etc/systemd/system/k8s-certs-renew.service",
+            "ExecStart=/usr/local/bin/k8s-certs-renew.sh",
+        ),
+        ("/etc/systemd/system/timers.target.wants/certbot.timer", ""),
+        (
+            "/etc/systemd/system/certbot.service",
+            "ExecStart=certbot renew",
+        ),
+        (
+            "/etc/cron.d/off",
+            "# 0 0 * * * root kubeadm certs renew all",
+        ),
+        ("/etc/crontab", "0 0 * * * root kubeadm certs renew all"),
+        ("/etc/kubernetes/manifests/kube-vip.yaml", ""),
+    ] {
+        write_private(&paths, file, text);
+    }
+    let found = others::on_node(&paths);
+    let expected = ["k8s-certs-renew.timer", "/etc/crontab", "kube-vip ("];
+    assert_eq!(found.len(), expected.len(), "{found:?}");
+    assert!(
+        found
+            .iter()
+            .zip(expected)
+            .all(|(it, part)| it.contains(part)),
+        "{found:?}"
+    );
+}
+
+#[test]
+fn a_control_plane_without_its_taint_is_also_a_worker() {
+    let mut object = json!({
+        "metadata": {"name": "n1", "labels": {"node-role.kubernetes.io/control-plane": "", "own": "x", "topology.kubernetes.io/zone": "a"}},
+        "status": {"addresses": [{"type": "Hostname", "address": "n1"}, {"type": "InternalIP", "address": "10.0.0.1"}]},
+    });
+    let node = cluster::node_of(&object);
+    assert_eq!(
+        (node.member, node.worker, &*node.zone, &*node.address),
+        (true, true, "a", "10.0.0.1")
+    );
+    assert!(node.labels.is_empty(), "the user's labels stay the user's");
+    object["spec"]["taints"] = json!([crate::kubeadm::control_plane_role::default_taint()]);
+    assert!(!cluster::node_of(&object).worker);
+}
+
+fn order_for(context: &mut Context, node: NodeConfig) -> Adopt {
+    let order = Arc::make_mut(&mut context.order);
+    order.cluster = Some(ClusterConfig {
+        id: "c".into(),
+        ..ClusterConfig::default()
+    });
+    order.node = Some(node);
+    Adopt {
+        found: order.cluster.clone(),
+        ca_hash: "sha256:other".into(),
+        install: "i".into(),
+        ..Adopt::default()
+    }
+}
+
+#[tokio::test]
+async fn a_machine_with_another_ca_is_not_marked() {
+    let (_root, mut context) = temp_context();
+    let node = control_plane(&context.paths);
+    let order = order_for(&mut context, node);
+    assert_eq!(
+        adopt(&context, &order).await.err().unwrap().code,
+        "node-occupied"
+    );
+    assert!(!context.paths.markers().exists());
+}
+
+/// A Kubernetes node needs kubeadm, so only the host tests repeat its adoption.
+#[tokio::main(flavor = "current_thread")]
+pub async fn adopting_twice_records_the_same_markers() {
+    let (_root, mut context) = temp_context();
+    markers::update(&context.paths, |it| it.load_balancer = "kept".into()).unwrap();
+    let order = order_for(
+        &mut context,
+        NodeConfig {
+            load_balancer: true,
+            ..NodeConfig::default()
+        },
+    );
+    for _ in 0..2 {
+        adopt(&context, &order).await.unwrap();
+        let markers = markers::load(&context.paths).unwrap();
+        assert_eq!(
+            (
+                &*markers.install,
+                &*markers.load_balancer,
+                &*markers.cluster_id
+            ),
+            ("i", "kept", "")
+        );
+    }
+}

@@ -1,0 +1,45 @@
+//! `quorate adopt`.
+
+use super::change::Change;
+use super::{Session, explain_version};
+use crate::cli::args::AdoptArgs;
+use crate::cli::connect::{LONG, call};
+use crate::cli::exit::Exit;
+use crate::cli::failure::Outcome;
+use crate::cli::files::PrivateFile;
+use crate::cli::text::{clean, clean_path};
+use quorate_proto::v1::AdoptRequest;
+
+pub async fn run(session: &Session<'_>, args: AdoptArgs) -> Outcome<Exit> {
+    let (console, dry_run) = (session.console, args.plan.dry_run());
+    let output = dry_run
+        .is_none()
+        .then(|| PrivateFile::create(&args.write, args.force))
+        .transpose()?;
+    let mut request = AdoptRequest {
+        cluster: args.cluster,
+        from: args.from,
+        forgotten: args.forgotten,
+        file: String::new(),
+    };
+    let (context, mut client) = session.open().await?;
+    let plan = call(&context, LONG, client.plan_adoption(request.clone())).await;
+    let plan = plan.map_err(|it| explain_version(it, "adopt"))?;
+    let mut change = Change::new(console, &context, &client, &args.plan.change);
+    let exit = change.present_plan(&plan, &plan.refusals, dry_run)?;
+    let (None, Some(mut output)) = (exit, output) else {
+        return Ok(exit.unwrap_or(Exit::Ok));
+    };
+    let (name, path) = (clean(&plan.cluster), clean_path(&args.write));
+    change.confirm(&format!("Adopt {name} and write {path}?"))?;
+    output.write(plan.file.as_bytes())?;
+    request.file.clone_from(&plan.file);
+    let response = change.start(LONG, client.adopt(request)).await?;
+    output.commit().map_err(|it| {
+        it.next(format!(
+            "the cluster is adopted; to get its file: quorate cluster export {name}"
+        ))
+    })?;
+    console.note(format!("Wrote {path}."));
+    change.follow(response).await
+}

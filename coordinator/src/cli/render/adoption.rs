@@ -1,0 +1,146 @@
+//! The plan of `quorate adopt`.
+
+use super::plan::Outline;
+use super::{Show, section, short_list};
+use crate::cli::failure::problem_lines;
+use crate::cli::text::{Cell, Column, Style, Table, Tone, clean};
+use crate::spec::address::host_port;
+use quorate_proto::v1::{AdoptedNode, EtcdMember, PlanAdoptionResponse};
+
+const COLUMNS: &[Column] = &[
+    Column::new("NODE"),
+    Column::new("ADDRESS"),
+    Column::new("ROLES"),
+    Column::new("KUBELET"),
+    Column::new("AGENT"),
+];
+
+impl Show for PlanAdoptionResponse {
+    fn table(&self, style: &Style) -> String {
+        let mut heading = format!(
+            "Plan to adopt {}\n",
+            style.paint(Tone::Strong, clean(&self.cluster))
+        );
+        if let Some(it) = &self.config {
+            let members = Vec::from_iter(self.members.iter().map(member));
+            for (label, value) in [
+                ("Version", it.version.clone()),
+                (
+                    "Endpoint",
+                    it.endpoint.as_ref().map(host_port).unwrap_or_default(),
+                ),
+                ("Certificate names", it.extra_names.join(", ")),
+                ("Pod subnet", it.pod_subnet.clone()),
+                ("Service subnet", it.service_subnet.clone()),
+                ("DNS domain", it.dns_domain.clone()),
+                ("etcd members", members.join(", ")),
+            ] {
+                heading.extend(
+                    (!value.is_empty())
+                        .then(|| format!("  {:<19}{}\n", format!("{label}:"), clean(&value))),
+                );
+            }
+        }
+        let mut effects = String::new();
+        let others = self.others.iter().map(|it| format!("{}\n", clean(it)));
+        let problems = self
+            .problems
+            .iter()
+            .map(|it| problem_lines(it, "  ", style));
+        for (title, note, body) in [
+            ("Nodes", "", nodes(&self.nodes, style)),
+            (
+                "Local edits",
+                "Updates keep them, and new nodes do not get them.",
+                edits(&self.nodes),
+            ),
+            (
+                "Others that change the cluster",
+                "Switch off those that do quorate's work.",
+                others.collect(),
+            ),
+            ("To do afterwards", "", problems.collect()),
+        ] {
+            if !body.is_empty() {
+                section(
+                    &mut effects,
+                    "",
+                    title,
+                    &style.paint(Tone::Dim, note),
+                    &body,
+                    style,
+                );
+            }
+        }
+        Outline {
+            heading,
+            effects,
+            warnings: &self.warnings,
+            refusals: &self.refusals,
+            ..Outline::default()
+        }
+        .text(style)
+    }
+
+    fn names(&self) -> Vec<String> {
+        self.nodes
+            .iter()
+            .filter_map(|it| Some(it.node.as_ref()?.name.clone()))
+            .collect()
+    }
+}
+
+fn member(member: &EtcdMember) -> String {
+    match (member.name.as_str(), member.learner) {
+        ("", _) => format!("{:x} (never started)", member.id),
+        (name, true) => format!("{name} (learner)"),
+        (name, false) => name.to_owned(),
+    }
+}
+
+fn nodes(nodes: &[AdoptedNode], style: &Style) -> String {
+    let mut table = Table::new(COLUMNS);
+    for (adopted, node) in nodes.iter().filter_map(|it| Some((it, it.node.as_ref()?))) {
+        let roles = [
+            (node.member, "control-plane"),
+            (node.worker, "worker"),
+            (node.load_balancer, "load-balancer"),
+        ];
+        let roles = Vec::from_iter(roles.iter().filter(|it| it.0).map(|it| it.1));
+        table.row([
+            (&node.name).into(),
+            (&node.address).into(),
+            roles.join(",").into(),
+            (&adopted.version).into(),
+            match adopted.has_agent {
+                true => Cell::state("connected"),
+                false => Cell::new(Tone::Warn, "none"),
+            },
+        ]);
+    }
+    if nodes.is_empty() {
+        String::new()
+    } else {
+        table.render(style)
+    }
+}
+
+/// Nodes with the same edits are listed together.
+fn edits(nodes: &[AdoptedNode]) -> String {
+    let mut groups: Vec<(&[String], Vec<&str>)> = Vec::new();
+    for adopted in nodes.iter().filter(|it| !it.edits.is_empty()) {
+        let name = adopted.node.as_ref().map_or("", |it| &it.name);
+        match groups.iter_mut().find(|it| it.0 == adopted.edits) {
+            Some(group) => group.1.push(name),
+            None => groups.push((&adopted.edits, vec![name])),
+        }
+    }
+    let group = |(edits, names): &(&[String], Vec<&str>)| {
+        format!(
+            "{}:\n{}",
+            short_list(names),
+            String::from_iter(edits.iter().map(|it| format!("  {}\n", clean(it))))
+        )
+    };
+    groups.iter().map(group).collect()
+}

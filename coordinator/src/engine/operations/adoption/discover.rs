@@ -1,0 +1,119 @@
+//! Asks one control plane for the cluster, and then every machine that may belong to it for itself.
+
+use super::found::{Found, Machine};
+use super::proposal;
+use crate::engine::agents::AgentState;
+use crate::engine::execute::query;
+use crate::engine::observe::certificates::AGENT;
+use crate::engine::observe::facts::ADOPTION_PROTOCOL;
+use crate::engine::shared::Shared;
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::{
+    AdoptRequest, ClusterConfig, Discover, NodeConfig, Order, OrderResult, Problem,
+};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::task::JoinSet;
+
+/// A node runs kubeadm three times, and waits a few seconds for an earlier coordinator.
+const SECONDS: u32 = 40;
+const AT_ONCE: usize = 256;
+
+/// The inner error has the reasons for a refusal.
+pub async fn run(
+    shared: &Arc<Shared>,
+    request: &AdoptRequest,
+) -> Result<Result<Found, Vec<Problem>>, Problem> {
+    let name = &request.from;
+    let from = shared
+        .agents
+        .get(name)
+        .filter(|it| !it.revoked && it.connected && it.report.is_some());
+    let from = from.ok_or_else(|| {
+        Problem::new(
+            "refused-unreachable",
+            format!("{name} is not enrolled, or its agent is not connected"),
+        )
+        .next(format!(
+            "quorate token create --node {name}, then run the command that it prints on {name}"
+        ))
+    })?;
+    let cluster = ask(shared, &from, None)
+        .await?
+        .discovered_cluster
+        .unwrap_or_default();
+    let mut found = Found {
+        cluster: *cluster,
+        from,
+        machines: BTreeMap::new(),
+    };
+    let config = match proposal::cluster_config(&request.cluster, &found) {
+        Ok(config) => config,
+        Err(refusals) => return Ok(Err(refusals)),
+    };
+    let mut agents = shared.agents.all();
+    agents.retain(|it| {
+        let is_free = shared
+            .cluster_of(&it.name)
+            .is_none_or(|it| it == request.cluster);
+        it.connected
+            && !it.revoked
+            && (found.listed(&it.name).is_some() || (is_free && may_belong(it)))
+    });
+    for agents in agents.chunks(AT_ONCE) {
+        let mut asks = JoinSet::new();
+        for agent in agents.iter().cloned() {
+            let (shared, about) = (Arc::clone(shared), (config.clone(), found.assumed(&agent)));
+            asks.spawn(async move {
+                let answer = ask(&shared, &agent, Some(about)).await;
+                let answer = answer.map(|it| *it.discovered_node.unwrap_or_default());
+                (agent.name.clone(), Machine { agent, answer })
+            });
+        }
+        found.machines.extend(asks.join_all().await);
+    }
+    Ok(Ok(found))
+}
+
+/// Whether the machine has certificates of a cluster, or a load balancer that quorate has configured.
+fn may_belong(agent: &AgentState) -> bool {
+    agent.report.as_ref().is_some_and(|it| {
+        it.load_balancer.is_some() || it.certificates.iter().any(|it| it.kind != AGENT)
+    })
+}
+
+/// Without `node`, asks for the cluster.
+async fn ask(
+    shared: &Shared,
+    agent: &AgentState,
+    node: Option<(ClusterConfig, NodeConfig)>,
+) -> Result<OrderResult, Problem> {
+    if agent.protocol < ADOPTION_PROTOCOL {
+        let what = format!(
+            "the agent of {} ({}) is too old to adopt a cluster",
+            agent.name, agent.version
+        );
+        return Err(Problem::new("refused-agent-too-old", what)
+            .next("upgrade the quorate-agent package on the node"));
+    }
+    let action = Action::Discover(Discover {
+        cluster: node.is_none(),
+    });
+    let (cluster, node) = node.unzip();
+    let order = Order {
+        id: shared.new_id().to_string(),
+        epoch: shared.epoch,
+        timeout_seconds: SECONDS,
+        cluster,
+        node,
+        action: Some(action),
+        ..Order::default()
+    };
+    query::succeeded(
+        shared
+            .query(&agent.name, order)
+            .await?
+            .result
+            .unwrap_or_default(),
+    )
+}

@@ -1,0 +1,283 @@
+//! A cluster that plain kubeadm has made is adopted, grows, is upgraded, and outlives its coordinator.
+
+use crate::formation::{ensure_voters, hosts, says_nothing_to_do};
+use crate::kubernetes::{FORM, all_ready};
+use crate::lifecycle::{self, LATER, Step, run_steps};
+use crate::rollout::{self, ARGUMENT, SOON, edit};
+use crate::rotation::{self, ANSWERED, CLUSTER, MEMBERS, SOME};
+use anyhow::{Context, Result, ensure};
+use quorate_tests::kit;
+use quorate_tests::lab::{Host, Lab, Output, eventually};
+use quorate_tests::product::by_hand::kubeadm::Kubeadm;
+use quorate_tests::product::by_hand::{self, Role};
+use quorate_tests::product::kubernetes::{self, kubectl};
+use quorate_tests::product::load::{Access, Load, Target, ensure_no_failures};
+use quorate_tests::product::{Fleet, virtual_ip, workload};
+use std::path::Path;
+
+pub const API_SERVER: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
+const KUBELET: &str = "/var/lib/kubelet/config.yaml";
+pub const FLAG: &str = "--request-timeout=1m30s";
+const MAX_PODS: &str = "maxPods: 77";
+/// What lab hosts need to pass the preflight checks.
+pub const IGNORED: &str =
+    "ignorePreflightErrors: [SystemVerification, KernelModules, EtcdDiskLatency, UniqueMac]\n";
+/// The processes, and the files that they were started from.
+const STATE: &str = r"ps -eo pid,comm | grep -E ' (containerd|coredns|etcd|haproxy|httpd|keepalived|kubelet|kube-[a-z]+)$'
+    find /etc/kubernetes /etc/containerd /etc/haproxy /var/lib/kubelet/*.yaml /var/lib/kubelet/*.env -type f -printf '%T@ %p\n' 2>/dev/null | sort";
+
+const STEPS: [Step; 6] = [
+    ("plain kubeadm", set_up),
+    ("adopt under load", adopt_under_load),
+    ("grow to three control planes behind a virtual IP", grow),
+    rollout::UPGRADE,
+    ("the edits are kept", edits_are_kept),
+    lifecycle::REPLACE,
+];
+
+#[test]
+fn a_plain_cluster_is_adopted_and_lives_on() -> Result<()> {
+    let names = ["n1", "n2", "n3", "n4", "w1", "w2"];
+    let mut fleet = kubernetes::fleet_of(Lab::open()?, &names, &kit::before_upgrade()?)?;
+    virtual_ip::add_artifacts(&fleet)?;
+    run_steps(&fleet, &STEPS)?;
+    a_new_coordinator_takes_over(&mut fleet).context("step: a new coordinator")
+}
+
+/// One control plane without a controlPlaneEndpoint, with a flag that was added by hand, and a worker.
+pub fn plain_cluster(n1: &Host, w1: &Host, folder: &Path) -> Result<()> {
+    by_hand::prepare(n1, folder, Role::ControlPlane)?;
+    by_hand::prepare(w1, folder, Role::Worker)?;
+    let kubeadm = Kubeadm::init(
+        n1,
+        folder,
+        &format!("apiServer: {{extraArgs: [{ARGUMENT}]}}\n"),
+    )?;
+    let mut join = kubeadm.begin_join(w1, Role::Worker)?;
+    ensure!(join.wait(FORM)? == 0, "{}", join.printed()?);
+    let manifest = edit(
+        &n1.read_text(API_SERVER)?,
+        "    - kube-apiserver\n",
+        &format!("    - kube-apiserver\n    - {FLAG}\n"),
+    )?;
+    n1.write(API_SERVER, manifest, 0o600)?;
+    w1.write(
+        KUBELET,
+        format!("{}{MAX_PODS}\n", w1.read_text(KUBELET)?),
+        0o644,
+    )?;
+    w1.ok(["systemctl", "restart", "kubelet"])?;
+    eventually(FORM, "the cluster to run with the edits", || {
+        n1.ok(["pgrep", "--full", "--", &format!("^kube-apiserver {FLAG}")])?;
+        kubectl(
+            n1,
+            &[
+                "wait",
+                "--for=condition=Ready",
+                "--timeout=5s",
+                "--all-namespaces",
+                "--all",
+                "pods",
+            ],
+        )
+        .map(Some)
+    })
+    .map(drop)
+}
+
+fn set_up(fleet: &Fleet) -> Result<()> {
+    let n1 = fleet.node("n1")?;
+    plain_cluster(n1, fleet.node("w1")?, &kit::before_upgrade()?)?;
+    workload::deploy(n1)?;
+    kubectl(
+        n1,
+        &["rollout", "status", "deployment/hello", "--timeout=50s"],
+    )
+    .map(drop)
+}
+
+pub fn adopt(fleet: &Fleet, from: &str, flags: &[&str]) -> Result<Output> {
+    let command = [
+        "adopt",
+        CLUSTER,
+        "--from",
+        from,
+        "--write",
+        "/root/cluster.yaml",
+        "--force",
+    ];
+    let output = fleet.quorate_output(&[&command[..], flags].concat(), FORM)?;
+    println!("{}{}", output.stdout, output.stderr);
+    Ok(output)
+}
+
+/// Checks the exit code, and that the output has each of the texts.
+pub fn ensure_says(output: &Output, status: i32, texts: &[&str]) -> Result<()> {
+    let printed = format!("{}{}", output.stdout, output.stderr);
+    let missing = Vec::from_iter(texts.iter().filter(|it| !printed.contains(**it)));
+    ensure!(
+        output.status == status && missing.is_empty(),
+        "exit code {}, and {missing:?} missing in:\n{printed}",
+        output.status
+    );
+    Ok(())
+}
+
+/// Runs `change`, and checks that it has restarted no process and written no file on these nodes.
+pub fn untouched(fleet: &Fleet, names: &[&str], change: impl FnOnce() -> Result<()>) -> Result<()> {
+    let state = || {
+        hosts(fleet, names)?
+            .iter()
+            .map(|it| it.ok(["sh", "-c", STATE]))
+            .collect::<Result<Vec<_>>>()
+    };
+    let before = state()?;
+    ensure!(
+        before
+            .iter()
+            .all(|it| it.contains(" kubelet\n") && it.contains(KUBELET)),
+        "{before:?}"
+    );
+    change()?;
+    let after = state()?;
+    ensure!(
+        before == after,
+        "{}\nbecame\n{}",
+        before.join("\n"),
+        after.join("\n")
+    );
+    Ok(())
+}
+
+/// Adopts the cluster, and applies the written file.
+fn adopt_and_apply(fleet: &Fleet, from: &str, shown: &[&str]) -> Result<()> {
+    ensure_says(&adopt(fleet, from, &["--yes"])?, 0, shown)?;
+    let text = fleet.applied()?;
+    println!("{text}");
+    fleet.wait_health(CLUSTER, "healthy", SOON)?;
+    says_nothing_to_do(&fleet.apply(&text, FORM)?)
+}
+
+fn load(fleet: &Fleet, from: &str, target: &Target) -> Result<(Access, Load)> {
+    let access = Access::kubernetes(fleet.node(from)?)?.writing();
+    let load = Load::start(&fleet.lab, access.clone(), std::slice::from_ref(target))?;
+    // Two cores can serve this much beside three control planes.
+    load.at_rate(50);
+    load.handshake_every(10.try_into()?);
+    load.answered(SOME, ANSWERED)?;
+    Ok((access, load))
+}
+
+fn adopt_under_load(fleet: &Fleet) -> Result<()> {
+    let n1 = fleet.node("n1")?;
+    let (_, load) = load(fleet, "n1", &Target::ip(n1, 6443))?;
+    let edits = [
+        &*format!("{API_SERVER} adds {FLAG}"),
+        &format!("{KUBELET} sets maxPods to 77"),
+    ]
+    .map(str::to_owned);
+    untouched(fleet, &["n1", "w1"], || {
+        let plan = fleet.json(&["adopt", CLUSTER, "--from", "n1", "--dry-run"])?;
+        let shown = [0, 1].map(|at| plan["nodes"][at]["edits"].clone());
+        ensure!(
+            shown == edits.clone().map(|it| serde_json::json!([it])),
+            "{plan:#}"
+        );
+        ensure!(
+            fleet.json(&["status"])?["clusters"][0].is_null(),
+            "a dry run has stored the cluster"
+        );
+        adopt_and_apply(fleet, "n1", &[&edits[0], &edits[1]])?;
+        workload::answer(n1).map(drop)
+    })?;
+    ensure_no_failures(&load.finish()?, SOME)?;
+    // A drain refuses to evict a pod without a controller.
+    kubectl(n1, &["delete", "pod", "client"]).map(drop)
+}
+
+fn grow(fleet: &Fleet) -> Result<()> {
+    let n1 = fleet.node("n1")?;
+    let roles = "roles: [control-plane, load-balancer]";
+    let added = format!(
+        "  - {{name: n2, {roles}}}\n  - {{name: n3, {roles}}}\n  - {{name: w2, roles: [worker]}}\nkubernetes:\n"
+    );
+    let text = edit(
+        &edit(&fleet.applied()?, "roles: [control-plane]", roles)?,
+        "kubernetes:\n",
+        &added,
+    )?;
+    let text = format!(
+        "{text}{IGNORED}loadBalancer: {{mode: managed, virtualIP: {}}}\n",
+        virtual_ip::ADDRESS
+    );
+    let before = rollout::Processes::of(fleet)?;
+    ensure_says(
+        &fleet.apply(&text, FORM)?,
+        0,
+        &["do not get the edits of the static pods on n1"],
+    )?;
+    before.ensure_kept(fleet, &["containerd", "etcd", "kube-apiserver", "kubelet"])?;
+    ensure_voters(n1, &MEMBERS)?;
+    all_ready(fleet, &["n1", "n2", "n3", "w1", "w2"])?;
+
+    let (from, to) = (Target::ip(n1, 6443), virtual_ip::api());
+    let (access, load) = load(fleet, "n1", &from)?;
+    rotation::rotate(fleet, &access, &load, &from, &to)?;
+    ensure_no_failures(&load.finish()?, SOME)?;
+    fleet
+        .write_file("cluster.yaml", &fleet.quorate(&["cluster", "export"])?)
+        .map(drop)
+}
+
+fn edits_are_kept(fleet: &Fleet) -> Result<()> {
+    let n1 = fleet.node("n1")?;
+    n1.ok([
+        "pgrep",
+        "--full",
+        "--",
+        &format!("^kube-apiserver .*{FLAG}"),
+    ])?;
+    let capacity = kubectl(
+        n1,
+        &[
+            "get",
+            "node",
+            "w1",
+            "--output=jsonpath={.status.capacity.pods}",
+        ],
+    )?;
+    ensure!(capacity == "77", "w1 has room for {capacity} pods");
+    lifecycle::pod_traffic(fleet)
+}
+
+fn a_new_coordinator_takes_over(fleet: &mut Fleet) -> Result<()> {
+    let (id, snapshots) = (
+        fleet.status(CLUSTER)?["id"].take(),
+        fleet.quorate(&["snapshot", "list", "-o", "name"])?,
+    );
+    let earlier = fleet.replace_coordinator("co2")?;
+    let names = [&LATER[..], &["w1", "w2"]].concat();
+    untouched(fleet, &names, || {
+        fleet.enroll_again(fleet.node("n2")?)?;
+        ensure_says(&adopt(fleet, "n2", &["--yes"])?, 5, &["is still running"])?;
+        earlier.power_cut()?;
+        hosts(fleet, &names[1..])?
+            .into_iter()
+            .try_for_each(|it| fleet.enroll_again(it))?;
+        adopt_and_apply(
+            fleet,
+            "n2",
+            &[&virtual_ip::api().to_string(), "sets maxPods to 77"],
+        )
+    })?;
+    ensure!(
+        fleet.status(CLUSTER)?["id"] == id,
+        "the cluster has another ID"
+    );
+    let listed = fleet.quorate(&["snapshot", "list", "-o", "name"])?;
+    ensure!(
+        listed.lines().any(|it| snapshots.contains(it)),
+        "none of {snapshots} is in {listed}"
+    );
+    fleet.quorate(&["snapshot", "create"]).map(drop)
+}
