@@ -65,6 +65,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "quorate.v1.EnrollRequest",
             "quorate.v1.CreateTokenResponse",
             "quorate.v1.FileChunk",
+            "quorate.v1.OpenConsoleResponse",
             "quorate.v1.ExportClusterResponse",
             "quorate.v1.Proxy",
             "quorate.v1.Registry",

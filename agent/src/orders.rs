@@ -4,6 +4,7 @@
 
 mod certificates;
 pub mod check;
+mod collect;
 pub mod drill;
 pub mod etcd;
 #[cfg(test)]
@@ -44,6 +45,7 @@ pub async fn execute(context: &Context) -> Done {
         Action::TryPorts(order) => Ok(preflight::probe_ports(order).await),
         Action::Install(order) => install::run(context, order).await,
         Action::Check(order) => check::run(context, order).await,
+        Action::Collect(_) => Ok(collect::run(&context.paths).await),
         Action::ConfigureLoadBalancer(order) => {
             load_balancer::run(context, Instance::Balancer, order).await
         }

@@ -35,6 +35,7 @@ use rustls::ServerConfig;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
+use zeroize::Zeroizing;
 
 /// How often a transaction is tried when it conflicts with a concurrent one.
 const MAX_CONFLICTS: usize = 5;
@@ -86,6 +87,12 @@ impl Auth {
     /// The TLS configuration of the enrollment listener.
     pub fn enroll_config(&self) -> Arc<ServerConfig> {
         self.enroll.load()
+    }
+
+    /// The serving certificate and its key.
+    pub fn serving_pair(&self) -> (String, Zeroizing<String>) {
+        let material = lock(&self.material);
+        (material.cert_chain_pem.clone(), material.key_pem.clone())
     }
 
     pub fn ca_pem(&self) -> &str {

@@ -25,14 +25,14 @@ mod render;
 mod starter;
 #[cfg(test)]
 mod tests;
-mod text;
 mod watch;
 
 use args::{Cli, Command};
 use clap::Parser;
 use commands::{
     Session, adopt, apply, artifacts, backup, certificates, cluster, credentials, drill, endpoint,
-    import, local, logs, node, operation, recover, removal, snapshot, status, token, user,
+    import, local, logs, node, operation, recover, removal, snapshot, status, support_bundle,
+    token, user, web_console,
 };
 use console::Console;
 use context::ContextPaths;
@@ -99,6 +99,8 @@ async fn run(command: Command, console: &Console, paths: &ContextPaths) -> Outco
         Command::Status(args) => status::status(session, args).await,
         Command::Check(args) => status::check(session, args).await,
         Command::Logs(args) => logs::run(session, args).await,
+        Command::SupportBundle(args) => support_bundle::run(session, args).await,
+        Command::Console { off } => web_console::run(session, off).await,
         Command::Snapshot(command) => snapshot::run(session, command).await,
         Command::Recover(args) => recover::run(session, args).await,
         Command::Cluster(command) => cluster::run(session, command).await,

@@ -32,3 +32,8 @@ pub fn rfc3339(unix_ms: i64) -> String {
         Ok(_) | Err(_) => "-".to_owned(),
     }
 }
+
+/// Formats a time for a file name, as `20261121T014300Z`.
+pub fn compact(unix_ms: i64) -> String {
+    rfc3339(unix_ms).replace(['-', ':'], "")
+}

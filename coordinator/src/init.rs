@@ -92,6 +92,7 @@ pub(crate) fn config_for(state_dir: &Path, advertise: &[String]) -> Result<Confi
         enroll_listen: None,
         enroll_advertise: None,
         metrics: Some(METRICS),
+        console: Default::default(),
         state_dir: state_dir.to_owned(),
     };
     // Fail before anything is created if the daemon would reject the configuration.

@@ -1,6 +1,6 @@
 //! The quorate coordinator: tracks clusters, decides the next safe steps and orders agents to execute them.
 //!
-//! - [`serve`] assembles the daemon, [`init`] sets up a new one, and [`cli`] is the command line.
+//! - [`serve`] assembles the daemon, [`init`] sets up a new one, [`cli`] is the command line, and [`console`] the web console.
 //! - [`engine`] is the reconcile loop, and [`spec`] parses the cluster file.
 //! - [`server`] has the listeners and gRPC services, [`auth`] decides who may call them, and [`sessions`] tracks connected agents.
 //! - [`store`] holds durable state, [`backup`] saves and restores it, and [`epoch`] fences a superseded coordinator.
@@ -12,6 +12,7 @@ pub mod auth;
 pub mod backup;
 pub mod cli;
 pub mod clock;
+pub mod console;
 pub mod engine;
 pub mod epoch;
 pub mod files;
@@ -27,3 +28,4 @@ pub mod server;
 pub mod sessions;
 pub mod spec;
 pub mod store;
+mod text;

@@ -13,10 +13,11 @@ use crate::engine::agents::bridge;
 use crate::engine::state::artifacts::ArtifactChooser;
 use crate::epoch::Epoch;
 use crate::files::hostname;
-use crate::metrics;
+use crate::server::console_access::{ConsoleAccess, Opened};
 use crate::server::{self, AgentRuntime, Components};
 use crate::sessions::{SUPERSEDED, Sessions};
 use crate::store::Store;
+use crate::{console, metrics};
 use anyhow::Context;
 use quorate_proto::v1::Problem;
 use std::future::Future;
@@ -26,6 +27,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -50,6 +52,7 @@ pub struct Daemon {
 struct Listeners {
     sessions: TcpListener,
     enrollment: TcpListener,
+    console: mpsc::Receiver<Opened>,
     metrics: Option<TcpListener>,
 }
 
@@ -125,6 +128,12 @@ impl Daemon {
         if epoch.newer().is_some() {
             engine.stop();
         }
+        let (console, opened) = ConsoleAccess::new(
+            config.console_settings(),
+            Arc::clone(&store),
+            Arc::clone(&auth),
+        );
+        console.resume().await;
         let parts = Components {
             store,
             auth,
@@ -133,12 +142,14 @@ impl Daemon {
             engine: Arc::clone(&engine) as _,
             epoch,
             transfers: Arc::default(),
+            console: Arc::new(console),
             installation: Arc::new(Installation::of(config)?),
             addresses: config.addresses()?,
         };
         let listeners = Listeners {
             sessions: session_listener,
             enrollment: enroll_listener,
+            console: opened,
             metrics,
         };
         Daemon::serve(parts, &engine, listeners, agents)
@@ -153,6 +164,7 @@ impl Daemon {
         let Listeners {
             sessions,
             enrollment,
+            console,
             metrics,
         } = listeners;
         let shutdown = CancellationToken::new();
@@ -165,6 +177,7 @@ impl Daemon {
         let enroll = server::serve_enrollment(parts.clone(), enrollment, shutdown.clone());
         tasks.spawn_on(stop_on_exit(mutual, shutdown.clone()), &agents.runtime);
         tasks.spawn(stop_on_exit(enroll, shutdown.clone()));
+        tasks.spawn(console::serve(parts.clone(), console, shutdown.clone()));
         if let Some(listener) = metrics {
             tasks.spawn(metrics::serve(parts.clone(), listener, shutdown.clone()));
         }

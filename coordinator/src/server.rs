@@ -7,6 +7,7 @@ mod agent_package;
 mod agent_runtime;
 pub mod authorize;
 mod connection;
+pub mod console_access;
 mod enrollment;
 mod http2;
 pub(crate) mod limits;
@@ -17,7 +18,7 @@ mod throttle;
 mod transfers;
 
 pub use agent_runtime::AgentRuntime;
-pub use connection::{Caller, Peer};
+pub use connection::{Caller, Connection, Peer};
 pub use listener::bind;
 pub use status::{problem, to_status};
 
@@ -29,7 +30,8 @@ use crate::epoch::Epoch;
 use crate::sessions::Sessions;
 use crate::store::Store;
 use agent::AgentService;
-use authorize::Authorize;
+use authorize::{Authorize, Authorized};
+use console_access::ConsoleAccess;
 use enrollment::EnrollmentService;
 use http2::ConnectionSettings;
 use limits::Limits;
@@ -65,7 +67,7 @@ const ENROLLMENT: ConnectionSettings = ConnectionSettings {
 };
 
 /// The limit on responses only. A page is about 1 MiB, but older clients request everything at once.
-const MAX_ANSWER_BYTES: usize = 64 * 1024 * 1024;
+pub const MAX_ANSWER_BYTES: usize = 64 * 1024 * 1024;
 
 /// The components that the services share.
 #[derive(Clone)]
@@ -79,6 +81,7 @@ pub struct Components {
     /// The configuration and CA, for backups.
     pub installation: Arc<Installation>,
     pub transfers: Arc<Transfers>,
+    pub console: Arc<ConsoleAccess>,
     /// The addresses at which agents reach this coordinator, the preferred one first.
     pub addresses: Vec<Address>,
 }
@@ -109,6 +112,11 @@ pub async fn serve_mutual(
         operators,
         shutdown.clone(),
     );
+    http2::serve(incoming, api(parts, &shutdown), MUTUAL, shutdown).await;
+}
+
+/// The services for agents and operators, behind the table of roles. The console calls them in the same way as the command line.
+pub fn api(parts: Components, shutdown: &CancellationToken) -> Authorized<Routes> {
     let authorize = Authorize::new(Arc::clone(&parts.auth), Arc::clone(&parts.epoch));
     let agent = AgentServer::new(AgentService::new(parts.clone(), shutdown.clone()))
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
@@ -116,8 +124,7 @@ pub async fn serve_mutual(
     let operator = OperatorServer::new(OperatorService::new(parts, shutdown.clone()))
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_ANSWER_BYTES);
-    let routes = Routes::new(agent).add_service(operator).prepare();
-    http2::serve(incoming, authorize.layer(routes), MUTUAL, shutdown).await;
+    authorize.layer(Routes::new(agent).add_service(operator).prepare())
 }
 
 /// Serves machines that have no certificate yet.

@@ -26,6 +26,7 @@ pub mod debian;
 mod fuzz;
 pub mod kubeadm;
 pub mod limits;
+mod log_component;
 mod outcome;
 pub mod ports;
 pub mod problem;
@@ -35,6 +36,6 @@ pub mod token;
 /// The compiled descriptor of [`v1`], for tests that walk every method.
 pub const DESCRIPTOR: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptor.bin"));
 
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }

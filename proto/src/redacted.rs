@@ -3,7 +3,7 @@
 use crate::v1::snapshot_part::Part;
 use crate::v1::{
     Chart, CreateTokenResponse, Delivery, EnrollRequest, ExportClusterResponse, FileChunk,
-    JoinMaterial, OrderDone, Proxy, Registry, SnapshotPart,
+    JoinMaterial, OpenConsoleResponse, OrderDone, Proxy, Registry, SnapshotPart,
 };
 use std::fmt;
 
@@ -17,7 +17,13 @@ macro_rules! redacted {
     )*};
 }
 
-redacted!(Chart, ExportClusterResponse, Proxy, Registry);
+redacted!(
+    Chart,
+    ExportClusterResponse,
+    OpenConsoleResponse,
+    Proxy,
+    Registry
+);
 
 impl fmt::Debug for JoinMaterial {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

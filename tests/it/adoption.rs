@@ -2,7 +2,7 @@
 
 use crate::formation::{ensure_voters, hosts, says_nothing_to_do};
 use crate::kubernetes::{FORM, all_ready};
-use crate::lifecycle::{self, LATER, Step, run_steps};
+use crate::lifecycle::{self, Step, run_steps};
 use crate::rollout::{self, ARGUMENT, SOON, edit};
 use crate::rotation::{self, ANSWERED, CLUSTER, MEMBERS, SOME};
 use anyhow::{Context, Result, ensure};
@@ -15,6 +15,7 @@ use quorate_tests::product::load::{Access, Load, Target, ensure_no_failures};
 use quorate_tests::product::{Fleet, virtual_ip, workload};
 use std::path::Path;
 
+const NODES: [&str; 5] = ["n1", "n2", "n3", "w1", "w2"];
 pub const API_SERVER: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
 const KUBELET: &str = "/var/lib/kubelet/config.yaml";
 pub const FLAG: &str = "--request-timeout=1m30s";
@@ -26,22 +27,40 @@ pub const IGNORED: &str =
 const STATE: &str = r"ps -eo pid,comm | grep -E ' (containerd|coredns|etcd|haproxy|httpd|keepalived|kubelet|kube-[a-z]+)$'
     find /etc/kubernetes /etc/containerd /etc/haproxy /var/lib/kubelet/*.yaml /var/lib/kubelet/*.env -type f -printf '%T@ %p\n' 2>/dev/null | sort";
 
-const STEPS: [Step; 6] = [
+const STEPS: [Step; 5] = [
     ("plain kubeadm", set_up),
     ("adopt under load", adopt_under_load),
     ("grow to three control planes behind a virtual IP", grow),
     rollout::UPGRADE,
     ("the edits are kept", edits_are_kept),
-    lifecycle::REPLACE,
 ];
 
 #[test]
 fn a_plain_cluster_is_adopted_and_lives_on() -> Result<()> {
-    let names = ["n1", "n2", "n3", "n4", "w1", "w2"];
-    let mut fleet = kubernetes::fleet_of(Lab::open()?, &names, &kit::before_upgrade()?)?;
-    virtual_ip::add_artifacts(&fleet)?;
-    run_steps(&fleet, &STEPS)?;
+    let mut fleet = after_steps(&[], &STEPS)?;
     a_new_coordinator_takes_over(&mut fleet).context("step: a new coordinator")
+}
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn the_control_plane_that_kubeadm_has_made_is_replaced() -> Result<()> {
+    after_steps(
+        &["n4"],
+        &[
+            &STEPS[..3],
+            &[("pod traffic", lifecycle::pod_traffic), lifecycle::REPLACE],
+        ]
+        .concat(),
+    )
+    .map(drop)
+}
+
+fn after_steps(spare: &[&str], steps: &[Step]) -> Result<Fleet> {
+    let names = [&NODES[..], spare].concat();
+    let fleet = kubernetes::fleet_of(Lab::open()?, &names, &kit::before_upgrade()?)?;
+    virtual_ip::add_artifacts(&fleet)?;
+    run_steps(&fleet, steps)?;
+    Ok(fleet)
 }
 
 /// One control plane without a controlPlaneEndpoint, with a flag that was added by hand, and a worker.
@@ -218,7 +237,7 @@ fn grow(fleet: &Fleet) -> Result<()> {
     )?;
     before.ensure_kept(fleet, &["containerd", "etcd", "kube-apiserver", "kubelet"])?;
     ensure_voters(n1, &MEMBERS)?;
-    all_ready(fleet, &["n1", "n2", "n3", "w1", "w2"])?;
+    all_ready(fleet, &NODES)?;
 
     let (from, to) = (Target::ip(n1, 6443), virtual_ip::api());
     let (access, load) = load(fleet, "n1", &from)?;
@@ -256,12 +275,11 @@ fn a_new_coordinator_takes_over(fleet: &mut Fleet) -> Result<()> {
         fleet.quorate(&["snapshot", "list", "-o", "name"])?,
     );
     let earlier = fleet.replace_coordinator("co2")?;
-    let names = [&LATER[..], &["w1", "w2"]].concat();
-    untouched(fleet, &names, || {
+    untouched(fleet, &NODES, || {
         fleet.enroll_again(fleet.node("n2")?)?;
         ensure_says(&adopt(fleet, "n2", &["--yes"])?, 5, &["is still running"])?;
         earlier.power_cut()?;
-        hosts(fleet, &names[1..])?
+        hosts(fleet, &["n1", "n3", "w1", "w2"])?
             .into_iter()
             .try_for_each(|it| fleet.enroll_again(it))?;
         adopt_and_apply(

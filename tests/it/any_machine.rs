@@ -1,5 +1,7 @@
-//! Three machines with every role survive the loss of any one of them, including the coordinator's.
+//! Three machines with every role survive the loss of any one of them, including the coordinator's. The console is tested on
+//! the same cluster.
 
+use crate::console;
 use crate::drill::run_drill;
 use crate::kubernetes::{FORM, all_ready};
 use crate::rotation::{ANSWERED, CLUSTER, MEMBERS};
@@ -52,7 +54,16 @@ fn three_machines_survive_the_loss_of_each() -> Result<()> {
     let cluster = Cluster::form()?;
     cluster.lose_each([Cut::Power, Cut::Packets, Cut::Power])?;
     cluster.stopping_haproxy_hands_over()?;
-    cluster.drill()
+    console::follows_a_cluster(&cluster.drill()?)
+}
+
+/// The last part of the test above alone.
+#[test]
+#[ignore = "runs in tests/run full"]
+fn the_console_follows_the_cluster() -> Result<()> {
+    let Cluster { load, fleet, .. } = Cluster::form()?;
+    load.finish()?;
+    console::follows_a_cluster(&fleet)
 }
 
 #[test]
@@ -203,7 +214,7 @@ impl Cluster {
         self.fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
     }
 
-    fn drill(self) -> Result<()> {
+    fn drill(self) -> Result<Fleet> {
         // The drill sends its own writes.
         self.load.finish()?;
         let shown = run_drill(&self.fleet, &["network", "n2", "--for", "15s"])?;
@@ -212,7 +223,8 @@ impl Cluster {
         ensure!(gap.is_some_and(|it| it <= API_GAP), "{shown}");
         let dns = shown["dns_outage_ms"].as_f64();
         ensure!(dns.is_some_and(|it| it <= DNS_GAP * 1000.0), "{shown}");
-        Ok(())
+        self.fleet.wait_health(CLUSTER, "healthy", SOON)?;
+        Ok(self.fleet)
     }
 }
 

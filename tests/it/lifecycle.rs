@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 const HOSTS: [&str; 8] = ["n1", "n2", "n3", "n4", "w1", "w2", "lb1", "lb2"];
 /// The control planes once n4 has replaced n1.
-pub const LATER: [&str; 3] = ["n2", "n3", "n4"];
+const LATER: [&str; 3] = ["n2", "n3", "n4"];
 const SOON: Duration = Duration::from_secs(60);
 
 pub type Step = (&'static str, fn(&Fleet) -> Result<()>);

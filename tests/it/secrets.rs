@@ -44,7 +44,7 @@ pub fn ensure_no_leaks(fleet: &Fleet) -> Result<()> {
 }
 
 /// The secrets to search for, one per line.
-fn patterns(fleet: &Fleet, member: &Host) -> Result<String> {
+pub fn patterns(fleet: &Fleet, member: &Host) -> Result<String> {
     let mut patterns = Vec::new();
     for token in fleet.tokens() {
         let read = JoinToken::decode(&token).map_err(|problem| anyhow::anyhow!("{problem}"))?;

@@ -4,16 +4,21 @@ use crate::kit;
 use crate::lab::{Host, Lab};
 use crate::product::{Fleet, file, kubernetes, virtual_ip, workload};
 use anyhow::{Context, Result, ensure};
-use std::process::Stdio;
+use std::net::TcpListener;
+use std::os::fd::OwnedFd;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
+const CONSOLE_PORT: u16 = 7445;
 
 const NEXT_STEPS: &str = "
 The cluster is running: n1, n2 and n3 are each a control plane, a worker and a load balancer. The coordinator is on n1.
 
   kubectl        tests/run lab sh n1 kubectl get pods --all-namespaces
   quorate        tests/run lab sh n1 quorate check
+  the console    tests/run lab sh n1 quorate console   (prints a new link)
   a shell        tests/run lab sh n1        (the cluster file is /root/cluster.yaml)
   take it down   tests/run lab down
 
@@ -31,6 +36,8 @@ pub fn kubernetes() -> Result<()> {
     );
     println!("Booting three hosts, installing quorate and enrolling the nodes.");
     let fleet = Fleet::on_first_node(lab, &NODES)?;
+    publish_console(&fleet)?;
+    fleet.add_agent_package()?;
     kubernetes::add_artifacts(&fleet)?;
     virtual_ip::add_artifacts(&fleet)?;
     form(&fleet, &virtual_ip::file_all_roles(&fleet, "demo", &NODES)?)?;
@@ -42,8 +49,31 @@ pub fn kubernetes() -> Result<()> {
     show(n1, "kubectl", &["get", "nodes"])?;
     show(n1, "kubectl", &["get", "pods", "-o", "wide"])?;
     show(n1, "kubectl", &workload::REQUEST)?;
+    show(n1, "quorate", &["console"])?;
     println!("{NEXT_STEPS}");
     Ok(())
+}
+
+/// Makes the console reachable at localhost, through a process that ends with the lab.
+fn publish_console(fleet: &Fleet) -> Result<()> {
+    let listener = TcpListener::bind(("127.0.0.1", CONSOLE_PORT))
+        .or_else(|_| TcpListener::bind("127.0.0.1:0"))?;
+    let (host, file) = (&fleet.coordinator, "/etc/quorate/coordinator.yaml");
+    let url = format!("https://localhost:{}", listener.local_addr()?.port());
+    host.write(
+        file,
+        format!("{}console:\n  url: {url}\n", host.read_text(file)?),
+        0o644,
+    )?;
+    host.ok(["systemctl", "restart", "quorate-coordinator"])?;
+    Command::new(std::env::current_exe()?)
+        .args(["forward", host.name(), &CONSOLE_PORT.to_string()])
+        .stdin(OwnedFd::from(listener))
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .process_group(0)
+        .spawn()?;
+    fleet.wait_none_lost()
 }
 
 /// Forms an etcd cluster from Debian's packages, and takes it down again.

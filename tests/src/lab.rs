@@ -23,6 +23,7 @@ mod cgroups;
 mod exec;
 mod faults;
 mod files;
+mod forward;
 mod host;
 mod journals;
 mod layout;

@@ -1,6 +1,7 @@
 //! `lab`: the command line for lab hosts, the demo, simulations, the fault matrix and benchmarks.
 
 use std::ops::RangeInclusive;
+use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
@@ -46,6 +47,9 @@ enum Verb {
     Down { names: Vec<String> },
     /// List the hosts
     List,
+    /// Forward the connections of the listening socket on standard input to a host's port
+    #[command(hide = true)]
+    Forward { name: String, port: u16 },
     /// Form a cluster on fresh hosts
     Demo {
         /// kubeadm leaves a Kubernetes cluster running; etcd forms an etcd cluster and removes it
@@ -199,6 +203,13 @@ fn main() -> Result<()> {
         Verb::Up { names } => up(&names),
         Verb::Sh { name, command } => sh(&name, command),
         Verb::Down { names } => down(&names),
+        Verb::Forward { name, port } => {
+            let host = Lab::inspect()?.into_iter().find(|it| it.name() == name);
+            let listener = std::io::stdin().as_fd().try_clone_to_owned()?;
+            host.context("there is no such host")?
+                .forward(listener.into(), port);
+            Ok(())
+        }
         Verb::List => list(),
         Verb::Demo { distribution } => match distribution {
             Distribution::Kubeadm => demo::kubernetes(),

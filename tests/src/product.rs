@@ -4,6 +4,7 @@
 //! independently of what quorate reports.
 
 pub mod apt_source;
+pub mod browser;
 pub mod budget;
 pub mod by_hand;
 pub mod endpoint;

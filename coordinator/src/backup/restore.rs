@@ -96,6 +96,7 @@ fn config(wanted: &RestoreOptions<'_>, backup: &Backup) -> Result<Config, Proble
         },
         addresses => Config {
             metrics: before.metrics,
+            console: before.console.clone(),
             ..config_for(wanted.state_dir, addresses)?
         },
     };

@@ -198,6 +198,29 @@ pub enum Command {
     ///   quorate logs cp1 kube-apiserver --previous
     #[command(verbatim_doc_comment)]
     Logs(LogsArgs),
+    /// Gather status, logs and configuration from all nodes into one archive
+    ///
+    /// Works while Kubernetes is down. Secrets are redacted, and the likely causes of
+    /// failures are printed and come first in the archive. See quorate-support-bundle(7).
+    ///
+    /// Examples:
+    ///   quorate support-bundle
+    ///   quorate support-bundle --cluster prod --node cp1,cp2 -f prod.tar.gz
+    #[command(verbatim_doc_comment)]
+    SupportBundle(SupportBundleArgs),
+    /// Print a link that signs you in to the web console
+    ///
+    /// Turns the console on if it is off. The link works once, for five minutes, and
+    /// gives the browser your role. See quorate-console(7).
+    ///
+    /// Examples:
+    ///   quorate console
+    #[command(verbatim_doc_comment)]
+    Console {
+        /// Turn the console off and end all its sessions
+        #[arg(long)]
+        off: bool,
+    },
     /// Manage etcd snapshots
     #[command(subcommand)]
     Snapshot(SnapshotCommand),

@@ -121,6 +121,7 @@ pub fn collect(text: String, folder: &Path, label: &str) -> Result<PlanRequest, 
     let request = PlanRequest {
         file: text,
         attachments,
+        ..PlanRequest::default()
     };
     check_size(&request, label).map_err(|problem| vec![problem])?;
     Ok(request)
@@ -161,7 +162,7 @@ pub fn check_size(request: &PlanRequest, label: &str) -> Result<(), Problem> {
         .attachments
         .iter()
         .max_by_key(|(_, content)| content.len());
-    let units = super::text::units::bytes;
+    let units = crate::text::units::bytes;
     let what = format!(
         "the cluster file and its referenced files total {}; the limit is {}",
         units(size as u64),

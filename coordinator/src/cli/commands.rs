@@ -20,8 +20,10 @@ pub mod recover;
 pub mod removal;
 pub mod snapshot;
 pub mod status;
+pub mod support_bundle;
 pub mod token;
 pub mod user;
+pub mod web_console;
 
 use super::connect::{self, Client};
 use super::console::Console;

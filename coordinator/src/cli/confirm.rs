@@ -3,7 +3,7 @@
 use super::console::Console;
 use super::exit::Exit;
 use super::failure::{Failure, Outcome};
-use super::text::clean;
+use crate::text::clean;
 use quorate_proto::v1::Problem;
 
 /// Asks a `[y/N]` question. Any answer other than yes aborts the command.

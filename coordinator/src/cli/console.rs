@@ -2,9 +2,9 @@
 
 use super::exit::Exit;
 use super::failure::{self, Failure, Outcome};
-use super::text::Style;
-use super::text::style::{ColorVariables, wants_color};
 use crate::clock;
+use crate::text::Style;
+use crate::text::style::{ColorVariables, wants_color};
 use quorate_proto::v1::Problem;
 use std::io::{self, BufRead, ErrorKind, IsTerminal, Read, Write};
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -2,8 +2,8 @@
 
 use super::failure::Outcome;
 use super::files;
-use super::text::{clean, units};
 use crate::clock;
+use crate::text::{clean, units};
 use quorate_pki::{Identity, TlsMaterial};
 use quorate_proto::v1::Problem;
 use serde::{Deserialize, Deserializer, Serialize};

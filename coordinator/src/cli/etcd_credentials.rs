@@ -1,8 +1,8 @@
 //! Client credentials for an etcd cluster: three PEM files and the environment variables for etcdctl.
 
 use super::files::{PRIVATE_FOLDER, write_private};
-use super::kubeconfig::Credentials;
 use crate::files::{make_folder, problem};
+use crate::text::kubeconfig::Credentials;
 use quorate_proto::v1::Problem;
 use std::path::{Path, PathBuf};
 

@@ -1,7 +1,7 @@
 //! A failed command: the problems to print and the exit code.
 
 use super::exit::Exit;
-use super::text::{Style, Tone, clean};
+use crate::text::{Style, Tone, clean};
 use prost::Message;
 use quorate_proto::v1::Problem;
 use tonic::Status;

@@ -34,7 +34,7 @@ pub fn decode(bytes: Vec<u8>, limit: u64) -> Result<String, Problem> {
     if bytes.len() as u64 > limit {
         return Err(Problem::new(
             "file-too-large",
-            format!("larger than {}", super::text::units::bytes(limit)),
+            format!("larger than {}", crate::text::units::bytes(limit)),
         ));
     }
     String::from_utf8(bytes).map_err(|_| Problem::new("file-unreadable", "not valid UTF-8"))

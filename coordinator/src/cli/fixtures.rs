@@ -103,6 +103,7 @@ pub fn status() -> StatusResponse {
         ready: phase == "ready",
         detail: detail.into(),
         last_seen_unix_ms: 0,
+        cordoned: false,
     };
     let member = |id, name: &str, leader, learner, lag| EtcdRow {
         id,

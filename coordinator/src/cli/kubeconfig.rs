@@ -1,9 +1,9 @@
 //! Writes a new kubeconfig, or merges credentials into an existing one.
 
 use super::files::{self, PRIVATE_FOLDER};
-use super::text::yaml::to_yaml;
 use crate::files::{make_folder, problem};
-use data_encoding::BASE64;
+use crate::text::kubeconfig::{Credentials, text};
+use crate::text::yaml::to_yaml;
 use quorate_proto::v1::Problem;
 use serde_json::{Map, Value, json};
 use std::path::{Path, PathBuf};
@@ -11,64 +11,6 @@ use zeroize::Zeroizing;
 
 /// Leaves room for hundreds of clusters with their certificates.
 const MAX_KUBECONFIG_BYTES: u64 = 4 * 1024 * 1024;
-
-/// A user's credentials for a cluster.
-#[derive(Clone, Default)]
-pub struct Credentials {
-    pub cluster: String,
-    pub user: String,
-    pub server: String,
-    pub ca_pem: String,
-    pub certificate_pem: String,
-    pub key_pem: Zeroizing<String>,
-}
-
-impl Credentials {
-    /// Includes the user, because one file can hold several users of a cluster.
-    fn user_entry(&self) -> String {
-        format!("{}@{}", self.user, self.cluster)
-    }
-
-    fn entries(&self) -> [(&'static str, Value); 3] {
-        [
-            (
-                "clusters",
-                json!({"name": self.cluster, "cluster": {
-                    "certificate-authority-data": BASE64.encode(self.ca_pem.as_bytes()),
-                    "server": self.server,
-                }}),
-            ),
-            (
-                "users",
-                json!({"name": self.user_entry(), "user": {
-                    "client-certificate-data": BASE64.encode(self.certificate_pem.as_bytes()),
-                    "client-key-data": BASE64.encode(self.key_pem.as_bytes()),
-                }}),
-            ),
-            (
-                "contexts",
-                json!({"name": self.cluster, "context": {
-                    "cluster": self.cluster,
-                    "user": self.user_entry(),
-                }}),
-            ),
-        ]
-    }
-}
-
-/// A standalone kubeconfig.
-pub fn text(credentials: &Credentials) -> String {
-    let mut config = json!({
-        "apiVersion": "v1",
-        "kind": "Config",
-        "preferences": {},
-        "current-context": credentials.cluster,
-    });
-    for (list, entry) in credentials.entries() {
-        config[list] = json!([entry]);
-    }
-    to_yaml(&config)
-}
 
 /// Merges into the file, or creates it. Returns the path of the backup of the previous version.
 pub fn merge_file(
@@ -186,6 +128,7 @@ fn put(config: &mut Map<String, Value>, list: &str, entry: Value) -> Result<(), 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use data_encoding::BASE64;
     use std::fs;
     use std::os::unix::fs::PermissionsExt;
 

@@ -4,7 +4,7 @@ use super::args::Format;
 use super::console::Console;
 use super::failure::Outcome;
 use super::render::Show;
-use super::text::{clean, json, yaml};
+use crate::text::{clean, json, yaml};
 
 pub fn show(console: &Console, format: Format, response: &impl Show) -> Outcome<()> {
     console.print(&text(console, format, response)?)

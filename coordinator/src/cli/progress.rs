@@ -1,7 +1,7 @@
 //! Progress bars for transfers.
 
 use super::console::Console;
-use super::text::clean;
+use crate::text::clean;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 
 pub fn bytes(console: &Console, label: &str, size: Option<u64>) -> ProgressBar {

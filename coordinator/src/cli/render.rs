@@ -19,7 +19,7 @@ mod steps;
 #[cfg(test)]
 mod tests;
 
-use super::text::{Style, Tone, clean};
+use crate::text::{Style, Tone, clean};
 use quorate_proto::v1::Distribution;
 use serde::Serialize;
 

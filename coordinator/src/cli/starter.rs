@@ -79,7 +79,7 @@ fn header(starter: &Starter<'_>) -> String {
     if matches!(starter.software, Software::Missing) {
         let hosts = starter.machines.iter().filter_map(|it| it.host.as_ref());
         let platforms = Vec::from_iter(BTreeSet::from_iter(
-            hosts.map(|it| super::text::one_line(&Platform::of(it).to_string())),
+            hosts.map(|it| crate::text::one_line(&Platform::of(it).to_string())),
         ))
         .join(",");
         text += &format!(

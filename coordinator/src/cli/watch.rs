@@ -16,7 +16,7 @@ use super::context::Context;
 use super::exit::{self, Exit};
 use super::failure::{Failure, Outcome};
 use super::render::operations::{is_finished, result_line, succeeded};
-use super::text::clean;
+use crate::text::clean;
 use quorate_proto::v1::{OperationInfo, Problem, WatchOperationRequest};
 use std::future::Future;
 use std::pin::Pin;

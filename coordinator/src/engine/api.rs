@@ -6,6 +6,7 @@ mod check;
 mod cluster_file;
 mod endpoint;
 mod status;
+mod support;
 mod users;
 mod watch;
 
@@ -26,6 +27,7 @@ use crate::engine::{clock, controllers};
 use crate::store::{Kind, Prefix, Store};
 use quorate_proto::v1::*;
 use status::cache::StatusCache;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -228,6 +230,15 @@ impl Engine {
         request: CheckRequest,
     ) -> Result<CheckResponse, Problem> {
         check::check(&self.shared, &request.cluster).await
+    }
+
+    /// A node's files for a support bundle.
+    pub async fn collect(&self, node: &str) -> Result<BTreeMap<String, String>, Problem> {
+        support::collect(&self.shared, node).await
+    }
+
+    pub fn known_secrets(&self) -> Result<BTreeSet<String>, Problem> {
+        support::secrets(&self.shared)
     }
 
     pub async fn sign_user(

@@ -1,6 +1,7 @@
 //! The daemon's configuration, `/etc/quorate/coordinator.yaml`. Written by `quorate init`.
 
 use crate::files;
+use crate::server::console_access::ConsoleSettings;
 use quorate_proto::token::{Address, MAX_ADDRESSES, parse_endpoint};
 use quorate_proto::v1::Problem;
 use serde::{Deserialize, Serialize};
@@ -9,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 /// The default offset of the enrollment port from the main port.
 const ENROLL_OFFSET: u16 = 1;
+const CONSOLE_OFFSET: u16 = 2;
 /// The metrics address that `quorate init` configures.
 pub const METRICS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7446);
 const MAX_CONFIG_BYTES: usize = 64 * 1024;
@@ -31,7 +33,22 @@ pub struct Config {
     /// The plain HTTP address of the metrics and health endpoints. They are disabled if it is unset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics: Option<SocketAddr>,
+    #[serde(default, skip_serializing_if = "quorate_proto::is_default")]
+    pub console: ConsoleConfig,
     pub state_dir: PathBuf,
+}
+
+/// The web console, which is off until `quorate console` turns it on.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ConsoleConfig {
+    /// Defaults to the second port after that of the coordinator's `listen`.
+    pub listen: Option<SocketAddr>,
+    /// The address in sign-in links. Defaults to the advertised host and the console's port.
+    pub url: Option<String>,
+    /// PEM files. They default to the coordinator's own serving certificate.
+    pub certificate: Option<PathBuf>,
+    pub key: Option<PathBuf>,
 }
 
 impl Config {
@@ -66,6 +83,25 @@ impl Config {
         if !config.state_dir.is_absolute() {
             return Err(wrong("state_dir is not an absolute path".to_owned()));
         }
+        let console = &config.console;
+        if console.certificate.is_some() != console.key.is_some() {
+            return Err(wrong(
+                "console.certificate and console.key must be set together".to_owned(),
+            ));
+        }
+        let is_origin = |url: &str| {
+            url.strip_prefix("https://").is_some_and(|it| {
+                it.trim_end_matches('/')
+                    .parse::<http::uri::Authority>()
+                    .is_ok()
+            })
+        };
+        if !console.url.as_deref().is_none_or(is_origin) {
+            return Err(wrong(
+                "console.url is not an address without a path, such as https://console.example.com"
+                    .to_owned(),
+            ));
+        }
         Ok(config)
     }
 
@@ -86,6 +122,27 @@ impl Config {
             .next("set enroll_listen")
         })?;
         Ok(SocketAddr::new(self.listen.ip(), port))
+    }
+
+    pub fn console_settings(&self) -> ConsoleSettings {
+        let port = match self.listen.port() {
+            0 => 0,
+            port => port.saturating_add(CONSOLE_OFFSET),
+        };
+        let console = self.console.clone();
+        ConsoleSettings {
+            listen: console
+                .listen
+                .unwrap_or(SocketAddr::new(self.listen.ip(), port)),
+            url: console.url,
+            host: self
+                .advertise
+                .rsplit_once(':')
+                .unwrap_or_default()
+                .0
+                .to_owned(),
+            certificate: console.certificate.zip(console.key),
+        }
     }
 
     /// Every advertised address, the preferred one first.

@@ -1,6 +1,7 @@
 //! Tests of a whole coordinator on the loopback interface, with real TLS.
 
 mod access;
+mod console;
 mod harness;
 mod logs;
 mod metrics;

@@ -36,7 +36,7 @@ const ALLOWED_WHEN_SUPERSEDED: [&str; 4] = [
 
 const OPERATOR: &str = "/quorate.v1.Operator/";
 
-pub const METHODS: [(&str, Allowed); 54] = [
+pub const METHODS: [(&str, Allowed); 57] = [
     ("/quorate.v1.Enrollment/Enroll", Allowed::Anybody),
     ("/quorate.v1.Agent/Session", Allowed::Agents),
     ("/quorate.v1.Agent/FetchArtifact", Allowed::Agents),
@@ -62,6 +62,8 @@ pub const METHODS: [(&str, Allowed); 54] = [
     ("/quorate.v1.Operator/PlanDrill", Allowed::Readers),
     ("/quorate.v1.Operator/PlanMaintenance", Allowed::Readers),
     ("/quorate.v1.Operator/ListSnapshots", Allowed::Readers),
+    ("/quorate.v1.Operator/OpenConsole", Allowed::Readers),
+    ("/quorate.v1.Operator/CloseConsole", Allowed::Operators),
     ("/quorate.v1.Operator/Apply", Allowed::Operators),
     ("/quorate.v1.Operator/ExportCluster", Allowed::Operators),
     ("/quorate.v1.Operator/CancelOperation", Allowed::Operators),
@@ -86,6 +88,7 @@ pub const METHODS: [(&str, Allowed); 54] = [
     ("/quorate.v1.Operator/SignUser", Allowed::Operators),
     // Redaction cannot recognize every secret that a program prints.
     ("/quorate.v1.Operator/ReadLogs", Allowed::Operators),
+    ("/quorate.v1.Operator/SupportBundle", Allowed::Operators),
     ("/quorate.v1.Operator/RevokeNode", Allowed::Admins),
     ("/quorate.v1.Operator/CreateUser", Allowed::Admins),
     ("/quorate.v1.Operator/RevokeUser", Allowed::Admins),
@@ -124,6 +127,11 @@ pub fn rule(path: &str) -> Option<Allowed> {
         .iter()
         .find(|(method, _)| *method == path)
         .map(|(_, allowed)| *allowed)
+}
+
+/// Whether the role may call this method of the operator service, such as `Apply`.
+pub fn may_call(role: Role, method: &str) -> bool {
+    rule(&format!("{OPERATOR}{method}")).is_some_and(|it| it.admits(Some(role)))
 }
 
 /// The error for a certificate that expired or was revoked after the connection was opened.
@@ -308,6 +316,8 @@ pub(crate) mod tests {
             "Maintain",
             "Adopt",
             "PlanAdoption",
+            "Close",
+            "SupportBundle",
         ];
         for path in described() {
             let method = path.rsplit('/').next().unwrap();
@@ -344,6 +354,7 @@ pub(crate) mod tests {
             "PlanDrill",
             "PlanMaintenance",
             "ListSnapshots",
+            "OpenConsole",
         ];
         let operates = [
             "Apply",
@@ -366,6 +377,8 @@ pub(crate) mod tests {
             "RunDrill",
             "MaintainNodes",
             "CreateSnapshot",
+            "CloseConsole",
+            "SupportBundle",
         ];
         for path in described() {
             let allowed = rule(&path).unwrap();

@@ -1,6 +1,8 @@
 //! An established TLS connection and the identity of its peer.
 
 use super::limits::{Limiter, Permit};
+use crate::auth::Auth;
+use crate::clock;
 use quorate_pki::{Identity, Role, inspect_der};
 use quorate_proto::v1::Problem;
 use std::net::{IpAddr, SocketAddr};
@@ -18,6 +20,17 @@ pub struct Peer {
     pub caller: Option<Arc<Caller>>,
 }
 
+/// Attaches the peer to the calls of a client inside this process.
+impl tonic::service::Interceptor for Peer {
+    fn call(
+        &mut self,
+        mut request: tonic::Request<()>,
+    ) -> Result<tonic::Request<()>, tonic::Status> {
+        request.extensions_mut().insert(self.clone());
+        Ok(request)
+    }
+}
+
 /// The identity in the verified client certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
@@ -27,6 +40,11 @@ pub struct Caller {
 }
 
 impl Caller {
+    /// Whether its certificate has neither expired nor been revoked since the handshake.
+    pub fn is_valid(&self, auth: &Auth) -> bool {
+        self.expires > clock::now() && !auth.is_denied(&self.identity, &self.serial)
+    }
+
     fn of(stream: &TlsStream<TcpStream>) -> Result<Option<Arc<Self>>, Problem> {
         let (_, session) = stream.get_ref();
         let Some(certificate) = session.peer_certificates().and_then(<[_]>::first) else {

@@ -46,6 +46,13 @@ impl Limits {
         operators: Bound::new(0, 0),
         connections: Bound::new(2048, 512),
     };
+    /// A browser opens up to six connections, and all users may be behind one proxy.
+    pub const CONSOLE: Limits = Limits {
+        silent: Bound::new(256, 64),
+        waiting: Bound::new(256, 64),
+        operators: Bound::new(0, 0),
+        connections: Bound::new(1024, 256),
+    };
 }
 
 /// The limit on one agent's connections. It needs one for its session and one per download or transfer, and connections from before a crash

@@ -6,6 +6,7 @@ mod backup;
 mod logs;
 mod nodes;
 mod snapshots;
+mod support_bundle;
 mod tokens;
 mod users;
 
@@ -233,6 +234,38 @@ impl Operator for OperatorService {
     async fn backup(&self, request: Request<BackupRequest>) -> Answer<backup::Chunks> {
         let (who, _) = open(request)?;
         answer(backup::start(&self.parts, &who).await)
+    }
+
+    type SupportBundleStream = support_bundle::Chunks;
+
+    async fn support_bundle(
+        &self,
+        request: Request<SupportBundleRequest>,
+    ) -> Answer<support_bundle::Chunks> {
+        let (who, request) = open(request)?;
+        answer(support_bundle::create(&self.parts, &who, &request).await)
+    }
+
+    async fn open_console(
+        &self,
+        request: Request<OpenConsoleRequest>,
+    ) -> Answer<OpenConsoleResponse> {
+        let (caller, _) = caller(&request).map_err(to_status)?;
+        answer(self.parts.console.open(caller).await)
+    }
+
+    async fn close_console(
+        &self,
+        request: Request<CloseConsoleRequest>,
+    ) -> Answer<CloseConsoleResponse> {
+        let (who, _) = open(request)?;
+        answer(
+            self.parts
+                .console
+                .close(&who)
+                .await
+                .map(|()| CloseConsoleResponse {}),
+        )
     }
 
     async fn show_certificates(

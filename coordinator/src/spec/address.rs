@@ -103,6 +103,38 @@ pub fn host_port(endpoint: &Endpoint) -> String {
     format!("{}:{}", bracketed(&endpoint.host), endpoint.port)
 }
 
+/// Parses the address that an endpoint is rotated to. Port 0 in the result keeps the current port.
+pub fn parse_new_endpoint(text: &str) -> Result<Endpoint, String> {
+    let text = without_url(text)?;
+    if text.contains('%') {
+        return Err(format!(
+            "'{text}' is scoped to one network interface; use an address that all nodes can reach"
+        ));
+    }
+    if let Some(port) = ambiguous_port(text) {
+        let (host, _) = text.rsplit_once(':').unwrap_or((text, ""));
+        return Err(format!(
+            "ambiguous address: write [{host}]:{port} if {port} is the port, or [{text}] if it is part of the address"
+        ));
+    }
+    let endpoint = parse_endpoint(text, 0)?;
+    match endpoint.host.parse::<IpAddr>() {
+        Ok(ip) if ip.is_unspecified() || ip.is_multicast() => Err(format!(
+            "{ip} is not a unicast address; use the address of a load balancer or a control plane"
+        )),
+        Ok(_) | Err(_) => Ok(endpoint),
+    }
+}
+
+/// `fd00::1:6443` is a valid IPv6 address, but the user most likely meant a port.
+fn ambiguous_port(text: &str) -> Option<u16> {
+    /// The default ports of kube-apiserver and etcd.
+    const DEFAULT_PORTS: [u16; 2] = [6443, 2379];
+    text.parse::<Ipv6Addr>().ok()?;
+    let port = text.rsplit(':').next()?.parse().ok()?;
+    DEFAULT_PORTS.contains(&port).then_some(port)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,6 +1,6 @@
 //! Writes the cluster file of a desired state (pure).
 //!
-//! Commands other than `apply` change only the nodes, the endpoint and the certificate names. These are updated in the text that was last
+//! Commands other than `apply` change only the version, the nodes, the endpoint and the certificate names. These are updated in the text that was last
 //! applied, which keeps its comments and its paths.
 
 mod rebuild;
@@ -10,6 +10,7 @@ mod yaml;
 
 use super::address::{host_port, parse_endpoint, parse_host};
 use super::file::{self, ClusterFile, Mode, Role};
+use super::resolve::{Examined, examine};
 use super::{Spec, SpecNode};
 use quorate_proto::v1::{Endpoint, NodeConfig, Problem};
 use rebuild::rebuild;
@@ -52,9 +53,55 @@ pub fn problems_with(spec: &Spec, node: &NodeConfig) -> Vec<Problem> {
     found
 }
 
+/// The desired state with another version, and its file. A package repository for one minor version follows it.
+pub fn with_version(
+    spec: &Spec,
+    applied: Option<&str>,
+    version: &str,
+) -> Result<(Examined, String), Vec<Problem>> {
+    let mut wanted = spec.clone();
+    wanted.cluster.version = version.to_owned();
+    let (text, attachments) = rebuild(&Spec {
+        manifests: Vec::new(),
+        ..wanted.clone()
+    });
+    let examined = examine(&text, &attachments, &|_| None)?;
+    wanted.cluster.version = examined.spec.cluster.version.clone();
+    let mut applied = applied.map(str::to_owned);
+    if let Some(apt) = &mut wanted.apt
+        && let Some(uri) = apt
+            .line
+            .lines()
+            .find_map(|it| it.strip_prefix("URIs: "))
+            .map(str::to_owned)
+    {
+        let minor = |version: &str| format!("/{}/", version.rsplit_once('.').unwrap_or_default().0);
+        let next = uri.replace(
+            &minor(&spec.cluster.version),
+            &minor(&wanted.cluster.version),
+        );
+        apt.line = apt.line.replace(&uri, &next);
+        applied = applied.map(|it| it.replace(&uri, &next));
+    }
+    let text = file(&wanted, applied.as_deref());
+    let documents_as_written = wanted.cluster.kubeadm_documents.clone();
+    Ok((
+        Examined {
+            spec: wanted,
+            documents_as_written,
+            ..examined
+        },
+        text,
+    ))
+}
+
 /// The top-level fields in which the file differs from the desired state, with their new values.
 fn changed_fields(file: &ClusterFile, spec: &Spec) -> Vec<(&'static str, Value)> {
     let mut changed = Vec::new();
+    let bare = |version: &str| version.trim_start_matches('v').to_owned();
+    if bare(file.version.as_deref().unwrap_or_default()) != bare(&spec.cluster.version) {
+        changed.push(("version", json!(spec.cluster.version)));
+    }
     let endpoint = match &file.endpoint {
         Some(text) => parse_endpoint(text, spec.api_port()).ok(),
         None => default_endpoint(spec),

@@ -96,6 +96,19 @@ pub fn enroll_server_config(material: &TlsMaterial) -> Result<ServerConfig> {
     Ok(harden_server(config))
 }
 
+/// A server for browsers, which speaks HTTP/1.1 and asks for no client certificate.
+pub fn https_server_config(chain_pem: &str, key_pem: &str) -> Result<ServerConfig> {
+    let chain = pem::certificates("server certificate", chain_pem)?;
+    let mut config = ServerConfig::builder_with_provider(provider())
+        .with_protocol_versions(&[&TLS13])
+        .map_err(|e| PkiError::tls("versions", e))?
+        .with_no_client_auth()
+        .with_single_cert(chain, key::read("server key", key_pem)?)
+        .map_err(|e| PkiError::tls("server certificate", e))?;
+    config.alpn_protocols = vec![b"http/1.1".to_vec()];
+    Ok(config)
+}
+
 /// A client with a certificate, for servers of the bundle's CAs.
 pub fn client_config(material: &TlsMaterial) -> Result<ClientConfig> {
     let cas = pem::certificates("CA bundle", &material.ca_bundle_pem)?;

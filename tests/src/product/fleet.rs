@@ -259,6 +259,13 @@ impl Fleet {
         Ok(())
     }
 
+    /// Lets a token's line install the agent.
+    pub fn add_agent_package(&self) -> Result<()> {
+        let path = "/var/tmp/quorate-agent.deb";
+        self.coordinator.push(&self.packages.agent, path, 0o644)?;
+        self.quorate(&["artifacts", "add", path]).map(drop)
+    }
+
     pub fn write_file(&self, name: &str, text: &str) -> Result<String> {
         let path = format!("/root/{name}");
         self.coordinator.write(&path, text, 0o644)?;

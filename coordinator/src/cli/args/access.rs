@@ -1,7 +1,7 @@
 //! Arguments of `token`, `user`, `kubeconfig` and `audit`.
 
 use super::{LimitArgs, OutputArgs};
-use crate::cli::text::units::parse_duration;
+use crate::text::units::parse_duration;
 use clap::{Args, Subcommand, ValueEnum};
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Flags that several commands share.
 
-use crate::cli::text::units::parse_duration;
+use crate::text::units::parse_duration;
 use clap::{Args, ValueEnum};
 use std::time::Duration;
 

@@ -63,6 +63,22 @@ pub struct BackupArgs {
 }
 
 #[derive(Debug, Args)]
+pub struct SupportBundleArgs {
+    /// Only this cluster [default: all clusters, and the machines that are in none]
+    #[arg(long, value_name = "NAME")]
+    pub cluster: Option<String>,
+    /// Only these nodes' logs and files [default: up to 100 nodes]
+    #[arg(long = "node", value_name = "NAME", value_delimiter = ',')]
+    pub nodes: Vec<String>,
+    /// Archive to write [default: support-bundle-TIME.tar.gz]
+    #[arg(short, long)]
+    pub file: Option<PathBuf>,
+    /// Overwrite the file if it exists
+    #[arg(long)]
+    pub force: bool,
+}
+
+#[derive(Debug, Args)]
 pub struct RestoreArgs {
     /// Backup file written by `quorate backup`
     pub file: PathBuf,

@@ -1,7 +1,7 @@
 //! Arguments of `drill`.
 
 use super::{ChangeArgs, ClusterArgs, Format};
-use crate::cli::text::units::parse_duration;
+use crate::text::units::parse_duration;
 use clap::{Args, Subcommand};
 use std::time::Duration;
 

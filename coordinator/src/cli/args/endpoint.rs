@@ -1,15 +1,11 @@
 //! Arguments of `endpoint`.
 
 use super::{ChangeArgs, ClusterArgs, DryRunArgs, OutputArgs};
-use crate::cli::text::units::parse_duration;
-use crate::spec::address;
+use crate::spec::address::parse_new_endpoint;
+use crate::text::units::parse_duration_or_zero;
 use clap::{Args, Subcommand};
 use quorate_proto::v1::Endpoint;
-use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
-
-/// The default ports of kube-apiserver and etcd.
-const DEFAULT_PORTS: [u16; 2] = [6443, 2379];
 
 #[derive(Debug, Subcommand)]
 pub enum EndpointCommand {
@@ -51,7 +47,7 @@ pub struct EndpointShowArgs {
 #[derive(Debug, Args)]
 pub struct RotateArgs {
     /// New endpoint; the port defaults to the current one
-    #[arg(value_name = "HOST[:PORT]", value_parser = parse_address)]
+    #[arg(value_name = "HOST[:PORT]", value_parser = parse_new_endpoint)]
     pub to: Endpoint,
     #[command(flatten)]
     pub cluster: ClusterArgs,
@@ -59,7 +55,7 @@ pub struct RotateArgs {
     #[arg(long)]
     pub external: bool,
     /// How long the old address must be unused before it is dropped; 0 drops it immediately
-    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_soak)]
+    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_duration_or_zero)]
     pub soak: Duration,
     #[command(flatten)]
     pub plan: DryRunArgs,
@@ -84,43 +80,6 @@ pub struct DropArgs {
     pub change: ChangeArgs,
 }
 
-/// Port 0 in the result keeps the current port.
-fn parse_address(text: &str) -> Result<Endpoint, String> {
-    let text = address::without_url(text)?;
-    if text.contains('%') {
-        return Err(format!(
-            "'{text}' is scoped to one network interface; use an address that all nodes can reach"
-        ));
-    }
-    if let Some(port) = ambiguous_port(text) {
-        let (host, _) = text.rsplit_once(':').unwrap_or((text, ""));
-        return Err(format!(
-            "ambiguous address: write [{host}]:{port} if {port} is the port, or [{text}] if it is part of the address"
-        ));
-    }
-    let endpoint = address::parse_endpoint(text, 0)?;
-    match endpoint.host.parse::<IpAddr>() {
-        Ok(ip) if ip.is_unspecified() || ip.is_multicast() => Err(format!(
-            "{ip} is not a unicast address; use the address of a load balancer or a control plane"
-        )),
-        Ok(_) | Err(_) => Ok(endpoint),
-    }
-}
-
-/// `fd00::1:6443` is a valid IPv6 address, but the user most likely meant a port.
-fn ambiguous_port(text: &str) -> Option<u16> {
-    text.parse::<Ipv6Addr>().ok()?;
-    let port = text.rsplit(':').next()?.parse().ok()?;
-    DEFAULT_PORTS.contains(&port).then_some(port)
-}
-
-fn parse_soak(text: &str) -> Result<Duration, String> {
-    match text {
-        "0" | "0s" => Ok(Duration::ZERO),
-        _ => parse_duration(text),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -137,7 +96,7 @@ mod tests {
             ("API.example:6443", "api.example", 6443),
             ("https://api.example:6443/", "api.example", 6443),
         ] {
-            let got = parse_address(text).unwrap();
+            let got = parse_new_endpoint(text).unwrap();
             assert_eq!((got.host.as_str(), got.port), (host, port), "{text}");
         }
     }
@@ -161,7 +120,7 @@ mod tests {
             ("api_1.example", "neither an IP address nor a DNS name"),
             ("", "neither an IP address nor a DNS name"),
         ] {
-            let error = parse_address(text).unwrap_err();
+            let error = parse_new_endpoint(text).unwrap_err();
             assert!(error.contains(message), "{text}: {error}");
         }
     }
@@ -169,8 +128,8 @@ mod tests {
     #[test]
     fn soak_can_be_zero() {
         for (text, want) in [("0", 0), ("0s", 0), ("5m", 300)] {
-            assert_eq!(parse_soak(text).unwrap().as_secs(), want);
+            assert_eq!(parse_duration_or_zero(text).unwrap().as_secs(), want);
         }
-        assert!(parse_soak("0m").is_err() && parse_soak("").is_err());
+        assert!(parse_duration_or_zero("0m").is_err() && parse_duration_or_zero("").is_err());
     }
 }

@@ -7,7 +7,7 @@ use crate::cli::connect::{LONG, call};
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::files::PrivateFile;
-use crate::cli::text::{clean, clean_path};
+use crate::text::{clean, clean_path};
 use quorate_proto::v1::AdoptRequest;
 
 pub async fn run(session: &Session<'_>, args: AdoptArgs) -> Outcome<Exit> {

@@ -14,9 +14,9 @@ use crate::cli::failure::{Failure, Outcome};
 use crate::cli::files;
 use crate::cli::output::show;
 use crate::cli::render::Show;
-use crate::cli::text::clean_path;
 use crate::spec::addons::{self, Location};
 use crate::spec::import;
+use crate::text::clean_path;
 use quorate_proto::v1::{ApplyRequest, ListArtifactsRequest, PlanRequest, Problem};
 use std::path::Path;
 

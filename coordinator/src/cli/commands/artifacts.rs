@@ -13,8 +13,8 @@ use crate::cli::failure::Outcome;
 use crate::cli::files;
 use crate::cli::output::show;
 use crate::cli::render::count;
-use crate::cli::text::{clean, clean_path};
 use crate::files::problem;
+use crate::text::{clean, clean_path};
 use quorate_proto::v1::{ArtifactRef, ListArtifactsRequest, Problem, RemoveArtifactRequest};
 use std::path::{Path, PathBuf};
 

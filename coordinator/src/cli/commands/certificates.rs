@@ -10,7 +10,7 @@ use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::paging;
 use crate::cli::render::certificates::{all_ok, table};
-use crate::cli::text::clean;
+use crate::text::clean;
 use quorate_proto::v1::{
     ListCertificatesRequest, Problem, RenewClusterCertificatesRequest, SetNamesRequest,
     ShowCertificatesRequest,

@@ -9,7 +9,7 @@ use crate::cli::args::{ClusterCommand, DryRunArgs};
 use crate::cli::connect::{LONG, SHORT, call};
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
-use crate::cli::text::clean;
+use crate::text::clean;
 use quorate_proto::v1::{ExportClusterRequest, PowerRequest};
 
 pub async fn run(session: &Session<'_>, command: ClusterCommand) -> Outcome<Exit> {

@@ -8,11 +8,11 @@ use crate::cli::console::Console;
 use crate::cli::context::Context;
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
-use crate::cli::kubeconfig::{self, Credentials};
-use crate::cli::text::{clean, clean_path, units};
+use crate::cli::kubeconfig::merge_file;
 use crate::cli::{etcd_credentials, files};
-use crate::spec::address::host_port;
-use quorate_proto::v1::{Distribution, Problem, SignUserRequest, StatusRequest};
+use crate::text::kubeconfig::{self, Credentials};
+use crate::text::{clean, clean_path, units};
+use quorate_proto::v1::{Distribution, SignUserRequest, StatusRequest};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
@@ -77,23 +77,7 @@ async fn sign(
         validity_seconds: units::seconds(args.ttl),
     };
     let response = call(context, LONG, client.sign_user(request)).await?;
-    let endpoint = response
-        .endpoint
-        .as_ref()
-        .map(host_port)
-        .unwrap_or_default();
-    if !quorate_pki::pair_matches(&response.certificate_pem, &key.key_pem) {
-        let what = "the signed certificate does not match the generated key";
-        return Err(Problem::new("certificate-foreign", what).at(cluster).into());
-    }
-    Ok(Credentials {
-        cluster: response.cluster,
-        user,
-        server: format!("https://{endpoint}"),
-        ca_pem: response.ca_pem,
-        certificate_pem: response.certificate_pem,
-        key_pem: key.key_pem,
-    })
+    Ok(Credentials::new(user, key, response)?)
 }
 
 fn target(
@@ -154,7 +138,7 @@ fn save(console: &Console, credentials: &Credentials, target: Target, force: boo
             format!("To use it, run: kubectl --kubeconfig {path} get nodes")
         }
         Target::Merge(path) => {
-            let backup = kubeconfig::merge_file(&path, credentials, force)?;
+            let backup = merge_file(&path, credentials, force)?;
             let backup =
                 backup.map(|it| format!("\nBackup of the previous file: {}", clean_path(&it)));
             let (path, context) = (clean_path(&path), clean(&credentials.cluster));

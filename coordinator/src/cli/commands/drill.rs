@@ -7,7 +7,7 @@ use crate::cli::connect::{LONG, SHORT, call};
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::output::show;
-use crate::cli::text::{clean, units};
+use crate::text::{clean, units};
 use quorate_proto::v1::{DrillPart, DrillRequest, ListOperationsRequest};
 use std::time::Duration;
 

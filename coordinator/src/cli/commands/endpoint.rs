@@ -13,7 +13,7 @@ use crate::cli::failure::Outcome;
 use crate::cli::output::show;
 use crate::cli::render::endpoint;
 use crate::cli::render::rotation::{address, from_to};
-use crate::cli::text::{clean, units};
+use crate::text::{clean, units};
 use quorate_proto::v1::{
     DropEndpointRequest, PlanRotationResponse, RepairEndpointRequest, RollBackEndpointRequest,
     RotateEndpointRequest, ShowEndpointRequest, ShowEndpointResponse,

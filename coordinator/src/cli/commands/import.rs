@@ -4,8 +4,8 @@ use super::apply;
 use crate::cli::console::Console;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
-use crate::cli::text::{clean, one_line};
 use crate::spec::import;
+use crate::text::{clean, one_line};
 use std::path::Path;
 
 pub fn run(console: &Console, path: &Path) -> Outcome<Exit> {

@@ -7,8 +7,8 @@ use crate::cli::console::Console;
 use crate::cli::context::Context;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
-use crate::cli::text::clean;
-use crate::cli::text::units::rfc3339;
+use crate::text::clean;
+use crate::text::units::rfc3339;
 use quorate_proto::v1::{LogComponent, LogPage, ReadLogsRequest};
 use std::time::Duration;
 

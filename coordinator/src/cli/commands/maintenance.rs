@@ -6,7 +6,7 @@ use crate::cli::args::{DrainArgs, DryRunArgs, RebootArgs, UncordonArgs, UpgradeA
 use crate::cli::connect::{LONG, call};
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
-use crate::cli::text::clean;
+use crate::text::clean;
 use quorate_proto::v1::{MaintenanceAction, MaintenanceRequest};
 
 pub async fn reboot(session: &Session<'_>, args: RebootArgs) -> Outcome<Exit> {

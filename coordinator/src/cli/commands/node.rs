@@ -9,7 +9,7 @@ use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::paging;
 use crate::cli::render::MAX_ROWS;
-use crate::cli::text::clean;
+use crate::text::clean;
 use quorate_proto::v1::{ListNodesRequest, ListNodesResponse, NodeInfo, RevokeNodeRequest};
 
 pub async fn list(session: &Session<'_>, args: NodesArgs) -> Outcome<Exit> {

@@ -7,8 +7,8 @@ use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::output::show;
 use crate::cli::render::operations::is_finished;
-use crate::cli::text::clean;
 use crate::cli::watch::{self, Watcher};
+use crate::text::clean;
 use quorate_proto::v1::{CancelOperationRequest, ListOperationsRequest, ShowOperationRequest};
 
 pub async fn run(session: &Session<'_>, command: OperationCommand) -> Outcome<Exit> {

@@ -6,8 +6,8 @@ use crate::cli::args::RecoverArgs;
 use crate::cli::connect::{LONG, call};
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
-use crate::cli::text::clean;
-use crate::cli::text::units::rfc3339;
+use crate::text::clean;
+use crate::text::units::rfc3339;
 use quorate_proto::v1::RecoveryRequest;
 
 pub async fn run(session: &Session<'_>, args: RecoverArgs) -> Outcome<Exit> {

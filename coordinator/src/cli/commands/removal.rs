@@ -6,7 +6,7 @@ use crate::cli::args::{MemberCommand, RemovalArgs, RemoveArgs, ReplaceArgs};
 use crate::cli::connect::{LONG, call};
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
-use crate::cli::text::clean;
+use crate::text::clean;
 use quorate_proto::v1::RemovalRequest;
 
 pub async fn remove(session: &Session<'_>, args: RemoveArgs) -> Outcome<Exit> {

@@ -9,8 +9,8 @@ use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::files::PrivateFile;
 use crate::cli::output::show;
-use crate::cli::text::units::bytes;
-use crate::cli::text::{clean, clean_path};
+use crate::text::units::bytes;
+use crate::text::{clean, clean_path};
 use quorate_proto::v1::{
     CreateSnapshotRequest, ExportSnapshotRequest, ListSnapshotsRequest, ListSnapshotsResponse,
     Problem, SnapshotInfo, SnapshotLine,

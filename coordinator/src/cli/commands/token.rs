@@ -6,8 +6,8 @@ use crate::cli::connect::{SHORT, call};
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::paging;
-use crate::cli::text::clean;
-use crate::cli::text::units::{duration, ms, rfc3339, seconds};
+use crate::text::clean;
+use crate::text::units::{duration, ms, rfc3339, seconds};
 use quorate_proto::v1::{
     CreateTokenRequest, CreateTokenResponse, ListTokensRequest, Problem, RevokeTokenRequest,
 };

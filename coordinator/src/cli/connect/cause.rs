@@ -1,6 +1,6 @@
 //! Finds the cause of a connection failure in the TLS and I/O errors of the source chain, and suggests a next step.
 
-use crate::cli::text::clean;
+use crate::text::clean;
 use quorate_proto::v1::Problem;
 use rustls::{AlertDescription, CertificateError};
 use std::error::Error;

@@ -3,8 +3,8 @@
 use super::plan::Outline;
 use super::{Show, section, short_list};
 use crate::cli::failure::problem_lines;
-use crate::cli::text::{Cell, Column, Style, Table, Tone, clean};
 use crate::spec::address::host_port;
+use crate::text::{Cell, Column, Style, Table, Tone, clean};
 use quorate_proto::v1::{AdoptedNode, EtcdMember, PlanAdoptionResponse};
 
 const COLUMNS: &[Column] = &[

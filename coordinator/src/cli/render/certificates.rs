@@ -1,8 +1,8 @@
 //! `quorate certificates`: the certificates on all nodes, with next steps for those that need attention.
 
 use super::{MAX_ROWS, Show, count};
-use crate::cli::text::units::{ms, relative, rfc3339};
-use crate::cli::text::{Cell, Column, Style, Table, Tone, clean, one_line};
+use crate::text::units::{ms, relative, rfc3339};
+use crate::text::{Cell, Column, Style, Table, Tone, clean, one_line};
 use quorate_proto::v1::{NodeCertificate, ShowCertificatesResponse};
 
 /// The number of warnings to print below the table.

@@ -2,7 +2,7 @@
 
 use super::{MAX_ROWS, Show};
 use crate::cli::failure::problem_lines;
-use crate::cli::text::{Style, Tone, clean};
+use crate::text::{Style, Tone, clean};
 use quorate_proto::v1::{CheckLine, CheckResponse, Finding, Severity};
 use std::collections::BTreeSet;
 

@@ -2,7 +2,7 @@
 
 use super::Show;
 use super::plan::{Outline, nodes};
-use crate::cli::text::{Style, Tone, clean};
+use crate::text::{Style, Tone, clean};
 use quorate_proto::v1::PlanPowerResponse;
 
 impl Show for PlanPowerResponse {

@@ -2,8 +2,8 @@
 
 use super::rotation::{address, from_to};
 use super::{Show, collapse, count, section, short_list};
-use crate::cli::text::units::{relative, rfc3339};
-use crate::cli::text::{Cell, Column, Style, Table, Tone, clean, one_line};
+use crate::text::units::{relative, rfc3339};
+use crate::text::{Cell, Column, Style, Table, Tone, clean, one_line};
 use quorate_proto::v1::{EndpointRefStatus, MemberNames, RotationInfo, ShowEndpointResponse};
 
 /// The NODE column of a Kubernetes object.

@@ -1,8 +1,8 @@
 //! Simple lists: tokens, snapshots, issued certificates, the audit log and artifacts.
 
 use super::Show;
-use crate::cli::text::units::{bytes, ms, relative, rfc3339};
-use crate::cli::text::{Cell, Column, Style, Table, json};
+use crate::text::units::{bytes, ms, relative, rfc3339};
+use crate::text::{Cell, Column, Style, Table, json};
 use quorate_proto::v1::{
     ListArtifactsResponse, ListAuditResponse, ListCertificatesResponse, ListSnapshotsResponse,
     ListTokensResponse,

@@ -2,7 +2,7 @@
 
 use super::Show;
 use super::plan::Outline;
-use crate::cli::text::{Style, Tone, clean};
+use crate::text::{Style, Tone, clean};
 use quorate_proto::v1::PlanMaintenanceResponse;
 
 impl Show for PlanMaintenanceResponse {

@@ -1,8 +1,8 @@
 //! `quorate nodes`.
 
 use super::{Show, counts, roles};
-use crate::cli::text::units::{bytes, duration, ms, relative, rfc3339};
-use crate::cli::text::{Cell, Column, Style, Table, Tone};
+use crate::text::units::{bytes, duration, ms, relative, rfc3339};
+use crate::text::{Cell, Column, Style, Table, Tone};
 use quorate_proto::v1::{ListNodesResponse, NodeInfo};
 use std::time::Duration;
 

@@ -2,8 +2,8 @@
 
 use super::Show;
 use crate::cli::failure::problem_lines;
-use crate::cli::text::units::{duration, elapsed, relative, rfc3339};
-use crate::cli::text::{Cell, Column, Style, Table, Tone, clean};
+use crate::text::units::{duration, elapsed, relative, rfc3339};
+use crate::text::{Cell, Column, Style, Table, Tone, clean};
 use quorate_proto::v1::{ListOperationsResponse, OperationInfo};
 use std::time::Duration;
 

@@ -4,7 +4,7 @@ pub(super) mod availability;
 
 use super::{Show, collapse, count, section, short_list};
 use crate::cli::failure::problem_lines;
-use crate::cli::text::{Column, Style, Table, Tone, clean};
+use crate::text::{Column, Style, Table, Tone, clean};
 use quorate_proto::v1::{Availability, PlanResponse, PlanStage, PlanStep, Problem, QuorumEffect};
 
 impl Show for PlanResponse {

@@ -2,8 +2,8 @@
 
 use super::Show;
 use super::plan::Outline;
-use crate::cli::text::units::rfc3339;
-use crate::cli::text::{Style, Tone, clean};
+use crate::text::units::rfc3339;
+use crate::text::{Style, Tone, clean};
 use quorate_proto::v1::PlanRecoveryResponse;
 
 impl Show for PlanRecoveryResponse {

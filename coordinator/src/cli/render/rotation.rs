@@ -2,8 +2,8 @@
 
 use super::Show;
 use super::plan::{Outline, nodes};
-use crate::cli::text::{Style, Tone, clean};
 use crate::spec::address::host_port;
+use crate::text::{Style, Tone, clean};
 use quorate_proto::v1::{Endpoint, PlanRotationResponse};
 
 impl Show for PlanRotationResponse {

@@ -5,9 +5,9 @@ mod nodes;
 
 use super::plan::{availability, failures, tolerates};
 use super::{Show, section};
-use crate::cli::text::units::{bytes, ms, relative, rfc3339};
-use crate::cli::text::{Cell, Column, Style, Table, Tone, clean, json, one_line};
 use crate::spec::address::host_port;
+use crate::text::units::{bytes, ms, relative, rfc3339};
+use crate::text::{Cell, Column, Style, Table, Tone, clean, json, one_line};
 use quorate_proto::v1::{
     Availability, BackendState, CertificateStatus, ClusterStatus, EtcdRow, EtcdStatus,
     LoadBalancerStatus, Problem, StatusResponse,

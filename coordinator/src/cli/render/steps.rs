@@ -3,8 +3,8 @@
 use super::operations::duration_of;
 use super::{Show, count};
 use crate::cli::failure::problem_lines;
-use crate::cli::text::units::{elapsed, rfc3339};
-use crate::cli::text::{Cell, Column, Style, Table, Tone, clean};
+use crate::text::units::{elapsed, rfc3339};
+use crate::text::{Cell, Column, Style, Table, Tone, clean};
 use quorate_proto::v1::{OperationStep, ShowOperationResponse};
 
 const COLUMNS: &[Column] = &[

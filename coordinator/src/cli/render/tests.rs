@@ -6,7 +6,7 @@ mod status;
 
 use super::Show;
 use crate::cli::fixtures::{self, assert_contains};
-use crate::cli::text::Style;
+use crate::text::Style;
 use quorate_proto::v1::*;
 
 pub(super) const STYLE: Style = Style {

@@ -2,7 +2,7 @@
 
 use super::changes::without_numbers;
 use super::rows::{State, detail, state};
-use crate::cli::text::clean;
+use crate::text::clean;
 use quorate_proto::v1::NodeProgress;
 use std::collections::BTreeSet;
 

@@ -2,8 +2,8 @@
 
 use super::changes::TrackedNode;
 use super::summary::{is_slow, summary};
-use crate::cli::text::units::elapsed;
-use crate::cli::text::{Style, Tone, clean, one_line};
+use crate::text::units::elapsed;
+use crate::text::{Style, Tone, clean, one_line};
 use quorate_proto::v1::NodeProgress;
 
 /// Leaves room for earlier output on a small terminal.

@@ -3,8 +3,8 @@
 use super::changes::TrackedNode;
 use super::rows::{State, detail, state};
 use crate::cli::render::{count, counts};
-use crate::cli::text::clean;
-use crate::cli::text::units::elapsed;
+use crate::text::clean;
+use crate::text::units::elapsed;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The minimum interval between summary lines.

@@ -189,6 +189,7 @@ impl StepEntry {
             finished_unix_ms: self.finished_ms as i64,
             problem: self.problem,
             order: self.order,
+            membership_change: self.step.properties().changes_membership,
         }
     }
 }

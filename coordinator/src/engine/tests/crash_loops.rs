@@ -23,6 +23,7 @@ fn kubernetes(members: usize, worker: bool, setting: &str) -> PlanRequest {
     PlanRequest {
         file,
         attachments: [("kubeadm.yaml".to_owned(), config)].into(),
+        ..PlanRequest::default()
     }
 }
 

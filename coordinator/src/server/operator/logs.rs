@@ -1,6 +1,5 @@
 //! Streams a node's log to an operator. The coordinator asks the agent for one page at a time and stores nothing.
 
-use crate::clock;
 use crate::server::status::to_status;
 use crate::server::{Caller, Components};
 use crate::store::{Key, Transaction};
@@ -22,7 +21,7 @@ const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Cursors of the journal are about 130 bytes long.
 const MAX_CURSOR_BYTES: usize = 512;
 /// The code of the failures that end when the agent reconnects.
-const AWAY: &str = "agent-away";
+pub const AWAY: &str = "agent-away";
 
 pub type Pages = ReceiverStream<Result<LogPage, Status>>;
 
@@ -108,12 +107,7 @@ impl Reader {
         let mut answered = Instant::now();
         loop {
             sleep(POLL_INTERVAL).await;
-            let Caller {
-                identity,
-                serial,
-                expires,
-            } = &*self.caller;
-            if *expires <= clock::now() || self.parts.auth.is_denied(identity, serial) {
+            if !self.caller.is_valid(&self.parts.auth) {
                 let what = "your certificate has expired or was revoked";
                 return Problem::new("unauthenticated-certificate", what);
             }
@@ -132,35 +126,39 @@ impl Reader {
     }
 
     async fn page(&mut self) -> Result<LogPage, Problem> {
-        let (node, sessions) = (&self.node, &self.parts.sessions);
-        let too_old = sessions.with_view(node, |view| {
-            view.connected && view.report.is_some() && !view.reads_logs
-        });
-        if too_old == Some(true) {
-            let what = format!("the agent of {node} is too old to send logs");
-            return Err(Problem::new("agent-too-old", what)
-                .next(format!("upgrade the quorate-agent package on {node}")));
-        }
-        let reply = sessions
-            .query_logs(node, self.query.clone())
-            .map_err(|error| away(node, error.to_string()))?;
-        let reply = match timeout(REPLY_TIMEOUT, reply).await {
-            Ok(Ok(reply)) => reply,
-            Ok(Err(_)) => return Err(away(node, "the node disconnected".to_owned())),
-            Err(_) => {
-                let seconds = REPLY_TIMEOUT.as_secs();
-                return Err(away(node, format!("it did not answer within {seconds} s")));
-            }
-        };
-        if let Some(problem) = reply.problem {
-            let named = format!("quorate logs {node}");
-            let next = problem.next.replace("quorate logs NODE", &named);
-            return Err(problem.at(node).next(next));
-        }
-        let page = reply.page.unwrap_or_default();
+        let page = page(&self.parts, &self.node, self.query.clone()).await?;
         self.query.cursor.clone_from(&page.cursor);
         Ok(page)
     }
+}
+
+pub async fn page(parts: &Components, node: &str, query: LogQuery) -> Result<LogPage, Problem> {
+    let too_old = parts.sessions.with_view(node, |view| {
+        view.connected && view.report.is_some() && !view.reads_logs
+    });
+    if too_old == Some(true) {
+        let what = format!("the agent of {node} is too old to send logs");
+        return Err(Problem::new("agent-too-old", what)
+            .next(format!("upgrade the quorate-agent package on {node}")));
+    }
+    let reply = parts
+        .sessions
+        .query_logs(node, query)
+        .map_err(|error| away(node, error.to_string()))?;
+    let reply = match timeout(REPLY_TIMEOUT, reply).await {
+        Ok(Ok(reply)) => reply,
+        Ok(Err(_)) => return Err(away(node, "the node disconnected".to_owned())),
+        Err(_) => {
+            let seconds = REPLY_TIMEOUT.as_secs();
+            return Err(away(node, format!("it did not answer within {seconds} s")));
+        }
+    };
+    if let Some(problem) = reply.problem {
+        let named = format!("quorate logs {node}");
+        let next = problem.next.replace("quorate logs NODE", &named);
+        return Err(problem.at(node).next(next));
+    }
+    Ok(reply.page.unwrap_or_default())
 }
 
 fn validate(parts: &Components, request: &ReadLogsRequest) -> Result<(), Problem> {
@@ -187,9 +185,7 @@ fn validate(parts: &Components, request: &ReadLogsRequest) -> Result<(), Problem
 }
 
 fn audit_detail(request: &ReadLogsRequest) -> String {
-    let component = request.component().as_str_name();
-    let component = component.trim_start_matches("LOG_COMPONENT_");
-    let component = component.to_ascii_lowercase().replace('_', "-");
+    let component = request.component().name();
     let follow = if request.follow { ", followed" } else { "" };
     format!("{component} of {}{follow}", request.node)
 }

@@ -116,7 +116,9 @@ pub fn without_empty(value: Value) -> Option<Value> {
             .into_iter()
             .filter_map(|(key, it)| Some((key, without_empty(it)?)))
             .collect(),
-        other => other,
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_) => {
+            value
+        }
     };
     Some(value).filter(|it| ![Value::Null, json!({}), json!([])].contains(it))
 }

@@ -125,3 +125,25 @@ fn a_new_node_is_checked_as_if_it_were_in_the_file() {
         "the address 10.0.0.2 is used more than once"
     );
 }
+
+#[test]
+fn another_version_changes_only_the_version_and_its_repository() {
+    let text = format!(
+        "{FILE}install:\n  apt: {{uri: 'https://apt.example/v1.33/deb/', suite: /, key: key.asc}}\n"
+    );
+    let key = "-----BEGIN PGP PUBLIC KEY BLOCK-----\n\nAA==\n-----END PGP PUBLIC KEY BLOCK-----\n";
+    let attachments = BTreeMap::from([("key.asc".to_owned(), key.to_owned())]);
+    let spec = resolved(&text, &attachments);
+    let (examined, written) = with_version(&spec, Some(&text), "1.34.1").unwrap();
+    assert_eq!(
+        written,
+        text.replace("v1.33.4", "v1.34.1")
+            .replace("/v1.33/", "/v1.34/")
+    );
+    assert_eq!(examined.spec, resolved(&written, &attachments));
+    let problems = with_version(&spec, Some(&text), "latest").err().unwrap();
+    assert!(
+        problems[0].what.contains("not a full version"),
+        "{problems:?}"
+    );
+}

@@ -10,8 +10,8 @@ use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::files::{self, PrivateFile};
 use crate::cli::starter::{self, Software, Starter};
-use crate::cli::text::{clean, clean_path};
 use crate::files::problem;
+use crate::text::{clean, clean_path};
 use quorate_proto::v1::{ArtifactRef, ListArtifactsRequest, ListNodesRequest, Problem};
 use std::path::Path;
 

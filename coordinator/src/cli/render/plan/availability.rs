@@ -1,7 +1,7 @@
 //! The section of `plan` and `status` that says what the loss of a machine or a zone takes down.
 
 use crate::cli::render::{section, short_list};
-use crate::cli::text::{Cell, Column, Style, Table, Tone, one_line};
+use crate::text::{Cell, Column, Style, Table, Tone, one_line};
 use quorate_proto::v1::{Availability, Loss};
 
 /// Appends the section at `indent`, with `note` after its title.

@@ -1,6 +1,6 @@
 //! The health of each add-on.
 
-use crate::cli::text::{Cell, Column, Style, Table, one_line};
+use crate::text::{Cell, Column, Style, Table, one_line};
 use quorate_proto::v1::{Finding, Severity};
 
 pub fn table(addons: &[Finding], style: &Style) -> String {

@@ -1,8 +1,8 @@
 //! The Nodes section of `quorate status`.
 
 use crate::cli::render::{MAX_ROWS, counts, roles};
-use crate::cli::text::units::relative;
-use crate::cli::text::{Cell, Column, Style, Table, Tone, clean};
+use crate::text::units::relative;
+use crate::text::{Cell, Column, Style, Table, Tone, clean};
 use quorate_proto::v1::{ClusterNodeStatus, ClusterStatus};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,8 +1,8 @@
 //! No string in a response can control the terminal.
 
 use super::*;
-use crate::cli::text::escape::needs_escape;
-use crate::cli::text::{json, yaml};
+use crate::text::escape::needs_escape;
+use crate::text::{json, yaml};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;

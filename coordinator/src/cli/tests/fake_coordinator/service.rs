@@ -21,6 +21,7 @@ macro_rules! handlers {
             type WatchStatusStream = BoxStream<StatusEvent>;
             type ExportSnapshotStream = BoxStream<FileChunk>;
             type BackupStream = BoxStream<FileChunk>;
+            type SupportBundleStream = BoxStream<FileChunk>;
 
             async fn add_artifact(
                 &self,
@@ -154,6 +155,9 @@ handlers! {
         download(state)
     }
     backup(BackupRequest) -> BoxStream<FileChunk> { download(state) }
+    support_bundle(SupportBundleRequest) -> BoxStream<FileChunk> { download(state) }
+    open_console(OpenConsoleRequest) -> OpenConsoleResponse { OpenConsoleResponse::default() }
+    close_console(CloseConsoleRequest) -> CloseConsoleResponse { CloseConsoleResponse {} }
 
     show_endpoint(ShowEndpointRequest) -> ShowEndpointResponse {
         assert_eq!(it.cluster, state.endpoint.cluster);

@@ -65,6 +65,7 @@ pub fn node_statuses(
                     }
                     _ => String::new(),
                 },
+                cordoned: object.is_some_and(|it| it.unschedulable),
                 last_seen_unix_ms: i64::try_from(last_seen_ms).unwrap_or(i64::MAX),
             }
         })

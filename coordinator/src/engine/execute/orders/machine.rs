@@ -63,9 +63,11 @@ impl OrderBuilder<'_> {
             ca_hash: adoption.ca_hash.clone(),
             install: markers.install.0.clone(),
             images: markers.images.0.clone(),
-            packages: has_packages
-                .then(|| markers.packages.0.clone())
-                .unwrap_or_default(),
+            packages: if has_packages {
+                markers.packages.0.clone()
+            } else {
+                String::new()
+            },
             joined: desired::once_marker(self.record, node),
             configured_nodes: configured.collect(),
         }))

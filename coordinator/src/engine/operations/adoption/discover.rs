@@ -13,17 +13,20 @@ use quorate_proto::v1::{
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::task::JoinSet;
 
 /// A node runs kubeadm three times, and waits a few seconds for an earlier coordinator.
 const SECONDS: u32 = 40;
 const AT_ONCE: usize = 256;
+const FIRST_REPORT_SECONDS: u32 = 10;
 
 /// The inner error has the reasons for a refusal.
 pub async fn run(
     shared: &Arc<Shared>,
     request: &AdoptRequest,
 ) -> Result<Result<Found, Vec<Problem>>, Problem> {
+    await_first_reports(shared).await;
     let name = &request.from;
     let from = shared
         .agents
@@ -73,6 +76,17 @@ pub async fn run(
         found.machines.extend(asks.join_all().await);
     }
     Ok(Ok(found))
+}
+
+/// An agent that has just enrolled is connected before it has reported.
+async fn await_first_reports(shared: &Shared) {
+    let is_pending = |it: &AgentState| it.connected && it.report.is_none();
+    for _ in 0..FIRST_REPORT_SECONDS {
+        if !shared.agents.all().iter().any(is_pending) {
+            return;
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
 }
 
 /// Whether the machine has certificates of a cluster, or a load balancer that quorate has configured.

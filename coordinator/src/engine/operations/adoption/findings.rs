@@ -61,7 +61,7 @@ pub fn of_nodes(request: &AdoptRequest, found: &Found, nodes: &[NodeConfig]) -> 
             .as_ref()
             .filter(|_| answer.ca_hash == found.cluster.ca_hash);
         match own {
-            Some(own) if is_node && own.name != *name => refusals.push(
+            Some(own) if own.name != *name && found.may_list(&own.name) => refusals.push(
                 Problem::new(REFUSED, format!("the node {} is enrolled as {name}", own.name))
                     .next(format!("quorate node revoke {name}; then enroll it with a token from: quorate token create --node {}", own.name)),
             ),

@@ -23,6 +23,11 @@ impl Found {
         self.cluster.nodes.iter().find(|it| it.name == name)
     }
 
+    /// Whether there is such a Node object, or the Node objects cannot be read.
+    pub fn may_list(&self, name: &str) -> bool {
+        self.listed(name).is_some() || self.cluster.api_problem.is_some()
+    }
+
     /// What is known of a machine before it has answered.
     pub fn assumed(&self, agent: &AgentState) -> NodeConfig {
         self.listed(&agent.name)

@@ -165,7 +165,7 @@ fn nodes(found: &Found) -> Vec<NodeConfig> {
         let node = answer
             .node
             .clone()
-            .filter(|it| found.listed(&it.name).is_some() || found.cluster.api_problem.is_some());
+            .filter(|it| it.name == *name && found.may_list(name));
         nodes.extend(node.map(|it| (name.clone(), it)));
     }
     for (name, machine, answer) in answers() {

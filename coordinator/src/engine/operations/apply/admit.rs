@@ -65,10 +65,10 @@ pub async fn begin(
                 .read::<String>(&key)
                 .map_err(store_error)?
                 .as_ref()
-                != Some(&plan.file)
+                != Some(&proposal.text)
             {
                 shared
-                    .commit(Transaction::new().put(key, &plan.file))
+                    .commit(Transaction::new().put(key, &proposal.text))
                     .await?;
             }
             return Ok(admission::nothing_to_do());
@@ -86,13 +86,12 @@ pub async fn begin(
         .because("the cluster was changed after the plan was made")
         .next("review quorate plan -f FILE, then apply again"));
     }
-    start(admission, proposal, &plan.file, entry.map(|e| e.revision)).await
+    start(admission, proposal, entry.map(|e| e.revision)).await
 }
 
 async fn start(
     admission: &Admission<'_>,
     proposal: Proposal,
-    text: &str,
     expected: Option<crate::store::Revision>,
 ) -> Result<ApplyResponse, Problem> {
     // Discard the findings of earlier attempts, so that the preflight checks run again.
@@ -100,7 +99,7 @@ async fn start(
     let kind = OperationKind::Apply;
     let transaction = Transaction::new()
         .delete_all(findings)
-        .put(Key::source(&proposal.record.name), text);
+        .put(Key::source(&proposal.record.name), &proposal.text);
     let mut record = proposal.record;
     // An operation without a conflict is superseded.
     record.active.clear();

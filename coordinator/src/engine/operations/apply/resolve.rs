@@ -7,7 +7,8 @@ use crate::engine::operations::refusals::nodes_in_other_clusters;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired, images, pending_settings, updates};
 use crate::spec::resolve::{self, Examined};
-use crate::spec::{Spec, addons, compare};
+use crate::spec::{Spec, addons, compare, export};
+use crate::store::Key;
 use quorate_planner::model::{Facts, NodeName, VirtualIpState};
 use quorate_planner::safety::quorum;
 use quorate_proto::v1::*;
@@ -18,6 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A resolved cluster file, compared with the current desired state.
 pub struct Proposal {
     pub record: ClusterRecord,
+    /// The cluster file.
+    pub text: String,
     /// The file matches the current desired state.
     pub unchanged: bool,
     pub observation: Observation,
@@ -33,26 +36,15 @@ pub fn evaluate(
     request: &PlanRequest,
 ) -> Result<Result<Proposal, Vec<Problem>>, Problem> {
     let shared = admission.shared;
-    let mut attachments = request.attachments.clone();
-    for source in addons::sources(&request.file) {
-        if let Entry::Vacant(entry) = attachments.entry(source.key())
-            && let Some(content) = shared
-                .artifacts
-                .read_addon(&source)
-                .and_then(|it| source.attachment(it))
-        {
-            entry.insert(content);
-        }
-    }
-    // Read only if a node has no address in the file.
-    let stored = LazyCell::new(|| stored_addresses(shared, &request.file));
-    let known = |name: &str| default_address(shared, &stored, name);
-    let Examined {
-        spec,
-        mistakes,
-        mut warnings,
-        documents_as_written,
-    } = match resolve::examine(&request.file, &attachments, &known) {
+    let (
+        Examined {
+            spec,
+            mistakes,
+            mut warnings,
+            documents_as_written,
+        },
+        text,
+    ) = match examine(shared, request)? {
         Ok(examined) => examined,
         Err(problems) => return Ok(Err(problems)),
     };
@@ -135,6 +127,7 @@ pub fn evaluate(
         &seen.desired.update,
     ));
     Ok(Ok(Proposal {
+        text,
         changes,
         record,
         unchanged,
@@ -142,6 +135,38 @@ pub fn evaluate(
         refusals,
         warnings,
     }))
+}
+
+/// Resolves the request's file, or the file that results from its change of the version.
+fn examine(
+    shared: &Shared,
+    request: &PlanRequest,
+) -> Result<Result<(Examined, String), Vec<Problem>>, Problem> {
+    if !request.cluster.is_empty() {
+        let record = shared.cluster_entry(&request.cluster)?.value;
+        let applied: Option<String> = shared.store.read(&Key::source(&record.name))?;
+        return Ok(export::with_version(
+            &record.spec,
+            applied.as_deref(),
+            &request.version,
+        ));
+    }
+    let mut attachments = request.attachments.clone();
+    for source in addons::sources(&request.file) {
+        if let Entry::Vacant(entry) = attachments.entry(source.key())
+            && let Some(content) = shared
+                .artifacts
+                .read_addon(&source)
+                .and_then(|it| source.attachment(it))
+        {
+            entry.insert(content);
+        }
+    }
+    // Read only if a node has no address in the file.
+    let stored = LazyCell::new(|| stored_addresses(shared, &request.file));
+    let known = |name: &str| default_address(shared, &stored, name);
+    let examined = resolve::examine(&request.file, &attachments, &known);
+    Ok(examined.map(|it| (it, request.file.clone())))
 }
 
 /// The address of a node that has none in the file. A node of a bootstrapped cluster keeps its address, even if its agent now lists another

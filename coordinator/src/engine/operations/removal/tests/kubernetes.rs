@@ -16,6 +16,7 @@ async fn applied(engine: &Engine, members: &[&str], addon: &str) {
             .replace(":2379", ":6443")
             + WORKER,
         attachments: [("addon.yaml".to_owned(), addon)].into(),
+        ..PlanRequest::default()
     };
     let (operation, nothing_to_do) = apply_with_attachments(engine, plan).await.expect("applied");
     if !nothing_to_do {

@@ -1,7 +1,9 @@
-//! Pure text formatting: escaping, units, tables, JSON and YAML.
+//! Pure text formatting: escaping, units, tables, JSON, YAML, kubeconfigs and lists of causes.
 
+pub mod causes;
 pub mod escape;
 pub mod json;
+pub mod kubeconfig;
 pub mod style;
 pub mod table;
 pub mod units;

@@ -1,0 +1,174 @@
+//! Reads the node's part of a support bundle. Only what is listed here is read, and all of it is redacted.
+
+use crate::context::Outcome;
+use crate::haproxy::Instance;
+use crate::host::logs::redact;
+use crate::host::tool::Tool;
+use crate::keepalived;
+use crate::kube::kubectl::kubectl;
+use crate::kube::local_api_server::is_control_plane;
+use crate::kubeadm::etcd_manifest::to_yaml;
+use crate::paths::Paths;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::task::JoinSet;
+
+/// Together, the files stay far below the size of a message.
+const MAX_FILE_BYTES: usize = 64 * 1024;
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+#[rustfmt::skip]
+const COMMANDS: [(&str, &str); 14] = [
+    ("network/addresses.txt", "ip address"),
+    ("network/routes.txt", "ip route show table all"),
+    ("network/rules.txt", "ip rule"),
+    ("network/listening.txt", "ss --listening --tcp --udp --numeric --processes"),
+    ("firewall/nftables.txt", "nft list ruleset"),
+    ("firewall/iptables.txt", "iptables-save"),
+    ("firewall/ip6tables.txt", "ip6tables-save"),
+    ("disks/space.txt", "df --human-readable --local --print-type --exclude-type=overlay"),
+    ("disks/inodes.txt", "df --inodes --local --exclude-type=overlay"),
+    ("disks/devices.txt", "lsblk"),
+    ("system/failed-units.txt", "systemctl list-units --failed --no-pager"),
+    ("system/time.txt", "timedatectl"),
+    ("system/kernel.log", "journalctl --dmesg --no-pager --lines=400"),
+    ("manifests/directory.txt", "ls -l /etc/kubernetes/manifests"),
+];
+
+#[rustfmt::skip]
+const KUBECTL: [(&str, &str); 3] = [
+    ("kubernetes/nodes.txt", "get nodes --output=wide"),
+    ("kubernetes/pods.txt", "get pods --all-namespaces --output=wide"),
+    ("kubernetes/warnings.txt", "get events --all-namespaces --field-selector=type=Warning"),
+];
+
+/// containerd's configuration is not among them, because it can hold the passwords of registries in any form.
+#[rustfmt::skip]
+const FILES: [(&str, &str); 9] = [
+    ("system/memory.txt", "/proc/meminfo"),
+    ("system/load.txt", "/proc/loadavg"),
+    ("network/resolv.conf", "/etc/resolv.conf"),
+    ("network/hosts", "/etc/hosts"),
+    ("config/kubelet.yaml", "/var/lib/kubelet/config.yaml"),
+    ("config/kubeadm-flags.env", "/var/lib/kubelet/kubeadm-flags.env"),
+    ("config/haproxy.cfg", Instance::Balancer.config_file()),
+    ("config/local-proxy.cfg", Instance::LocalProxy.config_file()),
+    ("config/keepalived.conf", keepalived::CONFIG_FILE),
+];
+
+const MANIFESTS: [&str; 4] = [
+    "etcd",
+    "kube-apiserver",
+    "kube-controller-manager",
+    "kube-scheduler",
+];
+
+pub async fn run(paths: &Paths) -> Outcome {
+    let mut tasks = JoinSet::new();
+    for (name, line) in COMMANDS {
+        let mut words = line.split(' ');
+        tasks.spawn(output(
+            name,
+            Tool::new(words.next().unwrap_or_default()).args(words),
+        ));
+    }
+    for (name, line) in KUBECTL.into_iter().filter(|_| is_control_plane(paths)) {
+        if let Ok(tool) = kubectl(paths) {
+            tasks.spawn(output(name, tool.args(line.split(' '))));
+        }
+    }
+    let mut files = files(paths);
+    files.extend(tasks.join_all().await);
+    let mut outcome = Outcome::done();
+    outcome.result.collected = files
+        .into_iter()
+        .map(|(name, text)| (name, bounded(redact(&text))))
+        .collect();
+    outcome
+}
+
+async fn output(name: &str, tool: Tool<'_>) -> (String, String) {
+    let text = match tool.timeout(TIMEOUT).run().await {
+        Ok(output) => output.stdout + &output.stderr,
+        Err(problem) => format!("{}\n", problem.what),
+    };
+    (name.to_owned(), text)
+}
+
+fn files(paths: &Paths) -> BTreeMap<String, String> {
+    let read = |path: &str| std::fs::read_to_string(paths.at(path)).ok();
+    let manifests = MANIFESTS.iter().filter_map(|name| {
+        let text = read(&format!("/etc/kubernetes/manifests/{name}.yaml"))?;
+        Some((format!("manifests/{name}.yaml"), manifest(&text)))
+    });
+    let others = FILES
+        .iter()
+        .filter_map(|(name, path)| Some(((*name).to_owned(), without_logins(&read(path)?))));
+    manifests.chain(others).collect()
+}
+
+/// The name of an environment variable or a header does not tell whether its value is a secret.
+fn manifest(text: &str) -> String {
+    fn mask(value: &mut Value) {
+        match value {
+            Value::Object(fields) => {
+                if let Some(it) = fields.get_mut("value") {
+                    *it = "[redacted]".into();
+                }
+                fields.values_mut().for_each(mask);
+            }
+            Value::Array(items) => items.iter_mut().for_each(mask),
+            Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+        }
+    }
+    let masked = serde_saphyr::from_str::<Value>(text)
+        .ok()
+        .filter(Value::is_object)
+        .and_then(|mut pod| {
+            mask(&mut pod);
+            to_yaml(&pod).ok()
+        });
+    masked.unwrap_or_else(|| "# The file is not a valid manifest. It is left out, because its secrets cannot be recognized.\n".to_owned())
+}
+
+/// HAProxy and keepalived separate a password from its keyword by a space, which `redact` takes for prose.
+fn without_logins(text: &str) -> String {
+    let line = |line: &str| {
+        let mut words = line.split_whitespace();
+        match words.any(|it| matches!(it, "auth" | "auth_pass" | "password" | "insecure-password"))
+        {
+            true => "[redacted]\n".to_owned(),
+            false => format!("{line}\n"),
+        }
+    };
+    text.lines().map(line).collect()
+}
+
+fn bounded(mut text: String) -> String {
+    if let Some(end) = (MAX_FILE_BYTES..text.len()).find(|at| text.is_char_boundary(*at)) {
+        text.replace_range(end.., "\n[cut]\n");
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_and_logins_are_masked() {
+        let pod = "spec: {containers: [{command: [etcd], env: [{name: DSN, value: hunter2}]}]}";
+        let masked = manifest(pod);
+        assert!(
+            masked.contains("DSN") && masked.contains("etcd") && !masked.contains("hunter2"),
+            "{masked}"
+        );
+        assert!(!manifest("env: [{value: hunter2").contains("hunter2"));
+        assert_eq!(
+            without_logins("  bind :80\n  stats auth admin:hunter2\n"),
+            "  bind :80\n[redacted]\n"
+        );
+        assert!(bounded("ä".repeat(MAX_FILE_BYTES)).len() < MAX_FILE_BYTES + 16);
+    }
+}

@@ -1,0 +1,59 @@
+//! `quorate support-bundle`.
+
+use super::{Session, download, explain_version};
+use crate::cli::args::SupportBundleArgs;
+use crate::cli::connect::call;
+use crate::cli::exit::Exit;
+use crate::cli::failure::Outcome;
+use crate::cli::files::PrivateFile;
+use crate::clock;
+use crate::files::problem;
+use crate::text::units::bytes;
+use crate::text::{clean, clean_path};
+use flate2::read::GzDecoder;
+use quorate_proto::v1::SupportBundleRequest;
+use std::fs::File;
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+/// Longer than the coordinator waits for the checks and the nodes.
+const TIMEOUT: Duration = Duration::from_secs(360);
+
+pub async fn run(session: &Session<'_>, args: SupportBundleArgs) -> Outcome<Exit> {
+    let path = args.file.unwrap_or_else(|| {
+        format!("support-bundle-{}.tar.gz", clock::compact(clock::unix_ms())).into()
+    });
+    let mut file = PrivateFile::create(&path, args.force)?;
+    let (context, mut client) = session.open().await?;
+    session.console.note("Gathering from the nodes...");
+    let request = SupportBundleRequest {
+        cluster: args.cluster.unwrap_or_default(),
+        nodes: args.nodes,
+    };
+    let chunks = call(&context, TIMEOUT, client.support_bundle(request)).await;
+    let chunks = chunks.map_err(|it| explain_version(it, "support-bundle"))?;
+    let mut size = 0;
+    download(chunks, &mut file, |data| size += data.len() as u64).await?;
+    file.commit()?;
+    let summary = summary(&path).map_err(|error| problem("read", &path, &error))?;
+    session.console.print(&String::from_iter(
+        summary.lines().map(|it| format!("{}\n", clean(it))),
+    ))?;
+    session.console.note(format!(
+        "\nWrote {} ({}). Secrets are redacted, but names and addresses are not, so review it before you share it.",
+        clean_path(&path),
+        bytes(size)
+    ));
+    Ok(Exit::Ok)
+}
+
+fn summary(path: &Path) -> io::Result<String> {
+    let mut archive = tar::Archive::new(GzDecoder::new(File::open(path)?));
+    io::read_to_string(
+        archive
+            .entries()?
+            .next()
+            .ok_or(io::ErrorKind::UnexpectedEof)??,
+    )
+}

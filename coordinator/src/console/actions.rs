@@ -1,0 +1,206 @@
+//! The changes that the console offers. Each first shows its plan and the equivalent command, and starts once that is confirmed.
+
+mod request;
+
+use super::page::{Failure, Page, Shown};
+use super::session::Session;
+use super::view::*;
+use askama::Template;
+use axum::Extension;
+use axum::extract::{Form, Path, Query};
+use axum::response::{IntoResponse, Redirect, Response};
+use quorate_proto::v1::*;
+use request::{Action, Call, Fields};
+
+#[derive(Default)]
+struct Plan {
+    cluster: String,
+    revision: u64,
+    /// What happens, if the API has no plan for it or the plan's steps do not say.
+    summary: Vec<String>,
+    stages: Vec<PlanStage>,
+    quorum: Vec<QuorumEffect>,
+    warnings: Vec<String>,
+    refusals: Vec<Problem>,
+    nothing_to_do: bool,
+}
+
+#[derive(Template)]
+#[template(path = "action.html")]
+struct Confirmation {
+    action: Action,
+    fields: Fields,
+    /// `None` until the user has filled in what the action needs.
+    plan: Option<Plan>,
+    /// Empty for an action on a node or an operation.
+    current: ClusterStatus,
+    session: Session,
+}
+
+impl Confirmation {
+    /// The steps of a stage, with the nodes of equal steps together.
+    fn grouped(stage: &PlanStage) -> Vec<(&PlanStep, Vec<&str>)> {
+        let mut groups: Vec<(&PlanStep, Vec<&str>)> = Vec::new();
+        for step in &stage.steps {
+            match groups
+                .iter_mut()
+                .find(|(it, _)| (&it.action, &it.detail) == (&step.action, &step.detail))
+            {
+                Some((_, nodes)) => nodes.push(&step.node),
+                None => groups.push((step, vec![&step.node])),
+            }
+        }
+        groups
+    }
+}
+
+pub async fn plan(
+    Extension(session): Extension<Session>,
+    Path(action): Path<Action>,
+    Query(fields): Query<Fields>,
+) -> Shown {
+    let current = match fields.cluster.as_str() {
+        "" => ClusterStatus::default(),
+        name => session.cluster(name).await?.0,
+    };
+    let planned = match action.call(&fields) {
+        _ if !action.is_complete(&fields) => None,
+        Ok(call) => Some(describe(&session, call).await),
+        Err(problem) => Some(Err(problem.into())),
+    };
+    let plan = planned.map(|it| {
+        it.unwrap_or_else(|Failure(problem)| Plan {
+            refusals: vec![problem],
+            ..Plan::default()
+        })
+    });
+    Page::new(
+        &action.title(&fields),
+        &Confirmation {
+            action,
+            fields,
+            plan,
+            current,
+            session,
+        },
+    )
+}
+
+async fn describe(session: &Session, call: Call) -> Result<Plan, Failure> {
+    macro_rules! plan {
+        ($response:ident, { $($field:ident),* }) => {
+            Plan { $($field: $response.$field,)* ..Plan::default() }
+        };
+    }
+    let said = |cluster, lines: &[&str]| Plan {
+        cluster,
+        summary: lines.iter().map(|it| (*it).to_owned()).collect(),
+        ..Plan::default()
+    };
+    let mut api = session.api();
+    Ok(match call {
+        Call::Maintenance(request) => {
+            let it = api.plan_maintenance(request).await?.into_inner();
+            Plan {
+                nothing_to_do: it.nodes.is_empty(),
+                ..plan!(it, { cluster, stages, warnings, refusals })
+            }
+        }
+        Call::Removal(request) => {
+            let it = api.plan_removal(request).await?.into_inner();
+            plan!(it, { cluster, stages, quorum, warnings, refusals })
+        }
+        Call::Rotation(request) => {
+            let it = api.plan_rotation(request).await?.into_inner();
+            plan!(it, { cluster, revision, stages, warnings, refusals, nothing_to_do })
+        }
+        Call::Upgrade(request) => {
+            let it = api.plan(request).await?.into_inner();
+            Plan {
+                summary: it.changes,
+                ..plan!(it, { cluster, revision, stages, quorum, warnings, refusals, nothing_to_do })
+            }
+        }
+        Call::Renewal(request) => said(
+            request.cluster,
+            &[
+                "This renews the certificates. The CAs and SANs do not change.",
+                "Nodes are renewed one at a time, and the affected components restart.",
+            ],
+        ),
+        Call::Snapshot(request) => said(
+            request.cluster,
+            &["This saves a snapshot of etcd on up to two members. The cluster keeps serving."],
+        ),
+        Call::Cancellation(request) => {
+            let shown = api
+                .show_operation(ShowOperationRequest { id: request.id })
+                .await?
+                .into_inner();
+            let operation = shown.operation.unwrap_or_default();
+            let lines = [
+                "Waits and retries stop, and no further step starts.",
+                "Steps that cannot be interrupted finish first. Nothing is undone.",
+            ];
+            Plan {
+                nothing_to_do: operation.finished_unix_ms != 0,
+                ..said(operation.cluster, &lines)
+            }
+        }
+    })
+}
+
+pub async fn run(
+    Extension(session): Extension<Session>,
+    Path(action): Path<Action>,
+    Form(fields): Form<Fields>,
+) -> Result<Response, Failure> {
+    if fields.dead && fields.typed != fields.node {
+        return Err(Problem::new(
+            "invalid-confirmation",
+            "the typed name is not the node's; nothing was changed",
+        )
+        .into());
+    }
+    let mut api = session.api();
+    let to = |kind: &str, name: &str| Redirect::to(&format!("/{kind}/{name}")).into_response();
+    let started = match action.call(&fields)? {
+        Call::Maintenance(request) => api.maintain_nodes(request).await?,
+        Call::Removal(request) => api.remove_node(request).await?,
+        Call::Rotation(request) => api.rotate_endpoint(request).await?,
+        Call::Upgrade(plan) => {
+            api.apply(ApplyRequest {
+                plan: Some(plan),
+                expected_revision: fields.revision,
+            })
+            .await?
+        }
+        Call::Renewal(request) => api.renew_cluster_certificates(request).await?,
+        Call::Snapshot(request) => {
+            let problem = api
+                .create_snapshot(request)
+                .await?
+                .into_inner()
+                .problems
+                .pop();
+            return match problem {
+                Some(it) => Err(Problem::new(
+                    "snapshot-incomplete",
+                    "the snapshot was saved, but one of its copies failed",
+                )
+                .because(it.reason())
+                .next(it.next)
+                .into()),
+                None => Ok(to("clusters", &fields.cluster)),
+            };
+        }
+        Call::Cancellation(request) => {
+            api.cancel_operation(request).await?;
+            return Ok(to("operations", &fields.operation));
+        }
+    };
+    Ok(match started.into_inner().operation.as_str() {
+        "" => Redirect::to("/operations").into_response(),
+        id => to("operations", id),
+    })
+}

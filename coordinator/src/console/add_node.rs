@@ -1,0 +1,173 @@
+//! Adds nodes: asks for their role, shows the line to paste, and follows the machines that use it.
+
+use super::page::{Page, Shown};
+use super::session::Session;
+use super::view::*;
+use askama::Template;
+use axum::Extension;
+use axum::extract::{Form, Path};
+use quorate_proto::v1::*;
+use serde::Deserialize;
+use std::collections::BTreeSet;
+
+#[derive(Template)]
+#[template(path = "add_node.html")]
+struct Choose {
+    cluster: ClusterStatus,
+    session: Session,
+}
+
+impl Choose {
+    /// The roles as the cluster file names them, their label, and what they are for.
+    fn roles(&self) -> Vec<(&str, &str, &str)> {
+        let (kubernetes, balanced) = (
+            self.cluster.is_kubernetes(),
+            !self.cluster.load_balancers.is_empty(),
+        );
+        let own_etcd = !kubernetes
+            || self
+                .cluster
+                .nodes
+                .iter()
+                .any(|it| it.roles.contains("etcd"));
+        let all = [
+            (kubernetes, ("worker", "Worker", "Runs your pods.")),
+            (
+                kubernetes,
+                (
+                    "control-plane",
+                    "Control plane",
+                    "Runs an API server. Control planes join one at a time.",
+                ),
+            ),
+            (
+                kubernetes && balanced,
+                (
+                    "control-plane,load-balancer",
+                    "Control plane and load balancer",
+                    "Also serves the cluster's endpoint.",
+                ),
+            ),
+            (
+                own_etcd,
+                (
+                    "etcd",
+                    "etcd member",
+                    "Joins as a learner, and then becomes a voter.",
+                ),
+            ),
+            (
+                balanced,
+                (
+                    "load-balancer",
+                    "Load balancer",
+                    "Only serves the cluster's endpoint.",
+                ),
+            ),
+        ];
+        all.into_iter().filter(|it| it.0).map(|it| it.1).collect()
+    }
+
+    fn zones(&self) -> BTreeSet<&String> {
+        self.cluster
+            .nodes
+            .iter()
+            .map(|it| &it.zone)
+            .filter(|it| !it.is_empty())
+            .collect()
+    }
+}
+
+pub async fn form(Extension(session): Extension<Session>, Path(name): Path<String>) -> Shown {
+    Page::new(
+        "Add node",
+        &Choose {
+            cluster: session.cluster(&name).await?.0,
+            session,
+        },
+    )
+}
+
+#[derive(Deserialize)]
+pub struct Choice {
+    roles: String,
+    zone: String,
+    count: u32,
+}
+
+#[derive(Template)]
+#[template(path = "add_node_line.html")]
+struct Line {
+    cluster: String,
+    token: CreateTokenResponse,
+    command: String,
+}
+
+pub async fn create(
+    Extension(session): Extension<Session>,
+    Path(cluster): Path<String>,
+    Form(choice): Form<Choice>,
+) -> Shown {
+    let (Choice { roles, count, .. }, zone) = (&choice, choice.zone.trim());
+    let request = CreateTokenRequest {
+        cluster: cluster.clone(),
+        roles: roles.split(',').map(str::to_owned).collect(),
+        zone: zone.to_owned(),
+        count: *count,
+        ..CreateTokenRequest::default()
+    };
+    let token = session.api().create_token(request).await?.into_inner();
+    // The coordinator has accepted each of these values, so none needs quoting.
+    let mut command = format!("quorate token create --cluster {cluster} --role {roles}");
+    command.extend((!zone.is_empty()).then(|| format!(" --zone {zone}")));
+    command.extend((*count > 1).then(|| format!(" --count {count}")));
+    Page::new(
+        "Add node",
+        &Line {
+            cluster,
+            token,
+            command,
+        },
+    )
+}
+
+#[derive(Template)]
+#[template(path = "joins.html")]
+struct Joins {
+    token: TokenInfo,
+    /// The name, the state and the current step of each machine that has used the token.
+    machines: Vec<(String, State, String)>,
+    operation: String,
+}
+
+pub async fn progress(Extension(session): Extension<Session>, Path(id): Path<String>) -> Shown {
+    let tokens = session
+        .api()
+        .list_tokens(ListTokensRequest::default())
+        .await?
+        .into_inner()
+        .tokens;
+    let token = tokens
+        .into_iter()
+        .find(|it| it.id == id)
+        .ok_or_else(|| Problem::new("missing-token", "there is no such token"))?;
+    let cluster = session.cluster(&token.cluster).await?.0;
+    let machine = |name: &str| {
+        let node = cluster.nodes.iter().find(|it| it.name == name);
+        let (state, detail) = match (node, cluster.joins.iter().find(|it| it.r#where == name)) {
+            (Some(node), _) => (node.badge(), node.detail.clone()),
+            (None, Some(it)) => (State::new("warn", "not joined"), it.to_string()),
+            (None, None) => (State::new("busy", "enrolled"), String::new()),
+        };
+        (name.to_owned(), state, detail)
+    };
+    let machines = token.used_by.split_terminator(',').map(machine).collect();
+    Page::live(
+        "Joining",
+        &Joins {
+            machines,
+            operation: cluster.operation.clone(),
+            token,
+        },
+    )
+}

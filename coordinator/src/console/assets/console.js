@@ -1,0 +1,108 @@
+// Keeps pages up to date. The coordinator renders everything, and this script only fetches it again.
+//
+// An element with data-source shows the <main> of that address. With data-every, it is fetched again after so many seconds, and at once
+// when its data-state changes. <main> itself is fetched from the page's address.
+"use strict";
+
+// A live part that has not been refreshed for this long is hidden, because old health must not pass for current health.
+const STALE_MS = 8000;
+const LIVE = '[data-every="2"]';
+const parts = new WeakMap();
+// When the coordinator last answered, and when this tab last became visible.
+let heard = Date.now();
+let shown = heard;
+
+// Changes only what differs, so that focus, selection and scroll positions stay.
+function morph(old, next) {
+  const wanted = [...next.childNodes];
+  wanted.forEach((node, at) => {
+    while (node.id && old.querySelector(`:scope > #${node.id}`) && old.childNodes[at].id !== node.id) old.childNodes[at].remove();
+    const present = old.childNodes[at];
+    if (!present || (present.id && present.id !== node.id)) return old.insertBefore(node, present ?? null);
+    if (present.nodeName !== node.nodeName || present.id !== node.id) return present.replaceWith(node);
+    if (node.nodeType !== Node.ELEMENT_NODE) return present.data !== node.data && (present.data = node.data);
+    if (node.matches("[role=search]")) return;
+    if (present.dataset.state !== node.dataset.state && parts.has(present)) parts.get(present).due = 0;
+    for (const { name } of [...present.attributes]) if (!node.hasAttribute(name)) present.removeAttribute(name);
+    for (const { name, value } of node.attributes) if (present.getAttribute(name) !== value) present.setAttribute(name, value);
+    if (!node.dataset.source) morph(present, node);
+  });
+  while (old.childNodes.length > wanted.length) old.lastChild.remove();
+}
+
+async function refresh(element, part) {
+  const source = () => element.dataset.source ?? location.href;
+  const [asked, live] = [source(), element.matches(LIVE)];
+  Object.assign(part, { busy: true, due: Infinity });
+  try {
+    const response = await fetch(asked, { signal: AbortSignal.timeout(live ? STALE_MS : 120000) });
+    if (response.status === 401) return location.replace(location.pathname + location.search);
+    const main = new DOMParser().parseFromString(await response.text(), "text/html").querySelector("main");
+    if (asked === source()) morph(element, main);
+    if (live) heard = Date.now();
+  } catch {
+    if (live) heard = 0;
+    else element.replaceChildren(Object.assign(document.createElement("p"), { className: "pad", textContent: "The coordinator did not answer." }));
+  } finally {
+    part.busy = false;
+    part.due = Math.min(part.due, Date.now() + (element.dataset.every ?? Infinity) * 1000);
+  }
+}
+
+function tick() {
+  if (document.hidden) return;
+  for (const element of document.querySelectorAll("[data-source], [data-every]")) {
+    if (!parts.has(element)) parts.set(element, { due: element.dataset.source ? 0 : Date.now() + 2000 });
+    const part = parts.get(element);
+    if (!part.busy && part.due <= Date.now()) refresh(element, part);
+  }
+  const offline = !!document.querySelector(LIVE) && Date.now() - heard > STALE_MS;
+  // After a time in the background, the first answer is still on its way.
+  document.body.classList.toggle("stale", offline);
+  document.body.classList.toggle("offline", offline && (heard === 0 || Date.now() - shown > STALE_MS));
+}
+
+document.addEventListener("visibilitychange", () => {
+  shown = Date.now();
+  tick();
+});
+setInterval(tick, 250);
+tick();
+
+document.addEventListener("input", ({ target: { form } }) => {
+  // The plan that is shown no longer matches the options.
+  if (form?.id === "options") document.getElementById("plan")?.remove();
+  if (!form?.matches("[role=search]")) return;
+  history.replaceState(null, "", `?${new URLSearchParams(new FormData(form))}`);
+  parts.get(document.querySelector("main")).due = 0;
+});
+
+document.addEventListener("submit", ({ target, submitter }) => {
+  if (target.id === "confirm") setTimeout(() => (submitter.disabled = true));
+});
+
+document.addEventListener("click", async ({ target }) => {
+  const source = document.getElementById(target.dataset?.copy);
+  if (!source) return;
+  getSelection().selectAllChildren(source);
+  await navigator.clipboard.writeText(source.textContent);
+  target.textContent = "Copied";
+});
+
+document.addEventListener("keydown", (event) => {
+  const search = document.querySelector("[type=search]");
+  if (event.key !== "/" || !search || event.target === search) return;
+  event.preventDefault();
+  search.focus();
+});
+
+// The link's token is in the fragment, which is removed from the history before it is used.
+function signIn() {
+  const form = document.getElementById("sign-in");
+  if (!form || !location.hash || location.hash === "#main") return;
+  form.token.value = location.hash.slice(1);
+  history.replaceState(null, "", "/sign-in");
+  form.submit();
+}
+addEventListener("hashchange", () => (location.pathname === "/sign-in" && location.hash !== "#main" ? location.reload() : null));
+signIn();

@@ -1,0 +1,79 @@
+//! The files that a browser can download. They are posted for, because each is audited.
+
+use super::page::Failure;
+use super::session::Session;
+use crate::clock;
+use crate::text::kubeconfig::{self, Credentials};
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::{Form, Path};
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use quorate_pki::KeyRequest;
+use quorate_proto::v1::{Problem, SignUserRequest, SupportBundleRequest};
+use serde::Deserialize;
+use tokio_stream::StreamExt;
+
+const KUBECONFIG_SECONDS: u32 = 24 * 3600;
+
+/// The key is generated for this download and is not stored.
+pub async fn kubeconfig(
+    Extension(session): Extension<Session>,
+    Path(cluster): Path<String>,
+) -> Result<Response, Failure> {
+    let key =
+        KeyRequest::generate().map_err(|error| Problem::new("internal", error.to_string()))?;
+    let user = session.identity.id.clone();
+    let request = SignUserRequest {
+        cluster,
+        csr_pem: key.csr_pem.clone(),
+        user: user.clone(),
+        validity_seconds: KUBECONFIG_SECONDS,
+    };
+    let credentials = Credentials::new(
+        user,
+        key,
+        session.api().sign_user(request).await?.into_inner(),
+    )?;
+    Ok(attachment(
+        &format!("{}.kubeconfig", credentials.cluster),
+        kubeconfig::text(&credentials).into(),
+    ))
+}
+
+#[derive(Deserialize)]
+pub struct Scope {
+    #[serde(default)]
+    cluster: String,
+}
+
+pub async fn support_bundle(
+    Extension(session): Extension<Session>,
+    Form(Scope { cluster }): Form<Scope>,
+) -> Result<Response, Failure> {
+    let chunks = session
+        .api()
+        .support_bundle(SupportBundleRequest {
+            cluster,
+            nodes: Vec::new(),
+        })
+        .await?
+        .into_inner();
+    let name = format!("support-bundle-{}.tar.gz", clock::compact(clock::unix_ms()));
+    Ok(attachment(
+        &name,
+        Body::from_stream(chunks.map(|it| it.map(|it| it.data))),
+    ))
+}
+
+fn attachment(name: &str, body: Body) -> Response {
+    let disposition = format!("attachment; filename=\"{name}\"");
+    (
+        [
+            (header::CONTENT_TYPE, "application/octet-stream"),
+            (header::CONTENT_DISPOSITION, &disposition),
+        ],
+        body,
+    )
+        .into_response()
+}

@@ -1,0 +1,155 @@
+//! What a handler returns: the content of a page, or a failure. Both are put into the layout on their way out.
+
+use super::view::*;
+use crate::server::{problem, to_status};
+use askama::Template;
+use axum::Extension;
+use axum::http::{StatusCode, header};
+use axum::response::{Html, IntoResponse, Response};
+use quorate_pki::Identity;
+use quorate_proto::v1::Problem;
+use tonic::{Code, Status};
+
+pub type Shown = Result<Page, Failure>;
+
+#[derive(Clone)]
+pub struct Page {
+    title: String,
+    html: String,
+    live: bool,
+}
+
+impl Page {
+    pub fn new(title: &str, content: &impl Template) -> Shown {
+        let html = content
+            .render()
+            .map_err(|error| Problem::new("internal", error.to_string()))?;
+        Ok(Page {
+            title: title.to_owned(),
+            html,
+            live: false,
+        })
+    }
+
+    /// A page that the browser keeps up to date, and hides while it cannot.
+    pub fn live(title: &str, content: &impl Template) -> Shown {
+        Page::new(title, content).map(|page| Page { live: true, ..page })
+    }
+}
+
+impl IntoResponse for Page {
+    fn into_response(self) -> Response {
+        Extension(self).into_response()
+    }
+}
+
+pub struct Failure(pub Problem);
+
+impl From<Problem> for Failure {
+    fn from(problem: Problem) -> Self {
+        Failure(problem)
+    }
+}
+
+impl From<Status> for Failure {
+    fn from(status: Status) -> Self {
+        let mut problem = problem(&status);
+        if problem.code == "denied-role" {
+            problem = Problem::new("denied-role", "your role does not allow this")
+                .next("ask an operator or an admin");
+        }
+        Failure(problem)
+    }
+}
+
+impl IntoResponse for Failure {
+    fn into_response(self) -> Response {
+        const STATUSES: [(Code, StatusCode, &str); 6] = [
+            (Code::Unauthenticated, StatusCode::UNAUTHORIZED, "Sign in"),
+            (Code::PermissionDenied, StatusCode::FORBIDDEN, "Not allowed"),
+            (Code::NotFound, StatusCode::NOT_FOUND, "Not found"),
+            (Code::InvalidArgument, StatusCode::BAD_REQUEST, "Not valid"),
+            (Code::Internal, StatusCode::INTERNAL_SERVER_ERROR, "Failed"),
+            (
+                Code::DeadlineExceeded,
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "Failed",
+            ),
+        ];
+        let code = to_status(self.0.clone()).code();
+        let found = STATUSES.iter().find(|it| it.0 == code);
+        let (status, title) =
+            found.map_or((StatusCode::CONFLICT, "Cannot continue"), |it| (it.1, it.2));
+        let tone = if code == Code::Unauthenticated {
+            "dim"
+        } else {
+            "bad"
+        };
+        let html = format!(
+            r#"<div class="failure"><h1>{title}</h1>{}</div>"#,
+            self.0.note(tone)
+        );
+        (
+            status,
+            Page {
+                title: title.to_owned(),
+                html,
+                live: false,
+            },
+        )
+            .into_response()
+    }
+}
+
+pub async fn not_found() -> Failure {
+    Problem::new("missing-page", "there is no such page").into()
+}
+
+pub struct User {
+    pub identity: Identity,
+    pub csrf: String,
+    pub path: String,
+    pub audits: bool,
+}
+
+impl User {
+    /// The address, the label, and whether the page is in it.
+    fn sections(&self) -> Vec<(&str, &str, bool)> {
+        let others = [
+            ("/nodes", "Nodes"),
+            ("/operations", "Operations"),
+            ("/audit", "Audit"),
+        ];
+        let others = others
+            .into_iter()
+            .filter(|it| self.audits || it.0 != "/audit");
+        let clusters = (
+            "/",
+            "Clusters",
+            self.path == "/" || self.path.starts_with("/clusters"),
+        );
+        std::iter::once(clusters)
+            .chain(others.map(|(path, label)| (path, label, self.path.starts_with(path))))
+            .collect()
+    }
+}
+
+#[derive(Template)]
+#[template(path = "layout.html")]
+struct Layout<'a> {
+    page: Page,
+    user: Option<&'a User>,
+}
+
+/// Leaves a response that is no page as it is.
+pub fn lay_out(mut response: Response, user: Option<&User>) -> Response {
+    let Some(page) = response.extensions_mut().remove::<Page>() else {
+        return response;
+    };
+    response.headers_mut().remove(header::CONTENT_LENGTH);
+    (
+        response.into_parts().0,
+        Html(Layout { page, user }.to_string()),
+    )
+        .into_response()
+}

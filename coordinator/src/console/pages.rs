@@ -1,0 +1,6 @@
+//! The pages that only show state.
+
+pub mod audit;
+pub mod cluster;
+pub mod nodes;
+pub mod operations;

@@ -1,0 +1,59 @@
+//! The audit log.
+
+use crate::console::page::{Page, Shown};
+use crate::console::session::Session;
+use crate::console::view::*;
+use askama::Template;
+use axum::Extension;
+use axum::extract::Query;
+use quorate_proto::v1::{AuditEntry, ListAuditRequest};
+use serde::Deserialize;
+
+const SHOWN: usize = 300;
+
+#[derive(Deserialize)]
+pub struct Search {
+    #[serde(default)]
+    text: String,
+}
+
+#[derive(Template)]
+#[template(path = "audit.html")]
+struct Audit {
+    text: String,
+    entries: Vec<AuditEntry>,
+    more: bool,
+}
+
+pub async fn all(
+    Extension(session): Extension<Session>,
+    Query(Search { text }): Query<Search>,
+) -> Shown {
+    let limit = if text.is_empty() {
+        SHOWN as u32 + 1
+    } else {
+        u32::MAX
+    };
+    let mut entries = session
+        .api()
+        .list_audit(ListAuditRequest { limit })
+        .await?
+        .into_inner()
+        .entries;
+    let wanted = text.trim().to_lowercase();
+    entries.retain(|it| {
+        [&it.who, &it.what, &it.detail]
+            .iter()
+            .any(|it| it.to_lowercase().contains(&wanted))
+    });
+    let more = entries.len() > SHOWN;
+    entries.truncate(SHOWN);
+    Page::live(
+        "Audit log",
+        &Audit {
+            text,
+            entries,
+            more,
+        },
+    )
+}

@@ -1,0 +1,244 @@
+//! The list of nodes, a node, and its logs.
+
+use crate::console::page::{Page, Shown};
+use crate::console::session::Session;
+use crate::console::view::{self, *};
+use askama::Template;
+use axum::Extension;
+use axum::extract::{Path, Query};
+use quorate_proto::v1::*;
+use serde::Deserialize;
+use std::collections::HashMap;
+
+const PAGE_SIZE: u32 = 100;
+const LOG_LINES: u32 = 500;
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Filter {
+    name: String,
+    cluster: String,
+    role: String,
+    state: String,
+    after: String,
+}
+
+struct Node {
+    info: NodeInfo,
+    host: HostFacts,
+    /// `None` if it is in no cluster.
+    status: Option<ClusterNodeStatus>,
+}
+
+impl Node {
+    fn new(info: NodeInfo, status: Option<ClusterNodeStatus>) -> Self {
+        Node {
+            host: info.host.clone().unwrap_or_default(),
+            status: status.filter(|_| !info.revoked),
+            info,
+        }
+    }
+
+    fn badge(&self) -> State {
+        match &self.status {
+            Some(status) => status.badge(),
+            None if self.info.revoked => State::new("dim", "revoked"),
+            None if self.info.connected => State::new("good", "connected"),
+            None => State::new("bad", "not connected"),
+        }
+    }
+
+    fn roles(&self) -> String {
+        view::roles(&self.info.roles, self.info.distribution())
+    }
+
+    fn address(&self) -> &str {
+        let address = self.status.as_ref().map(|it| &it.address);
+        address.or(self.host.addresses.first()).map_or("", |it| it)
+    }
+
+    fn detail(&self) -> &str {
+        self.status.as_ref().map_or("", |it| &it.detail)
+    }
+
+    fn version(&self) -> &str {
+        self.status.as_ref().map_or("", |it| &it.version)
+    }
+}
+
+#[derive(Template)]
+#[template(path = "nodes.html")]
+struct Nodes {
+    filter: Filter,
+    clusters: Vec<String>,
+    nodes: Vec<Node>,
+    counts: NodeCounts,
+    next: String,
+}
+
+pub async fn all(Extension(session): Extension<Session>, Query(filter): Query<Filter>) -> Shown {
+    let request = ListNodesRequest {
+        name: format!("*{}*", filter.name.trim().to_lowercase()),
+        cluster: filter.cluster.clone(),
+        role: filter.role.clone(),
+        state: filter.state.clone(),
+        page_size: PAGE_SIZE,
+        page_token: filter.after.clone(),
+    };
+    let listed = session.api().list_nodes(request).await?.into_inner();
+    let clusters = session
+        .api()
+        .status(StatusRequest::default())
+        .await?
+        .into_inner()
+        .clusters;
+    let statuses: HashMap<_, _> = clusters
+        .iter()
+        .flat_map(|it| &it.nodes)
+        .map(|it| (&it.name, it))
+        .collect();
+    let node = |info: NodeInfo| {
+        let status = statuses.get(&info.name).map(|it| (*it).clone());
+        Node::new(info, status)
+    };
+    let page = Nodes {
+        filter,
+        clusters: clusters.iter().map(|it| it.name.clone()).collect(),
+        nodes: listed.nodes.into_iter().map(node).collect(),
+        counts: listed.counts.unwrap_or_default(),
+        next: listed.next_page_token,
+    };
+    Page::live("Nodes", &page)
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Log {
+    log: String,
+    previous: bool,
+}
+
+impl Log {
+    fn component(&self) -> LogComponent {
+        LogComponent::ALL
+            .into_iter()
+            .find(|it| it.name() == self.log)
+            .unwrap_or(LogComponent::Agent)
+    }
+}
+
+#[derive(Template)]
+#[template(path = "node.html")]
+struct NodePage {
+    node: Node,
+    log: Log,
+    session: Session,
+}
+
+impl NodePage {
+    fn runs_pods(&self) -> bool {
+        self.components().contains(&LogComponent::Kubelet.name())
+    }
+
+    /// The components that a node with these roles can have.
+    fn components(&self) -> Vec<String> {
+        let has = |role| self.node.info.roles.split(',').any(|it| it == role);
+        let kubernetes = self.node.info.distribution() == Distribution::Kubeadm;
+        let runs = |it: &LogComponent| match it {
+            LogComponent::Agent | LogComponent::Unspecified => true,
+            LogComponent::Etcd => has("member") || has("etcd"),
+            LogComponent::Haproxy | LogComponent::Keepalived => has("load-balancer"),
+            LogComponent::KubeApiserver
+            | LogComponent::KubeControllerManager
+            | LogComponent::KubeScheduler => kubernetes && has("member"),
+            LogComponent::Kubelet
+            | LogComponent::Containerd
+            | LogComponent::KubeProxy
+            | LogComponent::LocalProxy => kubernetes && (has("member") || has("worker")),
+        };
+        LogComponent::ALL
+            .into_iter()
+            .filter(runs)
+            .map(LogComponent::name)
+            .collect()
+    }
+}
+
+pub async fn one(
+    Extension(session): Extension<Session>,
+    Path(name): Path<String>,
+    Query(log): Query<Log>,
+) -> Shown {
+    let listed = session
+        .api()
+        .list_nodes(ListNodesRequest {
+            name: name.clone(),
+            ..Default::default()
+        })
+        .await?;
+    let enrolled = listed
+        .into_inner()
+        .nodes
+        .into_iter()
+        .filter(|it| it.name == name)
+        .min_by_key(|it| it.revoked);
+    let Some(info) = enrolled else {
+        return Err(
+            Problem::new("missing-node", "no machine has enrolled under this name")
+                .at(name)
+                .next("quorate token create")
+                .into(),
+        );
+    };
+    let status = match info.cluster.as_str() {
+        "" => None,
+        cluster => session
+            .cluster(cluster)
+            .await?
+            .0
+            .nodes
+            .into_iter()
+            .find(|it| it.name == name),
+    };
+    Page::live(
+        &name,
+        &NodePage {
+            node: Node::new(info, status),
+            log,
+            session,
+        },
+    )
+}
+
+#[derive(Template)]
+#[template(path = "logs.html")]
+struct Logs {
+    lines: Vec<LogLine>,
+}
+
+pub async fn logs(
+    Extension(session): Extension<Session>,
+    Path(node): Path<String>,
+    Query(log): Query<Log>,
+) -> Shown {
+    let request = ReadLogsRequest {
+        node,
+        component: log.component().into(),
+        tail: LOG_LINES,
+        previous: log.previous,
+        ..Default::default()
+    };
+    let page = session
+        .api()
+        .read_logs(request)
+        .await?
+        .into_inner()
+        .message()
+        .await?;
+    Page::new(
+        "Logs",
+        &Logs {
+            lines: page.unwrap_or_default().lines,
+        },
+    )
+}

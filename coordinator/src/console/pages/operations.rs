@@ -1,0 +1,78 @@
+//! The list of operations, and an operation with its timeline.
+
+use crate::clock;
+use crate::console::page::{Page, Shown};
+use crate::console::session::Session;
+use crate::console::timeline::{self, Timeline};
+use crate::console::view::{self, *};
+use askama::Template;
+use axum::Extension;
+use axum::extract::Path;
+use quorate_proto::v1::*;
+
+const SHOWN: usize = 200;
+
+#[derive(Template)]
+#[template(path = "operations.html")]
+struct Operations {
+    operations: Vec<OperationInfo>,
+}
+
+pub async fn all(Extension(session): Extension<Session>) -> Shown {
+    let mut operations = session
+        .api()
+        .list_operations(ListOperationsRequest {})
+        .await?
+        .into_inner()
+        .operations;
+    operations.truncate(SHOWN);
+    Page::live("Operations", &Operations { operations })
+}
+
+#[derive(Template)]
+#[template(path = "operation.html")]
+struct Operation {
+    operation: OperationInfo,
+    shown: ShowOperationResponse,
+    timeline: Timeline,
+    session: Session,
+}
+
+pub async fn one(Extension(session): Extension<Session>, Path(id): Path<String>) -> Shown {
+    let shown = session
+        .api()
+        .show_operation(ShowOperationRequest { id: id.clone() })
+        .await?
+        .into_inner();
+    let operation = shown.operation.clone().unwrap_or_default();
+    let mut progress = Vec::new();
+    if operation.finished_unix_ms == 0 {
+        let events = session
+            .api()
+            .watch_operation(WatchOperationRequest { id, changes: true })
+            .await?;
+        progress = events
+            .into_inner()
+            .message()
+            .await?
+            .unwrap_or_default()
+            .nodes;
+    }
+    let timeline = timeline::of(&operation, &shown.steps, &progress, clock::unix_ms());
+    let title = format!("{} of {}", operation.kind, operation.cluster);
+    Page::live(
+        &title,
+        &Operation {
+            operation,
+            shown,
+            timeline,
+            session,
+        },
+    )
+}
+
+impl Operation {
+    fn took(step: &OperationStep) -> String {
+        view::took(step.started_unix_ms, step.finished_unix_ms)
+    }
+}

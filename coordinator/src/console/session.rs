@@ -1,0 +1,204 @@
+//! Signs browsers in and out, and guards the routes against requests without a session and requests from other sites.
+
+use super::page::{self, Failure, Page, Shown, User};
+use crate::server::authorize::{Authorized, may_call};
+use crate::server::console_access::{ConsoleAccess, SESSION_VALIDITY};
+use crate::server::{MAX_ANSWER_BYTES, Peer};
+use askama::Template;
+use axum::Extension;
+use axum::body::{Body, to_bytes};
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Redirect, Response};
+use quorate_pki::Identity;
+use quorate_proto::v1::operator_client::OperatorClient;
+use quorate_proto::v1::{ClusterStatus, Problem, StatusRequest};
+use serde::Deserialize;
+use sha2::{Digest, Sha256};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use subtle::ConstantTimeEq;
+use tonic::service::Routes;
+use tonic::service::interceptor::InterceptedService;
+
+/// With this prefix, a browser accepts the cookie only from this host and over HTTPS.
+const COOKIE: &str = "__Host-quorate";
+const MAX_FORM_BYTES: usize = 16 * 1024;
+/// The slowest call is the snapshot of a large database.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(480);
+
+pub type Client = OperatorClient<InterceptedService<Authorized<Routes>, Peer>>;
+
+#[derive(Clone)]
+pub struct Gate {
+    pub access: Arc<ConsoleAccess>,
+    pub api: Authorized<Routes>,
+}
+
+#[derive(Clone)]
+pub struct Session {
+    client: Client,
+    pub identity: Identity,
+    /// Every form carries it. Another site can make a browser send the cookie, but cannot read this.
+    pub csrf: String,
+}
+
+impl Session {
+    /// A client that calls as this user.
+    pub fn api(&self) -> Client {
+        self.client.clone()
+    }
+
+    /// The status of a cluster, and the coordinator's notices.
+    pub async fn cluster(&self, name: &str) -> Result<(ClusterStatus, Vec<String>), Failure> {
+        let request = StatusRequest {
+            cluster: name.to_owned(),
+            ..StatusRequest::default()
+        };
+        let mut status = self.api().status(request).await?.into_inner();
+        let cluster = status.clusters.pop().filter(|it| it.name == name);
+        let missing = || Problem::new("missing-cluster", "there is no such cluster").at(name);
+        Ok((cluster.ok_or_else(missing)?, status.notices))
+    }
+
+    /// Only decides what pages offer. The call itself is checked like any other.
+    pub fn may(&self, method: &str) -> bool {
+        may_call(self.identity.role, method)
+    }
+}
+
+/// Gives the handler its [`Session`].
+pub async fn require(
+    State(gate): State<Gate>,
+    Extension(address): Extension<SocketAddr>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Failure> {
+    let token = cookie(request.headers());
+    let caller = gate.access.caller(token).ok_or_else(|| {
+        Problem::new("unauthenticated-session", "you are not signed in")
+            .next("run this command and open the link that it prints: quorate console")
+    })?;
+    let session = Session {
+        identity: caller.identity.clone(),
+        csrf: hex::encode(Sha256::digest(format!("csrf {token}"))),
+        client: OperatorClient::with_interceptor(
+            gate.api,
+            Peer {
+                address,
+                caller: Some(caller),
+            },
+        )
+        .max_decoding_message_size(MAX_ANSWER_BYTES),
+    };
+    let user = User {
+        identity: session.identity.clone(),
+        csrf: session.csrf.clone(),
+        path: request.uri().path().to_owned(),
+        audits: session.may("ListAudit"),
+    };
+    let respond = async {
+        let mut request = check_csrf(request, &session.csrf).await?;
+        request.extensions_mut().insert(session);
+        Ok::<_, Failure>(next.run(request).await)
+    };
+    let late = |_| Err(Problem::new("timeout-coordinator", "the request took too long").into());
+    let response = tokio::time::timeout(REQUEST_TIMEOUT, respond)
+        .await
+        .unwrap_or_else(late);
+    Ok(page::lay_out(response.into_response(), Some(&user)))
+}
+
+async fn check_csrf(request: Request, expected: &str) -> Result<Request, Failure> {
+    #[derive(Deserialize)]
+    struct Fields {
+        csrf: String,
+    }
+    if request.method().is_safe() {
+        return Ok(request);
+    }
+    let (head, body) = request.into_parts();
+    let body = to_bytes(body, MAX_FORM_BYTES).await.unwrap_or_default();
+    match serde_urlencoded::from_bytes::<Fields>(&body) {
+        Ok(it) if it.csrf.as_bytes().ct_eq(expected.as_bytes()).into() => {
+            Ok(Request::from_parts(head, Body::from(body)))
+        }
+        Ok(_) | Err(_) => Err(Problem::new(
+            "denied-form",
+            "the form does not belong to this session",
+        )
+        .next("reload the page and try again")
+        .into()),
+    }
+}
+
+/// Refuses a write that the browser attributes to another site. This also covers the sign-in, which has no session yet.
+pub async fn same_origin(request: Request, next: Next) -> Result<Response, Failure> {
+    let site = request.headers().get("sec-fetch-site");
+    match request.method().is_safe() || site.is_none_or(|it| it == "same-origin") {
+        true => Ok(next.run(request).await),
+        false => Err(Problem::new("denied-origin", "the request came from another site").into()),
+    }
+}
+
+#[derive(Template)]
+#[template(path = "sign_in.html")]
+struct SignIn;
+
+pub async fn sign_in_page() -> Shown {
+    Page::new("Sign in", &SignIn)
+}
+
+#[derive(Deserialize)]
+struct Link {
+    token: String,
+}
+
+pub async fn sign_in(
+    State(gate): State<Gate>,
+    Extension(from): Extension<SocketAddr>,
+    request: Request,
+) -> Result<Response, Failure> {
+    let earlier = cookie(request.headers()).to_owned();
+    let body = tokio::time::timeout(
+        Duration::from_secs(10),
+        to_bytes(request.into_body(), MAX_FORM_BYTES),
+    )
+    .await;
+    let link = body
+        .ok()
+        .and_then(|it| serde_urlencoded::from_bytes::<Link>(&it.ok()?).ok());
+    let token = gate
+        .access
+        .sign_in(&link.map(|it| it.token).unwrap_or_default(), from)
+        .await?;
+    gate.access.sign_out(&earlier);
+    Ok(with_cookie(&token, SESSION_VALIDITY))
+}
+
+pub async fn sign_out(State(gate): State<Gate>, headers: HeaderMap) -> Response {
+    gate.access.sign_out(cookie(&headers));
+    with_cookie("", Duration::ZERO)
+}
+
+fn with_cookie(token: &str, age: Duration) -> Response {
+    let cookie = format!(
+        "{COOKIE}={token}; Path=/; Max-Age={}; Secure; HttpOnly; SameSite=Lax",
+        age.as_secs()
+    );
+    ([(header::SET_COOKIE, cookie)], Redirect::to("/")).into_response()
+}
+
+fn cookie(headers: &HeaderMap) -> &str {
+    // Another program on this host may have set a cookie that is not ASCII.
+    let lines = headers
+        .get_all(header::COOKIE)
+        .iter()
+        .filter_map(|it| str::from_utf8(it.as_bytes()).ok());
+    let mut pairs = lines
+        .flat_map(|it| it.split(';'))
+        .filter_map(|it| it.trim().split_once('='));
+    pairs.find(|it| it.0 == COOKIE).unwrap_or_default().1
+}

@@ -1,0 +1,91 @@
+//! What a support bundle needs from the engine: the nodes' files, and the secrets that must not be in it.
+
+use crate::engine::execute::query;
+use crate::engine::shared::Shared;
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::{Collect, Order, Problem};
+use std::collections::{BTreeMap, BTreeSet};
+
+const COLLECT_PROTOCOL: u32 = 7;
+const COLLECT_SECONDS: u32 = 25;
+/// Replacing a shorter password would garble the text, and reveal the password by what is missing.
+const MIN_PASSWORD_BYTES: usize = 5;
+const MIN_KEY_BYTES: usize = 16;
+
+pub async fn collect(shared: &Shared, node: &str) -> Result<BTreeMap<String, String>, Problem> {
+    if shared
+        .agents
+        .get(node)
+        .is_some_and(|it| it.protocol < COLLECT_PROTOCOL)
+    {
+        return Err(Problem::new(
+            "agent-too-old",
+            "its agent is too old to send more than logs",
+        )
+        .next(format!("quorate node upgrade-agent {node}")));
+    }
+    let order = Order {
+        id: shared.new_id().to_string(),
+        epoch: shared.epoch,
+        timeout_seconds: COLLECT_SECONDS,
+        action: Some(Action::Collect(Collect {})),
+        ..Order::default()
+    };
+    let result = shared.query(node, order).await?.result.unwrap_or_default();
+    Ok(query::succeeded(result)?.collected)
+}
+
+/// The passwords of all cluster files, and whatever looks like a key in their `files` and their charts' values.
+pub fn secrets(shared: &Shared) -> Result<BTreeSet<String>, Problem> {
+    let mut secrets = BTreeSet::new();
+    for record in shared.clusters_named("")? {
+        let spec = &record.spec;
+        let urls = spec
+            .access
+            .proxy
+            .iter()
+            .flat_map(|it| [&it.http, &it.https]);
+        let urls = urls.chain(spec.access.registries.values().flat_map(|it| &it.mirrors));
+        let passwords = urls.filter_map(|it| url_password(it)).chain(
+            spec.access
+                .registries
+                .values()
+                .map(|it| it.password.as_str()),
+        );
+        secrets.extend(
+            passwords
+                .filter(|it| it.len() >= MIN_PASSWORD_BYTES)
+                .map(str::to_owned),
+        );
+        let values = spec
+            .manifests
+            .iter()
+            .flat_map(|it| &it.chart)
+            .flat_map(|it| &it.values);
+        let texts = spec.files.iter().map(|it| &it.content.0).chain(values);
+        secrets.extend(texts.flat_map(|it| keys(it)).map(str::to_owned));
+    }
+    Ok(secrets)
+}
+
+fn url_password(url: &str) -> Option<&str> {
+    Some(
+        url.split_once("://")?
+            .1
+            .rsplit_once('@')?
+            .0
+            .split_once(':')?
+            .1,
+    )
+}
+
+/// Long words with letters and digits. Those with a dot are names or versions.
+fn keys(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|it: char| it.is_whitespace() || "\"',:".contains(it))
+        .filter(|word| {
+            word.len() >= MIN_KEY_BYTES
+                && !word.contains('.')
+                && word.contains(|it: char| it.is_ascii_digit())
+                && word.contains(|it: char| it.is_ascii_alphabetic())
+        })
+}

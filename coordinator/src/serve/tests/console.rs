@@ -1,0 +1,311 @@
+//! Tests of the console's guards, over HTTPS.
+
+use super::harness::*;
+use crate::server::problem;
+use quorate_pki::TlsMaterial;
+use quorate_proto::v1::agent_message::Message as FromAgent;
+use quorate_proto::v1::*;
+use reqwest::{Client, RequestBuilder, StatusCode};
+
+const PAGES: [&str; 8] = [
+    "/",
+    "/nodes",
+    "/nodes/n1",
+    "/operations",
+    "/audit",
+    "/clusters/a",
+    "/clusters/a/add-node",
+    "/actions/snapshot?cluster=a",
+];
+const WRITES: [&str; 13] = [
+    "/actions/drain",
+    "/actions/uncordon",
+    "/actions/reboot",
+    "/actions/remove",
+    "/actions/replace",
+    "/actions/rotate",
+    "/actions/renew",
+    "/actions/upgrade",
+    "/actions/snapshot",
+    "/actions/cancel",
+    "/clusters/a/add-node",
+    "/clusters/a/kubeconfig",
+    "/support-bundle",
+];
+const FORM: &str =
+    "cluster=a&node=n1&to=10.0.0.9&version=3.5.1&operation=x&roles=etcd&zone=&count=1";
+
+#[derive(Clone)]
+struct Tab {
+    client: Client,
+    origin: String,
+    link: String,
+    cookie: String,
+    csrf: String,
+}
+
+impl Tab {
+    /// With a link that has not been used.
+    async fn new(env: &TestEnv, user: &TlsMaterial) -> Self {
+        let opened = env
+            .operator(user)
+            .await
+            .open_console(OpenConsoleRequest {})
+            .await
+            .unwrap()
+            .into_inner();
+        let (origin, link) = opened.link.split_once("/sign-in#").unwrap();
+        let mut tls = quorate_pki::anonymous_client_config(&user.ca_bundle_pem).unwrap();
+        tls.alpn_protocols.clear();
+        let client = Client::builder()
+            .no_proxy()
+            .use_preconfigured_tls(tls)
+            .redirect(reqwest::redirect::Policy::none());
+        Tab {
+            client: client.build().unwrap(),
+            origin: origin.to_owned(),
+            link: format!("token={link}"),
+            cookie: String::new(),
+            csrf: String::new(),
+        }
+    }
+
+    async fn signed_in(env: &TestEnv, user: &TlsMaterial) -> Self {
+        let mut tab = Tab::new(env, user).await;
+        let response = tab.post("/sign-in", &tab.link).send().await.unwrap();
+        let cookie = response.headers()["set-cookie"].to_str().unwrap();
+        assert!(cookie.contains("; Secure; HttpOnly; SameSite="), "{cookie}");
+        tab.cookie = cookie.split(';').next().unwrap().to_owned();
+        let page = tab.get("/").await.1;
+        tab.csrf = page.split(r#"name="csrf" value=""#).nth(1).unwrap()[..64].to_owned();
+        tab
+    }
+
+    async fn get(&self, path: &str) -> (StatusCode, String) {
+        let response = self
+            .client
+            .get(format!("{}{path}", self.origin))
+            .header("cookie", &self.cookie)
+            .send()
+            .await
+            .unwrap();
+        assert!(
+            response.headers()["content-security-policy"]
+                .to_str()
+                .unwrap()
+                .starts_with("default-src 'none'")
+        );
+        (response.status(), response.text().await.unwrap())
+    }
+
+    fn post(&self, path: &str, form: &str) -> RequestBuilder {
+        let request = self
+            .client
+            .post(format!("{}{path}", self.origin))
+            .header("cookie", &self.cookie);
+        request
+            .header("content-type", "application/x-www-form-urlencoded")
+            .body(format!("{form}&csrf={}", self.csrf))
+    }
+}
+
+async fn status(request: RequestBuilder) -> StatusCode {
+    request.send().await.unwrap().status()
+}
+
+async fn with_cluster() -> TestEnv {
+    let env = TestEnv::new().await;
+    env.node("n1").await;
+    env
+}
+
+async fn apply(env: &TestEnv) {
+    let file =
+        "{name: a, distribution: etcd, nodes: [{name: n1, address: 10.0.0.1, roles: [etcd]}]}"
+            .to_owned();
+    let plan = Some(PlanRequest {
+        file,
+        ..Default::default()
+    });
+    env.operator(&env.admin)
+        .await
+        .apply(ApplyRequest {
+            plan,
+            expected_revision: 0,
+        })
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn a_link_works_once_and_nothing_is_shown_without_a_session() {
+    let env = with_cluster().await;
+    let stranger = Tab::new(&env, &env.admin).await;
+    for path in PAGES.iter().chain(&["/no-such-page"]) {
+        assert_eq!(
+            stranger.get(path).await.0,
+            StatusCode::UNAUTHORIZED,
+            "{path}"
+        );
+    }
+    for path in WRITES {
+        assert_eq!(
+            status(stranger.post(path, FORM)).await,
+            StatusCode::UNAUTHORIZED,
+            "{path}"
+        );
+    }
+    let tab = Tab::signed_in(&env, &env.admin).await;
+    assert_eq!(
+        status(stranger.post("/sign-in", &tab.link)).await,
+        StatusCode::UNAUTHORIZED
+    );
+    assert_eq!(env.audit().await[0].what, "console-sign-in");
+    assert_eq!(
+        status(tab.post("/sign-out", "")).await,
+        StatusCode::SEE_OTHER
+    );
+    assert_eq!(tab.get("/").await.0, StatusCode::UNAUTHORIZED);
+}
+
+#[tokio::test]
+async fn a_session_has_its_users_role_and_ends_with_its_revocation() {
+    let env = with_cluster().await;
+    let vera = env.user("vera", "viewer").await;
+    let off = env
+        .operator(&vera)
+        .await
+        .open_console(OpenConsoleRequest {})
+        .await
+        .unwrap_err();
+    assert_eq!(problem(&off).code, "denied-console");
+    Tab::new(&env, &env.admin).await;
+    let (tab, unused) = (
+        Tab::signed_in(&env, &vera).await,
+        Tab::new(&env, &vera).await,
+    );
+    for path in WRITES {
+        assert_eq!(
+            status(tab.post(path, FORM)).await,
+            StatusCode::FORBIDDEN,
+            "{path}"
+        );
+    }
+    for (path, expected) in [
+        ("/nodes", StatusCode::OK),
+        ("/audit", StatusCode::FORBIDDEN),
+        ("/nodes/n1/logs", StatusCode::FORBIDDEN),
+    ] {
+        assert_eq!(tab.get(path).await.0, expected, "{path}");
+    }
+    env.operator(&env.admin)
+        .await
+        .revoke_user(RevokeUserRequest {
+            name: "vera".to_owned(),
+        })
+        .await
+        .unwrap();
+    assert_eq!(tab.get("/nodes").await.0, StatusCode::UNAUTHORIZED);
+    assert_eq!(
+        status(unused.post("/sign-in", &unused.link)).await,
+        StatusCode::UNAUTHORIZED
+    );
+}
+
+#[tokio::test]
+async fn a_write_needs_its_sessions_token_and_is_audited() {
+    let env = with_cluster().await;
+    let tab = Tab::signed_in(&env, &env.user("otto", "operator").await).await;
+    let forged = Tab {
+        csrf: Tab::signed_in(&env, &env.admin).await.csrf,
+        ..tab.clone()
+    };
+    assert_eq!(
+        status(forged.post("/support-bundle", "")).await,
+        StatusCode::FORBIDDEN
+    );
+    assert_eq!(
+        status(
+            tab.post("/support-bundle", "")
+                .header("sec-fetch-site", "same-site")
+        )
+        .await,
+        StatusCode::FORBIDDEN
+    );
+    assert_eq!(env.audit().await[0].what, "console-sign-in");
+    assert_eq!(
+        status(tab.post("/support-bundle", "")).await,
+        StatusCode::OK
+    );
+    let entry = env.audit().await.remove(0);
+    assert_eq!(
+        (&*entry.who, &*entry.what),
+        ("operator/otto", "support-bundle")
+    );
+}
+
+#[tokio::test]
+async fn text_from_machines_and_addresses_stays_text() {
+    const MARKUP: &str = r#""><script>alert(1)</script>"#;
+    let env = TestEnv::new().await;
+    let session = env.node("n1").await.session().await;
+    let host = HostFacts {
+        os: MARKUP.to_owned(),
+        addresses: vec!["10.0.0.1".to_owned()],
+        ..Default::default()
+    };
+    session
+        .send(FromAgent::Report(Box::new(NodeReport {
+            host: Some(host),
+            ..Default::default()
+        })))
+        .await;
+    until(|| async { env.listed("n1").await.host.is_some() }).await;
+    apply(&env).await;
+    let tab = Tab::signed_in(&env, &env.admin).await;
+    for path in PAGES {
+        assert_eq!(tab.get(path).await.0, StatusCode::OK, "{path}");
+    }
+    for path in [
+        "/nodes/n1?",
+        "/nodes?name=",
+        "/audit?text=",
+        "/actions/drain?node=",
+        "/actions/upgrade?cluster=a&version=",
+        "/actions/rotate?cluster=a&to=",
+    ] {
+        let page = tab.get(&format!("{path}{MARKUP}")).await.1;
+        assert!(
+            page.contains("alert(1)") && !page.contains("<script>"),
+            "{path}: {page}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn the_console_stays_on_across_a_restart_until_it_is_turned_off() {
+    let env = TestEnv::new().await;
+    let turns_on = async |env: &TestEnv| {
+        let opened = env
+            .operator(&env.admin)
+            .await
+            .open_console(OpenConsoleRequest {})
+            .await;
+        opened.unwrap().into_inner().turned_on
+    };
+    assert!(turns_on(&env).await);
+    let env = env.restart().await;
+    assert!(!turns_on(&env).await);
+    let tab = Tab::signed_in(&env, &env.admin).await;
+    env.operator(&env.admin)
+        .await
+        .close_console(CloseConsoleRequest {})
+        .await
+        .unwrap();
+    until(|| async { tab.client.get(&tab.origin).send().await.is_err() }).await;
+    let again = Tab {
+        cookie: tab.cookie,
+        ..Tab::new(&env, &env.admin).await
+    };
+    assert_eq!(again.get("/").await.0, StatusCode::UNAUTHORIZED);
+}

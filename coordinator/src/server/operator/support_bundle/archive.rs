@@ -1,0 +1,108 @@
+//! The files of a support bundle: their names, their size, and the archive.
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use std::collections::BTreeSet;
+
+const ROOT: &str = "support-bundle";
+const CUT: &str = "\n[cut]\n";
+/// Limits the files of one node, whose agent chooses their names.
+const MAX_FILES: usize = 100;
+const MAX_NAME_BYTES: usize = 100;
+
+#[derive(Default)]
+pub struct Files(Vec<(String, String)>);
+
+impl Files {
+    /// Ignores a name that would lead out of its directory.
+    pub fn add(&mut self, name: &str, text: String) {
+        let is_plain = |part: &str| {
+            part.starts_with(|it: char| it.is_ascii_alphanumeric())
+                && part
+                    .bytes()
+                    .all(|it| it.is_ascii_alphanumeric() || b"-_.".contains(&it))
+        };
+        if self.0.len() < MAX_FILES && name.len() <= MAX_NAME_BYTES && name.split('/').all(is_plain)
+        {
+            self.0.push((name.to_owned(), text));
+        }
+    }
+
+    pub fn append(&mut self, prefix: &str, other: Files) {
+        self.0.extend(
+            other
+                .0
+                .into_iter()
+                .map(|(name, text)| (format!("{prefix}{name}"), text)),
+        );
+    }
+
+    /// Removes the secrets, and then cuts the largest files until all fit into `bytes`. A log keeps its end.
+    pub fn finish(mut self, secrets: &BTreeSet<String>, mut bytes: usize) -> Self {
+        self.0.sort_by_key(|(_, text)| text.len());
+        let count = self.0.len();
+        for (at, (name, text)) in self.0.iter_mut().enumerate() {
+            // In reverse, a secret comes before those that it starts with.
+            for secret in secrets.iter().rev() {
+                if text.contains(secret) {
+                    *text = text.replace(secret, "[redacted]");
+                }
+            }
+            let share = bytes / (count - at);
+            if text.len() > share {
+                let kept = share.saturating_sub(CUT.len());
+                let boundary = |at: &usize| text.is_char_boundary(*at);
+                let range = match name.ends_with(".log") {
+                    true => 0..(text.len() - kept..).find(boundary).unwrap_or(text.len()),
+                    false => (0..=kept).rfind(boundary).unwrap_or(0)..text.len(),
+                };
+                text.replace_range(range, CUT);
+            }
+            bytes = bytes.saturating_sub(text.len());
+        }
+        self.0.sort();
+        self
+    }
+
+    pub fn pack(self, unix: i64) -> std::io::Result<Vec<u8>> {
+        let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
+        for (name, text) in self.0 {
+            let mut header = tar::Header::new_gnu();
+            header.set_size(text.len() as u64);
+            header.set_mode(0o600);
+            header.set_uid(0);
+            header.set_gid(0);
+            header.set_mtime(unix.unsigned_abs());
+            archive.append_data(&mut header, format!("{ROOT}/{name}"), text.as_bytes())?;
+        }
+        archive.into_inner()?.finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_are_scrubbed_and_share_their_limit() {
+        let mut files = Files::default();
+        files.add("small.txt", "login hunter22".to_owned());
+        files.add("logs/large.log", "ä".repeat(1_000) + "end");
+        files.add("large.txt", "start".to_owned() + &"ä".repeat(1_000));
+        for name in ["../outside", "/etc/passwd", "a//b", "a b"] {
+            files.add(name, String::new());
+        }
+        let Files(files) = files.finish(&["hunter2", "hunter22"].map(str::to_owned).into(), 500);
+        let [(_, text), (_, log), (_, small)] = &files[..] else {
+            panic!("{files:?}")
+        };
+        assert!(
+            text.starts_with("start")
+                && text.ends_with(CUT)
+                && log.starts_with(CUT)
+                && log.ends_with("end")
+        );
+        assert_eq!(small, "login [redacted]");
+        assert!((490..=500).contains(&(text.len() + log.len() + small.len())));
+    }
+}
