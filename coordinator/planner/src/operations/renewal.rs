@@ -48,6 +48,10 @@ impl Rollout for Renewal {
         if !known.connected {
             return NodeState::Skipped(WaitReason::Offline(name.clone()));
         }
+        // The files are new before the step has restarted their readers.
+        if facts.is_running(StepKind::Renew, name) {
+            return NodeState::Blocked(WaitReason::StepRunning(name.clone()));
+        }
         let issued = known.oldest_issue_unix.known();
         // The others may regain their quorum without this node.
         if issued.is_some()

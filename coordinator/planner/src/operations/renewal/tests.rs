@@ -56,6 +56,8 @@ fn control_planes_are_renewed_one_at_a_time() {
     );
     issue_all(&mut facts, 101);
     assert!(current(&facts).is_complete());
+    facts.running = vec![running("n3", StepKind::Renew)].into();
+    assert!(!current(&facts).is_complete(), "the last step still runs");
 }
 
 #[test]
