@@ -157,8 +157,8 @@ fn ghost_and_missing_agent(fleet: &Fleet, n1: &Host) -> Result<()> {
 
 /// The cluster file sets the flag that was edited by hand to another value.
 fn conflicting_edit(fleet: &Fleet, n1: &Host) -> Result<()> {
-    let document = "  - {apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, apiServer: {extraArgs: [{name: request-timeout, value: 2m}]}}\n";
-    let text = fleet.applied()? + document;
+    let argument = "      extraArgs:\n      - {name: request-timeout, value: 2m}\n";
+    let text = edit(&fleet.applied()?, "      extraArgs:\n", argument)?;
     ensure_says(
         &fleet.try_apply(&text, FORM)?,
         1,

@@ -6,7 +6,7 @@ use crate::rotation::CLUSTER;
 use crate::support_bundle;
 use anyhow::{Context, Result, ensure};
 use quorate_tests::kit;
-use quorate_tests::lab::{Host, Lab};
+use quorate_tests::lab::{Host, Lab, eventually};
 use quorate_tests::product::Fleet;
 use quorate_tests::product::browser::Browser;
 use quorate_tests::product::kubernetes::{self, kubectl};
@@ -203,7 +203,16 @@ fn every_action_runs_from_the_browser() -> Result<()> {
     confirm("done")?;
     ensure!(unschedulable()?.is_empty());
     plan("/nodes/w1", "Reboot", &[], "quorate node reboot w1")?;
-    confirm("done")?;
+    confirm("running")?;
+    let w1 = fleet.node("w1")?;
+    eventually(
+        FORM,
+        "w1 to power off",
+        || Ok((!w1.running()).then_some(())),
+    )?;
+    browser.screenshot("operation-running")?;
+    w1.boot()?;
+    browser.shows("#outcome", "done", FORM)?;
     plan(
         "/nodes/w2",
         "Replace",
@@ -232,12 +241,6 @@ fn every_action_runs_from_the_browser() -> Result<()> {
     )?;
     confirm("done")?;
     plan(cluster, "Renew", &[], "quorate certificates renew")?;
-    confirm("running")?;
-    browser.click("Cancel")?;
-    browser.shows("#command", "quorate operation cancel", SOON)?;
-    confirm("cancelled")?;
-    fleet.wait_health(CLUSTER, "healthy", FORM)?;
-    plan(cluster, "Renew", &[], "quorate certificates renew")?;
     confirm("done")?;
 
     let next = kit::next()?.context("there is no Kubernetes to upgrade to")?;
@@ -257,6 +260,16 @@ fn every_action_runs_from_the_browser() -> Result<()> {
         "{exported}"
     );
     crate::formation::says_nothing_to_do(&fleet.apply(&exported, FORM)?)?;
+
+    // A reboot waits until the test boots the machine again.
+    fleet.quorate(&["node", "reboot", "w1", "--yes", "--no-wait"])?;
+    plan(
+        &format!("/operations/{}", fleet.newest_operation()?),
+        "Cancel",
+        &[],
+        "quorate operation cancel",
+    )?;
+    confirm("cancelled")?;
     for page in ["nodes", "operations", "audit"] {
         browser.open(&format!("/{page}"))?;
         browser.screenshot(page)?;

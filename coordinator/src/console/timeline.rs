@@ -36,6 +36,8 @@ struct Bar {
     class: &'static str,
     label: String,
     tooltip: String,
+    /// It runs beside another step of its node, and is drawn as a strip below that.
+    beside: bool,
 }
 
 /// A node's turn with the membership lock.
@@ -63,6 +65,7 @@ pub fn of(
             width,
             class,
             label: label.to_owned(),
+            beside: false,
             tooltip: format!("{label} ({})", elapsed(from, to)),
         }
     };
@@ -124,6 +127,7 @@ pub fn of(
         if let Some(now) = now.filter(|it| it.phase == "waiting") {
             bars.push(bar(idle_since(i64::MAX), end, "wait", &now.detail));
         }
+        let mut busy_until = 0;
         bars.extend(steps.iter().map(|it| {
             let (class, label) = match it.outcome.badge().tone {
                 "bad" => ("bad", format!("✕ {}", it.description)),
@@ -131,12 +135,13 @@ pub fn of(
                 "busy" => ("busy", it.description.clone()),
                 _ => ("step", it.description.clone()),
             };
-            bar(
-                it.started_unix_ms,
-                or_now(it.finished_unix_ms),
-                class,
-                &label,
-            )
+            let (from, to) = (it.started_unix_ms, or_now(it.finished_unix_ms));
+            let beside = from < busy_until && !it.membership_change;
+            busy_until = if beside { busy_until } else { to };
+            Bar {
+                beside,
+                ..bar(from, to, class, &label)
+            }
         }));
         let state = match now.map(|it| it.phase.as_str()) {
             Some(phase @ ("ready" | "waiting" | "failed" | "stopped")) => Some(phase.badge()),

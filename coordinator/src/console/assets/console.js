@@ -98,11 +98,11 @@ document.addEventListener("keydown", (event) => {
 
 // The link's token is in the fragment, which is removed from the history before it is used.
 function signIn() {
-  const form = document.getElementById("sign-in");
-  if (!form || !location.hash || location.hash === "#main") return;
-  form.token.value = location.hash.slice(1);
+  if (location.pathname !== "/sign-in" || ["", "#main"].includes(location.hash)) return;
+  const form = Object.assign(document.createElement("form"), { method: "post", action: "/sign-in", hidden: true });
+  form.append(Object.assign(document.createElement("input"), { name: "token", value: location.hash.slice(1) }));
   history.replaceState(null, "", "/sign-in");
-  form.submit();
+  document.body.appendChild(form).submit();
 }
-addEventListener("hashchange", () => (location.pathname === "/sign-in" && location.hash !== "#main" ? location.reload() : null));
+addEventListener("hashchange", signIn);
 signIn();

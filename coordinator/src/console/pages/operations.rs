@@ -35,6 +35,7 @@ struct Operation {
     operation: OperationInfo,
     shown: ShowOperationResponse,
     timeline: Timeline,
+    waits: Vec<String>,
     session: Session,
 }
 
@@ -45,8 +46,9 @@ pub async fn one(Extension(session): Extension<Session>, Path(id): Path<String>)
         .await?
         .into_inner();
     let operation = shown.operation.clone().unwrap_or_default();
-    let mut progress = Vec::new();
+    let (mut progress, mut waits) = (Vec::new(), Vec::new());
     if operation.finished_unix_ms == 0 {
+        waits = session.cluster(&operation.cluster).await?.0.waiting_on;
         let events = session
             .api()
             .watch_operation(WatchOperationRequest { id, changes: true })
@@ -66,6 +68,7 @@ pub async fn one(Extension(session): Extension<Session>, Path(id): Path<String>)
             operation,
             shown,
             timeline,
+            waits,
             session,
         },
     )
