@@ -168,17 +168,16 @@ impl ConsoleAccess {
 
     /// The TLS configuration, and its certificate's fingerprint. The files are read on each call, so a renewal needs no restart.
     pub fn tls(&self) -> Result<(Arc<ServerConfig>, String), Problem> {
+        const NEXT: &str = "check console.certificate and console.key in coordinator.yaml";
+        let read = |path| files::read_text(path).map_err(|it| it.next(NEXT));
         let (chain, key) = match &self.settings.certificate {
-            Some((chain, key)) => (
-                files::read_text(chain)?,
-                Zeroizing::new(files::read_text(key)?),
-            ),
+            Some((chain, key)) => (read(chain)?, Zeroizing::new(read(key)?)),
             None => self.auth.serving_pair(),
         };
         let config = https_server_config(&chain, &key).map_err(|error| {
             Problem::new("invalid-config", "the console's certificate cannot be used")
                 .because(error.to_string())
-                .next("check console.certificate and console.key in coordinator.yaml")
+                .next(NEXT)
         })?;
         let first = CertificateDer::from_pem_slice(chain.as_bytes());
         Ok((
