@@ -75,6 +75,10 @@ fn add_worker(fleet: &Fleet, browser: &Browser, host: &Host) -> Result<()> {
             host.name(),
         ],
     )?;
+    browser.click("Nodes")?;
+    browser.shows("[role=status]", "4 connected", SOON)?;
+    browser.fill("name", "W")?;
+    browser.shows("[role=status]", "1 connected", SOON)?;
     browser.click(host.name())?;
     browser.click("kubelet")?;
     browser.shows("#log", "Started kubelet", SOON)?;

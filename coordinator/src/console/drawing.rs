@@ -228,13 +228,16 @@ fn counted(cluster: &str, tiles: &[Tile]) -> Tile {
 /// Adds the clients and the endpoint, and the paths from them to the control planes.
 fn connect(drawing: &mut Drawing, cluster: &ClusterStatus, placed: &[(Row, Tile)]) {
     let x = (LEFT + drawing.width - GAP).saturating_sub(WIDTH) / 2;
+    let host = cluster.endpoint.as_ref().map_or("", |it| &it.host);
+    let direct = cluster.nodes.iter().find(|it| it.address == host);
     let state = match cluster.known_availability() {
         Some(it) if it.down.iter().any(|it| it == "endpoint") => State::new("bad", "down"),
+        _ if direct.is_none() && cluster.load_balancers.is_empty() => {
+            State::new("dim", "not monitored")
+        }
         Some(it) if it.unknown.iter().all(|it| it != "endpoint") => State::new("good", "up"),
         Some(_) | None => State::new("warn", "unknown"),
     };
-    let host = cluster.endpoint.as_ref().map_or("", |it| &it.host);
-    let direct = cluster.nodes.iter().find(|it| it.address == host);
     let kind = match direct {
         _ if host == cluster.virtual_ip => "virtual IP".to_owned(),
         Some(_) => "one machine".to_owned(),

@@ -225,7 +225,8 @@ impl History {
         let surplus = if positions(true).count() > FAILURES_KEPT {
             positions(true).nth(FAILURES_KEPT / 2)
         } else if self.steps.len() > STEPS_KEPT {
-            positions(false).next()
+            // The few membership changes say more than the many steps of workers.
+            positions(false).min_by_key(|at| self.steps[*at].step.properties().changes_membership)
         } else {
             None
         };
