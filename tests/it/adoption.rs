@@ -5,7 +5,7 @@ use crate::kubernetes::{FORM, all_ready};
 use crate::lifecycle::{self, Step, run_steps};
 use crate::rollout::{self, ARGUMENT, SOON, edit};
 use crate::rotation::{self, ANSWERED, CLUSTER, MEMBERS, SOME};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use quorate_tests::kit;
 use quorate_tests::lab::{Host, Lab, Output, eventually};
 use quorate_tests::product::by_hand::kubeadm::Kubeadm;
@@ -14,6 +14,7 @@ use quorate_tests::product::kubernetes::{self, kubectl};
 use quorate_tests::product::load::{Access, Load, Target, ensure_no_failures};
 use quorate_tests::product::{Fleet, virtual_ip, workload};
 use std::path::Path;
+use std::thread;
 
 const NODES: [&str; 5] = ["n1", "n2", "n3", "w1", "w2"];
 pub const API_SERVER: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
@@ -65,21 +66,16 @@ fn after_steps(spare: &[&str], steps: &[Step]) -> Result<Fleet> {
 
 /// One control plane without a controlPlaneEndpoint, with a flag that was added by hand, and a worker.
 pub fn plain_cluster(n1: &Host, w1: &Host, folder: &Path) -> Result<()> {
-    by_hand::prepare(n1, folder, Role::ControlPlane)?;
-    by_hand::prepare(w1, folder, Role::Worker)?;
-    let kubeadm = Kubeadm::init(
-        n1,
-        folder,
-        &format!("apiServer: {{extraArgs: [{ARGUMENT}]}}\n"),
-    )?;
+    let kubeadm = thread::scope(|scope| {
+        let worker = scope.spawn(|| by_hand::prepare(w1, folder, Role::Worker));
+        let kubeadm = init_with_edit(n1, folder);
+        worker
+            .join()
+            .map_err(|_| anyhow!("preparing {w1} panicked"))?
+            .and(kubeadm)
+    })?;
     let mut join = kubeadm.begin_join(w1, Role::Worker)?;
     ensure!(join.wait(FORM)? == 0, "{}", join.printed()?);
-    let manifest = edit(
-        &n1.read_text(API_SERVER)?,
-        "    - kube-apiserver\n",
-        &format!("    - kube-apiserver\n    - {FLAG}\n"),
-    )?;
-    n1.write(API_SERVER, manifest, 0o600)?;
     w1.write(
         KUBELET,
         format!("{}{MAX_PODS}\n", w1.read_text(KUBELET)?),
@@ -102,6 +98,30 @@ pub fn plain_cluster(n1: &Host, w1: &Host, folder: &Path) -> Result<()> {
         .map(Some)
     })
     .map(drop)
+}
+
+/// Edits the manifest after kubeadm has written it and before the kubelet reads it. A later edit costs a minute for the restart.
+fn init_with_edit(n1: &Host, folder: &Path) -> Result<Kubeadm> {
+    const DROP_IN: &str = "/run/systemd/system/kubelet.service.d";
+    let script = format!(
+        "grep -qe {FLAG} {API_SERVER} || sed -i '/^    - kube-apiserver$/a\\    - {FLAG}' {API_SERVER}"
+    );
+    n1.write("/root/edit.sh", script, 0o644)?;
+    n1.ok(["mkdir", "-p", DROP_IN])?;
+    n1.write(
+        &format!("{DROP_IN}/edit.conf"),
+        "[Service]\nExecStartPre=/bin/sh /root/edit.sh\n",
+        0o644,
+    )?;
+    by_hand::prepare(n1, folder, Role::ControlPlane)?;
+    let kubeadm = Kubeadm::init(
+        n1,
+        folder,
+        &format!("apiServer: {{extraArgs: [{ARGUMENT}]}}\n"),
+    )?;
+    n1.ok(["rm", "-r", DROP_IN])?;
+    n1.ok(["systemctl", "daemon-reload"])?;
+    Ok(kubeadm)
 }
 
 fn set_up(fleet: &Fleet) -> Result<()> {

@@ -15,7 +15,7 @@ const PLANT: &str = r#"
       echo 'abcdef.pl4nted000000005 eyJpl4nted00000000000006.e30.c2ln'; cat "$1"; } | say
     for log in /var/log/pods/kube-system_etcd-*/etcd/*.log; do echo '2026-01-01T00:00:00Z stderr F sown: --client-secret=pl4nted-7' >>"$log"; done
     sed -i 's/^    image:/    env: [{name: SOWN, value: pl4nted-8}]\n&/' /etc/kubernetes/manifests/kube-scheduler.yaml
-    echo '# stats auth admin:pl4nted-9' >>/etc/haproxy/haproxy.cfg
+    echo '# stats auth admin:pl4nted-9' >>/var/lib/kubelet/config.yaml
     echo '# sown: --token pl4nted-10' >>/var/lib/kubelet/kubeadm-flags.env
     journalctl --sync
 "#;
@@ -66,7 +66,8 @@ pub fn without_the_api(fleet: &Fleet) -> Result<()> {
         ("nodes/n2/logs/etcd.log", "sown: --client-secret="),
         ("nodes/n2/manifests/kube-scheduler.yaml", "SOWN"),
         ("nodes/n2/config/kubeadm-flags.env", "sown"),
-        ("nodes/n2/config/haproxy.cfg", "[redacted]"),
+        ("nodes/n2/config/kubelet.yaml", "[redacted]"),
+        ("nodes/n2/config/haproxy.cfg", "listen api"),
         ("nodes/n2/network/routes.txt", "default via"),
         ("nodes/n2/firewall/iptables.txt", "KUBE-SERVICES"),
         ("nodes/w1/disks/space.txt", "Avail"),
