@@ -13,6 +13,7 @@ use quorate_tests::product::by_hand::{self, Role};
 use quorate_tests::product::kubernetes::{self, kubectl};
 use quorate_tests::product::load::{Access, Load, Target, ensure_no_failures};
 use quorate_tests::product::{Fleet, virtual_ip, workload};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::thread;
 
@@ -24,8 +25,12 @@ const MAX_PODS: &str = "maxPods: 77";
 /// What lab hosts need to pass the preflight checks.
 pub const IGNORED: &str =
     "ignorePreflightErrors: [SystemVerification, KernelModules, EtcdDiskLatency, UniqueMac]\n";
-/// The processes, and the files that they were started from.
-const STATE: &str = r"ps -eo pid,comm | grep -E ' (containerd|coredns|etcd|haproxy|httpd|keepalived|kubelet|kube-[a-z]+)$'
+/// The processes, and the files that they were started from. A child with its parent's name is left out, because it is about to
+/// run another program or is a draining HAProxy worker. A reload shows in the newest worker.
+const STATE: &str = r"ps -eo pid,ppid,comm | awk '{name[$1] = $3; parent[$1] = $2}
+        END {for (id in parent) if (name[parent[id]] != name[id]) print id, name[id]}' |
+        grep -E ' (containerd|coredns|etcd|haproxy|httpd|keepalived|kubelet|kube-[a-z]+)$' | sort
+    pgrep --newest --list-name --exact haproxy
     find /etc/kubernetes /etc/containerd /etc/haproxy /var/lib/kubelet/*.yaml /var/lib/kubelet/*.env -type f -printf '%T@ %p\n' 2>/dev/null | sort";
 
 const STEPS: [Step; 5] = [
@@ -82,22 +87,8 @@ pub fn plain_cluster(n1: &Host, w1: &Host, folder: &Path) -> Result<()> {
         0o644,
     )?;
     w1.ok(["systemctl", "restart", "kubelet"])?;
-    eventually(FORM, "the cluster to run with the edits", || {
-        n1.ok(["pgrep", "--full", "--", &format!("^kube-apiserver {FLAG}")])?;
-        kubectl(
-            n1,
-            &[
-                "wait",
-                "--for=condition=Ready",
-                "--timeout=5s",
-                "--all-namespaces",
-                "--all",
-                "pods",
-            ],
-        )
-        .map(Some)
-    })
-    .map(drop)
+    n1.ok(["pgrep", "--full", "--", &format!("^kube-apiserver {FLAG}")])?;
+    pods_settled(n1)
 }
 
 /// Edits the manifest after kubeadm has written it and before the kubelet reads it. A later edit costs a minute for the restart.
@@ -131,8 +122,8 @@ fn set_up(fleet: &Fleet) -> Result<()> {
     kubectl(
         n1,
         &["rollout", "status", "deployment/hello", "--timeout=50s"],
-    )
-    .map(drop)
+    )?;
+    pods_settled(n1)
 }
 
 pub fn adopt(fleet: &Fleet, from: &str, flags: &[&str]) -> Result<Output> {
@@ -178,14 +169,26 @@ pub fn untouched(fleet: &Fleet, names: &[&str], change: impl FnOnce() -> Result<
         "{before:?}"
     );
     change()?;
-    let after = state()?;
-    ensure!(
-        before == after,
-        "{}\nbecame\n{}",
-        before.join("\n"),
-        after.join("\n")
-    );
+    for ((name, before), after) in names.iter().zip(before).zip(state()?) {
+        let [before, after] = [&before, &after].map(|it| BTreeSet::from_iter(it.lines()));
+        let (gone, new) = (&before - &after, &after - &before);
+        ensure!(before == after, "on {name}, {gone:?} became {new:?}");
+    }
     Ok(())
+}
+
+/// Waits until no pod starts or ends, which would look like a restart to [`untouched`].
+pub fn pods_settled(host: &Host) -> Result<()> {
+    let each = r#"{.metadata.name} {.metadata.deletionTimestamp}{.status.phase}{"\n"}"#;
+    let format = format!("--output=jsonpath={{range .items[*]}}{each}{{end}}");
+    eventually(FORM, "all pods to run and none to terminate", || {
+        let dns = ["rollout", "status", "deployment/coredns", "--timeout=5s"];
+        kubectl(host, &[&["--namespace=kube-system"], &dns[..]].concat())?;
+        let pods = kubectl(host, &["get", "pods", "--all-namespaces", &format])?;
+        let changing = Vec::from_iter(pods.lines().filter(|it| !it.ends_with(" Running")));
+        ensure!(!pods.is_empty() && changing.is_empty(), "{changing:?}");
+        Ok(Some(()))
+    })
 }
 
 /// Adopts the cluster, and applies the written file.
@@ -286,7 +289,10 @@ fn edits_are_kept(fleet: &Fleet) -> Result<()> {
         ],
     )?;
     ensure!(capacity == "77", "w1 has room for {capacity} pods");
-    lifecycle::pod_traffic(fleet)
+    // Only the client is new. The Deployment is the one from before the adoption.
+    workload::deploy(n1)?;
+    workload::answer(n1)?;
+    fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
 }
 
 fn a_new_coordinator_takes_over(fleet: &mut Fleet) -> Result<()> {
@@ -295,6 +301,7 @@ fn a_new_coordinator_takes_over(fleet: &mut Fleet) -> Result<()> {
         fleet.quorate(&["snapshot", "list", "-o", "name"])?,
     );
     let earlier = fleet.replace_coordinator("co2")?;
+    pods_settled(fleet.node("n1")?)?;
     untouched(fleet, &NODES, || {
         fleet.enroll_again(fleet.node("n2")?)?;
         ensure_says(&adopt(fleet, "n2", &["--yes"])?, 5, &["is still running"])?;

@@ -1,6 +1,8 @@
 //! Adopts clusters that have been neglected, and one that quorate had formed with most of its features.
 
-use crate::adoption::{API_SERVER, FLAG, IGNORED, adopt, ensure_says, plain_cluster, untouched};
+use crate::adoption::{
+    API_SERVER, FLAG, IGNORED, adopt, ensure_says, plain_cluster, pods_settled, untouched,
+};
 use crate::certificates;
 use crate::formation::{ensure_voters, hosts, says_nothing_to_do};
 use crate::kubernetes::{FORM, all_ready};
@@ -209,19 +211,7 @@ fn a_new_coordinator_reads_back_load_balancers_labels_and_proxies() -> Result<()
     let files = "files: [{path: /etc/note, content: kept, roles: [worker]}]\n";
     fleet.apply(&(edit(&text, "loadBalancer:\n", &settings)? + files), FORM)?;
     fleet.wait_health(CLUSTER, "healthy", SOON)?;
-    eventually(SOON, "the DNS pods to settle", || {
-        let pods = kubernetes::kubectl(
-            fleet.node("n1")?,
-            &[
-                "get",
-                "pods",
-                "--namespace=kube-system",
-                "--selector=k8s-app=kube-dns",
-                "--output=name",
-            ],
-        )?;
-        Ok((pods.lines().count() == 2).then_some(()))
-    })?;
+    pods_settled(fleet.node("n1")?)?;
 
     fleet.replace_coordinator("co2")?.power_cut()?;
     let balancer = |fleet: &Fleet| fleet.node("lb1")?.ok(["pgrep", "haproxy|keepalived"]);
