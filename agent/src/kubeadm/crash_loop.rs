@@ -141,12 +141,15 @@ pub async fn pod_failure(context: &Context, pod: &str) -> Option<Problem> {
 /// Why the kubelet is not running. `None` if it runs, or if that cannot be determined.
 pub async fn kubelet_failure(context: &Context) -> Option<Problem> {
     let state = service::active_state(kubelet::UNIT).await.ok()?;
-    if state == "active" {
-        return None;
-    }
+    let cause = match state.as_str() {
+        "active" => return None,
+        // systemd restarts a kubelet that exits, so the log of an inactive one holds no cause.
+        "inactive" => "its service is stopped".to_owned(),
+        _ => quote(&kubelet_lines().await),
+    };
     let problem = Problem::new("kubelet-unhealthy", "the kubelet is not running")
         .at(node(context))
-        .because(quote(&kubelet_lines().await));
+        .because(cause);
     Some(problem.next(format!("quorate logs {} kubelet", node(context))))
 }
 

@@ -1,4 +1,4 @@
-//! Reports the kubelet and the static pods that are not running, each with its last log lines.
+//! Reports the kubelet and the static pods that are not running, each with its cause.
 
 use crate::context::Context;
 use crate::findings::fatal;
@@ -10,29 +10,36 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(8);
 
 pub async fn find(context: &Context, kubelet: bool, etcd: bool) -> Vec<Finding> {
-    let of_pod = async |name: &str, pod: &str| {
+    let of_pod = async |name: &'static str, pod: &str| {
         let problem = crash_loop::pod_failure(context, pod)
             .await
             .filter(|_| etcd)?;
-        Some(fatal(name, problem))
+        Some((name, problem))
     };
     let all = async {
         if !kubelet {
             return Vec::new();
         }
-        let found = tokio::join!(
-            async {
-                Some(fatal(
-                    "Kubelet",
-                    crash_loop::kubelet_failure(context).await?,
-                ))
-            },
+        let kubelet = crash_loop::kubelet_failure(context).await;
+        let pods = tokio::join!(
             of_pod("EtcdContainer", crash_loop::ETCD),
             of_pod("ApiServer", crash_loop::API_SERVER),
             of_pod("ControllerManager", crash_loop::CONTROLLER_MANAGER),
             of_pod("Scheduler", crash_loop::SCHEDULER),
         );
-        <[_; 5]>::from(found).into_iter().flatten().collect()
+        let pods = <[_; 4]>::from(pods).into_iter().flatten();
+        let pods = Vec::from_iter(pods.map(|(name, problem)| match &kubelet {
+            Some(kubelet) => {
+                let cause = "the kubelet is not running, so nothing starts it again";
+                fatal(name, problem.because(cause).next(&kubelet.next))
+            }
+            None => fatal(name, problem),
+        }));
+        kubelet
+            .map(|it| fatal("Kubelet", it))
+            .into_iter()
+            .chain(pods)
+            .collect()
     };
     tokio::time::timeout(TIMEOUT, all).await.unwrap_or_default()
 }
