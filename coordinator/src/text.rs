@@ -4,6 +4,7 @@ pub mod causes;
 pub mod escape;
 pub mod json;
 pub mod kubeconfig;
+pub mod readiness;
 pub mod style;
 pub mod table;
 pub mod units;

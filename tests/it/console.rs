@@ -38,6 +38,7 @@ pub fn follows_a_cluster(fleet: &Fleet) -> Result<()> {
 
     viewer_is_refused(fleet, browser).context("as a viewer")?;
     support_bundle::without_the_api(fleet).context("the support bundle")?;
+    browser.shows(".drawing [href='/nodes/w1']", "unknown", SOON)?;
     browser.screenshot("cluster-down")?;
     fleet
         .coordinator

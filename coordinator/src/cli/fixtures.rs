@@ -101,6 +101,7 @@ pub fn status() -> StatusResponse {
         phase: phase.into(),
         version: "v1.33.13".into(),
         ready: phase == "ready",
+        ready_unknown: false,
         detail: detail.into(),
         last_seen_unix_ms: 0,
         cordoned: false,

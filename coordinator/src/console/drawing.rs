@@ -119,7 +119,7 @@ impl Row {
             (_, Some(it), _) if it.leader => ("etcd leader", true, true),
             (_, Some(_), _) => ("etcd voter", true, false),
         };
-        if !well && tile.state.tone == "good" {
+        if !well && matches!(tile.state.tone, "good" | "warn") {
             tile.state = State::new("bad", "degraded");
         }
         let also = if self == Row::ControlPlanes && node.roles.contains("worker") {

@@ -1,7 +1,7 @@
 //! How templates show states, problems, times and sizes.
 
 use crate::clock;
-use crate::text::{Tone, units};
+use crate::text::{Tone, readiness, units};
 use askama::Template;
 use askama::filters::HtmlSafe;
 use quorate_proto::v1::{
@@ -75,6 +75,7 @@ impl HasState for ClusterNodeStatus {
         match (self.connected, self.phase.as_str()) {
             (_, "failed") => State::new("bad", "failed"),
             (false, _) => State::new("bad", "not connected"),
+            (true, "ready") if self.ready_unknown => State::new("warn", "unknown"),
             (true, "ready") if !self.ready => State::new("bad", "not ready"),
             (true, "ready") if self.cordoned => State::new("warn", "cordoned"),
             (true, "ready" | "waiting" | "stopped") => self.phase.badge(),
@@ -182,7 +183,7 @@ pub fn roles(roles: &str, distribution: Distribution) -> String {
 }
 
 pub trait ClusterView {
-    fn ready(&self) -> usize;
+    fn readiness(&self) -> String;
     fn address(&self) -> String;
     fn is_kubernetes(&self) -> bool;
     /// Nothing can be said of a cluster that is stopped, or whose members are unknown.
@@ -191,11 +192,8 @@ pub trait ClusterView {
 }
 
 impl ClusterView for ClusterStatus {
-    fn ready(&self) -> usize {
-        self.nodes
-            .iter()
-            .filter(|it| it.connected && it.ready)
-            .count()
+    fn readiness(&self) -> String {
+        readiness::of(self)
     }
 
     fn address(&self) -> String {

@@ -90,6 +90,7 @@ fn agent(node: &ClusterNodeStatus, style: &Style) -> Cell {
 
 fn ready(node: &ClusterNodeStatus) -> &'static str {
     match (node.ready, node.connected) {
+        _ if node.ready_unknown => "unknown",
         (true, _) => "yes",
         (false, true) => "no",
         (false, false) => "unknown",

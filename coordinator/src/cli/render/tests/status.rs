@@ -17,6 +17,13 @@ fn silent_node_is_neither_ready_nor_healthy() {
 }
 
 #[test]
+fn a_node_is_not_called_ready_while_the_api_is_down() {
+    let mut status = fixtures::status();
+    status.clusters[0].nodes[0].ready_unknown = true;
+    assert_contains(&status.table(&STYLE), "  connected  unknown  ready ");
+}
+
+#[test]
 fn status() {
     assert_eq!(
         fixtures::status().table(&STYLE),

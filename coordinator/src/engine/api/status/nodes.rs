@@ -44,6 +44,9 @@ pub fn node_statuses(
                 let host = agent.report.as_ref()?.host.as_ref()?;
                 host.versions.get(component).cloned()
             });
+            let joined = progress.is_some_and(|p| p.phase == Phase::Ready);
+            let has_kubelet =
+                record.spec.is_kubeadm() && (node.config.member || node.config.worker);
             ClusterNodeStatus {
                 name: name.0.clone(),
                 roles: roles(&node.config),
@@ -54,9 +57,8 @@ pub fn node_statuses(
                     .map(|p| p.phase.as_str().to_owned())
                     .unwrap_or_default(),
                 version: version.unwrap_or_default(),
-                ready: object.map_or(progress.is_some_and(|p| p.phase == Phase::Ready), |o| {
-                    o.ready && !may_be_stale
-                }),
+                ready: object.map_or(joined, |o| o.ready && !may_be_stale),
+                ready_unknown: joined && has_kubelet && kube.is_empty(),
                 detail: match (progress, object) {
                     _ if state.is_some() => state.unwrap_or_default(),
                     (Some(p), _) if !p.detail.is_empty() => p.detail.clone(),

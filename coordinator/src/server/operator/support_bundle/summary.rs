@@ -1,7 +1,7 @@
 //! The first file of a support bundle, which lists the likely causes (pure).
 
 use crate::clock::rfc3339;
-use crate::text::{causes, one_line};
+use crate::text::{causes, one_line, readiness};
 use quorate_proto::v1::{CheckLine, NodeInfo, OperationInfo, Problem, StatusResponse};
 use std::collections::BTreeMap;
 
@@ -72,11 +72,10 @@ pub fn text(evidence: &Evidence, now_ms: i64) -> String {
         (evidence.not_asked > 0).then(|| format!("{}. Name them with --node.", evidence.not_asked));
     section("Nodes that were not asked", Vec::from_iter(not_asked));
     for cluster in &status.clusters {
-        let ready = cluster.nodes.iter().filter(|it| it.ready).count();
         let mut items = vec![format!(
-            "{}, {ready} of {} nodes ready",
+            "{}, nodes: {}",
             cluster.health,
-            cluster.nodes.len()
+            readiness::of(cluster)
         )];
         items.extend(
             cluster

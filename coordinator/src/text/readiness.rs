@@ -1,0 +1,15 @@
+//! Counts a cluster's ready nodes, for the console and the support bundle.
+
+use quorate_proto::v1::ClusterStatus;
+
+/// `3 of 4 ready`. Nodes whose readiness is unknown are counted apart.
+pub fn of(cluster: &ClusterStatus) -> String {
+    let joined = cluster.nodes.iter().filter(|it| it.connected && it.ready);
+    let (unknown, ready): (Vec<_>, Vec<_>) = joined.partition(|it| it.ready_unknown);
+    let all = cluster.nodes.len();
+    match (ready.len(), unknown.len()) {
+        (ready, 0) => format!("{ready} of {all} ready"),
+        (0, unknown) => format!("{unknown} of {all} unknown"),
+        (ready, unknown) => format!("{ready} of {all} ready, {unknown} unknown"),
+    }
+}
