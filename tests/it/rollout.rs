@@ -74,6 +74,9 @@ fn upgrade_under_load(fleet: &Fleet) -> Result<()> {
     let text = kubernetes::with_version(&fleet.applied()?, &folder)?;
     budget::deploy(n1, "w1", 1)?;
     let (settings, pods) = (own_settings(n1)?, budget::pods(n1)?);
+    // All hosts share one disk. If the release is still being written to it when they import their images, the kernel
+    // throttles every writer, and that stalls all etcd members at once.
+    nix::unistd::sync();
     let watch = budget::Watch::start(n1)?;
 
     without_failed_requests(fleet, || {
