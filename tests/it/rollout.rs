@@ -74,8 +74,7 @@ fn upgrade_under_load(fleet: &Fleet) -> Result<()> {
     let text = kubernetes::with_version(&fleet.applied()?, &folder)?;
     budget::deploy(n1, "w1", 1)?;
     let (settings, pods) = (own_settings(n1)?, budget::pods(n1)?);
-    // All hosts share one disk. If the release is still being written to it when they import their images, the kernel
-    // throttles every writer, and that stalls all etcd members at once.
+    // All etcd members share one disk, so finish the lab's own writes before the nodes import their images.
     nix::unistd::sync();
     let watch = budget::Watch::start(n1)?;
 
