@@ -26,6 +26,7 @@ mod kubernetes;
 mod lifecycle;
 mod load;
 mod many_machines;
+mod one_cluster;
 mod ordinary_machines;
 mod orphans;
 mod other_versions;
