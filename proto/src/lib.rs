@@ -5,6 +5,7 @@
 //! - [`action`]: properties of orders; [`codec`]: message encoding; [`kubeadm`]: rules for the user's kubeadm documents;
 //!   [`limits`]: protocol limits; [`cidr`]: IP networks; [`debian`]: package versions and relations; [`ports`]: the ports of each role;
 //!   [`problem`]: user-facing errors; [`redacted`]: `Debug` output without secrets; [`token`]: the join token.
+//! - [`releases`]: what quorate knows about the releases of Kubernetes, etcd and containerd.
 
 #[allow(clippy::all, clippy::unwrap_used)]
 pub mod v1 {
@@ -31,6 +32,7 @@ mod outcome;
 pub mod ports;
 pub mod problem;
 pub mod redacted;
+pub mod releases;
 pub mod token;
 
 /// The compiled descriptor of [`v1`], for tests that walk every method.

@@ -1,0 +1,210 @@
+//! What quorate knows about the releases of Kubernetes, etcd and containerd.
+//!
+//! Only facts that no program reports belong here. The images, flags and feature gates of a release are asked of its own kubeadm and
+//! kubelet. A release that is newer than the table has the rules of the last row.
+
+use std::fmt;
+
+/// Major, minor and patch.
+pub type Version = (u32, u32, u32);
+
+/// A minor release, such as 1.35.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Minor(pub u32, pub u32);
+
+/// Year, month and day.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Date(pub u16, pub u8, pub u8);
+
+struct Release {
+    minor: Minor,
+    support_ends: Date,
+    /// The minor release of kubeadm's etcd. It serves plans, which are made before any node has that kubeadm.
+    etcd: Minor,
+    /// The oldest patch release of each branch that containerd recommends, in ascending order. Later branches are recommended too.
+    containerd: &'static [Version],
+}
+
+#[rustfmt::skip]
+const KUBERNETES: [Release; 8] = [
+    Release { minor: Minor(1, 31), support_ends: Date(2025, 11, 11), etcd: Minor(3, 5), containerd: &[(1, 6, 34), (1, 7, 20), (2, 0, 0)] },
+    Release { minor: Minor(1, 32), support_ends: Date(2026, 2, 28), etcd: Minor(3, 5), containerd: &[(1, 6, 36), (1, 7, 24), (2, 0, 1)] },
+    Release { minor: Minor(1, 33), support_ends: Date(2026, 6, 28), etcd: Minor(3, 5), containerd: &[(1, 6, 36), (1, 7, 24), (2, 0, 4)] },
+    Release { minor: Minor(1, 34), support_ends: Date(2026, 10, 27), etcd: Minor(3, 6), containerd: &[(1, 6, 39), (1, 7, 28), (2, 0, 6), (2, 1, 3)] },
+    Release { minor: Minor(1, 35), support_ends: Date(2027, 2, 28), etcd: Minor(3, 6), containerd: &[(1, 7, 28), (2, 1, 5)] },
+    Release { minor: Minor(1, 36), support_ends: Date(2027, 6, 28), etcd: Minor(3, 6), containerd: &[(2, 2, 0)] },
+    Release { minor: Minor(1, 37), support_ends: Date(2027, 10, 28), etcd: Minor(3, 7), containerd: &[(2, 2, 0)] },
+    Release { minor: Minor(1, 38), support_ends: Date(2028, 2, 28), etcd: Minor(3, 7), containerd: &[(2, 2, 0)] },
+];
+
+/// What every member must run before the first one is upgraded to the next minor release of etcd.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EtcdUpgrade {
+    pub to: Minor,
+    /// From an older version, the upgrade can damage the cluster.
+    pub required: Version,
+    /// The version that etcd's upgrade guide names, and that quorate takes older members through.
+    pub through: Version,
+}
+
+#[rustfmt::skip]
+const ETCD: [EtcdUpgrade; 2] = [
+    // Before 3.5.26, removed members can reappear in 3.6.
+    EtcdUpgrade { to: Minor(3, 6), required: (3, 5, 26), through: (3, 5, 32) },
+    EtcdUpgrade { to: Minor(3, 7), required: (3, 6, 11), through: (3, 6, 11) },
+];
+
+/// The minor releases of Kubernetes in the table, oldest first.
+pub fn known_minors() -> impl DoubleEndedIterator<Item = Minor> {
+    KUBERNETES.iter().map(|it| it.minor)
+}
+
+/// The last day on which Kubernetes supports `minor`, if the table has it.
+pub fn support_ends(minor: Minor) -> Option<Date> {
+    let release = KUBERNETES.iter().find(|it| it.minor == minor);
+    release.map(|it| it.support_ends)
+}
+
+/// Whether the support of `minor` had ended by `today`. A release that is newer than the table counts as supported.
+pub fn support_has_ended(minor: Minor, today: Date) -> bool {
+    support_ends(minor).map_or(minor < KUBERNETES[0].minor, |last| last < today)
+}
+
+/// The minor release of etcd that kubeadm installs with `kubernetes`, if the table has it.
+pub fn default_etcd(kubernetes: Minor) -> Option<Minor> {
+    let release = KUBERNETES.iter().find(|it| it.minor == kubernetes);
+    release.map(|it| it.etcd)
+}
+
+/// The rule for an upgrade of etcd from the minor release before `to`.
+pub fn etcd_upgrade(to: Minor) -> Option<EtcdUpgrade> {
+    ETCD.into_iter().find(|it| it.to == to)
+}
+
+impl EtcdUpgrade {
+    /// The tag of the image of [`Self::through`], in the form that kubeadm uses.
+    pub fn tag(&self) -> String {
+        let (major, minor, patch) = self.through;
+        format!("{major}.{minor}.{patch}-0")
+    }
+}
+
+/// The oldest containerd that is recommended for `kubernetes` and newer than `installed`. `None` if `installed` is recommended.
+pub fn containerd_needed(kubernetes: Minor, installed: Version) -> Option<Version> {
+    let release = KUBERNETES.iter().rfind(|it| it.minor <= kubernetes)?;
+    let mut branches = release.containerd.iter().copied();
+    let oldest = branches.find(|it| Minor::of(*it) >= Minor::of(installed))?;
+    (installed < oldest).then_some(oldest)
+}
+
+/// Parses a version such as `v1.33.13`, `1.6.20~ds1` or `3.5.21-0`. A missing patch number is 0.
+pub fn parse_version(version: &str) -> Option<Version> {
+    let plain = version.trim().trim_start_matches('v');
+    let core = plain.split(['-', '+', '~']).next()?;
+    let mut parts = core.split('.').map(str::parse);
+    let major = parts.next()?.ok()?;
+    let minor = parts.next()?.ok()?;
+    let patch = parts.next().and_then(Result::ok).unwrap_or(0);
+    Some((major, minor, patch))
+}
+
+impl Minor {
+    pub const fn of(version: Version) -> Self {
+        Self(version.0, version.1)
+    }
+
+    /// The minor release of `1.35`, `v1.35.2` and the like.
+    pub fn parse(version: &str) -> Option<Self> {
+        parse_version(version).map(Self::of)
+    }
+
+    pub const fn next(self) -> Self {
+        Self(self.0, self.1.saturating_add(1))
+    }
+}
+
+impl fmt::Display for Minor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.0, self.1)
+    }
+}
+
+impl Date {
+    /// The day in UTC at a Unix time.
+    pub fn at(seconds: u64) -> Self {
+        let (mut year, mut month, mut days) = (1970, 1, seconds / 86_400);
+        loop {
+            let length = match month {
+                2 => 28 + u64::from(year % 4 == 0 && (year % 100 != 0 || year % 400 == 0)),
+                4 | 6 | 9 | 11 => 30,
+                _ => 31,
+            };
+            if days < length || year == u16::MAX {
+                return Self(year, month, days.min(30) as u8 + 1);
+            }
+            days -= length;
+            (year, month) = (year + u16::from(month / 12), month % 12 + 1);
+        }
+    }
+}
+
+impl fmt::Display for Date {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{:02}-{:02}", self.0, self.1, self.2)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_component_versions() {
+        assert_eq!(parse_version("v1.33.13\n"), Some((1, 33, 13)));
+        assert_eq!(parse_version("1.6.20~ds1"), Some((1, 6, 20)));
+        assert_eq!(parse_version("v2.1.0-rc.1"), Some((2, 1, 0)));
+        assert_eq!(parse_version("unknown"), None);
+        assert_eq!(Minor::parse("1.37"), Some(Minor(1, 37)));
+    }
+
+    #[test]
+    fn the_table_has_no_gap_and_a_rule_for_each_new_etcd() {
+        for (old, new) in KUBERNETES.iter().zip(&KUBERNETES[1..]) {
+            assert_eq!(old.minor.next(), new.minor);
+            assert!(old.support_ends < new.support_ends && new.containerd.is_sorted());
+            if old.etcd != new.etcd {
+                let rule = etcd_upgrade(new.etcd).expect("a rule");
+                assert_eq!(Minor::of(rule.through), old.etcd);
+                assert!(rule.required <= rule.through);
+            }
+        }
+    }
+
+    #[test]
+    fn support_includes_its_last_day() {
+        let midnight = 1_782_691_200;
+        assert_eq!(Date::at(midnight).to_string(), "2026-06-29");
+        assert_eq!(Date::at(1_835_395_200), Date(2028, 2, 29));
+        assert!(!support_has_ended(Minor(1, 33), Date::at(midnight - 1)));
+        assert!(support_has_ended(Minor(1, 33), Date::at(midnight)));
+        assert!(support_has_ended(Minor(1, 30), Date::at(midnight)));
+        assert!(!support_has_ended(Minor(1, 99), Date(2040, 1, 1)));
+    }
+
+    #[test]
+    fn containerd_is_compared_with_its_own_branch() {
+        for (kubernetes, installed, needed) in [
+            (33, (1, 6, 20), Some((1, 6, 36))),
+            (33, (1, 6, 38), None),
+            (34, (1, 7, 24), Some((1, 7, 28))),
+            (35, (1, 6, 39), Some((1, 7, 28))),
+            (35, (2, 0, 7), Some((2, 1, 5))),
+            (35, (2, 2, 1), None),
+            (36, (1, 7, 30), Some((2, 2, 0))),
+            (99, (2, 1, 9), Some((2, 2, 0))),
+            (99, (3, 0, 0), None),
+        ] {
+            assert_eq!(containerd_needed(Minor(1, kubernetes), installed), needed);
+        }
+    }
+}
