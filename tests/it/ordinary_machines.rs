@@ -92,7 +92,7 @@ nodes:
 kubernetes:
   addons: [cni.yaml]
   serviceSubnet: 10.96.0.0/12
-  containerd: {{systemdCgroup: false, restrictOomScoreAdj: true}}
+  containerd: {{restrictOomScoreAdj: true}}
   config: |
     {config}
 "

@@ -13,12 +13,11 @@ use std::time::Duration;
 const UNUSED_FRONTEND: &str =
     "  frontends:\n    - {name: web, port: 80, backendPort: 30080, to: workers}\n";
 
-/// The settings that a lab host needs because it is a container: it has cgroup v1, no kernel configuration, and no
-/// right to lower OOM scores.
+/// The settings that a lab host needs because it is a container: it sees the machine's swap and disk, and may not change the limits of
+/// connection tracking.
 const LAB_CONFIG: &str = r"
     apiVersion: kubelet.config.k8s.io/v1beta1
     kind: KubeletConfiguration
-    cgroupDriver: cgroupfs
     serverTLSBootstrap: true
     failSwapOn: false
     evictionHard: {nodefs.available: 1%, imagefs.available: 1%, memory.available: 50Mi}
@@ -52,7 +51,7 @@ pub fn lab_settings() -> String {
     format!(
         "ignorePreflightErrors: [SystemVerification, KernelModules, EtcdDiskLatency, UniqueMac]
 kubernetes:
-  containerd: {{systemdCgroup: false, restrictOomScoreAdj: true}}
+  containerd: {{restrictOomScoreAdj: true}}
   config: |{LAB_CONFIG}"
     )
 }
