@@ -4,6 +4,7 @@
 //! no container registry. Like upstream's, the images of the control plane have no shell.
 
 mod conda;
+pub mod etcd;
 pub mod image;
 
 use crate::lab::apt::{self, Debian};
@@ -20,13 +21,13 @@ pub const VERSION: &str = "1.33.4";
 pub const PREVIOUS: &str = "1.32.3";
 /// An earlier patch release of [`PREVIOUS`].
 pub const PREVIOUS_PATCH: &str = "1.32.2";
+/// The minor version after [`VERSION`]. No package has a later one.
+pub const NEWEST: &str = "1.34.3";
 /// The oldest minor version that quorate supports.
 pub const OLDEST: &str = "1.31.4";
 const GIVEN: &str = "QUORATE_KUBERNETES";
 const GIVEN_NEXT: &str = "QUORATE_KUBERNETES_NEXT";
 const COREDNS: &str = "coredns=1.8.4";
-/// Debian keeps only the newest patch release of a package, so the pin is on the minor version.
-const ETCD: [&str; 2] = ["etcd-server=3.5.*", "etcd-client=3.5.*"];
 /// What a node needs from Debian.
 pub const NODE_PACKAGES: [&str; 6] = [
     "containerd",
@@ -36,13 +37,13 @@ pub const NODE_PACKAGES: [&str; 6] = [
     "iptables",
     "socat",
 ];
-const POD_NETWORK: &str = include_str!("kit/cni.yaml");
+pub const POD_NETWORK: &str = include_str!("kit/cni.yaml");
 const PAUSE: &str = include_str!("kit/pause.c");
 /// CoreDNS 1.8 does not know the `disable` lines of kubeadm's Corefile, so it is started without them.
 const START_COREDNS: &str =
     r#"grep -v ' disable ' "$2" >/dev/shm/Corefile; exec coredns -conf /dev/shm/Corefile"#;
 /// Raise this when the code below packs something else, so that cached folders are made again.
-const REVISION: &str = "1";
+const REVISION: &str = "2";
 
 /// An image with a shell, `httpd`, `wget` and `nslookup`, for the pod network and for test workloads.
 pub const BUSYBOX: &str = "lab.example/busybox:1";
@@ -95,7 +96,7 @@ pub fn release(version: &str) -> Result<PathBuf> {
         ["server", "node", "client"].map(|it| format!("kubernetes-{it}={version}"));
     let programs = [server.as_str(), node.as_str(), client.as_str(), COREDNS];
     let texts = [REVISION, POD_NETWORK, PAUSE, START_COREDNS];
-    let key = [&texts[..], &programs, &ETCD, &NODE_PACKAGES].concat();
+    let key = [&texts[..], &programs, &NODE_PACKAGES].concat();
     cache::folder("kubernetes", &key, |out| pack(out, &programs))
 }
 
@@ -190,10 +191,8 @@ fn pack_images(out: &Path, conda: &Path, work: &Path) -> Result<()> {
         &start,
     )?;
 
-    let etcd = work.join("etcd-packages");
-    unpack(&apt::alone(&[Debian::Trixie, Debian::Forky], &ETCD)?, &etcd)?;
-    let tools = ["etcd", "etcdctl", "etcdutl"].map(|it| etcd.join("usr/bin").join(it));
-    pack("etcd", &[&libc], &tools, &["etcd"])?;
+    let etcd = etcd::image(&image_name(out, "etcd")?)?;
+    fs::hard_link(etcd.join(etcd::ARCHIVE), out.join("images/etcd.tar"))?;
 
     let pause = work.join("pause-program/pause");
     fs::create_dir(work.join("pause-program"))?;
