@@ -60,6 +60,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .message_attribute(".", "#[serde(default)]")
         .skip_debug([
             "quorate.v1.JoinMaterial",
+            "quorate.v1.Withheld",
+            "quorate.v1.AptSource",
             "quorate.v1.Delivery",
             "quorate.v1.OrderDone",
             "quorate.v1.EnrollRequest",

@@ -8,6 +8,7 @@ pub mod cri;
 pub mod host_config;
 pub mod images;
 pub mod leases;
+pub mod logins;
 pub mod sandboxes;
 mod toml_tables;
 
@@ -23,6 +24,8 @@ pub const CONTROL_PLANE: [&str; 4] = [
 ];
 
 pub const CONFIG: &str = "/etc/containerd/config.toml";
+/// Exists from before the configuration is replaced until containerd runs with it, so that an interrupted run is detected.
+pub const DRAFT: &str = "/etc/containerd/config.toml.quorate-draft";
 pub const UNIT: &str = "containerd.service";
 
 pub fn ctr(arguments: &[&str]) -> Tool<'static> {

@@ -17,20 +17,20 @@ pub mod power;
 pub mod preflight;
 pub mod probe;
 mod reboot;
+mod reset;
 pub mod snapshot;
 pub mod storage;
 #[cfg(test)]
 mod testing;
 mod update;
 
-use crate::context::{Context, Distro, Done, Outcome, malformed};
+use crate::context::{Context, Distro, Done, malformed};
 use crate::haproxy::Instance;
 use crate::host::key_pair;
-use crate::state::{markers, rollback};
 use certificates::{renewal, serving, sign_client};
 use kubeadm::{adoption, control_plane, endpoint, nodes};
+use quorate_proto::v1::Problem;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{Problem, Reset};
 
 /// Executes the order. It is safe to repeat an order, however far the first attempt got.
 pub async fn execute(context: &Context) -> Done {
@@ -64,7 +64,7 @@ pub async fn execute(context: &Context) -> Done {
         Action::SetServingNames(order) => serving::run(context, order).await,
         Action::ProbeEndpoint(order) => probe::run(context, order).await,
         Action::RenewCertificates(order) => renewal::run(context, order).await,
-        Action::Reset(order) => reset(context, order).await,
+        Action::Reset(order) => reset::run(context, order).await,
         Action::TakeSnapshot(order) => snapshot::run(context, order).await,
         Action::SendSnapshot(order) => snapshot::send::run(context, order).await,
         Action::StopNode(order) => power::stop(context, order).await,
@@ -130,38 +130,6 @@ pub async fn execute(context: &Context) -> Done {
     }
 }
 
-/// Resets the node's roles. The load balancer goes first, so that it stops sending clients to this node.
-async fn reset(context: &Context, order: &Reset) -> Done {
-    if order.load_balancer {
-        load_balancer::remove::run(context).await?;
-    }
-    let node = context.node()?;
-    if node.load_balancer && !(node.member || node.worker) {
-        return Ok(Outcome::done());
-    }
-    // The cluster ID is written before anything else and removed last. Check it, because the coordinator's view of this machine may be
-    // stale or missing.
-    let present = markers::load(&context.paths)?.cluster_id;
-    // The proxy and the files are set up before the node joins. They go first, because nothing retries a reset once the cluster ID is gone.
-    if present.is_empty() || present == context.cluster()?.id {
-        load_balancer::local_proxy::remove(context).await?;
-        update::node_files::remove_all(context)?;
-        rollback::discard_all(&context.paths)?;
-    }
-    if present.is_empty() || present != context.cluster()?.id {
-        let owner = match present.as_str() {
-            "" => "no cluster that quorate manages".to_owned(),
-            id => format!("cluster {id}"),
-        };
-        context.say(format!("this node belongs to {owner}: nothing to reset"));
-        return Ok(Outcome::done());
-    }
-    match context.distro()? {
-        Distro::Kubeadm => kubeadm::reset::run(context, order).await,
-        Distro::Etcd => etcd::reset::run(context, order).await,
-    }
-}
-
 /// Finishes installing certificate and key pairs that a kill interrupted. An order that runs inside the daemon may lack write access. In
 /// that case the unit that the daemon started for it, or the next order that runs in a unit, finishes them.
 fn complete_pairs(context: &Context, action: &Action) -> Result<(), Problem> {
@@ -193,41 +161,10 @@ fn misdirected(action: &Action) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::etcd::standalone;
-    use crate::host::files;
     use crate::paths::Paths;
     use crate::testing::context::{FakeArtifacts, context_under};
-    use crate::testing::temp_root::temp_paths;
-    use quorate_proto::v1::{ClusterConfig, Distribution, NodeConfig, Order};
+    use quorate_proto::v1::Distribution;
     use std::sync::Arc;
-
-    #[tokio::test]
-    async fn reset_ignores_a_node_outside_the_cluster() {
-        for (owner, expected) in [("newer", "cluster newer"), ("", "no cluster")] {
-            let (_root, paths) = temp_paths();
-            markers::update(&paths, |markers| markers.cluster_id = owner.into()).unwrap();
-            let kept = standalone::environment_file(&paths);
-            files::write_atomic(&kept, b"# somebody's\n", 0o644).unwrap();
-            let (mut context, said) = context_under(paths.clone(), FakeArtifacts::of(&[]));
-            context.order = Arc::new(Order {
-                cluster: Some(ClusterConfig {
-                    id: "older".into(),
-                    distribution: Distribution::Etcd as i32,
-                    ..ClusterConfig::default()
-                }),
-                node: Some(NodeConfig {
-                    member: true,
-                    ..NodeConfig::default()
-                }),
-                action: Some(Action::Reset(Reset::default())),
-                ..Order::default()
-            });
-            assert!(execute(&context).await.is_ok());
-            assert!(said.lines()[0].contains(expected), "{:?}", said.lines());
-            assert!(kept.exists());
-            assert_eq!(markers::load(&paths).unwrap().cluster_id, owner);
-        }
-    }
 
     #[tokio::test]
     async fn a_standalone_etcd_cluster_refuses_kubernetes_orders() {

@@ -5,6 +5,7 @@
 
 pub mod admission;
 mod cancel;
+mod censor;
 pub mod executor;
 pub mod file_watch;
 pub mod in_process;

@@ -18,6 +18,7 @@ pub mod files;
 pub mod images;
 pub mod import;
 mod kubeadm;
+pub mod kubelet_names;
 pub mod orphans;
 pub mod probes;
 pub mod reach;

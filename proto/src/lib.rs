@@ -4,7 +4,8 @@
 //! - [`etcd`]: the part of etcd's API that quorate calls.
 //! - [`action`]: properties of orders; [`codec`]: message encoding; [`kubeadm`]: rules for the user's kubeadm documents;
 //!   [`limits`]: protocol limits; [`cidr`]: IP networks; [`debian`]: package versions and relations; [`ports`]: the ports of each role;
-//!   [`problem`]: user-facing errors; [`redacted`]: `Debug` output without secrets; [`token`]: the join token.
+//!   [`problem`]: user-facing errors; [`redacted`]: `Debug` output without secrets; [`token`]: the join token;
+//!   [`withheld`]: the parts of an order that are sent beside it.
 //! - [`releases`]: what quorate knows about the releases of Kubernetes, etcd and containerd.
 
 #[allow(clippy::all, clippy::unwrap_used)]
@@ -34,6 +35,7 @@ pub mod problem;
 pub mod redacted;
 pub mod releases;
 pub mod token;
+pub mod withheld;
 
 /// The compiled descriptor of [`v1`], for tests that walk every method.
 pub const DESCRIPTOR: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptor.bin"));

@@ -2,8 +2,9 @@
 
 use crate::v1::snapshot_part::Part;
 use crate::v1::{
-    Chart, CreateTokenResponse, Delivery, EnrollRequest, ExportClusterResponse, FileChunk,
-    JoinMaterial, OpenConsoleResponse, OrderDone, Proxy, Registry, SnapshotPart,
+    AptSource, Chart, CreateTokenResponse, Delivery, EnrollRequest, ExportClusterResponse,
+    FileChunk, JoinMaterial, OpenConsoleResponse, OrderDone, Proxy, Registry, SnapshotPart,
+    Withheld,
 };
 use std::fmt;
 
@@ -18,11 +19,13 @@ macro_rules! redacted {
 }
 
 redacted!(
+    AptSource,
     Chart,
     ExportClusterResponse,
     OpenConsoleResponse,
     Proxy,
-    Registry
+    Registry,
+    Withheld
 );
 
 impl fmt::Debug for JoinMaterial {

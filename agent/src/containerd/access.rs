@@ -1,15 +1,14 @@
 //! Turns the cluster file's proxy and registries into containerd's files and settings.
 
-use super::config::{Generation, HostConfig, without_passwords};
+use super::config::{Generation, HostConfig};
 use super::config_versions::{CRI_V1, IMAGES_V2};
 use super::toml_tables::set;
-use super::{CONFIG, host_config};
 use crate::host::files;
 use crate::paths::Paths;
 use quorate_proto::v1::{NetworkAccess, Problem, Proxy, Registry};
 use std::collections::BTreeMap;
-use std::path::PathBuf;
-use toml_edit::{DocumentMut, Table, Value};
+use std::path::{Path, PathBuf};
+use toml_edit::{Array, DocumentMut, Table, Value};
 
 /// It has a directory for each registry, and comes before the host's own.
 const REGISTRIES: &str = "/etc/containerd/quorate-certs.d";
@@ -20,6 +19,10 @@ const ENVIRONMENT: &str = "/etc/containerd/quorate-proxy.env";
 
 /// Marks the files in [`REGISTRIES`] that may be replaced or deleted. PEM allows text before a certificate.
 const HEADER: &str = "# Written by quorate.\n";
+const HOSTS: &str = "hosts.toml";
+const CA: &str = "ca.crt";
+/// Has the cluster file's CA if [`CA`] is the administrator's. Without a hosts.toml, containerd trusts every `.crt` file of the directory.
+const SECOND_CA: &str = "quorate-ca.crt";
 
 /// apt reads the names in lower case, and containerd prefers them in upper case.
 pub fn proxy_variables(proxy: &Proxy) -> Vec<(String, String)> {
@@ -58,20 +61,41 @@ pub fn files(paths: &Paths, access: &NetworkAccess) -> BTreeMap<PathBuf, String>
         .filter(|(host, _)| !host.contains('/') && !host.starts_with('.'))
     {
         let folder = paths.at(REGISTRIES).join(host);
-        files.extend((!registry.ca_pem.is_empty()).then(|| {
-            (
-                folder.join("ca.crt"),
-                format!("{HEADER}{}", registry.ca_pem),
-            )
-        }));
-        files.extend((!registry.mirrors.is_empty()).then(|| {
-            (
-                folder.join("hosts.toml"),
-                hosts_toml(access, host, registry),
-            )
-        }));
+        if !registry.ca_pem.is_empty() {
+            let name = if is_foreign(&folder.join(CA)) {
+                SECOND_CA
+            } else {
+                CA
+            };
+            files.insert(folder.join(name), format!("{HEADER}{}", registry.ca_pem));
+        }
+        if !registry.mirrors.is_empty() {
+            files.insert(
+                folder.join(HOSTS),
+                hosts_toml(paths, access, host, registry),
+            );
+        }
     }
+    files.retain(|file, _| !file.starts_with(paths.at(REGISTRIES)) || !is_foreign(file));
     files
+}
+
+/// The administrator's files that take the place of the cluster file's mirrors.
+pub fn overriding_files(paths: &Paths, access: &NetworkAccess) -> Vec<PathBuf> {
+    let mirrored = access
+        .registries
+        .iter()
+        .filter(|it| !it.1.mirrors.is_empty());
+    let files = mirrored.map(|(host, _)| paths.at(REGISTRIES).join(host).join(HOSTS));
+    files.filter(|it| is_foreign(it)).collect()
+}
+
+fn is_ours(file: &Path) -> bool {
+    !file.is_symlink() && std::fs::read(file).is_ok_and(|it| it.starts_with(HEADER.as_bytes()))
+}
+
+fn is_foreign(file: &Path) -> bool {
+    file.symlink_metadata().is_ok() && !is_ours(file)
 }
 
 /// The files that earlier settings have left.
@@ -80,9 +104,9 @@ pub fn existing_files(paths: &Paths) -> Vec<PathBuf> {
         .into_iter()
         .flatten()
         .flatten();
-    let files = folders.flat_map(|it| ["ca.crt", "hosts.toml"].map(|name| it.path().join(name)));
+    let files = folders.flat_map(|it| [CA, SECOND_CA, HOSTS].map(|name| it.path().join(name)));
     files
-        .filter(|it| std::fs::read_to_string(it).is_ok_and(|it| it.starts_with(HEADER)))
+        .filter(|it| is_ours(it))
         .chain([DROP_IN, ENVIRONMENT].map(|it| paths.at(it)))
         .filter(|it| it.exists())
         .collect()
@@ -92,28 +116,24 @@ pub fn has_proxy(paths: &Paths) -> bool {
     paths.at(DROP_IN).exists()
 }
 
-/// Removes the cluster's passwords from a node that leaves it. containerd forgets them when it next starts. If there are any, `before` runs
-/// first.
-pub fn remove_passwords(
-    paths: &Paths,
-    before: impl FnOnce() -> Result<(), Problem>,
-) -> Result<(), Problem> {
-    let config = paths.at(CONFIG);
-    let current = files::read_optional(&config)?.unwrap_or_default();
-    let stripped = without_passwords(&current, &host_config::load(paths).unwrap_or_default());
-    if stripped.is_some() || paths.at(ENVIRONMENT).exists() {
-        before()?;
+/// Removes one of the [`existing_files`].
+pub fn remove(file: &Path) -> Result<(), Problem> {
+    files::remove(file)?;
+    // An empty directory would hide the host's own for that registry.
+    file.parent().into_iter().for_each(files::remove_if_empty);
+    Ok(())
+}
+
+/// The name under which containerd looks for a registry's login.
+pub fn server(registry: &str) -> &str {
+    match registry {
+        "docker.io" => "registry-1.docker.io",
+        other => other,
     }
-    for file in [DROP_IN, ENVIRONMENT] {
-        files::remove(&paths.at(file))?;
-    }
-    stripped.map_or(Ok(()), |it| {
-        files::write_like(&config, &config, it.as_bytes())
-    })
 }
 
 /// Only the proxy's URL can hold a password.
-pub fn mode(file: &std::path::Path) -> u32 {
+pub fn mode(file: &Path) -> u32 {
     if file.ends_with("quorate-proxy.env") {
         0o600
     } else {
@@ -121,17 +141,19 @@ pub fn mode(file: &std::path::Path) -> u32 {
     }
 }
 
-fn hosts_toml(access: &NetworkAccess, host: &str, registry: &Registry) -> String {
-    let ca = |host: &str| match access
-        .registries
-        .get(host)
-        .is_some_and(|it| !it.ca_pem.is_empty())
-    {
-        true => format!(
-            "ca = {}\n",
-            Value::from(format!("{REGISTRIES}/{host}/ca.crt"))
-        ),
-        false => String::new(),
+fn hosts_toml(paths: &Paths, access: &NetworkAccess, host: &str, registry: &Registry) -> String {
+    let ca = |host: &str| {
+        let is_given = access
+            .registries
+            .get(host)
+            .is_some_and(|it| !it.ca_pem.is_empty());
+        let path = |name: &str| format!("{REGISTRIES}/{host}/{name}");
+        let value = match (is_foreign(&paths.at(&path(CA))), is_given) {
+            (true, true) => Value::from(Array::from_iter([CA, SECOND_CA].map(path))),
+            (true, false) | (false, true) => Value::from(path(CA)),
+            (false, false) => return String::new(),
+        };
+        format!("ca = {value}\n")
     };
     // containerd 1.6 fails on a file that has no line before its first table.
     let mut text = format!("{HEADER}{}", ca(host));
@@ -185,11 +207,7 @@ pub fn drop_in(
         .iter()
         .filter(|(_, it)| !it.username.is_empty())
     {
-        let server = if name == "docker.io" {
-            "registry-1.docker.io"
-        } else {
-            name
-        };
+        let server = server(name);
         for (key, value) in [
             ("username", &registry.username),
             ("password", &registry.password),
@@ -254,12 +272,31 @@ mod tests {
     }
 
     #[test]
-    fn a_users_file_is_not_among_the_existing_ones() {
+    fn the_administrators_files_are_neither_replaced_nor_removed() {
         let (_folder, paths) = crate::testing::temp_root::temp_paths();
-        let folder = paths.at(REGISTRIES).join("m:5000");
-        std::fs::create_dir_all(&folder).unwrap();
-        std::fs::write(folder.join("ca.crt"), "PEM").unwrap();
-        std::fs::write(folder.join("hosts.toml"), HEADER).unwrap();
-        assert_eq!(existing_files(&paths), [folder.join("hosts.toml")]);
+        let [one, other] = ["one", "other"].map(|it| paths.at(REGISTRIES).join(it));
+        files::write_atomic(&one.join(CA), b"\x30\x82 not text", 0o644).unwrap();
+        files::write_atomic(&other.join(CA), HEADER.as_bytes(), 0o644).unwrap();
+        std::os::unix::fs::symlink("/nowhere", other.join(HOSTS)).unwrap();
+        let registry = Registry {
+            mirrors: vec!["https://m".into()],
+            ca_pem: "PEM".into(),
+            ..Registry::default()
+        };
+        let access = NetworkAccess {
+            proxy: None,
+            registries: ["one", "other"]
+                .map(|it| (it.to_owned(), registry.clone()))
+                .into(),
+        };
+        let wanted = files(&paths, &access);
+        assert_eq!(
+            Vec::from_iter(wanted.keys().cloned()),
+            [one.join(HOSTS), one.join(SECOND_CA), other.join(CA)]
+        );
+        let hosts: DocumentMut = wanted[&one.join(HOSTS)].parse().unwrap();
+        assert_eq!(hosts["ca"].as_array().map(Array::len), Some(2));
+        assert_eq!(existing_files(&paths), [other.join(CA)]);
+        assert_eq!(overriding_files(&paths, &access), [other.join(HOSTS)]);
     }
 }

@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use toml_edit::{Array, DocumentMut, Item, Table};
 
-const HEADER_PREFIX: &str = "# Written by quorate";
+pub const HEADER_PREFIX: &str = "# Written by quorate";
 /// Followed by the digest of the rest of the file.
 const HEADER: &str = "# Written by quorate from the newest config.toml.quorate-backup and the cluster file. Content: ";
 pub const CNI_ADDONS_DIR: &str = "/opt/cni/bin";

@@ -10,7 +10,7 @@ mod tests;
 
 pub use journal::{Unit, read as journal};
 pub use pods::{Attempt, Container, read as container};
-pub use redact::redact;
+pub use redact::{redact, redact_flag, redact_value};
 
 use std::collections::VecDeque;
 

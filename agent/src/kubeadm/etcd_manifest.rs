@@ -134,8 +134,8 @@ pub fn image(manifest: &str) -> Result<String, Problem> {
 }
 
 pub fn parse(manifest: &str) -> Result<Value, Problem> {
-    let pod: Value =
-        serde_saphyr::from_str(manifest).map_err(|error| malformed(&error.to_string()))?;
+    let pod: Value = serde_saphyr::from_str(manifest)
+        .map_err(|error| malformed(&crate::json::yaml_error(&error)))?;
     match pod["kind"] == "Pod" {
         true => Ok(pod),
         false => Err(malformed("it is not a Pod")),

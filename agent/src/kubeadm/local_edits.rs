@@ -4,7 +4,7 @@
 //! volumes and other lists of named items are compared by name.
 
 use super::etcd_manifest::to_yaml;
-use crate::host::logs::redact;
+use crate::host::logs::redact_value;
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 
@@ -47,6 +47,11 @@ pub fn find(name: &str, baseline: &str, current: &str) -> Result<Vec<String>, Pr
     Ok(edits)
 }
 
+/// The file with this name without its secrets. It fails if the file cannot be parsed, because they cannot be recognized then.
+pub fn redacted(name: &str, text: &str) -> Result<String, Problem> {
+    render(name, &redact_value(&[], &parse(name, text)?))
+}
+
 pub fn merge(name: &str, baseline: &str, current: &str, next: &str) -> Result<Merged, Problem> {
     let (baseline, current) = (unmanaged(name, baseline)?, unmanaged(name, current)?);
     let (generated, mut conflicts) = (parse(name, next)?, Vec::new());
@@ -87,7 +92,7 @@ fn differences(path: &[&str], old: Option<&Value>, new: Option<&Value>, lines: &
         return;
     }
     let [Some(before), Some(after)] = [old, new].map(|it| entries(path, it?)) else {
-        return lines.push(redact(&describe(path, old, new)));
+        return lines.push(describe(path, old, new));
     };
     for key in keys(&after, &before) {
         differences(
@@ -105,6 +110,7 @@ fn describe(path: &[&str], old: Option<&Value>, new: Option<&Value>) -> String {
         whole => whole,
     };
     let shown = |value: &Value| {
+        let value = redact_value(path, value);
         let text = value
             .as_str()
             .map_or_else(|| value.to_string(), str::to_owned);
@@ -115,9 +121,10 @@ fn describe(path: &[&str], old: Option<&Value>, new: Option<&Value>) -> String {
     };
     let name = field.join(".");
     match (field, old.map(shown), new.map(shown)) {
-        (["command", _], Some(old), Some(new)) => format!("replaces {old} with {new}"),
-        (["command", _], Some(old), None) => format!("removes {old}"),
-        (["command", _], None, Some(new)) => format!("adds {new}"),
+        // The key of an argument is its text, so the path is not shown.
+        ([.., "command" | "args", _], Some(old), Some(new)) => format!("replaces {old} with {new}"),
+        ([.., "command" | "args", _], Some(old), None) => format!("removes {old}"),
+        ([.., "command" | "args", _], None, Some(new)) => format!("adds {new}"),
         (_, _, None) => format!("removes {name}"),
         // Variables often hold passwords.
         (["env" | "variables", ..], _, Some(_)) => format!("sets {name}"),

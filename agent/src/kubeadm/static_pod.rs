@@ -119,7 +119,8 @@ fn checksum(kubeconfig: &[u8]) -> String {
 
 /// The manifest with the annotation set, or `None` if it is already set.
 fn annotated(manifest: &str, checksum: &str) -> Result<Option<String>, String> {
-    let mut pod: Value = serde_saphyr::from_str(manifest).map_err(|error| error.to_string())?;
+    let mut pod: Value =
+        serde_saphyr::from_str(manifest).map_err(|error| crate::json::yaml_error(&error))?;
     if pod["kind"] != "Pod" || !pod["metadata"].is_object() {
         return Err("it is not a Pod".to_owned());
     }

@@ -20,7 +20,10 @@ impl Documents {
             let parsed: Vec<Value> = serde_saphyr::from_multiple(text).map_err(|error| {
                 Problem::new(
                     "kubeadm-documents",
-                    format!("cannot parse a kubeadm document: {error}"),
+                    format!(
+                        "cannot parse a kubeadm document: {}",
+                        crate::json::yaml_error(&error)
+                    ),
                 )
                 .at("cluster file, kubernetes.configFiles")
                 .next("correct the document, then apply the cluster file again")

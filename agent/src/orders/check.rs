@@ -8,6 +8,7 @@ mod kube;
 mod load_balancer;
 mod services;
 
+use super::kubeadm::approve_csrs;
 use crate::context::{Context, Done, Outcome};
 use crate::findings::{ignore, ok, warning};
 use crate::haproxy::Instance;
@@ -26,6 +27,9 @@ pub async fn run(context: &Context, action: &Check) -> Done {
     let markers = markers::load(&context.paths)?;
     let documents = Documents::of(&cluster)?;
     let mut findings = check_all(context, action, &cluster, &node, &markers, &documents).await;
+    if let Some(order) = &action.serving {
+        findings.extend(approve_csrs::check(context, order).await);
+    }
     // `all` applies only to preflight. A health check must be ignored by name, so that an unhealthy cluster is still reported.
     let named = |check: &&String| !check.eq_ignore_ascii_case("all");
     let ignored: Vec<String> = cluster

@@ -7,9 +7,8 @@ use crate::host::tool::Tool;
 use crate::keepalived;
 use crate::kube::kubectl::kubectl;
 use crate::kube::local_api_server::is_control_plane;
-use crate::kubeadm::etcd_manifest::to_yaml;
+use crate::kubeadm::local_edits;
 use crate::paths::Paths;
-use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -45,23 +44,25 @@ const KUBECTL: [(&str, &str); 3] = [
 
 /// containerd's configuration is not among them, because it can hold the passwords of registries in any form.
 #[rustfmt::skip]
-const FILES: [(&str, &str); 9] = [
+const FILES: [(&str, &str); 7] = [
     ("system/memory.txt", "/proc/meminfo"),
     ("system/load.txt", "/proc/loadavg"),
     ("network/resolv.conf", "/etc/resolv.conf"),
     ("network/hosts", "/etc/hosts"),
-    ("config/kubelet.yaml", "/var/lib/kubelet/config.yaml"),
-    ("config/kubeadm-flags.env", "/var/lib/kubelet/kubeadm-flags.env"),
     ("config/haproxy.cfg", Instance::Balancer.config_file()),
     ("config/local-proxy.cfg", Instance::LocalProxy.config_file()),
     ("config/keepalived.conf", keepalived::CONFIG_FILE),
 ];
 
-const MANIFESTS: [&str; 4] = [
-    "etcd",
-    "kube-apiserver",
-    "kube-controller-manager",
-    "kube-scheduler",
+/// These are redacted by their structure.
+#[rustfmt::skip]
+const DOCUMENTS: [(&str, &str); 6] = [
+    ("config/kubelet.yaml", "/var/lib/kubelet/config.yaml"),
+    ("config/kubeadm-flags.env", "/var/lib/kubelet/kubeadm-flags.env"),
+    ("manifests/etcd.yaml", "/etc/kubernetes/manifests/etcd.yaml"),
+    ("manifests/kube-apiserver.yaml", "/etc/kubernetes/manifests/kube-apiserver.yaml"),
+    ("manifests/kube-controller-manager.yaml", "/etc/kubernetes/manifests/kube-controller-manager.yaml"),
+    ("manifests/kube-scheduler.yaml", "/etc/kubernetes/manifests/kube-scheduler.yaml"),
 ];
 
 pub async fn run(paths: &Paths) -> Outcome {
@@ -98,38 +99,19 @@ async fn output(name: &str, tool: Tool<'_>) -> (String, String) {
 
 fn files(paths: &Paths) -> BTreeMap<String, String> {
     let read = |path: &str| std::fs::read_to_string(paths.at(path)).ok();
-    let manifests = MANIFESTS.iter().filter_map(|name| {
-        let text = read(&format!("/etc/kubernetes/manifests/{name}.yaml"))?;
-        Some((format!("manifests/{name}.yaml"), manifest(&text)))
-    });
+    let documents = DOCUMENTS
+        .iter()
+        .filter_map(|(name, path)| Some(((*name).to_owned(), document(name, &read(path)?))));
     let others = FILES
         .iter()
         .filter_map(|(name, path)| Some(((*name).to_owned(), without_logins(&read(path)?))));
-    manifests.chain(others).collect()
+    documents.chain(others).collect()
 }
 
-/// The name of an environment variable or a header does not tell whether its value is a secret.
-fn manifest(text: &str) -> String {
-    fn mask(value: &mut Value) {
-        match value {
-            Value::Object(fields) => {
-                if let Some(it) = fields.get_mut("value") {
-                    *it = "[redacted]".into();
-                }
-                fields.values_mut().for_each(mask);
-            }
-            Value::Array(items) => items.iter_mut().for_each(mask),
-            Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
-        }
-    }
-    let masked = serde_saphyr::from_str::<Value>(text)
-        .ok()
-        .filter(Value::is_object)
-        .and_then(|mut pod| {
-            mask(&mut pod);
-            to_yaml(&pod).ok()
-        });
-    masked.unwrap_or_else(|| "# The file is not a valid manifest. It is left out, because its secrets cannot be recognized.\n".to_owned())
+fn document(name: &str, text: &str) -> String {
+    let left_out =
+        "# The file is not valid YAML. It is left out, because its secrets cannot be recognized.\n";
+    local_edits::redacted(name, text).unwrap_or_else(|_| left_out.to_owned())
 }
 
 /// HAProxy and keepalived separate a password from its keyword by a space, which `redact` takes for prose.
@@ -158,13 +140,13 @@ mod tests {
 
     #[test]
     fn values_and_logins_are_masked() {
-        let pod = "spec: {containers: [{command: [etcd], env: [{name: DSN, value: hunter2}]}]}";
-        let masked = manifest(pod);
+        let pod = "spec: {containers: [{name: etcd, command: [etcd], env: [{name: DSN, value: hunter2}]}]}";
+        let masked = document("etcd.yaml", pod);
         assert!(
             masked.contains("DSN") && masked.contains("etcd") && !masked.contains("hunter2"),
             "{masked}"
         );
-        assert!(!manifest("env: [{value: hunter2").contains("hunter2"));
+        assert!(!document("etcd.yaml", "env: [{value: hunter2").contains("hunter2"));
         assert_eq!(
             without_logins("  bind :80\n  stats auth admin:hunter2\n"),
             "  bind :80\n[redacted]\n"

@@ -22,7 +22,7 @@ use packages::installed::Installed;
 use packages::origin::Available;
 use packages::required;
 use quorate_proto::v1::{
-    ArtifactRef, ClusterConfig, ContainerdConfig, Distribution, Install, Problem,
+    ArtifactRef, ClusterConfig, ContainerdConfig, Distribution, Install, NetworkAccess, Problem,
 };
 use runtime::sandbox_image;
 
@@ -117,6 +117,11 @@ async fn runtime(
     documents: &Documents,
     archives: &[&ArtifactRef],
 ) -> Result<(), Problem> {
+    let registries = context
+        .access()
+        .map(NetworkAccess::logins)
+        .unwrap_or_default();
+    containerd::logins::remove_from_edited(&context.paths, &registries)?;
     let host = host_config::load(&context.paths)?;
     if config.sandbox_image.is_empty() {
         let mut present = containerd::images::list_or_empty().await;

@@ -1,6 +1,7 @@
 //! Runs one order, enforces its timeout, and turns a panic into a failed result.
 
 use super::cancel;
+use super::censor::Censor;
 use crate::context::{Artifacts, Context, Done, Progress};
 use crate::paths::Paths;
 use quorate_proto::problem::ORDER_CANCELLED;
@@ -40,7 +41,7 @@ pub fn timeout_of(order: &Order) -> Duration {
 impl Executor {
     pub async fn run(
         &self,
-        order: Order,
+        mut order: Order,
         material: Option<JoinMaterial>,
         progress: Arc<dyn Progress>,
     ) -> (OrderResult, Option<JoinMaterial>) {
@@ -48,11 +49,13 @@ impl Executor {
         let timeout = timeout_of(&order);
         let id = order.id.clone();
         let node = order.node.as_ref().map(|node| node.name.clone());
+        let restored = restore(&mut order, material.as_ref());
+        let censor = Arc::new(Censor::new(material.as_ref(), progress));
         let context = Context {
             paths: self.paths.clone(),
             order: Arc::new(order),
             material: material.map(Arc::new),
-            progress,
+            progress: censor.clone(),
             artifacts: self.artifacts.clone(),
             deadline: began + timeout,
         };
@@ -60,6 +63,9 @@ impl Executor {
         let (execute, runtime) = (self.execute.clone(), Handle::current());
         let done = tokio::task::spawn_blocking(move || {
             let (paths, order) = (context.paths.clone(), Arc::clone(&context.order));
+            if let Err(problem) = restored {
+                return Ok(Err(problem));
+            }
             // An order that times out or is cancelled is dropped here, which kills its child processes.
             runtime.block_on(async {
                 tokio::select! {
@@ -81,6 +87,7 @@ impl Executor {
         if result.status == OrderStatus::Unspecified as i32 {
             result.status = OrderStatus::Succeeded as i32;
         }
+        censor.result(&mut result);
         if let Some(node) = node {
             insert_node_name(&mut result, &node);
         }
@@ -88,6 +95,22 @@ impl Executor {
         result.duration_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
         (result, sealed)
     }
+}
+
+/// Puts back the parts that the order was journaled without.
+fn restore(order: &mut Order, material: Option<&JoinMaterial>) -> Result<(), Problem> {
+    let Some(action) = order.action.as_mut().filter(|it| it.withheld().is_some()) else {
+        return Ok(());
+    };
+    let parts = material
+        .and_then(|it| it.withheld.as_ref())
+        .ok_or_else(|| {
+            Problem::new("order-outdated", "the order came without its secrets")
+                .because("the cluster file has changed since the order was made")
+                .next("none: the coordinator makes a new order")
+        })?;
+    action.restore(parts);
+    Ok(())
 }
 
 pub fn failed(problem: Problem) -> OrderResult {

@@ -30,9 +30,11 @@ pub fn steps(cx: Context<'_>, out_of_balancers: &BTreeSet<NodeName>) -> Vec<Step
     steps.extend(virtual_ip::verification(facts, desired));
     steps.retain(|step| {
         let subject = step.subject();
+        // These are due at any time, and do not depend on the step that the node has given up.
+        let is_upkeep = images::is_import(step) || matches!(step, Step::ApproveServing { .. });
         !facts.is_running(step.kind(), subject)
             && facts.backoff(step.kind(), subject, now).is_none()
-            && (facts.failed(subject).is_none() || images::is_import(step))
+            && (facts.failed(subject).is_none() || is_upkeep)
     });
     limits::apply(facts, steps)
 }

@@ -134,7 +134,7 @@ pub fn has_expired_certificates(facts: &Facts, desired: &DesiredState, node: &De
 pub enum Presence {
     /// Its agent is connected, and it holds a part of the cluster.
     Present,
-    /// Its agent is connected, and it holds nothing of the cluster: it was reset, or is a new machine.
+    /// Its agent is connected, and it takes no part in the cluster: it was reset, is a new machine, or its join ended early.
     Clean,
     Unreachable,
     /// Its agent is connected but has not reported yet.

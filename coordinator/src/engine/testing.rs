@@ -43,6 +43,8 @@ pub struct Agent {
     pub lingers: bool,
     /// The agent is older than the coordinator and does not know fencing.
     pub old: bool,
+    /// The protocol of an agent of an earlier release.
+    pub protocol: Option<u32>,
     /// This many orders find its queue full.
     pub no_room: u32,
     pub clock_offset_ms: i64,
@@ -81,6 +83,8 @@ pub struct State {
     // What has happened
     /// The node and the kind of each order that was delivered.
     pub received: Vec<(String, String)>,
+    /// Each order that was delivered, with its sealed part.
+    pub deliveries: Vec<(Order, Vec<u8>)>,
     /// The node and the kind of each order that was applied to the model.
     pub done: Vec<(String, String)>,
     cancelled: BTreeSet<String>,
@@ -237,7 +241,11 @@ impl Agents for World {
             report: node.report.clone(),
             clock_offset_ms: node.clock_offset_ms,
             version: "1.0".to_owned(),
-            protocol: if node.old { 0 } else { PROTOCOL },
+            protocol: if node.old {
+                0
+            } else {
+                node.protocol.unwrap_or(PROTOCOL)
+            },
             ..AgentState::default()
         })
     }

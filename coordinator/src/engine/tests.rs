@@ -29,6 +29,7 @@ mod panics;
 mod power_loss;
 mod repeated_bootstrap;
 mod retention;
+mod secrets;
 mod starting_over;
 mod updates;
 

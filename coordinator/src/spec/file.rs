@@ -343,6 +343,9 @@ pub struct Kubernetes {
     pub config: Option<String>,
     #[serde(default)]
     pub config_files: Vec<String>,
+    /// Names, domains and subnets that a kubelet's serving certificate may have besides its node's name and addresses.
+    #[serde(default)]
+    pub kubelet_certificate_names: Vec<String>,
     /// Applied once the first control plane is ready. They usually include a CNI plugin.
     #[serde(default, deserialize_with = "forms::addons")]
     pub addons: Vec<Addon>,
@@ -401,7 +404,8 @@ pub fn parse(text: &str) -> Result<ClusterFile, String> {
         // The parser's message quotes values and the surrounding lines, which may be the content of a file.
         let mentions = |words: [&str; 2]| words.iter().all(|it| text.contains(it));
         if !mentions(["files", "content"]) {
-            return match mentions(["registries", "password"]) || mentions(["proxy", "@"]) {
+            let secrets = [["registries", "password"], ["proxy", "@"], ["://", "@"], ["chart", "values"]];
+            return match secrets.into_iter().any(mentions) {
                 true => without_values(&error.without_snippet().to_string()),
                 false => error.to_string(),
             };
@@ -432,6 +436,7 @@ impl ClusterFile {
             || addons.iter().any(|it| it.values.is_some())
             || urls
                 .flatten()
+                .chain(self.install.apt.iter().map(|it| &it.uri))
                 .any(|it| it.split('/').nth(2).is_some_and(|host| host.contains('@')))
             || self.registries.values().any(|it| it.password.is_some())
             || proxies.flatten().any(|it| it.0.contains('@'))

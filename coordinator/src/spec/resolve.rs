@@ -12,6 +12,7 @@ mod tests;
 use super::file::{self, ClusterFile, DistributionField, Mode};
 use super::files::{self, SpecFile};
 use super::kubeadm::Findings;
+use super::kubelet_names;
 use super::rollout::{self, Rollout};
 use super::snapshots::{self, Snapshots};
 use super::storage::{self, Storage};
@@ -58,6 +59,8 @@ pub struct Spec {
     /// The images that the add-ons' manifests use, and `kubernetes.images`.
     #[serde(default)]
     pub images: Vec<String>,
+    #[serde(default)]
+    pub kubelet_names: Vec<String>,
     #[serde(default)]
     pub rollout: Rollout,
     #[serde(default)]
@@ -206,6 +209,10 @@ pub fn examine(
     };
     let texts = resolver.document_texts();
     let spec = resolver.run(&texts);
+    resolver
+        .findings
+        .warnings
+        .extend(kubelet_names::warnings(&spec));
     let Findings { mistakes, warnings } = resolver.findings;
     if !resolver.problems.is_empty() {
         return Err([resolver.problems, mistakes].concat());
@@ -279,6 +286,9 @@ impl Resolver<'_> {
             dead_nodes: self.or_report(dead_nodes::resolve(self.file)),
             probes: self.or_report(probes::resolve(prove_within)),
             orphans_after_ms: self.or_report(orphans::resolve(&self.file.orphans)),
+            kubelet_names: self.or_report(kubelet_names::resolve(
+                &self.file.kubernetes.kubelet_certificate_names,
+            )),
             rollout: self.or_report(rollout::resolve(&self.file.rollout)),
             files: self.or_report(files::resolve(&self.file.files, self.attachments, kubeadm)),
             access: self.or_report(access::resolve(self.file, self.attachments)),

@@ -1,4 +1,9 @@
-//! Removes secrets from log text. A secret is recognized by the name in front of it or by its own form.
+//! Removes secrets from log text. A secret is recognized by the name in front of it or by its own form. In a manifest, its place
+//! shows it, which [`structure`] knows.
+
+mod structure;
+
+pub use structure::{redact_flag, redact_value};
 
 use std::ops::Range;
 
@@ -141,6 +146,10 @@ fn named_value(line: &str, word: Range<usize>) -> Option<Range<usize>> {
         None if is_bearer || written.starts_with("--") => after.strip_prefix(' ')?,
         None => return None,
     };
+    // A line may be redacted again on its way out.
+    if rest.trim_start_matches(' ').starts_with(MASK) {
+        return None;
+    }
     let rest = rest.trim_start_matches([' ', '[']);
     let quote = ["\\\"", "\"", "'"]
         .into_iter()
@@ -223,6 +232,7 @@ mod tests {
             ),
         ] {
             assert_eq!(redact(raw), expected.replace('#', MASK));
+            assert_eq!(redact(&redact(raw)), redact(raw));
         }
     }
 

@@ -124,3 +124,63 @@ fn variables_are_named_without_their_values_and_a_broken_file_is_an_error() {
     assert_eq!(find(POD, BASELINE, &current).unwrap(), ["sets env"]);
     assert!(find(POD, BASELINE, "a: [").unwrap_err().what.contains(POD));
 }
+
+#[test]
+fn no_secret_of_an_edited_file_is_shown() {
+    let sidecar = |secret: &str| {
+        let container = format!(
+            "  - {{name: log, env: [{{name: DSN, value: {secret}}}], command: [sh, -c, 'run {secret}'], args: [--dsn={secret}, -p{secret}, {secret}], \
+             lifecycle: {{preStop: {{exec: {{command: [stop, {secret}]}}}}}}}}\n  volumes:"
+        );
+        with(BASELINE, &[("  volumes:", &container)])
+    };
+    let edit = |old: &str, new: &str| (POD, BASELINE.to_owned(), with(BASELINE, &[(old, new)]));
+    let other = |name, baseline: &str, added: &str| {
+        (name, baseline.to_owned(), format!("{baseline}{added}\n"))
+    };
+    let flags = "KUBELET_KUBEADM_ARGS=\"--v=2\"\n";
+    for (name, baseline, current) in [
+        (POD, BASELINE.to_owned(), sidecar("hunter2")),
+        (POD, sidecar("hunter1"), sidecar("hunter2")),
+        (POD, sidecar("hunter2"), BASELINE.to_owned()),
+        edit(
+            "{port: 6443}",
+            "{port: 6443, httpHeaders: [{name: X-Key, value: hunter2}]}",
+        ),
+        edit("{port: 6443}", "{port: 6443, path: '/livez?k=hunter2'}"),
+        edit(
+            "  volumes:",
+            "  initContainers: [{name: a, args: [hunter2], env: [{name: A, value: hunter2}]}]\n  volumes:",
+        ),
+        edit("creationTimestamp: null", "annotations: {applied: hunter2}"),
+        edit(
+            "--profiling=true",
+            "--oidc-client-secret, hunter2, --token=hunter2",
+        ),
+        other(
+            "config.yaml",
+            "kind: KubeletConfiguration\n",
+            "staticPodURLHeader: {X-Key: [hunter2]}",
+        ),
+        other("kubeadm-flags.env", flags, "DSN=hunter2"),
+        other(
+            "kubeadm-flags.env",
+            flags,
+            "KUBELET_KUBEADM_ARGS=\"--manifest-url-header=X-Key:hunter2\"",
+        ),
+    ] {
+        let edits = find(name, &baseline, &current).unwrap();
+        assert!(!edits.is_empty(), "{current}");
+        let shown = format!("{edits:?} {}", redacted(name, &current).unwrap());
+        assert!(!shown.contains("hunter"), "{shown}");
+    }
+    let kept = redacted(POD, &sidecar("hunter2")).unwrap();
+    for part in [
+        "--secure-port=6443",
+        "DSN",
+        "--dsn=",
+        "k8s/kube-apiserver:v1.32.3",
+    ] {
+        assert!(kept.contains(part), "{part}: {kept}");
+    }
+}

@@ -117,6 +117,7 @@ pub fn reset() -> Case {
     let order = Reset {
         reason: "node removal".into(),
         load_balancer: true,
+        ..Reset::default()
     };
     with_balancer(case(Etcd, Action::Reset(order), runs_both), true)
 }

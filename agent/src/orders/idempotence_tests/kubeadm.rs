@@ -194,6 +194,7 @@ pub fn reset() -> Case {
     let order = Reset {
         reason: "node removal".into(),
         load_balancer: false,
+        ..Reset::default()
     };
     case(Kubeadm, Action::Reset(order), runs)
 }

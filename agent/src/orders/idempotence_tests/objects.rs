@@ -74,7 +74,10 @@ pub fn approve_serving() -> Case {
     let nodes = vec![member()];
     case(
         Kubeadm,
-        Action::ApproveServing(ApproveServing { nodes }),
+        Action::ApproveServing(ApproveServing {
+            nodes,
+            ..ApproveServing::default()
+        }),
         |env| {
             is_control_plane(env);
             env.api

@@ -1,6 +1,7 @@
 //! Installs the required Debian packages and holds them.
 
 mod apt;
+pub mod apt_login;
 mod apt_source;
 pub mod dependencies;
 mod dpkg_repair;

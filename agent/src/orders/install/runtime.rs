@@ -5,17 +5,16 @@ pub mod sandbox_image;
 use crate::containerd::config::{
     CNI_ADDONS_DIR, CNI_DEBIAN_DIR, Generation, HostConfig, Settings, is_generated, render,
 };
-use crate::containerd::{CONFIG, UNIT, access};
+use crate::containerd::{CONFIG, DRAFT, UNIT, access, logins};
 use crate::context::Context;
 use crate::host::backups::{self, BackupKind};
 use crate::host::tool::{Output, Tool};
 use crate::host::{files, service};
+use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{ContainerdConfig, NetworkAccess, Problem};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Exists from before the configuration is replaced until containerd runs with it, so that an interrupted run is detected.
-const DRAFT: &str = "/etc/containerd/config.toml.quorate-draft";
 const CRICTL: &str = "/etc/crictl.yaml";
 const CRICTL_TEXT: &str = "\
 # Written by quorate.
@@ -42,7 +41,8 @@ pub async fn configure(
     // The empty name sorts first, so the user's drop-ins override it.
     drop_ins.extend(access::drop_in(&wanted, generation, host).map(|it| (String::new(), it)));
     let text = render(&settings, host, &drop_ins)?;
-    let has_password = wanted.registries.values().any(|it| !it.password.is_empty());
+    // A drop-in may have a login too.
+    let has_password = logins::record(&context.paths, &text, host)?;
     let mode = if host.private || has_password {
         0o600
     } else {
@@ -75,6 +75,10 @@ pub fn access_files(context: &Context) -> Vec<PathBuf> {
 }
 
 async fn write_access_files(context: &Context, wanted: &NetworkAccess) -> Result<(), Problem> {
+    for file in access::overriding_files(&context.paths, wanted) {
+        let file = context.paths.on_host(&file);
+        context.say(format!("{WARNING}{file} is not quorate's, so it stays and replaces the cluster file's mirrors for this registry"));
+    }
     let wanted = access::files(&context.paths, wanted);
     let mut changed = access_files(context);
     changed.retain(|file| files::read_text(file).ok().as_ref() != wanted.get(file));
@@ -83,13 +87,9 @@ async fn write_access_files(context: &Context, wanted: &NetworkAccess) -> Result
         files::write_atomic(&draft, b"", 0o600)?;
     }
     for file in &changed {
-        match (wanted.get(file), file.parent()) {
-            (Some(text), _) => files::write_atomic(file, text.as_bytes(), access::mode(file))?,
-            (None, folder) => {
-                files::remove(file)?;
-                // An empty directory would hide the host's own for that registry.
-                folder.into_iter().for_each(files::remove_if_empty);
-            }
+        match wanted.get(file) {
+            Some(text) => files::write_atomic(file, text.as_bytes(), access::mode(file))?,
+            None => access::remove(file)?,
         }
     }
     // An interrupted run may have written or removed the drop-in.

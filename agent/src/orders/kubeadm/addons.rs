@@ -183,7 +183,7 @@ fn parse(manifests: &[Manifest]) -> Result<(Vec<&Manifest>, Vec<Workload>), Prob
     for manifest in manifests {
         let documents: Vec<Value> =
             serde_saphyr::from_multiple(&manifest.yaml).map_err(|error| {
-                Problem::new(MANIFESTS_REFUSED, format!("invalid YAML: {error}")).at(&manifest.name)
+                Problem::new(MANIFESTS_REFUSED, crate::json::yaml_error(&error)).at(&manifest.name)
             })?;
         let objects = documents
             .iter()

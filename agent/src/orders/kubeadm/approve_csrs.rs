@@ -1,65 +1,99 @@
-//! Approves a kubelet's request for a serving certificate if it asks only for its own node's names.
+//! Approves a kubelet's request for a serving certificate if it asks only for names that the cluster file gives its node.
 //!
 //! The cluster's CA signs these certificates, so one with another name would let its holder impersonate that name's owner.
 
 use crate::context::{Context, Done, Outcome};
 use crate::findings::warning;
+use crate::host::{files, key_pair};
 use crate::json::array;
 use crate::kube::api::Api;
-use crate::kube::objects::nodes::node_path;
 use crate::kube::objects::serving_csrs::{LIST, PATH, node, pending};
+use crate::kubeadm::layout::Layout;
 use crate::kubeadm::ownership;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use quorate_pki::{Name, inspect_request};
-use quorate_proto::v1::{ApproveServing, ClusterConfig, NodeConfig, Problem};
+use quorate_pki::inspect_request;
+use quorate_proto::kubeadm::kubelet_names::{KubeletNames, Refusal};
+use quorate_proto::v1::{ApproveServing, Finding, NodeConfig, Problem};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 const GROUP: &str = "system:nodes";
 const USAGES: [&str; 3] = ["digital signature", "key encipherment", "server auth"];
-/// The address types in a Node's status that may appear in its certificate.
-const TYPES: [&str; 2] = ["Hostname", "InternalIP"];
+/// The other checks of a control plane must not wait for its API server.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+/// A request can have any number of names.
+const MAX_REASONS: usize = 8;
 
 pub async fn run(context: &Context, order: &ApproveServing) -> Done {
     ownership::require(context)?;
     let mut api = Api::new(&context.paths)?;
-    let mut outcome = Outcome::done();
     let list = api.get(LIST).await?.unwrap_or_default();
-    for request in pending(&list) {
+    let (valid, refusals) = review(context, order, &list)?;
+    for request in valid {
+        let (name, node) = (name(request), node(request).unwrap_or_default());
+        context.say(format!("approving CSR {name} of node {node}"));
+        // On a conflict, either someone else has decided or the next order will.
+        api.merge(&format!("{PATH}/{name}/approval"), &approval(request))
+            .await?;
+    }
+    let mut outcome = Outcome::done();
+    outcome.result.findings = refusals;
+    Ok(outcome)
+}
+
+/// The warnings that [`run`] would have. There are none if the API server does not answer, which another check reports.
+pub async fn check(context: &Context, order: &ApproveServing) -> Vec<Finding> {
+    let refusals = async {
+        let list = Api::new(&context.paths)?.get(LIST).await?;
+        Ok::<_, Problem>(review(context, order, &list.unwrap_or_default())?.1)
+    };
+    let answer = tokio::time::timeout(CHECK_TIMEOUT, refusals).await;
+    answer.ok().and_then(Result::ok).unwrap_or_default()
+}
+
+/// The pending requests that are valid, and one warning for each node with others.
+fn review<'a>(
+    context: &Context,
+    order: &ApproveServing,
+    list: &'a Value,
+) -> Result<(Vec<&'a Value>, Vec<Finding>), Problem> {
+    let served = files::read_optional(&Layout::of(&context.paths).pki().join("apiserver.crt"))?;
+    let served = served.and_then(|it| key_pair::first_certificate(&String::from_utf8_lossy(&it)));
+    let served = served
+        .iter()
+        .flat_map(|it| &it.names)
+        .map(ToString::to_string);
+    let names = KubeletNames::new(context.cluster()?, order, served.collect());
+    let (mut valid, mut refusals) = (Vec::new(), BTreeMap::new());
+    for request in pending(list) {
         let config = order
             .nodes
             .iter()
             .find(|it| Some(it.name.as_str()) == node(request));
         // A CSR from a node outside this order is left to another order or to an administrator.
         let Some(config) = config else { continue };
-        let object = api.get(&node_path(&config.name)).await?.unwrap_or_default();
-        let name = request["metadata"]["name"].as_str().unwrap_or_default();
-        let foreign = reserved_names(context.cluster()?, order, config);
-        match validate(request, config, &object, &foreign) {
+        match validate(request, config, &names) {
+            Ok(()) => valid.push(request),
             Err(reasons) => {
-                let finding = format!("KubeletServing-{}", config.name);
-                outcome
-                    .result
-                    .findings
-                    .push(warning(finding, refused(name, config, &reasons)));
-            }
-            Ok(()) => {
-                context.say(format!("approving CSR {name} of node {}", config.name));
-                // On a conflict, either someone else has decided or the next order will.
-                api.merge(&format!("{PATH}/{name}/approval"), &approval(request))
-                    .await?;
+                drop(refusals.insert(&config.name, refused(name(request), config, &reasons)))
             }
         }
     }
-    Ok(outcome)
+    let finding = |(node, problem)| warning(format!("KubeletServing-{node}"), problem);
+    Ok((valid, refusals.into_iter().map(finding).collect()))
 }
 
-/// Validates a CSR and returns every reason to reject it.
+fn name(request: &Value) -> &str {
+    request["metadata"]["name"].as_str().unwrap_or_default()
+}
+
+/// Validates a CSR and returns the reasons to reject it.
 fn validate(
     request: &Value,
     config: &NodeConfig,
-    object: &Value,
-    foreign: &[Name],
+    names: &KubeletNames<'_>,
 ) -> Result<(), Vec<String>> {
     let mut wrong = Vec::new();
     let spec = &request["spec"];
@@ -80,50 +114,20 @@ fn validate(
     if asked.common_name != subject || asked.organization != [GROUP] || asked.other_attributes > 0 {
         wrong.push(format!("its subject is not CN={subject}, O={GROUP}"));
     }
-    let allowed = allowed_names(config, object);
-    for name in &asked.names {
-        if !allowed.contains(name) || foreign.contains(name) {
-            wrong.push(format!("{name} is not a name or address of this node"));
-        }
-    }
+    let refusals = asked.names.iter().filter_map(|name| {
+        Some(match names.refusal(config, &name.to_string())? {
+            Refusal::OfApiServer => format!("{name} is a name of the API server or of a Service"),
+            Refusal::OfAnotherNode => format!("{name} belongs to another node"),
+            Refusal::NotListed => {
+                format!("{name} is not a name or address of this node in the cluster file")
+            }
+        })
+    });
+    wrong.extend(refusals.take(MAX_REASONS));
     if asked.names.is_empty() || asked.other_names > 0 {
         wrong.push("it has no SANs, or a SAN that is not a DNS name or IP address".to_owned());
     }
     if wrong.is_empty() { Ok(()) } else { Err(wrong) }
-}
-
-/// The node's configured name and address, and the addresses in its Node's status.
-fn allowed_names(config: &NodeConfig, object: &Value) -> Vec<Name> {
-    let reported = array(&object["status"]["addresses"])
-        .iter()
-        .filter(|it| {
-            it["type"]
-                .as_str()
-                .is_some_and(|kind| TYPES.contains(&kind))
-        })
-        .filter_map(|it| it["address"].as_str());
-    [config.name.as_str(), config.address.as_str()]
-        .into_iter()
-        .chain(reported)
-        .filter_map(|text| Name::parse(text).ok())
-        .collect()
-}
-
-/// The names of the endpoint and of other nodes. They are never allowed, because a kubelet can write any address into its Node's status.
-fn reserved_names(
-    cluster: &ClusterConfig,
-    order: &ApproveServing,
-    config: &NodeConfig,
-) -> Vec<Name> {
-    let endpoint = cluster.endpoint.iter().map(|it| &it.host);
-    let others = order.nodes.iter().filter(|it| it.name != config.name);
-    let others = others.flat_map(|it| [&it.name, &it.address]);
-    endpoint
-        .chain(&cluster.extra_names)
-        .filter(|text| **text != config.address && **text != config.name)
-        .chain(others)
-        .filter_map(|text| Name::parse(text).ok())
-        .collect()
 }
 
 fn texts(value: &Value) -> Vec<&str> {
@@ -151,7 +155,7 @@ fn refused(name: &str, config: &NodeConfig, reasons: &[String]) -> Problem {
     .at(format!("{PATH}/{name}"))
     .because(reasons.join("; "))
     .next(format!(
-        "inspect it with `kubectl describe csr {name}`, then approve or deny it manually"
+        "if these names are the node's own, add them to kubernetes.kubeletCertificateNames and apply the cluster file; otherwise: kubectl certificate deny {name}"
     ))
 }
 

@@ -1,7 +1,6 @@
 //! Removes Kubernetes and the cluster's markers from this node. Its etcd member must already have been removed from the cluster.
 
 use super::cleanup;
-use crate::containerd::access;
 use crate::context::{Context, Done, Outcome};
 use crate::host::service;
 use crate::kubeadm::{kubelet, ownership};
@@ -14,9 +13,6 @@ pub async fn run(context: &Context, action: &Reset) -> Done {
         action.reason
     ));
     cleanup::run(context).await?;
-    // Only an installation brings the passwords back, so a node that joins again needs another one.
-    let needs_install = || markers::update(&context.paths, |it| it.install.clear());
-    access::remove_passwords(&context.paths, needs_install)?;
     // Without its configuration, the kubelet would restart in a loop after the next boot.
     if service::property(kubelet::UNIT, "UnitFileState")
         .await

@@ -93,6 +93,8 @@ fn write(
                 files::write_or_link_like(&file, &backup, &original)?;
                 context.say(format!("restored the original {path}"));
             }
+            // The file could not be written, because its directory is something else.
+            None if !file.parent().is_some_and(Path::is_dir) => {}
             None => {
                 files::remove(&file)?;
                 context.say(format!("removed {path}"));
@@ -163,6 +165,13 @@ mod tests {
             write(&context, &wanted, None).unwrap();
             assert_eq!(read(names[0]).as_deref(), Some("new"));
         }
+        let impossible = NodeFile {
+            path: "/etc/theirs/file".to_owned(),
+            mode: 0o600,
+        };
+        let material = Arc::make_mut(context.material.as_mut().unwrap());
+        material.files.insert(impossible.path.clone(), Vec::new());
+        write(&context, &[impossible], None).unwrap_err();
         remove_all(&context).unwrap();
         assert_eq!(names.map(read), [Some("old".to_owned()), None]);
         for path in ["etc/x", "/etc/../x", "/"] {

@@ -201,6 +201,8 @@ pub struct Markers {
     pub files: Digest,
     /// The node holds some state of this cluster, possibly from an unfinished step.
     pub claimed: bool,
+    /// The node belongs to no cluster, but was set up for one. It may hold the cluster file's passwords and files.
+    pub provisioned: bool,
     /// The node has created this cluster's CAs. Another cluster's marker counts as absent here, and preflight reports it.
     pub ca: bool,
     pub bootstrapped: bool,
@@ -341,6 +343,11 @@ impl Facts {
     /// not ours to reset.
     pub fn is_clean(&self, node: &NodeName) -> bool {
         self.node(node).is_marked(|it| !it.claimed) && !self.busy(node)
+    }
+
+    /// Whether a node that leaves the cluster needs no reset: it is clean, and was never set up to join either.
+    pub fn is_untouched(&self, node: &NodeName) -> bool {
+        self.is_clean(node) && self.node(node).is_marked(|it| !it.provisioned)
     }
 
     pub fn failure(&self, kind: StepKind, subject: &NodeName) -> Option<&StepFailure> {

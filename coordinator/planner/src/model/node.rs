@@ -26,6 +26,8 @@ pub enum Capability {
     Drill,
     NetworkDrill,
     UploadConfig,
+    /// Takes the add-ons, the drop-ins and the apt source's login from the sealed part of an order.
+    WithheldParts,
     /// Imports images without repeating the installation.
     Images,
     /// Runs keepalived and the node-local proxy, and adds their packages to a running node.

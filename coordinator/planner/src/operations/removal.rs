@@ -249,9 +249,13 @@ impl Teardown<'_> {
         Some(Decision::blocked_by(too_old).unwrap_or_else(|| self.disrupt(steps)))
     }
 
+    /// A node whose join has failed runs nothing of the cluster, but may hold its passwords, files and CA keys.
     fn reset(&self) -> Option<Decision> {
-        let node = self.node.name.clone();
-        is_live(self.removal, self.cx.facts, self.node)
+        let (facts, node) = (self.cx.facts, self.node.name.clone());
+        let has_remains = !self.removal.reset
+            && presence(facts, self.node) == Presence::Clean
+            && !facts.is_untouched(&node);
+        (has_remains || is_live(self.removal, facts, self.node))
             .then(|| self.disrupt(vec![Step::Reset { node }]))
     }
 

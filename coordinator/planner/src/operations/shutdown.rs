@@ -87,7 +87,7 @@ impl Rollout for Shutdown {
                 .map(|it| !it.stopped && !facts.busy(name)),
             ShutdownTarget::Forgotten if !facts.dirty.contains(name) => Some(true),
             ShutdownTarget::Forgotten if known.connected => {
-                known.markers.known().map(|_| facts.is_clean(name))
+                known.markers.known().map(|_| facts.is_untouched(name))
             }
             // The node was connected when the reset was requested. If it has died since, the deadline ends the wait.
             ShutdownTarget::Forgotten if within_deadline(self, now) || known.may_reconnect(now) => {

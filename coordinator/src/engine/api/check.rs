@@ -11,6 +11,7 @@ use crate::engine::observe::{Observation, components};
 use crate::engine::operations::Operation;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired};
+use crate::spec::kubelet_names;
 
 use quorate_planner::controllers::virtual_ip;
 use quorate_planner::model::{DesiredState, Facts};
@@ -50,12 +51,15 @@ pub async fn check(shared: &Arc<Shared>, name: &str) -> Result<CheckResponse, Pr
             .into_iter()
             .partition(|it| it.category == "cluster");
         parts.push(cluster_components);
+        let reviewer = serving_control_plane(record, &agents);
         for node in &record.spec.nodes {
             if tasks.len() == MAX_CONCURRENT_CHECKS {
                 answers.extend(tasks.join_next().await.and_then(Result::ok));
             }
             let voter = voters.contains(&node.peer_url());
-            let (name, check) = (&node.config.name, Action::Check(Check { voter }));
+            let name = &node.config.name;
+            let serving = (reviewer == Some(name)).then(|| kubelet_names::approval(&record.spec));
+            let check = Action::Check(Check { voter, serving });
             let order = orders::standalone(shared, record, name, CHECK_SECONDS, check);
             let (location, lines) = (
                 parts.len(),
@@ -78,6 +82,18 @@ pub async fn check(shared: &Arc<Shared>, name: &str) -> Result<CheckResponse, Pr
     }
     let lines = parts.into_iter().flatten().collect();
     Ok(CheckResponse { lines })
+}
+
+fn serving_control_plane<'a>(
+    record: &'a ClusterRecord,
+    agents: &BTreeMap<String, AgentState>,
+) -> Option<&'a String> {
+    let serves = |name: &&String| {
+        let agent = agents.get(*name).filter(|it| it.connected);
+        let kube = agent.and_then(|it| it.report.as_ref()?.kube.as_ref());
+        kube.is_some_and(|it| it.api_ready)
+    };
+    record.spec.members().map(|it| &it.config.name).find(serves)
 }
 
 /// Adds the component findings from a node's last report, unless the live check has a finding with the same name.

@@ -46,6 +46,7 @@ pub fn secrets(shared: &Shared) -> Result<BTreeSet<String>, Problem> {
             .iter()
             .flat_map(|it| [&it.http, &it.https]);
         let urls = urls.chain(spec.access.registries.values().flat_map(|it| &it.mirrors));
+        let urls = urls.chain(spec.apt.iter().map(|it| &it.line));
         let passwords = urls.filter_map(|it| url_password(it)).chain(
             spec.access
                 .registries
@@ -69,14 +70,8 @@ pub fn secrets(shared: &Shared) -> Result<BTreeSet<String>, Problem> {
 }
 
 fn url_password(url: &str) -> Option<&str> {
-    Some(
-        url.split_once("://")?
-            .1
-            .rsplit_once('@')?
-            .0
-            .split_once(':')?
-            .1,
-    )
+    let (login, _) = quorate_proto::withheld::split_login(url)?;
+    Some(login.split_once(':').map_or(login, |it| it.1))
 }
 
 /// Long words with letters and digits. Those with a dot are names or versions.

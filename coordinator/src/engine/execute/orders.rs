@@ -13,10 +13,11 @@ use crate::engine::observe::View;
 use crate::engine::observe::endpoint::servers_behind_target;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, OrderRecord, desired, load_balancer};
+use crate::spec::kubelet_names;
 
 use quorate_planner::controllers::virtual_ip;
 use quorate_planner::model::{
-    Address, DRAIN_SECONDS, DesiredState, Facts, MANIFEST_WAIT_SECONDS, Maintenance,
+    Address, Capability, DRAIN_SECONDS, DesiredState, Facts, MANIFEST_WAIT_SECONDS, Maintenance,
     MembershipStep, NodeName, Step, StepKind,
 };
 use quorate_planner::operations::renewal;
@@ -121,8 +122,16 @@ impl<'a> OrderBuilder<'a> {
                 .map(|it| u32::from(it.wait) + u32::from(it.chart.is_some()));
             seconds += waits.sum::<u32>() * addons.wait_seconds;
         }
+        let mut order = self.order(&on.0, seconds, action);
+        if self
+            .facts
+            .missing_capability(on, Capability::WithheldParts)
+            .is_none()
+        {
+            sealed::withhold(&self.record.spec, &mut order);
+        }
         OrderRecord {
-            order: self.order(&on.0, seconds, action),
+            order,
             step,
             on: on.0.clone(),
             subject: subject.0.clone(),
@@ -220,6 +229,7 @@ impl<'a> OrderBuilder<'a> {
                 manifests: spec.manifests.clone(),
                 helm: self.helm(spec.node(&via.0)?),
                 wait_seconds: MANIFEST_WAIT_SECONDS,
+                withheld: String::new(),
                 nodes: desired
                     .nodes
                     .iter()
@@ -257,6 +267,7 @@ impl<'a> OrderBuilder<'a> {
                 };
                 let balances = spec.node(&node.0)?.config.load_balancer;
                 Action::Reset(Reset {
+                    registries: spec.access.logins(),
                     reason: reason.into(),
                     load_balancer: balances && (leaves || forgotten),
                 })
@@ -342,9 +353,7 @@ impl<'a> OrderBuilder<'a> {
                     stale_nodes: nodes.intersection(stale_nodes).map(name).collect(),
                 })
             }
-            Step::ApproveServing { .. } => Action::ApproveServing(ApproveServing {
-                nodes: spec.nodes.iter().map(|node| node.config.clone()).collect(),
-            }),
+            Step::ApproveServing { .. } => Action::ApproveServing(kubelet_names::approval(spec)),
             Step::Renew { node } => Action::RenewCertificates(RenewCertificates {
                 not_before_unix: desired.renewal()?.since_unix,
                 without_quorum: renewal::lacks_quorum(self.facts, desired, node),

@@ -194,11 +194,12 @@ fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>
 
 pub const ADOPTION_PROTOCOL: u32 = 7;
 /// The protocol version that introduced each capability.
-const SINCE: [(Capability, u32); 12] = [
+const SINCE: &[(Capability, u32)] = &[
     (Capability::TransferLeadership, 1),
     (Capability::RemoveUnstarted, 1),
     (Capability::Drill, 2),
     (Capability::UploadConfig, 3),
+    (Capability::WithheldParts, 8),
     (Capability::Images, 3),
     (Capability::HighAvailability, 4),
     (Capability::NetworkDrill, 4),
@@ -240,6 +241,11 @@ fn markers(sources: &Sources<'_>, name: &NodeName, report: &NodeReport) -> Marke
         claimed: ours
             || !wire.load_balancer.is_empty()
             || (wire.cluster_id.is_empty() && !wire.local_proxy.is_empty()),
+        // An installation that fails leaves no marker, but its preflight has one.
+        provisioned: wire.cluster_id.is_empty()
+            && [&wire.preflight, &wire.install, &wire.files]
+                .iter()
+                .any(|it| !it.is_empty()),
         ca: set(&wire.ca),
         bootstrapped: set(&wire.init),
         prepared: set(&wire.prepared),

@@ -25,6 +25,9 @@ impl World {
         let hangs = {
             let mut state = self.state();
             state.received.push((name.clone(), action.kind().into()));
+            state
+                .deliveries
+                .push((order.clone(), delivery.sealed.clone()));
             state.nodes.get(&name)?.hangs_at == Some(action.kind())
         };
         tokio::time::sleep(ORDER_DURATION).await;
@@ -184,7 +187,7 @@ impl State {
         }
         if let Action::AddMember(_) = action {
             self.added_ms = self.now_ms;
-        } else if let Action::Check(Check { voter: true }) = action {
+        } else if let Action::Check(Check { voter: true, .. }) = action {
             result.findings.push(Finding {
                 name: World::VOTER.to_owned(),
                 ..Finding::default()

@@ -135,6 +135,7 @@ fn kubernetes(spec: &Spec, attachments: &mut Attachments) -> Value {
         "podSubnet": Some(cluster.pod_subnet.as_str()).filter(|it| !it.is_empty()).unwrap_or(crate::spec::subnets::NONE),
         "serviceSubnet": cluster.service_subnet,
         "dnsDomain": cluster.dns_domain,
+        "kubeletCertificateNames": spec.kubelet_names,
         "config": cluster.kubeadm_documents.join("\n---\n"),
         "addons": Vec::from_iter(spec.manifests.iter().map(|it| &it.name)),
         "containerd": {

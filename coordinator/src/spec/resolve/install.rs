@@ -117,7 +117,7 @@ impl Resolver<'_> {
         if !secure || !plain(&apt.uri) {
             self.report(
                 "install.apt.uri",
-                format!("{:?} is not a URI (https://, http://, file:/)", apt.uri),
+                "it is not a URI that starts with https://, http:// or file:/; percent-encode special characters in a password",
             );
         }
         if !plain(&apt.suite) || !apt.components.iter().all(|c| plain(c)) {

@@ -5,9 +5,10 @@ use crate::context::Context;
 use crate::host::files;
 use crate::paths::Paths;
 use quorate_proto::v1::{AptSource, Problem};
+use quorate_proto::withheld::split_login;
 use std::path::{Path, PathBuf};
 
-const SOURCES: &str = "/etc/apt/sources.list.d/quorate.sources";
+pub const SOURCES: &str = "/etc/apt/sources.list.d/quorate.sources";
 const KEY: &str = "/etc/apt/keyrings/quorate.asc";
 /// The host's own apt sources.
 const HOST_SOURCES: &str = "/etc/apt/sources.list";
@@ -26,6 +27,9 @@ pub fn is_specified(source: &AptSource) -> bool {
 /// If the host already lists the source, for example after following the Kubernetes installation guide, that entry is used. apt reads
 /// no source at all if one is listed twice with different keys.
 pub fn configure(context: &Context, source: &AptSource) -> Result<bool, Problem> {
+    let mut source = source.clone();
+    source.line = super::apt_login::store(&context.paths, &source.line)?;
+    let source = &source;
     let Some(file) = find_host_file(&context.paths, source) else {
         write(context, source)?;
         return Ok(true);
@@ -97,8 +101,9 @@ fn words<'a>(fields: &'a [(String, String)], wanted: &str) -> Vec<&'a str> {
     value.split_whitespace().collect()
 }
 
-/// apt treats URIs with and without a trailing slash as equal.
+/// apt treats URIs with and without a login or a trailing slash as equal.
 fn source_id(uri: &str, suite: &str) -> SourceId {
+    let uri = split_login(uri).map_or_else(|| uri.to_owned(), |it| it.1);
     (uri.trim_end_matches('/').to_owned(), suite.to_owned())
 }
 
@@ -112,7 +117,8 @@ fn write(context: &Context, source: &AptSource) -> Result<bool, Problem> {
     }
     let file = context.paths.at(SOURCES);
     let text = stanza(&source.line, !key.is_empty());
-    changed |= files::write_if_changed(&file, text.as_bytes(), 0o644)?;
+    let mode = split_login(&text).map_or(0o644, |_| 0o600);
+    changed |= files::write_if_changed(&file, text.as_bytes(), mode)?;
     if changed {
         context.say(format!("apt: wrote {SOURCES}"));
     }

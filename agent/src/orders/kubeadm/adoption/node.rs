@@ -3,7 +3,7 @@
 use super::{ca_hash, earlier, others, read_yaml, refusal};
 use crate::containerd::host_config;
 use crate::context::Context;
-use crate::host::logs::redact;
+use crate::host::logs::redact_flag;
 use crate::host::version::parse_version;
 use crate::host::{files, key_pair, service};
 use crate::kube::kubeconfig::Kubeconfig;
@@ -53,7 +53,7 @@ pub async fn discover(context: &Context) -> Result<Option<DiscoveredNode>, Probl
     own.retain(|it| !from_kubeadm.contains(it) && !UNIT_FLAGS.contains(&it.as_str()));
     found.edits.extend(
         own.iter()
-            .map(|it| redact(&format!("{} adds {it}", kubelet::UNIT))),
+            .map(|it| format!("{} adds {}", kubelet::UNIT, redact_flag(it))),
     );
     if own.iter().any(|it| it.starts_with("--config=")) {
         found.warnings.push(format!("the kubelet does not read {KUBELET}/config.yaml, so changes of the KubeletConfiguration do not reach it"));

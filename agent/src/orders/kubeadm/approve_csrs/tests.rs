@@ -3,6 +3,7 @@
 use super::*;
 use crate::orders::testing::{api_in_cluster, endpoint_at};
 use crate::testing::context::on_control_plane;
+use quorate_proto::v1::ClusterConfig;
 use std::process::Command;
 
 pub fn request(subject: &str, names: &str) -> Value {
@@ -39,26 +40,19 @@ fn config(name: &str, address: &str) -> NodeConfig {
     }
 }
 
-fn object() -> Value {
-    json!({"status": {"addresses": [
-        {"type": "InternalIP", "address": "fd00::1"},
-        {"type": "InternalIP", "address": "10.0.0.50"},
-        {"type": "Hostname", "address": "n1.example"},
-        {"type": "ExternalIP", "address": "192.0.2.1"},
-    ]}})
-}
-
 #[test]
 fn allows_only_the_nodes_own_names() {
     let order = ApproveServing {
         nodes: vec![config("n1", "10.0.0.1"), config("n2", "10.0.0.2")],
+        further_names: vec!["fd00::/64".into(), "*.example".into()],
+        ..ApproveServing::default()
     };
     let cluster = ClusterConfig {
         endpoint: endpoint_at("10.0.0.50"),
         ..ClusterConfig::default()
     };
-    let foreign = reserved_names(&cluster, &order, &order.nodes[0]);
-    let judged = |request: &Value| validate(request, &order.nodes[0], &object(), &foreign);
+    let names = KubeletNames::new(&cluster, &order, Vec::new());
+    let judged = |request: &Value| validate(request, &order.nodes[0], &names);
     for names in [NAMES, "IP:fd00::1,DNS:N1.example"] {
         assert_eq!(judged(&request(SUBJECT, names)), Ok(()), "{names}");
     }
@@ -69,11 +63,13 @@ fn allows_only_the_nodes_own_names() {
     };
     for (names, reason) in [
         ("DNS:n1,IP:10.0.0.10", "10.0.0.10 is not"),
-        ("DNS:n1,IP:10.0.0.2", "10.0.0.2 is not"),
-        // The Node's status lists this address, but it is the endpoint.
-        ("IP:10.0.0.50", "10.0.0.50 is not"),
-        ("IP:192.0.2.1", "192.0.2.1 is not"),
-        ("DNS:kubernetes.default", "kubernetes.default is not"),
+        ("DNS:n1,IP:10.0.0.2", "10.0.0.2 belongs to another"),
+        ("IP:10.0.0.50", "10.0.0.50 is a name of the API"),
+        (
+            "DNS:kubernetes.default",
+            "kubernetes.default is a name of the API",
+        ),
+        ("DNS:*.example", "*.example"),
         ("DNS:n1,URI:spiffe://x", "not a DNS name"),
     ] {
         assert_refused(SUBJECT, names, reason);
@@ -105,6 +101,12 @@ async fn approves_valid_requests_and_warns_about_invalid_ones() {
     let context = on_control_plane(&api);
     let good = request(SUBJECT, NAMES);
     let mut bad = request(SUBJECT, "DNS:other");
+    // The kubelet has written the name into its own Node.
+    let addresses = json!([{"type": "Hostname", "address": "other"}]);
+    api.put(
+        "/api/v1/nodes/n1",
+        json!({"status": {"addresses": addresses}}),
+    );
     let mut other = request(SUBJECT, NAMES);
     bad["metadata"]["name"] = json!("csr-2");
     other["metadata"]["name"] = json!("csr-3");
@@ -116,8 +118,12 @@ async fn approves_valid_requests_and_warns_about_invalid_ones() {
     }
     let order = ApproveServing {
         nodes: vec![config("n1", "10.0.0.1")],
+        ..ApproveServing::default()
     };
+    let checked = check(&context, &order).await;
+    assert_eq!(api.get(&path("csr-1")), good, "a check approves nothing");
     let outcome = run(&context, &order).await.unwrap();
+    assert_eq!(checked, outcome.result.findings);
     let condition = |name: &str| api.get(&path(name))["status"]["conditions"][0]["type"].clone();
     assert_eq!(condition("csr-1"), "Approved");
     assert_eq!(condition("csr-2"), Value::Null);

@@ -419,6 +419,8 @@ impl StepKind {
                 at_rest: AtRest::Always,
                 during_rotation: true,
                 background: true,
+                // Kubelets rotate their certificates long after the last operation, which is what would reset the count.
+                max_attempts: u32::MAX,
                 ..row("approve", Phase::Finish, 30)
             },
             // kubectl's own timeout expires first, and the drain is then undone.

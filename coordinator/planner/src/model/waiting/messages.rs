@@ -238,6 +238,7 @@ impl fmt::Display for WaitReason {
                     Capability::TransferLeadership => "transfer etcd's leadership",
                     Capability::RemoveUnstarted => "remove orphans safely",
                     Capability::UploadConfig => "update kubeadm's ConfigMaps",
+                    Capability::WithheldParts => "receive add-ons separately from their order",
                     Capability::Drill => "take part in a drill",
                     Capability::NetworkDrill => "take part in a network drill",
                     Capability::Update => "update or reboot a running node",

@@ -86,7 +86,7 @@ fn evaluate(shared: &Shared, request: &PowerRequest) -> Result<Proposal, Problem
     let facts = Observation::of(shared, record)?.facts;
     let names = record.spec.nodes.iter().map(|node| &node.config.name);
     let (reset, disconnected) = names
-        .filter(|name| request.reset && !facts.is_clean(&NodeName((*name).clone())))
+        .filter(|name| request.reset && !facts.is_untouched(&NodeName((*name).clone())))
         .cloned()
         .partition(|name| facts.node(&NodeName(name.clone())).connected);
     let refusals = fencing_refusal(record).filter(|_| !request.reset);

@@ -1,0 +1,189 @@
+//! Redacts the text that an order reports: its progress, its problem and its findings. These quote other programs, and viewers see them.
+
+use crate::context::Progress;
+use crate::host::logs::redact;
+use quorate_proto::v1::{JoinMaterial, OrderResult};
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// A shorter value is mostly an ordinary word. Replacing it would garble the text, and reveal it by what is missing.
+const MIN_SECRET_BYTES: usize = 6;
+
+/// The keys under which charts name their images. A failed pull cannot be explained without them.
+const IMAGE_KEYS: [&str; 4] = ["image", "registry", "repository", "tag"];
+
+pub struct Censor {
+    /// The secrets that came with the order, longest first. They need no recognizable name or form.
+    known: Vec<String>,
+    progress: Arc<dyn Progress>,
+}
+
+impl Censor {
+    pub fn new(material: Option<&JoinMaterial>, progress: Arc<dyn Progress>) -> Self {
+        let mut known = BTreeSet::new();
+        let access = material.and_then(|it| it.access.as_ref());
+        known.extend(
+            access
+                .iter()
+                .flat_map(|it| it.registries.values())
+                .map(|it| it.password.clone()),
+        );
+        if let Some(parts) = material.and_then(|it| it.withheld.as_ref()) {
+            known.extend(parts.apt_login.rsplit(':').next().map(str::to_owned));
+            let mut values = BTreeSet::new();
+            for text in parts
+                .manifests
+                .iter()
+                .flat_map(|it| &it.chart)
+                .flat_map(|it| &it.values)
+            {
+                strings(
+                    &serde_saphyr::from_str(text).unwrap_or_default(),
+                    &mut values,
+                );
+            }
+            // A release's name and namespace are shown anyway, and advice needs them.
+            for addon in &parts.manifests {
+                values.remove(&addon.name);
+                values.retain(|it| {
+                    addon
+                        .chart
+                        .as_ref()
+                        .is_none_or(|chart| chart.namespace != *it)
+                });
+            }
+            known.append(&mut values);
+        }
+        let mut known = Vec::from_iter(known.into_iter().filter(|it| it.len() >= MIN_SECRET_BYTES));
+        known.sort_by_key(|it| std::cmp::Reverse(it.len()));
+        Censor { known, progress }
+    }
+
+    pub fn result(&self, result: &mut OrderResult) {
+        let findings = result
+            .findings
+            .iter_mut()
+            .filter_map(|it| it.problem.as_mut());
+        let problems = findings.chain(&mut result.problem);
+        let texts = problems.flat_map(|it| [&mut it.what, &mut it.r#where, &mut it.cause]);
+        for text in texts.chain(&mut result.log_tail) {
+            *text = self.text(text);
+        }
+    }
+
+    fn text(&self, text: &str) -> String {
+        redact(
+            &self
+                .known
+                .iter()
+                .fold(text.to_owned(), |text, it| without(&text, it)),
+        )
+    }
+}
+
+impl Progress for Censor {
+    fn line(&self, text: &str) {
+        self.progress.line(&self.text(text));
+    }
+}
+
+fn strings(value: &Value, found: &mut BTreeSet<String>) {
+    match value {
+        Value::String(text) => found.extend(text.lines().map(|it| it.trim().to_owned())),
+        Value::Array(items) => items.iter().for_each(|it| strings(it, found)),
+        Value::Object(fields) => {
+            let is_image = |key: &str, it: &Value| IMAGE_KEYS.contains(&key) && it.is_string();
+            let others = fields.iter().filter(|(key, it)| !is_image(key, it));
+            others.for_each(|it| strings(it.1, found));
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) => {}
+    }
+}
+
+/// Replaces the secret, except where it is part of a longer name, such as that of a pod.
+fn without(text: &str, secret: &str) -> String {
+    let is_name = |it: char| it.is_alphanumeric() || it == '-';
+    let (mut kept, mut done) = (String::new(), 0);
+    for (at, _) in text.match_indices(secret) {
+        let end = at + secret.len();
+        if !text[..at].ends_with(is_name) && !text[end..].starts_with(is_name) {
+            kept = kept + &text[done..at] + "[redacted]";
+            done = end;
+        }
+    }
+    kept + &text[done..]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::executor::Executor;
+    use crate::testing::context::{FakeArtifacts, context};
+    use quorate_proto::v1::order::Action;
+    use quorate_proto::v1::*;
+    use std::sync::Arc;
+
+    /// Runs an order that quotes its chart's values. Returns its problem and its progress.
+    async fn run(withheld: Option<Withheld>) -> (Problem, Vec<String>) {
+        let (context, said) = context(FakeArtifacts::of(&[]));
+        let executor = Executor {
+            paths: context.paths,
+            artifacts: context.artifacts,
+            execute: Arc::new(|context| {
+                Box::pin(async move {
+                    let Some(Action::ApplyManifests(order)) = &context.order.action else {
+                        panic!("another action");
+                    };
+                    let values = order.manifests[0].chart.clone().unwrap().values.concat();
+                    context.say(format!("pod webapp-0 in storage: {values}"));
+                    Err(Problem::new("failed", "via http://me:pw@proxy").because(values))
+                })
+            }),
+        };
+        let mut action = Action::ApplyManifests(ApplyManifests::default());
+        action.withhold("digest".into());
+        let order = Order {
+            action: Some(action),
+            ..Order::default()
+        };
+        let material = JoinMaterial {
+            withheld,
+            ..JoinMaterial::default()
+        };
+        let (result, _) = executor.run(order, Some(material), context.progress).await;
+        (result.problem.unwrap(), said.lines())
+    }
+
+    #[tokio::test]
+    async fn an_order_gets_its_withheld_parts_and_does_not_report_them() {
+        let chart = Chart {
+            namespace: "storage".into(),
+            values: vec!["{a: [hunter2], b: webapp, c: storage, image: busybox}".into()],
+            ..Chart::default()
+        };
+        let manifests = vec![Manifest {
+            chart: Some(chart),
+            ..Manifest::default()
+        }];
+        let (problem, lines) = run(Some(Withheld {
+            manifests,
+            ..Withheld::default()
+        }))
+        .await;
+        assert_eq!(problem.what, "via http://me:[redacted]@proxy");
+        assert_eq!(
+            problem.cause,
+            "{a: [[redacted]], b: [redacted], c: storage, image: busybox}"
+        );
+        assert_eq!(
+            lines,
+            [format!("pod webapp-0 in storage: {}", problem.cause)]
+        );
+    }
+
+    #[tokio::test]
+    async fn an_order_does_not_run_without_its_withheld_parts() {
+        let (problem, lines) = run(None).await;
+        assert_eq!((problem.code.as_str(), lines.len()), ("order-outdated", 0));
+    }
+}

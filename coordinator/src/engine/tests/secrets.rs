@@ -1,0 +1,140 @@
+//! Tests how secrets reach nodes and leave them, and that kubelets' requests for certificates keep being reviewed.
+
+use super::*;
+use prost::Message;
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::{ExportClusterRequest, JoinMaterial, PowerRequest};
+
+const NODES: [&str; 2] = ["n1", "n2"];
+const SECRET: &str = "hunter2";
+
+fn cluster(workers: usize, more: &str) -> String {
+    let nodes = kubeadm_nodes(1, workers);
+    format!("name: c\ndistribution: kubeadm\nversion: v1.33.4\nnodes:\n{nodes}{more}")
+}
+
+/// Forms a cluster with a secret in each place that is withheld, and returns what its installations and add-ons were sent as.
+async fn deliveries(protocol: Option<u32>) -> (Arc<Engine>, Vec<(Action, JoinMaterial)>) {
+    let (world, _, engine) = unformed(&NODES);
+    edit_node(&world, "n1", |it| it.protocol = protocol);
+    let more = format!(
+        "install: {{apt: {{uri: 'https://me:{SECRET}@apt.example/', suite: /, key: key}}}}
+kubernetes: {{addons: [secret.yaml], containerd: {{dropIns: {{auth: auth.toml}}}}}}\n"
+    );
+    let mut request = plan_request(cluster(0, &more));
+    let attachments = [
+        ("key", "-----BEGIN PGP PUBLIC KEY BLOCK-----".to_owned()),
+        (
+            "secret.yaml",
+            format!("{{apiVersion: v1, kind: Secret, stringData: {{a: {SECRET}}}}}"),
+        ),
+        ("auth.toml", format!("password = '{SECRET}'")),
+    ];
+    request
+        .attachments
+        .extend(attachments.map(|(name, text)| (name.to_owned(), text)));
+    let (operation, _) = apply_with_attachments(&engine, request)
+        .await
+        .expect("applied");
+    done(&engine, &operation).await;
+    let all = world.state().deliveries.clone().into_iter();
+    let all = all
+        .filter_map(|(order, sealed)| Some((order.action?, JoinMaterial::decode(&*sealed).ok()?)));
+    let wanted = all.filter(|(it, _)| matches!(it, Action::Install(_) | Action::ApplyManifests(_)));
+    (engine, wanted.collect())
+}
+
+fn secrets_in(action: &Action) -> usize {
+    serde_json::json!(action)
+        .to_string()
+        .matches(SECRET)
+        .count()
+}
+
+#[tokio::test(start_paused = true)]
+async fn add_ons_drop_ins_and_the_apt_login_are_sent_beside_their_orders() {
+    let (engine, sent) = deliveries(None).await;
+    let restored = sent.into_iter().map(|(mut action, material)| {
+        assert_eq!(secrets_in(&action), 0, "{}", action.kind());
+        action.restore(&material.withheld.expect("the parts"));
+        secrets_in(&action)
+    });
+    assert_eq!(Vec::from_iter(restored), [2, 1]);
+    let exported = engine
+        .export_cluster(
+            "operator/ann",
+            ExportClusterRequest {
+                cluster: "c".into(),
+            },
+        )
+        .await;
+    assert_code(exported, "denied-export");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_agent_of_an_earlier_release_gets_whole_orders() {
+    let (_, sent) = deliveries(Some(7)).await;
+    assert_eq!(
+        Vec::from_iter(sent.iter().map(|it| secrets_in(&it.0))),
+        [2, 1]
+    );
+}
+
+/// A cluster whose worker has failed at this kind of order.
+async fn failed_join(kind: &'static str) -> Cluster {
+    let (world, store, engine) = bootstrap(World::new(&NODES), cluster(0, "")).await;
+    edit_node(&world, "n2", |it| it.refuses = Some(kind));
+    ends(
+        &engine,
+        &begin_apply(&engine, cluster(1, "")).await,
+        "failed",
+    )
+    .await;
+    (world, store, engine)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_whose_join_has_failed_is_reset_when_it_is_removed() {
+    for kind in ["install", "join-worker"] {
+        let (world, _, engine) = failed_join(kind).await;
+        remove(&engine, removal("n2")).await;
+        assert_eq!(recipients(&world, "reset"), ["n2"], "{kind}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_whose_join_has_failed_is_reset_with_its_cluster() {
+    let (world, _, engine) = failed_join("join-worker").await;
+    let request = PowerRequest {
+        forget: "c".into(),
+        reset: true,
+        ..PowerRequest::default()
+    };
+    engine.set_power(WHO, request).await.expect("begun");
+    until("both are reset", || count_orders(&world, "reset") == 2).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_kubelets_request_is_approved_at_rest_however_often_that_has_failed() {
+    let (world, _, _engine) = bootstrap(World::new(&NODES), cluster(1, "")).await;
+    world.state().refused.insert("approve-serving");
+    world
+        .state()
+        .kubernetes
+        .objects
+        .serving_requests
+        .push("n2".into());
+    sleep_secs(900).await;
+    let attempts = world
+        .state()
+        .received
+        .iter()
+        .filter(|it| it.1 == "approve-serving")
+        .count();
+    assert!((4..=20).contains(&attempts), "{attempts}");
+    world.state().refused.clear();
+    until("it is approved", || {
+        world.state().kubernetes.objects.serving_requests.is_empty()
+    })
+    .await;
+}
