@@ -18,6 +18,7 @@ use crate::isolation;
 use crate::kube::endpoint::HostPort;
 use crate::kube::kubeconfig::split_url;
 use crate::paths::Paths;
+use crate::state::written_files;
 use crate::state::{markers, snapshot_store};
 use quorate_proto::v1::{EtcdView, KubeView, NodeReport, Pace};
 use tokio::sync::Mutex;
@@ -113,6 +114,10 @@ impl Observer {
             endpoint: Some(endpoint),
             certificates,
             same_certificates: false,
+            written_files: written_files::load(paths)
+                .unwrap_or_default()
+                .into_keys()
+                .collect(),
             isolation: isolation::view(paths),
             snapshots: snapshot_store::list(paths, &known.cluster_id),
         }

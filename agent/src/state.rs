@@ -8,3 +8,4 @@ pub mod markers;
 pub mod order_id;
 pub mod rollback;
 pub mod snapshot_store;
+pub mod written_files;

@@ -18,7 +18,7 @@ pub use files::{Files, server_names};
 pub use rate_limit::source;
 pub use records::{
     CertificateRecord, JoinRecord, JoinState, NodeRecord, Placement, TokenRecord, TokenUse,
-    UserRecord,
+    UserRecord, join_refusal,
 };
 pub use tokens::{NewToken, TokenScope};
 
@@ -47,7 +47,8 @@ pub struct Auth {
     store: Arc<Store>,
     denied: RwLock<Denied>,
     failures: Mutex<FailureLimit>,
-    /// Enrollments with a token for several machines take turns, because each rewrites the token's record.
+    /// Enrollments with a token for several machines take turns, because each rewrites the token's record. So does the revocation
+    /// of a user, which rewrites the records of all their tokens.
     shared_tokens: tokio::sync::Mutex<()>,
     material: Mutex<TlsMaterial>,
     mutual: Reloadable<ServerConfig>,

@@ -19,6 +19,7 @@ mod files;
 mod fixtures;
 mod kubeconfig;
 mod output;
+mod outside_files;
 mod paging;
 mod progress;
 mod render;

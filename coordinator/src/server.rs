@@ -144,9 +144,13 @@ pub async fn serve_enrollment(
     );
     let incoming = agent_package::serve_downloads(incoming, parts.artifacts, shutdown.clone());
     let authorize = Authorize::new(Arc::clone(&parts.auth), Arc::clone(&parts.epoch));
-    let enrollment = EnrollmentServer::new(EnrollmentService::new(parts.auth, parts.sessions))
-        .max_decoding_message_size(MAX_ENROLL_BYTES)
-        .max_encoding_message_size(MAX_MESSAGE_BYTES);
+    let enrollment = EnrollmentServer::new(EnrollmentService::new(
+        parts.auth,
+        parts.sessions,
+        parts.engine,
+    ))
+    .max_decoding_message_size(MAX_ENROLL_BYTES)
+    .max_encoding_message_size(MAX_MESSAGE_BYTES);
     let routes = Routes::new(enrollment).prepare();
     http2::serve(incoming, authorize.layer(routes), ENROLLMENT, shutdown).await;
 }

@@ -51,7 +51,7 @@ use writer::{Backend, Job, Memory};
 const QUEUE: usize = 4096;
 /// Further notices are dropped, to keep the status readable.
 const MAX_NOTICES: usize = 20;
-/// The number of audit entries kept. The oldest are deleted first.
+/// The number of entries to which the audit log is shortened.
 pub const AUDIT_KEPT: usize = 20_000;
 /// Finished operations that are kept, for `quorate operations`.
 pub const FINISHED_OPERATIONS_KEPT: usize = 500;

@@ -3,8 +3,8 @@
 use super::admission::{Admission, Holder, decide, denied};
 use super::tokens::{check_node_name, hash};
 use super::{
-    Auth, CertificateRecord, JoinRecord, JoinState, MAX_CONFLICTS, NodeRecord, TokenRecord,
-    TokenUse, agent_identity, lock,
+    Auth, CertificateRecord, JoinRecord, JoinState, MAX_CONFLICTS, NodeRecord, Placement,
+    TokenRecord, TokenUse, agent_identity, lock,
 };
 use crate::clock;
 use crate::sessions::Node;
@@ -21,6 +21,9 @@ use ulid::Ulid;
 pub const AGENT_VALIDITY: Duration = Duration::from_secs(30 * 24 * 3600);
 const MAX_MACHINE_ID: usize = 64;
 
+/// Fails if a cluster has a node of this name, and a token with this placement does not cover that node.
+pub type NameCheck<'a> = &'a (dyn Fn(&Placement, &str) -> Result<(), Problem> + Sync);
+
 pub struct Enrolled {
     pub response: EnrollResponse,
     /// The node that had this name before. The caller must close its session.
@@ -34,6 +37,7 @@ impl Auth {
         peer: IpAddr,
         request: &EnrollRequest,
         connected: bool,
+        check_name: NameCheck<'_>,
     ) -> Result<Enrolled, Problem> {
         if !lock(&self.failures).allows(peer, Instant::now()) {
             return Err(Problem::new(
@@ -44,7 +48,7 @@ impl Auth {
             .next("wait a minute, then check the token"));
         }
         for _ in 0..MAX_CONFLICTS {
-            match self.try_enroll(request, connected).await {
+            match self.try_enroll(request, connected, check_name).await {
                 Err(problem) if problem.code == "conflict-changed" => {}
                 Err(problem) => {
                     self.record_denial(peer, request, &problem).await;
@@ -84,6 +88,7 @@ impl Auth {
         &self,
         request: &EnrollRequest,
         connected: bool,
+        check_name: NameCheck<'_>,
     ) -> Result<Enrolled, Problem> {
         let _turn = match self.matching_token(request)?.value.count {
             Some(_) => Some(self.shared_tokens.lock().await),
@@ -111,6 +116,8 @@ impl Auth {
                 replaced: None,
             }),
             Admission::Enroll => {
+                let placement = token.value.placement.clone();
+                placement.iter().try_for_each(|it| check_name(it, name))?;
                 let node = NodeRecord {
                     id: id.clone(),
                     name: name.to_owned(),
@@ -121,6 +128,7 @@ impl Auth {
                     renewal_day: 0,
                     renewals: 0,
                     revoked_unix: None,
+                    placement,
                 };
                 let used = TokenUse {
                     unix: clock::unix(),

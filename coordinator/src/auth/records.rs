@@ -1,5 +1,6 @@
 //! The stored records of certificates, nodes, tokens, joins and users.
 
+use crate::spec::Spec;
 use crate::spec::file::Role;
 use quorate_proto::v1::Problem;
 use serde::{Deserialize, Serialize};
@@ -32,6 +33,9 @@ pub struct NodeRecord {
     #[serde(default)]
     pub renewals: u32,
     pub revoked_unix: Option<i64>,
+    /// That of its token. The node never gets another cluster or further roles.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub placement: Option<Placement>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -71,6 +75,27 @@ impl Placement {
     pub fn role_names(&self) -> Vec<String> {
         self.roles.iter().map(|it| it.as_str().to_owned()).collect()
     }
+
+    /// Refuses a desired state that gives the node `name` more than this.
+    pub fn exceeded_by(&self, spec: &Spec, name: &str) -> Option<Problem> {
+        let (cluster, kubeadm) = (&spec.cluster.name, spec.is_kubeadm());
+        let wanted = Role::of(&spec.node(name)?.config, kubeadm);
+        // A member has the cluster's CA keys, so a further role gives it nothing.
+        let member = if kubeadm {
+            Role::ControlPlane
+        } else {
+            Role::Etcd
+        };
+        let has = |role: &Role| self.roles.contains(role);
+        let is_covered = *cluster == self.cluster && (has(&member) || wanted.iter().all(has));
+        (!is_covered).then(|| {
+            let what = format!("{name} cannot have the role {} in {cluster}", Role::list(&wanted));
+            let cause = format!("its join token is for the role {} in {}", Role::list(&self.roles), self.cluster);
+            Problem::new("refused-token-scope", what).at(name).because(cause).next(format!(
+                "if you trust the machine with that: quorate token create --node {name}, then on the machine: quorate-agent enroll --force TOKEN"
+            ))
+        })
+    }
 }
 
 /// A machine that has enrolled to join a cluster. The record is deleted once it has joined.
@@ -89,6 +114,12 @@ pub enum JoinState {
     /// The node is in the cluster's desired state.
     Admitted,
     Refused(Problem),
+}
+
+pub fn join_refusal(node: &str, cluster: &str, causes: &[String]) -> Problem {
+    Problem::new("refused-join", format!("{node} cannot join: {}", causes.join("; ")))
+        .at(node)
+        .next(format!("correct that, then add it to the file (quorate cluster export {cluster}) and apply; or: quorate node revoke {node}"))
 }
 
 /// Holds enough to repeat the enrollment response.

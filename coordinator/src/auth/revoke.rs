@@ -85,8 +85,9 @@ impl Auth {
         })
     }
 
-    /// Revokes all certificates of a user.
+    /// Revokes all certificates and join tokens of a user.
     pub async fn revoke_user(&self, who: &str, name: &str) -> Result<(), Problem> {
+        let _turn = self.shared_tokens.lock().await;
         let key = Key::user(name);
         let Some(entry) = self.store.entry::<UserRecord>(&key)? else {
             return Err(Problem::new("missing-user", "user not found")
@@ -99,7 +100,8 @@ impl Auth {
                     .next("ask another admin to do it"),
             );
         }
-        let transaction = Transaction::new()
+        let transaction = self
+            .with_tokens_revoked(Transaction::new(), who, name)?
             .unchanged(key.clone(), entry.revision)
             .delete(key)
             .audit(who, "revoke-user", name);

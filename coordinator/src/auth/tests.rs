@@ -54,7 +54,7 @@ impl TestEnv {
 
     async fn enroll(&self, request: &EnrollRequest) -> Result<Enrolled, String> {
         self.auth
-            .enroll(PEER, request, false)
+            .enroll(PEER, request, false, &|_, _| Ok(()))
             .await
             .map_err(|problem| problem.code)
     }

@@ -1,8 +1,8 @@
 //! Join tokens. A token is shown once and stored only as a hash.
 
-use super::{Auth, Placement, TokenRecord};
+use super::{Auth, JoinRecord, JoinState, Placement, TokenRecord, join_refusal};
 use crate::clock;
-use crate::store::{Key, Kind, StoreError, Transaction};
+use crate::store::{Key, Kind, Prefix, StoreError, Transaction};
 use data_encoding::BASE64URL_NOPAD;
 use quorate_proto::token::{Address, JoinToken, is_dns_name};
 use quorate_proto::v1::Problem;
@@ -109,7 +109,49 @@ impl Auth {
             .put(key, &record)
             .audit(who, "create-token", detail);
         self.store.commit(transaction).await?;
+        // A revocation of the creator that is in progress has missed this token. After the wait, the caller can tell that it has happened.
+        drop(self.shared_tokens.lock().await);
         Ok(NewToken { text, record })
+    }
+
+    /// Adds to a transaction the end of what the user's tokens can still do: further enrollments, and the joins that wait.
+    pub(super) fn with_tokens_revoked(
+        &self,
+        mut transaction: Transaction,
+        who: &str,
+        user: &str,
+    ) -> Result<Transaction, StoreError> {
+        // The user may have had another role then.
+        let is_user = |identity: &str| identity.split_once('/').is_some_and(|it| it.1 == user);
+        let now = clock::unix();
+        for (id, entry) in self
+            .store
+            .scan_entries::<TokenRecord>(&Prefix::all(Kind::Token))?
+        {
+            let (key, mut token) = (Key::token(&id), entry.value);
+            if is_user(&token.created_by) && token.state(now) == "live" {
+                token.revoked_unix = Some(now);
+                transaction = transaction
+                    .unchanged(key.clone(), entry.revision)
+                    .put(key, &token)
+                    .audit(who, "revoke-token", id);
+            }
+        }
+        for (name, entry) in self
+            .store
+            .scan_entries::<JoinRecord>(&Prefix::all(Kind::Join))?
+        {
+            let (key, mut join) = (Key::join(&name), entry.value);
+            if is_user(&join.requested_by) && join.state == JoinState::Waiting {
+                let cause = format!("its token is from {user}, who may no longer add nodes");
+                join.state =
+                    JoinState::Refused(join_refusal(&name, &join.placement.cluster, &[cause]));
+                transaction = transaction
+                    .unchanged(key.clone(), entry.revision)
+                    .put(key, &join);
+            }
+        }
+        Ok(transaction)
     }
 
     /// Oldest first.

@@ -11,7 +11,8 @@ const DEFAULT_VALIDITY: Duration = Duration::from_secs(90 * 24 * 3600);
 const MAX_USER_VALIDITY: Duration = Duration::from_secs(365 * 24 * 3600);
 
 impl Auth {
-    /// Issues a certificate for a new or existing user. Changing the role revokes the certificates of the old role.
+    /// Issues a certificate for a new or existing user. Changing the role revokes the certificates of the old role, and a user who
+    /// becomes a viewer also loses their join tokens.
     pub async fn create_user(
         &self,
         who: &str,
@@ -20,6 +21,7 @@ impl Auth {
         let role = user_role(&request.role)?;
         let identity = Identity::new(role, request.name.as_str()).map_err(super::problem)?;
         let validity = validity(request.validity_seconds)?;
+        let _turn = self.shared_tokens.lock().await;
         let key = Key::user(&request.name);
         let present = self.store.entry::<UserRecord>(&key)?;
         let (issued, certificate) =
@@ -49,6 +51,10 @@ impl Auth {
                         role_changed = true;
                         let old = format!("{}/{}", entry.value.role, entry.value.name);
                         refuse_own_role(who, &old)?;
+                        if role == Role::Viewer {
+                            transaction =
+                                self.with_tokens_revoked(transaction, who, &request.name)?;
+                        }
                         self.with_identity_revoked(
                             transaction.unchanged(key.clone(), entry.revision),
                             &old,

@@ -137,6 +137,11 @@ impl Engine {
         cluster_file::placement(&self.shared, request)
     }
 
+    /// Fails if a machine that enrolls under this name would get more than its token's placement.
+    pub fn check_name(&self, placement: &Placement, name: &str) -> Result<(), Problem> {
+        cluster_file::check_name(&self.shared, placement, name)
+    }
+
     pub async fn list_operations(
         &self,
         _caller: &str,
@@ -226,10 +231,14 @@ impl Engine {
 
     pub async fn check(
         &self,
-        _caller: &str,
+        caller: &str,
         request: CheckRequest,
     ) -> Result<CheckResponse, Problem> {
-        check::check(&self.shared, &request.cluster).await
+        let mut response = check::check(&self.shared, &request.cluster).await?;
+        if apply::viewers::is_viewer(caller) {
+            apply::viewers::hide_local_edits(&mut response);
+        }
+        Ok(response)
     }
 
     /// A node's files for a support bundle.

@@ -4,7 +4,7 @@ pub mod inbox;
 mod per_cluster;
 pub mod timers;
 
-use crate::auth::JoinRecord;
+use crate::auth::{JoinRecord, NodeRecord, Placement};
 use crate::engine::agents::{AgentState, Agents};
 use crate::engine::events::operation::OperationEvents;
 use crate::engine::events::status::StatusEvents;
@@ -242,6 +242,26 @@ impl Shared {
         Ok(all)
     }
 
+    /// The cluster and the roles to which its join token limits the machine that is enrolled under this name.
+    pub fn token_placement(&self, name: &str) -> Result<Option<Placement>, Problem> {
+        let Some(id) = self.store.read::<String>(&Key::node_name(name))? else {
+            return Ok(None);
+        };
+        let node = self.store.read::<NodeRecord>(&Key::node(&id))?;
+        // Release 0.2.0 stored it only with the join.
+        let join = self.store.read::<JoinRecord>(&Key::join(name))?;
+        let of_join = join.filter(|it| it.node_id == id).map(|it| it.placement);
+        Ok(node.and_then(|it| it.placement).or(of_join))
+    }
+
+    /// The record of the cluster that this node belongs to.
+    pub fn record_of(&self, node: &str) -> Result<Option<Arc<ClusterRecord>>, Problem> {
+        match self.cluster_of(node) {
+            Some(cluster) => Ok(self.cached_cluster(&cluster)?.map(|it| it.record)),
+            None => Ok(None),
+        }
+    }
+
     pub fn agents_of(&self, record: &ClusterRecord) -> BTreeMap<String, AgentState> {
         record
             .spec
@@ -315,6 +335,13 @@ impl Shared {
     }
 
     pub fn deliver(&self, node: &str, order: Order, sealed: Vec<u8>) -> Result<(), Problem> {
+        // Enrollments and changes of a cluster are each checked, but one of each can be stored at the same moment.
+        if let Some(placement) = self.token_placement(node)?
+            && let Some(record) = self.record_of(node)?
+            && let Some(problem) = placement.exceeded_by(&record.spec, node)
+        {
+            return Err(problem);
+        }
         let id = order.id.clone();
         INSTRUMENTS.order_sent(&id);
         let delivery = Delivery {

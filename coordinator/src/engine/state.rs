@@ -1,7 +1,7 @@
 //! The records that the engine stores, and everything that is derived from them without looking at a node.
 
 mod active;
-mod adoption;
+pub mod adoption;
 pub mod artifacts;
 pub mod cache;
 pub mod desired;

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
+mod adopted;
 mod coordinator_crashes;
 mod crash_loops;
 mod external_etcd;
@@ -31,7 +32,9 @@ mod repeated_bootstrap;
 mod retention;
 mod secrets;
 mod starting_over;
+mod token_scope;
 mod updates;
+mod viewers;
 
 /// Simulates restoring a backup that contains `record`.
 async fn restore(world: &World, store: &Store, record: &ClusterRecord) {

@@ -3,7 +3,8 @@
 use super::connection::Peer;
 use super::run_to_completion;
 use super::status::to_status;
-use crate::auth::Auth;
+use crate::auth::{Auth, Placement};
+use crate::engine::Engine;
 use crate::sessions::{NodeView, Sessions};
 use quorate_proto::v1::enrollment_server::Enrollment;
 use quorate_proto::v1::{EnrollRequest, EnrollResponse, Problem};
@@ -16,11 +17,16 @@ use tonic::{Request, Response, Status};
 pub struct EnrollmentService {
     auth: Arc<Auth>,
     sessions: Arc<Sessions>,
+    engine: Arc<Engine>,
 }
 
 impl EnrollmentService {
-    pub fn new(auth: Arc<Auth>, sessions: Arc<Sessions>) -> Self {
-        EnrollmentService { auth, sessions }
+    pub fn new(auth: Arc<Auth>, sessions: Arc<Sessions>, engine: Arc<Engine>) -> Self {
+        EnrollmentService {
+            auth,
+            sessions,
+            engine,
+        }
     }
 
     async fn admit(
@@ -30,9 +36,16 @@ impl EnrollmentService {
     ) -> Result<EnrollResponse, Problem> {
         let alive = |node: &NodeView| node.is_alive(Instant::now());
         let connected = self.sessions.with_view(&request.node_name, alive);
+        let check_name =
+            |placement: &Placement, name: &str| self.engine.check_name(placement, name);
         let enrolled = self
             .auth
-            .enroll(peer.ip(), &request, connected.unwrap_or_default())
+            .enroll(
+                peer.ip(),
+                &request,
+                connected.unwrap_or_default(),
+                &check_name,
+            )
             .await?;
         if let Some(old) = &enrolled.replaced {
             self.sessions

@@ -101,8 +101,8 @@ impl Operator for OperatorService {
         &self,
         request: Request<CreateTokenRequest>,
     ) -> Answer<CreateTokenResponse> {
-        let (who, request) = open(request)?;
-        answer(tokens::create(&self.parts, &who, &request).await)
+        let (caller, _) = caller(&request).map_err(to_status)?;
+        answer(tokens::create(&self.parts, &caller, request.get_ref()).await)
     }
 
     async fn list_tokens(&self, request: Request<ListTokensRequest>) -> Answer<ListTokensResponse> {

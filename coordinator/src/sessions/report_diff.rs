@@ -20,6 +20,8 @@ pub fn is_same(one: &NodeReport, other: &NodeReport) -> bool {
         same_certificates: _,
         snapshots,
         isolation,
+        // Only plans read it.
+        written_files: _,
     } = one;
     *markers == other.markers
         && both(etcd, &other.etcd, same_etcd)

@@ -444,6 +444,21 @@ impl ClusterFile {
 }
 
 impl Role {
+    /// The roles of a node, as the cluster file has them.
+    pub fn of(node: &quorate_proto::v1::NodeConfig, kubeadm: bool) -> Vec<Role> {
+        let roles = [
+            (Role::ControlPlane, node.member && kubeadm),
+            (Role::Etcd, node.etcd || (node.member && !kubeadm)),
+            (Role::Worker, node.worker),
+            (Role::LoadBalancer, node.load_balancer),
+        ];
+        roles.iter().filter(|it| it.1).map(|it| it.0).collect()
+    }
+
+    pub fn list(roles: &[Role]) -> String {
+        Vec::from_iter(roles.iter().map(|it| it.as_str())).join(", ")
+    }
+
     pub fn as_str(self) -> &'static str {
         match self {
             Role::ControlPlane => "control-plane",

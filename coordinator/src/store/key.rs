@@ -120,6 +120,11 @@ impl Key {
         Key::new(Kind::Source, &[cluster])
     }
 
+    /// Who has applied the text under [`Self::source`].
+    pub fn source_author(cluster: &str) -> Self {
+        Key::new(Kind::Source, &[cluster, "author"])
+    }
+
     pub fn token(id: &str) -> Self {
         Key::new(Kind::Token, &[id])
     }

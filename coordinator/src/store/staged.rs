@@ -2,21 +2,22 @@
 
 use super::record::{Record, Records, Revision, Writes};
 use super::transaction::{Change, Condition};
-use super::{AUDIT_KEPT, Key, Kind, Prefix, StoreError, Transaction};
+use super::{AUDIT_KEPT, AuditRecord, Key, Kind, Prefix, StoreError, Transaction};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// The share of a full audit log for one kind of entry by one party. Whoever repeats an action, such as a sign-in or a failed enrollment,
+/// then displaces only their own entries of it.
+const AUDIT_SHARE: usize = AUDIT_KEPT / 20;
+/// The audit log is shortened after this many entries, because that reads all of it.
+const AUDIT_INTERVAL: u64 = 1_000;
 
 pub(crate) struct Staged<'a> {
     base: &'a Records,
     pub writes: Writes,
     pub revision: Revision,
-    audit: AuditRange,
-}
-
-/// The first and the next sequence number of the audit log.
-#[derive(Clone, Copy)]
-struct AuditRange {
-    first: u64,
-    next: u64,
+    /// The sequence number of the next audit entry.
+    next_audit: u64,
 }
 
 impl<'a> Staged<'a> {
@@ -25,7 +26,7 @@ impl<'a> Staged<'a> {
             base,
             writes: Writes::new(),
             revision: base.revision,
-            audit: AuditRange::of(base),
+            next_audit: next_audit(base),
         }
     }
 
@@ -45,14 +46,17 @@ impl<'a> Staged<'a> {
                 Change::DeleteAll(prefix) => self.delete_all(&prefix),
             }
         }
+        let interval = self.next_audit / AUDIT_INTERVAL;
         for line in &transaction.audit {
-            let key = Key::audit(self.audit.next);
+            let key = Key::audit(self.next_audit);
             let value =
                 serde_json::to_vec(line).map_err(|error| StoreError::encode(&key, error))?;
             self.put(&key, Record { revision, value });
-            self.audit.next += 1;
+            self.next_audit += 1;
         }
-        self.shorten_audit();
+        if self.next_audit / AUDIT_INTERVAL != interval {
+            self.shorten_audit();
+        }
         self.revision = revision;
         Ok(revision)
     }
@@ -86,37 +90,50 @@ impl<'a> Staged<'a> {
         self.writes.insert(key.into(), None);
     }
 
+    /// In order, and including those that are staged for deletion.
+    fn keys(&self, prefix: &Prefix) -> BTreeSet<Arc<str>> {
+        let base = self.base.range(prefix.as_str()).map(|(key, _)| key);
+        let staged = self
+            .writes
+            .keys()
+            .filter(|key| key.starts_with(prefix.as_str()));
+        base.chain(staged).cloned().collect()
+    }
+
     fn delete_all(&mut self, prefix: &Prefix) {
-        let base = self.base.range(prefix.as_str()).map(|(key, _)| key.clone());
-        let staged = self.writes.keys().cloned();
-        let keys: Vec<_> = base
-            .chain(staged.filter(|key| key.starts_with(prefix.as_str())))
-            .collect();
-        for key in keys {
+        for key in self.keys(prefix) {
             self.delete(&key);
         }
     }
 
+    /// Deletes the oldest entries, beginning with those beyond their [`AUDIT_SHARE`].
     fn shorten_audit(&mut self) {
-        while self.audit.next - self.audit.first > AUDIT_KEPT as u64 {
-            self.delete(Key::audit(self.audit.first).as_str());
-            self.audit.first += 1;
+        let prefix = Prefix::all(Kind::Audit);
+        let entries = self.keys(&prefix).into_iter().filter_map(|key| {
+            // An unreadable entry counts toward the limit too.
+            let line = serde_json::from_slice::<AuditRecord>(&self.get(&key)?.value).ok();
+            Some((key, line.map(|it| (it.who, it.what))))
+        });
+        let entries = Vec::from_iter(entries);
+        let mut newer = BTreeMap::new();
+        let ranked = entries.iter().rev().map(|(key, source)| {
+            let count = newer.entry(source).or_insert(0);
+            *count += 1;
+            (*count <= AUDIT_SHARE, key)
+        });
+        let mut ranked = Vec::from_iter(ranked);
+        ranked.sort_unstable();
+        for (_, key) in &ranked[..entries.len().saturating_sub(AUDIT_KEPT)] {
+            self.delete(key);
         }
     }
 }
 
-impl AuditRange {
-    fn of(records: &Records) -> Self {
-        let prefix = Prefix::all(Kind::Audit);
-        let sequence = |key: &str| prefix.rest(key).parse::<u64>().ok();
-        let first = records.range(prefix.as_str()).next();
-        let first = first.and_then(|(key, _)| sequence(key));
-        let last = records.last_below(prefix.as_str(), 1);
-        let last = last.first().and_then(|(key, _)| sequence(key));
-        let next = last.map_or(1, |last| last.saturating_add(1));
-        AuditRange {
-            first: first.unwrap_or(next),
-            next,
-        }
-    }
+fn next_audit(records: &Records) -> u64 {
+    let prefix = Prefix::all(Kind::Audit);
+    let last = records.last_below(prefix.as_str(), 1);
+    let last = last
+        .first()
+        .and_then(|(key, _)| prefix.rest(key).parse::<u64>().ok());
+    last.map_or(1, |last| last.saturating_add(1))
 }

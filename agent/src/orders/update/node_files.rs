@@ -3,18 +3,14 @@
 use crate::context::{Context, Done, Outcome, malformed};
 use crate::host::backups::{self, BackupKind};
 use crate::host::files;
-use crate::state::markers;
 use crate::state::rollback::Rollback;
+use crate::state::{markers, written_files};
 use quorate_proto::v1::{NodeFile, Problem, WriteFiles};
-use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
-/// The files that quorate has written, each with the number of the backup of the file that it replaced.
-type Written = BTreeMap<String, Option<u64>>;
-
 pub fn run(context: &Context, order: &WriteFiles) -> Done {
-    write(context, &order.files, None)?;
+    write(context, order, None)?;
     record(context, Some(order))?;
     Ok(Outcome::done())
 }
@@ -26,7 +22,7 @@ pub fn update(
     rollback: &mut Rollback,
 ) -> Result<(), Problem> {
     match order {
-        Some(order) => write(context, &order.files, Some(rollback)),
+        Some(order) => write(context, order, Some(rollback)),
         None => Ok(()),
     }
 }
@@ -41,16 +37,17 @@ pub fn record(context: &Context, order: Option<&WriteFiles>) -> Result<(), Probl
 
 /// Removes or restores all files, for a reset.
 pub fn remove_all(context: &Context) -> Result<(), Problem> {
+    files::remove_tree(&written_files::copies(&context.paths))?;
     if !record_file(context).exists() {
         return Ok(());
     }
     record(context, Some(&WriteFiles::default()))?;
-    write(context, &[], None)
+    write(context, &WriteFiles::default(), None)
 }
 
 fn write(
     context: &Context,
-    wanted: &[NodeFile],
+    order: &WriteFiles,
     mut rollback: Option<&mut Rollback>,
 ) -> Result<(), Problem> {
     let record = record_file(context);
@@ -58,7 +55,15 @@ fn write(
         Some(rollback) => rollback.keep(file),
         None => Ok(()),
     };
-    let mut written = load(&record)?;
+    let keep_copy = |path: &str| {
+        if order.keep_earlier
+            && let Some(copy) = written_files::keep_copy(&context.paths, path)?
+        {
+            context.say(format!("kept the earlier {path} as {}", copy.display()));
+        }
+        Ok::<_, Problem>(())
+    };
+    let (wanted, mut written) = (&order.files, written_files::load(&context.paths)?);
     for entry in wanted {
         let (content, mode) = (content(context, entry)?, entry.mode & 0o777);
         let file = context.paths.at(&entry.path);
@@ -71,6 +76,8 @@ fn write(
             }
             written.insert(entry.path.clone(), backup);
             files::write_json(&record, &written)?;
+        } else if files::read_optional(&file)?.is_some_and(|it| it != content) {
+            keep_copy(&entry.path)?;
         }
         let same_mode = file.metadata().is_ok_and(|it| it.mode() & 0o7777 == mode);
         if !same_mode || files::read(&file)? != content {
@@ -84,6 +91,7 @@ fn write(
             continue;
         }
         let file = context.paths.at(&path);
+        keep_copy(&path)?;
         keep(&record)?;
         keep(&file)?;
         let backup = backup.map(|number| BackupKind::Permanent.path(&file, number));
@@ -127,14 +135,6 @@ fn content<'a>(context: &'a Context, file: &NodeFile) -> Result<&'a [u8], Proble
     }
 }
 
-fn load(record: &Path) -> Result<Written, Problem> {
-    let Some(bytes) = files::read_optional(record)? else {
-        return Ok(Written::new());
-    };
-    // Without the record, every file counts as the administrator's, and so gets a backup.
-    Ok(serde_json::from_slice(&bytes).unwrap_or_default())
-}
-
 fn record_file(context: &Context) -> PathBuf {
     context.paths.written_files()
 }
@@ -145,6 +145,47 @@ mod tests {
     use crate::testing::temp_root::{temp_context, write_private};
     use quorate_proto::v1::JoinMaterial;
     use std::sync::Arc;
+
+    fn order(files: &[NodeFile]) -> WriteFiles {
+        WriteFiles {
+            files: files.to_vec(),
+            ..WriteFiles::default()
+        }
+    }
+
+    #[test]
+    fn an_earlier_coordinators_files_are_kept_until_the_reset() {
+        let (_root, mut context) = temp_context();
+        let mut apply = |names: &[&str], content: &str, keep_earlier| {
+            let contents = names.iter().map(|it| ((*it).to_owned(), content.into()));
+            context.material = Some(Arc::new(JoinMaterial {
+                files: contents.collect(),
+                ..JoinMaterial::default()
+            }));
+            let files = names.iter().map(|it| NodeFile {
+                path: (*it).to_owned(),
+                mode: 0o644,
+            });
+            let order = WriteFiles {
+                keep_earlier,
+                ..order(&Vec::from_iter(files))
+            };
+            write(&context, &order, None).unwrap();
+        };
+        apply(&["/etc/a", "/etc/b", "/etc/c"], "first", false);
+        apply(&["/etc/a", "/etc/b"], "earlier", false);
+        apply(&["/etc/a"], "new", true);
+        apply(&["/etc/a"], "newer", true);
+        let copies = written_files::copies(&context.paths);
+        let kept = || {
+            ["etc/a", "etc/b", "etc/c"]
+                .map(|it| files::read_text(&copies.join(it)).unwrap_or_default())
+        };
+        assert_eq!(kept(), ["earlier", "earlier", ""]);
+        assert!(!context.paths.at("/etc/b").exists());
+        remove_all(&context).unwrap();
+        assert!(!copies.exists());
+    }
 
     #[test]
     fn the_administrators_file_returns_and_others_are_removed() {
@@ -162,7 +203,7 @@ mod tests {
         });
         let read = |path: &str| files::read_text(&context.paths.at(path)).ok();
         for _ in 0..2 {
-            write(&context, &wanted, None).unwrap();
+            write(&context, &order(&wanted), None).unwrap();
             assert_eq!(read(names[0]).as_deref(), Some("new"));
         }
         let impossible = NodeFile {
@@ -179,7 +220,7 @@ mod tests {
                 path: path.to_owned(),
                 mode: 0o600,
             };
-            let problem = write(&context, &[file], None).unwrap_err();
+            let problem = write(&context, &order(&[file]), None).unwrap_err();
             assert!(problem.what.contains("absolute"), "{path}");
         }
     }

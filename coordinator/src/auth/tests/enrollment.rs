@@ -48,7 +48,11 @@ async fn only_one_of_many_machines_can_use_a_token() {
         let request = request(&token, &format!("n{at}"), &format!("m{at}"), &key);
         // Use different addresses, so that the rate limit does not apply.
         let peer = IpAddr::V4(Ipv4Addr::from(at));
-        tasks.spawn(async move { auth.enroll(peer, &request, false).await.is_ok() });
+        tasks.spawn(async move {
+            auth.enroll(peer, &request, false, &|_, _| Ok(()))
+                .await
+                .is_ok()
+        });
     }
     let won = tasks
         .join_all()
@@ -78,7 +82,12 @@ async fn guessing_ends_after_ten_tries() {
         Some("exhausted-tries")
     );
     let elsewhere = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1));
-    assert!(env.auth.enroll(elsewhere, &right, false).await.is_ok());
+    assert!(
+        env.auth
+            .enroll(elsewhere, &right, false, &|_, _| Ok(()))
+            .await
+            .is_ok()
+    );
 }
 
 #[tokio::test]

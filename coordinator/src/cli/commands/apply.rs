@@ -13,6 +13,7 @@ use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::files;
 use crate::cli::output::show;
+use crate::cli::outside_files;
 use crate::cli::render::Show;
 use crate::spec::addons::{self, Location};
 use crate::spec::import;
@@ -141,6 +142,7 @@ pub fn read(console: &Console, path: &Path) -> Outcome<PlanRequest> {
         Some(folder) if !folder.as_os_str().is_empty() => folder,
         Some(_) | None => Path::new("."),
     };
+    outside_files::review(console, &text, folder, &label)?;
     attachments::collect(text, folder, &label)
         .map_err(|problems| Failure::all(Exit::Failure, problems))
 }

@@ -9,8 +9,10 @@ use crate::cli::args::{ClusterCommand, DryRunArgs};
 use crate::cli::connect::{LONG, SHORT, call};
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
+use crate::cli::outside_files;
 use crate::text::clean;
 use quorate_proto::v1::{ExportClusterRequest, PowerRequest};
+use std::path::Path;
 
 pub async fn run(session: &Session<'_>, command: ClusterCommand) -> Outcome<Exit> {
     match command {
@@ -52,9 +54,8 @@ async fn export(session: &Session<'_>, cluster: Option<String>) -> Outcome<Exit>
         client.export_cluster(ExportClusterRequest { cluster }),
     )
     .await;
-    let file = response
-        .map_err(|it| explain_version(it, "cluster export"))?
-        .file;
+    let response = response.map_err(|it| explain_version(it, "cluster export"))?;
+    let file = outside_files::with_note(&response.file, &response.other_author, Path::new("."));
     // A file must get the exact text, and a terminal no control characters.
     session
         .console

@@ -34,7 +34,10 @@ pub async fn run(session: &Session<'_>, command: UserCommand) -> Outcome<Exit> {
 }
 
 async fn revoke(session: &Session<'_>, name: String, yes: bool) -> Outcome<Exit> {
-    let warning = format!("This revokes all certificates of {}.", clean(&name));
+    let warning = format!(
+        "This revokes all certificates and join tokens of {}.",
+        clean(&name)
+    );
     confirm::typed(session.console, &warning, &name, yes)?;
     let (context, mut client) = session.open().await?;
     let request = RevokeUserRequest { name: name.clone() };

@@ -19,6 +19,7 @@ impl Show for ListTokensResponse {
             Column::wide("CREATED"),
             Column::wide("EXPIRES AT"),
             Column::wide("JOINS"),
+            Column::new("CREATED BY"),
         ];
         let mut table = Table::new(COLUMNS);
         for token in &self.tokens {
@@ -38,6 +39,7 @@ impl Show for ListTokensResponse {
                 rfc3339(ms(token.created_unix)).into(),
                 rfc3339(ms(token.expires_unix)).into(),
                 joins.unwrap_or_default().into(),
+                (&token.created_by).into(),
             ]);
         }
         table.render_or("No tokens. Create one: quorate token create", style)

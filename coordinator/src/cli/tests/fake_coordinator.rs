@@ -45,6 +45,7 @@ pub struct State {
     pub node_count: usize,
     pub calls: Vec<String>,
     pub planned: Option<PlanRequest>,
+    pub exported: Option<quorate_proto::v1::ExportClusterResponse>,
 }
 
 impl Fake {

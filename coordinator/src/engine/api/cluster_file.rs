@@ -28,7 +28,13 @@ pub fn export(
         .because("it contains a password or the content of a file")
         .next("ask an admin, or move the secrets into files: passwordFile, source"));
     }
-    Ok(ExportClusterResponse { file })
+    let other_author = match shared.store.read::<String>(&Key::source_author(cluster))? {
+        Some(author) if author == caller => String::new(),
+        Some(author) => author,
+        // An earlier release has stored the text.
+        None => "an unknown user".to_owned(),
+    };
+    Ok(ExportClusterResponse { file, other_author })
 }
 
 pub fn placement(
@@ -63,7 +69,7 @@ pub fn placement(
         .collect::<Option<Vec<_>>>()
         .filter(|it| !it.is_empty())
     else {
-        let known = Vec::from_iter(known.iter().map(|it| it.as_str())).join(", ");
+        let known = Role::list(&known);
         return Err(Problem::new(
             "invalid-role",
             format!("the roles of this cluster are {known}"),
@@ -77,10 +83,35 @@ pub fn placement(
             "a zone must be a valid label value, such as rack-1",
         ));
     }
-    Ok(Some(Placement {
+    let placement = Placement {
         cluster: record.name,
         cluster_id: record.id,
         roles,
         zone: request.zone.clone(),
-    }))
+    };
+    check_name(shared, &placement, &request.node)?;
+    Ok(Some(placement))
+}
+
+pub fn check_name(shared: &Shared, placement: &Placement, name: &str) -> Result<(), Problem> {
+    let Some(record) = shared.record_of(name)? else {
+        return Ok(());
+    };
+    let cause = match placement.exceeded_by(&record.spec, name) {
+        Some(problem) => format!("{}: {}", problem.what, problem.cause),
+        None if placement.cluster_id == record.id => return Ok(()),
+        None => format!(
+            "the token is for an earlier cluster with the name {}",
+            record.name
+        ),
+    };
+    Err(Problem::new(
+        "denied-token-scope",
+        "this token does not cover the node with this name",
+    )
+    .at(name)
+    .because(cause)
+    .next(format!(
+        "choose another name, or use a token for this node: quorate token create --node {name}"
+    )))
 }

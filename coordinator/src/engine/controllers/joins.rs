@@ -4,7 +4,7 @@
 //! They share one operation, which machines that arrive meanwhile become part of. A machine that fails its preflight checks is taken out
 //! again, because it would keep all others from being installed.
 
-use crate::auth::{JoinRecord, JoinState, Placement};
+use crate::auth::{JoinRecord, JoinState, Placement, join_refusal};
 use crate::engine::agents::AgentState;
 use crate::engine::execute::{Context, completion};
 use crate::engine::observe::View;
@@ -108,6 +108,8 @@ fn blocker(
         Some("another operation is in progress, or the cluster is stopped".to_owned())
     } else if record.bootstrap_node.is_none() || record.update.halted || record.switching_nodes {
         Some("the last apply has not finished; apply the cluster file again".to_owned())
+    } else if let Some(it) = record.unread_settings().first() {
+        Some(format!("{}; {}", it.what, it.next))
     } else {
         unjoined.next().map(|it| format!("{} is in the cluster file and has not joined; apply the file again, or remove the node", it.name))
     }
@@ -141,7 +143,14 @@ async fn admit(
             }
             Err(problem) => JoinState::Refused(problem),
         };
+        // The token's creator may have been revoked since the join was read.
+        let key = Key::join(&agent.name);
+        let stored = cx.shared.store.entry::<JoinRecord>(&key)?;
+        let Some(stored) = stored.filter(|it| it.value == **join) else {
+            return Ok(true);
+        };
         transaction = with_state(transaction, &agent.name, join, state)
+            .unchanged(key, stored.revision)
             .delete(Key::finding(&record.name, &agent.name));
     }
     if view.operation.is_some() || record.spec == view.record.spec {
@@ -236,14 +245,8 @@ fn new_node(
     }));
     match causes.is_empty() {
         true => Ok(node),
-        false => Err(refusal(&node.name, &record.name, &causes)),
+        false => Err(join_refusal(&node.name, &record.name, &causes)),
     }
-}
-
-fn refusal(node: &str, cluster: &str, causes: &[String]) -> Problem {
-    Problem::new("refused-join", format!("{node} cannot join: {}", causes.join("; ")))
-        .at(node)
-        .next(format!("correct that, then add it to the file (quorate cluster export {cluster}) and apply; or: quorate node revoke {node}"))
 }
 
 /// Takes the machines whose preflight checks have failed out of the desired state. Nothing has changed on them.
@@ -257,7 +260,7 @@ async fn withdraw_unfit(cx: &mut Context, view: &View, joins: &Joins) -> Result<
         let mut causes = view.facts.node(&node).preflight_fatal.clone();
         causes.extend(failure.map(|it| it.last_error.clone()));
         (!causes.is_empty() && view.facts.is_clean(&node))
-            .then(|| (name, join, refusal(name, &view.record.name, &causes)))
+            .then(|| (name, join, join_refusal(name, &view.record.name, &causes)))
     });
     let Some((name, join, problem)) = unfit else {
         return Ok(false);

@@ -9,3 +9,4 @@ pub mod describe;
 mod resolve;
 mod skew;
 mod update;
+pub mod viewers;

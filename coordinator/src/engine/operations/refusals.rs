@@ -21,20 +21,26 @@ pub fn not_bootstrapped(cluster: &str) -> Problem {
         ))
 }
 
-pub fn nodes_in_other_clusters(shared: &Shared, spec: &Spec) -> Vec<Problem> {
-    let names = spec.nodes.iter().map(|node| &node.config.name);
-    let taken = names.filter_map(|name| {
-        let other = shared.cluster_of(name)?;
-        (*other != *spec.cluster.name).then(|| {
+/// Refuses the nodes that belong to another cluster, or whose join tokens do not cover their place in this one.
+pub fn ineligible_nodes(shared: &Shared, spec: &Spec) -> Vec<Problem> {
+    let refusal = |name: &String| match shared.cluster_of(name) {
+        Some(other) if other != spec.cluster.name => Some(
             Problem::new(
                 "refused-taken",
                 format!("{name} already belongs to the cluster {other}"),
             )
             .at("cluster file, nodes")
-            .next("use another machine")
-        })
-    });
-    taken.collect()
+            .next("use another machine"),
+        ),
+        Some(_) | None => match shared.token_placement(name) {
+            Ok(placement) => placement?.exceeded_by(spec, name),
+            Err(problem) => Some(problem),
+        },
+    };
+    spec.nodes
+        .iter()
+        .filter_map(|it| refusal(&it.config.name))
+        .collect()
 }
 
 /// Combines several problems into one, with the next step of each.

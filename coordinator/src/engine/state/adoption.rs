@@ -1,8 +1,12 @@
 //! What a cluster's record keeps of its adoption.
 
-use quorate_proto::v1::{ClusterConfig, UnreadSetting};
+use crate::spec::{Spec, adopted};
+use quorate_proto::v1::{ClusterConfig, Problem, UnreadSetting};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+
+/// The entry in `ignorePreflightErrors` that gives up the settings that could not be read.
+pub const UNREAD_CHECK: &str = "UnreadSettings";
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -28,5 +32,43 @@ impl Adoption {
     /// Whether the API server did not answer, so that the cluster has to be adopted again once it does.
     pub fn is_partial(&self) -> bool {
         !self.changed && self.unread.contains(&UnreadSetting::ConfigMaps)
+    }
+
+    /// The settings that a node would go without if it were set up from `spec`. There are none once a changed file has been accepted.
+    pub fn lacking(&self, spec: &Spec, cluster: &str) -> Vec<Problem> {
+        if self.changed || gives_up_unread(spec) {
+            return Vec::new();
+        }
+        let refusal = |setting: &UnreadSetting| {
+            let (what, next) = adopted::describe_unread(*setting, cluster);
+            Problem::new("refused-change", what)
+                .at("cluster file")
+                .because("new and updated nodes would go without them")
+                .next(format!(
+                    "{next}; to give them up, add {UNREAD_CHECK} to ignorePreflightErrors"
+                ))
+        };
+        self.unread
+            .iter()
+            .filter(|it| !has(spec, **it))
+            .map(refusal)
+            .collect()
+    }
+}
+
+pub fn gives_up_unread(spec: &Spec) -> bool {
+    let mut ignored = spec.cluster.ignore_preflight_errors.iter();
+    ignored.any(|it| it.eq_ignore_ascii_case(UNREAD_CHECK))
+}
+
+fn has(spec: &Spec, setting: UnreadSetting) -> bool {
+    match setting {
+        UnreadSetting::Files => !spec.files.is_empty(),
+        UnreadSetting::Proxy => spec.access.proxy.is_some(),
+        UnreadSetting::Containerd => {
+            !spec.access.registries.is_empty()
+                || spec.containerd.iter().any(|it| !it.drop_ins.is_empty())
+        }
+        UnreadSetting::ConfigMaps | UnreadSetting::Unspecified => false,
     }
 }

@@ -143,6 +143,14 @@ impl ClusterRecord {
         self.adoption.iter().flat_map(|it| &it.pending)
     }
 
+    /// Why no node may be added without a changed cluster file: it would lack settings that the adoption could not read.
+    pub fn unread_settings(&self) -> Vec<Problem> {
+        self.adoption
+            .iter()
+            .flat_map(|it| it.lacking(&self.spec, &self.name))
+            .collect()
+    }
+
     /// Call this when a node has been adopted, or leaves the cluster.
     pub fn end_adoption_of(&mut self, node: &str) {
         if let Some(adoption) = &mut self.adoption {

@@ -1,12 +1,14 @@
 //! Starts an engine over fake agents, and waits for its operations.
 
+use crate::auth::{JoinRecord, JoinState, Placement};
 use crate::engine::agents::AgentEvent;
 use crate::engine::api::Engine;
 use crate::engine::shared::{Decide, Shared};
 use crate::engine::state::desired::ArtifactNeeds;
 use crate::engine::state::{ArtifactChoice, ClusterRecord, OperationRecord};
 use crate::engine::testing::{Node, World};
-use crate::store::Store;
+use crate::spec::file::Role;
+use crate::store::{Key, Store, Transaction};
 use quorate_planner::round;
 use quorate_proto::v1::*;
 use std::sync::Arc;
@@ -388,4 +390,42 @@ pub fn assert_code(answer: Result<impl std::fmt::Debug, Problem>, code: &str) {
 
 pub fn owned(names: &[&str]) -> Vec<String> {
     names.iter().map(|it| (*it).to_owned()).collect()
+}
+
+/// A Kubernetes cluster with one control plane, and workers from n2 on.
+pub fn kubeadm_file(workers: usize, more: &str) -> String {
+    format!(
+        "name: c\ndistribution: kubeadm\nversion: v1.33.13\nnodes:\n{}{more}",
+        kubeadm_nodes(1, workers)
+    )
+}
+
+/// Stores what an enrollment with a token for this cluster and role leaves.
+pub async fn enrolled_for(engine: &Engine, name: &str, cluster: &str, role: Role) {
+    let placement = Placement {
+        cluster: cluster.into(),
+        cluster_id: cluster_record(engine).id,
+        roles: vec![role],
+        zone: String::new(),
+    };
+    let join = JoinRecord {
+        node_id: name.into(),
+        placement,
+        requested_by: WHO.into(),
+        state: JoinState::Waiting,
+    };
+    let records = Transaction::new()
+        .put(Key::node_name(name), name)
+        .put(Key::join(name), &join);
+    engine.shared.commit(records).await.expect("stored");
+}
+
+/// The request for `quorate node replace NODE SUCCESSOR`, where the successor `nN` has the address 10.0.0.N.
+pub fn replace_with(node: &str, successor: &str) -> RemovalRequest {
+    RemovalRequest {
+        replace: true,
+        successor: successor.into(),
+        address: format!("10.0.0.{}", &successor[1..]),
+        ..removal(node)
+    }
 }

@@ -3,13 +3,14 @@
 use crate::auth::TokenScope;
 use crate::clock;
 use crate::pagination;
+use crate::server::connection::Caller;
 use crate::server::{Components, agent_package};
 use quorate_proto::v1::*;
 use std::time::Duration;
 
 pub async fn create(
     parts: &Components,
-    who: &str,
+    caller: &Caller,
     request: &CreateTokenRequest,
 ) -> Result<CreateTokenResponse, Problem> {
     let ttl = match request.ttl_seconds {
@@ -23,8 +24,15 @@ pub async fn create(
     };
     let made = parts
         .auth
-        .create_token(who, scope, ttl, &parts.addresses)
+        .create_token(&caller.identity.to_string(), scope, ttl, &parts.addresses)
         .await?;
+    if !caller.is_valid(&parts.auth) {
+        // Nobody has seen the secret, so the token cannot be used.
+        return Err(Problem::new(
+            "unauthenticated-revoked",
+            "your certificate is no longer valid",
+        ));
+    }
     let command =
         agent_package::install_command(&parts.artifacts.list()?, &parts.addresses, &made.text);
     Ok(CreateTokenResponse {
@@ -58,6 +66,7 @@ pub fn list(
         cluster: token.placement.map(|it| it.cluster).unwrap_or_default(),
         id: token.id,
         node: token.node,
+        created_by: token.created_by,
         created_unix: token.created_unix,
         expires_unix: token.expires_unix,
     });

@@ -19,15 +19,8 @@ pub fn nodes(spec: &Spec) -> String {
 
 /// One entry of the list `nodes`.
 pub fn node_item(node: &NodeConfig, kubeadm: bool, indent: &str) -> String {
-    let roles = [
-        (Role::ControlPlane, node.member && kubeadm),
-        (Role::Etcd, node.etcd || (node.member && !kubeadm)),
-        (Role::Worker, node.worker),
-        (Role::LoadBalancer, node.load_balancer),
-    ];
-    let roles = Vec::from_iter(roles.iter().filter(|it| it.1).map(|it| it.0.as_str()));
     let mut text = field("name", &json!(node.name)) + &field("address", &json!(node.address));
-    text += &format!("roles: [{}]\n", roles.join(", "));
+    text += &format!("roles: [{}]\n", Role::list(&Role::of(node, kubeadm)));
     for (key, value, is_set) in [
         ("zone", json!(node.zone), !node.zone.is_empty()),
         ("labels", json!(node.labels), !node.labels.is_empty()),

@@ -100,9 +100,32 @@ fn the_audit_trail_is_in_order_and_bounded() {
         store.commit_blocking(many).unwrap();
         assert_eq!(store.audit(usize::MAX).unwrap().len(), AUDIT_KEPT);
         store.commit_blocking(line(9)).unwrap();
-        let kept = store.audit(usize::MAX).unwrap();
-        assert_eq!((kept.len(), kept[0].0), (AUDIT_KEPT, AUDIT_KEPT as u64 + 4));
+        assert_eq!(store.audit(1).unwrap()[0].0, AUDIT_KEPT as u64 + 4);
     });
+}
+
+#[test]
+fn a_repeated_action_displaces_only_its_own_audit_entries() {
+    let store = Store::in_memory();
+    let write = |count: usize, who: &dyn Fn(usize) -> String, what: &str| {
+        let all = (0..count).fold(Transaction::new(), |all, at| all.audit(&who(at), what, ""));
+        store.commit_blocking(all).unwrap();
+    };
+    let count = |what: &str| {
+        let all = store.audit(usize::MAX).unwrap();
+        all.iter().filter(|it| it.1.what == what).count()
+    };
+    write(3, &|_| "operator/ann".into(), "apply");
+    write(AUDIT_KEPT, &|_| "operator/ann".into(), "console-sign-in");
+    write(AUDIT_KEPT, &|_| "enrolment".into(), "enroll-refused");
+    assert_eq!(count("apply"), 3);
+    assert_eq!(
+        count("console-sign-in") + count("enroll-refused"),
+        AUDIT_KEPT - 3
+    );
+    // Among entries within their shares, age decides.
+    write(AUDIT_KEPT, &|at| format!("agent/{at}"), "enroll");
+    assert_eq!((count("apply"), count("enroll")), (0, AUDIT_KEPT));
 }
 
 #[test]

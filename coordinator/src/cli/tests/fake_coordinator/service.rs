@@ -45,7 +45,7 @@ handlers! {
     |fake, state, it|
 
     export_cluster(ExportClusterRequest) -> ExportClusterResponse {
-        ExportClusterResponse { file: format!("name: {}\n", it.cluster) }
+        state.exported.clone().unwrap_or(ExportClusterResponse { file: format!("name: {}\n", it.cluster), ..Default::default() })
     }
 
     create_token(CreateTokenRequest) -> CreateTokenResponse {

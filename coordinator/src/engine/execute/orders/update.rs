@@ -21,6 +21,7 @@ impl OrderBuilder<'_> {
         Some(WriteFiles {
             digest: updates::files_digest(self.record, node),
             files: files.collect(),
+            keep_earlier: self.record.adoption.is_some(),
         })
     }
 

@@ -3,7 +3,7 @@
 use super::discover;
 use super::proposal::{self, Proposal};
 use crate::engine::operations::admission::Admission;
-use crate::engine::operations::refusals::{combine, nodes_in_other_clusters};
+use crate::engine::operations::refusals::{combine, ineligible_nodes};
 use crate::engine::state::{ClusterRecord, OperationKind, images};
 use crate::spec::resolve::is_name;
 use crate::store::{Entry, Key, Transaction};
@@ -61,7 +61,7 @@ async fn evaluate(
     let id = shared.new_id().to_string().to_ascii_lowercase();
     Ok(
         proposal::make(request, &found, id, shared.now_ms()).and_then(|proposal| {
-            let taken = nodes_in_other_clusters(shared, &proposal.record.spec);
+            let taken = ineligible_nodes(shared, &proposal.record.spec);
             if taken.is_empty() {
                 Ok(proposal)
             } else {

@@ -59,10 +59,32 @@ pub async fn run(
         let is_free = shared
             .cluster_of(&it.name)
             .is_none_or(|it| it == request.cluster);
+        let is_allowed = shared
+            .token_placement(&it.name)
+            .is_ok_and(|it| it.is_none_or(|it| it.cluster == request.cluster));
         it.connected
             && !it.revoked
-            && (found.listed(&it.name).is_some() || (is_free && may_belong(it)))
+            && is_free
+            && is_allowed
+            && (found.listed(&it.name).is_some() || may_belong(it))
     });
+    // The configuration may hold secrets. Without it, a machine says only what it is, and not how its files differ.
+    let blank = ClusterConfig {
+        distribution: config.distribution,
+        ..ClusterConfig::default()
+    };
+    ask_all(shared, &agents, &blank, &mut found).await;
+    agents.retain(|it| found.is_node(&it.name));
+    ask_all(shared, &agents, &config, &mut found).await;
+    Ok(Ok(found))
+}
+
+async fn ask_all(
+    shared: &Arc<Shared>,
+    agents: &[AgentState],
+    config: &ClusterConfig,
+    found: &mut Found,
+) {
     for agents in agents.chunks(AT_ONCE) {
         let mut asks = JoinSet::new();
         for agent in agents.iter().cloned() {
@@ -75,7 +97,6 @@ pub async fn run(
         }
         found.machines.extend(asks.join_all().await);
     }
-    Ok(Ok(found))
 }
 
 /// An agent that has just enrolled is connected before it has reported.

@@ -28,6 +28,17 @@ impl Found {
         self.listed(name).is_some() || self.cluster.api_problem.is_some()
     }
 
+    /// Whether the machine has answered that it is the cluster's node of this name, and the cluster does not contradict that.
+    pub fn is_node(&self, name: &str) -> bool {
+        let answer = self
+            .answer(name)
+            .filter(|it| it.ca_hash == self.cluster.ca_hash);
+        // A machine whose Node was deleted has left the cluster.
+        answer
+            .and_then(|it| it.node.as_ref())
+            .is_some_and(|it| it.name == name && self.may_list(name))
+    }
+
     /// What is known of a machine before it has answered.
     pub fn assumed(&self, agent: &AgentState) -> NodeConfig {
         self.listed(&agent.name)

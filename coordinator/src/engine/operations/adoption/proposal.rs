@@ -160,13 +160,8 @@ fn nodes(found: &Found) -> Vec<NodeConfig> {
             .iter()
             .filter_map(|(name, it)| Some((name, it, it.answer.as_ref().ok()?)))
     };
-    for (name, _, answer) in answers().filter(|it| it.2.ca_hash == found.cluster.ca_hash) {
-        // A machine whose Node was deleted has left the cluster.
-        let node = answer
-            .node
-            .clone()
-            .filter(|it| it.name == *name && found.may_list(name));
-        nodes.extend(node.map(|it| (name.clone(), it)));
+    for (name, _, answer) in answers().filter(|it| found.is_node(it.0)) {
+        nodes.extend(answer.node.clone().map(|it| (name.clone(), it)));
     }
     for (name, machine, answer) in answers() {
         let mut backends = answer

@@ -1,9 +1,12 @@
 use super::found::{Found, Machine};
 use super::proposal::{self, Proposal};
-use crate::engine::agents::AgentState;
+use crate::engine::agents::{AgentState, Agents};
+use crate::engine::shared::Shared;
+use crate::engine::tests::NoArtifacts;
+use crate::store::Store;
 use quorate_proto::v1::*;
 use serde_json::{Value, json};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 const CA: &str = "sha256:ours";
 
@@ -202,4 +205,112 @@ fn an_earlier_coordinator_must_be_gone_or_have_forgotten_the_cluster() {
     (earlier.earlier_coordinator, earlier.generation) = ("10.0.0.5:7443".into(), 7);
     assert_refused(&found, "still running");
     assert_eq!(propose(&found, true).unwrap().record.revision, 7);
+}
+
+/// Agents that answer as in `found`, and record who gets the cluster's documents.
+struct Answering {
+    found: Found,
+    shared: OnceLock<Weak<Shared>>,
+    informed: Mutex<Vec<String>>,
+}
+
+#[tonic::async_trait]
+impl Agents for Answering {
+    fn all(&self) -> Vec<AgentState> {
+        self.found
+            .machines
+            .keys()
+            .filter_map(|it| self.get(it))
+            .collect()
+    }
+
+    fn get(&self, name: &str) -> Option<AgentState> {
+        let mut agent = self.found.machines.get(name)?.agent.clone();
+        Arc::make_mut(agent.report.as_mut()?)
+            .certificates
+            .push(CertificateInfo::default());
+        (agent.connected, agent.protocol) = (true, quorate_proto::limits::PROTOCOL);
+        Some(agent)
+    }
+
+    fn send(&self, name: &str, message: CoordinatorMessage) -> Result<(), Problem> {
+        let Some(coordinator_message::Message::Delivery(delivery)) = message.message else {
+            return Ok(());
+        };
+        let order = delivery.order.unwrap();
+        if format!("{order:?}").contains("confidential") {
+            self.informed.lock().unwrap().push(name.to_owned());
+        }
+        let result = OrderResult {
+            id: order.id,
+            status: OrderStatus::Done.into(),
+            discovered_cluster: Some(self.found.cluster.clone().into()),
+            discovered_node: self.found.answer(name).cloned().map(Box::new),
+            ..OrderResult::default()
+        };
+        let done = OrderDone {
+            result: Some(result),
+            ..OrderDone::default()
+        };
+        self.shared
+            .get()
+            .unwrap()
+            .upgrade()
+            .unwrap()
+            .answer(name, Box::new(done));
+        Ok(())
+    }
+
+    async fn revoke(&self, _: &str, _: &str, _: &str) -> Result<(), Problem> {
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn only_the_clusters_own_nodes_get_its_configuration() {
+    let settings =
+        json!({"apiServer": {"extraArgs": [{"name": "oidc-client-id", "value": "confidential"}]}});
+    let mut found = found(settings, &[member("n1", 1)]);
+    // One has the name of a Node by chance, one belongs to another cluster, and one has left this one.
+    for (name, ca) in [("w2", "sha256:theirs"), ("w8", "sha256:theirs"), ("w9", CA)] {
+        let agent = AgentState {
+            name: name.into(),
+            ..found.from.clone()
+        };
+        let answer = Ok(DiscoveredNode {
+            node: Some(node(name, 9)),
+            ca_hash: ca.into(),
+            ..DiscoveredNode::default()
+        });
+        found
+            .machines
+            .insert(name.into(), Machine { agent, answer });
+    }
+    let agents = Arc::new(Answering {
+        found,
+        shared: OnceLock::new(),
+        informed: Mutex::default(),
+    });
+    let store = Arc::new(Store::in_memory());
+    let shared = Arc::new(Shared::new(
+        store,
+        agents.clone(),
+        Arc::new(NoArtifacts),
+        1,
+        "test",
+        Arc::new(|| 0),
+    ));
+    agents.shared.set(Arc::downgrade(&shared)).unwrap();
+    let request = AdoptRequest {
+        cluster: "prod".into(),
+        from: "n1".into(),
+        ..AdoptRequest::default()
+    };
+    let found = super::discover::run(&shared, &request)
+        .await
+        .unwrap()
+        .unwrap();
+    assert_eq!(found.machines.len(), 5);
+    agents.informed.lock().unwrap().sort();
+    assert_eq!(*agents.informed.lock().unwrap(), ["n1", "w1"]);
 }

@@ -43,6 +43,11 @@ pub async fn begin(
                 .next("ask an admin to apply the file once"),
         );
     }
+    let mut source = Transaction::new().put(Key::source(&proposal.record.name), &proposal.text);
+    // A change of only the version keeps a text that the caller has not seen.
+    if plan.cluster.is_empty() {
+        source = source.put(Key::source_author(&proposal.record.name), admission.caller);
+    }
     let revision = entry.as_ref().map_or(0, |e| e.value.revision);
     if proposal.unchanged {
         let running = entry
@@ -67,9 +72,7 @@ pub async fn begin(
                 .as_ref()
                 != Some(&proposal.text)
             {
-                shared
-                    .commit(Transaction::new().put(key, &proposal.text))
-                    .await?;
+                shared.commit(source).await?;
             }
             return Ok(admission::nothing_to_do());
         }
@@ -86,20 +89,19 @@ pub async fn begin(
         .because("the cluster was changed after the plan was made")
         .next("review quorate plan -f FILE, then apply again"));
     }
-    start(admission, proposal, entry.map(|e| e.revision)).await
+    start(admission, proposal, entry.map(|e| e.revision), source).await
 }
 
 async fn start(
     admission: &Admission<'_>,
     proposal: Proposal,
     expected: Option<crate::store::Revision>,
+    source: Transaction,
 ) -> Result<ApplyResponse, Problem> {
     // Discard the findings of earlier attempts, so that the preflight checks run again.
     let findings = Prefix::under(crate::store::Kind::Finding, &[&proposal.record.name]);
     let kind = OperationKind::Apply;
-    let transaction = Transaction::new()
-        .delete_all(findings)
-        .put(Key::source(&proposal.record.name), &proposal.text);
+    let transaction = source.delete_all(findings);
     let mut record = proposal.record;
     // An operation without a conflict is superseded.
     record.active.clear();

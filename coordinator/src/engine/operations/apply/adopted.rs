@@ -1,12 +1,17 @@
 //! What a changed cluster file means for a cluster that was adopted (pure).
 
+use crate::engine::agents::AgentState;
 use crate::engine::observe::versions::named;
-use crate::engine::state::ClusterRecord;
-use crate::spec::{Spec, adopted};
+use crate::engine::state::adoption::{UNREAD_CHECK, gives_up_unread};
+use crate::engine::state::{ClusterRecord, updates};
+use crate::spec::Spec;
+use quorate_planner::model::{DesiredUpdate, NodeName};
 use quorate_proto::v1::{Problem, UnreadSetting};
+use std::collections::BTreeMap;
 
-/// The entry in `ignorePreflightErrors` that gives up the settings that could not be read.
-const CHECK: &str = "UnreadSettings";
+/// From this protocol on, an agent reports the files that it has written, and keeps copies of them in [`EARLIER_FILES`].
+const KEEPS_FILES_PROTOCOL: u32 = 8;
+const EARLIER_FILES: &str = "/var/lib/quorate-agent/earlier-files";
 
 /// Notes the change in `record`. Returns the refusals: the first change must not drop what the adoption could not read.
 pub fn change(
@@ -29,37 +34,60 @@ pub fn change(
             named(&edited)
         ));
     }
-    let mut ignored = spec.cluster.ignore_preflight_errors.iter();
-    if std::mem::replace(&mut adoption.changed, true)
-        || ignored.any(|it| it.eq_ignore_ascii_case(CHECK))
+    let refusals = adoption.lacking(spec, &record.name);
+    if !std::mem::replace(&mut adoption.changed, true)
+        && adoption.unread.contains(&UnreadSetting::Containerd)
     {
-        return Vec::new();
+        warnings.push("an update removes the nodes' earlier registries and containerd drop-ins, unless this file has them".to_owned());
     }
-    let refusal = |setting: &UnreadSetting| {
-        let (what, next) = adopted::describe_unread(*setting, &record.name);
-        Problem::new("refused-change", what)
-            .at("cluster file")
-            .because("new and updated nodes would go without them")
-            .next(format!(
-                "{next}; to give them up, add {CHECK} to ignorePreflightErrors"
-            ))
-    };
-    adoption
-        .unread
-        .iter()
-        .filter(|it| !has(spec, **it))
-        .map(refusal)
-        .collect()
+    refusals
 }
 
-fn has(spec: &Spec, setting: UnreadSetting) -> bool {
-    match setting {
-        UnreadSetting::Files => !spec.files.is_empty(),
-        UnreadSetting::Proxy => spec.access.proxy.is_some(),
-        UnreadSetting::Containerd => {
-            !spec.access.registries.is_empty()
-                || spec.containerd.iter().any(|it| !it.drop_ins.is_empty())
+/// Adds a line to `changes` for each file of an earlier coordinator that the update removes. Returns the refusals.
+pub fn removed_files(
+    old: &ClusterRecord,
+    record: &ClusterRecord,
+    work: &DesiredUpdate,
+    agents: &BTreeMap<String, AgentState>,
+    changes: &mut Vec<String>,
+) -> Option<Problem> {
+    let adoption = old.adoption.as_ref()?;
+    let (mut removed, mut too_old) = (BTreeMap::<&str, Vec<&str>>::new(), Vec::new());
+    for node in record.spec.nodes.iter().map(|it| &it.config) {
+        let updated = if node.member {
+            &work.servers
+        } else {
+            &work.nodes
+        };
+        let is_updated = updated.contains(&NodeName(node.name.clone()));
+        let Some(agent) = agents.get(&node.name).filter(|_| is_updated) else {
+            continue;
+        };
+        too_old.extend(
+            (agent.connected && agent.protocol < KEEPS_FILES_PROTOCOL).then_some(&*node.name),
+        );
+        let is_listed =
+            |spec: &Spec, path: &str| updates::files(spec, node).any(|it| it.path == path);
+        for path in agent.report.iter().flat_map(|it| &it.written_files) {
+            if !is_listed(&old.spec, path) && !is_listed(&record.spec, path) {
+                removed.entry(path).or_default().push(&node.name);
+            }
         }
-        UnreadSetting::ConfigMaps | UnreadSetting::Unspecified => false,
     }
+    changes.extend(removed.iter().map(|(path, nodes)| {
+        format!(
+            "file {path}: removed from {}; a copy stays in {EARLIER_FILES}",
+            named(nodes)
+        )
+    }));
+    let is_unknown = !adoption.changed
+        && adoption.unread.contains(&UnreadSetting::Files)
+        && !gives_up_unread(&record.spec);
+    (is_unknown && !too_old.is_empty()).then(|| {
+        let what = format!("the agents on {} would delete the earlier `files` that this file lacks", named(&too_old));
+        Problem::new("refused-agent-too-old", what)
+            .at("cluster file, files")
+            .because("they are too old to name those files or to keep copies")
+            .next(format!("quorate node upgrade-agent; or, if the list is complete, add {UNREAD_CHECK} to ignorePreflightErrors"))
+    })
 }

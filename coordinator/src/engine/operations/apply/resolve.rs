@@ -1,9 +1,9 @@
 //! Resolves a cluster file and compares it with the cluster's current desired state.
 
-use super::{adopted, changes, update};
+use super::{adopted, changes, update, viewers};
 use crate::engine::observe::Observation;
 use crate::engine::operations::admission::Admission;
-use crate::engine::operations::refusals::nodes_in_other_clusters;
+use crate::engine::operations::refusals::ineligible_nodes;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired, images, pending_settings, updates};
 use crate::spec::resolve::{self, Examined};
@@ -35,26 +35,33 @@ pub fn evaluate(
     admission: &Admission<'_>,
     request: &PlanRequest,
 ) -> Result<Result<Proposal, Vec<Problem>>, Problem> {
-    let shared = admission.shared;
+    let (shared, is_viewer) = (admission.shared, viewers::is_viewer(admission.caller));
     let (
         Examined {
-            spec,
+            mut spec,
             mistakes,
             mut warnings,
             documents_as_written,
         },
         text,
-    ) = match examine(shared, request)? {
+    ) = match examine(shared, request, is_viewer)? {
         Ok(examined) => examined,
         Err(problems) => return Ok(Err(problems)),
     };
     let existing = shared.cluster(&spec.cluster.name)?;
+    let hidden = existing
+        .as_ref()
+        .filter(|_| is_viewer && request.cluster.is_empty());
+    if let Some(old) = hidden {
+        spec = viewers::comparable(spec, &old.spec);
+        warnings.push(viewers::NOT_COMPARED.to_owned());
+    }
     // A running cluster stays manageable with the documents that an earlier release accepted for it.
     let accepted = existing.as_ref().is_some_and(|old| {
         let same = [&documents_as_written, &spec.cluster.kubeadm_documents];
         old.bootstrap_node.is_some() && same.contains(&&old.spec.cluster.kubeadm_documents)
     });
-    if !mistakes.is_empty() && !accepted {
+    if !mistakes.is_empty() && (is_viewer || !accepted) {
         return Ok(Err(mistakes));
     }
     let tolerated = mistakes.iter();
@@ -76,13 +83,13 @@ pub fn evaluate(
         if stored.cluster.kubeadm_documents == documents_as_written {
             stored.cluster.kubeadm_documents = spec.cluster.kubeadm_documents.clone();
         }
-        stored == spec && old.images == images
+        hidden.is_none() && stored == spec && old.images == images
     });
     let known_nodes: BTreeSet<String> = existing
         .iter()
         .flat_map(|old| old.spec.nodes.iter().map(|node| node.config.name.clone()))
         .collect();
-    refusals.extend(nodes_in_other_clusters(shared, &spec));
+    refusals.extend(ineligible_nodes(shared, &spec));
     let mut record = match existing.clone() {
         Some(old) => ClusterRecord {
             switching_nodes: old.switching_nodes
@@ -95,7 +102,7 @@ pub fn evaluate(
         None => ClusterRecord::new(shared.new_id().to_string().to_ascii_lowercase(), spec),
     };
     record.images = images;
-    if let Some(old) = existing.as_ref().filter(|_| !unchanged) {
+    if let Some(old) = existing.as_ref().filter(|_| !unchanged && hidden.is_none()) {
         refusals.extend(adopted::change(old, &mut record, &mut warnings));
     }
     let mut seen = Observation::of(shared, &record)?;
@@ -120,6 +127,14 @@ pub fn evaluate(
         ));
         seen.desired.update = updates::desired(&record);
         changes = changes::lines(old, &record, &seen.desired.update);
+        let (work, agents) = (&seen.desired.update, shared.agents_of(&record));
+        refusals.extend(adopted::removed_files(
+            old,
+            &record,
+            work,
+            &agents,
+            &mut changes,
+        ));
     }
     refusals.extend(update::unsupported_fields(
         &record.spec,
@@ -141,15 +156,16 @@ pub fn evaluate(
 fn examine(
     shared: &Shared,
     request: &PlanRequest,
+    is_viewer: bool,
 ) -> Result<Result<(Examined, String), Vec<Problem>>, Problem> {
     if !request.cluster.is_empty() {
         let record = shared.cluster_entry(&request.cluster)?.value;
         let applied: Option<String> = shared.store.read(&Key::source(&record.name))?;
-        return Ok(export::with_version(
-            &record.spec,
-            applied.as_deref(),
-            &request.version,
-        ));
+        let examined = export::with_version(&record.spec, applied.as_deref(), &request.version);
+        return Ok(match is_viewer {
+            true => viewers::without_remarks(examined),
+            false => examined,
+        });
     }
     let mut attachments = request.attachments.clone();
     for source in addons::sources(&request.file) {

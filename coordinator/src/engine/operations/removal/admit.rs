@@ -96,6 +96,7 @@ pub fn evaluate(admission: &Admission<'_>, request: &RemovalRequest) -> Result<P
     };
     // A resumed removal has already passed the prechecks. From then on, the planner waits whenever a step would be unsafe.
     let refusals = match entry.value.active.removal() {
+        None if request.replace => [precheck::refusals(&case), updated.unread_settings()].concat(),
         None => precheck::refusals(&case),
         Some(_) => Vec::new(),
     };

@@ -4,7 +4,7 @@
 use crate::engine::observe::Observation;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan;
-use crate::engine::operations::refusals::nodes_in_other_clusters;
+use crate::engine::operations::refusals::ineligible_nodes;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, OperationKind};
 use crate::spec::{SpecNode, resolve};
@@ -125,7 +125,7 @@ pub fn add_replacement(
     new.config.address = address(shared, updated, request)?;
     let at = updated.spec.nodes.iter().position(|it| it == old);
     updated.spec.nodes.insert(at.map_or(0, |at| at + 1), new);
-    let mut taken = nodes_in_other_clusters(shared, &updated.spec);
+    let mut taken = ineligible_nodes(shared, &updated.spec);
     match taken.is_empty() {
         true => Ok(()),
         false => Err(taken.remove(0)),

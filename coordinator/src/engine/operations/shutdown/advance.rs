@@ -47,6 +47,7 @@ async fn forget(cx: &mut Context, view: &View) -> Result<Effect, Problem> {
         .delete(Key::cluster(name))
         .delete(Key::membership_lock(name))
         .delete(Key::source(name))
+        .delete(Key::source_author(name))
         .delete_all(Prefix::under(Kind::Order, &[name]))
         .delete_all(Prefix::under(Kind::Finding, &[name]))
         .audit(view.ordered_by(), "cluster-forgotten", detail);

@@ -2,7 +2,7 @@
 
 use super::super::harness::*;
 use crate::server::problem;
-use quorate_pki::{KeyRequest, pinned_client_config};
+use quorate_pki::{KeyRequest, TlsMaterial, pinned_client_config};
 use quorate_proto::token::JoinToken;
 use quorate_proto::v1::*;
 use std::sync::Arc;
@@ -135,4 +135,146 @@ async fn a_wrong_pin_fails_before_the_token_is_sent() {
     assert_eq!(code(&env, &token, "n1").await, "let in");
     let audit = env.audit().await;
     assert!(audit.iter().all(|entry| entry.what != "enroll-refused"));
+}
+
+/// The control plane cp1 and the worker w1 of `prod`, whose machines are not connected.
+async fn with_cluster() -> TestEnv {
+    let env = TestEnv::new().await;
+    let sessions = [
+        env.node("cp1").await.session().await,
+        env.node("w1").await.session().await,
+    ];
+    until(async || env.nodes().await.iter().all(|it| it.connected)).await;
+    let file = "{name: prod, distribution: kubeadm, version: v1.33.13, nodes: [\
+                {name: cp1, address: 10.0.0.1, roles: [control-plane]}, {name: w1, address: 10.0.0.2, roles: [worker]}]}";
+    let plan = Some(PlanRequest {
+        file: file.into(),
+        ..Default::default()
+    });
+    env.operator(&env.admin)
+        .await
+        .apply(ApplyRequest {
+            plan,
+            expected_revision: 0,
+        })
+        .await
+        .unwrap();
+    drop(sessions);
+    until(async || env.nodes().await.iter().all(|it| !it.connected)).await;
+    env
+}
+
+async fn worker_token(env: &TestEnv, user: &TlsMaterial, node: &str) -> Result<JoinToken, String> {
+    let request = CreateTokenRequest {
+        node: node.into(),
+        count: if node.is_empty() { 5 } else { 1 },
+        cluster: "prod".into(),
+        roles: vec!["worker".into()],
+        ..Default::default()
+    };
+    let made = env.operator(user).await.create_token(request).await;
+    made.map(|it| JoinToken::decode(&it.into_inner().token).unwrap())
+        .map_err(|it| problem(&it).code)
+}
+
+#[tokio::test]
+async fn a_token_for_workers_does_not_take_the_name_of_a_control_plane() {
+    const DENIED: &str = "denied-token-scope";
+    let env = with_cluster().await;
+    let token = worker_token(&env, &env.admin, "").await.unwrap();
+    // The requests have the machine IDs of the nodes.
+    assert_eq!(code(&env, &token, "cp1").await, DENIED);
+    assert_eq!(code(&env, &token, "w1").await, "let in");
+    // The name is free now, as that of a replacement is.
+    env.revoke_node("cp1").await;
+    assert_eq!(code(&env, &token, "cp1").await, DENIED);
+    let audit = env.audit().await;
+    assert_eq!(
+        audit
+            .iter()
+            .filter(|it| it.what == "enroll-refused" && it.detail.contains(DENIED))
+            .count(),
+        2
+    );
+    assert_eq!(
+        worker_token(&env, &env.admin, "cp1").await.err().unwrap(),
+        DENIED
+    );
+    assert_eq!(code(&env, &env.token("cp1").await, "cp1").await, "let in");
+}
+
+#[tokio::test]
+async fn a_machine_keeps_the_limit_of_its_token_until_it_enrolls_again() {
+    let env = with_cluster().await;
+    let token = worker_token(&env, &env.admin, "").await.unwrap();
+    assert_eq!(code(&env, &token, "x").await, "let in");
+    let is_refused = async || {
+        let file =
+            "{name: b, distribution: etcd, nodes: [{name: x, address: 10.0.0.9, roles: [etcd]}]}"
+                .to_owned();
+        let plan = env
+            .operator(&env.admin)
+            .await
+            .plan(PlanRequest {
+                file,
+                ..Default::default()
+            })
+            .await;
+        plan.unwrap()
+            .into_inner()
+            .refusals
+            .iter()
+            .any(|it| it.code == "refused-token-scope")
+    };
+    assert!(is_refused().await);
+    assert_eq!(code(&env, &env.token("x").await, "x").await, "let in");
+    assert!(!is_refused().await);
+}
+
+#[tokio::test]
+async fn tokens_and_waiting_joins_end_with_their_creator() {
+    let env = with_cluster().await;
+    let mut admin = env.operator(&env.admin).await;
+    let mut tokens = Vec::new();
+    for name in ["ann", "bob", "joann"] {
+        tokens.push(
+            worker_token(&env, &env.user(name, "operator").await, "")
+                .await
+                .unwrap(),
+        );
+    }
+    assert_eq!(code(&env, &tokens[0], "early").await, "let in");
+    env.user("ann", "admin").await;
+    admin
+        .revoke_user(RevokeUserRequest { name: "ann".into() })
+        .await
+        .unwrap();
+    env.user("bob", "viewer").await;
+    for (token, expected) in
+        tokens
+            .iter()
+            .zip(["denied-token-revoked", "denied-token-revoked", "let in"])
+    {
+        assert_eq!(code(&env, token, "late").await, expected);
+    }
+    let listed = admin
+        .list_tokens(ListTokensRequest::default())
+        .await
+        .unwrap()
+        .into_inner()
+        .tokens;
+    let first = listed.iter().find(|it| it.id == tokens[0].id).unwrap();
+    assert_eq!(
+        (&*first.created_by, &*first.state),
+        ("operator/ann", "revoked")
+    );
+    let status = admin
+        .status(StatusRequest::default())
+        .await
+        .unwrap()
+        .into_inner();
+    assert_eq!(
+        status.clusters[0].joins[0].what,
+        "early cannot join: its token is from ann, who may no longer add nodes"
+    );
 }

@@ -1,0 +1,115 @@
+//! Guards the user's own files against the paths in a cluster file that someone else has written.
+//!
+//! `cluster export` notes that author in the text. The note therefore also reaches commands that use no coordinator, and a file from version
+//! control needs no confirmation.
+
+use super::attachments::{MAX_FILE_BYTES, PathField, path_fields};
+use super::console::Console;
+use super::context::Context;
+use super::exit::Exit;
+use super::failure::{Failure, Outcome};
+use super::{confirm, files};
+use crate::spec::addons::{self, Location};
+use crate::text::clean;
+use quorate_proto::v1::Problem;
+use std::path::{Component, Path};
+
+/// The author follows it.
+const NOTE: &str = "# Check the paths in this file, then delete this line. It was applied by ";
+
+/// The text of an export that is probably saved in `folder`. `other_author` is empty if the user has applied it.
+pub fn with_note(text: &str, other_author: &str, folder: &Path) -> String {
+    let lines = text
+        .split_inclusive('\n')
+        .filter(|it| !it.starts_with(NOTE));
+    let text = String::from_iter(lines);
+    match other_author.is_empty()
+        || !references(&text)
+            .iter()
+            .any(|it| is_sensitive(folder, &it.path))
+    {
+        true => text,
+        false => format!("{NOTE}{}\n{text}", clean(other_author)),
+    }
+}
+
+/// Names the referenced files that may not be meant for the cluster. If someone else has chosen their paths, only the user's own answer lets
+/// the command continue: `--yes` accepts a plan, and is given before anyone has seen them.
+pub fn review(console: &Console, text: &str, folder: &Path, label: &str) -> Outcome<()> {
+    let mut listed = String::new();
+    for PathField { field, path } in references(text)
+        .iter()
+        .filter(|it| is_sensitive(folder, &it.path))
+    {
+        let content = files::read_text(&folder.join(path), MAX_FILE_BYTES).unwrap_or_default();
+        // Only an admin sets `files`, and may want to give the nodes a context.
+        if !field.starts_with("files[") && serde_saphyr::from_str::<Context>(&content).is_ok() {
+            let problem = Problem::new(
+                "file-invalid",
+                format!("{path} is a quorate context, which holds a user's private key"),
+            );
+            return Err(problem
+                .at(format!("{label}, {field}"))
+                .next("correct the path")
+                .into());
+        }
+        listed += &format!("\n  {}: {}", clean(field), clean(path));
+    }
+    if listed.is_empty() {
+        return Ok(());
+    }
+    let listed = format!(
+        "{} uses files that are outside its directory, hidden, or hold a private key:{listed}",
+        clean(label)
+    );
+    let Some(author) = text.lines().find_map(|it| it.strip_prefix(NOTE)) else {
+        console.note(listed);
+        return Ok(());
+    };
+    console.alert(&listed);
+    let author = clean(author);
+    if console.interactive {
+        return confirm::yes(
+            console,
+            &format!("These paths come from {author}. Send your files?"),
+            false,
+        );
+    }
+    let problem = Problem::new("confirmation-needed", format!("these paths come from {author}, and your files would be sent"))
+        .at(label)
+        .next("check the paths, then delete the comment that `cluster export` has put at the top of the file");
+    Err(Failure::new(Exit::Usage, problem))
+}
+
+fn references(text: &str) -> Vec<PathField> {
+    let charts = addons::sources(text)
+        .into_iter()
+        .filter_map(|it| match it.location {
+            Location::Path(path) if it.is_chart => Some(PathField {
+                field: "kubernetes.addons".to_owned(),
+                path,
+            }),
+            Location::Path(_)
+            | Location::Url { .. }
+            | Location::Repository { .. }
+            | Location::Registry { .. } => None,
+        });
+    path_fields(text).into_iter().chain(charts).collect()
+}
+
+/// The directory may be the user's home, so being inside it is not enough.
+fn is_sensitive(folder: &Path, path: &str) -> bool {
+    let is_plain = |part: Component<'_>| match part {
+        Component::Normal(name) => !name.as_encoded_bytes().starts_with(b"."),
+        Component::CurDir => true,
+        Component::ParentDir | Component::RootDir | Component::Prefix(_) => false,
+    };
+    let file = folder.join(path);
+    let resolved = file.canonicalize().ok().zip(folder.canonicalize().ok());
+    let content = files::read_text(&file, MAX_FILE_BYTES).unwrap_or_default();
+    !Path::new(path).components().all(is_plain)
+        || resolved.is_some_and(|(file, folder)| !file.starts_with(folder))
+        || ["PRIVATE KEY-----", "client-key-data:"]
+            .iter()
+            .any(|it| content.contains(it))
+}
