@@ -9,6 +9,7 @@ pub mod addon_subnets;
 pub mod addons;
 pub mod address;
 pub mod adopted;
+pub mod apt;
 pub mod compare;
 pub mod dead_nodes;
 mod duration;

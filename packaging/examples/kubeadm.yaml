@@ -40,6 +40,7 @@ kubernetes:
 # Packages that were not added as artifacts come from this source, then from the machines' own. Omit install in an air gap.
 # Set uri to the Kubernetes 1.33 apt repository or your mirror of it, and download Release.key from there. For its address,
 # see https://kubernetes.io/docs/setup/production-environment/tools/kubeadm/install-kubeadm/
+# The minor release in uri follows version.
 install:
   apt:
     uri: https://apt.example.org/kubernetes/v1.33/deb/

@@ -1,4 +1,5 @@
-//! Debian package versions and relations, with the semantics of dpkg.
+//! Debian package versions and relations, with the semantics of dpkg, and the addresses of apt repositories.
 
 pub mod relation;
+pub mod repository;
 pub mod version;

@@ -59,3 +59,33 @@ fn packages_come_from_the_source_that_the_file_names() -> Result<()> {
     load::clients_notice_a_wrong_name_and_a_dead_member(&fleet)?;
     uninstall::the_cluster_outlives_the_packages(&fleet)
 }
+
+/// The repository of an ended release keeps the expired copy of the key, as those of Kubernetes do.
+#[test]
+#[ignore = "runs in tests/run full"]
+fn an_expired_key_is_renewed_from_a_later_release() -> Result<()> {
+    let lab = Lab::open()?;
+    let source = AptSource::serve_for_1_33(&lab, &lab.debs(&["etcd-server", "etcd-client"])?)?;
+    let fleet = Fleet::new(lab, &["n1"])?;
+    let (n1, uri) = (fleet.node("n1")?, source.uri.as_str());
+    let text = file::Etcd {
+        name: "prod",
+        members: &[n1],
+        apt: Some(file::Apt { uri, key: KEY }),
+        ..file::Etcd::default()
+    }
+    .text();
+    fleet.write_file(KEY, &source.expired_key)?;
+    source.publish("v1.33/Release.key", source.expired_key.as_bytes())?;
+    source.publish("v1.34/Release.key", another_key()?.as_bytes())?;
+    let output = fleet.try_apply(&text, FORM)?;
+    let printed = format!("{}{}", output.stdout, output.stderr);
+    ensure!(output.status == 1, "{printed}");
+    for part in ["install.apt.key expired on", "EXPKEYSIG"] {
+        ensure!(printed.contains(part), "no {part:?} in: {printed}");
+    }
+
+    source.publish("v1.35/Release.key", source.key.as_bytes())?;
+    fleet.apply(&text, FORM)?;
+    ensure_voters(n1, &["n1"])
+}

@@ -169,7 +169,10 @@ impl Site {
     # - chart:"
         );
         let text = self.fleet.applied()?.replacen("    # - chart:", &chart, 1);
-        let mut text = text.replacen(
+        // The lab's documents replace the starter's, which end the section.
+        let (before, rest) = text.split_once("  config: |\n").context("no config")?;
+        let (_, after) = rest.split_once("\n\n").context("nothing after config")?;
+        let mut text = format!("{before}\n{after}").replacen(
             "\nkubernetes:\n",
             &format!("\n{}", kubernetes::lab_settings()),
             1,

@@ -20,7 +20,7 @@ const SERVICE_SUBNETS: [&str; 3] = ["10.96.0.0/12", "172.30.0.0/16", "192.168.24
 
 pub struct Starter<'a> {
     pub name: &'a str,
-    pub version: &'a str,
+    pub version: String,
     /// Sorted by name.
     pub machines: &'a [NodeInfo],
     pub virtual_ip: Option<IpAddr>,
@@ -71,7 +71,7 @@ pub fn text(starter: &Starter<'_>) -> Outcome<String> {
     ) {
         return Err(Failure::all(Exit::Failure, problems));
     }
-    Ok(text + &subnets(starter)? + &addons(starter) + &install(starter) + OPTIONAL)
+    Ok(text + &subnets(starter)? + &addons(starter) + CONFIG + &install(starter) + OPTIONAL)
 }
 
 fn header(starter: &Starter<'_>) -> String {
@@ -84,6 +84,7 @@ fn header(starter: &Starter<'_>) -> String {
         .join(",");
         text += &format!(
             "# The Kubernetes repository cannot be reached from here. Before you apply the file:\n\
+             #   check that version is the newest patch release; the next command warns if it is not\n\
              #   on a connected machine: quorate artifacts pull -f FILE --platform {platforms} -o bundle.tar\n\
              #   here:                   quorate artifacts add bundle.tar\n"
         );
@@ -181,17 +182,26 @@ fn addons(starter: &Starter<'_>) -> String {
 }
 
 fn install(starter: &Starter<'_>) -> String {
-    match &starter.software {
+    let sources = match &starter.software {
         Software::Repository { repository, key } => format!(
             "\n# Packages that are not among the artifacts come from this source, and then from the machines' own.\n\
+             # A minor release in the URI follows the version above.\n\
              install:\n  apt:\n    uri: {}\n    suite: /\n    key: {key}\n",
             json!(repository)
         ),
         Software::Artifacts | Software::Missing => {
             "\n# Packages that are not among the artifacts come from the machines' own sources.\ninstall:\n  hostSources: true\n".to_owned()
         }
-    }
+    };
+    sources + "  # packages: [open-iscsi, nfs-common]\n"
 }
+
+const CONFIG: &str = "  # The cluster's CA signs the kubelets' serving certificates, so that clients such as metrics-server can verify them.
+  config: |
+    apiVersion: kubelet.config.k8s.io/v1beta1
+    kind: KubeletConfiguration
+    serverTLSBootstrap: true
+";
 
 const OPTIONAL: &str = "
 # proxy:
@@ -223,7 +233,7 @@ mod tests {
         };
         text(&Starter {
             name: "prod",
-            version: "v1.33.4",
+            version: "v1.33.4".into(),
             machines: &Vec::from_iter(names.iter().enumerate().map(machine)),
             virtual_ip: virtual_ip.map(|it| it.parse().unwrap()),
             network: network.map(str::to_owned),
@@ -278,6 +288,17 @@ mod tests {
                 .unwrap(),
             "fd00::9"
         );
+    }
+
+    #[test]
+    fn kubelets_get_certificates_from_the_clusters_ca() {
+        use crate::spec::settings::{is_true, of_documents};
+        let spec = resolved(&["a"], "10.0.0.", None);
+        let settings = of_documents(&spec.cluster.kubeadm_documents);
+        assert!(is_true(
+            &settings,
+            "KubeletConfiguration.serverTLSBootstrap"
+        ));
     }
 
     #[test]

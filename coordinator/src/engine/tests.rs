@@ -26,6 +26,7 @@ mod high_availability;
 mod interrupted;
 pub mod large_clusters;
 mod multiple_clusters;
+mod packages;
 mod panics;
 mod power_loss;
 mod repeated_bootstrap;

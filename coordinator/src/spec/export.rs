@@ -53,7 +53,7 @@ pub fn problems_with(spec: &Spec, node: &NodeConfig) -> Vec<Problem> {
     found
 }
 
-/// The desired state with another version, and its file. A package repository for one minor version follows it.
+/// The desired state with another version, and its file.
 pub fn with_version(
     spec: &Spec,
     applied: Option<&str>,
@@ -67,23 +67,7 @@ pub fn with_version(
     });
     let examined = examine(&text, &attachments, &|_| None)?;
     wanted.cluster.version = examined.spec.cluster.version.clone();
-    let mut applied = applied.map(str::to_owned);
-    if let Some(apt) = &mut wanted.apt
-        && let Some(uri) = apt
-            .line
-            .lines()
-            .find_map(|it| it.strip_prefix("URIs: "))
-            .map(str::to_owned)
-    {
-        let minor = |version: &str| format!("/{}/", version.rsplit_once('.').unwrap_or_default().0);
-        let next = uri.replace(
-            &minor(&spec.cluster.version),
-            &minor(&wanted.cluster.version),
-        );
-        apt.line = apt.line.replace(&uri, &next);
-        applied = applied.map(|it| it.replace(&uri, &next));
-    }
-    let text = file(&wanted, applied.as_deref());
+    let text = file(&wanted, applied);
     let documents_as_written = wanted.cluster.kubeadm_documents.clone();
     Ok((
         Examined {

@@ -384,6 +384,9 @@ pub struct Install {
     /// Hold the packages at their version. Defaults to true.
     #[serde(default)]
     pub hold: Option<bool>,
+    /// Further packages for every node.
+    #[serde(default)]
+    pub packages: Vec<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

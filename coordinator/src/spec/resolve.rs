@@ -44,6 +44,9 @@ pub struct Spec {
     pub containerd: Option<ContainerdConfig>,
     pub apt: Option<AptSource>,
     pub hold: bool,
+    /// `install.packages`, sorted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub packages: Vec<String>,
     #[serde(default)]
     pub snapshots: Snapshots,
     #[serde(default)]
@@ -281,6 +284,7 @@ impl Resolver<'_> {
             containerd: kubeadm.then(|| self.containerd()),
             apt: self.apt(),
             hold: self.file.install.hold.unwrap_or(true),
+            packages: self.packages(),
             snapshots: self.or_report(snapshots::resolve(&self.file.snapshots)),
             storage: self.or_report(storage::resolve(&self.file.storage, kubeadm)),
             dead_nodes: self.or_report(dead_nodes::resolve(self.file)),

@@ -14,6 +14,7 @@ mod inspect;
 mod key;
 mod leaf;
 mod name;
+mod openpgp;
 mod pem;
 mod pinned;
 mod reissue;
@@ -34,6 +35,7 @@ pub use inspect::{
 };
 pub use leaf::{Issued, IssuedWithKey, Leaf, Usage};
 pub use name::Name;
+pub use openpgp::Keyring;
 pub use reloadable::Reloadable;
 pub use renewal::{is_due, renew_at};
 pub use request::KeyRequest;

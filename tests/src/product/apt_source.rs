@@ -11,6 +11,8 @@ use std::process::Command;
 use tempfile::TempDir;
 
 const SUITE: &str = "lab";
+/// The file in gpg's home in which [`make_key`] leaves the key as it was before it was extended.
+const EXPIRED_KEY: &str = "expired.asc";
 
 /// The paths within a repository.
 struct Layout {
@@ -44,6 +46,8 @@ pub struct AptSource {
     pub uri: String,
     /// The public key that it is signed with, armoured.
     pub key: String,
+    /// The same key before it was extended.
+    pub expired_key: String,
     folder: TempDir,
 }
 
@@ -51,6 +55,18 @@ impl AptSource {
     /// Serves these packages until the process ends.
     pub fn serve(lab: &Lab, debs: &Path) -> Result<Self> {
         Self::laid_out(lab, debs, &SUITES)
+    }
+
+    /// Like [`Self::serve`], under a path that names a minor release of Kubernetes.
+    pub fn serve_for_1_33(lab: &Lab, debs: &Path) -> Result<Self> {
+        Self::laid_out(
+            lab,
+            debs,
+            &Layout {
+                at: "/v1.33",
+                ..SUITES
+            },
+        )
     }
 
     /// Serves a flat repository, whose suite is `/`.
@@ -96,7 +112,9 @@ impl AptSource {
 
     /// Serves another file, and returns its URL. For a source with Debian's layout.
     pub fn publish(&self, name: &str, content: &[u8]) -> Result<String> {
-        fs::write(self.folder.path().join("root").join(name), content)?;
+        let file = self.folder.path().join("root").join(name);
+        fs::create_dir_all(file.parent().context("no folder")?)?;
+        fs::write(file, content)?;
         Ok(format!("{}/{name}", self.uri))
     }
 
@@ -105,6 +123,7 @@ impl AptSource {
         let root = folder.path().join("root");
         let release = lay_out(&root, debs, layout)?;
         let key = sign(&folder.path().join("gpg"), &release)?;
+        let expired_key = fs::read_to_string(folder.path().join("gpg").join(EXPIRED_KEY))?;
         fs::write(release.join("Release.key"), &key)?;
         let listener = lab.beside_hosts(|| TcpListener::bind((Lab::GATEWAY, 0)))??;
         let uri = format!("http://{}{}", listener.local_addr()?, layout.at);
@@ -115,7 +134,12 @@ impl AptSource {
                 std::thread::spawn(move || answer(stream, &root));
             }
         });
-        Ok(AptSource { uri, key, folder })
+        Ok(AptSource {
+            uri,
+            key,
+            expired_key,
+            folder,
+        })
     }
 }
 
@@ -174,7 +198,20 @@ fn make_key(home: &Path) -> Result<String> {
     use std::os::unix::fs::DirBuilderExt;
     fs::DirBuilder::new().mode(0o700).create(home)?;
     let name = "quorate lab <lab@localhost>";
-    output(gpg(home).args(["--quick-generate-key", name, "rsa3072", "sign", "never"]))?;
+    let generate = ["--quick-generate-key", name, "rsa3072", "sign", "1y"];
+    output(
+        gpg(home)
+            .arg("--faked-system-time=20240101T000000")
+            .args(generate),
+    )?;
+    fs::write(
+        home.join(EXPIRED_KEY),
+        output(gpg(home).args(["--armor", "--export"]))?,
+    )?;
+    let listed = String::from_utf8(output(gpg(home).args(["--with-colons", "--list-keys"]))?)?;
+    let fingerprint = listed.lines().find_map(|it| it.strip_prefix("fpr:"));
+    let fingerprint = fingerprint.context("no fingerprint")?.trim_matches(':');
+    output(gpg(home).args(["--quick-set-expire", fingerprint, "0"]))?;
     let key = output(gpg(home).args(["--armor", "--export"]))?;
     Ok(String::from_utf8(key)?)
 }

@@ -55,7 +55,7 @@ impl Drop for NextKubeadm {
     }
 }
 
-/// The downloaded package of kubeadm. apt keeps none if its source is a local directory.
+/// The downloaded package of kubeadm. apt keeps none if it comes from a `file:` source in the host's own list.
 async fn package(context: &Context, inventory: &Inventory<'_>) -> Result<Option<PathBuf>, Problem> {
     match inventory.plan.origins.get(KUBEADM) {
         Some(Origin::Artifact(digest)) => {

@@ -2,6 +2,7 @@
 
 mod apt;
 pub mod apt_login;
+mod apt_key;
 mod apt_source;
 pub mod dependencies;
 mod dpkg_repair;
@@ -209,7 +210,10 @@ async fn run_apt(
     }
     let done = match done {
         Some(done) => done,
-        None => apt::install_from_sources(context, &request, named).await,
+        None => {
+            let named = action.apt.as_ref().filter(|_| named);
+            apt::install_from_sources(context, &request, named).await
+        }
     };
     done.map_err(|problem| explain(problem, &closure, action.apt.is_some()))
 }
@@ -282,6 +286,7 @@ async fn hold(context: &Context, action: &Install, plan: &Plan) -> Result<(), Pr
     }
     let unheld: Vec<String> = packaged
         .into_iter()
+        .filter(|name| !action.unheld_packages.iter().any(|it| it == name))
         .filter_map(|name| now.provider(name))
         .filter(|name| !now.held(name))
         .map(str::to_owned)

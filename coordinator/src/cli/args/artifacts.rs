@@ -2,7 +2,7 @@
 
 use super::{FileArgs, OutputArgs};
 use crate::artifacts::Platform;
-use crate::cli::download::{helm, packages::RELEASES};
+use crate::cli::download::{distribution::RELEASES, helm};
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 
@@ -55,7 +55,7 @@ pub struct PullArgs {
     #[arg(long, value_name = "RELEASE/ARCH", value_delimiter = ',', value_parser = parse_platform)]
     pub platform: Vec<Platform>,
     /// Mirror of the nodes' distribution; can be repeated [default: this machine's apt sources, if it runs the same release]
-    #[arg(long, value_name = "[RELEASE=]URL")]
+    #[arg(long, value_name = "[RELEASE[/ARCH]=]URL")]
     pub mirror: Vec<String>,
     /// Signing keys of the mirror [default: the distribution's archive keyring]
     #[arg(long, value_name = "FILE", requires = "mirror")]

@@ -52,7 +52,7 @@ pub struct StarterArgs {
     /// Unused address in the nodes' subnet, at which clients reach the API whichever machine fails
     #[arg(long, value_name = "IP")]
     pub virtual_ip: Option<IpAddr>,
-    /// Kubernetes version [default: the newest among the artifacts, or a recent one]
+    /// Kubernetes version, or a minor release such as 1.37 for its newest patch [default: the newest among the artifacts, or else in the repository]
     #[arg(long, value_name = "VERSION")]
     pub kubernetes_version: Option<String>,
     /// Flat apt repository with Kubernetes and a Release.key [default: the Kubernetes project's]

@@ -81,10 +81,21 @@ impl<'a> Cache<'a> {
 
     /// Reads a small document whose digest is not known.
     pub async fn document(&self, url: &str) -> Result<Vec<u8>, Problem> {
-        let mut body = self
-            .request(url, 0)
-            .await
-            .map_err(|cause| failed(url, cause))?;
+        let body = self.request(url, 0).await;
+        Self::content(url, body.map_err(|cause| failed(url, cause))?).await
+    }
+
+    /// Like [`Self::document`], with `None` if the server does not have it. Servers in front of an object store say so with 403.
+    pub async fn document_if_present(&self, url: &str) -> Result<Option<Vec<u8>>, Problem> {
+        let absent = [StatusCode::NOT_FOUND, StatusCode::FORBIDDEN];
+        match self.send(url, 0).await {
+            Ok(body) => Self::content(url, body).await.map(Some),
+            Err(error) if error.status().is_some_and(|it| absent.contains(&it)) => Ok(None),
+            Err(error) => Err(failed(url, causes(&error))),
+        }
+    }
+
+    async fn content(url: &str, mut body: Body) -> Result<Vec<u8>, Problem> {
         let mut content = Vec::new();
         while let Some(chunk) = body.chunks.next().await {
             content.extend(chunk.map_err(|error| failed(url, causes(&error)))?);
@@ -101,6 +112,10 @@ impl<'a> Cache<'a> {
     }
 
     async fn request(&self, url: &str, offset: u64) -> Result<Body, String> {
+        self.send(url, offset).await.map_err(|it| causes(&it))
+    }
+
+    async fn send(&self, url: &str, offset: u64) -> reqwest::Result<Body> {
         let mut request = self.client.get(url);
         if offset > 0 {
             request = request.header(header::RANGE, format!("bytes={offset}-"));
@@ -109,7 +124,7 @@ impl<'a> Cache<'a> {
             .send()
             .await
             .and_then(reqwest::Response::error_for_status);
-        let response = response.map_err(|error| causes(&error.without_url()))?;
+        let response = response.map_err(reqwest::Error::without_url)?;
         Ok(Body {
             is_partial: response.status() == StatusCode::PARTIAL_CONTENT,
             length: response.content_length(),

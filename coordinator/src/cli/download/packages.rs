@@ -2,10 +2,12 @@
 //! nothing changes on this machine. apt also verifies the signatures and resumes downloads.
 
 use super::cache::Cache;
+use super::distribution::{Mirrors, SourceFile};
 use super::tool;
 use crate::artifacts::Platform;
 use crate::cli::progress;
 use crate::files::problem;
+use quorate_proto::debian::repository::copying;
 use quorate_proto::debian::version::apt_argument;
 use quorate_proto::v1::{AptSource, HostFacts, Problem};
 use std::fs;
@@ -13,41 +15,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use tokio::process::Command;
 
-/// The releases, with their code names.
-pub const RELEASES: [(&str, &str); 6] = [
-    ("debian-11", "bullseye"),
-    ("debian-12", "bookworm"),
-    ("debian-13", "trixie"),
-    ("ubuntu-22.04", "jammy"),
-    ("ubuntu-24.04", "noble"),
-    ("ubuntu-26.04", "resolute"),
-];
-
 /// Where the packages come from.
 pub struct Sources<'a> {
     /// The cluster file's source, or that of Kubernetes.
     pub extra: Option<AptSource>,
-    /// `URL` or `RELEASE=URL`.
-    pub mirrors: &'a [String],
-    pub keyring: Option<&'a Path>,
-}
-
-/// The apt repository of a Kubernetes version, unless the user has named another.
-pub fn kubernetes_repository(named: Option<&str>, version: &str) -> String {
-    let minor = version.rsplit_once('.').map_or(version, |it| it.0);
-    let url = named.map_or_else(
-        || format!("https://pkgs.k8s.io/core:/stable:/{minor}/deb"),
-        str::to_owned,
-    );
-    format!("{}/", url.trim_end_matches('/'))
-}
-
-pub async fn kubernetes_source(cache: &Cache<'_>, repository: &str) -> Result<AptSource, Problem> {
-    let key = cache.document(&format!("{repository}Release.key")).await?;
-    Ok(AptSource {
-        line: format!("Types: deb\nURIs: {repository}\nSuites: /\n"),
-        key_pem: String::from_utf8_lossy(&key).into_owned(),
-    })
+    pub mirrors: Mirrors<'a>,
 }
 
 pub fn own_platform() -> Platform {
@@ -74,7 +46,7 @@ pub async fn download(
         "apt/{}-{}",
         platform.release, platform.architecture
     ));
-    let mirror = mirror(sources, platform)?;
+    let mirror = sources.mirrors.sources(platform)?;
     let config = cache.scratch_file("apt.conf")?;
     configure(&config, &folder, sources, mirror, platform)
         .map_err(|error| problem("write", &folder, &error))?;
@@ -111,8 +83,13 @@ pub async fn download(
     let wanted = Vec::from_iter(wanted.iter().map(argument));
     let planned = apt(&["install", "--simulate"], &wanted).await.map_err(|mut problem| {
         problem.cause.extend(updated.err().map(|it| format!("\n{}", it.cause)));
-        problem.next("check the version and install.apt in the cluster file, and --mirror; this command needs apt, so run it on Debian or Ubuntu")
+        problem.next("check version, install.apt and install.packages in the cluster file, and name a mirror that has this platform with --mirror RELEASE/ARCH=URL; this command needs apt, so run it on Debian or Ubuntu")
     })?;
+    if !has_security_suite(&folder) {
+        cache.console.note(format!(
+            "warning: no security suite was found for {platform}, so the packages may be too old for updated nodes; name it with a further --mirror"
+        ));
+    }
     apt(&["install", "--download-only"], &wanted)
         .await
         .map_err(|it| it.next("run the command again; downloads resume"))?;
@@ -121,6 +98,12 @@ pub async fn download(
         .filter_map(file_name)
         .map(|it| folder.join("archives").join(it))
         .collect())
+}
+
+fn has_security_suite(folder: &Path) -> bool {
+    let lists = fs::read_dir(folder.join("lists")).into_iter().flatten();
+    let mut names = lists.flatten().map(|it| it.file_name());
+    names.any(|it| it.to_string_lossy().contains("-security_main_"))
 }
 
 /// From `Inst socat (1.7.4.4-2 Debian:12.5/stable [amd64])`.
@@ -135,57 +118,12 @@ fn file_name(line: &str) -> Option<String> {
     ))
 }
 
-/// The distribution's source. `None` stands for this machine's own sources.
-fn mirror(sources: &Sources<'_>, platform: &Platform) -> Result<Option<String>, Problem> {
-    let release = &platform.release;
-    let named = sources
-        .mirrors
-        .iter()
-        .find_map(|it| it.strip_prefix(&format!("{release}=")));
-    let named = named.or(sources
-        .mirrors
-        .iter()
-        .map(String::as_str)
-        .find(|it| !it.contains('=')));
-    let suite = RELEASES.iter().find(|it| it.0 == release).map(|it| it.1);
-    let (url, suite) = match named.zip(suite) {
-        Some(found) => found,
-        None if *release == own_platform().release => return Ok(None),
-        None => {
-            return Err(Problem::new(
-                "mirror-needed",
-                format!("this machine has no package sources for {release}"),
-            )
-            .next(format!(
-                "name a mirror of that distribution: --mirror {release}=URL"
-            )));
-        }
-    };
-    let distribution = release.split('-').next().unwrap_or_default();
-    let keyring = sources.keyring.map_or_else(
-        || format!("/usr/share/keyrings/{distribution}-archive-keyring.gpg").into(),
-        Path::to_owned,
-    );
-    let keyring = keyring.canonicalize().map_err(|error| {
-        problem("read", &keyring, &error).next(format!("install the package {distribution}-archive-keyring, or name the mirror's keys with --keyring"))
-    })?;
-    let components = if distribution == "ubuntu" {
-        "main universe"
-    } else {
-        "main"
-    };
-    Ok(Some(format!(
-        "Types: deb\nURIs: {url}\nSuites: {suite} {suite}-updates\nComponents: {components}\nSigned-By: {}\n",
-        keyring.display()
-    )))
-}
-
 /// The machine's own settings, such as a proxy, stay in effect. Its hooks do not, because they act on the machine.
 fn configure(
     config: &Path,
     folder: &Path,
     sources: &Sources<'_>,
-    mirror: Option<String>,
+    mut files: Vec<SourceFile>,
     platform: &Platform,
 ) -> io::Result<()> {
     let parts = config.with_file_name("sources");
@@ -196,26 +134,16 @@ fn configure(
     ] {
         fs::create_dir_all(it)?;
     }
-    let extra = sources.extra.as_ref().map_or("", |it| &it.line);
     if let Some(source) = &sources.extra {
         let key = config.with_file_name("key.asc");
         fs::write(&key, &source.key_pem)?;
-        let fields = extra.lines().filter(|it| !it.trim_end().ends_with(':'));
-        fs::write(
-            parts.join("quorate-extra.sources"),
-            format!(
-                "{}\nSigned-By: {}\n",
-                Vec::from_iter(fields).join("\n"),
-                key.display()
-            ),
-        )?;
+        let fields = source.line.lines();
+        let fields = Vec::from_iter(fields.filter(|it| !it.trim_end().ends_with(':')));
+        let stanza = format!("{}\nSigned-By: {}\n", fields.join("\n"), key.display());
+        files.push(("quorate-extra.sources".to_owned(), stanza));
     }
-    match mirror {
-        Some(stanza) => fs::write(parts.join("quorate-mirror.sources"), stanza)?,
-        None => copy_own_sources(
-            &parts,
-            extra.lines().find_map(|it| it.strip_prefix("URIs: ")),
-        )?,
+    for (name, text) in files {
+        fs::write(parts.join(name), copying(&text))?;
     }
     let status = config.with_file_name("status");
     fs::write(&status, "")?;
@@ -246,25 +174,6 @@ Dir::Etc {{ sourcelist "/dev/null"; sourceparts "{parts}"; preferences "/dev/nul
     fs::write(config, text)
 }
 
-/// apt reads no source at all if one is listed twice with different keys, so a file that lists `except` is left out.
-fn copy_own_sources(to: &Path, except: Option<&str>) -> io::Result<()> {
-    let parts = fs::read_dir("/etc/apt/sources.list.d")
-        .into_iter()
-        .flatten()
-        .flatten();
-    for file in parts
-        .map(|it| it.path())
-        .chain(["/etc/apt/sources.list".into()])
-    {
-        if let (Ok(text), Some(name)) = (fs::read_to_string(&file), file.file_name())
-            && except.is_none_or(|it| !text.contains(it.trim_end_matches('/')))
-        {
-            fs::write(to.join(name), text)?;
-        }
-    }
-    Ok(())
-}
-
 /// The images of this package's kubeadm, which has to be built for this machine.
 pub async fn kubeadm_images(
     cache: &Cache<'_>,
@@ -291,6 +200,42 @@ pub async fn kubeadm_images(
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+    use crate::cli::console::Console;
+    use sha2::{Digest, Sha256};
+
+    /// Runs this machine's apt, with only a directory as its source.
+    #[tokio::test]
+    async fn packages_of_a_local_source_end_up_in_the_cache() {
+        if !Path::new("/usr/bin/apt-get").exists() {
+            return;
+        }
+        let (folder, content) = (tempfile::tempdir().unwrap(), "a package");
+        let index = format!(
+            "Package: open-iscsi\nVersion: 1:2-3\nArchitecture: arm64\nFilename: a.deb\nSize: {}\nSHA256: {}\n",
+            content.len(),
+            hex::encode(Sha256::digest(content))
+        );
+        fs::write(folder.path().join("Packages"), index).unwrap();
+        fs::write(folder.path().join("a.deb"), content).unwrap();
+        let line = format!("deb [trusted=yes] file:{} /\n", folder.path().display());
+        let platform = Platform {
+            release: "debian-12".into(),
+            architecture: "arm64".into(),
+        };
+        let mirrors = Mirrors {
+            named: &[],
+            keyring: None,
+            own_release: platform.release.clone(),
+            own_sources: vec![("local.list".into(), line)],
+        };
+        let console = Console::of_process(true, true, false);
+        let cache = Cache::open(&console, folder.path().join("cache")).unwrap();
+        let (extra, wanted) = (None, ["open-iscsi".to_owned()]);
+        let files = download(&cache, &Sources { extra, mirrors }, &platform, &wanted).await;
+        assert_eq!(fs::read_to_string(&files.unwrap()[0]).unwrap(), content);
+    }
+
     #[test]
     fn file_names_are_read_from_apts_plan() {
         let name = |line| super::file_name(line).unwrap_or_default();

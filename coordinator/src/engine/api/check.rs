@@ -5,14 +5,14 @@ mod tests;
 
 use super::endpoint;
 use super::status::{self, dead_nodes};
+use crate::clock;
 use crate::engine::agents::AgentState;
 use crate::engine::execute::{orders, snapshots};
 use crate::engine::observe::{Observation, components};
 use crate::engine::operations::Operation;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired};
-use crate::spec::kubelet_names;
-
+use crate::spec::{apt, kubelet_names};
 use quorate_planner::controllers::virtual_ip;
 use quorate_planner::model::{DesiredState, Facts};
 use quorate_planner::operations::renewal;
@@ -229,6 +229,8 @@ fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLin
     let (severity, overdue) = snapshots::overdue(shared, record).unzip();
     let severity = severity.unwrap_or(Severity::Ok);
     lines.push(line(finding("Snapshots", severity, overdue)));
+    let key = apt::key_expiry(record.spec.apt.as_ref(), clock::unix().unsigned_abs());
+    lines.extend(key.map(|(severity, it)| line(finding("AptKey", severity, Some(it)))));
     lines.extend(endpoint_lines(shared, record)?.into_iter().map(line));
     for notice in shared.store.notices() {
         let problem = Problem::new("store-notice", notice).at("the coordinator's state");

@@ -94,6 +94,11 @@ fn wire_step(step: &Step, record: &ClusterRecord) -> PlanStep {
             let packages = node.map(|it| desired::packages(&record.spec, it).join(", "));
             format!("{what}: {}", packages.unwrap_or_default())
         }
+        Step::AddPackages { node } => {
+            let node = record.spec.node(&node.0);
+            let packages = node.map(|it| desired::added_packages(&record.spec, it).join(", "));
+            format!("{what}: {}", packages.unwrap_or_default())
+        }
         Step::ConfigureBalancer { members, .. } if members.is_empty() => {
             format!("{what}: no backends yet")
         }

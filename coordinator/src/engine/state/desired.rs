@@ -195,7 +195,10 @@ pub fn capabilities(spec: &Spec, node: &NodeConfig) -> impl Iterator<Item = Capa
         .iter()
         .any(|it| it.wait || it.chart.is_some());
     let all = [
-        (Capability::HighAvailability, balances),
+        (
+            Capability::HighAvailability,
+            balances || !spec.packages.is_empty(),
+        ),
         (Capability::NetworkAccess, has_access),
         (Capability::StagedAddons, stages && node.member),
     ];
@@ -206,12 +209,29 @@ pub fn capabilities(spec: &Spec, node: &NodeConfig) -> impl Iterator<Item = Capa
 pub const PROGRAMS: [&str; 3] = ["kubeadm", "kubelet", "kubectl"];
 
 /// The Debian packages that a node needs, without [`PROGRAMS`].
-pub fn packages(spec: &Spec, node: &SpecNode) -> Vec<&'static str> {
+pub fn packages<'a>(spec: &'a Spec, node: &SpecNode) -> Vec<&'a str> {
     [role_packages(spec, node), added_packages(spec, node)].concat()
 }
 
 /// The packages of the settings that an apply can turn on. They are added to a running node without a new installation.
-pub fn added_packages(spec: &Spec, node: &SpecNode) -> Vec<&'static str> {
+pub fn added_packages<'a>(spec: &'a Spec, node: &SpecNode) -> Vec<&'a str> {
+    [
+        availability_packages(spec, node),
+        extra_packages(spec, node),
+    ]
+    .concat()
+}
+
+/// The packages that the node gets only because `install.packages` lists them.
+pub fn extra_packages<'a>(spec: &'a Spec, node: &SpecNode) -> Vec<&'a str> {
+    let needed = |name: &&str| {
+        role_packages(spec, node).contains(name) || availability_packages(spec, node).contains(name)
+    };
+    let listed = spec.packages.iter().map(String::as_str);
+    listed.filter(|it| !needed(it)).collect()
+}
+
+fn availability_packages(spec: &Spec, node: &SpecNode) -> Vec<&'static str> {
     let config = &node.config;
     let mut packages = Vec::new();
     if spec.virtual_ip.is_some() && config.load_balancer {

@@ -155,7 +155,7 @@ fn install(spec: &Spec, attachments: &mut Attachments) -> Value {
         let components = Vec::from_iter(words("Components:").split_whitespace());
         json!({"uri": words("URIs: "), "suite": words("Suites: "), "components": components, "key": "apt-key.asc"})
     });
-    json!({"hostSources": spec.apt.is_some() && source.is_none(), "apt": source, "hold": spec.hold})
+    json!({"hostSources": spec.apt.is_some() && source.is_none(), "apt": source, "hold": spec.hold, "packages": spec.packages})
 }
 
 fn dead_nodes(spec: &Spec) -> Value {

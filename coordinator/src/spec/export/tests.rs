@@ -96,7 +96,7 @@ kubernetes:
   addons: [a]
   config: {apiVersion: kubelet.config.k8s.io/v1beta1, kind: KubeletConfiguration, maxPods: 50}
   containerd: {dropIns: {one: a}, systemdCgroup: false}
-install: {hold: false, apt: {uri: 'https://example.com/deb/', suite: /, key: a}}
+install: {hold: false, packages: [open-iscsi], apt: {uri: 'https://example.com/deb/', suite: /, key: a}}
 snapshots: {every: never}
 deadNodes: {policy: purge, after: 3m, purgeAfter: 2d}
 storage: {check: {command: [/bin/true]}}
@@ -127,7 +127,7 @@ fn a_new_node_is_checked_as_if_it_were_in_the_file() {
 }
 
 #[test]
-fn another_version_changes_only_the_version_and_its_repository() {
+fn another_version_changes_only_the_version() {
     let text = format!(
         "{FILE}install:\n  apt: {{uri: 'https://apt.example/v1.33/deb/', suite: /, key: key.asc}}\n"
     );
@@ -135,11 +135,7 @@ fn another_version_changes_only_the_version_and_its_repository() {
     let attachments = BTreeMap::from([("key.asc".to_owned(), key.to_owned())]);
     let spec = resolved(&text, &attachments);
     let (examined, written) = with_version(&spec, Some(&text), "1.34.1").unwrap();
-    assert_eq!(
-        written,
-        text.replace("v1.33.4", "v1.34.1")
-            .replace("/v1.33/", "/v1.34/")
-    );
+    assert_eq!(written, text.replace("v1.33.4", "v1.34.1"));
     assert_eq!(examined.spec, resolved(&written, &attachments));
     let problems = with_version(&spec, Some(&text), "latest").err().unwrap();
     assert!(

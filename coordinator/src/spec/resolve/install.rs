@@ -1,15 +1,27 @@
 //! Resolves the package sources, the containerd settings and the add-ons.
 
 use super::Resolver;
+use crate::spec::syntax::is_word;
 use crate::spec::{addons, images};
 use quorate_proto::kubeadm::documents::read;
-use quorate_proto::limits::MAX_MESSAGE_BYTES;
+use quorate_proto::limits::{AGENT_PACKAGE, MAX_MESSAGE_BYTES};
 use quorate_proto::v1::{AptSource, ContainerdConfig, Manifest, Problem};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Room for the cluster's settings in the order that carries the add-ons.
 const ORDER_OVERHEAD: usize = 16 * 1024;
+/// Packages whose version must change only with an update.
+const MANAGED_PACKAGES: [&str; 8] = [
+    "containerd",
+    "containerd.io",
+    "etcd-client",
+    "etcd-server",
+    "kubeadm",
+    "kubectl",
+    "kubelet",
+    AGENT_PACKAGE,
+];
 
 impl Resolver<'_> {
     pub(super) fn manifests(&mut self) -> Vec<Manifest> {
@@ -104,6 +116,24 @@ impl Resolver<'_> {
             systemd_cgroup: section.systemd_cgroup.unwrap_or(true),
             restrict_oom_score_adj: section.restrict_oom_score_adj,
         }
+    }
+
+    pub(super) fn packages(&mut self) -> Vec<String> {
+        let all = BTreeSet::from_iter(self.file.install.packages.iter().cloned());
+        for name in &all {
+            // apt removes a package whose name is followed by a minus.
+            if !is_word(name, b"+-.") || *name != name.to_lowercase() || name.ends_with('-') {
+                let what =
+                    format!("{name:?} is not a package name such as open-iscsi, without a version");
+                self.report("install.packages", what);
+            } else if MANAGED_PACKAGES.contains(&name.as_str()) {
+                let what = format!(
+                    "quorate installs {name} itself on the nodes that need it; remove it from the list"
+                );
+                self.report("install.packages", what);
+            }
+        }
+        all.into_iter().collect()
     }
 
     pub(super) fn apt(&mut self) -> Option<AptSource> {

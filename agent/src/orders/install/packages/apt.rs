@@ -1,10 +1,12 @@
 //! Runs apt-get non-interactively, waits for its locks, and holds packages.
 
+use super::apt_key::{self, APT_HELPER};
 use super::dpkg_repair::LOCK_WAIT;
 use crate::containerd::access;
 use crate::context::Context;
 use crate::host::tool::{Output, Tool};
-use quorate_proto::v1::Problem;
+use quorate_proto::debian::repository::key_urls;
+use quorate_proto::v1::{AptSource, Problem};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -29,6 +31,8 @@ const ONLY_FILES: [&str; 8] = [
 
 /// Fragments of apt's warnings about an unusable source, with gpgv and with sqv.
 const SOURCE_FAILURES: [&str; 3] = ["Failed to fetch", "GPG error", "signature verification"];
+const EXPIRED_KEY: [&str; 4] = ["EXPKEYSIG", "KEYEXPIRED", "Expired on", "is not live"];
+const MISSING_KEY: [&str; 2] = ["NO_PUBKEY", "Missing key"];
 
 const NAMED: &str = "Dir::Etc::sourcelist=/etc/apt/sources.list.d/quorate.sources";
 
@@ -117,16 +121,42 @@ async fn update(context: &Context, lists: Lists) -> Result<Option<String>, Probl
     Ok(unusable.then_some(says))
 }
 
+/// Like [`update`] for the cluster file's source. If apt rejects the key, it gets each renewed copy that the source publishes.
+async fn update_named(context: &Context, source: &AptSource) -> Result<Option<String>, Problem> {
+    let unusable = update(context, Lists::Named).await?;
+    let says = unusable.as_deref().unwrap_or_default();
+    // A renewal may also add a subkey.
+    let mut marks = EXPIRED_KEY.iter().chain(&MISSING_KEY);
+    if !marks.any(|it| says.contains(it)) {
+        return Ok(unusable);
+    }
+    for url in source.uri().map(key_urls).unwrap_or_default() {
+        let helper = with_proxy(context, APT_HELPER);
+        if let Some(key) = apt_key::download(context, helper, &source.key_pem, &url).await
+            && apt_key::write(context, &key)?
+            && update(context, Lists::Named).await?.is_none()
+        {
+            context.say("apt: took the source's renewed key, which has the same fingerprint");
+            return Ok(None);
+        }
+    }
+    // A copy that apt rejects must not hide the cluster file's key.
+    match apt_key::write(context, &source.key_pem)? {
+        true => update(context, Lists::Named).await,
+        false => Ok(unusable),
+    }
+}
+
 /// Explains a failure by what apt said about its sources.
 fn source_problem(says: &str) -> Problem {
     let has = |markers: &[&str]| markers.iter().any(|mark| says.contains(mark));
     let replace_key = "put the source's current key into install.apt.key, or, if the host's own apt sources name the source, into their keyring";
-    let (cause, next) = if has(&["EXPKEYSIG", "KEYEXPIRED", "Expired on", "is not live"]) {
+    let (cause, next) = if has(&EXPIRED_KEY) {
         (
             "the signing key of a package source has expired",
             replace_key,
         )
-    } else if has(&["NO_PUBKEY", "Missing key"]) {
+    } else if has(&MISSING_KEY) {
         (
             "a package source is signed with a key that apt does not have",
             replace_key,
@@ -144,14 +174,14 @@ fn failed(says: &str) -> Problem {
     Problem::new("apt-failed", format!("apt-get failed: {says}")).at("apt-get")
 }
 
-/// If `named`, tries the cluster file's source first, and falls back to the host's own sources.
+/// Tries the cluster file's source first if it is `named`, and falls back to the host's own sources.
 pub async fn install_from_sources(
     context: &Context,
     request: &Request,
-    named: bool,
+    named: Option<&AptSource>,
 ) -> Result<(), Problem> {
-    if named {
-        let unusable = update(context, Lists::Named).await?;
+    if let Some(source) = named {
+        let unusable = update_named(context, source).await?;
         let Err(problem) = install(context, request).await else {
             return Ok(());
         };
@@ -215,14 +245,7 @@ async fn run_once(
             context.say(line);
         }
     };
-    let proxy = context.access().and_then(|it| it.proxy.as_ref());
-    let variables = proxy.map(access::proxy_variables).unwrap_or_default();
-    let with_proxy = variables
-        .iter()
-        .fold(Tool::new("apt-get"), |tool, (name, value)| {
-            tool.env(name, value)
-        });
-    with_proxy
+    with_proxy(context, "apt-get")
         .args(["-q", "-y", "-o", &lock_timeout])
         .args(["-o", "Dpkg::Options::=--force-confold"])
         .args(["-o", "Dpkg::Options::=--force-confdef"])
@@ -237,6 +260,15 @@ async fn run_once(
         .on_line(&line)
         .run()
         .await
+}
+
+fn with_proxy<'a>(context: &Context, program: &str) -> Tool<'a> {
+    let proxy = context.access().and_then(|it| it.proxy.as_ref());
+    let variables = proxy.map(access::proxy_variables).unwrap_or_default();
+    let variables = variables.iter();
+    variables.fold(Tool::new(program), |tool, (name, value)| {
+        tool.env(name, value)
+    })
 }
 
 fn is_busy(says: &str) -> bool {

@@ -1,15 +1,16 @@
 //! Writes the cluster file's apt source as one deb822 file and one key file.
 
+use super::apt_key::{self, KEY};
 use super::dependencies::fields;
 use crate::context::Context;
 use crate::host::files;
 use crate::paths::Paths;
+use quorate_proto::debian::repository::copying;
 use quorate_proto::v1::{AptSource, Problem};
 use quorate_proto::withheld::split_login;
 use std::path::{Path, PathBuf};
 
 pub const SOURCES: &str = "/etc/apt/sources.list.d/quorate.sources";
-const KEY: &str = "/etc/apt/keyrings/quorate.asc";
 /// The host's own apt sources.
 const HOST_SOURCES: &str = "/etc/apt/sources.list";
 const HOST_SOURCES_DIR: &str = "/etc/apt/sources.list.d";
@@ -112,11 +113,10 @@ fn write(context: &Context, source: &AptSource) -> Result<bool, Problem> {
     let key = source.key_pem.trim();
     let mut changed = false;
     if !key.is_empty() {
-        let file = context.paths.at(KEY);
-        changed |= files::write_if_changed(&file, format!("{key}\n").as_bytes(), 0o644)?;
+        changed |= apt_key::keep(context, key)?;
     }
     let file = context.paths.at(SOURCES);
-    let text = stanza(&source.line, !key.is_empty());
+    let text = stanza(&copying(&source.line), !key.is_empty());
     let mode = split_login(&text).map_or(0o644, |_| 0o600);
     changed |= files::write_if_changed(&file, text.as_bytes(), mode)?;
     if changed {

@@ -243,7 +243,9 @@ impl fmt::Display for WaitReason {
                     Capability::NetworkDrill => "take part in a network drill",
                     Capability::Update => "update or reboot a running node",
                     Capability::Images => "update images",
-                    Capability::HighAvailability => "run a virtual IP or a node-local proxy",
+                    Capability::HighAvailability => {
+                        "run a virtual IP or a node-local proxy, or add packages"
+                    }
                     Capability::ExternalEtcd => "use an external etcd",
                     Capability::NetworkAccess => "use a proxy or registries",
                     Capability::StagedAddons => "install charts or wait between add-ons",

@@ -6,15 +6,18 @@ use crate::cli::args::PullArgs;
 use crate::cli::bundle::{self, LocalArtifact};
 use crate::cli::commands::{Session, apply, node};
 use crate::cli::download::cache::Cache;
+use crate::cli::download::distribution::{self, Mirrors};
 use crate::cli::download::packages::{self, Sources};
-use crate::cli::download::{addons, helm, images};
+use crate::cli::download::{addons, helm, images, repository};
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::render::count;
+use crate::clock;
 use crate::engine::state::{self, desired};
-use crate::spec::{self, Spec, file};
+use crate::spec::{self, Spec, apt, file};
 use crate::text::units::bytes;
 use crate::text::{clean, clean_path};
+use quorate_proto::releases::{Minor, parse_version};
 use quorate_proto::v1::{ListNodesRequest, PlanRequest, Problem};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -184,21 +187,29 @@ async fn add_packages(
 ) -> Result<Vec<String>, Problem> {
     let version = &spec.cluster.version;
     let named = args.kubernetes_repository.as_deref();
-    let mut extra = spec
-        .apt
-        .clone()
-        .filter(|it| !it.line.is_empty() && named.is_none());
-    if extra.is_none() && spec.is_kubeadm() {
-        extra = Some(
-            packages::kubernetes_source(cache, &packages::kubernetes_repository(named, version))
-                .await?,
-        );
+    let now = clock::unix().unsigned_abs();
+    let mut extra = apt::source(spec).filter(|it| it.uri().is_some() && named.is_none());
+    if let Some(source) = &mut extra {
+        repository::renew_key(cache, source, now).await;
+    } else if let Some(minor) = Minor::parse(version).filter(|_| spec.is_kubeadm()) {
+        extra = Some(repository::source(cache, &repository::uri(named, minor), now).await?);
+        // A file that was written inside the air gap has the first patch release.
+        if let Ok(Some((_, _, patch))) = repository::newest(cache, named, Some(minor)).await
+            && Some((minor.0, minor.1, patch)) > parse_version(version)
+        {
+            let note = format!(
+                "warning: the file has {version}, and the newest patch release is v{minor}.{patch}"
+            );
+            cache.console.note(note);
+        }
     }
-    let sources = Sources {
-        extra,
-        mirrors: &args.mirror,
+    let mirrors = Mirrors {
+        named: &args.mirror,
         keyring: args.keyring.as_deref(),
+        own_release: packages::own_platform().release,
+        own_sources: distribution::own_sources(extra.as_ref().and_then(|it| it.uri())),
     };
+    let sources = Sources { extra, mirrors };
     let wanted = spec
         .nodes
         .iter()

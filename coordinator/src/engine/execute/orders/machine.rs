@@ -7,7 +7,7 @@ use crate::clock;
 use crate::engine::agents::AgentState;
 use crate::engine::state::desired::{self, PROGRAMS};
 use crate::engine::state::{images, load_balancer};
-use crate::spec::{SpecNode, access};
+use crate::spec::{SpecNode, access, apt};
 use quorate_planner::health;
 use quorate_planner::model::{DesiredMarkers, DesiredNode, NodeName, StepKind};
 use quorate_proto::limits::AGENT_PACKAGE;
@@ -117,14 +117,21 @@ impl OrderBuilder<'_> {
         Action::Install(Install {
             packages: packages.map(str::to_owned).collect(),
             artifacts: self.artifacts(node),
-            apt: spec.apt.clone(),
+            apt: apt::source(spec),
             hold: spec.hold,
+            unheld_packages: self.unheld_packages(node),
             packages_digest: markers.packages.0.clone(),
             packages_only: true,
             sealed_access: access::for_node(spec, &node.config).is_some(),
             unused_address: self.unused_address(&node.config),
             ..Install::default()
         })
+    }
+
+    /// The cluster does not depend on their versions, so they keep getting security updates.
+    fn unheld_packages(&self, node: &SpecNode) -> Vec<String> {
+        let extra = desired::extra_packages(&self.record.spec, node);
+        extra.into_iter().map(str::to_owned).collect()
     }
 
     fn agent(&self, node: &SpecNode) -> Option<&AgentState> {
@@ -235,8 +242,9 @@ impl OrderBuilder<'_> {
             digest: markers.install.0.clone(),
             packages: self.packages(node, &artifacts),
             artifacts,
-            apt: spec.apt.clone(),
+            apt: apt::source(spec),
             hold: spec.hold,
+            unheld_packages: self.unheld_packages(node),
             containerd,
             images_digest: markers.images.0.clone(),
             images_only,

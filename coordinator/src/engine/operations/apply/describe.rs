@@ -2,16 +2,17 @@
 
 use super::architectures;
 use super::resolve::evaluate;
+use crate::clock;
 use crate::engine::observe::{Observation, availability, components};
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan;
 use crate::engine::state::pending_settings;
-use crate::spec::Spec;
+use crate::spec::{Spec, apt};
 use quorate_planner::model::{DesiredState, Facts, NodeName, Outcome};
 use quorate_planner::safety::availability::layout;
 use quorate_planner::safety::quorum;
 use quorate_planner::{health, predict, round};
-use quorate_proto::v1::{PlanRequest, PlanResponse, Problem, ZoneEffect};
+use quorate_proto::v1::{PlanRequest, PlanResponse, Problem, Severity, ZoneEffect};
 use std::collections::BTreeMap;
 
 pub fn plan(admission: &Admission<'_>, request: &PlanRequest) -> Result<PlanResponse, Problem> {
@@ -102,6 +103,10 @@ fn warnings(spec: &Spec, desired: &DesiredState, facts: &Facts) -> Vec<String> {
             "kubernetes.addons is empty: nodes become Ready only after you apply a pod network"
                 .into(),
         );
+    }
+    let key = apt::key_expiry(spec.apt.as_ref(), clock::unix().unsigned_abs());
+    if let Some((Severity::Warning, it)) = key {
+        warnings.push(format!("{}; {}; {}", it.what, it.cause, it.next));
     }
     for node in &spec.nodes {
         let seen = facts.node(&NodeName(node.config.name.clone()));
