@@ -12,6 +12,7 @@ const OMITTED_BY_DEFAULT: &[&str] = &[
     "Manifest.chart",
     "Manifest.wait",
     "NodeConfig.etcd",
+    "NodeConfig.secondary_address",
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {

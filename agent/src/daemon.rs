@@ -5,7 +5,7 @@ pub mod status;
 use crate::cluster_dns::failover;
 use crate::host::{files, key_pair};
 use crate::isolation::{self, Isolation};
-use crate::kubeadm::early_connections;
+use crate::kubeadm::{early_connections, flannel};
 use crate::link::Link;
 use crate::link::artifacts::ArtifactClient;
 use crate::link::dial::Dialer;
@@ -71,6 +71,7 @@ pub async fn run(paths: Paths) -> Result<(), Problem> {
     let dns_failover = tokio::spawn(failover::run(paths.clone()));
     let image_keeper = tokio::spawn(keeper::run(paths.clone()));
     let releaser = tokio::spawn(early_connections::run(paths.clone()));
+    let flannel = tokio::spawn(flannel::node::run(paths.clone()));
     notify(&[NotifyState::Ready]);
     tokio::join!(
         link.run(stop.clone()),
@@ -80,6 +81,7 @@ pub async fn run(paths: Paths) -> Result<(), Problem> {
     dns_failover.abort();
     image_keeper.abort();
     releaser.abort();
+    flannel.abort();
     notify(&[NotifyState::Stopping]);
     if tokio::time::timeout(STOP_GRACE, runner.short_orders_done())
         .await

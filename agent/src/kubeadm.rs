@@ -12,6 +12,7 @@ pub mod early_connections;
 pub mod etcd_data_guard;
 pub mod etcd_manifest;
 pub mod etcd_probe;
+pub mod flannel;
 pub mod kubelet;
 pub mod layout;
 pub mod local_edits;

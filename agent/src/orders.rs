@@ -13,6 +13,7 @@ pub mod install;
 pub mod kubeadm;
 pub mod load_balancer;
 pub mod membership;
+mod pod_network;
 pub mod power;
 pub mod preflight;
 pub mod probe;
@@ -46,6 +47,8 @@ pub async fn execute(context: &Context) -> Done {
         Action::Install(order) => install::run(context, order).await,
         Action::Check(order) => check::run(context, order).await,
         Action::Collect(_) => Ok(collect::run(&context.paths).await),
+        Action::SurveyNetwork(_) => pod_network::survey::run(context).await,
+        Action::ProbeNetwork(order) => pod_network::probe::run(context, order).await,
         Action::ConfigureLoadBalancer(order) => {
             load_balancer::run(context, Instance::Balancer, order).await
         }

@@ -83,6 +83,9 @@ impl Action {
             // A check is needed most while another order is stuck.
             Action::Check(_) => Properties { kind: "check", read_only: true, queued: false, ..UNIT },
             Action::Collect(_) => Properties { kind: "collect", read_only: true, queued: false, ..UNIT },
+            Action::SurveyNetwork(_) => Properties { kind: "survey-network", read_only: true, queued: false, ..UNIT },
+            // The daemon may not enter a pod's network namespace.
+            Action::ProbeNetwork(_) => Properties { kind: "probe-network", read_only: true, queued: false, ..UNIT },
             Action::SetServingNames(_) => Properties { kind: "set-serving-names", ..UNIT },
             Action::ProbeEndpoint(_) => Properties { kind: "probe-endpoint", read_only: true, ..CALL },
             Action::SetClusterEndpoint(_) => Properties { kind: "set-cluster-endpoint", needs_kubernetes: true, writes_objects: true, ..CALL },

@@ -29,6 +29,7 @@ mod fuzz;
 pub mod kubeadm;
 pub mod limits;
 mod log_component;
+mod node;
 mod outcome;
 pub mod ports;
 pub mod problem;

@@ -56,9 +56,10 @@ defaults
     timeout check 2s
 ";
 
-/// A process that a reload has replaced checks no health, but keeps the node's connections. Keepalive probes end those to a dead machine
-/// within six seconds. The server's kernel answers them, so a busy API server keeps its connections.
-const LOCAL_PROXY_DEFAULTS: &str = "    srvtcpka-idle 2s
+/// A process that a reload has replaced checks no health, but keeps its connections. Keepalive probes end those to a dead machine within six
+/// seconds. The server's kernel answers them, so a busy API server keeps its connections. The user's frontends do without this, because it
+/// also ends a connection whose server reads nothing for that long.
+const DEAD_SERVER_TIMING: &str = "    srvtcpka-idle 2s
     srvtcpka-intvl 1s
     srvtcpka-cnt 4
     default-server tcp-ut 6s
@@ -100,7 +101,7 @@ pub fn render(
     check_unique(order)?;
     let (global, defaults) = match instance {
         Instance::Balancer => ("log /dev/log local0 notice", ""),
-        Instance::LocalProxy => (LOCAL_PROXY_GLOBAL, LOCAL_PROXY_DEFAULTS),
+        Instance::LocalProxy => (LOCAL_PROXY_GLOBAL, DEAD_SERVER_TIMING),
     };
     let mut body = HEAD
         .replace("{log}", global)
@@ -109,7 +110,12 @@ pub fn render(
         + defaults;
     for frontend in &order.frontends {
         let bind = bind(instance, family, port(&frontend.name, frontend.port)?);
-        body += &proxy(frontend, &bind)?;
+        let is_own = instance == Instance::Balancer && frontend.check() != HealthCheck::Tcp;
+        body += &proxy(
+            frontend,
+            &bind,
+            if is_own { DEAD_SERVER_TIMING } else { "" },
+        )?;
     }
     if order.stats_port != 0 {
         let bind = bind(
@@ -150,11 +156,11 @@ fn content_hash(body: &str) -> String {
     format!("sha256:{}", hex::encode(Sha256::digest(body.as_bytes())))
 }
 
-fn proxy(frontend: &Frontend, bind: &str) -> Result<String, Problem> {
+fn proxy(frontend: &Frontend, bind: &str, timing: &str) -> Result<String, Problem> {
     let name = proxy_name(&frontend.name)?;
     let (checks, options) = health_check(frontend)?;
     // One section for both sides: HAProxy 3.3 and later refuse a frontend and a backend of the same name.
-    let mut text = format!("\nlisten {name}\n    {bind}\n    balance leastconn\n");
+    let mut text = format!("\nlisten {name}\n    {bind}\n    balance leastconn\n{timing}");
     for line in checks {
         let _ = writeln!(text, "    {line}");
     }

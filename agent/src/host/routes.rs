@@ -1,5 +1,6 @@
 //! Parses the kernel's routing tables.
 
+use crate::paths::Paths;
 use quorate_proto::cidr::IpNet;
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -10,6 +11,22 @@ pub struct Route {
     pub interface: String,
     /// Whether the network is directly connected, with no gateway.
     pub direct: bool,
+}
+
+impl Route {
+    /// Whether packets leave by it. The kernel lists a blackhole or unreachable route with one of these interfaces.
+    pub fn is_usable(&self) -> bool {
+        !["*", "lo"].contains(&self.interface.as_str())
+    }
+}
+
+pub fn read(paths: &Paths) -> Vec<Route> {
+    let table = |path: &str| std::fs::read_to_string(paths.at(path)).unwrap_or_default();
+    [
+        routes_v4(&table("/proc/net/route")),
+        routes_v6(&table("/proc/net/ipv6_route")),
+    ]
+    .concat()
 }
 
 /// Parses `/proc/net/route`, which has addresses in little-endian hexadecimal.

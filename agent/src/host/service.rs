@@ -119,3 +119,43 @@ pub async fn stop_and_disable(unit: &str) -> Result<(), Problem> {
     }
     Ok(())
 }
+
+/// The time since the unit last became active. `None` if it never has.
+pub async fn uptime(unit: &str) -> Result<Option<Duration>, Problem> {
+    let since = property(unit, "ActiveEnterTimestampMonotonic").await?;
+    Ok(age(&since, now()?))
+}
+
+/// `since` is in microseconds since the boot.
+fn age(since: &str, now: Duration) -> Option<Duration> {
+    let since = since.parse().ok().filter(|since| *since > 0)?;
+    Some(now.saturating_sub(Duration::from_micros(since)))
+}
+
+fn now() -> Result<Duration, Problem> {
+    nix::time::clock_gettime(nix::time::ClockId::CLOCK_MONOTONIC)
+        .map(Duration::from)
+        .map_err(|error| Problem::new("clock", error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_how_long_a_unit_has_run() {
+        let now = Duration::from_secs(10);
+        for (since, expected) in [
+            ("4000000", Some(6)),
+            ("11000000", Some(0)),
+            ("0", None),
+            ("", None),
+        ] {
+            assert_eq!(
+                age(since, now),
+                expected.map(Duration::from_secs),
+                "{since}"
+            );
+        }
+    }
+}

@@ -83,6 +83,14 @@ impl Api {
         })
     }
 
+    /// Uses other credentials than the administrator's, such as the kubelet's.
+    pub fn at(target: Target) -> Self {
+        Api {
+            target,
+            connection: None,
+        }
+    }
+
     /// Connects through a cluster endpoint instead of the local address.
     pub fn via_endpoint(paths: &Paths, host: &str, port: u16) -> Result<Self, Problem> {
         let target = Target {

@@ -1,6 +1,8 @@
 //! Detects that the kubelet or a static pod of this node cannot start, and finds out why. It needs no API server: the sources are
 //! systemd, containerd, the containers' log files and the kubelet's journal.
 
+mod kubelet_exit;
+
 use super::config::Config;
 use super::layout::Layout;
 use super::{etcd_probe, kubelet};
@@ -10,7 +12,7 @@ use crate::host::clock::now_ms;
 use crate::host::logs::{self, Attempt, Container, Line, Range, Unit};
 use crate::host::service;
 use crate::kube::health::pod::LOOP_RESTARTS;
-use crate::kube::health::{QUOTED_LINES, blames_dependency, quote};
+use crate::kube::health::{blames_dependency, quote};
 use quorate_proto::problem::{CRASH_LOOP, POD_CANNOT_START};
 use quorate_proto::v1::Problem;
 use std::path::PathBuf;
@@ -94,11 +96,11 @@ async fn watch(context: &Context, pods: &[&'static str]) -> Problem {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         if kubelet.is_looping(kubelet_exits(context).await) {
-            let lines = kubelet_lines().await;
+            let cause = kubelet_exit::cause().await;
             return Problem::new(CRASH_LOOP, "the kubelet is in a crash loop")
                 .at(node(context))
-                .because(quote(&lines))
-                .next(NEXT_STEP);
+                .next(kubelet_exit::advice(&cause, node(context)))
+                .because(cause);
         }
         for (pod, history) in pods.iter().zip(&mut histories) {
             if *pod == API_SERVER {
@@ -145,7 +147,7 @@ pub async fn kubelet_failure(context: &Context) -> Option<Problem> {
         "active" => return None,
         // systemd restarts a kubelet that exits, so the log of an inactive one holds no cause.
         "inactive" => "its service is stopped".to_owned(),
-        _ => quote(&kubelet_lines().await),
+        _ => kubelet_exit::cause().await,
     };
     let problem = Problem::new("kubelet-unhealthy", "the kubelet is not running")
         .at(node(context))
@@ -319,23 +321,6 @@ impl KubeletHistory {
             .zip(self.0)
             .is_some_and(|(exits, fewest)| exits > fewest + LOOP_RESTARTS)
     }
-}
-
-/// The kubelet's own last lines. systemd's messages about the restart would push them out.
-async fn kubelet_lines() -> Vec<String> {
-    let mut lines = logs::unit_tail(kubelet::UNIT, 8 * QUOTED_LINES).await;
-    let systemd_prefixes = [
-        "kubelet.service: ",
-        "Started ",
-        "Stopped ",
-        "Stopping ",
-        "Flag --",
-    ];
-    lines.retain(|line| !systemd_prefixes.iter().any(|start| line.starts_with(start)));
-    if lines.is_empty() {
-        lines.push("the kubelet's journal is empty".to_owned());
-    }
-    lines
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use super::command::phase;
 use super::config::Config;
 use super::layout::{KUBECONFIGS, KUBELET, Layout, SUPER_ADMIN};
 use crate::context::Context;
-use crate::host::{files, service};
+use crate::host::{files, key_pair, service};
 use crate::kube::kubeconfig::{Kubeconfig, with_pair_file, with_server};
 use crate::net::http::Target;
 use quorate_proto::kubeadm::LOCAL_PROXY;
@@ -112,28 +112,30 @@ pub fn flush(layout: &Layout<'_>) -> Result<(), Problem> {
 /// Restarts a kubelet that has backed off because it had no API server. It would otherwise see its pods only half a minute after the
 /// API server returns. Running pods are not affected.
 pub async fn restart_if_backed_off(context: &Context) -> Result<(), Problem> {
-    let since = service::property(UNIT, "ActiveEnterTimestampMonotonic").await?;
-    if age(&since, now()?).is_some_and(|age| age < RESTART_AFTER) {
+    if service::uptime(UNIT)
+        .await?
+        .is_some_and(|age| age < RESTART_AFTER)
+    {
         return Ok(());
     }
     context.say("restarting the kubelet to reset its backoff for kube-apiserver");
     service::restart(UNIT).await
 }
 
-/// A unit's uptime, from systemd's microseconds since boot. `None` if the unit is not active.
-fn age(since: &str, now: Duration) -> Option<Duration> {
-    let since = since.parse().ok().filter(|since| *since > 0)?;
-    Some(now.saturating_sub(Duration::from_micros(since)))
-}
-
-fn now() -> Result<Duration, Problem> {
-    nix::time::clock_gettime(nix::time::ClockId::CLOCK_MONOTONIC)
-        .map(Duration::from)
-        .map_err(|error| Problem::new("clock", error.to_string()))
-}
-
 pub async fn stop() -> Result<(), Problem> {
     service::stop(UNIT).await
+}
+
+/// The node's name, according to the kubelet's client certificate.
+pub fn node_name(layout: &Layout<'_>) -> Option<String> {
+    let kubelet = Kubeconfig::read(&layout.kubernetes("kubelet.conf")).ok()?;
+    let certificate = key_pair::first_certificate(&kubelet.certificate_pem)?;
+    Some(
+        certificate
+            .common_name
+            .strip_prefix("system:node:")?
+            .to_owned(),
+    )
 }
 
 /// The kubelet's API server and client credentials. `None` until kubelet.conf is usable.
@@ -164,23 +166,6 @@ users:
     client-certificate-data: Y3J0Cg==
     client-key-data: a2V5Cg==
 ";
-
-    #[test]
-    fn reads_how_long_a_unit_has_run() {
-        let now = Duration::from_secs(10);
-        for (since, expected) in [
-            ("4000000", Some(6)),
-            ("11000000", Some(0)),
-            ("0", None),
-            ("", None),
-        ] {
-            assert_eq!(
-                age(since, now),
-                expected.map(Duration::from_secs),
-                "{since}"
-            );
-        }
-    }
 
     #[test]
     fn moves_the_pair_out_of_the_file_once() {

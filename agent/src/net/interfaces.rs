@@ -37,3 +37,11 @@ pub fn on_segment(own: &[Address], other: IpAddr) -> Option<&Address> {
         .filter(|it| it.network.addr() != other && it.network.contains(&other))
         .max_by_key(|it| it.network.prefix_len())
 }
+
+/// The name of the interface that has this address.
+pub fn with_address(address: IpAddr) -> Option<String> {
+    let found = addresses()
+        .into_iter()
+        .find(|it| it.network.addr() == address);
+    found.map(|it| it.interface)
+}

@@ -54,11 +54,16 @@ pub async fn facts(paths: &Paths) -> HostFacts {
         disk.as_ref()
             .map_or(0, |disk| blocks(disk).saturating_mul(disk.fragment_size()))
     };
+    let found = reachable_addresses(paths);
     HostFacts {
         hostname: hostname(paths),
         machine_id: machine_id(paths),
         boot_id: boot_id(paths),
-        addresses: addresses(paths),
+        addresses: addresses(paths, &found),
+        secondary_addresses: secondary_addresses(
+            &found,
+            &read_trimmed(paths, "/proc/net/if_inet6"),
+        ),
         os: os_name(&read_trimmed(paths, "/etc/os-release")),
         kernel: read_trimmed(paths, "/proc/sys/kernel/osrelease"),
         architecture: architecture().to_owned(),
@@ -116,16 +121,38 @@ fn uptime(uptime: &str) -> i64 {
         .unwrap_or(0)
 }
 
-/// The addresses at which other machines may reach this one. The first is the node's address unless the cluster file sets one.
-fn addresses(paths: &Paths) -> Vec<String> {
+/// The addresses at which other machines may reach this one, with their interfaces.
+fn reachable_addresses(paths: &Paths) -> Vec<(String, IpAddr)> {
     let virtual_ip = keepalived::address(paths);
-    let found: Vec<(String, IpAddr)> = interfaces::addresses()
+    interfaces::addresses()
         .into_iter()
         .map(|it| (it.interface, it.network.addr()))
         .filter(|(_, address)| is_reachable(address) && Some(*address) != virtual_ip)
-        .collect();
+        .collect()
+}
+
+/// Pairs each address with the first one of the other IP family on its interface that is meant to last.
+fn secondary_addresses(found: &[(String, IpAddr)], if_inet6: &str) -> BTreeMap<String, String> {
+    /// The kernel's flags for a temporary, duplicate or deprecated address.
+    const UNSTABLE: u8 = 0x01 | 0x08 | 0x20;
+    let unstable = Vec::from_iter(if_inet6.lines().filter_map(|line| {
+        let words = Vec::from_iter(line.split_whitespace());
+        let address = std::net::Ipv6Addr::from(u128::from_str_radix(words.first()?, 16).ok()?);
+        (u8::from_str_radix(words.get(4)?, 16).ok()? & UNSTABLE != 0).then_some(IpAddr::V6(address))
+    }));
+    let pairs = found.iter().filter_map(|(interface, address)| {
+        let mut others = found.iter().filter(|it| it.0 == *interface).map(|it| it.1);
+        let other =
+            others.find(|it| it.is_ipv6() != address.is_ipv6() && !unstable.contains(it))?;
+        Some((address.to_string(), other.to_string()))
+    });
+    pairs.take(MAX_ADDRESSES).collect()
+}
+
+/// The first is the node's address unless the cluster file sets one.
+fn addresses(paths: &Paths, found: &[(String, IpAddr)]) -> Vec<String> {
     let routes = read_trimmed(paths, "/proc/net/route");
-    let ordered = preferred_first(&found, dial::local_address(), &routes);
+    let ordered = preferred_first(found, dial::local_address(), &routes);
     let first = ordered.iter().take(MAX_ADDRESSES);
     first.map(IpAddr::to_string).collect()
 }
@@ -404,5 +431,23 @@ mod tests {
                 .iter()
                 .all(|a| a.parse::<IpAddr>().is_ok_and(|a| !a.is_loopback()))
         );
+    }
+
+    #[test]
+    fn a_secondary_address_is_stable_and_on_the_same_interface() {
+        let found = [
+            ("eth0", "fd00::9"),
+            ("eth1", "10.0.0.1"),
+            ("eth1", "fd01::7"),
+            ("eth1", "fd01::1"),
+        ];
+        let found = found.map(|(name, address)| (name.to_owned(), address.parse().unwrap()));
+        let table = "fd010000000000000000000000000007 03 40 00 01 eth1\nfd010000000000000000000000000001 03 40 00 80 eth1\n";
+        let pairs = secondary_addresses(&found, table);
+        assert_eq!(
+            (&*pairs["10.0.0.1"], &*pairs["fd01::1"]),
+            ("fd01::1", "10.0.0.1")
+        );
+        assert!(!pairs.contains_key("fd00::9"));
     }
 }

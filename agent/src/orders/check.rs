@@ -84,6 +84,7 @@ async fn check_all(
         ));
         findings.extend(host::installed(context, cluster, documents).await);
         findings.extend(kube::local_edits(paths));
+        findings.extend(kube::flannel_address(paths).await);
         crashes::add(&mut findings, causes);
     }
     if roles.load_balancer {

@@ -49,7 +49,7 @@ macro_rules! tests {
 }
 
 tests! {
-    read_only: Preflight | TryPorts | Check | ProbeEndpoint | ProbeVirtualIp | SendSnapshot | Discover | Collect => ReadOnly,
+    read_only: Preflight | TryPorts | Check | ProbeEndpoint | ProbeVirtualIp | SendSnapshot | Discover | Collect | SurveyNetwork | ProbeNetwork => ReadOnly,
     adopt: Adopt => Test(super::kubeadm::adoption::tests::adopting_twice_records_the_same_markers),
     drills: Measure | ReplacePod => NeverRestarted,
     change_membership: AddMember | PromoteMember | RemoveMember => Test(membership::tests::a_second_member_joins_and_leaves),

@@ -11,6 +11,7 @@ mod network;
 mod ports;
 mod reachability;
 mod role;
+mod service_route;
 mod software;
 mod subnets;
 mod system;
@@ -104,6 +105,9 @@ async fn check_all(context: &Context, action: &Preflight) -> Result<Vec<Finding>
     findings.extend(leftovers);
     findings.extend(network);
     findings.extend(subnets::check(context, role, cluster, node));
+    findings.extend(service_route::check(
+        context, role, cluster, node, &documents, action,
+    ));
     findings.extend(reach);
     findings.extend(virtual_ip);
     findings.extend(latency);

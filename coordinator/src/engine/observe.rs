@@ -5,6 +5,7 @@ pub mod availability;
 pub mod certificates;
 pub mod components;
 pub mod current;
+pub mod dual_stack;
 pub mod endpoint;
 mod etcd;
 pub mod facts;

@@ -3,7 +3,7 @@
 use super::kubeadm::managed;
 use super::{Spec, SpecNode, subnets};
 use quorate_proto::kubeadm::documents::parse;
-use quorate_proto::v1::{ClusterConfig, Distribution, Problem};
+use quorate_proto::v1::{ClusterConfig, Distribution, NodeConfig, Problem};
 use std::collections::BTreeSet;
 
 pub fn refusals(old: &Spec, new: &Spec) -> Vec<Problem> {
@@ -54,12 +54,7 @@ fn of_node(old: &Spec, new: &Spec, node: &SpecNode) -> Vec<Problem> {
     };
     let mut refusals = Vec::new();
     if desired.config.address != node.config.address {
-        refusals.push(fixed(
-            &format!("address of {name}"),
-            &node.config.address,
-            &desired.config.address,
-            "remove the node and add it again with its new address",
-        ));
+        refusals.push(changed_address(&node.config, &desired.config));
     }
     let roles = |it: &SpecNode| (it.config.member, it.config.worker, it.config.etcd);
     if roles(desired) != roles(node) {
@@ -71,6 +66,15 @@ fn of_node(old: &Spec, new: &Spec, node: &SpecNode) -> Vec<Problem> {
         ));
     }
     refusals
+}
+
+pub fn changed_address(old: &NodeConfig, new: &NodeConfig) -> Problem {
+    fixed(
+        &format!("address of {}", old.name),
+        &old.address_list(),
+        &new.address_list(),
+        "remove the node and add it again with its new address",
+    )
 }
 
 fn of_cluster(old: &ClusterConfig, new: &ClusterConfig) -> Vec<Problem> {

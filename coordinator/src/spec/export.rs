@@ -133,10 +133,11 @@ fn default_endpoint(spec: &Spec) -> Option<Endpoint> {
 fn describes(written: &file::Node, node: &NodeConfig) -> bool {
     let has = |role| written.roles.contains(&role);
     written.name == node.name
-        && written
-            .address
-            .as_ref()
-            .is_none_or(|it| parse_host(it).as_ref() == Ok(&node.address))
+        && written.address.as_ref().is_none_or(|list| {
+            list.split(',').all(|it| {
+                parse_host(it.trim()).is_ok_and(|it| node.addresses().any(|own| own == it))
+            })
+        })
         && (has(Role::ControlPlane) || has(Role::Etcd)) == (node.member || node.etcd)
         && (has(Role::Worker), has(Role::LoadBalancer)) == (node.worker, node.load_balancer)
         && written.zone.as_deref().unwrap_or_default() == node.zone

@@ -307,7 +307,7 @@ pub enum Role {
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct Node {
     pub name: String,
-    /// Defaults to the first address that the enrolled agent reports.
+    /// One address, or one of each IP family with a comma between them. Defaults to the first address that the enrolled agent reports.
     #[serde(default)]
     pub address: Option<String>,
     #[serde(deserialize_with = "forms::one_or_list")]

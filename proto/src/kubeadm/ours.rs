@@ -45,7 +45,7 @@ fn registration(node: &NodeConfig) -> Value {
     json!({
         "name": node.name,
         "criSocket": CRI_SOCKET,
-        "kubeletExtraArgs": [{"name": "node-ip", "value": node.address}],
+        "kubeletExtraArgs": [{"name": "node-ip", "value": node.address_list()}],
     })
 }
 

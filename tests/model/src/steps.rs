@@ -75,6 +75,7 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         // Any node
         Action::Preflight(it) => steps![Work(100, 800), Mark(|m| &mut m.preflight, &it.digest)],
         // The model has no clusters that quorate did not form.
+        Action::SurveyNetwork(_) | Action::ProbeNetwork(_) => steps![Work(1, 50)],
         Action::TryPorts(_) | Action::Check(_) | Action::Collect(_) | Action::Discover(_) | Action::Adopt(_) => steps![Work(1, 50)],
         Action::Install(it) if it.packages_only => steps![Work(300, 3_000), Mark(|m| &mut m.packages, &it.packages_digest)],
         Action::Install(it) => steps![

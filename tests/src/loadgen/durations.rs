@@ -31,6 +31,7 @@ impl Durations {
 /// cluster takes.
 const fn real_ms(action: &Action) -> u64 {
     match action {
+        Action::SurveyNetwork(_) | Action::ProbeNetwork(_) => 200,
         Action::Preflight(_) | Action::Collect(_) | Action::Discover(_) | Action::Adopt(_) => 1_000,
         Action::Install(_) => 500,
         Action::CreateCa(_) => 200,

@@ -1,7 +1,8 @@
 //! Checks this node's kubelet, API server and Node object, and lists its local edits.
 
 use crate::findings::{fatal, ok, warning};
-use crate::kubeadm::{baseline, local_edits};
+use crate::keepalived;
+use crate::kubeadm::{baseline, flannel, local_edits};
 use crate::paths::Paths;
 use quorate_proto::v1::{Finding, KubeView, Problem};
 
@@ -24,6 +25,17 @@ pub fn local_edits(paths: &Paths) -> Option<Finding> {
         )),
         Err(problem) => Some(warning(local_edits::CHECK, problem)),
     }
+}
+
+/// Reports a Flannel that has registered the virtual IP, and that the agent could not correct.
+pub async fn flannel_address(paths: &Paths) -> Option<Finding> {
+    const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
+    let address = keepalived::address(paths)?;
+    let is_wrong = tokio::time::timeout(TIMEOUT, flannel::node::has_registered(paths, address));
+    let problem = Problem::new("flannel-virtual-ip", format!("Flannel uses the virtual IP {address} as this node's address"))
+        .because("the node's pods are cut off whenever another load balancer holds it")
+        .next("give flanneld the variable FLANNELD_IFACE from the field status.hostIP, instead of any --iface flag");
+    (is_wrong.await == Ok(true)).then(|| warning("Flannel", problem))
 }
 
 fn evaluate_kubelet(view: &KubeView) -> Finding {

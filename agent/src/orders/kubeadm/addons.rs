@@ -12,7 +12,7 @@ use crate::kube::health::pod::{Pod, State};
 use crate::kube::health::quote;
 use crate::kube::health::workload::{self, Addon, Controller, Workload, items};
 use crate::kube::kubectl::kubectl;
-use crate::kubeadm::{crash_loop, ownership};
+use crate::kubeadm::{crash_loop, flannel, ownership};
 use crate::state::markers;
 use quorate_proto::problem::{MANIFESTS_REFUSED, WARNING};
 use quorate_proto::v1::{ApplyManifests, Manifest, Problem};
@@ -90,6 +90,9 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
                 }
                 None => parse(std::slice::from_ref(manifest))?.1,
             };
+            if manifest.chart.is_some() {
+                flannel::in_release(&mut api, &record.workloads).await?;
+            }
             record.applied = true;
         }
         workload::record_addons(&mut api, &records).await?;
@@ -217,7 +220,7 @@ async fn apply<'a>(context: &Context, files: &'a [&'a Manifest]) -> Result<Defer
                 "-f",
                 "-",
             ])
-            .input(file.yaml.clone())
+            .input(flannel::in_manifest(&file.yaml))
             .timeout(context.time_left())
             .run()
             .await?;

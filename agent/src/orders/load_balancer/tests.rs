@@ -108,6 +108,18 @@ fn renders_each_kind_of_health_check() {
 }
 
 #[test]
+fn connections_to_a_dead_control_plane_end_without_health_checks() {
+    let text = render(Balancer, &full(), IpFamily::Both).unwrap();
+    let probed = text
+        .split("\nlisten ")
+        .filter(|it| it.contains("srvtcpka-idle") && it.contains("tcp-ut"));
+    assert_eq!(
+        Vec::from_iter(probed.filter_map(|it| it.lines().next())),
+        ["api", "etcd"]
+    );
+}
+
+#[test]
 fn a_manual_edit_is_detected() {
     let text = render(Balancer, &full(), IpFamily::Both).unwrap();
     assert_eq!(intact_digest(&text), Some("sha256:0a"));

@@ -6,6 +6,11 @@ use crate::keepalived::{self, CONFIG_FILE, HEALTH_SCRIPT, HEALTH_SCRIPT_FILE, Se
 use crate::net::interfaces;
 use quorate_proto::v1::{ConfigureLoadBalancer, Problem, VirtualIp};
 use std::net::IpAddr;
+use std::time::Duration;
+
+/// keepalived 2.2.8 ignores all advertisements for good if it is reloaded within its `vrrp_startup_delay`, and then holds the address beside
+/// another node. This is that second, with a margin for a busy machine.
+const RELOAD_AFTER: Duration = Duration::from_secs(3);
 
 pub async fn apply(context: &Context, order: &ConfigureLoadBalancer) -> Result<(), Problem> {
     let Some(wanted) = &order.virtual_ip else {
@@ -21,12 +26,7 @@ pub async fn apply(context: &Context, order: &ConfigureLoadBalancer) -> Result<(
     files::write_config(context, CONFIG_FILE, &settings.config())?;
     service::install(paths, UNIT, &settings.unit()).await?;
     service::enable(UNIT).await?;
-    // A reload leaves the address where it is. It also covers an order that was interrupted after it wrote the files.
-    let activated = match service::active_state(UNIT).await?.as_str() {
-        "active" => service::reload(UNIT).await,
-        _ => service::start(UNIT).await,
-    };
-    if activated.is_ok() {
+    if activate().await.is_ok() {
         return Ok(());
     }
     Err(
@@ -35,6 +35,19 @@ pub async fn apply(context: &Context, order: &ConfigureLoadBalancer) -> Result<(
             .because(logs::unit_tail(UNIT, 8).await.join("\n"))
             .next("quorate logs NODE keepalived"),
     )
+}
+
+/// A reload leaves the address where it is. It also covers an order that was interrupted after it wrote the files.
+async fn activate() -> Result<(), Problem> {
+    let uptime = async || service::uptime(UNIT).await.map(Option::unwrap_or_default);
+    // It starts along with HAProxy, so it may have read the old files a moment ago.
+    if service::active_state(UNIT).await? == "active" {
+        tokio::time::sleep(RELOAD_AFTER.saturating_sub(uptime().await?)).await;
+        if uptime().await? >= RELOAD_AFTER {
+            return service::reload(UNIT).await;
+        }
+    }
+    service::restart(UNIT).await
 }
 
 fn settings(context: &Context, wanted: &VirtualIp, stats_port: u32) -> Result<Settings, Problem> {
@@ -72,4 +85,42 @@ pub async fn remove(context: &Context) -> Result<(), Problem> {
     service::uninstall(&context.paths, UNIT).await?;
     files::remove(&context.paths.at(HEALTH_SCRIPT_FILE))?;
     files::remove(&config)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::fault_injection::{self, Programs};
+    use crate::host::tool::Output;
+    use nix::time::{ClockId, clock_gettime};
+
+    #[tokio::test]
+    async fn keepalived_is_never_reloaded_just_after_its_start() {
+        let now = || Duration::from(clock_gettime(ClockId::CLOCK_MONOTONIC).unwrap());
+        for (state, expected) in [("active", "reload"), ("activating", "restart")] {
+            let started = now() - RELOAD_AFTER + Duration::from_millis(300);
+            let play = move |words: &[&str], _: &str| {
+                assert!(!words.contains(&"reload") || now() - started >= RELOAD_AFTER);
+                let stdout = match words.contains(&"ActiveState") {
+                    true => state.to_owned(),
+                    false => started.as_micros().to_string(),
+                };
+                Some(Output {
+                    stdout,
+                    ..Output::default()
+                })
+            };
+            let programs = Programs {
+                is_read_only: |it| it.contains(&"show"),
+                play: Box::new(play),
+            };
+            fault_injection::begin(programs, None);
+            activate().await.unwrap();
+            let effects = fault_injection::end().effects;
+            assert!(
+                effects.len() == 1 && effects[0].contains(expected),
+                "{effects:?}"
+            );
+        }
+    }
 }

@@ -21,6 +21,8 @@ pub async fn check(cluster: &ClusterConfig, node: &NodeConfig) -> Vec<Finding> {
         evaluate_address(&node.address, &addresses),
         evaluate_hostname(&node.name, &host, &own, &addresses),
     ];
+    let secondary = node.addresses().skip(1);
+    findings.extend(secondary.map(|it| evaluate_address(it, &addresses)));
     findings.extend(endpoint);
     findings
 }
@@ -120,7 +122,7 @@ fn evaluate_hostname(node: &str, host: &str, found: &[IpAddr], own: &[IpAddr]) -
             format!("the node's name {node} does not resolve on this node"),
             "add it to /etc/hosts or DNS, so that clients can find the node by name",
         )
-    } else if !found.iter().any(|address| own.contains(address)) {
+    } else if !found.iter().any(|it| it.is_loopback() || own.contains(it)) {
         problem(
             format!(
                 "the node's name {node} resolves to {}, which is not this machine",
@@ -177,6 +179,7 @@ mod tests {
         let there = ips(&["10.80.0.12"]);
         for (node, host, found, expected) in [
             ("n1", "n1", &here, Good),
+            ("n1", "n1", &ips(&["127.0.1.1"]), Good),
             ("n1", "other", &here, Warning),
             ("n1", "n1", &there, Warning),
             ("n1", "n1", &vec![], Warning),

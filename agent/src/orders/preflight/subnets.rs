@@ -3,8 +3,9 @@
 use super::role::Role;
 use crate::context::Context;
 use crate::findings::{fatal, ok, warning};
-use crate::host::routes::{Route, routes_v4, routes_v6};
+use crate::host::routes::{self, Route};
 use crate::kubeadm::user_settings::DEFAULT_SERVICE_SUBNET;
+use crate::net::interfaces;
 use quorate_proto::cidr::{self, IpNet, parse_list};
 use quorate_proto::v1::{ClusterConfig, Finding, NodeConfig, Problem};
 use std::net::IpAddr;
@@ -40,22 +41,30 @@ pub fn check(
     if !role.runs_containers() {
         return Vec::new();
     }
-    let read = |path: &str| std::fs::read_to_string(context.paths.at(path)).unwrap_or_default();
-    let mut routes = routes_v4(&read("/proc/net/route"));
-    routes.extend(routes_v6(&read("/proc/net/ipv6_route")));
+    let mut routes = routes::read(&context.paths);
     let pods = cluster.pod_subnet.as_str();
     let services = match cluster.service_subnet.as_str() {
         "" => DEFAULT_SERVICE_SUBNET,
         named => named,
     };
+    let own = interfaces::addresses();
+    routes.retain(|it| !is_service_route(it, services, &own));
     let endpoint = cluster.endpoint.iter().map(|it| it.host.as_str());
-    let addresses = std::iter::once(node.address.as_str()).chain(endpoint);
+    let addresses = node.addresses().chain(endpoint);
     let addresses: Vec<IpAddr> = addresses.filter_map(|it| it.parse().ok()).collect();
     vec![
         evaluate_subnet("PodSubnet", pods, &addresses, &routes),
         evaluate_subnet("ServiceSubnet", services, &addresses, &routes),
         evaluate_subnets(pods, services),
     ]
+}
+
+/// Whether the route only stands in for a default route, and does not lead to a network that the machine is part of.
+fn is_service_route(route: &Route, services: &str, own: &[interfaces::Address]) -> bool {
+    let is_used = own
+        .iter()
+        .any(|it| route.block.contains(&it.network.addr()));
+    route.direct && !is_used && parse_list(services).is_ok_and(|it| it.contains(&route.block))
 }
 
 /// `addresses`: the node's own and the endpoint's.
@@ -222,5 +231,29 @@ mod tests {
             let finding = evaluate_subnet("PodSubnet", "10.244.0.0/16", &[], &routes);
             assert_eq!(finding.severity(), expected, "{block} {interface}");
         }
+    }
+
+    #[test]
+    fn the_route_that_preflight_advises_is_no_overlap() {
+        const SERVICES: &str = "10.96.0.0/12";
+        let attached = [interfaces::Address {
+            interface: "eth0".into(),
+            network: cidr::parse("10.96.0.5/12").expect("address"),
+        }];
+        assert!(is_service_route(
+            &route(SERVICES, "eth0", true),
+            SERVICES,
+            &[]
+        ));
+        assert!(!is_service_route(
+            &route(SERVICES, "eth0", true),
+            SERVICES,
+            &attached
+        ));
+        assert!(!is_service_route(
+            &route("10.96.0.0/24", "eth0", true),
+            SERVICES,
+            &[]
+        ));
     }
 }

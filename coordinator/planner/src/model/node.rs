@@ -21,6 +21,10 @@ pub struct Digest(pub String);
 pub enum Capability {
     /// Transfers etcd's leadership while holding clients' requests.
     TransferLeadership,
+    /// Gives the kubelet an address of each IP family.
+    DualStack,
+    /// Tests the pod network for `quorate check`.
+    ProbeNetwork,
     /// Removes a member, or a Node object, only if it never started.
     RemoveUnstarted,
     Drill,

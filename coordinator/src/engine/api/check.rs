@@ -1,5 +1,6 @@
 //! `quorate check`: asks every node to check itself, and adds what only the coordinator can see.
 
+mod pod_network;
 #[cfg(test)]
 mod tests;
 
@@ -52,8 +53,14 @@ pub async fn check(shared: &Arc<Shared>, name: &str) -> Result<CheckResponse, Pr
             .partition(|it| it.category == "cluster");
         parts.push(cluster_components);
         let reviewer = serving_control_plane(record, &agents);
+        let (location, lines) = (
+            parts.len(),
+            pod_network::check(Arc::clone(shared), ClusterRecord::clone(record)),
+        );
+        tasks.spawn(async move { (location, lines.await) });
+        parts.push(Vec::new());
         for node in &record.spec.nodes {
-            if tasks.len() == MAX_CONCURRENT_CHECKS {
+            if tasks.len() >= MAX_CONCURRENT_CHECKS {
                 answers.extend(tasks.join_next().await.and_then(Result::ok));
             }
             let voter = voters.contains(&node.peer_url());

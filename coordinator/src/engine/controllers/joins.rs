@@ -8,6 +8,7 @@ use crate::auth::{JoinRecord, JoinState, Placement, join_refusal};
 use crate::engine::agents::AgentState;
 use crate::engine::execute::{Context, completion};
 use crate::engine::observe::View;
+use crate::engine::observe::dual_stack;
 use crate::engine::operations::Admission;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, OperationKind, OperationState};
@@ -218,7 +219,7 @@ fn new_node(
     let (spec, has) = (&record.spec, |role| placement.roles.contains(&role));
     let member = has(Role::ControlPlane) || (has(Role::Etcd) && !spec.is_kubeadm());
     let first = spec.members().next().map_or("", |it| &it.config.address);
-    let node = NodeConfig {
+    let mut node = NodeConfig {
         name: agent.name.clone(),
         address: address::nearest(first, agent.host().map_or(&[], |it| &it.addresses)),
         member,
@@ -228,6 +229,7 @@ fn new_node(
         zone: placement.zone.clone(),
         ..NodeConfig::default()
     };
+    node.secondary_address = dual_stack::detect(&spec.cluster, &node, Some(agent));
     let mut causes = Vec::from_iter(
         export::problems_with(spec, &node)
             .into_iter()

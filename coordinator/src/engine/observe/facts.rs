@@ -196,6 +196,8 @@ pub const ADOPTION_PROTOCOL: u32 = 7;
 /// The protocol version that introduced each capability.
 const SINCE: &[(Capability, u32)] = &[
     (Capability::TransferLeadership, 1),
+    (Capability::DualStack, 8),
+    (Capability::ProbeNetwork, 8),
     (Capability::RemoveUnstarted, 1),
     (Capability::Drill, 2),
     (Capability::UploadConfig, 3),

@@ -199,6 +199,10 @@ pub fn capabilities(spec: &Spec, node: &NodeConfig) -> impl Iterator<Item = Capa
             Capability::HighAvailability,
             balances || !spec.packages.is_empty(),
         ),
+        (
+            Capability::DualStack,
+            runs_pods && !node.secondary_address.is_empty(),
+        ),
         (Capability::NetworkAccess, has_access),
         (Capability::StagedAddons, stages && node.member),
     ];

@@ -19,7 +19,8 @@ pub fn nodes(spec: &Spec) -> String {
 
 /// One entry of the list `nodes`.
 pub fn node_item(node: &NodeConfig, kubeadm: bool, indent: &str) -> String {
-    let mut text = field("name", &json!(node.name)) + &field("address", &json!(node.address));
+    let mut text =
+        field("name", &json!(node.name)) + &field("address", &json!(node.address_list()));
     text += &format!("roles: [{}]\n", Role::list(&Role::of(node, kubeadm)));
     for (key, value, is_set) in [
         ("zone", json!(node.zone), !node.zone.is_empty()),

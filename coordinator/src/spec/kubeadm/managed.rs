@@ -15,6 +15,8 @@ use serde_json::Value;
 const EXAMPLE_TOKEN: &str = "abcdef.0123456789abcdef";
 /// The address of the DNS service in kubeadm's default service subnet.
 const DEFAULT_DNS: &str = "10.96.0.10";
+/// The link-local addresses, where NodeLocal DNSCache listens.
+const NODE_LOCAL: &str = "169.254.0.0/16,fe80::/10";
 
 #[derive(Clone, Copy)]
 enum Source {
@@ -239,7 +241,7 @@ impl ManagedFields<'_> {
         }
     }
 
-    /// Any other address may be a node-local DNS cache. The default one is often copied from another cluster's kubelet.
+    /// The default address is often copied from another cluster's kubelet. Any other may be a DNS server of the user's.
     fn check_dns(&self, kind: Kind, document: &Value, findings: &mut Findings) {
         let services = &self.cluster.service_subnet;
         let default = kind == Kind::Kubelet && document["clusterDNS"][0] == DEFAULT_DNS;
@@ -248,7 +250,28 @@ impl ManagedFields<'_> {
                 "is {DEFAULT_DNS}, outside of kubernetes.serviceSubnet ({services}): pods could not resolve names"
             );
             let next = "remove it from the document; kubeadm derives it from the service subnet";
-            findings.mistake(kind, "clusterDNS", &what, next);
+            return findings.mistake(kind, "clusterDNS", &what, next);
+        }
+        let listed = document["clusterDNS"].as_array().into_iter().flatten();
+        let flags = document
+            .pointer(KUBELET)
+            .and_then(Value::as_array)
+            .into_iter()
+            .flatten();
+        let flags = flags
+            .filter(|it| it["name"] == "cluster-dns")
+            .map(|it| (name(KUBELET, Some("cluster-dns")), &it["value"]));
+        for (field, value) in listed.map(|it| ("clusterDNS".to_owned(), it)).chain(flags) {
+            for address in text(value).split(',').map(str::trim) {
+                if !address.is_empty()
+                    && !subnets::has_address(&format!("{services},{NODE_LOCAL}"), address)
+                {
+                    let what = format!(
+                        "has {address}, outside of kubernetes.serviceSubnet ({services}): pods resolve no Service's name unless a DNS server of your own answers there"
+                    );
+                    findings.warn(kind, &field, &what);
+                }
+            }
         }
     }
 }

@@ -44,12 +44,14 @@ impl Resolver<'_> {
                     format!("the name {} is used more than once", node.name),
                 );
             }
-            let address = self.node_address(&field, node);
-            if !address.is_empty() && !addresses.insert(address.clone()) {
-                self.report(
-                    &field,
-                    format!("the address {address} is used more than once"),
-                );
+            let (address, secondary_address) = self.node_addresses(&field, node);
+            for address in [&address, &secondary_address] {
+                if !address.is_empty() && !addresses.insert(address.clone()) {
+                    self.report(
+                        &field,
+                        format!("the address {address} is used more than once"),
+                    );
+                }
             }
             let (member, worker, load_balancer) = self.roles(&field, node);
             self.check_labels(&field, node);
@@ -57,6 +59,7 @@ impl Resolver<'_> {
                 config: NodeConfig {
                     name: node.name.clone(),
                     address,
+                    secondary_address,
                     member,
                     worker,
                     load_balancer,
@@ -78,8 +81,23 @@ impl Resolver<'_> {
         nodes
     }
 
-    fn node_address(&mut self, field: &str, node: &file::Node) -> String {
-        let text = node.address.clone();
+    /// The second address is empty unless the file has one of each IP family.
+    fn node_addresses(&mut self, field: &str, node: &file::Node) -> (String, String) {
+        let Some(pair) = node.address.as_ref().and_then(|it| it.split_once(',')) else {
+            return (
+                self.node_address(field, node, node.address.clone()),
+                String::new(),
+            );
+        };
+        let [first, second] =
+            [pair.0, pair.1].map(|it| self.node_address(field, node, Some(it.trim().to_owned())));
+        if !first.is_empty() && !second.is_empty() && first.contains(':') == second.contains(':') {
+            self.report(field, format!("{first} and {second} are of the same IP family: give one address, or an IPv4 and an IPv6 address"));
+        }
+        (first, second)
+    }
+
+    fn node_address(&mut self, field: &str, node: &file::Node, text: Option<String>) -> String {
         let Some(text) = text.or_else(|| (self.known)(&node.name)) else {
             self.report(
                 field,

@@ -9,6 +9,7 @@ use crate::host::{files, key_pair, service};
 use crate::kube::kubeconfig::Kubeconfig;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::etcd_manifest::value as flag;
+use crate::kubeadm::kubelet::node_name;
 use crate::kubeadm::layout::{KUBELET, KUBELET_CONF, KUBELET_FLAGS, Layout};
 use crate::kubeadm::{baseline, kubelet, pki};
 use crate::net::http::authority;
@@ -82,24 +83,27 @@ pub async fn discover(context: &Context) -> Result<Option<DiscoveredNode>, Probl
 pub fn identify(paths: &Paths, assumed: &NodeConfig) -> NodeConfig {
     let layout = Layout::of(paths);
     let server = read_yaml(&layout.manifests().join(API_SERVER));
-    let kubeconfig = Kubeconfig::read(&layout.kubernetes(KUBELET_CONF)).ok();
-    let certificate = kubeconfig.and_then(|it| key_pair::first_certificate(&it.certificate_pem));
-    let name =
-        certificate.and_then(|it| Some(it.common_name.strip_prefix("system:node:")?.to_owned()));
+    let name = node_name(&layout);
     let flags = KUBELET_FLAGS.map(|it| flags_in(paths, it)).concat();
-    let node_ip = flags
+    let node_ips = flags
         .iter()
         .rev()
-        .find_map(|it| it.strip_prefix("--node-ip=")?.split(',').next());
-    let node_ip = node_ip
-        .filter(|it| !["0.0.0.0", "::"].contains(it))
-        .map(str::to_owned);
+        .find_map(|it| it.strip_prefix("--node-ip="));
+    let node_ips = node_ips.into_iter().flat_map(|it| it.split(','));
+    let node_ips = Vec::from_iter(node_ips.filter(|it| !["0.0.0.0", "::"].contains(it)));
+    let address = flag(&server, "--advertise-address=")
+        .or(node_ips.first().map(|it| it.to_string()))
+        .unwrap_or_else(|| assumed.address.clone());
+    let secondary = match node_ips[..] {
+        [first, second] if first == address => second,
+        [first, second] if second == address => first,
+        _ => "",
+    };
     let member = server.is_object();
     NodeConfig {
         name: name.unwrap_or_else(|| assumed.name.clone()),
-        address: flag(&server, "--advertise-address=")
-            .or(node_ip)
-            .unwrap_or_else(|| assumed.address.clone()),
+        address,
+        secondary_address: secondary.to_owned(),
         member,
         worker: assumed.worker || !member,
         ..assumed.clone()

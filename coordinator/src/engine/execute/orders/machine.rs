@@ -40,6 +40,11 @@ impl OrderBuilder<'_> {
                 && bootstrap_node.as_deref() == Some(&node.config.name),
             images: images::missing(spec, &installed.config, &artifacts),
             registries: images::has_registries(spec),
+            needs_service_route: spec.manifests.iter().any(|it| {
+                ["flannel", "calico"]
+                    .iter()
+                    .any(|name| it.name.contains(name) || it.yaml.contains(name))
+            }),
             artifacts,
             apt: spec.apt.is_some(),
             own_ports: self.own_ports(&node.config),

@@ -1,7 +1,7 @@
 //! Resolves a cluster file and compares it with the cluster's current desired state.
 
 use super::{adopted, changes, update, viewers};
-use crate::engine::observe::Observation;
+use crate::engine::observe::{Observation, dual_stack};
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::refusals::ineligible_nodes;
 use crate::engine::shared::Shared;
@@ -77,6 +77,11 @@ pub fn evaluate(
     let mut refusals = formed
         .map(|old| compare::refusals(&old.spec, &spec))
         .unwrap_or_default();
+    let stored = formed.map(|old| &old.spec);
+    refusals.extend(dual_stack::complete(&mut spec, stored, |it| {
+        shared.agents.get(it)
+    }));
+    warnings.extend(dual_stack::warning(&spec));
     let images = images::digest(&spec, &*shared.artifacts);
     let unchanged = existing.as_ref().is_some_and(|old| {
         let mut stored = old.spec.clone();

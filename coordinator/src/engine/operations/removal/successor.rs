@@ -2,6 +2,7 @@
 //! had joined, the same command continues from there.
 
 use crate::engine::observe::Observation;
+use crate::engine::observe::dual_stack;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan;
 use crate::engine::operations::refusals::ineligible_nodes;
@@ -123,6 +124,9 @@ pub fn add_replacement(
     let mut new = old.clone();
     new.config.name = validated_name(&request.successor)?;
     new.config.address = address(shared, updated, request)?;
+    let agent = shared.agents.get(&new.config.name);
+    new.config.secondary_address =
+        dual_stack::detect(&updated.spec.cluster, &new.config, agent.as_ref());
     let at = updated.spec.nodes.iter().position(|it| it == old);
     updated.spec.nodes.insert(at.map_or(0, |at| at + 1), new);
     let mut taken = ineligible_nodes(shared, &updated.spec);

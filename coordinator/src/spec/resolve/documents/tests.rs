@@ -326,3 +326,34 @@ fn zero_values_and_trailing_slashes_change_nothing() {
     let off = examined("v1.33.4", &document(Kubelet, "healthzPort: 0"));
     assert_eq!(off.expect("examined").mistakes.len(), 1);
 }
+
+#[test]
+fn a_dns_address_outside_the_service_subnet_gets_a_warning() {
+    let flag = "JoinConfiguration\nnodeRegistration: {kubeletExtraArgs: [{name: cluster-dns, value: '10.96.0.10,10.3.0.10'}]}";
+    for (config, expected) in [
+        (format!("{KUBELET}clusterDNS: [10.3.0.10]"), 1),
+        (
+            format!("{KUBELET}clusterDNS: [169.254.20.10, 10.3.0.10]"),
+            1,
+        ),
+        (
+            format!("{KUBELET}clusterDNS: [169.254.20.10, 10.96.0.53]"),
+            0,
+        ),
+        (format!("{KUBEADM}{flag}"), 1),
+    ] {
+        let file = cluster_file("v1.33.13", json!({"config": config}));
+        let examined = examine(&file.to_string(), &BTreeMap::new(), &|_| None).unwrap();
+        let outside = Vec::from_iter(
+            examined
+                .warnings
+                .iter()
+                .filter(|it| it.contains("outside of")),
+        );
+        assert_eq!(outside.len(), expected, "{config}: {outside:?}");
+        assert!(
+            outside.iter().all(|it| it.contains("10.3.0.10")),
+            "{outside:?}"
+        );
+    }
+}

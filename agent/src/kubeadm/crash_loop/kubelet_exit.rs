@@ -1,0 +1,110 @@
+//! Finds in the kubelet's journal why it has exited.
+
+use crate::host::logs;
+use crate::kube::health::{QUOTED_LINES, quote};
+use crate::kubeadm::kubelet::UNIT;
+
+/// Enough for the start of another run after the one that failed.
+const JOURNAL_LINES: usize = 200;
+const EXITED: &str = "kubelet.service: Main process exited";
+/// Lines of systemd, and notices of deprecated flags.
+const NOISE: [&str; 5] = [
+    "kubelet.service: ",
+    "Started ",
+    "Stopped ",
+    "Stopping ",
+    "Flag --",
+];
+/// What the kubelet says of a setting that it rejects.
+const REJECTIONS: [&str; 6] = [
+    "kubelet flag",
+    "unknown flag",
+    "kubelet config",
+    "invalid configuration",
+    "feature gate",
+    "feature-gate",
+];
+
+pub async fn cause() -> String {
+    quote(&fatal_lines(logs::unit_tail(UNIT, JOURNAL_LINES).await))
+}
+
+pub fn advice(cause: &str, node: &str) -> String {
+    let correction = match REJECTIONS.iter().any(|it| cause.contains(it)) {
+        true => "correct the setting in the cluster file, or in /etc/default/kubelet on the node",
+        false => "correct this on the node",
+    };
+    format!(
+        "{correction}, then apply the cluster file again; for the whole log: quorate logs {node} kubelet"
+    )
+}
+
+/// The last error of the last run that ended, with the lines that continue it. Without one, all of the kubelet's own lines.
+fn fatal_lines(mut lines: Vec<String>) -> Vec<String> {
+    if let Some(end) = lines.iter().rposition(|it| it.starts_with(EXITED)) {
+        lines.truncate(end);
+    }
+    if let Some(start) = lines.iter().rposition(|it| it.starts_with(EXITED)) {
+        lines.drain(..start);
+    }
+    lines.retain(|line| !NOISE.iter().any(|start| line.starts_with(start)));
+    let is_fatal = |line: &String| {
+        matches!(level(line), Some(b'E' | b'F'))
+            || ["Error:", "panic:", "fatal error:"]
+                .iter()
+                .any(|it| line.starts_with(it))
+    };
+    if let Some(at) = lines.iter().rposition(is_fatal) {
+        lines.drain(..at);
+        lines.retain(|it| !matches!(level(it), Some(b'I' | b'W')));
+        lines.truncate(QUOTED_LINES);
+    }
+    if lines.is_empty() {
+        lines.push("the kubelet's journal is empty".to_owned());
+    }
+    lines
+}
+
+/// The letter that starts a line of klog, as in `E0102 15:04:05`.
+fn level(line: &str) -> Option<u8> {
+    let (level, date) = line.as_bytes().get(..5)?.split_first()?;
+    date.iter().all(u8::is_ascii_digit).then_some(*level)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_fatal_line_comes_first_and_decides_the_advice() {
+        let info = "I0102 15:04:05.1 7 server.go:530] \"Kubelet version\"\n".repeat(7);
+        let harmless =
+            "E0102 15:04:05.2 7 log.go:32] \"RuntimeConfig from runtime service failed\"\n";
+        for (fatal, is_setting) in [
+            (
+                "E0102 15:04:06.0 7 run.go:72] \"command failed\" err=\"failed to run Kubelet: running with swap on is not supported\"",
+                false,
+            ),
+            (
+                "E0102 15:04:06.0 7 run.go:72] \"command failed\" err=\"failed to parse kubelet flag: unknown flag: --nope\"",
+                true,
+            ),
+            (
+                "E0102 15:04:06.0 7 run.go:72] \"command failed\" err=<\n\tfailed to validate kubelet configuration\n >",
+                true,
+            ),
+            ("panic: no cpuset\ngoroutine 1 [running]:", false),
+        ] {
+            let journal = format!(
+                "{info}{harmless}{fatal}\n{info}{EXITED}, code=exited\nStarted kubelet.service\n{info}{harmless}"
+            );
+            let lines = fatal_lines(journal.lines().map(str::to_owned).collect());
+            assert_eq!(lines.join("\n"), fatal);
+            assert_eq!(
+                advice(fatal, "n1").starts_with("correct the setting"),
+                is_setting,
+                "{fatal}"
+            );
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! Makes Flannel use the node's address. By itself it takes the interface of the default route, and there prefers a permanent address, such
+//! as the virtual IP, to one from DHCP.
+//!
+//! An add-on's DaemonSet gets the address as a variable, so that no pod ever starts without it. [`node`] covers a Flannel that runs already.
+
+pub mod node;
+
+use crate::json::array;
+use crate::kube::api::Api;
+use crate::kube::health::workload::{Controller, Workload};
+use quorate_proto::v1::Problem;
+use serde_json::{Value, json};
+
+const PROGRAM: &str = "flanneld";
+/// flanneld reads each flag also from a variable. `--iface` takes an interface's name or address.
+const VARIABLE: &str = "FLANNELD_IFACE";
+/// The DaemonSet controller also writes to a new DaemonSet. Each conflict costs one attempt.
+const ATTEMPTS: usize = 10;
+
+fn variable() -> Value {
+    json!({"name": VARIABLE, "valueFrom": {"fieldRef": {"apiVersion": "v1", "fieldPath": "status.hostIP"}}})
+}
+
+fn words(container: &Value) -> impl Iterator<Item = &str> {
+    let all = array(&container["command"])
+        .iter()
+        .chain(array(&container["args"]));
+    all.filter_map(Value::as_str)
+        .flat_map(str::split_whitespace)
+}
+
+fn runs_flannel(container: &Value) -> bool {
+    words(container).any(|it| it.rsplit('/').next() == Some(PROGRAM))
+}
+
+/// Whether the user has told Flannel which interface or address to use, or may have.
+fn has_own_choice(container: &Value) -> bool {
+    let is_flag = |it: &str| {
+        let name = it.trim_start_matches('-');
+        name != it && (name.starts_with("iface") || name.starts_with("public-ip"))
+    };
+    let is_variable = |it: &Value| {
+        let name = it["name"].as_str().unwrap_or_default();
+        (name.starts_with(VARIABLE) || name.starts_with("FLANNELD_PUBLIC_IP")) && *it != variable()
+    };
+    words(container).any(is_flag)
+        || array(&container["env"]).iter().any(is_variable)
+        || !array(&container["envFrom"]).is_empty()
+}
+
+/// Adds the variable to a DaemonSet, or takes it away if the user has made a choice since. Returns whether it changed.
+fn set_variable(daemon_set: &mut Value) -> bool {
+    let containers = daemon_set
+        .pointer_mut("/spec/template/spec/containers")
+        .and_then(Value::as_array_mut);
+    let Some(container) = containers.into_iter().flatten().find(|it| runs_flannel(it)) else {
+        return false;
+    };
+    let mut variables = array(&container["env"]).to_vec();
+    match (variables.contains(&variable()), has_own_choice(container)) {
+        (false, false) => variables.push(variable()),
+        (true, true) => variables.retain(|it| *it != variable()),
+        (true, false) | (false, true) => return false,
+    }
+    container["env"] = variables.into();
+    true
+}
+
+/// The manifest with the variable in Flannel's DaemonSet. All other documents stay as they are written.
+pub fn in_manifest(yaml: &str) -> String {
+    let changed = |text: &str| {
+        // Kubernetes reads a file mode such as 0644 as octal.
+        let options = serde_saphyr::options! { legacy_octal_numbers: true };
+        let mut document: Value = serde_saphyr::from_str_with_options(text, options).ok()?;
+        let objects = match document.get_mut("items").and_then(Value::as_array_mut) {
+            Some(items) => items.as_mut_slice(),
+            None => std::slice::from_mut(&mut document),
+        };
+        let daemon_sets = objects.iter_mut().filter(|it| it["kind"] == "DaemonSet");
+        let any = daemon_sets.map(set_variable).filter(|it| *it).count() > 0;
+        // kubectl reads a whole file as JSON if it starts with a brace.
+        any.then(|| format!("\n# With the node's address for Flannel.\n{document}"))
+    };
+    let documents = yaml.split("\n---").map(|text| {
+        let is_candidate = text.contains(PROGRAM) && !text.contains(VARIABLE);
+        is_candidate
+            .then(|| changed(text))
+            .flatten()
+            .unwrap_or_else(|| text.to_owned())
+    });
+    Vec::from_iter(documents).join("\n---")
+}
+
+/// Changes the DaemonSet that a chart has just created, while its first pods are still being set up.
+pub async fn in_release(api: &mut Api, workloads: &[Workload]) -> Result<(), Problem> {
+    'workloads: for workload in workloads
+        .iter()
+        .filter(|it| it.kind == Controller::DaemonSet)
+    {
+        let path = workload.path();
+        for _ in 0..ATTEMPTS {
+            let mut object = api.get(&path).await?.unwrap_or_default();
+            if !set_variable(&mut object) {
+                continue 'workloads;
+            }
+            let patch = json!({
+                "metadata": {"resourceVersion": object["metadata"]["resourceVersion"]},
+                "spec": {"template": object["spec"]["template"]},
+            });
+            if api.merge(&path, &patch).await?.is_some() {
+                continue 'workloads;
+            }
+        }
+        return Err(Problem::new(
+            "api-refused",
+            "every attempt to update the DaemonSet conflicted with another write",
+        )
+        .at(path));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kube::testing::FakeApi;
+
+    const OTHER: &str = "---\nkind: ConfigMap # flanneld reads it\ndata: {a: 'yes'}\n";
+
+    fn daemon_set(more: &str) -> String {
+        format!(
+            "kind: DaemonSet\nmetadata: {{name: flannel}}\nspec:\n  template:\n    spec:\n      volumes: [{{configMap: {{defaultMode: 0644}}}}]\n      \
+             containers:\n      - command: [/opt/bin/flanneld]\n        {more}\n"
+        )
+    }
+
+    #[test]
+    fn a_manifest_gets_the_address_in_its_daemon_set_only() {
+        let upstream = daemon_set(
+            "args: [--ip-masq]\n        env: [{name: EVENT_QUEUE_DEPTH, value: '5000'}]",
+        );
+        let yaml = format!("{OTHER}---\n{upstream}{OTHER}");
+        for yaml in [yaml.replace('\n', "\r\n"), yaml] {
+            let changed = in_manifest(&yaml);
+            assert_eq!(changed.matches("# flanneld reads it").count(), 2);
+            let documents: Vec<Value> = serde_saphyr::from_multiple(&changed).unwrap();
+            let pod = &documents[1]["spec"]["template"]["spec"];
+            assert_eq!(
+                pod["containers"][0]["env"],
+                json!([{"name": "EVENT_QUEUE_DEPTH", "value": "5000"}, variable()])
+            );
+            assert_eq!(pod["volumes"][0]["configMap"]["defaultMode"], 0o644);
+            assert_eq!(documents.len(), 3);
+        }
+    }
+
+    #[test]
+    fn the_users_choice_is_kept() {
+        for choice in [
+            "args: [--iface=eth1]",
+            "args: [-iface-regex, 'eth.']",
+            "args: [--public-ip=$(POD_IP)]",
+            "env: [{name: FLANNELD_IFACE, value: eth1}]",
+            "envFrom: [{configMapRef: {name: settings}}]",
+        ] {
+            assert_eq!(in_manifest(&daemon_set(choice)), daemon_set(choice));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_release_has_the_variable_until_the_user_chooses() {
+        let fake = FakeApi::start().await;
+        let mut api = Api::new(&fake.paths).unwrap();
+        let mut object: Value = serde_saphyr::from_str(&daemon_set("")).unwrap();
+        let workloads = Vec::from_iter(Workload::from_object(&object));
+        for (flag, expected) in [
+            ("--ip-masq", json!([variable()])),
+            ("--iface-regex=eth.", json!([])),
+        ] {
+            object["spec"]["template"]["spec"]["containers"][0]["args"] = json!([flag]);
+            fake.put(&workloads[0].path(), object);
+            in_release(&mut api, &workloads).await.unwrap();
+            object = fake.get(&workloads[0].path());
+            assert_eq!(
+                object["spec"]["template"]["spec"]["containers"][0]["env"],
+                expected
+            );
+        }
+    }
+}
