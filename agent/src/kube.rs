@@ -2,6 +2,7 @@
 
 pub mod api;
 pub mod endpoint;
+pub mod evictions;
 pub mod health;
 pub mod kubeconfig;
 pub mod kubectl;

@@ -13,6 +13,10 @@ pub const MANIFESTS_REFUSED: &str = "manifests-refused";
 pub const DNS_UNAVAILABLE: &str = "dns-unavailable";
 /// The code for an update whose checks found a fatal problem before anything changed.
 pub const UPDATE_REFUSED: &str = "update-refused";
+/// The name of the finding about pods that a drain would lose for good.
+pub const UNMANAGED_PODS: &str = "UnmanagedPods";
+/// The name of the finding about budgets that hold up a drain.
+pub const DISRUPTION_BUDGETS: &str = "DisruptionBudgets";
 /// The code for an update that failed, after which the node runs as it did before.
 pub const UPDATE_ROLLED_BACK: &str = "update-rolled-back";
 /// The code for an update that failed, and could not be undone.

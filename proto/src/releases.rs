@@ -54,6 +54,19 @@ const ETCD: [EtcdUpgrade; 2] = [
     EtcdUpgrade { to: Minor(3, 7), required: (3, 6, 11), through: (3, 6, 11) },
 ];
 
+/// From this release on, the kubelet refuses cgroup v1 by default.
+pub const CGROUP_V2_ONLY: Minor = Minor(1, 35);
+/// From this release on, kubeadm sets kube-proxy's mode to iptables if it is empty, because the default is going to change.
+pub const PROXY_MODE_PINNED: Minor = Minor(1, 37);
+/// From these patch releases on, and in all later minor releases, `kubeadm init` calls the local API server instead of the endpoint.
+const LOCAL_INIT: [Version; 4] = [(1, 33, 12), (1, 34, 8), (1, 35, 5), (1, 36, 1)];
+/// The first containerd that has version 1 of the CRI.
+pub const OLDEST_CONTAINERD: Version = (1, 6, 0);
+/// The kubeadm of every release in the table refuses an older external etcd.
+pub const OLDEST_EXTERNAL_ETCD: Version = (3, 5, 11);
+/// The latest patch releases of kubeadm refuse an older external etcd.
+pub const RECOMMENDED_EXTERNAL_ETCD: Version = (3, 5, 24);
+
 /// The minor releases of Kubernetes in the table, oldest first.
 pub fn known_minors() -> impl DoubleEndedIterator<Item = Minor> {
     KUBERNETES.iter().map(|it| it.minor)
@@ -81,11 +94,21 @@ pub fn etcd_upgrade(to: Minor) -> Option<EtcdUpgrade> {
     ETCD.into_iter().find(|it| it.to == to)
 }
 
+/// The rule for the upgrade of etcd that comes with the upgrade to `kubernetes`, if its etcd is a new minor release.
+pub fn etcd_upgrade_with(kubernetes: Minor) -> Option<EtcdUpgrade> {
+    let before = default_etcd(Minor(kubernetes.0, kubernetes.1.checked_sub(1)?))?;
+    etcd_upgrade(default_etcd(kubernetes).filter(|it| *it != before)?)
+}
+
 impl EtcdUpgrade {
+    /// Whether a member that runs this version must go through the patch release.
+    pub fn applies_to(&self, running: Version) -> bool {
+        Minor::of(running).next() == self.to && running < self.required
+    }
+
     /// The tag of the image of [`Self::through`], in the form that kubeadm uses.
     pub fn tag(&self) -> String {
-        let (major, minor, patch) = self.through;
-        format!("{major}.{minor}.{patch}-0")
+        format!("{}-0", dotted(self.through))
     }
 }
 
@@ -95,6 +118,18 @@ pub fn containerd_needed(kubernetes: Minor, installed: Version) -> Option<Versio
     let mut branches = release.containerd.iter().copied();
     let oldest = branches.find(|it| Minor::of(*it) >= Minor::of(installed))?;
     (installed < oldest).then_some(oldest)
+}
+
+/// Whether `kubeadm init` of this version calls the local API server.
+pub fn init_calls_local_api_server(kubeadm: Version) -> bool {
+    let since = LOCAL_INIT
+        .iter()
+        .rfind(|it| Minor::of(**it) <= Minor::of(kubeadm));
+    since.is_some_and(|it| kubeadm >= *it)
+}
+
+pub fn dotted((major, minor, patch): Version) -> String {
+    format!("{major}.{minor}.{patch}")
 }
 
 /// Parses a version such as `v1.33.13`, `1.6.20~ds1` or `3.5.21-0`. A missing patch number is 0.
@@ -206,5 +241,13 @@ mod tests {
         ] {
             assert_eq!(containerd_needed(Minor(1, kubernetes), installed), needed);
         }
+    }
+
+    #[test]
+    fn only_a_release_with_a_new_etcd_has_a_patch_release_to_go_through() {
+        let tag = |minor| etcd_upgrade_with(Minor(1, minor)).map(|it| it.tag());
+        assert_eq!(tag(34).as_deref(), Some("3.5.32-0"));
+        assert_eq!(tag(37).as_deref(), Some("3.6.11-0"));
+        assert!([0, 33, 35, 38, 99].into_iter().all(|it| tag(it).is_none()));
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The baseline is stored when the node joins, is adopted or is updated. A node that an earlier release has joined has none until then.
 
-use super::command::dry_run;
+use super::command::{KUBEADM, dry_run};
 use super::config::Config;
 use super::layout::{KUBELET_SETTINGS, Layout, STATIC_PODS};
 use super::{etcd_manifest, local_edits};
@@ -27,12 +27,18 @@ pub async fn static_pods(
     config: &Config,
     etcd: Option<&str>,
 ) -> Result<Files, Problem> {
-    let mut generated = dry_run(context, &["control-plane", "all"], &config.for_init()).await?;
+    let mut generated = dry_run(
+        context,
+        KUBEADM,
+        &["control-plane", "all"],
+        &config.for_init(),
+    )
+    .await?;
     if let Some(running) = etcd {
         let config = config
             .clone()
             .with_etcd_data(&etcd_manifest::data_dir(running)?);
-        generated.extend(dry_run(context, &["etcd", "local"], &config.for_init()).await?);
+        generated.extend(dry_run(context, KUBEADM, &["etcd", "local"], &config.for_init()).await?);
     }
     generated.retain(|name, _| STATIC_PODS.contains(&name.as_str()));
     Ok(generated)
@@ -44,13 +50,39 @@ pub async fn kubelet(
     config: &Config,
     control_plane: bool,
 ) -> Result<Files, Problem> {
+    kubelet_by(context, KUBEADM, config, control_plane).await
+}
+
+/// The kubelet's files as an update with this kubeadm would write them. A conflict with a local edit is left for the update to report.
+pub async fn next_kubelet(
+    context: &Context,
+    kubeadm: &str,
+    config: &Config,
+) -> Result<Files, Problem> {
+    let mut next = kubelet_by(context, kubeadm, config, context.node()?.member).await?;
+    for (name, baseline) in load(&context.paths)? {
+        if let Some(text) = next.get_mut(&name)
+            && let Ok(current) = files::read_text(&location(&context.paths, &name))
+        {
+            *text = local_edits::merge(&name, &baseline, &current, text)?.text;
+        }
+    }
+    Ok(next)
+}
+
+async fn kubelet_by(
+    context: &Context,
+    kubeadm: &str,
+    config: &Config,
+    control_plane: bool,
+) -> Result<Files, Problem> {
     let config = match control_plane {
         true => config.clone(),
         false => config.clone().with_join_settings(),
     };
     // kubeadm takes a worker's CA certificate, which has no key, for an incomplete external CA. It is therefore shown no certificates.
     let text = config.for_certificates(NO_CERTIFICATES);
-    let mut generated = dry_run(context, &["kubelet-start"], &text).await?;
+    let mut generated = dry_run(context, kubeadm, &["kubelet-start"], &text).await?;
     generated.retain(|name, _| KUBELET_SETTINGS.contains(&name.as_str()));
     for text in generated.values_mut() {
         *text = text.replace(NO_CERTIFICATES, CERTIFICATES);

@@ -35,6 +35,7 @@ pub async fn capture_stdout(
 /// Runs `kubeadm init phase ... --dry-run`, and returns the files that the phase would write, by name.
 pub async fn dry_run(
     context: &Context,
+    program: &str,
     words: &[&str],
     config: &str,
 ) -> Result<BTreeMap<String, String>, Problem> {
@@ -42,7 +43,7 @@ pub async fn dry_run(
     files::remove_tree(&folder)?;
     files::make_folder(&folder, 0o700)?;
     let words = [&["init", "phase"][..], words, &["--dry-run"][..]].concat();
-    capture_stdout(context, &words, config).await?;
+    run(context, program, &words, config, &|_| ()).await?;
     // Older versions of kubeadm write to a subdirectory with a random name.
     let (mut written, mut folders) = (BTreeMap::new(), vec![folder.clone()]);
     while let Some(parent) = folders.pop() {

@@ -168,6 +168,12 @@ impl Config {
             .unwrap_or(super::layout::ETCD_DATA)
     }
 
+    /// Whether the user has chosen the version of etcd.
+    pub fn has_etcd_tag(&self) -> bool {
+        let tag = self.cluster["etcd"]["local"]["imageTag"].as_str();
+        tag.is_some_and(|it| !it.is_empty())
+    }
+
     /// Overrides etcd's data directory, for a member that was created with a different `dataDir`.
     pub fn with_etcd_data(mut self, folder: &str) -> Self {
         self.cluster["etcd"]["local"]["dataDir"] = json!(folder);

@@ -12,6 +12,8 @@ use super::kubeadm::approve_csrs;
 use crate::context::{Context, Done, Outcome};
 use crate::findings::{ignore, ok, warning};
 use crate::haproxy::Instance;
+use crate::kube::api::Api;
+use crate::kube::evictions;
 use crate::kubeadm::user_settings::Documents;
 use crate::observe;
 use crate::state::markers;
@@ -21,6 +23,12 @@ use quorate_proto::v1::{
 use std::time::SystemTime;
 
 pub async fn run(context: &Context, action: &Check) -> Done {
+    if !action.drains.is_empty() {
+        let mut outcome = Outcome::done();
+        outcome.result.findings =
+            evictions::check(&mut Api::new(&context.paths)?, &action.drains).await?;
+        return Ok(outcome);
+    }
     // A node outside any cluster can be checked too.
     let cluster = context.order.cluster.clone().unwrap_or_default();
     let node = context.order.node.clone().unwrap_or_default();

@@ -4,7 +4,7 @@
 pub mod binaries;
 mod downloads;
 pub(crate) mod images;
-pub mod next_kubeadm;
+pub mod next_programs;
 pub mod packages;
 pub mod prepare_host;
 pub mod runtime;

@@ -6,6 +6,7 @@ pub mod cluster;
 mod control_plane;
 mod daemon_set;
 mod etcd;
+mod flags;
 mod manifests;
 pub mod node;
 pub mod node_files;
@@ -20,6 +21,9 @@ const ETCD_START: Duration = Duration::from_secs(30);
 
 /// Updates a control plane or a member of a standalone etcd.
 pub async fn member(context: &Context, order: &UpdateControlPlane) -> Done {
+    if !order.etcd_image.is_empty() {
+        return Box::pin(control_plane::etcd_patch::run(context, &order.etcd_image)).await;
+    }
     let install = order.install.as_ref();
     let install = install.ok_or_else(|| malformed("the order has nothing to install"))?;
     match context.distro()? {

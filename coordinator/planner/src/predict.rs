@@ -108,6 +108,7 @@ fn record_update_step(update: &mut DesiredUpdate, step: &Step) {
         StepKind::PrepareUpdate => drop(update.prepared.insert(node.clone())),
         StepKind::TakeSnapshot => (update.snapshot, update.begun) = (false, true),
         StepKind::UpdateCluster => (update.cluster, update.begun) = (false, true),
+        StepKind::UpdateEtcd => update.begun |= update.etcd_patch.remove(node),
         StepKind::UpdateControlPlane => {
             update.begun |= update.servers.remove(node);
             update.restarts_etcd.remove(node);

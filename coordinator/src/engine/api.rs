@@ -408,10 +408,7 @@ impl Engine {
         caller: &str,
         request: MaintenanceRequest,
     ) -> Result<PlanMaintenanceResponse, Problem> {
-        Ok(maintenance::describe::plan(
-            &self.admission(caller),
-            &request,
-        ))
+        Ok(maintenance::describe::plan(&self.admission(caller), &request).await)
     }
 
     pub async fn maintain_nodes(

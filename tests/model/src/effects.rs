@@ -34,6 +34,7 @@ pub enum Effect<'a> {
     /// Writes etcd's configuration and starts it.
     ConfigureEtcd(Start, &'a [MemberAddress]),
     InstallEtcd,
+    SetEtcdImage(&'a str),
     EnableEtcd,
     StopEtcd,
     DisableEtcd,
@@ -203,6 +204,9 @@ impl<X> Model<X> {
                 self.etcd_nodes.insert(name.to_owned());
             }
             Effect::InstallEtcd => node.etcd.version.clone_from(&cluster.version),
+            Effect::SetEtcdImage(image) => {
+                node.etcd.pod_version = image.rsplit(':').next().unwrap_or_default().to_owned();
+            }
             Effect::EnableEtcd => node.etcd.enable(now_ms),
             Effect::StopEtcd => node.etcd.stop(),
             Effect::DisableEtcd => node.etcd.disabled = true,

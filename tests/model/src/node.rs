@@ -41,6 +41,8 @@ pub struct Node<X = ()> {
 pub struct EtcdService {
     /// The cluster file's version when its packages were last installed.
     pub version: String,
+    /// The version that its static pod reports, if a test has set one.
+    pub pod_version: String,
     pub config: Option<EtcdConfig>,
     pub data: Option<Data>,
     pub process: Option<Process>,

@@ -78,7 +78,7 @@ impl<X> Model<X> {
         Some(EtcdView {
             running: true,
             version: if node.kubeadm.kubelet.is_some() {
-                String::new()
+                node.etcd.pod_version.clone()
             } else {
                 node.etcd.version.clone()
             },

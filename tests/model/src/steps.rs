@@ -168,6 +168,7 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         // Updates
         Action::WriteFiles(it) => steps![Work(1, 50), WriteFiles(Some(it))],
         Action::PrepareUpdate(it) => steps![Work(300, 3_000), Mark(|m| &mut m.prepared_update, &it.digest)],
+        Action::UpdateControlPlane(it) if !it.etcd_image.is_empty() => steps![RequireClaim, Work(100, 5_000), SetEtcdImage(&it.etcd_image)],
         Action::UpdateControlPlane(it) if is_kubeadm => steps![
             RequireClaim, WriteFiles(it.files.as_ref()), MoveManifestsAside(&[ApiServer]),
             Work(100, 5_000), WriteManifests(if is_external { CONTROL_PLANE } else { ALL_PODS }), api(Vec::new()),

@@ -15,6 +15,7 @@ pub const PODS: &str = "/api/v1/namespaces/kube-system/pods?labelSelector=k8s-ap
 pub const ANNOTATION: &str = "quorate.dev/endpoint";
 /// The request that kOps, EKS and GKE set for kube-proxy.
 const CPU_REQUEST: &str = "100m";
+const SETTINGS: &str = "config.conf";
 const KEY: &str = "kubeconfig.conf";
 /// kubeadm sets this annotation on a configuration that it generated and may regenerate during an upgrade.
 const HASH: &str = "kubeadm.kubernetes.io/component-config.hash";
@@ -23,20 +24,40 @@ pub fn endpoint(object: &Value) -> Option<(String, u16)> {
     split_url(&current_server(text(object, KEY)?).ok()?)
 }
 
-/// A patch that sets the server. kubeadm's hash is updated only if it matched, because a mismatch records a manual edit.
+/// A patch that sets the server.
 pub fn server_patch(object: &Value, wanted: &str) -> Result<Option<Value>, Problem> {
     let text = text(object, KEY).ok_or_else(|| unusable(PATH, format!("it has no {KEY}")))?;
     let changed = with_endpoint(text, wanted).map_err(|reason| unusable(PATH, reason))?;
-    let Some(changed) = changed else {
-        return Ok(None);
-    };
-    let mut patch = patch(object, json!({KEY: changed}));
+    Ok(changed.map(|it| data_patch(object, KEY, &it)))
+}
+
+/// A patch that sets the mode to iptables, if it is left to kube-proxy's default.
+pub fn mode_patch(object: &Value) -> Option<Value> {
+    let text = text(object, SETTINGS)?;
+    let settings: Value = serde_saphyr::from_str(text).ok()?;
+    if settings["mode"].as_str().is_some_and(|it| !it.is_empty()) {
+        return None;
+    }
+    let others = text.lines().filter(|it| !it.starts_with("mode:"));
+    let mut changed = Vec::from_iter(others.chain(["mode: iptables\n"])).join("\n");
+    let mut wanted = settings.as_object()?.clone();
+    wanted.insert("mode".to_owned(), json!("iptables"));
+    // Replacing the line keeps an administrator's comments, but works only for YAML in block style.
+    if serde_saphyr::from_str::<Value>(&changed).ok() != Some(json!(wanted)) {
+        changed = json!(wanted).to_string();
+    }
+    Some(data_patch(object, SETTINGS, &changed))
+}
+
+/// kubeadm's hash is updated only if it matched, because a mismatch records a manual edit.
+fn data_patch(object: &Value, key: &str, changed: &str) -> Value {
+    let mut patch = patch(object, json!({key: changed}));
     if object["metadata"]["annotations"][HASH] == hash(object).as_str() {
         let mut after = object.clone();
-        after["data"][KEY] = json!(changed);
+        after["data"][key] = json!(changed);
         patch["metadata"]["annotations"] = json!({HASH: hash(&after)});
     }
-    Ok(Some(patch))
+    patch
 }
 
 /// Hashes all values in key order, as kubeadm does.
@@ -220,5 +241,24 @@ users:
         );
         assert_eq!(template_endpoint(&template_patch("lb:1")), "lb:1");
         assert_eq!(template_endpoint(&json!({})), "");
+    }
+
+    #[test]
+    fn only_an_unset_mode_is_pinned() {
+        for (before, after) in [
+            (
+                "kind: K\nmode: \"\"\nipvs:\n  mode: x",
+                Some("kind: K\nipvs:\n  mode: x\nmode: iptables\n"),
+            ),
+            (
+                "# mine\nkind: K\n",
+                Some("# mine\nkind: K\nmode: iptables\n"),
+            ),
+            (r#"{"mode": ""}"#, Some(r#"{"mode":"iptables"}"#)),
+            ("mode: nftables\n", None),
+        ] {
+            let patch = mode_patch(&json!({"data": {SETTINGS: before}})).unwrap_or_default();
+            assert_eq!(patch["data"][SETTINGS].as_str(), after);
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! Replaces the packages and binaries of a running node, and keeps the previous ones for a rollback.
 
 use super::downloads::Downloads;
-use super::next_kubeadm::NextKubeadm;
+use super::next_programs::NextPrograms;
 use super::packages::previous;
 use super::{Inventory, binaries, images, install_all, packages, verify_kubeadm_version};
 use crate::context::Context;
@@ -17,8 +17,8 @@ pub enum Scope {
 
 const TOOLS: [&str; 2] = ["kubeadm", "kubectl"];
 
-/// Fills the artifact cache and apt's cache, and imports the images. Returns the new kubeadm, if there is one.
-pub async fn download(context: &Context, action: &Install) -> Result<Option<NextKubeadm>, Problem> {
+/// Fills the artifact cache and apt's cache, and imports the images. Returns the new kubeadm and kubelet.
+pub async fn download(context: &Context, action: &Install) -> Result<NextPrograms, Problem> {
     let archives = images::for_role(&action.artifacts, context.node()?.member);
     let inventory = Inventory::make(context, action, context.cluster()?, &archives).await?;
     let (plan, installed) = (&inventory.plan, &inventory.installed);
@@ -31,7 +31,7 @@ pub async fn download(context: &Context, action: &Install) -> Result<Option<Next
     if action.containerd.is_some() {
         images::ensure_imported(context, &archives, &mut fetches).await?;
     }
-    NextKubeadm::unpack(context, &inventory).await
+    NextPrograms::unpack(context, &inventory).await
 }
 
 /// Keeps the packages and binaries that [`install`] will replace.

@@ -1,6 +1,7 @@
 //! Checks that the required packages are available, and that the installed software is compatible with the cluster's version.
 
 mod containerd_unit;
+mod external_etcd;
 
 use super::role::Role;
 use crate::containerd::config::{Generation, HostConfig};
@@ -14,15 +15,12 @@ use crate::orders::install::packages::origin::{Available, Origin, choose_origin}
 use crate::orders::install::packages::required;
 use crate::paths::Paths;
 use quorate_proto::debian::version::compare;
+use quorate_proto::releases::{self, Minor, OLDEST_CONTAINERD, dotted};
 use quorate_proto::v1::{ClusterConfig, Finding, Preflight, Problem};
 use std::cmp::Ordering;
 
 /// A kubelet may be this many minor versions older than the API server.
 const KUBELET_SKEW: u32 = 3;
-/// The first Kubernetes version whose kubelet may need containerd 2.
-const CONTAINERD_2_FROM: (u32, u32) = (1, 38);
-/// The first containerd that has version 1 of the CRI.
-const OLDEST_CONTAINERD: (u32, u32, u32) = (1, 6, 0);
 
 pub async fn check(
     paths: &Paths,
@@ -46,6 +44,9 @@ pub async fn check(
             problem.because("this is not a Debian-based system"),
         )],
     };
+    if action.external_etcd {
+        findings.extend(external_etcd::check(cluster, &offer, action.first_member).await);
+    }
     if role.runs_containers() {
         let (kubelet, containerd) = tokio::join!(
             version_of("kubelet", &["--version"], 1),
@@ -224,9 +225,8 @@ fn evaluate_containerd(
         return ok(NAME, "no containerd yet");
     };
     let shown = format!("containerd {major}.{minor}.{patch}");
-    let needs_two = cluster.is_some_and(|(major, minor, _)| (major, minor) >= CONTAINERD_2_FROM);
     let too_old = |cause: &str| {
-        let what = format!("{shown} is too old for this Kubernetes");
+        let what = format!("{shown} is older than this Kubernetes calls for");
         let problem = Problem::new("containerd-version", what).because(cause);
         problem.next("provide a newer containerd as a package or an artifact")
     };
@@ -234,25 +234,17 @@ fn evaluate_containerd(
     if version < OLDEST_CONTAINERD {
         return fatal(NAME, too_old("the kubelet needs containerd 1.6 or later"));
     }
-    if major < 2 && needs_two {
-        return warning(
-            NAME,
-            too_old("Kubernetes plans to require containerd 2 from 1.38 on"),
-        );
-    }
     let pins = version >= (1, 7, 3) || (minor == 6 && patch >= 22);
-    if pins || !archives {
-        return ok(NAME, shown);
+    let needed = cluster.and_then(|it| releases::containerd_needed(Minor::of(it), version));
+    if let Some(needed) = needed {
+        let unpinned = match archives && !pins {
+            true => ", and this version cannot pin the images that came from artifacts",
+            false => "",
+        };
+        let cause = format!("containerd recommends {} for it{unpinned}", dotted(needed));
+        return warning(NAME, too_old(&cause));
     }
-    let problem = Problem::new(
-        "containerd-no-pinning",
-        format!("{shown} cannot pin images"),
-    )
-    .because("when the disk fills up, the kubelet may delete images that came from artifacts")
-    .next(
-        "provide containerd 1.6.22, 1.7.3 or later; otherwise the agent has to restore such images",
-    );
-    warning(NAME, problem)
+    ok(NAME, shown)
 }
 
 #[cfg(test)]
@@ -339,10 +331,10 @@ mod tests {
         for (containerd, cluster, expected) in [
             (None, Some((1, 36, 0)), Good),
             (Some((1, 5, 9)), Some((1, 33, 4)), Fatal),
-            (Some((1, 6, 20)), Some((1, 33, 4)), Good),
-            (Some((1, 7, 28)), Some((1, 37, 0)), Good),
-            (Some((1, 7, 28)), Some((1, 38, 0)), Warning),
-            (Some((2, 1, 0)), Some((1, 38, 0)), Good),
+            (Some((1, 6, 20)), Some((1, 33, 4)), Warning),
+            (Some((1, 7, 28)), Some((1, 35, 0)), Good),
+            (Some((1, 7, 28)), Some((1, 36, 0)), Warning),
+            (Some((2, 2, 1)), Some((1, 38, 0)), Good),
         ] {
             let finding = evaluate_containerd(containerd, cluster, false);
             assert_eq!(finding.severity(), expected);
@@ -370,15 +362,15 @@ mod tests {
     }
 
     #[test]
-    fn a_containerd_that_cannot_pin_archives_is_a_warning() {
-        for (version, expected) in [
-            ((1, 6, 20), Warning),
-            ((1, 6, 22), Good),
-            ((1, 7, 2), Warning),
-            ((2, 0, 0), Good),
+    fn the_warning_says_whether_containerd_can_pin_archives() {
+        for (version, archives, said) in [
+            ((1, 6, 20), true, true),
+            ((1, 6, 20), false, false),
+            ((1, 6, 22), true, false),
+            ((1, 7, 2), true, true),
         ] {
-            let finding = evaluate_containerd(Some(version), None, true);
-            assert_eq!(finding.severity(), expected);
+            let problem = evaluate_containerd(Some(version), Some((1, 33, 4)), archives).problem;
+            assert_eq!(problem.unwrap().cause.contains("cannot pin"), said);
         }
     }
 

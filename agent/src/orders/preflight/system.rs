@@ -9,12 +9,11 @@ use crate::host::kernel::{MODULES, Module, unavailable};
 use crate::host::version::parse_version;
 use crate::kubeadm::user_settings::Documents;
 use crate::paths::Paths;
+use quorate_proto::releases::{CGROUP_V2_ONLY, Minor};
 use quorate_proto::v1::{ClusterConfig, Finding, Problem};
 
 /// kubeadm's minimum.
 const MIN_KERNEL: (u32, u32) = (4, 19);
-/// From this version on, the kubelet refuses cgroup v1 by default.
-const CGROUP_V2_ONLY: (u32, u32) = (1, 35);
 pub const NAME: &str = "SystemVerification";
 const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
 /// Required if pods have IPv6 addresses.
@@ -144,7 +143,7 @@ fn evaluate_groups(
     if number == 2 {
         return ok(NAME, "the host uses cgroup v2");
     }
-    let refuses = version.is_some_and(|(major, minor, _)| (major, minor) >= CGROUP_V2_ONLY);
+    let refuses = version.is_some_and(|it| Minor::of(it) >= CGROUP_V2_ONLY);
     let problem = Problem::new("cgroups-v1", "the host uses cgroup v1").at("/sys/fs/cgroup");
     if refuses && !v1_allowed {
         fatal(

@@ -2,18 +2,11 @@
 
 use crate::findings::{fatal, ok, warning};
 use crate::host::version::parse_version;
-use crate::json::array;
-use crate::kube::objects::qualified_name;
+use quorate_proto::releases::{self, Minor, Version, dotted};
 use quorate_proto::v1::{Finding, Problem};
-use serde_json::Value;
-
-pub type Version = (u32, u32, u32);
 
 pub const REMOVED_APIS: &str = "RemovedAPIs";
-/// With an older etcd, removed members can reappear after the upgrade to 3.6.
-const ETCD_REQUIRED: Version = (3, 5, 26);
-/// The version that etcd's upgrade guide asks for.
-const ETCD_RECOMMENDED: Version = (3, 5, 32);
+pub const ETCD_VERSION: &str = "EtcdVersion";
 
 /// Finds the APIs that clients have requested since the API server started, and that a version after `from` and up to `to` removes.
 pub fn removed_apis(metrics: &str, from: Version, to: Version) -> Finding {
@@ -50,90 +43,33 @@ pub fn removed_apis(metrics: &str, from: Version, to: Version) -> Finding {
     fatal(REMOVED_APIS, Problem::new("api-removed", what).next(next))
 }
 
-/// The minor version of etcd that kubeadm installs by default.
-pub fn default_etcd(kubernetes: Version) -> Version {
-    match kubernetes >= (1, 34, 0) {
-        true => (3, 6, 0),
-        false => (3, 5, 0),
-    }
-}
-
+/// `target` is the version in the tag of the image that kubeadm has chosen.
 pub fn etcd(running: Version, target: Version) -> Finding {
-    const NAME: &str = "EtcdVersion";
-    let seen = format!("etcd {}.{}.{}", running.0, running.1, running.2);
-    let problem = |needs: &str| {
-        Problem::new("etcd-too-old", format!("{seen} {needs} before etcd {}.{}", target.0, target.1))
+    let (from, to) = (Minor::of(running), Minor::of(target));
+    let seen = format!("etcd {}", dotted(running));
+    let problem = |verb: &str, needed: String| {
+        Problem::new("etcd-too-old", format!("{seen} {verb} be upgraded to {needed} before etcd {to}"))
             .next("upgrade etcd first; with kubeadm, set etcd.local.imageTag in the ClusterConfiguration for that step")
     };
-    if (target.0, target.1) > (running.0, running.1.saturating_add(1)) {
-        return fatal(NAME, problem("must be upgraded to the next minor version"));
+    if to > from.next() {
+        return fatal(ETCD_VERSION, problem("must", from.next().to_string()));
     }
-    let crosses = running < (3, 6, 0) && target >= (3, 6, 0);
-    if crosses && running < ETCD_REQUIRED {
-        return fatal(NAME, problem("must be upgraded to 3.5.26 or later"));
-    }
-    if crosses && running < ETCD_RECOMMENDED {
-        return warning(NAME, problem("should be upgraded to 3.5.32 or later"));
-    }
-    ok(NAME, seen)
-}
-
-/// Finds the budgets that allow no eviction even when all of their pods are healthy.
-pub fn budgets(list: &Value) -> Finding {
-    const NAME: &str = "DisruptionBudgets";
-    let mut names = Vec::new();
-    for budget in array(&list["items"]) {
-        let count = |field: &str| budget["status"][field].as_u64().unwrap_or(0);
-        if count("expectedPods") > 0 && count("desiredHealthy") >= count("expectedPods") {
-            names.push(qualified_name(budget));
+    let or_later = |version| format!("{} or later", dotted(version));
+    match releases::etcd_upgrade(to).filter(|_| from < to) {
+        Some(rule) if rule.applies_to(running) => {
+            fatal(ETCD_VERSION, problem("must", or_later(rule.required)))
         }
+        Some(rule) if running < rule.through => {
+            warning(ETCD_VERSION, problem("should", or_later(rule.through)))
+        }
+        Some(_) | None => ok(ETCD_VERSION, seen),
     }
-    if names.is_empty() {
-        return ok(NAME, "every disruption budget can be met");
-    }
-    let what = format!(
-        "these PodDisruptionBudgets never allow an eviction: {}",
-        names.join(", ")
-    );
-    let next = "add replicas, relax the budgets, or set rollout.forceDrain";
-    fatal(NAME, Problem::new("drain-blocked", what).next(next))
-}
-
-/// The pods that a drain would lose for good, because nothing recreates them.
-pub fn without_controller(list: &Value) -> impl Iterator<Item = String> {
-    let is_lost = |pod: &&Value| {
-        let mut owners = array(&pod["metadata"]["ownerReferences"]).iter();
-        let has_ended = matches!(
-            pod["status"]["phase"].as_str(),
-            Some("Succeeded" | "Failed")
-        );
-        !has_ended && !owners.any(|it| it["controller"] == true)
-    };
-    array(&list["items"])
-        .iter()
-        .filter(is_lost)
-        .map(qualified_name)
-}
-
-pub fn unmanaged_pods(names: &[String]) -> Finding {
-    const NAME: &str = "UnmanagedPods";
-    const NAMED: usize = 20;
-    if names.is_empty() {
-        return ok(NAME, "every pod has a controller");
-    }
-    let what = format!(
-        "a drain would delete pods that no controller recreates: {}",
-        names[..names.len().min(NAMED)].join(", ")
-    );
-    let next = "delete those pods, or set rollout.forceDrain";
-    fatal(NAME, Problem::new("drain-blocked", what).next(next))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use quorate_proto::v1::Severity;
-    use serde_json::json;
 
     #[test]
     fn only_an_api_that_the_target_removes_is_fatal() {
@@ -145,42 +81,19 @@ apiserver_requested_deprecated_apis{group="",removed_release="",resource="endpoi
     }
 
     #[test]
-    fn etcd_3_6_needs_a_recent_3_5() {
-        for (running, kubernetes, severity) in [
-            ((3, 5, 24), (1, 33, 4), Severity::Ok),
-            ((3, 5, 25), (1, 34, 0), Severity::Fatal),
-            ((3, 5, 26), (1, 34, 0), Severity::Warning),
-            ((3, 5, 32), (1, 34, 0), Severity::Ok),
-            ((3, 6, 5), (1, 35, 0), Severity::Ok),
+    fn a_minor_release_of_etcd_needs_a_recent_patch_release_of_the_one_before() {
+        for (running, target, severity) in [
+            ((3, 5, 24), (3, 5, 21), Severity::Ok),
+            ((3, 5, 25), (3, 6, 5), Severity::Fatal),
+            ((3, 5, 26), (3, 6, 5), Severity::Warning),
+            ((3, 5, 32), (3, 6, 5), Severity::Ok),
+            ((3, 5, 32), (3, 7, 0), Severity::Fatal),
+            ((3, 6, 5), (3, 6, 8), Severity::Ok),
+            ((3, 6, 8), (3, 7, 0), Severity::Fatal),
+            ((3, 6, 11), (3, 7, 0), Severity::Ok),
+            ((3, 7, 3), (3, 8, 0), Severity::Ok),
         ] {
-            assert_eq!(etcd(running, default_etcd(kubernetes)).severity(), severity);
+            assert_eq!(etcd(running, target).severity(), severity, "{running:?}");
         }
-    }
-
-    #[test]
-    fn a_budget_that_needs_all_of_its_pods_is_fatal() {
-        for (expected, desired, severity) in [
-            (1, 1, Severity::Fatal),
-            (2, 1, Severity::Ok),
-            (0, 1, Severity::Ok),
-        ] {
-            let list = json!({"items": [{"status": {"expectedPods": expected, "desiredHealthy": desired}}]});
-            assert_eq!(budgets(&list).severity(), severity);
-        }
-    }
-
-    #[test]
-    fn only_running_pods_without_a_controller_are_lost_in_a_drain() {
-        let pod = |name: &str, phase: &str, controller: bool| {
-            let owners = [serde_json::json!({"controller": controller})];
-            serde_json::json!({"metadata": {"namespace": "a", "name": name, "ownerReferences": owners}, "status": {"phase": phase}})
-        };
-        let pods = [
-            pod("bare", "Running", false),
-            pod("ended", "Succeeded", false),
-            pod("owned", "Running", true),
-        ];
-        let list = serde_json::json!({"items": pods});
-        assert_eq!(Vec::from_iter(without_controller(&list)), ["a/bare"]);
     }
 }

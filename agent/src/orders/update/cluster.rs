@@ -5,6 +5,7 @@ use super::daemon_set::Replaced;
 use crate::context::{Context, Done, Outcome};
 use crate::kube::api::Api;
 use crate::kube::health::workload::Workload;
+use crate::kube::objects::kube_proxy;
 use crate::kubeadm::bootstrap_token::Token;
 use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
@@ -13,6 +14,7 @@ use crate::kubeadm::{ownership, wait};
 use crate::orders::install::packages::required;
 use crate::orders::kubeadm::addons::rollouts::{Failures, read_workloads};
 use crate::orders::kubeadm::upload_config;
+use quorate_proto::releases::{Minor, PROXY_MODE_PINNED};
 use quorate_proto::v1::{Problem, UpdateCluster, UploadConfig};
 use serde_json::json;
 
@@ -41,6 +43,9 @@ pub async fn run(context: &Context, order: &UpdateCluster) -> Done {
         api.delete(&token.secret_path()).await?;
         phase(context, &["upload-config", "all"], &text).await?;
         for (workload, _) in &addons {
+            if *workload == Workload::kube_proxy() {
+                pin_proxy_mode(&mut api, &cluster.version).await?;
+            }
             upload_config::set_image(context, workload, &text).await?;
         }
     }
@@ -52,6 +57,20 @@ pub async fn run(context: &Context, order: &UpdateCluster) -> Done {
         wait_for_rollout(context, &mut api, workload, *available).await?;
     }
     Ok(Outcome::done())
+}
+
+/// Precedes the new image, whose pods read the mode when they start.
+async fn pin_proxy_mode(api: &mut Api, version: &str) -> Result<(), Problem> {
+    if Minor::parse(version) >= Some(PROXY_MODE_PINNED)
+        && let Some(patch) = api
+            .get(kube_proxy::PATH)
+            .await?
+            .as_ref()
+            .and_then(kube_proxy::mode_patch)
+    {
+        api.merge(kube_proxy::PATH, &patch).await?;
+    }
+    Ok(())
 }
 
 /// Pods that were unavailable before the update need not become available.
@@ -81,4 +100,24 @@ async fn wait_for_rollout(
         Err(rollout.problem(api, workload).await)
     })
     .await?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kube::testing::FakeApi;
+
+    #[tokio::test]
+    async fn kube_proxys_mode_is_pinned_from_the_release_on_in_which_kubeadm_does_so() {
+        let fake = FakeApi::start().await;
+        let mut api = Api::new(&fake.paths).unwrap();
+        fake.put(
+            kube_proxy::PATH,
+            json!({"metadata": {}, "data": {"config.conf": "mode: ''\n"}}),
+        );
+        for (version, text) in [("v1.36.8", "mode: ''\n"), ("v1.37.0", "mode: iptables\n")] {
+            pin_proxy_mode(&mut api, version).await.unwrap();
+            assert_eq!(fake.get(kube_proxy::PATH)["data"]["config.conf"], text);
+        }
+    }
 }

@@ -2,6 +2,8 @@
 //! They keep the edits that were made on the node.
 //! The rollback replaces them in the same way, with the previous manifests.
 
+pub mod etcd_patch;
+
 use super::{attempt, manifests, node_files};
 use crate::containerd::{CONTROL_PLANE, containers};
 use crate::context::{Context, Done, Outcome};
@@ -30,16 +32,7 @@ type Manifests = BTreeMap<String, String>;
 pub async fn run(context: &Context, order: &UpdateControlPlane, install: &Install) -> Done {
     ownership::require(context)?;
     let config = Config::build(context.cluster()?, context.node()?)?;
-    let mut rollback = Rollback::open(&context.paths, Part::ControlPlane)?;
-    if rollback.record.manifests.is_empty() {
-        for pod in CONTROL_PLANE {
-            if pod != ETCD || !context.has_external_etcd() {
-                let text = current(context, pod)?;
-                rollback.record.manifests.insert(pod.to_owned(), text);
-            }
-        }
-        rollback.save()?;
-    }
+    let rollback = open_rollback(context)?;
     let generated = attempt::run(
         context,
         rollback,
@@ -51,6 +44,21 @@ pub async fn run(context: &Context, order: &UpdateControlPlane, install: &Instal
     reconfigure::record(context, &config)?;
     node_files::record(context, order.files.as_ref())?;
     Ok(Outcome::done())
+}
+
+/// Keeps the current manifests, unless an interrupted update has kept earlier ones.
+fn open_rollback(context: &Context) -> Result<Rollback, Problem> {
+    let mut rollback = Rollback::open(&context.paths, Part::ControlPlane)?;
+    if rollback.record.manifests.is_empty() {
+        for pod in CONTROL_PLANE {
+            if pod != ETCD || !context.has_external_etcd() {
+                let text = current(context, pod)?;
+                rollback.record.manifests.insert(pod.to_owned(), text);
+            }
+        }
+        rollback.save()?;
+    }
+    Ok(rollback)
 }
 
 async fn update(
@@ -109,7 +117,7 @@ async fn generate(
     let running = has_etcd.then(|| current(context, ETCD)).transpose()?;
     let mut generated = baseline::static_pods(context, config, running.as_deref()).await?;
     if let Some((text, running)) = generated.get_mut(etcd_manifest::MANIFEST).zip(running) {
-        *text = manifests::for_member(text, &running)?;
+        *text = manifests::for_member(text, &running, config.has_etcd_tag())?;
     }
     Ok(generated)
 }

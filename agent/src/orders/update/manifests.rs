@@ -4,6 +4,7 @@ use crate::host::version::parse_version;
 use crate::json::array;
 use crate::kubeadm::etcd_data_guard;
 use crate::kubeadm::etcd_manifest::{self, arguments_mut, parse, to_yaml};
+use quorate_proto::releases::Version;
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -29,8 +30,9 @@ pub fn annotated(generated: &str, previous: &str, files: Option<&str>) -> Result
     to_yaml(&pod)
 }
 
-/// The generated manifest with the member's initial cluster and data guard. The image stays if the new one has a lower minor version.
-pub fn for_member(generated: &str, current: &str) -> Result<String, Problem> {
+/// The generated manifest with the member's initial cluster and data guard. The image stays if the new one has a lower version,
+/// unless the user has `chosen` another patch release.
+pub fn for_member(generated: &str, current: &str, chosen: bool) -> Result<String, Problem> {
     let (mut pod, mut before) = (parse(generated)?, parse(current)?);
     let is_membership = |it: &Value| it.as_str().is_some_and(|it| it.starts_with(MEMBERSHIP));
     let command = arguments_mut(&mut pod)?;
@@ -38,7 +40,7 @@ pub fn for_member(generated: &str, current: &str) -> Result<String, Problem> {
     let kept = arguments_mut(&mut before)?;
     kept.retain(is_membership);
     command.append(kept);
-    if lowers_etcd(current, generated) {
+    if lowers_etcd(current, generated) || (!chosen && lowers_patch(current, generated)) {
         pod["spec"]["containers"][0]["image"] = json!(etcd_manifest::image(current)?);
     }
     let text = to_yaml(&pod)?;
@@ -48,14 +50,36 @@ pub fn for_member(generated: &str, current: &str) -> Result<String, Problem> {
     }
 }
 
+/// The manifest with this image of etcd, unless it has a later one.
+pub fn raised_to(manifest: &str, image: &str) -> Result<String, Problem> {
+    let mut pod = parse(manifest)?;
+    if let Some(field) = pod.pointer_mut("/spec/containers/0/image") {
+        *field = json!(image);
+    }
+    let raised = to_yaml(&pod)?;
+    Ok(if lowers_patch(manifest, &raised) {
+        manifest.to_owned()
+    } else {
+        raised
+    })
+}
+
+fn lowers_patch(from: &str, to: &str) -> bool {
+    let versions = etcd_version(from).zip(etcd_version(to));
+    versions.is_some_and(|(from, to)| to < from)
+}
+
 /// Whether `to` has a lower minor version of etcd than `from`.
 pub fn lowers_etcd(from: &str, to: &str) -> bool {
     let versions = etcd_version(from).zip(etcd_version(to));
     versions.is_some_and(|(from, to)| (to.0, to.1) < (from.0, from.1))
 }
 
-pub fn etcd_version(manifest: &str) -> Option<(u32, u32, u32)> {
-    let image = etcd_manifest::image(manifest).ok()?;
+pub fn etcd_version(manifest: &str) -> Option<Version> {
+    tag_version(&etcd_manifest::image(manifest).ok()?)
+}
+
+pub fn tag_version(image: &str) -> Option<Version> {
     parse_version(image.split('@').next()?.rsplit_once(':')?.1)
 }
 
@@ -115,14 +139,17 @@ mod tests {
     fn an_unchanged_member_keeps_its_manifest() {
         let current = etcd_data_guard::kept(SAMPLE).unwrap().unwrap();
         assert!(!same(&generated(), &current));
-        assert!(same(&for_member(&generated(), &current).unwrap(), &current));
+        assert!(same(
+            &for_member(&generated(), &current, false).unwrap(),
+            &current
+        ));
     }
 
     #[test]
     fn etcd_is_upgraded_but_never_lowered_by_a_minor_version() {
         let newer = SAMPLE.replace("3.5.24", "3.6.5");
         for (generated, current) in [(newer.as_str(), SAMPLE), (SAMPLE, newer.as_str())] {
-            let manifest = for_member(generated, current).unwrap();
+            let manifest = for_member(generated, current, true).unwrap();
             assert_eq!(etcd_version(&manifest), Some((3, 6, 5)));
         }
     }
@@ -135,5 +162,18 @@ mod tests {
         let guarded = etcd_data_guard::kept(SAMPLE).unwrap().unwrap();
         assert!(mounts(&guarded, "/var/lib/etcd/member/x"));
         assert!(!mounts(&guarded, "/var/lib/etcd/members"));
+    }
+
+    #[test]
+    fn only_the_users_own_tag_lowers_the_patch_release_of_etcd() {
+        let patched = raised_to(SAMPLE, "m.example:5000/etcd:3.5.32-0").unwrap();
+        for (chosen, patch) in [(false, 32), (true, 24)] {
+            let manifest = for_member(SAMPLE, &patched, chosen).unwrap();
+            assert_eq!(etcd_version(&manifest), Some((3, 5, patch)));
+        }
+        assert_eq!(
+            raised_to(&patched, "m.example/etcd:3.5.26-0").unwrap(),
+            patched
+        );
     }
 }

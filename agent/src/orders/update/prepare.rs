@@ -1,7 +1,6 @@
 //! Checks that a node can be updated, and fetches what the update needs. Changes nothing that runs.
 
-use super::checks::{self, Version};
-use super::{attempt, manifests};
+use super::{attempt, checks, flags, manifests};
 use crate::context::{Context, Distro, Done, Outcome, malformed};
 use crate::etcd::standalone::health;
 use crate::findings;
@@ -9,13 +8,11 @@ use crate::host::files;
 use crate::host::version::parse_version;
 use crate::json::array;
 use crate::kube::api::{Api, cached};
-use crate::kube::objects::BUDGETS;
-use crate::kube::objects::nodes::pods_path;
+use crate::kube::evictions;
 use crate::kubeadm::command::KUBEADM;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::layout::Layout;
-use crate::kubeadm::user_settings::Documents;
-use crate::orders::install::next_kubeadm::NextKubeadm;
+use crate::orders::install::next_programs::NextPrograms;
 use crate::orders::install::packages::installed::Installed;
 use crate::orders::install::packages::required;
 use crate::orders::install::update as software;
@@ -23,6 +20,7 @@ use crate::orders::kubeadm::control_plane::images;
 use crate::orders::preflight;
 use crate::state::markers;
 use quorate_proto::problem::UPDATE_REFUSED;
+use quorate_proto::releases::Version;
 use quorate_proto::v1::{Finding, Install, PrepareUpdate, Problem, Severity};
 use std::time::Duration;
 
@@ -35,17 +33,26 @@ pub async fn run(context: &Context, order: &PrepareUpdate) -> Done {
     let install = install.ok_or_else(|| malformed("the order has nothing to install"))?;
     let control_plane = context.node()?.member && context.distro()? == Distro::Kubeadm;
     let mut found = preflight::check_update(context, install).await?;
-    if let Some((running, target)) = etcd_versions(context).await? {
-        found.push(checks::etcd(running, target));
+    if context.distro()? == Distro::Etcd {
+        let installed = Installed::read().await?;
+        let running = installed.version("etcd-server").and_then(parse_version);
+        let versions = running.zip(parse_version(&context.cluster()?.version));
+        found.extend(versions.map(|(running, target)| checks::etcd(running, target)));
     }
     if control_plane {
         found.extend(check_cluster(context, order).await?);
     }
     refuse_if_fatal(context, found)?;
-    let kubeadm = Box::pin(software::download(context, install)).await?;
-    if let Err(problem) = fetch_images(context, order, install, kubeadm.as_ref()).await {
-        let finding = findings::fatal(preflight::images::NAME, problem);
-        refuse_if_fatal(context, vec![finding])?;
+    let next = Box::pin(software::download(context, install)).await?;
+    if let Some(containerd) = &install.containerd {
+        let found = Box::pin(ask_programs(
+            context,
+            order,
+            &containerd.sandbox_image,
+            &next,
+        ))
+        .await?;
+        refuse_if_fatal(context, found)?;
     }
     markers::update(&context.paths, |it| {
         it.prepared_update.clone_from(&order.digest)
@@ -53,53 +60,50 @@ pub async fn run(context: &Context, order: &PrepareUpdate) -> Done {
     Ok(Outcome::done())
 }
 
-/// Pulls the images that the node will run and that no artifact has brought.
-async fn fetch_images(
+/// Pulls the images that no artifact has brought, and makes the checks for which only the new release's own programs have the facts.
+async fn ask_programs(
     context: &Context,
     order: &PrepareUpdate,
-    install: &Install,
-    kubeadm: Option<&NextKubeadm>,
-) -> Result<(), Problem> {
-    let Some(containerd) = &install.containerd else {
-        return Ok(());
-    };
+    sandbox_image: &str,
+    next: &NextPrograms,
+) -> Result<Vec<Finding>, Problem> {
     let (cluster, node) = (context.cluster()?, context.node()?);
+    let config = Config::build(cluster, node)?;
+    let upgrades = !required::same(&order.from_version, &cluster.version);
+    let mut found = vec![flags::kubelet(context, next, &config).await?];
     let mut wanted = Vec::new();
-    if node.member || !required::same(&order.from_version, &cluster.version) {
-        let program = kubeadm.map_or(KUBEADM.to_owned(), NextKubeadm::program);
-        wanted = images::list(context, &program, &Config::build(cluster, node)?).await?;
-        wanted.retain(|it| node.member || ON_WORKERS.iter().any(|name| it.contains(name)));
+    let pulled = async {
+        if node.member || upgrades {
+            wanted = images::list(context, &next.program(KUBEADM), &config).await?;
+            wanted.retain(|it| node.member || ON_WORKERS.iter().any(|name| it.contains(name)));
+        }
+        let others = [sandbox_image, &order.etcd_image].map(str::to_owned);
+        let mut all = [&wanted[..], &others].concat();
+        all.retain(|it| !it.is_empty());
+        images::ensure_source(context, &all).await?;
+        images::pull_missing(context, &all).await
+    };
+    let failure = pulled.await.err();
+    found.extend(failure.map(|it| findings::fatal(preflight::images::NAME, it)));
+    let etcd = wanted.iter().find(|it| it.contains("/etcd:"));
+    let versions = running_etcd(context, order)
+        .await
+        .zip(etcd.and_then(|it| manifests::tag_version(it)));
+    found.extend(versions.map(|(running, target)| checks::etcd(running, target)));
+    if node.member && upgrades {
+        found.extend(flags::servers(context, &wanted).await?);
     }
-    wanted.extend(Some(containerd.sandbox_image.clone()).filter(|it| !it.is_empty()));
-    images::ensure_source(context, &wanted).await?;
-    images::pull_missing(context, &wanted).await
+    Ok(found)
 }
 
-/// The version of this node's etcd and its target, if both are known.
-async fn etcd_versions(context: &Context) -> Result<Option<(Version, Version)>, Problem> {
-    let cluster = context.cluster()?;
-    let version = parse_version(&cluster.version);
-    if context.distro()? == Distro::Etcd {
-        let installed = Installed::read().await?;
-        return Ok(installed
-            .version("etcd-server")
-            .and_then(parse_version)
-            .zip(version));
-    }
-    let manifest = files::read_text(&Layout::of(&context.paths).etcd_manifest());
-    let documents = Documents::of(cluster)?;
-    let tag = documents.field("ClusterConfiguration", &["etcd", "local", "imageTag"]);
-    let target = match tag.and_then(|it| it.as_str()) {
-        Some(tag) => parse_version(tag),
-        None => version.map(checks::default_etcd),
-    };
-    let Ok(manifest) = manifest else {
-        return Ok(None);
-    };
+/// The version that this node's member will run when its update begins.
+async fn running_etcd(context: &Context, order: &PrepareUpdate) -> Option<Version> {
+    let manifest = files::read_text(&Layout::of(&context.paths).etcd_manifest()).ok()?;
     // A tag may name another version than the image holds.
-    let status = health::client(context)?.status().await;
-    let running = status.ok().and_then(|it| parse_version(&it.version));
-    Ok(running.or(manifests::etcd_version(&manifest)).zip(target))
+    let reported =
+        async { parse_version(&health::client(context).ok()?.status().await.ok()?.version) };
+    let running = reported.await.or(manifests::etcd_version(&manifest));
+    running.max(manifests::tag_version(&order.etcd_image))
 }
 
 async fn check_cluster(context: &Context, order: &PrepareUpdate) -> Result<Vec<Finding>, Problem> {
@@ -123,17 +127,11 @@ async fn check_cluster(context: &Context, order: &PrepareUpdate) -> Result<Vec<F
         });
     }
     if order.drains {
-        found.push(checks::budgets(
-            &api.get(BUDGETS).await?.unwrap_or_default(),
-        ));
-        // The list of all pods may be too large for one answer.
-        let mut unmanaged = Vec::new();
-        for node in array(&api.get(&cached("/api/v1/nodes")).await?.unwrap_or_default()["items"]) {
-            let path = pods_path(node["metadata"]["name"].as_str().unwrap_or_default());
-            let pods = api.get(&cached(&path)).await?.unwrap_or_default();
-            unmanaged.extend(checks::without_controller(&pods));
-        }
-        found.push(checks::unmanaged_pods(&unmanaged));
+        let nodes = api.get(&cached("/api/v1/nodes")).await?.unwrap_or_default();
+        let names = array(&nodes["items"])
+            .iter()
+            .filter_map(|it| it["metadata"]["name"].as_str());
+        found.extend(evictions::check(&mut api, &Vec::from_iter(names.map(str::to_owned))).await?);
     }
     Ok(found)
 }

@@ -45,6 +45,8 @@ pub enum Capability {
     /// Installs charts, and waits between add-ons.
     StagedAddons,
     Adoption,
+    /// Changes only the image of a control plane's etcd.
+    UpdateEtcd,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

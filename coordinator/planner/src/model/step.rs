@@ -65,6 +65,10 @@ pub enum Step {
     TakeSnapshot {
         node: NodeName,
     },
+    /// Restarts a control plane's etcd with the patch release that its next minor release requires.
+    UpdateEtcd {
+        node: NodeName,
+    },
     /// Restarts the changed static pods of a control plane, or a member of a standalone etcd.
     UpdateControlPlane {
         node: NodeName,
@@ -219,6 +223,7 @@ impl Step {
             Step::WriteFiles { .. } => StepKind::WriteFiles,
             Step::PrepareUpdate { .. } => StepKind::PrepareUpdate,
             Step::TakeSnapshot { .. } => StepKind::TakeSnapshot,
+            Step::UpdateEtcd { .. } => StepKind::UpdateEtcd,
             Step::UpdateControlPlane { .. } => StepKind::UpdateControlPlane,
             Step::UpdateCluster { .. } => StepKind::UpdateCluster,
             Step::UpdateNode { .. } => StepKind::UpdateNode,
@@ -297,6 +302,7 @@ impl Step {
             | Step::WriteFiles { node }
             | Step::PrepareUpdate { node }
             | Step::TakeSnapshot { node }
+            | Step::UpdateEtcd { node }
             | Step::UpdateControlPlane { node }
             | Step::UpdateNode { node }
             | Step::CreateCa { node }

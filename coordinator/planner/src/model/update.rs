@@ -17,6 +17,8 @@ pub struct DesiredUpdate {
     pub servers: BTreeSet<NodeName>,
     /// Those of them whose etcd member restarts.
     pub restarts_etcd: BTreeSet<NodeName>,
+    /// Those of them whose member must run a later patch release of etcd before any server is updated.
+    pub etcd_patch: BTreeSet<NodeName>,
     /// Those of them whose last update has no result that says what they run.
     pub uncertain: BTreeSet<NodeName>,
     /// kubeadm's ConfigMaps, kube-proxy or CoreDNS lack a change.

@@ -1,7 +1,7 @@
 //! Rolls a changed cluster file out to the running nodes. It is a part of an apply.
 //!
 //! ```text
-//!   prepare all nodes ─> storage check ─> snapshot ─> servers, one at a time ─> the cluster's objects ─> kubelets
+//!   prepare all nodes ─> storage check ─> snapshot ─> etcd's patch release ─> servers ─> the cluster's objects ─> kubelets
 //! ```
 //!
 //! The engine records what each node still lacks, so each round simply continues with the first stage that has work left.
@@ -23,7 +23,8 @@ use work::Work;
 pub use work::{agents_are_too_old, has_returned, is_left_behind};
 
 /// The steps that leave a node or the cluster between two states until they end.
-const CHANGES: [StepKind; 4] = [
+const CHANGES: [StepKind; 5] = [
+    StepKind::UpdateEtcd,
     StepKind::UpdateControlPlane,
     StepKind::UpdateCluster,
     StepKind::UpdateNode,

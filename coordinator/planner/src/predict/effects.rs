@@ -237,9 +237,11 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
             let want = desired.update.files.get(node).cloned().unwrap_or_default();
             edit(facts, node, |_, markers| markers.files = want);
         }
-        Step::UpdateControlPlane { node } => edit(facts, node, |known, _| {
-            known.api_ready = Observed::Known(true);
-        }),
+        Step::UpdateEtcd { node } | Step::UpdateControlPlane { node } => {
+            edit(facts, node, |known, _| {
+                known.api_ready = Observed::Known(true);
+            })
+        }
         Step::Drain { .. }
         | Step::PrepareUpdate { .. }
         | Step::TakeSnapshot { .. }

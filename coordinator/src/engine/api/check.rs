@@ -9,7 +9,7 @@ use super::status::{self, dead_nodes};
 use crate::clock;
 use crate::engine::agents::AgentState;
 use crate::engine::execute::{orders, snapshots};
-use crate::engine::observe::{Observation, components};
+use crate::engine::observe::{Observation, components, versions};
 use crate::engine::operations::Operation;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired};
@@ -66,7 +66,7 @@ pub async fn check(shared: &Arc<Shared>, name: &str) -> Result<CheckResponse, Pr
             let voter = voters.contains(&node.peer_url());
             let name = &node.config.name;
             let serving = (reviewer == Some(name)).then(|| kubelet_names::approval(&record.spec));
-            let check = Action::Check(Check { voter, serving });
+            let check = Action::Check(Check { voter, serving, ..Check::default() });
             let order = orders::standalone(shared, record, name, CHECK_SECONDS, check);
             let (location, lines) = (
                 parts.len(),
@@ -232,6 +232,13 @@ fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLin
     }
     for orphan in status.orphans {
         lines.push(line(finding("Orphans", severity, Some(orphan))));
+    }
+    if let Some(problem) = versions::support_ended(&record.spec, shared.now()) {
+        lines.push(line(finding(
+            "ReleaseSupport",
+            Severity::Warning,
+            Some(problem),
+        )));
     }
     let (severity, overdue) = snapshots::overdue(shared, record).unzip();
     let severity = severity.unwrap_or(Severity::Ok);

@@ -210,6 +210,7 @@ const SINCE: &[(Capability, u32)] = &[
     (Capability::NetworkAccess, 6),
     (Capability::StagedAddons, 6),
     (Capability::Adoption, ADOPTION_PROTOCOL),
+    (Capability::UpdateEtcd, 8),
 ];
 
 fn missing_capabilities(agent: &AgentState) -> BTreeSet<Capability> {

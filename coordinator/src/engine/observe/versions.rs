@@ -2,7 +2,11 @@
 
 use crate::engine::agents::AgentState;
 use crate::engine::state::{ClusterRecord, updates};
+use crate::spec::Spec;
 use crate::spec::settings::{KUBELET_VERSION, VERSION};
+use quorate_planner::model::Time;
+use quorate_proto::releases::{self, Date, Minor};
+use quorate_proto::v1::Problem;
 use std::collections::BTreeMap;
 
 /// The most nodes that a message names.
@@ -165,6 +169,25 @@ pub fn notes(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> V
         }
     }
     notes
+}
+
+/// The warning that the file's release of Kubernetes is out of support.
+pub fn support_ended(spec: &Spec, now: Time) -> Option<Problem> {
+    let minor = Minor::parse(&spec.cluster.version).filter(|_| spec.is_kubeadm())?;
+    let today = Date::at(now.0 / 1_000);
+    let last = releases::support_ends(minor).filter(|it| *it < today)?;
+    let supported = releases::known_minors().find(|it| !releases::support_has_ended(*it, today));
+    let goal = supported.map_or("a supported release".to_owned(), |it| {
+        format!("{it} or later")
+    });
+    let what =
+        format!("support for Kubernetes {minor} ended on {last}, so it gets no security fixes");
+    let next = format!("use {goal}; a running cluster goes up one minor version at a time");
+    Some(
+        Problem::new("release-unsupported", what)
+            .at("cluster file, version")
+            .next(next),
+    )
 }
 
 pub fn named(nodes: &[&str]) -> String {

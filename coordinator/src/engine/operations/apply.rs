@@ -6,6 +6,7 @@ pub mod advance;
 mod architectures;
 mod changes;
 pub mod describe;
+mod etcd;
 mod resolve;
 mod skew;
 mod update;

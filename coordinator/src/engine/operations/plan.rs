@@ -99,6 +99,7 @@ fn wire_step(step: &Step, record: &ClusterRecord) -> PlanStep {
             let packages = node.map(|it| desired::added_packages(&record.spec, it).join(", "));
             format!("{what}: {}", packages.unwrap_or_default())
         }
+        Step::UpdateEtcd { .. } => format!("{what}: {}", record.update.etcd_image),
         Step::ConfigureBalancer { members, .. } if members.is_empty() => {
             format!("{what}: no backends yet")
         }

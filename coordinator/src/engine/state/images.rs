@@ -8,6 +8,7 @@ use crate::spec::Spec;
 use crate::spec::images::full_name;
 use quorate_proto::kubeadm::documents::{Kind, parse};
 use quorate_proto::kubeadm::{configures_registries, is_image};
+use quorate_proto::releases::EtcdUpgrade;
 use quorate_proto::v1::{ArtifactRef, NodeConfig};
 use serde_json::Value;
 
@@ -61,7 +62,11 @@ fn wanted(spec: &Spec, node: &NodeConfig) -> Vec<String> {
         let cluster = user.iter().filter(|(kind, _)| *kind == Kind::Cluster);
         cluster.filter_map(|(_, it)| it.pointer(path)).next_back()
     };
-    let text = |path: &str| field(path).and_then(Value::as_str);
+    let text = |path: &str| {
+        field(path)
+            .and_then(Value::as_str)
+            .filter(|it| !it.is_empty())
+    };
     let runs = |part: &str| field(&format!("{part}/disabled")) != Some(&Value::Bool(true));
     let repository = &*repository(spec);
     let chosen = |part: &str, name: &str| {
@@ -95,6 +100,17 @@ fn wanted(spec: &Spec, node: &NodeConfig) -> Vec<String> {
     let version = &spec.cluster.version;
     images.extend(own.iter().map(|it| format!("{repository}/{it}:{version}")));
     images
+}
+
+/// The image of the patch release that `rule` takes etcd through. `None` if etcd is external, or the user has chosen its tag.
+pub fn etcd_patch(spec: &Spec, rule: &EtcdUpgrade) -> Option<String> {
+    let node = spec.members().next().filter(|_| spec.is_kubeadm())?;
+    // The add-ons' images come first.
+    let mut kubeadms = wanted(spec, &node.config)
+        .into_iter()
+        .skip(spec.images.len());
+    let untagged = kubeadms.find(|it| it.ends_with("/etcd"))?;
+    Some(format!("{untagged}:{}", rule.tag()))
 }
 
 fn repository(spec: &Spec) -> String {

@@ -40,6 +40,10 @@ pub struct UpdateRecord {
     pub snapshot_due: bool,
     /// The version and the ID of the last snapshot that was taken before a version was left.
     pub snapshot: Option<(String, String)>,
+    /// The control planes whose member has yet to run `etcd_image`.
+    pub etcd_patch: BTreeSet<String>,
+    /// The patch release of etcd that its next minor release requires.
+    pub etcd_image: String,
     /// The nodes that are drained for their update.
     pub drains: BTreeSet<String>,
     /// The nodes that a drain was ordered for, until they are uncordoned.
@@ -68,6 +72,7 @@ impl UpdateRecord {
             only: BTreeSet::new(),
             prepared: BTreeSet::new(),
             snapshot_due: false,
+            etcd_patch: BTreeSet::new(),
             ..self.clone()
         }
     }

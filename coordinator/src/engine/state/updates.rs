@@ -65,6 +65,7 @@ pub fn desired(record: &ClusterRecord) -> DesiredUpdate {
         snapshot: stored.snapshot_due,
         servers: names(&stored.uncertain_servers),
         restarts_etcd: names(&stored.uncertain_servers),
+        etcd_patch: names(&stored.etcd_patch),
         uncertain: names(&stored.uncertain_servers),
         cluster: objects_are_outdated(record),
         nodes: names(&stored.uncertain_nodes),
@@ -157,6 +158,7 @@ pub fn documents_of<'a>(record: &'a ClusterRecord, node: &NodeConfig) -> Option<
 pub fn is_change(record: &ClusterRecord, step: &Step) -> bool {
     let changes = [
         StepKind::TakeSnapshot,
+        StepKind::UpdateEtcd,
         StepKind::UpdateControlPlane,
         StepKind::UpdateCluster,
         StepKind::UpdateNode,
@@ -174,7 +176,9 @@ pub fn before_step(record: &mut ClusterRecord, step: &Step) {
         reason = "other steps leave nothing behind"
     )]
     match step.kind() {
-        StepKind::UpdateControlPlane => drop(update.uncertain_servers.insert(node)),
+        StepKind::UpdateEtcd | StepKind::UpdateControlPlane => {
+            drop(update.uncertain_servers.insert(node))
+        }
         StepKind::UpdateNode => drop(update.uncertain_nodes.insert(node)),
         StepKind::Drain => drop(update.cordoned.insert(node)),
         StepKind::UpdateCluster => {
@@ -225,6 +229,10 @@ pub fn after_step(record: &mut ClusterRecord, done: &OrderRecord) {
                 update.snapshot = Some((update.from_version.clone(), order.snapshot.clone()));
             }
         }
+        (StepKind::UpdateEtcd, _) => {
+            update.uncertain_servers.remove(node);
+            update.etcd_patch.remove(node);
+        }
         (StepKind::UpdateControlPlane, _) => {
             update.uncertain_servers.remove(node);
             catch_up(record, node, Reach::Server);
@@ -241,7 +249,7 @@ pub fn after_step(record: &mut ClusterRecord, done: &OrderRecord) {
 
 /// Records that the node runs as it did before the order.
 pub fn after_rollback(record: &mut ClusterRecord, failed: &OrderRecord) {
-    if failed.step == StepKind::UpdateControlPlane {
+    if [StepKind::UpdateEtcd, StepKind::UpdateControlPlane].contains(&failed.step) {
         record.update.uncertain_servers.remove(&failed.subject);
     } else if failed.step == StepKind::UpdateNode {
         record.update.uncertain_nodes.remove(&failed.subject);

@@ -187,6 +187,15 @@ impl State {
         }
         if let Action::AddMember(_) = action {
             self.added_ms = self.now_ms;
+        } else if let Action::Check(Check { drains, .. }) = action
+            && !drains.is_empty()
+        {
+            let what = format!("default/bare on {}", drains.join(", "));
+            result.findings.push(Finding {
+                name: quorate_proto::problem::UNMANAGED_PODS.to_owned(),
+                problem: Some(Problem::new("drain-blocked", what)),
+                ..Finding::default()
+            });
         } else if let Action::Check(Check { voter: true, .. }) = action {
             result.findings.push(Finding {
                 name: World::VOTER.to_owned(),

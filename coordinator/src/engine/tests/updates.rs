@@ -1,5 +1,7 @@
 //! Tests the rollout of a changed cluster file to running nodes.
 
+mod releases;
+
 use super::*;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{MaintenanceAction, MaintenanceRequest, PlanResponse, RemovalRequest};

@@ -7,6 +7,7 @@ use crate::spec::file::{DistributionField, Kubernetes};
 use crate::spec::kubeadm::managed;
 use crate::spec::subnets::{self, Subnets, has_address, is_subnets, overlap};
 use crate::spec::syntax::is_word;
+use quorate_proto::releases::{self, Minor};
 use quorate_proto::token::is_dns_name;
 use quorate_proto::v1::{ClusterConfig, Endpoint, Problem};
 use std::net::IpAddr;
@@ -226,7 +227,8 @@ impl Resolver<'_> {
             .map(number)
             .collect();
         match numbers.as_slice() {
-            [Some(1), Some(minor), Some(_)] if *minor >= 31 => {}
+            [Some(1), Some(minor), Some(_)]
+                if releases::known_minors().any(|it| it <= Minor(1, *minor)) => {}
             [Some(1), Some(_), Some(_)] => self.report(
                 "version",
                 format!("{version} is not supported: the minimum Kubernetes version is 1.31"),

@@ -16,6 +16,7 @@ use crate::kubeadm::wait;
 use crate::net::http::authority;
 use crate::orders::kubeadm::spread_dns;
 use quorate_proto::kubeadm::{API_PORT, node_endpoint};
+use quorate_proto::releases;
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 
@@ -80,19 +81,7 @@ fn addon_phase(documents: &Documents) -> Option<&'static str> {
 
 /// Whether `kubeadm init` of this version calls the local API server. Older versions call the endpoint.
 fn calls_local_api_server(version: &str) -> bool {
-    let mut numbers = version
-        .trim_start_matches('v')
-        .split(['.', '-', '+'])
-        .map(str::parse::<u32>);
-    let mut next = || numbers.next().and_then(Result::ok).unwrap_or(0);
-    match (next(), next(), next()) {
-        (0, ..) | (1, ..=32, _) => false,
-        (1, 33, patch) => patch >= 12,
-        (1, 34, patch) => patch >= 8,
-        (1, 35, patch) => patch >= 5,
-        (1, 36, patch) => patch >= 1,
-        (1.., ..) => true,
-    }
+    releases::parse_version(version).is_some_and(releases::init_calls_local_api_server)
 }
 
 fn local_url(context: &Context) -> Result<String, Problem> {

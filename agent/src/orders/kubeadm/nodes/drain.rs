@@ -5,6 +5,7 @@ use crate::cluster_dns::matching::selects;
 use crate::context::{Context, Done, Outcome};
 use crate::json::array;
 use crate::kube::api::Api;
+use crate::kube::evictions;
 use crate::kube::kubectl::kubectl;
 use crate::kube::objects::{self, nodes};
 use crate::kubeadm::command::report_line;
@@ -55,6 +56,12 @@ pub async fn run(context: &Context, order: &DrainNode) -> Done {
         if !causes.is_empty() && is_timeout(&problem.cause) {
             problem.cause = causes.join("; ");
         }
+        let unmanaged = Vec::from_iter(evictions::without_controller(&pods));
+        if let Some(refused) =
+            evictions::unmanaged_pods(&unmanaged).filter(|_| !deletes_unmanaged(order))
+        {
+            (problem.cause, problem.next) = (refused.what, refused.next);
+        }
     }
     // The node stays in the cluster, so make it schedulable again.
     if let Err(other) = cordon::apply(&mut api, &order.name, Change::Undo(purpose)).await {
@@ -85,6 +92,10 @@ async fn drain(
 }
 
 /// Pods without a controller are lost with a node that is removed. On a node that returns, kubectl names them and evicts nothing.
+fn deletes_unmanaged(order: &DrainNode) -> bool {
+    order.force || !order.temporary
+}
+
 fn arguments(order: &DrainNode) -> Vec<String> {
     let mut arguments = vec![
         "drain".to_owned(),
@@ -93,7 +104,7 @@ fn arguments(order: &DrainNode) -> Vec<String> {
         "--delete-emptydir-data".to_owned(),
         format!("--timeout={}s", order.within_seconds),
     ];
-    if order.force || !order.temporary {
+    if deletes_unmanaged(order) {
         arguments.push("--force".to_owned());
     }
     arguments

@@ -64,6 +64,7 @@ pub enum StepKind {
     WriteFiles,
     PrepareUpdate,
     TakeSnapshot,
+    UpdateEtcd,
     UpdateControlPlane,
     UpdateCluster,
     UpdateNode,
@@ -239,6 +240,11 @@ impl StepKind {
                 description: "taking a snapshot of etcd",
                 lost_when: LostWhen::SilentForLong,
                 ..row("snapshot", Phase::Update, 420)
+            },
+            StepKind::UpdateEtcd => Properties {
+                action: "update-etcd",
+                description: "updating etcd to the patch release that its next minor release requires",
+                ..StepKind::UpdateControlPlane.properties()
             },
             // The timeout allows four static pods to start, and then to be restored.
             StepKind::UpdateControlPlane => Properties {

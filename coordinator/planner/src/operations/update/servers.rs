@@ -4,6 +4,8 @@
 //!   the others are in service ─> out of the load balancers ─> connections end ─> transfer etcd leadership ─> update
 //! ```
 //!
+//! The members that need a patch release of etcd take the same way once before, so that none is left when the first server is updated.
+//!
 //! A node's state is unknown for a moment after each of its steps. The node whose turn it is then stays where it is, in or out of the load
 //! balancers. Otherwise each change of their backends could undo the one before.
 
@@ -11,17 +13,26 @@ use super::work::{self, Work};
 use crate::etcd_servers;
 use crate::health;
 use crate::model::{
-    BalancerFacts, Balancing, Context, Decision, DesiredNode, Distribution, Member, NodeName, Step,
-    StepKind, WaitReason,
+    BalancerFacts, Balancing, Capability, Context, Decision, DesiredNode, Distribution, Member,
+    NodeName, Step, StepKind, WaitReason,
 };
 use crate::rollout::{self, Backend, CONNECTIONS_END_MS};
 use crate::safety;
 use std::collections::BTreeSet;
 
+const RESTARTS: [StepKind; 3] = [
+    StepKind::UpdateEtcd,
+    StepKind::UpdateControlPlane,
+    StepKind::UpdateNode,
+];
+
 pub fn next(cx: Context<'_>, work: &Work<'_>) -> Decision {
     let desired = cx.desired;
     let is_uncertain = |it: &DesiredNode| desired.update.uncertain.contains(&it.name);
+    let patch = &desired.update.etcd_patch;
+    let patches = work.servers.iter().any(|it| patch.contains(&it.name));
     let servers = work.servers.iter().copied();
+    let servers = servers.filter(|it| !patches || patch.contains(&it.name));
     let Some(node) = servers.min_by_key(|it| (!is_uncertain(it), !is_down(cx, it))) else {
         return Decision::default();
     };
@@ -31,14 +42,25 @@ pub fn next(cx: Context<'_>, work: &Work<'_>) -> Decision {
     if let Some(other) = etcd_servers::due(cx).first().filter(|_| !is_down(cx, node)) {
         return Decision::wait([WaitReason::EtcdServersOutdated(other.name.clone())]);
     }
-    let step = Step::UpdateControlPlane {
-        node: node.name.clone(),
+    let too_old = cx
+        .facts
+        .missing_capability(&node.name, Capability::UpdateEtcd);
+    if let Some(wait) = too_old.filter(|_| patches) {
+        return Decision::wait([wait]);
+    }
+    let name = node.name.clone();
+    let (step, restarts) = match patches {
+        true => (Step::UpdateEtcd { node: name }, patch),
+        false => (
+            Step::UpdateControlPlane { node: name },
+            &desired.update.restarts_etcd,
+        ),
     };
     // A node that an earlier update left broken may be the reason why the others do not serve.
     if is_uncertain(node) && is_down(cx, node) {
         return Decision::wait(quorum_blockers(cx, node)).then(|| work::start(cx, step));
     }
-    restart(cx, work, node, &desired.update.restarts_etcd, step)
+    restart(cx, work, node, restarts, step)
 }
 
 /// Starts a step that restarts the node's server, once the others serve in its place. `restarts` are the nodes whose etcd has yet to
@@ -78,7 +100,7 @@ pub fn restart(
 pub fn restarting(cx: Context<'_>) -> impl Iterator<Item = NodeName> {
     let running = cx.facts.running.iter();
     running
-        .filter(|it| [StepKind::UpdateControlPlane, StepKind::UpdateNode].contains(&it.kind))
+        .filter(|it| RESTARTS.contains(&it.kind))
         .filter(move |it| {
             cx.desired
                 .node(&it.subject)

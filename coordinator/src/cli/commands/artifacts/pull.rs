@@ -17,7 +17,7 @@ use crate::engine::state::{self, desired};
 use crate::spec::{self, Spec, apt, file};
 use crate::text::units::bytes;
 use crate::text::{clean, clean_path};
-use quorate_proto::releases::{Minor, parse_version};
+use quorate_proto::releases::{self, Minor, parse_version};
 use quorate_proto::v1::{ListNodesRequest, PlanRequest, Problem};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -58,14 +58,18 @@ pub async fn run(session: &Session<'_>, args: &PullArgs) -> Outcome<Exit> {
                 .await?;
         }
     }
-    for image in &wanted {
+    let patch = etcd_patch(&spec).filter(|it| !wanted.contains(it));
+    for image in wanted.iter().chain(&patch) {
         for architecture in &architectures {
-            let size = found
-                .add(
-                    images::archive(&registries, image, architecture).await?,
-                    None,
-                )
-                .await?;
+            let archive = match images::archive(&registries, image, architecture).await {
+                Err(problem) if patch.as_ref() == Some(image) => {
+                    let (image, cause) = (clean(image), problem.to_string());
+                    console.note(format!("warning: {image} is left out, which only an upgrade from the previous minor version needs: {}", clean(&cause)));
+                    continue;
+                }
+                result => result?,
+            };
+            let size = found.add(archive, None).await?;
             console.note(format!(
                 "pulled {} for {architecture} ({})",
                 clean(image),
@@ -274,6 +278,13 @@ fn images_of_nodes(spec: &Spec, defaults: &[String]) -> BTreeSet<String> {
         .collect()
 }
 
+/// The image that an upgrade to the file's version takes etcd through. It is pulled without asking what the cluster runs, which a machine
+/// outside the air gap cannot know.
+fn etcd_patch(spec: &Spec) -> Option<String> {
+    let rule = releases::etcd_upgrade_with(Minor::parse(&spec.cluster.version)?)?;
+    state::images::etcd_patch(spec, &rule).map(|it| spec::images::full_name(&it))
+}
+
 async fn images_of_charts(
     cache: &Cache<'_>,
     args: &PullArgs,
@@ -294,4 +305,40 @@ async fn images_of_charts(
         rendered.push(helm::render(cache, &helm, name, chart, &spec.cluster.version).await?);
     }
     Ok(spec::images::of(&rendered))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn etcds_patch_release_is_pulled_from_the_clusters_repository_unless_the_user_has_a_tag() {
+        for (version, setting, expected) in [
+            (
+                "1.34.3",
+                "clusterName: a",
+                Some("registry.k8s.io/etcd:3.5.32-0"),
+            ),
+            (
+                "1.37.1",
+                "imageRepository: m.example/k",
+                Some("m.example/k/etcd:3.6.11-0"),
+            ),
+            (
+                "1.34.3",
+                "etcd: {local: {imageRepository: e.example}}",
+                Some("e.example/etcd:3.5.32-0"),
+            ),
+            ("1.34.3", "etcd: {local: {imageTag: 3.6.7-0}}", None),
+            ("1.35.0", "clusterName: a", None),
+        ] {
+            let file = format!(
+                "name: c\ndistribution: kubeadm\nversion: {version}\nnodes: [{{name: n, roles: [control-plane]}}]\n\
+                 kubernetes: {{config: {{apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, {setting}}}}}"
+            );
+            let address = |_: &str| Some("10.0.0.1".to_owned());
+            let spec = spec::resolve::resolve(&file, &Default::default(), &address).expect("valid");
+            assert_eq!(etcd_patch(&spec).as_deref(), expected, "{setting}");
+        }
+    }
 }

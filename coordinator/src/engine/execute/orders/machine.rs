@@ -38,6 +38,7 @@ impl OrderBuilder<'_> {
             clock_ahead_ms: self.agent(node).map_or(0, |it| it.clock_offset_ms.max(0)),
             first_member: !self.record.formed
                 && bootstrap_node.as_deref() == Some(&node.config.name),
+            external_etcd: spec.has_external_etcd() && spec.holds_etcd(&node.config),
             images: images::missing(spec, &installed.config, &artifacts),
             registries: images::has_registries(spec),
             needs_service_route: spec.manifests.iter().any(|it| {

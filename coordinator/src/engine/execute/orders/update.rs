@@ -35,7 +35,18 @@ impl OrderBuilder<'_> {
             drains: !update.to_drain.is_empty()
                 && !update.uncertain.contains(node)
                 && !record.spec.rollout.force_drain,
+            etcd_image: match update.etcd_patch.contains(node) {
+                true => record.update.etcd_image.clone(),
+                false => String::new(),
+            },
         }))
+    }
+
+    pub(super) fn update_etcd(&self) -> Action {
+        Action::UpdateControlPlane(UpdateControlPlane {
+            etcd_image: self.record.update.etcd_image.clone(),
+            ..UpdateControlPlane::default()
+        })
     }
 
     pub(super) fn update_control_plane(&self, node: &NodeName) -> Option<Action> {
@@ -45,6 +56,7 @@ impl OrderBuilder<'_> {
             install: Some(self.update_install(node)?),
             files: Some(self.files(node)?),
             previous_documents: documents.cloned().unwrap_or_default(),
+            etcd_image: String::new(),
         }))
     }
 

@@ -3,7 +3,7 @@
 use super::architectures;
 use super::resolve::evaluate;
 use crate::clock;
-use crate::engine::observe::{Observation, availability, components};
+use crate::engine::observe::{Observation, availability, components, versions};
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan;
 use crate::engine::state::pending_settings;
@@ -34,6 +34,8 @@ pub fn plan(admission: &Admission<'_>, request: &PlanRequest) -> Result<PlanResp
     } = &proposal.observation;
     let mut warnings = warnings(&record.spec, desired, facts);
     warnings.extend_from_slice(&proposal.warnings);
+    let ended = versions::support_ended(&record.spec, *now);
+    warnings.extend(ended.map(|it| format!("{}; {}", it.what, it.next)));
     let agents = shared.agents_of(record);
     let around = availability::surroundings(&record.spec, desired, &agents);
     let lines = components::lines(record, &agents, *now);

@@ -1,5 +1,6 @@
 //! Decides what a changed cluster file means for the running nodes: whether it can be rolled out, and how.
 
+use super::etcd;
 use super::skew::{self, minor};
 use crate::engine::observe::versions::{self, Running, Versions, numbers};
 use crate::engine::shared::Shared;
@@ -8,9 +9,6 @@ use crate::spec::{Spec, SpecNode};
 use quorate_planner::model::{Capability, DesiredUpdate, Facts, NodeName};
 use quorate_proto::v1::Problem;
 use std::collections::BTreeSet;
-
-/// kubeadm goes from etcd 3.5 to 3.6 with this version of Kubernetes.
-const FIRST_WITH_ETCD_3_6: (u32, u32) = (1, 34);
 
 /// Sets up the rollout in `record`, whose settings in effect are up to date. Returns the refusals.
 pub fn begin(
@@ -83,6 +81,13 @@ pub fn begin(
         refusals.extend(too_old(facts, &work));
         refusals.extend(missing_artifacts(shared, &old.spec, &record.spec, &running));
     }
+    if minor(&from) < minor(&target) {
+        refusals.extend(etcd::external_too_old(&record.spec, &agents));
+    }
+    let (etcd_image, etcd_patch) =
+        etcd::patch(&record.spec, &agents, &work.servers, &from).unwrap_or_default();
+    let patched = etcd_patch.iter().map(|it| NodeName(it.clone()));
+    refusals.extend(patched.filter_map(|it| lacks(facts, &it, Capability::UpdateEtcd)));
     warnings.extend(consequences(&record.spec, &work, &from));
 
     let drains = drains(old, &record.spec, &running);
@@ -90,11 +95,14 @@ pub fn begin(
     let update = &mut record.update;
     update.joining = new.map(|it| it.config.name.clone()).collect();
     update.drains = drains;
+    (update.etcd_image, update.etcd_patch) = (etcd_image, etcd_patch);
     // A broken member may not allow a snapshot, and one was taken before it broke.
     let runs_etcd = |node| facts.node(node).etcd_running.is(&true);
     update.snapshot_due = work.uncertain.iter().all(runs_etcd)
         && !work.servers.is_empty()
-        && (!work.restarts_etcd.is_empty() || update.objects_version.is_some());
+        && (!work.restarts_etcd.is_empty()
+            || !update.etcd_patch.is_empty()
+            || update.objects_version.is_some());
     // While all servers still run one version, a newer snapshot of it is the better way back.
     if update.snapshot_due
         && work.uncertain.is_empty()
@@ -178,7 +186,9 @@ fn new_balancers(old: &Spec, new: &Spec, work: &DesiredUpdate) -> Vec<Problem> {
 
 fn too_old(facts: &Facts, work: &DesiredUpdate) -> Vec<Problem> {
     let nodes = work.servers.union(&work.nodes);
-    nodes.filter_map(|it| cannot_update(facts, it)).collect()
+    nodes
+        .filter_map(|it| lacks(facts, it, Capability::Update))
+        .collect()
 }
 
 /// Refuses `files` and a version of containerd for nodes whose agents would ignore them.
@@ -193,12 +203,12 @@ pub fn unsupported_fields(spec: &Spec, facts: &Facts, work: &DesiredUpdate) -> V
     }
     nodes
         .iter()
-        .filter_map(|it| cannot_update(facts, it))
+        .filter_map(|it| lacks(facts, it, Capability::Update))
         .collect()
 }
 
-fn cannot_update(facts: &Facts, node: &NodeName) -> Option<Problem> {
-    let reason = facts.missing_capability(node, Capability::Update);
+fn lacks(facts: &Facts, node: &NodeName, capability: Capability) -> Option<Problem> {
+    let reason = facts.missing_capability(node, capability);
     let reason = reason.filter(|_| facts.node(node).connected)?;
     let problem = Problem::new("refused-agent-too-old", reason.to_string());
     Some(
@@ -264,12 +274,7 @@ fn consequences(spec: &Spec, work: &DesiredUpdate, from: &str) -> Vec<String> {
         warnings.push(format!(
             "once the last server runs {target}, applying the earlier file no longer leads back to {from}; only the snapshot that is taken first has the earlier data"
         ));
-        if spec.is_kubeadm()
-            && !spec.has_external_etcd()
-            && minor(target) == Some(FIRST_WITH_ETCD_3_6)
-        {
-            warnings.push("etcd goes from 3.5 to 3.6 with Kubernetes 1.34, and cannot go back once all members run 3.6".to_owned());
-        }
+        warnings.extend(etcd::new_minor(spec));
     }
     if !work.restarts_etcd.is_empty() && spec.etcd_members().count() < 3 {
         warnings.push(

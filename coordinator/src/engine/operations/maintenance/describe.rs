@@ -1,13 +1,24 @@
 //! The plan of a maintenance.
 
 use super::admit::{Proposal, evaluate};
+use crate::engine::execute::query;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan;
+use crate::engine::shared::Shared;
+use quorate_planner::health;
 use quorate_planner::model::{MaintainedNode, Maintenance, StepKind};
 use quorate_planner::operations::maintenance::is_drained_for_reboot;
-use quorate_proto::v1::{MaintenanceRequest, PlanMaintenanceResponse, PlanStage};
+use quorate_proto::problem::{DISRUPTION_BUDGETS, UNMANAGED_PODS};
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::{Check, MaintenanceRequest, PlanMaintenanceResponse, PlanStage, Problem};
 
-pub fn plan(admission: &Admission<'_>, request: &MaintenanceRequest) -> PlanMaintenanceResponse {
+/// The check reads two short lists for each node.
+const CHECK_SECONDS: u32 = 20;
+
+pub async fn plan(
+    admission: &Admission<'_>,
+    request: &MaintenanceRequest,
+) -> PlanMaintenanceResponse {
     let proposal = match evaluate(admission, request) {
         Ok(proposal) => proposal,
         Err(problem) => {
@@ -18,6 +29,8 @@ pub fn plan(admission: &Admission<'_>, request: &MaintenanceRequest) -> PlanMain
         }
     };
     let batches = &proposal.maintenance.batches;
+    let stages = Vec::from_iter(batches.iter().flat_map(|it| stages(&proposal, it)));
+    let blockers = drain_blockers(admission.shared, &proposal, &stages).await;
     PlanMaintenanceResponse {
         cluster: proposal.entry.value.name.clone(),
         revision: proposal.entry.value.revision,
@@ -26,13 +39,44 @@ pub fn plan(admission: &Admission<'_>, request: &MaintenanceRequest) -> PlanMain
             .flatten()
             .map(|it| it.name.0.clone())
             .collect(),
-        stages: batches
-            .iter()
-            .flat_map(|it| stages(&proposal, it))
-            .collect(),
-        warnings: proposal.warnings,
+        stages,
+        warnings: [proposal.warnings, blockers].concat(),
         refusals: proposal.refusals,
     }
+}
+
+/// Asks a control plane for the pods and budgets that would hold up the drains. They may be gone by then, so they refuse nothing.
+async fn drain_blockers(shared: &Shared, proposal: &Proposal, stages: &[PlanStage]) -> Vec<String> {
+    let steps = stages.iter().flat_map(|it| &it.steps);
+    let drains = steps.filter(|it| it.action == StepKind::Drain.properties().action);
+    let drains = Vec::from_iter(drains.map(|it| it.node.clone()));
+    let (record, seen) = (&proposal.entry.value, &proposal.seen);
+    let via = health::api_control_plane(&seen.facts, &seen.desired);
+    let Some(via) = via.filter(|_| !drains.is_empty()) else {
+        return Vec::new();
+    };
+    let check = Action::Check(Check {
+        drains,
+        ..Check::default()
+    });
+    let answer = query::run(shared, record, &via.0, CHECK_SECONDS, check).await;
+    let mut findings = match answer.and_then(query::succeeded) {
+        Ok(result) => result.findings,
+        Err(problem) => {
+            return vec![format!(
+                "cannot check the pods that will be evicted: {}",
+                problem.what
+            )];
+        }
+    };
+    // An older agent answers with all of its checks.
+    findings.retain(|it| [UNMANAGED_PODS, DISRUPTION_BUDGETS].contains(&it.name.as_str()));
+    let problems = findings.into_iter().filter_map(|it| it.problem);
+    let warning = |it: Problem| match record.spec.rollout.force_drain {
+        true => format!("{}; rollout.forceDrain deletes such pods", it.what),
+        false => format!("{}; {}", it.what, it.next),
+    };
+    problems.map(warning).collect()
 }
 
 fn stages(proposal: &Proposal, batch: &[MaintainedNode]) -> Vec<PlanStage> {

@@ -106,3 +106,14 @@ async fn a_node_stays_drained_until_it_is_uncordoned() {
             .nothing_to_do
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_plan_of_a_drain_names_the_pods_that_would_stop_it() {
+    let (_world, _, engine) = bootstrap(World::new(&FOUR), three_machines()).await;
+    let plan = async |action| {
+        let plan = engine.plan_maintenance(WHO, request(action, &["n4"])).await;
+        plan.expect("a plan").warnings.concat()
+    };
+    assert_contains(&plan(MaintenanceAction::Reboot).await, "default/bare on n4");
+    assert_eq!(plan(MaintenanceAction::Uncordon).await, "");
+}

@@ -1,0 +1,130 @@
+//! Finds the pods and disruption budgets that would hold up the drain of a node that returns to service.
+
+use super::api::{Api, cached};
+use super::objects::nodes::pods_path;
+use super::objects::{BUDGETS, qualified_name};
+use crate::findings::{fatal, ok, warning};
+use crate::json::array;
+use quorate_proto::problem::{DISRUPTION_BUDGETS, UNMANAGED_PODS};
+use quorate_proto::v1::{Finding, Problem};
+use serde_json::Value;
+use std::collections::BTreeSet;
+
+/// Bounds the pods that a message names.
+const NAMED: usize = 20;
+
+pub async fn check(api: &mut Api, nodes: &[String]) -> Result<Vec<Finding>, Problem> {
+    let (mut unmanaged, mut namespaces) = (Vec::new(), BTreeSet::new());
+    // The list of all pods may be too large for one answer.
+    for node in nodes {
+        let pods = api
+            .get(&cached(&pods_path(node)))
+            .await?
+            .unwrap_or_default();
+        unmanaged.extend(without_controller(&pods));
+        namespaces.extend(array(&pods["items"]).iter().map(namespace));
+    }
+    let list = api.get(BUDGETS).await?.unwrap_or_default();
+    let concerned = array(&list["items"])
+        .iter()
+        .filter(|it| namespaces.contains(&namespace(it)));
+    let pods = match unmanaged_pods(&unmanaged) {
+        Some(problem) => fatal(UNMANAGED_PODS, problem),
+        None => ok(UNMANAGED_PODS, "every pod has a controller"),
+    };
+    Ok(vec![budgets(concerned), pods])
+}
+
+fn namespace(object: &Value) -> String {
+    object["metadata"]["namespace"]
+        .as_str()
+        .unwrap_or_default()
+        .to_owned()
+}
+
+/// Warns of the budgets that allow no eviction although all of their pods are healthy. Storage and database operators keep such budgets,
+/// and relax them when they see the cordon.
+fn budgets<'a>(all: impl Iterator<Item = &'a Value>) -> Finding {
+    let blocks = |budget: &&Value| {
+        let count = |field: &str| budget["status"][field].as_u64().unwrap_or(0);
+        count("expectedPods") > 0 && count("desiredHealthy") >= count("expectedPods")
+    };
+    let names = Vec::from_iter(all.filter(blocks).map(qualified_name));
+    if names.is_empty() {
+        return ok(DISRUPTION_BUDGETS, "every disruption budget can be met");
+    }
+    let what = format!(
+        "these PodDisruptionBudgets allow no eviction now: {}",
+        names.join(", ")
+    );
+    let next = "a drain waits up to rollout.drainTimeout for them; unless an operator relaxes them once the node is cordoned, add replicas or relax them yourself";
+    warning(
+        DISRUPTION_BUDGETS,
+        Problem::new("drain-blocked", what).next(next),
+    )
+}
+
+/// The pods that a drain would lose for good, because nothing recreates them.
+pub fn without_controller(list: &Value) -> impl Iterator<Item = String> {
+    let is_lost = |pod: &&Value| {
+        let mut owners = array(&pod["metadata"]["ownerReferences"]).iter();
+        let has_ended = matches!(
+            pod["status"]["phase"].as_str(),
+            Some("Succeeded" | "Failed")
+        );
+        !has_ended && !owners.any(|it| it["controller"] == true)
+    };
+    array(&list["items"])
+        .iter()
+        .filter(is_lost)
+        .map(qualified_name)
+}
+
+pub fn unmanaged_pods(names: &[String]) -> Option<Problem> {
+    let (namespace, name) = names.first()?.split_once('/')?;
+    let what = format!(
+        "a drain stops at pods that no controller would recreate: {}",
+        names[..names.len().min(NAMED)].join(", ")
+    );
+    let next = format!(
+        "delete them (kubectl delete pod -n {namespace} {name}), or set rollout.forceDrain to have them deleted"
+    );
+    Some(Problem::new("drain-blocked", what).next(next))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_proto::v1::Severity;
+
+    #[test]
+    fn a_budget_that_needs_all_of_its_pods_is_a_warning_that_advises_no_force() {
+        for (expected, desired, severity) in [
+            (1, 1, Severity::Warning),
+            (2, 1, Severity::Ok),
+            (0, 1, Severity::Ok),
+        ] {
+            let budget = serde_json::json!({"status": {"expectedPods": expected, "desiredHealthy": desired}});
+            let found = budgets([&budget].into_iter());
+            assert_eq!(found.severity(), severity);
+            assert!(!format!("{found:?}").contains("forceDrain"));
+        }
+    }
+
+    #[test]
+    fn only_running_pods_without_a_controller_are_lost_in_a_drain() {
+        let pod = |name: &str, phase: &str, controller: bool| {
+            let owners = [serde_json::json!({"controller": controller})];
+            serde_json::json!({"metadata": {"namespace": "a", "name": name, "ownerReferences": owners}, "status": {"phase": phase}})
+        };
+        let pods = [
+            pod("bare", "Running", false),
+            pod("ended", "Succeeded", false),
+            pod("owned", "Running", true),
+        ];
+        let list = serde_json::json!({"items": pods});
+        assert_eq!(Vec::from_iter(without_controller(&list)), ["a/bare"]);
+        let advice = unmanaged_pods(&["a/bare".to_owned()]).unwrap().next;
+        assert!(advice.contains("kubectl delete pod -n a bare"));
+    }
+}

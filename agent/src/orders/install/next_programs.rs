@@ -1,0 +1,85 @@
+//! Unpacks the kubeadm and the kubelet that an update has downloaded, without installing them. Only they know their images and flags.
+
+use super::packages::origin::Origin;
+use super::{Inventory, binaries};
+use crate::context::Context;
+use crate::host::files::{self, TEMP_PREFIX};
+use crate::host::tool::Tool;
+use crate::kubeadm::command::KUBEADM;
+use quorate_proto::v1::Problem;
+use std::path::PathBuf;
+
+pub const KUBELET: &str = "kubelet";
+/// /run and /var may be mounted without the right to execute.
+const PARENT: &str = "/usr/local/lib";
+const APT_CACHE: &str = "/var/cache/apt/archives";
+
+/// The directory is removed on drop, and cleared on creation after a crash.
+pub struct NextPrograms(PathBuf);
+
+impl NextPrograms {
+    pub(super) async fn unpack(
+        context: &Context,
+        inventory: &Inventory<'_>,
+    ) -> Result<Self, Problem> {
+        let folder = format!("{TEMP_PREFIX}{KUBEADM}");
+        let next = NextPrograms(context.paths.at(PARENT).join(folder));
+        files::remove_tree(&next.0)?;
+        for name in [KUBEADM, KUBELET] {
+            if let Some(binary) = inventory.changed_programs.iter().find(|it| it.name == name) {
+                let cached = context.artifacts.fetch(binary).await?;
+                binaries::copy(&cached, &next.file(name))?;
+            } else if let Some(deb) = package(context, inventory, name).await? {
+                files::make_folder(&next.0, 0o700)?;
+                let paths = [&deb, &next.0].map(|it| it.display().to_string());
+                Tool::new("dpkg-deb")
+                    .arg("--extract")
+                    .args(paths)
+                    .ok()
+                    .await?;
+            }
+        }
+        Ok(next)
+    }
+
+    /// The unpacked program, or else the installed one.
+    pub fn program(&self, name: &str) -> String {
+        let file = Some(self.file(name)).filter(|it| it.exists());
+        file.map_or(name.to_owned(), |it| it.display().to_string())
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.0.join("usr/bin").join(name)
+    }
+}
+
+impl Drop for NextPrograms {
+    fn drop(&mut self) {
+        let _ = files::remove_tree(&self.0);
+    }
+}
+
+/// The downloaded package of a program. apt keeps none if its source is a local directory.
+async fn package(
+    context: &Context,
+    inventory: &Inventory<'_>,
+    name: &str,
+) -> Result<Option<PathBuf>, Problem> {
+    match inventory.plan.origins.get(name) {
+        Some(Origin::Artifact(digest)) => {
+            match inventory.plan.files.iter().find(|it| it.digest == *digest) {
+                Some(deb) => context.artifacts.fetch(deb).await.map(Some),
+                None => Ok(None),
+            }
+        }
+        Some(Origin::Source(_)) => {
+            let version = context.cluster()?.version.trim_start_matches('v');
+            let (cache, prefix) = (context.paths.at(APT_CACHE), format!("{name}_{version}-"));
+            let mut names = files::entries(&cache)?.into_iter();
+            Ok(names
+                .find(|it| it.starts_with(&prefix))
+                .map(|it| cache.join(it)))
+        }
+        Some(Origin::Present | Origin::Binary | Origin::Missing(_)) | None => Ok(None),
+    }
+}

@@ -1,0 +1,80 @@
+//! Checks that kubeadm would accept the etcd that a dedicated etcd node is going to run.
+
+use super::upstream;
+use crate::findings::{fatal, ok, warning};
+use crate::host::tool::Tool;
+use crate::orders::install::packages::origin::{Available, Origin, choose_origin};
+use quorate_proto::releases::{OLDEST_EXTERNAL_ETCD, RECOMMENDED_EXTERNAL_ETCD, Version, dotted};
+use quorate_proto::v1::{ClusterConfig, Finding, Problem};
+
+const NAME: &str = "ExternalEtcdVersion";
+const PACKAGE: &str = "etcd-server";
+
+/// `first` is set on the node that bootstraps the cluster. A running cluster must be able to replace a member with the version that it has.
+pub async fn check(cluster: &ClusterConfig, offer: &Available<'_>, first: bool) -> Option<Finding> {
+    let version = match choose_origin(PACKAGE, cluster, offer) {
+        Origin::Artifact(digest) => upstream(
+            &offer
+                .artifacts
+                .iter()
+                .find(|it| it.digest == digest)?
+                .version,
+        ),
+        Origin::Source(_) => {
+            let policy = Tool::new("apt-cache").args(["policy", PACKAGE]);
+            let policy = policy.env("LC_ALL", "C").ok().await.ok()?.stdout;
+            upstream(policy.lines().find(|it| it.contains("Candidate:"))?)
+        }
+        Origin::Present | Origin::Binary | Origin::Missing(_) => {
+            upstream(offer.installed.version(PACKAGE)?)
+        }
+    };
+    Some(evaluate(version?, first))
+}
+
+fn evaluate(version: Version, first: bool) -> Finding {
+    let seen = format!("etcd {}", dotted(version));
+    let older = |than| {
+        let what = format!(
+            "{seen} is too old for Kubernetes; kubeadm asks for {} or later",
+            dotted(than)
+        );
+        Problem::new("etcd-too-old", what).next(
+            "add newer etcd-server and etcd-client packages as artifacts, or leave out the etcd nodes, so that the control planes run kubeadm's etcd",
+        )
+    };
+    if version < OLDEST_EXTERNAL_ETCD && first {
+        return fatal(NAME, older(OLDEST_EXTERNAL_ETCD));
+    }
+    match version < RECOMMENDED_EXTERNAL_ETCD {
+        true => warning(NAME, older(RECOMMENDED_EXTERNAL_ETCD)),
+        false => ok(NAME, seen),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::orders::install::packages::installed::Installed;
+    use quorate_proto::v1::Severity;
+
+    #[tokio::test]
+    async fn a_new_cluster_is_refused_with_etcd_3_4() {
+        for (version, first, severity) in [
+            ("3.4.23-4+b4", true, Severity::Fatal),
+            ("3.4.23-4+b4", false, Severity::Warning),
+            ("3.5.16-4", true, Severity::Warning),
+            ("3.5.30-1", true, Severity::Ok),
+        ] {
+            let installed =
+                Installed::parse(&format!("{PACKAGE}\t{version}\tinstall\tinstalled\t\n"));
+            let offer = Available {
+                installed: &installed,
+                artifacts: &[],
+                apt: false,
+            };
+            let found = check(&ClusterConfig::default(), &offer, first).await;
+            assert_eq!(found.unwrap().severity(), severity, "{version}");
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Restarts the member with the patch release that etcd's next minor release requires. Nothing else changes, so the cluster can stay there.
+
+use super::{converge, current, open_rollback, undo};
+use crate::context::{Context, Done, Outcome};
+use crate::etcd::standalone::health;
+use crate::findings;
+use crate::kubeadm::config::Config;
+use crate::kubeadm::crash_loop::ETCD;
+use crate::kubeadm::etcd_manifest::MANIFEST;
+use crate::kubeadm::{baseline, ownership};
+use crate::orders::kubeadm::control_plane::images;
+use crate::orders::update::checks::ETCD_VERSION;
+use crate::orders::update::{attempt, manifests};
+use crate::state::rollback::Rollback;
+use quorate_proto::releases::{self, Minor, dotted, parse_version};
+use quorate_proto::v1::Problem;
+
+pub async fn run(context: &Context, image: &str) -> Done {
+    ownership::require(context)?;
+    let config = Config::build(context.cluster()?, context.node()?)?;
+    attempt::run(
+        context,
+        open_rollback(context)?,
+        async |context, rollback| update(context, image, &config, rollback).await,
+        async |rollback| undo(context, &config, rollback).await,
+    )
+    .await?;
+    // Otherwise the next update would take the image for a local edit.
+    if let Some(text) = baseline::load(&context.paths)?.get(MANIFEST) {
+        let raised = manifests::raised_to(text, image)?;
+        baseline::store(&context.paths, [(MANIFEST.to_owned(), raised)].into())?;
+    }
+    Ok(Outcome::done())
+}
+
+async fn update(
+    context: &Context,
+    image: &str,
+    config: &Config,
+    rollback: &mut Rollback,
+) -> Result<(), Problem> {
+    images::pull_missing(context, &[image.to_owned()]).await?;
+    // An earlier update may have been left half done.
+    rollback.restore_files()?;
+    let (mut wanted, running) = (rollback.record.manifests.clone(), current(context, ETCD)?);
+    if let Some(text) = wanted.get_mut(ETCD) {
+        let kept = if manifests::lowers_etcd(&running, text) {
+            &running
+        } else {
+            &*text
+        };
+        *text = manifests::raised_to(kept, image)?;
+    }
+    Box::pin(converge(context, config, &wanted, rollback)).await?;
+    if findings::is_ignored(&context.cluster()?.ignore_preflight_errors, ETCD_VERSION) {
+        return Ok(());
+    }
+    verify(image, &health::client(context)?.status().await?.version)
+}
+
+/// The next minor release follows on the word of this order, and a tag may name another version than the image holds.
+fn verify(image: &str, reported: &str) -> Result<(), Problem> {
+    let rule =
+        manifests::tag_version(image).and_then(|it| releases::etcd_upgrade(Minor::of(it).next()));
+    let Some(rule) = rule.filter(|it| parse_version(reported) < Some(it.required)) else {
+        return Ok(());
+    };
+    let (to, required) = (rule.to, dotted(rule.required));
+    let what = format!("{image} runs etcd {reported}, and etcd {to} requires {required} or later");
+    Err(Problem::new("etcd-too-old", what)
+        .next("replace that image in the registry or the artifacts, and on this node"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_version_that_the_member_reports_decides() {
+        for (reported, accepted) in [
+            ("3.5.32", true),
+            ("3.5.30", true),
+            ("3.6.5", true),
+            ("3.5.16", false),
+            ("", false),
+        ] {
+            assert_eq!(
+                verify("a.example/etcd:3.5.32-0", reported).is_ok(),
+                accepted
+            );
+        }
+    }
+}
