@@ -2,8 +2,8 @@
 
 use crate::paths::Paths;
 use quorate_proto::v1::{
-    ClusterConfig, Distribution, JoinMaterial, NetworkAccess, NodeConfig, Order, OrderResult,
-    OrderStatus, Problem,
+    Activity, ClusterConfig, Distribution, JoinMaterial, NetworkAccess, NodeConfig, Order,
+    OrderResult, OrderStatus, Problem,
 };
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -12,6 +12,9 @@ use std::time::{Duration, Instant};
 /// Receives progress lines, which must never contain secrets.
 pub trait Progress: Send + Sync {
     fn line(&self, text: &str);
+
+    /// Replaces the order's previous activity. [`crate::activity::Meter`] limits the rate.
+    fn activity(&self, _activity: Activity) {}
 }
 
 /// Fetches artifacts from the coordinator over mTLS, or from a directory in tests. Returns the path of the verified file in the local
@@ -24,6 +27,11 @@ pub trait Artifacts: Send + Sync {
     ) -> std::pin::Pin<
         Box<dyn std::future::Future<Output = Result<std::path::PathBuf, Problem>> + Send + 'a>,
     >;
+
+    /// How many bytes of the artifact have arrived.
+    fn received(&self, _artifact: &quorate_proto::v1::ArtifactRef) -> u64 {
+        0
+    }
 }
 
 /// A [`Distribution`] that this agent supports.

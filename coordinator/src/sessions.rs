@@ -196,7 +196,10 @@ impl Sessions {
         if progress.encoded_len() > PROGRESS_BYTES {
             return;
         }
-        let new = self.with_current(session, |entry| entry.heard.is_new(&progress));
+        let is_activity = progress.activity.is_some();
+        let new = self.with_current(session, |entry| {
+            is_activity || entry.heard.is_new(&progress)
+        });
         if new == Some(true) {
             let node = session.node.clone();
             let _ = self.events.try_send(Event::Progress { node, progress });

@@ -1,5 +1,6 @@
 //! Pure text formatting: escaping, units, tables, JSON, YAML, kubeconfigs and lists of causes.
 
+pub mod activity;
 pub mod causes;
 pub mod escape;
 pub mod json;

@@ -33,6 +33,8 @@ pub const KEEPALIVE_INTERVAL_SECONDS: u64 = 20;
 pub const KEEPALIVE_TIMEOUT_SECONDS: u64 = 10;
 /// The most progress lines that may wait for a slow link. Older lines are dropped.
 pub const PROGRESS_QUEUE: usize = 256;
+/// The interval in which a running order reports its activity.
+pub const ACTIVITY_INTERVAL_MS: u64 = 1_000;
 /// The most lines that can be requested from the end of a log.
 pub const LOG_LINES: u32 = 5_000;
 /// Logs that are read or followed at the same time. Each reader holds a page of up to 1 MiB.

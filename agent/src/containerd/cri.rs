@@ -34,6 +34,13 @@ struct Image {
     name: String,
 }
 
+fn with_image(name: &str) -> WithImage {
+    let name = name.to_owned();
+    WithImage {
+        image: Some(Image { name }),
+    }
+}
+
 pub struct Cri(Grpc<Channel>);
 
 impl Cri {
@@ -48,16 +55,17 @@ impl Cri {
         Cri(Grpc::new(endpoint.connect_with_connector_lazy(connector)))
     }
 
+    pub async fn has(&mut self, name: &str, within: Duration) -> Result<bool, String> {
+        let status: WithImage = self.call(IMAGE_STATUS, with_image(name), within).await?;
+        Ok(status.image.is_some())
+    }
+
     /// Pulls the image unless it is present, with the mirrors and credentials that the kubelet's pulls get. Returns whether it did.
     pub async fn pull_if_missing(&mut self, name: &str, within: Duration) -> Result<bool, String> {
-        let name = name.to_owned();
-        let request = WithImage {
-            image: Some(Image { name }),
-        };
-        let status: WithImage = self.call(IMAGE_STATUS, request.clone(), within).await?;
-        if status.image.is_some() {
+        if self.has(name, within).await? {
             return Ok(false);
         }
+        let request = with_image(name);
         for _ in 1..PULL_ATTEMPTS {
             if let Ok(()) = self
                 .call(PULL_IMAGE, request.clone(), within / PULL_ATTEMPTS)

@@ -192,6 +192,11 @@ impl Artifacts for ArtifactClient {
     ) -> Pin<Box<dyn Future<Output = Result<PathBuf, Problem>> + Send + 'a>> {
         Box::pin(self.fetch_checked(artifact))
     }
+
+    fn received(&self, artifact: &ArtifactRef) -> u64 {
+        let size = |digest| CacheEntry::size(&self.paths.artifacts(), &digest);
+        Digest::parse(&artifact.digest).map_or(0, size)
+    }
 }
 
 async fn with_timeout<T>(

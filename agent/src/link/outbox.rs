@@ -45,10 +45,14 @@ impl Outbox {
     }
 
     /// Queues a line even without a session. A full queue drops its oldest line, which leaves a gap in the sequence numbers.
+    /// An activity replaces the one that its order has queued, so activities do not push the lines out.
     pub fn progress(&self, line: OrderProgress) {
         let mut waiting = self.lock();
+        if line.activity.is_some() {
+            waiting.drop_progress(|it| it.id == line.id && it.activity.is_some());
+        }
         if waiting.progress >= PROGRESS_QUEUE {
-            waiting.drop_oldest_progress();
+            waiting.drop_progress(|_| true);
         }
         waiting.progress += 1;
         waiting.messages.push_back(Message::Progress(line));
@@ -112,8 +116,10 @@ impl QueueState {
         self.messages.retain(is_progress);
     }
 
-    fn drop_oldest_progress(&mut self) {
-        if let Some(position) = self.messages.iter().position(is_progress) {
+    /// Drops the oldest one that matches.
+    fn drop_progress(&mut self, matches: impl Fn(&OrderProgress) -> bool) {
+        let found = |message: &Message| matches!(message, Message::Progress(it) if matches(it));
+        if let Some(position) = self.messages.iter().position(found) {
             self.messages.remove(position);
             self.progress -= 1;
         }
@@ -130,6 +136,7 @@ mod tests {
 
     fn line(sequence: u64) -> OrderProgress {
         OrderProgress {
+            activity: None,
             id: "x".to_owned(),
             sequence,
             line: "text".to_owned(),

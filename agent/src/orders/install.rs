@@ -29,7 +29,9 @@ use runtime::sandbox_image;
 pub async fn run(context: &Context, action: &Install) -> Done {
     let archives = images::for_role(&action.artifacts, context.node()?.member);
     match (action.images_only, action.packages_only) {
-        (true, _) => images::ensure_imported(context, &archives, &mut Downloads::default()).await?,
+        (true, _) => {
+            images::ensure_imported(context, &archives, &mut Downloads::start(context, [])).await?
+        }
         (false, true) => add_packages(context, action).await?,
         (false, false) => install_all(context, action, &archives).await?,
     }

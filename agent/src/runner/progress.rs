@@ -4,7 +4,7 @@ use crate::context::Progress;
 use crate::host::files;
 use crate::link::outbox::Outbox;
 use crate::paths::Paths;
-use quorate_proto::v1::{OrderProgress, Problem};
+use quorate_proto::v1::{Activity, OrderProgress, Problem};
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -18,6 +18,8 @@ const MAX_FILE: u64 = 1024 * 1024;
 const MAX_LINE: usize = 1024;
 /// Bytes read at once.
 const CHUNK: u64 = 64 * 1024;
+/// Precedes an activity in the file. No line contains a control character.
+const ACTIVITY: char = '\t';
 
 pub fn file(paths: &Paths, id: &str) -> PathBuf {
     paths.runtime().join("progress").join(id)
@@ -44,6 +46,15 @@ impl OutboxProgress {
             sequence: AtomicU64::new(0),
         }
     }
+
+    /// Passes on what [`Tail`] has read.
+    pub fn forward(&self, entry: &str) {
+        match entry.strip_prefix(ACTIVITY).map(serde_json::from_str) {
+            Some(Ok(activity)) => self.activity(activity),
+            Some(Err(_)) => {}
+            None => self.line(entry),
+        }
+    }
 }
 
 impl Progress for OutboxProgress {
@@ -52,6 +63,15 @@ impl Progress for OutboxProgress {
             id: self.id.clone(),
             sequence: self.sequence.fetch_add(1, Ordering::Relaxed) + 1,
             line: one_line(text),
+            activity: None,
+        });
+    }
+
+    fn activity(&self, activity: Activity) {
+        self.outbox.progress(OrderProgress {
+            id: self.id.clone(),
+            activity: Some(activity),
+            ..OrderProgress::default()
         });
     }
 }
@@ -82,17 +102,32 @@ impl FileProgress {
             inner: Mutex::new((file, size)),
         })
     }
+
+    /// Writes nothing that would make the file larger than `limit`.
+    fn append(&self, entry: String, limit: u64) {
+        let line = entry + "\n";
+        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let (file, size) = &mut *inner;
+        if *size + line.len() as u64 > limit {
+            return;
+        }
+        *size += line.len() as u64;
+        // Progress is only informational, so a failed write does not fail the order.
+        if file.write_all(line.as_bytes()).is_err() {
+            *size = MAX_FILE;
+        }
+    }
 }
 
 impl Progress for FileProgress {
     fn line(&self, text: &str) {
-        let line = one_line(text) + "\n";
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
-        let (file, size) = &mut *inner;
-        *size += line.len() as u64;
-        // Progress is only informational, so a failed write does not fail the order.
-        if *size <= MAX_FILE && file.write_all(line.as_bytes()).is_err() {
-            *size = MAX_FILE;
+        self.append(one_line(text), MAX_FILE);
+    }
+
+    /// Half of the file holds an hour of activities, and the rest is left to the lines.
+    fn activity(&self, activity: Activity) {
+        if let Ok(json) = serde_json::to_string(&activity) {
+            self.append(format!("{ACTIVITY}{json}"), MAX_FILE / 2);
         }
     }
 }
@@ -176,6 +211,29 @@ mod tests {
         assert!(tail.read(&paths, "x").is_empty());
         raw.write_all(b" whole\n").expect("written");
         assert_eq!(tail.read(&paths, "x"), ["half whole"]);
+    }
+
+    #[test]
+    fn only_the_last_activity_is_queued_and_no_line_is_lost_to_activities() {
+        let (_folder, paths) = temp_paths();
+        let writer = FileProgress::create(&paths, "x").expect("created");
+        let activity = |done| crate::activity::Task::PullImages.at(done, 20_000, "etcd");
+        writer.line("\tfirst");
+        (0..20_000).for_each(|done| writer.activity(activity(done)));
+        writer.line("last");
+        let outbox = Arc::new(Outbox::default());
+        let progress = OutboxProgress::new("x", outbox.clone());
+        for entry in Tail::default().read(&paths, "x") {
+            progress.forward(&entry);
+        }
+        use quorate_proto::v1::agent_message::Message::Progress;
+        let queued = outbox.take(usize::MAX).0;
+        let [Progress(first), Progress(between), Progress(last)] = &queued[..] else {
+            panic!("{queued:?}");
+        };
+        assert_eq!((first.sequence, first.line.as_str()), (1, " first"));
+        assert!(between.activity.as_ref().is_some_and(|it| it.done > 3_600));
+        assert_eq!((last.sequence, last.line.as_str()), (2, "last"));
     }
 
     #[test]

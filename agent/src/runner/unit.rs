@@ -5,7 +5,6 @@ use super::file_watch::Watch;
 use super::progress::{self, FileProgress, OutboxProgress, Tail};
 use super::systemd::Units;
 use super::{Job, JobOutcome, Launcher, sealed};
-use crate::context::Progress;
 use crate::host::files;
 use crate::link::outbox::Outbox;
 use crate::paths::Paths;
@@ -107,7 +106,7 @@ impl<'a, U: Units> Follower<'a, U> {
 
     fn follow(&mut self) {
         for line in self.tail.read(&self.launcher.paths, &self.job.order.id) {
-            self.lines.line(&line);
+            self.lines.forward(&line);
         }
     }
 

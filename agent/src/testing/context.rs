@@ -3,7 +3,7 @@
 use crate::context::{Artifacts, Context, Progress};
 use crate::kube::testing::FakeApi;
 use crate::paths::Paths;
-use quorate_proto::v1::{ArtifactRef, ClusterConfig, Order, Problem};
+use quorate_proto::v1::{Activity, ArtifactRef, ClusterConfig, Order, Problem};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::path::PathBuf;
@@ -32,15 +32,23 @@ impl Artifacts for FakeArtifacts {
 }
 
 #[derive(Clone, Default)]
-pub struct RecordedProgress(Arc<Mutex<Vec<String>>>);
+pub struct RecordedProgress(Arc<Mutex<Vec<String>>>, Arc<Mutex<Vec<Activity>>>);
 
 impl RecordedProgress {
     pub fn lines(&self) -> Vec<String> {
         self.0.lock().expect("not poisoned").clone()
     }
+
+    pub fn activities(&self) -> Vec<Activity> {
+        self.1.lock().expect("not poisoned").clone()
+    }
 }
 
 impl Progress for RecordedProgress {
+    fn activity(&self, activity: Activity) {
+        self.1.lock().expect("not poisoned").push(activity);
+    }
+
     fn line(&self, text: &str) {
         self.0.lock().expect("not poisoned").push(text.to_owned());
     }

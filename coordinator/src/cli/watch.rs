@@ -1,6 +1,7 @@
 //! Watches an operation until it finishes, the timeout expires or the user presses Ctrl-C, and reconnects if the
 //! coordinator restarts. The operation continues in every case.
 
+mod activity_lines;
 mod changes;
 mod lines;
 mod rows;

@@ -1,6 +1,7 @@
 //! Lays out the timeline of an operation: a lane for the membership lock, and one for each node (pure).
 
 use super::view::{HasState, State};
+use crate::text::activity;
 use crate::text::units::elapsed;
 use askama::Template;
 use askama::filters::HtmlSafe;
@@ -152,7 +153,7 @@ pub fn of(
             node: Some((*node).to_owned()),
             bars,
             state,
-            detail: now.map(|it| it.detail.clone()).unwrap_or_default(),
+            detail: now.copied().map(activity::or_detail).unwrap_or_default(),
         }
     };
     let lock = holds.last().map(|last| Lane {
@@ -203,7 +204,17 @@ mod tests {
             node: "c".to_owned(),
             phase: "waiting".to_owned(),
             detail: "waiting for a to join".to_owned(),
-            problem: None,
+            ..Default::default()
+        };
+        let installing = NodeProgress {
+            node: "d".to_owned(),
+            phase: "install".to_owned(),
+            activity: Some(quorate_proto::v1::Activity {
+                task: "importing images".to_owned(),
+                total: 7,
+                ..Default::default()
+            }),
+            ..Default::default()
         };
         let timeline = of(
             &OperationInfo {
@@ -211,7 +222,7 @@ mod tests {
                 ..Default::default()
             },
             &steps,
-            &[waiting],
+            &[waiting, installing],
             200,
         );
         let bars = |at: usize| {
@@ -226,5 +237,6 @@ mod tests {
         assert_eq!(timeline.lanes[0].detail, "held by a");
         assert_eq!(bars(2)[1], (20.0, 30.0, "waits for b"));
         assert_eq!(bars(3), [(0.0, 100.0, "waiting for a to join")]);
+        assert_eq!(timeline.lanes[4].detail, "importing images: 0 of 7 done");
     }
 }

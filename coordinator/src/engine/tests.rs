@@ -16,6 +16,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 
 mod adopted;
+mod activities;
 mod coordinator_crashes;
 mod crash_loops;
 mod external_etcd;

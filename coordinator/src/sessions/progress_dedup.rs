@@ -50,6 +50,7 @@ mod tests {
 
     fn line(id: &str, sequence: u64, text: &str) -> OrderProgress {
         OrderProgress {
+            activity: None,
             id: id.into(),
             sequence,
             line: text.into(),

@@ -127,7 +127,31 @@ fn progress(sequence: u64) -> OrderProgress {
         id: "o1".to_owned(),
         sequence,
         line: "unpacks".to_owned(),
+        activity: None,
     }
+}
+
+#[tokio::test]
+async fn a_repeated_activity_is_passed_on() {
+    let (sessions, mut events) = Sessions::new();
+    let (session, _outbox) = open(&sessions, node("a")).await;
+    for _ in 0..2 {
+        let activity = Some(Default::default());
+        sessions.progress(
+            &session,
+            OrderProgress {
+                activity,
+                ..progress(0)
+            },
+        );
+    }
+    let events = std::iter::from_fn(|| events.try_recv().ok());
+    assert_eq!(
+        events
+            .filter(|it| matches!(it, Event::Progress { .. }))
+            .count(),
+        2
+    );
 }
 
 #[tokio::test]

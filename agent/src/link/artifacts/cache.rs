@@ -42,6 +42,15 @@ impl CacheEntry {
         Ok(CacheEntry { folder })
     }
 
+    /// The size of a complete or partial download. Creates nothing.
+    pub fn size(cache: &Path, digest: &Digest) -> u64 {
+        let folder = cache.join(&digest.0);
+        CacheEntry { folder }
+            .data()
+            .metadata()
+            .map_or(0, |it| it.len())
+    }
+
     /// Excludes all other downloads of this digest on this machine.
     pub async fn lock(&self) -> Result<Flock<File>, Problem> {
         let path = self.folder.join("lock");

@@ -83,7 +83,10 @@ async fn an_interrupted_download_resumes() {
         answers
     })
     .await;
+    let received = || fixture.artifacts.received(&artifact(&content()));
+    assert_eq!(received(), 0);
     let file = fixture.fetch().await.expect("fetched");
+    assert_eq!(received(), content().len() as u64);
     assert_eq!(fs::read(&file).expect("read"), content());
     assert!(file.ends_with("files/tool_1.0_amd64.deb"));
     assert_eq!(fixture.offsets(), [0, 150_000]);

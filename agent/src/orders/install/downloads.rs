@@ -1,5 +1,6 @@
 //! Downloads an order's artifacts in the background, a few at a time. Each is awaited only when it is needed.
 
+use crate::activity::{Meter, Task};
 use crate::context::Context;
 use quorate_proto::v1::{ArtifactRef, Problem};
 use std::collections::BTreeMap;
@@ -13,16 +14,27 @@ const MAX_CONCURRENT: usize = 4;
 
 type Download = AbortOnDropHandle<Result<PathBuf, Problem>>;
 
-/// Running downloads, by digest. Dropping this cancels them.
-#[derive(Default)]
-pub struct Downloads(BTreeMap<String, Download>);
+/// Dropping this cancels the downloads.
+pub struct Downloads {
+    context: Context,
+    /// By digest.
+    running: BTreeMap<String, Download>,
+    /// Includes those that have finished.
+    started: Vec<ArtifactRef>,
+    meter: Meter,
+}
 
 impl Downloads {
     pub fn start<'a>(
         context: &Context,
         artifacts: impl IntoIterator<Item = &'a ArtifactRef>,
     ) -> Self {
-        let mut fetches = Downloads::default();
+        let mut fetches = Downloads {
+            context: context.clone(),
+            running: BTreeMap::new(),
+            started: Vec::new(),
+            meter: Meter::default(),
+        };
         fetches.add(context, artifacts);
         fetches
     }
@@ -36,7 +48,7 @@ impl Downloads {
         let semaphore = Arc::new(Semaphore::new(MAX_CONCURRENT));
         let (mut count, mut bytes) = (0, 0);
         for artifact in artifacts {
-            if self.0.contains_key(&artifact.digest) {
+            if self.running.contains_key(&artifact.digest) {
                 continue;
             }
             count += 1;
@@ -47,7 +59,8 @@ impl Downloads {
                 let _permit = semaphore.acquire_owned().await.map_err(stopped)?;
                 source.fetch(&wanted).await
             });
-            self.0
+            self.started.push(artifact.clone());
+            self.running
                 .insert(artifact.digest.clone(), AbortOnDropHandle::new(download));
         }
         if count > 0 {
@@ -56,10 +69,19 @@ impl Downloads {
         }
     }
 
-    /// Waits for one of the artifacts that were started.
+    /// Waits for one of the artifacts that were started, and meanwhile reports the progress of all.
     pub async fn wait_for(&mut self, artifact: &ArtifactRef) -> Result<PathBuf, Problem> {
-        match self.0.remove(&artifact.digest) {
-            Some(download) => download.await.map_err(stopped)?,
+        let (context, started) = (&self.context, &self.started);
+        let sample = || {
+            let done = started.iter().map(|it| context.artifacts.received(it));
+            let total = started.iter().map(|it| it.size);
+            Some(Task::DownloadArtifacts.at(done.sum(), total.sum(), ""))
+        };
+        match self.running.remove(&artifact.digest) {
+            Some(download) => {
+                let download = self.meter.during(context, sample, download);
+                download.await.map_err(stopped)?
+            }
             None => Err(stopped("the artifact was not requested")),
         }
         .map_err(|problem| match problem.r#where.is_empty() {
@@ -80,6 +102,36 @@ fn stopped(reason: impl std::fmt::Display) -> Problem {
 mod tests {
     use super::*;
     use crate::testing::context::{FakeArtifacts, context};
+
+    #[tokio::test]
+    async fn a_wait_reports_the_bytes_of_all_downloads() {
+        struct Stalled;
+        impl crate::context::Artifacts for Stalled {
+            fn fetch<'a>(
+                &'a self,
+                _: &'a ArtifactRef,
+            ) -> std::pin::Pin<Box<dyn Future<Output = Result<PathBuf, Problem>> + Send + 'a>>
+            {
+                Box::pin(std::future::pending())
+            }
+
+            fn received(&self, artifact: &ArtifactRef) -> u64 {
+                artifact.size / 2
+            }
+        }
+        let (mut context, said) = context(FakeArtifacts::of(&[]));
+        context.artifacts = Arc::new(Stalled);
+        let artifacts = [10, 30].map(|size| ArtifactRef {
+            digest: format!("sha256:{size}"),
+            size,
+            ..ArtifactRef::default()
+        });
+        let mut fetches = Downloads::start(&context, &artifacts);
+        let wait = fetches.wait_for(&artifacts[0]);
+        let waited = tokio::time::timeout(crate::activity::INTERVAL / 2, wait).await;
+        assert!(waited.is_err());
+        assert_eq!(said.activities(), [Task::DownloadArtifacts.at(20, 40, "")]);
+    }
 
     #[tokio::test]
     async fn each_artifact_is_fetched_once_and_failures_name_it() {

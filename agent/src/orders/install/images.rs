@@ -6,6 +6,7 @@ pub mod keeper;
 
 use super::downloads::Downloads;
 use super::packages::origin::of_kind;
+use crate::activity::{Meter, Task};
 use crate::containerd::images::{ImageDigests, list};
 use crate::containerd::{CONTROL_PLANE, ctr, host_config};
 use crate::context::Context;
@@ -175,7 +176,13 @@ async fn import_all(
     fetches: &mut Downloads,
 ) -> Result<(), Problem> {
     let snapshotter = host_config::current(&context.paths).snapshotter();
-    let mut running = JoinSet::new();
+    let mut running = Running {
+        imports: JoinSet::new(),
+        archives: Vec::new(),
+        done: 0,
+        total: needed.iter().map(image_count).sum(),
+        meter: Meter::default(),
+    };
     let mut tags = BTreeSet::new();
     for archive in needed {
         let path = fetches.wait_for(archive).await?;
@@ -187,21 +194,41 @@ async fn import_all(
         )
         .await?;
         tags.extend(&archive.images);
-        running.spawn(import(archive.name.clone(), path, snapshotter.clone()));
+        let import = import(archive.name.clone(), path, snapshotter.clone());
+        running
+            .archives
+            .push((running.imports.spawn(import).id(), archive));
     }
     wait(context, &mut running, 0).await
 }
 
+/// The imports in progress, oldest first, and how many images are done.
+struct Running<'a> {
+    imports: JoinSet<Result<String, Problem>>,
+    archives: Vec<(tokio::task::Id, &'a ArtifactRef)>,
+    done: u64,
+    total: u64,
+    meter: Meter,
+}
+
+/// An archive whose tags are unknown counts as one image.
+fn image_count(archive: &ArtifactRef) -> u64 {
+    archive.images.len().max(1) as u64
+}
+
 /// Waits until at most `left` imports are running.
-async fn wait(
-    context: &Context,
-    running: &mut JoinSet<Result<String, Problem>>,
-    left: usize,
-) -> Result<(), Problem> {
-    while running.len() > left
-        && let Some(import) = running.join_next().await
-    {
-        let name = import.map_err(stopped)??;
+async fn wait(context: &Context, running: &mut Running<'_>, left: usize) -> Result<(), Problem> {
+    while running.archives.len() > left {
+        let oldest = &running.archives[0].1.name;
+        let sample = || Some(Task::ImportImages.at(running.done, running.total, oldest));
+        let next = running.imports.join_next_with_id();
+        let Some(import) = running.meter.during(context, sample, next).await else {
+            break;
+        };
+        let (id, name) = import.map_err(stopped)?;
+        let name = name?;
+        let finished = running.archives.extract_if(.., |it| it.0 == id);
+        running.done += finished.map(|it| image_count(it.1)).sum::<u64>();
         context.say(format!("imported the images of {name}"));
     }
     Ok(())

@@ -1,5 +1,6 @@
 //! Unpacks the kubeadm and the kubelet that an update has downloaded, without installing them. Only they know their images and flags.
 
+use super::packages::apt_progress::APT_CACHE;
 use super::packages::origin::Origin;
 use super::{Inventory, binaries};
 use crate::context::Context;
@@ -12,7 +13,6 @@ use std::path::PathBuf;
 pub const KUBELET: &str = "kubelet";
 /// /run and /var may be mounted without the right to execute.
 const PARENT: &str = "/usr/local/lib";
-const APT_CACHE: &str = "/var/cache/apt/archives";
 
 /// The directory is removed on drop, and cleared on creation after a crash.
 pub struct NextPrograms(PathBuf);
@@ -59,7 +59,7 @@ impl Drop for NextPrograms {
     }
 }
 
-/// The downloaded package of a program. apt keeps none if its source is a local directory.
+/// The downloaded package of a program. apt keeps none if it comes from a `file:` source in the host's own list.
 async fn package(
     context: &Context,
     inventory: &Inventory<'_>,

@@ -3,6 +3,7 @@
 mod apt;
 pub mod apt_login;
 mod apt_key;
+pub mod apt_progress;
 mod apt_source;
 pub mod dependencies;
 mod dpkg_repair;

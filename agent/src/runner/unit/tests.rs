@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::context::Outcome;
+use crate::context::Progress;
 use crate::host::files::write_atomic;
 use crate::runner::executor::Execute;
 use crate::state::journal::{Entry, Journal, path_of};

@@ -65,7 +65,7 @@ mod tests {
                 node: node.into(),
                 phase: phase.into(),
                 detail: detail.into(),
-                problem: None,
+                ..NodeProgress::default()
             });
             let event = OperationEvent {
                 nodes: nodes.collect(),

@@ -3,7 +3,7 @@
 use super::changes::TrackedNode;
 use super::summary::{is_slow, summary};
 use crate::text::units::elapsed;
-use crate::text::{Style, Tone, clean, one_line};
+use crate::text::{Style, Tone, activity, clean, one_line};
 use quorate_proto::v1::NodeProgress;
 
 /// Leaves room for earlier output on a small terminal.
@@ -75,13 +75,21 @@ fn text(state: State, node: &NodeProgress, name: &str, width: usize, style: &Sty
         State::Ready => Tone::Good,
     };
     let phase = style.paint(tone, format!("{:9}", clean(&node.phase)));
-    let line = format!("{name:width$}  {phase}  {}", detail(node));
+    let line = format!("{name:width$}  {phase}  {}", current(node));
     line.trim_end().to_owned()
 }
 
 /// The node's problem, or else its detail, on one line.
 pub fn detail(node: &NodeProgress) -> String {
     one_line(node.problem.as_ref().map_or(&node.detail, |it| &it.what))
+}
+
+/// Like [`detail`], but prefers the node's activity to the name of its step.
+pub fn current(node: &NodeProgress) -> String {
+    match node.problem {
+        Some(_) => detail(node),
+        None => one_line(&activity::or_detail(node)),
+    }
 }
 
 #[cfg(test)]
@@ -95,10 +103,23 @@ mod tests {
                 node: name.into(),
                 phase: phase.into(),
                 detail: detail.into(),
-                problem: None,
+                ..NodeProgress::default()
             },
             since_ms: 0,
         }
+    }
+
+    #[test]
+    fn a_row_shows_the_activity_in_place_of_the_step() {
+        let mut seen = node("n1", "install", "installing");
+        seen.node.activity = Some(quorate_proto::v1::Activity {
+            task: "refreshing package lists".into(),
+            seconds: 65,
+            ..Default::default()
+        });
+        let shown = rows([seen].iter(), &Style::default());
+        let expected = "n1  install    refreshing package lists (1m5s)";
+        assert_eq!(shown[0].text, expected);
     }
 
     #[test]

@@ -89,7 +89,7 @@ mod tests {
                 node: format!("w{name:04}"),
                 phase: phase.into(),
                 detail: "unpacks".into(),
-                problem: None,
+                ..NodeProgress::default()
             },
             since_ms,
         }

@@ -1,5 +1,6 @@
 //! Displays operation events as live rows on a terminal, as plain lines, or as JSON.
 
+use super::activity_lines::ActivityLines;
 use super::changes::{Changes, without_numbers};
 use super::lines::Lines;
 use super::rows::{ROWS, Row, State, rows};
@@ -43,7 +44,7 @@ impl Warnings {
 
 enum Mode {
     Live(Live),
-    Plain(SummaryLines, Lines),
+    Plain(SummaryLines, Lines, ActivityLines),
     Json,
     /// Prints only connection notes.
     Silent,
@@ -53,9 +54,11 @@ impl<'a> View<'a> {
     pub fn new(console: &'a Console, mode: ProgressMode) -> Self {
         let mode = match mode {
             ProgressMode::Auto if console.live && !console.quiet => Mode::Live(Live::new()),
-            ProgressMode::Auto | ProgressMode::Plain => {
-                Mode::Plain(SummaryLines::default(), Lines::default())
-            }
+            ProgressMode::Auto | ProgressMode::Plain => Mode::Plain(
+                SummaryLines::default(),
+                Lines::default(),
+                ActivityLines::default(),
+            ),
             ProgressMode::Json => Mode::Json,
         };
         View::of(console, mode)
@@ -97,14 +100,15 @@ impl<'a> View<'a> {
                 live.head(event);
                 live.draw(&rows(self.changes.nodes(), &self.console.err_style()));
             }
-            Mode::Plain(plain, lines) => {
+            Mode::Plain(plain, lines, activities) => {
                 let nodes = self.changes.nodes();
                 let operation = event.operation.as_ref();
                 let lines = match nodes.len() > ROWS {
                     true => plain.lines(nodes, operation.is_some_and(is_finished), now),
                     false => lines.of(operation.map_or("", |it| &it.cluster), &changed),
                 };
-                for line in lines {
+                let activities = activities.due(self.changes.nodes(), now);
+                for line in lines.into_iter().chain(activities) {
                     self.console.note(format!("{}  {line}", rfc3339(now)));
                 }
                 if shows_line {

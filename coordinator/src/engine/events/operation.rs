@@ -1,9 +1,10 @@
 //! The event stream of each running operation. Each watcher's task sends what has changed since its last event.
 
+use super::activities::Activities;
 use crate::engine::mutex::lock;
-use quorate_planner::model::NodeName;
+use quorate_planner::model::{NodeName, Phase};
 use quorate_planner::progress::Progress;
-use quorate_proto::v1::{NodeProgress, OperationEvent, OperationInfo, Problem};
+use quorate_proto::v1::{Activity, NodeProgress, OperationEvent, OperationInfo, Problem};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use tokio::sync::{broadcast, mpsc, watch};
@@ -18,6 +19,19 @@ pub struct State {
     /// `None` until this process has published the operation's state.
     pub operation: Option<OperationInfo>,
     pub nodes: Arc<Nodes>,
+    pub activities: Arc<Activities>,
+}
+
+impl State {
+    /// A ready node may import images in the background, which is no part of the operation.
+    fn of(&self, name: &NodeName) -> Option<(&Progress, Option<&Activity>)> {
+        let progress = self.nodes.get(name)?;
+        let activity = self.activities.get(name);
+        Some((
+            progress,
+            activity.filter(|_| progress.phase != Phase::Ready),
+        ))
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -67,11 +81,16 @@ impl OperationEvents {
     }
 
     pub fn state(&self, operation: &OperationInfo, nodes: Arc<Nodes>) {
+        self.state_with(operation, nodes, Activities::new());
+    }
+
+    pub fn state_with(&self, operation: &OperationInfo, nodes: Arc<Nodes>, activities: Activities) {
         let mut all = lock(&self.0);
         let channel = all.entry(operation.id.clone()).or_insert_with(Channel::new);
         channel.state.send_replace(State {
             operation: Some(operation.clone()),
             nodes,
+            activities: Arc::new(activities),
         });
     }
 
@@ -148,13 +167,13 @@ impl Watch {
         if operation.as_ref().is_some_and(is_finished) || self.reported.operation.is_none() {
             self.reported.operation = operation;
         }
-        let is_new = |(name, progress): &(&NodeName, &Progress)| {
-            self.all_nodes || reported.nodes.get(*name) != Some(*progress)
+        let if_new = |name| {
+            let now = self.reported.of(name)?;
+            (self.all_nodes || reported.of(name) != Some(now)).then(|| wire(name, now))
         };
-        let new = self.reported.nodes.iter().filter(is_new);
         OperationEvent {
             operation: self.reported.operation.clone(),
-            nodes: new.map(|(name, progress)| wire(name, progress)).collect(),
+            nodes: self.reported.nodes.keys().filter_map(if_new).collect(),
             ..OperationEvent::default()
         }
     }
@@ -164,19 +183,19 @@ fn is_finished(operation: &OperationInfo) -> bool {
     operation.finished_unix_ms != 0
 }
 
-fn wire(name: &NodeName, progress: &Progress) -> NodeProgress {
+fn wire(name: &NodeName, (progress, activity): (&Progress, Option<&Activity>)) -> NodeProgress {
     NodeProgress {
         node: name.0.clone(),
         phase: progress.phase.as_str().to_owned(),
         detail: progress.detail.clone(),
         problem: None,
+        activity: activity.cloned(),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_planner::model::Phase;
 
     fn nodes(count: usize, joins: &[usize]) -> Arc<Nodes> {
         let one = |n: usize| {

@@ -1,6 +1,7 @@
 //! Debounces the progress of nodes. Between two steps a node briefly waits for its next report, and an event for each
 //! of these waits would hide the waits that matter.
 
+use super::activities::LatestActivities;
 use super::operation::Nodes;
 use quorate_planner::model::{NodeName, Phase, Time};
 use quorate_planner::progress::Progress;
@@ -14,6 +15,7 @@ const DEBOUNCE_MS: u64 = 1_500;
 pub struct ProgressReporter {
     /// The ID of the operation.
     pub operation: String,
+    pub activities: LatestActivities,
     nodes: Arc<Nodes>,
     /// Since when each waiting node has waited while its previous progress is still reported.
     idle: BTreeMap<NodeName, Time>,
@@ -32,6 +34,10 @@ impl ProgressReporter {
         self.nodes.is_empty()
     }
 
+    pub fn reported(&self) -> Arc<Nodes> {
+        Arc::clone(&self.nodes)
+    }
+
     /// Returns the progress of all nodes, if it has changed.
     pub fn take(
         &mut self,
@@ -47,7 +53,7 @@ impl ProgressReporter {
             return None;
         }
         self.nodes = Arc::new(nodes);
-        Some(Arc::clone(&self.nodes))
+        Some(self.reported())
     }
 
     fn one<'a>(&'a mut self, name: &NodeName, observed: &'a Progress, now: Time) -> &'a Progress {

@@ -234,6 +234,14 @@ async fn order_progressed(
         return Ok(());
     };
     let order = view.pending.get(&progress.id);
+    // The next round publishes it.
+    if let Some(activity) = progress.activity {
+        if order.is_some_and(|it| it.on == node) {
+            let activities = &mut cx.reporter.activities;
+            activities.record(node, progress.id, activity, view.now);
+        }
+        return Ok(());
+    }
     let active = &view.record.active;
     let active =
         order.and_then(|order| active.updated(|it| operations::of(it).after_progress(order)));

@@ -195,8 +195,13 @@ fn report_progress(cx: &mut Context, view: &View, round: &Round) {
     if cx.reporter.is_empty() && awaits_first_reports(view, Time(operation.started_ms)) {
         return;
     }
-    if let Some(nodes) = cx.reporter.take(&round.progress, view.now) {
-        cx.shared.operation_events.state(&operation.info(), nodes);
+    let reporter = &mut cx.reporter;
+    let is_running = |order: &String| view.pending.get(order).is_some();
+    let has_news = reporter.activities.refresh(is_running, view.now);
+    if reporter.take(&round.progress, view.now).is_some() || has_news {
+        let (nodes, activities) = (reporter.reported(), reporter.activities.all());
+        let events = &cx.shared.operation_events;
+        events.state_with(&operation.info(), nodes, activities);
     }
 }
 

@@ -31,6 +31,19 @@ impl World {
             state.nodes.get(&name)?.hangs_at == Some(action.kind())
         };
         tokio::time::sleep(ORDER_DURATION).await;
+        if hangs {
+            let activity = Activity {
+                task: action.kind().to_owned(),
+                ..Activity::default()
+            };
+            let progress = OrderProgress {
+                id: order.id.clone(),
+                activity: Some(activity),
+                ..OrderProgress::default()
+            };
+            self.emit(AgentEvent::Progress(name.clone(), progress))
+                .await;
+        }
         while hangs && !self.state().cancelled.contains(&order.id) {
             tokio::time::sleep(ORDER_DURATION).await;
         }

@@ -1,13 +1,16 @@
 //! Runs apt-get non-interactively, waits for its locks, and holds packages.
 
 use super::apt_key::{self, APT_HELPER};
+use super::apt_progress::AptProgress;
 use super::dpkg_repair::LOCK_WAIT;
+use crate::activity::{Meter, Task};
 use crate::containerd::access;
 use crate::context::Context;
 use crate::host::tool::{Output, Tool};
 use quorate_proto::debian::repository::key_urls;
 use quorate_proto::v1::{AptSource, Problem};
 use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Enough to refresh the lists of all the host's sources over a slow link.
@@ -240,12 +243,17 @@ async fn run_once(
     timeout: Duration,
 ) -> Result<Output, Problem> {
     let lock_timeout = format!("DPkg::Lock::Timeout={}", LOCK_WAIT.as_secs());
+    let refreshes = arguments.iter().any(|it| it == "update");
+    let first = refreshes.then_some(Task::RefreshLists);
+    let progress = Mutex::new(AptProgress::new(&context.paths, first));
+    let progress = || progress.lock().unwrap_or_else(PoisonError::into_inner);
     let line = |line: &str| {
+        progress().read(line);
         if let Some(line) = progress_line(line) {
             context.say(line);
         }
     };
-    with_proxy(context, "apt-get")
+    let apt = with_proxy(context, "apt-get")
         .args(["-q", "-y", "-o", &lock_timeout])
         .args(["-o", "Dpkg::Options::=--force-confold"])
         .args(["-o", "Dpkg::Options::=--force-confdef"])
@@ -258,8 +266,9 @@ async fn run_once(
         .env("LC_ALL", "C.UTF-8")
         .timeout(timeout)
         .on_line(&line)
-        .run()
-        .await
+        .run();
+    let sample = || progress().sample();
+    Meter::default().during(context, sample, apt).await
 }
 
 fn with_proxy<'a>(context: &Context, program: &str) -> Tool<'a> {

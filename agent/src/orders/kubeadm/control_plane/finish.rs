@@ -4,7 +4,7 @@
 pub mod controllers;
 
 use super::reconfigure::{self, Role};
-use super::{bootstrap, stop};
+use super::{bootstrap, images, stop};
 use crate::context::{Context, Done, Outcome};
 use crate::host::files;
 use crate::kube::api::Api;
@@ -50,7 +50,7 @@ pub async fn run(context: &Context, action: &FinishMember) -> Done {
         true => bootstrap_cluster(context, &config).await?,
         false => join_cluster(context, &config).await?,
     }
-    controllers::wait_started(context).await?;
+    images::report_pulls_during(context, controllers::wait_started(context)).await?;
     wait::kubelet(context).await?;
     kubelet::flush(&Layout::of(&context.paths))?;
     root_kubeconfig::refresh(context);
@@ -70,7 +70,7 @@ pub async fn run(context: &Context, action: &FinishMember) -> Done {
 
 /// Starts the controllers as soon as the API server responds. Any earlier, they would fail to get their lease and retry seconds later.
 pub async fn bootstrap_cluster(context: &Context, config: &Config) -> Result<(), Problem> {
-    wait::api_responding(context).await?;
+    images::report_pulls_during(context, wait::api_responding(context)).await?;
     kubelet::restart_if_backed_off(context).await?;
     start_controllers(context, config).await?;
     wait::api_ready(context).await?;

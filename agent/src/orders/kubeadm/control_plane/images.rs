@@ -4,12 +4,15 @@
 //! A joining node pulls them in advance, as `kubeadm join` does. Its kubelet would pull them one at a time, after those of all
 //! DaemonSets, and only once etcd is a learner, which gets half a minute to start.
 
+use crate::activity::{INTERVAL, Meter, Task};
 use crate::containerd::cri::Cri;
 use crate::containerd::host_config;
 use crate::context::Context;
 use crate::findings;
+use crate::host::files;
 use crate::kubeadm::command;
 use crate::kubeadm::config::Config;
+use crate::kubeadm::layout::Layout;
 use crate::orders::preflight::images;
 use quorate_proto::v1::{Finding, Problem, Severity};
 
@@ -46,8 +49,17 @@ pub async fn pull(context: &Context, config: &Config) -> Result<(), Problem> {
 
 pub async fn pull_missing(context: &Context, wanted: &[String]) -> Result<(), Problem> {
     let mut cri = Cri::new(&context.paths);
+    let mut missing = Vec::new();
     for image in wanted {
-        match cri.pull_if_missing(image, context.time_left()).await {
+        if cri.has(image, context.time_left()).await != Ok(true) {
+            missing.push(image);
+        }
+    }
+    let (mut meter, total) = (Meter::default(), missing.len() as u64);
+    for (done, image) in (0..).zip(missing) {
+        let sample = || Some(Task::PullImages.at(done, total, image));
+        let pull = cri.pull_if_missing(image, context.time_left());
+        match meter.during(context, sample, pull).await {
             Ok(true) => context.say(format!("pulled {image}")),
             Ok(false) => {}
             Err(cause) => {
@@ -61,6 +73,39 @@ pub async fn pull_missing(context: &Context, wanted: &[String]) -> Result<(), Pr
         }
     }
     Ok(())
+}
+
+/// Awaits `work`, and meanwhile reports the kubelet's pulls for the static pods. The first control plane pulls nothing in advance.
+pub async fn report_pulls_during<T>(context: &Context, work: impl Future<Output = T>) -> T {
+    let report = async {
+        let (mut cri, mut meter) = (Cri::new(&context.paths), Meter::default());
+        loop {
+            let wanted = of_static_pods(&Layout::of(&context.paths));
+            let (mut done, total) = (0, wanted.len() as u64);
+            for image in &wanted {
+                // An image counts as missing only if containerd says so.
+                done += u64::from(cri.has(image, context.time_left()).await != Ok(false));
+            }
+            let sample = || (done < total).then(|| Task::PullImages.at(done, total, ""));
+            let pause = tokio::time::sleep(INTERVAL);
+            meter.during(context, sample, pause).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        result = Box::pin(work) => result,
+        never = Box::pin(report) => never,
+    }
+}
+
+fn of_static_pods(layout: &Layout) -> Vec<String> {
+    let (folder, mut images) = (layout.manifests(), Vec::new());
+    for name in files::entries(&folder).unwrap_or_default() {
+        let text = files::read_text(&folder.join(name)).unwrap_or_default();
+        let lines = text.lines().map(|it| it.trim_start_matches([' ', '-']));
+        images.extend(lines.filter_map(|it| Some(it.strip_prefix("image: ")?.to_owned())));
+    }
+    images
 }
 
 fn unless_ignored(found: Finding, ignored: &[String]) -> Result<(), Problem> {

@@ -2,7 +2,7 @@
 //! catches up while the API server starts. [`super::finish`] does the rest.
 
 use super::reconfigure::{self, Role};
-use super::{etcd_member, finish};
+use super::{etcd_member, finish, images};
 use crate::context::{Context, Done, Outcome};
 use crate::host::files;
 use crate::kubeadm::command::phase;
@@ -25,7 +25,7 @@ pub async fn run(context: &Context, action: &Init) -> Done {
     }
     start(context, &config).await?;
     reconfigure::record(context, &config)?;
-    etcd_member::wait_healthy(context, &config).await?;
+    images::report_pulls_during(context, etcd_member::wait_healthy(context, &config)).await?;
     if !action.until_etcd {
         finish::bootstrap_cluster(context, &config).await?;
     }
