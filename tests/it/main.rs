@@ -30,6 +30,7 @@ mod one_cluster;
 mod ordinary_machines;
 mod orphans;
 mod other_versions;
+mod portability;
 mod power;
 mod preflight;
 mod quorum_lost;

@@ -5,6 +5,7 @@
 
 mod conda;
 pub mod etcd;
+pub(crate) mod conda;
 pub mod image;
 
 use crate::lab::apt::{self, Debian};

@@ -4,6 +4,7 @@
 //! independently of what quorate reports.
 
 pub mod apt_source;
+pub mod arm64;
 pub mod browser;
 pub mod budget;
 pub mod by_hand;

@@ -91,8 +91,17 @@ fn download(releases: &[Debian], status: &Path, verb: &[&str], names: &[&str]) -
         fs::write(state.join("sources.list"), sources)?;
         fs::create_dir(out.join("partial"))?;
         // The mirror drops old versions, so the lists are refreshed for each download.
-        machine::finish(apt_get(&state, &status, out).arg("update"), &[])?;
-        machine::finish(apt_get(&state, &status, out).args(verb).args(&names), &[])?;
+        for arguments in [vec!["update"], [verb, &names].concat()] {
+            // A name such as `libc6:arm64` needs the lists of that architecture too.
+            let foreign = names
+                .iter()
+                .find_map(|it| it.split('=').next()?.split_once(':'));
+            let foreign = foreign.map(|(_, it)| format!("-oAPT::Architectures::={it}"));
+            machine::finish(
+                apt_get(&state, &status, out).args(foreign).args(arguments),
+                &[],
+            )?;
+        }
         fs::remove_dir(out.join("partial"))?;
         if out.join("lock").exists() {
             fs::remove_file(out.join("lock"))?;

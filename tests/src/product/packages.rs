@@ -24,14 +24,20 @@ fn build() -> Result<Packages> {
     if let Some(folder) = std::env::var_os("QUORATE_DEBS") {
         return find(Path::new(&folder));
     }
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .context("the workspace's folder")?;
-    let out = root.join("target/deb-test");
-    let mut build = Command::new(root.join("packaging/build"));
-    build
-        .args(["--profile", "dev", "--of-tests", "yes", "--out"])
-        .arg(&out);
+    let mut build = build_command();
+    build.args(["--of-tests", "yes"]);
+    build_into(build, "target/deb-test")
+}
+
+/// The workspace's directory.
+pub fn root() -> &'static Path {
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
+    tests.parent().unwrap_or(tests)
+}
+
+pub(super) fn build_command() -> Command {
+    let mut build = Command::new(root().join("packaging/build"));
+    build.args(["--profile", "dev"]);
     // Remove the variables that Cargo sets for a test. A nested Cargo that saw them would rebuild everything.
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
@@ -39,6 +45,12 @@ fn build() -> Result<Packages> {
             build.env_remove(&name);
         }
     }
+    build
+}
+
+pub(super) fn build_into(mut build: Command, folder: &str) -> Result<Packages> {
+    let out = root().join(folder);
+    build.arg("--out").arg(&out);
     let status = build.status().context("cannot run packaging/build")?;
     if !status.success() {
         bail!("packaging/build failed: {status}");
