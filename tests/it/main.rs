@@ -52,3 +52,4 @@ mod uninstall;
 mod upgrade_packages;
 mod upgrades;
 mod virtual_ip;
+mod virtual_machine;

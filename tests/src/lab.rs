@@ -10,8 +10,8 @@
 //! # Ok(()) }
 //! ```
 //!
-//! Each host is a systemd-nspawn container with a network namespace, a disk and cgroups of its own.
-//! All traffic stays inside the lab: hosts reach each other and nothing else. Needs root.
+//! Each host is a systemd-nspawn container with a network namespace, a disk and cgroups of its own, or else a virtual machine
+//! from [`Lab::virtual_machine`]. All traffic stays inside the lab: hosts reach each other and nothing else. Needs root.
 //!
 //! Tests are idle most of the time, so two can run at once in separate labs if they use [`Lab::open_beside`].
 
@@ -20,6 +20,7 @@ mod background;
 mod base;
 pub mod cache;
 mod cgroups;
+mod cloud_image;
 mod exec;
 mod faults;
 mod files;
@@ -34,6 +35,7 @@ mod network;
 mod nspawn;
 mod open;
 mod processes;
+mod qemu;
 mod record;
 mod rewind;
 mod shared;

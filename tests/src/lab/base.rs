@@ -75,35 +75,29 @@ mount --make-rshared /
 
 /// The base root file system of a release, from the cache if possible.
 pub(super) fn prepare(release: Debian) -> Result<PathBuf> {
-    let suite = release.codename();
-    let texts = [suite, DPKG, MOUNTS_UNIT, MOUNTS_SCRIPT];
-    let key = [&texts, PACKAGES, MASKED_UNITS, MASKED_SYSCTLS].concat();
-    cache::folder("base", &key, |root| {
-        let include = format!("--include={}", PACKAGES.join(","));
-        let target = root.to_string_lossy();
-        let arguments = ["--variant=minbase", &include, suite, &target, &mirror()?];
-        machine::run("debootstrap", arguments)?;
-        configure(root)
+    cache::folder("base", &key(release), |root| {
+        install(release, root, &[])?;
+        adapt_to_container(root)
     })
 }
 
-fn configure(root: &Path) -> Result<()> {
+/// Everything that the root file system depends on.
+pub(super) fn key(release: Debian) -> Vec<&'static str> {
+    let texts = [release.codename(), DPKG, MOUNTS_UNIT, MOUNTS_SCRIPT];
+    [&texts, PACKAGES, MASKED_UNITS, MASKED_SYSCTLS].concat()
+}
+
+/// Installs what containers and virtual machines have in common, and `more` packages.
+pub(super) fn install(release: Debian, root: &Path, more: &[&str]) -> Result<()> {
+    let include = format!("--include={}", [PACKAGES, more].concat().join(","));
+    let (suite, target) = (release.codename(), root.to_string_lossy());
+    let arguments = ["--variant=minbase", &include, suite, &target, &mirror()?];
+    machine::run("debootstrap", arguments)?;
     let etc = root.join("etc");
     for unit in MASKED_UNITS {
         mask(&etc.join("systemd/system"), unit)?;
     }
-    for file in MASKED_SYSCTLS {
-        mask(&etc.join("sysctl.d"), file)?;
-    }
     fs::write(etc.join("dpkg/dpkg.cfg.d/lab"), DPKG)?;
-    let script = root.join("usr/local/sbin/lab-mounts");
-    fs::write(&script, MOUNTS_SCRIPT)?;
-    fs::set_permissions(&script, fs::Permissions::from_mode(0o755))?;
-    let unit = "etc/systemd/system/lab-mounts.service";
-    fs::write(root.join(unit), MOUNTS_UNIT)?;
-    let wants = etc.join("systemd/system/sysinit.target.wants");
-    fs::create_dir_all(&wants)?;
-    symlink(format!("/{unit}"), wants.join("lab-mounts.service"))?;
     // Each host writes its own versions. debootstrap's describe the machine that it ran on.
     for file in ["machine-id", "hostname", "resolv.conf", "hosts"] {
         let path = etc.join(file);
@@ -116,6 +110,22 @@ fn configure(root: &Path) -> Result<()> {
         fs::remove_dir_all(&folder)?;
         fs::create_dir_all(&folder)?;
     }
+    Ok(())
+}
+
+fn adapt_to_container(root: &Path) -> Result<()> {
+    let etc = root.join("etc");
+    for file in MASKED_SYSCTLS {
+        mask(&etc.join("sysctl.d"), file)?;
+    }
+    let script = root.join("usr/local/sbin/lab-mounts");
+    fs::write(&script, MOUNTS_SCRIPT)?;
+    fs::set_permissions(&script, fs::Permissions::from_mode(0o755))?;
+    let unit = "etc/systemd/system/lab-mounts.service";
+    fs::write(root.join(unit), MOUNTS_UNIT)?;
+    let wants = etc.join("systemd/system/sysinit.target.wants");
+    fs::create_dir_all(&wants)?;
+    symlink(format!("/{unit}"), wants.join("lab-mounts.service"))?;
     Ok(())
 }
 

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 
 use super::host::Host;
-use super::machine;
+use super::{machine, qemu};
 
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// A command that hangs, such as on a disconnected host, must not hang the whole run.
@@ -63,6 +63,9 @@ impl Host {
 
     /// Builds a command that runs inside this host, for callers that need control over it, such as a terminal.
     pub fn command<S: AsRef<OsStr>>(&self, args: impl IntoIterator<Item = S>) -> Result<Command> {
+        if qemu::is_virtual(self) {
+            return Ok(qemu::ssh(self, args));
+        }
         let init = self.init()?.pid.to_string();
         let mut command = self.cgroups()?.enter_later()?;
         command.args(["nsenter", "--target", &init, "--all", "--"]);

@@ -5,9 +5,8 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use super::host::Host;
-use super::network;
-use super::sweep;
 use super::wait::eventually;
+use super::{network, qemu, sweep};
 
 const SHUTDOWN: Duration = Duration::from_secs(100);
 
@@ -32,10 +31,13 @@ impl Host {
         self.end_by("poweroff")
     }
 
-    /// Reboots in order. A host that reboots by itself (`systemctl reboot` inside) powers off instead,
+    /// Reboots in order. A container that reboots by itself (`systemctl reboot` inside) powers off instead,
     /// and [`Host::boot`] brings it back.
     pub fn reboot(&self) -> Result<()> {
-        self.end_by("reboot")?;
+        match qemu::is_virtual(self) {
+            true => self.shut_down()?,
+            false => self.end_by("reboot")?,
+        }
         self.boot()
     }
 

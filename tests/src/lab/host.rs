@@ -17,11 +17,14 @@ use super::layout::Layout;
 use super::network;
 use super::nspawn;
 use super::processes::{Process, init_of, supervisors_below};
+use super::qemu;
 use super::shared::Shared;
 use super::sweep;
 use super::wait::eventually;
 
 const BOOT: Duration = Duration::from_secs(180);
+/// Under emulation. The first boot includes the commands in the user data.
+const VIRTUAL_BOOT: Duration = Duration::from_secs(600);
 /// The overlayfs upper and work directories of a host.
 pub(super) const UPPER: &str = "up";
 pub(super) const WORK: &str = "work";
@@ -39,7 +42,7 @@ struct Inner {
 
 #[derive(Default)]
 struct State {
-    /// systemd-nspawn, if this process started it: it must be waited for.
+    /// systemd-nspawn or QEMU, if this process started it: it must be waited for.
     child: Option<Child>,
     supervisor: Option<Process>,
     init: Option<Process>,
@@ -72,7 +75,7 @@ impl Host {
         network::ipv6_of(self.0.ip)
     }
 
-    /// The host's disk as the machine sees it, to read or change while the host is off.
+    /// The host's disk as the machine sees it, to read or change while the host is off. For a virtual machine, it has only disk images.
     pub fn disk(&self) -> PathBuf {
         self.layout().root(self.name())
     }
@@ -123,9 +126,13 @@ impl Host {
         self.start()
             .with_context(|| format!("{self}: cannot boot"))?;
         let console = self.layout().console(self.name());
-        let up = eventually(BOOT, &format!("{self} to be up"), || {
+        let limit = match qemu::is_virtual(self) {
+            true => VIRTUAL_BOOT,
+            false => BOOT,
+        };
+        let up = eventually(limit, &format!("{self} to be up"), || {
             if let Some(status) = self.child_ended()? {
-                return Ok(Some(Err(anyhow!("{self}: systemd-nspawn ended: {status}"))));
+                return Ok(Some(Err(anyhow!("{self}: its supervisor ended: {status}"))));
             }
             let answer = self.run(["systemctl", "is-system-running"])?;
             match answer.stdout.trim() {
@@ -147,15 +154,20 @@ impl Host {
         let layout = self.layout();
         // As after a power-on, no connection, route or firewall rule remains.
         self.power_off()?;
-        network::plug(layout, self.name(), self.ip())?;
-        network::set_link(layout, self.name(), !self.state().cut)?;
         let cgroups = Cgroups::make(layout, self.name(), &self.cgroup_list())?;
         let console = File::create(layout.console(self.name()))?;
         let mut command = cgroups.enter();
-        nspawn::complete(&mut command, self, &self.0.shared.shares());
+        if qemu::is_virtual(self) {
+            network::plug_tap(layout, self.name())?;
+            qemu::complete(&mut command, self)?;
+        } else {
+            network::plug(layout, self.name(), self.ip())?;
+            nspawn::complete(&mut command, self, &self.0.shared.shares());
+        }
+        network::set_link(layout, self.name(), !self.state().cut)?;
         command.stdin(Stdio::null());
         command.stdout(console.try_clone()?).stderr(console);
-        let child = command.spawn().context("cannot start systemd-nspawn")?;
+        let child = command.spawn().context("cannot start its supervisor")?;
         let pid = i32::try_from(child.id())?;
         let mut state = self.state();
         state.supervisor = Process::of(pid);

@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use super::host::Host;
 use super::layout::Layout;
-use super::machine;
+use super::{machine, qemu};
 
 /// Saves each host's journal in a directory named after the test, before the disks are deleted.
 pub(super) fn save(layout: &Layout, hosts: &[Host]) -> Result<()> {
@@ -26,7 +26,10 @@ pub(super) fn save(layout: &Layout, hosts: &[Host]) -> Result<()> {
             "--directory={}",
             host.disk().join("var/log/journal").display()
         );
-        let text = machine::run("journalctl", [&logs, "--no-pager", "--lines=5000"]);
+        let text = match qemu::is_virtual(host) {
+            true => host.ok(["journalctl", "--no-pager", "--lines=5000"]),
+            false => machine::run("journalctl", [&logs, "--no-pager", "--lines=5000"]),
+        };
         // A host that never booted has no journal. Its console output was part of the boot error.
         let text = text.unwrap_or_else(|error| format!("{error:#}"));
         fs::write(dir.join(format!("{host}.journal")), text)?;

@@ -60,6 +60,12 @@ pub(super) fn ipv6_of(ip: Ipv4Addr) -> Ipv6Addr {
     Ipv6Addr::new(0xfd77, 0, 0, 0, 0, 0, 0, digits)
 }
 
+/// A fixed MAC address keeps the peers' neighbour tables valid across boots.
+pub(super) fn mac_of(ip: Ipv4Addr) -> String {
+    let [.., last] = ip.octets();
+    format!("02:77:00:00:00:{last:02x}")
+}
+
 /// Creates the switch unless it exists.
 pub(super) fn make_switch(layout: &Layout) -> Result<()> {
     let switch = layout.scoped(SWITCH);
@@ -97,9 +103,7 @@ pub(super) fn make_switch(layout: &Layout) -> Result<()> {
 /// Gives a host a fresh network namespace and a cable to the switch, whose link is still down.
 pub(super) fn plug(layout: &Layout, name: &str, address: Ipv4Addr) -> Result<()> {
     let (switch, netns, cable) = (layout.scoped(SWITCH), layout.scoped(name), cable(name));
-    let [_, _, _, last] = address.octets();
-    // A fixed MAC address keeps the peers' neighbour tables valid across boots.
-    let mac = format!("02:77:00:00:00:{last:02x}");
+    let mac = mac_of(address);
     ip(["netns", "add", &netns])?;
     #[rustfmt::skip]
     ip_in(&switch, &["link", "add", &cable, "type", "veth",
@@ -113,6 +117,13 @@ pub(super) fn plug(layout: &Layout, name: &str, address: Ipv4Addr) -> Result<()>
     in_host(&["link", "set", "eth0", "up"])?;
     in_host(&["route", "add", "default", "via", &GATEWAY.to_string()])?;
     in_host(&["-6", "route", "add", "default", "via", GATEWAY6])
+}
+
+/// Gives a virtual machine a tap device on the switch as its cable, whose link is still down.
+pub(super) fn plug_tap(layout: &Layout, name: &str) -> Result<()> {
+    let (switch, cable) = (layout.scoped(SWITCH), cable(name));
+    ip_in(&switch, &["tuntap", "add", &cable, "mode", "tap"])?;
+    ip_in(&switch, &["link", "set", &cable, "master", BRIDGE])
 }
 
 /// Deletes the cable and the namespace, with its connections, routes and firewall rules.
@@ -169,6 +180,12 @@ pub(super) fn run_on_switch(layout: &Layout, args: &[&str]) -> Result<String> {
     machine::run("ip", ["netns", "exec", &switch].iter().chain(args))
 }
 
+/// The words that run the command after them on the switch.
+pub(super) fn enter_switch(layout: &Layout) -> [String; 2] {
+    let namespace = netns_path(layout, SWITCH);
+    ["nsenter".to_owned(), format!("--net={namespace}")]
+}
+
 /// Runs `work` on a new thread in the switch's namespace, so that the caller's namespace is unchanged.
 pub(super) fn on_switch<T: Send>(layout: &Layout, work: impl FnOnce() -> T + Send) -> Result<T> {
     let path = netns_path(layout, SWITCH);
@@ -190,7 +207,7 @@ pub(super) fn netns_path(layout: &Layout, name: &str) -> String {
     format!("/run/netns/{}", layout.scoped(name))
 }
 
-fn cable(name: &str) -> String {
+pub(super) fn cable(name: &str) -> String {
     format!("v-{name}")
 }
 

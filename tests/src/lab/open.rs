@@ -15,7 +15,7 @@ use super::host::Host;
 use super::layout::Layout;
 use super::shared::{Shared, lock as locked};
 use super::sweep::sweep;
-use super::{base, cgroups, journals, lock, network};
+use super::{base, cgroups, cloud_image, journals, lock, network, qemu};
 
 /// A lab. It holds a lock so that tests do not disturb each other, and removes its hosts on drop.
 pub struct Lab {
@@ -146,6 +146,18 @@ impl Lab {
         self.add(&wanted)
     }
 
+    /// A new virtual machine of the lab's release, whose cloud-init has run `user_data`. It has neither the lab's names nor its shares.
+    ///
+    /// Unless `QUORATE_LAB_KEEP` is set, it loses power when the thread that booted it ends.
+    pub fn virtual_machine(&self, name: &str, user_data: &str) -> Result<Host> {
+        let image = cloud_image::prepare(self.release)?;
+        let make_disks = |host: &Host| qemu::make_disks(host, &image, user_data);
+        let host = self.create(&[(name, None)], make_disks)?.pop();
+        let host = host.context("no host was created")?;
+        host.boot()?;
+        Ok(host)
+    }
+
     /// Makes all hosts resolve `name` to these addresses, replacing any earlier ones.
     pub fn alias(&self, name: &str, addresses: &[IpAddr]) -> Result<()> {
         let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
@@ -205,19 +217,28 @@ impl Lab {
         hosts.pop().context("no host was created")
     }
 
-    fn add(&self, wanted: &[(&str, Option<Ipv4Addr>)]) -> Result<Vec<Host>> {
+    fn create(
+        &self,
+        wanted: &[(&str, Option<Ipv4Addr>)],
+        make_disk: impl Fn(&Host) -> Result<()>,
+    ) -> Result<Vec<Host>> {
         let mut hosts = Vec::new();
         // Create all disks first, so that every host knows all names at its first boot.
         self.shared.change(|record| {
             for (name, ip) in wanted {
                 let ip = record.add(name, *ip)?;
                 let host = Host::existing(Arc::clone(&self.shared), name, ip);
-                host.make_disk()?;
+                make_disk(&host)?;
                 hosts.push(host);
             }
             Ok(())
         })?;
         locked(&self.hosts).extend(hosts.iter().cloned());
+        Ok(hosts)
+    }
+
+    fn add(&self, wanted: &[(&str, Option<Ipv4Addr>)]) -> Result<Vec<Host>> {
+        let hosts = self.create(wanted, Host::make_disk)?;
         thread::scope(|scope| {
             let boots: Vec<_> = hosts
                 .iter()

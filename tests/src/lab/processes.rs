@@ -8,6 +8,8 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+use super::qemu;
+
 /// Identifies a process by PID and start time, because PIDs are reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Process {
@@ -45,7 +47,7 @@ impl Process {
     }
 }
 
-/// The systemd-nspawn of each host whose root is below `dir`.
+/// The systemd-nspawn or QEMU of each host whose root is below `dir`.
 pub(super) fn supervisors_below(dir: &Path) -> Vec<Process> {
     let found: Vec<i32> = all().filter(|pid| runs_root_below(*pid, dir)).collect();
     // While it sets up a host, its children still carry its command line.
@@ -75,11 +77,13 @@ fn runs_root_below(pid: i32, dir: &Path) -> bool {
         return false;
     };
     let mut args = line.split('\0');
-    args.next()
-        .is_some_and(|program| program.ends_with("systemd-nspawn"))
-        && args
-            .filter_map(|arg| arg.strip_prefix("--directory="))
-            .any(|root| Path::new(root).starts_with(dir))
+    let option = match args.next() {
+        Some(program) if program.ends_with("systemd-nspawn") => "--directory=",
+        Some(qemu::PROGRAM) => "file=",
+        _ => return false,
+    };
+    args.filter_map(|arg| arg.strip_prefix(option))
+        .any(|root| Path::new(root).starts_with(dir))
 }
 
 fn all() -> impl Iterator<Item = i32> {
