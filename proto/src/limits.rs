@@ -4,7 +4,7 @@
 /// waits and names the nodes to upgrade. 1: etcd leadership transfer, removal of members that never started. 2: drills. 3: importing images
 /// on an installed node, updates of kubeadm's ConfigMaps, cancellation of orders. 4: virtual IPs, the node-local proxy, the placement of
 /// cluster DNS, external etcd. 5: updates and reboots of running nodes. 6: proxies, registries, charts, add-ons in stages.
-/// 7: adoption, support bundles. 8: the orders and fields of version 0.3.0.
+/// 7: adoption, support bundles. 8: withheld parts of orders, dual stack, probes of the pod network, updates of etcd's image alone.
 pub const PROTOCOL: u32 = 8;
 
 /// The agent's Debian package. An agent reports the version that it was started from under this name.

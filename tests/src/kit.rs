@@ -3,9 +3,8 @@
 //! The programs are conda-forge's and Debian's builds. They are packed as images under the names that kubeadm expects, so the lab needs
 //! no container registry. Like upstream's, the images of the control plane have no shell.
 
-mod conda;
-pub mod etcd;
 pub(crate) mod conda;
+pub mod etcd;
 pub mod image;
 
 use crate::lab::apt::{self, Debian};

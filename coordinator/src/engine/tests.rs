@@ -15,8 +15,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-mod adopted;
 mod activities;
+mod adopted;
 mod coordinator_crashes;
 mod crash_loops;
 mod external_etcd;

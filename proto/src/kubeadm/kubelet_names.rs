@@ -50,7 +50,7 @@ fn canonical(name: &str) -> String {
 
 /// The name and the addresses that the cluster file gives a node.
 pub fn own_names(node: &NodeConfig) -> impl Iterator<Item = String> {
-    let all = [&node.name, &node.address].into_iter();
+    let all = [&node.name, &node.address, &node.secondary_address].into_iter();
     all.filter(|it| !it.is_empty()).map(|it| canonical(it))
 }
 

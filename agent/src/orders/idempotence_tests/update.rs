@@ -16,6 +16,7 @@ pub fn write_files() -> Case {
             path: FILE.into(),
             mode: 0o600,
         }],
+        keep_earlier: false,
     };
     let mut material = JoinMaterial::default();
     material.files.insert(FILE.into(), b"new".to_vec());

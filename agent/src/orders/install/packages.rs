@@ -1,8 +1,8 @@
 //! Installs the required Debian packages and holds them.
 
 mod apt;
-pub mod apt_login;
 mod apt_key;
+pub mod apt_login;
 pub mod apt_progress;
 mod apt_source;
 pub mod dependencies;

@@ -212,7 +212,7 @@ mod tests {
         };
         let material = Arc::make_mut(context.material.as_mut().unwrap());
         material.files.insert(impossible.path.clone(), Vec::new());
-        write(&context, &[impossible], None).unwrap_err();
+        write(&context, &order(&[impossible]), None).unwrap_err();
         remove_all(&context).unwrap();
         assert_eq!(names.map(read), [Some("old".to_owned()), None]);
         for path in ["etc/x", "/etc/../x", "/"] {

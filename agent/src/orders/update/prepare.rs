@@ -21,7 +21,7 @@ use crate::orders::preflight;
 use crate::state::markers;
 use quorate_proto::problem::UPDATE_REFUSED;
 use quorate_proto::releases::Version;
-use quorate_proto::v1::{Finding, Install, PrepareUpdate, Problem, Severity};
+use quorate_proto::v1::{Finding, PrepareUpdate, Problem, Severity};
 use std::time::Duration;
 
 /// The metrics of a busy API server have several megabytes.

@@ -66,7 +66,11 @@ pub async fn check(shared: &Arc<Shared>, name: &str) -> Result<CheckResponse, Pr
             let voter = voters.contains(&node.peer_url());
             let name = &node.config.name;
             let serving = (reviewer == Some(name)).then(|| kubelet_names::approval(&record.spec));
-            let check = Action::Check(Check { voter, serving, ..Check::default() });
+            let check = Action::Check(Check {
+                voter,
+                serving,
+                ..Check::default()
+            });
             let order = orders::standalone(shared, record, name, CHECK_SECONDS, check);
             let (location, lines) = (
                 parts.len(),

@@ -196,12 +196,9 @@ pub const ADOPTION_PROTOCOL: u32 = 7;
 /// The protocol version that introduced each capability.
 const SINCE: &[(Capability, u32)] = &[
     (Capability::TransferLeadership, 1),
-    (Capability::DualStack, 8),
-    (Capability::ProbeNetwork, 8),
     (Capability::RemoveUnstarted, 1),
     (Capability::Drill, 2),
     (Capability::UploadConfig, 3),
-    (Capability::WithheldParts, 8),
     (Capability::Images, 3),
     (Capability::HighAvailability, 4),
     (Capability::NetworkDrill, 4),
@@ -210,6 +207,9 @@ const SINCE: &[(Capability, u32)] = &[
     (Capability::NetworkAccess, 6),
     (Capability::StagedAddons, 6),
     (Capability::Adoption, ADOPTION_PROTOCOL),
+    (Capability::DualStack, 8),
+    (Capability::ProbeNetwork, 8),
+    (Capability::WithheldParts, 8),
     (Capability::UpdateEtcd, 8),
 ];
 

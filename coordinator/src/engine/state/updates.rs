@@ -177,7 +177,7 @@ pub fn before_step(record: &mut ClusterRecord, step: &Step) {
     )]
     match step.kind() {
         StepKind::UpdateEtcd | StepKind::UpdateControlPlane => {
-            drop(update.uncertain_servers.insert(node))
+            update.uncertain_servers.insert(node);
         }
         StepKind::UpdateNode => drop(update.uncertain_nodes.insert(node)),
         StepKind::Drain => drop(update.cordoned.insert(node)),

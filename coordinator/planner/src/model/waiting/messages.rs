@@ -250,6 +250,9 @@ impl fmt::Display for WaitReason {
                     Capability::NetworkAccess => "use a proxy or registries",
                     Capability::StagedAddons => "install charts or wait between add-ons",
                     Capability::Adoption => "adopt a running node",
+                    Capability::DualStack => "give a node an address of each IP family",
+                    Capability::ProbeNetwork => "test the pod network",
+                    Capability::UpdateEtcd => "update etcd ahead of the control plane",
                 };
                 write!(
                     f,

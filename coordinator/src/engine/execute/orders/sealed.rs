@@ -38,6 +38,7 @@ pub fn of(record: &ClusterRecord, order: &Order) -> Vec<u8> {
     let Some(action) = &order.action else {
         return Vec::new();
     };
+    #[expect(clippy::wildcard_enum_match_arm, reason = "few orders have files")]
     let listed = match action {
         Action::WriteFiles(it) => Some(it),
         Action::UpdateControlPlane(it) => it.files.as_ref(),

@@ -243,7 +243,7 @@ impl Agents for Answering {
         }
         let result = OrderResult {
             id: order.id,
-            status: OrderStatus::Done.into(),
+            status: OrderStatus::Succeeded.into(),
             discovered_cluster: Some(self.found.cluster.clone().into()),
             discovered_node: self.found.answer(name).cloned().map(Box::new),
             ..OrderResult::default()

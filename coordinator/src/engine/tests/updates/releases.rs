@@ -81,7 +81,12 @@ async fn plan_and_check_warn_of_a_release_that_is_out_of_support() {
     let (_world, _, engine) = bootstrap(World::new(&NODES), cluster("v1.31.4", 1, "")).await;
     let plan = plan_file(&engine, cluster("v1.31.4", 1, "")).await;
     assert_contains(&plan.warnings.concat(), ENDED);
-    let check = crate::engine::api::check::check(&engine.shared, "c").await;
+    let check = engine
+        .check(quorate_proto::v1::CheckRequest {
+            cluster: "c".into(),
+            ..Default::default()
+        })
+        .await;
     assert_contains(&format!("{check:?}"), ENDED);
 
     let (_world, _, engine) = unformed(&NODES);
