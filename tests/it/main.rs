@@ -33,6 +33,7 @@ mod other_versions;
 mod portability;
 mod power;
 mod preflight;
+mod quick_start;
 mod quorum_lost;
 mod quorum_lost_kubernetes;
 mod reconfigure;

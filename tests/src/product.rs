@@ -13,6 +13,7 @@ pub mod etcd;
 pub mod file;
 pub mod fleet;
 pub mod haproxy;
+pub mod internet;
 pub mod kubernetes;
 pub mod kubernetes_debs;
 pub mod load;

@@ -11,8 +11,6 @@ use std::process::Command;
 use tempfile::TempDir;
 
 const SUITE: &str = "lab";
-/// The file in gpg's home in which [`make_key`] leaves the key as it was before it was extended.
-const EXPIRED_KEY: &str = "expired.asc";
 
 /// The paths within a repository.
 struct Layout {
@@ -122,9 +120,9 @@ impl AptSource {
         let folder = tempfile::tempdir()?;
         let root = folder.path().join("root");
         let release = lay_out(&root, debs, layout)?;
-        let key = sign(&folder.path().join("gpg"), &release)?;
-        let expired_key = fs::read_to_string(folder.path().join("gpg").join(EXPIRED_KEY))?;
-        fs::write(release.join("Release.key"), &key)?;
+        let signer = Signer::new()?;
+        signer.sign(&release)?;
+        let (key, expired_key) = (signer.key.clone(), signer.expired_key.clone());
         let listener = lab.beside_hosts(|| TcpListener::bind((Lab::GATEWAY, 0)))??;
         let uri = format!("http://{}{}", listener.local_addr()?, layout.at);
         std::thread::spawn(move || {
@@ -145,8 +143,12 @@ impl AptSource {
 
 /// A key that has signed no repository.
 pub fn another_key() -> Result<String> {
-    let folder = tempfile::tempdir()?;
-    make_key(&folder.path().join("gpg"))
+    Ok(Signer::new()?.key.clone())
+}
+
+/// Makes `root` a flat repository of these packages.
+pub(super) fn flat(root: &Path, debs: &Path, signer: &Signer) -> Result<()> {
+    signer.sign(&lay_out(root, debs, &Layout { at: "", ..FLAT })?)
 }
 
 /// Returns the folder of the release.
@@ -177,43 +179,53 @@ fn lay_out(root: &Path, debs: &Path, layout: &Layout) -> Result<PathBuf> {
     Ok(release)
 }
 
-/// Signs the release, and returns the public key.
-fn sign(home: &Path, release: &Path) -> Result<String> {
-    let key = make_key(home)?;
-    let signed = release.join("InRelease");
-    let mut sign = gpg(home);
-    sign.arg("--output").arg(&signed).arg("--clearsign");
-    output(sign.arg(release.join("Release")))?;
-    // gpg-agent would outlive the directory.
-    output(
-        Command::new("gpgconf")
-            .arg("--homedir")
-            .arg(home)
-            .args(["--kill", "all"]),
-    )?;
-    Ok(key)
+/// A signing key.
+pub(super) struct Signer {
+    home: TempDir,
+    /// The public key, armoured.
+    pub key: String,
+    /// The same key, as it was before it was extended.
+    pub expired_key: String,
 }
 
-fn make_key(home: &Path) -> Result<String> {
-    use std::os::unix::fs::DirBuilderExt;
-    fs::DirBuilder::new().mode(0o700).create(home)?;
-    let name = "quorate lab <lab@localhost>";
-    let generate = ["--quick-generate-key", name, "rsa3072", "sign", "1y"];
-    output(
-        gpg(home)
-            .arg("--faked-system-time=20240101T000000")
-            .args(generate),
-    )?;
-    fs::write(
-        home.join(EXPIRED_KEY),
-        output(gpg(home).args(["--armor", "--export"]))?,
-    )?;
-    let listed = String::from_utf8(output(gpg(home).args(["--with-colons", "--list-keys"]))?)?;
-    let fingerprint = listed.lines().find_map(|it| it.strip_prefix("fpr:"));
-    let fingerprint = fingerprint.context("no fingerprint")?.trim_matches(':');
-    output(gpg(home).args(["--quick-set-expire", fingerprint, "0"]))?;
-    let key = output(gpg(home).args(["--armor", "--export"]))?;
-    Ok(String::from_utf8(key)?)
+impl Signer {
+    pub fn new() -> Result<Self> {
+        let home = tempfile::tempdir()?;
+        let name = "quorate lab <lab@localhost>";
+        let run = |args: &[&str]| -> Result<String> {
+            Ok(String::from_utf8(output(gpg(home.path()).args(args))?)?)
+        };
+        let past = "--faked-system-time=20240101T000000";
+        run(&[past, "--quick-generate-key", name, "rsa3072", "sign", "1y"])?;
+        let expired_key = run(&["--armor", "--export"])?;
+        let listed = run(&["--with-colons", "--list-keys"])?;
+        let fingerprint = listed.lines().find_map(|it| it.strip_prefix("fpr:"));
+        let fingerprint = fingerprint.context("no fingerprint")?.trim_matches(':');
+        run(&["--quick-set-expire", fingerprint, "0"])?;
+        let key = run(&["--armor", "--export"])?;
+        Ok(Signer {
+            home,
+            key,
+            expired_key,
+        })
+    }
+
+    /// Signs the release in this folder, and puts the public key beside it.
+    fn sign(&self, release: &Path) -> Result<()> {
+        let mut sign = gpg(self.home.path());
+        sign.arg("--output").arg(release.join("InRelease"));
+        output(sign.arg("--clearsign").arg(release.join("Release")))?;
+        Ok(fs::write(release.join("Release.key"), &self.key)?)
+    }
+}
+
+impl Drop for Signer {
+    /// gpg-agent would outlive the directory.
+    fn drop(&mut self) {
+        let mut kill = Command::new("gpgconf");
+        kill.arg("--homedir").arg(self.home.path());
+        drop(output(kill.args(["--kill", "all"])));
+    }
 }
 
 fn gpg(home: &Path) -> Command {

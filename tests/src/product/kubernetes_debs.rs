@@ -12,8 +12,7 @@ use tempfile::TempDir;
 
 /// Upstream's Debian revision for the first build of a version.
 const REVISION: &str = "1.1";
-/// The version of the packages that kubeadm and the kubelet depend on. Many versions would do.
-const OTHERS: &str = "1.33.0-1.1";
+const PROGRAMS: [&str; 3] = ["kubeadm", "kubelet", "kubectl"];
 
 const UNIT: &str = "\
 [Unit]
@@ -49,9 +48,22 @@ pub struct Debs {
     pub folder: TempDir,
     /// Of kubeadm, kubelet and kubectl, such as `1.33.13-1.1`.
     pub version: String,
+    /// Such as `1.33`.
+    pub minor: String,
 }
 
+/// Like [`released`], with empty packages of a later patch release, so that installing the latest fails the test.
 pub fn build(folder: &Path) -> Result<Debs> {
+    let debs = released(folder)?;
+    let later = format!("{}.999-{REVISION}", debs.minor);
+    for name in PROGRAMS {
+        Package::new(name)?.build(&later, "", debs.folder.path())?;
+    }
+    Ok(debs)
+}
+
+/// The packages of the folder's Kubernetes, and those that they depend on.
+pub fn released(folder: &Path) -> Result<Debs> {
     let version = kit::version(folder)?;
     let version = version.trim_start_matches('v');
     let (minor, _) = version
@@ -60,12 +72,11 @@ pub fn build(folder: &Path) -> Result<Debs> {
     let debs = Debs {
         folder: tempfile::tempdir()?,
         version: format!("{version}-{REVISION}"),
+        minor: minor.to_owned(),
     };
     let out = debs.folder.path();
-    for name in ["kubeadm", "kubelet", "kubectl"] {
+    for name in PROGRAMS {
         let package = Package::new(name)?;
-        // A real source has many versions. Add an empty newer one, so that installing the latest fails the test.
-        package.build(&format!("{minor}.999-{REVISION}"), "", out)?;
         let program = format!("usr/bin/{name}");
         package.copy(&folder.join("bin").join(name), &program)?;
         let depends = match name {
@@ -75,8 +86,9 @@ pub fn build(folder: &Path) -> Result<Debs> {
         };
         package.build(&debs.version, depends, out)?;
     }
-    cri_tools(out)?;
-    kubernetes_cni(folder, out)?;
+    let others = format!("{minor}.0-{REVISION}");
+    cri_tools(&others, out)?;
+    kubernetes_cni(folder, &others, out)?;
     Ok(debs)
 }
 
@@ -99,14 +111,14 @@ fn kubelet(package: &Package) -> Result<&'static str> {
 }
 
 /// A stub, because the kit has no crictl and nothing calls it.
-fn cri_tools(out: &Path) -> Result<()> {
+fn cri_tools(version: &str, out: &Path) -> Result<()> {
     let package = Package::new("cri-tools")?;
     package.write("usr/bin/crictl", "#!/bin/sh\nexit 1\n", 0o755)?;
-    package.build(OTHERS, "", out)
+    package.build(version, "", out)
 }
 
 /// Packages Debian's CNI plugins at upstream's path.
-fn kubernetes_cni(folder: &Path, out: &Path) -> Result<()> {
+fn kubernetes_cni(folder: &Path, version: &str, out: &Path) -> Result<()> {
     const DEBIANS: &str = "containernetworking-plugins_";
     let debs = fs::read_dir(folder.join("debs")).context("debs")?;
     let mut debs = debs.filter_map(|entry| Some(entry.ok()?.path()));
@@ -123,7 +135,7 @@ fn kubernetes_cni(folder: &Path, out: &Path) -> Result<()> {
         package.copy(&plugin.path(), &target)?;
     }
     package.write("etc/cni/net.d/.kubernetes-cni-keep", "", 0o644)?;
-    package.build(OTHERS, "", out)
+    package.build(version, "", out)
 }
 
 /// A package's files, as they will be on a host.

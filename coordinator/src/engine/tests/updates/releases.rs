@@ -82,10 +82,12 @@ async fn plan_and_check_warn_of_a_release_that_is_out_of_support() {
     let plan = plan_file(&engine, cluster("v1.31.4", 1, "")).await;
     assert_contains(&plan.warnings.concat(), ENDED);
     let check = engine
-        .check(quorate_proto::v1::CheckRequest {
-            cluster: "c".into(),
-            ..Default::default()
-        })
+        .check(
+            "admin",
+            quorate_proto::v1::CheckRequest {
+                cluster: "c".into(),
+            },
+        )
         .await;
     assert_contains(&format!("{check:?}"), ENDED);
 
