@@ -2,7 +2,7 @@
 # Preview it with "quorate plan -f kubeadm.yaml". "man quorate-cluster-file" describes every field.
 name: prod
 distribution: kubeadm
-version: v1.33.13
+version: v1.36.3
 # The address of the Kubernetes API. HAProxy needs its own port, because the API servers use 6443 on the same machines.
 endpoint: 10.0.0.100:8443
 
@@ -38,11 +38,11 @@ kubernetes:
     - cni.yaml
 
 # Packages that were not added as artifacts come from this source, then from the machines' own. Omit install in an air gap.
-# Set uri to the Kubernetes 1.33 apt repository or your mirror of it, and download Release.key from there. For its address,
+# Set uri to the Kubernetes 1.36 apt repository or your mirror of it, and download Release.key from there. For its address,
 # see https://kubernetes.io/docs/setup/production-environment/tools/kubeadm/install-kubeadm/
 # The minor release in uri follows version.
 install:
   apt:
-    uri: https://apt.example.org/kubernetes/v1.33/deb/
+    uri: https://apt.example.org/kubernetes/v1.36/deb/
     suite: /
     key: Release.key
