@@ -66,6 +66,21 @@ fn set_variable(daemon_set: &mut Value) -> bool {
     true
 }
 
+/// Whether a Flannel runs that has chosen its interface by itself. The variable could move it to another network, one node after the other.
+pub async fn runs_without_variable(api: &mut Api) -> Result<bool, Problem> {
+    let all = api
+        .get("/apis/apps/v1/daemonsets")
+        .await?
+        .unwrap_or_default();
+    let pods = array(&all["items"])
+        .iter()
+        .map(|it| &it["spec"]["template"]["spec"]);
+    let mut containers = pods.flat_map(|it| array(&it["containers"]));
+    Ok(containers.any(|it| {
+        runs_flannel(it) && !has_own_choice(it) && !array(&it["env"]).contains(&variable())
+    }))
+}
+
 /// The manifest with the variable in Flannel's DaemonSet. All other documents stay as they are written.
 pub fn in_manifest(yaml: &str) -> String {
     let changed = |text: &str| {
@@ -164,6 +179,21 @@ mod tests {
             "envFrom: [{configMapRef: {name: settings}}]",
         ] {
             assert_eq!(in_manifest(&daemon_set(choice)), daemon_set(choice));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_flannel_that_runs_without_the_variable_is_noticed() {
+        let fake = FakeApi::start().await;
+        let mut api = Api::new(&fake.paths).unwrap();
+        assert!(!runs_without_variable(&mut api).await.unwrap());
+        for (yaml, expected) in [
+            (daemon_set(""), true),
+            (in_manifest(&daemon_set("")), false),
+        ] {
+            let object: Value = serde_saphyr::from_str(&yaml).unwrap();
+            fake.put("/apis/apps/v1/daemonsets", json!({"items": [object]}));
+            assert_eq!(runs_without_variable(&mut api).await.unwrap(), expected);
         }
     }
 

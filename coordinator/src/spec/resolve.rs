@@ -138,6 +138,12 @@ impl Spec {
         self.nodes.first(name)
     }
 
+    /// Whether `ignorePreflightErrors` covers the check.
+    pub fn ignores(&self, check: &str) -> bool {
+        let mut ignored = self.cluster.ignore_preflight_errors.iter();
+        ignored.any(|it| it.eq_ignore_ascii_case("all") || it.eq_ignore_ascii_case(check))
+    }
+
     pub fn is_kubeadm(&self) -> bool {
         self.cluster.distribution == Distribution::Kubeadm as i32
     }

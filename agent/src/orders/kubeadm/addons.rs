@@ -79,8 +79,15 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
         })
     };
     let mut records = Vec::from_iter(action.manifests.iter().map(record));
-    let mut done = 0;
-    for stage in action.manifests.split_inclusive(|it| it.wait) {
+    let pins_flannel = !flannel::runs_without_variable(&mut api).await?;
+    let pinned = action.manifests.iter().cloned().map(|mut it| {
+        if pins_flannel {
+            it.yaml = flannel::in_manifest(&it.yaml);
+        }
+        it
+    });
+    let (manifests, mut done) = (Vec::from_iter(pinned), 0);
+    for stage in manifests.split_inclusive(|it| it.wait) {
         let range = done..done + stage.len();
         done = range.end;
         for (manifest, record) in stage.iter().zip(&mut records[range.clone()]) {
@@ -90,7 +97,7 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
                 }
                 None => parse(std::slice::from_ref(manifest))?.1,
             };
-            if manifest.chart.is_some() {
+            if manifest.chart.is_some() && pins_flannel {
                 flannel::in_release(&mut api, &record.workloads).await?;
             }
             record.applied = true;
@@ -220,7 +227,7 @@ async fn apply<'a>(context: &Context, files: &'a [&'a Manifest]) -> Result<Defer
                 "-f",
                 "-",
             ])
-            .input(flannel::in_manifest(&file.yaml))
+            .input(file.yaml.clone())
             .timeout(context.time_left())
             .run()
             .await?;

@@ -237,12 +237,12 @@ fn evaluate_containerd(
     let pins = version >= (1, 7, 3) || (minor == 6 && patch >= 22);
     let needed = cluster.and_then(|it| releases::containerd_needed(Minor::of(it), version));
     if let Some(needed) = needed {
-        let unpinned = match archives && !pins {
-            true => ", and this version cannot pin the images that came from artifacts",
-            false => "",
-        };
-        let cause = format!("containerd recommends {} for it{unpinned}", dotted(needed));
-        return warning(NAME, too_old(&cause));
+        let mut problem = too_old(&format!("containerd recommends {} for it", dotted(needed)));
+        if archives && !pins {
+            problem.code = "containerd-no-pinning".into();
+            problem.cause += ", and this version cannot pin the images that came from artifacts";
+        }
+        return warning(NAME, problem);
     }
     ok(NAME, shown)
 }

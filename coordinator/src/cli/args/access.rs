@@ -94,7 +94,7 @@ pub enum UserCommand {
         #[arg(long)]
         force: bool,
     },
-    /// Revoke all certificates of a user
+    /// Revoke all certificates and join tokens of a user
     Revoke {
         /// User name
         name: String,

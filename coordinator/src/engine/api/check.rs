@@ -238,11 +238,12 @@ fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLin
         lines.push(line(finding("Orphans", severity, Some(orphan))));
     }
     if let Some(problem) = versions::support_ended(&record.spec, shared.now()) {
-        lines.push(line(finding(
-            "ReleaseSupport",
-            Severity::Warning,
-            Some(problem),
-        )));
+        const NAME: &str = "ReleaseSupport";
+        let severity = match record.spec.ignores(NAME) {
+            true => Severity::Ignored,
+            false => Severity::Warning,
+        };
+        lines.push(line(finding(NAME, severity, Some(problem))));
     }
     let (severity, overdue) = snapshots::overdue(shared, record).unzip();
     let severity = severity.unwrap_or(Severity::Ok);

@@ -206,8 +206,8 @@ impl State {
             let what = format!("default/bare on {}", drains.join(", "));
             result.findings.push(Finding {
                 name: quorate_proto::problem::UNMANAGED_PODS.to_owned(),
+                severity: quorate_proto::v1::Severity::Fatal.into(),
                 problem: Some(Problem::new("drain-blocked", what)),
-                ..Finding::default()
             });
         } else if let Action::Check(Check { voter: true, .. }) = action {
             result.findings.push(Finding {

@@ -29,8 +29,6 @@ pub async fn check(shared: Arc<Shared>, record: ClusterRecord) -> Vec<CheckLine>
         tokio::time::sleep(CONFIRM_AFTER).await;
         answers = probe(&shared, &record).await;
     }
-    let mut ignored = record.spec.cluster.ignore_preflight_errors.iter();
-    let is_ignored = ignored.any(|it| it.eq_ignore_ascii_case(NAME));
     let (severity, problems) = match answers.map(|it| (faults(&it), it)) {
         Ok((_, answers)) if answers.is_empty() => return Vec::new(),
         Ok((faults, answers)) if faults.is_empty() => (Severity::Ok, vec![summary(&answers)]),
@@ -48,7 +46,7 @@ pub async fn check(shared: Arc<Shared>, record: ClusterRecord) -> Vec<CheckLine>
             )
         }
     };
-    let severity = if is_ignored && severity != Severity::Ok {
+    let severity = if record.spec.ignores(NAME) && severity != Severity::Ok {
         Severity::Ignored
     } else {
         severity
@@ -61,7 +59,7 @@ pub async fn check(shared: Arc<Shared>, record: ClusterRecord) -> Vec<CheckLine>
     problems.into_iter().map(line).collect()
 }
 
-/// A node that is down or does not answer is left out. Its own checks report that.
+/// A node that is down is left out, because its own checks report that.
 async fn probe(shared: &Arc<Shared>, record: &ClusterRecord) -> Result<Answers, Problem> {
     let Observation { desired, facts, .. } = Observation::of(shared, record)?;
     let is_able = |name: &NodeName| {
@@ -107,9 +105,12 @@ async fn probe(shared: &Arc<Shared>, record: &ClusterRecord) -> Result<Answers, 
                 peers,
             }),
         );
-        tasks.spawn(async move { Some((name, (answer.await.ok()?.network_probed?, tried))) });
+        tasks.spawn(async move {
+            let probed = answer.await.map_err(|it| it.at(&name))?.network_probed;
+            Ok((name, (probed.unwrap_or_default(), tried)))
+        });
     }
-    Ok(tasks.join_all().await.into_iter().flatten().collect())
+    tasks.join_all().await.into_iter().collect()
 }
 
 fn summary(answers: &Answers) -> Problem {

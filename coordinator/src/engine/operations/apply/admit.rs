@@ -63,14 +63,11 @@ pub async fn begin(
         } = &proposal.observation;
         let outcome = round::next(facts, desired, *now).outcome;
         if outcome == Outcome::Settled && !proposal.record.balancer_unverified {
-            let (shared, key) = (admission.shared, Key::source(&proposal.record.name));
-            // The comments may be new, or an earlier release has applied the file.
-            if shared
-                .store
-                .read::<String>(&key)
-                .map_err(store_error)?
-                .as_ref()
-                != Some(&proposal.text)
+            let (shared, name) = (admission.shared, &proposal.record.name);
+            let stored = |key| shared.store.read::<String>(&key).map_err(store_error);
+            // The comments or the author may be new, or an earlier release has applied the file.
+            if stored(Key::source(name))?.as_ref() != Some(&proposal.text)
+                || stored(Key::source_author(name))?.as_deref() != Some(admission.caller)
             {
                 shared.commit(source).await?;
             }

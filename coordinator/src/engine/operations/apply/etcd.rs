@@ -41,13 +41,7 @@ pub fn new_minor(spec: &Spec) -> Option<String> {
 
 /// Refuses a new minor release of Kubernetes on an external etcd that kubeadm would not accept.
 pub fn external_too_old(spec: &Spec, agents: &Agents) -> Option<Problem> {
-    let mut ignored = spec.cluster.ignore_preflight_errors.iter();
-    let skips = |it: &String| {
-        ["all", EXTERNAL_VERSION]
-            .iter()
-            .any(|name| it.eq_ignore_ascii_case(name))
-    };
-    if !spec.has_external_etcd() || ignored.any(skips) {
+    if !spec.has_external_etcd() || spec.ignores(EXTERNAL_VERSION) {
         return None;
     }
     let members = spec.etcd_members().map(|it| &it.config.name);
