@@ -81,13 +81,31 @@ fn only_the_lost_machine_becomes_not_ready() -> Result<()> {
     cluster.lose(cluster.holder()?, Cut::Packets, Until::NotReady)
 }
 
+/// Every node's connection is still in an HAProxy process that a reload has replaced.
+#[test]
+#[ignore = "runs in tests/run full"]
+fn without_local_proxies_dns_recovers_right_after_forming() -> Result<()> {
+    let cluster = Cluster::form_with(|text| text.replace(", nodeLocal: true", ""))?;
+    let (n1, since) = (cluster.fleet.node("n1")?, probe::now()?);
+    n1.power_cut()?;
+    names_resolve(&cluster.others(n1), since)?;
+    let gap = dns_gap(&cluster.others(n1), since)?;
+    println!("DNS gap {gap:.1} s");
+    ensure!(gap <= 10.0, "a lookup failed {gap:.1} s after the cut");
+    Ok(())
+}
+
 impl Cluster {
     fn form() -> Result<Self> {
+        Self::form_with(|text| text)
+    }
+
+    fn form_with(change: impl FnOnce(String) -> String) -> Result<Self> {
         let fleet = Fleet::on_first_node(Lab::open()?, &MEMBERS)?;
         kubernetes::add_artifacts(&fleet)?;
         virtual_ip::add_artifacts(&fleet)?;
         fleet.apply(
-            &virtual_ip::file_all_roles(&fleet, CLUSTER, &MEMBERS)?,
+            &change(virtual_ip::file_all_roles(&fleet, CLUSTER, &MEMBERS)?),
             FORM,
         )?;
         let n1 = fleet.node("n1")?;

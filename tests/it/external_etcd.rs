@@ -74,6 +74,13 @@ fn form(fleet: &Fleet) -> Result<()> {
         let address = fleet.node(name)?.ip();
         text += &format!("  - {{name: {name}, address: {address}, roles: [etcd]}}\n");
     }
+    // Debian 12 has etcd 3.4.
+    crate::adoption::ensure_says(
+        &fleet.try_apply(&text, FORM)?,
+        1,
+        &["too old for Kubernetes"],
+    )?;
+    let text = text.replacen("UniqueMac", "UniqueMac, ExternalEtcdVersion", 1);
     fleet.apply(&text, FORM)?;
     ensure_topology(fleet, &FIRST, &["n1", "n2"])?;
     let check = fleet.quorate_output(&["check", CLUSTER, "-o", "json"], SOON)?;

@@ -53,7 +53,10 @@ fn the_quick_start_word_for_word() -> Result<()> {
         for_containers(&internet, &n1.read_text(FILE)?)?,
         0o600,
     )?;
-    follow(n1, 4)?;
+    let printed = follow(n1, 4)?;
+    for progress in ["setting up packages: ", "pulling images: "] {
+        ensure!(printed.contains(progress), "no line with {progress:?}");
+    }
     follow(n1, 5)?;
     ensure_runs(nodes, &first)?;
 

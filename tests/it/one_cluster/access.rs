@@ -1,1 +1,119 @@
-pub const STEPS: &[super::Step] = &[];
+//! What tokens, viewers and operators get. The last step replaces the coordinator.
+
+use crate::adoption::{adopt, ensure_says};
+use crate::kubernetes::FORM;
+use crate::rollout::{SOON, edit};
+use crate::rotation::CLUSTER;
+use anyhow::{Result, ensure};
+use quorate_tests::product::Fleet;
+use quorate_tests::product::fleet::token_in;
+
+pub const STEPS: &[super::Step] = &[
+    ("a viewer's plan has no value", a_viewers_plan_has_no_value),
+    ("tokens end with their user", tokens_end_with_their_user),
+    ("another user's paths", another_users_paths_are_confirmed),
+    ("an adopted cluster's files", files_of_an_adopted_cluster),
+    ("a worker's token", a_workers_token_yields_no_control_plane),
+];
+
+/// Creates a user, and returns the flag for their context.
+fn user(fleet: &Fleet, name: &str, role: &str) -> Result<String> {
+    let context = format!("/root/{name}.yaml");
+    fleet.quorate(&["user", "create", name, "--role", role, "-o", &context])?;
+    Ok(format!("--context={context}"))
+}
+
+fn a_viewers_plan_has_no_value(fleet: &mut Fleet) -> Result<()> {
+    let viewer = user(fleet, "vera", "viewer")?;
+    let guess = edit(&fleet.applied()?, "value: '7'", "value: '8'")?;
+    let plans = [fleet.applied()?, guess].map(|text| {
+        let file = fleet.write_file("guess.yaml", &text)?;
+        fleet.quorate(&["plan", "-f", &file, &viewer])
+    });
+    let [right, wrong] = plans;
+    let (right, wrong) = (right?, wrong?);
+    ensure!(right == wrong, "the plans differ:\n{right}\n{wrong}");
+    let admins = fleet.quorate(&["plan", "-f", "/root/guess.yaml"])?;
+    ensure!(admins.contains("audit-log-maxage"), "{admins}");
+    Ok(())
+}
+
+fn tokens_end_with_their_user(fleet: &mut Fleet) -> Result<()> {
+    let ann = user(fleet, "ann", "operator")?;
+    let printed = fleet.quorate(&["token", "create", &ann])?;
+    let listed = fleet.quorate(&["token", "list"])?;
+    ensure!(listed.contains("operator/ann"), "{listed}");
+    fleet.quorate(&["user", "revoke", "ann", "--yes"])?;
+    let host = fleet.lab.host("a1")?;
+    host.install_debs(&[&fleet.packages.agent])?;
+    let enrolled = host.run(["quorate-agent", "enroll", token_in(&printed)?])?;
+    host.down()?;
+    ensure!(
+        !enrolled.success() && enrolled.stderr.contains("revoked"),
+        "{enrolled:?}"
+    );
+    Ok(())
+}
+
+/// In a cluster of its own that never forms, because a change of `registries` would update every node.
+fn another_users_paths_are_confirmed(fleet: &mut Fleet) -> Result<()> {
+    let olga = user(fleet, "olga", "operator")?;
+    let text = "name: other\ndistribution: kubeadm\nversion: v1.33.4
+nodes: [{name: o1, address: 10.77.0.99, roles: [control-plane]}]
+registries: {r.example: {username: me, passwordFile: /etc/machine-id}}\n";
+    let file = fleet.write_file("other.yaml", text)?;
+    fleet.quorate(&["apply", "-f", &file, "--yes", "--no-wait", &olga])?;
+    let exported = fleet.quorate(&["cluster", "export", "other"])?;
+    let file = fleet.write_file("other.yaml", &exported)?;
+    let applied = fleet.quorate_output(&["apply", "-f", &file, "--yes"], SOON);
+    fleet.quorate(&["operation", "cancel", &fleet.newest_operation()?, "--yes"])?;
+    fleet.quorate(&["cluster", "forget", "other", "--yes"])?;
+    ensure_says(&applied?, 2, &["/etc/machine-id", "operator/olga"])
+}
+
+fn files_of_an_adopted_cluster(fleet: &mut Fleet) -> Result<()> {
+    let entry = |name| format!("{{path: /etc/{name}, content: {name}, roles: [worker]}}");
+    let text = format!(
+        "{}files: [{}, {}]\n",
+        fleet.applied()?,
+        entry("a"),
+        entry("b")
+    );
+    fleet.apply(&text, FORM)?;
+    fleet.replace_coordinator("co2")?.power_cut()?;
+    let nodes = ["n1", "n2", "n3", "w1"].map(|it| fleet.enroll_again(fleet.node(it)?));
+    nodes.into_iter().collect::<Result<()>>()?;
+    ensure_says(&adopt(fleet, "n1", &["--yes"])?, 0, &[])?;
+    let text = format!("{}files: [{}]\n", fleet.applied()?, entry("a"));
+    ensure_says(
+        &fleet.apply(&text, FORM)?,
+        0,
+        &["file /etc/b: removed from"],
+    )?;
+    let w1 = fleet.node("w1")?;
+    let kept = w1.read_text("/var/lib/quorate-agent/earlier-files/etc/b")?;
+    ensure!(kept == "b" && w1.read("/etc/b").is_err(), "{kept}");
+    Ok(())
+}
+
+fn a_workers_token_yields_no_control_plane(fleet: &mut Fleet) -> Result<()> {
+    let host = fleet.lab.host("a2")?;
+    host.install_debs(&[&fleet.packages.agent])?;
+    let printed = fleet.quorate(&["token", "create", "--cluster", CLUSTER, "--role", "worker"])?;
+    let address = format!("--address={}", host.ip());
+    fleet.quorate(&[
+        "node",
+        "replace",
+        "n3",
+        "cp4",
+        &address,
+        "--yes",
+        "--no-wait",
+    ])?;
+    let enrolled = host.run(["quorate-agent", "enroll", "--name=cp4", token_in(&printed)?])?;
+    let refused = !enrolled.success() && enrolled.stderr.contains("does not cover");
+    ensure!(refused, "{enrolled:?}");
+    let audit = fleet.quorate(&["audit"])?;
+    ensure!(audit.contains("cp4") && audit.contains("denied"), "{audit}");
+    Ok(())
+}

@@ -17,7 +17,7 @@ pub struct Fleet {
     pub lab: Lab,
     pub coordinator: Host,
     pub nodes: Vec<Host>,
-    packages: Packages,
+    pub packages: Packages,
     /// Join tokens that were used.
     tokens: Mutex<Vec<String>>,
 }
@@ -378,7 +378,7 @@ impl Fleet {
     }
 }
 
-fn token_in(printed: &str) -> Result<&str> {
+pub fn token_in(printed: &str) -> Result<&str> {
     let token = printed.split_whitespace().find(|it| it.starts_with("q1."));
     token.with_context(|| format!("no token in: {printed}"))
 }
