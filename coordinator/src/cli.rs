@@ -93,7 +93,7 @@ async fn run(command: Command, console: &Console, paths: &ContextPaths) -> Outco
         Command::Node(command) => node::run(session, command).await,
         Command::Member(command) => removal::member(session, command).await,
         Command::Adopt(args) => adopt::run(session, args).await,
-        Command::Import { file } => import::run(console, &file),
+        Command::Import { files } => import::run(console, &files),
         Command::Plan(args) => apply::plan(session, args).await,
         Command::Apply(args) => apply::apply(session, args).await,
         Command::Operation(command) => operation::run(session, command).await,

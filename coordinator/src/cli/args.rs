@@ -135,18 +135,21 @@ pub enum Command {
     Adopt(AdoptArgs),
     /// Print a cluster file for another installer's configuration
     ///
-    /// Reads a KubeKey Cluster, a kubeadm configuration, a kURL Installer or a kubespray
+    /// Reads KubeKey's files, a kubeadm configuration, a kURL Installer or a kubespray
     /// inventory, and lists what has no counterpart. Passwords and keys are never copied.
     /// It needs no coordinator. See quorate-import(7).
     ///
     /// Examples:
     ///   # Convert KubeKey's file
     ///   quorate import config-sample.yaml
+    ///
+    ///   # Convert the two files of KubeKey 4
+    ///   quorate import inventory.yaml config.yaml
     #[command(verbatim_doc_comment)]
     Import {
-        /// The file to convert, or - for standard input
-        #[arg(value_name = "FILE")]
-        file: std::path::PathBuf,
+        /// The files to convert, or - for standard input
+        #[arg(value_name = "FILE", required = true)]
+        files: Vec<std::path::PathBuf>,
     },
     /// Show the changes that apply would make
     ///

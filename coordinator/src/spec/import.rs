@@ -4,8 +4,10 @@
 
 mod draft;
 mod ini;
+mod inventory;
 mod kubeadm;
 mod kubekey;
+mod kubekey4;
 mod kubespray;
 mod kurl;
 mod secrets;
@@ -14,14 +16,17 @@ mod source;
 mod tests;
 
 use draft::Draft;
+use inventory::Mention;
 use quorate_proto::v1::Problem;
 use serde_json::Value;
 use source::Source;
+use std::collections::BTreeSet;
 use std::fmt;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     KubeKey,
+    KubeKey4,
     Kubeadm,
     Kurl,
     Kubespray,
@@ -40,33 +45,50 @@ pub struct Imported {
 
 /// The installer that the text is for, or `None` for a cluster file or anything else.
 pub fn detect(text: &str) -> Option<Format> {
-    documents(text).ok()?.iter().find_map(format_of)
+    read(text).ok()?.documents.iter().find_map(format_of)
 }
 
-pub fn convert(text: &str) -> Result<Imported, Problem> {
-    let documents = documents(text)?;
-    let format = documents.iter().find_map(format_of).ok_or_else(|| {
+/// What a file holds.
+pub struct Input {
+    documents: Vec<Value>,
+    mentions: Vec<Mention>,
+}
+
+pub fn convert(inputs: Vec<Input>) -> Result<Imported, Problem> {
+    let each = inputs
+        .iter()
+        .map(|it| it.documents.iter().zip(std::iter::repeat(&it.mentions)));
+    let mut documents = Vec::from_iter(each.flatten());
+    let format = documents.iter().find_map(|it| format_of(it.0)).ok_or_else(|| {
         Problem::new("import-format", "the file is in no format that can be imported")
-            .next("name a KubeKey Cluster, a kubeadm configuration, a kURL Installer or a kubespray inventory")
+            .next("name KubeKey's files, a kubeadm configuration, a kURL Installer or a kubespray inventory")
     })?;
-    let (mut draft, mut left_out) = (Draft::default(), Vec::new());
-    let mut is_first = true;
-    for document in documents {
-        // Only a kubeadm configuration consists of several documents.
-        if format_of(&document) != Some(format) || !(is_first || format == Format::Kubeadm) {
-            let kind = document["kind"].as_str().unwrap_or("unknown");
+    documents.sort_by_key(|it| it.0["kind"] == "Config");
+    let (mut draft, mut left_out, mut kinds) = (Draft::default(), Vec::new(), BTreeSet::new());
+    for (document, mentions) in documents {
+        let kind = document["kind"].as_str().unwrap_or("unknown");
+        // Only a kubeadm configuration has several documents of one kind.
+        if format_of(document) != Some(format) || !(kinds.insert(kind) || format == Format::Kubeadm)
+        {
             left_out.push(format!("another document, of the kind {kind}"));
             continue;
         }
-        is_first = false;
-        let mut source = Source::new(document);
+        let mut source = Source::new(document.clone());
         match format {
             Format::KubeKey => kubekey::convert(&mut source, &mut draft)?,
+            Format::KubeKey4 if kind == "Config" => kubekey4::config(&mut source, &mut draft),
+            Format::KubeKey4 => kubekey4::inventory(&mut source, mentions, &mut draft),
             Format::Kubeadm => kubeadm::convert(&mut source, &mut draft),
             Format::Kurl => kurl::convert(&mut source, &mut draft),
-            Format::Kubespray => kubespray::convert(&mut source, &mut draft)?,
+            Format::Kubespray => kubespray::convert(&mut source, mentions, &mut draft)?,
         }
         left_out.extend(source.remaining());
+    }
+    if format == Format::KubeKey4 && kinds.len() < 2 {
+        draft.to_do.push(
+            "KubeKey 4 has two files. Name both: quorate import inventory.yaml config.yaml"
+                .to_owned(),
+        );
     }
     let (text, to_do) = draft.finish(format);
     Ok(Imported {
@@ -77,13 +99,17 @@ pub fn convert(text: &str) -> Result<Imported, Problem> {
     })
 }
 
-fn documents(text: &str) -> Result<Vec<Value>, Problem> {
+pub fn read(text: &str) -> Result<Input, Problem> {
     let text = text.trim_start_matches('\u{feff}');
     if ini::is_inventory(text) {
-        return Ok(vec![ini::parse(text)?]);
+        let (document, mentions) = ini::parse(text)?;
+        return Ok(Input {
+            documents: vec![document],
+            mentions,
+        });
     }
     // The parser's own message quotes the file, which may hold passwords.
-    let documents: Vec<Value> = serde_saphyr::from_multiple(text).map_err(|error| {
+    let invalid = |error: serde_saphyr::Error| {
         let place = error
             .location()
             .map(|it| format!(" at line {}, column {}", it.line(), it.column()));
@@ -92,16 +118,21 @@ fn documents(text: &str) -> Result<Vec<Value>, Problem> {
             format!("the file is not valid YAML{}", place.unwrap_or_default()),
         )
         .next("correct the file; common causes are tabs, a repeated key and an unquoted `{{`")
-    })?;
-    Ok(Vec::from_iter(
-        documents.into_iter().filter(|it| !it.is_null()),
-    ))
+    };
+    let mut documents: Vec<Value> = serde_saphyr::from_multiple(text).map_err(invalid)?;
+    documents.retain(|it| !it.is_null());
+    let mentions = inventory::mentions(text).map_err(invalid)?;
+    Ok(Input {
+        documents,
+        mentions,
+    })
 }
 
 fn format_of(document: &Value) -> Option<Format> {
     let version = document["apiVersion"].as_str().unwrap_or_default();
     match (version.split('/').next()?, document["kind"].as_str()) {
         ("kubekey.kubesphere.io", Some("Cluster")) => Some(Format::KubeKey),
+        ("kubekey.kubesphere.io", Some("Inventory" | "Config")) => Some(Format::KubeKey4),
         ("cluster.kurl.sh" | "kurl.sh", Some("Installer")) => Some(Format::Kurl),
         ("kubeadm.k8s.io" | "kubelet.config.k8s.io" | "kubeproxy.config.k8s.io", _) => {
             Some(Format::Kubeadm)
@@ -115,6 +146,7 @@ impl fmt::Display for Format {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Format::KubeKey => "a KubeKey Cluster",
+            Format::KubeKey4 => "a KubeKey 4 configuration",
             Format::Kubeadm => "a kubeadm configuration",
             Format::Kurl => "a kURL Installer",
             Format::Kubespray => "a kubespray inventory",

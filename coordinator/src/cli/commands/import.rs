@@ -6,11 +6,16 @@ use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::spec::import;
 use crate::text::{clean, one_line};
-use std::path::Path;
+use std::path::PathBuf;
 
-pub fn run(console: &Console, path: &Path) -> Outcome<Exit> {
-    let (text, label) = apply::read_text(console, path)?;
-    let imported = import::convert(&text).map_err(|problem| problem.at(label))?;
+pub fn run(console: &Console, paths: &[PathBuf]) -> Outcome<Exit> {
+    let (mut inputs, mut labels) = (Vec::new(), Vec::new());
+    for path in paths {
+        let (text, label) = apply::read_text(console, path)?;
+        inputs.push(import::read(&text).map_err(|problem| problem.at(&label))?);
+        labels.push(label);
+    }
+    let imported = import::convert(inputs).map_err(|problem| problem.at(labels.join(", ")))?;
     let lines = imported.text.lines().map(|it| format!("{}\n", clean(it)));
     console.print(&String::from_iter(lines))?;
     for (title, items) in [

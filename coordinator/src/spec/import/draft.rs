@@ -53,8 +53,14 @@ impl Draft {
         set(&mut self.fields, path, value);
     }
 
-    pub fn set_list(&mut self, path: &[&str], items: Vec<String>) {
-        self.set(path, Some(items).filter(|it| !it.is_empty()));
+    /// Keeps the items that an earlier document has given.
+    pub fn set_list(&mut self, path: &[&str], mut items: Vec<String>) {
+        let earlier = source::take_list(&mut self.fields, &format!("/{}", path.join("/")));
+        items.retain(|it| !earlier.contains(it));
+        self.set(
+            path,
+            Some([earlier, items].concat()).filter(|it| !it.is_empty()),
+        );
     }
 
     pub fn set_endpoint(&mut self, host: &str, port: &str) {
@@ -85,6 +91,21 @@ impl Draft {
             .find(|it| it.name.eq_ignore_ascii_case(name));
         node.map(|it| it.roles.extend((!it.roles.contains(&role)).then_some(role)))
             .is_some()
+    }
+
+    /// Puts the named nodes in this order. The others keep their places.
+    pub fn arrange(&mut self, names: &[&String]) {
+        let rank = |node: &Node| {
+            names
+                .iter()
+                .position(|it| it.eq_ignore_ascii_case(&node.name))
+        };
+        let mut places = Vec::from_iter(self.nodes.iter_mut().filter(|it| rank(it).is_some()));
+        let mut nodes = Vec::from_iter(places.iter_mut().map(|it| std::mem::take(*it)));
+        nodes.sort_by_cached_key(rank);
+        for (place, node) in places.into_iter().zip(nodes) {
+            *place = node;
+        }
     }
 
     /// Makes the control planes the load balancers that share this address.
@@ -136,8 +157,10 @@ impl Draft {
         if self.fields["proxy"]
             .as_object()
             .is_some_and(|it| it.keys().all(|it| it == "noProxy"))
+            && self.fields["proxy"].take().get("noProxy").is_some()
         {
-            self.fields["proxy"].take();
+            self.to_do
+                .push("proxy.noProxy is left out, because there is no proxy.".to_owned());
         }
         self.to_do.push(format!(
             "Add the manifest or chart of the pod network{} to kubernetes.addons.",

@@ -1,5 +1,6 @@
 //! Reads an Ansible inventory in INI form into the structure of one in YAML.
 
+use super::inventory::Mention;
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 
@@ -20,8 +21,8 @@ fn is_blank(text: &str) -> bool {
     text.trim().is_empty() || text.trim_start().starts_with(['#', ';'])
 }
 
-pub fn parse(text: &str) -> Result<Value, Problem> {
-    let (mut groups, mut current) = (json!({}), "all");
+pub fn parse(text: &str) -> Result<(Value, Vec<Mention>), Problem> {
+    let (mut groups, mut mentions, mut current) = (json!({}), Vec::new(), "all");
     for (number, line) in (1..)
         .zip(text.lines().map(str::trim))
         .filter(|it| !is_blank(it.1))
@@ -51,6 +52,7 @@ pub fn parse(text: &str) -> Result<Value, Problem> {
             None => {
                 let words = shlex::split(line).ok_or_else(invalid)?;
                 let (name, variables) = words.split_first().ok_or_else(invalid)?;
+                mentions.push((current.to_owned(), name.clone()));
                 let host = &mut groups[current]["hosts"][name];
                 for variable in variables {
                     let (key, text) = variable.split_once('=').ok_or_else(invalid)?;
@@ -59,7 +61,7 @@ pub fn parse(text: &str) -> Result<Value, Problem> {
             }
         }
     }
-    Ok(groups)
+    Ok((groups, mentions))
 }
 
 /// Ansible reads lists, maps and quoted texts as Python literals, which are valid YAML too.

@@ -16,8 +16,12 @@ const FIELDS: [(&str, &[&str]); 5] = [
     ),
     ("/networking/dnsDomain", &["kubernetes", "dnsDomain"]),
 ];
-/// What `kubeadm config print` writes as the node's name and address.
-const PLACEHOLDERS: [&str; 2] = ["node", "1.2.3.4"];
+const NAME: &str = "/nodeRegistration/name";
+const ADDRESSES: [&str; 3] = [
+    "/localAPIEndpoint/advertiseAddress",
+    "/controlPlane/localAPIEndpoint/advertiseAddress",
+    "/nodeRegistration/kubeletExtraArgs/node-ip",
+];
 
 pub fn convert(source: &mut Source, draft: &mut Draft) {
     let kept = match source.kind.as_str() {
@@ -50,31 +54,48 @@ fn cluster(source: &mut Source, draft: &mut Draft) -> Value {
 fn node(source: &mut Source, draft: &mut Draft) -> Value {
     let is_control_plane =
         source.kind == "InitConfiguration" || source.value.get("controlPlane").is_some();
-    let is_real = |it: &String| !PLACEHOLDERS.contains(&it.as_str());
-    let addresses = ["/localAPIEndpoint", "/controlPlane/localAPIEndpoint"]
-        .map(|it| source.text(&format!("{it}/advertiseAddress")));
+    // `kubeadm config print` writes these placeholders.
+    source.take_if(NAME, "node");
+    source.take_if(ADDRESSES[0], "1.2.3.4");
+    source.take_if(ADDRESSES[1], "1.2.3.4");
     let mut arguments = source
         .take("/nodeRegistration/kubeletExtraArgs")
         .unwrap_or_default();
-    let node_ip = take_argument(&mut arguments, "node-ip");
+    // It gets a field of its own, so that it is listed unless it is the node's address.
+    if let Some(value) = take_argument(&mut arguments, "node-ip")
+        && let Some(field) = source
+            .value
+            .pointer_mut("/nodeRegistration/kubeletExtraArgs")
+    {
+        *field = json!({"node-ip": value});
+    }
     // An empty list of taints makes a control plane run workloads, and an absent one does not.
     let is_untainted = source.value.pointer("/nodeRegistration/taints") == Some(&json!([]));
-    if let Some(name) = source.text("/nodeRegistration/name").filter(is_real) {
-        let roles = [
-            (Role::ControlPlane, is_control_plane),
-            (Role::Worker, !is_control_plane || is_untainted),
-        ];
-        draft.nodes.push(Node {
-            name,
-            address: addresses.into_iter().flatten().find(is_real).or(node_ip),
-            roles: roles
-                .into_iter()
-                .filter_map(|(role, has)| has.then_some(role))
-                .collect(),
-            taints: source.take("/nodeRegistration/taints"),
-            labels: None,
-        });
+    let roles = [
+        (Role::ControlPlane, is_control_plane),
+        (Role::Worker, !is_control_plane || is_untainted),
+    ];
+    let mut node = Node {
+        name: source.text(NAME).unwrap_or_default(),
+        address: source::address(&mut source.value, &ADDRESSES),
+        roles: roles
+            .into_iter()
+            .filter_map(|(role, has)| has.then_some(role))
+            .collect(),
+        taints: source.take("/nodeRegistration/taints"),
+        labels: None,
+    };
+    // kubeadm would use the machine's hostname.
+    if node.name.is_empty() && (node.address.is_some() || node.taints.is_some() || is_untainted) {
+        node.name = format!("node-{}", draft.nodes.len() + 1);
+        draft.to_do.push(format!(
+            "The {} names no machine. Replace {} with the name that it is enrolled under.",
+            source.kind, node.name
+        ));
     }
+    draft
+        .nodes
+        .extend(Some(node).filter(|it| !it.name.is_empty()));
     draft.to_do.push(
         "A kubeadm configuration describes one machine at most. Add the others to nodes."
             .to_owned(),
@@ -90,9 +111,7 @@ fn node(source: &mut Source, draft: &mut Draft) -> Value {
     if socket.is_some_and(|it| it.ends_with("run/containerd/containerd.sock")) {
         source.take("/nodeRegistration/criSocket");
     }
-    if source.value.pointer("/localAPIEndpoint/bindPort") == Some(&json!(6443)) {
-        source.take("/localAPIEndpoint/bindPort");
-    }
+    source.take_if("/localAPIEndpoint/bindPort", 6443);
     json!({
         "apiVersion": source.take("/apiVersion"),
         "kind": source.kind,
@@ -103,12 +122,11 @@ fn node(source: &mut Source, draft: &mut Draft) -> Value {
 }
 
 /// Arguments are a map in v1beta3, and a list in v1beta4.
-fn take_argument(arguments: &mut Value, name: &str) -> Option<String> {
-    let value = match arguments.as_array_mut() {
-        Some(list) => list.extract_if(.., |it| it["name"] == name).last()?["value"].take(),
-        None => arguments.as_object_mut()?.remove(name)?,
-    };
-    source::list(Some(value)).into_iter().next()
+fn take_argument(arguments: &mut Value, name: &str) -> Option<Value> {
+    match arguments.as_array_mut() {
+        Some(list) => Some(list.extract_if(.., |it| it["name"] == name).last()?["value"].take()),
+        None => arguments.as_object_mut()?.remove(name),
+    }
 }
 
 /// Drops the fields that were taken, and the maps that held nothing else.

@@ -18,12 +18,8 @@ pub fn convert(source: &mut Source, draft: &mut Draft) -> Result<(), Problem> {
     draft.set(&["version"], source.text("/spec/kubernetes/version"));
     nodes(source, draft)?;
     endpoint(source, draft);
-    let domains =
-        ["dnsDomain", "clusterName"].map(|it| source.text(&format!("/spec/kubernetes/{it}")));
-    draft.set(
-        &["kubernetes", "dnsDomain"],
-        domains.into_iter().flatten().next(),
-    );
+    let domain = source.first(&["/spec/kubernetes/dnsDomain", "/spec/kubernetes/clusterName"]);
+    draft.set(&["kubernetes", "dnsDomain"], domain);
     draft.set(
         &["kubernetes", "podSubnet"],
         source.text("/spec/network/kubePodsCIDR"),
@@ -66,16 +62,10 @@ pub fn convert(source: &mut Source, draft: &mut Draft) -> Result<(), Problem> {
         );
     }
     // quorate does these anyway.
-    for (pointer, value) in [
-        ("/spec/kubernetes/containerManager", json!("containerd")),
-        ("/spec/kubernetes/autoRenewCerts", json!(true)),
-        ("/spec/etcd/type", json!("kubeadm")),
-        ("/spec/etcd/type", json!("kubekey")),
-    ] {
-        if source.value.pointer(pointer) == Some(&value) {
-            source.take(pointer);
-        }
-    }
+    source.take_if("/spec/kubernetes/containerManager", "containerd");
+    source.take_if("/spec/kubernetes/autoRenewCerts", true);
+    source.take_if("/spec/etcd/type", "kubeadm");
+    source.take_if("/spec/etcd/type", "kubekey");
     Ok(())
 }
 
@@ -89,11 +79,9 @@ fn nodes(source: &mut Source, draft: &mut Draft) -> Result<(), Problem> {
             continue;
         };
         // `address` is for SSH. `internalAddress` may have an address of each family.
-        let addresses =
-            ["/internalAddress", "/address"].map(|it| source::list(source::take(host, it)));
         draft.nodes.push(Node {
             name,
-            address: addresses.into_iter().flatten().next(),
+            address: source::address(host, &["/internalAddress", "/address"]),
             labels: source::take(host, "/labels"),
             taints: source::take(host, "/taints"),
             roles: Vec::new(),
@@ -116,32 +104,66 @@ fn nodes(source: &mut Source, draft: &mut Draft) -> Result<(), Problem> {
     Ok(())
 }
 
-fn endpoint(source: &mut Source, draft: &mut Draft) {
-    let mut text = |field: &str| source.text(&format!("/spec/controlPlaneEndpoint/{field}"));
-    let (domain, address, internal) = (
-        text("domain"),
-        text("address"),
-        text("internalLoadbalancer"),
+/// What KubeKey itself runs in front of the API servers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Balancer {
+    None,
+    Haproxy,
+    KubeVip,
+}
+
+impl Balancer {
+    pub fn take(source: &mut Source, pointer: &str) -> Self {
+        let known = [
+            ("haproxy", Balancer::Haproxy),
+            ("kube-vip", Balancer::KubeVip),
+        ];
+        let found = known.into_iter().find(|it| source.take_if(pointer, it.0));
+        found.map_or(Balancer::None, |it| it.1)
+    }
+}
+
+/// `port` points to the field, which stays if the endpoint does not use it.
+pub fn set_endpoint(
+    source: &mut Source,
+    draft: &mut Draft,
+    balancer: Balancer,
+    host: Option<String>,
+    port: &str,
+) {
+    source.take_if(port, 6443);
+    draft.set(
+        &["loadBalancer", "nodeLocal"],
+        (balancer == Balancer::Haproxy).then_some(true),
     );
-    let port = text("port").unwrap_or("6443".to_owned());
-    // Unless the domain is in DNS, KubeKey writes it into /etc/hosts, which quorate leaves alone.
-    let in_dns = source.flag("/spec/controlPlaneEndpoint/externalDNS") == Some(true);
-    let host = domain.clone().filter(|_| in_dns).or(address.clone());
-    match (internal.as_deref(), host) {
-        (Some("kube-vip"), _) if address.is_some() => {
-            draft.set_virtual_ip(&address.unwrap_or_default())
-        }
-        (Some(_), _) => draft.set(&["loadBalancer", "nodeLocal"], Some(true)),
-        (None, Some(host)) => {
+    match (balancer, host) {
+        (Balancer::KubeVip, Some(address)) => draft.set_virtual_ip(&address),
+        (Balancer::KubeVip, None) => draft
+            .to_do
+            .push("kube-vip has no address, so there is no virtual IP.".to_owned()),
+        (Balancer::Haproxy | Balancer::None, Some(host)) => {
             let is_node = draft
                 .nodes
                 .iter()
                 .any(|it| it.address.as_ref() == Some(&host));
-            draft.set_endpoint(&host, &port);
+            draft.set_endpoint(&host, &source.text(port).unwrap_or("6443".to_owned()));
             draft.set(&["loadBalancer", "mode"], (!is_node).then_some("external"));
         }
-        (None, None) => {}
+        (Balancer::Haproxy | Balancer::None, None) => {}
     }
+}
+
+fn endpoint(source: &mut Source, draft: &mut Draft) {
+    let at = |field: &str| format!("/spec/controlPlaneEndpoint/{field}");
+    let balancer = Balancer::take(source, &at("internalLoadbalancer"));
+    let domain = source.text(&at("domain"));
+    // Unless the domain is in DNS, KubeKey writes it into /etc/hosts, which quorate leaves alone.
+    let in_dns = source.flag(&at("externalDNS")) == Some(true) && balancer != Balancer::KubeVip;
+    let host = domain
+        .clone()
+        .filter(|_| in_dns)
+        .or_else(|| source.text(&at("address")));
+    set_endpoint(source, draft, balancer, host, &at("port"));
     let mut names = source.list("/spec/kubernetes/apiserverCertExtraSans");
     names.extend(domain.filter(|it| !names.contains(it)));
     draft.set_list(&["certificateNames"], names);

@@ -1,12 +1,12 @@
 //! A kubespray inventory, with the variables that the file itself sets.
 
 use super::draft::{Draft, KUBE_PROXY, Node};
+use super::inventory::{Groups, Mention};
 use super::source::{self, Source};
 use crate::spec::file::Role;
 use quorate_proto::v1::Problem;
 use serde_json::{Map, Value, json};
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::collections::BTreeMap;
 
 /// The groups under their current and their earlier names.
 const GROUPS: [(&str, Role); 7] = [
@@ -31,16 +31,11 @@ const FIELDS: [(&str, &[&str]); 6] = [
 
 #[derive(Default)]
 struct Inventory {
-    groups: BTreeMap<String, Group>,
+    groups: Groups,
+    /// The variables of each group.
+    vars: BTreeMap<String, Map<String, Value>>,
     /// The variables of each host.
     hosts: BTreeMap<String, Map<String, Value>>,
-}
-
-#[derive(Default)]
-struct Group {
-    hosts: Vec<String>,
-    children: Vec<String>,
-    vars: Map<String, Value>,
 }
 
 pub fn is_inventory(document: &Value) -> bool {
@@ -53,41 +48,39 @@ pub fn is_inventory(document: &Value) -> bool {
     groups.any(|(name, group)| is_role(name) || is_inventory(&group["children"]))
 }
 
-pub fn convert(source: &mut Source, draft: &mut Draft) -> Result<(), Problem> {
+pub fn convert(
+    source: &mut Source,
+    mentions: &[Mention],
+    draft: &mut Draft,
+) -> Result<(), Problem> {
     let mut inventory = Inventory::default();
     inventory.add_groups(source.value.take())?;
+    for (group, pattern) in mentions {
+        let names = source::expand(pattern)?.into_iter();
+        inventory
+            .groups
+            .mentions
+            .extend(names.map(|it| (group.clone(), it)));
+    }
     let mut hosts = Vec::new();
     for (name, variables) in std::mem::take(&mut inventory.hosts) {
         let mut variables = Value::Object(variables);
         // `ansible_host` is for SSH, and may be a name.
-        let addresses = ["/ip", "/ip6", "/ansible_host"].map(|it| source::text(&mut variables, it));
         draft.nodes.push(Node {
             name,
-            address: addresses
-                .into_iter()
-                .flatten()
-                .find(|it| it.parse::<IpAddr>().is_ok()),
+            address: source::address(&mut variables, &["/ip", "/ip6", "/ansible_host"]),
             labels: source::take(&mut variables, "/node_labels"),
             taints: source::take(&mut variables, "/node_taints"),
             roles: Vec::new(),
         });
         hosts.push(variables);
     }
-    for (group, role) in GROUPS {
-        for name in inventory.members(group) {
-            draft.add_role(name, role);
-        }
-    }
+    inventory.groups.assign(draft, &GROUPS);
     let whole = WHOLE_CLUSTER
         .iter()
-        .filter_map(|it| inventory.groups.remove(*it));
-    let variables = Map::from_iter(whole.flat_map(|it| it.vars));
-    let others = Value::from_iter(
-        inventory
-            .groups
-            .into_iter()
-            .map(|(name, it)| (name, it.vars)),
-    );
+        .filter_map(|it| inventory.vars.remove(*it));
+    let variables = Map::from_iter(whole.flatten());
+    let others = Value::from_iter(inventory.vars);
     source.value = json!({"vars": variables, "hosts": hosts, "groups": others});
     settings(source, draft);
     draft.to_do.push(
@@ -110,27 +103,20 @@ fn settings(source: &mut Source, draft: &mut Draft) {
     let mut names = source.list("/vars/supplementary_addresses_in_ssl_keys");
     names.extend(source.text("/vars/apiserver_loadbalancer_domain_name"));
     draft.set_list(&["certificateNames"], names);
-    let port = source
-        .text("/vars/loadbalancer_apiserver/port")
-        .unwrap_or("6443".to_owned());
-    let external = source.text("/vars/loadbalancer_apiserver/address");
+    let external = "/vars/loadbalancer_apiserver/address";
     let is_local = source
         .flag("/vars/loadbalancer_apiserver_localhost")
-        .unwrap_or(external.is_none());
+        .unwrap_or(source.value.pointer(external).is_none());
     draft.set(&["loadBalancer", "nodeLocal"], is_local.then_some(true));
-    let has_virtual_ip = source.flag("/vars/kube_vip_enabled") == Some(true);
-    match (
-        has_virtual_ip
-            .then(|| source.text("/vars/kube_vip_address"))
-            .flatten(),
-        external,
-    ) {
-        (Some(address), _) => draft.set_virtual_ip(&address),
-        (None, Some(address)) => {
-            draft.set_endpoint(&address, &port);
-            draft.set(&["loadBalancer", "mode"], Some("external"));
-        }
-        (None, None) => {}
+    let has_virtual_ip = source.value.pointer("/vars/kube_vip_address").is_some()
+        && source.flag("/vars/kube_vip_enabled") == Some(true);
+    if has_virtual_ip && let Some(address) = source.text("/vars/kube_vip_address") {
+        source.take_if(external, &address);
+        draft.set_virtual_ip(&address);
+    } else if let Some(address) = source.text(external) {
+        let port = source.text("/vars/loadbalancer_apiserver/port");
+        draft.set_endpoint(&address, port.as_deref().unwrap_or("6443"));
+        draft.set(&["loadBalancer", "mode"], Some("external"));
     }
 }
 
@@ -141,32 +127,25 @@ impl Inventory {
         for (name, mut content) in source::map(Some(groups)) {
             let mut part = |key| content.get_mut(key).map(Value::take);
             let children = self.add_groups(part("children").unwrap_or_default())?;
-            let group = self.groups.entry(name.clone()).or_default();
-            group.children.extend(children);
-            group.vars.extend(source::map(part("vars")));
+            self.groups
+                .children
+                .entry(name.clone())
+                .or_default()
+                .extend(children);
+            self.vars
+                .entry(name.clone())
+                .or_default()
+                .extend(source::map(part("vars")));
             for (pattern, variables) in source::map(part("hosts")) {
                 for host in source::expand(&pattern)? {
                     self.hosts
-                        .entry(host.clone())
+                        .entry(host)
                         .or_default()
                         .extend(source::map(Some(variables.clone())));
-                    group.hosts.push(host);
                 }
             }
             names.push(name);
         }
         Ok(names)
-    }
-
-    /// The hosts of a group and of all groups below it.
-    fn members<'a>(&'a self, group: &'a str) -> Vec<&'a String> {
-        let (mut pending, mut seen, mut hosts) = (vec![group], BTreeSet::new(), Vec::new());
-        while let Some(name) = pending.pop() {
-            if let Some(group) = self.groups.get(name).filter(|_| seen.insert(name)) {
-                hosts.extend(&group.hosts);
-                pending.extend(group.children.iter().map(String::as_str));
-            }
-        }
-        hosts
     }
 }

@@ -11,8 +11,10 @@ const NETWORKS: [(&str, &str); 3] = [
 ];
 
 pub fn convert(source: &mut Source, draft: &mut Draft) {
-    let names = ["/spec/kubernetes/clusterName", "/metadata/name"].map(|it| source.text(it));
-    draft.set(&["name"], names.into_iter().flatten().next());
+    draft.set(
+        &["name"],
+        source.first(&["/spec/kubernetes/clusterName", "/metadata/name"]),
+    );
     draft.set(&["version"], source.text("/spec/kubernetes/version"));
     source.take("/spec/kubernetes/HACluster");
     if let Some(endpoint) = source.text("/spec/kubernetes/loadBalancerAddress") {
@@ -66,10 +68,11 @@ pub fn convert(source: &mut Source, draft: &mut Draft) {
 /// The prefix length may be in a field of its own. Without a subnet, kURL picks a free one of that size.
 fn subnet(source: &mut Source, subnet: &str, range: &str) -> Option<String> {
     let subnet = source.text(subnet)?;
-    match source.text(range) {
-        Some(range) if !subnet.contains('/') => {
-            Some(format!("{subnet}/{}", range.trim_start_matches('/')))
-        }
-        Some(_) | None => Some(subnet),
+    match (!subnet.contains('/'))
+        .then(|| source.text(range))
+        .flatten()
+    {
+        Some(range) => Some(format!("{subnet}/{}", range.trim_start_matches('/'))),
+        None => Some(subnet),
     }
 }

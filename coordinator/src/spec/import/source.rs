@@ -3,6 +3,7 @@
 use quorate_proto::v1::Problem;
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 /// Far more than a cluster has, and few enough that a mistyped range does not exhaust the memory.
 const MAX_RANGE: u32 = 10_000;
@@ -31,12 +32,35 @@ impl Source {
 
     /// A list, or a text with commas.
     pub fn list(&mut self, pointer: &str) -> Vec<String> {
-        list(self.take(pointer))
+        take_list(&mut self.value, pointer)
     }
 
+    /// Anything but a boolean stays, such as a template.
     pub fn flag(&mut self, pointer: &str) -> Option<bool> {
-        let text = self.text(pointer)?.to_lowercase();
-        Some(["true", "yes", "on", "1"].contains(&text.as_str()))
+        let flag = match scalar(self.value.pointer(pointer)?)?
+            .to_lowercase()
+            .as_str()
+        {
+            "true" | "yes" | "on" | "1" => true,
+            "false" | "no" | "off" | "0" => false,
+            _ => return None,
+        };
+        self.take(pointer).map(|_| flag)
+    }
+
+    /// Removes the field if it has this value, and returns whether it had.
+    pub fn take_if(&mut self, pointer: &str, expected: impl ToString) -> bool {
+        let found = self.value.pointer(pointer).and_then(scalar);
+        found == Some(expected.to_string()) && self.take(pointer).is_some()
+    }
+
+    /// The first of these fields that is set. One that differs from it stays.
+    pub fn first(&mut self, pointers: &[&str]) -> Option<String> {
+        let found = pointers.iter().find_map(|it| self.text(it))?;
+        for pointer in pointers {
+            self.take_if(pointer, &found);
+        }
+        Some(found)
     }
 
     /// The paths of the fields that still have a value.
@@ -59,7 +83,29 @@ pub fn text(value: &mut Value, pointer: &str) -> Option<String> {
     take(value, pointer).map(|_| text)
 }
 
-pub fn list(value: Option<Value>) -> Vec<String> {
+/// Removes a list of scalars, or a text with commas. Anything else stays.
+pub fn take_list(value: &mut Value, pointer: &str) -> Vec<String> {
+    let is_flat = match value.pointer(pointer) {
+        Some(Value::Array(items)) => items.iter().all(|it| is_empty(it) || scalar(it).is_some()),
+        other => other.and_then(scalar).is_some(),
+    };
+    list(is_flat.then(|| take(value, pointer)).flatten())
+}
+
+/// The first IP address in these fields. A field that holds any other address stays.
+pub fn address(value: &mut Value, pointers: &[&str]) -> Option<String> {
+    let items = |value: &Value, pointer| list(value.pointer(pointer).cloned());
+    let mut all = pointers.iter().flat_map(|it| items(value, *it));
+    let found = all.find(|it| it.parse::<IpAddr>().is_ok())?;
+    for pointer in pointers {
+        if items(value, *pointer) == [found.as_str()] {
+            take(value, pointer);
+        }
+    }
+    Some(found)
+}
+
+fn list(value: Option<Value>) -> Vec<String> {
     match value {
         Some(Value::Array(items)) => items.iter().filter_map(scalar).collect(),
         Some(other) => {

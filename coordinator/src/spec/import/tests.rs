@@ -5,7 +5,11 @@ const KUBEKEY: &str = include_str!("tests/kubekey.yaml");
 
 /// Every password and key in the samples contains `SECRET-`.
 fn imported(text: &str) -> (Value, Imported) {
-    let imported = convert(text).unwrap();
+    imported_together(&[text])
+}
+
+fn imported_together(texts: &[&str]) -> (Value, Imported) {
+    let imported = convert(texts.iter().map(|it| read(it).unwrap()).collect()).unwrap();
     assert!(
         !format!("{imported:?}").contains("SECRET-"),
         "{imported:#?}"
@@ -75,6 +79,7 @@ fn kubekey_endpoints() {
         )
     };
     assert_eq!(with(""), (json!("192.168.0.100:6443"), json!("external")));
+    assert_eq!(with("internalLoadbalancer: haproxy"), with(""));
     assert_eq!(
         with("externalDNS: true"),
         (json!("lb.kubesphere.local:6443"), json!("external"))
@@ -144,12 +149,12 @@ fn both_forms_of_an_inventory_give_the_same_file() {
     );
     assert_eq!(file["endpoint"], "10.3.0.100:8383");
     assert_eq!(
-        file["nodes"][2],
+        file["nodes"][4],
         json!({"name": "etcd03", "roles": ["etcd"]})
     );
     let node1 =
         json!({"name": "node1", "address": "10.3.0.1", "roles": ["control-plane", "worker"]});
-    assert_eq!(file["nodes"][3], node1);
+    assert_eq!(file["nodes"][0], node1);
 
     // A worker cannot hold an external etcd.
     let (file, imported) = imported(&format!("{ini}[stores]\nnode2\n"));
@@ -158,6 +163,107 @@ fn both_forms_of_an_inventory_give_the_same_file() {
         imported.to_do[1].starts_with("etcd was on"),
         "{imported:#?}"
     );
+}
+
+#[test]
+fn the_two_files_of_kubekey_4_make_one_cluster() {
+    let inventory = include_str!("tests/kubekey4-inventory.yaml");
+    let config = include_str!("tests/kubekey4-config.yaml");
+    let (file, both) = imported_together(&[config, inventory]);
+    assert_is_valid(&both);
+    let nodes = json!([
+        {"name": "zeta", "address": "10.4.0.1", "roles": ["control-plane", "load-balancer"]},
+        {"name": "alpha", "address": "10.4.0.2", "roles": ["worker"], "labels": {"disk": "ssd"}, "taints": ["db=true:NoSchedule"]},
+    ]);
+    assert_eq!((&file["nodes"], &file["name"]), (&nodes, &json!("prod")));
+    assert_eq!(file["endpoint"], "10.4.0.100:8443");
+    assert_eq!(file["certificateNames"], json!(["api.example.com"]));
+    assert_eq!(file["kubernetes"]["podSubnet"], "10.233.64.0/18");
+    let documents = &file["kubernetes"]["config"];
+    assert_eq!(documents[0]["maxPods"], 200);
+    assert_eq!(documents[1]["apiServer"]["extraArgs"][0]["value"], "7");
+    let left_out = [
+        "Inventory.spec.groups.databases.vars.swap",
+        "Inventory.spec.hosts[].connector.host",
+        "Inventory.spec.hosts[].connector.password",
+        "Inventory.spec.hosts[].connector.type",
+        "Config.spec.image_registry.auth.password",
+    ];
+    assert_eq!(both.left_out, left_out);
+    assert_eq!(
+        imported(&format!("{inventory}---\n{config}")).1.text,
+        both.text
+    );
+    for alone in [inventory, config] {
+        assert!(imported(alone).1.to_do.concat().contains("Name both"));
+    }
+}
+
+#[test]
+fn a_machine_without_a_name_keeps_its_address_and_taints() {
+    let text = include_str!("tests/kubeadm.yaml").replace("  name: cp1\n", "");
+    let (file, imported) = imported(&text);
+    let node =
+        json!({"name": "node-1", "address": "10.0.0.11", "roles": ["control-plane", "worker"]});
+    assert_eq!(file["nodes"], json!([node]));
+    assert!(imported.to_do[0].contains("Replace node-1"));
+}
+
+#[test]
+fn hosts_keep_their_order_and_the_control_planes_that_of_their_group() {
+    for (text, expected) in [
+        ("[kube_control_plane]\nzeta\nalpha\n", "zeta alpha"),
+        (
+            "kube_control_plane: {hosts: {zeta: , y: , 007: , alpha: }}",
+            "zeta y 007 alpha",
+        ),
+        (
+            "[all]\nw\na\nz\n[kube_node]\nw\n[kube_control_plane]\nz\na\n",
+            "w z a",
+        ),
+    ] {
+        let file = crate::spec::file::parse(&imported(text).1.text).unwrap();
+        let names = Vec::from_iter(file.nodes.iter().map(|it| it.name.as_str()));
+        assert_eq!(names.join(" "), expected);
+    }
+}
+
+#[test]
+fn a_value_that_is_not_used_is_listed() {
+    let kubeadm = include_str!("tests/kubeadm.yaml");
+    let inventory =
+        |vars| format!("[kube_control_plane]\nn1 ip=10.0.0.1 ip6=fd00::1\n[all:vars]\n{vars}");
+    for (text, field) in [
+        (KUBEKEY.to_owned(), "hosts[].internalAddress"),
+        (
+            KUBEKEY.replace("port: 6443", "port: 7443"),
+            "controlPlaneEndpoint.port",
+        ),
+        (
+            KUBEKEY.replace(": haproxy", ": nginx"),
+            "internalLoadbalancer",
+        ),
+        (
+            kubeadm.replace("value: 10.0.0.11", "value: 10.1.0.11"),
+            "node-ip",
+        ),
+        (inventory(""), "hosts[].ip6"),
+        (inventory("kube_vip_enabled=true"), "kube_vip_enabled"),
+        (
+            inventory("loadbalancer_apiserver_localhost={{ local }}"),
+            "apiserver_localhost",
+        ),
+        (
+            inventory("loadbalancer_apiserver={'port': 7443}"),
+            "apiserver.port",
+        ),
+    ] {
+        let left_out = imported(&text).1.left_out;
+        assert!(
+            left_out.iter().any(|it| it.ends_with(field)),
+            "{field}: {left_out:?}"
+        );
+    }
 }
 
 #[test]
@@ -175,7 +281,10 @@ fn errors_name_the_place_and_quote_no_value() {
         ("[kube_control_plane]\nn[1:9999]-[1:9999]\n", "host range"),
         ("name: prod\ndistribution: kubeadm\n", "no format"),
     ] {
-        let problem = format!("{:?}", convert(text).unwrap_err());
+        let problem = format!(
+            "{:?}",
+            read(text).and_then(|it| convert(vec![it])).unwrap_err()
+        );
         assert!(
             problem.contains(expected) && !problem.contains("SECRET"),
             "{problem}"
