@@ -10,6 +10,7 @@ pub mod addons;
 pub mod address;
 pub mod adopted;
 pub mod apt;
+pub mod charts;
 pub mod compare;
 pub mod dead_nodes;
 mod duration;

@@ -26,6 +26,7 @@ pub mod codec;
 pub mod debian;
 #[cfg(test)]
 mod fuzz;
+pub mod helm;
 pub mod kubeadm;
 pub mod limits;
 mod log_component;

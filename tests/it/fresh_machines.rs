@@ -434,7 +434,7 @@ registries:
 
 /// Installs Helm, and leaves the chart in `/root/app` and `/root/app-1.0.0.tgz`.
 fn package_chart(host: &Host) -> Result<()> {
-    host.push(&kit::helm()?, "/usr/bin/helm", 0o755)?;
+    host.push(&kit::helm("3.19")?, "/usr/bin/helm", 0o755)?;
     host.ok(["mkdir", "-p", "/root/app/templates"])?;
     host.write("/root/app/Chart.yaml", CHART, 0o644)?;
     host.write("/root/app/templates/app.yaml", TEMPLATE, 0o644)?;

@@ -108,10 +108,10 @@ pub fn busybox_image() -> Result<PathBuf> {
 }
 
 /// The helm binary.
-pub fn helm() -> Result<PathBuf> {
-    const PACKAGE: &str = "kubernetes-helm=3.19";
-    let install = |out: &Path| conda::install(&out.join("env"), &[PACKAGE]);
-    Ok(cache::folder("helm", &[PACKAGE], install)?.join("env/bin/helm"))
+pub fn helm(version: &str) -> Result<PathBuf> {
+    let package = format!("kubernetes-helm={version}");
+    let install = |out: &Path| conda::install(&out.join("env"), &[&package]);
+    Ok(cache::folder("helm", &[package.as_str()], install)?.join("env/bin/helm"))
 }
 
 /// The name of a component's image (`etcd`, `pause`, `kube-apiserver`), as the folder's kubeadm expects it.

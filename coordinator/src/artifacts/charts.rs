@@ -1,16 +1,11 @@
 //! Recognizes Helm charts, and finds the artifact that holds an add-on.
 
 use crate::spec::addons::{Location, Source};
-use flate2::read::GzDecoder;
-use quorate_proto::limits::MAX_MESSAGE_BYTES;
+use crate::spec::charts;
 use quorate_proto::v1::{ArtifactKind, ArtifactRef};
 use serde::Deserialize;
 use std::fs::File;
-use std::io::Read;
 use std::path::Path;
-
-/// Far more than a chart unpacks to. An image archive is not read to its end.
-const MAX_UNPACKED_BYTES: u64 = 64 * 1024 * 1024;
 
 #[derive(Deserialize)]
 pub struct Metadata {
@@ -20,15 +15,8 @@ pub struct Metadata {
 
 /// `None` if the file is not a chart archive.
 pub fn inspect(path: &Path) -> Option<Metadata> {
-    let unpacked = GzDecoder::new(File::open(path).ok()?).take(MAX_UNPACKED_BYTES);
-    let mut archive = tar::Archive::new(unpacked);
-    let is_metadata = |path: &Path| {
-        path.ends_with("Chart.yaml") && path.iter().filter(|it| *it != ".").count() == 2
-    };
-    let mut entries = archive.entries().ok()?.map_while(Result::ok);
-    let entry = entries.find(|it| it.path().is_ok_and(|it| is_metadata(&it)))?;
-    serde_saphyr::from_str(&std::io::read_to_string(entry.take(MAX_MESSAGE_BYTES as u64)).ok()?)
-        .ok()
+    let metadata = charts::file(File::open(path).ok()?, |it| it == "Chart.yaml")?;
+    serde_saphyr::from_slice(&metadata).ok()
 }
 
 /// A URL is found by its digest, and a chart by its name and version. Of several, the newest one wins.

@@ -75,12 +75,13 @@ pub fn describe(path: &Path) -> Result<ArtifactRef, Problem> {
 /// A binary that prints no version within this time is broken or built for another architecture.
 const VERSION_TIMEOUT_SECONDS: &str = "10";
 
-/// Runs a Kubernetes binary to get its version, because nothing else distinguishes the files of two releases.
+/// Runs a Kubernetes or Helm binary to get its version, because nothing else distinguishes the files of two releases.
 fn program_version(path: &Path, name: &str) -> String {
     let arguments: &[&str] = match name {
         "kubeadm" => &["version", "--output", "short"],
         "kubectl" => &["version", "--client"],
         "kubelet" => &["--version"],
+        "helm" => &["version", "--short"],
         _ => return String::new(),
     };
     let Ok(path) = path.canonicalize() else {

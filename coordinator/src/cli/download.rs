@@ -1,7 +1,7 @@
 //! Downloads what a cluster file needs, on a machine that can reach its sources.
 //!
 //! [`cache`] holds verified files and resumes interrupted downloads. [`packages`] runs apt, [`images`] and [`addons`] read from web servers
-//! and, through [`registry`], from OCI registries, and [`helm`] finds the images of charts. [`distribution`] lists apt's sources, and
+//! and, through [`registry`], from OCI registries, and [`render`] runs [`helm`] on the charts. [`distribution`] lists apt's sources, and
 //! [`repository`] asks that of Kubernetes for its versions and its key.
 
 pub mod addons;
@@ -11,6 +11,7 @@ pub mod helm;
 pub mod images;
 pub mod packages;
 pub mod registry;
+pub mod render;
 pub mod repository;
 #[cfg(test)]
 mod tests;

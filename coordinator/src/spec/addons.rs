@@ -1,9 +1,9 @@
 //! The `kubernetes.addons` section: where each add-on comes from, and what is applied for it.
 
+use super::charts;
 use super::file::Addon;
 use super::syntax::is_word;
 use data_encoding::BASE64;
-use quorate_proto::kubeadm::documents::read;
 use quorate_proto::v1::{Chart, Manifest};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -247,7 +247,7 @@ fn values(addon: &Addon, attachments: &BTreeMap<String, String>) -> Result<Vec<S
         let text = text.ok_or(format!(
             "the file {name} was not sent with the cluster file"
         ))?;
-        match read(text).is_ok_and(|it| it.iter().all(|it| it.is_object())) {
+        match charts::documents(text).is_ok_and(|it| it.iter().all(|it| it.is_object())) {
             true => Ok(text.clone()),
             false => Err(format!("{name} is not a YAML map")),
         }

@@ -1,5 +1,6 @@
 //! Lists the images that add-ons use, so that an unavailable one is reported before anything is installed.
 
+use super::charts;
 use super::syntax::is_word;
 use quorate_proto::v1::Manifest;
 use serde_json::Value;
@@ -13,7 +14,7 @@ const DOCKER: &str = "docker.io";
 pub fn of(manifests: &[Manifest]) -> Vec<String> {
     let mut found = BTreeSet::new();
     for manifest in manifests {
-        let documents: Vec<Value> = serde_saphyr::from_multiple(&manifest.yaml).unwrap_or_default();
+        let documents = charts::documents(&manifest.yaml).unwrap_or_default();
         for document in &documents {
             collect(document, &mut found);
         }

@@ -271,11 +271,9 @@ impl Resolver<'_> {
             for manifest in manifests.iter().filter(|it| it.chart.is_none()) {
                 self.check_manifest(manifest);
             }
-            let differing = addon_subnets::warnings(&manifests, &cluster.pod_subnet);
-            let has_subnet = !cluster.pod_subnet.is_empty();
-            self.findings
-                .warnings
-                .extend(differing.into_iter().filter(|_| has_subnet));
+            let nodes = Vec::from_iter(nodes.iter().map(|it| &it.config));
+            let differing = addon_subnets::warnings(&manifests, &cluster.pod_subnet, &nodes);
+            self.findings.warnings.extend(differing);
         }
         let prove_within = self.file.load_balancer.prove_within.as_deref();
         Spec {

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-const CHART_LAYER: &str = "application/vnd.cncf.helm.chart.content.v1.tar+gzip";
+pub(super) const CHART_LAYER: &str = "application/vnd.cncf.helm.chart.content.v1.tar+gzip";
 
 #[derive(Deserialize)]
 struct Index {
@@ -48,14 +48,14 @@ pub async fn attach(
                 String::new(),
             ),
             Location::Repository { url, name, version } => (
-                from_repository(registries.cache, url, name, version).await?,
+                from_repository(registries, url, name, version).await?,
                 format!("-{version}"),
             ),
             Location::Registry {
                 repository,
                 version,
             } => (
-                from_registry(registries, repository, version).await?,
+                from_registry(registries, &tagged(repository, version)).await?,
                 format!("-{version}"),
             ),
         };
@@ -79,11 +79,12 @@ pub async fn attach(
 }
 
 async fn from_repository(
-    cache: &Cache<'_>,
+    registries: &Registries<'_>,
     url: &str,
     name: &str,
     version: &str,
 ) -> Result<Vec<u8>, Problem> {
+    let cache = registries.cache;
     let index_url = format!("{url}/index.yaml");
     let index = cache.document(&index_url).await?;
     // The default limits are too low for a large repository.
@@ -122,6 +123,9 @@ async fn from_repository(
         return Err(failed(&format!("the chart {name} {version}"), cause)
             .next("correct the add-on in the cluster file"));
     };
+    if let Some(reference) = location.as_str().strip_prefix("oci://") {
+        return from_registry(registries, &tagged(reference, &entry.version)).await;
+    }
     match entry.digest.trim_start_matches("sha256:") {
         "" => cache.document(location.as_str()).await,
         hex => cache::read(
@@ -132,19 +136,26 @@ async fn from_repository(
     }
 }
 
-async fn from_registry(
-    registries: &Registries<'_>,
-    repository: &str,
-    version: &str,
-) -> Result<Vec<u8>, Problem> {
-    // A tag cannot contain a plus sign.
-    let name = format!("{repository}:{}", version.replace('+', "_"));
-    let (repository, manifest) = registries.find(&name).await?;
+/// Adds the version as the tag, unless there is a tag or a digest. A tag cannot contain a plus sign.
+fn tagged(reference: &str, version: &str) -> String {
+    let name = match reference
+        .rsplit('/')
+        .next()
+        .is_some_and(|it| it.contains(':'))
+    {
+        true => reference.to_owned(),
+        false => format!("{reference}:{version}"),
+    };
+    name.replace('+', "_")
+}
+
+async fn from_registry(registries: &Registries<'_>, name: &str) -> Result<Vec<u8>, Problem> {
+    let (repository, manifest) = registries.find(name).await?;
     let mut layers = manifest.json["layers"].as_array().into_iter().flatten();
     let layer = layers.find(|it| it["mediaType"] == CHART_LAYER);
     cache::read(
         &repository
-            .blob(layer.ok_or_else(|| failed(&name, "it is not a Helm chart".to_owned()))?)
+            .blob(layer.ok_or_else(|| failed(name, "it is not a Helm chart".to_owned()))?)
             .await?,
     )
 }

@@ -1,21 +1,19 @@
-//! Gets the helm binary, and renders charts with it to find their images.
+//! Gets the helm binary.
 
 use super::cache::{Cache, failed};
-use super::tool;
 use crate::artifacts::describe;
 use crate::files::problem;
-use data_encoding::BASE64;
 use flate2::read::GzDecoder;
-use quorate_proto::v1::{Chart, Manifest, Problem};
+use quorate_proto::helm::Helm;
+use quorate_proto::v1::{ArtifactRef, Problem};
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use tokio::process::Command;
 
 pub const DOWNLOADS: &str = "https://get.helm.sh";
 const VERSION: &str = "v3.19.0";
 
-/// The helm in `PATH` if it is built for the architecture, and otherwise the one that Helm publishes.
+/// The helm in `PATH` if it has the architecture and a supported version, and otherwise the one that Helm publishes.
 pub async fn binary(
     cache: &Cache<'_>,
     downloads: &str,
@@ -29,8 +27,8 @@ pub async fn binary(
         .iter()
         .filter_map(|it| it.join("helm").canonicalize().ok())
         .find(|it| it.ends_with("helm"));
-    if let Some(own) = own.filter(|it| describe(it).is_ok_and(|it| it.architecture == architecture))
-    {
+    let fits = |it: ArtifactRef| it.architecture == architecture && Helm::of(&it.version).is_ok();
+    if let Some(own) = own.filter(|it| describe(it).is_ok_and(fits)) {
         return Ok(own);
     }
     let url = format!(
@@ -60,40 +58,4 @@ fn unpack(archive: &Path, target: &Path) -> io::Result<bool> {
         }
     }
     Ok(false)
-}
-
-/// What the chart installs with these values, including its hooks.
-pub async fn render(
-    cache: &Cache<'_>,
-    helm: &Path,
-    name: &str,
-    chart: &Chart,
-    kubernetes: &str,
-) -> Result<Manifest, Problem> {
-    let archive = cache.write_scratch(
-        "chart.tgz",
-        &BASE64.decode(chart.archive.as_bytes()).unwrap_or_default(),
-    )?;
-    let mut command = Command::new(helm);
-    command.args([
-        "template",
-        "--skip-tests",
-        "--namespace",
-        &chart.namespace,
-        "--kube-version",
-        kubernetes,
-    ]);
-    for values in &chart.values {
-        command
-            .arg("--values")
-            .arg(cache.write_scratch("values.yaml", values.as_bytes())?);
-    }
-    let rendered = tool::run(command.arg(name).arg(archive), |_| ()).await;
-    Ok(Manifest {
-        yaml: rendered.map_err(|it| {
-            it.at(format!("the chart {name}"))
-                .next("correct the chart's values in the cluster file")
-        })?,
-        ..Manifest::default()
-    })
 }

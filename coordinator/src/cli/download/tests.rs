@@ -1,7 +1,9 @@
-//! Downloads from a web server that misbehaves. `tests/it/` covers apt, registries and Helm.
+//! Downloads from a web server that misbehaves. `tests/it/` covers apt, real registries and Helm.
 
+use super::addons;
 use super::cache::Cache;
 use crate::cli::console::Console;
+use quorate_proto::v1::PlanRequest;
 use sha2::{Digest, Sha256};
 use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -92,4 +94,49 @@ async fn other_content_and_a_server_that_sends_nothing_are_errors() {
     let (url, offsets) = server(0).await;
     assert!(cache.url(&url, &digest(CONTENT)).await.is_err());
     assert_eq!(offsets.lock().unwrap().len(), 3);
+}
+
+#[tokio::test]
+async fn an_index_may_point_to_a_registry() {
+    let (console, folder) = (
+        Console::of_process(true, true, false),
+        tempfile::tempdir().unwrap(),
+    );
+    let cache = Cache::open(&console, folder.path().to_owned()).unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let host = listener.local_addr().unwrap().to_string();
+    let index = format!(
+        "entries: {{app: [{{version: 1.0.0+a, urls: ['oci://{host}/app']}}, {{version: 2.0.0, urls: ['oci://{host}/app:1.0.0_a']}}]}}"
+    );
+    let layer = serde_json::json!({"mediaType": addons::CHART_LAYER, "digest": digest(CONTENT), "size": CONTENT.len()});
+    let manifest = serde_json::json!({"layers": [layer]}).to_string();
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let mut request = [0; 1024];
+            let read = stream.read(&mut request).await.unwrap();
+            let body = match String::from_utf8_lossy(&request[..read]).split(' ').nth(1) {
+                Some("/index.yaml") => &index,
+                Some("/v2/app/manifests/1.0.0_a") => &manifest,
+                _ => CONTENT,
+            };
+            let response = format!("HTTP/1.1 200 x\r\nconnection: close\r\n\r\n{body}");
+            stream.write_all(response.as_bytes()).await.unwrap();
+        }
+    });
+    for version in ["1.0.0+a", "2.0.0"] {
+        let file = format!(
+            "{{name: c, distribution: kubeadm, nodes: [], registries: {{'{host}': {{mirrors: ['http://{host}']}}}}, \
+             kubernetes: {{addons: [{{chart: app, repo: 'http://{host}', version: {version}}}]}}}}"
+        );
+        let sources = crate::spec::addons::sources(&file);
+        let mut request = PlanRequest {
+            file,
+            ..Default::default()
+        };
+        let registries = addons::registries(&cache, &request);
+        let files = addons::attach(&registries, &mut request, &sources)
+            .await
+            .unwrap();
+        assert_eq!(std::fs::read_to_string(&files[0]).unwrap(), CONTENT);
+    }
 }

@@ -15,6 +15,7 @@ use crate::net::http::authority;
 use crate::orders::install::binaries;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use quorate_proto::helm::Helm;
 use quorate_proto::problem::MANIFESTS_REFUSED;
 use quorate_proto::v1::{ApplyManifests, Chart, Problem};
 use serde_json::Value;
@@ -116,6 +117,9 @@ async fn upgrade(
     // /run does not allow programs to be executed.
     let helm = context.paths.state().join("helm");
     binaries::copy(&context.artifacts.fetch(artifact).await?, &helm)?;
+    let program =
+        || Tool::new(helm.display().to_string()).env("HOME", &folder.display().to_string());
+    let version = Helm::of(&program().args(["version", "--short"]).ok().await?.stdout)?;
     let write = |name: &str, content: &[u8]| {
         let file = folder.join(name);
         files::write_atomic(&file, content, 0o600).map(|()| file.display().to_string())
@@ -124,7 +128,7 @@ async fn upgrade(
         .decode(&chart.archive)
         .map_err(|_| malformed("the chart is not in base64"))?;
     let (host, port) = local_endpoint(&context.paths)?;
-    let mut tool = Tool::new(helm.display().to_string())
+    let mut tool = program()
         .args([
             "upgrade",
             "--install",
@@ -132,6 +136,7 @@ async fn upgrade(
             "--reset-values",
             REVISIONS_KEPT,
         ])
+        .args(version.upgrade_flags().iter().copied())
         .arg(format!("--namespace={}", chart.namespace))
         .arg(format!("--labels={labels}"))
         .arg(format!("--timeout={}s", action.wait_seconds))
@@ -142,8 +147,7 @@ async fn upgrade(
         .arg(format!(
             "--kube-apiserver=https://{}",
             authority(&host, port)
-        ))
-        .env("HOME", &folder.display().to_string());
+        ));
     for (at, values) in chart.values.iter().enumerate() {
         tool = tool.arg(format!(
             "--values={}",

@@ -8,7 +8,7 @@ use crate::cli::commands::{Session, apply, node};
 use crate::cli::download::cache::Cache;
 use crate::cli::download::distribution::{self, Mirrors};
 use crate::cli::download::packages::{self, Sources};
-use crate::cli::download::{addons, helm, images, repository};
+use crate::cli::download::{addons, helm, images, render, repository};
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::render::count;
@@ -296,13 +296,12 @@ async fn images_of_charts(
         &packages::own_platform().architecture,
     )
     .await?;
-    let mut rendered = Vec::new();
-    for (name, chart) in spec
-        .manifests
-        .iter()
-        .filter_map(|it| Some((&it.name, it.chart.as_ref()?)))
-    {
-        rendered.push(helm::render(cache, &helm, name, chart, &spec.cluster.version).await?);
+    let rendered = render::addons(cache, &helm, &spec.manifests, &spec.cluster.version).await?;
+    let nodes = Vec::from_iter(spec.nodes.iter().map(|it| &it.config));
+    for warning in spec::addon_subnets::warnings(&rendered, &spec.cluster.pod_subnet, &nodes) {
+        cache
+            .console
+            .alert(&format!("warning: {}", clean(&warning)));
     }
     Ok(spec::images::of(&rendered))
 }

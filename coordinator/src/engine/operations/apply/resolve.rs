@@ -11,6 +11,7 @@ use crate::spec::{Spec, addons, compare, export};
 use crate::store::Key;
 use quorate_planner::model::{Facts, NodeName, VirtualIpState};
 use quorate_planner::safety::quorum;
+use quorate_proto::helm::Helm;
 use quorate_proto::v1::*;
 use std::cell::LazyCell;
 use std::collections::btree_map::Entry;
@@ -288,26 +289,33 @@ fn too_old(facts: &Facts, spec: &Spec) -> impl Iterator<Item = Problem> {
 
 /// Any control plane may have to install the charts.
 fn lacks_helm(shared: &Shared, spec: &Spec) -> Option<Problem> {
+    const CODE: &str = "refused-missing-helm";
     let agents = spec
         .members()
         .filter_map(|it| shared.agents.get(&it.config.name));
     let mut platforms = agents.filter(|_| spec.has_charts()).map(|it| it.platform());
-    let platform = platforms.find(|it| {
-        shared
+    let problem = platforms.find_map(|platform| {
+        let what = format!(
+            "the add-ons include a chart, and the artifacts have no helm binary for {}",
+            platform.architecture
+        );
+        let next =
+            "quorate artifacts pull -f FILE, or add your own: quorate artifacts add PATH/helm";
+        match shared
             .artifacts
-            .choose(&desired::needs_helm(it.clone()))
-            .is_empty()
+            .choose(&desired::needs_helm(platform))
+            .pop()
+        {
+            None => Some(Problem::new(CODE, what).next(next)),
+            // A binary that could not run where it was added is checked by the agent.
+            Some(helm) if helm.version.is_empty() => None,
+            Some(helm) => Helm::of(&helm.version).err(),
+        }
     })?;
-    let what = format!(
-        "the add-ons include a chart, and the artifacts have no helm binary for {}",
-        platform.architecture
-    );
-    let next = "quorate artifacts pull -f FILE, or add your own: quorate artifacts add PATH/helm";
-    Some(
-        Problem::new("refused-missing-helm", what)
-            .at("cluster file, kubernetes.addons")
-            .next(next),
-    )
+    Some(Problem {
+        code: CODE.to_owned(),
+        ..problem.at("cluster file, kubernetes.addons")
+    })
 }
 
 /// The refusals that will still apply after the running rotation or renewal, so that the operator sees them without waiting.

@@ -1,0 +1,55 @@
+//! The versions of Helm that can install the add-ons.
+
+use crate::v1::Problem;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Helm {
+    V3,
+    V4,
+}
+
+impl Helm {
+    /// From the output of `helm version --short`, with or without its `v`.
+    pub fn of(version: &str) -> Result<Self, Problem> {
+        let version = version.trim().trim_start_matches('v');
+        let mut numbers = version.split(['.', '+', '-']).map(str::parse::<u32>);
+        match (numbers.next(), numbers.next()) {
+            // Earlier releases cannot label a revision.
+            (Some(Ok(3)), Some(Ok(13..))) => Ok(Helm::V3),
+            (Some(Ok(4)), Some(Ok(_))) => Ok(Helm::V4),
+            _ => Err(Problem::new(
+                crate::problem::MANIFESTS_REFUSED,
+                format!("the helm binary has the version {version:?}, and charts need Helm 3.13 or later, or Helm 4"),
+            )
+            .next("quorate artifacts pull -f FILE, or add your own: quorate artifacts add PATH/helm")),
+        }
+    }
+
+    /// By default, Helm 4 applies on the server, and then refuses to change a field that kubectl or an operator has written.
+    pub fn upgrade_flags(self) -> &'static [&'static str] {
+        match self {
+            Helm::V3 => &[],
+            Helm::V4 => &["--server-side=false"],
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_known_versions_are_used() {
+        for (version, expected) in [
+            ("v3.13.0+g825e86f\n", Some(Helm::V3)),
+            ("v3.14+unreleased+g820aa0c", Some(Helm::V3)),
+            ("4.2.0+conda-forge+g3e5ed4b", Some(Helm::V4)),
+            ("v3.9.4", None),
+            ("Client: v2.17.0", None),
+            ("v5.0.0", None),
+            ("", None),
+        ] {
+            assert_eq!(Helm::of(version).ok(), expected, "{version}");
+        }
+    }
+}
