@@ -231,7 +231,9 @@ mod tests {
             b"{podCidr: 10.244.0.0/16, podCidrv6: '', flannel: {backend: vxlan}}".as_slice();
         let calico = "installation: {calicoNetwork: {ipPools: [{cidr: 192.168.0.0/16}]}}";
         let own_pool = "ipam: {operator: {clusterPoolIPv4PodCIDRList: 10.32.0.0/16}}";
+        let commented = format!("other:\n{}{calico}", "  # an example\n".repeat(50));
         for (defaults, values, pod_subnet, expected) in [
+            (commented.as_bytes(), "", "10.32.0.0/16", "192.168.0.0/16"),
             (
                 CILIUM_VALUES,
                 "",

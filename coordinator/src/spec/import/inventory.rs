@@ -4,8 +4,7 @@ use super::draft::Draft;
 use super::source;
 use crate::spec::file::Role;
 use serde::Deserialize;
-use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
-use serde_json::Value;
+use serde::de::{Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -48,36 +47,24 @@ impl Groups {
     }
 }
 
-/// The keys of each map named `hosts`, with the key above it. A [`Value`] would sort them.
+/// The keys of each map named `hosts`, with the key above it. A JSON value would sort them.
 pub fn mentions(yaml: &str) -> Result<Vec<Mention>, serde_saphyr::Error> {
     let mut found = Vec::new();
-    for document in serde_saphyr::from_multiple::<Tree>(yaml)? {
+    for document in source::parse::<Tree>(yaml)? {
         document.collect("", &mut found);
     }
     Ok(found)
 }
 
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum Tree {
-    #[serde(deserialize_with = "entries")]
-    Map(Vec<(String, Tree)>),
-    Other(IgnoredAny),
-}
+/// The entries of a map. Any other value has none.
+#[derive(Default)]
+struct Tree(Vec<(String, Tree)>);
 
 impl Tree {
-    fn entries(&self) -> &[(String, Tree)] {
-        match self {
-            Tree::Map(entries) => entries,
-            Tree::Other(_) => &[],
-        }
-    }
-
     fn collect(&self, group: &str, found: &mut Vec<Mention>) {
-        for (key, below) in self.entries() {
-            let hosts = below.entries().iter();
+        for (key, below) in &self.0 {
             match key.as_str() {
-                "hosts" => found.extend(hosts.map(|it| (group.to_owned(), it.0.clone()))),
+                "hosts" => found.extend(below.0.iter().map(|it| (group.to_owned(), it.0.clone()))),
                 "vars" => {}
                 _ => below.collect(key, found),
             }
@@ -85,22 +72,37 @@ impl Tree {
     }
 }
 
-fn entries<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<(String, Tree)>, D::Error> {
-    struct InOrder;
-    impl<'de> Visitor<'de> for InOrder {
-        type Value = Vec<(String, Tree)>;
-
-        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("a map")
-        }
-
-        fn visit_map<M: MapAccess<'de>>(self, mut map: M) -> Result<Self::Value, M::Error> {
-            let mut entries = Vec::new();
-            while let Some((key, value)) = map.next_entry::<Value, Tree>()? {
-                entries.push((source::scalar(&key).unwrap_or_default(), value));
-            }
-            Ok(entries)
-        }
+impl<'de> Deserialize<'de> for Tree {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
+        input.deserialize_any(Tree::default())
     }
-    input.deserialize_map(InOrder)
+}
+
+macro_rules! ignore {
+    ($($method:ident($($value:ty)?)),*) => {
+        $(fn $method<E: Error>(self $(, _: $value)?) -> Result<Tree, E> {
+            Ok(self)
+        })*
+    };
+}
+
+impl<'de> Visitor<'de> for Tree {
+    type Value = Tree;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("any value")
+    }
+
+    fn visit_map<M: MapAccess<'de>>(mut self, mut map: M) -> Result<Tree, M::Error> {
+        while let Some(entry) = map.next_entry()? {
+            self.0.push(entry);
+        }
+        Ok(self)
+    }
+
+    fn visit_seq<S: SeqAccess<'de>>(self, items: S) -> Result<Tree, S::Error> {
+        IgnoredAny.visit_seq(items).map(|_| self)
+    }
+
+    ignore! { visit_none(), visit_unit(), visit_bool(bool), visit_i64(i64), visit_u64(u64), visit_f64(f64), visit_str(&str) }
 }

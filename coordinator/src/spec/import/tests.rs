@@ -200,6 +200,15 @@ fn the_two_files_of_kubekey_4_make_one_cluster() {
 }
 
 #[test]
+fn a_long_comment_may_take_the_place_of_the_hosts() {
+    let comment = "    # a host\n".repeat(50);
+    let (file, _) = imported(&format!(
+        "apiVersion: kubekey.kubesphere.io/v1\nkind: Inventory\nspec:\n  hosts:\n{comment}  groups: {{kube_worker: {{hosts: [w1]}}}}\n"
+    ));
+    assert_eq!(file["nodes"], json!([{"name": "w1", "roles": ["worker"]}]));
+}
+
+#[test]
 fn a_machine_without_a_name_keeps_its_address_and_taints() {
     let text = include_str!("tests/kubeadm.yaml").replace("  name: cp1\n", "");
     let (file, imported) = imported(&text);
