@@ -43,6 +43,7 @@ use quorate_proto::v1::Problem;
 use std::process::ExitCode;
 use tokio::runtime::{Builder, Runtime};
 
+pub use attachments::collect as plan_request;
 pub use context::{Context, SYSTEM_CONTEXT};
 
 /// Parses the arguments and runs the command. On a usage error, clap exits with 2.

@@ -1,4 +1,4 @@
-//! Runs today's coordinator on the release's state or on one of its backups.
+//! Runs today's coordinator on a release's state or on one of its backups.
 //!
 //! The release's CA is replaced by a new one, so that the tests do not depend on the date.
 
@@ -23,8 +23,8 @@ pub struct Coordinator {
 }
 
 impl Coordinator {
-    pub fn on_state() -> Result<Self> {
-        let (release, address) = (Release::unpack()?, free_address()?);
+    pub fn on_state(release: Release) -> Result<Self> {
+        let address = free_address()?;
         run(&mut install(&release, "init", &address)?)?;
         let folder = release.path("state/store");
         fs::remove_dir_all(&folder)?;
@@ -41,8 +41,8 @@ impl Coordinator {
     }
 
     /// The new CA expires in ten days.
-    pub fn on_backup(name: &str) -> Result<Self> {
-        let (release, address) = (Release::unpack()?, free_address()?);
+    pub fn on_backup(release: Release, name: &str) -> Result<Self> {
+        let address = free_address()?;
         restore(&release, release.path("backups").join(name), &address)?;
         Self::serve(release, &address)
     }
@@ -52,7 +52,7 @@ impl Coordinator {
         let enroll = free_address()?;
         let text = json!({
             "advertise": address, "listen": address, "enroll_listen": enroll, "enroll_advertise": enroll,
-            "metrics": metrics, "state_dir": release.path("state"),
+            "metrics": metrics, "console": {"listen": free_address()?}, "state_dir": release.path("state"),
         });
         fs::write(&config, text.to_string())?;
         let mut serve = program("quorate")?;
@@ -65,13 +65,19 @@ impl Coordinator {
         })
     }
 
-    /// Runs a command with `-o json` in the folder of the cluster files. Returns its exit code and output.
-    pub fn json(&self, command: &str) -> Result<(Option<i32>, Value)> {
-        let output = program("quorate")?
-            .args(command.split(' ').chain(["-o", "json"]))
+    /// A command that calls this coordinator, in the folder of the cluster files.
+    pub fn command(&self, arguments: &str) -> Result<Command> {
+        let mut command = program("quorate")?;
+        command
+            .args(arguments.split(' '))
             .env("QUORATE_CONTEXT", self.release.path("etc/context.yaml"))
-            .current_dir(self.release.path("files"))
-            .output()?;
+            .current_dir(self.release.path("files"));
+        Ok(command)
+    }
+
+    /// Runs a command with `-o json`. Returns its exit code and output.
+    pub fn json(&self, arguments: &str) -> Result<(Option<i32>, Value)> {
+        let output = self.command(arguments)?.args(["-o", "json"]).output()?;
         let json = serde_json::from_slice(&output.stdout);
         let json = json.with_context(|| format!("{output:?}"))?;
         Ok((output.status.code(), json))

@@ -1,8 +1,8 @@
-//! Today's protocol, command line and metrics include the release's.
+//! Today's protocol, command line and metrics include the releases'.
 
 use crate::coordinator::Coordinator;
 use crate::outputs::STARTUP;
-use crate::release::{Release, name, program, run};
+use crate::release::{V0_1, each, name, program, run};
 use anyhow::{Context, Result, ensure};
 use prost::Message;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
@@ -68,23 +68,26 @@ fn protocol(descriptor: &[u8]) -> Result<Names> {
 
 #[test]
 fn the_protocol_keeps_its_json_names_and_numbers() -> Result<()> {
-    let old = fs::read(Release::unpack()?.path("descriptor.bin"))?;
-    // The names of types appear neither on the wire nor in JSON output.
-    let renamed = [
-        (".Marks", ".Markers"),
-        (".Carrier", ".EndpointRef"),
-        ("CARRIER_KIND", "ENDPOINT_REF_KIND"),
-        (".EndpointCarrier", ".EndpointRefStatus"),
-        (".CreateAuthority", ".CreateCa"),
-        (".HandOver", ".TransferLeadership"),
-    ];
-    let rename = |line| {
-        renamed
-            .iter()
-            .fold(line, |it: String, (old, new)| it.replace(old, new))
-    };
-    let old = protocol(&old)?.into_iter().map(rename).collect();
-    includes(&old, &protocol(quorate_proto::DESCRIPTOR)?)
+    each(|release| {
+        let old = fs::read(release.path("descriptor.bin"))?;
+        // The names of types appear neither on the wire nor in JSON output.
+        let renamed = [
+            (".Marks", ".Markers"),
+            (".Carrier", ".EndpointRef"),
+            ("CARRIER_KIND", "ENDPOINT_REF_KIND"),
+            (".EndpointCarrier", ".EndpointRefStatus"),
+            (".CreateAuthority", ".CreateCa"),
+            (".HandOver", ".TransferLeadership"),
+        ];
+        let rename = |line| {
+            renamed
+                .iter()
+                .filter(|_| release.commit == V0_1)
+                .fold(line, |it: String, (old, new)| it.replace(old, new))
+        };
+        let old = protocol(&old)?.into_iter().map(rename).collect();
+        includes(&old, &protocol(quorate_proto::DESCRIPTOR)?)
+    })
 }
 
 /// The flags in a help text, and the possible values of its flags and arguments.
@@ -108,15 +111,16 @@ fn options(help: &str) -> Names {
 
 #[test]
 fn commands_keep_their_flags() -> Result<()> {
-    let release = Release::unpack()?;
-    for file in release.list("help")? {
-        let command = name(&file);
-        let mut words = command.split('_');
-        let mut today = program(words.next().unwrap_or_default())?;
-        let new = options(&run(today.args(words).arg("-h"))?);
-        includes(&options(&fs::read_to_string(file)?), &new).context(command)?;
-    }
-    Ok(())
+    each(|release| {
+        for file in release.list("help")? {
+            let command = name(&file);
+            let mut words = command.split('_');
+            let mut today = program(words.next().unwrap_or_default())?;
+            let new = options(&run(today.args(words).arg("-h"))?);
+            includes(&options(&fs::read_to_string(file)?), &new).context(command)?;
+        }
+        Ok(())
+    })
 }
 
 /// The types and series of a scrape, without their values and without the label values that depend on the cluster or version.
@@ -141,14 +145,16 @@ fn series(scrape: &str) -> Names {
 
 #[test]
 fn metrics_keep_their_names_and_labels() -> Result<()> {
-    let coordinator = Coordinator::on_state()?;
-    let old = series(&fs::read_to_string(
-        coordinator.release.path("metrics.txt"),
-    )?);
-    eventually(STARTUP, "the release's metrics", || {
-        let mut stream = TcpStream::connect(&coordinator.metrics)?;
-        stream.set_read_timeout(Some(STARTUP))?;
-        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
-        includes(&old, &series(&std::io::read_to_string(stream)?)).map(Some)
+    each(|release| {
+        let coordinator = Coordinator::on_state(release)?;
+        let old = series(&fs::read_to_string(
+            coordinator.release.path("metrics.txt"),
+        )?);
+        eventually(STARTUP, "the release's metrics", || {
+            let mut stream = TcpStream::connect(&coordinator.metrics)?;
+            stream.set_read_timeout(Some(STARTUP))?;
+            stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
+            includes(&old, &series(&std::io::read_to_string(stream)?)).map(Some)
+        })
     })
 }

@@ -1,7 +1,9 @@
-//! Checks today's code against files and outputs of the released commit c6bafd5. Needs neither root nor hosts. See README.md.
+//! Checks today's code against files and outputs of the releases. Needs neither root nor hosts. See README.md.
 
+mod console;
 mod coordinator;
 mod files;
 mod interfaces;
 mod outputs;
 mod release;
+mod unchanged;

@@ -1,7 +1,7 @@
-//! Today's `-o json` outputs have the fields, values and exit codes of the release's.
+//! Today's `-o json` outputs have the fields, values and exit codes of the releases'.
 
 use crate::coordinator::{Coordinator, restore};
-use crate::release::{Backup, Release, json, name, round_trip};
+use crate::release::{Release, V0_1, V0_2, each, json, name, round_trip};
 use anyhow::{Context, Result, bail, ensure};
 use quorate_proto::v1;
 use quorate_tests::lab::eventually;
@@ -65,56 +65,77 @@ fn replay(coordinator: &Coordinator, folder: &str, changing: &[&str]) -> Result<
 
 #[test]
 fn the_old_state_gives_the_same_outputs() -> Result<()> {
-    let coordinator = Coordinator::on_state()?;
-    let changing = [".epoch", ".version", r#".tokens.state="live""#];
-    replay(&coordinator, "stored", &changing)?;
+    each(|release| {
+        let coordinator = Coordinator::on_state(release)?;
+        let changing = [".epoch", ".version", r#".tokens.state="live""#];
+        replay(&coordinator, "stored", &changing)?;
 
-    // A plan shows a higher revision if today's code reads the same cluster file differently.
-    let records = Backup::read(&coordinator.release.path("backups/final"))?.records;
-    for (file, key) in [("etcd", "cluster/prod"), ("kubeadm", "cluster/kube")] {
-        let (_, plan) = coordinator.json(&format!("plan -f {file}.yaml"))?;
-        ensure!(plan["revision"] == records[key]["revision"], "{plan:#}");
-    }
-    Ok(())
+        // A plan shows a higher revision if today's code reads the same cluster file differently.
+        let records = coordinator.release.backup("final")?.records;
+        for (file, key) in [("etcd", "cluster/prod"), ("kubeadm", "cluster/kube")] {
+            let Some(record) = records.get(key) else {
+                continue;
+            };
+            let (_, plan) = coordinator.json(&format!("plan -f {file}.yaml"))?;
+            ensure!(plan["revision"] == record["revision"], "{plan:#}");
+        }
+        Ok(())
+    })
 }
 
 #[test]
 fn a_restored_backup_gives_the_same_outputs() -> Result<()> {
-    let coordinator = Coordinator::on_backup("recovery")?;
-    let changing = [".epoch", ".version", ".tokens.state"];
-    // The restore ends the recovery that was running.
-    let ended = [".operations.finished", ".operations.finished_unix_ms"];
-    replay(&coordinator, "restored", &[&changing[..], &ended].concat())?;
+    for (commit, backup) in [(V0_1, "recovery"), (V0_2, "updating")] {
+        let coordinator = Coordinator::on_backup(Release::unpack(commit)?, backup)?;
+        let changing = [".epoch", ".version", ".tokens.state"];
+        // The restore ends the operation that was running.
+        let ended = [".operations.finished", ".operations.finished_unix_ms"];
+        replay(&coordinator, "restored", &[&changing[..], &ended].concat()).context(commit)?;
 
-    let (_, expiring) = coordinator.json("certificates --state ends-soon")?;
-    let ca = serde_json::json!({"certificates": [
-        {"node": "coordinator", "state": "ends-soon", "certificate": {"kind": "ca"}},
-    ]});
-    resembles(&ca, &expiring, "", &[])
-}
-
-#[test]
-fn every_backup_is_restored() -> Result<()> {
-    let release = Release::unpack()?;
-    for backup in release.list("backups")? {
-        quorate::backup::check(&backup)?;
-        restore(&release, backup, "127.0.0.1:7443")?;
+        let (_, expiring) = coordinator.json("certificates --state ends-soon")?;
+        let ca = serde_json::json!({"certificates": [
+            {"node": "coordinator", "state": "ends-soon", "certificate": {"kind": "ca"}},
+        ]});
+        resembles(&ca, &expiring, "", &[])?;
     }
     Ok(())
 }
 
+#[test]
+fn every_backup_is_restored() -> Result<()> {
+    each(|release| {
+        for backup in release.list("backups")? {
+            quorate::backup::check(&backup)?;
+            restore(&release, backup, "127.0.0.1:7443")?;
+        }
+        Ok(())
+    })
+}
+
 /// Undoes what the command line adds to a message: the schema version, formatted times and the names of enum values.
-fn undecorate(value: &mut Value) {
+pub fn undecorate(value: &mut Value) {
     if let Some(list) = value.as_array_mut() {
         list.iter_mut().for_each(undecorate);
     } else if let Some(map) = value.as_object_mut() {
         let times = map.keys().filter_map(|key| key.split_once("_unix"));
-        let added: Vec<String> = times.map(|(stem, _)| stem.to_owned()).collect();
+        let mut added: Vec<String> = times.map(|(stem, _)| stem.to_owned()).collect();
+        added.extend(map.get("unix_ms").map(|_| "time".to_owned()));
         map.retain(|key, it| key != "schema_version" && !(added.contains(key) && it.is_string()));
         for (key, value) in map {
-            match key.as_str() {
-                "distribution" | "severity" | "part" => *value = 0.into(),
-                _ => undecorate(value),
+            let name = value.as_str().unwrap_or_default().to_uppercase();
+            let number = match key.as_str() {
+                "distribution" | "part" => Some(0),
+                "severity" => Some(
+                    v1::Severity::from_str_name(&format!("SEVERITY_{name}")).map_or(0, i32::from),
+                ),
+                "kind" => {
+                    v1::ArtifactKind::from_str_name(&format!("ARTIFACT_KIND_{name}")).map(i32::from)
+                }
+                _ => None,
+            };
+            match number {
+                Some(number) => *value = number.into(),
+                None => undecorate(value),
             }
         }
     }
@@ -123,32 +144,35 @@ fn undecorate(value: &mut Value) {
 /// These outputs need connected agents, so they are checked against the messages that the commands print.
 #[test]
 fn outputs_of_a_live_cluster_fit_the_messages() -> Result<()> {
-    let release = Release::unpack()?;
-    for file in release.list("live")? {
-        let name = name(&file);
-        let check = match name.split('-').next().unwrap_or_default() {
-            "certificates" => round_trip::<v1::ShowCertificatesResponse>,
-            "check" => round_trip::<v1::CheckResponse>,
-            "drill" if name == "drill" => round_trip::<v1::Measured>,
-            "drill" => round_trip::<v1::PlanDrillResponse>,
-            "endpoint" => round_trip::<v1::ShowEndpointResponse>,
-            "member" | "remove" | "replace" => round_trip::<v1::PlanRemovalResponse>,
-            "nodes" => round_trip::<v1::ListNodesResponse>,
-            "plan" => round_trip::<v1::PlanResponse>,
-            "progress" => round_trip::<v1::OperationEvent>,
-            "recover" => round_trip::<v1::PlanRecoveryResponse>,
-            "rotate" => round_trip::<v1::PlanRotationResponse>,
-            "snapshot" => round_trip::<v1::ListSnapshotsResponse>,
-            "start" | "stop" => round_trip::<v1::PlanPowerResponse>,
-            "status" => round_trip::<v1::StatusResponse>,
-            "watch" => round_trip::<v1::StatusEvent>,
-            _ => bail!("no message for {name}"),
-        };
-        for document in Deserializer::from_slice(&fs::read(file)?).into_iter() {
-            let mut old = document?;
-            undecorate(&mut old);
-            check(&old).with_context(|| name.clone())?;
+    each(|release| {
+        for file in release.list("live")? {
+            let name = name(&file);
+            let check = match name.split('-').next().unwrap_or_default() {
+                "adopt" => round_trip::<v1::PlanAdoptionResponse>,
+                "certificates" => round_trip::<v1::ShowCertificatesResponse>,
+                "check" => round_trip::<v1::CheckResponse>,
+                "drain" | "reboot" | "upgrade" => round_trip::<v1::PlanMaintenanceResponse>,
+                "drill" if name == "drill" => round_trip::<v1::Measured>,
+                "drill" => round_trip::<v1::PlanDrillResponse>,
+                "endpoint" => round_trip::<v1::ShowEndpointResponse>,
+                "member" | "remove" | "replace" => round_trip::<v1::PlanRemovalResponse>,
+                "nodes" => round_trip::<v1::ListNodesResponse>,
+                "plan" => round_trip::<v1::PlanResponse>,
+                "progress" => round_trip::<v1::OperationEvent>,
+                "recover" => round_trip::<v1::PlanRecoveryResponse>,
+                "rotate" => round_trip::<v1::PlanRotationResponse>,
+                "snapshot" => round_trip::<v1::ListSnapshotsResponse>,
+                "start" | "stop" => round_trip::<v1::PlanPowerResponse>,
+                "status" => round_trip::<v1::StatusResponse>,
+                "watch" => round_trip::<v1::StatusEvent>,
+                _ => bail!("no message for {name}"),
+            };
+            for document in Deserializer::from_slice(&fs::read(file)?).into_iter() {
+                let mut old = document?;
+                undecorate(&mut old);
+                check(&old).with_context(|| name.clone())?;
+            }
         }
-    }
-    Ok(())
+        Ok(())
+    })
 }

@@ -1,29 +1,52 @@
-//! The release's data, and how it is compared with today's.
+//! The releases' data, and how it is compared with today's.
 
 use anyhow::{Context, Result, bail, ensure};
+use quorate::engine::state::ClusterRecord;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, from_value};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use tempfile::TempDir;
 
-/// An unpacked copy of the data, which a test may change.
-pub struct Release(TempDir);
+/// A release is named by its commit, like the folder of its data.
+pub const V0_1: &str = "c6bafd5";
+pub const V0_2: &str = "67d21198";
+
+/// Runs the test on the data of each release.
+pub fn each(test: impl Fn(Release) -> Result<()>) -> Result<()> {
+    let run = |commit| test(Release::unpack(commit)?).context(commit);
+    [V0_1, V0_2].into_iter().try_for_each(run)
+}
+
+/// An unpacked copy of a release's data, which a test may change.
+pub struct Release {
+    pub commit: &'static str,
+    folder: TempDir,
+}
 
 impl Release {
-    pub fn unpack() -> Result<Self> {
+    pub fn unpack(commit: &'static str) -> Result<Self> {
         let folder = tempfile::tempdir()?;
-        let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("compat/c6bafd5/data.tar.xz");
+        let archive = format!("{}/compat/{commit}/data.tar.xz", env!("CARGO_MANIFEST_DIR"));
         let mut tar = Command::new("tar");
         run(tar.arg("-xf").arg(archive).current_dir(&folder))?;
-        Ok(Release(folder))
+        Ok(Release { commit, folder })
+    }
+
+    pub fn backup(&self, name: &str) -> Result<Backup> {
+        Backup::read(&self.path("backups").join(name))
+    }
+
+    /// The state directory of an agent.
+    pub fn agent(&self, name: &str) -> PathBuf {
+        self.path("agents").join(name).join("var/lib/quorate-agent")
     }
 
     pub fn path(&self, path: impl AsRef<Path>) -> PathBuf {
-        self.0.path().join(path)
+        self.folder.path().join(path)
     }
 
     /// The entries of a folder. An empty folder is an error, so that no test passes without data.
@@ -64,6 +87,11 @@ impl Backup {
         let records: BTreeMap<_, _> = lines.filter_map(record).collect();
         ensure!(header["records"] == records.len(), "records are missing");
         Ok(Backup { header, records })
+    }
+
+    pub fn cluster(&self, name: &str) -> Result<ClusterRecord> {
+        let record = self.records.get(&format!("cluster/{name}"));
+        Ok(from_value(record.context("no such cluster")?.clone())?)
     }
 }
 

@@ -82,7 +82,7 @@ pub struct StepEntry {
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct History {
+pub struct History {
     /// In the order in which they finished.
     steps: Vec<StepEntry>,
     omitted: u32,
