@@ -21,6 +21,7 @@ use sha2::{Digest, Sha256};
 use std::time::Instant;
 
 const GUIDE: &str = include_str!("../../docs/quick-start.md");
+const ENDED: &str = "2026-06-28";
 const FILE: &str = "/root/cluster.yaml";
 
 #[test]
@@ -47,7 +48,7 @@ fn the_quick_start_word_for_word() -> Result<()> {
     }
     ensure_all_connected(n1)?;
     let printed = follow(n1, 3)?;
-    ensure!(printed.contains("2026-06-28"), "no word of 1.33's end");
+    ensure!(printed.contains(ENDED), "no word of 1.33's end");
     n1.write(
         FILE,
         for_containers(&internet, &n1.read_text(FILE)?)?,
@@ -57,7 +58,9 @@ fn the_quick_start_word_for_word() -> Result<()> {
     for progress in ["setting up packages: ", "pulling images: "] {
         ensure!(printed.contains(progress), "no line with {progress:?}");
     }
-    follow(n1, 5)?;
+    for printed in [printed, follow(n1, 5)?] {
+        ensure!(printed.contains(ENDED), "no word of 1.33's end");
+    }
     ensure_runs(nodes, &first)?;
 
     internet.release(&next)?;

@@ -167,6 +167,9 @@ fn named_value(line: &str, word: Range<usize>) -> Option<Range<usize>> {
         name.ends_with("authorization") && head.is_some_and(|h| h.eq_ignore_ascii_case(scheme))
     });
     let rest = &rest[scheme.map_or(0, str::len)..];
+    if rest.starts_with(MASK) {
+        return None;
+    }
     let length = rest.find([' ', '\t', '"']).unwrap_or(rest.len());
     let value = rest[..length].trim_end_matches([',', ';', ':', ']', '\\']);
     // In "invalid bearer token" and "failed to fetch token: connection refused", the next word is part of the sentence.

@@ -126,8 +126,8 @@ mod tests {
     /// The pod is a namespace that is connected to nothing. It has the address .2, and the address .3 stands for a pod that answers.
     #[test]
     fn connections_come_from_the_pod_that_has_the_address() {
-        let script = "ip link set lo up && ip link add a type veth peer name b && ip link set a up && ip link set b up \
-                      && ip address add 192.0.2.2/24 dev a && ip address add 192.0.2.3/24 dev a && echo && exec cat";
+        let script = "ip link set lo up && ip link add v0 type veth peer name v1 && ip link set v0 up && ip link set v1 up \
+                      && ip address add 192.0.2.2/24 dev v0 && ip address add 192.0.2.3/24 dev v0 && echo && exec cat";
         let mut pod = Command::new("unshare")
             .args(["--net", "sh", "-c", script])
             .stdin(Stdio::piped())

@@ -7,7 +7,9 @@ use crate::engine::state::{ClusterRecord, images, pending_settings};
 use crate::store::Kind;
 use quorate_planner::health::sans;
 use quorate_planner::membership::bootstrap;
-use quorate_planner::model::{ActiveOperation, DesiredState, NodeName, Rotation, RotationStage};
+use quorate_planner::model::{
+    ActiveOperation, DesiredState, NodeName, Rotation, RotationStage, ShutdownTarget,
+};
 use quorate_planner::operations::rotation;
 use quorate_proto::v1::Problem;
 
@@ -17,7 +19,14 @@ pub async fn record_nodes(cx: &Context, view: &View) -> Result<bool, Problem> {
     let isolation = isolation::next(before, &view.desired, &view.agents);
     let mut dirty = before.dirty.clone();
     // Clear the flag before any order goes to the node, so that what the order creates is not reset.
-    dirty.retain(|name| !view.facts.is_clean(&NodeName(name.clone())));
+    let is_forgotten = before
+        .active
+        .shutdown()
+        .is_some_and(|it| it.wanted == ShutdownTarget::Forgotten);
+    dirty.retain(|name| match is_forgotten {
+        true => !view.facts.is_untouched(&NodeName(name.clone())),
+        false => !view.facts.is_clean(&NodeName(name.clone())),
+    });
     let mut may_hold = before.may_hold_data.clone();
     // Keep a bootstrap node that has lost its data: other nodes may have joined it since the backup, and it can no longer tell.
     let bootstrap_node = before

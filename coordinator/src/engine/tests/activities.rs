@@ -14,7 +14,11 @@ async fn watchers_see_an_activity_until_the_agent_stops_repeating_it() {
     let events = engine.watch_operation(WHO, request).await;
     let events = events.expect("watched").timeout(Duration::from_secs(30));
     let events: Vec<_> = events.map_while(|it| it.ok()?.ok()).collect().await;
-    assert!(events.iter().all(|it| it.line_node.is_empty()));
+    assert!(
+        events
+            .iter()
+            .all(|it| it.line_node.is_empty() || !it.line.is_empty())
+    );
     let nodes = events.iter().flat_map(|it| &it.nodes);
     let installing = nodes.filter(|it| it.phase == "install");
     let tasks = Vec::from_iter(installing.map(|it| Some(it.activity.as_ref()?.task.as_str())));

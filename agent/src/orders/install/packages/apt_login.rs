@@ -1,11 +1,11 @@
 //! Keeps the login of the cluster file's apt source in a file that only root can read, as apt_auth.conf(5) describes.
 
-use super::apt_source::SOURCES;
 use crate::host::files;
 use crate::paths::Paths;
 use quorate_proto::v1::Problem;
 use quorate_proto::withheld::split_login;
 
+pub const SOURCES: &str = "/etc/apt/sources.list.d/quorate.sources";
 const AUTH: &str = "/etc/apt/auth.conf.d/quorate.conf";
 
 /// Stores the login of a source, and returns the source's fields without it. They keep a login that the file cannot express.

@@ -1,6 +1,7 @@
 //! Writes the cluster file's apt source as one deb822 file and one key file.
 
 use super::apt_key::{self, KEY};
+use super::apt_login::{self, SOURCES};
 use super::dependencies::fields;
 use crate::context::Context;
 use crate::host::files;
@@ -10,7 +11,6 @@ use quorate_proto::v1::{AptSource, Problem};
 use quorate_proto::withheld::split_login;
 use std::path::{Path, PathBuf};
 
-pub const SOURCES: &str = "/etc/apt/sources.list.d/quorate.sources";
 /// The host's own apt sources.
 const HOST_SOURCES: &str = "/etc/apt/sources.list";
 const HOST_SOURCES_DIR: &str = "/etc/apt/sources.list.d";
@@ -29,7 +29,7 @@ pub fn is_specified(source: &AptSource) -> bool {
 /// no source at all if one is listed twice with different keys.
 pub fn configure(context: &Context, source: &AptSource) -> Result<bool, Problem> {
     let mut source = source.clone();
-    source.line = super::apt_login::store(&context.paths, &source.line)?;
+    source.line = apt_login::store(&context.paths, &source.line)?;
     let source = &source;
     let Some(file) = find_host_file(&context.paths, source) else {
         write(context, source)?;

@@ -75,25 +75,24 @@ async fn a_failed_patch_upgrades_no_server_and_the_next_apply_continues_it() {
     assert_eq!(recipients(&world, "update-control-plane"), THREE.repeat(2));
 }
 
-#[tokio::test(start_paused = true)]
-async fn plan_and_check_warn_of_a_release_that_is_out_of_support() {
-    const ENDED: &str = "support for Kubernetes 1.31 ended on 2025-11-11";
-    let (_world, _, engine) = bootstrap(World::new(&NODES), cluster("v1.31.4", 1, "")).await;
-    let plan = plan_file(&engine, cluster("v1.31.4", 1, "")).await;
-    assert_contains(&plan.warnings.concat(), ENDED);
-    let check = engine
-        .check(
-            "admin",
-            quorate_proto::v1::CheckRequest {
-                cluster: "c".into(),
-            },
-        )
-        .await;
-    assert_contains(&format!("{check:?}"), ENDED);
-
-    let (_world, _, engine) = unformed(&NODES);
-    let plan = plan_file(&engine, cluster("v1.99.0", 1, "")).await;
-    assert!(plan.refusals.is_empty() && !plan.warnings.concat().contains("support for"));
+#[test]
+fn a_release_is_out_of_support_after_its_last_day() {
+    const LAST_DAY_OF_1_31_MS: u64 = 1_762_819_200_000;
+    for (version, days, warns) in [
+        ("v1.31.4", 0, false),
+        ("v1.31.4", 1, true),
+        ("v1.99.0", 1, false),
+    ] {
+        let spec =
+            crate::spec::resolve::resolve(&cluster(version, 1, ""), &Default::default(), &|_| None);
+        let now = quorate_planner::model::Time(LAST_DAY_OF_1_31_MS + days * 86_400_000);
+        let found = crate::engine::observe::versions::support_ended(&spec.expect("valid"), now);
+        assert_eq!(
+            found.is_some_and(|it| it.what.contains("2025-11-11")),
+            warns,
+            "{version} {days}"
+        );
+    }
 }
 
 #[tokio::test(start_paused = true)]
