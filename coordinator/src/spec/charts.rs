@@ -16,7 +16,6 @@ const MAX_SUBCHARTS: usize = 32;
 /// Parses YAML as Helm does, which lets the last of two equal keys win.
 pub fn documents(text: &str) -> Result<Vec<Value>, serde_saphyr::Error> {
     let options = serde_saphyr::options! {
-        emit_comments: false,
         duplicate_keys: DuplicateKeyPolicy::LastWins,
         non_finite_float_policy: NonFiniteFloatPolicy::AsString,
     };

@@ -31,7 +31,7 @@ pub async fn run(context: &Context, order: &ProbeNetwork) -> Done {
         .map(|it| SocketAddr::new(it, SERVICE_PORT));
     let (folders, order) = (NAMESPACES.map(|it| context.paths.at(it)), order.clone());
     let probed = tokio::task::spawn_blocking(move || probe(&folders, &order, service)).await;
-    let probed = probed.map_err(io::Error::other).flatten();
+    let probed = probed.unwrap_or_else(|error| Err(io::Error::other(error)));
     let mut outcome = Outcome::done();
     outcome.result.network_probed = Some(probed.map_err(|error| {
         Problem::new(

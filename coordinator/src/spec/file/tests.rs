@@ -54,6 +54,13 @@ fn ordinary_forms_mean_the_same() {
 }
 
 #[test]
+fn a_comment_can_have_any_length() {
+    let comment = "  # - name: retired\n".repeat(100);
+    let commented = FILE.replace("nodes:\n", &format!("nodes:\n{comment}"));
+    assert_eq!(spec(&commented).nodes.len(), 1);
+}
+
+#[test]
 fn a_control_plane_that_is_a_worker_gets_the_workers_traffic() {
     let frontend = "loadBalancer: {frontends: [{name: web, port: 80, to: workers}]}\n";
     let spec = spec(&(FILE.replace("[control-plane]", "[control-plane, worker]") + frontend));

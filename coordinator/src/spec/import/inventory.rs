@@ -1,7 +1,6 @@
 //! The groups of an inventory, with their hosts in the order of the file.
 
 use super::draft::Draft;
-use super::source;
 use crate::spec::file::Role;
 use serde::Deserialize;
 use serde::de::{Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
@@ -50,7 +49,7 @@ impl Groups {
 /// The keys of each map named `hosts`, with the key above it. A JSON value would sort them.
 pub fn mentions(yaml: &str) -> Result<Vec<Mention>, serde_saphyr::Error> {
     let mut found = Vec::new();
-    for document in source::parse::<Tree>(yaml)? {
+    for document in serde_saphyr::from_multiple::<Tree>(yaml)? {
         document.collect("", &mut found);
     }
     Ok(found)

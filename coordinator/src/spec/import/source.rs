@@ -1,7 +1,6 @@
 //! A document from which the converted fields are removed, so that the rest can be listed.
 
 use quorate_proto::v1::Problem;
-use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -72,11 +71,6 @@ impl Source {
         collect(&self.value, self.kind, &mut paths);
         Vec::from_iter(paths)
     }
-}
-
-/// While the parser keeps comments, it refuses more than 32 lines of them before a value.
-pub fn parse<T: DeserializeOwned>(yaml: &str) -> Result<Vec<T>, serde_saphyr::Error> {
-    serde_saphyr::from_multiple_with_options(yaml, serde_saphyr::options! { emit_comments: false })
 }
 
 pub fn take(value: &mut Value, pointer: &str) -> Option<Value> {

@@ -13,7 +13,7 @@ use crate::cli::starter::{self, Software, Starter};
 use crate::clock;
 use crate::files::problem;
 use crate::text::{clean, clean_path};
-use quorate_proto::releases::{Date, Minor, support_has_ended};
+use quorate_proto::releases::{Date, Minor, support_ends, support_has_ended};
 use quorate_proto::v1::{ListArtifactsRequest, ListNodesRequest};
 use software::Wanted;
 use std::path::Path;
@@ -77,8 +77,10 @@ pub async fn run(session: &Session<'_>, args: &StarterArgs) -> Outcome<Exit> {
     output.commit()?;
     let minor = Minor::of(version);
     if support_has_ended(minor, Date::at(now)) {
+        let when =
+            support_ends(minor).map_or("has ended".to_owned(), |it| format!("ended on {it}"));
         console.note(format!(
-            "warning: the support of Kubernetes {minor} has ended, so it gets no security fixes; choose a later release with --kubernetes-version"
+            "warning: the support of Kubernetes {minor} {when}, so it gets no security fixes; choose a later release with --kubernetes-version"
         ));
     }
     let (path, version) = (clean_path(&args.output), &starter.version);

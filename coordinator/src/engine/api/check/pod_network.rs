@@ -158,8 +158,12 @@ fn faults(answers: &Answers) -> Vec<Problem> {
             .filter(|path| path.0 == *it || path.1 == *it)
             .count()
     }) {
-        let others = broken.extract_if(.., |it| it.0 == node || it.1 == node);
-        let others = BTreeSet::from_iter(others.map(|it| if it.0 == node { it.1 } else { it.0 }));
+        let own: BTreeSet<_>;
+        (own, broken) = broken
+            .into_iter()
+            .partition(|it| it.0 == node || it.1 == node);
+        let others =
+            BTreeSet::from_iter(own.iter().map(|it| if it.0 == node { it.1 } else { it.0 }));
         if others.is_empty() {
             break;
         }
