@@ -14,7 +14,7 @@ pub trait Progress: Send + Sync {
     fn line(&self, text: &str);
 
     /// Replaces the order's previous activity. [`crate::activity::Meter`] limits the rate.
-    fn activity(&self, _activity: Activity) {}
+    fn activity(&self, activity: Activity);
 }
 
 /// Fetches artifacts from the coordinator over mTLS, or from a directory in tests. Returns the path of the verified file in the local

@@ -2,7 +2,7 @@
 
 use crate::context::Progress;
 use crate::host::logs::redact;
-use quorate_proto::v1::{JoinMaterial, OrderResult};
+use quorate_proto::v1::{Activity, JoinMaterial, OrderResult};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -85,6 +85,11 @@ impl Censor {
 impl Progress for Censor {
     fn line(&self, text: &str) {
         self.progress.line(&self.text(text));
+    }
+
+    fn activity(&self, activity: Activity) {
+        let item = self.text(&activity.item);
+        self.progress.activity(Activity { item, ..activity });
     }
 }
 

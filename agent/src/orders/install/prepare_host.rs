@@ -57,6 +57,8 @@ impl Progress for Standalone {
     fn line(&self, text: &str) {
         println!("{text}");
     }
+
+    fn activity(&self, _: quorate_proto::v1::Activity) {}
 }
 
 impl Artifacts for Standalone {
