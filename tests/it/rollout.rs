@@ -70,6 +70,13 @@ fn upgrade_under_load(fleet: &Fleet) -> Result<()> {
         return Ok(());
     };
     let n1 = fleet.node("n1")?;
+    // This is kinder than equal shares. A user's control plane has its own cores, whereas here the workers' imports would leave the pods
+    // of one a tenth of a core.
+    let mut others = fleet
+        .nodes
+        .iter()
+        .filter(|it| !MEMBERS.contains(&it.name()));
+    others.try_for_each(Host::lower_cpu_weight)?;
     kubernetes::add_release(fleet, &folder)?;
     let text = kubernetes::with_version(&fleet.applied()?, &folder)?;
     budget::deploy(n1, "w1", 1)?;

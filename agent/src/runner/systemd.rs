@@ -1,9 +1,11 @@
 //! Starts transient systemd units. An order that runs in one survives a restart or an upgrade of the agent.
 
+use super::executor::timeout_of;
 use crate::host::service;
 use crate::host::tool::Tool;
 use crate::paths::Paths;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::{Order, Problem};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -11,11 +13,13 @@ use std::time::Duration;
 const SLACK: Duration = Duration::from_secs(60);
 /// The time between SIGTERM and SIGKILL.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+/// Downloads and imports run beside a serving node. The nice level takes the weight's place where systemd has no CPU controller.
+const BACKGROUND: [&str; 3] = ["CPUWeight=20", "IOWeight=20", "Nice=10"];
 
 /// The calls to systemd. Tests substitute a fake.
 #[tonic::async_trait]
 pub trait Units: Send + Sync + 'static {
-    async fn start(&self, unit: &str, id: &str, timeout: Duration) -> Result<(), Problem>;
+    async fn start(&self, unit: &str, order: &Order) -> Result<(), Problem>;
     async fn is_active(&self, unit: &str) -> Result<bool, Problem>;
     /// Returns why a unit ended ("oom-kill", "timeout", "signal"), and resets its failed state.
     async fn verdict(&self, unit: &str) -> String;
@@ -31,11 +35,11 @@ pub fn unit_of(id: &str) -> String {
 
 #[tonic::async_trait]
 impl Units for Systemd {
-    async fn start(&self, unit: &str, id: &str, timeout: Duration) -> Result<(), Problem> {
+    async fn start(&self, unit: &str, order: &Order) -> Result<(), Problem> {
         let program = own_program()?;
         let log = std::env::var("QUORATE_LOG").ok();
         let root = self.paths.root();
-        let arguments = arguments(unit, id, timeout, &program, root, log.as_deref());
+        let arguments = arguments(unit, order, &program, root, log.as_deref());
         let start = || Tool::new("systemd-run").args(arguments.clone()).ok();
         let mut started = start().await;
         // A failed unit from an earlier attempt still occupies the name.
@@ -84,12 +88,12 @@ pub async fn complete_pairs(paths: &Paths) -> Result<(), Problem> {
 
 fn arguments(
     unit: &str,
-    id: &str,
-    timeout: Duration,
+    order: &Order,
     program: &Path,
     root: &Path,
     log: Option<&str>,
 ) -> Vec<String> {
+    let id = &order.id;
     let mut arguments = vec![
         "--quiet".to_owned(),
         "--no-ask-password".to_owned(),
@@ -98,7 +102,7 @@ fn arguments(
         // systemd-run returns as soon as the program has started.
         "--service-type=exec".to_owned(),
     ];
-    let seconds = (timeout + SLACK).as_secs();
+    let seconds = (timeout_of(order) + SLACK).as_secs();
     for property in [
         "TimeoutStartSec=infinity".to_owned(),
         format!("RuntimeMaxSec={seconds}"),
@@ -107,6 +111,12 @@ fn arguments(
         "SendSIGKILL=yes".to_owned(),
     ] {
         arguments.push(format!("--property={property}"));
+    }
+    if matches!(
+        order.action,
+        Some(Action::Install(_) | Action::PrepareUpdate(_))
+    ) {
+        arguments.extend(BACKGROUND.map(|it| format!("--property={it}")));
     }
     arguments.extend(log.map(|log| format!("--setenv=QUORATE_LOG={log}")));
     arguments.push("--".to_owned());
@@ -140,8 +150,12 @@ mod tests {
         let unit = unit_of(id);
         assert_eq!(unit, "quorate-order-01jd0000000000000000000001.service");
         let program = Path::new("/usr/bin/quorate-agent");
-        let timeout = Duration::from_secs(600);
-        let plain = arguments(&unit, id, timeout, program, Path::new("/"), None);
+        let mut order = Order {
+            id: id.into(),
+            timeout_seconds: 600,
+            ..Order::default()
+        };
+        let plain = arguments(&unit, &order, program, Path::new("/"), None);
         for expected in [
             "--unit=quorate-order-01jd0000000000000000000001.service",
             "--property=RuntimeMaxSec=660",
@@ -161,8 +175,11 @@ mod tests {
             plain[command + 1..],
             ["/usr/bin/quorate-agent", "execute", id]
         );
-        let moved = arguments(&unit, id, timeout, program, Path::new("/t"), Some("debug"));
+        order.action = Some(Action::Install(Default::default()));
+        let moved = arguments(&unit, &order, program, Path::new("/t"), Some("debug"));
         assert!(moved.contains(&"--setenv=QUORATE_LOG=debug".to_owned()));
         assert!(moved.contains(&"--root=/t".to_owned()));
+        let yields = "--property=CPUWeight=20".to_owned();
+        assert!(moved.contains(&yields) && !plain.contains(&yields));
     }
 }

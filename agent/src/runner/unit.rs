@@ -1,6 +1,6 @@
 //! Runs an order in a transient unit. The order has ended when its journal entry has a result, or when the unit has exited without one.
 
-use super::executor::{Executor, failed, timeout_of};
+use super::executor::{Executor, failed};
 use super::file_watch::Watch;
 use super::progress::{self, FileProgress, OutboxProgress, Tail};
 use super::systemd::Units;
@@ -30,8 +30,7 @@ impl<U: Units> Launcher for UnitLauncher<U> {
             Ok(follower) => follower,
             Err(problem) => return JobOutcome::NotStarted(problem),
         };
-        let timeout = timeout_of(&job.order);
-        match self.units.start(&job.unit, &job.order.id, timeout).await {
+        match self.units.start(&job.unit, &job.order).await {
             Ok(()) => follower.end().await,
             Err(problem) => JobOutcome::NotStarted(problem),
         }

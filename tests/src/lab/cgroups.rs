@@ -102,6 +102,14 @@ impl Cgroups {
         Ok(enter(&groups))
     }
 
+    /// Gives the host a quarter of another's claim to the machine's cores.
+    pub(super) fn lower_cpu_weight(&self) -> Result<()> {
+        match unified() {
+            true => self.set("cpu.weight", "25"),
+            false => self.set("cpu.shares", "256"),
+        }
+    }
+
     /// Freezes or thaws all of the host's processes.
     pub(super) fn freeze(&self, frozen: bool) -> Result<()> {
         let (file, value) = match (unified(), frozen) {
@@ -110,12 +118,13 @@ impl Cgroups {
             (false, true) => ("freezer.state", "FROZEN"),
             (false, false) => ("freezer.state", "THAWED"),
         };
-        let file = self
-            .groups
-            .iter()
-            .map(|group| group.join(file))
-            .find(|file| file.exists());
-        let file = file.context("no freezer among the host's cgroups")?;
+        self.set(file, value)
+    }
+
+    fn set(&self, name: &str, value: &str) -> Result<()> {
+        let mut files = self.groups.iter().map(|group| group.join(name));
+        let file = files.find(|file| file.exists());
+        let file = file.with_context(|| format!("no {name} in the host's cgroups"))?;
         fs::write(&file, value).with_context(|| format!("cannot write {}", file.display()))
     }
 

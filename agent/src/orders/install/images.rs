@@ -183,16 +183,18 @@ async fn import_all(
         total: needed.iter().map(image_count).sum(),
         meter: Meter::default(),
     };
+    // containerd unpacks at its own priority, so one import at a time leaves the cores to etcd and the other pods.
+    let serves = context.paths.kubernetes().join("kubelet.conf").exists();
     let mut tags = BTreeSet::new();
     for archive in needed {
         let path = fetches.wait_for(archive).await?;
         let overlaps = archive.images.iter().any(|tag| tags.contains(tag));
-        wait(
-            context,
-            &mut running,
-            if overlaps { 0 } else { MAX_CONCURRENT - 1 },
-        )
-        .await?;
+        let beside = if overlaps || serves {
+            0
+        } else {
+            MAX_CONCURRENT - 1
+        };
+        wait(context, &mut running, beside).await?;
         tags.extend(&archive.images);
         let import = import(archive.name.clone(), path, snapshotter.clone());
         running

@@ -34,16 +34,16 @@ struct FakeSystemd {
 
 #[tonic::async_trait]
 impl Units for FakeSystemd {
-    async fn start(&self, unit: &str, id: &str, _timeout: Duration) -> Result<(), Problem> {
+    async fn start(&self, unit: &str, order: &Order) -> Result<(), Problem> {
         assert_eq!(unit, "u");
-        assert!(is_order_id(id));
+        assert!(is_order_id(&order.id));
         if self.behavior == Behavior::DoesNotStart {
             return Err(Problem::new("tool-failed", "no such bus"));
         }
         self.active.store(true, Ordering::SeqCst);
         let (executor, active, behavior) =
             (self.executor.clone(), self.active.clone(), self.behavior);
-        let id = id.to_owned();
+        let id = order.id.clone();
         tokio::spawn(async move {
             if behavior == Behavior::Works {
                 execute(&executor, &id).await.expect("recorded");
