@@ -406,16 +406,17 @@ pub fn parse(text: &str) -> Result<ClusterFile, String> {
     serde_saphyr::from_str(without_empty_documents(text)).map_err(|error| {
         // The parser's message quotes values and the surrounding lines, which may be the content of a file.
         let mentions = |words: [&str; 2]| words.iter().all(|it| text.contains(it));
-        if !mentions(["files", "content"]) {
-            let secrets = [["registries", "password"], ["proxy", "@"], ["://", "@"], ["chart", "values"]];
+        let message = error.without_snippet().to_string();
+        if !mentions(["files", "content"]) || message.starts_with("missing field `") {
+            let secrets = [["files", "content"], ["registries", "password"], ["proxy", "@"], ["://", "@"], ["chart", "values"]];
             return match secrets.into_iter().any(mentions) {
-                true => without_values(&error.without_snippet().to_string()),
+                true => without_values(&message),
                 false => error.to_string(),
             };
         }
         let place = error.location().map(|it| format!("line {} column {}", it.line(), it.column()));
         format!(
-            "{} has a syntax error, an unknown or missing field, or a wrong value; details are withheld because the content of files is secret",
+            "{} has a syntax error, an unknown field, or a wrong value; details are withheld because the content of files is secret",
             place.as_deref().unwrap_or("the file")
         )
     })

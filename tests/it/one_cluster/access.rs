@@ -58,15 +58,17 @@ fn tokens_end_with_their_user(fleet: &mut Fleet) -> Result<()> {
 /// In a cluster of its own that never forms, because a change of `registries` would update every node.
 fn another_users_paths_are_confirmed(fleet: &mut Fleet) -> Result<()> {
     let olga = user(fleet, "olga", "operator")?;
+    fleet.add(&["o1"])?;
     let text = "name: other\ndistribution: kubeadm\nversion: v1.33.4
-nodes: [{name: o1, address: 10.77.0.99, roles: [control-plane]}]
+nodes: [{name: o1, roles: [control-plane]}]
 registries: {r.example: {username: me, passwordFile: /etc/machine-id}}\n";
     let file = fleet.write_file("other.yaml", text)?;
-    fleet.quorate(&["apply", "-f", &file, "--yes", "--no-wait", &olga])?;
+    // The file is stored, although a container does not pass the preflight checks.
+    let stored = fleet.quorate_output(&["apply", "-f", &file, "--yes", &olga], SOON)?;
+    ensure!(!stored.success(), "{stored:?}");
     let exported = fleet.quorate(&["cluster", "export", "other"])?;
     let file = fleet.write_file("other.yaml", &exported)?;
     let applied = fleet.quorate_output(&["apply", "-f", &file, "--yes"], SOON);
-    fleet.quorate(&["operation", "cancel", &fleet.newest_operation()?, "--yes"])?;
     fleet.quorate(&["cluster", "forget", "other", "--yes"])?;
     ensure_says(&applied?, 2, &["/etc/machine-id", "operator/olga"])
 }

@@ -50,7 +50,7 @@ fn a_node_without_services_is_named(fleet: &mut Fleet) -> Result<()> {
     w1.ok(["pkill", "-KILL", "-x", "kube-proxy"])?;
     budget::remove(n1)?;
     fleet.wait_health(CLUSTER, "healthy", SOON)?;
-    ensure_says(&checked?, 1, &["Services do not work on w1"])
+    ensure_says(&checked?, 3, &["Services do not work on w1"])
 }
 
 fn the_kubelets_fatal_line_comes_first(fleet: &mut Fleet) -> Result<()> {

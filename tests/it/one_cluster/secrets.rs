@@ -124,7 +124,9 @@ fn a_failed_join_leaves_no_password(fleet: &mut Fleet) -> Result<()> {
         "name: failed\ndistribution: kubeadm\n{}
 nodes: [{{name: s1, address: {}, roles: [control-plane]}}]
 registries: {{r.example: {{username: me, password: {SECRET}, mirrors: m.example}}}}
-files: [{{path: /etc/planted-a, content: {SECRET}}}, {{path: /etc/planted-b/file, content: none}}]
+files:
+  - {{path: /etc/planted-a, content: {SECRET}, roles: control-plane}}
+  - {{path: /etc/planted-b/file, content: none, roles: control-plane}}
 {}",
         version.unwrap_or_default(),
         s1.ip(),

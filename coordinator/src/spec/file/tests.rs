@@ -54,6 +54,18 @@ fn ordinary_forms_mean_the_same() {
 }
 
 #[test]
+fn a_missing_field_is_named_without_the_content_of_a_file() {
+    let error = super::parse(&format!(
+        "{FILE}files: [{{path: /etc/a, content: hunter2}}]\n"
+    ));
+    let error = error.expect_err("no roles");
+    assert!(
+        error.contains("missing field `roles`") && !error.contains("hunter2"),
+        "{error}"
+    );
+}
+
+#[test]
 fn a_comment_can_have_any_length() {
     let comment = "  # - name: retired\n".repeat(100);
     let commented = FILE.replace("nodes:\n", &format!("nodes:\n{comment}"));
