@@ -22,6 +22,8 @@ const PACKAGES: &[&str] = &[
     "e2fsprogs",
     "apparmor",
     "cloud-init",
+    // cloud-init needs it through a virtual package, which debootstrap does not resolve.
+    "python3-cffi-backend",
     "netplan.io",
     "systemd-resolved",
     "openssh-server",
