@@ -36,6 +36,7 @@ const FSTAB: &str = "/dev/vda / ext4 defaults 0 1\n/dev/vdb none swap sw 0 0\n";
 const CLOUD_INIT: &str = "\
 datasource_list: [NoCloud]
 manage_etc_hosts: true
+locale: false
 disable_root: false
 ssh_deletekeys: false
 ssh_genkeytypes: []
