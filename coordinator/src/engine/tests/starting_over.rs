@@ -78,12 +78,13 @@ async fn a_forgotten_cluster_can_be_created_again_on_the_same_machines() {
     }
 }
 
-/// The preflight check may have failed because of another cluster's data, which must not be touched.
+/// The preflight check may have failed because of another cluster's data, which must not be touched. The other machines have
+/// been installed, and so may hold passwords.
 #[tokio::test(start_paused = true)]
-async fn machines_that_the_cluster_never_had_are_not_reset() {
+async fn a_machine_that_has_failed_its_preflight_is_not_reset() {
     let (world, engine) = failed_preflight().await;
     forgotten(&engine, true).await;
-    assert_eq!(resets(&world), Vec::<String>::new());
+    assert_eq!(resets(&world), ["n1", "n3"]);
 }
 
 #[tokio::test(start_paused = true)]
