@@ -66,7 +66,7 @@ pub fn without_the_api(fleet: &Fleet) -> Result<()> {
         ("nodes/n2/logs/agent.log", "sown: password="),
         ("nodes/n2/logs/etcd.log", "sown: --client-secret="),
         ("nodes/n2/manifests/kube-scheduler.yaml", "SOWN"),
-        ("nodes/n2/config/kubeadm-flags.env", "sown"),
+        ("nodes/n2/config/kubeadm-flags.env", "\n[redacted]\n"),
         ("nodes/n2/config/kubelet.yaml", "[redacted]"),
         ("nodes/n2/config/haproxy.cfg", "listen api"),
         ("nodes/n2/network/routes.txt", "default via"),
