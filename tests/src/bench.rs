@@ -1,105 +1,66 @@
-//! `tests/run bench forming`: how long it takes to form three control planes with the plain tools and with quorate, on the same
-//! hosts in one run, once all software is installed.
+//! The benchmarks of `tests/run bench`. docs/benchmarks.md has their methods and results.
 //!
-//! The other benchmarks measure a cluster from [`fresh`] hosts, an endpoint rotation ([`endpoint`]), an [`upgrade`], the cost of thousands of agents
-//! ([`fleet`]), resource leaks ([`soak`]) and the cost of one agent on its host ([`agent`]).
+//! [`fresh`], [`endpoint`], [`upgrade`] and [`agent`] run on lab hosts. [`fleet`] and [`soak`] connect simulated agents to a real
+//! coordinator.
 
 pub mod agent;
 pub mod endpoint;
-mod etcd_pki;
 pub mod fleet;
 pub mod fresh;
-mod plain_etcd;
-mod plain_kubeadm;
-mod product;
-mod rejections;
-mod report;
 pub mod soak;
-mod testbed;
 pub mod upgrade;
 
-use crate::kit;
-use anyhow::{Context, Result};
-use plain_etcd::PlainEtcd;
-use plain_kubeadm::PlainKubeadm;
-use report::{Figure, Method, Report};
-use std::path::{Path, PathBuf};
+use crate::lab::Host;
+use crate::product::Fleet;
+use anyhow::{Context, Result, bail};
+use std::path::PathBuf;
+use std::thread;
 use std::time::Duration;
-use testbed::{Plain, Testbed};
 
-/// The first node bootstraps the cluster. More nodes do not fit on a small machine with Kubernetes.
-pub const NODES: [&str; 3] = ["n1", "n2", "n3"];
-pub const CLUSTER: &str = "bench";
+/// The first node bootstraps the cluster.
+const NODES: [&str; 3] = ["n1", "n2", "n3"];
+const CLUSTER: &str = "bench";
+/// The limit for forming or upgrading a cluster on two cores.
+const LONG: Duration = Duration::from_secs(900);
 
-pub struct Options {
-    pub rounds: u32,
-    /// The JSON output file.
-    pub out: Option<PathBuf>,
-}
-
-pub fn run(options: &Options) -> Result<()> {
-    let out = options
-        .out
-        .clone()
-        .unwrap_or_else(|| default_out("forming.json"));
-    let folder = kit::given()?;
-    println!("installing everything on all hosts (not timed)");
-    let (testbed, plain, mut report): (Testbed, Box<dyn Plain>, Report) = match &folder {
-        Some(folder) => {
-            let testbed = Testbed::kubeadm()?;
-            let plain = PlainKubeadm::new(&testbed, folder);
-            let version = kit::version(folder)?;
-            let report = Report::new("kubeadm", &version, plain_kubeadm::NOT_COMPARABLE);
-            (testbed, Box::new(plain), report)
-        }
-        None => {
-            let testbed = Testbed::etcd()?;
-            let plain = PlainEtcd::new(&testbed)?;
-            let version = plain.version()?;
-            let report = Report::new("etcd", &version, plain_etcd::NOT_COMPARABLE);
-            (testbed, Box::new(plain), report)
-        }
-    };
-    for round in 0..options.rounds {
-        // Rotate the order in each round, so that a machine that speeds up or slows down favours no method.
-        for method in Method::beginning_with(round as usize) {
-            testbed.wipe(plain.as_ref())?;
-            let figure = measure(&testbed, plain.as_ref(), method)?;
-            println!("round {}: {method}: {figure}", round + 1);
-            report.add(method, figure);
-        }
-    }
-    println!("\n{report}");
-    report.write(&out)?;
-    println!("\nas JSON: {}", out.display());
-    Ok(())
-}
-
-fn measure(testbed: &Testbed, plain: &dyn Plain, method: Method) -> Result<Figure> {
-    match method {
-        Method::Serial => plain.serial(),
-        Method::AtOnce => plain.at_once(),
-        Method::Quorate => {
-            testbed.start_product()?;
-            product::form(testbed, plain)
-        }
-    }
-}
-
-fn default_out(name: &str) -> PathBuf {
+/// Writes a benchmark's results to `target/bench/NAME.json`.
+fn save(name: &str, results: &impl serde::Serialize) -> Result<()> {
     let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
-    PathBuf::from(target).join("bench").join(name)
-}
-
-fn write_json(path: &Path, document: &impl serde::Serialize) -> Result<()> {
-    if let Some(folder) = path.parent() {
-        std::fs::create_dir_all(folder)?;
-    }
-    let text = serde_json::to_string_pretty(document)? + "\n";
-    std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
+    let folder = PathBuf::from(target).join("bench");
+    std::fs::create_dir_all(&folder)?;
+    let path = folder.join(format!("{name}.json"));
+    let text = serde_json::to_string_pretty(results)? + "\n";
+    std::fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
+    println!("as JSON: {}", path.display());
+    Ok(())
 }
 
 /// Seconds, rounded to milliseconds.
 fn seconds(duration: Duration) -> f64 {
     (duration.as_secs_f64() * 1000.0).round() / 1000.0
+}
+
+/// Stops quorate, so that it neither helps nor undoes a manual procedure.
+fn stop_quorate(fleet: &Fleet) -> Result<()> {
+    let stop = |host: &Host, unit: &str| host.ok(["systemctl", "stop", unit]).map(drop);
+    stop(&fleet.coordinator, "quorate-coordinator")?;
+    fleet
+        .nodes
+        .iter()
+        .try_for_each(|host| stop(host, "quorate-agent"))
+}
+
+/// Runs `work` on all hosts in parallel.
+fn on_each<T: Send>(hosts: &[Host], work: impl Fn(&Host) -> Result<T> + Sync) -> Result<Vec<T>> {
+    let work = &work;
+    thread::scope(|scope| {
+        let tasks: Vec<_> = hosts
+            .iter()
+            .map(|host| scope.spawn(move || work(host).with_context(|| host.to_string())))
+            .collect();
+        tasks
+            .into_iter()
+            .map(|task| task.join().unwrap_or_else(|_| bail!("a task panicked")))
+            .collect()
+    })
 }

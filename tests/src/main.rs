@@ -10,7 +10,6 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
 use quorate_tests::bench;
-use quorate_tests::bench::fleet::Part;
 use quorate_tests::faults::{self, distribution::Distribution};
 use quorate_tests::lab::Lab;
 use quorate_tests::simulation::command;
@@ -62,14 +61,9 @@ enum Verb {
     Simulate(Simulate),
     /// Inject faults at every step of every operation on real hosts, and print the results
     Faults(Faults),
-    /// Run a benchmark [default: fresh]
-    #[command(args_conflicts_with_subcommands = true)]
-    Bench {
-        #[command(subcommand)]
-        what: Option<Bench>,
-        #[command(flatten)]
-        forming: Forming,
-    },
+    /// Run a benchmark, and write its results to target/bench
+    #[command(subcommand)]
+    Bench(Bench),
 }
 
 #[derive(clap::Args)]
@@ -113,89 +107,33 @@ struct Faults {
 #[derive(Subcommand)]
 enum Bench {
     /// Time forming a cluster from fresh hosts, with a plain script and with quorate
-    Fresh(Forming),
-    /// Time forming a cluster once all software is installed
-    Forming(Forming),
-    /// Time an endpoint rotation, and how it scales with the number of workers
-    Endpoint(Endpoint),
+    Fresh {
+        /// Number of rounds per method; the best one counts
+        #[arg(long, default_value_t = 1, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
+        rounds: u32,
+    },
+    /// Time an endpoint rotation and count failed requests, with quorate and by hand
+    Endpoint {
+        /// Client requests per second; 500 alone keep two cores busy
+        #[arg(long, default_value_t = 500, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(50..))]
+        rate: u32,
+    },
     /// Time a Kubernetes upgrade and count failed requests, with quorate and with kubeadm
-    Upgrade {
-        /// JSON output file [default: target/bench/upgrade.json]
-        out: Option<PathBuf>,
-    },
-    /// Measure a coordinator with thousands of agents, and etcd and NATS under the same load
-    Fleet(Fleet),
-    /// Check that a coordinator's memory and open files do not grow under churn
-    Soak(Soak),
+    Upgrade,
     /// Measure the agent's memory and CPU on an idle host
-    Agent {
-        /// JSON output file [default: target/bench/agent.json]
-        out: Option<PathBuf>,
+    Agent,
+    /// Measure a coordinator with thousands of simulated agents
+    Fleet {
+        #[arg(long, default_value_t = 10_000, value_name = "COUNT")]
+        agents: usize,
     },
-    /// Print the writes per second in this directory as JSON; used by `fleet`
-    #[command(hide = true)]
-    Commits { folder: PathBuf },
-}
-
-#[derive(clap::Args)]
-struct Forming {
-    /// Number of rounds per method; the best one counts
-    #[arg(long, default_value_t = 1, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
-    rounds: u32,
-    /// JSON output file [default: target/bench/fresh.json or forming.json]
-    out: Option<PathBuf>,
-}
-
-#[derive(clap::Args)]
-struct Fleet {
-    /// Number of simulated agents
-    #[arg(long, default_value_t = 10_000, value_name = "COUNT")]
-    agents: usize,
-    /// Run only this part; may be repeated
-    #[arg(long, value_name = "PART")]
-    only: Vec<Part>,
-    /// Run a small fleet without etcd and NATS, and fail if it costs more than was recorded
-    #[arg(long, conflicts_with_all = ["agents", "only"])]
-    quick: bool,
-    /// JSON output file [default: target/bench/fleet.json, or fleet-quick.json with --quick]
-    out: Option<PathBuf>,
-}
-
-#[derive(clap::Args)]
-struct Soak {
-    #[arg(long, default_value_t = 60, value_name = "COUNT")]
-    minutes: u64,
-    /// Number of simulated agents
-    #[arg(long, default_value_t = 1_000, value_name = "COUNT")]
-    agents: usize,
-    /// JSON output file [default: target/bench/soak.json]
-    out: Option<PathBuf>,
-}
-
-#[derive(clap::Args)]
-struct Endpoint {
-    /// Skip the real hosts, which need root and several minutes
-    #[arg(long)]
-    simulated_only: bool,
-    /// Client requests per second. With Kubernetes, 500 alone keep two cores busy
-    #[arg(long, value_name = "COUNT", default_value_t = 500, value_parser = clap::value_parser!(u32).range(50..))]
-    rate: u32,
-    /// Open a new connection for one in this many requests
-    #[arg(long, value_name = "COUNT", default_value = "10")]
-    handshake_every: std::num::NonZeroUsize,
-    /// Numbers of simulated workers, one cluster for each
-    #[arg(
-        long,
-        value_delimiter = ',',
-        default_value = "10,100,1000",
-        value_name = "COUNT,..."
-    )]
-    workers: Vec<usize>,
-    /// Duration of each simulated order in the run that measures the coordinator's overhead
-    #[arg(long, default_value_t = 20, value_name = "MS")]
-    order_ms: u64,
-    /// JSON output file [default: target/bench/endpoint.json]
-    out: Option<PathBuf>,
+    /// Check that a coordinator's memory and open files do not grow under churn
+    Soak {
+        #[arg(long, default_value_t = 60, value_name = "COUNT")]
+        minutes: u64,
+        #[arg(long, default_value_t = 1_000, value_name = "COUNT")]
+        agents: usize,
+    },
 }
 
 fn main() -> Result<()> {
@@ -229,39 +167,13 @@ fn main() -> Result<()> {
                 .unwrap_or_else(|| PathBuf::from("target/faults").join(args.distribution.name())),
         }),
         Verb::Simulate(args) => simulate(args),
-        Verb::Bench { what, forming } => match what.unwrap_or(Bench::Fresh(forming)) {
-            Bench::Fresh(Forming { rounds, out }) => {
-                bench::fresh::run(&bench::Options { rounds, out })
-            }
-            Bench::Forming(Forming { rounds, out }) => bench::run(&bench::Options { rounds, out }),
-            Bench::Endpoint(args) => bench::endpoint::run(&bench::endpoint::Options {
-                real: !args.simulated_only,
-                clients: bench::endpoint::Clients {
-                    rate: args.rate,
-                    handshake_every: args.handshake_every,
-                },
-                workers: args.workers,
-                order_ms: args.order_ms,
-                out: args.out,
-            }),
-            Bench::Upgrade { out } => bench::upgrade::run(out),
-            Bench::Fleet(args) if args.quick => bench::fleet::quick::run(args.out),
-            Bench::Fleet(args) => bench::fleet::run(&bench::fleet::Options {
-                agents: args.agents,
-                only: args.only,
-                out: args.out,
-            }),
-            Bench::Soak(args) => bench::soak::run(&bench::soak::Options {
-                minutes: args.minutes,
-                agents: args.agents,
-                out: args.out,
-            }),
-            Bench::Agent { out } => bench::agent::run(out),
-            Bench::Commits { folder } => {
-                let rates = bench::fleet::store::commits(&folder)?;
-                println!("{}", serde_json::to_string(&rates)?);
-                Ok(())
-            }
+        Verb::Bench(what) => match what {
+            Bench::Fresh { rounds } => bench::fresh::run(rounds),
+            Bench::Endpoint { rate } => bench::endpoint::run(rate),
+            Bench::Upgrade => bench::upgrade::run(),
+            Bench::Agent => bench::agent::run(),
+            Bench::Fleet { agents } => bench::fleet::run(agents),
+            Bench::Soak { minutes, agents } => bench::soak::run(minutes, agents),
         },
     }
 }

@@ -1,17 +1,16 @@
 //! `tests/run bench agent`: the memory and CPU that the packaged agent uses on an idle host.
 
-use super::{CLUSTER, NODES};
-use crate::kit;
+use super::{CLUSTER, LONG, NODES};
 use crate::lab::{Host, Lab};
 use crate::loadgen::usage::kib_of;
-use crate::product::{Fleet, file, kubernetes};
+use crate::product::kubernetes;
 use anyhow::{Context, Result};
 use serde::Serialize;
-use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-const FORMED: Duration = Duration::from_secs(900);
+/// The role of each of [`NODES`].
+const ROLES: [&str; 3] = ["control plane", "worker", "load balancer"];
 /// Time for reports to slow to the idle interval, and for the threads of orders to exit.
 const SETTLED: Duration = Duration::from_secs(20);
 /// Covers four heartbeats and reports of a worker.
@@ -30,8 +29,10 @@ struct Cost {
     quiet_seconds_a_minute: usize,
 }
 
-pub fn run(out: Option<PathBuf>) -> Result<()> {
-    let (fleet, roles) = form()?;
+pub fn run() -> Result<()> {
+    let fleet = kubernetes::fleet(Lab::open()?, &NODES)?;
+    let text = kubernetes::file(&fleet, CLUSTER, &NODES[..1], &NODES[1..2], Some(NODES[2]))?;
+    fleet.apply(&text, LONG)?;
     sleep(SETTLED);
     let processes: Result<Vec<String>> = fleet.nodes.iter().map(process).collect();
     let processes = processes?;
@@ -47,7 +48,7 @@ pub fn run(out: Option<PathBuf>) -> Result<()> {
         "{:14} resident MiB  anonymous MiB  % of a core  quiet s/min",
         ""
     );
-    for ((host, role), used) in fleet.nodes.iter().zip(roles).zip(used) {
+    for ((host, role), used) in fleet.nodes.iter().zip(ROLES).zip(used) {
         let it = cost(host, role, &used)?;
         println!(
             "{role:14} {:12.1} {:14.1} {:12.2} {:12}",
@@ -55,28 +56,7 @@ pub fn run(out: Option<PathBuf>) -> Result<()> {
         );
         costs.push(it);
     }
-    let out = out.unwrap_or_else(|| super::default_out("agent.json"));
-    super::write_json(&out, &costs)?;
-    println!("as JSON: {}", out.display());
-    Ok(())
-}
-
-/// Forms a cluster, and returns it with the role of each node.
-fn form() -> Result<(Fleet, [&'static str; 3])> {
-    let lab = Lab::open()?;
-    let debs = lab.debs(&["etcd-server", "etcd-client", "haproxy"])?;
-    let fleet = Fleet::new(lab, &NODES)?;
-    let (text, roles) = if kit::given()?.is_some() {
-        kubernetes::add_artifacts(&fleet)?;
-        let text = kubernetes::file(&fleet, CLUSTER, &NODES[..1], &NODES[1..2], None)?;
-        (text, ["control plane", "worker", "of no cluster"])
-    } else {
-        fleet.add_artifacts(&debs)?;
-        let text = file::etcd(CLUSTER, &[&fleet.nodes[0]], Some(&fleet.nodes[1]));
-        (text, ["etcd member", "load balancer", "of no cluster"])
-    };
-    fleet.apply(&text, FORMED)?;
-    Ok((fleet, roles))
+    super::save("agent", &costs)
 }
 
 /// `used` holds the cumulative CPU time at each sample.

@@ -1,54 +1,172 @@
-//! `tests/run bench endpoint`: how long an endpoint rotation takes, and how it affects clients.
-//!
-//! [`real`] rotates real hosts under load, with quorate and with the [`plain`] manual procedure. [`simulated`] measures
-//! how the time grows with the number of workers.
+//! `tests/run bench endpoint`: moves three control planes from one load balancer to another under load, first with quorate and then
+//! with the [`manual`] procedure on the same hosts.
 
-mod plain;
-mod real;
-mod report;
-mod simulated;
-mod timeline;
+mod manual;
 
-pub use real::Clients;
+use super::{CLUSTER, LONG, NODES, on_each, seconds};
+use crate::lab::{Host, Lab, eventually};
+use crate::product::load::{Access, Counts, Load, Target, serves_as};
+use crate::product::{Fleet, endpoint, haproxy, kubernetes};
+use anyhow::{Context, Result};
+use serde::Serialize;
+use serde_json::Value;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use crate::kit;
+const PORT: u16 = 6443;
+const BALANCERS: [&str; 2] = ["lb1", "lb2"];
+/// The unmanaged load balancer for the manual procedure.
+const BY_HAND: &str = "lb3";
+/// The minimum number of requests per method, enough to detect one failure in ten thousand.
+const REQUESTS: u64 = 10_000;
+const ANSWERED: Duration = Duration::from_secs(120);
+/// The number of responses before the rotation starts, enough to reach every member.
+const BEFORE: u64 = 500;
+/// The limit for a restarted service to return.
+const BACK: Duration = Duration::from_secs(300);
+/// One in this many requests opens a new connection.
+const HANDSHAKE_EVERY: usize = 10;
 
-use anyhow::Result;
-use report::Report;
-use std::path::PathBuf;
-
-pub struct Options {
-    /// Whether to measure on real hosts too.
-    pub real: bool,
-    pub clients: Clients,
-    /// The numbers of workers to measure, each in a cluster with three control planes.
-    pub workers: Vec<usize>,
-    /// The duration of each simulated order in the run that measures the coordinator's overhead.
-    pub order_ms: u64,
-    pub out: Option<PathBuf>,
+#[derive(Serialize)]
+struct Figure {
+    method: &'static str,
+    /// Excludes the soak, which lasts until the clients have moved.
+    wall_seconds: f64,
+    requests: u64,
+    requests_a_second: f64,
+    failed_requests: u64,
 }
 
-pub fn run(options: &Options) -> Result<()> {
-    let out = options
-        .out
-        .clone()
-        .unwrap_or_else(|| super::default_out("endpoint.json"));
-    let mut report = Report::new(options.order_ms);
-    if options.real {
-        let folder = kit::given()?;
-        report.distribution = if folder.is_some() { "kubeadm" } else { "etcd" };
-        report.moved = real::measure(folder.as_deref(), options.clients)?;
-        report.write(&out)?;
+impl Figure {
+    fn report(method: &'static str, wall: Duration, counts: &Counts) -> Self {
+        println!("{method}: {wall:.1?}, {counts}");
+        Figure {
+            method,
+            wall_seconds: seconds(wall),
+            requests: counts.sent,
+            requests_a_second: counts.rate().round(),
+            failed_requests: counts.failed,
+        }
     }
-    for workers in &options.workers {
-        simulated::measure(*workers, options.order_ms, |figure| {
-            println!("{figure}");
-            report.simulated.push(figure);
-            // Write after each figure, so that a later error does not lose it.
-            report.write(&out)
-        })?;
-    }
-    println!("\n{report}");
-    println!("\nas JSON: {}", out.display());
-    Ok(())
+}
+
+/// `rate` is the clients' requests per second.
+pub fn run(rate: u32) -> Result<()> {
+    println!("forming three control planes behind a load balancer (not timed)");
+    let hosts = [&NODES[..], &BALANCERS].concat();
+    let fleet = kubernetes::fleet(Lab::open_with_syncs()?, &hosts)?;
+    let [lb1, lb2] = BALANCERS.map(|name| anyhow::Ok(Target::ip(fleet.node(name)?, PORT)));
+    let (lb1, lb2) = (lb1?, lb2?);
+    let first = lb1.to_string();
+    let text = kubernetes::file_at(&fleet, CLUSTER, Some(&first), &NODES, &[], &BALANCERS)?;
+    fleet.apply(&text, LONG)?;
+    has_started(fleet.node(NODES[0])?)?;
+    let access = Access::kubernetes(fleet.node(NODES[0])?)?;
+    endpoint::wait_converged(&fleet, CLUSTER, &lb1)?;
+    let figures = [
+        with_quorate(&fleet, &access, rate, &lb1, &lb2)?,
+        by_hand(&fleet, &access, rate, &lb2)?,
+    ];
+    super::save("endpoint", &figures)
+}
+
+/// Waits for the controllers and DNS of a new cluster, so that their startup is not measured.
+fn has_started(member: &Host) -> Result<()> {
+    eventually(LONG, "all pods to be ready", || {
+        let listed = kubernetes::kubectl(member, &["get", "pods", "-A", "--no-headers"])?;
+        let all_there = listed.matches("kube-scheduler-").count() == NODES.len();
+        Ok((all_there && !listed.contains(" 0/")).then_some(()))
+    })
+}
+
+fn with_quorate(
+    fleet: &Fleet,
+    access: &Access,
+    rate: u32,
+    from: &Target,
+    to: &Target,
+) -> Result<Figure> {
+    let load = begin_load(fleet, access, rate, from)?;
+    let begun_ms = now_ms()?;
+    let operation = endpoint::begin(fleet, CLUSTER, to, endpoint::HELD)?;
+    endpoint::reached(fleet, CLUSTER, "switch")?;
+    load.through(to)?;
+    endpoint::reached(fleet, CLUSTER, "soak")?;
+    // The soak gives clients time to move.
+    enough(&load)?;
+    load.not_through(from)?;
+    let asked_ms = now_ms()?;
+    endpoint::change(fleet, CLUSTER, &["drop"])?;
+    endpoint::wait_converged(fleet, CLUSTER, to)?;
+    let (soak_ms, finished_ms) = soak_and_end(fleet, &operation)?;
+    let wall = Duration::from_millis(((soak_ms - begun_ms) + (finished_ms - asked_ms)).try_into()?);
+    Ok(Figure::report("quorate", wall, &end_load(load)?))
+}
+
+/// The hosts share this machine's clock.
+fn now_ms() -> Result<i64> {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH)?;
+    Ok(i64::try_from(since.as_millis())?)
+}
+
+/// When the rotation entered its soak and when it ended. The times are the coordinator's, so polling adds no error.
+fn soak_and_end(fleet: &Fleet, operation: &str) -> Result<(i64, i64)> {
+    let time = |list: &Value, key: &str, value: &str, field: &str| {
+        let found = list.as_array()?.iter().find(|it| it[key] == value)?;
+        found[field].as_i64()
+    };
+    let audit = fleet.json(&["audit", "--limit", "100"])?;
+    let soak = time(&audit["entries"], "what", "endpoint-soak", "unix_ms");
+    let listed = fleet.json(&["operation", "list"])?;
+    let end = time(&listed["operations"], "id", operation, "finished_unix_ms");
+    Ok((
+        soak.context("the audit log has no soak")?,
+        end.filter(|it| *it > 0)
+            .context("the rotation has not ended")?,
+    ))
+}
+
+fn by_hand(fleet: &Fleet, access: &Access, rate: u32, from: &Target) -> Result<Figure> {
+    let members = NODES.iter().map(|name| fleet.node(name).cloned());
+    let members = members.collect::<Result<Vec<Host>>>()?;
+    super::stop_quorate(fleet)?;
+    let balancer = fleet.lab.host(BY_HAND)?;
+    haproxy::install(&fleet.lab, &balancer)?;
+    let listener = haproxy::Listener {
+        member_port: PORT,
+        ..haproxy::Listener::right(PORT, &members.iter().collect::<Vec<_>>())
+    };
+    haproxy::serve(&balancer, &[listener])?;
+    let to = Target::ip(&balancer, PORT);
+    let load = begin_load(fleet, access, rate, from)?;
+    let begun = Instant::now();
+    manual::rotate(&members, from, &to)?;
+    on_each(&members, |member| {
+        eventually(BACK, &format!("{member} to serve {to}"), || {
+            kubernetes::kubectl(member, &["get", "--raw", "/readyz"])?;
+            let covered = serves_as(&fleet.lab, access, (member.ip(), PORT).into(), &to.host)?;
+            Ok(covered.then_some(()))
+        })
+    })?;
+    let wall = begun.elapsed();
+    load.through(&to)?;
+    load.not_through(from)?;
+    Ok(Figure::report("manual", wall, &end_load(load)?))
+}
+
+fn begin_load(fleet: &Fleet, access: &Access, rate: u32, through: &Target) -> Result<Load> {
+    let load = Load::start(&fleet.lab, access.clone(), std::slice::from_ref(through))?;
+    load.handshake_every(HANDSHAKE_EVERY.try_into()?);
+    load.at_rate(rate);
+    load.answered(BEFORE, ANSWERED)?;
+    Ok(load)
+}
+
+fn end_load(load: Load) -> Result<Counts> {
+    enough(&load)?;
+    load.finish()
+}
+
+fn enough(load: &Load) -> Result<()> {
+    let missing = REQUESTS.saturating_sub(load.counts().sent);
+    load.answered(missing.max(BEFORE), ANSWERED)
 }

@@ -4,8 +4,7 @@
 //! The script reads its packages, programs and images from a local folder. quorate's coordinator has them among its artifacts, and its
 //! time includes installing and enrolling the agents.
 
-use super::testbed::on_each;
-use super::{CLUSTER, NODES, Options, seconds};
+use super::{CLUSTER, LONG, NODES, on_each, seconds};
 use crate::kit;
 use crate::lab::{Host, Lab, eventually};
 use crate::product::by_hand::kubeadm::Kubeadm;
@@ -14,13 +13,17 @@ use crate::product::packages::packages;
 use crate::product::{Fleet, kubernetes};
 use anyhow::{Context, Result, ensure};
 use serde::Serialize;
+use serde_json::Value;
+use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::process::Stdio;
+use std::time::Instant;
 
 const WORKER: &str = "w1";
 const HOSTS: [&str; 4] = [NODES[0], NODES[1], NODES[2], WORKER];
-const LONG: Duration = Duration::from_secs(600);
 const BUSYBOX: &str = "/root/busybox";
+/// The phases in which a node has not yet created anything of the cluster.
+const BEFORE: [&str; 3] = ["waiting", "preflight", "install"];
 
 type Method = fn(&Path) -> Result<Figure>;
 
@@ -38,12 +41,12 @@ struct Figure {
     cpu: f64,
 }
 
-pub fn run(options: &Options) -> Result<()> {
+pub fn run(rounds: u32) -> Result<()> {
     let folder = kit::folder()?;
     let mut methods: [Method; 2] = [with_script, with_quorate];
     let mut figures = Vec::new();
     println!("method   installed  commands    usable       CPU");
-    for _ in 0..options.rounds {
+    for _ in 0..rounds {
         for method in methods {
             let it = method(&folder)?;
             let times = [it.installed, it.commands, it.usable, it.cpu];
@@ -65,13 +68,7 @@ pub fn run(options: &Options) -> Result<()> {
         "quorate takes {:.2} of the script's time",
         best("quorate") / best("script")
     );
-    let out = options
-        .out
-        .clone()
-        .unwrap_or_else(|| super::default_out("fresh.json"));
-    super::write_json(&out, &figures)?;
-    println!("as JSON: {}", out.display());
-    Ok(())
+    super::save("fresh", &figures)
 }
 
 fn with_script(folder: &Path) -> Result<Figure> {
@@ -105,7 +102,52 @@ fn with_quorate(folder: &Path) -> Result<Figure> {
     let text = kubernetes::file(&fleet, CLUSTER, &NODES, &[WORKER], None)?;
     measure("quorate", &fleet.nodes[0], || {
         fleet.paste(&HOSTS, &[])?;
-        super::product::apply(&fleet, &text)
+        apply(&fleet, &text)
+    })
+}
+
+/// Applies the cluster file, and returns the moment at which the first node was past preflight and installation.
+fn apply(fleet: &Fleet, text: &str) -> Result<Instant> {
+    let path = fleet.write_file("bench.yaml", text)?;
+    let apply = [
+        "timeout",
+        "900",
+        "quorate",
+        "apply",
+        "-f",
+        &path,
+        "--yes",
+        "--progress=json",
+        "--quiet",
+    ];
+    let mut command = fleet.coordinator.command(apply)?;
+    command.stdin(Stdio::null()).stdout(Stdio::piped());
+    let mut child = command.spawn().context("cannot run quorate")?;
+    let stdout = child.stdout.take().context("no standard output")?;
+    // Read the output as it arrives, because the time of each line is measured.
+    let mut checks_done = None;
+    for line in BufReader::new(stdout).lines() {
+        let event: Value = serde_json::from_str(&line?).unwrap_or_default();
+        if checks_done.is_none() && beyond_checks(&event) {
+            checks_done = Some(Instant::now());
+        }
+    }
+    let status = child.wait()?;
+    ensure!(
+        status.success(),
+        "quorate apply ended with {status}\n{}",
+        fleet.journals()
+    );
+    checks_done.context("no node got past the installation")
+}
+
+/// Whether any node is past preflight and installation.
+fn beyond_checks(event: &Value) -> bool {
+    event["nodes"].as_array().is_some_and(|nodes| {
+        nodes
+            .iter()
+            .filter_map(|node| node["phase"].as_str())
+            .any(|phase| !phase.is_empty() && !BEFORE.contains(&phase))
     })
 }
 
@@ -160,4 +202,19 @@ fn busy_seconds() -> Result<f64> {
     let [user, nice, system, _idle, _iowait, irq, softirq] =
         ticks.first_chunk().context("cannot read /proc/stat")?;
     Ok((user + nice + system + irq + softirq) / TICKS_PER_SECOND)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn the_checks_end_when_the_first_node_is_past_install() {
+        let event = |phases: [&str; 2]| json!({"nodes": phases.map(|phase| json!({"node": "n", "phase": phase}))});
+        assert!(!beyond_checks(&Value::Null));
+        assert!(!beyond_checks(&event(["waiting", "preflight"])));
+        assert!(!beyond_checks(&event(["install", "install"])));
+        assert!(beyond_checks(&event(["prepare", "install"])));
+    }
 }

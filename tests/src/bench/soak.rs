@@ -7,7 +7,6 @@ use crate::loadgen::{Usage, cluster};
 use anyhow::{Context, Result, ensure};
 use churn::Churn;
 use serde_json::json;
-use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use trend::Trend;
 
@@ -20,29 +19,21 @@ const MEMORY_GROWTH: f64 = 0.03;
 const FILES_GROWTH: f64 = 0.01;
 const MIB: u64 = 1024 * 1024;
 
-pub struct Options {
-    pub minutes: u64,
-    pub agents: usize,
-    pub out: Option<PathBuf>,
-}
-
 struct Sample {
     at: Duration,
     usage: Usage,
     compactions: usize,
 }
 
-pub fn run(options: &Options) -> Result<()> {
-    ensure!(options.minutes > 0, "--minutes must be at least 1");
+pub fn run(minutes: u64, agents: usize) -> Result<()> {
+    ensure!(minutes > 0, "--minutes must be at least 1");
     ensure!(
-        options.agents > cluster::CONTROL_PLANES,
+        agents > cluster::CONTROL_PLANES,
         "--agents must exceed the {} control planes",
         cluster::CONTROL_PLANES
     );
-    let out = options.out.clone();
-    let out = out.unwrap_or_else(|| super::default_out("soak.json"));
-    let mut churn = Churn::begin(options.agents)?;
-    let (begun, time) = (Instant::now(), Duration::from_secs(60 * options.minutes));
+    let mut churn = Churn::begin(agents)?;
+    let (begun, time) = (Instant::now(), Duration::from_secs(60 * minutes));
     let mut samples = Vec::new();
     let mut next = Duration::ZERO;
     while begun.elapsed() < time {
@@ -60,10 +51,10 @@ pub fn run(options: &Options) -> Result<()> {
             compactions,
         });
     }
-    evaluate(&samples, time, &out)
+    evaluate(&samples, time)
 }
 
-fn evaluate(samples: &[Sample], time: Duration, out: &Path) -> Result<()> {
+fn evaluate(samples: &[Sample], time: Duration) -> Result<()> {
     // Memory rises when compactions begin and then stays within a band, so samples from before and after are not compared.
     let has_compacted = samples.iter().any(|it| it.compactions > 0);
     let is_warm =
@@ -92,8 +83,7 @@ fn evaluate(samples: &[Sample], time: Duration, out: &Path) -> Result<()> {
         "files_growth": files.growth(),
         "seconds_resident_files_compactions": rows.collect::<Vec<_>>(),
     });
-    super::write_json(out, &document)?;
-    println!("as JSON: {}", out.display());
+    super::save("soak", &document)?;
     for (what, trend, most) in [
         ("memory", memory, MEMORY_GROWTH),
         ("open files", files, FILES_GROWTH),

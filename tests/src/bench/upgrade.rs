@@ -3,6 +3,7 @@
 //!
 //! Each method gets a fresh cluster that quorate has formed. Both times include bringing the programs and images to the nodes.
 
+use super::LONG;
 use crate::kit;
 use crate::lab::{Host, Lab, eventually};
 use crate::product::by_hand::{self, Role};
@@ -11,14 +12,12 @@ use crate::product::load::{Access, Load, Target};
 use crate::product::{Fleet, budget};
 use anyhow::{Context, Result, ensure};
 use serde::Serialize;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 const WORKER: &str = "w1";
 /// The control planes come first.
 const NODES: [&str; 4] = ["n1", "n2", "n3", WORKER];
-/// The limit for forming or upgrading the cluster on two cores.
-const LONG: Duration = Duration::from_secs(900);
 const SOON: Duration = Duration::from_secs(120);
 /// Two cores can serve this many requests per second while a control plane starts.
 const RATE: u32 = 30;
@@ -31,7 +30,7 @@ struct Figure {
     failed_requests: u64,
 }
 
-pub fn run(out: Option<PathBuf>) -> Result<()> {
+pub fn run() -> Result<()> {
     let from = kit::before_upgrade()?;
     let to =
         kit::next()?.context("QUORATE_KUBERNETES is set, so set QUORATE_KUBERNETES_NEXT too")?;
@@ -49,10 +48,7 @@ pub fn run(out: Option<PathBuf>) -> Result<()> {
     }
     let ratio = figures[1].wall_seconds / figures[0].wall_seconds;
     println!("quorate takes {ratio:.2} of kubeadm's time");
-    let out = out.unwrap_or_else(|| super::default_out("upgrade.json"));
-    super::write_json(&out, &figures)?;
-    println!("as JSON: {}", out.display());
-    Ok(())
+    super::save("upgrade", &figures)
 }
 
 /// The time ends when the method has finished and the cluster has settled on the new version.
@@ -115,12 +111,7 @@ fn with_quorate(fleet: &Fleet, to: &Path) -> Result<()> {
 /// Node by node: upgrade kubeadm, run it, drain, upgrade the kubelet, restart it, and uncordon. The optional early stop of the
 /// API server before etcd restarts is left out.
 fn with_kubeadm(fleet: &Fleet, to: &Path) -> Result<()> {
-    fleet
-        .coordinator
-        .ok(["systemctl", "stop", "quorate-coordinator"])?;
-    for host in &fleet.nodes {
-        host.ok(["systemctl", "stop", "quorate-agent"])?;
-    }
+    super::stop_quorate(fleet)?;
     let (n1, version) = (fleet.node("n1")?, kit::version(to)?);
     // Once the last control plane is upgraded, kube-proxy's new image is needed on every node.
     for name in NODES {

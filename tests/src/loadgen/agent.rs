@@ -1,13 +1,11 @@
 //! One simulated agent. It admits orders by the real agent's rules and applies them to the model.
 
-use super::cluster_state::World;
-use super::durations::OBSERVING;
 use super::presence::Presence;
+use super::world::World;
 use prost::Message;
 use quorate_agent::link::outbox::Outbox;
 use quorate_agent::link::{Handler, LinkState};
-use quorate_agent::runner::admission::Decision;
-use quorate_agent::runner::{IN_PROCESS_CONCURRENCY, IN_PROCESS_QUEUE, UNIT_QUEUE, admission};
+use quorate_agent::runner::admission::{self, Decision};
 use quorate_agent::state::fence::Fence;
 use quorate_agent::state::journal::{Entry, State};
 use quorate_proto::v1::{
@@ -16,9 +14,12 @@ use quorate_proto::v1::{
 };
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::time::Instant;
-use tokio::sync::Semaphore;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// The time to make a report. A real agent queries its kubelet and reads the socket table; on a control plane it also queries etcd and the
+/// API server.
+const OBSERVING: Duration = Duration::from_millis(30);
 
 pub(super) struct Agent {
     name: String,
@@ -28,10 +29,6 @@ pub(super) struct Agent {
     presence: Arc<Presence>,
     connected: AtomicBool,
     journal: Mutex<Journal>,
-    /// As in a real agent, orders that run in a unit run one at a time, and the others a few at a time.
-    units: Arc<Semaphore>,
-    short: Arc<Semaphore>,
-    this: Weak<Agent>,
 }
 
 /// The journal is in memory, because a simulated machine never restarts.
@@ -50,7 +47,7 @@ impl Agent {
         outbox: Arc<Outbox>,
         presence: Arc<Presence>,
     ) -> Arc<Self> {
-        Arc::new_cyclic(|this| Agent {
+        Arc::new(Agent {
             name,
             node_id,
             world,
@@ -58,9 +55,6 @@ impl Agent {
             presence,
             connected: AtomicBool::new(false),
             journal: Mutex::default(),
-            units: Arc::new(Semaphore::new(1)),
-            short: Arc::new(Semaphore::new(IN_PROCESS_CONCURRENCY)),
-            this: this.clone(),
         })
     }
 
@@ -76,16 +70,14 @@ impl Agent {
             &journal.fence,
         ) {
             Decision::Start | Decision::Recompute => {
-                journal.admit(&order)?;
                 journal.fence.raise(&order);
                 let entry = Entry::new(order.clone(), State::Accepted);
                 journal.entries.insert(order.id.clone(), Box::new(entry));
                 drop(journal);
                 self.outbox.accepted(&order.id);
-                if let Some(action) = &order.action {
-                    self.world.arrivals.note(action.kind());
-                }
-                self.start(order, JoinMaterial::decode(sealed).ok());
+                let material = JoinMaterial::decode(sealed).ok();
+                let (result, exported) = self.world.execute(&self.name, &order, material);
+                self.finish(result, exported.unwrap_or_default().encode_to_vec());
                 Ok(())
             }
             Decision::AlreadyRunning => {
@@ -98,27 +90,6 @@ impl Agent {
             }
             Decision::Refuse(problem) => Err(problem),
         }
-    }
-
-    fn start(&self, order: Order, material: Option<JoinMaterial>) {
-        let Some(agent) = self.this.upgrade() else {
-            return;
-        };
-        let slots = match in_unit(&order) {
-            true => Arc::clone(&self.units),
-            false => Arc::clone(&self.short),
-        };
-        tokio::spawn(async move {
-            let Ok(_slot) = slots.acquire_owned().await else {
-                return;
-            };
-            let begun = Instant::now();
-            if let Some(action) = &order.action {
-                tokio::time::sleep(agent.world.duration(action)).await;
-            }
-            let (result, exported) = agent.world.execute(&agent.name, &order, material, begun);
-            agent.finish(result, exported.unwrap_or_default().encode_to_vec());
-        });
     }
 
     fn finish(&self, result: OrderResult, sealed: Vec<u8>) {
@@ -149,24 +120,6 @@ impl Drop for Agent {
 }
 
 impl Journal {
-    /// Applies the limits of a real agent's queues.
-    fn admit(&self, order: &Order) -> Result<(), Problem> {
-        let waiting = self.entries.values().filter(|it| {
-            !matches!(it.state, State::Finished { .. }) && in_unit(&it.order) == in_unit(order)
-        });
-        let room = match in_unit(order) {
-            true => UNIT_QUEUE,
-            false => IN_PROCESS_QUEUE,
-        };
-        if waiting.count() < room {
-            return Ok(());
-        }
-        Err(Problem::new(
-            "node-busy",
-            "too many orders are queued on this node",
-        ))
-    }
-
     /// The results that may be sent again. A result with a secret is sent only once.
     fn finished(&self) -> impl Iterator<Item = &OrderResult> {
         let resendable = self.entries.values().filter(|entry| {
@@ -178,13 +131,6 @@ impl Journal {
             State::Accepted | State::Running { .. } => None,
         })
     }
-}
-
-fn in_unit(order: &Order) -> bool {
-    order
-        .action
-        .as_ref()
-        .is_some_and(|action| action.runs_in_unit())
 }
 
 #[tonic::async_trait]

@@ -1,13 +1,25 @@
 //! The nodes and the cluster file of a simulated cluster.
 
-use super::cluster_state::Role;
-use super::fleet::Node;
 use std::fmt::Write;
 
 pub const NAME: &str = "sim";
 pub const CONTROL_PLANES: usize = 3;
 /// An external load balancer, so that no machine has to be simulated for it.
-pub const ENDPOINT: &str = "10.255.0.1:6443";
+const ENDPOINT: &str = "10.255.0.1:6443";
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Role {
+    Member,
+    #[default]
+    Worker,
+}
+
+#[derive(Clone, Debug)]
+pub struct Node {
+    pub name: String,
+    pub address: String,
+    pub role: Role,
+}
 
 /// The control planes come first.
 pub fn nodes(workers: usize) -> Vec<Node> {
@@ -21,24 +33,10 @@ pub fn nodes(workers: usize) -> Vec<Node> {
     members.chain(workers).collect()
 }
 
-/// The name and the nodes of one of many clusters. Node names and addresses are unique across clusters.
-pub fn of_many(number: usize, workers: usize) -> (String, Vec<Node>) {
-    let mut nodes = nodes(workers);
-    for (at, node) in nodes.iter_mut().enumerate() {
-        node.name = format!("c{number}-{}", node.name);
-        node.address = format!("10.{}.{}.{}", 10 + number / 250, number % 250, at + 1);
-    }
-    (format!("{NAME}{number}"), nodes)
-}
-
 /// `mark` is a label of the first node. Changing it causes an operation with one order.
 pub fn file(nodes: &[Node], mark: usize) -> String {
-    file_of(NAME, nodes, mark)
-}
-
-pub fn file_of(cluster: &str, nodes: &[Node], mark: usize) -> String {
     let mut text = format!(
-        "name: {cluster}\ndistribution: kubeadm\nversion: v1.33.13\nendpoint: {ENDPOINT}\nloadBalancer: {{mode: external}}\nnodes:\n"
+        "name: {NAME}\ndistribution: kubeadm\nversion: v1.33.13\nendpoint: {ENDPOINT}\nloadBalancer: {{mode: external}}\nnodes:\n"
     );
     for (number, node) in nodes.iter().enumerate() {
         let role = match node.role {

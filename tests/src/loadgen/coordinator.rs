@@ -1,7 +1,7 @@
-//! A real coordinator process, with its own state, configuration and ports.
+//! The packaged coordinator as a process on this machine, with its own state, configuration and ports.
 
-use super::ports;
 use super::usage::Usage;
+use crate::product::packages::packages;
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -9,11 +9,16 @@ use quorate::serve::Config;
 use quorate_pki::TlsMaterial;
 use serde::Deserialize;
 use std::fs::File;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, TcpListener};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::SystemTime;
 use zeroize::Zeroizing;
+
+/// Below Linux's ephemeral range: otherwise one of ten thousand clients could take the port while the server is down.
+const PORTS: Range<u16> = 20_000..30_000;
+const TRIES: usize = 50;
 
 pub struct Coordinator {
     program: PathBuf,
@@ -34,10 +39,13 @@ struct Access {
 impl Coordinator {
     /// Starts the process. It may take a moment to answer.
     pub fn start(folder: &Path) -> Result<Self> {
-        let program = built()?;
-        // Enrollment listens on the next port.
-        let [port, _] = ports::two_free()?;
-        let address = format!("127.0.0.1:{port}");
+        let mut extract = Command::new("dpkg-deb");
+        run(extract
+            .arg("--extract")
+            .arg(&packages()?.coordinator)
+            .arg(folder.join("package")))?;
+        let program = folder.join("package/usr/bin/quorate");
+        let address = format!("127.0.0.1:{}", free_port()?);
         let (state, config) = (folder.join("state"), folder.join("etc"));
         let mut init = Command::new(&program);
         init.args(["init", "--no-start", "--advertise", &address]);
@@ -70,22 +78,15 @@ impl Coordinator {
 
     /// The administrator's credentials, as `quorate init` has written them.
     pub fn access(&self) -> Result<TlsMaterial> {
-        let text = Zeroizing::new(std::fs::read_to_string(self.context())?);
+        let text = Zeroizing::new(std::fs::read_to_string(
+            self.folder.join("etc/context.yaml"),
+        )?);
         let access: Access = serde_saphyr::from_str(&text)?;
         Ok(TlsMaterial {
             cert_chain_pem: access.cert_pem,
             key_pem: Zeroizing::new(access.key_pem),
             ca_bundle_pem: access.ca_pem,
         })
-    }
-
-    /// Runs the CLI as the administrator.
-    pub fn quorate(&self, arguments: &[&str]) -> Result<Output> {
-        let mut command = Command::new(&self.program);
-        command
-            .args(arguments)
-            .env("QUORATE_CONTEXT", self.context());
-        run(&mut command).with_context(|| format!("its log ends with: {}", self.log_tail()))
     }
 
     pub fn usage(&self) -> Result<Usage> {
@@ -95,10 +96,6 @@ impl Coordinator {
     /// When the store's database was created, which changes with each compaction.
     pub fn database_created(&self) -> Result<SystemTime> {
         Ok(self.folder.join("state/store/db").metadata()?.created()?)
-    }
-
-    fn context(&self) -> PathBuf {
-        self.folder.join("etc/context.yaml")
     }
 
     pub fn log_tail(&self) -> String {
@@ -117,16 +114,12 @@ impl Drop for Coordinator {
     }
 }
 
-/// Finds the `quorate` binary of the same build. It is beside this program, or one folder up from a test.
-fn built() -> Result<PathBuf> {
-    let this = std::env::current_exe()?;
-    let folders = this.ancestors().skip(1).take(2);
-    let mut programs = folders.map(|folder| folder.join("quorate"));
-    let program = programs.find(|it| it.is_file());
-    program.with_context(|| {
-        let this = this.display();
-        format!("no quorate beside {this}: cargo build -p quorate, with the same profile")
-    })
+/// A free port that is followed by another, on which enrollment listens.
+fn free_port() -> Result<u16> {
+    let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
+    let mut ports = std::iter::repeat_with(|| rand::random_range(PORTS)).take(TRIES);
+    let free = ports.find(|port| is_free(*port) && is_free(port + 1));
+    free.with_context(|| format!("no two free ports follow each other in {PORTS:?}"))
 }
 
 fn serve(program: &Path, folder: &Path) -> Result<Child> {
@@ -145,7 +138,7 @@ fn serve(program: &Path, folder: &Path) -> Result<Child> {
         .with_context(|| format!("cannot run {}", program.display()))
 }
 
-fn run(command: &mut Command) -> Result<Output> {
+fn run(command: &mut Command) -> Result<()> {
     let output = command.stdin(Stdio::null()).output();
     let output = output.with_context(|| format!("cannot run {command:?}"))?;
     ensure!(
@@ -155,5 +148,5 @@ fn run(command: &mut Command) -> Result<Output> {
         String::from_utf8_lossy(&output.stdout),
         String::from_utf8_lossy(&output.stderr)
     );
-    Ok(output)
+    Ok(())
 }

@@ -1,23 +1,20 @@
 //! An administrator's calls, over one connection. Starting the CLI a thousand times would measure its start-up.
 
-mod actions;
-
+use super::cluster;
 use super::coordinator::Coordinator;
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use quorate_agent::link::dial::Dialer;
-use quorate_pki::{Reloadable, TlsMaterial};
+use quorate_pki::{KeyRequest, Reloadable};
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
 use quorate_proto::token::JoinToken;
 use quorate_proto::v1::operator_client::OperatorClient;
 use quorate_proto::v1::{
-    AuditEntry, CreateTokenRequest, ListAuditRequest, ListNodesRequest, ListOperationsRequest,
-    NodeInfo, OperationInfo,
+    ApplyRequest, CreateTokenRequest, PlanRequest, RevokeNodeRequest, SignUserRequest,
+    WatchOperationRequest,
 };
 use std::sync::Arc;
 use tonic::transport::Channel;
 
-/// More audit entries than one rotation writes.
-const AUDIT: u32 = 100;
 /// The CLI's limit, which allows ten thousand nodes in one answer.
 const MAX_ANSWER: usize = 64 * 1024 * 1024;
 
@@ -26,12 +23,8 @@ pub struct Operator(OperatorClient<Channel>);
 
 impl Operator {
     pub async fn connect(coordinator: &Coordinator) -> Result<Self> {
-        Operator::dial(&coordinator.address, coordinator.access()?).await
-    }
-
-    pub async fn dial(address: &str, access: TlsMaterial) -> Result<Self> {
-        let dialer = Dialer::new(Arc::new(Reloadable::new(access)));
-        let channel = dialer.channel(address).await;
+        let dialer = Dialer::new(Arc::new(Reloadable::new(coordinator.access()?)));
+        let channel = dialer.channel(&coordinator.address).await;
         let channel = channel.map_err(|failure| anyhow!("{}", failure.problem))?;
         Ok(Operator(
             OperatorClient::new(channel)
@@ -50,39 +43,56 @@ impl Operator {
         JoinToken::decode(&made.token).map_err(|problem| anyhow!("{problem}"))
     }
 
-    pub async fn nodes(&self) -> Result<Vec<NodeInfo>> {
-        let mut nodes = Vec::new();
-        let mut request = ListNodesRequest {
-            page_size: u32::MAX, // the largest page
-            ..ListNodesRequest::default()
+    pub async fn revoke(&self, node: &str) -> Result<()> {
+        let request = RevokeNodeRequest {
+            name: node.to_owned(),
         };
-        loop {
-            let page = self.0.clone().list_nodes(request.clone()).await?;
-            let page = page.into_inner();
-            nodes.extend(page.nodes);
-            if page.next_page_token.is_empty() {
-                return Ok(nodes);
-            }
-            request.page_token = page.next_page_token;
+        self.0.clone().revoke_node(request).await?;
+        Ok(())
+    }
+
+    /// Signs a user certificate. That is one order to a control plane, which is written to the audit trail before it is sent.
+    pub async fn sign(&self, key: &KeyRequest) -> Result<()> {
+        let request = SignUserRequest {
+            cluster: cluster::NAME.to_owned(),
+            user: "bench".to_owned(),
+            csr_pem: key.csr_pem.clone(),
+            validity_seconds: 60,
+        };
+        self.0.clone().sign_user(request).await?;
+        Ok(())
+    }
+
+    /// Plans and applies the file, as the CLI does, and waits for the operation.
+    pub async fn apply(&self, file: &str) -> Result<()> {
+        let plan = PlanRequest {
+            file: file.to_owned(),
+            ..PlanRequest::default()
+        };
+        let shown = self.0.clone().plan(plan.clone()).await?.into_inner();
+        let request = ApplyRequest {
+            plan: Some(plan),
+            expected_revision: shown.revision,
+        };
+        let applied = self.0.clone().apply(request).await?.into_inner();
+        ensure!(!applied.nothing_to_do, "nothing was to be done");
+        self.end(&applied.operation).await
+    }
+
+    async fn end(&self, operation: &str) -> Result<()> {
+        let request = WatchOperationRequest {
+            id: operation.to_owned(),
+            changes: true,
+        };
+        let watched = self.0.clone().watch_operation(request).await?;
+        let mut events = watched.into_inner();
+        let mut last = None;
+        while let Some(event) = events.message().await? {
+            last = event.operation.or(last);
         }
-    }
-
-    /// Returns the newest operation.
-    pub async fn operation(&self) -> Result<OperationInfo> {
-        let listed = self
-            .0
-            .clone()
-            .list_operations(ListOperationsRequest {})
-            .await?;
-        let all = listed.into_inner().operations;
-        all.into_iter()
-            .max_by_key(|it| it.started_unix_ms)
-            .context("no operation")
-    }
-
-    pub async fn audit(&self) -> Result<Vec<AuditEntry>> {
-        let request = ListAuditRequest { limit: AUDIT };
-        let listed = self.0.clone().list_audit(request).await?;
-        Ok(listed.into_inner().entries)
+        let last = last.context("an operation without an event")?;
+        let problem = last.problem.unwrap_or_default();
+        ensure!(last.state == "done", "it {}: {problem}", last.state);
+        Ok(())
     }
 }

@@ -1,7 +1,10 @@
 //! Counts sessions on the agents' side, because asking the coordinator would distort the measurement.
 
-use super::arrivals::POLL;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+/// Waiters poll, because a wake-up from each of thousands of agents would be a load of its own.
+const POLL: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
 pub struct Presence {

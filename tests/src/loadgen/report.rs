@@ -1,6 +1,6 @@
 //! Pads the model's report with host facts and certificates, so that it is as large as a real agent's.
 
-use super::cluster_state::Role;
+use super::cluster::Role;
 use quorate_proto::v1::{CertificateInfo, HostFacts, NodeReport};
 
 const VERSION: &str = "v1.33.13";

@@ -1,4 +1,4 @@
-//! The resource usage of a process, as the kernel counts it, so that all servers are measured alike.
+//! The resource usage of a process, as the kernel counts it.
 
 use anyhow::{Context, Result};
 use nix::unistd::{SysconfVar, sysconf};
@@ -11,9 +11,8 @@ const KIB: u64 = 1024;
 pub struct Usage {
     /// CPU time since the process started.
     pub cpu: Duration,
-    /// Resident bytes, now and at the peak.
+    /// Resident bytes.
     pub resident: u64,
-    pub peak: u64,
     /// Open files, including sockets.
     pub files: usize,
 }
@@ -28,7 +27,6 @@ impl Usage {
         Ok(Usage {
             cpu: Duration::from_secs_f64(seconds),
             resident: kib_of(&status, "VmRSS:")? * KIB,
-            peak: kib_of(&status, "VmHWM:")? * KIB,
             files: std::fs::read_dir(process.join("fd"))?.count(),
         })
     }

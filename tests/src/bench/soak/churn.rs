@@ -1,9 +1,7 @@
 //! The soak test's workload: repeated operations, orders, reconnects, enrollments and revocations.
 
-use crate::bench::fleet::orders::Signer;
-use crate::loadgen::cluster::{self, CONTROL_PLANES};
-use crate::loadgen::fleet::Node;
-use crate::loadgen::{Durations, Fleet, Usage};
+use crate::loadgen::cluster::{self, CONTROL_PLANES, Node};
+use crate::loadgen::{Fleet, Usage};
 use anyhow::Result;
 use quorate::store::AUDIT_KEPT;
 use std::collections::{BTreeSet, VecDeque};
@@ -14,8 +12,6 @@ use std::time::{Duration, Instant, SystemTime};
 const JOINED: usize = 10;
 /// The lifetime of the administrator's connection, which is below the coordinator's limit.
 const DIALED_FOR: Duration = Duration::from_secs(30 * 60);
-/// The limit for one `apply`.
-const APPLIED: Duration = Duration::from_secs(60);
 /// User certificates per turn. Each is an order and an audit entry.
 const SIGNED: usize = 50;
 /// One in this many sessions reconnects in each turn.
@@ -29,7 +25,6 @@ pub struct Churn {
     /// The cluster's nodes come first.
     nodes: Vec<Node>,
     joined: usize,
-    signer: Signer,
     dialed: Instant,
     passing: VecDeque<String>,
     turns: usize,
@@ -41,9 +36,8 @@ impl Churn {
     /// Fills the audit log first, which would otherwise grow for an hour.
     pub fn begin(agents: usize) -> Result<Self> {
         let nodes = cluster::nodes(agents - CONTROL_PLANES);
-        let fleet = Fleet::new(&nodes, Durations::AT_ONCE)?;
+        let fleet = Fleet::new(&nodes)?;
         let churn = Churn {
-            signer: Signer::new(&fleet)?,
             dialed: Instant::now(),
             fleet,
             joined: (agents / JOINED).max(CONTROL_PLANES + 1),
@@ -53,7 +47,7 @@ impl Churn {
             databases: BTreeSet::new(),
         };
         churn.apply()?;
-        churn.sign(AUDIT_KEPT)?;
+        churn.fleet.sign(AUDIT_KEPT)?;
         Ok(churn)
     }
 
@@ -71,12 +65,11 @@ impl Churn {
         self.turns += 1;
         if self.dialed.elapsed() >= DIALED_FOR {
             self.fleet.dial_operator()?;
-            self.signer = Signer::new(&self.fleet)?;
             self.dialed = Instant::now();
         }
         // Change one node's label, which causes an operation with one order.
         self.apply()?;
-        self.sign(SIGNED)?;
+        self.fleet.sign(SIGNED)?;
         let some = self.nodes.iter().skip(self.turns % REDIALS);
         let some = some.step_by(REDIALS).map(|node| node.name.as_str());
         self.fleet.redial(some)?;
@@ -87,16 +80,7 @@ impl Churn {
     }
 
     fn apply(&self) -> Result<()> {
-        let file = cluster::file(&self.nodes[..self.joined], self.turns);
-        let operator = self.fleet.operator.clone();
-        self.fleet
-            .block_on(async move { operator.apply(&file, APPLIED).await })?
-    }
-
-    fn sign(&self, count: usize) -> Result<()> {
-        let signer = self.signer.clone();
-        let signed = async move { signer.sign_repeatedly(count).await };
-        self.fleet.block_on(signed)?.map(drop)
+        self.fleet.apply(&self.nodes[..self.joined], self.turns)
     }
 
     fn enroll_and_revoke(&mut self) -> Result<()> {
@@ -110,10 +94,7 @@ impl Churn {
         let Some(old) = self.passing.pop_front() else {
             return Ok(());
         };
-        self.fleet.remove(&old);
-        let operator = self.fleet.operator.clone();
-        self.fleet
-            .block_on(async move { operator.revoke(&old).await })?
+        self.fleet.revoke(&old)
     }
 }
 

@@ -1,8 +1,8 @@
 //! The manual procedure from common guides: reissue the serving certificates, replace the address everywhere, and
 //! restart. It runs on all machines at once, as a loop over ssh would.
 
-use super::real::{BACK, Testbed};
-use crate::bench::testbed::on_each;
+use super::BACK;
+use crate::bench::on_each;
 use crate::lab::{Host, eventually};
 use crate::product::kubernetes;
 use crate::product::load::Target;
@@ -10,47 +10,10 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::time::Duration;
 
-const ETCD_PKI: &str = "/etc/quorate/etcd/pki";
 const KUBERNETES: &str = "/etc/kubernetes";
 const ROLLOUT: Duration = Duration::from_secs(180);
 
-pub fn rotate(testbed: &Testbed, members: &[Host], from: &Target, to: &Target) -> Result<()> {
-    match testbed.kubernetes {
-        true => kubeadm(members, from, to),
-        false => on_each(members, |member| etcd(member, to)).map(drop),
-    }
-}
-
-fn etcd(member: &Host, to: &Target) -> Result<()> {
-    let at = |name: &str| format!("{ETCD_PKI}/{name}");
-    let names = format!(
-        "subjectAltName=DNS:{},DNS:localhost,IP:127.0.0.1,IP:{},IP:{}\nextendedKeyUsage=serverAuth,clientAuth\n",
-        member.name(),
-        member.ip(),
-        to.host
-    );
-    member.write("/root/names", names, 0o600)?;
-    let subject = format!("/CN={}", member.name());
-    let request = "/root/server.csr";
-    member.ok([
-        "openssl",
-        "req",
-        "-new",
-        "-key",
-        &at("server.key"),
-        "-subj",
-        &subject,
-        "-out",
-        request,
-    ])?;
-    #[rustfmt::skip]
-    member.ok(["openssl", "x509", "-req", "-in", request, "-CA", &at("ca.crt"), "-CAkey", &at("ca.key"),
-        "-CAcreateserial", "-days", "365", "-extfile", "/root/names", "-out", &at("server.crt")])?;
-    member.ok(["systemctl", "restart", "etcd.service"])?;
-    Ok(())
-}
-
-fn kubeadm(members: &[Host], from: &Target, to: &Target) -> Result<()> {
+pub fn rotate(members: &[Host], from: &Target, to: &Target) -> Result<()> {
     on_each(members, |member| control_plane(member, from, to))?;
     let first = members.first().context("no member")?;
     eventually(BACK, "an API server to be back", || {
