@@ -291,7 +291,7 @@ mod tests {
 
     #[test]
     fn the_manuals_recipe_for_cilium_resolves_without_warnings() {
-        let manual = include_str!("../../../docs/cluster-file.md");
+        let manual = include_str!("../../../docs/addons.md");
         let (_, recipe) = manual
             .split_once("without kube-proxy\n\n```yaml\n")
             .unwrap();

@@ -65,7 +65,7 @@ pub enum NodeCommand {
     /// Reboot nodes without downtime, for example after a kernel update
     ///
     /// Each node is taken out of the load balancers, drained, rebooted, and put back
-    /// once it is healthy. Control planes go one at a time. See quorate-node(7).
+    /// once it is healthy. Control planes go one at a time. See quorate-maintenance(7).
     ///
     /// Examples:
     ///   # Reboot the nodes that need it
