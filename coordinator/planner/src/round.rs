@@ -148,9 +148,11 @@ fn convergence(
     if work.any(|kind| !kind.properties().background) {
         return Outcome::Working;
     }
-    // Every other node waits for the bootstrap node, whether that or a learner holds the lock.
-    let bootstrapping =
-        bootstrap::lock_holder(facts).or_else(|| health::unfinished_bootstrap(facts, desired));
+    // Every other node waits for the bootstrap node, whether that, a learner or nobody holds the lock.
+    let not_begun = |it: &NodeName| bootstrap::holds_no_data(facts.node(it));
+    let bootstrapping = bootstrap::lock_holder(facts)
+        .or_else(|| health::unfinished_bootstrap(facts, desired))
+        .or_else(|| bootstrap::candidate(facts, desired).filter(not_begun));
     if let Some(node) = bootstrapping.filter(|it| facts.failed(it).is_some()) {
         return Outcome::Stuck(vec![node]);
     }

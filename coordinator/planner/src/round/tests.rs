@@ -90,6 +90,18 @@ fn one_fatal_preflight_stops_installs_everywhere() {
 }
 
 #[test]
+fn a_bootstrap_node_that_fails_before_the_bootstrap_ends_the_apply() {
+    for (kind, recorded) in [(StepKind::Install, false), (StepKind::CreateCa, true)] {
+        let (mut facts, desired) = fresh(3);
+        (facts.nodes.values_mut()).for_each(|it| *it = installed_node());
+        facts.bootstrap_node = recorded.then(|| name("n1"));
+        fail(&mut facts, "n1", kind, kind.properties().max_attempts);
+        let outcome = round::next(&facts, &desired, NOW).outcome;
+        assert_eq!(outcome, Outcome::Stuck(vec![name("n1")]), "{kind:?}");
+    }
+}
+
+#[test]
 fn a_join_goes_step_by_step() {
     let next = |member, started| {
         let (facts, desired) = joining(member, started);
