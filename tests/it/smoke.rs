@@ -1,14 +1,12 @@
 //! Tests the lab itself, on which all other host tests rely.
 
+use anyhow::{Result, ensure};
+use quorate_tests::lab::{Host, Lab, eventually};
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
-use quorate_tests::lab::{Host, Lab, eventually};
-
 const SOON: Duration = Duration::from_secs(30);
-
 /// Accepts connections and keeps them open. Perl is the only suitable tool on a fresh Debian.
 const SERVE: &str = "
     my $port = IO::Socket::INET->new(LocalPort => 7000, Listen => 5) or die;

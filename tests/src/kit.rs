@@ -81,12 +81,13 @@ pub fn before_upgrade() -> Result<PathBuf> {
     release(PREVIOUS)
 }
 
-/// The target of an upgrade: the folder that `QUORATE_KUBERNETES_NEXT` names, or else the lab's own. There is none if only
-/// `QUORATE_KUBERNETES` is set.
-pub fn next() -> Result<Option<PathBuf>> {
+/// The target of an upgrade: the folder that `QUORATE_KUBERNETES_NEXT` names, or else the lab's own.
+pub fn next() -> Result<PathBuf> {
     match (given()?, named_by(GIVEN_NEXT)?) {
-        (None, None) => release(VERSION).map(Some),
-        (_, next) => Ok(next),
+        (None, None) => release(VERSION),
+        (_, next) => {
+            next.with_context(|| format!("{GIVEN} is set, so an upgrade needs {GIVEN_NEXT} too"))
+        }
     }
 }
 

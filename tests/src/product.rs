@@ -21,6 +21,7 @@ pub mod observer;
 pub mod packages;
 pub mod probe;
 pub mod registry;
+pub mod saved;
 pub mod virtual_ip;
 pub mod workload;
 

@@ -10,7 +10,7 @@ use crate::product::by_hand::{self, Role};
 use crate::product::kubernetes::{self, kubectl};
 use crate::product::load::{Access, Load, Target};
 use crate::product::{Fleet, budget};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use serde::Serialize;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -32,8 +32,7 @@ struct Figure {
 
 pub fn run() -> Result<()> {
     let from = kit::before_upgrade()?;
-    let to =
-        kit::next()?.context("QUORATE_KUBERNETES is set, so set QUORATE_KUBERNETES_NEXT too")?;
+    let to = kit::next()?;
     println!("{} to {}", kit::version(&from)?, kit::version(&to)?);
     let figures = [
         measure("kubeadm", &from, &to, with_kubeadm)?,

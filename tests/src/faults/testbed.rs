@@ -8,13 +8,12 @@ use super::journals::Journals;
 use super::operation::{CLUSTER, JOINER, MEMBERS, Operation, SUCCESSOR};
 use super::table::Row;
 use super::writer::{Writer, Writes};
-use crate::lab::{Host, Lab, eventually};
+use crate::lab::{Host, Lab, each, eventually};
 use crate::product::load::Target;
 use crate::product::observer::Observer;
 use crate::product::{Fleet, etcd};
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use std::path::PathBuf;
-use std::thread;
 use std::time::{Duration, Instant};
 
 /// Packages that faults need on a host.
@@ -32,6 +31,8 @@ pub struct Testbed {
     pub fleet: Fleet,
     distribution: Distribution,
     tools: PathBuf,
+    /// The disks of the fresh hosts.
+    saved: tempfile::TempDir,
     writer: Option<Writer>,
     /// The index of the load balancer that has the endpoint.
     at: usize,
@@ -61,6 +62,7 @@ impl Testbed {
             fleet: distribution.fleet(lab, &names)?,
             distribution,
             tools,
+            saved: tempfile::tempdir()?,
             writer: None,
             at: 0,
             extra: None,
@@ -70,7 +72,7 @@ impl Testbed {
         };
         if again {
             testbed.each_host(Host::shut_down)?;
-            testbed.each_host(Host::save_disk)?;
+            testbed.each_host(|it| it.save_disk(testbed.saved.path()))?;
             testbed.boot()?;
         }
         Ok(testbed)
@@ -83,7 +85,7 @@ impl Testbed {
         }
         self.writer = None;
         self.each_host(Host::power_cut)?;
-        self.each_host(Host::rewind_disk)?;
+        self.each_host(|it| it.restore_disk(self.saved.path()))?;
         self.boot()?;
         (self.at, self.extra, self.stage, self.injected) = (0, None, Stage::Fresh, 0);
         Ok(())
@@ -113,15 +115,8 @@ impl Testbed {
     }
 
     fn each_host(&self, work: impl Fn(&Host) -> Result<()> + Sync) -> Result<()> {
-        let hosts = self.fleet.nodes.iter().chain([&self.fleet.coordinator]);
-        thread::scope(|scope| {
-            let work = &work;
-            let tasks: Vec<_> = hosts.map(|host| scope.spawn(move || work(host))).collect();
-            tasks.into_iter().try_for_each(|task| {
-                let panicked = |_| bail!("the work on a host panicked");
-                task.join().unwrap_or_else(panicked)
-            })
-        })
+        let coordinator = std::slice::from_ref(&self.fleet.coordinator);
+        each(&[&self.fleet.nodes, coordinator].concat(), work)
     }
 
     fn boot(&self) -> Result<()> {

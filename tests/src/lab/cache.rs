@@ -27,3 +27,21 @@ pub fn folder(kind: &str, key: &[&str], make: impl FnOnce(&Path) -> Result<()>) 
     fs::rename(&unfinished, &folder)?;
     Ok(folder)
 }
+
+/// Like [`folder`], for large directories whose key changes often. A new one replaces all others of its kind.
+pub fn only_folder(
+    kind: &str,
+    key: &[&str],
+    make: impl FnOnce(&Path) -> Result<()>,
+) -> Result<PathBuf> {
+    folder(kind, key, |new| {
+        for entry in fs::read_dir(Layout::from_env()?.home())? {
+            let (entry, prefix) = (entry?, format!("{kind}-"));
+            let same_kind = entry.file_name().to_string_lossy().starts_with(&prefix);
+            if same_kind && entry.file_type()?.is_dir() && entry.path() != new {
+                fs::remove_dir_all(entry.path())?;
+            }
+        }
+        make(new)
+    })
+}

@@ -26,8 +26,10 @@ const BOOT: Duration = Duration::from_secs(180);
 /// Under emulation. The first boot includes the commands in the user data.
 const VIRTUAL_BOOT: Duration = Duration::from_secs(600);
 /// The overlayfs upper and work directories of a host.
-pub(super) const UPPER: &str = "up";
+const UPPER: &str = "up";
 pub(super) const WORK: &str = "work";
+/// The directories that hold what a host has written.
+pub(super) const LAYERS: [&str; 3] = [UPPER, "containerd", "kubelet"];
 
 /// A host of the lab. Clones are the same host; it is removed when its [`Lab`](super::Lab) is dropped.
 #[derive(Clone)]
@@ -83,7 +85,7 @@ impl Host {
     /// Lays out a fresh disk over the base root.
     pub(super) fn make_disk(&self) -> Result<()> {
         let dir = self.dir();
-        for folder in [UPPER, WORK, "root", "containerd", "kubelet"] {
+        for folder in LAYERS.into_iter().chain([WORK, "root"]) {
             fs::create_dir_all(dir.join(folder))?;
         }
         self.mount_disk()?;
@@ -258,6 +260,17 @@ impl Host {
     fn cgroup_list(&self) -> PathBuf {
         self.dir().join("cgroups")
     }
+}
+
+/// Does the same on all hosts at once.
+pub fn each(hosts: &[Host], work: impl Fn(&Host) -> Result<()> + Sync) -> Result<()> {
+    std::thread::scope(|scope| {
+        let tasks = Vec::from_iter(hosts.iter().map(|it| (it, scope.spawn(|| work(it)))));
+        tasks.into_iter().try_for_each(|(host, task)| {
+            task.join()
+                .unwrap_or_else(|_| bail!("the work on {host} has panicked"))
+        })
+    })
 }
 
 impl fmt::Display for Host {

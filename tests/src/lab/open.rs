@@ -5,13 +5,12 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
-use std::thread;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use nix::fcntl::Flock;
 
 use super::apt::{self, Debian};
-use super::host::Host;
+use super::host::{Host, each};
 use super::layout::Layout;
 use super::shared::{Shared, lock as locked};
 use super::sweep::sweep;
@@ -146,6 +145,15 @@ impl Lab {
         self.add(&wanted)
     }
 
+    /// Boots copies of the hosts whose disks are saved in `folder`.
+    pub fn restore(&self, hosts: &[(String, Ipv4Addr)], folder: &Path) -> Result<Vec<Host>> {
+        let wanted = Vec::from_iter(hosts.iter().map(|(name, ip)| (name.as_str(), Some(*ip))));
+        let hosts = self.create(&wanted, Host::make_disk)?;
+        each(&hosts, |it| it.restore_disk(folder))?;
+        each(&hosts, Host::boot)?;
+        Ok(hosts)
+    }
+
     /// A new virtual machine of the lab's release, whose cloud-init has run `user_data`. It has neither the lab's names nor its shares.
     ///
     /// Unless `QUORATE_LAB_KEEP` is set, it loses power when the thread that booted it ends.
@@ -239,19 +247,7 @@ impl Lab {
 
     fn add(&self, wanted: &[(&str, Option<Ipv4Addr>)]) -> Result<Vec<Host>> {
         let hosts = self.create(wanted, Host::make_disk)?;
-        thread::scope(|scope| {
-            let boots: Vec<_> = hosts
-                .iter()
-                .map(|host| scope.spawn(|| host.boot()))
-                .collect();
-            for boot in boots {
-                match boot.join() {
-                    Ok(booted) => booted?,
-                    Err(_) => bail!("a boot panicked"),
-                }
-            }
-            Ok(())
-        })?;
+        each(&hosts, Host::boot)?;
         Ok(hosts)
     }
 }

@@ -1,12 +1,11 @@
 //! A coordinator and enrolled nodes.
 
 use super::packages::{Packages, packages};
-use crate::lab::{Host, Lab, Output, eventually, with_margin};
+use crate::lab::{Host, Lab, Output, each, eventually, with_margin};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::thread;
 use std::time::Duration;
 
 /// The coordinator's host; its address is what agents dial.
@@ -19,7 +18,7 @@ pub struct Fleet {
     pub nodes: Vec<Host>,
     pub packages: Packages,
     /// Join tokens that were used.
-    tokens: Mutex<Vec<String>>,
+    pub(super) tokens: Mutex<Vec<String>>,
 }
 
 impl Fleet {
@@ -122,17 +121,7 @@ impl Fleet {
     }
 
     fn enroll_all(&self, hosts: &[Host]) -> Result<()> {
-        let results: Vec<Result<()>> = thread::scope(|scope| {
-            let tasks: Vec<_> = hosts
-                .iter()
-                .map(|host| scope.spawn(|| self.enroll(host)))
-                .collect();
-            tasks
-                .into_iter()
-                .map(|task| task.join().unwrap_or_else(|_| bail!("enrolling panicked")))
-                .collect()
-        });
-        results.into_iter().collect::<Result<()>>()?;
+        each(hosts, |host| self.enroll(host))?;
         for host in hosts {
             self.wait_connected(host.name())?;
         }

@@ -1,0 +1,166 @@
+//! Joins under faults.
+
+use crate::support::expect::ensure_voters;
+use crate::support::fleets::{FORM, etcd_fleet, hosts};
+use anyhow::{Context, Result, ensure};
+use quorate_tests::faults;
+use quorate_tests::faults::case::{Case, Moment};
+use quorate_tests::faults::inject::Fault;
+use quorate_tests::faults::operation::Operation;
+use quorate_tests::lab::eventually;
+use quorate_tests::product::observer::Observer;
+use quorate_tests::product::{Fleet, etcd, file};
+use std::time::{Duration, Instant};
+
+fn no_violations(observer: Observer) -> Result<()> {
+    let (reads, violations) = observer.finish();
+    ensure!(reads > 10, "the observer read only {reads} member lists");
+    ensure!(violations.is_empty(), "{violations:?}");
+    Ok(())
+}
+
+/// About 15 s on an idle machine. The limit is below the 30 s after which a joining node is abandoned if only its etcd
+/// is missing.
+const STALE_LEARNER: Duration = Duration::from_secs(25);
+/// Time for an idle CLI to react.
+const CLI_TIMEOUT: Duration = Duration::from_secs(20);
+const ALL: [&str; 5] = ["n1", "n2", "n3", "n4", "n5"];
+
+/// Both cases share one cluster.
+#[test]
+#[ignore = "runs in tests/run full"]
+fn two_clients_apply_at_once_and_a_joiner_dies() -> Result<()> {
+    let fleet = etcd_fleet(&ALL)?;
+    two_clients_applying_at_once(&fleet).context("two clients")?;
+    a_joiner_killed_between_addition_and_promotion(&fleet).context("a joiner that dies")
+}
+
+/// Two clients apply at the same time. One cluster results, and it grows by one member at a time.
+fn two_clients_applying_at_once(fleet: &Fleet) -> Result<()> {
+    let two = file::etcd("prod", &hosts(fleet, &["n1", "n2"])?, None);
+    let three = file::etcd("prod", &hosts(fleet, &["n1", "n2", "n3"])?, None);
+    let a = fleet.write_file("a.yaml", &two)?;
+    let b = fleet.write_file("b.yaml", &three)?;
+    let observer = Observer::start(vec![fleet.node("n1")?.clone()]);
+    let run = |path: &str| {
+        fleet.quorate_output(&["apply", "-f", path, "--yes", "--progress", "plain"], FORM)
+    };
+    let (first, second) = std::thread::scope(|scope| {
+        let first = scope.spawn(|| run(&a));
+        let second = scope.spawn(|| run(&b));
+        (first.join(), second.join())
+    });
+    let outputs =
+        [first, second].map(|output| output.map_err(|_| anyhow::anyhow!("a client panicked")));
+    for output in outputs {
+        let output = output??;
+        let printed = format!("{}{}", output.stdout, output.stderr);
+        // A file may be replaced until the cluster has formed, and the other client has done so.
+        let corrected = output.status == 1 && printed.contains("prod: superseded");
+        // Exit code 5: refused, because the other client was first.
+        ensure!(
+            corrected || matches!(output.status, 0 | 5),
+            "{}: {printed}",
+            output.status
+        );
+    }
+    // Apply the larger file again, in case it was refused.
+    fleet.apply(&three, FORM)?;
+    ensure_voters(fleet.node("n1")?, &["n1", "n2", "n3"])?;
+    no_violations(observer)
+}
+
+/// The joining machine dies between being added and being promoted. Its learner is removed promptly, the other nodes
+/// continue, and it joins under the same name and address when it returns.
+fn a_joiner_killed_between_addition_and_promotion(fleet: &Fleet) -> Result<()> {
+    let (n1, n4) = (fleet.node("n1")?, fleet.node("n4")?);
+    let peers = hosts(fleet, &["n1", "n2", "n3", "n5"])?;
+    let text = file::etcd("prod", &hosts(fleet, &ALL)?, None);
+    let observer = Observer::start(vec![n1.clone()]);
+    let operation = fleet.begin_apply(&text)?;
+
+    // Once it installs, its preflight has passed. Partitioned from its peers now, it is added but cannot catch up.
+    eventually(FORM, "n4 to install", || {
+        let status = fleet.status("prod")?;
+        let nodes = status["nodes"].as_array().context("no nodes")?;
+        let installs = |n: &&serde_json::Value| n["name"] == "n4" && n["phase"] == "install";
+        Ok(nodes.iter().find(installs).map(|_| ()))
+    })?;
+    peers.iter().try_for_each(|peer| n4.cut_from(peer))?;
+    let peer_url = format!("https://{}:2380", n4.ip());
+    let learner = eventually(Duration::from_secs(90), "n4 to be added", || {
+        let members = etcd::members(n1)?;
+        Ok(members
+            .into_iter()
+            .find(|m| m.learner && m.peer_url == peer_url))
+    })?;
+    n4.power_cut()?;
+    let died = Instant::now();
+    eventually(
+        Duration::from_secs(30),
+        "the stale learner to be removed",
+        || {
+            let still = etcd::members(n1)?
+                .iter()
+                .any(|m| m.peer_url == learner.peer_url);
+            Ok((!still).then_some(()))
+        },
+    )?;
+    let gone_after = died.elapsed();
+    println!("the stale learner was removed after {gone_after:?}");
+    ensure!(
+        gone_after <= STALE_LEARNER,
+        "the stale learner remained for {gone_after:?}"
+    );
+
+    watch_is_interrupted(fleet, &operation)?;
+
+    // The dead node does not block the others.
+    eventually(Duration::from_secs(60), "n5 to vote without n4", || {
+        Ok(etcd::members(n1)?
+            .iter()
+            .any(|m| m.name == "n5" && !m.learner)
+            .then_some(()))
+    })?;
+    peers.iter().try_for_each(|peer| n4.heal_from(peer))?;
+    n4.boot()?;
+    fleet.wait_operation(&operation, FORM)?;
+    ensure_voters(n1, &ALL)?;
+    no_violations(observer)
+}
+
+/// Ctrl-C prints the command that resumes watching, and the operation continues.
+fn watch_is_interrupted(fleet: &Fleet, operation: &str) -> Result<()> {
+    let host = &fleet.coordinator;
+    let mut watch = host.spawn(["quorate", "operation", "watch", operation])?;
+    eventually(CLI_TIMEOUT, "the watch to show something", || {
+        Ok((!watch.printed()?.is_empty()).then_some(()))
+    })?;
+    // The daemon has the same name, and is older.
+    host.ok(["pkill", "--newest", "--exact", "--signal", "INT", "quorate"])?;
+    let code = watch.wait(CLI_TIMEOUT)?;
+    let printed = watch.printed()?;
+    let back = format!("The operation is still running: quorate operation watch {operation}");
+    ensure!(code == 6 && printed.contains(&back), "{code}: {printed}");
+    Ok(())
+}
+
+/// Three rows of the fault matrix: forming a cluster and rotating its endpoint while the coordinator is killed
+/// repeatedly, and joining while orders arrive three times and out of order.
+#[test]
+#[ignore = "runs in tests/run full"]
+fn a_coordinator_dies_at_its_writes_and_orders_are_mangled() -> Result<()> {
+    faults::run_cases(&[
+        Case::new(
+            Fault::CoordinatorKilledAtSyncs,
+            Operation::Form,
+            Moment::Write(3),
+        ),
+        Case::new(Fault::OrdersMangled, Operation::Join, Moment::Throughout),
+        Case::new(
+            Fault::CoordinatorKilledAtSyncs,
+            Operation::Rotate,
+            Moment::Write(1),
+        ),
+    ])
+}

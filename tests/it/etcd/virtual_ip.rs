@@ -1,0 +1,139 @@
+//! The virtual IP on unsuitable networks, and through the changes of a cluster.
+
+use super::preflight::{ensure_contains, refused};
+use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, etcd_fleet_alone, hosts};
+use crate::support::nodes::node_command;
+use crate::support::steps::steps;
+use anyhow::{Context, Result, ensure};
+use quorate_tests::lab::eventually;
+use quorate_tests::product::virtual_ip::ADDRESS;
+use quorate_tests::product::{Fleet, etcd, file, virtual_ip};
+use serde_json::Value;
+
+const TWO: [&str; 2] = ["lb1", "lb2"];
+const USERS_FILE: &str = "/etc/keepalived/keepalived.conf";
+const USERS_CONFIG: &str = "global_defs {\n    router_id the_users_own\n}\n";
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn a_virtual_ip_has_one_holder_or_the_cause_is_named() -> Result<()> {
+    let fleet = etcd_fleet_alone(&["n1", "n2", "n3", "lb1", "lb2", "lb3"])?;
+    virtual_ip::add_artifacts(&fleet)?;
+    let lb1 = fleet.node("lb1")?;
+    lb1.write(USERS_FILE, USERS_CONFIG, 0o644)?;
+    steps!(&fleet => address_in_use, not_carried, two_holders, stop_and_start, add_and_remove, forget)?;
+    ensure!(
+        lb1.read_text(USERS_FILE)? == USERS_CONFIG,
+        "{USERS_FILE} was changed"
+    );
+    Ok(())
+}
+
+fn text(fleet: &Fleet, balancers: &[&str]) -> Result<String> {
+    let (members, balancers) = (hosts(fleet, &MEMBERS)?, hosts(fleet, balancers)?);
+    let endpoint = format!("{ADDRESS}:2379");
+    let text = file::etcd_at(CLUSTER, Some(&endpoint), &members, &balancers);
+    Ok(text.replace(
+        "mode: managed",
+        &format!("mode: managed, virtualIP: {ADDRESS}"),
+    ))
+}
+
+/// One load balancer has the address, writes pass through it, and the cluster is healthy.
+fn serves(fleet: &Fleet) -> Result<()> {
+    virtual_ip::holder(&fleet.nodes)?;
+    let endpoint = format!("https://{ADDRESS}:2379");
+    eventually(SOON, "a write through the virtual IP", || {
+        etcd::put(fleet.node("n1")?, Some(&endpoint), "through", "it").map(Some)
+    })?;
+    fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
+}
+
+/// While `meanwhile` runs, the lab's switch drops the packets between hosts that match an nftables expression.
+fn dropping<T>(fleet: &Fleet, packets: &str, meanwhile: impl FnOnce() -> Result<T>) -> Result<T> {
+    let nft = |command: &str| fleet.lab.run_beside_hosts(&["nft", command]);
+    nft("add table bridge own")?;
+    nft("add chain bridge own passing { type filter hook forward priority 0; }")?;
+    nft(&format!("add rule bridge own passing {packets} drop"))?;
+    let result = meanwhile();
+    nft("delete table bridge own")?;
+    result
+}
+
+fn cluster(fleet: &Fleet, words: &[&str]) -> Result<()> {
+    let words = [&["cluster"], words, &[CLUSTER, "--yes"]].concat();
+    let output = fleet.quorate_output(&words, FORM)?;
+    ensure!(output.success(), "{output:?}\n{}", fleet.journals());
+    Ok(())
+}
+
+fn address_in_use(fleet: &Fleet) -> Result<()> {
+    let other = fleet.lab.host_at("other", ADDRESS)?;
+    let printed = refused(fleet, &text(fleet, &TWO)?)?;
+    ensure_contains(&printed, &["VirtualIP", &ADDRESS.to_string()])?;
+    for host in &fleet.nodes {
+        for program in ["/usr/bin/etcd", "/usr/sbin/haproxy", "/usr/sbin/keepalived"] {
+            let installed = host.run(["test", "-e", program])?.success();
+            ensure!(!installed, "{program} was installed on {host}");
+        }
+    }
+    other.down()
+}
+
+/// A cloud network delivers only the addresses that it has assigned to a machine.
+fn not_carried(fleet: &Fleet) -> Result<()> {
+    let text = text(fleet, &TWO)?;
+    let printed = dropping(fleet, &format!("ip daddr {ADDRESS}"), || {
+        refused(fleet, &text)
+    })?;
+    ensure_contains(&printed, &["does not carry the virtual IP"])?;
+    fleet.apply(&text, FORM)?;
+    serves(fleet)
+}
+
+fn two_holders(fleet: &Fleet) -> Result<()> {
+    dropping(fleet, "ip protocol 112", || {
+        eventually(SOON, "check to find two holders", || {
+            let holders = virtual_ip::holders(&fleet.nodes)?;
+            ensure!(holders.len() == 2, "the holders are {holders:?}");
+            Ok(check_fails(fleet)?.then_some(()))
+        })
+    })?;
+    serves(fleet)?;
+    eventually(SOON, "check to find one holder", || {
+        Ok((!check_fails(fleet)?).then_some(()))
+    })
+}
+
+/// Whether `check` has a fatal finding about the virtual IP.
+fn check_fails(fleet: &Fleet) -> Result<bool> {
+    let output = fleet.quorate_output(&["check", CLUSTER, "-o", "json"], SOON)?;
+    let check: Value = serde_json::from_str(&output.stdout)?;
+    let lines = check["lines"].as_array().context("no lines")?;
+    let mut findings = lines.iter().map(|line| &line["finding"]);
+    Ok(findings.any(|it| it["name"] == "VirtualIP" && it["severity"] == "fatal"))
+}
+
+fn stop_and_start(fleet: &Fleet) -> Result<()> {
+    cluster(fleet, &["stop"])?;
+    virtual_ip::wait_down(&fleet.nodes)?;
+    cluster(fleet, &["start"])?;
+    serves(fleet)
+}
+
+fn add_and_remove(fleet: &Fleet) -> Result<()> {
+    fleet.apply(&text(fleet, &["lb1", "lb2", "lb3"])?, FORM)?;
+    fleet
+        .node("lb3")?
+        .ok(["systemctl", "is-active", virtual_ip::UNIT])?;
+    serves(fleet)?;
+    let holder = virtual_ip::holder(&fleet.nodes)?;
+    node_command(fleet, &["remove", holder.name()])?;
+    virtual_ip::wait_down(std::slice::from_ref(holder))?;
+    serves(fleet)
+}
+
+fn forget(fleet: &Fleet) -> Result<()> {
+    cluster(fleet, &["forget", "--reset"])?;
+    virtual_ip::wait_down(&fleet.nodes)
+}

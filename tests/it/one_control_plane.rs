@@ -1,0 +1,14 @@
+//! Kubernetes clusters with one control plane. Most of these tests run two at a time.
+
+mod adoption;
+mod adoption_faults;
+mod bring_up;
+mod console;
+mod debian_13;
+mod fresh_machines;
+mod many_machines;
+mod ordinary_machines;
+mod purge;
+mod released;
+mod upgrade_packages;
+mod virtual_machine;

@@ -1,0 +1,260 @@
+//! Adopts clusters that have been neglected, and one that quorate had formed with most of its features.
+
+use crate::support::adoption::{
+    FLAG, IGNORED, MANIFEST, adopt, plain_cluster, pods_settled, untouched,
+};
+use crate::support::certificates::change_certificates;
+use crate::support::expect::{all_ready, ensure_says, ensure_voters, says_nothing_to_do};
+use crate::support::fleets::{CLUSTER, FORM, SOON, edit, hosts, kubernetes_fleet};
+use crate::support::recovery::{
+    has_config_map, kubectl_retried, recover, recovery_plan, snapshot_on,
+};
+use anyhow::{Context, Result, ensure};
+use quorate_pki::{Ca, inspect_pem};
+use quorate_tests::kit;
+use quorate_tests::lab::{Host, eventually};
+use quorate_tests::product::{Fleet, etcd, kubernetes, virtual_ip};
+use std::time::{Duration, SystemTime};
+
+const PKI: &str = "/etc/kubernetes/pki";
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn a_neglected_cluster_is_adopted_and_mended() -> Result<()> {
+    let mut fleet = kubernetes_fleet(&["n1"])?;
+    let (n1, w1) = (fleet.node("n1")?.clone(), fleet.lab.host("w1")?);
+    plain_cluster(&n1, &w1, &kit::folder()?)?;
+    refusals(&fleet, &n1).context("refusals")?;
+    expired_certificates(&fleet, &n1).context("expired certificates")?;
+    ghost_and_missing_agent(&fleet, &n1).context("a ghost member")?;
+    fleet.enroll(&w1)?;
+    fleet.nodes.push(w1);
+    untouched(&fleet, &["n1", "w1"], || {
+        fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
+    })
+    .context("a late agent")?;
+    conflicting_edit(&fleet, &n1).context("a conflict")?;
+    restore(&fleet, &n1).context("a restore")?;
+    untouched(&fleet, &["n1", "w1"], || {
+        fleet
+            .quorate(&["cluster", "forget", CLUSTER, "--yes"])
+            .map(drop)
+    })?;
+    kubectl_retried(&n1, &["create", "configmap", "given-back"])?;
+    ensure_says(&adopt(&fleet, "n1", &["--yes"])?, 0, &[])?;
+    fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
+}
+
+fn refusals(fleet: &Fleet, n1: &Host) -> Result<()> {
+    let key = format!("{PKI}/ca.key");
+    n1.ok(["mv", &key, "/root/ca.key"])?;
+    untouched(fleet, &["n1"], || {
+        ensure_says(
+            &adopt(fleet, "n1", &["--yes"])?,
+            5,
+            &[&format!("the CA key {key} is missing")],
+        )
+    })?;
+    n1.ok(["mv", "/root/ca.key", &key])?;
+    ensure!(
+        !n1.run(["test", "-e", "/var/lib/quorate-agent/marks.json"])?
+            .success(),
+        "the node was marked"
+    );
+    ensure!(
+        !fleet
+            .coordinator
+            .run(["test", "-e", "/root/cluster.yaml"])?
+            .success(),
+        "the file was written"
+    );
+    Ok(())
+}
+
+/// The API cannot be used, so the first adoption reads only files.
+fn expired_certificates(fleet: &Fleet, n1: &Host) -> Result<()> {
+    let text = |file: &str| n1.read_text(&format!("{PKI}/{file}"));
+    for (name, ca) in [
+        ("apiserver", "ca"),
+        ("apiserver-etcd-client", "etcd/ca"),
+        ("etcd/server", "etcd/ca"),
+    ] {
+        let ca = Ca::load(&text(&format!("{ca}.crt"))?, &text(&format!("{ca}.key"))?)?.of_cluster();
+        let (certificate, key) = (text(&format!("{name}.crt"))?, text(&format!("{name}.key"))?);
+        let names = inspect_pem(&certificate)?.remove(0).names;
+        let short = ca.reissue(
+            &certificate,
+            &key,
+            &names,
+            Duration::from_secs(2),
+            SystemTime::now(),
+        )?;
+        n1.write(&format!("{PKI}/{name}.crt"), short.issued.cert_pem, 0o644)?;
+    }
+    eventually(SOON, "the expiry to be reported", || {
+        let output = adopt(fleet, "n1", &["--dry-run"])?;
+        ensure_says(
+            &output,
+            0,
+            &[
+                "have expired",
+                "quorate certificates renew --cluster prod",
+                "adopt prod again",
+            ],
+        )
+        .map(Some)
+    })?;
+    ensure_says(&adopt(fleet, "n1", &["--yes"])?, 0, &[])?;
+    let changed = fleet.try_apply(&(fleet.applied()? + IGNORED), FORM)?;
+    ensure_says(&changed, 5, &["adopt prod again"])?;
+    change_certificates(fleet, &["renew"])
+}
+
+fn ghost_and_missing_agent(fleet: &Fleet, n1: &Host) -> Result<()> {
+    etcd::etcdctl(
+        n1,
+        None,
+        &[
+            "member",
+            "add",
+            "gone",
+            "--learner",
+            "--peer-urls=https://10.77.0.99:2380",
+        ],
+    )?;
+    n1.write(
+        "/etc/cron.d/renew",
+        "0 3 1 * * root kubeadm certs renew all\n",
+        0o644,
+    )?;
+    let shown = [
+        "quorate member remove",
+        "no agent is connected on w1",
+        "a cron job in /etc/cron.d/renew",
+        FLAG,
+    ];
+    let plan = eventually(SOON, "the member to be reported", || {
+        let output = adopt(fleet, "n1", &["--dry-run"])?;
+        ensure_says(&output, 0, &shown).map(|()| Some(output.stdout))
+    })?;
+    ensure_says(&adopt(fleet, "n1", &["--yes"])?, 0, &shown)?;
+    let command = plan
+        .lines()
+        .find_map(|it| it.split_once("quorate member remove "))
+        .context("no command")?
+        .1;
+    fleet.quorate(
+        &[
+            vec!["member", "remove", "--yes"],
+            command.split(' ').collect(),
+        ]
+        .concat(),
+    )?;
+    ensure_voters(n1, &["n1"])?;
+    eventually(SOON, "the file to apply", || {
+        says_nothing_to_do(&fleet.try_apply(&fleet.applied()?, FORM)?).map(Some)
+    })
+}
+
+/// The cluster file sets the flag that was edited by hand to another value.
+fn conflicting_edit(fleet: &Fleet, n1: &Host) -> Result<()> {
+    let argument = "      extraArgs:\n      - {name: request-timeout, value: 2m}\n";
+    let text = edit(&fleet.applied()?, "      extraArgs:\n", argument)?;
+    ensure_says(
+        &fleet.try_apply(&text, FORM)?,
+        1,
+        &[FLAG, "add LocalEdits to ignorePreflightErrors"],
+    )?;
+    ensure!(n1.read_text(MANIFEST)?.contains(FLAG), "the edit is lost");
+    ensure_says(
+        &fleet.apply(&(text + "ignorePreflightErrors: [LocalEdits]\n"), FORM)?,
+        0,
+        &["replacing a local edit"],
+    )?;
+    ensure!(
+        n1.read_text(MANIFEST)?.contains("--request-timeout=2m"),
+        "the file's value is missing"
+    );
+    Ok(())
+}
+
+fn restore(fleet: &Fleet, n1: &Host) -> Result<()> {
+    let (id, holder) = snapshot_on(fleet, &["n1"])?;
+    kubectl_retried(n1, &["create", "configmap", "after"])?;
+    recovery_plan(fleet, &["--snapshot", &id, "--from-member", &holder])?;
+    recover(fleet, &format!("--snapshot {id} --from-member {holder}"))?;
+    ensure!(
+        !has_config_map(n1, "after")?,
+        "a later write survived the restore"
+    );
+    all_ready(fleet, &["n1", "w1"])?;
+    fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
+}
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn a_new_coordinator_reads_back_load_balancers_labels_and_proxies() -> Result<()> {
+    let names = ["n1", "w1", "lb1", "lb2"];
+    let mut fleet = kubernetes_fleet(&names)?;
+    virtual_ip::add_artifacts(&fleet)?;
+    let endpoint = virtual_ip::api().to_string();
+    let text = kubernetes::file_at(
+        &fleet,
+        CLUSTER,
+        Some(&endpoint),
+        &names[..1],
+        &names[1..2],
+        &names[2..],
+    )?;
+    let settings = format!(
+        "loadBalancer:\n  nodeLocal: true\n  virtualIP: {}\n",
+        virtual_ip::ADDRESS
+    );
+    let files = "files: [{path: /etc/note, content: kept, roles: [worker]}]\n";
+    fleet.apply(&(edit(&text, "loadBalancer:\n", &settings)? + files), FORM)?;
+    fleet.wait_health(CLUSTER, "healthy", SOON)?;
+    pods_settled(fleet.node("n1")?)?;
+
+    fleet.replace_coordinator("co2")?.power_cut()?;
+    let balancer = |fleet: &Fleet| fleet.node("lb1")?.ok(["pgrep", "haproxy|keepalived"]);
+    let before = balancer(&fleet)?;
+    untouched(&fleet, &names[..2], || {
+        hosts(&fleet, &names)?
+            .into_iter()
+            .try_for_each(|it| fleet.enroll_again(it))?;
+        ensure_says(
+            &adopt(&fleet, "n1", &["--yes"])?,
+            0,
+            &[&endpoint, "`files` of an earlier cluster file"],
+        )?;
+        fleet.wait_health(CLUSTER, "healthy", SOON)?;
+        says_nothing_to_do(&fleet.apply(&fleet.applied()?, FORM)?)
+    })?;
+    ensure!(
+        balancer(&fleet)? == before,
+        "the load balancer was reloaded"
+    );
+    let written = fleet.applied()?;
+    println!("{written}");
+    for part in [
+        "tier: app",
+        "PreferNoSchedule",
+        "zone: a",
+        "backendPort: 30080",
+        "nodeLocal: true",
+        "api.user.example",
+    ] {
+        ensure!(written.contains(part), "the file lacks {part}");
+    }
+    ensure_says(
+        &fleet.try_apply(&(written.clone() + IGNORED), FORM)?,
+        5,
+        &["`files`", "UnreadSettings"],
+    )?;
+    fleet.apply(&(written + IGNORED + files), FORM)?;
+    ensure!(
+        fleet.node("w1")?.read_text("/etc/note")? == "kept",
+        "the file is lost"
+    );
+    Ok(())
+}

@@ -1,0 +1,151 @@
+//! Every action of the web console, in a real browser.
+
+use crate::support::expect::{all_ready, says_nothing_to_do, sign_in};
+use crate::support::fleets::{CLUSTER, FORM, SOON};
+use crate::support::updates::UPGRADED;
+use anyhow::{Context, Result, ensure};
+use quorate_tests::kit;
+use quorate_tests::lab::{Lab, eventually};
+use quorate_tests::product::browser::Browser;
+use quorate_tests::product::kubernetes::{self, kubectl};
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn every_action_runs_from_the_browser() -> Result<()> {
+    let folder = kit::before_upgrade()?;
+    let fleet = &kubernetes::fleet_of(
+        Lab::open_beside()?,
+        &["n1", "w1", "w2", "w3", "lb1", "lb2"],
+        &folder,
+    )?;
+    let browser = &Browser::start(&fleet.lab)?;
+    sign_in(fleet, browser, &[], "admin")?;
+    browser.shows("main", "No clusters yet", SOON)?;
+    browser.screenshot("clusters-empty")?;
+    let (n1, endpoint) = (fleet.node("n1")?, |name| {
+        fleet.node(name).map(|it| format!("{}:8443", it.ip()))
+    });
+    let text = kubernetes::file_at(
+        fleet,
+        CLUSTER,
+        Some(&endpoint("lb1")?),
+        &["n1"],
+        &["w1", "w2"],
+        &["lb1", "lb2"],
+    )?;
+    fleet.apply(&kubernetes::with_version(&text, &folder)?, FORM)?;
+    all_ready(fleet, &["n1", "w1", "w2"])?;
+
+    let plan = |page: &str, button: &str, fields: &[(&str, &str)], command: &str| {
+        browser.open(page)?;
+        browser.click(button)?;
+        for (name, text) in fields {
+            browser.fill(name, text)?;
+        }
+        if !fields.is_empty() {
+            browser.script("document.getElementById('options').submit()", "")?;
+        }
+        browser.shows("#command", command, SOON)?;
+        browser.screenshot(&format!("plan-{}", button.replace(' ', "-")))
+    };
+    let confirm = |outcome: &str| {
+        browser
+            .script("document.querySelector('#confirm button').click()", "")
+            .with_context(|| browser.shows("main", "", SOON).unwrap_or_default())?;
+        browser
+            .shows("#outcome, #health", outcome, UPGRADED)
+            .map(drop)
+    };
+    let cluster = &format!("/clusters/{CLUSTER}");
+    let unschedulable = || {
+        kubectl(
+            n1,
+            &[
+                "get",
+                "node",
+                "w1",
+                "--output=jsonpath={.spec.unschedulable}",
+            ],
+        )
+    };
+
+    plan("/nodes/w1", "Drain", &[], "quorate node drain w1")?;
+    confirm("done")?;
+    ensure!(unschedulable()? == "true");
+    plan("/nodes/w1", "Uncordon", &[], "quorate node uncordon w1")?;
+    confirm("done")?;
+    ensure!(unschedulable()?.is_empty());
+    plan("/nodes/w1", "Reboot", &[], "quorate node reboot w1")?;
+    confirm("running")?;
+    let w1 = fleet.node("w1")?;
+    eventually(
+        FORM,
+        "w1 to power off",
+        || Ok((!w1.running()).then_some(())),
+    )?;
+    browser.screenshot("operation-running")?;
+    w1.boot()?;
+    browser.shows("#outcome", "done", FORM)?;
+    plan(
+        "/nodes/w2",
+        "Replace",
+        &[("successor", "w3")],
+        "quorate node replace w2 w3",
+    )?;
+    confirm("done")?;
+    all_ready(fleet, &["n1", "w1", "w3"])?;
+
+    fleet.stop_agent_and_cut_power(fleet.node("w3")?)?;
+    plan("/nodes/w3", "Remove", &[], "quorate node remove w3")?;
+    browser.click("The machine is permanently down")?;
+    browser.click("Update the plan")?;
+    browser.fill("typed", "w3")?;
+    confirm("done")?;
+    all_ready(fleet, &["n1", "w1"])?;
+
+    plan(cluster, "Take one", &[], "quorate snapshot create")?;
+    confirm("")?;
+    browser.shows("#snapshots", "on n1", SOON)?;
+    plan(
+        cluster,
+        "Rotate",
+        &[("to", &endpoint("lb2")?), ("soak", "0")],
+        "quorate endpoint rotate",
+    )?;
+    confirm("done")?;
+    plan(cluster, "Renew", &[], "quorate certificates renew")?;
+    confirm("done")?;
+
+    let next = kit::next()?;
+    let version = kit::version(&next)?;
+    kubernetes::add_release(fleet, &next)?;
+    plan(cluster, "Upgrade", &[("version", &version)], &version)?;
+    confirm("done")?;
+    browser.screenshot("operation-upgrade")?;
+    ensure!(
+        kubectl(n1, &["get", "nodes", "--no-headers"])?
+            .lines()
+            .all(|it| it.ends_with(&version))
+    );
+    let exported = fleet.quorate(&["cluster", "export"])?;
+    ensure!(
+        exported.contains(&version) && exported.contains(&endpoint("lb2")?),
+        "{exported}"
+    );
+    says_nothing_to_do(&fleet.apply(&exported, FORM)?)?;
+
+    // A reboot waits until the test boots the machine again.
+    fleet.quorate(&["node", "reboot", "w1", "--yes", "--no-wait"])?;
+    plan(
+        &format!("/operations/{}", fleet.newest_operation()?),
+        "Cancel",
+        &[],
+        "quorate operation cancel",
+    )?;
+    confirm("cancelled")?;
+    for page in ["nodes", "operations", "audit"] {
+        browser.open(&format!("/{page}"))?;
+        browser.screenshot(page)?;
+    }
+    browser.ensure_no_errors()
+}

@@ -1,0 +1,428 @@
+//! From machines that have nothing to an air-gapped cluster with an application: pasted lines, a starter file and a bundle.
+
+use crate::support::expect::{all_ready, says_nothing_to_do};
+use crate::support::fleets::FORM;
+use crate::support::nodes::node_command;
+use crate::support::steps::steps;
+use anyhow::{Context, Result, ensure};
+use quorate_tests::kit;
+use quorate_tests::lab::{Host, Lab, eventually};
+use quorate_tests::product::apt_source::AptSource;
+use quorate_tests::product::kubernetes::kubectl;
+use quorate_tests::product::packages::packages;
+use quorate_tests::product::registry::Registry;
+use quorate_tests::product::{Fleet, kubernetes, kubernetes_debs, registry};
+use sha2::{Digest, Sha256};
+use std::time::Duration;
+
+const CLUSTER: &str = "prod";
+const FILE: &str = "/root/cluster.yaml";
+const SOON: Duration = Duration::from_secs(60);
+const CHART: &str = "apiVersion: v2\nname: app\nversion: 1.0.0\n";
+const TEMPLATE: &str = r#"apiVersion: apps/v1
+kind: Deployment
+metadata: {name: {{ .Release.Name }} }
+spec:
+  replicas: {{ .Values.replicas }}
+  selector: {matchLabels: {app: app}}
+  template:
+    metadata: {labels: {app: app}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      tolerations: [{key: node.kubernetes.io/unreachable, effect: NoExecute, tolerationSeconds: 1}]
+      containers:
+        - {name: app, image: "{{ .Values.image }}", command: [sleep, "9999"]}
+"#;
+const SETTINGS: &str = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: from-url}\n";
+/// The kubelets collect every image that is not in use, at this interval.
+const COLLECTION_PERIOD: Duration = Duration::from_secs(300);
+const COLLECT_ALL: &str =
+    "imageGCHighThresholdPercent: 1\n    imageGCLowThresholdPercent: 0\n    imageMinimumGCAge: 1s";
+/// Cuts the downloaded layers short, as an interruption does.
+const INTERRUPT: &str = "find /root/.cache/quorate/blobs -size +9M -exec truncate --size=5M {} +";
+
+struct Site {
+    fleet: Fleet,
+    registry: Registry,
+    kubernetes: AptSource,
+    debian: AptSource,
+}
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn pasted_lines_and_a_bundle_make_a_cluster() -> Result<()> {
+    let site = Site::prepare()?;
+    site.fleet.paste(&["n1", "w1"], &[])?;
+    site.write_file()?;
+    site.bring_bundle()?;
+    site.fleet.apply(&site.fleet.applied()?, FORM)?;
+    all_ready(&site.fleet, &["n1", "w1"])?;
+    site.runs_replicas("2")?;
+    let n1 = site.fleet.node("n1")?;
+    kubectl(n1, &["get", "configmap/from-url", "deployment/indexed-app"])?;
+    steps!(&site => Site::machines_join, Site::later_image, Site::deleted_image, Site::pull_through_proxy, Site::pending_release, Site::collected_image, Site::reset_removes_passwords, Site::application_survives)
+}
+
+impl Site {
+    /// The coordinator's host is also the connected machine. The nodes have no package source.
+    fn prepare() -> Result<Self> {
+        let folder = kit::folder()?;
+        let mut fleet = Fleet::new(Lab::open_beside()?, &[])?;
+        fleet.nodes = fleet.lab.hosts(&["n1", "n2", "n3", "w1"])?;
+        let (lab, co) = (&fleet.lab, &fleet.coordinator);
+        let debs = kubernetes_debs::build(&folder)?;
+        let kubernetes = AptSource::serve_flat(lab, debs.folder.path())?;
+        let debian =
+            AptSource::serve_with_base(lab, co, &[folder.join("debs"), lab.debs(&["haproxy"])?])?;
+        debian.add_to(co)?;
+        let registry = Registry::start(lab, co)?;
+        registry.push_all(&folder.join("images"))?;
+        registry.push_all(&kit::busybox_image()?)?;
+        for name in ["app:1", "later:1", "pulled:1"] {
+            registry.tag("busybox:1", name)?;
+        }
+        package_chart(co)?;
+        let target = format!("oci://{}/charts", registry.address);
+        let login = [
+            "--username",
+            registry::USER,
+            "--password",
+            registry::PASSWORD,
+        ];
+        co.ok([
+            "helm",
+            "push",
+            "/root/app-1.0.0.tgz",
+            &target,
+            "--ca-file",
+            registry::CA,
+        ]
+        .iter()
+        .chain(&login))?;
+        co.push(&folder.join("manifests/cni.yaml"), "/root/cni.yaml", 0o644)?;
+        co.push(&packages()?.agent, "/var/tmp/agent.deb", 0o644)?;
+        fleet.quorate(&["artifacts", "add", "/var/tmp/agent.deb"])?;
+        Ok(Site {
+            fleet,
+            registry,
+            kubernetes,
+            debian,
+        })
+    }
+
+    /// The starter file, with the settings that containers need as nodes, a chart and the registry.
+    fn write_file(&self) -> Result<()> {
+        let version = kit::version(&kit::folder()?)?;
+        let unreachable = format!("{}missing", self.kubernetes.uri);
+        let mut init = vec![
+            "cluster",
+            "init",
+            CLUSTER,
+            "-o",
+            FILE,
+            "--network",
+            "/root/cni.yaml",
+        ];
+        init.extend([
+            "--kubernetes-version",
+            &version,
+            "--kubernetes-repository",
+            &unreachable,
+        ]);
+        self.fleet.quorate(&init)?;
+        let (at, user, password, ca) = (
+            &self.registry.address,
+            registry::USER,
+            registry::PASSWORD,
+            registry::CA,
+        );
+        let url = self.debian.publish("settings.yaml", SETTINGS.as_bytes())?;
+        let sha256 = hex::encode(Sha256::digest(SETTINGS));
+        let repository = self.chart_repository()?;
+        let chart = format!(
+            "    - {{chart: \"oci://{at}/charts/app\", version: 1.0.0, namespace: app, values: {{replicas: 2, image: \"lab.example/app:1\"}}}}
+    - {{url: \"{url}\", sha256: {sha256}}}
+    - {{name: indexed-app, chart: app, repo: \"{repository}\", version: 1.0.0, values: {{replicas: 0, image: \"lab.example/app:1\"}}}}
+    # - chart:"
+        );
+        let text = self.fleet.applied()?.replacen("    # - chart:", &chart, 1);
+        // The lab's documents replace the starter's, which end the section.
+        let (before, rest) = text.split_once("  config: |\n").context("no config")?;
+        let (_, after) = rest.split_once("\n\n").context("nothing after config")?;
+        let mut text = format!("{before}\n{after}").replacen(
+            "\nkubernetes:\n",
+            &format!("\n{}", kubernetes::lab_settings()),
+            1,
+        );
+        text = text.replacen("imageGCHighThresholdPercent: 100", COLLECT_ALL, 1);
+        text += &format!(
+            "proxy: {{https: \"{}\"}}
+registries:
+  registry.k8s.io: {{mirrors: [\"https://{at}\"]}}
+  lab.example: {{mirrors: [\"https://{at}\"]}}
+  \"{at}\": {{ca: {ca}, username: {user}, password: {password}}}
+",
+            self.registry.proxy
+        );
+        self.fleet.write_file("cluster.yaml", &text).map(drop)
+    }
+
+    /// Publishes the chart with the index that Helm writes, and returns the repository's URL.
+    fn chart_repository(&self) -> Result<&str> {
+        let co = &self.fleet.coordinator;
+        co.ok(["helm", "repo", "index", "/root"])?;
+        for name in ["index.yaml", "app-1.0.0.tgz"] {
+            self.debian
+                .publish(name, &co.read(&format!("/root/{name}"))?)?;
+        }
+        Ok(&self.debian.uri)
+    }
+
+    fn bring_bundle(&self) -> Result<()> {
+        let (co, from) = (
+            &self.fleet.coordinator,
+            ["--kubernetes-repository", &self.kubernetes.uri],
+        );
+        let pull = [
+            &["artifacts", "pull", "-f", FILE, "-o", "/root/bundle.tar"],
+            &from[..],
+        ]
+        .concat();
+        self.succeeds(&pull)?;
+        co.ok(["sh", "-ec", INTERRUPT])?;
+        self.succeeds(&pull)?;
+        co.ok([
+            "journalctl",
+            "--unit=docker-registry",
+            "--grep=http.response.status=206",
+        ])?;
+        // From here on, only the bundle has the add-ons.
+        for name in ["settings.yaml", "index.yaml", "app-1.0.0.tgz"] {
+            self.debian.publish(name, b"")?;
+        }
+        co.ok(["rm", "-r", "/root/.cache/quorate"])?;
+        self.succeeds(&["artifacts", "add", "/root/bundle.tar"])
+    }
+
+    fn succeeds(&self, arguments: &[&str]) -> Result<()> {
+        let output = self.fleet.quorate_output(arguments, FORM)?;
+        println!("{arguments:?}:\n{}{}", output.stdout, output.stderr);
+        ensure!(output.success(), "{arguments:?} failed");
+        Ok(())
+    }
+
+    fn export(&self) -> Result<String> {
+        self.fleet.quorate(&["cluster", "export", CLUSTER])
+    }
+
+    fn runs_replicas(&self, count: &str) -> Result<()> {
+        let get = [
+            "get",
+            "--namespace=app",
+            "deployment/app",
+            "--output=jsonpath={.status.readyReplicas}",
+        ];
+        let ready = kubectl(self.fleet.node("n1")?, &get)?;
+        ensure!(ready == count, "{ready} replicas are ready");
+        eventually(SOON, "status to show the add-on", || {
+            let addons = self.fleet.status(CLUSTER)?["addons"].clone();
+            ensure!(addons[1]["name"] == "app", "{addons}");
+            Ok(Some(()))
+        })
+    }
+
+    fn machines_join(&self) -> Result<()> {
+        self.fleet.paste(
+            &["n2", "n3"],
+            &["--cluster", CLUSTER, "--role", "control-plane"],
+        )?;
+        self.fleet.during_operation(FORM, "both to join", || {
+            let joined = kubernetes::nodes(self.fleet.node("n1")?)?.len() == 4;
+            Ok(joined
+                && self.fleet.json(&["operation", "list"])?["operations"][0]["state"] == "done")
+        })?;
+        all_ready(&self.fleet, &["n1", "n2", "n3", "w1"])?;
+        println!(
+            "{}",
+            self.fleet
+                .quorate_output(&["status", CLUSTER], SOON)?
+                .stdout
+        );
+        let text = self.export()?;
+        println!("{text}");
+        ensure!(text.contains("name: n2") && text.contains("name: n3"));
+        says_nothing_to_do(&self.fleet.apply(&text, FORM)?)
+    }
+
+    fn later_image(&self) -> Result<()> {
+        let text = self.fleet.applied()?.replacen(
+            "\nkubernetes:\n",
+            "\nkubernetes:\n  images: [\"lab.example/later:1\"]\n",
+            1,
+        );
+        self.debian.publish("settings.yaml", SETTINGS.as_bytes())?;
+        self.chart_repository()?;
+        let file = self.fleet.write_file("later.yaml", &text)?;
+        self.succeeds(&[
+            "artifacts",
+            "pull",
+            "-f",
+            &file,
+            "--platform",
+            "debian-12/amd64",
+            "--kubernetes-repository",
+            &self.kubernetes.uri,
+        ])?;
+        self.fleet
+            .nodes
+            .iter()
+            .try_for_each(|it| gets_image(it, "lab.example/later:1"))
+    }
+
+    fn deleted_image(&self) -> Result<()> {
+        const IMAGE: &str = "lab.example/app:1";
+        let (co, node) = (&self.fleet.coordinator, self.fleet.node("w1")?);
+        co.ok([
+            "systemctl",
+            "stop",
+            "quorate-coordinator",
+            "docker-registry",
+        ])?;
+        node.ok(["ctr", "--namespace=k8s.io", "images", "rm", "--sync", IMAGE])?;
+        let back = gets_image(node, IMAGE);
+        co.ok([
+            "systemctl",
+            "start",
+            "quorate-coordinator",
+            "docker-registry",
+        ])?;
+        self.fleet.wait_none_lost()?;
+        back
+    }
+
+    fn pull_through_proxy(&self) -> Result<()> {
+        let n1 = self.fleet.node("n1")?;
+        kubectl(
+            n1,
+            &[
+                "run",
+                "pulled",
+                "--image=lab.example/pulled:1",
+                "--command",
+                "--",
+                "sleep",
+                "9999",
+            ],
+        )?;
+        eventually(SOON, "the pod to run", || {
+            let status = kubectl(n1, &["get", "pod/pulled", "--output=jsonpath={.status}"])?;
+            ensure!(status.contains(r#""phase":"Running""#), "{status}");
+            Ok(Some(()))
+        })?;
+        let log = self.registry.proxy_log()?;
+        ensure!(
+            log.contains(&format!("CONNECT {}", self.registry.address)),
+            "{log}"
+        );
+        let shown = self.fleet.journals() + &self.fleet.status(CLUSTER)?.to_string();
+        ensure!(
+            !shown.contains(registry::PASSWORD),
+            "the password has leaked"
+        );
+        Ok(())
+    }
+
+    /// Kills a helm command that has the label of quorate's own.
+    fn pending_release(&self) -> Result<()> {
+        let n1 = self.fleet.node("n1")?;
+        package_chart(n1)?;
+        let helm = [
+            "helm",
+            "--kubeconfig=/etc/kubernetes/admin.conf",
+            "--namespace=app",
+        ];
+        let never_ready = [
+            "upgrade",
+            "app",
+            "/root/app",
+            "--wait",
+            "--labels=quorate.dev/revision=2",
+            "--set=replicas=2,image=lab.example/none:1",
+        ];
+        n1.run([&["timeout", "--signal=KILL", "5"], &helm[..], &never_ready].concat())?;
+        let status = || n1.ok([&helm[..], &["status", "app"]].concat());
+        ensure!(status()?.contains("STATUS: pending-upgrade"));
+        self.fleet.apply(
+            &self.export()?.replacen("replicas: 2", "replicas: 3", 1),
+            FORM,
+        )?;
+        ensure!(status()?.contains("STATUS: deployed"), "{}", status()?);
+        self.runs_replicas("3")
+    }
+
+    /// Debian 12's containerd cannot pin the pause image, so the kubelet takes it for unused.
+    fn collected_image(&self) -> Result<()> {
+        let node = self.fleet.node("w1")?;
+        for (unit, words) in [
+            ("kubelet", "Removing image to free bytes"),
+            ("quorate-agent", "restored an image.*pause"),
+        ] {
+            let grep = ["journalctl", "--quiet", "--unit", unit, "--grep", words];
+            let is_logged = || Ok(node.run(grep)?.success().then_some(()));
+            eventually(COLLECTION_PERIOD + SOON, words, is_logged)?;
+        }
+        gets_image(node, &kubernetes::sandbox_image()?)
+    }
+
+    fn reset_removes_passwords(&self) -> Result<()> {
+        let search = ["grep", "-r", registry::PASSWORD, "/etc/containerd"];
+        let node = self.fleet.node("n3")?;
+        node.ok(search)?;
+        let with_node = self.export()?;
+        node_command(&self.fleet, &["remove", "n3"])?;
+        ensure!(node.run(search)?.status == 1, "the password is still there");
+        node.ok(["systemctl", "restart", "containerd"])?;
+        self.fleet.enroll_again(node)?;
+        self.fleet.apply(&with_node, FORM)?;
+        node.ok(search)
+            .context("no password after the next join")
+            .map(drop)
+    }
+
+    /// The coordinator's host has the registry, the proxy and the only copy of the artifacts.
+    fn application_survives(&self) -> Result<()> {
+        let n1 = self.fleet.node("n1")?;
+        let hosts = || {
+            let each = r#"--output=jsonpath={range .items[?(@.status.phase=="Running")]}{.spec.nodeName} {end}"#;
+            kubectl(n1, &["get", "--namespace=app", "pods", each])
+        };
+        let before = hosts()?;
+        ensure!(before.contains("w1"), "no pod is on w1: {before}");
+        self.fleet.coordinator.power_cut()?;
+        self.fleet.node("w1")?.power_cut()?;
+        eventually(2 * SOON, "all replicas to run elsewhere", || {
+            let now = hosts()?;
+            let elsewhere = now.split_whitespace().filter(|it| *it != "w1").count();
+            ensure!(elsewhere == before.split_whitespace().count(), "{now}");
+            Ok(Some(()))
+        })
+    }
+}
+
+/// Installs Helm, and leaves the chart in `/root/app` and `/root/app-1.0.0.tgz`.
+fn package_chart(host: &Host) -> Result<()> {
+    host.push(&kit::helm("3.19")?, "/usr/bin/helm", 0o755)?;
+    host.ok(["mkdir", "-p", "/root/app/templates"])?;
+    host.write("/root/app/Chart.yaml", CHART, 0o644)?;
+    host.write("/root/app/templates/app.yaml", TEMPLATE, 0o644)?;
+    host.ok(["helm", "package", "/root/app", "--destination=/root"])
+        .map(drop)
+}
+
+fn gets_image(node: &Host, image: &str) -> Result<()> {
+    let complete = || {
+        let names = node.ok(["ctr", "--namespace=k8s.io", "images", "check", "--quiet"])?;
+        Ok(names.lines().any(|it| it == image).then_some(()))
+    };
+    eventually(SOON, "the image", complete).with_context(|| format!("{image} on {node}"))
+}

@@ -1,0 +1,154 @@
+//! Ten machines join at once by a pasted line, with packages from behind a proxy. Then their agents are upgraded.
+
+use crate::support::expect::{all_ready, says_nothing_to_do};
+use crate::support::fleets::FORM;
+use anyhow::{Result, ensure};
+use quorate_tests::kit;
+use quorate_tests::lab::{Host, Lab};
+use quorate_tests::product::apt_source::AptSource;
+use quorate_tests::product::packages::packages;
+use quorate_tests::product::registry::Registry;
+use quorate_tests::product::{Fleet, kubernetes};
+
+const CLUSTER: &str = "prod";
+const CONTROL_PLANES: [&str; 2] = ["n2", "n3"];
+const WORKERS: [&str; 6] = ["w1", "w2", "w3", "w4", "w5", "w6"];
+/// A worker that gets the line as user data.
+const CLOUD: &str = "w7";
+/// A worker that fails its preflight checks.
+const UNFIT: &str = "w8";
+const CLOUD_INIT: &str = r"mkdir -p /var/lib/cloud/seed/nocloud; cd /var/lib/cloud/seed/nocloud
+cat >user-data; echo 'instance-id: lab' >meta-data
+cat >/etc/cloud/cloud.cfg.d/99-lab.cfg <<END
+datasource_list: [NoCloud]
+network: {config: disabled}
+cloud_init_modules: []
+cloud_config_modules: [runcmd]
+cloud_final_modules: [scripts-user]
+END
+cloud-init init --local; cloud-init init; cloud-init modules --mode config";
+/// Builds the agent's package as version `$1`, after running the command `$2` on its files.
+const REPACK: &str = r#"cd /var/tmp; rm -rf agent; dpkg-deb --raw-extract agent.deb agent
+sed -i "s/^Version: .*/Version: $1/" agent/DEBIAN/control; (cd agent; $2)
+dpkg-deb -Znone --build agent newer.deb"#;
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn ten_lines_at_once_and_agent_upgrades() -> Result<()> {
+    let folder = kit::folder()?;
+    let joining = [&CONTROL_PLANES[..], &WORKERS, &[CLOUD]].concat();
+    let members = [&["n1"], &joining[..]].concat();
+    let mut fleet = Fleet::new(Lab::open()?, &[])?;
+    fleet.nodes = fleet.lab.hosts(&[&members[..], &[UNFIT]].concat())?;
+    let co = &fleet.coordinator;
+    let registry = Registry::start(&fleet.lab, co)?;
+    let debian = AptSource::serve(&fleet.lab, &folder.join("debs"))?;
+    fleet.nodes.iter().try_for_each(|it| debian.add_to(it))?;
+    kubernetes::add_parts(&fleet, &folder, &["bin", "images"])?;
+    co.push(&packages()?.agent, "/var/tmp/agent.deb", 0o644)?;
+    fleet.quorate(&["artifacts", "add", "/var/tmp/agent.deb"])?;
+
+    fleet.paste(&["n1"], &[])?;
+    let endpoint = format!("{}:6443", fleet.node("n1")?.ip());
+    let mut text = kubernetes::file_at(&fleet, CLUSTER, Some(&endpoint), &["n1"], &[], &[])?;
+    text += &format!(
+        "install: {{hostSources: true}}\nproxy: {{http: \"{}\"}}\n",
+        registry.proxy
+    );
+    fleet.apply(&text, FORM)?;
+    let log = registry.proxy_log()?;
+    ensure!(log.contains(&format!("GET {}/pool/", debian.uri)), "{log}");
+
+    join_at_once(&fleet)?;
+    fleet.during_operation(FORM, "the machines to join", || {
+        let joined = kubernetes::nodes(fleet.node("n1")?)?.len() == members.len();
+        Ok(joined && fleet.json(&["operation", "list"])?["operations"][0]["state"] == "done")
+    })?;
+    all_ready(&fleet, &members)?;
+    let operations = fleet.json(&["operation", "list"])?;
+    println!("{}", fleet.quorate(&["operation", "list"])?);
+    let rejected = &operations["operations"][0]["rejected_etcd_calls"];
+    ensure!(*rejected == 0 || *rejected == "0", "{operations}");
+    let joins = fleet.status(CLUSTER)?["joins"].to_string();
+    ensure!(
+        joins.contains("w8 cannot join") && joins.contains("10250"),
+        "{joins}"
+    );
+    says_nothing_to_do(&fleet.apply(&fleet.quorate(&["cluster", "export", CLUSTER])?, FORM)?)?;
+
+    upgrade_agents(&fleet, &members)
+}
+
+fn join_at_once(fleet: &Fleet) -> Result<()> {
+    let (cloud, worker) = (
+        fleet.node(CLOUD)?,
+        ["--cluster", CLUSTER, "--role", "worker"],
+    );
+    cloud.push_dir(&fleet.lab.debs(&["cloud-init"])?, "/var/tmp/debs")?;
+    cloud.ok(["sh", "-c", "apt-get -qq install /var/tmp/debs/*.deb"])?;
+    let user_data = fleet.quorate(&[&["token", "create", "--cloud-init"], &worker[..]].concat())?;
+    cloud.ok_with(["sh", "-ec", CLOUD_INIT], user_data.as_bytes())?;
+    occupy_kubelet_port(fleet.node(UNFIT)?)?;
+    let workers = [&WORKERS[..], &[UNFIT]].concat();
+    let mut booted = cloud.spawn(["cloud-init", "modules", "--mode", "final"])?;
+    std::thread::scope(|scope| {
+        let flags = ["--cluster", CLUSTER, "--role", "control-plane"];
+        let control_planes = scope.spawn(move || fleet.paste(&CONTROL_PLANES, &flags));
+        fleet.paste(&workers, &worker)?;
+        control_planes.join().expect("no panic")
+    })?;
+    ensure!(booted.wait(FORM)? == 0, "{}", booted.printed()?);
+    Ok(())
+}
+
+fn occupy_kubelet_port(host: &Host) -> Result<()> {
+    let listen = [
+        "systemd-socket-activate",
+        "--listen=10250",
+        "--accept",
+        "true",
+    ];
+    host.ok(["systemd-run"].iter().chain(&listen)).map(drop)
+}
+
+fn upgrade_agents(fleet: &Fleet, members: &[&str]) -> Result<()> {
+    let upgrade = |version: &str, change: &str| {
+        fleet
+            .coordinator
+            .ok(["sh", "-ec", REPACK, "sh", version, change])?;
+        fleet.quorate(&["artifacts", "add", "/var/tmp/newer.deb"])?;
+        let command = ["node", "upgrade-agent", "--batch-size", "3", "--yes"];
+        let output = fleet.quorate_output(&command, FORM)?;
+        println!("{}{}", output.stdout, output.stderr);
+        anyhow::Ok(output)
+    };
+    let having = |version: &str| {
+        let mut found = Vec::new();
+        for name in members {
+            let query = [
+                "dpkg-query",
+                "--show",
+                "--showformat=${Version}",
+                "quorate-agent",
+            ];
+            found.extend((fleet.node(name)?.ok(query)? == version).then_some(*name));
+        }
+        anyhow::Ok(found)
+    };
+    ensure!(upgrade("9.0.0", "true")?.success(), "{}", fleet.journals());
+    ensure!(having("9.0.0")? == members, "some agents were left out");
+    for name in members {
+        let program = ["sh", "-c", "readlink /proc/$(pidof -s quorate-agent)/exe"];
+        let program = fleet.node(name)?.ok(program)?;
+        ensure!(!program.contains("deleted"), "{name} runs the old agent");
+    }
+
+    let stopped = upgrade("9.0.1", "cp /bin/false usr/bin/quorate-agent")?;
+    // The first worker is the one that happened to enroll first.
+    let broken = having("9.0.1")?;
+    let is_one_worker = matches!(broken[..], [name] if name.starts_with('w'));
+    ensure!(is_one_worker, "the broken package reached {broken:?}");
+    let names_it = stopped.stderr.contains(&format!("where: {}", broken[0]));
+    ensure!(!stopped.success() && names_it, "{stopped:?}");
+    all_ready(fleet, members)
+}

@@ -1,0 +1,133 @@
+//! A worker with its own kernel joins by cloud-init and reboots. The control plane is a container, because emulation is too slow for it.
+
+use crate::support::expect::all_ready;
+use crate::support::fleets::FORM;
+use crate::support::nodes::node_command;
+use anyhow::{Result, ensure};
+use quorate_proto::v1::{Finding, Severity};
+use quorate_tests::kit;
+use quorate_tests::lab::{Host, Lab, eventually};
+use quorate_tests::product::kubernetes::kubectl;
+use quorate_tests::product::{Fleet, kubernetes, workload};
+use serde_json::Value;
+use std::time::Duration;
+
+const CLUSTER: &str = "prod";
+const NODES: [&str; 2] = ["n1", "vm"];
+/// Installing packages and importing images under emulation, with a debug build of the agent.
+const JOIN: Duration = Duration::from_secs(900);
+const POD: Duration = Duration::from_secs(180);
+const TOLERATE_SWAP: &str = "    failSwapOn: false\n";
+/// A container sees the machine's swap, which is not its to turn off.
+const HIDE_SWAP: &str = "head -n1 /proc/swaps >/run/no-swap; mount --bind /run/no-swap /proc/swaps";
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn joins_by_cloud_init_and_reboots_with_swap_in_fstab() -> Result<()> {
+    let fleet = Fleet::on_first_node(Lab::open_beside()?, &["n1"])?;
+    let n1 = fleet.node("n1")?;
+    form(&fleet, n1)?;
+
+    let token = ["token", "create", "--cloud-init"];
+    let worker = ["--cluster", CLUSTER, "--role", "worker"];
+    let user_data = fleet.quorate(&[&token[..], &worker].concat())?;
+    let vm = fleet.lab.virtual_machine("vm", &user_data)?;
+    is_like_a_cloud_server(&vm)?;
+    fleet.during_operation(JOIN, "the virtual machine to join", || {
+        let newest = &fleet.json(&["operation", "list"])?["operations"][0];
+        Ok(newest["state"] == "done" && kubernetes::nodes(n1)?.len() == NODES.len())
+    })?;
+    all_ready(&fleet, &NODES)?;
+    ensure!(
+        swap_in_use(&vm)?.is_empty(),
+        "the installation left swap on"
+    );
+    workload::deploy(n1)?;
+    runs_a_confined_pod(n1)?;
+
+    reboots_without_swap(&fleet, &vm)?;
+    runs_a_confined_pod(n1)?;
+    preflight_accepted_the_hostname(&vm)
+}
+
+/// Forms a cluster of one control plane, whose kubelets refuse swap as they do by default.
+fn form(fleet: &Fleet, n1: &Host) -> Result<()> {
+    kubernetes::add_parts(fleet, &kit::folder()?, &["bin", "images", "debs"])?;
+    fleet.add_agent_package()?;
+    n1.ok(["sh", "-ec", HIDE_SWAP])?;
+    let endpoint = format!("{}:6443", n1.ip());
+    let text = kubernetes::file_at(fleet, CLUSTER, Some(&endpoint), &["n1"], &[], &[])?;
+    fleet
+        .apply(&text.replace(TOLERATE_SWAP, ""), FORM)
+        .map(drop)
+}
+
+/// Without these, the other checks would prove nothing.
+fn is_like_a_cloud_server(vm: &Host) -> Result<()> {
+    for (command, expected) in [
+        ("cloud-init status", "status: done"),
+        ("stat --file-system --format=%T /sys/fs/cgroup", "cgroup2fs"),
+        ("cat /sys/module/apparmor/parameters/enabled", "Y"),
+        ("cat /etc/resolv.conf", "nameserver 127.0.0.53"),
+        ("ls /etc/netplan", "50-cloud-init.yaml"),
+        ("cat /etc/hosts", "127.0.1.1 vm"),
+    ] {
+        let printed = vm.ok(command.split(' '))?;
+        ensure!(printed.contains(expected), "{command}: {printed}");
+    }
+    ensure!(swapped_since_boot(vm)?, "fstab did not turn swap on");
+    Ok(())
+}
+
+/// The pod on the virtual machine has containerd's AppArmor profile, resolves a name and serves a pod on the control plane.
+fn runs_a_confined_pod(n1: &Host) -> Result<()> {
+    let in_pod =
+        |command: &[&str]| kubectl(n1, &[&["exec", "deployment/hello", "--"], command].concat());
+    let answer = eventually(POD, "the pod to reach a service by its name", || {
+        in_pod(&["timeout", "20", "wget", "-qO-", "http://hello"]).map(Some)
+    })?;
+    ensure!(answer.trim() == "hello from vm", "{answer}");
+    let profile = in_pod(&["cat", "/proc/1/attr/current"])?;
+    ensure!(
+        profile.contains("(enforce)"),
+        "the pod's profile: {profile}"
+    );
+    workload::answer(n1).map(drop)
+}
+
+fn reboots_without_swap(fleet: &Fleet, vm: &Host) -> Result<()> {
+    let boot_id = || vm.read_text("/proc/sys/kernel/random/boot_id");
+    let before = boot_id()?;
+    node_command(fleet, &["reboot", vm.name()])?;
+    ensure!(boot_id()? != before, "the boot ID has not changed");
+    all_ready(fleet, &NODES)?;
+    let fstab = vm.read_text("/etc/fstab")?;
+    let is_swap = |line: &str| line.starts_with("/dev/vdb none swap");
+    ensure!(fstab.lines().any(is_swap), "the entry is gone: {fstab}");
+    ensure!(swap_in_use(vm)?.is_empty(), "swap is on");
+    ensure!(!swapped_since_boot(vm)?, "the boot turned swap on");
+    Ok(())
+}
+
+fn swap_in_use(vm: &Host) -> Result<String> {
+    vm.ok(["swapon", "--show"])
+}
+
+fn swapped_since_boot(vm: &Host) -> Result<bool> {
+    Ok(vm.ok(["dmesg"])?.contains("swap on /dev/vdb"))
+}
+
+/// Only those who watch a join see its warnings, so this reads the results that the agent has stored.
+fn preflight_accepted_the_hostname(vm: &Host) -> Result<()> {
+    let orders = vm.ok(["sh", "-c", "cat /var/lib/quorate-agent/orders/*.json"])?;
+    let mut findings = Vec::new();
+    for order in serde_json::Deserializer::from_str(&orders).into_iter::<Value>() {
+        let found = order?["state"]["Finished"]["result"]["findings"].take();
+        let found: Option<Vec<Finding>> = serde_json::from_value(found)?;
+        findings.extend(found.into_iter().flatten());
+    }
+    findings.retain(|it| it.name == "Hostname");
+    let accepted = findings.iter().all(|it| it.severity() == Severity::Ok);
+    ensure!(accepted && !findings.is_empty(), "{findings:?}");
+    Ok(())
+}

@@ -1,0 +1,14 @@
+//! What several tests share.
+
+pub mod adoption;
+pub mod certificates;
+pub mod expect;
+pub mod failover;
+pub mod fleets;
+pub mod nodes;
+pub mod recovery;
+pub mod rotation;
+pub mod secrets;
+pub mod steps;
+pub mod traffic;
+pub mod updates;

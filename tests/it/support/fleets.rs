@@ -1,0 +1,144 @@
+//! The machines that tests start from, and their cluster files.
+
+use anyhow::{Context, Result, ensure};
+use quorate_tests::kit;
+use quorate_tests::lab::{Host, Lab, eventually};
+use quorate_tests::product::load::Target;
+use quorate_tests::product::packages::Packages;
+use quorate_tests::product::{Fleet, kubernetes, saved, virtual_ip};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+pub const CLUSTER: &str = "prod";
+pub const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
+/// Allows for real control planes on two cores.
+pub const FORM: Duration = Duration::from_secs(540);
+pub const SOON: Duration = Duration::from_secs(60);
+
+/// n1 to n3 with every role, a virtual IP and node-local proxies, as in the quick start. The coordinator runs on n1.
+pub fn three_machines() -> Result<Fleet> {
+    saved_cluster("three-machines", |lab| {
+        form_three_machines(lab, |text| text)
+    })
+}
+
+pub fn form_three_machines(lab: Lab, change: fn(String) -> String) -> Result<Fleet> {
+    let fleet = Fleet::on_first_node(lab, &MEMBERS)?;
+    kubernetes::add_artifacts(&fleet)?;
+    kubernetes::install_etcdctl(&fleet)?;
+    virtual_ip::add_artifacts(&fleet)?;
+    let text = virtual_ip::file_all_roles(&fleet, CLUSTER, &MEMBERS)?;
+    fleet.apply(&change(text), FORM)?;
+    Ok(fleet)
+}
+
+/// The Kubernetes nodes of [`behind_load_balancers`].
+pub const FIVE_NODES: [&str; 5] = ["n1", "n2", "n3", "w1", "w2"];
+
+/// The control planes n1 to n3, the workers w1 and w2, and the load balancers lb1, which is the endpoint, and lb2. The coordinator has
+/// its own host. The cluster is dual-stack, although the lab's pod network gives pods only IPv4 addresses.
+pub fn behind_load_balancers() -> Result<Fleet> {
+    const BALANCERS: [&str; 2] = ["lb1", "lb2"];
+    const DUAL_STACK: &str = "kubernetes:\n  podSubnet: 10.244.0.0/16,fd00:244::/56\n";
+    saved_cluster("load-balancers", |lab| {
+        let fleet = kubernetes::fleet(lab, &[&FIVE_NODES[..], &BALANCERS].concat())?;
+        let (at, workers) = (api_on(&fleet, "lb1")?.to_string(), &FIVE_NODES[3..]);
+        let text = kubernetes::file_at(&fleet, CLUSTER, Some(&at), &MEMBERS, workers, &BALANCERS)?;
+        fleet.apply(&edit(&text, "kubernetes:\n", DUAL_STACK)?, FORM)?;
+        Ok(fleet)
+    })
+}
+
+/// Boots a copy of the cluster, and waits until it is healthy. [`Fleet::applied`] is its file.
+fn saved_cluster(name: &str, form: impl FnOnce(Lab) -> Result<Fleet>) -> Result<Fleet> {
+    let folder = kit::folder()?;
+    let settings = kubernetes::lab_settings();
+    let key = [
+        include_str!("fleets.rs"),
+        &settings,
+        &folder.to_string_lossy(),
+    ];
+    let start = Instant::now();
+    let fleet = saved::fleet(name, &key, |lab| {
+        let fleet = form(lab)?;
+        fleet.wait_health(CLUSTER, "healthy", SOON)?;
+        println!("{name} has formed after {:.0?}", start.elapsed());
+        Ok(fleet)
+    })?;
+    println!("{name} has booted after {:.0?}", start.elapsed());
+    // Kubernetes reports the state from before the power cut until the kubelets have corrected it.
+    eventually(FORM, "every node to run its pods again", || {
+        for host in &fleet.nodes {
+            if host.disk().join("etc/kubernetes/kubelet.conf").exists() {
+                host.pid_of("kube-proxy")?.context("no kube-proxy")?;
+            }
+        }
+        Ok(Some(()))
+    })?;
+    fleet.wait_health(CLUSTER, "healthy", FORM)?;
+    println!("{name} is healthy after {:.0?}", start.elapsed());
+    Ok(fleet)
+}
+
+/// Enrolled hosts and Kubernetes' artifacts. Another test may run at the same time, so the cluster should have one control plane.
+pub fn kubernetes_fleet(nodes: &[&str]) -> Result<Fleet> {
+    kubernetes::fleet(Lab::open_beside()?, nodes)
+}
+
+/// Enrolled hosts and the packages of the etcd distribution. Another test may run at the same time.
+pub fn etcd_fleet(nodes: &[&str]) -> Result<Fleet> {
+    etcd_fleet_on(Lab::open_beside()?, nodes, None)
+}
+
+/// Runs without other tests beside it, whose CPU use could make client requests fail.
+pub fn etcd_fleet_alone(nodes: &[&str]) -> Result<Fleet> {
+    etcd_fleet_on(Lab::open()?, nodes, None)
+}
+
+/// The agents also get the node `second` as an alternative coordinator address.
+pub fn etcd_fleet_on(lab: Lab, nodes: &[&str], second: Option<&str>) -> Result<Fleet> {
+    let debs = lab.debs(&["etcd-server", "etcd-client", "haproxy"])?;
+    let fleet = Fleet::also_at(lab, nodes, second)?;
+    fleet.add_artifacts(&debs)?;
+    Ok(fleet)
+}
+
+/// The Kubernetes API on a control plane or a load balancer.
+pub fn api_on(fleet: &Fleet, name: &str) -> Result<Target> {
+    Ok(Target::ip(fleet.node(name)?, 6443))
+}
+
+pub fn hosts<'a>(fleet: &'a Fleet, names: &[&str]) -> Result<Vec<&'a Host>> {
+    names.iter().map(|name| fleet.node(name)).collect()
+}
+
+pub fn sh(host: &Host, script: &str) -> Result<String> {
+    host.ok(["sh", "-ec", script])
+}
+
+/// Replaces a part of a cluster file, which must be there.
+pub fn edit(text: &str, old: &str, new: &str) -> Result<String> {
+    ensure!(text.contains(old), "no {old:?} in: {text}");
+    Ok(text.replacen(old, new, 1))
+}
+
+/// The cluster file without this node.
+pub fn without_node(text: &str, node: &str) -> String {
+    let named = format!("{{name: {node},");
+    let lines = text.lines().filter(|line| !line.contains(&named));
+    lines.map(|line| format!("{line}\n")).collect()
+}
+
+pub fn with_policy(text: &str, policy: &str) -> String {
+    format!("{text}deadNodes: {policy}\n")
+}
+
+pub fn cluster_configuration(fields: &str) -> String {
+    format!("apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\n{fields}")
+}
+
+/// The packages of an earlier release, in the folder that `QUORATE_RELEASED` names.
+pub fn released_packages() -> Result<Packages> {
+    let folder = std::env::var_os("QUORATE_RELEASED").context("QUORATE_RELEASED is not set")?;
+    quorate_tests::product::packages::find(Path::new(&folder))
+}

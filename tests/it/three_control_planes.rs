@@ -1,0 +1,16 @@
+//! Highly available Kubernetes clusters. Each of these tests needs the machine for itself, and most start from a saved cluster.
+
+mod any_machine;
+mod dead_nodes;
+mod endpoint_modes;
+mod external_etcd;
+mod formation;
+mod formed;
+mod lifecycle;
+mod ordinary_inputs;
+mod quick_start;
+mod quorum_lost;
+mod reconfigure;
+mod removal;
+mod rotation;
+mod upgrade;

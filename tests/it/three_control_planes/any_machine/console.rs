@@ -1,0 +1,135 @@
+//! The web console follows a cluster, in a real browser.
+
+use super::support_bundle;
+use crate::support::expect::sign_in;
+use crate::support::fleets::{CLUSTER, FORM};
+use anyhow::{Context, Result, ensure};
+use quorate_tests::lab::Host;
+use quorate_tests::product::Fleet;
+use quorate_tests::product::browser::Browser;
+use quorate_tests::product::kubernetes::kubectl;
+use std::time::Duration;
+
+const SOON: Duration = Duration::from_secs(90);
+
+/// Starts with a healthy cluster of n1, n2 and n3, with the coordinator on n1. Leaves it without a quorum and without a coordinator.
+pub fn follows_a_cluster(fleet: &Fleet) -> Result<()> {
+    fleet.add_agent_package()?;
+    let browser = &Browser::start(&fleet.lab)?;
+    sign_in(fleet, browser, &[], "admin")?;
+    browser.click(CLUSTER)?;
+    browser.shows(".drawing", "etcd leader", SOON)?;
+    add_worker(fleet, browser, &fleet.lab.host("w1")?).context("adding a node")?;
+    downloads(fleet, browser).context("downloads")?;
+
+    browser.screenshot("cluster")?;
+    fleet.node("n3")?.power_cut()?;
+    browser.shows(".drawing [href='/nodes/n3']", "not connected", SOON)?;
+    browser.shows("#health", "degraded", SOON)?;
+    browser.shows("#checks", "cannot reach the agent of n3", SOON)?;
+    browser.screenshot("cluster-degraded")?;
+
+    viewer_is_refused(fleet, browser).context("as a viewer")?;
+    support_bundle::without_the_api(fleet).context("the support bundle")?;
+    browser.shows(".drawing [href='/nodes/w1']", "unknown", SOON)?;
+    browser.screenshot("cluster-down")?;
+    fleet
+        .coordinator
+        .ok(["systemctl", "stop", "quorate-coordinator"])?;
+    let shown = browser.shows("body", "No connection", SOON)?;
+    ensure!(
+        !shown.contains("etcd"),
+        "the last state is still shown: {shown}"
+    );
+    browser.screenshot("offline")?;
+    browser.ensure_no_errors()
+}
+
+fn add_worker(fleet: &Fleet, browser: &Browser, host: &Host) -> Result<()> {
+    browser.click("Add node")?;
+    browser.click("Worker")?;
+    browser.fill("zone", "a")?;
+    browser.screenshot("add-node")?;
+    browser.click("Create the line")?;
+    browser.click("Copy")?;
+    browser.shows("[data-copy]", "Copied", SOON)?;
+    let line = browser.clipboard()?;
+    browser.shows("#joins", "waiting for a machine", SOON)?;
+    browser.screenshot("add-node-line")?;
+    host.ok(["sh", "-c", &line])?;
+    browser.shows("#joins", host.name(), SOON)?;
+    browser.shows("#joins .state.good", "ready", FORM)?;
+    kubectl(
+        fleet.node("n1")?,
+        &[
+            "wait",
+            "--for=condition=Ready",
+            "--timeout=5s",
+            "node",
+            host.name(),
+        ],
+    )?;
+    browser.click("Nodes")?;
+    browser.shows("[role=status]", "4 connected", SOON)?;
+    browser.fill("name", "W")?;
+    browser.shows("[role=status]", "1 connected", SOON)?;
+    browser.click(host.name())?;
+    browser.click("kubelet")?;
+    browser.shows("#log", "Started kubelet", SOON)?;
+    browser.screenshot("node")?;
+    browser.click(CLUSTER)
+}
+
+fn downloads(fleet: &Fleet, browser: &Browser) -> Result<()> {
+    let n1 = fleet.node("n1")?;
+    browser.click("Kubeconfig")?;
+    n1.write(
+        "/root/downloaded.conf",
+        browser.downloaded(".kubeconfig")?,
+        0o600,
+    )?;
+    n1.ok([
+        "kubectl",
+        "--kubeconfig=/root/downloaded.conf",
+        "get",
+        "nodes",
+    ])?;
+    browser.click("Support bundle")?;
+    n1.write(
+        "/root/downloaded.tar.gz",
+        browser.downloaded(".tar.gz")?,
+        0o600,
+    )?;
+    let pods = n1.ok([
+        "tar",
+        "-xOf",
+        "/root/downloaded.tar.gz",
+        "support-bundle/nodes/n2/kubernetes/pods.txt",
+    ])?;
+    ensure!(pods.contains("kube-apiserver-n3"), "{pods}");
+    Ok(())
+}
+
+fn viewer_is_refused(fleet: &Fleet, browser: &Browser) -> Result<()> {
+    fleet.quorate(&[
+        "user",
+        "create",
+        "vera",
+        "--role",
+        "viewer",
+        "-o",
+        "/root/vera.yaml",
+    ])?;
+    sign_in(fleet, browser, &["--context", "/root/vera.yaml"], "viewer")?;
+    let operation = fleet.newest_operation()?;
+    browser.open("/actions/drain?node=w1")?;
+    browser.shows("#confirm", "may see the plan, but not start it", SOON)?;
+    browser.script("document.getElementById('confirm').submit()", "")?;
+    browser.shows("main", "our role does not allow this", SOON)?;
+    browser.screenshot("refused")?;
+    ensure!(
+        fleet.newest_operation()? == operation,
+        "an operation has started"
+    );
+    browser.open(&format!("/clusters/{CLUSTER}"))
+}

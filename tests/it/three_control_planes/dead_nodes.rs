@@ -1,0 +1,155 @@
+//! Where and when pods run after Kubernetes nodes die and return.
+
+mod volume;
+
+use crate::support::expect::all_ready;
+use crate::support::failover::{
+    BACK, FAILOVER, node_detail, pod_nodes, run_on_one, running_containers, wait_self_fencing,
+    wait_untainted,
+};
+use crate::support::fleets::{FIVE_NODES, FORM, behind_load_balancers, edit, hosts, with_policy};
+use crate::support::nodes::make_etcd_leader;
+use crate::support::steps::steps;
+use anyhow::{Result, ensure};
+use quorate_tests::lab::{Host, eventually};
+use quorate_tests::product::Fleet;
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// Five times the delay after which a node fences itself.
+const OUTAGE: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_secs(2);
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn pods_of_a_dead_node_run_elsewhere_within_thirty_seconds() -> Result<()> {
+    let fleet = behind_load_balancers()?;
+    steps!(&fleet => a_worker_loses_power, partitioned_node_fences_itself, volume::is_attached_elsewhere, coordinator_and_load_balancer_die, the_etcd_leader_loses_power)
+}
+
+fn a_worker_loses_power(fleet: &Fleet) -> Result<()> {
+    fleet.apply(&with_policy(&fleet.applied()?, "{policy: taint}"), FORM)?;
+    let (dies, lives) = run_on_one(fleet, ["w1", "w2"])?;
+    pods_move(fleet, dies, lives)
+}
+
+fn the_etcd_leader_loses_power(fleet: &Fleet) -> Result<()> {
+    let (dies, lives) = run_on_one(fleet, ["n2", "n3"])?;
+    make_etcd_leader(fleet, dies)?;
+    pods_move(fleet, dies, lives)
+}
+
+fn pods_move(fleet: &Fleet, dies: &str, lives: &str) -> Result<()> {
+    fleet.node(dies)?.power_cut()?;
+    moved(fleet, lives, Instant::now())?;
+    let printed = node_detail(fleet, dies)?;
+    ensure!(printed.contains("out of service"), "{printed}");
+    fleet.node(dies)?.boot()?;
+    wait_untainted(fleet, dies)?;
+    let nodes = pod_nodes(fleet.node("n1")?)?;
+    ensure!(nodes == [lives; 2], "they moved again: {nodes:?}");
+    Ok(())
+}
+
+/// Waits until both pods run on `to`, which must happen within the documented limit.
+fn moved(fleet: &Fleet, to: &str, since: Instant) -> Result<()> {
+    let n1 = fleet.node("n1")?;
+    let took = eventually(FAILOVER * 2, &format!("the pods to run on {to}"), || {
+        Ok((pod_nodes(n1)? == [to; 2]).then(|| since.elapsed()))
+    })?;
+    println!("the pods ran on {to} after {took:.1?}");
+    ensure!(took <= FAILOVER, "failover exceeded the documented limit");
+    Ok(())
+}
+
+/// A partitioned node stops its pods before they start elsewhere, so they never run twice. The same time limit applies.
+fn partitioned_node_fences_itself(fleet: &Fleet) -> Result<()> {
+    fleet.apply(
+        &edit(&fleet.applied()?, "policy: taint", "policy: fence")?,
+        FORM,
+    )?;
+    let (cut, other) = run_on_one(fleet, ["w1", "w2"])?;
+    wait_self_fencing(fleet)?;
+    let (n1, host) = (fleet.node("n1")?, fleet.node(cut)?);
+    ensure!(
+        !running_containers(host)?.is_empty(),
+        "nothing runs on {cut}"
+    );
+    host.cut()?;
+    let since = Instant::now();
+    let mut twice = None;
+    let stopped = eventually(FAILOVER * 2, &format!("the pods on {cut} to stop"), || {
+        // The order matters: a pod seen running elsewhere must not be seen here afterwards.
+        let elsewhere = pod_nodes(n1).is_ok_and(|nodes| nodes.iter().any(|it| it == other));
+        let here = running_containers(host)?;
+        if elsewhere && !here.is_empty() {
+            twice = Some(here.clone());
+        }
+        ensure!(here.is_empty(), "{here:?}");
+        Ok(Some(since.elapsed()))
+    })?;
+    ensure!(twice.is_none(), "they ran twice: {twice:?}");
+    println!(
+        "{cut} was cut off: its pods stopped after {:.1} s",
+        stopped.as_secs_f64()
+    );
+    moved(fleet, other, since)?;
+    ensure!(
+        running_containers(host)?.is_empty(),
+        "they run on {cut} again"
+    );
+
+    // After a reboot during the partition, neither the kubelet nor any pod starts.
+    host.power_cut()?;
+    host.boot()?;
+    eventually(BACK, "its agent to run", || {
+        let agent = host.run(["systemctl", "is-active", "quorate-agent"])?;
+        Ok(agent.success().then_some(()))
+    })?;
+    let kubelet = host.run(["systemctl", "is-active", "kubelet"])?;
+    ensure!(!kubelet.success(), "its kubelet runs: {}", kubelet.stdout);
+    host.heal()?;
+    wait_untainted(fleet, cut)?;
+    all_ready(fleet, &FIVE_NODES)
+}
+
+/// They may share a machine. Every node can still reach the control planes, so none may fence itself.
+fn coordinator_and_load_balancer_die(fleet: &Fleet) -> Result<()> {
+    let hosts = hosts(fleet, &FIVE_NODES)?;
+    let before: Vec<(String, Vec<String>)> = hosts
+        .iter()
+        .map(|it| kubelet_and_containers(it))
+        .collect::<Result<_>>()?;
+    let balancer = fleet.node("lb1")?;
+    fleet.coordinator.power_cut()?;
+    balancer.power_cut()?;
+    let since = Instant::now();
+    while since.elapsed() < OUTAGE {
+        for (host, (kubelet, pods)) in hosts.iter().zip(&before) {
+            let now = kubelet_and_containers(host)?;
+            let after = since.elapsed().as_secs();
+            ensure!(now.0 == *kubelet, "{host} after {after} s: {}", now.0);
+            // Only on a worker could every pod run on another node.
+            let gone = pods.iter().find(|it| !now.1.contains(it));
+            let gone = gone.filter(|_| host.name().starts_with('w'));
+            ensure!(
+                gone.is_none(),
+                "{host} after {after} s: {gone:?} has stopped"
+            );
+        }
+        thread::sleep(POLL);
+    }
+    balancer.boot()?;
+    fleet.coordinator.boot()?;
+    fleet.wait_health("prod", "healthy", BACK)?;
+    all_ready(fleet, &FIVE_NODES)?;
+    wait_self_fencing(fleet)
+}
+
+/// The kubelet's start time (fencing stops it before any pod), and the running containers.
+fn kubelet_and_containers(host: &Host) -> Result<(String, Vec<String>)> {
+    let properties = "--property=ActiveState,ActiveEnterTimestampMonotonic";
+    let kubelet = host.ok(["systemctl", "show", properties, "kubelet"])?;
+    ensure!(kubelet.contains("ActiveState=active"), "{host}: {kubelet}");
+    Ok((kubelet, running_containers(host)?))
+}

@@ -1,0 +1,139 @@
+//! A Kubernetes cluster whose etcd runs on nodes of its own.
+
+use crate::support::certificates::change_certificates;
+use crate::support::expect::{all_ready, ensure_says, ensure_voters, says_nothing_to_do};
+use crate::support::fleets::{CLUSTER, FORM, SOON};
+use crate::support::recovery::{kubectl_retried, restore_new_snapshot};
+use crate::support::steps::steps;
+use crate::support::traffic::{ANSWERED, SOME};
+use anyhow::{Context, Result, ensure};
+use quorate_tests::lab::Lab;
+use quorate_tests::product::load::{Access, Load, Target};
+use quorate_tests::product::{Fleet, kubernetes};
+
+const HOSTS: [&str; 8] = ["e1", "e2", "e3", "e4", "n1", "n2", "n3", "lb"];
+const FIRST: [&str; 3] = ["e1", "e2", "e3"];
+const LATER: [&str; 3] = ["e2", "e3", "e4"];
+const MANIFESTS: &str = "/etc/kubernetes/manifests";
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn a_cluster_with_external_etcd_through_its_life() -> Result<()> {
+    let fleet = kubernetes::fleet(Lab::open()?, &HOSTS)?;
+    fleet.add_artifacts(&fleet.lab.debs(&["etcd-server", "etcd-client"])?)?;
+    steps!(&fleet => form, replace_etcd_node, replace_control_plane, renew, restore_snapshot)
+}
+
+/// Exactly the nodes in `etcd` vote, and the API servers and kubeadm-config list exactly them.
+fn ensure_topology(fleet: &Fleet, etcd: &[&str], control_planes: &[&str]) -> Result<()> {
+    ensure_voters(fleet.node("e2")?, etcd)?;
+    let url = |name: &&str| anyhow::Ok(format!("https://{}:2379", fleet.node(name)?.ip()));
+    let mut urls = etcd.iter().map(url).collect::<Result<Vec<_>>>()?;
+    urls.sort();
+    for name in control_planes {
+        let host = fleet.node(name)?;
+        let manifest = host.ok(["cat", &format!("{MANIFESTS}/kube-apiserver.yaml")])?;
+        let flag = format!("--etcd-servers={}\n", urls.join(","));
+        ensure!(manifest.contains(&flag), "{name} lacks {flag}{manifest}");
+        let pods = host.ok(["ls", MANIFESTS])?;
+        ensure!(!pods.contains("etcd"), "{name} runs {pods}");
+    }
+    let words = [
+        "-n",
+        "kube-system",
+        "get",
+        "configmap",
+        "kubeadm-config",
+        "-o",
+        "jsonpath={.data}",
+    ];
+    let config = kubectl_retried(fleet.node("n2")?, &words)?;
+    for name in ["e1", "e2", "e3", "e4"] {
+        let listed = config.contains(&url(&name)?);
+        ensure!(listed == etcd.contains(&name), "{name}: {config}");
+    }
+    all_ready(fleet, control_planes)?;
+    fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
+}
+
+fn form(fleet: &Fleet) -> Result<()> {
+    let mut text = kubernetes::file(fleet, CLUSTER, &["n1", "n2"], &[], Some("lb"))?
+        .replace("[control-plane]", "[control-plane, worker]");
+    for name in FIRST {
+        let address = fleet.node(name)?.ip();
+        text += &format!("  - {{name: {name}, address: {address}, roles: [etcd]}}\n");
+    }
+    // Debian 12 has etcd 3.4.
+    ensure_says(
+        &fleet.try_apply(&text, FORM)?,
+        1,
+        &["too old for Kubernetes"],
+    )?;
+    let text = text.replacen("UniqueMac", "UniqueMac, ExternalEtcdVersion", 1);
+    fleet.apply(&text, FORM)?;
+    ensure_topology(fleet, &FIRST, &["n1", "n2"])?;
+    let check = fleet.quorate_output(&["check", CLUSTER, "-o", "json"], SOON)?;
+    let check: serde_json::Value = serde_json::from_str(&check.stdout)?;
+    let lines = check["lines"].as_array().context("no lines")?.iter();
+    let findings: Vec<_> = lines.map(|it| &it["finding"]).collect();
+    ensure!(findings.iter().any(|it| it["name"] == "ApiServer"));
+    // Nothing listens behind the frontend `web`.
+    let mut fatal = findings.iter().filter(|it| it["severity"] == "fatal");
+    let unexpected = fatal.find(|it| it["name"] != "Backends-web");
+    ensure!(unexpected.is_none(), "{unexpected:?}");
+    says_nothing_to_do(&fleet.apply(&text, FORM)?)
+}
+
+/// Replaces a node while a client writes through the load balancer.
+fn replace(fleet: &Fleet, old: &str, new: &str) -> Result<()> {
+    let access = Access::kubernetes(fleet.node("n2")?)?.writing();
+    let load = Load::start(&fleet.lab, access, &[Target::ip(fleet.node("lb")?, 6443)])?;
+    load.handshake_every(10.try_into()?);
+    load.answered(SOME, ANSWERED)?;
+    let address = fleet.node(new)?.ip().to_string();
+    let words = [
+        "node",
+        "replace",
+        old,
+        new,
+        "--address",
+        &address,
+        "--yes",
+        "--no-wait",
+    ];
+    fleet.wait_operation(fleet.quorate(&words)?.trim(), FORM)?;
+    load.answered(SOME, ANSWERED)?;
+    // A watch ends when its API server restarts, and clients open it again.
+    let counts = load.finish()?;
+    ensure!(counts.failed == 0, "clients saw failures: {counts}");
+    Ok(())
+}
+
+fn replace_etcd_node(fleet: &Fleet) -> Result<()> {
+    replace(fleet, "e1", "e4")?;
+    ensure_topology(fleet, &LATER, &["n1", "n2"])
+}
+
+fn replace_control_plane(fleet: &Fleet) -> Result<()> {
+    replace(fleet, "n1", "n3")?;
+    ensure_topology(fleet, &LATER, &["n2", "n3"])
+}
+
+fn renew(fleet: &Fleet) -> Result<()> {
+    let files = [
+        ("e2", "/etc/quorate/etcd/pki/server.crt"),
+        ("n2", "/etc/kubernetes/pki/apiserver-etcd-client.crt"),
+    ];
+    let read = |(name, file): (&str, &str)| fleet.node(name)?.ok(["cat", file]);
+    let before = files.into_iter().map(read).collect::<Result<Vec<_>>>()?;
+    change_certificates(fleet, &["renew"])?;
+    for (file, before) in files.into_iter().zip(before) {
+        ensure!(read(file)? != before, "{file:?} was not renewed");
+    }
+    ensure_topology(fleet, &LATER, &["n2", "n3"])
+}
+
+fn restore_snapshot(fleet: &Fleet) -> Result<()> {
+    restore_new_snapshot(fleet, "n2", &LATER)?;
+    ensure_topology(fleet, &LATER, &["n2", "n3"])
+}

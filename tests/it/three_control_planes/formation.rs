@@ -1,0 +1,145 @@
+//! Forming in ways that no saved cluster can show.
+
+use crate::support::expect::{all_ready, ensure_voters};
+use crate::support::fleets::{CLUSTER, FORM, MEMBERS, hosts};
+use crate::support::rotation::rotate_to_external;
+use anyhow::{Result, ensure};
+use quorate_tests::lab::{Host, Lab, eventually};
+use quorate_tests::product::haproxy::Listener;
+use quorate_tests::product::load::{Access, Target};
+use quorate_tests::product::{Fleet, endpoint, etcd, haproxy, kubernetes};
+use std::net::Ipv6Addr;
+
+const RIGHT: u16 = 6443;
+const WITHOUT_N3: u16 = 7002;
+const TERMINATING: u16 = 7004;
+const SECOND: u16 = 7006;
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn an_external_load_balancer_serves_control_planes() -> Result<()> {
+    let fleet = kubernetes::fleet(Lab::open()?, &MEMBERS)?;
+    let balancer = fleet.lab.host("balancer")?;
+    haproxy::install(&fleet.lab, &balancer)?;
+    let members = hosts(&fleet, &MEMBERS)?;
+    haproxy::serve(
+        &balancer,
+        &[
+            api_listener(RIGHT, &members),
+            api_listener(WITHOUT_N3, &members[..2]),
+            Listener {
+                terminates: true,
+                ..api_listener(TERMINATING, &members)
+            },
+            api_listener(SECOND, &members),
+        ],
+    )?;
+    let at = |port| Target::ip(&balancer, port);
+    let right = at(RIGHT).to_string();
+    let file = kubernetes::file_external(&fleet, CLUSTER, &right, &MEMBERS, &[])?;
+    form_despite_a_power_cut(&fleet, &file)?;
+
+    for (port, why) in [
+        (WITHOUT_N3, "never leads to n3"),
+        (TERMINATING, "does not pass TLS through"),
+    ] {
+        let printed = endpoint::refused_external(&fleet, CLUSTER, &at(port))?;
+        ensure!(printed.contains(why), "{port}: no {why:?} in: {printed}");
+        endpoint::wait_converged(&fleet, CLUSTER, &at(RIGHT))?;
+    }
+    let access = Access::kubernetes(members[0])?;
+    rotate_to_external(&fleet, &access, &at(RIGHT), &at(SECOND))?;
+    all_ready(&fleet, &MEMBERS)
+}
+
+/// A correct listener for API servers.
+fn api_listener<'a>(port: u16, members: &[&'a Host]) -> Listener<'a> {
+    Listener {
+        member_port: 6443,
+        ..Listener::right(port, members)
+    }
+}
+
+/// The bootstrap node loses power when etcd has a learner, but Kubernetes has none of its initial objects.
+fn form_despite_a_power_cut(fleet: &Fleet, text: &str) -> Result<()> {
+    let operation = fleet.begin_apply(text)?;
+    let n1 = fleet.node("n1")?;
+    eventually(FORM, "a learner", || {
+        Ok(etcd::members(n1)?.into_iter().find(|m| m.learner))
+    })?;
+    let markers: serde_json::Value =
+        serde_json::from_slice(&n1.read("/var/lib/quorate-agent/marks.json")?)?;
+    n1.power_cut()?;
+    let finished = markers["finished"].as_str().unwrap_or_default();
+    ensure!(
+        finished.is_empty(),
+        "the learner was added only after the API server was ready"
+    );
+    n1.boot()?;
+    fleet.wait_operation(&operation, FORM)?;
+    ensure_voters(n1, &MEMBERS)?;
+    all_ready(fleet, &MEMBERS)?;
+    for object in ["configmap/kubeadm-config", "daemonset/kube-proxy"] {
+        kubernetes::kubectl(n1, &["--namespace", "kube-system", "get", object])?;
+    }
+    Ok(())
+}
+
+/// quorate picks the pod and service subnets.
+#[test]
+#[ignore = "runs in tests/run full"]
+fn control_planes_form_on_ipv6_alone() -> Result<()> {
+    let fleet = kubernetes::fleet(Lab::open()?, &MEMBERS)?;
+    let mut text = kubernetes::file(&fleet, CLUSTER, &MEMBERS, &[], None)?;
+    // The kit's pod network supports only IPv4.
+    text = text.replace("addons: [cni.yaml]", "addons: []");
+    for (at, node) in fleet.nodes.iter().enumerate() {
+        let [four, six] = [node.ip().to_string(), format!("\"{}\"", node.ip6())];
+        text = text.replace(&format!("address: {four},"), &format!("address: {six},"));
+        node.write("/etc/cni/net.d/10-lab.conflist", pod_network(at), 0o644)?;
+    }
+    fleet.apply(&text, FORM)?;
+    ensure_voters(fleet.node("n1")?, &MEMBERS)?;
+    all_ready(&fleet, &MEMBERS)?;
+    let printed = |what: &[&str]| kubernetes::kubectl(fleet.node("n2")?, what);
+    let service = [
+        "get",
+        "service",
+        "kubernetes",
+        "-o",
+        "jsonpath={.spec.clusterIP}",
+    ];
+    let service = printed(&service)?;
+    ensure!(
+        service.parse::<Ipv6Addr>().is_ok(),
+        "the API is at {service}"
+    );
+    let addresses = "jsonpath={.items[*].status.addresses[?(@.type==\"InternalIP\")].address}";
+    let addresses = printed(&["get", "nodes", "-o", addresses])?;
+    for node in &fleet.nodes {
+        let address = node.ip6().to_string();
+        let mut known = addresses.split_whitespace();
+        ensure!(
+            known.any(|it| it == address),
+            "{node} is not among {addresses}"
+        );
+    }
+    Ok(())
+}
+
+/// A pod network for one host, without routes to the others. It is enough for the node to become Ready.
+fn pod_network(at: usize) -> String {
+    serde_json::json!({
+        "cniVersion": "0.4.0",
+        "name": "lab",
+        "plugins": [{
+            "type": "bridge", "bridge": "cni0", "isDefaultGateway": true, "ipMasq": true,
+            "ipam": {
+                "type": "host-local",
+                "ranges": [[{"subnet": format!("fd00:10:244:{at}::/64")}]],
+                "routes": [{"dst": "::/0"}],
+            },
+        }],
+    })
+    .to_string()
+}

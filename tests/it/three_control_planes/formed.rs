@@ -1,0 +1,156 @@
+//! What a cluster has once it has formed, its drills, and stopping and starting it.
+
+use crate::support::adoption::pods_settled;
+use crate::support::expect::{all_ready, ensure_says, says_nothing_to_do, system_field};
+use crate::support::fleets::{
+    CLUSTER, FIVE_NODES, FORM, MEMBERS, SOON, api_on, behind_load_balancers, hosts,
+};
+use crate::support::nodes::{drill_control_plane, run_drill, stop_cluster};
+use crate::support::recovery::has_config_map;
+use crate::support::secrets::ensure_no_leaks;
+use crate::support::steps::steps;
+use anyhow::{Result, ensure};
+use quorate_tests::lab::{Host, each, eventually};
+use quorate_tests::product::kubernetes::kubectl;
+use quorate_tests::product::load::{Access, serves_as};
+use quorate_tests::product::{Fleet, kubernetes};
+use std::net::SocketAddr;
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn a_formed_cluster_is_as_its_file_says_and_stops_and_starts() -> Result<()> {
+    let fleet = behind_load_balancers()?;
+    steps!(&fleet => nodes_are_as_the_file_says, ensure_no_leaks, kubeconfig_works, orphaned_node_object_is_deleted, drill_control_plane, drill_a_node_and_a_pod, stop_and_start)
+}
+
+fn nodes_are_as_the_file_says(fleet: &Fleet) -> Result<()> {
+    let n2 = fleet.node("n2")?;
+    for (node, path, expected) in [
+        ("n2", r".metadata.labels.topology\.kubernetes\.io/zone", "b"),
+        ("w1", ".metadata.labels.tier", "app"),
+        ("w1", ".spec.taints[*].key", "tier"),
+    ] {
+        let found = system_field(n2, &format!("node/{node}"), path)?;
+        ensure!(found == expected, "{node} has {path} = {found:?}");
+    }
+    user_settings_are_applied(fleet, &MEMBERS)?;
+    says_nothing_to_do(&fleet.apply(&fleet.applied()?, FORM)?)?;
+    let operations = fleet.json(&["operation", "list"])?;
+    ensure!(
+        operations["operations"][0]["rejected_etcd_calls"] == 0,
+        "{operations}"
+    );
+    Ok(())
+}
+
+/// The user's kubeadm documents take effect on every control plane, including those that joined.
+fn user_settings_are_applied(fleet: &Fleet, members: &[&str]) -> Result<()> {
+    let access = Access::kubernetes(fleet.node(members[0])?)?;
+    for member in members {
+        let member = fleet.node(member)?;
+        let manifest = member.read_text("/etc/kubernetes/manifests/kube-apiserver.yaml")?;
+        ensure!(
+            manifest.contains("--audit-log-maxage=7"),
+            "{member}: {manifest}"
+        );
+        let at = SocketAddr::from((member.ip(), 6443));
+        ensure!(
+            serves_as(&fleet.lab, &access, at, "api.user.example")?,
+            "the certificate of {member} lacks the user's SAN"
+        );
+        // The kubelet must not start etcd on an empty data directory.
+        let etcd = member.read_text("/etc/kubernetes/manifests/etcd.yaml")?;
+        ensure!(
+            etcd.contains("path: /var/lib/etcd/member"),
+            "{member}: {etcd}"
+        );
+        let images = member.ok(["ctr", "--namespace", "k8s.io", "images", "ls"])?;
+        let pause = images.lines().find(|line| line.contains("/pause:"));
+        ensure!(
+            pause.is_some_and(|line| line.contains("io.cri-containerd.pinned=pinned")),
+            "{member}: the pause image is not pinned against garbage collection: {images}"
+        );
+        let kubelet = member.read_text("/var/lib/kubelet/config.yaml")?;
+        ensure!(
+            kubelet.contains("imageGCHighThresholdPercent: 100"),
+            "{member}: {kubelet}"
+        );
+    }
+    Ok(())
+}
+
+fn kubeconfig_works(fleet: &Fleet) -> Result<()> {
+    fleet.quorate(&["kubeconfig", CLUSTER, "-f", "/root/kubeconfig"])?;
+    let (w1, text) = (
+        fleet.node("w1")?,
+        fleet.coordinator.read_text("/root/kubeconfig")?,
+    );
+    let server = format!("https://{}", api_on(fleet, "lb1")?);
+    ensure!(
+        text.contains(&server),
+        "the kubeconfig names another server"
+    );
+    w1.write("/root/kubeconfig", text, 0o600)?;
+    w1.ok(["kubectl", "--kubeconfig=/root/kubeconfig", "get", "node/w2"])
+        .map(drop)
+}
+
+/// A Node object that no kubelet ever updated is deleted automatically. Nodes in the file are kept.
+fn orphaned_node_object_is_deleted(fleet: &Fleet) -> Result<()> {
+    fleet.apply(&(fleet.applied()? + "orphans: {after: 60s}\n"), FORM)?;
+    let n1 = fleet.node("n1")?;
+    let object = "{apiVersion: v1, kind: Node, metadata: {name: nobody}}";
+    n1.write("/root/nobody.yaml", object, 0o644)?;
+    kubernetes::kubectl(n1, &["create", "-f", "/root/nobody.yaml"])?;
+    let mut shown = false;
+    eventually(FORM, "the orphaned Node to be deleted", || {
+        let orphans = fleet.status("prod")?["orphans"].to_string();
+        shown |= orphans.contains("the Node nobody");
+        let nodes = kubernetes::kubectl(n1, &["get", "nodes", "-o", "name"])?;
+        ensure!(!nodes.contains("nobody"), "{nodes} {orphans}");
+        Ok(Some(()))
+    })?;
+    ensure!(shown, "it was not listed as an orphan first");
+    all_ready(fleet, &FIVE_NODES)
+}
+
+fn drill_a_node_and_a_pod(fleet: &Fleet) -> Result<()> {
+    let shown = run_drill(fleet, &["node", "w1", "--for", "20s"])?;
+    ensure!(shown["away_ms"].as_u64() >= Some(16_000), "{shown}");
+    let n1 = fleet.node("n1")?;
+    pods_settled(n1)?;
+    let dns = system_field(
+        n1,
+        "endpoints/kube-dns",
+        ".subsets[0].addresses[0].targetRef.name",
+    )?;
+    let shown = run_drill(fleet, &["pod", &format!("kube-system/{dns}")])?;
+    ensure!(shown["detail"] != dns.as_str(), "{shown}");
+    Ok(())
+}
+
+/// A stopped cluster stays stopped when all machines lose power, and keeps its data.
+fn stop_and_start(fleet: &Fleet) -> Result<()> {
+    kubectl(fleet.node("n1")?, &["create", "configmap", "kept"])?;
+    stop_cluster(fleet)?;
+    let all = fleet.lab.all();
+    each(&all, Host::power_cut)?;
+    each(&all, Host::boot)?;
+    fleet.wait_none_lost()?;
+    fleet.wait_health(CLUSTER, "stopped", SOON)?;
+    for node in hosts(fleet, &FIVE_NODES)? {
+        let runs = node.run(["pidof", "kubelet", "etcd", "kube-apiserver", "kube-proxy"])?;
+        ensure!(!runs.success(), "{node}: {runs:?}");
+    }
+    ensure_says(
+        &fleet.quorate_output(&["cluster", "start", CLUSTER, "--yes"], FORM)?,
+        0,
+        &[],
+    )?;
+    all_ready(fleet, &FIVE_NODES)?;
+    ensure!(
+        has_config_map(fleet.node("n2")?, "kept")?,
+        "the data was lost"
+    );
+    Ok(())
+}

@@ -1,0 +1,37 @@
+//! Charts.
+
+use crate::support::fleets::FORM;
+use anyhow::{Result, ensure};
+use quorate_tests::kit;
+use quorate_tests::product::Fleet;
+use quorate_tests::product::kubernetes::kubectl;
+
+const CHART: &str = "apiVersion: v2\nname: sizes\nversion: 1.0.0\n";
+const TEMPLATE: &str =
+    "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: sizes}\ndata:\n  size: {{ .Values.size }}\n";
+
+pub fn helm_4_upgrades_an_edited_object(fleet: &Fleet) -> Result<()> {
+    let (file, co, n1) = (fleet.applied()?, &fleet.coordinator, fleet.node("n1")?);
+    co.push(&kit::helm("4.2")?, "/var/tmp/helm", 0o755)?;
+    fleet.quorate(&["artifacts", "add", "/var/tmp/helm"])?;
+    co.ok(["mkdir", "-p", "/root/sizes/templates"])?;
+    fleet.write_file("sizes/Chart.yaml", CHART)?;
+    fleet.write_file("sizes/templates/sizes.yaml", TEMPLATE)?;
+    let apply = |size: &str| {
+        let addons = format!("[cni.yaml, {{chart: sizes, values: {{size: {size}}}}}]");
+        fleet.apply(&file.replacen("[cni.yaml]", &addons, 1), FORM)
+    };
+    let upgraded = apply("small").and_then(|_| {
+        let patch = r#"--patch={"data": {"size": "edited"}}"#;
+        kubectl(n1, &["patch", "configmap/sizes", patch])?;
+        apply("large")?;
+        kubectl(
+            n1,
+            &["get", "configmap/sizes", "--output=jsonpath={.data.size}"],
+        )
+    });
+    fleet.apply(&file, FORM)?;
+    let size = upgraded?;
+    ensure!(size == "large", "the size is {size}");
+    Ok(())
+}

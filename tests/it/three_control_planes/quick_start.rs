@@ -1,0 +1,177 @@
+//! The quick start on three connected machines. The commands are read from the manual, and typed into a terminal.
+//!
+//! What differs from a user's machines:
+//!
+//! - The generated file gets the settings that containers cannot do without.
+//! - No package has Flannel, so its URL serves the lab's pod network, and the file gets that manifest's digest.
+//! - No package has the etcd of Kubernetes 1.33 (3.5.21) or 1.34 (3.6.5). Their images hold 3.5.16 and Debian 14's 3.5, as does that of the
+//!   release between them. The steps of the upgrade are real, but etcd's own change to 3.6 is not.
+
+use crate::support::fleets::{FORM, edit};
+use crate::support::traffic::ensure_none_failed;
+use anyhow::{Context, Result, ensure};
+use quorate_proto::releases::{Minor, etcd_upgrade};
+use quorate_tests::kit;
+use quorate_tests::lab::{Host, Lab};
+use quorate_tests::product::internet::Internet;
+use quorate_tests::product::kubernetes::kubectl;
+use quorate_tests::product::load::{Access, Load};
+use quorate_tests::product::packages::packages;
+use quorate_tests::product::{kubernetes, virtual_ip, workload};
+use sha2::{Digest, Sha256};
+use std::time::Instant;
+
+const GUIDE: &str = include_str!("../../../docs/quick-start.md");
+const ENDED: &str = "2026-06-28";
+const FILE: &str = "/root/cluster.yaml";
+
+#[test]
+fn the_quick_start_word_for_word() -> Result<()> {
+    let (first, next) = (kit::release(kit::VERSION)?, kit::release(kit::NEWEST)?);
+    let packages = packages()?;
+    let lab = Lab::open()?;
+    let hosts = lab.hosts(&["n1", "n2", "n3", "internet"])?;
+    let (nodes, n1) = (&hosts[..3], &hosts[0]);
+    let internet = Internet::start(&lab, &hosts[3])?;
+    internet.release(&first)?;
+    nodes.iter().try_for_each(|it| internet.connect(it))?;
+    for package in [&packages.agent, &packages.coordinator] {
+        let name = package.file_name().context("no name")?.to_string_lossy();
+        n1.push(package, &format!("/root/{name}"), 0o644)?;
+    }
+
+    follow(n1, 1)?;
+    let printed = follow(n1, 2)?;
+    let mut after = printed.lines().skip_while(|it| !it.starts_with("Paste "));
+    let line = after.nth(2).context("no line to paste")?;
+    for node in nodes {
+        type_in(node, line)?;
+    }
+    ensure_all_connected(n1)?;
+    let printed = follow(n1, 3)?;
+    ensure!(printed.contains(ENDED), "no word of 1.33's end");
+    n1.write(
+        FILE,
+        for_containers(&internet, &n1.read_text(FILE)?)?,
+        0o600,
+    )?;
+    let printed = follow(n1, 4)?;
+    for progress in ["setting up packages: ", "pulling images: "] {
+        ensure!(printed.contains(progress), "no line with {progress:?}");
+    }
+    for printed in [printed, follow(n1, 5)?] {
+        ensure!(printed.contains(ENDED), "no word of 1.33's end");
+    }
+    ensure_runs(nodes, &first)?;
+
+    internet.release(&next)?;
+    let through = etcd_upgrade(Minor(3, 6)).context("no rule for 3.6")?.tag();
+    internet.publish_images(&kit::etcd::image(&format!(
+        "registry.k8s.io/etcd:{through}"
+    ))?)?;
+    n1.write(
+        FILE,
+        kubernetes::with_version(&n1.read_text(FILE)?, &next)?,
+        0o600,
+    )?;
+    let load = Load::start(
+        &lab,
+        Access::kubernetes(n1)?.writing(),
+        &[virtual_ip::api()],
+    )?;
+    load.at_rate(10);
+    load.handshake_every(10.try_into()?);
+    follow(n1, 6)?;
+    ensure_none_failed(&load.finish()?)?;
+    ensure_runs(nodes, &next)?;
+    for node in nodes {
+        let started = node.ok(["journalctl", "--unit=containerd", "--no-pager"])?;
+        ensure!(
+            started.contains(&through),
+            "{node} never had etcd {through}"
+        );
+    }
+    let again = type_in(n1, "quorate apply -f cluster.yaml")?;
+    ensure!(again.contains("Nothing to do"), "{again}");
+    type_in(n1, "quorate check").map(drop)
+}
+
+/// Runs the commands of one numbered section, with the lab's addresses, and returns what they print.
+fn follow(host: &Host, section: u32) -> Result<String> {
+    let heading = format!("## {section}. ");
+    let lines = GUIDE.lines().skip_while(|it| !it.starts_with(&heading));
+    let block = lines.skip_while(|it| *it != "```sh").skip(1);
+    let commands = Vec::from_iter(block.take_while(|it| *it != "```"));
+    ensure!(!commands.is_empty(), "section {section} has no commands");
+    let run = |it: &&str| type_in(host, &it.replace("10.0.0.", "10.77.0."));
+    commands.iter().map(run).collect()
+}
+
+/// Runs a command in a terminal without colors, and answers yes if it asks.
+fn type_in(host: &Host, command: &str) -> Result<String> {
+    const TERMINAL: &str = r#"cd /root; echo y | HOME=/root TERM=dumb NO_COLOR=1 script --quiet --return --echo never --command "$1" /dev/null"#;
+    let began = Instant::now();
+    let output = host.run_within(2 * FORM, ["sh", "-c", TERMINAL, "sh", command])?;
+    let printed = output.stdout.replace('\r', "");
+    println!("{host}# {command}\n{printed}({:.0?})", began.elapsed());
+    // Lab hosts have no time service, and their Kubernetes is out of support.
+    let warns = output.status == 3 && printed.trim_end().ends_with(" with warnings");
+    ensure!(output.success() || warns, "{command} has failed");
+    Ok(printed)
+}
+
+fn ensure_all_connected(host: &Host) -> Result<()> {
+    let listed = type_in(host, "quorate nodes")?;
+    ensure!(listed.matches(" connected").count() == 3, "{listed}");
+    Ok(())
+}
+
+fn for_containers(internet: &Internet, text: &str) -> Result<String> {
+    let value = |key: &str| {
+        let found = text.lines().find_map(|it| it.trim().strip_prefix(key));
+        found.with_context(|| format!("no {key} in {text}"))
+    };
+    internet.publish_file(value("url: ")?, kit::POD_NETWORK)?;
+    let digest = hex::encode(Sha256::digest(kit::POD_NETWORK));
+    let text = edit(text, value("sha256: ")?, &digest)?;
+    let (before, config) = kubernetes::lab_settings()
+        .split_once("  config: |")
+        .map(|(before, config)| (before.to_owned(), config.to_owned()))
+        .context("no config")?;
+    // The lab's documents begin as the file's do.
+    let (_, rest) = text.split_once("  config: |").context("no config")?;
+    let written = rest.split("\n\n").next().unwrap_or_default();
+    let settings = written.lines().filter(|it| !it.trim().starts_with('#'));
+    for line in settings {
+        ensure!(config.contains(line), "the lab's settings lack {line}");
+    }
+    let text = edit(&text, written, config.trim_end())?;
+    edit(&text, "kubernetes:\n", &before)
+}
+
+/// Every node runs the folder's Kubernetes from packages, and a pod reaches a Service on another node by its name.
+fn ensure_runs(nodes: &[Host], folder: &std::path::Path) -> Result<()> {
+    let (version, etcd) = (kit::version(folder)?, kit::image_name(folder, "etcd")?);
+    let n1 = &nodes[0];
+    let kubelets = "--output=jsonpath={.items[*].status.nodeInfo.kubeletVersion}";
+    let kubelets = kubectl(n1, &["get", "nodes", kubelets])?;
+    ensure!(kubelets == [version.as_str(); 3].join(" "), "{kubelets}");
+    for node in nodes {
+        let package = node.ok(["dpkg-query", "--show", "kubelet"])?;
+        ensure!(package.contains(&version[1..]), "{node}: {package}");
+        let manifest = node.read_text("/etc/kubernetes/manifests/etcd.yaml")?;
+        ensure!(manifest.contains(&etcd), "{node}: {manifest}");
+        let health = node.ok(["curl", "--silent", "http://127.0.0.1:2381/metrics"])?;
+        let runs = format!("server_version=\"{}\"", kit::etcd::version_in(&etcd)?);
+        ensure!(health.contains(&runs), "{node} has no {runs}");
+        let kubelet = node.read_text("/var/lib/kubelet/config.yaml")?;
+        ensure!(
+            kubelet.contains("cgroupDriver: systemd"),
+            "{node}: {kubelet}"
+        );
+    }
+    workload::deploy(n1)?;
+    workload::answer(n1)?;
+    // A drain refuses to evict a pod without a controller.
+    kubectl(n1, &["delete", "pod", "client"]).map(drop)
+}

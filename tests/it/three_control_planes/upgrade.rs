@@ -1,0 +1,227 @@
+//! A cluster that plain kubeadm has made grows, is upgraded under load, and rolls back a change that breaks the API server.
+
+mod faults;
+
+use crate::support::adoption::{FLAG, IGNORED, adopt_and_apply, plain_cluster_in_use};
+use crate::support::expect::{
+    all_ready, ask_api_server, ensure_cordoned, ensure_nodes, ensure_says, ensure_serves,
+    ensure_voters, says_nothing_to_do, system_field,
+};
+use crate::support::fleets::{CLUSTER, FIVE_NODES, FORM, MEMBERS, SOON, edit, hosts};
+use crate::support::nodes::node_command;
+use crate::support::rotation::rotate;
+use crate::support::steps::steps;
+use crate::support::traffic::{SOME, start_load, without_failed_requests};
+use crate::support::updates::{PROGRAMS, Processes, UPGRADED, ensure_release};
+use anyhow::{Result, ensure};
+use quorate_tests::kit;
+use quorate_tests::lab::{Host, Lab, eventually};
+use quorate_tests::product::kubernetes::kubectl;
+use quorate_tests::product::load::{Target, ensure_no_failures};
+use quorate_tests::product::{Fleet, budget, kubernetes, virtual_ip};
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn an_adopted_cluster_grows_is_upgraded_and_rolls_back() -> Result<()> {
+    let folder = kit::before_upgrade()?;
+    let fleet = kubernetes::fleet_of(Lab::open()?, &FIVE_NODES, &folder)?;
+    virtual_ip::add_artifacts(&fleet)?;
+    plain_cluster_in_use(&fleet, &folder)?;
+    adopt_and_apply(&fleet, "n1", &[])?;
+    steps!(&fleet => grow, upgrade_under_load, edits_are_kept, bad_flag_is_rolled_back, remove_what_kubeadm_has_made)
+}
+
+fn grow(fleet: &Fleet) -> Result<()> {
+    let n1 = fleet.node("n1")?;
+    let roles = "roles: [control-plane, load-balancer]";
+    let added = format!(
+        "  - {{name: n2, {roles}}}\n  - {{name: n3, {roles}}}\n  - {{name: w2, roles: [worker]}}\nkubernetes:\n"
+    );
+    let text = edit(
+        &edit(&fleet.applied()?, "roles: [control-plane]", roles)?,
+        "kubernetes:\n",
+        &added,
+    )?;
+    let text = format!(
+        "{text}{IGNORED}loadBalancer: {{mode: managed, virtualIP: {}}}\n",
+        virtual_ip::ADDRESS
+    );
+    let before = Processes::of(fleet)?;
+    ensure_says(
+        &fleet.apply(&text, FORM)?,
+        0,
+        &["do not get the edits of the static pods on n1"],
+    )?;
+    before.ensure_kept(fleet, &["containerd", "etcd", "kube-apiserver", "kubelet"])?;
+    ensure_voters(n1, &MEMBERS)?;
+    all_ready(fleet, &FIVE_NODES)?;
+
+    let (from, to) = (Target::ip(n1, 6443), virtual_ip::api());
+    let (access, load) = start_load(fleet, "n1", &from)?;
+    rotate(fleet, &access, &load, &from, &to)?;
+    ensure_no_failures(&load.finish()?, SOME)?;
+    fleet
+        .write_file("cluster.yaml", &fleet.quorate(&["cluster", "export"])?)
+        .map(drop)
+}
+
+fn edits_are_kept(fleet: &Fleet) -> Result<()> {
+    let n1 = fleet.node("n1")?;
+    n1.ok([
+        "pgrep",
+        "--full",
+        "--",
+        &format!("^kube-apiserver .*{FLAG}"),
+    ])?;
+    let capacity = kubectl(
+        n1,
+        &[
+            "get",
+            "node",
+            "w1",
+            "--output=jsonpath={.status.capacity.pods}",
+        ],
+    )?;
+    ensure!(capacity == "77", "w1 has room for {capacity} pods");
+    ensure_serves(fleet, "n1")
+}
+
+fn upgrade_under_load(fleet: &Fleet) -> Result<()> {
+    let folder = kit::next()?;
+    let n1 = fleet.node("n1")?;
+    // This is kinder than equal shares. A user's control plane has its own cores, whereas here the workers' imports would leave the pods
+    // of one a tenth of a core.
+    let mut others = fleet
+        .nodes
+        .iter()
+        .filter(|it| !MEMBERS.contains(&it.name()));
+    others.try_for_each(Host::lower_cpu_weight)?;
+    kubernetes::add_release(fleet, &folder)?;
+    let text = kubernetes::with_version(&fleet.applied()?, &folder)?;
+    budget::deploy(n1, "w1", 1)?;
+    let (settings, pods) = (own_settings(n1)?, budget::pods(n1)?);
+    let watch = budget::Watch::start(n1)?;
+
+    without_failed_requests(fleet, || {
+        let start = Instant::now();
+        let output = fleet.apply(&text, UPGRADED)?;
+        let took = start.elapsed();
+        println!("{}{}upgraded in {took:.0?}", output.stdout, output.stderr);
+        Ok(())
+    })?;
+
+    // A drain takes one pod away, so a watch that saw both all the time has missed it.
+    let fewest = watch.fewest()?;
+    ensure!(
+        fewest == Some(1),
+        "the fewest ready pods were {fewest:?}, with a budget of 1"
+    );
+    drop(watch);
+    let now = budget::pods(n1)?;
+    ensure!(
+        pods.iter().all(|it| !now.contains(it)),
+        "no drain has moved {now:?}"
+    );
+    budget::remove(n1)?;
+
+    ensure_release(fleet, &folder)?;
+    ensure_voters(n1, &MEMBERS)?;
+    let now = own_settings(n1)?;
+    ensure!(now == settings, "{settings:#?} became {now:#?}");
+    settings_are_kept(fleet)?;
+    says_nothing_to_do(&fleet.apply(&text, FORM)?)
+}
+
+/// The placement of cluster DNS, and the address at which kube-proxy reaches the API.
+fn own_settings(host: &Host) -> Result<[String; 2]> {
+    let spread = ".spec.template.spec.topologySpreadConstraints";
+    let settings = [
+        system_field(host, "deployment/coredns", spread)?,
+        system_field(host, "configmap/kube-proxy", r".data.kubeconfig\.conf")?,
+    ];
+    ensure!(settings.iter().all(|it| !it.is_empty()), "{settings:?}");
+    Ok(settings)
+}
+
+fn settings_are_kept(fleet: &Fleet) -> Result<()> {
+    let n1 = fleet.node("n1")?;
+    let proxy = system_field(n1, "configmap/kube-proxy", r".data.config\.conf")?;
+    ensure!(proxy.contains("maxPerCore: 0"), "{proxy}");
+    for host in hosts(fleet, &MEMBERS)? {
+        for (path, kept) in [
+            (
+                "/etc/kubernetes/manifests/etcd.yaml",
+                "path: /var/lib/etcd/member",
+            ),
+            (
+                "/etc/kubernetes/manifests/kube-apiserver.yaml",
+                "--audit-log-maxage=7",
+            ),
+            (
+                "/var/lib/kubelet/config.yaml",
+                "imageGCHighThresholdPercent: 100",
+            ),
+        ] {
+            ensure!(
+                host.read_text(path)?.contains(kept),
+                "{host}: {path} has lost {kept:?}"
+            );
+        }
+    }
+    eventually(SOON, "DNS to be served by two nodes", || {
+        let nodes = kubernetes::dns_nodes(n1)?;
+        ensure!(nodes.len() >= 2, "DNS is served only by {nodes:?}");
+        Ok(Some(()))
+    })
+}
+
+fn bad_flag_is_rolled_back(fleet: &Fleet) -> Result<()> {
+    let good = fleet.applied()?;
+    let first = "- name: audit-log-maxage";
+    let bad = edit(
+        &good,
+        first,
+        &format!("- {{name: no-such-flag, value: '1'}}\n      {first}"),
+    )?;
+    let before = Processes::of(fleet)?;
+    without_failed_requests(fleet, || {
+        let output = fleet.try_apply(&bad, FORM)?;
+        let printed = format!("{}{}", output.stdout, output.stderr);
+        println!("{printed}");
+        let explained = output.status == 1 && printed.contains("unknown flag: --no-such-flag");
+        ensure!(
+            explained,
+            "apply ended with {}:\n{}",
+            output.status,
+            fleet.journals()
+        );
+        for host in hosts(fleet, &MEMBERS)? {
+            let manifest = host.read_text("/etc/kubernetes/manifests/kube-apiserver.yaml")?;
+            ensure!(!manifest.contains("no-such-flag"), "{host} has the flag");
+            ask_api_server(host, "/readyz")?;
+        }
+        fleet.apply(&good, FORM).map(drop)
+    })?;
+
+    // The controller manager and the scheduler exit if their own API server is away for long.
+    let mut touched = BTreeSet::new();
+    for program in PROGRAMS {
+        touched.extend(before.restarted(fleet, program)?);
+    }
+    ensure!(
+        touched.len() == 1,
+        "processes were restarted on {touched:?}"
+    );
+    before.ensure_kept(fleet, &["etcd", "kubelet", "containerd"])?;
+    fleet.wait_health(CLUSTER, "healthy", SOON)?;
+    ensure_cordoned(fleet.node("n1")?, &[])?;
+    says_nothing_to_do(&fleet.apply(&good, FORM)?)
+}
+
+fn remove_what_kubeadm_has_made(fleet: &Fleet) -> Result<()> {
+    node_command(fleet, &["remove", "n1"])?;
+    ensure_voters(fleet.node("n2")?, &["n2", "n3"])?;
+    ensure_nodes(fleet, &FIVE_NODES[1..])
+}

@@ -1,0 +1,48 @@
+//! Saves and restores a host's disk, so that a test can start from a state that is slow to reach.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use nix::mount::{MntFlags, umount2};
+
+use super::host::{Host, LAYERS, WORK};
+use super::machine;
+
+impl Host {
+    /// Copies the disk of a powered-off host into a directory of its name in `folder`.
+    pub fn save_disk(&self, folder: &Path) -> Result<()> {
+        ensure!(!self.running(), "{self} is running");
+        copy(&self.dir(), &folder.join(self.name()))
+            .with_context(|| format!("{self}: cannot save its disk"))
+    }
+
+    /// Replaces the disk of a powered-off host by the one that is saved in `folder`.
+    pub fn restore_disk(&self, folder: &Path) -> Result<()> {
+        let restore = || -> Result<()> {
+            ensure!(!self.running(), "it is running");
+            // overlayfs layers must not change while they are mounted.
+            umount2(&self.disk(), MntFlags::MNT_DETACH)?;
+            copy(&folder.join(self.name()), &self.dir())?;
+            let work = self.dir().join(WORK);
+            fs::remove_dir_all(&work)?;
+            fs::create_dir(&work)?;
+            self.mount_disk()
+        };
+        restore().with_context(|| format!("{self}: cannot restore its disk"))
+    }
+}
+
+/// Preserves overlayfs metadata, such as whiteouts.
+fn copy(from: &Path, to: &Path) -> Result<()> {
+    fs::create_dir_all(to)?;
+    for layer in LAYERS {
+        let (from, to) = (from.join(layer), to.join(layer));
+        if to.exists() {
+            fs::remove_dir_all(&to)?;
+        }
+        let words = ["-a", "--reflink=auto", "--"].map(Path::new);
+        machine::run("cp", words.into_iter().chain([&*from, &*to]))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,67 @@
+//! Forms a cluster once, and gives each test a copy of its machines. They boot as after a power cut.
+
+use super::Fleet;
+use super::packages::packages;
+use crate::lab::{Host, Lab, cache, each};
+use anyhow::{Context, Result};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+use std::fs;
+use std::net::Ipv4Addr;
+use std::path::Path;
+
+const RECORD: &str = "fleet.json";
+
+#[derive(Serialize, Deserialize)]
+struct Record {
+    hosts: Vec<(String, Ipv4Addr)>,
+    coordinator: String,
+    nodes: Vec<String>,
+    tokens: Vec<String>,
+}
+
+/// A copy of the fleet that `form` makes. It is made again when the packages or `key` have changed.
+pub fn fleet(name: &str, key: &[&str], form: impl FnOnce(Lab) -> Result<Fleet>) -> Result<Fleet> {
+    let packages = packages()?;
+    let mut digest = Sha256::new();
+    for package in [&packages.agent, &packages.coordinator] {
+        digest.update(fs::read(package)?);
+    }
+    let digest = hex::encode(digest.finalize());
+    let key = [key, &[digest.as_str()]].concat();
+    let folder = cache::only_folder(name, &key, |folder| save(&form(Lab::open()?)?, folder))?;
+
+    let record: Record = serde_json::from_slice(&fs::read(folder.join(RECORD))?)?;
+    let lab = Lab::open()?;
+    let hosts = lab.restore(&record.hosts, &folder)?;
+    let host = |name: &String| {
+        let found = hosts.iter().find(|it| it.name() == name);
+        found
+            .cloned()
+            .with_context(|| format!("{name} was not saved"))
+    };
+    Ok(Fleet {
+        coordinator: host(&record.coordinator)?,
+        nodes: record.nodes.iter().map(host).collect::<Result<_>>()?,
+        packages: packages.clone(),
+        tokens: record.tokens.into(),
+        lab,
+    })
+}
+
+fn save(fleet: &Fleet, folder: &Path) -> Result<()> {
+    let hosts = fleet.lab.all();
+    each(&hosts, Host::power_cut)?;
+    each(&hosts, |it| it.save_disk(folder))?;
+    let name = |host: &Host| host.name().to_owned();
+    let record = Record {
+        hosts: hosts.iter().map(|it| (name(it), it.ip())).collect(),
+        coordinator: name(&fleet.coordinator),
+        nodes: fleet.nodes.iter().map(name).collect(),
+        tokens: fleet.tokens(),
+    };
+    Ok(fs::write(
+        folder.join(RECORD),
+        serde_json::to_vec(&record)?,
+    )?)
+}
