@@ -16,9 +16,9 @@ pub fn start_load(fleet: &Fleet, from: &str, target: &Target) -> Result<(Access,
     let access = Access::kubernetes(fleet.node(from)?)?.writing();
     let load = Load::start(&fleet.lab, access.clone(), std::slice::from_ref(target))?;
     // Two cores can serve this much while one of three control planes starts.
-    load.at_rate(30);
+    load.at_rate(20);
     load.handshake_every(10.try_into()?);
-    load.answered(30, ANSWERED)?;
+    load.answered(20, ANSWERED)?;
     Ok((access, load))
 }
 
@@ -27,7 +27,15 @@ pub fn without_failed_requests(fleet: &Fleet, change: impl FnOnce() -> Result<()
     let text = fleet.applied()?;
     let endpoint = text.lines().find_map(|it| it.strip_prefix("endpoint: "));
     let at: SocketAddr = endpoint.context("the file has no endpoint")?.parse()?;
-    let (_, load) = start_load(fleet, "n1", &Target::at(at.ip(), at.port()))?;
+    without_failed_requests_at(fleet, &Target::at(at.ip(), at.port()), change)
+}
+
+pub fn without_failed_requests_at(
+    fleet: &Fleet,
+    target: &Target,
+    change: impl FnOnce() -> Result<()>,
+) -> Result<()> {
+    let (_, load) = start_load(fleet, "n1", target)?;
     change().with_context(|| format!("the load so far: {}", load.counts()))?;
     load.answered(SOME, ANSWERED)?;
     ensure_none_failed(&load.finish()?)

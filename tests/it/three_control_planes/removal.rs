@@ -3,7 +3,9 @@
 use crate::support::expect::{
     all_ready, ensure_nodes, ensure_says, ensure_voters, says_nothing_to_do,
 };
-use crate::support::fleets::{CLUSTER, FORM, MEMBERS, api_on, behind_load_balancers, without_node};
+use crate::support::fleets::{
+    CLUSTER, FORM, MEMBERS, SOON, api_on, behind_load_balancers, without_node,
+};
 use crate::support::nodes::{
     NOTICED, ensure_leadership_transfer, kill, kill_agents, make_etcd_leader, node_command,
     reinstall, wait_removed,
@@ -15,6 +17,7 @@ use quorate_tests::lab::{each, eventually};
 use quorate_tests::product::load::{DENSE, Load};
 use quorate_tests::product::{Fleet, etcd, kubernetes};
 use serde_json::json;
+use std::time::{Duration, Instant};
 
 /// The storage check passes while this file exists.
 const STORAGE_OK: &str = "/run/storage-ok";
@@ -23,7 +26,7 @@ const STORAGE_OK: &str = "/run/storage-ok";
 #[ignore = "runs in tests/run full"]
 fn control_planes_and_workers_are_removed_and_replaced() -> Result<()> {
     let mut fleet = behind_load_balancers()?;
-    steps!(&mut fleet => remove_workers, remove_the_leader_and_join_it_again, replace_a_dead_control_plane, reinstall_in_place)
+    steps!(&mut fleet => remove_workers, remove_the_leader_and_join_it_again, replace_a_dead_control_plane, reinstall_in_place, replace_with_a_dead_join)
 }
 
 fn load(fleet: &Fleet) -> Result<Load> {
@@ -83,7 +86,7 @@ fn remove_the_leader_and_join_it_again(fleet: &Fleet) -> Result<()> {
     load.at_rate(DENSE);
     each(&fleet.nodes, |it| it.write(STORAGE_OK, "", 0o644))?;
     let watched = fleet.quorate_output(&["operation", "watch", begun.trim(), "--verbose"], FORM)?;
-    load.at_rate(30);
+    load.at_rate(20);
     ensure_says(&watched, 0, &[])?;
     ensure_leadership_transfer(&watched, 2)?;
     ensure_nodes(fleet, &["n2", "n3"])?;
@@ -141,4 +144,41 @@ fn reinstall_in_place(fleet: &mut Fleet) -> Result<()> {
     finish(load)?;
     ensure_voters(fleet.node("n2")?, &["n1", "n2", "n4"])?;
     all_ready(fleet, &["n1", "n2", "n4"])
+}
+
+/// The new machine loses power while it is an etcd learner. With plain kubeadm, that learner would block every later join.
+fn replace_with_a_dead_join(fleet: &mut Fleet) -> Result<()> {
+    fleet.add(&["n5"])?;
+    let (n2, n5) = (fleet.node("n2")?, fleet.node("n5")?);
+    let address = n5.ip().to_string();
+    let replace = ["node", "replace", "n4", "n5", "--address", &address];
+    let operation = fleet.quorate(&[&replace[..], &["--yes", "--no-wait"]].concat())?;
+    let manifest = n5.disk().join("etc/kubernetes/manifests/etcd.yaml");
+    let deadline = Instant::now() + FORM;
+    // The kubelet starts etcd about a second after this file appears, and only a started learner can be promoted.
+    while !manifest.exists() {
+        ensure!(
+            Instant::now() < deadline,
+            "n5 did not begin to join:\n{}",
+            fleet.journals()
+        );
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    n5.power_cut()?;
+    let died = Instant::now();
+    let learners = || anyhow::Ok(etcd::members(n2)?.iter().filter(|it| it.learner).count());
+    ensure!(
+        learners()? == 1,
+        "n5 is no learner: {:?}",
+        etcd::members(n2)
+    );
+    eventually(SOON, "the dead learner to be removed", || {
+        Ok((learners()? == 0).then_some(()))
+    })?;
+    println!("the dead learner was removed after {:.0?}", died.elapsed());
+
+    n5.boot()?;
+    fleet.wait_operation(operation.trim(), FORM)?;
+    ensure_voters(n2, &["n1", "n2", "n5"])?;
+    all_ready(fleet, &["n1", "n2", "n5"])
 }

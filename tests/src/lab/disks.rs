@@ -33,7 +33,12 @@ impl Host {
     }
 }
 
-/// Preserves overlayfs metadata, such as whiteouts.
+/// Programs and files that are named by their digest are most of a disk. They are never changed in place, so they are only linked.
+/// `cp` preserves overlayfs metadata, such as whiteouts.
+const COPY: &str = r#"cp --archive --link -- "$1" "$2"; cd "$1"
+    find . -type f ! -perm /111 -regextype egrep ! -regex '.*/[0-9a-f]{64}[^/]*' \
+        -exec cp --archive --parents --sparse=always --remove-destination --target-directory="$2" {} +"#;
+
 fn copy(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to)?;
     for layer in LAYERS {
@@ -41,8 +46,8 @@ fn copy(from: &Path, to: &Path) -> Result<()> {
         if to.exists() {
             fs::remove_dir_all(&to)?;
         }
-        let words = ["-a", "--reflink=auto", "--"].map(Path::new);
-        machine::run("cp", words.into_iter().chain([&*from, &*to]))?;
+        let words = ["-ec", COPY, "sh"].map(Path::new);
+        machine::run("sh", words.into_iter().chain([&*from, &*to]))?;
     }
     Ok(())
 }
