@@ -20,7 +20,7 @@ use crate::paths::Paths;
 use crate::state::identity::merge_endpoints;
 use backoff::{AttemptEnd, Backoff};
 use dial::Dialer;
-use failure::Failure;
+use failure::LinkFailure;
 use outbox::Outbox;
 use quorate_proto::v1::{
     Delivery, Goodbye, Hello, Isolation, NodeReport, OrderResult, Pace, Problem, Welcome,
@@ -82,7 +82,7 @@ pub(crate) enum SessionEnd {
     Redial,
     /// The coordinator is shutting down, or a newer session has replaced this one.
     Goodbye(Goodbye),
-    Failed(Failure),
+    Failed(LinkFailure),
 }
 
 impl<H: Handler> Link<H> {

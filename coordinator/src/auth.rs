@@ -5,7 +5,7 @@
 mod admission;
 mod enroll;
 mod files;
-mod maintenance;
+mod housekeeping;
 mod rate_limit;
 mod records;
 mod renew;

@@ -8,7 +8,6 @@ mod bundle;
 mod commands;
 mod confirm;
 mod connect;
-mod console;
 pub(crate) mod context;
 mod download;
 mod etcd_credentials;
@@ -24,6 +23,7 @@ mod paging;
 mod progress;
 mod render;
 mod starter;
+mod streams;
 #[cfg(test)]
 mod tests;
 mod watch;
@@ -31,34 +31,34 @@ mod watch;
 use args::{Cli, Command};
 use clap::Parser;
 use commands::{
-    Session, adopt, apply, artifacts, backup, certificates, cluster, credentials, drill, endpoint,
-    import, local, logs, node, operation, recover, removal, snapshot, status, support_bundle,
-    token, user, web_console,
+    Session, adopt, apply, artifacts, backup, certificates, cluster, console, credentials, drill,
+    endpoint, import, local, logs, node, operation, recover, removal, snapshot, status,
+    support_bundle, token, user,
 };
-use console::Console;
 use context::ContextPaths;
 use exit::Exit;
 use failure::Outcome;
 use quorate_proto::v1::Problem;
 use std::process::ExitCode;
+use streams::Streams;
 use tokio::runtime::{Builder, Runtime};
 
 pub use attachments::collect as plan_request;
-pub use context::{Context, SYSTEM_CONTEXT};
+pub use context::{ContextFile, SYSTEM_CONTEXT};
 
 /// Parses the arguments and runs the command. On a usage error, clap exits with 2.
 pub fn main() -> ExitCode {
     let cli = Cli::parse();
     let globals = &cli.globals;
-    let console = Console::of_process(globals.no_color, globals.quiet, globals.verbose);
+    let streams = Streams::of_process(globals.no_color, globals.quiet, globals.verbose);
     let paths = ContextPaths::of_process(globals.context.clone());
     let result = runtime(&cli.command).and_then(|runtime| {
-        let result = runtime.block_on(run(cli.command, &console, &paths));
+        let result = runtime.block_on(run(cli.command, &streams, &paths));
         // A thread that is blocked on standard input must not keep the process alive.
         runtime.shutdown_background();
         result
     });
-    ExitCode::from(finish(&console, result).code())
+    ExitCode::from(finish(&streams, result).code())
 }
 
 /// The daemon uses every core; a client needs one thread.
@@ -72,29 +72,29 @@ fn runtime(command: &Command) -> Outcome<Runtime> {
     built.map_err(|error| Problem::new("runtime-failed", error.to_string()).into())
 }
 
-fn finish(console: &Console, result: Outcome<Exit>) -> Exit {
+fn finish(streams: &Streams, result: Outcome<Exit>) -> Exit {
     match result {
         Ok(exit) => exit,
         Err(failure) => {
-            console.print_error(&failure);
+            streams.print_error(&failure);
             failure.exit
         }
     }
 }
 
-async fn run(command: Command, console: &Console, paths: &ContextPaths) -> Outcome<Exit> {
-    let session = &Session { console, paths };
+async fn run(command: Command, streams: &Streams, paths: &ContextPaths) -> Outcome<Exit> {
+    let session = &Session { streams, paths };
     match command {
-        Command::Init(args) => local::init(console, &args).await,
-        Command::Serve(args) => local::serve(console, args).await,
+        Command::Init(args) => local::init(streams, &args).await,
+        Command::Serve(args) => local::serve(streams, args).await,
         Command::Backup(args) => backup::backup(session, &args).await,
-        Command::Restore(args) => backup::restore(console, &args).await,
+        Command::Restore(args) => backup::restore(streams, &args).await,
         Command::Token(command) => token::run(session, command).await,
         Command::Nodes(args) => node::list(session, args).await,
         Command::Node(command) => node::run(session, command).await,
         Command::Member(command) => removal::member(session, command).await,
         Command::Adopt(args) => adopt::run(session, args).await,
-        Command::Import { files } => import::run(console, &files),
+        Command::Import { files } => import::run(streams, &files),
         Command::Plan(args) => apply::plan(session, args).await,
         Command::Apply(args) => apply::apply(session, args).await,
         Command::Operation(command) => operation::run(session, command).await,
@@ -102,7 +102,7 @@ async fn run(command: Command, console: &Console, paths: &ContextPaths) -> Outco
         Command::Check(args) => status::check(session, args).await,
         Command::Logs(args) => logs::run(session, args).await,
         Command::SupportBundle(args) => support_bundle::run(session, args).await,
-        Command::Console { off } => web_console::run(session, off).await,
+        Command::Console { off } => console::run(session, off).await,
         Command::Snapshot(command) => snapshot::run(session, command).await,
         Command::Recover(args) => recover::run(session, args).await,
         Command::Cluster(command) => cluster::run(session, command).await,
@@ -113,8 +113,8 @@ async fn run(command: Command, console: &Console, paths: &ContextPaths) -> Outco
         Command::Endpoint(command) => endpoint::run(session, command).await,
         Command::Certificates(args) => certificates::run(session, args).await,
         Command::Audit(args) => user::audit(session, args).await,
-        Command::Version => local::version(console),
-        Command::Completions { shell } => local::completions(console, shell),
+        Command::Version => local::version(streams),
+        Command::Completions { shell } => local::completions(streams, shell),
         Command::Man { folder } => local::man(&folder),
     }
 }

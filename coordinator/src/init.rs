@@ -7,7 +7,7 @@ mod privileges;
 pub(crate) use privileges::as_owner;
 
 use crate::auth::{Auth, Files, server_names};
-use crate::cli::context::Context;
+use crate::cli::context::ContextFile;
 use crate::clock;
 use crate::files::{hostname, make_folder, write_atomic};
 use crate::serve::{Config, METRICS};
@@ -71,7 +71,7 @@ pub async fn initialize(
     })
 }
 
-async fn make_state(config: &Config) -> Result<(Context, String), Problem> {
+async fn make_state(config: &Config) -> Result<(ContextFile, String), Problem> {
     let files = Files::new(&config.state_dir);
     if !files.ca_key().exists() {
         files.create_ca(clock::now())?;
@@ -105,7 +105,7 @@ pub(crate) async fn first_admin(
     config: &Config,
     store: Store,
     who: &str,
-) -> Result<(Context, String), Problem> {
+) -> Result<(ContextFile, String), Problem> {
     let store = Arc::new(store);
     let names = server_names(&config.hosts()?, &hostname())?;
     let auth = Auth::open(&config.state_dir, names, Arc::clone(&store))?;
@@ -118,7 +118,7 @@ pub(crate) async fn first_admin(
     };
     let granted = auth.create_user(who, &request).await?;
     store.close().await;
-    let context = Context {
+    let context = ContextFile {
         name: "local".to_owned(),
         server: config.advertise.clone(),
         ca_pem: granted.ca_bundle_pem,

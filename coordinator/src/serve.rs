@@ -183,7 +183,7 @@ impl Daemon {
         }
         let auth = Arc::clone(&parts.auth);
         let stop = shutdown.clone();
-        tasks.spawn(async move { auth.maintenance(stop).await });
+        tasks.spawn(async move { auth.housekeeping(stop).await });
         let stepping_down = step_down(parts.clone(), Arc::clone(engine));
         let stop = shutdown.clone();
         tasks.spawn(async move { stop.run_until_cancelled(stepping_down).await.unwrap_or(()) });

@@ -7,7 +7,7 @@ use crate::release::{
 };
 use anyhow::{Context as _, Result, bail, ensure};
 use quorate::auth::{CertificateRecord, JoinRecord, NodeRecord, TokenRecord, UserRecord};
-use quorate::cli::Context;
+use quorate::cli::ContextFile;
 use quorate::engine::state::history::History;
 use quorate::engine::state::records::{
     ClusterRecord, FindingsRecord, MembershipLockRecord, OperationRecord, OrderRecord,
@@ -99,7 +99,7 @@ fn contexts_are_read() -> Result<()> {
     each(|release| {
         for (file, user) in [("context.yaml", "root"), ("alice.yaml", "alice")] {
             let text = fs::read_to_string(release.path("coordinator/etc/quorate").join(file))?;
-            let new: Context = serde_saphyr::from_str(&text)?;
+            let new: ContextFile = serde_saphyr::from_str(&text)?;
             ensure!(new.user() == user);
             let new = json!({
                 "name": new.name, "server": new.server,

@@ -5,7 +5,7 @@
 pub mod cache;
 
 use super::dial;
-use super::failure::Failure;
+use super::failure::LinkFailure;
 use crate::context::Artifacts;
 use crate::paths::Paths;
 use crate::state::identity::AgentIdentity;
@@ -211,8 +211,8 @@ async fn with_timeout<T>(
             Err(StreamError::Busy)
         }
         Ok(Err(status)) => {
-            let problem = Failure::from_status(endpoint, &status).problem;
-            Err(if Failure::is_transient(&status) {
+            let problem = LinkFailure::from_status(endpoint, &status).problem;
+            Err(if LinkFailure::is_transient(&status) {
                 StreamError::Transient(problem)
             } else {
                 StreamError::Permanent(problem)

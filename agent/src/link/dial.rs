@@ -1,6 +1,6 @@
 //! Dials one endpoint: TCP, TLS with our own configuration, HTTP/2 with keep-alive.
 
-use super::failure::Failure;
+use super::failure::LinkFailure;
 use crate::state::identity::AgentIdentity;
 use hyper_util::rt::TokioIo;
 use quorate_pki::{PkiError, Reloadable, TlsMaterial};
@@ -58,7 +58,7 @@ impl Dialer {
         Ok(config)
     }
 
-    pub async fn channel(&self, endpoint: &str) -> Result<Channel, Failure> {
+    pub async fn channel(&self, endpoint: &str) -> Result<Channel, LinkFailure> {
         let config = self.config().map_err(|error| {
             Problem::new("identity-broken", "the agent's certificate cannot be used")
                 .because(error.to_string())
@@ -69,7 +69,7 @@ impl Dialer {
 }
 
 /// `endpoint` is host:port. The server's certificate must be valid for that host.
-pub async fn connect(endpoint: &str, config: ClientConfig) -> Result<Channel, Failure> {
+pub async fn connect(endpoint: &str, config: ClientConfig) -> Result<Channel, LinkFailure> {
     let address = parse_endpoint(endpoint)?;
     let name = ServerName::try_from(address.host.clone())
         .map_err(|error| Problem::new("endpoint-malformed", error.to_string()).at(endpoint))?;
@@ -103,7 +103,7 @@ pub async fn connect(endpoint: &str, config: ClientConfig) -> Result<Channel, Fa
     let dialled = http2.connect_with_connector(connector);
     match tokio::time::timeout(CONNECT_TIMEOUT, dialled).await {
         Ok(Ok(channel)) => Ok(channel),
-        Ok(Err(error)) => Err(Failure::from_transport(endpoint, &error)),
+        Ok(Err(error)) => Err(LinkFailure::from_transport(endpoint, &error)),
         Err(_) => Err(Problem::new(
             "coordinator-unreachable",
             format!(
@@ -119,7 +119,7 @@ pub async fn connect(endpoint: &str, config: ClientConfig) -> Result<Channel, Fa
 }
 
 /// Opens a channel outside the session, for bulk transfers and renewals, to the first endpoint that responds.
-pub async fn side_channel(identity: &AgentIdentity) -> Result<(String, Channel), Failure> {
+pub async fn side_channel(identity: &AgentIdentity) -> Result<(String, Channel), LinkFailure> {
     let dialer = Dialer::new(Arc::new(Reloadable::new(identity.material.clone())));
     let mut last = None;
     for endpoint in &identity.endpoints {

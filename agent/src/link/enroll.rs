@@ -1,7 +1,7 @@
 //! Exchanges a join token for an identity. The key never leaves this node, and the server is verified before the token is sent.
 
 use super::dial;
-use super::failure::{Failure, details};
+use super::failure::{LinkFailure, details};
 use crate::host::{files, service};
 use crate::paths::Paths;
 use crate::state::earlier_coordinator;
@@ -164,7 +164,7 @@ async fn request_once(
     match tokio::time::timeout(TIMEOUT, client.enroll(request)).await {
         Ok(Ok(answer)) => Ok(answer.into_inner()),
         Ok(Err(status)) => {
-            let transient = Failure::is_transient(&status);
+            let transient = LinkFailure::is_transient(&status);
             Err((refused(endpoint, &status), transient))
         }
         Err(_) => {
@@ -196,7 +196,7 @@ fn refused(endpoint: &str, status: &Status) -> Problem {
             .because(cause)
             .next(next);
     }
-    Failure::from_status(endpoint, status).problem
+    LinkFailure::from_status(endpoint, status).problem
 }
 
 fn node_name(paths: &Paths, token: &JoinToken, asked: Option<String>) -> Result<String, Problem> {

@@ -17,16 +17,16 @@ const BUSY: &str = "coordinator-busy";
 const BUSY_RETRY_WINDOW: Duration = Duration::from_secs(4);
 
 #[derive(Debug)]
-pub struct Failure {
+pub struct LinkFailure {
     pub problem: Problem,
     pub retry_after: Option<Duration>,
     /// Retry at a random moment within this time.
     pub retry_within: Option<Duration>,
 }
 
-impl From<Problem> for Failure {
+impl From<Problem> for LinkFailure {
     fn from(problem: Problem) -> Self {
-        Failure {
+        LinkFailure {
             problem,
             retry_after: None,
             retry_within: None,
@@ -34,11 +34,11 @@ impl From<Problem> for Failure {
     }
 }
 
-impl Failure {
+impl LinkFailure {
     pub fn from_transport(endpoint: &str, error: &tonic::transport::Error) -> Self {
         let problem = source_problem(error).unwrap_or_else(|| unreachable(&error.to_string()));
         let busy = problem.code == BUSY;
-        Failure {
+        LinkFailure {
             problem: problem.at(endpoint),
             retry_after: None,
             retry_within: busy.then_some(BUSY_RETRY_WINDOW),
@@ -53,7 +53,7 @@ impl Failure {
             .and_then(|value| value.to_str().ok())
             .and_then(|value| value.parse().ok())
             .map(Duration::from_millis);
-        Failure {
+        LinkFailure {
             problem: from_source
                 .unwrap_or_else(|| code_problem(status))
                 .at(endpoint),
@@ -280,12 +280,12 @@ mod tests {
         status
             .metadata_mut()
             .insert(RETRY_AFTER, "1500".parse().expect("value"));
-        let failure = Failure::from_status("x:1", &status);
+        let failure = LinkFailure::from_status("x:1", &status);
         assert_eq!(failure.retry_after, Some(Duration::from_millis(1500)));
         assert_eq!(failure.problem.code, "coordinator-busy");
         status
             .metadata_mut()
             .insert(RETRY_AFTER, "soon".parse().expect("value"));
-        assert_eq!(Failure::from_status("x:1", &status).retry_after, None);
+        assert_eq!(LinkFailure::from_status("x:1", &status).retry_after, None);
     }
 }

@@ -1,6 +1,6 @@
 //! Opens a session: sends the agent's hello and reads the coordinator's welcome.
 
-use super::failure::Failure;
+use super::failure::LinkFailure;
 use super::{Handler, Link};
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
 use quorate_proto::v1::agent_client::AgentClient;
@@ -25,8 +25,8 @@ pub(super) async fn exchange_hello<H: Handler>(
     link: &Link<H>,
     endpoint: &str,
     channel: Channel,
-) -> Result<Established, Failure> {
-    let failed = |status: tonic::Status| Failure::from_status(endpoint, &status);
+) -> Result<Established, LinkFailure> {
+    let failed = |status: tonic::Status| LinkFailure::from_status(endpoint, &status);
     let (sender, receiver) = mpsc::channel(SEND_QUEUE);
     let hello = wrap(FromAgent::Hello(link.handler.hello()));
     sender

@@ -2,7 +2,7 @@
 //! While the agent runs, nothing else writes the identity.
 
 use super::dial;
-use super::failure::Failure;
+use super::failure::LinkFailure;
 use crate::paths::Paths;
 use crate::state::identity::{AgentIdentity, IssuedCertificate, merge_endpoints};
 use quorate_pki::{KeyRequest, Reloadable, TlsMaterial};
@@ -118,7 +118,7 @@ impl Renewal {
         let answer = AgentClient::new(channel)
             .renew(request)
             .await
-            .map_err(|status| Failure::from_status(&endpoint, &status).problem)?
+            .map_err(|status| LinkFailure::from_status(&endpoint, &status).problem)?
             .into_inner();
         Ok(IssuedCertificate {
             certificate_pem: answer.certificate_pem,

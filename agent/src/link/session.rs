@@ -1,6 +1,6 @@
 //! Runs one session with the coordinator, from the hello until either side ends it.
 
-use super::failure::Failure;
+use super::failure::LinkFailure;
 use super::handshake::{Established, ended, exchange_hello, wrap};
 use super::report_delta::SentCertificates;
 use super::{Handler, Link, LinkState, SessionEnd, logs, supersede};
@@ -182,9 +182,9 @@ impl<H: Handler> Session<'_, H> {
                     Ok(Some(message)) => self.receive(message),
                     // A broken connection can look like a clean close. Only a goodbye counts as clean.
                     Ok(None) => Some(SessionEnd::Failed(ended(endpoint).into())),
-                    Err(status) => {
-                        Some(SessionEnd::Failed(Failure::from_status(endpoint, &status)))
-                    }
+                    Err(status) => Some(SessionEnd::Failed(LinkFailure::from_status(
+                        endpoint, &status,
+                    ))),
                 },
                 Event::Room(Err(_)) => Some(SessionEnd::Failed(ended(endpoint).into())),
                 Event::Room(Ok(permit)) => {

@@ -14,12 +14,12 @@ pub mod orphaned_nodes;
 mod tests;
 pub mod virtual_ip;
 
-use crate::model::{Context, NodeName, Step};
+use crate::model::{Inputs, NodeName, Step};
 use std::collections::BTreeSet;
 
 /// The steps that bring nodes, load balancers and API objects to their desired state, as far as the concurrency limits allow.
-pub fn steps(cx: Context<'_>, out_of_balancers: &BTreeSet<NodeName>) -> Vec<Step> {
-    let Context {
+pub fn steps(cx: Inputs<'_>, out_of_balancers: &BTreeSet<NodeName>) -> Vec<Step> {
+    let Inputs {
         facts,
         desired,
         now,

@@ -5,13 +5,13 @@ mod tests;
 
 use crate::controllers::external_etcd::{is_outdated, is_settled, leaving, servers};
 use crate::health;
-use crate::model::{Context, Decision, DesiredNode, Step, StepKind, WaitReason};
+use crate::model::{Decision, DesiredNode, Inputs, Step, StepKind, WaitReason};
 use crate::rollout::{self, Batch, NodeState, Rollout};
 
-pub fn next(cx: Context<'_>) -> Decision {
+pub fn next(cx: Inputs<'_>) -> Decision {
     // A rotation and a renewal restart control planes themselves.
     if !cx.desired.has_external_etcd()
-        || cx.desired.rotation().is_some()
+        || cx.desired.endpoint_rotation().is_some()
         || cx.desired.renewal().is_some()
     {
         return Decision::default();
@@ -20,8 +20,8 @@ pub fn next(cx: Context<'_>) -> Decision {
 }
 
 /// The control planes that are to be restarted now. Those that are restarting or down come first.
-pub fn due(cx: Context<'_>) -> Vec<&DesiredNode> {
-    let Context {
+pub fn due(cx: Inputs<'_>) -> Vec<&DesiredNode> {
+    let Inputs {
         facts,
         desired,
         now,
@@ -47,7 +47,7 @@ pub fn due(cx: Context<'_>) -> Vec<&DesiredNode> {
 }
 
 /// Adds the restarts to the round's other steps. A node first finishes those, such as taking itself out of its own load balancer.
-pub fn add_steps(cx: Context<'_>, following: Decision, steps: &mut Vec<Step>) {
+pub fn add_steps(cx: Inputs<'_>, following: Decision, steps: &mut Vec<Step>) {
     // A control plane's state is unknown for a moment after each of its steps. If backends changed then, the node that is about to
     // restart would return to the load balancers, and leave them again, without end.
     let is_unknown = |node: &DesiredNode| {
@@ -71,18 +71,18 @@ pub fn add_steps(cx: Context<'_>, following: Decision, steps: &mut Vec<Step>) {
     }
 }
 
-fn is_down(cx: Context<'_>, node: &DesiredNode) -> bool {
+fn is_down(cx: Inputs<'_>, node: &DesiredNode) -> bool {
     health::serves(cx.facts, cx.desired, node) == Some(false)
 }
 
 struct Follow;
 
 impl Rollout for Follow {
-    fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
+    fn batches<'a>(&self, cx: Inputs<'a>) -> Vec<Batch<'a>> {
         rollout::one_at_a_time(due(cx))
     }
 
-    fn state(&self, cx: Context<'_>, node: &DesiredNode) -> NodeState {
+    fn state(&self, cx: Inputs<'_>, node: &DesiredNode) -> NodeState {
         match cx.facts.failed(&node.name) {
             Some(_) => NodeState::Skipped(WaitReason::EtcdServersOutdated(node.name.clone())),
             None => NodeState::Pending,
@@ -90,7 +90,7 @@ impl Rollout for Follow {
     }
 
     /// An API server that is down has nothing to lose, so it does not wait for the others.
-    fn admission_blocker(&self, cx: Context<'_>, node: &DesiredNode) -> Option<WaitReason> {
+    fn admission_blocker(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<WaitReason> {
         if cx.facts.is_running(StepKind::SetEtcdServers, &node.name) || is_down(cx, node) {
             return None;
         }
@@ -98,11 +98,11 @@ impl Rollout for Follow {
         other.or_else(|| rollout::unhealthy_peer(cx, node))
     }
 
-    fn leaves_balancers(&self, cx: Context<'_>, node: &DesiredNode) -> bool {
+    fn leaves_balancers(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
         health::api_member_where(cx.facts, cx.desired, |it| *it != node.name).is_some()
     }
 
-    fn act(&self, cx: Context<'_>, node: &DesiredNode) -> Option<Decision> {
+    fn act(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<Decision> {
         let node = node.name.clone();
         Some(match cx.facts.busy(&node) {
             true => Decision::wait([WaitReason::StepRunning(node)]),

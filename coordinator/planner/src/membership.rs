@@ -9,14 +9,13 @@ pub mod removal;
 pub mod restart;
 
 use crate::model::{
-    ChangeKind, Context, DesiredState, Facts, MembershipChange, MembershipDecision, Time,
-    WaitReason,
+    ChangeKind, DesiredState, Facts, Inputs, MembershipChange, MembershipDecision, Time, WaitReason,
 };
 
 /// The next membership decision when no operation requests a change.
 pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> MembershipDecision {
     with_request(
-        Context {
+        Inputs {
             facts,
             desired,
             now,
@@ -27,8 +26,8 @@ pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> MembershipDecis
 
 /// The next membership decision. In order of priority: the change that holds the lock, the bootstrap, the removal of an orphaned member,
 /// the operation's `request`, and joins.
-pub fn with_request(cx: Context<'_>, request: Option<MembershipDecision>) -> MembershipDecision {
-    let Context {
+pub fn with_request(cx: Inputs<'_>, request: Option<MembershipDecision>) -> MembershipDecision {
+    let Inputs {
         facts,
         desired,
         now,

@@ -4,18 +4,18 @@
 //! arm to `active`. An operation that works node by node implements [`Rollout`](crate::rollout::Rollout) too.
 
 pub mod drill;
+pub mod endpoint_rotation;
 pub mod maintenance;
 mod node_local;
 pub mod orphan_removal;
 mod recovery;
 mod removal;
 pub mod renewal;
-pub mod rotation;
 pub mod shutdown;
 pub mod update;
 
 use crate::model::{
-    ActiveOperation, ChangeKind, Context, Decision, DesiredState, MembershipDecision, NodeName,
+    ActiveOperation, ChangeKind, Decision, DesiredState, Inputs, MembershipDecision, NodeName,
     Outcome, Phase, Step, WaitReason,
 };
 use crate::progress::{self, Progress};
@@ -24,13 +24,13 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The logic of an operation, implemented on its stored state.
 pub(crate) trait Operation {
     /// What the operation does in this round.
-    fn next(&self, cx: Context<'_>) -> Decision;
+    fn next(&self, cx: Inputs<'_>) -> Decision;
 
     /// Whether nothing else may run meanwhile: no controller, and no membership change except the operation's own.
     fn is_exclusive(&self) -> bool;
 
     /// Whether a controller may start this step meanwhile.
-    fn allows_step(&self, _cx: Context<'_>, _step: &Step) -> bool {
+    fn allows_step(&self, _cx: Inputs<'_>, _step: &Step) -> bool {
         true
     }
 
@@ -42,7 +42,7 @@ pub(crate) trait Operation {
     /// Adds what the operation knows to the progress of the nodes.
     fn report(
         &self,
-        _cx: Context<'_>,
+        _cx: Inputs<'_>,
         planned: Planned<'_>,
         progress: &mut BTreeMap<NodeName, Progress>,
     ) {
@@ -50,7 +50,7 @@ pub(crate) trait Operation {
     }
 
     /// Whether the operation can go on. With `None`, the outcome depends on whether the cluster has reached its desired state.
-    fn outcome(&self, cx: Context<'_>, planned: Planned<'_>) -> Option<Outcome>;
+    fn outcome(&self, cx: Inputs<'_>, planned: Planned<'_>) -> Option<Outcome>;
 }
 
 /// What a round has decided.
@@ -72,7 +72,7 @@ pub(crate) fn active(desired: &DesiredState) -> &dyn Operation {
         Some(ActiveOperation::Shutdown(it)) => it,
         Some(ActiveOperation::Drill(it)) => it,
         Some(ActiveOperation::Maintenance(it)) => it,
-        Some(ActiveOperation::Rotation(it)) => it,
+        Some(ActiveOperation::EndpointRotation(it)) => it,
         Some(ActiveOperation::Renewal(it)) => it,
         Some(ActiveOperation::Removal(it)) => it,
         Some(ActiveOperation::OrphanRemoval(it)) => it,
@@ -83,7 +83,7 @@ pub(crate) fn active(desired: &DesiredState) -> &dyn Operation {
 struct NoOperation;
 
 impl Operation for NoOperation {
-    fn next(&self, _: Context<'_>) -> Decision {
+    fn next(&self, _: Inputs<'_>) -> Decision {
         Decision::default()
     }
 
@@ -91,7 +91,7 @@ impl Operation for NoOperation {
         false
     }
 
-    fn outcome(&self, _: Context<'_>, _: Planned<'_>) -> Option<Outcome> {
+    fn outcome(&self, _: Inputs<'_>, _: Planned<'_>) -> Option<Outcome> {
         None
     }
 }
@@ -100,7 +100,7 @@ impl Planned<'_> {
     /// Stuck on the `failed` nodes if there are any, no step starts or runs, and the operation is not otherwise `progressing`.
     fn outcome<'a>(
         self,
-        cx: Context<'_>,
+        cx: Inputs<'_>,
         progressing: bool,
         failed: impl IntoIterator<Item = &'a NodeName>,
     ) -> Outcome {
@@ -117,14 +117,14 @@ impl Planned<'_> {
     }
 
     /// The outcome of an operation that removes an etcd member.
-    fn removal_outcome(self, cx: Context<'_>) -> Outcome {
+    fn removal_outcome(self, cx: Inputs<'_>) -> Outcome {
         let locked = cx.facts.membership_lock.is_some()
             || matches!(self.membership, MembershipDecision::Begin(..));
         self.outcome(cx, locked, BTreeSet::from_iter(cx.facts.failed_nodes()))
     }
 
     /// The outcome of an operation that replaces certificates.
-    fn certificate_outcome(self, cx: Context<'_>) -> Outcome {
+    fn certificate_outcome(self, cx: Inputs<'_>) -> Outcome {
         let reconnecting = |wait: &WaitReason| matches!(wait, WaitReason::Reconnecting(_));
         let progressing =
             self.decision.advance.is_some() || self.decision.waits.iter().any(reconnecting);

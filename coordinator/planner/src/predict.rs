@@ -3,10 +3,10 @@
 mod effects;
 
 use crate::model::{
-    ActiveOperation, Advance, DesiredState, DesiredUpdate, Facts, Markers, MembershipStep,
-    NodeFacts, Observed, Outcome, Rotation, Step, StepKind, Time,
+    ActiveOperation, Advance, DesiredState, DesiredUpdate, EndpointRotation, Facts, Markers,
+    MembershipStep, NodeFacts, Observed, Outcome, Step, StepKind, Time,
 };
-use crate::operations::rotation;
+use crate::operations::endpoint_rotation;
 use crate::round;
 use crate::safety::{STABLE_FOR_MS, quorum};
 use effects::{apply_membership, apply_side};
@@ -151,7 +151,7 @@ pub fn quorum_and_tolerance(voters: usize) -> (usize, i64) {
 }
 
 /// The stages of a rotation, until it completes or has to wait for an unreachable node. Load balancers are assumed to keep up.
-pub fn unroll_rotation(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<Stage> {
+pub fn unroll_endpoint_rotation(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<Stage> {
     let (mut facts, mut desired) = (facts.clone(), desired.clone());
     let mut stages = Vec::new();
     for node in facts.nodes.values_mut() {
@@ -161,19 +161,19 @@ pub fn unroll_rotation(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<
     }
     assume_unreachable(&mut facts);
     for _ in 0..max_stages(&desired) {
-        let Some(rotation) = desired.rotation().cloned() else {
+        let Some(rotation) = desired.endpoint_rotation().cloned() else {
             break;
         };
         facts.old_endpoint_unused_since = Some(Time(0));
-        let decision = rotation::next(&facts, &desired, now);
+        let decision = endpoint_rotation::next(&facts, &desired, now);
         for step in &decision.steps {
             apply_side(&mut facts, &desired, step);
         }
         match (decision.advance, decision.steps.is_empty()) {
             (Some(Advance::To(stage)), _) => {
                 desired.endpoint.address = rotation.target.clone();
-                let rotation = Rotation { stage, ..rotation };
-                desired.operation = Some(ActiveOperation::Rotation(rotation));
+                let rotation = EndpointRotation { stage, ..rotation };
+                desired.operation = Some(ActiveOperation::EndpointRotation(rotation));
             }
             (Some(Advance::Complete), _) | (None, true) => break,
             (None, false) => stages.push(Stage {

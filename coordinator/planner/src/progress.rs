@@ -3,8 +3,8 @@
 use crate::controllers::external_etcd;
 use crate::controllers::nodes::{Gate, preflight_gate};
 use crate::model::{
-    Capability, ChangeKind, Context, DesiredNode, DesiredState, Facts, MembershipDecision,
-    NodeName, Phase, StepKind, Time, WaitReason,
+    Capability, ChangeKind, DesiredNode, DesiredState, Facts, Inputs, MembershipDecision, NodeName,
+    Phase, StepKind, Time, WaitReason,
 };
 use crate::{etcd_servers, health};
 use serde::{Deserialize, Serialize};
@@ -183,7 +183,7 @@ impl Progress {
 }
 
 /// Says what control planes with external etcd wait for. One whose API server has yet to follow the members is not ready.
-pub fn report_external_etcd(cx: Context<'_>, progress: &mut BTreeMap<NodeName, Progress>) {
+pub fn report_external_etcd(cx: Inputs<'_>, progress: &mut BTreeMap<NodeName, Progress>) {
     for node in cx.desired.control_planes().filter(|it| !it.holds_etcd()) {
         if let Some(line) = progress
             .get_mut(&node.name)

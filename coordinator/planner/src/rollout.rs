@@ -16,8 +16,8 @@ mod tests;
 
 use crate::health::{self, reachable};
 use crate::model::{
-    Advance, BalancerFacts, Context, Decision, DesiredNode, EtcdPlacement, NodeName, Step,
-    StepKind, WaitReason,
+    Advance, BalancerFacts, Decision, DesiredNode, EtcdPlacement, Inputs, NodeName, Step, StepKind,
+    WaitReason,
 };
 use crate::safety::{self, storage};
 use std::collections::BTreeSet;
@@ -56,12 +56,12 @@ pub type Batch<'a> = Vec<&'a DesiredNode>;
 /// The parts of a rollout that differ between operations. A stage that returns `None` is finished or does not apply.
 pub trait Rollout {
     /// The nodes, in the order in which they are handled.
-    fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>>;
+    fn batches<'a>(&self, cx: Inputs<'a>) -> Vec<Batch<'a>>;
 
-    fn state(&self, cx: Context<'_>, node: &DesiredNode) -> NodeState;
+    fn state(&self, cx: Inputs<'_>, node: &DesiredNode) -> NodeState;
 
     /// Why a pending node may not be touched now. This is asked in every round, not only before the first step.
-    fn admission_blocker(&self, cx: Context<'_>, node: &DesiredNode) -> Option<WaitReason> {
+    fn admission_blocker(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<WaitReason> {
         let other = disrupted_control_plane(cx).filter(|it| *it != node.name);
         other
             .map(WaitReason::OneAtATime)
@@ -69,12 +69,12 @@ pub trait Rollout {
     }
 
     /// Whether the load balancers must stop forwarding to an admitted node. They add it again once it is done and serves.
-    fn leaves_balancers(&self, _cx: Context<'_>, _node: &DesiredNode) -> bool {
+    fn leaves_balancers(&self, _cx: Inputs<'_>, _node: &DesiredNode) -> bool {
         false
     }
 
     /// Whether the node has yet to be drained.
-    fn needs_drain(&self, _cx: Context<'_>, _node: &DesiredNode) -> bool {
+    fn needs_drain(&self, _cx: Inputs<'_>, _node: &DesiredNode) -> bool {
         false
     }
 
@@ -84,21 +84,21 @@ pub trait Rollout {
     }
 
     /// The operation's own work on the node.
-    fn act(&self, cx: Context<'_>, node: &DesiredNode) -> Option<Decision>;
+    fn act(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<Decision>;
 
     /// Why a batch that needs no more action is not healthy yet.
-    fn health_blockers(&self, _cx: Context<'_>, _batch: &[&DesiredNode]) -> Vec<WaitReason> {
+    fn health_blockers(&self, _cx: Inputs<'_>, _batch: &[&DesiredNode]) -> Vec<WaitReason> {
         Vec::new()
     }
 
     /// Returns a node of a healthy batch to service, for example with [`wait_for_balancers`].
-    fn put_back(&self, _cx: Context<'_>, _node: &DesiredNode) -> Option<Decision> {
+    fn put_back(&self, _cx: Inputs<'_>, _node: &DesiredNode) -> Option<Decision> {
         None
     }
 }
 
 /// The rollout's decision for this round. It is complete when every node is done.
-pub fn next(rollout: &impl Rollout, cx: Context<'_>) -> Decision {
+pub fn next(rollout: &impl Rollout, cx: Inputs<'_>) -> Decision {
     let mut decision = Decision::default();
     for batch in rollout.batches(cx) {
         let mut unfinished = Vec::new();
@@ -135,7 +135,7 @@ pub fn next(rollout: &impl Rollout, cx: Context<'_>) -> Decision {
 /// The first unfinished stage of a pending node.
 fn next_stage(
     rollout: &impl Rollout,
-    cx: Context<'_>,
+    cx: Inputs<'_>,
     node: &DesiredNode,
     out_of_balancers: &mut BTreeSet<NodeName>,
 ) -> Option<Decision> {
@@ -165,7 +165,7 @@ pub fn one_at_a_time<'a>(nodes: impl IntoIterator<Item = &'a DesiredNode>) -> Ve
 }
 
 /// The control plane that a running step is disrupting, if any.
-pub fn disrupted_control_plane(cx: Context<'_>) -> Option<NodeName> {
+pub fn disrupted_control_plane(cx: Inputs<'_>) -> Option<NodeName> {
     let run = cx.facts.running.iter().find(|run| {
         run.kind.properties().disrupts_control_plane
             && cx
@@ -177,8 +177,8 @@ pub fn disrupted_control_plane(cx: Context<'_>) -> Option<NodeName> {
 }
 
 /// The problem of the first other control plane that can be reached but does not serve.
-pub fn unhealthy_peer(cx: Context<'_>, node: &DesiredNode) -> Option<WaitReason> {
-    let Context { facts, desired, .. } = cx;
+pub fn unhealthy_peer(cx: Inputs<'_>, node: &DesiredNode) -> Option<WaitReason> {
+    let Inputs { facts, desired, .. } = cx;
     let mut peers = match node.etcd {
         EtcdPlacement::Dedicated => reachable::etcd_members(facts, desired),
         EtcdPlacement::Stacked | EtcdPlacement::Remote => reachable::control_planes(facts, desired),
@@ -206,11 +206,7 @@ pub enum Backend {
 
 /// Waits until the other load balancers and local proxies have added or removed the node. An unreachable one is not waited for, because its own health
 /// checks follow whether the node serves.
-pub fn wait_for_balancers(
-    cx: Context<'_>,
-    node: &DesiredNode,
-    wanted: Backend,
-) -> Option<Decision> {
+pub fn wait_for_balancers(cx: Inputs<'_>, node: &DesiredNode, wanted: Backend) -> Option<Decision> {
     let listed = wanted == Backend::Listed && node.control_plane;
     let differs = |it: &BalancerFacts| {
         !it.current || it.members.contains(&node.name) != (listed && !it.retired)
@@ -241,11 +237,11 @@ pub fn wait_for_balancers(
 /// Moves etcd's leadership away from the node if it is among the `restarts` that are still to come. It prefers a member that is not, so
 /// that the leadership moves at most twice.
 pub fn transfer_leadership(
-    cx: Context<'_>,
+    cx: Inputs<'_>,
     node: &DesiredNode,
     restarts: &BTreeSet<NodeName>,
 ) -> Option<Decision> {
-    let Context { facts, desired, .. } = cx;
+    let Inputs { facts, desired, .. } = cx;
     if let Some(run) = facts
         .running
         .iter()
@@ -281,7 +277,7 @@ pub fn transfer_leadership(
 
 /// Decides on a step about `node` that another control plane runs, or waits until one can.
 pub fn via_peer(
-    cx: Context<'_>,
+    cx: Inputs<'_>,
     node: &DesiredNode,
     decide: impl FnOnce(NodeName) -> Decision,
 ) -> Decision {
@@ -294,7 +290,7 @@ pub fn via_peer(
 /// Holds back a decision that takes the node down until the storage check has passed.
 pub fn after_storage_check(
     rollout: &impl Rollout,
-    cx: Context<'_>,
+    cx: Inputs<'_>,
     node: &DesiredNode,
     decision: Decision,
 ) -> Decision {
@@ -305,8 +301,8 @@ pub fn after_storage_check(
 }
 
 /// Starts all of the steps, or none if one of them is running or in backoff, or if its node has failed permanently.
-pub fn attempt(cx: Context<'_>, steps: Vec<Step>) -> Decision {
-    let Context { facts, now, .. } = cx;
+pub fn attempt(cx: Inputs<'_>, steps: Vec<Step>) -> Decision {
+    let Inputs { facts, now, .. } = cx;
     let backoff = |step: &Step| facts.backoff(step.kind(), step.subject(), now);
     Decision::blocked_by(steps.iter().filter_map(backoff)).unwrap_or_else(|| {
         let startable = steps.iter().all(|step| cx.can_start(step));

@@ -12,7 +12,7 @@ use crate::etcd_servers;
 use crate::health;
 use crate::membership::{self, bootstrap};
 use crate::model::{
-    ChangeKind, Context, Decision, DesiredState, Facts, MembershipDecision, NodeName, Outcome,
+    ChangeKind, Decision, DesiredState, Facts, Inputs, MembershipDecision, NodeName, Outcome,
     Phase, Step, StepFailure, StepKind, Time, WaitReason,
 };
 use crate::operations::update::{self, Update};
@@ -33,7 +33,7 @@ pub struct Round {
 }
 
 pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
-    let cx = Context {
+    let cx = Inputs {
         facts,
         desired,
         now,
@@ -81,12 +81,12 @@ pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
 
 /// Runs the controllers and membership changes alongside the operation, as far as it allows.
 fn with_controllers(
-    cx: Context<'_>,
+    cx: Inputs<'_>,
     operation: &dyn Operation,
     decision: &Decision,
     holds_joins: bool,
 ) -> (MembershipDecision, Vec<Step>, Dead) {
-    let Context {
+    let Inputs {
         facts,
         desired,
         now,
@@ -127,12 +127,12 @@ fn with_controllers(
 
 /// Whether the cluster has reached its desired state, is getting there, or cannot.
 fn convergence(
-    cx: Context<'_>,
+    cx: Inputs<'_>,
     membership: &MembershipDecision,
     side: &[Step],
     progress: &BTreeMap<NodeName, Progress>,
 ) -> Outcome {
-    let Context { facts, desired, .. } = cx;
+    let Inputs { facts, desired, .. } = cx;
     let fatal = || facts.failures.iter().filter(|it| it.is_fatal());
     // A learner that cannot start is removed first, which takes seconds.
     let rolls_back = |failure: &StepFailure| {

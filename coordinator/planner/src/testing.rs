@@ -61,7 +61,7 @@ pub fn desired(members: usize) -> DesiredState {
         manifests: None,
         endpoint: DesiredEndpoint::default(),
         operation: None,
-        suspended_rotation: None,
+        suspended_endpoint_rotation: None,
         dead_nodes: DeadNodeSettings::default(),
 
         storage: false,
@@ -210,8 +210,8 @@ pub fn address(host: &str, port: u16) -> Address {
 }
 
 /// A rotation to an external load balancer.
-pub fn rotation(from: Address, to: Address, stage: RotationStage) -> Rotation {
-    Rotation {
+pub fn rotation(from: Address, to: Address, stage: EndpointRotationStage) -> EndpointRotation {
+    EndpointRotation {
         target: to,
         previous: Some(from),
         stage,
@@ -324,8 +324,8 @@ pub fn kinds(steps: &[Step]) -> Vec<StepKind> {
     steps.iter().map(Step::kind).collect()
 }
 
-pub fn context<'a>(facts: &'a Facts, desired: &'a DesiredState, now: Time) -> Context<'a> {
-    Context {
+pub fn inputs<'a>(facts: &'a Facts, desired: &'a DesiredState, now: Time) -> Inputs<'a> {
+    Inputs {
         facts,
         desired,
         now,
@@ -334,11 +334,11 @@ pub fn context<'a>(facts: &'a Facts, desired: &'a DesiredState, now: Time) -> Co
 
 /// The decision of the active operation.
 pub fn decide(facts: &Facts, desired: &DesiredState, now: Time) -> Decision {
-    operations::active(desired).next(context(facts, desired, now))
+    operations::active(desired).next(inputs(facts, desired, now))
 }
 
 pub fn controller_steps(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<Step> {
-    controllers::steps(context(facts, desired, now), &BTreeSet::new())
+    controllers::steps(inputs(facts, desired, now), &BTreeSet::new())
 }
 
 pub fn next_membership(facts: &Facts, desired: &DesiredState, now: Time) -> MembershipDecision {

@@ -1,5 +1,5 @@
 mod enrollment;
-mod maintenance;
+mod housekeeping;
 mod users;
 
 use super::*;

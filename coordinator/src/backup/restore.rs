@@ -2,7 +2,7 @@
 
 use super::{Backup, check};
 use crate::auth::{Files, TokenRecord};
-use crate::cli::context::Context;
+use crate::cli::context::ContextFile;
 use crate::clock;
 use crate::engine::state::records::{
     ClusterRecord, IsolationRecord, MembershipLockRecord, OperationRecord, OperationState,
@@ -169,7 +169,7 @@ fn aside(path: &Path, state_dir: &Path, suffix: &str) -> Result<PathBuf, Problem
 async fn put_state(
     config: &Config,
     backup: &Backup,
-) -> Result<(Invalidated, Context, String), Problem> {
+) -> Result<(Invalidated, ContextFile, String), Problem> {
     let installation = &backup.installation;
     Files::new(&config.state_dir)
         .write_ca(&installation.ca_cert_pem, &installation.ca_key_pem())?;
@@ -290,7 +290,7 @@ fn reset_cluster(mut cluster: ClusterRecord) -> ClusterRecord {
     cluster.active.retain(|it| {
         matches!(
             it,
-            ActiveOperation::Rotation(_) | ActiveOperation::Renewal(_)
+            ActiveOperation::EndpointRotation(_) | ActiveOperation::Renewal(_)
         )
     });
     let unsure = cluster.spec.etcd_members().filter(|_| !cluster.formed);

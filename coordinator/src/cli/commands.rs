@@ -7,6 +7,7 @@ pub mod backup;
 pub mod certificates;
 mod change;
 pub mod cluster;
+pub mod console;
 pub mod credentials;
 pub mod drill;
 pub mod endpoint;
@@ -23,14 +24,13 @@ pub mod status;
 pub mod support_bundle;
 pub mod token;
 pub mod user;
-pub mod web_console;
 
 use super::connect::{self, Client};
-use super::console::Console;
-use super::context::{self, Context, ContextPaths};
+use super::context::{self, ContextFile, ContextPaths};
 use super::exit::Exit;
 use super::failure::{Failure, Outcome};
 use super::files::PrivateFile;
+use super::streams::Streams;
 use crate::clock;
 use quorate_proto::v1::{FileChunk, Problem};
 use std::time::Duration;
@@ -39,16 +39,16 @@ use tonic::Streaming;
 
 /// What every command that calls the coordinator needs.
 pub struct Session<'a> {
-    pub console: &'a Console,
+    pub streams: &'a Streams,
     pub paths: &'a ContextPaths,
 }
 
 impl Session<'_> {
-    pub async fn open(&self) -> Outcome<(Context, Client)> {
+    pub async fn open(&self) -> Outcome<(ContextFile, Client)> {
         let context = context::load(self.paths)?;
         let client = connect::connect(&context).await?;
         if let Some(note) = context.expiry_warning(clock::unix_ms()) {
-            self.console.note(note);
+            self.streams.note(note);
         }
         Ok((context, client))
     }
@@ -56,7 +56,7 @@ impl Session<'_> {
 
 /// Returns the named cluster, or the only one if no name was given.
 async fn resolve_cluster(
-    context: &Context,
+    context: &ContextFile,
     client: &Client,
     named: Option<String>,
 ) -> Outcome<String> {

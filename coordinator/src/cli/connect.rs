@@ -2,7 +2,7 @@
 
 mod cause;
 
-use super::context::Context;
+use super::context::ContextFile;
 use super::exit::Exit;
 use super::failure::{Failure, Outcome};
 use crate::clock;
@@ -39,7 +39,7 @@ const MAX_RESPONSE_BYTES: usize = 64 * 1024 * 1024;
 pub type Client = OperatorClient<Channel>;
 
 /// Connects eagerly, so that a connection error is reported as such.
-pub async fn connect(context: &Context) -> Outcome<Client> {
+pub async fn connect(context: &ContextFile) -> Outcome<Client> {
     context.check_expiry(clock::unix_ms())?;
     let dialer = Dialer::new(context)?;
     let probe = dialer.clone();
@@ -68,7 +68,7 @@ struct Dialer {
 }
 
 impl Dialer {
-    fn new(context: &Context) -> Outcome<Self> {
+    fn new(context: &ContextFile) -> Outcome<Self> {
         let invalid = |what: String| Problem::new("context-unreadable", what).at("context file");
         let (host, _) = context
             .server
@@ -110,7 +110,7 @@ impl Dialer {
 
 /// Awaits a response with a timeout.
 pub async fn call<T>(
-    context: &Context,
+    context: &ContextFile,
     limit: Duration,
     response: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Outcome<T> {
@@ -133,7 +133,7 @@ pub async fn call<T>(
 }
 
 /// Converts an error response or a broken connection into a failure.
-pub async fn failed(status: &Status, context: &Context) -> Failure {
+pub async fn failed(status: &Status, context: &ContextFile) -> Failure {
     let broken = matches!(
         status.code(),
         Code::Unavailable | Code::Unknown | Code::Internal

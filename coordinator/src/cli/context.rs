@@ -22,7 +22,7 @@ const WARN_FRACTION: i64 = 10;
 
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Context {
+pub struct ContextFile {
     #[serde(default)]
     pub name: String,
     /// `host:port` of the operator API.
@@ -37,16 +37,16 @@ fn zeroizing<'de, D: Deserializer<'de>>(source: D) -> Result<Zeroizing<String>, 
     String::deserialize(source).map(Zeroizing::new)
 }
 
-impl fmt::Debug for Context {
+impl fmt::Debug for ContextFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Context")
+        f.debug_struct("ContextFile")
             .field("name", &self.name)
             .field("server", &self.server)
             .finish_non_exhaustive()
     }
 }
 
-impl Context {
+impl ContextFile {
     pub fn material(&self) -> TlsMaterial {
         TlsMaterial {
             cert_chain_pem: self.cert_pem.clone(),
@@ -159,7 +159,7 @@ impl ContextPaths {
     }
 }
 
-pub fn load(paths: &ContextPaths) -> Outcome<Context> {
+pub fn load(paths: &ContextPaths) -> Outcome<ContextFile> {
     let candidates = paths.candidates();
     for path in &candidates {
         if path.exists() || paths.explicit.is_some() {
@@ -173,7 +173,7 @@ pub fn load(paths: &ContextPaths) -> Outcome<Context> {
         .into())
 }
 
-fn read(path: &Path) -> Result<Context, Problem> {
+fn read(path: &Path) -> Result<ContextFile, Problem> {
     let text = files::read_text(path, MAX_CONTEXT_BYTES).map_err(|problem| {
         problem.next("pass another file with --context, or use sudo on the coordinator host")
     })?;
@@ -194,8 +194,8 @@ fn read(path: &Path) -> Result<Context, Problem> {
 mod tests {
     use super::*;
 
-    fn sample() -> Context {
-        Context {
+    fn sample() -> ContextFile {
+        ContextFile {
             name: "lab".into(),
             server: "[fd00::1]:7443".into(),
             ca_pem: "-----BEGIN CERTIFICATE-----\nQ0E=\n-----END CERTIFICATE-----\n".into(),
@@ -252,7 +252,7 @@ key_pem: |
         std::fs::write(&paths.system, sample().to_file_text().as_bytes()).unwrap();
         assert_eq!(load(&paths).unwrap().name, "lab");
         std::fs::create_dir_all(home.join("quorate")).unwrap();
-        let own = Context {
+        let own = ContextFile {
             name: "own".into(),
             ..sample()
         };

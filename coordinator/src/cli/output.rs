@@ -1,19 +1,19 @@
 //! Prints a response in the requested format.
 
 use super::args::Format;
-use super::console::Console;
 use super::failure::Outcome;
 use super::render::Show;
+use super::streams::Streams;
 use crate::text::{clean, json, yaml};
 
-pub fn show(console: &Console, format: Format, response: &impl Show) -> Outcome<()> {
-    console.print(&text(console, format, response)?)
+pub fn show(streams: &Streams, format: Format, response: &impl Show) -> Outcome<()> {
+    streams.print(&text(streams, format, response)?)
 }
 
-pub fn text(console: &Console, format: Format, response: &impl Show) -> Outcome<String> {
+pub fn text(streams: &Streams, format: Format, response: &impl Show) -> Outcome<String> {
     Ok(match format {
-        Format::Table => response.table(&console.out_style(false)),
-        Format::Wide => response.table(&console.out_style(true)),
+        Format::Table => response.table(&streams.out_style(false)),
+        Format::Wide => response.table(&streams.out_style(true)),
         Format::Json => json::pretty(&json::document(response)?),
         Format::Yaml => yaml::to_yaml(&json::document(response)?),
         Format::Name => response
@@ -25,6 +25,6 @@ pub fn text(console: &Console, format: Format, response: &impl Show) -> Outcome<
 }
 
 /// Prints one event of a stream as a line of JSON.
-pub fn json_line(console: &Console, event: &impl serde::Serialize) -> Outcome<()> {
-    console.print(&json::line(&json::document(event)?))
+pub fn json_line(streams: &Streams, event: &impl serde::Serialize) -> Outcome<()> {
+    streams.print(&json::line(&json::document(event)?))
 }

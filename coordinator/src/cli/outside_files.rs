@@ -4,10 +4,10 @@
 //! control needs no confirmation.
 
 use super::attachments::{MAX_FILE_BYTES, PathField, path_fields};
-use super::console::Console;
-use super::context::Context;
+use super::context::ContextFile;
 use super::exit::Exit;
 use super::failure::{Failure, Outcome};
+use super::streams::Streams;
 use super::{confirm, files};
 use crate::spec::addons::{self, Location};
 use crate::text::clean;
@@ -35,7 +35,7 @@ pub fn with_note(text: &str, other_author: &str, folder: &Path) -> String {
 
 /// Names the referenced files that may not be meant for the cluster. If someone else has chosen their paths, only the user's own answer lets
 /// the command continue: `--yes` accepts a plan, and is given before anyone has seen them.
-pub fn review(console: &Console, text: &str, folder: &Path, label: &str) -> Outcome<()> {
+pub fn review(streams: &Streams, text: &str, folder: &Path, label: &str) -> Outcome<()> {
     let mut listed = String::new();
     for PathField { field, path } in references(text)
         .iter()
@@ -43,7 +43,7 @@ pub fn review(console: &Console, text: &str, folder: &Path, label: &str) -> Outc
     {
         let content = files::read_text(&folder.join(path), MAX_FILE_BYTES).unwrap_or_default();
         // Only an admin sets `files`, and may want to give the nodes a context.
-        if !field.starts_with("files[") && serde_saphyr::from_str::<Context>(&content).is_ok() {
+        if !field.starts_with("files[") && serde_saphyr::from_str::<ContextFile>(&content).is_ok() {
             let problem = Problem::new(
                 "file-invalid",
                 format!("{path} is a quorate context, which holds a user's private key"),
@@ -63,14 +63,14 @@ pub fn review(console: &Console, text: &str, folder: &Path, label: &str) -> Outc
         clean(label)
     );
     let Some(author) = text.lines().find_map(|it| it.strip_prefix(NOTE)) else {
-        console.note(listed);
+        streams.note(listed);
         return Ok(());
     };
-    console.alert(&listed);
+    streams.alert(&listed);
     let author = clean(author);
-    if console.interactive {
+    if streams.interactive {
         return confirm::yes(
-            console,
+            streams,
             &format!("These paths come from {author}. Send your files?"),
             false,
         );

@@ -2,11 +2,11 @@
 
 use super::args::Format;
 use super::connect::{SHORT, call};
-use super::console::Console;
-use super::context::Context;
+use super::context::ContextFile;
 use super::failure::Outcome;
 use super::output;
 use super::render::Show;
+use super::streams::Streams;
 use quorate_proto::v1::{
     ListCertificatesResponse, ListNodesResponse, ListTokensResponse, Problem,
     ShowCertificatesResponse, StatusResponse,
@@ -29,7 +29,7 @@ pub trait Paged {
 /// Fetches pages until the last one or until `limit`. `filtered` says whether the user set a filter or a limit.
 /// `fetch` takes the page size and token.
 pub async fn all<T: Paged>(
-    context: &Context,
+    context: &ContextFile,
     limit: Option<u32>,
     filtered: bool,
     mut fetch: impl AsyncFnMut(u32, String) -> Result<Response<T>, Status>,
@@ -55,15 +55,15 @@ pub async fn all<T: Paged>(
 
 /// Prints a list. An empty filtered list must not read as if nothing existed at all.
 pub fn show<T: Paged + Show>(
-    console: &Console,
+    streams: &Streams,
     format: Format,
     filtered: bool,
     response: &T,
 ) -> Outcome<()> {
     if filtered && response.count() == 0 && matches!(format, Format::Table | Format::Wide) {
-        return console.print("No matching resources found.\n");
+        return streams.print("No matching resources found.\n");
     }
-    output::show(console, format, response)
+    output::show(streams, format, response)
 }
 
 fn outdated_coordinator() -> Problem {

@@ -1,25 +1,25 @@
 //! Progress bars for transfers.
 
-use super::console::Console;
+use super::streams::Streams;
 use crate::text::clean;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 
-pub fn bytes(console: &Console, label: &str, size: Option<u64>) -> ProgressBar {
+pub fn bytes(streams: &Streams, label: &str, size: Option<u64>) -> ProgressBar {
     bar(
-        console,
+        streams,
         label,
         size,
         "{msg}  {wide_bar} {binary_bytes}/{binary_total_bytes} {binary_bytes_per_sec}",
     )
 }
 
-pub fn percent(console: &Console, label: &str) -> ProgressBar {
-    bar(console, label, Some(100), "{msg}  {wide_bar} {percent}%")
+pub fn percent(streams: &Streams, label: &str) -> ProgressBar {
+    bar(streams, label, Some(100), "{msg}  {wide_bar} {percent}%")
 }
 
 /// The bar is shown only on a terminal, and disappears when it is dropped.
-fn bar(console: &Console, label: &str, length: Option<u64>, template: &str) -> ProgressBar {
-    let target = match console.live && !console.quiet {
+fn bar(streams: &Streams, label: &str, length: Option<u64>, template: &str) -> ProgressBar {
+    let target = match streams.live && !streams.quiet {
         true => ProgressDrawTarget::stderr(),
         false => ProgressDrawTarget::hidden(),
     };

@@ -6,6 +6,7 @@ pub mod check;
 pub mod cluster;
 pub mod drill;
 pub mod endpoint;
+pub mod endpoint_rotation;
 pub mod lists;
 mod maintenance;
 pub mod nodes;
@@ -13,7 +14,6 @@ pub mod operations;
 pub mod plan;
 pub mod recovery;
 pub mod removal;
-pub mod rotation;
 pub mod status;
 mod steps;
 #[cfg(test)]

@@ -12,11 +12,11 @@ mod view;
 
 use super::args::WatchArgs;
 use super::connect::{Client, failed};
-use super::console::Console;
-use super::context::Context;
+use super::context::ContextFile;
 use super::exit::{self, Exit};
 use super::failure::{Failure, Outcome};
 use super::render::operations::{is_finished, result_line, succeeded};
+use super::streams::Streams;
 use crate::text::clean;
 use quorate_proto::v1::{OperationInfo, Problem, WatchOperationRequest};
 use std::future::Future;
@@ -47,8 +47,8 @@ pub fn interrupt() -> Detach {
 }
 
 pub struct Watcher<'a> {
-    pub console: &'a Console,
-    pub context: &'a Context,
+    pub streams: &'a Streams,
+    pub context: &'a ContextFile,
     pub client: Client,
     pub id: String,
     pub args: WatchArgs,
@@ -66,7 +66,7 @@ enum Stop {
 
 impl Watcher<'_> {
     pub async fn until_finished(mut self) -> Outcome<Exit> {
-        let view = View::new(self.console, self.args.progress);
+        let view = View::new(self.streams, self.args.progress);
 
         match self.watch(view).await? {
             Stop::Finished(operation) => Ok(self.report(&operation)),
@@ -81,7 +81,7 @@ impl Watcher<'_> {
                 ))
             }
             Stop::Detached | Stop::Broken(_) => {
-                self.console.alert(&format!(
+                self.streams.alert(&format!(
                     "Detached. The operation is still running: {}",
                     self.watch_command()
                 ));
@@ -92,7 +92,7 @@ impl Watcher<'_> {
 
     /// Waits without showing progress. Returns false on a timeout or Ctrl-C.
     pub async fn wait_silently(mut self) -> Outcome<bool> {
-        let view = View::silent(self.console);
+        let view = View::silent(self.streams);
 
         let stop = self.watch(view).await?;
         Ok(matches!(stop, Stop::Finished(_)))
@@ -175,13 +175,13 @@ impl Watcher<'_> {
     }
 
     fn report(&self, operation: &OperationInfo) -> Exit {
-        let text = result_line(operation, &self.console.err_style());
+        let text = result_line(operation, &self.streams.err_style());
         if succeeded(operation) {
-            self.console.note(text.trim_end());
+            self.streams.note(text.trim_end());
             return Exit::Ok;
         }
-        self.console.alert(text.trim_end());
-        self.console.note(next_commands(operation));
+        self.streams.alert(text.trim_end());
+        self.streams.note(next_commands(operation));
         match &operation.problem {
             Some(problem) if exit::is_refusal(problem) => Exit::Refused,
             Some(_) | None => Exit::Failure,

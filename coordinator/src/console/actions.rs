@@ -2,7 +2,7 @@
 
 mod request;
 
-use super::page::{Failure, Page, Shown};
+use super::page::{Page, PageError, Shown};
 use super::session::Session;
 use super::view::*;
 use askama::Template;
@@ -69,7 +69,7 @@ pub async fn plan(
         Err(problem) => Some(Err(problem.into())),
     };
     let plan = planned.map(|it| {
-        it.unwrap_or_else(|Failure(problem)| Plan {
+        it.unwrap_or_else(|PageError(problem)| Plan {
             refusals: vec![problem],
             ..Plan::default()
         })
@@ -86,7 +86,7 @@ pub async fn plan(
     )
 }
 
-async fn describe(session: &Session, call: Call) -> Result<Plan, Failure> {
+async fn describe(session: &Session, call: Call) -> Result<Plan, PageError> {
     macro_rules! plan {
         ($response:ident, { $($field:ident),* }) => {
             Plan { $($field: $response.$field,)* ..Plan::default() }
@@ -110,7 +110,7 @@ async fn describe(session: &Session, call: Call) -> Result<Plan, Failure> {
             let it = api.plan_removal(request).await?.into_inner();
             plan!(it, { cluster, stages, quorum, warnings, refusals })
         }
-        Call::Rotation(request) => {
+        Call::EndpointRotation(request) => {
             let it = api.plan_rotation(request).await?.into_inner();
             plan!(it, { cluster, revision, stages, warnings, refusals, nothing_to_do })
         }
@@ -154,7 +154,7 @@ pub async fn run(
     Extension(session): Extension<Session>,
     Path(action): Path<Action>,
     Form(fields): Form<Fields>,
-) -> Result<Response, Failure> {
+) -> Result<Response, PageError> {
     if fields.dead && fields.typed != fields.node {
         return Err(Problem::new(
             "invalid-confirmation",
@@ -167,7 +167,7 @@ pub async fn run(
     let started = match action.call(&fields)? {
         Call::Maintenance(request) => api.maintain_nodes(request).await?,
         Call::Removal(request) => api.remove_node(request).await?,
-        Call::Rotation(request) => api.rotate_endpoint(request).await?,
+        Call::EndpointRotation(request) => api.rotate_endpoint(request).await?,
         Call::Upgrade(plan) => {
             api.apply(ApplyRequest {
                 plan: Some(plan),

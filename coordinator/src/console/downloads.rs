@@ -1,6 +1,6 @@
 //! The files that a browser can download. They are posted for, because each is audited.
 
-use super::page::Failure;
+use super::page::PageError;
 use super::session::Session;
 use crate::clock;
 use crate::text::kubeconfig::{self, Credentials};
@@ -20,7 +20,7 @@ const KUBECONFIG_SECONDS: u32 = 24 * 3600;
 pub async fn kubeconfig(
     Extension(session): Extension<Session>,
     Path(cluster): Path<String>,
-) -> Result<Response, Failure> {
+) -> Result<Response, PageError> {
     let key =
         KeyRequest::generate().map_err(|error| Problem::new("internal", error.to_string()))?;
     let user = session.identity.id.clone();
@@ -50,7 +50,7 @@ pub struct Scope {
 pub async fn support_bundle(
     Extension(session): Extension<Session>,
     Form(Scope { cluster }): Form<Scope>,
-) -> Result<Response, Failure> {
+) -> Result<Response, PageError> {
     let chunks = session
         .api()
         .support_bundle(SupportBundleRequest {

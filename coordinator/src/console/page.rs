@@ -10,7 +10,7 @@ use quorate_pki::Identity;
 use quorate_proto::v1::Problem;
 use tonic::{Code, Status};
 
-pub type Shown = Result<Page, Failure>;
+pub type Shown = Result<Page, PageError>;
 
 #[derive(Clone)]
 pub struct Page {
@@ -43,26 +43,26 @@ impl IntoResponse for Page {
     }
 }
 
-pub struct Failure(pub Problem);
+pub struct PageError(pub Problem);
 
-impl From<Problem> for Failure {
+impl From<Problem> for PageError {
     fn from(problem: Problem) -> Self {
-        Failure(problem)
+        PageError(problem)
     }
 }
 
-impl From<Status> for Failure {
+impl From<Status> for PageError {
     fn from(status: Status) -> Self {
         let mut problem = problem(&status);
         if problem.code == "denied-role" {
             problem = Problem::new("denied-role", "your role does not allow this")
                 .next("ask an operator or an admin");
         }
-        Failure(problem)
+        PageError(problem)
     }
 }
 
-impl IntoResponse for Failure {
+impl IntoResponse for PageError {
     fn into_response(self) -> Response {
         const STATUSES: [(Code, StatusCode, &str); 6] = [
             (Code::Unauthenticated, StatusCode::UNAUTHORIZED, "Sign in"),
@@ -101,7 +101,7 @@ impl IntoResponse for Failure {
     }
 }
 
-pub async fn not_found() -> Failure {
+pub async fn not_found() -> PageError {
     Problem::new("missing-page", "there is no such page").into()
 }
 

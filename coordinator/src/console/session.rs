@@ -1,6 +1,6 @@
 //! Signs browsers in and out, and guards the routes against requests without a session and requests from other sites.
 
-use super::page::{self, Failure, Page, Shown, User};
+use super::page::{self, Page, PageError, Shown, User};
 use crate::server::authorize::{Authorized, may_call};
 use crate::server::console_access::{ConsoleAccess, SESSION_VALIDITY};
 use crate::server::{MAX_ANSWER_BYTES, Peer};
@@ -52,7 +52,7 @@ impl Session {
     }
 
     /// The status of a cluster, and the coordinator's notices.
-    pub async fn cluster(&self, name: &str) -> Result<(ClusterStatus, Vec<String>), Failure> {
+    pub async fn cluster(&self, name: &str) -> Result<(ClusterStatus, Vec<String>), PageError> {
         let request = StatusRequest {
             cluster: name.to_owned(),
             ..StatusRequest::default()
@@ -75,7 +75,7 @@ pub async fn require(
     Extension(address): Extension<SocketAddr>,
     request: Request,
     next: Next,
-) -> Result<Response, Failure> {
+) -> Result<Response, PageError> {
     let token = cookie(request.headers());
     let caller = gate.access.caller(token).ok_or_else(|| {
         Problem::new("unauthenticated-session", "you are not signed in")
@@ -102,7 +102,7 @@ pub async fn require(
     let respond = async {
         let mut request = check_csrf(request, &session.csrf).await?;
         request.extensions_mut().insert(session);
-        Ok::<_, Failure>(next.run(request).await)
+        Ok::<_, PageError>(next.run(request).await)
     };
     let late = |_| Err(Problem::new("timeout-coordinator", "the request took too long").into());
     let response = tokio::time::timeout(REQUEST_TIMEOUT, respond)
@@ -111,7 +111,7 @@ pub async fn require(
     Ok(page::lay_out(response.into_response(), Some(&user)))
 }
 
-async fn check_csrf(request: Request, expected: &str) -> Result<Request, Failure> {
+async fn check_csrf(request: Request, expected: &str) -> Result<Request, PageError> {
     #[derive(Deserialize)]
     struct Fields {
         csrf: String,
@@ -135,7 +135,7 @@ async fn check_csrf(request: Request, expected: &str) -> Result<Request, Failure
 }
 
 /// Refuses a write that the browser attributes to another site. This also covers the sign-in, which has no session yet.
-pub async fn same_origin(request: Request, next: Next) -> Result<Response, Failure> {
+pub async fn same_origin(request: Request, next: Next) -> Result<Response, PageError> {
     let site = request.headers().get("sec-fetch-site");
     match request.method().is_safe() || site.is_none_or(|it| it == "same-origin") {
         true => Ok(next.run(request).await),
@@ -160,7 +160,7 @@ pub async fn sign_in(
     State(gate): State<Gate>,
     Extension(from): Extension<SocketAddr>,
     request: Request,
-) -> Result<Response, Failure> {
+) -> Result<Response, PageError> {
     let earlier = cookie(request.headers()).to_owned();
     let body = tokio::time::timeout(
         Duration::from_secs(10),

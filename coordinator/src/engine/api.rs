@@ -14,8 +14,8 @@ use crate::auth::Placement;
 use crate::engine::agents::{AgentEvent, Agents};
 use crate::engine::execute::snapshots;
 use crate::engine::operations::{
-    self, Admission, adoption, apply, drill, maintenance, orphan_removal, recovery, removal,
-    renewal, rotation, shutdown,
+    self, Admission, adoption, apply, drill, endpoint_rotation, maintenance, orphan_removal,
+    recovery, removal, renewal, shutdown,
 };
 use crate::engine::reconcile::{cluster, router};
 use crate::engine::shared::{Clock, Shared};
@@ -297,7 +297,7 @@ impl Engine {
         caller: &str,
         request: RotateEndpointRequest,
     ) -> Result<PlanRotationResponse, Problem> {
-        rotation::describe::plan(&self.admission(caller), &request).await
+        endpoint_rotation::describe::plan(&self.admission(caller), &request).await
     }
 
     pub async fn rotate_endpoint(
@@ -305,7 +305,7 @@ impl Engine {
         caller: &str,
         request: RotateEndpointRequest,
     ) -> Result<ApplyResponse, Problem> {
-        rotation::admit::rotate(&self.admission(caller), &request).await
+        endpoint_rotation::admit::rotate(&self.admission(caller), &request).await
     }
 
     pub async fn roll_back_endpoint(
@@ -313,7 +313,7 @@ impl Engine {
         caller: &str,
         request: RollBackEndpointRequest,
     ) -> Result<ApplyResponse, Problem> {
-        rotation::admit::roll_back(&self.admission(caller), &request.cluster).await
+        endpoint_rotation::admit::roll_back(&self.admission(caller), &request.cluster).await
     }
 
     pub async fn drop_endpoint(
@@ -321,7 +321,7 @@ impl Engine {
         caller: &str,
         request: DropEndpointRequest,
     ) -> Result<ApplyResponse, Problem> {
-        rotation::admit::drop_old_address(&self.admission(caller), &request).await
+        endpoint_rotation::admit::drop_old_address(&self.admission(caller), &request).await
     }
 
     pub async fn repair_endpoint(
@@ -329,7 +329,7 @@ impl Engine {
         caller: &str,
         request: RepairEndpointRequest,
     ) -> Result<ApplyResponse, Problem> {
-        rotation::admit::repair(&self.admission(caller), &request.cluster).await
+        endpoint_rotation::admit::repair(&self.admission(caller), &request.cluster).await
     }
 
     pub async fn show_certificates(
@@ -353,7 +353,7 @@ impl Engine {
         caller: &str,
         request: SetNamesRequest,
     ) -> Result<ApplyResponse, Problem> {
-        rotation::admit::set_names(&self.admission(caller), &request).await
+        endpoint_rotation::admit::set_names(&self.admission(caller), &request).await
     }
 
     pub async fn plan_removal(

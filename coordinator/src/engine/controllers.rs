@@ -2,7 +2,7 @@
 //! operation through the same admission as an operator.
 
 pub mod bookkeeping;
+pub mod due_operations;
 pub mod joins;
-pub mod maintenance;
 pub mod purge;
 pub mod snapshots;

@@ -2,11 +2,11 @@
 //! before it is sent.
 
 pub mod completion;
-pub mod context;
 pub mod delivery;
 pub mod dispatch;
 pub mod failures;
 pub mod interrupt;
+pub mod loop_state;
 pub mod membership;
 pub mod orders;
 mod out_of_service;
@@ -19,4 +19,4 @@ pub mod results;
 pub mod snapshots;
 pub mod storage;
 
-pub use context::Context;
+pub use loop_state::LoopState;

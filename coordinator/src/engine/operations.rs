@@ -12,6 +12,7 @@ pub mod admission;
 pub mod adoption;
 pub mod apply;
 pub mod drill;
+pub mod endpoint_rotation;
 pub mod maintenance;
 pub mod operation;
 pub mod orphan_removal;
@@ -20,7 +21,6 @@ pub mod recovery;
 mod refusals;
 pub mod removal;
 pub mod renewal;
-pub mod rotation;
 pub mod shutdown;
 
 pub use admission::Admission;
@@ -42,7 +42,7 @@ pub fn of(operation: &ActiveOperation) -> &dyn Operation {
         ActiveOperation::Recovery(recovery) => recovery,
         ActiveOperation::Removal(removal) => removal,
         ActiveOperation::Renewal(renewal) => renewal,
-        ActiveOperation::Rotation(rotation) => rotation,
+        ActiveOperation::EndpointRotation(rotation) => rotation,
         ActiveOperation::Shutdown(shutdown) => shutdown,
     }
 }

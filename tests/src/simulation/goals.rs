@@ -17,7 +17,7 @@ pub enum Goal {
     /// Apply the same file with [`NEW_VERSION`].
     Upgrade { count: usize, balancer: bool },
     /// Move the endpoint to the load balancer.
-    Rotation,
+    EndpointRotation,
     /// Remove a member, or replace it. A successor with the same name is a new machine.
     Leave {
         node: usize,
@@ -62,7 +62,8 @@ pub fn voters_of(goals: &[Goal]) -> BTreeSet<String> {
     for goal in goals {
         match goal {
             Goal::Members { count, .. } => voters.extend((1..=*count).map(name_of)),
-            Goal::Upgrade { .. } | Goal::Rotation | Goal::Snapshot | Goal::Power { .. } => {}
+            Goal::Upgrade { .. } | Goal::EndpointRotation | Goal::Snapshot | Goal::Power { .. } => {
+            }
             Goal::Recovery { gone, .. } => {
                 let gone: BTreeSet<String> = gone.iter().copied().map(name_of).collect();
                 voters.retain(|it| !gone.contains(it));
@@ -105,7 +106,7 @@ pub fn unmet(goals: &[Goal], world: &World) -> Option<String> {
     if let Some(name) = voters.iter().find(is_old) {
         return Some(format!("{name} does not have the new version"));
     }
-    let rotated = goals.contains(&Goal::Rotation);
+    let rotated = goals.contains(&Goal::EndpointRotation);
     let lacks = state.model.nodes.values().find(|machine| {
         rotated && machine.etcd.runs() && !machine.serving.contains(BALANCER_ADDRESS)
     });

@@ -41,7 +41,7 @@ impl Goal {
                 )
                 .await?
             }
-            Goal::Rotation => {
+            Goal::EndpointRotation => {
                 let request = RotateEndpointRequest {
                     cluster: CLUSTER.to_owned(),
                     to: Some(Endpoint {

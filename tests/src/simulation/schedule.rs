@@ -83,9 +83,12 @@ fn goals_of(random: &mut Random) -> Vec<Goal> {
         _ => vec![members(5)],
     };
     if balancer && random.chance(500) {
-        goals.push(Goal::Rotation);
+        goals.push(Goal::EndpointRotation);
     }
-    let (members, rotated) = (voters_of(&goals).len(), goals.contains(&Goal::Rotation));
+    let (members, rotated) = (
+        voters_of(&goals).len(),
+        goals.contains(&Goal::EndpointRotation),
+    );
     if members > 1 && random.chance(500) {
         goals.push(leave(random, members, rotated));
     } else if random.chance(400) {
@@ -164,7 +167,7 @@ async fn run_schedule(seed: u64, folder: &Path, options: &Options) -> Report {
     let most = goals.iter().map(|goal| match goal {
         Goal::Members { count, .. } => *count,
         Goal::Upgrade { .. }
-        | Goal::Rotation
+        | Goal::EndpointRotation
         | Goal::Snapshot
         | Goal::Recovery { .. }
         | Goal::Power { .. } => 0,

@@ -36,11 +36,11 @@ pub enum State {
     Running {
         ready: bool,
     },
-    Failing(Failure),
+    Failing(PodFailure),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
+pub struct PodFailure {
     pub kind: FailureKind,
     /// Grows with each failed attempt, where Kubernetes counts them.
     pub attempt: u64,
@@ -99,7 +99,7 @@ impl Pod {
         matches!(self.state, State::Ready | State::Running { ready: true })
     }
 
-    pub fn failure(&self) -> Option<&Failure> {
+    pub fn failure(&self) -> Option<&PodFailure> {
         match &self.state {
             State::Failing(failure) => Some(failure),
             State::Ready | State::Unschedulable(_) | State::Creating | State::Running { .. } => {
@@ -139,12 +139,12 @@ fn state(status: &Value, now: Timestamp) -> State {
     }
 }
 
-fn failure(container: &Value, now: Timestamp) -> Option<Failure> {
+fn failure(container: &Value, now: Timestamp) -> Option<PodFailure> {
     let (state, previous) = (&container["state"], &container["lastState"]["terminated"]);
     let restarts = container["restartCount"].as_u64().unwrap_or(0);
     let waiting = &state["waiting"];
     let reason = waiting["reason"].as_str().unwrap_or_default();
-    let blocked = |kind| Failure {
+    let blocked = |kind| PodFailure {
         kind,
         attempt: 0,
         message: format!("{reason}: {}", text(&waiting["message"])),
@@ -171,7 +171,7 @@ fn failure(container: &Value, now: Timestamp) -> Option<Failure> {
         return None;
     }
     let details = [text(&exit["reason"]), text(&exit["message"])];
-    Some(Failure {
+    Some(PodFailure {
         kind: FailureKind::Crash {
             container: text(&container["name"]),
             restarted,
@@ -186,7 +186,7 @@ fn failure(container: &Value, now: Timestamp) -> Option<Failure> {
 }
 
 /// The failure that the newest event of a pod reports. Older warnings no longer apply.
-pub fn failure_in_events(events: &Value) -> Option<Failure> {
+pub fn failure_in_events(events: &Value) -> Option<PodFailure> {
     let events = events["items"].as_array()?.iter();
     let newest = events
         .filter(|event| event["reason"] != "Scheduled" && event["reason"] != "DNSConfigForming")
@@ -202,7 +202,7 @@ pub fn failure_in_events(events: &Value) -> Option<Failure> {
         .as_str()?
         .parse::<Timestamp>()
         .ok()?;
-    Some(Failure {
+    Some(PodFailure {
         kind,
         attempt: time.as_second().unsigned_abs(),
         message: format!("{reason}: {}", text(&newest["message"])),

@@ -1,6 +1,6 @@
 //! Deployments, DaemonSets and StatefulSets: how far they have rolled out, and why their pods do not run.
 
-use super::pod::{Failure, FailureKind, Pod, State, failure_in_events};
+use super::pod::{FailureKind, Pod, PodFailure, State, failure_in_events};
 use super::quote;
 use crate::host::logs::redact;
 use crate::json::array;
@@ -236,7 +236,7 @@ pub async fn read_pods(api: &mut Api, objects: &[Value]) -> Result<Vec<Pod>, Pro
 }
 
 /// The last lines of a crashed container. Empty for other failures, and if the log cannot be read.
-pub async fn last_lines(api: &mut Api, pod: &Pod, failure: &Failure) -> Vec<String> {
+pub async fn last_lines(api: &mut Api, pod: &Pod, failure: &PodFailure) -> Vec<String> {
     let FailureKind::Crash {
         container,
         restarted,
@@ -258,7 +258,7 @@ pub async fn log_lines(api: &mut Api, pod: &Pod, container: &str, previous: bool
     redact(&text).lines().map(printable).collect()
 }
 
-pub fn explain(pod: &Pod, failure: &Failure, lines: &[String]) -> Problem {
+pub fn explain(pod: &Pod, failure: &PodFailure, lines: &[String]) -> Problem {
     let name = format!("pod {}/{}", pod.namespace, pod.name);
     let (code, what) = match &failure.kind {
         FailureKind::Crash { container, .. } => (

@@ -2,7 +2,7 @@
 
 use crate::context::{Context, Done, Outcome};
 use crate::link::dial;
-use crate::link::failure::Failure;
+use crate::link::failure::LinkFailure;
 use crate::paths::Paths;
 use crate::state::identity::{AgentIdentity, not_enrolled};
 use crate::state::order_id::is_order_id;
@@ -56,7 +56,7 @@ async fn send(paths: &Paths, cluster: &str, order: &SendSnapshot) -> Result<(), 
     }
     answer
         .map(|_| ())
-        .map_err(|status| Failure::from_status(&endpoint, &status).problem)
+        .map_err(|status| LinkFailure::from_status(&endpoint, &status).problem)
 }
 
 /// A read error truncates the stream. The receiver detects that by comparing the digest.

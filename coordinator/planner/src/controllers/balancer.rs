@@ -78,20 +78,20 @@ fn lacks_endpoint_name(
     let known = facts.node(&node.name);
     let reachable = known.connected || known.reconnect_grace_ms(now) > 0;
     let stays = || reachable && present.contains(&node.name);
-    facts.missed_rotation.contains(&node.name)
+    facts.missed_endpoint_rotation.contains(&node.name)
         && !sans::has_wanted(facts, desired, node).unwrap_or_else(stays)
 }
 
 /// Whether clients reach the rotation's target through managed load balancers. If they do not, all of those may be down.
 pub fn needs_balancer(desired: &DesiredState) -> bool {
-    let rotation = desired.rotation();
+    let rotation = desired.endpoint_rotation();
     rotation.is_some_and(|it| !it.external && desired.control_plane_at(&it.target).is_none())
 }
 
 /// Whether clients may reach the rotation's target through this load balancer. The name or address of a load balancer leads only to that
 /// one; any other name may lead to all of them.
 fn may_route_through(desired: &DesiredState, balancer: &NodeName) -> bool {
-    let Some(rotation) = desired.rotation() else {
+    let Some(rotation) = desired.endpoint_rotation() else {
         return true;
     };
     let host = &rotation.target.host;

@@ -12,8 +12,8 @@ mod tests;
 
 use crate::health;
 use crate::model::{
-    Context, DeadNodePolicy, DesiredNode, DesiredState, Distribution, Facts, NodeName,
-    OutOfService, Role, RunningStep, Step, StepKind, Time, WaitReason,
+    DeadNodePolicy, DesiredNode, DesiredState, Distribution, Facts, Inputs, NodeName, OutOfService,
+    Role, RunningStep, Step, StepKind, Time, WaitReason,
 };
 use crate::safety::{quorum, storage};
 use signals::doubts;
@@ -135,7 +135,7 @@ fn is_due_for_purge(facts: &Facts, desired: &DesiredState, node: &DesiredNode, n
 impl Dead {
     fn request_purge(&mut self, facts: &Facts, desired: &DesiredState, node: &NodeName, now: Time) {
         match storage::check(
-            Context {
+            Inputs {
                 facts,
                 desired,
                 now,

@@ -4,13 +4,13 @@ use super::{balancer, external_etcd, images, local_proxy, objects, virtual_ip};
 use crate::health::{self, api_control_plane, installed, joined};
 use crate::membership::{bootstrap, join::JOINER_DOWN_MS};
 use crate::model::{
-    Balancing, Capability, ChangeKind, Context, DesiredNode, DesiredState, Distribution,
-    EtcdPlacement, Facts, Markers, MemberList, NodeName, ObjectFacts, Step, StepKind, Time,
+    Balancing, Capability, ChangeKind, DesiredNode, DesiredState, Distribution, EtcdPlacement,
+    Facts, Inputs, Markers, MemberList, NodeName, ObjectFacts, Step, StepKind, Time,
 };
 use std::collections::BTreeSet;
 
-pub fn steps(cx: Context<'_>, out_of_balancers: &BTreeSet<NodeName>) -> Vec<Step> {
-    let Context {
+pub fn steps(cx: Inputs<'_>, out_of_balancers: &BTreeSet<NodeName>) -> Vec<Step> {
+    let Inputs {
         facts,
         desired,
         now,

@@ -97,15 +97,15 @@ fn an_old_agent_does_not_join() {
 #[test]
 fn api_servers_follow_one_at_a_time_and_out_of_the_balancers() {
     let (facts, desired) = using(&[1, 2, 3]);
-    assert!(next(context(&facts, &desired, NOW)).is_idle());
+    assert!(next(inputs(&facts, &desired, NOW)).is_idle());
     let (mut facts, desired) = using(&[1, 2]);
-    let decision = next(context(&facts, &desired, NOW));
+    let decision = next(inputs(&facts, &desired, NOW));
     assert_eq!(
         (decision.steps, decision.out_of_balancers),
         (follow("n4"), names(&["n4"]))
     );
     facts.running.push(running("n4", StepKind::SetEtcdServers));
-    let decision = next(context(&facts, &desired, NOW));
+    let decision = next(inputs(&facts, &desired, NOW));
     assert_eq!(
         (decision.steps, decision.out_of_balancers),
         (vec![], names(&["n4"]))
@@ -116,7 +116,7 @@ fn api_servers_follow_one_at_a_time_and_out_of_the_balancers() {
 fn an_api_server_that_is_down_goes_first() {
     let (mut facts, desired) = using(&[1, 2]);
     node_mut(&mut facts, "n5").api_ready = Observed::Known(false);
-    assert_eq!(next(context(&facts, &desired, NOW)).steps, follow("n5"));
+    assert_eq!(next(inputs(&facts, &desired, NOW)).steps, follow("n5"));
 }
 
 #[test]

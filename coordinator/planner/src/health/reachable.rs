@@ -1,6 +1,6 @@
 //! Which nodes of the cluster can be reached.
 
-use crate::model::{Context, DesiredNode, DesiredState, Facts, NodeName, WaitReason};
+use crate::model::{DesiredNode, DesiredState, Facts, Inputs, NodeName, WaitReason};
 use std::collections::BTreeSet;
 
 /// Whether the node has joined as a control plane or a worker. A node without a report is assumed to have.
@@ -55,11 +55,12 @@ pub fn unreachable(facts: &Facts, desired: &DesiredState) -> BTreeSet<NodeName> 
 }
 
 /// A wait for each control plane that may still reconnect. Treating it as unreachable would take it out of the load balancers.
-pub fn reconnecting(cx: Context<'_>) -> impl Iterator<Item = WaitReason> {
+pub fn reconnecting(cx: Inputs<'_>) -> impl Iterator<Item = WaitReason> {
     let names = cx.desired.control_planes().map(|node| &node.name);
     names
         .filter(move |name| {
-            !cx.facts.missed_rotation.contains(name) && cx.facts.node(name).may_reconnect(cx.now)
+            !cx.facts.missed_endpoint_rotation.contains(name)
+                && cx.facts.node(name).may_reconnect(cx.now)
         })
         .map(|name| WaitReason::Reconnecting(name.clone()))
 }

@@ -212,7 +212,7 @@ fn resume_with_voter(
 
 /// Why a join cannot complete.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Failure {
+pub enum JoinFailure {
     Step(String),
     NotInFile,
     Silent,
@@ -223,24 +223,26 @@ pub enum Failure {
     Outdated,
 }
 
-impl fmt::Display for Failure {
+impl fmt::Display for JoinFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Failure::Step(error) => f.write_str(error),
-            Failure::NotInFile => f.write_str("it is no longer in the cluster file"),
-            Failure::Silent => f.write_str("it stopped reporting during its join"),
-            Failure::EtcdDown => {
+            JoinFailure::Step(error) => f.write_str(error),
+            JoinFailure::NotInFile => f.write_str("it is no longer in the cluster file"),
+            JoinFailure::Silent => f.write_str("it stopped reporting during its join"),
+            JoinFailure::EtcdDown => {
                 let seconds = JOINER_DOWN_MS / 1_000;
                 write!(f, "its etcd was started but has not run for {seconds} s")
             }
-            Failure::NeverCaughtUp => {
+            JoinFailure::NeverCaughtUp => {
                 let minutes = JOINER_SYNC_MS / 60_000;
                 write!(
                     f,
                     "its etcd has not received the database within {minutes} minutes"
                 )
             }
-            Failure::Outdated => f.write_str("kubernetes.config has changed since it was prepared"),
+            JoinFailure::Outdated => {
+                f.write_str("kubernetes.config has changed since it was prepared")
+            }
         }
     }
 }
@@ -250,7 +252,7 @@ pub fn failure(
     desired: &DesiredState,
     change: &MembershipChange,
     now: Time,
-) -> Option<Failure> {
+) -> Option<JoinFailure> {
     let steps = [
         StepKind::AddMember,
         StepKind::StartMember,
@@ -260,7 +262,7 @@ pub fn failure(
         .iter()
         .filter_map(|it| facts.failure(*it, &change.node));
     if let Some(failure) = failures.find(|it| it.is_exhausted()) {
-        return Some(Failure::Step(failure.last_error.clone()));
+        return Some(JoinFailure::Step(failure.last_error.clone()));
     }
     let known = facts.node(&change.node);
     let member = facts.member(&change.peer_url);
@@ -268,16 +270,16 @@ pub fn failure(
     let down = known.etcd_down_since.map(|since| now.since(since));
     let syncing = ran && down.is_none() && known.etcd_running.is(&false);
     if desired.node(&change.node).is_none() {
-        Some(Failure::NotInFile)
+        Some(JoinFailure::NotInFile)
     } else if known.is_silent(JOINER_SILENT_MS, now) {
-        Some(Failure::Silent)
+        Some(JoinFailure::Silent)
     } else if ran && down.is_some_and(|ms| ms >= JOINER_DOWN_MS) {
-        Some(Failure::EtcdDown)
+        Some(JoinFailure::EtcdDown)
     } else if syncing && now.since(change.since) >= JOINER_SYNC_MS {
-        Some(Failure::NeverCaughtUp)
+        Some(JoinFailure::NeverCaughtUp)
     } else {
         let outdated = known.is_marked(|it| it.outdated);
-        outdated.then_some(Failure::Outdated)
+        outdated.then_some(JoinFailure::Outdated)
     }
 }
 

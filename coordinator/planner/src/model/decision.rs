@@ -1,20 +1,20 @@
 //! What a decision is based on, and what it consists of.
 
 use super::{
-    DesiredState, Facts, MembershipChange, MembershipStep, NodeName, RotationStage, Step, StepKind,
-    Time, WaitReason,
+    DesiredState, EndpointRotationStage, Facts, MembershipChange, MembershipStep, NodeName, Step,
+    StepKind, Time, WaitReason,
 };
 use std::collections::BTreeSet;
 
 /// Everything that a decision may depend on.
 #[derive(Clone, Copy, Debug)]
-pub struct Context<'a> {
+pub struct Inputs<'a> {
     pub facts: &'a Facts,
     pub desired: &'a DesiredState,
     pub now: Time,
 }
 
-impl Context<'_> {
+impl Inputs<'_> {
     /// Whether the step is neither running nor in backoff, and its node has not failed permanently.
     pub fn can_start(&self, step: &Step) -> bool {
         let (kind, subject) = (step.kind(), step.subject());
@@ -40,7 +40,7 @@ pub struct Decision {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Advance {
     /// A rotation enters this stage.
-    To(RotationStage),
+    To(EndpointRotationStage),
     /// The operation has nothing left to do.
     Complete,
 }

@@ -1,8 +1,8 @@
 //! The desired state: the resolved cluster file, and the active operation.
 
 use super::{
-    ActiveOperation, Address, DesiredUpdate, Digest, Distribution, IndexedVec, Keyed, NodeName,
-    OrphanRemoval, Removal, Renewal, Rotation, RotationStage, Shutdown,
+    ActiveOperation, Address, DesiredUpdate, Digest, Distribution, EndpointRotation,
+    EndpointRotationStage, IndexedVec, Keyed, NodeName, OrphanRemoval, Removal, Renewal, Shutdown,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -25,7 +25,7 @@ pub struct DesiredState {
     pub endpoint: DesiredEndpoint,
     pub operation: Option<ActiveOperation>,
     /// A rotation that `quorate cluster forget` has preempted. It takes no more steps, but still determines the certificates' SANs.
-    pub suspended_rotation: Option<Rotation>,
+    pub suspended_endpoint_rotation: Option<EndpointRotation>,
     pub dead_nodes: DeadNodeSettings,
     /// Whether a storage check must pass before a node is taken down.
     pub storage: bool,
@@ -201,9 +201,9 @@ impl DesiredState {
     }
 
     /// The active or suspended rotation.
-    pub fn rotation(&self) -> Option<&Rotation> {
-        let Some(ActiveOperation::Rotation(rotation)) = &self.operation else {
-            return self.suspended_rotation.as_ref();
+    pub fn endpoint_rotation(&self) -> Option<&EndpointRotation> {
+        let Some(ActiveOperation::EndpointRotation(rotation)) = &self.operation else {
+            return self.suspended_endpoint_rotation.as_ref();
         };
         Some(rotation)
     }
@@ -245,10 +245,10 @@ impl DesiredState {
         let mut names = self.endpoint.extra_names.clone();
         names.insert(self.endpoint.address.host.clone());
         names.insert(self.node_endpoint().host);
-        if let Some(rotation) = self.rotation() {
+        if let Some(rotation) = self.endpoint_rotation() {
             names.insert(rotation.target.host.clone());
             if let Some(other) = &rotation.previous
-                && rotation.stage < RotationStage::Drop
+                && rotation.stage < EndpointRotationStage::Drop
             {
                 names.insert(other.host.clone());
             }
@@ -259,7 +259,10 @@ impl DesiredState {
 
     /// The SANs that no serving certificate may have now, unless they name its own node.
     pub fn forbidden_sans(&self) -> BTreeSet<String> {
-        let Some(rotation) = self.rotation().filter(|r| r.stage >= RotationStage::Drop) else {
+        let Some(rotation) = self
+            .endpoint_rotation()
+            .filter(|r| r.stage >= EndpointRotationStage::Drop)
+        else {
             return BTreeSet::new();
         };
         let other = rotation.previous.iter().map(|other| other.host.clone());
@@ -281,11 +284,36 @@ mod tests {
     #[test]
     fn the_old_name_is_wanted_until_the_drop_stage() {
         for (stage, current, wanted, unwanted) in [
-            (RotationStage::Accept, "a", vec!["a", "b", "x"], vec![]),
-            (RotationStage::Switch, "b", vec!["a", "b", "x"], vec![]),
-            (RotationStage::Soak, "b", vec!["a", "b", "x"], vec![]),
-            (RotationStage::Drop, "b", vec!["b", "x"], vec!["a", "y"]),
-            (RotationStage::Retire, "b", vec!["b", "x"], vec!["a", "y"]),
+            (
+                EndpointRotationStage::Accept,
+                "a",
+                vec!["a", "b", "x"],
+                vec![],
+            ),
+            (
+                EndpointRotationStage::Switch,
+                "b",
+                vec!["a", "b", "x"],
+                vec![],
+            ),
+            (
+                EndpointRotationStage::Soak,
+                "b",
+                vec!["a", "b", "x"],
+                vec![],
+            ),
+            (
+                EndpointRotationStage::Drop,
+                "b",
+                vec!["b", "x"],
+                vec!["a", "y"],
+            ),
+            (
+                EndpointRotationStage::Retire,
+                "b",
+                vec!["b", "x"],
+                vec!["a", "y"],
+            ),
         ] {
             let mut active = desired(1);
             active.endpoint.address = address(current, 1);
@@ -293,8 +321,8 @@ mod tests {
             let mut suspended = active.clone();
             let mut rotation = rotation(address("a", 1), address("b", 1), stage);
             rotation.drop = set(&["y"]);
-            suspended.suspended_rotation = Some(rotation.clone());
-            active.operation = Some(ActiveOperation::Rotation(rotation));
+            suspended.suspended_endpoint_rotation = Some(rotation.clone());
+            active.operation = Some(ActiveOperation::EndpointRotation(rotation));
             for desired in [active, suspended] {
                 assert_eq!(desired.required_sans(), set(&wanted), "{stage:?}");
                 assert_eq!(desired.forbidden_sans(), set(&unwanted), "{stage:?}");
@@ -306,8 +334,12 @@ mod tests {
     fn a_host_that_only_changes_its_port_is_never_unwanted() {
         let mut desired = desired(1);
         desired.endpoint.address = address("a", 2);
-        let rotation = rotation(address("a", 1), address("a", 2), RotationStage::Drop);
-        desired.operation = Some(ActiveOperation::Rotation(rotation));
+        let rotation = rotation(
+            address("a", 1),
+            address("a", 2),
+            EndpointRotationStage::Drop,
+        );
+        desired.operation = Some(ActiveOperation::EndpointRotation(rotation));
         assert!(desired.forbidden_sans().is_empty());
     }
 }

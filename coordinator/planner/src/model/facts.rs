@@ -33,7 +33,7 @@ pub struct Facts {
     /// The cluster's API objects, as a control plane last read them.
     pub objects: Observed<ObjectFacts>,
     /// Nodes that missed a rotation. Load balancers do not forward to them until they have caught up. This is persisted.
-    pub missed_rotation: BTreeSet<NodeName>,
+    pub missed_endpoint_rotation: BTreeSet<NodeName>,
     /// Whether an apply is running. It ends only once the endpoint has been probed and DNS is spread.
     pub verify_balancer: bool,
     /// Nodes from which a probe of the endpoint, or of the rotation's target, has reached this cluster.

@@ -2,11 +2,11 @@
 //!
 //! The coordinator stores these types in its records, so their serde form must not change. Their logic is in [`crate::operations`].
 
+mod endpoint_rotation;
 mod maintenance;
-mod rotation;
 
+pub use endpoint_rotation::*;
 pub use maintenance::*;
-pub use rotation::*;
 
 use super::{Facts, NodeName, Time, UNREACHABLE_AFTER_MS};
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,7 @@ pub enum ActiveOperation {
     Recovery(Recovery),
     Shutdown(Shutdown),
     Drill(Drill),
-    Rotation(Rotation),
+    EndpointRotation(EndpointRotation),
     Renewal(Renewal),
     Removal(Removal),
     OrphanRemoval(OrphanRemoval),

@@ -68,7 +68,7 @@ pub enum WaitReason {
     },
     BalancerNotReady,
 
-    RotationInProgress,
+    EndpointRotationInProgress,
     TooFewControlPlanes {
         present: usize,
         needed: usize,

@@ -13,8 +13,8 @@ mod tests;
 use super::{Operation, Planned};
 use crate::health;
 use crate::model::{
-    Advance, Balancing, Capability, Context, Decision, DesiredNode, DesiredState, Distribution,
-    Drill, DrillTarget, Facts, Member, NodeName, Outcome, Step, StepKind, VirtualIpState,
+    Advance, Balancing, Capability, Decision, DesiredNode, DesiredState, Distribution, Drill,
+    DrillTarget, Facts, Inputs, Member, NodeName, Outcome, Step, StepKind, VirtualIpState,
     WaitReason,
 };
 use crate::safety::{self, quorum, storage};
@@ -24,7 +24,7 @@ use crate::safety::{self, quorum, storage};
 const START_DEADLINE_MS: u64 = 30_000;
 
 impl Operation for Drill {
-    fn next(&self, cx: Context<'_>) -> Decision {
+    fn next(&self, cx: Inputs<'_>) -> Decision {
         use Status::{Ended, Pending, Running};
         let node = self.node.clone();
         let measuring = status(cx.facts, self, StepKind::Measure, self.measured);
@@ -55,7 +55,7 @@ impl Operation for Drill {
     }
 
     /// A drill always completes. The engine then judges whether it succeeded.
-    fn outcome(&self, _: Context<'_>, _: Planned<'_>) -> Option<Outcome> {
+    fn outcome(&self, _: Inputs<'_>, _: Planned<'_>) -> Option<Outcome> {
         Some(Outcome::Working)
     }
 }
@@ -77,7 +77,7 @@ fn status(facts: &Facts, drill: &Drill, kind: StepKind, done: bool) -> Status {
     }
 }
 
-fn if_safe(cx: Context<'_>, drill: &Drill, step: Step) -> Decision {
+fn if_safe(cx: Inputs<'_>, drill: &Drill, step: Step) -> Decision {
     let whole_node = matches!(drill.part, DrillTarget::Node | DrillTarget::Network);
     Decision::blocked_by(blockers(cx.facts, cx.desired, drill))
         .or_else(|| storage::check(cx, &drill.node).filter(|_| whole_node))

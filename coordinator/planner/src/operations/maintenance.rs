@@ -8,7 +8,7 @@ use super::{Operation, Planned};
 use crate::health::{self, serves};
 use crate::model::MaintenanceStage::{AgentInstalled, Drained, Pending, Rebooting, Uncordoned};
 use crate::model::{
-    Advance, Context, Decision, DesiredNode, DesiredState, Distribution, Facts, MaintainedNode,
+    Advance, Decision, DesiredNode, DesiredState, Distribution, Facts, Inputs, MaintainedNode,
     Maintenance, MaintenanceStage, NodeMaintenance, NodeName, Outcome, Step, VirtualIpState,
     WaitReason,
 };
@@ -18,7 +18,7 @@ use crate::safety::{self, quorum};
 use std::collections::BTreeMap;
 
 impl Operation for NodeMaintenance {
-    fn next(&self, cx: Context<'_>) -> Decision {
+    fn next(&self, cx: Inputs<'_>) -> Decision {
         let mut decision = match self.action {
             Maintenance::Reboot => return reboot(self, cx),
             Maintenance::UpgradeAgent => upgrade_agents(self, cx),
@@ -38,14 +38,14 @@ impl Operation for NodeMaintenance {
 
     fn report(
         &self,
-        _: Context<'_>,
+        _: Inputs<'_>,
         planned: Planned<'_>,
         progress: &mut BTreeMap<NodeName, Progress>,
     ) {
         planned.report_as_update(progress);
     }
 
-    fn outcome(&self, cx: Context<'_>, planned: Planned<'_>) -> Option<Outcome> {
+    fn outcome(&self, cx: Inputs<'_>, planned: Planned<'_>) -> Option<Outcome> {
         Some(planned.certificate_outcome(cx))
     }
 }
@@ -53,7 +53,7 @@ impl Operation for NodeMaintenance {
 /// Runs one step for each node of the batch that has not reached `stage`.
 fn each(
     maintenance: &NodeMaintenance,
-    cx: Context<'_>,
+    cx: Inputs<'_>,
     stage: MaintenanceStage,
     step: fn(NodeName, NodeName) -> Step,
 ) -> Decision {
@@ -71,7 +71,7 @@ fn each(
 }
 
 /// An agent is back once it reports the new version and the result of its order.
-fn upgrade_agents(maintenance: &NodeMaintenance, cx: Context<'_>) -> Decision {
+fn upgrade_agents(maintenance: &NodeMaintenance, cx: Inputs<'_>) -> Decision {
     let mut decision = Decision::default();
     for node in maintenance.current() {
         let (name, known) = (node.name.clone(), cx.facts.node(&node.name));
@@ -89,8 +89,8 @@ fn upgrade_agents(maintenance: &NodeMaintenance, cx: Context<'_>) -> Decision {
     decision.advance_if_idle(Advance::Complete)
 }
 
-fn reboot(maintenance: &NodeMaintenance, cx: Context<'_>) -> Decision {
-    let Context { facts, desired, .. } = cx;
+fn reboot(maintenance: &NodeMaintenance, cx: Inputs<'_>) -> Decision {
+    let Inputs { facts, desired, .. } = cx;
     let mut decision = rollout::next(maintenance, cx);
     // A node's state is unknown for a moment after each step there, which must not put the rebooting one back in the load balancers.
     let is_down = |it: &DesiredNode| {
@@ -156,12 +156,12 @@ pub fn downtime(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> Op
 }
 
 impl Rollout for NodeMaintenance {
-    fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
+    fn batches<'a>(&self, cx: Inputs<'a>) -> Vec<Batch<'a>> {
         let nodes = self.current().iter();
         vec![nodes.filter_map(|it| cx.desired.node(&it.name)).collect()]
     }
 
-    fn state(&self, cx: Context<'_>, node: &DesiredNode) -> NodeState {
+    fn state(&self, cx: Inputs<'_>, node: &DesiredNode) -> NodeState {
         let name = node.name.clone();
         match self.node(&name) {
             None => NodeState::Done,
@@ -174,8 +174,8 @@ impl Rollout for NodeMaintenance {
         }
     }
 
-    fn admission_blocker(&self, cx: Context<'_>, node: &DesiredNode) -> Option<WaitReason> {
-        let Context { facts, desired, .. } = cx;
+    fn admission_blocker(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<WaitReason> {
+        let Inputs { facts, desired, .. } = cx;
         let unknown = node
             .holds_etcd()
             .then(|| facts.member_list().err())
@@ -185,11 +185,11 @@ impl Rollout for NodeMaintenance {
         unknown.or_else(unhealthy).or_else(downtime)
     }
 
-    fn leaves_balancers(&self, cx: Context<'_>, node: &DesiredNode) -> bool {
+    fn leaves_balancers(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
         node.control_plane && cx.desired.control_planes().count() > 1
     }
 
-    fn needs_drain(&self, cx: Context<'_>, node: &DesiredNode) -> bool {
+    fn needs_drain(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
         is_drained_for_reboot(cx.desired, node)
             && self.node(&node.name).is_some_and(|it| it.stage == Pending)
     }
@@ -198,7 +198,7 @@ impl Rollout for NodeMaintenance {
         !self.without_storage
     }
 
-    fn act(&self, cx: Context<'_>, node: &DesiredNode) -> Option<Decision> {
+    fn act(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<Decision> {
         let reboot = || {
             attempt(
                 cx,
@@ -217,8 +217,8 @@ impl Rollout for NodeMaintenance {
         ))
     }
 
-    fn health_blockers(&self, cx: Context<'_>, batch: &[&DesiredNode]) -> Vec<WaitReason> {
-        let Context { facts, desired, .. } = cx;
+    fn health_blockers(&self, cx: Inputs<'_>, batch: &[&DesiredNode]) -> Vec<WaitReason> {
+        let Inputs { facts, desired, .. } = cx;
         let blocker = |node: &&DesiredNode| {
             let (name, known) = (node.name.clone(), facts.node(&node.name));
             let has_kubelet =
@@ -246,7 +246,7 @@ impl Rollout for NodeMaintenance {
         batch.iter().filter_map(blocker).collect()
     }
 
-    fn put_back(&self, cx: Context<'_>, node: &DesiredNode) -> Option<Decision> {
+    fn put_back(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<Decision> {
         let listed = || {
             rollout::wait_for_balancers(cx, node, Backend::Listed).filter(|_| node.control_plane)
         };

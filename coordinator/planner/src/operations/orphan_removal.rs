@@ -2,10 +2,10 @@
 //! that are removed automatically; this operation waits for its end.
 
 use super::{Operation, Planned};
-use crate::model::{Advance, Context, Decision, Facts, Member, OrphanRemoval, Outcome};
+use crate::model::{Advance, Decision, Facts, Inputs, Member, OrphanRemoval, Outcome};
 
 impl Operation for OrphanRemoval {
-    fn next(&self, cx: Context<'_>) -> Decision {
+    fn next(&self, cx: Inputs<'_>) -> Decision {
         Decision {
             advance: is_gone(cx.facts, self).then_some(Advance::Complete),
             ..Decision::default()
@@ -16,7 +16,7 @@ impl Operation for OrphanRemoval {
         false
     }
 
-    fn outcome(&self, cx: Context<'_>, planned: Planned<'_>) -> Option<Outcome> {
+    fn outcome(&self, cx: Inputs<'_>, planned: Planned<'_>) -> Option<Outcome> {
         Some(planned.removal_outcome(cx))
     }
 }

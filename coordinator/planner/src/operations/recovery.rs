@@ -13,14 +13,14 @@ mod tests;
 use super::{Operation, Planned};
 use crate::membership;
 use crate::model::{
-    Advance, Context, Decision, DesiredNode, MembershipDecision, MembershipStep, NodeName,
-    Observed, Outcome, Recovery, Step, StepKind, WaitReason,
+    Advance, Decision, DesiredNode, Inputs, MembershipDecision, MembershipStep, NodeName, Observed,
+    Outcome, Recovery, Step, StepKind, WaitReason,
 };
 use crate::rollout::{self, Batch, NodeState, Rollout};
 use std::collections::BTreeSet;
 
 impl Operation for Recovery {
-    fn next(&self, cx: Context<'_>) -> Decision {
+    fn next(&self, cx: Inputs<'_>) -> Decision {
         if let Some(running) = membership::running(cx.facts) {
             return Decision::change(running);
         }
@@ -46,7 +46,7 @@ impl Operation for Recovery {
         true
     }
 
-    fn outcome(&self, cx: Context<'_>, planned: Planned<'_>) -> Option<Outcome> {
+    fn outcome(&self, cx: Inputs<'_>, planned: Planned<'_>) -> Option<Outcome> {
         let progressing = !matches!(planned.membership, MembershipDecision::Wait(_))
             || planned.decision.is_complete();
         Some(planned.outcome(
@@ -61,7 +61,7 @@ impl Operation for Recovery {
 struct StopOthers<'a>(&'a Recovery);
 
 impl Rollout for StopOthers<'_> {
-    fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
+    fn batches<'a>(&self, cx: Inputs<'a>) -> Vec<Batch<'a>> {
         // API servers with external etcd stop first, because their caches may hold writes that the recovery discards.
         let api_servers = cx.desired.control_planes().filter(|it| !it.holds_etcd());
         let members = cx
@@ -71,7 +71,7 @@ impl Rollout for StopOthers<'_> {
         vec![api_servers.collect(), members.collect()]
     }
 
-    fn state(&self, cx: Context<'_>, node: &DesiredNode) -> NodeState {
+    fn state(&self, cx: Inputs<'_>, node: &DesiredNode) -> NodeState {
         let (name, known) = (&node.name, cx.facts.node(&node.name));
         // A node that was reset or never prepared has nothing that could start, and would refuse the order.
         let unprepared =
@@ -86,17 +86,17 @@ impl Rollout for StopOthers<'_> {
         }
     }
 
-    fn admission_blocker(&self, cx: Context<'_>, node: &DesiredNode) -> Option<WaitReason> {
+    fn admission_blocker(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<WaitReason> {
         unavailable(cx, StepKind::StopServing, &node.name)
     }
 
-    fn act(&self, _: Context<'_>, node: &DesiredNode) -> Option<Decision> {
+    fn act(&self, _: Inputs<'_>, node: &DesiredNode) -> Option<Decision> {
         let node = node.name.clone();
         Some(Decision::run([Step::StopServing { node }]))
     }
 }
 
-fn force_new_cluster(cx: Context<'_>, node: &NodeName) -> MembershipDecision {
+fn force_new_cluster(cx: Inputs<'_>, node: &NodeName) -> MembershipDecision {
     if !cx.facts.node(node).connected {
         return MembershipDecision::Wait(vec![WaitReason::Offline(node.clone())]);
     }
@@ -107,7 +107,7 @@ fn force_new_cluster(cx: Context<'_>, node: &NodeName) -> MembershipDecision {
 }
 
 /// Why the node cannot take this step now.
-fn unavailable(cx: Context<'_>, kind: StepKind, node: &NodeName) -> Option<WaitReason> {
+fn unavailable(cx: Inputs<'_>, kind: StepKind, node: &NodeName) -> Option<WaitReason> {
     let busy = cx
         .facts
         .busy(node)
@@ -116,7 +116,7 @@ fn unavailable(cx: Context<'_>, kind: StepKind, node: &NodeName) -> Option<WaitR
 }
 
 /// Whether the survivor is observed to be the only member. An unstarted learner that was added since is an orphan, which is removed later.
-fn is_sole_member(cx: Context<'_>, recovery: &Recovery) -> bool {
+fn is_sole_member(cx: Inputs<'_>, recovery: &Recovery) -> bool {
     let Some(node) = cx.desired.node(&recovery.node) else {
         return false;
     };

@@ -15,7 +15,7 @@ use crate::controllers::external_etcd;
 use crate::health::{self, Presence, presence};
 use crate::membership::{removal, restart};
 use crate::model::{
-    Balancing, Capability, Context, Decision, DesiredNode, DesiredState, Distribution, Facts,
+    Balancing, Capability, Decision, DesiredNode, DesiredState, Distribution, Facts, Inputs,
     Member, NodeName, Observed, Outcome, Phase, Removal, Step, StepKind, WaitReason,
 };
 use crate::progress::{self, Progress};
@@ -24,7 +24,7 @@ use crate::safety;
 use std::collections::BTreeMap;
 
 impl Operation for Removal {
-    fn next(&self, cx: Context<'_>) -> Decision {
+    fn next(&self, cx: Inputs<'_>) -> Decision {
         let mut decision = rollout::next(self, cx);
         // The node also stays out of the load balancers while it is not admitted, for example because it is unreachable.
         if removal::awaited_replacement(cx.facts, cx.desired, self, cx.now).is_none() {
@@ -43,7 +43,7 @@ impl Operation for Removal {
     /// A step that is running or has failed permanently is reported in preference.
     fn report(
         &self,
-        cx: Context<'_>,
+        cx: Inputs<'_>,
         planned: Planned<'_>,
         progress: &mut BTreeMap<NodeName, Progress>,
     ) {
@@ -61,18 +61,18 @@ impl Operation for Removal {
         );
     }
 
-    fn outcome(&self, cx: Context<'_>, planned: Planned<'_>) -> Option<Outcome> {
+    fn outcome(&self, cx: Inputs<'_>, planned: Planned<'_>) -> Option<Outcome> {
         Some(planned.removal_outcome(cx))
     }
 }
 
 impl Rollout for Removal {
-    fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
+    fn batches<'a>(&self, cx: Inputs<'a>) -> Vec<Batch<'a>> {
         rollout::one_at_a_time(cx.desired.node(&self.node))
     }
 
     /// The node stays in the load balancers for as long as its replacement is awaited.
-    fn state(&self, cx: Context<'_>, _: &DesiredNode) -> NodeState {
+    fn state(&self, cx: Inputs<'_>, _: &DesiredNode) -> NodeState {
         match removal::awaited_replacement(cx.facts, cx.desired, self, cx.now) {
             Some(replacement) => NodeState::Blocked(WaitReason::ReplacementPending(replacement)),
             None => NodeState::Pending,
@@ -80,7 +80,7 @@ impl Rollout for Removal {
     }
 
     /// The health of the other members is checked later, by the rules for removing an etcd member.
-    fn admission_blocker(&self, cx: Context<'_>, node: &DesiredNode) -> Option<WaitReason> {
+    fn admission_blocker(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<WaitReason> {
         match presence(cx.facts, node) {
             _ if self.reset => None,
             Presence::Unreachable if !self.dead => Some(WaitReason::NodeLost(node.name.clone())),
@@ -89,11 +89,11 @@ impl Rollout for Removal {
         }
     }
 
-    fn leaves_balancers(&self, _: Context<'_>, _: &DesiredNode) -> bool {
+    fn leaves_balancers(&self, _: Inputs<'_>, _: &DesiredNode) -> bool {
         true
     }
 
-    fn needs_drain(&self, cx: Context<'_>, node: &DesiredNode) -> bool {
+    fn needs_drain(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
         !self.drained && has_node_object(cx.desired, node) && is_live(self, cx.facts, node)
     }
 
@@ -101,7 +101,7 @@ impl Rollout for Removal {
         !self.without_storage
     }
 
-    fn act(&self, cx: Context<'_>, node: &DesiredNode) -> Option<Decision> {
+    fn act(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<Decision> {
         let teardown = Teardown {
             removal: self,
             cx,
@@ -126,7 +126,7 @@ fn has_node_object(desired: &DesiredState, node: &DesiredNode) -> bool {
 /// The stages after the drain. Each returns `None` when it is finished or does not apply.
 struct Teardown<'a> {
     removal: &'a Removal,
-    cx: Context<'a>,
+    cx: Inputs<'a>,
     node: &'a DesiredNode,
 }
 
@@ -148,7 +148,7 @@ impl Teardown<'_> {
     }
 
     fn remove_member(&self) -> Option<Decision> {
-        let Context {
+        let Inputs {
             facts,
             desired,
             now,
@@ -172,7 +172,7 @@ impl Teardown<'_> {
 
     /// Gives the clients of a serving member time to finish, and then sends them elsewhere.
     fn stop_serving(&self, member: &Member) -> Option<Decision> {
-        let Context {
+        let Inputs {
             facts,
             desired,
             now,
@@ -205,7 +205,7 @@ impl Teardown<'_> {
 
     /// The storage check runs during this wait, so that the two delays overlap.
     fn wait_for_connections(&self) -> Option<Decision> {
-        let Context {
+        let Inputs {
             facts,
             desired,
             now,
@@ -227,7 +227,7 @@ impl Teardown<'_> {
     /// Moves the leadership to the most up-to-date other voter, if the member itself reports that it leads: its own view is the most
     /// recent. Every voter takes part, because each has clients whose writes would be lost while there is no leader.
     fn transfer_leadership(&self, member: &Member) -> Option<Decision> {
-        let Context { facts, desired, .. } = self.cx;
+        let Inputs { facts, desired, .. } = self.cx;
         member.health.known().filter(|it| it.leader == member.id)?;
         let applied = |it: &&Member| it.health.known().map(|health| health.applied);
         let others = facts.members().iter().filter(|it| it.id != member.id);

@@ -8,14 +8,14 @@ mod tests;
 use super::{Operation, Planned};
 use crate::health::{has_expired_certificates, reachable};
 use crate::model::{
-    Context, Decision, DesiredNode, DesiredState, Facts, NodeName, Outcome, Renewal, Step,
-    StepKind, WaitReason,
+    Decision, DesiredNode, DesiredState, Facts, Inputs, NodeName, Outcome, Renewal, Step, StepKind,
+    WaitReason,
 };
 use crate::rollout::{self, Batch, NodeState, Rollout};
 use crate::safety::quorum;
 
 impl Operation for Renewal {
-    fn next(&self, cx: Context<'_>) -> Decision {
+    fn next(&self, cx: Inputs<'_>) -> Decision {
         Decision::blocked_by(reachable::reconnecting(cx)).unwrap_or_else(|| rollout::next(self, cx))
     }
 
@@ -23,14 +23,14 @@ impl Operation for Renewal {
         false
     }
 
-    fn outcome(&self, cx: Context<'_>, planned: Planned<'_>) -> Option<Outcome> {
+    fn outcome(&self, cx: Inputs<'_>, planned: Planned<'_>) -> Option<Outcome> {
         (!planned.decision.is_complete()).then(|| planned.certificate_outcome(cx))
     }
 }
 
 impl Rollout for Renewal {
     /// Nodes with expired certificates go first, because the others wait for them.
-    fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
+    fn batches<'a>(&self, cx: Inputs<'a>) -> Vec<Batch<'a>> {
         let nodes = self.nodes.iter().filter_map(|name| cx.desired.node(name));
         let mut nodes: Vec<_> = nodes.filter(|node| node.is_server()).collect();
         nodes.sort_by_key(|node| {
@@ -42,8 +42,8 @@ impl Rollout for Renewal {
         rollout::one_at_a_time(nodes)
     }
 
-    fn state(&self, cx: Context<'_>, node: &DesiredNode) -> NodeState {
-        let Context { facts, desired, .. } = cx;
+    fn state(&self, cx: Inputs<'_>, node: &DesiredNode) -> NodeState {
+        let Inputs { facts, desired, .. } = cx;
         let (name, known) = (&node.name, facts.node(&node.name));
         if !known.connected {
             return NodeState::Skipped(WaitReason::Offline(name.clone()));
@@ -68,13 +68,13 @@ impl Rollout for Renewal {
         )
     }
 
-    fn admission_blocker(&self, cx: Context<'_>, node: &DesiredNode) -> Option<WaitReason> {
+    fn admission_blocker(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<WaitReason> {
         let expired = has_expired_certificates(cx.facts, cx.desired, node);
         let disrupted = rollout::disrupted_control_plane(cx).map(WaitReason::OneAtATime);
         disrupted.or_else(|| rollout::unhealthy_peer(cx, node).filter(|_| !expired))
     }
 
-    fn act(&self, cx: Context<'_>, node: &DesiredNode) -> Option<Decision> {
+    fn act(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<Decision> {
         let node = node.name.clone();
         Some(rollout::attempt(cx, vec![Step::Renew { node }]))
     }

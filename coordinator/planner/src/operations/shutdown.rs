@@ -15,7 +15,7 @@ mod tests;
 use super::{Operation, Planned};
 use crate::health;
 use crate::model::{
-    BalancerFacts, Balancing, Context, Decision, DesiredNode, DesiredState, Distribution, Facts,
+    BalancerFacts, Balancing, Decision, DesiredNode, DesiredState, Distribution, Facts, Inputs,
     Observed, Outcome, Shutdown, ShutdownTarget, Step, StepKind, Time, WaitReason,
 };
 use crate::rollout::{self, Batch, NodeState, Rollout};
@@ -25,7 +25,7 @@ use crate::rollout::{self, Batch, NodeState, Rollout};
 pub const BOOT_DEADLINE_MS: u64 = 10 * 60 * 1_000;
 
 impl Operation for Shutdown {
-    fn next(&self, cx: Context<'_>) -> Decision {
+    fn next(&self, cx: Inputs<'_>) -> Decision {
         let mut decision = rollout::next(self, cx);
         if !decision.is_complete() {
             return decision;
@@ -49,7 +49,7 @@ impl Operation for Shutdown {
     }
 
     /// Only a reset can fail. Stops and starts are retried indefinitely.
-    fn outcome(&self, cx: Context<'_>, planned: Planned<'_>) -> Option<Outcome> {
+    fn outcome(&self, cx: Inputs<'_>, planned: Planned<'_>) -> Option<Outcome> {
         let failed = cx.desired.nodes.iter().map(|it| &it.name).filter(|name| {
             self.wanted == ShutdownTarget::Forgotten
                 && cx.facts.dirty.contains(name)
@@ -60,12 +60,12 @@ impl Operation for Shutdown {
 }
 
 impl Rollout for Shutdown {
-    fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
+    fn batches<'a>(&self, cx: Inputs<'a>) -> Vec<Batch<'a>> {
         order(cx.desired, self.wanted)
     }
 
-    fn state(&self, cx: Context<'_>, node: &DesiredNode) -> NodeState {
-        let Context { facts, now, .. } = cx;
+    fn state(&self, cx: Inputs<'_>, node: &DesiredNode) -> NodeState {
+        let Inputs { facts, now, .. } = cx;
         let (name, known) = (&node.name, facts.node(&node.name));
         let done = match self.wanted {
             ShutdownTarget::Stopped if known.may_reconnect(now) => {
@@ -103,7 +103,7 @@ impl Rollout for Shutdown {
     }
 
     /// The other nodes need not be healthy, since the whole cluster goes down or comes up.
-    fn admission_blocker(&self, cx: Context<'_>, node: &DesiredNode) -> Option<WaitReason> {
+    fn admission_blocker(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<WaitReason> {
         let name = &node.name;
         let busy = cx
             .facts
@@ -114,19 +114,19 @@ impl Rollout for Shutdown {
             .or(busy)
     }
 
-    fn act(&self, _: Context<'_>, node: &DesiredNode) -> Option<Decision> {
+    fn act(&self, _: Inputs<'_>, node: &DesiredNode) -> Option<Decision> {
         Some(Decision::run([step(self.wanted, node)]))
     }
 
     /// A start waits for a quorum indefinitely, and for everything else until its deadline.
-    fn health_blockers(&self, cx: Context<'_>, batch: &[&DesiredNode]) -> Vec<WaitReason> {
+    fn health_blockers(&self, cx: Inputs<'_>, batch: &[&DesiredNode]) -> Vec<WaitReason> {
         let Some(first) = batch
             .first()
             .filter(|_| self.wanted == ShutdownTarget::Running)
         else {
             return Vec::new();
         };
-        let Context {
+        let Inputs {
             facts,
             desired,
             now,

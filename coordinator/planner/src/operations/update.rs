@@ -14,7 +14,7 @@ use super::{Operation, Planned};
 use crate::controllers::nodes::{Gate, preflight_gate};
 use crate::controllers::{images, limits};
 use crate::health;
-use crate::model::{Context, Decision, NodeName, Outcome, Step, StepKind, WaitReason};
+use crate::model::{Decision, Inputs, NodeName, Outcome, Step, StepKind, WaitReason};
 use crate::progress::Progress;
 use crate::rollout::attempt;
 use crate::safety::storage;
@@ -42,7 +42,7 @@ pub(crate) struct Update<'a>(Work<'a>);
 
 impl<'a> Update<'a> {
     /// The update, unless another operation is active or there is nothing to do.
-    pub(crate) fn due(cx: Context<'a>) -> Option<Self> {
+    pub(crate) fn due(cx: Inputs<'a>) -> Option<Self> {
         let update = &cx.desired.update;
         if cx.desired.operation.is_some() || (!update.active && update.cordoned.is_empty()) {
             return None;
@@ -51,7 +51,7 @@ impl<'a> Update<'a> {
         (!work.is_empty() || !update.cordoned.is_empty()).then_some(Update(work))
     }
 
-    fn stages(&self, cx: Context<'_>) -> Decision {
+    fn stages(&self, cx: Inputs<'_>) -> Decision {
         let work = &self.0;
         let away = work.control_planes.iter();
         let away = away.filter(|it| !cx.facts.node(&it.name).connected);
@@ -68,7 +68,7 @@ impl<'a> Update<'a> {
 }
 
 impl Operation for Update<'_> {
-    fn next(&self, cx: Context<'_>) -> Decision {
+    fn next(&self, cx: Inputs<'_>) -> Decision {
         let mut decision = match self.0.is_empty() || is_halted(cx) {
             true => Decision::default(),
             false => self.stages(cx),
@@ -84,20 +84,20 @@ impl Operation for Update<'_> {
     }
 
     /// The checks go first. They import the same images once they have passed.
-    fn allows_step(&self, cx: Context<'_>, step: &Step) -> bool {
+    fn allows_step(&self, cx: Inputs<'_>, step: &Step) -> bool {
         self.0.is_empty() || cx.desired.update.begun || !images::is_import(step)
     }
 
     fn report(
         &self,
-        _: Context<'_>,
+        _: Inputs<'_>,
         planned: Planned<'_>,
         progress: &mut BTreeMap<NodeName, Progress>,
     ) {
         planned.report_as_update(progress);
     }
 
-    fn outcome(&self, cx: Context<'_>, _: Planned<'_>) -> Option<Outcome> {
+    fn outcome(&self, cx: Inputs<'_>, _: Planned<'_>) -> Option<Outcome> {
         if !is_halted(cx) || cx.facts.running.iter().any(|it| CHANGES.contains(&it.kind)) {
             return Some(Outcome::Working);
         }
@@ -109,19 +109,19 @@ impl Operation for Update<'_> {
 
 /// New nodes join with the file's version and settings, so the control planes must have them first. That also holds for the operations that
 /// follow a failed apply.
-pub(crate) fn holds_joins(cx: Context<'_>, due: Option<&Update<'_>>) -> bool {
+pub(crate) fn holds_joins(cx: Inputs<'_>, due: Option<&Update<'_>>) -> bool {
     due.is_some_and(|it| !it.0.servers.is_empty() || it.0.cluster)
         || (cx.desired.operation.is_some() && cx.desired.update.is_halted())
 }
 
 /// One failure stops the whole rollout, because the next node would fail in the same way.
-fn is_halted(cx: Context<'_>) -> bool {
+fn is_halted(cx: Inputs<'_>) -> bool {
     cx.facts.failed_nodes().next().is_some()
         || preflight_gate(cx.facts, cx.desired, cx.now) == Gate::Closed
 }
 
 /// Everything that can refuse the update does so before the first change.
-fn checks(cx: Context<'_>, work: &Work<'_>) -> Decision {
+fn checks(cx: Inputs<'_>, work: &Work<'_>) -> Decision {
     let update = &cx.desired.update;
     if update.begun {
         return Decision::default();
@@ -144,7 +144,7 @@ fn checks(cx: Context<'_>, work: &Work<'_>) -> Decision {
     })
 }
 
-fn snapshot(cx: Context<'_>, work: &Work<'_>) -> Decision {
+fn snapshot(cx: Inputs<'_>, work: &Work<'_>) -> Decision {
     if !cx.desired.update.snapshot || work.servers.is_empty() {
         return Decision::default();
     }
@@ -153,7 +153,7 @@ fn snapshot(cx: Context<'_>, work: &Work<'_>) -> Decision {
     })
 }
 
-fn cluster(cx: Context<'_>, work: &Work<'_>) -> Decision {
+fn cluster(cx: Inputs<'_>, work: &Work<'_>) -> Decision {
     if !work.cluster {
         return Decision::default();
     }
@@ -166,7 +166,7 @@ fn cluster(cx: Context<'_>, work: &Work<'_>) -> Decision {
 }
 
 /// Starts a step that any healthy member can run, unless one of them is running it.
-fn once(cx: Context<'_>, kind: StepKind, step: impl FnOnce() -> Option<Step>) -> Decision {
+fn once(cx: Inputs<'_>, kind: StepKind, step: impl FnOnce() -> Option<Step>) -> Decision {
     if let Some(run) = cx.facts.running.iter().find(|it| it.kind == kind) {
         return Decision::wait([WaitReason::StepRunning(run.on.clone())]);
     }

@@ -11,11 +11,11 @@ struct Reboot {
 }
 
 impl Rollout for Reboot {
-    fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
+    fn batches<'a>(&self, cx: Inputs<'a>) -> Vec<Batch<'a>> {
         one_at_a_time(cx.desired.control_planes())
     }
 
-    fn state(&self, cx: Context<'_>, node: &DesiredNode) -> NodeState {
+    fn state(&self, cx: Inputs<'_>, node: &DesiredNode) -> NodeState {
         let known = cx.facts.node(&node.name);
         if !known.connected {
             return NodeState::Blocked(WaitReason::Offline(node.name.clone()));
@@ -24,20 +24,20 @@ impl Rollout for Reboot {
         NodeState::of(node, known.markers.known().map(|_| rebooted))
     }
 
-    fn leaves_balancers(&self, _: Context<'_>, _: &DesiredNode) -> bool {
+    fn leaves_balancers(&self, _: Inputs<'_>, _: &DesiredNode) -> bool {
         true
     }
 
-    fn needs_drain(&self, _: Context<'_>, node: &DesiredNode) -> bool {
+    fn needs_drain(&self, _: Inputs<'_>, node: &DesiredNode) -> bool {
         !self.drained.contains(&node.name)
     }
 
-    fn act(&self, cx: Context<'_>, node: &DesiredNode) -> Option<Decision> {
+    fn act(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<Decision> {
         let node = node.name.clone();
         Some(attempt(cx, vec![Step::StopServing { node }]))
     }
 
-    fn health_blockers(&self, cx: Context<'_>, batch: &[&DesiredNode]) -> Vec<WaitReason> {
+    fn health_blockers(&self, cx: Inputs<'_>, batch: &[&DesiredNode]) -> Vec<WaitReason> {
         let not_ready = batch
             .iter()
             .filter(|it| !cx.facts.node(&it.name).node_ready.is(&true));
@@ -46,7 +46,7 @@ impl Rollout for Reboot {
             .collect()
     }
 
-    fn put_back(&self, cx: Context<'_>, node: &DesiredNode) -> Option<Decision> {
+    fn put_back(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<Decision> {
         wait_for_balancers(cx, node, Backend::Listed)
     }
 }
@@ -70,7 +70,7 @@ fn set_backends(facts: &mut Facts, nodes: &[&str]) {
 
 /// The decision on one line, such as "out(n1) Drain(n1)".
 fn summary(reboot: &Reboot, facts: &Facts, desired: &DesiredState) -> String {
-    let decision = next(reboot, context(facts, desired, NOW));
+    let decision = next(reboot, inputs(facts, desired, NOW));
     let out = decision
         .out_of_balancers
         .iter()

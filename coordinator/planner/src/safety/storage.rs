@@ -5,7 +5,7 @@
 mod tests;
 
 use crate::health;
-use crate::model::{Context, Decision, NodeName, Step, StepKind, StorageVerdict, WaitReason};
+use crate::model::{Decision, Inputs, NodeName, Step, StepKind, StorageVerdict, WaitReason};
 
 /// How long an approval is valid. The next step starts within seconds, but a drain may take minutes, after which the check is repeated.
 const APPROVAL_VALID_MS: u64 = 30_000;
@@ -13,8 +13,8 @@ const APPROVAL_VALID_MS: u64 = 30_000;
 const RECHECK_AFTER_MS: u64 = 10_000;
 
 /// What must happen before `node` may be taken down: running the check, or waiting for it. `None` if it may be taken down now.
-pub fn check(cx: Context<'_>, node: &NodeName) -> Option<Decision> {
-    let Context {
+pub fn check(cx: Inputs<'_>, node: &NodeName) -> Option<Decision> {
+    let Inputs {
         facts,
         desired,
         now,

@@ -11,7 +11,7 @@ use crate::text::{clean, clean_path};
 use quorate_proto::v1::AdoptRequest;
 
 pub async fn run(session: &Session<'_>, args: AdoptArgs) -> Outcome<Exit> {
-    let (console, dry_run) = (session.console, args.plan.dry_run());
+    let (streams, dry_run) = (session.streams, args.plan.dry_run());
     let output = dry_run
         .is_none()
         .then(|| PrivateFile::create(&args.write, args.force))
@@ -25,7 +25,7 @@ pub async fn run(session: &Session<'_>, args: AdoptArgs) -> Outcome<Exit> {
     let (context, mut client) = session.open().await?;
     let plan = call(&context, LONG, client.plan_adoption(request.clone())).await;
     let plan = plan.map_err(|it| explain_version(it, "adopt"))?;
-    let mut change = Change::new(console, &context, &client, &args.plan.change);
+    let mut change = Change::new(streams, &context, &client, &args.plan.change);
     let exit = change.present_plan(&plan, &plan.refusals, dry_run)?;
     let (None, Some(mut output)) = (exit, output) else {
         return Ok(exit.unwrap_or(Exit::Ok));
@@ -40,6 +40,6 @@ pub async fn run(session: &Session<'_>, args: AdoptArgs) -> Outcome<Exit> {
             "the cluster is adopted; to get its file: quorate cluster export {name}"
         ))
     })?;
-    console.note(format!("Wrote {path}."));
+    streams.note(format!("Wrote {path}."));
     change.follow(response).await
 }

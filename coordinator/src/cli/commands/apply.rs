@@ -6,8 +6,7 @@ use crate::artifacts::find_addon;
 use crate::cli::args::{ApplyArgs, Format, PlanArgs};
 use crate::cli::attachments::{self, MAX_FILE_BYTES};
 use crate::cli::connect::{Client, LONG, SHORT, call};
-use crate::cli::console::Console;
-use crate::cli::context::Context;
+use crate::cli::context::ContextFile;
 use crate::cli::download::{self, cache::Cache};
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
@@ -15,6 +14,7 @@ use crate::cli::files;
 use crate::cli::output::show;
 use crate::cli::outside_files;
 use crate::cli::render::Show;
+use crate::cli::streams::Streams;
 use crate::spec::addons::{self, Location};
 use crate::spec::import;
 use crate::text::clean_path;
@@ -22,11 +22,11 @@ use quorate_proto::v1::{ApplyRequest, ListArtifactsRequest, PlanRequest, Problem
 use std::path::Path;
 
 pub async fn plan(session: &Session<'_>, args: PlanArgs) -> Outcome<Exit> {
-    let mut request = read(session.console, &args.file.file)?;
+    let mut request = read(session.streams, &args.file.file)?;
     let (context, mut client) = session.open().await?;
-    download_addons(session.console, &context, &mut client, &mut request).await?;
+    download_addons(session.streams, &context, &mut client, &mut request).await?;
     let plan = call(&context, LONG, client.plan(request)).await?;
-    show(session.console, args.output.output, &plan)?;
+    show(session.streams, args.output.output, &plan)?;
     if let Some(exit) = change::refused(&plan.refusals) {
         return Ok(exit);
     }
@@ -34,7 +34,7 @@ pub async fn plan(session: &Session<'_>, args: PlanArgs) -> Outcome<Exit> {
     if human && !plan.nothing_to_do && !plan.only_pending_settings {
         let file = clean_path(&args.file.file);
         let note = format!("To apply this plan, run: quorate apply -f {file}");
-        session.console.note(note);
+        session.streams.note(note);
     }
     if args.detailed_exitcode && !plan.nothing_to_do {
         return Ok(Exit::Pending);
@@ -43,18 +43,18 @@ pub async fn plan(session: &Session<'_>, args: PlanArgs) -> Outcome<Exit> {
 }
 
 pub async fn apply(session: &Session<'_>, args: ApplyArgs) -> Outcome<Exit> {
-    let console = session.console;
-    let mut request = read(console, &args.file.file)?;
+    let streams = session.streams;
+    let mut request = read(streams, &args.file.file)?;
     let (context, mut client) = session.open().await?;
-    download_addons(console, &context, &mut client, &mut request).await?;
-    let mut change = Change::new(console, &context, &client, &args.change);
+    download_addons(streams, &context, &mut client, &mut request).await?;
+    let mut change = Change::new(streams, &context, &client, &args.change);
     loop {
         let plan = call(&context, LONG, client.plan(request.clone())).await?;
         if change.wait_if_busy(&plan.refusals).await? {
             continue;
         }
         if plan.only_pending_settings && plan.refusals.is_empty() {
-            console.alert(plan.table(&console.err_style()).trim_end());
+            streams.alert(plan.table(&streams.err_style()).trim_end());
             return Ok(Exit::Ok);
         }
         if let Some(exit) = change.present_plan(&plan, &plan.refusals, None)? {
@@ -77,8 +77,8 @@ pub async fn apply(session: &Session<'_>, args: ApplyArgs) -> Outcome<Exit> {
 
 /// Downloads the add-ons that are neither local files nor among the artifacts. The coordinator itself never downloads anything.
 async fn download_addons(
-    console: &Console,
-    context: &Context,
+    streams: &Streams,
+    context: &ContextFile,
     client: &mut Client,
     request: &mut PlanRequest,
 ) -> Outcome<()> {
@@ -95,7 +95,7 @@ async fn download_addons(
         sources.retain(|it| find_addon(&artifacts, it).is_none());
     }
     if !sources.is_empty() {
-        let cache = Cache::of_user(console)?;
+        let cache = Cache::of_user(streams)?;
         let registries = download::addons::registries(&cache, request);
         download::addons::attach(&registries, request, &sources).await.map_err(|problem| Problem {
             next: format!("{}\nfor an air gap, run on a connected machine: quorate artifacts pull -f FILE -o BUNDLE", problem.next),
@@ -106,7 +106,7 @@ async fn download_addons(
 }
 
 /// Returns the text of a file or, for `-`, of standard input, and its name for messages.
-pub fn read_text(console: &Console, path: &Path) -> Outcome<(String, String)> {
+pub fn read_text(streams: &Streams, path: &Path) -> Outcome<(String, String)> {
     let from_input = path == Path::new("-");
     let label = if from_input {
         "standard input".to_owned()
@@ -114,7 +114,7 @@ pub fn read_text(console: &Console, path: &Path) -> Outcome<(String, String)> {
         path.display().to_string()
     };
     let text = if from_input {
-        let bytes = console
+        let bytes = streams
             .read_input(MAX_FILE_BYTES + 1)
             .map_err(|error| Problem::new("input-failed", error.to_string()).at(label.clone()))?;
         files::decode(bytes, MAX_FILE_BYTES).map_err(|problem| problem.at(label.clone()))?
@@ -125,8 +125,8 @@ pub fn read_text(console: &Console, path: &Path) -> Outcome<(String, String)> {
     Ok((text, label))
 }
 
-pub fn read(console: &Console, path: &Path) -> Outcome<PlanRequest> {
-    let (text, label) = read_text(console, path)?;
+pub fn read(streams: &Streams, path: &Path) -> Outcome<PlanRequest> {
+    let (text, label) = read_text(streams, path)?;
     if let Some(format) = import::detect(&text) {
         let problem = Problem::new(
             "file-syntax",
@@ -142,7 +142,7 @@ pub fn read(console: &Console, path: &Path) -> Outcome<PlanRequest> {
         Some(folder) if !folder.as_os_str().is_empty() => folder,
         Some(_) | None => Path::new("."),
     };
-    outside_files::review(console, &text, folder, &label)?;
+    outside_files::review(streams, &text, folder, &label)?;
     attachments::collect(text, folder, &label)
         .map_err(|problems| Failure::all(Exit::Failure, problems))
 }

@@ -26,7 +26,7 @@ pub async fn run(session: &Session<'_>, command: ArtifactsCommand) -> Outcome<Ex
             let (context, mut client) = session.open().await?;
             let request = ListArtifactsRequest {};
             let response = call(&context, SHORT, client.list_artifacts(request)).await?;
-            show(session.console, output.output, &response)?;
+            show(session.streams, output.output, &response)?;
             Ok(Exit::Ok)
         }
         ArtifactsCommand::Remove { artifact } => remove(session, &artifact).await,
@@ -43,7 +43,7 @@ async fn remove(session: &Session<'_>, wanted: &str) -> Outcome<Exit> {
     };
     call(&context, SHORT, client.remove_artifact(request)).await?;
     let name = clean(&artifact.name);
-    session.console.note(format!("artifact {name} removed"));
+    session.streams.note(format!("artifact {name} removed"));
     Ok(Exit::Ok)
 }
 
@@ -62,7 +62,7 @@ fn find_one(wanted: &str, mut all: Vec<ArtifactRef>) -> Result<ArtifactRef, Prob
 }
 
 async fn add(session: &Session<'_>, paths: &[PathBuf]) -> Outcome<Exit> {
-    let console = session.console;
+    let streams = session.streams;
     let candidates = candidates(paths)?;
     let (context, mut client) = session.open().await?;
     let (mut all, mut skipped) = (Vec::new(), 0);
@@ -78,7 +78,7 @@ async fn add(session: &Session<'_>, paths: &[PathBuf]) -> Outcome<Exit> {
                 offset: 0,
             }),
             Err(problem) if !named => {
-                console.note(format!(
+                streams.note(format!(
                     "skipped {}: {}",
                     clean_path(&path),
                     clean(&problem.what)
@@ -88,11 +88,11 @@ async fn add(session: &Session<'_>, paths: &[PathBuf]) -> Outcome<Exit> {
             Err(problem) => return Err(problem.into()),
         }
     }
-    let mut line = upload::all(console, &context, &mut client, &all).await?;
+    let mut line = upload::all(streams, &context, &mut client, &all).await?;
     if skipped > 0 {
         line.push_str(&format!(", {} skipped", count(skipped, "file", "files")));
     }
-    console.note(line);
+    streams.note(line);
     Ok(Exit::Ok)
 }
 

@@ -5,11 +5,11 @@ use super::{Session, download};
 use crate::backup::{self, Backup, RestoreOptions, RestoreReport};
 use crate::cli::args::{BackupArgs, RestoreArgs};
 use crate::cli::connect::{SHORT, call};
-use crate::cli::console::Console;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::files::PrivateFile;
 use crate::cli::render::count;
+use crate::cli::streams::Streams;
 use crate::init::as_owner;
 use crate::serve::Config;
 use crate::text::{clean, clean_path, units};
@@ -37,7 +37,7 @@ pub async fn backup(session: &Session<'_>, args: &BackupArgs) -> Outcome<Exit> {
     let verified = backup::check(file.temporary.path())?;
     let note = backup_summary(&verified, file.path());
     file.commit()?;
-    session.console.note(note);
+    session.streams.note(note);
     Ok(Exit::Ok)
 }
 
@@ -60,7 +60,7 @@ fn backup_summary(verified: &Backup, path: &Path) -> String {
     )
 }
 
-pub async fn restore(console: &Console, args: &RestoreArgs) -> Outcome<Exit> {
+pub async fn restore(streams: &Streams, args: &RestoreArgs) -> Outcome<Exit> {
     let report = backup::restore(RestoreOptions {
         file: &args.file,
         state_dir: &args.setup.state_dir,
@@ -70,8 +70,8 @@ pub async fn restore(console: &Console, args: &RestoreArgs) -> Outcome<Exit> {
     })
     .await
     .map_err(suggest_root)?;
-    console.note(restore_summary(&report));
-    start(console, &args.setup)?;
+    streams.note(restore_summary(&report));
+    start(streams, &args.setup)?;
     Ok(Exit::Ok)
 }
 

@@ -59,12 +59,12 @@ async fn list(session: &Session<'_>, args: CertificatesListArgs) -> Outcome<Exit
     match args.limit.limit {
         // An explicit limit overrides the row limit for terminals.
         Some(_) if format == Format::Table && !response.certificates.is_empty() => {
-            let style = session.console.out_style(false);
+            let style = session.streams.out_style(false);
             session
-                .console
+                .streams
                 .print(&table(&response, &style, usize::MAX))?;
         }
-        Some(_) | None => paging::show(session.console, format, filtered, &response)?,
+        Some(_) | None => paging::show(session.streams, format, filtered, &response)?,
     }
     Ok(Exit::of_health(all_ok(&response)))
 }
@@ -82,12 +82,12 @@ async fn issued(session: &Session<'_>, args: IssuedArgs) -> Outcome<Exit> {
     };
     let filtered = args.identity.is_some() || args.state.is_some() || args.limit.limit.is_some();
     let response = paging::all(&context, args.limit.limit, filtered, fetch).await?;
-    paging::show(session.console, args.output.output, filtered, &response)?;
+    paging::show(session.streams, args.output.output, filtered, &response)?;
     Ok(Exit::Ok)
 }
 
 async fn renew(session: &Session<'_>, args: RenewArgs) -> Outcome<Exit> {
-    let console = session.console;
+    let streams = session.streams;
     let (context, mut client) = session.open().await?;
     let cluster = resolve_cluster(&context, &client, args.cluster.cluster).await?;
     let nodes = match args.nodes.as_slice() {
@@ -100,7 +100,7 @@ async fn renew(session: &Session<'_>, args: RenewArgs) -> Outcome<Exit> {
         clean(&nodes),
         clean(&cluster)
     );
-    let change = Change::new(console, &context, &client, &args.change);
+    let change = Change::new(streams, &context, &client, &args.change);
     change.present(&summary);
     change.confirm("Renew the certificates?")?;
     let request = RenewClusterCertificatesRequest {
@@ -117,7 +117,7 @@ async fn set_names(session: &Session<'_>, args: SetNamesArgs) -> Outcome<Exit> {
         let problem = Problem::new("names-unclear", what);
         return Err(Failure::new(Exit::Usage, problem));
     }
-    let console = session.console;
+    let streams = session.streams;
     let (context, mut client) = session.open().await?;
     let cluster = resolve_cluster(&context, &client, args.cluster.cluster).await?;
     let mut summary = format!(
@@ -129,7 +129,7 @@ async fn set_names(session: &Session<'_>, args: SetNamesArgs) -> Outcome<Exit> {
             summary.push_str(&format!("  {mark} {}\n", clean(name)));
         }
     }
-    let change = Change::new(console, &context, &client, &args.change);
+    let change = Change::new(streams, &context, &client, &args.change);
     change.present(&summary);
     change.confirm("Change the SANs?")?;
     let request = SetNamesRequest {

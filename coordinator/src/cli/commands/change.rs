@@ -6,13 +6,13 @@
 use crate::cli::args::{ChangeArgs, Format, WatchArgs};
 use crate::cli::confirm;
 use crate::cli::connect::{Client, LONG, SHORT, call};
-use crate::cli::console::Console;
-use crate::cli::context::Context;
+use crate::cli::context::ContextFile;
 use crate::cli::exit::{self, Exit};
 use crate::cli::failure::Outcome;
 use crate::cli::output::show;
 use crate::cli::render::Show;
 use crate::cli::render::operations::is_finished;
+use crate::cli::streams::Streams;
 use crate::cli::watch::{self, Detach, Watcher};
 use crate::text::clean;
 use quorate_proto::v1::{ApplyResponse, ListOperationsRequest, OperationInfo, Problem};
@@ -28,8 +28,8 @@ const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
 type Started = Result<Response<ApplyResponse>, Status>;
 
 pub struct Change<'a> {
-    console: &'a Console,
-    context: &'a Context,
+    streams: &'a Streams,
+    context: &'a ContextFile,
     client: Client,
     args: &'a ChangeArgs,
     /// What is left of `--timeout`, which covers both waiting and watching.
@@ -42,13 +42,13 @@ pub struct Change<'a> {
 
 impl<'a> Change<'a> {
     pub fn new(
-        console: &'a Console,
-        context: &'a Context,
+        streams: &'a Streams,
+        context: &'a ContextFile,
         client: &Client,
         args: &'a ChangeArgs,
     ) -> Self {
         Change {
-            console,
+            streams,
             context,
             client: client.clone(),
             args,
@@ -61,9 +61,9 @@ impl<'a> Change<'a> {
     /// Prints what is about to happen. `--quiet` hides it only together with `--yes`, because a prompt needs it.
     pub fn present(&self, text: &str) {
         if self.args.yes {
-            self.console.note(text.trim_end());
+            self.streams.note(text.trim_end());
         } else {
-            self.console.alert(text.trim_end());
+            self.streams.alert(text.trim_end());
         }
     }
 
@@ -76,23 +76,23 @@ impl<'a> Change<'a> {
     ) -> Outcome<Option<Exit>> {
         let refused = refused(refusals);
         if let Some(format) = dry_run {
-            show(self.console, format, plan)?;
+            show(self.streams, format, plan)?;
             return Ok(Some(refused.unwrap_or(Exit::Ok)));
         }
-        let text = plan.table(&self.console.err_style());
+        let text = plan.table(&self.streams.err_style());
         match refused {
-            Some(_) => self.console.alert(text.trim_end()),
+            Some(_) => self.streams.alert(text.trim_end()),
             None => self.present(&text),
         }
         Ok(refused)
     }
 
     pub fn confirm(&self, question: &str) -> Outcome<()> {
-        confirm::yes(self.console, &format!("\n{question}"), self.args.yes)
+        confirm::yes(self.streams, &format!("\n{question}"), self.args.yes)
     }
 
     pub fn confirm_typed(&self, warning: &str, name: &str) -> Outcome<()> {
-        confirm::typed(self.console, &format!("\n{warning}"), name, self.args.yes)
+        confirm::typed(self.streams, &format!("\n{warning}"), name, self.args.yes)
     }
 
     /// Starts the operation and watches it. Fails if the cluster is busy.
@@ -152,7 +152,7 @@ impl<'a> Change<'a> {
     }
 
     async fn wait_for(&mut self, operation: OperationInfo) -> Outcome<bool> {
-        self.console.note(format!(
+        self.streams.note(format!(
             "waiting for operation {} ({} of {})",
             clean(&operation.id),
             clean(&operation.kind),
@@ -160,7 +160,7 @@ impl<'a> Change<'a> {
         ));
         let started = Instant::now();
         let follow = Watcher {
-            console: self.console,
+            streams: self.streams,
             context: self.context,
             client: self.client.clone(),
             id: operation.id,
@@ -176,26 +176,26 @@ impl<'a> Change<'a> {
         let finished = follow.wait_silently().await?;
         self.remaining = self.remaining.saturating_sub(started.elapsed());
         if !finished {
-            self.console.note("stopped waiting; nothing was changed");
+            self.streams.note("stopped waiting; nothing was changed");
         }
         Ok(finished)
     }
 
     /// Watches the started operation for the rest of the timeout, or prints its ID with `--no-wait`.
     pub async fn follow(self, response: ApplyResponse) -> Outcome<Exit> {
-        let console = self.console;
+        let streams = self.streams;
         if response.nothing_to_do {
-            console.note("Nothing to do.");
+            streams.note("Nothing to do.");
             return Ok(Exit::Ok);
         }
         if self.args.no_wait {
             let id = clean(&response.operation);
-            console.print(&format!("{id}\n"))?;
-            console.note(format!("To watch it, run: quorate operation watch {id}"));
+            streams.print(&format!("{id}\n"))?;
+            streams.note(format!("To watch it, run: quorate operation watch {id}"));
             return Ok(Exit::Ok);
         }
         let follow = Watcher {
-            console,
+            streams,
             context: self.context,
             client: self.client,
             id: response.operation,

@@ -58,8 +58,8 @@ async fn export(session: &Session<'_>, cluster: Option<String>) -> Outcome<Exit>
     let file = outside_files::with_note(&response.file, &response.other_author, Path::new("."));
     // A file must get the exact text, and a terminal no control characters.
     session
-        .console
-        .print(&match session.console.out_style(false).is_terminal() {
+        .streams
+        .print(&match session.streams.out_style(false).is_terminal() {
             true => file.lines().map(|it| format!("{}\n", clean(it))).collect(),
             false => file,
         })?;
@@ -69,7 +69,7 @@ async fn export(session: &Session<'_>, cluster: Option<String>) -> Outcome<Exit>
 async fn set(session: &Session<'_>, request: PowerRequest, args: DryRunArgs) -> Outcome<Exit> {
     let (context, mut client) = session.open().await?;
     let plan = call(&context, LONG, client.plan_power(request.clone())).await?;
-    let mut change = Change::new(session.console, &context, &client, &args.change);
+    let mut change = Change::new(session.streams, &context, &client, &args.change);
     if let Some(exit) = change.present_plan(&plan, &plan.refusals, args.dry_run())? {
         return Ok(exit);
     }

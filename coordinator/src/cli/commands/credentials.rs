@@ -4,11 +4,11 @@ use super::user::make_key;
 use super::{Session, resolve_cluster};
 use crate::cli::args::KubeconfigArgs;
 use crate::cli::connect::{Client, LONG, SHORT, call};
-use crate::cli::console::Console;
-use crate::cli::context::Context;
+use crate::cli::context::ContextFile;
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::kubeconfig::merge_file;
+use crate::cli::streams::Streams;
 use crate::cli::{etcd_credentials, files};
 use crate::text::kubeconfig::{self, Credentials};
 use crate::text::{clean, clean_path, units};
@@ -33,8 +33,8 @@ pub async fn run(session: &Session<'_>, args: KubeconfigArgs) -> Outcome<Exit> {
     let distribution = distribution(&context, &mut client, &cluster).await?;
     let target = target(&args, &cluster, distribution, merge_target())?;
     let credentials = sign(&context, &mut client, &cluster, &args).await?;
-    save(session.console, &credentials, target, args.force)?;
-    session.console.note(format!(
+    save(session.streams, &credentials, target, args.force)?;
+    session.streams.note(format!(
         "Credentials for {} are valid for {}.",
         clean(&credentials.user),
         units::duration(args.ttl)
@@ -43,7 +43,7 @@ pub async fn run(session: &Session<'_>, args: KubeconfigArgs) -> Outcome<Exit> {
 }
 
 async fn distribution(
-    context: &Context,
+    context: &ContextFile,
     client: &mut Client,
     cluster: &str,
 ) -> Outcome<Distribution> {
@@ -58,7 +58,7 @@ async fn distribution(
 }
 
 async fn sign(
-    context: &Context,
+    context: &ContextFile,
     client: &mut Client,
     cluster: &str,
     args: &KubeconfigArgs,
@@ -128,10 +128,10 @@ fn merge_target() -> Option<PathBuf> {
     first.or_else(|| home().map(|home| PathBuf::from(home).join(".kube/config")))
 }
 
-fn save(console: &Console, credentials: &Credentials, target: Target, force: bool) -> Outcome<()> {
+fn save(streams: &Streams, credentials: &Credentials, target: Target, force: bool) -> Outcome<()> {
     let text = || Zeroizing::new(kubeconfig::text(credentials));
     let note = match target {
-        Target::Print => return console.print(&text()),
+        Target::Print => return streams.print(&text()),
         Target::File(path) => {
             files::write_private(&path, text().as_bytes(), force)?;
             let path = clean_path(&path);
@@ -150,7 +150,7 @@ fn save(console: &Console, credentials: &Credentials, target: Target, force: boo
             format!("To use it, run: . {env} && etcdctl endpoint status -w table")
         }
     };
-    console.note(note);
+    streams.note(note);
     Ok(())
 }
 

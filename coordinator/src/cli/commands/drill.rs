@@ -36,11 +36,11 @@ pub async fn run(session: &Session<'_>, command: DrillCommand) -> Outcome<Exit> 
 }
 
 async fn drill(session: &Session<'_>, mut request: DrillRequest, args: DrillArgs) -> Outcome<Exit> {
-    let console = session.console;
+    let streams = session.streams;
     let (context, mut client) = session.open().await?;
     request.cluster = resolve_cluster(&context, &client, args.cluster.cluster).await?;
     let plan = call(&context, LONG, client.plan_drill(request.clone())).await?;
-    let mut change = Change::new(console, &context, &client, &args.change);
+    let mut change = Change::new(streams, &context, &client, &args.change);
     let dry_run = args.dry_run.then_some(args.output);
     if let Some(exit) = change.present_plan(&plan, &plan.refusals, dry_run)? {
         return Ok(exit);
@@ -56,7 +56,7 @@ async fn drill(session: &Session<'_>, mut request: DrillRequest, args: DrillArgs
         let list = call(&context, SHORT, list).await?;
         let operation = list.operations.into_iter().find(|it| it.id == id);
         if let Some(measured) = operation.and_then(|it| it.measured) {
-            show(console, args.output, &measured)?;
+            show(streams, args.output, &measured)?;
         }
     }
     Ok(exit)

@@ -6,13 +6,13 @@ use crate::cli::args::{
     DropArgs, EndpointChangeArgs, EndpointCommand, EndpointShowArgs, RotateArgs,
 };
 use crate::cli::connect::{Client, LONG, SHORT, call};
-use crate::cli::console::Console;
-use crate::cli::context::Context;
+use crate::cli::context::ContextFile;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::output::show;
 use crate::cli::render::endpoint;
-use crate::cli::render::rotation::{address, from_to};
+use crate::cli::render::endpoint_rotation::{address, from_to};
+use crate::cli::streams::Streams;
 use crate::text::{clean, units};
 use quorate_proto::v1::{
     DropEndpointRequest, PlanRotationResponse, RepairEndpointRequest, RollBackEndpointRequest,
@@ -33,12 +33,12 @@ async fn show_endpoint(session: &Session<'_>, args: EndpointShowArgs) -> Outcome
     let (context, client) = session.open().await?;
     let named = args.name.or(args.cluster.cluster);
     let response = fetch(&context, &client, named).await?;
-    show(session.console, args.output.output, &response)?;
+    show(session.streams, args.output.output, &response)?;
     Ok(Exit::of_health(endpoint::is_in_sync(&response)))
 }
 
 async fn fetch(
-    context: &Context,
+    context: &ContextFile,
     client: &Client,
     named: Option<String>,
 ) -> Outcome<ShowEndpointResponse> {
@@ -48,7 +48,7 @@ async fn fetch(
 }
 
 async fn rotate(session: &Session<'_>, args: RotateArgs) -> Outcome<Exit> {
-    let console = session.console;
+    let streams = session.streams;
     let (context, mut client) = session.open().await?;
     let mut request = RotateEndpointRequest {
         cluster: resolve_cluster(&context, &client, args.cluster.cluster).await?,
@@ -58,7 +58,7 @@ async fn rotate(session: &Session<'_>, args: RotateArgs) -> Outcome<Exit> {
         expected_revision: 0,
     };
     let dry_run = args.plan.dry_run();
-    let mut change = Change::new(console, &context, &client, &args.plan.change);
+    let mut change = Change::new(streams, &context, &client, &args.plan.change);
     loop {
         let plan = call(&context, LONG, client.plan_rotation(request.clone())).await?;
         if dry_run.is_none() && change.wait_if_busy(&plan.refusals).await? {
@@ -81,16 +81,16 @@ async fn rotate(session: &Session<'_>, args: RotateArgs) -> Outcome<Exit> {
         let waits = !args.plan.change.no_wait && !response.nothing_to_do;
         let exit = change.follow(response).await?;
         if exit == Exit::Ok && waits {
-            print_next_steps(console, &plan);
+            print_next_steps(streams, &plan);
         }
         return Ok(exit);
     }
 }
 
 /// Lists the updates that quorate cannot make, because it does not manage those files.
-fn print_next_steps(console: &Console, plan: &PlanRotationResponse) {
+fn print_next_steps(streams: &Streams, plan: &PlanRotationResponse) {
     let cluster = clean(&plan.cluster);
-    console.note(format!(
+    streams.note(format!(
         "Next steps:\n\
          \x20 Update the cluster file:    endpoint: {}\n\
          \x20 Regenerate kubeconfigs:     quorate kubeconfig {cluster}\n\
@@ -100,7 +100,7 @@ fn print_next_steps(console: &Console, plan: &PlanRotationResponse) {
 }
 
 async fn roll_back(session: &Session<'_>, args: EndpointChangeArgs) -> Outcome<Exit> {
-    let console = session.console;
+    let streams = session.streams;
     let (context, mut client) = session.open().await?;
     let response = fetch(&context, &client, args.cluster.cluster).await?;
     let mut summary = describe_rotation(&response);
@@ -115,7 +115,7 @@ async fn roll_back(session: &Session<'_>, args: EndpointChangeArgs) -> Outcome<E
             address(back.as_ref())
         ));
     }
-    let change = Change::new(console, &context, &client, &args.change);
+    let change = Change::new(streams, &context, &client, &args.change);
     change.present(&summary);
     change.confirm("Roll back?")?;
     let cluster = response.cluster;
@@ -124,7 +124,7 @@ async fn roll_back(session: &Session<'_>, args: EndpointChangeArgs) -> Outcome<E
 }
 
 async fn drop_old(session: &Session<'_>, args: DropArgs) -> Outcome<Exit> {
-    let console = session.console;
+    let streams = session.streams;
     let (context, mut client) = session.open().await?;
     let response = fetch(&context, &client, args.cluster.cluster).await?;
     let mut summary = describe_rotation(&response);
@@ -142,7 +142,7 @@ async fn drop_old(session: &Session<'_>, args: DropArgs) -> Outcome<Exit> {
             summary.push_str(&format!("{label}: {}\n", clean(&nodes)));
         }
     }
-    let change = Change::new(console, &context, &client, &args.change);
+    let change = Change::new(streams, &context, &client, &args.change);
     change.present(&summary);
     change.confirm("Drop the address now?")?;
     let request = DropEndpointRequest {
@@ -153,11 +153,11 @@ async fn drop_old(session: &Session<'_>, args: DropArgs) -> Outcome<Exit> {
 }
 
 async fn repair(session: &Session<'_>, args: EndpointChangeArgs) -> Outcome<Exit> {
-    let console = session.console;
+    let streams = session.streams;
     let (context, mut client) = session.open().await?;
     let response = fetch(&context, &client, args.cluster.cluster).await?;
-    let change = Change::new(console, &context, &client, &args.change);
-    change.present(&endpoint::drift(&response, &console.err_style()));
+    let change = Change::new(streams, &context, &client, &args.change);
+    change.present(&endpoint::drift(&response, &streams.err_style()));
     change.confirm("Repair the references?")?;
     let cluster = response.cluster;
     let request = RepairEndpointRequest { cluster };

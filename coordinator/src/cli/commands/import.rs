@@ -1,23 +1,23 @@
 //! `quorate import`.
 
 use super::apply;
-use crate::cli::console::Console;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
+use crate::cli::streams::Streams;
 use crate::spec::import;
 use crate::text::{clean, one_line};
 use std::path::PathBuf;
 
-pub fn run(console: &Console, paths: &[PathBuf]) -> Outcome<Exit> {
+pub fn run(streams: &Streams, paths: &[PathBuf]) -> Outcome<Exit> {
     let (mut inputs, mut labels) = (Vec::new(), Vec::new());
     for path in paths {
-        let (text, label) = apply::read_text(console, path)?;
+        let (text, label) = apply::read_text(streams, path)?;
         inputs.push(import::read(&text).map_err(|problem| problem.at(&label))?);
         labels.push(label);
     }
     let imported = import::convert(inputs).map_err(|problem| problem.at(labels.join(", ")))?;
     let lines = imported.text.lines().map(|it| format!("{}\n", clean(it)));
-    console.print(&String::from_iter(lines))?;
+    streams.print(&String::from_iter(lines))?;
     for (title, items) in [
         (
             "These have no counterpart, and were left out:",
@@ -27,7 +27,7 @@ pub fn run(console: &Console, paths: &[PathBuf]) -> Outcome<Exit> {
     ] {
         if !items.is_empty() {
             let items = String::from_iter(items.iter().map(|it| format!("\n  - {}", one_line(it))));
-            console.note(format!("\n{title}{items}"));
+            streams.note(format!("\n{title}{items}"));
         }
     }
     Ok(Exit::Ok)

@@ -1,10 +1,10 @@
 //! Commands that do not call a coordinator: `init`, `serve`, `version`, `completions` and `man`.
 
 use crate::cli::args::{CONFIG_DIR, Cli, InitArgs, ServeArgs, SetupArgs};
-use crate::cli::console::Console;
 use crate::cli::context::SYSTEM_CONTEXT;
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
+use crate::cli::streams::Streams;
 use crate::files::problem;
 use crate::init::{InitReport, initialize};
 use crate::serve::{self, Config};
@@ -20,16 +20,16 @@ const UNIT: &str = "quorate-coordinator.service";
 /// Exists if systemd is the init system; see sd_booted(3).
 const SYSTEMD: &str = "/run/systemd/system";
 
-pub async fn init(console: &Console, args: &InitArgs) -> Outcome<Exit> {
+pub async fn init(streams: &Streams, args: &InitArgs) -> Outcome<Exit> {
     let report = initialize(
         &args.setup.state_dir,
         &args.setup.config_dir,
         &args.advertise,
     );
     let report = report.await.map_err(suggest_root)?;
-    console.note(init_summary(&report));
-    let started = start(console, &args.setup)?;
-    console.note(next_steps(started, &report));
+    streams.note(init_summary(&report));
+    let started = start(streams, &args.setup)?;
+    streams.note(next_steps(started, &report));
     Ok(Exit::Ok)
 }
 
@@ -59,7 +59,7 @@ fn init_summary(report: &InitReport) -> String {
     )
 }
 
-pub(super) fn start(console: &Console, args: &SetupArgs) -> Outcome<bool> {
+pub(super) fn start(streams: &Streams, args: &SetupArgs) -> Outcome<bool> {
     // The unit reads only the default configuration directory.
     let is_default = args.config_dir == Path::new(CONFIG_DIR);
     if args.no_start || !is_default || !Path::new(SYSTEMD).exists() {
@@ -78,7 +78,7 @@ pub(super) fn start(console: &Console, args: &SetupArgs) -> Outcome<bool> {
                 .into(),
         );
     }
-    console.note(format!("{UNIT} is enabled and running."));
+    streams.note(format!("{UNIT} is enabled and running."));
     Ok(true)
 }
 
@@ -108,12 +108,12 @@ fn next_steps(started: bool, report: &InitReport) -> String {
 }
 
 /// Runs until the service manager stops it. Logs go to standard error.
-pub async fn serve(console: &Console, args: ServeArgs) -> Outcome<Exit> {
+pub async fn serve(streams: &Streams, args: ServeArgs) -> Outcome<Exit> {
     let filter = EnvFilter::try_from_env("QUORATE_LOG").unwrap_or_else(|_| EnvFilter::new("info"));
     let log = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
-        .with_ansi(console.err_style().color);
+        .with_ansi(streams.err_style().color);
     // The journal adds its own timestamps.
     if std::env::var_os("JOURNAL_STREAM").is_some() {
         log.without_time().init();
@@ -133,15 +133,15 @@ fn serve_failure(error: anyhow::Error) -> Failure {
     }
 }
 
-pub fn version(console: &Console) -> Outcome<Exit> {
-    console.print(&format!("quorate {}\n", env!("CARGO_PKG_VERSION")))?;
+pub fn version(streams: &Streams) -> Outcome<Exit> {
+    streams.print(&format!("quorate {}\n", env!("CARGO_PKG_VERSION")))?;
     Ok(Exit::Ok)
 }
 
-pub fn completions(console: &Console, shell: Shell) -> Outcome<Exit> {
+pub fn completions(streams: &Streams, shell: Shell) -> Outcome<Exit> {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "quorate", &mut script);
-    console.print(&String::from_utf8_lossy(&script))?;
+    streams.print(&String::from_utf8_lossy(&script))?;
     Ok(Exit::Ok)
 }
 

@@ -3,10 +3,10 @@
 use super::{Session, explain_version};
 use crate::cli::args::LogsArgs;
 use crate::cli::connect::{Client, SHORT, call, failed};
-use crate::cli::console::Console;
-use crate::cli::context::Context;
+use crate::cli::context::ContextFile;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
+use crate::cli::streams::Streams;
 use crate::text::clean;
 use crate::text::units::rfc3339;
 use quorate_proto::v1::{LogComponent, LogPage, ReadLogsRequest};
@@ -19,7 +19,7 @@ const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 pub async fn run(session: &Session<'_>, args: LogsArgs) -> Outcome<Exit> {
     let (context, client) = session.open().await?;
     let mut reader = LogReader {
-        console: session.console,
+        streams: session.streams,
         context,
         client,
         request: ReadLogsRequest {
@@ -41,7 +41,7 @@ pub async fn run(session: &Session<'_>, args: LogsArgs) -> Outcome<Exit> {
         }
         if reader.tries_left == RECONNECT_TRIES {
             let note = "lost connection to the coordinator; reconnecting";
-            session.console.note(note);
+            session.streams.note(note);
         }
         reader.tries_left -= 1;
         tokio::time::sleep(RECONNECT_PAUSE).await;
@@ -49,8 +49,8 @@ pub async fn run(session: &Session<'_>, args: LogsArgs) -> Outcome<Exit> {
 }
 
 struct LogReader<'a> {
-    console: &'a Console,
-    context: Context,
+    streams: &'a Streams,
+    context: ContextFile,
     client: Client,
     /// Holds the cursor of the last page, so that no line is printed twice after a reconnect.
     request: ReadLogsRequest,
@@ -73,16 +73,16 @@ impl LogReader<'_> {
     fn print(&mut self, page: LogPage) -> Outcome<()> {
         if page.truncated {
             let note = "some lines were omitted because the log exceeds the size limit";
-            self.console.note(note);
+            self.streams.note(note);
         }
         if self.request.follow {
             self.tries_left = RECONNECT_TRIES;
         } else if page.lines.is_empty() && self.request.tail > 0 {
-            self.console.note("The log is empty.");
+            self.streams.note("The log is empty.");
         }
         self.request.cursor = page.cursor;
         let lines = page.lines.iter();
         let lines = lines.map(|line| format!("{} {}\n", rfc3339(line.unix_ms), clean(&line.text)));
-        self.console.print(&lines.collect::<String>())
+        self.streams.print(&lines.collect::<String>())
     }
 }

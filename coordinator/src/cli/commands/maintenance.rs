@@ -64,7 +64,7 @@ async fn run(
         request.cluster = resolve_cluster(&context, &client, None).await?;
     }
     let plan = call(&context, LONG, client.plan_maintenance(request.clone())).await?;
-    let change = Change::new(session.console, &context, &client, &args.change);
+    let change = Change::new(session.streams, &context, &client, &args.change);
     if let Some(exit) = change.present_plan(&plan, &plan.refusals, args.dry_run())? {
         return Ok(exit);
     }

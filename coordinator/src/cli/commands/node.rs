@@ -4,7 +4,7 @@ use super::{Session, maintenance, removal};
 use crate::cli::args::{Format, NodeCommand, NodeState, NodesArgs, word};
 use crate::cli::confirm;
 use crate::cli::connect::{Client, SHORT, call};
-use crate::cli::context::Context;
+use crate::cli::context::ContextFile;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::paging;
@@ -22,7 +22,7 @@ pub async fn list(session: &Session<'_>, args: NodesArgs) -> Outcome<Exit> {
         ..ListNodesRequest::default()
     };
     let format = args.output.output;
-    let on_terminal = session.console.out_style(false).is_terminal() && format == Format::Table;
+    let on_terminal = session.streams.out_style(false).is_terminal() && format == Format::Table;
     let limit = args.limit.limit.or(on_terminal.then_some(MAX_ROWS as u32));
     let filtered = args.limit.limit.is_some() || request != ListNodesRequest::default();
     let mut response = nodes(&context, &client, &request, limit, filtered).await?;
@@ -36,12 +36,12 @@ pub async fn list(session: &Session<'_>, args: NodesArgs) -> Outcome<Exit> {
             response,
         );
     }
-    paging::show(session.console, format, filtered, &response)?;
+    paging::show(session.streams, format, filtered, &response)?;
     Ok(Exit::Ok)
 }
 
 pub async fn nodes(
-    context: &Context,
+    context: &ContextFile,
     client: &Client,
     request: &ListNodesRequest,
     limit: Option<u32>,
@@ -86,11 +86,11 @@ async fn revoke(session: &Session<'_>, name: String, yes: bool) -> Outcome<Exit>
          Its workloads and its cluster membership do not change.",
         clean(&name)
     );
-    confirm::typed(session.console, &warning, &name, yes)?;
+    confirm::typed(session.streams, &warning, &name, yes)?;
     let (context, mut client) = session.open().await?;
     let request = RevokeNodeRequest { name: name.clone() };
     call(&context, SHORT, client.revoke_node(request)).await?;
     let name = clean(&name);
-    session.console.note(format!("node {name} revoked"));
+    session.streams.note(format!("node {name} revoked"));
     Ok(Exit::Ok)
 }

@@ -15,7 +15,7 @@ pub async fn run(session: &Session<'_>, command: OperationCommand) -> Outcome<Ex
     let (context, mut client) = session.open().await?;
     let follow = |client, id, args, detach| {
         let follow = Watcher {
-            console: session.console,
+            streams: session.streams,
             context: &context,
             client,
             id,
@@ -28,7 +28,7 @@ pub async fn run(session: &Session<'_>, command: OperationCommand) -> Outcome<Ex
         OperationCommand::List(output) => {
             let request = ListOperationsRequest {};
             let response = call(&context, SHORT, client.list_operations(request)).await?;
-            show(session.console, output.output, &response)?;
+            show(session.streams, output.output, &response)?;
             Ok(Exit::Ok)
         }
         OperationCommand::Show { id, output } => {
@@ -36,7 +36,7 @@ pub async fn run(session: &Session<'_>, command: OperationCommand) -> Outcome<Ex
             let response = call(&context, SHORT, response).await;
             let response =
                 response.map_err(|failure| explain_version(failure, "operation show"))?;
-            show(session.console, output.output, &response)?;
+            show(session.streams, output.output, &response)?;
             Ok(Exit::Ok)
         }
         OperationCommand::Watch { id, watch } => {
@@ -48,9 +48,9 @@ pub async fn run(session: &Session<'_>, command: OperationCommand) -> Outcome<Ex
             let response = call(&context, SHORT, client.cancel_operation(request)).await?;
             if response.operation.as_ref().is_some_and(is_finished) {
                 let line = format!("{} has already finished; nothing was changed", clean(&id));
-                session.console.note(line);
+                session.streams.note(line);
             } else {
-                session.console.note(cancelling(&id, &response.finishing));
+                session.streams.note(cancelling(&id, &response.finishing));
             }
             // Cancelling succeeds once the operation has finished, whatever its outcome.
             let exit = follow(client, id, watch, detach).await?;

@@ -11,7 +11,7 @@ use crate::text::units::rfc3339;
 use quorate_proto::v1::RecoveryRequest;
 
 pub async fn run(session: &Session<'_>, args: RecoverArgs) -> Outcome<Exit> {
-    let console = session.console;
+    let streams = session.streams;
     let mut request = RecoveryRequest {
         cluster: args.cluster,
         from_member: args.from_member.unwrap_or_default(),
@@ -20,7 +20,7 @@ pub async fn run(session: &Session<'_>, args: RecoverArgs) -> Outcome<Exit> {
     };
     let (context, mut client) = session.open().await?;
     let plan = call(&context, LONG, client.plan_recovery(request.clone())).await?;
-    let change = Change::new(console, &context, &client, &args.plan.change);
+    let change = Change::new(streams, &context, &client, &args.plan.change);
     if let Some(exit) = change.present_plan(&plan, &plan.refusals, args.plan.dry_run())? {
         return Ok(exit);
     }
@@ -41,12 +41,12 @@ pub async fn run(session: &Session<'_>, args: RecoverArgs) -> Outcome<Exit> {
     request.from_member.clone_from(&plan.source);
     let exit = change.run(client.recover(request)).await?;
     if exit == Exit::Ok && !args.plan.change.no_wait && !plan.lost.is_empty() {
-        console.note(format!(
+        streams.note(format!(
             "Next: replace {} with new nodes in the cluster file, then apply it.",
             clean(&plan.lost.join(", "))
         ));
         if plan.kubernetes {
-            console.note(format!(
+            streams.note(format!(
                 "Also delete their Node objects: kubectl delete node {}",
                 clean(&plan.lost.join(" "))
             ));

@@ -37,7 +37,7 @@ async fn node(
     request.without_storage = args.without_storage_check;
     let (context, mut client) = session.open().await?;
     let plan = call(&context, LONG, client.plan_removal(request.clone())).await?;
-    let change = Change::new(session.console, &context, &client, &args.plan.change);
+    let change = Change::new(session.streams, &context, &client, &args.plan.change);
     if let Some(exit) = change.present_plan(&plan, &plan.refusals, args.plan.dry_run())? {
         return Ok(exit);
     }
@@ -53,7 +53,7 @@ async fn node(
     }
     let exit = change.run(client.remove_node(request.clone())).await?;
     if exit == Exit::Ok && !args.plan.change.no_wait {
-        session.console.note(next_step(&request));
+        session.streams.note(next_step(&request));
     }
     Ok(exit)
 }
@@ -82,7 +82,7 @@ pub async fn member(session: &Session<'_>, command: MemberCommand) -> Outcome<Ex
         ..RemovalRequest::default()
     };
     let plan = call(&context, LONG, client.plan_removal(request.clone())).await?;
-    let change = Change::new(session.console, &context, &client, &args.plan.change);
+    let change = Change::new(session.streams, &context, &client, &args.plan.change);
     if let Some(exit) = change.present_plan(&plan, &plan.refusals, args.plan.dry_run())? {
         return Ok(exit);
     }

@@ -3,12 +3,12 @@
 use super::{Session, download, resolve_cluster};
 use crate::cli::args::SnapshotCommand;
 use crate::cli::connect::{Client, SHORT, call};
-use crate::cli::console::Console;
-use crate::cli::context::Context;
+use crate::cli::context::ContextFile;
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::files::PrivateFile;
 use crate::cli::output::show;
+use crate::cli::streams::Streams;
 use crate::text::units::bytes;
 use crate::text::{clean, clean_path};
 use quorate_proto::v1::{
@@ -26,14 +26,14 @@ pub async fn run(session: &Session<'_>, command: SnapshotCommand) -> Outcome<Exi
     let (context, mut client) = session.open().await?;
     match command {
         SnapshotCommand::Export { id, file, force } => {
-            export(session.console, (context, client), &id, &file, force).await
+            export(session.streams, (context, client), &id, &file, force).await
         }
         SnapshotCommand::List { cluster, output } => {
             let request = ListSnapshotsRequest {
                 cluster: cluster.unwrap_or_default(),
             };
             let response = call(&context, SHORT, client.list_snapshots(request)).await?;
-            show(session.console, output.output, &response)?;
+            show(session.streams, output.output, &response)?;
             Ok(Exit::Ok)
         }
         SnapshotCommand::Create(args) => {
@@ -42,7 +42,7 @@ pub async fn run(session: &Session<'_>, command: SnapshotCommand) -> Outcome<Exi
             let response =
                 call(&context, SNAPSHOT_TIMEOUT, client.create_snapshot(request)).await?;
             for line in &response.snapshots {
-                session.console.note(describe(line));
+                session.streams.note(describe(line));
             }
             // At least one copy exists. Report a missing second copy with exit code 3.
             match response.problems.is_empty() {
@@ -54,8 +54,8 @@ pub async fn run(session: &Session<'_>, command: SnapshotCommand) -> Outcome<Exi
 }
 
 async fn export(
-    console: &Console,
-    (context, mut client): (Context, Client),
+    streams: &Streams,
+    (context, mut client): (ContextFile, Client),
     id: &str,
     file: &Path,
     force: bool,
@@ -82,7 +82,7 @@ async fn export(
     }
     let path = clean_path(file.path());
     file.commit()?;
-    console.note(format!(
+    streams.note(format!(
         "Wrote and verified {path} ({} from {}, revision {}).\n\
          Warning: it contains every secret of the cluster.",
         bytes(info.bytes),

@@ -3,7 +3,7 @@
 use super::Session;
 use crate::cli::args::{CheckArgs, StatusArgs};
 use crate::cli::connect::{Client, LONG, call};
-use crate::cli::context::Context;
+use crate::cli::context::ContextFile;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::render::{check, status};
@@ -16,15 +16,19 @@ pub async fn status(session: &Session<'_>, args: StatusArgs) -> Outcome<Exit> {
     let cluster = args.cluster.unwrap_or_default();
     let format = args.output.output;
     if args.watch {
-        return watch::status::follow(session.console, &context, client, cluster, format).await;
+        return watch::status::follow(session.streams, &context, client, cluster, format).await;
     }
     let response = fetch(&context, &client, &cluster).await?;
-    output::show(session.console, format, &response)?;
+    output::show(session.streams, format, &response)?;
     Ok(Exit::of_health(status::all_healthy(&response)))
 }
 
 /// Fetches the status of one cluster, or of all if `cluster` is empty.
-pub async fn fetch(context: &Context, client: &Client, cluster: &str) -> Outcome<StatusResponse> {
+pub async fn fetch(
+    context: &ContextFile,
+    client: &Client,
+    cluster: &str,
+) -> Outcome<StatusResponse> {
     let page = async |page_size, page_token| {
         let request = StatusRequest {
             cluster: cluster.to_owned(),
@@ -42,6 +46,6 @@ pub async fn check(session: &Session<'_>, args: CheckArgs) -> Outcome<Exit> {
         cluster: args.cluster.unwrap_or_default(),
     };
     let response = call(&context, LONG, client.check(request)).await?;
-    output::show(session.console, args.output.output, &response)?;
+    output::show(session.streams, args.output.output, &response)?;
     Ok(Exit::of_health(check::all_passed(&response.lines)))
 }

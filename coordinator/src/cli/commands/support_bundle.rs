@@ -26,7 +26,7 @@ pub async fn run(session: &Session<'_>, args: SupportBundleArgs) -> Outcome<Exit
     });
     let mut file = PrivateFile::create(&path, args.force)?;
     let (context, mut client) = session.open().await?;
-    session.console.note("Gathering from the nodes...");
+    session.streams.note("Gathering from the nodes...");
     let request = SupportBundleRequest {
         cluster: args.cluster.unwrap_or_default(),
         nodes: args.nodes,
@@ -37,10 +37,10 @@ pub async fn run(session: &Session<'_>, args: SupportBundleArgs) -> Outcome<Exit
     download(chunks, &mut file, |data| size += data.len() as u64).await?;
     file.commit()?;
     let summary = summary(&path).map_err(|error| problem("read", &path, &error))?;
-    session.console.print(&String::from_iter(
+    session.streams.print(&String::from_iter(
         summary.lines().map(|it| format!("{}\n", clean(it))),
     ))?;
-    session.console.note(format!(
+    session.streams.note(format!(
         "\nWrote {} ({}). Secrets are redacted, but names and addresses are not, so review it before you share it.",
         clean_path(&path),
         bytes(size)

@@ -23,7 +23,7 @@ pub async fn run(session: &Session<'_>, command: TokenCommand) -> Outcome<Exit> 
             let request = RevokeTokenRequest { id: id.clone() };
             call(&context, SHORT, client.revoke_token(request)).await?;
             let id = clean(&id);
-            session.console.note(format!("token {id} revoked"));
+            session.streams.note(format!("token {id} revoked"));
             Ok(Exit::Ok)
         }
     }
@@ -43,7 +43,7 @@ async fn list(session: &Session<'_>, args: TokensArgs) -> Outcome<Exit> {
     let limit = args.limit.limit;
     let filtered = limit.is_some() || args.state.is_some() || args.node.is_some();
     let response = paging::all(&context, limit, filtered, fetch).await?;
-    paging::show(session.console, args.output.output, filtered, &response)?;
+    paging::show(session.streams, args.output.output, filtered, &response)?;
     Ok(Exit::Ok)
 }
 
@@ -67,7 +67,7 @@ async fn create(session: &Session<'_>, args: CreateTokenArgs) -> Outcome<Exit> {
         .await?;
         return Err(failure);
     }
-    let console = session.console;
+    let streams = session.streams;
     let location = match (&args.node, args.count) {
         (Some(node), _) => clean(node).into_owned(),
         (None, 1) => "the new node".to_owned(),
@@ -75,21 +75,21 @@ async fn create(session: &Session<'_>, args: CreateTokenArgs) -> Outcome<Exit> {
     };
     let install = clean(&response.install_command);
     if args.cloud_init {
-        console.print(&String::from_iter(
+        streams.print(&String::from_iter(
             response
                 .cloud_init
                 .lines()
                 .map(|it| format!("{}\n", clean(it))),
         ))?;
     } else if args.install {
-        console.print(&format!("{install}\n"))?;
+        streams.print(&format!("{install}\n"))?;
     } else {
-        console.note(match install.is_empty() {
+        streams.note(match install.is_empty() {
             true => format!("Run this command on {location}:"),
             false => format!("Paste this line on {location}. It installs the agent and enrolls it:\n\n{install}\n\nIf the agent is installed already, this is enough:"),
         });
         // No `sudo` prefix, because not every machine has it. The agent says so if it needs root.
-        console.print(&format!(
+        streams.print(&format!(
             "quorate-agent enroll {}\n",
             clean(&response.token)
         ))?;
@@ -100,11 +100,11 @@ async fn create(session: &Session<'_>, args: CreateTokenArgs) -> Outcome<Exit> {
         format!("{} times", args.count)
     };
     let (id, expires) = (clean(&response.id), rfc3339(ms(response.expires_unix)));
-    console.note(format!(
+    streams.note(format!(
         "Token {id} can be used {uses} and expires in {} ({expires}).",
         duration(args.ttl)
     ));
-    console.note(match &args.cluster {
+    streams.note(match &args.cluster {
         Some(cluster) => format!(
             "To watch the nodes join, run: quorate status {} --watch",
             clean(cluster)
@@ -112,7 +112,7 @@ async fn create(session: &Session<'_>, args: CreateTokenArgs) -> Outcome<Exit> {
         None => "To check that the node enrolled, run: quorate nodes".to_owned(),
     });
     if install.is_empty() && response.count > 0 {
-        console.note(format!(
+        streams.note(format!(
             "For a line that also installs the agent, first run: {ADD_AGENT}"
         ));
     }

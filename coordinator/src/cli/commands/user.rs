@@ -3,7 +3,7 @@
 use super::Session;
 use crate::cli::args::{AuditArgs, UserCommand, UserRole, word};
 use crate::cli::connect::{SHORT, call};
-use crate::cli::context::Context;
+use crate::cli::context::ContextFile;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::output::show;
@@ -38,12 +38,12 @@ async fn revoke(session: &Session<'_>, name: String, yes: bool) -> Outcome<Exit>
         "This revokes all certificates and join tokens of {}.",
         clean(&name)
     );
-    confirm::typed(session.console, &warning, &name, yes)?;
+    confirm::typed(session.streams, &warning, &name, yes)?;
     let (context, mut client) = session.open().await?;
     let request = RevokeUserRequest { name: name.clone() };
     call(&context, SHORT, client.revoke_user(request)).await?;
     let name = clean(&name);
-    session.console.note(format!("user {name} revoked"));
+    session.streams.note(format!("user {name} revoked"));
     Ok(Exit::Ok)
 }
 
@@ -65,7 +65,7 @@ async fn create(
         validity_seconds: units::seconds(ttl),
     };
     let response = call(&context, SHORT, client.create_user(request)).await?;
-    let created = Context {
+    let created = ContextFile {
         name: name.to_owned(),
         server: context.server.clone(),
         ca_pem: response.ca_bundle_pem,
@@ -73,7 +73,7 @@ async fn create(
         key_pem: key.key_pem,
     };
     files::write_private(output, created.to_file_text().as_bytes(), force)?;
-    session.console.note(format!(
+    session.streams.note(format!(
         "User {} created with role {role}, valid for {}.\n\
          Use it with `quorate --context {} status`, or save it as ~/.config/quorate/context.yaml.",
         clean(name),
@@ -91,6 +91,6 @@ pub async fn audit(session: &Session<'_>, args: AuditArgs) -> Outcome<Exit> {
     let (context, mut client) = session.open().await?;
     let request = ListAuditRequest { limit: args.limit };
     let response = call(&context, SHORT, client.list_audit(request)).await?;
-    show(session.console, args.output.output, &response)?;
+    show(session.streams, args.output.output, &response)?;
     Ok(Exit::Ok)
 }

@@ -1,7 +1,7 @@
 //! The download cache, in which a file is named by its digest. An interrupted download continues where it stopped, also in a later run.
 
-use crate::cli::console::Console;
 use crate::cli::progress;
+use crate::cli::streams::Streams;
 use crate::files::problem;
 use bytes::Bytes;
 use nix::fcntl::{Flock, FlockArg};
@@ -33,7 +33,7 @@ pub struct Body {
 }
 
 pub struct Cache<'a> {
-    pub console: &'a Console,
+    pub streams: &'a Streams,
     pub folder: PathBuf,
     /// For the files of this run.
     pub scratch: tempfile::TempDir,
@@ -41,7 +41,7 @@ pub struct Cache<'a> {
 }
 
 impl<'a> Cache<'a> {
-    pub fn of_user(console: &'a Console) -> Result<Self, Problem> {
+    pub fn of_user(streams: &'a Streams) -> Result<Self, Problem> {
         let base = std::env::var_os("XDG_CACHE_HOME")
             .map(PathBuf::from)
             .filter(|it| it.is_absolute());
@@ -49,10 +49,10 @@ impl<'a> Cache<'a> {
         let base = base.ok_or_else(|| {
             Problem::new("file", "there is no directory for downloads").next("set XDG_CACHE_HOME")
         })?;
-        Cache::open(console, base.join("quorate"))
+        Cache::open(streams, base.join("quorate"))
     }
 
-    pub fn open(console: &'a Console, folder: PathBuf) -> Result<Self, Problem> {
+    pub fn open(streams: &'a Streams, folder: PathBuf) -> Result<Self, Problem> {
         let scratch = std::fs::create_dir_all(folder.join("blobs"))
             .and_then(|()| tempfile::tempdir_in(&folder));
         let scratch = scratch.map_err(|error| {
@@ -72,7 +72,7 @@ impl<'a> Cache<'a> {
                     .next("install the package ca-certificates")
             })?;
         Ok(Cache {
-            console,
+            streams,
             folder,
             scratch,
             client,
@@ -204,7 +204,7 @@ impl<'a> Cache<'a> {
         }
         let offset = file.metadata()?.len();
         let bar = progress::bytes(
-            self.console,
+            self.streams,
             &without_credentials(label),
             body.length.map(|it| it + offset),
         )

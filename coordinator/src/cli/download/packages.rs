@@ -51,7 +51,7 @@ pub async fn download(
     configure(&config, &folder, sources, mirror, platform)
         .map_err(|error| problem("write", &folder, &error))?;
     let apt = async |arguments: &[&str], packages: &[String]| {
-        let bar = progress::percent(cache.console, &format!("packages for {platform}"));
+        let bar = progress::percent(cache.streams, &format!("packages for {platform}"));
         let mut command = Command::new("apt-get");
         command
             .arg("-c")
@@ -86,7 +86,7 @@ pub async fn download(
         problem.next("check version, install.apt and install.packages in the cluster file, and name a mirror that has this platform with --mirror RELEASE/ARCH=URL; this command needs apt, so run it on Debian or Ubuntu")
     })?;
     if !has_security_suite(&folder) {
-        cache.console.note(format!(
+        cache.streams.note(format!(
             "warning: no security suite was found for {platform}, so the packages may be too old for updated nodes; name it with a further --mirror"
         ));
     }
@@ -201,7 +201,7 @@ pub async fn kubeadm_images(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::console::Console;
+    use crate::cli::streams::Streams;
     use sha2::{Digest, Sha256};
 
     /// Runs this machine's apt, with only a directory as its source.
@@ -229,8 +229,8 @@ mod tests {
             own_release: platform.release.clone(),
             own_sources: vec![("local.list".into(), line)],
         };
-        let console = Console::of_process(true, true, false);
-        let cache = Cache::open(&console, folder.path().join("cache")).unwrap();
+        let streams = Streams::of_process(true, true, false);
+        let cache = Cache::open(&streams, folder.path().join("cache")).unwrap();
         let (extra, wanted) = (None, ["open-iscsi".to_owned()]);
         let files = download(&cache, &Sources { extra, mirrors }, &platform, &wanted).await;
         assert_eq!(fs::read_to_string(&files.unwrap()[0]).unwrap(), content);

@@ -33,7 +33,7 @@ pub async fn addons(
         let (documents, warnings) = readable(name, &yaml, &mut apis);
         warnings
             .iter()
-            .for_each(|it| cache.console.alert(&one_line(it)));
+            .for_each(|it| cache.streams.alert(&one_line(it)));
         all.extend(documents);
     }
     Ok(all)

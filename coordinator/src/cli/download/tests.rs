@@ -2,7 +2,7 @@
 
 use super::addons;
 use super::cache::Cache;
-use crate::cli::console::Console;
+use crate::cli::streams::Streams;
 use quorate_proto::v1::PlanRequest;
 use sha2::{Digest, Sha256};
 use std::sync::{Arc, Mutex};
@@ -51,11 +51,11 @@ fn digest(text: &str) -> String {
 
 #[tokio::test]
 async fn a_download_resumes_and_a_damaged_file_is_replaced() {
-    let (console, folder) = (
-        Console::of_process(true, true, false),
+    let (streams, folder) = (
+        Streams::of_process(true, true, false),
         tempfile::tempdir().unwrap(),
     );
-    let cache = Cache::open(&console, folder.path().to_owned()).unwrap();
+    let cache = Cache::open(&streams, folder.path().to_owned()).unwrap();
     let (url, offsets) = server(2).await;
 
     let path = cache.url(&url, &digest(CONTENT)).await.unwrap();
@@ -72,11 +72,11 @@ async fn a_download_resumes_and_a_damaged_file_is_replaced() {
 
 #[tokio::test]
 async fn other_content_and_a_server_that_sends_nothing_are_errors() {
-    let (console, folder) = (
-        Console::of_process(true, true, false),
+    let (streams, folder) = (
+        Streams::of_process(true, true, false),
         tempfile::tempdir().unwrap(),
     );
-    let cache = Cache::open(&console, folder.path().to_owned()).unwrap();
+    let cache = Cache::open(&streams, folder.path().to_owned()).unwrap();
     for limit in [3, 10] {
         let problem = cache
             .url(&server(limit).await.0, &digest("other"))
@@ -98,11 +98,11 @@ async fn other_content_and_a_server_that_sends_nothing_are_errors() {
 
 #[tokio::test]
 async fn an_index_may_point_to_a_registry() {
-    let (console, folder) = (
-        Console::of_process(true, true, false),
+    let (streams, folder) = (
+        Streams::of_process(true, true, false),
         tempfile::tempdir().unwrap(),
     );
-    let cache = Cache::open(&console, folder.path().to_owned()).unwrap();
+    let cache = Cache::open(&streams, folder.path().to_owned()).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let host = listener.local_addr().unwrap().to_string();
     let index = format!(

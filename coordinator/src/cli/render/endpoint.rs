@@ -1,6 +1,6 @@
 //! `quorate endpoint show`: a cluster's endpoint and every reference to it.
 
-use super::rotation::{address, from_to};
+use super::endpoint_rotation::{address, from_to};
 use super::{Show, collapse, count, section, short_list};
 use crate::text::units::{relative, rfc3339};
 use crate::text::{Cell, Column, Style, Table, Tone, clean, one_line};

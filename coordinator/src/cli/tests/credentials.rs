@@ -1,7 +1,7 @@
 //! Tokens, users, kubeconfigs and revocation.
 
 use super::harness::Harness;
-use crate::cli::context::Context;
+use crate::cli::context::ContextFile;
 use quorate_proto::v1::Distribution;
 use serde_json::Value;
 
@@ -64,7 +64,7 @@ async fn new_user_can_call_the_coordinator() {
     let cli = Harness::new().await;
     let create = "user create bob --role viewer -o @bob.yaml";
     cli.run(0, create).await;
-    let context: Context = serde_saphyr::from_slice(&cli.read("bob.yaml")).unwrap();
+    let context: ContextFile = serde_saphyr::from_slice(&cli.read("bob.yaml")).unwrap();
     assert_eq!(context.user(), "bob");
     cli.run(0, "--context @bob.yaml nodes -o name").await;
     // Nothing is issued if the file exists.

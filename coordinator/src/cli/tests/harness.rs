@@ -3,9 +3,9 @@
 use super::fake_coordinator::tls::{leaf, listen};
 use super::fake_coordinator::{Fake, State};
 use crate::cli::args::Cli;
-use crate::cli::console::{Console, Stream};
-use crate::cli::context::{Context, ContextPaths};
+use crate::cli::context::{ContextFile, ContextPaths};
 use crate::cli::fixtures::{self, assert_contains};
+use crate::cli::streams::{Stream, Streams};
 use crate::cli::{finish, run};
 use clap::Parser;
 use quorate_pki::{Ca, Role};
@@ -21,7 +21,7 @@ use tempfile::TempDir;
 pub struct Harness {
     pub fake: Arc<Fake>,
     pub folder: TempDir,
-    pub context: Context,
+    pub context: ContextFile,
     /// The terminal width, or `None` for a pipe.
     pub width: Option<u16>,
 }
@@ -157,20 +157,20 @@ impl Harness {
             ..ContextPaths::default()
         };
         let (out, err) = (Capture::default(), Capture::default());
-        let console = Console::of_test(out.stream(self.width), err.stream(None), input);
-        let result = run(cli.command, &console, &paths).await;
-        let exit = finish(&console, result);
+        let streams = Streams::of_test(out.stream(self.width), err.stream(None), input);
+        let result = run(cli.command, &streams, &paths).await;
+        let exit = finish(&streams, result);
         let (out, err) = (out.text(), err.text());
         assert_eq!(exit.code(), code, "{line} with {input:?}:\n{out}{err}");
         Output { out, err }
     }
 }
 
-pub fn context(ca: &Ca, server: &str) -> Context {
+pub fn context(ca: &Ca, server: &str) -> ContextFile {
     let pair = ca
         .issue(&leaf(Role::Admin, "root"), SystemTime::now())
         .unwrap();
-    Context {
+    ContextFile {
         name: "test".into(),
         server: server.to_owned(),
         ca_pem: ca.cert_pem().to_owned(),

@@ -4,12 +4,12 @@ use super::interrupt;
 use super::status_cache::StatusCache;
 use crate::cli::args::Format;
 use crate::cli::connect::{Client, failed};
-use crate::cli::console::Console;
-use crate::cli::context::Context;
+use crate::cli::context::ContextFile;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::output;
 use crate::cli::render::status::all_healthy;
+use crate::cli::streams::Streams;
 use crate::clock;
 use crate::text::units::rfc3339;
 use quorate_proto::v1::{StatusEvent, WatchStatusRequest};
@@ -26,8 +26,8 @@ const CLEAR_LINE_END: &str = "\x1b[K\n";
 
 /// Runs until Ctrl-C, and reconnects while the coordinator is unreachable.
 pub async fn follow(
-    console: &Console,
-    context: &Context,
+    streams: &Streams,
+    context: &ContextFile,
     mut client: Client,
     cluster: String,
     format: Format,
@@ -40,7 +40,7 @@ pub async fn follow(
         };
         let watching = async {
             let events = client.watch_status(request).await?.into_inner();
-            draw(console, format, events, &mut healthy).await
+            draw(streams, format, events, &mut healthy).await
         };
         let ended = tokio::select! {
             ended = watching => ended,
@@ -53,7 +53,7 @@ pub async fn follow(
         if failure.exit != Exit::Unreachable {
             return Err(failure);
         }
-        console.print_error(&failure);
+        streams.print_error(&failure);
         tokio::select! {
             () = sleep(RECONNECT_DELAY) => {}
             () = &mut detach => break,
@@ -64,7 +64,7 @@ pub async fn follow(
 
 /// Runs until the stream breaks or the output is closed.
 async fn draw(
-    console: &Console,
+    streams: &Streams,
     format: Format,
     mut events: Streaming<StatusEvent>,
     healthy: &mut bool,
@@ -73,7 +73,7 @@ async fn draw(
     while let Some(event) = events.message().await? {
         let more = event.more;
         if format == Format::Json
-            && let Err(failure) = output::json_line(console, &event)
+            && let Err(failure) = output::json_line(streams, &event)
         {
             return Ok(Err(failure));
         }
@@ -86,8 +86,8 @@ async fn draw(
         if format == Format::Json {
             continue;
         }
-        let printed = output::text(console, format, &state)
-            .and_then(|text| console.print(&frame(&text, console.redraws, clock::unix_ms())));
+        let printed = output::text(streams, format, &state)
+            .and_then(|text| streams.print(&frame(&text, streams.redraws, clock::unix_ms())));
         if printed.is_err() {
             return Ok(printed);
         }

@@ -6,10 +6,10 @@ use super::lines::Lines;
 use super::rows::{ROWS, Row, State, rows};
 use super::summary::SummaryLines;
 use crate::cli::args::ProgressMode;
-use crate::cli::console::Console;
 use crate::cli::failure::Outcome;
 use crate::cli::output;
 use crate::cli::render::operations::{duration_of, is_finished};
+use crate::cli::streams::Streams;
 use crate::clock;
 use crate::text::units::rfc3339;
 use crate::text::{clean, one_line};
@@ -25,7 +25,7 @@ const TICK: Duration = Duration::from_millis(120);
 const WARNINGS: usize = 20;
 
 pub struct View<'a> {
-    console: &'a Console,
+    streams: &'a Streams,
     changes: Changes,
     mode: Mode,
     events: u64,
@@ -51,9 +51,9 @@ enum Mode {
 }
 
 impl<'a> View<'a> {
-    pub fn new(console: &'a Console, mode: ProgressMode) -> Self {
+    pub fn new(streams: &'a Streams, mode: ProgressMode) -> Self {
         let mode = match mode {
-            ProgressMode::Auto if console.live && !console.quiet => Mode::Live(Live::new()),
+            ProgressMode::Auto if streams.live && !streams.quiet => Mode::Live(Live::new()),
             ProgressMode::Auto | ProgressMode::Plain => Mode::Plain(
                 SummaryLines::default(),
                 Lines::default(),
@@ -61,17 +61,17 @@ impl<'a> View<'a> {
             ),
             ProgressMode::Json => Mode::Json,
         };
-        View::of(console, mode)
+        View::of(streams, mode)
     }
 
     /// A view for waiting on another user's operation.
-    pub fn silent(console: &'a Console) -> Self {
-        View::of(console, Mode::Silent)
+    pub fn silent(streams: &'a Streams) -> Self {
+        View::of(streams, Mode::Silent)
     }
 
-    fn of(console: &'a Console, mode: Mode) -> Self {
+    fn of(streams: &'a Streams, mode: Mode) -> Self {
         View {
-            console,
+            streams,
             changes: Changes::default(),
             mode,
             events: 0,
@@ -88,7 +88,7 @@ impl<'a> View<'a> {
         self.events += 1;
         let now = clock::unix_ms();
         let changed = self.changes.take(event, now);
-        let shows_line = match self.console.verbose {
+        let shows_line = match self.streams.verbose {
             true => !event.line.is_empty(),
             false => self.warnings.is_new(&event.line),
         };
@@ -98,7 +98,7 @@ impl<'a> View<'a> {
                     live.note(&log_line(event));
                 }
                 live.head(event);
-                live.draw(&rows(self.changes.nodes(), &self.console.err_style()));
+                live.draw(&rows(self.changes.nodes(), &self.streams.err_style()));
             }
             Mode::Plain(plain, lines, activities) => {
                 let nodes = self.changes.nodes();
@@ -109,14 +109,14 @@ impl<'a> View<'a> {
                 };
                 let activities = activities.due(self.changes.nodes(), now);
                 for line in lines.into_iter().chain(activities) {
-                    self.console.note(format!("{}  {line}", rfc3339(now)));
+                    self.streams.note(format!("{}  {line}", rfc3339(now)));
                 }
                 if shows_line {
-                    self.console
+                    self.streams
                         .note(format!("{}  {}", rfc3339(now), log_line(event)));
                 }
             }
-            Mode::Json => output::json_line(self.console, event)?,
+            Mode::Json => output::json_line(self.streams, event)?,
             Mode::Silent => {}
         }
         Ok(())
@@ -126,7 +126,7 @@ impl<'a> View<'a> {
     pub fn note(&self, text: &str) {
         match &self.mode {
             Mode::Live(live) => live.note(text),
-            Mode::Plain(..) | Mode::Json | Mode::Silent => self.console.note(text),
+            Mode::Plain(..) | Mode::Json | Mode::Silent => self.streams.note(text),
         }
     }
 }

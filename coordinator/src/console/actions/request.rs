@@ -69,7 +69,7 @@ impl Fields {
 pub enum Call {
     Maintenance(MaintenanceRequest),
     Removal(RemovalRequest),
-    Rotation(RotateEndpointRequest),
+    EndpointRotation(RotateEndpointRequest),
     Renewal(RenewClusterCertificatesRequest),
     Upgrade(PlanRequest),
     Snapshot(CreateSnapshotRequest),
@@ -144,7 +144,7 @@ impl Action {
                 successor: fields.successor.trim().to_owned(),
                 ..Default::default()
             }),
-            Action::Rotate => Call::Rotation(RotateEndpointRequest {
+            Action::Rotate => Call::EndpointRotation(RotateEndpointRequest {
                 cluster,
                 to: Some(parse_new_endpoint(fields.to.trim()).map_err(invalid)?),
                 external: fields.external,

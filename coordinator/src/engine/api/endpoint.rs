@@ -8,9 +8,11 @@ use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired};
 use crate::spec::file::Mode;
 use quorate_planner::health::{reachable, sans};
-use quorate_planner::model::{DesiredNode, DesiredState, Facts, NodeName, Observed, RotationStage};
-use quorate_planner::operations::rotation;
-use quorate_planner::operations::rotation::references;
+use quorate_planner::model::{
+    DesiredNode, DesiredState, EndpointRotationStage, Facts, NodeName, Observed,
+};
+use quorate_planner::operations::endpoint_rotation;
+use quorate_planner::operations::endpoint_rotation::references;
 use quorate_proto::v1::*;
 use std::collections::BTreeMap;
 
@@ -21,12 +23,12 @@ pub fn show(shared: &Shared, cluster: &str) -> Result<ShowEndpointResponse, Prob
     let mut agents = shared.agents_of(&record);
     pace::disconnect_silent(&mut agents, &desired, now);
     let facts = facts_from(shared, &record, &desired, &agents, now)?;
-    let decision = rotation::next(&facts, &desired, now);
-    let rotation = record.active.rotation().map(|rotation| {
+    let decision = endpoint_rotation::next(&facts, &desired, now);
+    let rotation = record.active.endpoint_rotation().map(|rotation| {
         let (from, to) = (rotation.previous.as_ref(), &rotation.target);
         let quiet = facts
             .old_endpoint_unused_since
-            .filter(|_| rotation.stage == RotationStage::Soak);
+            .filter(|_| rotation.stage == EndpointRotationStage::Soak);
         RotationInfo {
             operation: record.operation.clone().unwrap_or_default(),
             from: from.map(desired::endpoint),
@@ -142,7 +144,7 @@ fn references(
     facts: &Facts,
     agents: &BTreeMap<String, AgentState>,
 ) -> Vec<EndpointRefStatus> {
-    let other = record.active.rotation().and_then(|it| {
+    let other = record.active.endpoint_rotation().and_then(|it| {
         let other = it.previous.as_ref()?;
         let present = &desired.endpoint.address;
         Some(if present == other { &it.target } else { other }.to_string())
@@ -181,7 +183,7 @@ fn references(
     hosts.extend(
         record
             .active
-            .rotation()
+            .endpoint_rotation()
             .into_iter()
             .map(|it| &it.target.host),
     );

@@ -1,20 +1,21 @@
 //! Updates the cluster's record with what the nodes report. Each function returns whether the record changed.
 
-use crate::engine::execute::Context;
+use crate::engine::execute::LoopState;
 use crate::engine::observe::{View, isolation};
-use crate::engine::operations::rotation::admit;
+use crate::engine::operations::endpoint_rotation::admit;
 use crate::engine::state::{ClusterRecord, images, pending_settings};
 use crate::store::Kind;
 use quorate_planner::health::sans;
 use quorate_planner::membership::bootstrap;
 use quorate_planner::model::{
-    ActiveOperation, DesiredState, NodeName, Rotation, RotationStage, ShutdownTarget,
+    ActiveOperation, DesiredState, EndpointRotation, EndpointRotationStage, NodeName,
+    ShutdownTarget,
 };
-use quorate_planner::operations::rotation;
+use quorate_planner::operations::endpoint_rotation;
 use quorate_proto::v1::Problem;
 
 /// Updates the record's isolation state and its `dirty` and `may_hold` sets from the nodes' reports.
-pub async fn record_nodes(cx: &Context, view: &View) -> Result<bool, Problem> {
+pub async fn record_nodes(cx: &LoopState, view: &View) -> Result<bool, Problem> {
     let before = &view.record;
     let isolation = isolation::next(before, &view.desired, &view.agents);
     let mut dirty = before.dirty.clone();
@@ -51,7 +52,7 @@ pub async fn record_nodes(cx: &Context, view: &View) -> Result<bool, Problem> {
 }
 
 /// Marks the cluster as formed once a control plane has joined.
-pub async fn record_formed(cx: &Context, view: &View) -> Result<bool, Problem> {
+pub async fn record_formed(cx: &LoopState, view: &View) -> Result<bool, Problem> {
     if view.record.formed {
         return Ok(false);
     }
@@ -68,7 +69,7 @@ pub async fn record_formed(cx: &Context, view: &View) -> Result<bool, Problem> {
 /// Makes the image archives among the artifacts the desired ones. An empty set changes nothing, because the artifact list may be
 /// unreadable. `seen` is the store's count of changes to the artifacts at the last comparison.
 pub async fn record_images(
-    cx: &Context,
+    cx: &LoopState,
     view: &View,
     seen: &mut Option<u64>,
 ) -> Result<bool, Problem> {
@@ -90,18 +91,18 @@ pub async fn record_images(
     Ok(true)
 }
 
-pub async fn record_caught_up(cx: &Context, view: &View) -> Result<bool, Problem> {
-    let mut caught_up = rotation::caught_up(&view.facts, &view.desired);
+pub async fn record_caught_up(cx: &LoopState, view: &View) -> Result<bool, Problem> {
+    let mut caught_up = endpoint_rotation::caught_up(&view.facts, &view.desired);
     caught_up.retain(|node| !serves_dropped_sans(view, node));
     if caught_up.is_empty() {
         return Ok(false);
     }
     let mut record = ClusterRecord::clone(&view.record);
     for node in &caught_up {
-        record.missed_rotation.remove(&node.0);
+        record.missed_endpoint_rotation.remove(&node.0);
         cx.log(view, &node.0, "has caught up with the cluster's endpoint");
     }
-    if record.missed_rotation.is_empty() {
+    if record.missed_endpoint_rotation.is_empty() {
         // A running repair has its own copy of these names.
         record.dropped_sans.clear();
     }
@@ -113,14 +114,14 @@ pub async fn record_caught_up(cx: &Context, view: &View) -> Result<bool, Problem
 fn serves_dropped_sans(view: &View, node: &NodeName) -> bool {
     let record = &view.record;
     let member = view.desired.node(node).filter(|it| it.control_plane);
-    let Some(member) =
-        member.filter(|_| record.active.rotation().is_none() && !record.dropped_sans.is_empty())
+    let Some(member) = member
+        .filter(|_| record.active.endpoint_rotation().is_none() && !record.dropped_sans.is_empty())
     else {
         return false;
     };
     let mut dropping = DesiredState::clone(&view.desired);
-    dropping.operation = Some(ActiveOperation::Rotation(Rotation {
-        stage: RotationStage::Drop,
+    dropping.operation = Some(ActiveOperation::EndpointRotation(EndpointRotation {
+        stage: EndpointRotationStage::Drop,
         ..admit::repair_rotation(record)
     }));
     sans::is_current(&view.facts, &dropping, member) == Some(false)

@@ -6,7 +6,7 @@
 
 use crate::auth::{JoinRecord, JoinState, Placement, join_refusal};
 use crate::engine::agents::AgentState;
-use crate::engine::execute::{Context, completion};
+use crate::engine::execute::{LoopState, completion};
 use crate::engine::observe::View;
 use crate::engine::observe::dual_stack;
 use crate::engine::operations::Admission;
@@ -25,7 +25,7 @@ type Joins = [(String, JoinRecord)];
 
 /// Returns whether it has changed something.
 pub async fn run(
-    cx: &mut Context,
+    cx: &mut LoopState,
     admission: &Admission<'_>,
     view: &View,
     round: &Round,
@@ -118,7 +118,7 @@ fn blocker(
 
 /// Adds the waiting machines to the desired state, or refuses them.
 async fn admit(
-    cx: &Context,
+    cx: &LoopState,
     admission: &Admission<'_>,
     view: &View,
     joins: &Joins,
@@ -252,7 +252,7 @@ fn new_node(
 }
 
 /// Takes the machines whose preflight checks have failed out of the desired state. Nothing has changed on them.
-async fn withdraw_unfit(cx: &mut Context, view: &View, joins: &Joins) -> Result<bool, Problem> {
+async fn withdraw_unfit(cx: &mut LoopState, view: &View, joins: &Joins) -> Result<bool, Problem> {
     let unfit = admitted(joins).find_map(|(name, join)| {
         let node = NodeName(name.clone());
         let failure = view

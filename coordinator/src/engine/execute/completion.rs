@@ -1,6 +1,6 @@
 //! Ends an operation: stores its outcome and sends its last event.
 
-use super::context::Context;
+use super::loop_state::LoopState;
 use crate::engine::events::progress::ProgressReporter;
 use crate::engine::observe::View;
 use crate::engine::state::{ClusterRecord, OperationRecord, OperationState, history};
@@ -12,13 +12,17 @@ use quorate_proto::v1::Problem;
 use std::sync::Arc;
 
 /// Ends the running operation as done, and stores `record` in the same transaction.
-pub async fn succeed(cx: &mut Context, view: &View, record: ClusterRecord) -> Result<(), Problem> {
+pub async fn succeed(
+    cx: &mut LoopState,
+    view: &View,
+    record: ClusterRecord,
+) -> Result<(), Problem> {
     end(cx, view, record, OperationState::Done, None).await
 }
 
 /// Ends the running operation, and stores `record` in the same transaction.
 pub async fn end(
-    cx: &mut Context,
+    cx: &mut LoopState,
     view: &View,
     record: ClusterRecord,
     state: OperationState,
@@ -42,7 +46,7 @@ pub async fn end(
 }
 
 /// The final record of the running operation, if there is one.
-pub fn ended(cx: &Context, view: &View, state: OperationState) -> Option<OperationRecord> {
+pub fn ended(cx: &LoopState, view: &View, state: OperationState) -> Option<OperationRecord> {
     let mut operation = view.operation.clone()?;
     operation.failures.clone_from(&cx.failures);
     Some(operation.into_finished(state, view.now.0))
@@ -65,7 +69,7 @@ fn end_rollout(record: &mut ClusterRecord, view: &View, state: OperationState) {
 
 /// Stores the final record of an operation together with the cluster's record.
 pub async fn store(
-    cx: &mut Context,
+    cx: &mut LoopState,
     view: &View,
     mut record: ClusterRecord,
     operation: OperationRecord,
@@ -90,7 +94,7 @@ pub async fn store(
     Ok(())
 }
 
-pub fn report_end(cx: &mut Context, operation: &OperationRecord) {
+pub fn report_end(cx: &mut LoopState, operation: &OperationRecord) {
     tracing::info!(
         operation = %operation.id,
         cluster = %operation.cluster,

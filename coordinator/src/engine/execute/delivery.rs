@@ -1,7 +1,7 @@
 //! Stores orders and sends them to the agents, again if necessary.
 
-use super::context::Context;
 use super::interrupt::Interrupts;
+use super::loop_state::LoopState;
 use super::orders::sealed;
 use crate::engine::observe::View;
 use crate::engine::state::OrderRecord;
@@ -15,7 +15,7 @@ pub const ORDER_BATCH: usize = 512;
 
 /// Stores the orders and then sends them. After a crash they are delivered again with the same IDs.
 pub async fn write_and_send(
-    cx: &mut Context,
+    cx: &mut LoopState,
     view: &View,
     orders: &[Arc<OrderRecord>],
     transaction: Transaction,
@@ -29,7 +29,7 @@ pub async fn write_and_send(
 }
 
 pub async fn write_orders(
-    cx: &mut Context,
+    cx: &mut LoopState,
     view: &View,
     orders: &[Arc<OrderRecord>],
     transaction: Transaction,
@@ -48,7 +48,7 @@ pub async fn write_orders(
     Ok(())
 }
 
-pub fn send(cx: &mut Context, node: &str, order: &Order, sealed: Vec<u8>) {
+pub fn send(cx: &mut LoopState, node: &str, order: &Order, sealed: Vec<u8>) {
     if let Err(problem) = cx.shared.deliver(node, order.clone(), sealed) {
         tracing::info!(%node, order = %order.id, "delivery postponed: {}", problem.what);
         cx.undelivered.insert(node.to_owned());
@@ -56,7 +56,7 @@ pub fn send(cx: &mut Context, node: &str, order: &Order, sealed: Vec<u8>) {
 }
 
 /// Resends undelivered orders in one pass, because thousands of agents may reconnect at once. Disconnected agents get theirs on reconnect.
-pub fn redeliver(cx: &mut Context, view: &View, interrupts: &mut Interrupts) {
+pub fn redeliver(cx: &mut LoopState, view: &View, interrupts: &mut Interrupts) {
     let mut owed = std::mem::take(&mut cx.undelivered);
     owed.retain(|node| view.agents.get(node).is_some_and(|it| it.connected));
     for pending in view.pending.values().filter(|it| owed.contains(&it.on)) {

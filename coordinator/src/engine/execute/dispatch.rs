@@ -1,7 +1,7 @@
 //! Starts the steps that do not change etcd's membership. Their orders are stored and sent in batches.
 
-use super::context::Context;
 use super::delivery::{self, ORDER_BATCH};
+use super::loop_state::LoopState;
 use super::orders::OrderBuilder;
 use super::preflight::DuplicateMachines;
 use super::{out_of_service, prerequisites};
@@ -13,7 +13,7 @@ use quorate_proto::v1::Problem;
 use std::sync::Arc;
 
 /// Starts `steps`. Returns whether the cluster's record was written, so that the next round should follow at once.
-pub async fn start(cx: &mut Context, view: &View, steps: &[&Step]) -> Result<bool, Problem> {
+pub async fn start(cx: &mut LoopState, view: &View, steps: &[&Step]) -> Result<bool, Problem> {
     let mut written = false;
     let mut orders = Vec::new();
     let mut new_nodes = Vec::new();
@@ -65,7 +65,7 @@ pub async fn start(cx: &mut Context, view: &View, steps: &[&Step]) -> Result<boo
 }
 
 /// Stores the orders of an update together with what they may leave behind, and sends them.
-async fn send_changes(cx: &mut Context, view: &View, steps: &[&Step]) -> Result<(), Problem> {
+async fn send_changes(cx: &mut LoopState, view: &View, steps: &[&Step]) -> Result<(), Problem> {
     let mut record = ClusterRecord::clone(&view.record);
     let mut orders = Vec::new();
     for step in steps.iter().take(ORDER_BATCH) {
@@ -80,7 +80,7 @@ async fn send_changes(cx: &mut Context, view: &View, steps: &[&Step]) -> Result<
 }
 
 async fn send_in_batches(
-    cx: &mut Context,
+    cx: &mut LoopState,
     view: &View,
     orders: &[Arc<OrderRecord>],
 ) -> Result<(), Problem> {
@@ -92,7 +92,7 @@ async fn send_in_batches(
 
 /// Stores the step's order in `transaction` and sends it. Returns false if the step has no order.
 async fn send_with(
-    cx: &mut Context,
+    cx: &mut LoopState,
     view: &View,
     step: &Step,
     transaction: Transaction,

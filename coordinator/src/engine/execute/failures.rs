@@ -1,6 +1,6 @@
 //! Handles orders that fail or never return a result.
 
-use super::context::Context;
+use super::loop_state::LoopState;
 use crate::engine::observe::{StoredView, View};
 use crate::engine::state::OrderRecord;
 use crate::engine::state::history::{self, StepEntry, is_not_ready};
@@ -18,7 +18,7 @@ const LONG_SILENCE_MS: u64 = 30_000;
 /// The usual cause, a full disk or a broken archive, does not go away quickly.
 const IMPORT_RETRY_MS: u64 = 300_000;
 
-pub fn failed(cx: &mut Context, view: &StoredView, pending: &OrderRecord, result: &OrderResult) {
+pub fn failed(cx: &mut LoopState, view: &StoredView, pending: &OrderRecord, result: &OrderResult) {
     let problem = result
         .problem
         .clone()
@@ -64,7 +64,7 @@ fn keep_importing(failure: &mut StepFailure, pending: &OrderRecord, now: Time) {
 }
 
 /// Makes a probe failure permanent after the number of attempts in the cluster file. Each node is counted separately.
-fn limit_probe_attempts(cx: &mut Context, tries: u32) {
+fn limit_probe_attempts(cx: &mut LoopState, tries: u32) {
     let probes = cx
         .failures
         .iter_mut()
@@ -75,7 +75,7 @@ fn limit_probe_attempts(cx: &mut Context, tries: u32) {
 }
 
 /// Records an abandoned join as one failure, however many of its orders failed.
-pub fn join_failed(cx: &mut Context, view: &View, node: &NodeName, reason: &str) -> StepEntry {
+pub fn join_failed(cx: &mut LoopState, view: &View, node: &NodeName, reason: &str) -> StepEntry {
     let parts = [StepKind::StartMember, StepKind::PromoteMember];
     let is_part = |it: &StepFailure| &it.subject == node && parts.contains(&it.kind);
     let last = cx.failures.iter().rfind(|it| is_part(it));
@@ -90,7 +90,7 @@ pub fn join_failed(cx: &mut Context, view: &View, node: &NodeName, reason: &str)
 }
 
 /// Deletes the orders that will return no result, because they are long overdue or a membership change cannot wait for their node.
-pub async fn expire_lost_orders(cx: &mut Context, view: &mut View) -> Result<(), Problem> {
+pub async fn expire_lost_orders(cx: &mut LoopState, view: &mut View) -> Result<(), Problem> {
     let started_ms = cx.shared.started_ms;
     let lost: Vec<_> = view
         .pending

@@ -1,6 +1,6 @@
 //! Acquires and releases the membership lock, and orders the steps of the one membership change that holds it.
 
-use super::context::Context;
+use super::loop_state::LoopState;
 use super::orders::OrderBuilder;
 use super::{delivery, failures};
 use crate::engine::observe::View;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 /// Carries out the planner's decision about the membership change. Returns whether anything was written.
 pub async fn carry_out(
-    cx: &mut Context,
+    cx: &mut LoopState,
     view: &View,
     decision: &MembershipDecision,
 ) -> Result<bool, Problem> {
@@ -42,7 +42,7 @@ pub async fn carry_out(
 }
 
 struct MembershipLock<'a> {
-    cx: &'a mut Context,
+    cx: &'a mut LoopState,
     view: &'a View,
 }
 

@@ -140,7 +140,7 @@ impl<'a> OrderBuilder<'a> {
     }
 
     fn target(&self) -> Address {
-        match self.record.active.rotation() {
+        match self.record.active.endpoint_rotation() {
             Some(rotation) => rotation.target.clone(),
             None => desired::address(self.record.spec.cluster.endpoint.as_ref()),
         }
@@ -148,7 +148,7 @@ impl<'a> OrderBuilder<'a> {
 
     /// The address that the nodes are leaving, unless it keeps working.
     fn previous_address(&self) -> Option<Address> {
-        match self.record.active.rotation() {
+        match self.record.active.endpoint_rotation() {
             Some(rotation) => rotation.previous.clone(),
             None => (!self.desired.node_local).then(Address::local_proxy),
         }

@@ -2,8 +2,8 @@
 //! ports. Meanwhile the step counts as running, in memory only. All steps of a round queue here, because a round is too
 //! expensive to run just to admit the next few.
 
-use super::context::{Context, MAX_CONCURRENT_QUERIES};
 use super::delivery::{self, ORDER_BATCH};
+use super::loop_state::{LoopState, MAX_CONCURRENT_QUERIES};
 use super::orders::OrderBuilder;
 use super::orders::ports::{self, Peer};
 use super::preflight::{DuplicateMachines, findings_from};
@@ -38,7 +38,7 @@ const EXPORT_SECONDS: u32 = 30;
 
 /// Asks the member `from` for the material with which the step's node joins.
 pub fn fetch_join_material(
-    cx: &mut Context,
+    cx: &mut LoopState,
     view: &View,
     step: &Step,
     from: &NodeName,
@@ -61,7 +61,7 @@ fn join_material(done: OrderDone) -> Result<Prerequisites, Problem> {
 
 /// Asks the members to check the ports of `nodes`. Returns the preflight orders of the nodes for which there is nothing to check.
 pub fn start_preflights(
-    cx: &mut Context,
+    cx: &mut LoopState,
     view: &View,
     nodes: &[NodeName],
     duplicates: &DuplicateMachines<'_>,
@@ -154,7 +154,7 @@ async fn check_ports(
 
 /// Runs `ask` once `permits` of the [`MAX_CONCURRENT_QUERIES`] permits are free. It returns one answer for each step.
 fn fetch(
-    cx: &mut Context,
+    cx: &mut LoopState,
     steps: Vec<Step>,
     permits: u32,
     ask: impl Future<Output = Vec<Result<Prerequisites, Problem>>> + Send + 'static,
@@ -184,7 +184,7 @@ fn fetch(
 }
 
 /// Sends the orders whose prerequisites have arrived. They are sent together, because observing a large cluster is expensive.
-pub async fn send_orders(cx: &mut Context, mut fetched: Vec<Fetched>) -> Result<(), Problem> {
+pub async fn send_orders(cx: &mut LoopState, mut fetched: Vec<Fetched>) -> Result<(), Problem> {
     if fetched.is_empty() {
         return Ok(());
     }
@@ -203,7 +203,7 @@ pub async fn send_orders(cx: &mut Context, mut fetched: Vec<Fetched>) -> Result<
 }
 
 async fn send_batch(
-    cx: &mut Context,
+    cx: &mut LoopState,
     view: &View,
     duplicates: &DuplicateMachines<'_>,
     fetched: &mut [Fetched],

@@ -1,7 +1,7 @@
 //! Records the results of orders. Results that arrive together are written in one transaction, because thousands of
 //! nodes can answer at once and a disk flush for each would take all of the loop's time.
 
-use super::context::Context;
+use super::loop_state::LoopState;
 use super::{failures, out_of_service, preflight_retry, storage};
 use crate::engine::observe::StoredView;
 use crate::engine::observe::sources::OrderEnd;
@@ -59,7 +59,7 @@ impl Changes {
 
 /// Records the results in the order in which they arrived, and acknowledges them.
 pub async fn record_all(
-    cx: &mut Context,
+    cx: &mut LoopState,
     received: Vec<ReceivedResult>,
     after_step: AfterStep,
 ) -> Result<(), Problem> {
@@ -70,7 +70,7 @@ pub async fn record_all(
 }
 
 async fn record_batch(
-    cx: &mut Context,
+    cx: &mut LoopState,
     received: &[ReceivedResult],
     after_step: AfterStep,
 ) -> Result<(), Problem> {
@@ -105,7 +105,7 @@ async fn record_batch(
 
 /// Matches results to stored orders, each only once, because an agent resends a result that was not acknowledged in time.
 fn match_orders<'a>(
-    cx: &mut Context,
+    cx: &mut LoopState,
     view: &StoredView,
     received: &'a [ReceivedResult],
 ) -> Vec<Matched<'a>> {
@@ -133,7 +133,7 @@ fn match_orders<'a>(
 }
 
 async fn commit_batch(
-    cx: &mut Context,
+    cx: &mut LoopState,
     view: &StoredView,
     matched: &[Matched<'_>],
     after_step: AfterStep,
@@ -209,7 +209,7 @@ async fn commit_batch(
 
 /// Whether a preflight check has failed permanently. Evaluated once for each batch, because thousands of nodes may lack the same image.
 pub fn is_refused(
-    cx: &mut Context,
+    cx: &mut LoopState,
     view: &StoredView,
     matched: &[Matched<'_>],
 ) -> Result<bool, Problem> {
@@ -222,7 +222,7 @@ pub fn is_refused(
 
 /// Adds the effects of a successful order to `changes`.
 fn succeeded(
-    cx: &mut Context,
+    cx: &mut LoopState,
     view: &StoredView,
     pending: &OrderRecord,
     result: &OrderResult,

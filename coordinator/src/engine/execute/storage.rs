@@ -1,6 +1,6 @@
 //! Interprets the answers of a storage system that has a quorum of its own.
 
-use super::context::Context;
+use super::loop_state::LoopState;
 use super::orders::storage::action;
 use super::query;
 use crate::engine::observe::StoredView;
@@ -30,7 +30,12 @@ fn verdict(result: &OrderResult) -> StorageVerdict {
 }
 
 /// A refusal is not a step failure. The check is repeated for as long as the node is to be taken down.
-pub fn record_answer(cx: &Context, view: &StoredView, pending: &OrderRecord, result: &OrderResult) {
+pub fn record_answer(
+    cx: &LoopState,
+    view: &StoredView,
+    pending: &OrderRecord,
+    result: &OrderResult,
+) {
     let answer = StorageCheck {
         node: NodeName(pending.subject.clone()),
         at: view.now,

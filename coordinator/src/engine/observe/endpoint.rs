@@ -125,7 +125,7 @@ fn newest_objects<'a>(sources: &Sources<'a>) -> Option<&'a ClusterObjects> {
 pub fn servers(facts: &Facts) -> Vec<ServingMember> {
     let answering = facts.nodes.iter().filter_map(|(name, node)| {
         let serving = node.endpoint.known()?.serving.as_ref()?;
-        (node.connected && !facts.missed_rotation.contains(name)).then(|| ServingMember {
+        (node.connected && !facts.missed_endpoint_rotation.contains(name)).then(|| ServingMember {
             name: name.0.clone(),
             fingerprint: serving.fingerprint.clone(),
         })
@@ -135,7 +135,7 @@ pub fn servers(facts: &Facts) -> Vec<ServingMember> {
 
 /// The control planes that are expected behind the endpoint or the rotation's target. A node's own address leads only to that node.
 pub fn servers_behind_target(facts: &Facts, desired: &DesiredState) -> Vec<ServingMember> {
-    let rotation = desired.rotation();
+    let rotation = desired.endpoint_rotation();
     let target = rotation.filter(|it| !it.external).map(|it| &it.target);
     let alone = target.and_then(|address| desired.control_plane_at(address));
     let mut servers = servers(facts);
@@ -145,7 +145,7 @@ pub fn servers_behind_target(facts: &Facts, desired: &DesiredState) -> Vec<Servi
 
 /// Endpoints whose connections the agents count.
 pub fn watched(record: &ClusterRecord) -> Vec<Endpoint> {
-    let Some(rotation) = record.active.rotation() else {
+    let Some(rotation) = record.active.endpoint_rotation() else {
         return Vec::new();
     };
     let other = rotation.previous.iter();
@@ -167,7 +167,10 @@ pub struct OldEndpointClients {
 
 pub fn old_endpoint_clients(sources: &Sources<'_>) -> OldEndpointClients {
     let record = sources.record;
-    let other = record.active.rotation().and_then(|it| it.previous.clone());
+    let other = record
+        .active
+        .endpoint_rotation()
+        .and_then(|it| it.previous.clone());
     let Some(other) = other else {
         return OldEndpointClients::default();
     };
@@ -212,7 +215,7 @@ pub fn old_endpoint_clients(sources: &Sources<'_>) -> OldEndpointClients {
 /// The nodes whose kube-proxy connects to the old address and has not been restarted yet. If it still connects after a restart, it was
 /// configured elsewhere, and more restarts would not help.
 pub fn stale_proxies(sources: &Sources<'_>) -> BTreeSet<NodeName> {
-    let rotation = sources.record.active.rotation();
+    let rotation = sources.record.active.endpoint_rotation();
     let Some(other) = rotation.and_then(|it| it.previous.as_ref()) else {
         return BTreeSet::new();
     };

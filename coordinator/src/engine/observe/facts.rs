@@ -58,7 +58,7 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
         running: sources.running.clone().into(),
         failures: sources.failures.to_vec().into(),
         objects: endpoint::objects(sources),
-        missed_rotation: names(&sources.record.missed_rotation),
+        missed_endpoint_rotation: names(&sources.record.missed_endpoint_rotation),
         verify_balancer: sources.verify_balancer,
         probed: sources.probed.clone(),
         old_endpoint_unused_since: tracker.old_endpoint_unused_since(),

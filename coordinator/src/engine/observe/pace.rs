@@ -150,7 +150,7 @@ mod tests {
             manifests: None,
             endpoint: Default::default(),
             operation: None,
-            suspended_rotation: None,
+            suspended_endpoint_rotation: None,
             dead_nodes: Default::default(),
             storage: false,
             orphans_after_ms: 0,

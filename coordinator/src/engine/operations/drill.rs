@@ -9,7 +9,7 @@ mod tests;
 
 use super::operation::{CancelRefusal, Effect, OnFailure, Operation};
 use super::refusals::busy;
-use crate::engine::execute::Context;
+use crate::engine::execute::LoopState;
 use crate::engine::observe::View;
 use crate::engine::state::{ClusterRecord, OrderRecord};
 use quorate_planner::model::{ActiveOperation, Decision, Drill, StepKind};
@@ -45,7 +45,7 @@ impl Operation for Drill {
 
     async fn advance(
         &self,
-        cx: &mut Context,
+        cx: &mut LoopState,
         view: &View,
         decision: &Decision,
     ) -> Result<Effect, Problem> {

@@ -8,7 +8,7 @@ mod tests;
 
 use super::operation::{Effect, OnFailure, Operation, finish_if_complete};
 use super::refusals::busy;
-use crate::engine::execute::Context;
+use crate::engine::execute::LoopState;
 use crate::engine::observe::View;
 use crate::engine::state::{ClusterRecord, OrderRecord};
 use quorate_planner::model::{
@@ -50,7 +50,7 @@ impl Operation for NodeMaintenance {
 
     async fn advance(
         &self,
-        cx: &mut Context,
+        cx: &mut LoopState,
         view: &View,
         decision: &Decision,
     ) -> Result<Effect, Problem> {

@@ -1,6 +1,6 @@
 //! The interface between the reconcile loop and an operation.
 
-use crate::engine::execute::{Context, completion};
+use crate::engine::execute::{LoopState, completion};
 use crate::engine::observe::View;
 use crate::engine::state::{ClusterRecord, OrderRecord};
 use quorate_planner::model::{ActiveOperation, Decision};
@@ -30,13 +30,13 @@ pub trait Operation: Sync {
     /// the state has outlived its operation record (`view.operation` is `None`).
     async fn advance(
         &self,
-        cx: &mut Context,
+        cx: &mut LoopState,
         view: &View,
         decision: &Decision,
     ) -> Result<Effect, Problem>;
 
     /// Stores what the nodes' reports show, before the planner decides. Returns whether the record changed.
-    async fn before_round(&self, _cx: &mut Context, _view: &View) -> Result<bool, Problem> {
+    async fn before_round(&self, _cx: &mut LoopState, _view: &View) -> Result<bool, Problem> {
         Ok(false)
     }
 
@@ -92,7 +92,7 @@ pub enum Effect {
 
 /// Ends the running operation as done and removes its state, in one transaction. Does nothing until the planner reports it complete.
 pub async fn finish_if_complete(
-    cx: &mut Context,
+    cx: &mut LoopState,
     view: &View,
     decision: &Decision,
 ) -> Result<Effect, Problem> {
@@ -104,7 +104,7 @@ pub async fn finish_if_complete(
 }
 
 /// Removes a state that an earlier release left in the record when its operation failed.
-pub async fn discard_leftover(cx: &Context, view: &View) -> Result<Effect, Problem> {
+pub async fn discard_leftover(cx: &LoopState, view: &View) -> Result<Effect, Problem> {
     cx.write(view, &view.record.idle(), "given-up").await?;
     Ok(Effect::Changed)
 }

@@ -6,7 +6,7 @@ pub mod describe;
 mod tests;
 
 use super::operation::{Effect, OnFailure, Operation, finish_if_complete};
-use crate::engine::execute::Context;
+use crate::engine::execute::LoopState;
 use crate::engine::observe::View;
 use crate::engine::state::ClusterRecord;
 use quorate_planner::model::{Decision, OrphanRemoval};
@@ -24,7 +24,7 @@ impl Operation for OrphanRemoval {
 
     async fn advance(
         &self,
-        cx: &mut Context,
+        cx: &mut LoopState,
         view: &View,
         decision: &Decision,
     ) -> Result<Effect, Problem> {

@@ -10,7 +10,7 @@ mod tests;
 
 use super::operation::{CancelRefusal, Effect, OnFailure, Operation};
 use super::refusals::busy;
-use crate::engine::execute::Context;
+use crate::engine::execute::LoopState;
 use crate::engine::observe::View;
 use crate::engine::state::{ClusterRecord, OrderRecord};
 use quorate_planner::model::{ActiveOperation, Decision, NodeName, Recovery, StepKind};
@@ -45,7 +45,7 @@ impl Operation for Recovery {
 
     async fn advance(
         &self,
-        cx: &mut Context,
+        cx: &mut LoopState,
         view: &View,
         decision: &Decision,
     ) -> Result<Effect, Problem> {

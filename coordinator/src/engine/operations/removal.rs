@@ -12,7 +12,7 @@ mod tests;
 
 use super::operation::{CancelRefusal, Effect, OnFailure, Operation};
 use super::refusals::busy;
-use crate::engine::execute::Context;
+use crate::engine::execute::LoopState;
 use crate::engine::observe::View;
 use crate::engine::state::{ClusterRecord, OrderRecord};
 use quorate_planner::model::{ActiveOperation, Decision, Removal, StepKind};
@@ -60,14 +60,14 @@ impl Operation for Removal {
 
     async fn advance(
         &self,
-        cx: &mut Context,
+        cx: &mut LoopState,
         view: &View,
         decision: &Decision,
     ) -> Result<Effect, Problem> {
         advance::advance(cx, view, self, decision).await
     }
 
-    async fn before_round(&self, cx: &mut Context, view: &View) -> Result<bool, Problem> {
+    async fn before_round(&self, cx: &mut LoopState, view: &View) -> Result<bool, Problem> {
         advance::record_restart(cx, view, self).await
     }
 

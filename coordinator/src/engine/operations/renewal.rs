@@ -4,7 +4,7 @@ pub mod admit;
 
 use super::operation::{Effect, OnFailure, Operation, discard_leftover, finish_if_complete};
 use super::refusals::busy;
-use crate::engine::execute::Context;
+use crate::engine::execute::LoopState;
 use crate::engine::observe::View;
 use crate::engine::state::ClusterRecord;
 use quorate_planner::model::{Decision, Renewal};
@@ -24,7 +24,7 @@ impl Operation for Renewal {
 
     async fn advance(
         &self,
-        cx: &mut Context,
+        cx: &mut LoopState,
         view: &View,
         decision: &Decision,
     ) -> Result<Effect, Problem> {

@@ -9,7 +9,7 @@ pub mod forget;
 mod tests;
 
 use super::operation::{CancelRefusal, Effect, OnFailure, Operation};
-use crate::engine::execute::Context;
+use crate::engine::execute::LoopState;
 use crate::engine::observe::View;
 use crate::engine::state::ClusterRecord;
 use quorate_planner::model::{Decision, Shutdown, ShutdownTarget};
@@ -77,7 +77,7 @@ impl Operation for Shutdown {
 
     async fn advance(
         &self,
-        cx: &mut Context,
+        cx: &mut LoopState,
         view: &View,
         decision: &Decision,
     ) -> Result<Effect, Problem> {

@@ -4,7 +4,7 @@ use super::panics;
 use super::round::Reconciler;
 use crate::engine::agents::AgentState;
 use crate::engine::execute::results::{self, RESULT_BATCH, ReceivedResult};
-use crate::engine::execute::{Context, prerequisites};
+use crate::engine::execute::{LoopState, prerequisites};
 use crate::engine::operations;
 use crate::engine::shared::Shared;
 use crate::engine::shared::inbox::{Fetched, LoopEvent};
@@ -226,7 +226,7 @@ impl ClusterLoop {
 
 /// Passes the progress of an order to the active operation, and then to the operation's watchers.
 async fn order_progressed(
-    cx: &mut Context,
+    cx: &mut LoopState,
     node: &str,
     progress: OrderProgress,
 ) -> Result<(), Problem> {

@@ -1,6 +1,6 @@
 //! Ends an operation that has failed or was cancelled, with an error that says why and how to continue.
 
-use crate::engine::execute::{Context, completion};
+use crate::engine::execute::{LoopState, completion};
 use crate::engine::observe::View;
 use crate::engine::operations::{self, OnFailure};
 use crate::engine::state::{ClusterRecord, OperationState};
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 /// The most nodes that an error names. Thousands may fail for the same reason.
 pub const MAX_NAMED: usize = 20;
 
-pub enum Failure<'a> {
+pub enum FailureCause<'a> {
     /// Holds the caller who cancelled the operation.
     Cancelled(&'a str),
     /// The steps on these nodes are not retried any more.
@@ -21,7 +21,11 @@ pub enum Failure<'a> {
 }
 
 /// Ends the running operation, and removes the state that no command could continue.
-pub async fn fail(cx: &mut Context, view: &View, failure: Failure<'_>) -> Result<(), Problem> {
+pub async fn fail(
+    cx: &mut LoopState,
+    view: &View,
+    failure: FailureCause<'_>,
+) -> Result<(), Problem> {
     let mut record = ClusterRecord::clone(&view.record);
     let mut hint = None;
     record
@@ -35,9 +39,11 @@ pub async fn fail(cx: &mut Context, view: &View, failure: Failure<'_>) -> Result
             }
         });
     let (state, mut problem) = match failure {
-        Failure::Cancelled(caller) => (OperationState::Cancelled, cancelled(view, &record, caller)),
-        Failure::Stuck(nodes) => (OperationState::Failed, stuck(view, nodes)),
-        Failure::DeadlineExceeded(round) => {
+        FailureCause::Cancelled(caller) => {
+            (OperationState::Cancelled, cancelled(view, &record, caller))
+        }
+        FailureCause::Stuck(nodes) => (OperationState::Failed, stuck(view, nodes)),
+        FailureCause::DeadlineExceeded(round) => {
             (OperationState::Failed, deadline_exceeded(view, round))
         }
     };

@@ -1,13 +1,13 @@
 //! One round of a cluster's loop: observe, let the planner decide, advance the active operation, and start the steps.
 
 use super::deadline::ProgressDeadline;
-use super::failure::{self, Failure};
-use crate::engine::controllers::maintenance::Maintenance;
+use super::failure::{self, FailureCause};
+use crate::engine::controllers::due_operations::DueOperations;
 use crate::engine::controllers::purge::Purge;
 use crate::engine::controllers::{bookkeeping, joins};
 use crate::engine::events::progress::ProgressReporter;
 use crate::engine::execute::interrupt::Interrupts;
-use crate::engine::execute::{Context, delivery, dispatch, failures, membership};
+use crate::engine::execute::{LoopState, delivery, dispatch, failures, membership};
 use crate::engine::observe::View;
 use crate::engine::observe::pace::FRESH_AT_WORK_MS;
 use crate::engine::operations::apply::advance;
@@ -28,25 +28,25 @@ const MAX_CONSECUTIVE_ROUNDS: usize = 8;
 
 /// The state that the loop keeps between rounds.
 pub struct Reconciler {
-    pub cx: Context,
+    pub cx: LoopState,
     /// The processor time that the last rounds took to observe and decide. Waiting for the disk does not count.
     pub busy: Duration,
     interrupts: Interrupts,
     deadline: ProgressDeadline,
     purge: Purge,
-    maintenance: Maintenance,
+    due_operations: DueOperations,
     seen_artifacts: Option<u64>,
 }
 
 impl Reconciler {
     pub fn new(shared: &Arc<Shared>, cluster: &str, inbox: mpsc::Sender<LoopEvent>) -> Self {
         Reconciler {
-            cx: Context::new(shared, cluster, inbox),
+            cx: LoopState::new(shared, cluster, inbox),
             busy: Duration::ZERO,
             interrupts: Interrupts::default(),
             deadline: ProgressDeadline::default(),
             purge: Purge::default(),
-            maintenance: Maintenance::default(),
+            due_operations: DueOperations::default(),
             seen_artifacts: None,
         }
     }
@@ -123,7 +123,7 @@ impl Reconciler {
             return Ok(true);
         }
         let Some(operation) = operations::current(&view.record) else {
-            return self.maintenance.start_due(&admission, view).await;
+            return self.due_operations.start_due(&admission, view).await;
         };
         let effect = operation
             .advance(&mut self.cx, view, &round.operation)
@@ -139,13 +139,15 @@ impl Reconciler {
         let overdue = self.deadline.is_exceeded(view, round);
         let failure = match (&round.outcome, view.cancelled_by()) {
             (Outcome::Settled, _) => return advance::settled(&mut self.cx, view).await,
-            (Outcome::Stuck(_) | Outcome::Working, Some(who)) if overdue => Failure::Cancelled(who),
-            (Outcome::Stuck(nodes), None) => Failure::Stuck(nodes),
-            (Outcome::Working, None) if overdue => Failure::DeadlineExceeded(round),
+            (Outcome::Stuck(_) | Outcome::Working, Some(who)) if overdue => {
+                FailureCause::Cancelled(who)
+            }
+            (Outcome::Stuck(nodes), None) => FailureCause::Stuck(nodes),
+            (Outcome::Working, None) if overdue => FailureCause::DeadlineExceeded(round),
             (Outcome::Stuck(_), Some(_)) | (Outcome::Working, _) => return Ok(()),
         };
         if view.ordered_by() == COORDINATOR {
-            self.maintenance.back_off(view.now);
+            self.due_operations.back_off(view.now);
             if view.record.active.removal().is_some() {
                 self.purge.back_off();
             }
@@ -155,7 +157,7 @@ impl Reconciler {
 }
 
 /// Stores what the nodes report, before the planner decides. Returns whether the record changed.
-async fn record_observations(cx: &mut Context, view: &View) -> Result<bool, Problem> {
+async fn record_observations(cx: &mut LoopState, view: &View) -> Result<bool, Problem> {
     if bookkeeping::record_nodes(cx, view).await? {
         return Ok(true);
     }
@@ -184,7 +186,7 @@ fn is_cancelled(view: &View, step: &Step) -> bool {
 }
 
 /// Sends the nodes' progress to the operation's watchers, skipping short-lived changes.
-fn report_progress(cx: &mut Context, view: &View, round: &Round) {
+fn report_progress(cx: &mut LoopState, view: &View, round: &Round) {
     let Some(operation) = &view.operation else {
         return;
     };

@@ -6,8 +6,8 @@ mod tests;
 use std::mem::discriminant;
 
 use quorate_planner::model::{
-    ActiveOperation, Drill, NodeMaintenance, OrphanRemoval, Recovery, Removal, Renewal, Rotation,
-    Shutdown,
+    ActiveOperation, Drill, EndpointRotation, NodeMaintenance, OrphanRemoval, Recovery, Removal,
+    Renewal, Shutdown,
 };
 use serde::{Deserialize, Serialize};
 
@@ -24,9 +24,9 @@ impl ActiveOperations {
         self.0.first()
     }
 
-    pub fn suspended_rotation(&self) -> Option<&Rotation> {
-        let is_current = matches!(self.current(), Some(ActiveOperation::Rotation(_)));
-        self.rotation().filter(|_| !is_current)
+    pub fn suspended_endpoint_rotation(&self) -> Option<&EndpointRotation> {
+        let is_current = matches!(self.current(), Some(ActiveOperation::EndpointRotation(_)));
+        self.endpoint_rotation().filter(|_| !is_current)
     }
 
     /// Updates the operation of the same variant, or else replaces whatever is in progress.
@@ -107,7 +107,7 @@ stored_operations! {
     "recovery" => recovery: Recovery(Recovery),
     "shutdown" => shutdown: Shutdown(Shutdown),
     "drill" => drill: Drill(Drill),
-    "rotation" => rotation: Rotation(Rotation),
+    "rotation" => endpoint_rotation: EndpointRotation(EndpointRotation),
     "renewal" => renewal: Renewal(Renewal),
     "leaving" => removal: Removal(Removal),
     "stray" => orphan_removal: OrphanRemoval(OrphanRemoval),

@@ -55,7 +55,7 @@ pub fn desired_state(record: &ClusterRecord) -> DesiredState {
                 .map(|ip| ip.to_string()),
         },
         operation: record.active.current().cloned(),
-        suspended_rotation: record.active.suspended_rotation().cloned(),
+        suspended_endpoint_rotation: record.active.suspended_endpoint_rotation().cloned(),
         dead_nodes: spec.dead_nodes.clone(),
 
         storage: spec.storage.is_some(),

@@ -4,7 +4,7 @@
 use super::desired;
 use super::records::ClusterRecord;
 use crate::spec::{Spec, SpecNode};
-use quorate_planner::model::{Address, NodeName, Rotation, RotationStage};
+use quorate_planner::model::{Address, EndpointRotation, EndpointRotationStage, NodeName};
 use quorate_proto::kubeadm::LOCAL_PROXY;
 use quorate_proto::v1::{Backend, ConfigureLoadBalancer, Frontend, HealthCheck, VirtualIp};
 use std::collections::BTreeSet;
@@ -108,10 +108,10 @@ fn api_ports(record: &ClusterRecord, node: &str) -> BTreeSet<u16> {
         return ports;
     }
     ports.insert(desired::address(record.spec.cluster.endpoint.as_ref()).port);
-    if let Some(rotation) = record.active.rotation() {
+    if let Some(rotation) = record.active.endpoint_rotation() {
         ports.insert(rotation.target.port);
         if let Some(other) = &rotation.previous
-            && rotation.stage < RotationStage::Retire
+            && rotation.stage < EndpointRotationStage::Retire
         {
             ports.insert(other.port);
         }
@@ -128,7 +128,7 @@ fn api_ports(record: &ClusterRecord, node: &str) -> BTreeSet<u16> {
 fn api_names(record: &ClusterRecord, node: &str) -> Vec<(u16, String)> {
     let before = record
         .active
-        .rotation()
+        .endpoint_rotation()
         .and_then(|it| match it.rolling_back {
             true => Some(it.target.port),
             false => Some(it.previous.as_ref()?.port),
@@ -147,7 +147,7 @@ fn api_names(record: &ClusterRecord, node: &str) -> Vec<(u16, String)> {
 pub fn retiring_frontends(record: &ClusterRecord, node: &str) -> BTreeSet<String> {
     let Some((rotation, other)) = record
         .active
-        .rotation()
+        .endpoint_rotation()
         .and_then(|it| Some((it, it.previous.as_ref()?)))
     else {
         return BTreeSet::new();
@@ -166,12 +166,12 @@ pub fn serves_api(record: &ClusterRecord, node: &str) -> bool {
 
 fn is_retired(record: &ClusterRecord, node: &str) -> bool {
     let at_rest = !record.retired.contains(node);
-    !match record.active.rotation() {
+    !match record.active.endpoint_rotation() {
         None => at_rest,
         Some(rotation) => {
             let afterwards = !retired_after(record, rotation).contains(node);
             let until_then = at_rest || is_served_by(record, node, rotation);
-            afterwards || (until_then && rotation.stage < RotationStage::Retire)
+            afterwards || (until_then && rotation.stage < EndpointRotationStage::Retire)
         }
     }
 }
@@ -190,7 +190,7 @@ fn balancers_at(record: &ClusterRecord, address: &Address) -> BTreeSet<String> {
 }
 
 /// Whether clients of the old address may use this load balancer. A rollback can move away from one that was retired earlier.
-fn is_served_by(record: &ClusterRecord, node: &str, rotation: &Rotation) -> bool {
+fn is_served_by(record: &ClusterRecord, node: &str, rotation: &EndpointRotation) -> bool {
     match &rotation.previous {
         Some(other) if !rotation.previous_external => {
             let balancers = balancers_at(record, other);
@@ -202,7 +202,7 @@ fn is_served_by(record: &ClusterRecord, node: &str, rotation: &Rotation) -> bool
 
 /// The load balancers that no longer serve the API after the rotation: the one at the old address, or all of them if the new address is
 /// external. A DNS name that matches no node may resolve to any of them.
-pub fn retired_after(record: &ClusterRecord, rotation: &Rotation) -> BTreeSet<String> {
+pub fn retired_after(record: &ClusterRecord, rotation: &EndpointRotation) -> BTreeSet<String> {
     let name = |node: &SpecNode| node.config.name.clone();
     if rotation.external {
         return balancers(record).map(name).collect();

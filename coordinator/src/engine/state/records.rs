@@ -38,7 +38,7 @@ pub struct ClusterRecord {
     pub active: ActiveOperations,
     /// Nodes that were unreachable during an endpoint rotation and have not been updated since.
     #[serde(default, rename = "behind")]
-    pub missed_rotation: BTreeSet<String>,
+    pub missed_endpoint_rotation: BTreeSet<String>,
     /// The SANs that were dropped while those nodes were unreachable.
     #[serde(default, rename = "gone")]
     pub dropped_sans: BTreeSet<String>,
@@ -114,7 +114,7 @@ impl ClusterRecord {
             dirty: BTreeSet::new(),
             operation: None,
             active: ActiveOperations::default(),
-            missed_rotation: BTreeSet::new(),
+            missed_endpoint_rotation: BTreeSet::new(),
             dropped_sans: BTreeSet::new(),
             join_tokens: BTreeSet::new(),
             balancer_unverified: false,

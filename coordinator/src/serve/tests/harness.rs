@@ -1,7 +1,7 @@
 //! Test harness: a running coordinator, and clients for operators and agents.
 
 use crate::backup::{RestoreOptions, RestoreReport, restore};
-use crate::cli::context::Context;
+use crate::cli::context::ContextFile;
 use crate::init::initialize;
 use crate::serve::{Config, Daemon};
 use hyper_util::rt::TokioIo;
@@ -49,7 +49,7 @@ impl TestEnv {
 
     async fn start(folder: tempfile::TempDir, context: &Path) -> Self {
         let context = std::fs::read_to_string(context).unwrap();
-        let context: Context = serde_saphyr::from_str(&context).unwrap();
+        let context: ContextFile = serde_saphyr::from_str(&context).unwrap();
         let daemon = Daemon::start(&config(&folder.path().join("state"))).await;
         TestEnv {
             folder,

@@ -2,7 +2,7 @@
 
 use super::access::{Access, Service, Target};
 use super::connection::{Body, Connection, Unanswered, to_the_end};
-use super::counts::{Failure, Tally};
+use super::counts::{CallFailure, Tally};
 use super::writes::Writes;
 use anyhow::Result;
 use bytes::Bytes;
@@ -62,7 +62,7 @@ impl Caller {
     }
 
     /// Checks that the address responds, without counting the request.
-    pub async fn prove(&self) -> Result<(), Failure> {
+    pub async fn prove(&self) -> Result<(), CallFailure> {
         within(self.fresh(0)).await
     }
 
@@ -73,7 +73,7 @@ impl Caller {
                     true => self.fresh(turn).await,
                     false => self.kept(turn).await,
                 };
-                let Err(Failure::Busy) = result else {
+                let Err(CallFailure::Busy) = result else {
                     return result;
                 };
                 // An overloaded API server asks clients to retry later.
@@ -94,13 +94,13 @@ impl Caller {
         record.filter(|_| turn.is_multiple_of(2))
     }
 
-    async fn fresh(&self, turn: usize) -> Result<(), Failure> {
+    async fn fresh(&self, turn: usize) -> Result<(), CallFailure> {
         send(self.connect().await?, self.request(turn))
             .await
             .map_err(Unanswered::failure)
     }
 
-    async fn kept(&self, turn: usize) -> Result<(), Failure> {
+    async fn kept(&self, turn: usize) -> Result<(), CallFailure> {
         let at = self.next.fetch_add(1, Ordering::Relaxed) % KEPT;
         let connection = self.kept_connection(at, None).await?;
         match send(connection.clone(), self.request(turn)).await {
@@ -120,7 +120,7 @@ impl Caller {
         &self,
         at: usize,
         over: Option<&Connection>,
-    ) -> Result<Connection, Failure> {
+    ) -> Result<Connection, CallFailure> {
         let mut location = self.kept[at].lock().await;
         location.take_if(|kept| over.is_some_and(|over| over.is(kept)));
         if let Some(kept) = location.as_ref() {
@@ -130,7 +130,7 @@ impl Caller {
     }
 
     /// Opens a watch, and returns the streaming response.
-    pub async fn watch(&self) -> Result<Response<RecvStream>, Failure> {
+    pub async fn watch(&self) -> Result<Response<RecvStream>, CallFailure> {
         let open = async {
             let response = self.connect().await?.send(self.watch_request()).await;
             let response = response.map_err(Unanswered::failure)?;
@@ -140,13 +140,13 @@ impl Caller {
         within(open).await
     }
 
-    async fn connect(&self) -> Result<Connection, Failure> {
+    async fn connect(&self) -> Result<Connection, CallFailure> {
         self.tally.handshake();
         let stream = TcpStream::connect(self.target.socket())
             .await
             // Go's clients set this too. Otherwise a request could wait 40 ms for a delayed ACK.
             .and_then(|stream| stream.set_nodelay(true).map(|()| stream))
-            .map_err(|error| Failure::Other(format!("connecting: {error}")))?;
+            .map_err(|error| CallFailure::Other(format!("connecting: {error}")))?;
         let connector = TlsConnector::from(Arc::clone(&self.access.tls));
         let stream = connector
             .connect(self.name.clone(), stream)
@@ -250,7 +250,7 @@ async fn send(connection: Connection, request: Request<Body>) -> Result<(), Unan
 
 /// `grpc` depends on the request and not on the response, because a stopping etcd answers dropped requests with a bare
 /// 200.
-async fn answered(response: Response<RecvStream>, grpc: bool) -> Result<(), Failure> {
+async fn answered(response: Response<RecvStream>, grpc: bool) -> Result<(), CallFailure> {
     expect_ok(&response)?;
     let early = grpc_status(response.headers());
     let trailers = to_the_end(response.into_body()).await?;
@@ -261,8 +261,8 @@ async fn answered(response: Response<RecvStream>, grpc: bool) -> Result<(), Fail
     match trailers.as_ref().and_then(grpc_status).or(early).as_deref() {
         Some("0") => Ok(()),
         // A read that waited during a leadership transfer. etcd's own clients retry it, which is harmless.
-        Some(status) if status.contains("leader changed") => Err(Failure::Busy),
-        other => Err(Failure::Other(format!("gRPC status {other:?}"))),
+        Some(status) if status.contains("leader changed") => Err(CallFailure::Busy),
+        other => Err(CallFailure::Other(format!("gRPC status {other:?}"))),
     }
 }
 
@@ -275,30 +275,30 @@ fn grpc_status(headers: &HeaderMap) -> Option<String> {
     })
 }
 
-fn expect_ok<B>(response: &Response<B>) -> Result<(), Failure> {
+fn expect_ok<B>(response: &Response<B>) -> Result<(), CallFailure> {
     let again = response.headers().contains_key(http::header::RETRY_AFTER);
     match response.status() {
         StatusCode::OK | StatusCode::CREATED => Ok(()),
-        StatusCode::TOO_MANY_REQUESTS => Err(Failure::Busy),
+        StatusCode::TOO_MANY_REQUESTS => Err(CallFailure::Busy),
         // A stopping API server has not processed the request. client-go retries it for any verb.
-        StatusCode::SERVICE_UNAVAILABLE if again => Err(Failure::Busy),
-        other => Err(Failure::Other(other.to_string())),
+        StatusCode::SERVICE_UNAVAILABLE if again => Err(CallFailure::Busy),
+        other => Err(CallFailure::Other(other.to_string())),
     }
 }
 
-async fn within<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+async fn within<T>(work: impl Future<Output = Result<T, CallFailure>>) -> Result<T, CallFailure> {
     timeout(TIMEOUT, work)
         .await
-        .unwrap_or_else(|_| Err(Failure::Other(format!("no answer within {TIMEOUT:?}"))))
+        .unwrap_or_else(|_| Err(CallFailure::Other(format!("no answer within {TIMEOUT:?}"))))
 }
 
-pub fn tls_failure(error: &io::Error) -> Failure {
+pub fn tls_failure(error: &io::Error) -> CallFailure {
     let of_tls = error
         .get_ref()
         .is_some_and(|inner| inner.is::<rustls::Error>());
     match of_tls {
-        true => Failure::Tls(error.to_string()),
-        false => Failure::Other(format!("handshake: {error}")),
+        true => CallFailure::Tls(error.to_string()),
+        false => CallFailure::Other(format!("handshake: {error}")),
     }
 }
 
@@ -327,9 +327,9 @@ mod tests {
     fn unavailable_is_a_failure_unless_it_has_retry_after() {
         let unavailable = || Response::builder().status(503);
         let bare = unavailable().body(()).unwrap();
-        assert!(matches!(expect_ok(&bare), Err(Failure::Other(_))));
+        assert!(matches!(expect_ok(&bare), Err(CallFailure::Other(_))));
         let ending = unavailable().header("retry-after", "1").body(()).unwrap();
-        assert!(matches!(expect_ok(&ending), Err(Failure::Busy)));
+        assert!(matches!(expect_ok(&ending), Err(CallFailure::Busy)));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! An HTTP/2 connection that writes a request's headers and body together, as the Go clients of etcd and Kubernetes try
 //! to. hyper writes them separately, and an etcd that stops in between always loses the request.
 
-use super::counts::Failure;
+use super::counts::CallFailure;
 use bytes::Bytes;
 use h2::RecvStream;
 use h2::client::SendRequest;
@@ -32,12 +32,12 @@ pub enum Body {
 
 pub enum Unanswered {
     /// The connection was already closed, so the server has not processed the request.
-    NeverSent(Failure),
-    Failed(Failure),
+    NeverSent(CallFailure),
+    Failed(CallFailure),
 }
 
 impl Unanswered {
-    pub fn failure(self) -> Failure {
+    pub fn failure(self) -> CallFailure {
         match self {
             Unanswered::NeverSent(failure) | Unanswered::Failed(failure) => failure,
         }
@@ -47,7 +47,7 @@ impl Unanswered {
 impl Connection {
     pub async fn over(
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, CallFailure> {
         let (sender, mut connection) = h2::client::Builder::new()
             .initial_window_size(WINDOW)
             .initial_connection_window_size(WINDOW)
@@ -94,7 +94,7 @@ impl Connection {
 }
 
 /// Reads a response body to its end, and returns any trailers.
-pub async fn to_the_end(mut body: RecvStream) -> Result<Option<http::HeaderMap>, Failure> {
+pub async fn to_the_end(mut body: RecvStream) -> Result<Option<http::HeaderMap>, CallFailure> {
     while let Some(bytes) = body.data().await {
         let read = bytes.map_err(broken)?.len();
         body.flow_control().release_capacity(read).map_err(broken)?;
@@ -108,6 +108,6 @@ fn was_too_late(error: &h2::Error) -> bool {
     error.is_go_away() && error.is_remote() && error.reason() == Some(h2::Reason::NO_ERROR)
 }
 
-fn broken(error: h2::Error) -> Failure {
-    Failure::Other(error.to_string())
+fn broken(error: h2::Error) -> CallFailure {
+    CallFailure::Other(error.to_string())
 }

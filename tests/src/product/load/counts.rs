@@ -52,19 +52,19 @@ impl fmt::Display for Counts {
 }
 
 #[derive(Clone, Debug)]
-pub enum Failure {
+pub enum CallFailure {
     Tls(String),
     /// The server asked for a retry.
     Busy,
     Other(String),
 }
 
-impl fmt::Display for Failure {
+impl fmt::Display for CallFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Failure::Tls(what) => write!(f, "TLS: {what}"),
-            Failure::Busy => f.write_str("the server asked for a retry"),
-            Failure::Other(what) => f.write_str(what),
+            CallFailure::Tls(what) => write!(f, "TLS: {what}"),
+            CallFailure::Busy => f.write_str("the server asked for a retry"),
+            CallFailure::Other(what) => f.write_str(what),
         }
     }
 }
@@ -93,14 +93,14 @@ impl Tally {
         self.all().retried += 1;
     }
 
-    pub fn answered(&self, through: &str, result: Result<(), Failure>) {
+    pub fn answered(&self, through: &str, result: Result<(), CallFailure>) {
         let mut all = self.all();
         all.sent += 1;
         match result {
             Ok(()) => all.ok += 1,
             Err(failure) => {
                 all.failed += 1;
-                all.tls_errors += u64::from(matches!(failure, Failure::Tls(_)));
+                all.tls_errors += u64::from(matches!(failure, CallFailure::Tls(_)));
                 keep(&mut all, format!("request through {through}: {failure}"));
             }
         }
@@ -134,9 +134,9 @@ mod tests {
         let tally = Tally::default();
         tally.answered("a", Ok(()));
         for number in 0..20 {
-            tally.answered("a", Err(Failure::Tls(format!("number {number}"))));
+            tally.answered("a", Err(CallFailure::Tls(format!("number {number}"))));
         }
-        tally.answered("a", Err(Failure::Other("late".into())));
+        tally.answered("a", Err(CallFailure::Other("late".into())));
         tally.lasted(Duration::from_secs(2));
         let counts = tally.counts();
         assert_eq!(counts.rate(), 11.0);

@@ -2,7 +2,7 @@
 
 use crate::kube::api::{Api, cached};
 use crate::kube::health::blames_dependency;
-use crate::kube::health::pod::{Failure, FailureKind, Pod, State};
+use crate::kube::health::pod::{FailureKind, Pod, PodFailure, State};
 use crate::kube::health::workload::{Rollout, Workload, explain, items, last_lines};
 use jiff::Timestamp;
 use quorate_proto::v1::Problem;
@@ -100,7 +100,7 @@ impl Failures {
     }
 
     /// Whether the failure has lasted for long enough, and has happened again since it was last excused.
-    fn persists(&mut self, pod: &Pod, failure: &Failure, excused: bool, now: Instant) -> bool {
+    fn persists(&mut self, pod: &Pod, failure: &PodFailure, excused: bool, now: Instant) -> bool {
         let first = || Record {
             kind: discriminant(&failure.kind),
             since: now,

@@ -97,7 +97,7 @@ pub struct Properties {
     /// It interrupts a serving control plane, so it runs on one at a time.
     pub disrupts_control_plane: bool,
     /// A controller may start it while a rotation is under way.
-    pub during_rotation: bool,
+    pub during_endpoint_rotation: bool,
     /// No operation waits for it.
     pub background: bool,
     /// It starts a control plane, possibly at rest. A permanent failure outlasts its operation, so that it is not retried at rest.
@@ -153,7 +153,7 @@ const fn row(action: &'static str, phase: Phase, timeout_seconds: u32) -> Proper
         fails_fast: false,
         moves_endpoint: false,
         disrupts_control_plane: false,
-        during_rotation: false,
+        during_endpoint_rotation: false,
         background: false,
         starts_control_plane: false,
         uses_kubeadm_config: false,
@@ -180,7 +180,7 @@ impl StepKind {
                 description: "configuring the load balancer",
                 at_rest: AtRest::Always,
                 occupies_node: true,
-                during_rotation: true,
+                during_endpoint_rotation: true,
                 ..row("load-balancer", Phase::Finish, 60)
             },
             StepKind::AddPackages => Properties {
@@ -192,7 +192,7 @@ impl StepKind {
                 description: "configuring the node-local proxy",
                 at_rest: AtRest::Always,
                 occupies_node: true,
-                during_rotation: true,
+                during_endpoint_rotation: true,
                 ..row("local-proxy", Phase::Prepare, 60)
             },
             StepKind::ProbeVirtualIp => Properties {
@@ -219,7 +219,7 @@ impl StepKind {
                 description: "adopting the node",
                 at_rest: AtRest::Always,
                 occupies_node: true,
-                during_rotation: true,
+                during_endpoint_rotation: true,
                 ..row("adopt", Phase::Join, 90)
             },
             StepKind::WriteFiles => Properties {
@@ -291,7 +291,7 @@ impl StepKind {
                 at_rest: AtRest::OnKubeadm,
                 occupies_node: true,
                 fails_fast: true,
-                during_rotation: true,
+                during_endpoint_rotation: true,
                 starts_control_plane: true,
                 uses_kubeadm_config: true,
                 completes_join: true,
@@ -318,7 +318,7 @@ impl StepKind {
                 description: "deleting the Node object",
                 lost_when: LostWhen::SilentPastTimeout,
                 at_rest: AtRest::ForOrphans,
-                during_rotation: true,
+                during_endpoint_rotation: true,
                 background: true,
                 ..row("delete-node", Phase::Removal, 60)
             },
@@ -326,7 +326,7 @@ impl StepKind {
                 description: "resetting the machine",
                 at_rest: AtRest::Always,
                 occupies_node: true,
-                during_rotation: true,
+                during_endpoint_rotation: true,
                 ..row("reset", Phase::Reset, 300)
             },
             StepKind::Bootstrap => Properties {
@@ -374,7 +374,7 @@ impl StepKind {
                 occupies_node: true,
                 moves_endpoint: true,
                 disrupts_control_plane: true,
-                during_rotation: true,
+                during_endpoint_rotation: true,
                 ..row("certificate", Phase::Endpoint, 150)
             },
             StepKind::Probe => Properties {
@@ -382,7 +382,7 @@ impl StepKind {
                 max_attempts: MAX_PROBES,
                 lost_when: LostWhen::SilentPastTimeout,
                 moves_endpoint: true,
-                during_rotation: true,
+                during_endpoint_rotation: true,
                 ..row("prove", Phase::Endpoint, 60)
             },
             // The timeout allows kube-controller-manager to sign the bootstrap tokens again.
@@ -390,7 +390,7 @@ impl StepKind {
                 description: "updating the endpoint in the cluster's API objects",
                 lost_when: LostWhen::SilentPastTimeout,
                 moves_endpoint: true,
-                during_rotation: true,
+                during_endpoint_rotation: true,
                 writes_endpoint_objects: true,
                 ..row("objects", Phase::Endpoint, 120)
             },
@@ -400,14 +400,14 @@ impl StepKind {
                 occupies_node: true,
                 moves_endpoint: true,
                 disrupts_control_plane: true,
-                during_rotation: true,
+                during_endpoint_rotation: true,
                 ..row("kubeconfigs", Phase::Endpoint, 120)
             },
             StepKind::RestartProxies => Properties {
                 description: "restarting kube-proxy with the endpoint",
                 lost_when: LostWhen::SilentPastTimeout,
                 moves_endpoint: true,
-                during_rotation: true,
+                during_endpoint_rotation: true,
                 writes_endpoint_objects: true,
                 ..row("kube-proxy", Phase::Endpoint, 180)
             },
@@ -416,14 +416,14 @@ impl StepKind {
                 lost_when: LostWhen::SilentForLong,
                 occupies_node: true,
                 disrupts_control_plane: true,
-                during_rotation: true,
+                during_endpoint_rotation: true,
                 ..row("renew", Phase::Renew, 300)
             },
             StepKind::ApproveServing => Properties {
                 description: "approving kubelets' serving certificates",
                 lost_when: LostWhen::SilentPastTimeout,
                 at_rest: AtRest::Always,
-                during_rotation: true,
+                during_endpoint_rotation: true,
                 background: true,
                 // Kubelets rotate their certificates long after the last operation, which is what would reset the count.
                 max_attempts: u32::MAX,
@@ -441,7 +441,7 @@ impl StepKind {
             StepKind::Drain => Properties {
                 description: "draining the node",
                 lost_when: LostWhen::SilentPastTimeout,
-                during_rotation: true,
+                during_endpoint_rotation: true,
                 ..row("drain", Phase::Removal, DRAIN_SECONDS + 30)
             },
             // The timeout covers the graceful stop of an API server.
@@ -469,7 +469,7 @@ impl StepKind {
             StepKind::TransferLeadership => Properties {
                 description: "transferring etcd's leadership",
                 lost_when: LostWhen::SilentForLong,
-                during_rotation: true,
+                during_endpoint_rotation: true,
                 ..row("hand-over", Phase::Removal, 20)
             },
             // The timeout covers a pod's grace period and the time that the kubelet takes to notice.
@@ -478,7 +478,7 @@ impl StepKind {
                 lost_when: LostWhen::SilentForLong,
                 occupies_node: true,
                 disrupts_control_plane: true,
-                during_rotation: true,
+                during_endpoint_rotation: true,
                 ..row("stop", Phase::Removal, 120)
             },
             // Takes two writes for each pod. Retried for as long as the node is dead, since no operation depends on it.
@@ -487,7 +487,7 @@ impl StepKind {
                 max_attempts: u32::MAX,
                 lost_when: LostWhen::SilentPastTimeout,
                 at_rest: AtRest::Always,
-                during_rotation: true,
+                during_endpoint_rotation: true,
                 background: true,
                 ..row("out-of-service", Phase::Removal, 60)
             },
@@ -496,7 +496,7 @@ impl StepKind {
                 max_attempts: u32::MAX,
                 lost_when: LostWhen::SilentPastTimeout,
                 at_rest: AtRest::Always,
-                during_rotation: true,
+                during_endpoint_rotation: true,
                 background: true,
                 ..row("in-service", Phase::Removal, 20)
             },
@@ -515,7 +515,7 @@ impl StepKind {
                 lost_when: LostWhen::SilentForLong,
                 at_rest: AtRest::Always,
                 occupies_node: true,
-                during_rotation: true,
+                during_endpoint_rotation: true,
                 ..row("stop", Phase::Stop, 300)
             },
             // A kubelet starts within kubeadm's own timeout, if at all.
@@ -525,7 +525,7 @@ impl StepKind {
                 lost_when: LostWhen::SilentForLong,
                 at_rest: AtRest::Always,
                 occupies_node: true,
-                during_rotation: true,
+                during_endpoint_rotation: true,
                 ..row("start", Phase::Start, 300)
             },
             // The check's own timeout, five minutes at most, expires first. No answer counts as a refusal, and is retried.
@@ -533,7 +533,7 @@ impl StepKind {
                 description: "running the storage check",
                 max_attempts: u32::MAX,
                 lost_when: LostWhen::SilentPastTimeout,
-                during_rotation: true,
+                during_endpoint_rotation: true,
                 ..row("storage", Phase::Removal, 330)
             },
             // Lasts a few seconds longer than `TakeDown` at each end.
@@ -541,7 +541,7 @@ impl StepKind {
                 description: "measuring the effect on clients",
                 max_attempts: 1,
                 lost_when: LostWhen::SilentPastTimeout,
-                during_rotation: true,
+                during_endpoint_rotation: true,
                 ..row("measure", Phase::Drill, 480)
             },
             // Two minutes of downtime at most, plus the time to recover. A missed drill is not repeated.
@@ -550,7 +550,7 @@ impl StepKind {
                 max_attempts: 1,
                 lost_when: LostWhen::SilentPastTimeout,
                 occupies_node: true,
-                during_rotation: true,
+                during_endpoint_rotation: true,
                 ..row("kill", Phase::Drill, 420)
             },
             StepKind::UploadConfig => Properties {

@@ -77,7 +77,9 @@ impl fmt::Display for WaitReason {
             ),
             BalancerNotReady => write!(f, "no load balancer forwards to a ready control plane"),
 
-            RotationInProgress => write!(f, "joins wait until the endpoint rotation has finished"),
+            EndpointRotationInProgress => {
+                write!(f, "joins wait until the endpoint rotation has finished")
+            }
             TooFewControlPlanes { present, needed } => write!(
                 f,
                 "{present} control planes are reachable, and the rotation needs {needed}"

@@ -251,7 +251,7 @@ fn preconditions_are_checked_again_before_the_takedown() {
     health_mut(&mut facts, 1).serving = false;
     let mut drill = drill(DrillTarget::ControlPlane, "n1");
     for (at, over) in [(NOW, false), (NOW.plus(START_DEADLINE_MS), true)] {
-        let decision = drill.next(context(&facts, &desired, at));
+        let decision = drill.next(inputs(&facts, &desired, at));
         assert!(decision.steps.is_empty(), "{decision:?}");
         assert_eq!(decision.is_complete(), over);
     }
@@ -259,7 +259,7 @@ fn preconditions_are_checked_again_before_the_takedown() {
     facts
         .running
         .push(running_via("n3", StepKind::Measure, "n1"));
-    let held = drill.next(context(&facts, &desired, NOW));
+    let held = drill.next(inputs(&facts, &desired, NOW));
     assert!(held.steps.is_empty() && !held.is_complete(), "{held:?}");
 
     // The storage check runs before a whole node is taken down.
@@ -269,7 +269,7 @@ fn preconditions_are_checked_again_before_the_takedown() {
         part: DrillTarget::Node,
         ..drill.clone()
     };
-    let asked = node.next(context(&facts, &desired, NOW));
+    let asked = node.next(inputs(&facts, &desired, NOW));
     let kinds = kinds(&asked.steps);
     assert_eq!(kinds, [StepKind::CheckStorage]);
 }

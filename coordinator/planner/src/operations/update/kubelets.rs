@@ -3,11 +3,11 @@
 use super::servers;
 use super::work::{self, Work};
 use crate::health;
-use crate::model::{Context, Decision, DesiredNode, NodeName, Step, StepKind, WaitReason};
+use crate::model::{Decision, DesiredNode, Inputs, NodeName, Step, StepKind, WaitReason};
 use crate::rollout::{self, attempt};
 use crate::safety::storage;
 
-pub fn next(cx: Context<'_>, work: &Work<'_>) -> Decision {
+pub fn next(cx: Inputs<'_>, work: &Work<'_>) -> Decision {
     let mut decision = Decision::default();
     for node in window(cx, work) {
         decision.merge(stage(cx, work, node));
@@ -16,7 +16,7 @@ pub fn next(cx: Context<'_>, work: &Work<'_>) -> Decision {
 }
 
 /// The nodes that may be out of service now. One that is updated keeps its place until it is uncordoned.
-fn window<'a>(cx: Context<'a>, work: &Work<'a>) -> Vec<&'a DesiredNode> {
+fn window<'a>(cx: Inputs<'a>, work: &Work<'a>) -> Vec<&'a DesiredNode> {
     let update = &cx.desired.update;
     let returning = update.cordoned.difference(&update.nodes);
     let mut nodes: Vec<_> = returning.filter_map(|it| cx.desired.node(it)).collect();
@@ -39,7 +39,7 @@ fn window<'a>(cx: Context<'a>, work: &Work<'a>) -> Vec<&'a DesiredNode> {
     alike.take(update.max_unavailable.max(1)).collect()
 }
 
-fn stage(cx: Context<'_>, work: &Work<'_>, node: &DesiredNode) -> Decision {
+fn stage(cx: Inputs<'_>, work: &Work<'_>, node: &DesiredNode) -> Decision {
     let (update, name) = (&cx.desired.update, &node.name);
     if !update.nodes.contains(name) || is_changing(cx, name) {
         return Decision::wait([WaitReason::StepRunning(name.clone())]);
@@ -70,7 +70,7 @@ fn stage(cx: Context<'_>, work: &Work<'_>, node: &DesiredNode) -> Decision {
 }
 
 /// Puts back the cordoned nodes that this operation has nothing more to do on. It also runs after the operation has ended.
-pub fn uncordon(cx: Context<'_>, work: &Work<'_>) -> Decision {
+pub fn uncordon(cx: Inputs<'_>, work: &Work<'_>) -> Decision {
     let mut decision = Decision::default();
     for node in &cx.desired.update.cordoned {
         if work.nodes.iter().any(|it| it.name == *node) || is_changing(cx, node) {
@@ -85,13 +85,13 @@ pub fn uncordon(cx: Context<'_>, work: &Work<'_>) -> Decision {
     decision
 }
 
-fn is_changing(cx: Context<'_>, node: &NodeName) -> bool {
+fn is_changing(cx: Inputs<'_>, node: &NodeName) -> bool {
     let kinds = [StepKind::Drain, StepKind::UpdateNode, StepKind::Uncordon];
     kinds.iter().any(|it| cx.facts.is_running(*it, node))
 }
 
 /// The only control plane drains itself.
-fn via(cx: Context<'_>, node: &NodeName) -> Option<NodeName> {
+fn via(cx: Inputs<'_>, node: &NodeName) -> Option<NodeName> {
     health::api_member_where(cx.facts, cx.desired, |it| it != node)
         .or_else(|| health::api_control_plane(cx.facts, cx.desired))
 }

@@ -13,7 +13,7 @@ use super::work::{self, Work};
 use crate::etcd_servers;
 use crate::health;
 use crate::model::{
-    BalancerFacts, Balancing, Capability, Context, Decision, DesiredNode, Distribution, Member,
+    BalancerFacts, Balancing, Capability, Decision, DesiredNode, Distribution, Inputs, Member,
     NodeName, Step, StepKind, WaitReason,
 };
 use crate::rollout::{self, Backend, CONNECTIONS_END_MS};
@@ -26,7 +26,7 @@ const RESTARTS: [StepKind; 3] = [
     StepKind::UpdateNode,
 ];
 
-pub fn next(cx: Context<'_>, work: &Work<'_>) -> Decision {
+pub fn next(cx: Inputs<'_>, work: &Work<'_>) -> Decision {
     let desired = cx.desired;
     let is_uncertain = |it: &DesiredNode| desired.update.uncertain.contains(&it.name);
     let patch = &desired.update.etcd_patch;
@@ -66,13 +66,13 @@ pub fn next(cx: Context<'_>, work: &Work<'_>) -> Decision {
 /// Starts a step that restarts the node's server, once the others serve in its place. `restarts` are the nodes whose etcd has yet to
 /// restart.
 pub fn restart(
-    cx: Context<'_>,
+    cx: Inputs<'_>,
     work: &Work<'_>,
     node: &DesiredNode,
     restarts: &BTreeSet<NodeName>,
     step: Step,
 ) -> Decision {
-    let Context { facts, desired, .. } = cx;
+    let Inputs { facts, desired, .. } = cx;
     let mut peers = work.control_planes.clone();
     peers.retain(|it| it.name != node.name);
     let waits = [not_in_service(cx, &peers), quorum_blockers(cx, node)].concat();
@@ -97,7 +97,7 @@ pub fn restart(
 }
 
 /// The nodes that stay out of the load balancers because their update is running.
-pub fn restarting(cx: Context<'_>) -> impl Iterator<Item = NodeName> {
+pub fn restarting(cx: Inputs<'_>) -> impl Iterator<Item = NodeName> {
     let running = cx.facts.running.iter();
     running
         .filter(|it| RESTARTS.contains(&it.kind))
@@ -111,8 +111,8 @@ pub fn restarting(cx: Context<'_>) -> impl Iterator<Item = NodeName> {
 }
 
 /// Why these control planes are not known to serve and to be healthy in every load balancer.
-pub fn not_in_service(cx: Context<'_>, nodes: &[&DesiredNode]) -> Vec<WaitReason> {
-    let Context { facts, desired, .. } = cx;
+pub fn not_in_service(cx: Inputs<'_>, nodes: &[&DesiredNode]) -> Vec<WaitReason> {
+    let Inputs { facts, desired, .. } = cx;
     let problem = |node: &&DesiredNode| {
         let name = node.name.clone();
         if facts.node(&name).markers.known().is_none() {
@@ -136,7 +136,7 @@ pub fn not_in_service(cx: Context<'_>, nodes: &[&DesiredNode]) -> Vec<WaitReason
 }
 
 /// The load balancers and local proxies that are known to forward to the API.
-fn balancers(cx: Context<'_>) -> impl Iterator<Item = (&NodeName, &BalancerFacts)> {
+fn balancers(cx: Inputs<'_>) -> impl Iterator<Item = (&NodeName, &BalancerFacts)> {
     let all = cx.desired.nodes.iter().flat_map(move |node| {
         let known = cx.facts.node(&node.name);
         let balancer = known.balancer.known().filter(|_| node.balancer);
@@ -146,11 +146,11 @@ fn balancers(cx: Context<'_>) -> impl Iterator<Item = (&NodeName, &BalancerFacts
     all.filter(|(_, it)| it.running && !it.retired)
 }
 
-fn is_out(cx: Context<'_>, node: &NodeName) -> bool {
+fn is_out(cx: Inputs<'_>, node: &NodeName) -> bool {
     balancers(cx).any(|(_, it)| !it.members.contains(node))
 }
 
-fn is_down(cx: Context<'_>, node: &DesiredNode) -> bool {
+fn is_down(cx: Inputs<'_>, node: &DesiredNode) -> bool {
     let known = cx.facts.node(&node.name);
     match cx.desired.distribution {
         Distribution::Kubeadm => known.api_ready.is(&false),
@@ -159,7 +159,7 @@ fn is_down(cx: Context<'_>, node: &DesiredNode) -> bool {
 }
 
 /// A node whose member runs is updated only while all other voters can vote. Its agent has the last word on whether etcd restarts.
-fn quorum_blockers(cx: Context<'_>, node: &DesiredNode) -> Vec<WaitReason> {
+fn quorum_blockers(cx: Inputs<'_>, node: &DesiredNode) -> Vec<WaitReason> {
     let is_stopped = cx.facts.node(&node.name).etcd_running.is(&false);
     if !node.holds_etcd() || is_stopped {
         return Vec::new();
@@ -179,7 +179,7 @@ fn quorum_blockers(cx: Context<'_>, node: &DesiredNode) -> Vec<WaitReason> {
 }
 
 /// Waits until no load balancer forwards to the node, and its requests have had time to finish.
-fn leave(cx: Context<'_>, node: &DesiredNode) -> Decision {
+fn leave(cx: Inputs<'_>, node: &DesiredNode) -> Decision {
     if cx.desired.balancing != Balancing::Managed && !cx.desired.node_local {
         return Decision::default();
     }

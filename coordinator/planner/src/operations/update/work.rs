@@ -2,7 +2,7 @@
 
 use crate::health::reachable;
 use crate::model::{
-    Capability, Context, Decision, DesiredNode, DesiredState, Facts, NodeName, Step, StepKind,
+    Capability, Decision, DesiredNode, DesiredState, Facts, Inputs, NodeName, Step, StepKind,
     WaitReason,
 };
 use crate::rollout::attempt;
@@ -17,8 +17,8 @@ pub struct Work<'a> {
 }
 
 impl<'a> Work<'a> {
-    pub fn of(cx: Context<'a>) -> Self {
-        let Context { facts, desired, .. } = cx;
+    pub fn of(cx: Inputs<'a>) -> Self {
+        let Inputs { facts, desired, .. } = cx;
         let update = &desired.update;
         let control_planes = desired.control_planes().filter(|it| has_joined(facts, it));
         let control_planes: Vec<_> = control_planes.collect();
@@ -70,7 +70,7 @@ pub fn agents_are_too_old(facts: &Facts, desired: &DesiredState) -> bool {
 
 /// Whether the rollout ends without this unreachable worker. One that went silent during its update is waited for, because the update may
 /// be the cause.
-pub fn is_left_behind(cx: Context<'_>, node: &DesiredNode) -> bool {
+pub fn is_left_behind(cx: Inputs<'_>, node: &DesiredNode) -> bool {
     let (update, known) = (&cx.desired.update, cx.facts.node(&node.name));
     update.active
         && node.worker
@@ -91,13 +91,13 @@ pub fn has_returned(facts: &Facts, desired: &DesiredState, node: &NodeName) -> b
             .all(|it| facts.node(&it.name).connected)
 }
 
-pub fn prepare(cx: Context<'_>, node: &DesiredNode) -> Decision {
+pub fn prepare(cx: Inputs<'_>, node: &DesiredNode) -> Decision {
     let node = node.name.clone();
     start(cx, Step::PrepareUpdate { node })
 }
 
 /// Starts the step once its node is free and has reported. The decision is never idle.
-pub fn start(cx: Context<'_>, step: Step) -> Decision {
+pub fn start(cx: Inputs<'_>, step: Step) -> Decision {
     let node = step.subject().clone();
     if cx.facts.busy(&node) || cx.facts.is_running(step.kind(), &node) {
         return Decision::wait([WaitReason::StepRunning(node)]);

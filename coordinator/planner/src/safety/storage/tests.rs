@@ -45,9 +45,9 @@ fn summary(decision: Option<Decision>) -> String {
 #[track_caller]
 fn decision(facts: &Facts) -> String {
     let mut desired = desired(3);
-    assert_eq!(check(context(facts, &desired, NOW), &name("n3")), None);
+    assert_eq!(check(inputs(facts, &desired, NOW), &name("n3")), None);
     desired.storage = true;
-    summary(check(context(facts, &desired, NOW), &name("n3")))
+    summary(check(inputs(facts, &desired, NOW), &name("n3")))
 }
 
 #[test]

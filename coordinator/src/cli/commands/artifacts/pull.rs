@@ -24,8 +24,8 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
 pub async fn run(session: &Session<'_>, args: &PullArgs) -> Outcome<Exit> {
-    let console = session.console;
-    let mut request = apply::read(console, &args.file.file)?;
+    let streams = session.streams;
+    let mut request = apply::read(streams, &args.file.file)?;
     // What can fail at once does so before the downloads.
     let output = args.output.as_deref().map(bundle::create).transpose()?;
     if output.is_none() {
@@ -34,7 +34,7 @@ pub async fn run(session: &Session<'_>, args: &PullArgs) -> Outcome<Exit> {
             .await
             .map_err(|it| with_next(it, "to write a bundle instead: -o FILE"))?;
     }
-    let cache = Cache::of_user(console)?;
+    let cache = Cache::of_user(streams)?;
     let registries = addons::registries(&cache, &request);
     let sources = spec::addons::sources(&request.file);
     let mut found = Found::default();
@@ -64,13 +64,13 @@ pub async fn run(session: &Session<'_>, args: &PullArgs) -> Outcome<Exit> {
             let archive = match images::archive(&registries, image, architecture).await {
                 Err(problem) if patch.as_ref() == Some(image) => {
                     let (image, cause) = (clean(image), problem.to_string());
-                    console.note(format!("warning: {image} is left out, which only an upgrade from the previous minor version needs: {}", clean(&cause)));
+                    streams.note(format!("warning: {image} is left out, which only an upgrade from the previous minor version needs: {}", clean(&cause)));
                     continue;
                 }
                 result => result?,
             };
             let size = found.add(archive, None).await?;
-            console.note(format!(
+            streams.note(format!(
                 "pulled {} for {architecture} ({})",
                 clean(image),
                 bytes(size)
@@ -80,7 +80,7 @@ pub async fn run(session: &Session<'_>, args: &PullArgs) -> Outcome<Exit> {
 
     let Some(output) = output else {
         let (context, mut client) = session.open().await?;
-        console.note(upload::all(console, &context, &mut client, &found.0).await?);
+        streams.note(upload::all(streams, &context, &mut client, &found.0).await?);
         return Ok(Exit::Ok);
     };
     let path = clean_path(args.output.as_deref().unwrap_or(output.path()));
@@ -89,7 +89,7 @@ pub async fn run(session: &Session<'_>, args: &PullArgs) -> Outcome<Exit> {
         count(found.0.len(), "artifact", "artifacts"),
         bytes(found.0.iter().map(|it| it.artifact.size).sum()),
     );
-    console.note(format!(
+    streams.note(format!(
         "Wrote {number} ({size}) to {path}. Inside the air gap, run: quorate artifacts add {path}"
     ));
     Ok(Exit::Ok)
@@ -204,7 +204,7 @@ async fn add_packages(
             let note = format!(
                 "warning: the file has {version}, and the newest patch release is v{minor}.{patch}"
             );
-            cache.console.note(note);
+            cache.streams.note(note);
         }
     }
     let mirrors = Mirrors {
@@ -226,7 +226,7 @@ async fn add_packages(
             size += found.add(file, Some(&platform.release)).await?;
         }
         cache
-            .console
+            .streams
             .note(format!("pulled {number} for {platform} ({})", bytes(size)));
     }
     let Some(platform) = platforms.first().filter(|_| spec.is_kubeadm()) else {
@@ -300,7 +300,7 @@ async fn images_of_charts(
     let nodes = Vec::from_iter(spec.nodes.iter().map(|it| &it.config));
     for warning in spec::addon_subnets::warnings(&rendered, &spec.cluster.pod_subnet, &nodes) {
         cache
-            .console
+            .streams
             .alert(&format!("warning: {}", clean(&warning)));
     }
     Ok(spec::images::of(&rendered))

@@ -3,11 +3,11 @@
 use crate::artifacts::merged_releases;
 use crate::cli::bundle::LocalArtifact;
 use crate::cli::connect::{Client, SHORT, call};
-use crate::cli::console::Console;
-use crate::cli::context::Context;
+use crate::cli::context::ContextFile;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::progress;
 use crate::cli::render::count;
+use crate::cli::streams::Streams;
 use crate::files::problem;
 use crate::text::clean;
 use crate::text::units::bytes;
@@ -30,8 +30,8 @@ const READ_AHEAD: usize = 4;
 
 /// Returns a summary.
 pub async fn all(
-    console: &Console,
-    context: &Context,
+    streams: &Streams,
+    context: &ContextFile,
     client: &mut Client,
     all: &[LocalArtifact],
 ) -> Outcome<String> {
@@ -54,7 +54,7 @@ pub async fn all(
         let LocalArtifact { artifact, .. } = local;
         if !known.contains(&*artifact.digest) && sent.insert((&artifact.digest, &artifact.releases))
         {
-            upload(console, context, client, local).await?;
+            upload(streams, context, client, local).await?;
         }
     }
     Ok(format!(
@@ -83,13 +83,13 @@ fn up_to_date<'a>(stored: &'a [ArtifactRef], adding: &BTreeSet<&str>) -> BTreeSe
 }
 
 async fn upload(
-    console: &Console,
-    context: &Context,
+    streams: &Streams,
+    context: &ContextFile,
     client: &mut Client,
     local: &LocalArtifact,
 ) -> Outcome<()> {
     let LocalArtifact { artifact, path, .. } = local;
-    let bar = progress::bytes(console, &artifact.name, Some(artifact.size));
+    let bar = progress::bytes(streams, &artifact.name, Some(artifact.size));
     let (sender, receiver) = mpsc::channel(READ_AHEAD);
     let feeding = tokio::spawn(feed(local.clone(), sender, bar.clone()));
     let response = client.add_artifact(ReceiverStream::new(receiver));
@@ -108,7 +108,7 @@ async fn upload(
             .next("add the file again")
             .into());
     }
-    console.note(format!(
+    streams.note(format!(
         "added {} ({})",
         clean(&artifact.name),
         bytes(artifact.size)

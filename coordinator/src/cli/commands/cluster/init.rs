@@ -19,7 +19,7 @@ use software::Wanted;
 use std::path::Path;
 
 pub async fn run(session: &Session<'_>, args: &StarterArgs) -> Outcome<Exit> {
-    let console = session.console;
+    let streams = session.streams;
     let wanted = Wanted::parse(args.kubernetes_version.as_deref())?;
     let mut output = PrivateFile::create(&args.output, args.force)?;
     let folder = output.path().parent().unwrap_or(Path::new("/")).to_owned();
@@ -29,7 +29,7 @@ pub async fn run(session: &Session<'_>, args: &StarterArgs) -> Outcome<Exit> {
         .nodes;
     machines.retain(|it| it.cluster.is_empty() && !it.revoked);
     for machine in machines.extract_if(.., |it| !it.connected || it.host.is_none()) {
-        console.note(format!(
+        streams.note(format!(
             "{} is left out, because its agent is not connected",
             clean(&machine.name)
         ));
@@ -68,7 +68,7 @@ pub async fn run(session: &Session<'_>, args: &StarterArgs) -> Outcome<Exit> {
     // Nothing is downloaded or written for a file that would be invalid.
     starter::text(&starter)?;
     if available.is_none() {
-        let (cache, named) = (Cache::of_user(console)?, &args.kubernetes_repository);
+        let (cache, named) = (Cache::of_user(streams)?, &args.kubernetes_repository);
         (version, starter.software) =
             software::from_repository(&cache, named.as_deref(), wanted, &folder, now).await?;
         starter.version = software::text(version);
@@ -79,12 +79,12 @@ pub async fn run(session: &Session<'_>, args: &StarterArgs) -> Outcome<Exit> {
     if support_has_ended(minor, Date::at(now)) {
         let when =
             support_ends(minor).map_or("has ended".to_owned(), |it| format!("ended on {it}"));
-        console.note(format!(
+        streams.note(format!(
             "warning: the support of Kubernetes {minor} {when}, so it gets no security fixes; choose a later release with --kubernetes-version"
         ));
     }
     let (path, version) = (clean_path(&args.output), &starter.version);
-    console.note(match starter.software {
+    streams.note(match starter.software {
         Software::Missing => {
             format!("Wrote {path} for Kubernetes {version}. Its first lines say how to bring Kubernetes into an air gap.")
         }

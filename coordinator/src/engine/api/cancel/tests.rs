@@ -2,13 +2,13 @@
 
 use super::refusal;
 use crate::engine::api::Engine;
-use crate::engine::operations::rotation::admit::repair_rotation;
+use crate::engine::operations::endpoint_rotation::admit::repair_rotation;
 use crate::engine::state::ClusterRecord;
 use crate::engine::testing::World;
 use crate::engine::tests::*;
 use quorate_planner::model::{
-    ActiveOperation, Address, Drill, DrillTarget, NodeName, Recovery, Removal, Rotation,
-    RotationStage, Shutdown, ShutdownTarget, Time,
+    ActiveOperation, Address, Drill, DrillTarget, EndpointRotation, EndpointRotationStage,
+    NodeName, Recovery, Removal, Shutdown, ShutdownTarget, Time,
 };
 use quorate_proto::v1::{CancelOperationRequest, OperationInfo, PowerRequest, Problem};
 use std::collections::BTreeSet;
@@ -224,26 +224,26 @@ async fn a_refused_cancel_names_the_command_to_use_instead() {
     let during_removal = |stopped| during(ActiveOperation::Removal(removal_state(stopped)));
     let since = Time(0);
     let during_shutdown = |wanted| during(ActiveOperation::Shutdown(Shutdown { wanted, since }));
-    let during_rotation = |stage, other: Option<Address>| {
-        let rotation = Rotation {
+    let rotating = |stage, other: Option<Address>| {
+        let rotation = EndpointRotation {
             stage,
             previous: other,
             ..repair_rotation(&plain)
         };
-        during(ActiveOperation::Rotation(rotation))
+        during(ActiveOperation::EndpointRotation(rotation))
     };
     let other = Some(Address::default());
     for (next, expected) in [
         (next(&plain), None),
         (during_removal(false), None),
-        (during_rotation(RotationStage::Switch, None), None),
+        (rotating(EndpointRotationStage::Switch, None), None),
         (during_removal(true), Some("quorate node remove n3")),
         (
-            during_rotation(RotationStage::Switch, other.clone()),
+            rotating(EndpointRotationStage::Switch, other.clone()),
             Some("quorate endpoint rollback --cluster c"),
         ),
         (
-            during_rotation(RotationStage::Drop, other),
+            rotating(EndpointRotationStage::Drop, other),
             Some("quorate endpoint show --cluster c"),
         ),
         (

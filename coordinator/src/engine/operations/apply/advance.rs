@@ -1,12 +1,12 @@
 //! Ends an apply.
 
-use crate::engine::execute::{Context, completion};
+use crate::engine::execute::{LoopState, completion};
 use crate::engine::observe::{View, components};
 use crate::engine::state::{ClusterRecord, OperationKind, OperationState, pending_settings};
 use quorate_proto::v1::Problem;
 
 /// Ends the running operation because the cluster matches its desired state.
-pub async fn settled(cx: &mut Context, view: &View) -> Result<(), Problem> {
+pub async fn settled(cx: &mut LoopState, view: &View) -> Result<(), Problem> {
     let Some(mut operation) = completion::ended(cx, view, OperationState::Done) else {
         return Ok(());
     };

@@ -321,7 +321,7 @@ fn lacks_helm(shared: &Shared, spec: &Spec) -> Option<Problem> {
 /// The refusals that will still apply after the running rotation or renewal, so that the operator sees them without waiting.
 pub fn refusals_after_operation(record: &ClusterRecord, file: &Spec) -> Vec<Problem> {
     let mut spec = record.spec.clone();
-    match record.active.rotation() {
+    match record.active.endpoint_rotation() {
         Some(rotation) => spec.cluster.endpoint = Some(desired::endpoint(&rotation.target)),
         None if record.active.renewal().is_some() => {}
         // A node that is being removed is still in the record, so the comparison would be wrong.

@@ -1,6 +1,6 @@
 //! Ends a drill, and decides whether it has passed.
 
-use crate::engine::execute::{Context, completion};
+use crate::engine::execute::{LoopState, completion};
 use crate::engine::observe::View;
 use crate::engine::operations::operation::Effect;
 use crate::engine::state::OperationState;
@@ -8,7 +8,7 @@ use quorate_planner::model::{Decision, Drill, StepKind};
 use quorate_proto::v1::Problem;
 
 pub async fn advance(
-    cx: &mut Context,
+    cx: &mut LoopState,
     view: &View,
     drill: &Drill,
     decision: &Decision,
@@ -30,7 +30,7 @@ pub async fn advance(
     Ok(Effect::Changed)
 }
 
-fn failure(cx: &Context, view: &View, drill: &Drill, decision: &Decision) -> Option<Problem> {
+fn failure(cx: &LoopState, view: &View, drill: &Drill, decision: &Decision) -> Option<Problem> {
     let name = &view.record.name;
     // A part that did not come back is more important than a failed measurement.
     let failure_of = |kind| cx.failures.iter().find(|it| it.kind == kind);

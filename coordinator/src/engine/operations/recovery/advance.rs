@@ -1,7 +1,7 @@
 //! Ends the first half of a recovery: deletes the lost nodes from the desired state, and lets the survivors join the
 //! new single-member cluster as new nodes.
 
-use crate::engine::execute::Context;
+use crate::engine::execute::LoopState;
 use crate::engine::observe::View;
 use crate::engine::operations::operation::Effect;
 use crate::engine::state::ClusterRecord;
@@ -12,7 +12,7 @@ use quorate_proto::v1::Problem;
 /// A session outlasts its machine by some seconds, so a machine that the operator declared lost may fall silent only after the
 /// recovery has started.
 pub async fn record_lost_nodes(
-    cx: &Context,
+    cx: &LoopState,
     view: &View,
     recovery: &Recovery,
 ) -> Result<Effect, Problem> {
@@ -32,7 +32,11 @@ pub async fn record_lost_nodes(
 }
 
 /// Runs once the single-member cluster is serving. It is idempotent, because the recovery stays in the record after a crash.
-pub async fn finish(cx: &mut Context, view: &View, recovery: &Recovery) -> Result<Effect, Problem> {
+pub async fn finish(
+    cx: &mut LoopState,
+    view: &View,
+    recovery: &Recovery,
+) -> Result<Effect, Problem> {
     let who = view.ordered_by();
     let agents = cx.shared.agents.clone();
     for node in &recovery.lost {
@@ -77,7 +81,7 @@ fn recovered_record(mut record: ClusterRecord, recovery: &Recovery) -> ClusterRe
     }
     record.spec.nodes.retain(|it| !is_lost(&it.config.name));
     record.retired.retain(|it| !is_lost(it));
-    record.missed_rotation.retain(|it| !is_lost(it));
+    record.missed_endpoint_rotation.retain(|it| !is_lost(it));
     record
         .adoption
         .iter_mut()

@@ -1,7 +1,7 @@
 //! Ends a removal: revokes the node's certificate and deletes the node from the desired state. Also abandons a removal
 //! while the node still serves.
 
-use crate::engine::execute::{Context, completion};
+use crate::engine::execute::{LoopState, completion};
 use crate::engine::observe::View;
 use crate::engine::operations::operation::Effect;
 use crate::engine::state::ClusterRecord;
@@ -13,7 +13,7 @@ use quorate_proto::v1::Problem;
 /// Completes the removal once every step is done, or skipped because of `--dead`. Each part is idempotent, because a crash leaves the
 /// removal in the record.
 pub async fn advance(
-    cx: &mut Context,
+    cx: &mut LoopState,
     view: &View,
     removal: &Removal,
     decision: &Decision,
@@ -90,7 +90,7 @@ fn without_node(mut record: ClusterRecord, removal: &Removal) -> ClusterRecord {
         }
         record.retired.remove(node);
     }
-    record.missed_rotation.remove(node);
+    record.missed_endpoint_rotation.remove(node);
     record.end_adoption_of(node);
     record.out_of_service.remove(node);
     // A machine that was declared dead may have been repaired and enrolled again with its old data.
@@ -103,7 +103,11 @@ fn without_node(mut record: ClusterRecord, removal: &Removal) -> ClusterRecord {
 
 /// A stopped member that runs again may stay: its removal can be cancelled, and a failed removal is abandoned. Returns whether the
 /// record changed.
-pub async fn record_restart(cx: &Context, view: &View, removal: &Removal) -> Result<bool, Problem> {
+pub async fn record_restart(
+    cx: &LoopState,
+    view: &View,
+    removal: &Removal,
+) -> Result<bool, Problem> {
     if !restart::is_running_again(&view.facts, &view.desired) {
         return Ok(false);
     }

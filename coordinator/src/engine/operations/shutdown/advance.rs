@@ -1,6 +1,6 @@
 //! Keeps the shutdown state after a stop, clears it after a start, and deletes a forgotten cluster.
 
-use crate::engine::execute::{Context, completion};
+use crate::engine::execute::{LoopState, completion};
 use crate::engine::observe::View;
 use crate::engine::operations::operation::Effect;
 use crate::engine::state::{ClusterRecord, OperationState};
@@ -9,7 +9,7 @@ use quorate_planner::model::{Decision, Shutdown, ShutdownTarget};
 use quorate_proto::v1::Problem;
 
 pub async fn advance(
-    cx: &mut Context,
+    cx: &mut LoopState,
     view: &View,
     shutdown: &Shutdown,
     decision: &Decision,
@@ -38,7 +38,7 @@ pub async fn advance(
 }
 
 /// Deletes the cluster from the store. Its operations and the audit log are kept.
-async fn forget(cx: &mut Context, view: &View) -> Result<Effect, Problem> {
+async fn forget(cx: &mut LoopState, view: &View) -> Result<Effect, Problem> {
     let name = &cx.cluster;
     let ended = completion::ended(cx, view, OperationState::Done);
     let detail = format!("{name}, which had the id {}", view.record.id);

@@ -67,7 +67,9 @@ pub async fn begin(
     updated.active.retain(|it| {
         matches!(
             it,
-            ActiveOperation::Rotation(_) | ActiveOperation::Renewal(_) | ActiveOperation::Drill(_)
+            ActiveOperation::EndpointRotation(_)
+                | ActiveOperation::Renewal(_)
+                | ActiveOperation::Drill(_)
         )
     });
     let (wanted, since) = (ShutdownTarget::Forgotten, admission.shared.now());

@@ -59,9 +59,15 @@ fn forgetting_a_cluster_keeps_the_operation_that_it_suspended() {
             active.current(),
             Some(ActiveOperation::Shutdown(_))
         ));
-        assert_eq!(active.suspended_rotation().is_some(), key == "rotation");
+        assert_eq!(
+            active.suspended_endpoint_rotation().is_some(),
+            key == "rotation"
+        );
     }
-    assert_eq!(round_trip(&["rotation"]).suspended_rotation(), None);
+    assert_eq!(
+        round_trip(&["rotation"]).suspended_endpoint_rotation(),
+        None
+    );
 }
 
 #[test]

@@ -89,7 +89,7 @@ pub async fn from_repository(
 ) -> Result<(Version, Software), Problem> {
     let air_gap = |version, problem: Problem| {
         let (what, cause) = (clean(&problem.what), clean(&problem.cause));
-        cache.console.note(format!("{what}: {cause}"));
+        cache.streams.note(format!("{what}: {cause}"));
         Ok((version, Software::Missing))
     };
     let guess = wanted.guess(now);
@@ -113,7 +113,7 @@ pub async fn from_repository(
     if let Some(newest) = newest.filter(|it| *it < version) {
         let (newest, version) = (text(newest), text(version));
         let warning = format!("warning: the repository has {newest}, but not yet {version}");
-        cache.console.note(warning);
+        cache.streams.note(warning);
     }
     let uri = repository::uri(named, Minor::of(version));
     let mut source = match repository::source(cache, &uri, now).await {
@@ -123,7 +123,7 @@ pub async fn from_repository(
     source.key_pem = save_key(&folder.join(KEY), source.key_pem)?;
     if let Some((Severity::Warning, it)) = key_expiry(Some(&source), now) {
         let warning = format!("warning: {}; {}", it.what, it.cause);
-        cache.console.note(warning);
+        cache.streams.note(warning);
     }
     let software = Software::Repository {
         repository: uri,

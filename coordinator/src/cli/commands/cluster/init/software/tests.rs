@@ -1,7 +1,7 @@
 //! Asks a local web server that is laid out as Kubernetes' repository is.
 
 use super::*;
-use crate::cli::console::Console;
+use crate::cli::streams::Streams;
 use crate::spec::apt::tests::{EXPIRED, OTHER, RENEWED};
 use std::collections::BTreeMap;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -52,8 +52,8 @@ async fn choose(
     uri: &str,
     version: Option<&str>,
 ) -> Result<(String, Option<String>), Problem> {
-    let console = Console::of_process(true, true, false);
-    let cache = Cache::open(&console, folder.join("cache"))?;
+    let streams = Streams::of_process(true, true, false);
+    let cache = Cache::open(&streams, folder.join("cache"))?;
     let wanted = Wanted::parse(version)?;
     let (version, software) = from_repository(&cache, Some(uri), wanted, folder, NOW).await?;
     Ok(match software {

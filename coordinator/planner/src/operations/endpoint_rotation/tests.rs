@@ -12,7 +12,7 @@ use crate::testing::*;
 use crate::{predict, round};
 
 /// From the first control plane's address to an external load balancer.
-fn rotation(stage: RotationStage) -> Rotation {
+fn rotation(stage: EndpointRotationStage) -> EndpointRotation {
     crate::testing::rotation(address("10.0.0.1"), address("lb"), stage)
 }
 
@@ -49,8 +49,8 @@ fn leaving_n9(desired: &DesiredState, host: &str, external: bool) -> DesiredStat
     desired
 }
 
-fn rotation_mut(desired: &mut DesiredState) -> &mut Rotation {
-    let Some(ActiveOperation::Rotation(rotation)) = &mut desired.operation else {
+fn rotation_mut(desired: &mut DesiredState) -> &mut EndpointRotation {
+    let Some(ActiveOperation::EndpointRotation(rotation)) = &mut desired.operation else {
         panic!("no rotation is active");
     };
     rotation
@@ -61,7 +61,9 @@ fn cluster(workers: usize) -> (Facts, DesiredState) {
     let (mut facts, mut desired) = (healthy(3), kubeadm(3));
     desired.nodes.extend((4..4 + workers).map(worker));
     desired.endpoint.address = address("10.0.0.1");
-    desired.operation = Some(ActiveOperation::Rotation(rotation(RotationStage::Accept)));
+    desired.operation = Some(ActiveOperation::EndpointRotation(rotation(
+        EndpointRotationStage::Accept,
+    )));
     for n in 4..4 + workers {
         let mut node = fresh_node();
         markers_mut(&mut node).worker = true;
@@ -102,7 +104,7 @@ fn cluster(workers: usize) -> (Facts, DesiredState) {
 #[test]
 fn a_rotation_accepts_probes_switches_and_drops_in_order() {
     let (facts, desired) = cluster(12);
-    let stages = predict::unroll_rotation(&facts, &desired, NOW);
+    let stages = predict::unroll_endpoint_rotation(&facts, &desired, NOW);
     let found: Vec<(StepKind, usize)> = stages
         .iter()
         .map(|stage| (stage.steps[0].kind(), stage.steps.len()))
@@ -149,11 +151,11 @@ fn a_rollback_undoes_a_step_that_was_running() {
     *rotation = rotation.rollback().unwrap();
     assert_eq!(
         (rotation.stage, &rotation.target),
-        (RotationStage::Drop, &address("10.0.0.1"))
+        (EndpointRotationStage::Drop, &address("10.0.0.1"))
     );
     assert_eq!(
         next(&facts, &desired, NOW).advance,
-        Some(Advance::To(RotationStage::Retire))
+        Some(Advance::To(EndpointRotationStage::Retire))
     );
     facts.running = vec![running("n1", StepKind::SetSans)].into();
     assert_eq!(next(&facts, &desired, NOW).advance, None);
@@ -174,7 +176,9 @@ fn unknown_facts_block_the_rotation() {
     assert!(!decision.steps.contains(&Step::SetSans { node: name("n2") }));
     let (mut facts, _) = cluster(1);
     desired.endpoint.address = address("lb");
-    desired.operation = Some(ActiveOperation::Rotation(rotation(RotationStage::Switch)));
+    desired.operation = Some(ActiveOperation::EndpointRotation(rotation(
+        EndpointRotationStage::Switch,
+    )));
     add_to_certificates(&mut facts, &["lb"]);
     facts.objects = Observed::Unknown;
     let decision = next(&facts, &desired, NOW);
@@ -199,7 +203,9 @@ fn soaking() -> (Facts, DesiredState) {
     let (mut facts, mut desired) = cluster(2);
     let new = address("lb").to_string();
     desired.endpoint.address = address("lb");
-    desired.operation = Some(ActiveOperation::Rotation(rotation(RotationStage::Soak)));
+    desired.operation = Some(ActiveOperation::EndpointRotation(rotation(
+        EndpointRotationStage::Soak,
+    )));
     for node in facts.nodes.values_mut() {
         known_mut(&mut node.endpoint).references[0].value = new.clone();
     }
@@ -217,7 +223,9 @@ fn soaking() -> (Facts, DesiredState) {
 /// A rotation in the switch stage, with only kube-proxy left to update.
 fn switching() -> (Facts, DesiredState) {
     let (mut facts, mut desired) = soaking();
-    desired.operation = Some(ActiveOperation::Rotation(rotation(RotationStage::Switch)));
+    desired.operation = Some(ActiveOperation::EndpointRotation(rotation(
+        EndpointRotationStage::Switch,
+    )));
     known_mut(&mut facts.objects)
         .proxies
         .values_mut()
@@ -228,7 +236,7 @@ fn switching() -> (Facts, DesiredState) {
 #[test]
 fn the_drop_waits_for_the_soak_and_for_unreachable_nodes() {
     let (facts, desired) = soaking();
-    let drop = Some(Advance::To(RotationStage::Drop));
+    let drop = Some(Advance::To(EndpointRotationStage::Drop));
     assert_eq!(next(&facts, &desired, NOW).advance, drop);
 
     let mut early = facts.clone();
@@ -280,7 +288,10 @@ fn joins_wait_for_a_rotation() {
     desired.nodes.push(desired_node(9));
     facts.nodes.insert(name("n9"), prepared_node());
     let round = round::next(&facts, &desired, NOW);
-    assert_eq!(round.membership.waits(), [WaitReason::RotationInProgress]);
+    assert_eq!(
+        round.membership.waits(),
+        [WaitReason::EndpointRotationInProgress]
+    );
     assert!(round.steps.iter().all(|it| it.kind() == StepKind::SetSans));
     desired.operation = None;
     assert!(matches!(

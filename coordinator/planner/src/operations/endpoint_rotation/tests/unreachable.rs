@@ -28,7 +28,7 @@ fn a_control_plane_without_the_new_name_is_no_backend() {
         None,
         "HAProxy's health check handles a silent node"
     );
-    facts.missed_rotation.insert(name("n3"));
+    facts.missed_endpoint_rotation.insert(name("n3"));
     let without = Some([name("n1"), name("n2")].into());
     assert_eq!(pool(&facts), without);
     assert!(caught_up(&facts, &desired).is_empty());
@@ -85,7 +85,7 @@ fn a_briefly_silent_control_plane_is_not_unreachable() {
         );
     }
     let mut known = facts.clone();
-    known.missed_rotation.insert(name("n2"));
+    known.missed_endpoint_rotation.insert(name("n2"));
     let waits = next(&known, &desired, NOW).waits;
     assert!(
         waits.contains(&WaitReason::Unreachable(name("n2"))),
@@ -93,9 +93,11 @@ fn a_briefly_silent_control_plane_is_not_unreachable() {
     );
     // The plan proceeds without the node, as the rotation would.
     let mut accept = desired.clone();
-    accept.operation = Some(ActiveOperation::Rotation(rotation(RotationStage::Accept)));
+    accept.operation = Some(ActiveOperation::EndpointRotation(rotation(
+        EndpointRotationStage::Accept,
+    )));
     facts.probed.clear();
-    assert!(!predict::unroll_rotation(&facts, &accept, NOW).is_empty());
+    assert!(!predict::unroll_endpoint_rotation(&facts, &accept, NOW).is_empty());
 }
 
 #[test]
@@ -104,9 +106,12 @@ fn a_repair_leaves_kubeadms_original_proxies_alone() {
     let rotation = rotation_mut(&mut desired);
     (rotation.previous, rotation.target) = (None, address("10.0.0.1"));
     rotation.without_absent = true;
-    assert_eq!(predict::unroll_rotation(&facts, &desired, NOW), vec![]);
-    facts.missed_rotation.insert(name("n4"));
-    let stages = predict::unroll_rotation(&facts, &desired, NOW);
+    assert_eq!(
+        predict::unroll_endpoint_rotation(&facts, &desired, NOW),
+        vec![]
+    );
+    facts.missed_endpoint_rotation.insert(name("n4"));
+    let stages = predict::unroll_endpoint_rotation(&facts, &desired, NOW);
     let restarted = Step::RestartProxies {
         via: name("n1"),
         nodes: [name("n4")].into(),
@@ -137,7 +142,7 @@ fn a_load_balancer_that_came_back_empty_is_reinstalled() {
 fn a_machine_that_came_back_empty_triggers_no_repair() {
     let (mut facts, mut desired) = soaking();
     desired.operation = None;
-    facts.missed_rotation.insert(name("n3"));
+    facts.missed_endpoint_rotation.insert(name("n3"));
     assert!(needs_repair(&facts, &desired));
     facts.nodes.insert(name("n3"), fresh_node());
     assert!(caught_up(&facts, &desired).is_empty());

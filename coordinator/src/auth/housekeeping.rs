@@ -1,4 +1,4 @@
-//! Periodic maintenance: renews the serving certificate and prunes expired records.
+//! Periodic housekeeping: renews the serving certificate and prunes expired records.
 
 use super::admission::REPEAT_WINDOW;
 use super::{Auth, CertificateRecord, NodeRecord, TokenRecord, TokenUse, lock, problem};
@@ -19,7 +19,7 @@ const HISTORY_KEPT: Duration = Duration::from_secs(30 * 24 * 3600);
 const BATCH_RECORDS: usize = 1_000;
 
 impl Auth {
-    pub async fn maintenance(&self, shutdown: CancellationToken) {
+    pub async fn housekeeping(&self, shutdown: CancellationToken) {
         let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut last_run = Instant::now();

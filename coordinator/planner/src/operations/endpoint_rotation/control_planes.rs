@@ -1,7 +1,7 @@
 //! Updates the reachable control planes, one at a time and only while the others serve.
 
 use crate::health::{reachable, sans};
-use crate::model::{Context, Decision, DesiredNode, DesiredState, Facts, NodeName, Step};
+use crate::model::{Decision, DesiredNode, DesiredState, Facts, Inputs, NodeName, Step};
 use crate::rollout::{self, Batch, NodeState, Rollout};
 
 pub struct Update {
@@ -11,21 +11,21 @@ pub struct Update {
 }
 
 impl Rollout for Update {
-    fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
+    fn batches<'a>(&self, cx: Inputs<'a>) -> Vec<Batch<'a>> {
         rollout::one_at_a_time(reachable::control_planes(cx.facts, cx.desired))
     }
 
-    fn state(&self, cx: Context<'_>, node: &DesiredNode) -> NodeState {
+    fn state(&self, cx: Inputs<'_>, node: &DesiredNode) -> NodeState {
         NodeState::of(node, (self.is_current)(cx.facts, cx.desired, node))
     }
 
-    fn act(&self, _: Context<'_>, node: &DesiredNode) -> Option<Decision> {
+    fn act(&self, _: Inputs<'_>, node: &DesiredNode) -> Option<Decision> {
         Some(Decision::run([(self.step)(node.name.clone())]))
     }
 }
 
 /// Updates the SANs of the serving certificates, as agents observe them in TLS handshakes.
-pub fn update_sans(cx: Context<'_>) -> Decision {
+pub fn update_sans(cx: Inputs<'_>) -> Decision {
     let update = Update {
         is_current: sans::is_current,
         step: |node| Step::SetSans { node },

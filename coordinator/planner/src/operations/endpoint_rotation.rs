@@ -12,8 +12,8 @@ use super::{Operation, Planned};
 use crate::controllers::balancer;
 use crate::health::{reachable, sans};
 use crate::model::{
-    Advance, ChangeKind, Context, Decision, DesiredNode, DesiredState, Facts, NodeName, Outcome,
-    Rotation, RotationStage, Step, Time, WaitReason,
+    Advance, ChangeKind, Decision, DesiredNode, DesiredState, EndpointRotation,
+    EndpointRotationStage, Facts, Inputs, NodeName, Outcome, Step, Time, WaitReason,
 };
 use crate::progress::Progress;
 use crate::safety::quorum;
@@ -21,28 +21,39 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The decision of the active or suspended rotation. It is empty if there is none.
 pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Decision {
-    let cx = Context {
+    let cx = Inputs {
         facts,
         desired,
         now,
     };
-    desired.rotation().map(|it| it.next(cx)).unwrap_or_default()
+    desired
+        .endpoint_rotation()
+        .map(|it| it.next(cx))
+        .unwrap_or_default()
 }
 
-impl Operation for Rotation {
-    fn next(&self, cx: Context<'_>) -> Decision {
+impl Operation for EndpointRotation {
+    fn next(&self, cx: Inputs<'_>) -> Decision {
         if let Some(wait) = Decision::blocked_by(reachable::reconnecting(cx)) {
             return wait;
         }
         let (decision, advance) = match self.stage {
-            RotationStage::Accept => (accept(cx, self), Advance::To(RotationStage::Switch)),
-            RotationStage::Switch if self.previous.is_some() => {
-                (switch(cx), Advance::To(RotationStage::Soak))
+            EndpointRotationStage::Accept => {
+                (accept(cx, self), Advance::To(EndpointRotationStage::Switch))
             }
-            RotationStage::Switch => (switch(cx), Advance::To(RotationStage::Drop)),
-            RotationStage::Soak => (soak(cx, self), Advance::To(RotationStage::Drop)),
-            RotationStage::Drop => (drop_names(cx), Advance::To(RotationStage::Retire)),
-            RotationStage::Retire => (Decision::wait(balancer_blockers(cx)), Advance::Complete),
+            EndpointRotationStage::Switch if self.previous.is_some() => {
+                (switch(cx), Advance::To(EndpointRotationStage::Soak))
+            }
+            EndpointRotationStage::Switch => (switch(cx), Advance::To(EndpointRotationStage::Drop)),
+            EndpointRotationStage::Soak => {
+                (soak(cx, self), Advance::To(EndpointRotationStage::Drop))
+            }
+            EndpointRotationStage::Drop => {
+                (drop_names(cx), Advance::To(EndpointRotationStage::Retire))
+            }
+            EndpointRotationStage::Retire => {
+                (Decision::wait(balancer_blockers(cx)), Advance::Complete)
+            }
         };
         let mut decision = decision.advance_if_idle(advance);
         // The effect of a running step has not been observed yet. That includes a step from before a rollback.
@@ -63,10 +74,10 @@ impl Operation for Rotation {
     }
 
     /// A dedicated load balancer that came back empty is reinstalled, because the rotation may depend on it.
-    fn allows_step(&self, cx: Context<'_>, step: &Step) -> bool {
+    fn allows_step(&self, cx: Inputs<'_>, step: &Step) -> bool {
         let installs = matches!(step, Step::Preflight { .. } | Step::Install { .. });
         let dedicated = |node: &DesiredNode| node.balancer && !node.runs_workloads();
-        step.kind().properties().during_rotation
+        step.kind().properties().during_endpoint_rotation
             || (installs && cx.desired.node(step.subject()).is_some_and(dedicated))
     }
 
@@ -74,14 +85,14 @@ impl Operation for Rotation {
         match kind {
             ChangeKind::RemoveStale | ChangeKind::RemoveOrphan => None,
             ChangeKind::Bootstrap | ChangeKind::Join | ChangeKind::Remove | ChangeKind::Recover => {
-                Some(WaitReason::RotationInProgress)
+                Some(WaitReason::EndpointRotationInProgress)
             }
         }
     }
 
     fn report(
         &self,
-        cx: Context<'_>,
+        cx: Inputs<'_>,
         planned: Planned<'_>,
         progress: &mut BTreeMap<NodeName, Progress>,
     ) {
@@ -94,21 +105,21 @@ impl Operation for Rotation {
         }
     }
 
-    fn outcome(&self, cx: Context<'_>, planned: Planned<'_>) -> Option<Outcome> {
+    fn outcome(&self, cx: Inputs<'_>, planned: Planned<'_>) -> Option<Outcome> {
         Some(planned.certificate_outcome(cx))
     }
 }
 
 /// Updates the certificates' SANs, and waits for the load balancers. Every stage except the last begins with this.
-fn prepare(cx: Context<'_>) -> Decision {
+fn prepare(cx: Inputs<'_>) -> Decision {
     let mut decision = Decision::wait(balancer_blockers(cx));
     decision.merge(control_planes::update_sans(cx));
     decision
 }
 
 /// Adds the new name and probes the new address. No client is affected yet, so a rollback only has to drop the name.
-fn accept(cx: Context<'_>, rotation: &Rotation) -> Decision {
-    let Context { facts, desired, .. } = cx;
+fn accept(cx: Inputs<'_>, rotation: &EndpointRotation) -> Decision {
+    let Inputs { facts, desired, .. } = cx;
     prepare(cx).then(|| {
         let present = reachable::control_planes(facts, desired).len();
         let needed = quorum::quorum(desired.control_planes().count());
@@ -123,16 +134,16 @@ fn accept(cx: Context<'_>, rotation: &Rotation) -> Decision {
 }
 
 /// Updates everything that can be reached. Later stages repeat this, which corrects any drift.
-fn switch(cx: Context<'_>) -> Decision {
+fn switch(cx: Inputs<'_>) -> Decision {
     prepare(cx).then(|| references::update(cx))
 }
 
 /// Updates the SANs and then the references, without regard to the load balancers.
-pub(super) fn update_nodes(cx: Context<'_>) -> Decision {
+pub(super) fn update_nodes(cx: Inputs<'_>) -> Decision {
     control_planes::update_sans(cx).then(|| references::update(cx))
 }
 
-fn soak(cx: Context<'_>, rotation: &Rotation) -> Decision {
+fn soak(cx: Inputs<'_>, rotation: &EndpointRotation) -> Decision {
     switch(cx).then(|| {
         let away = reachable::unreachable(cx.facts, cx.desired).into_iter();
         let away = away
@@ -144,7 +155,7 @@ fn soak(cx: Context<'_>, rotation: &Rotation) -> Decision {
     })
 }
 
-fn soak_blocker(facts: &Facts, rotation: &Rotation, now: Time) -> Option<WaitReason> {
+fn soak_blocker(facts: &Facts, rotation: &EndpointRotation, now: Time) -> Option<WaitReason> {
     let address = rotation.previous.as_ref()?.to_string();
     match facts.old_endpoint_unused_since {
         None => Some(WaitReason::OldEndpointInUse {
@@ -158,7 +169,7 @@ fn soak_blocker(facts: &Facts, rotation: &Rotation, now: Time) -> Option<WaitRea
     }
 }
 
-fn drop_names(cx: Context<'_>) -> Decision {
+fn drop_names(cx: Inputs<'_>) -> Decision {
     let mut decision = prepare(cx);
     if decision.is_idle() {
         return references::update(cx);
@@ -169,8 +180,8 @@ fn drop_names(cx: Context<'_>) -> Decision {
 }
 
 /// Why the load balancers are not ready for the current stage. Their own controller configures them.
-fn balancer_blockers(cx: Context<'_>) -> Vec<WaitReason> {
-    let Context { facts, desired, .. } = cx;
+fn balancer_blockers(cx: Inputs<'_>) -> Vec<WaitReason> {
+    let Inputs { facts, desired, .. } = cx;
     let mut waits = Vec::new();
     let mut served = desired.balancers().next().is_none() || !balancer::needs_balancer(desired);
     for node in desired
@@ -210,7 +221,7 @@ pub fn caught_up(facts: &Facts, desired: &DesiredState) -> BTreeSet<NodeName> {
         }
     };
     facts
-        .missed_rotation
+        .missed_endpoint_rotation
         .iter()
         .filter(caught_up)
         .cloned()
@@ -225,5 +236,5 @@ pub fn needs_repair(facts: &Facts, desired: &DesiredState) -> bool {
         facts.node(name).markers.known().is_some()
             && node.is_some_and(|node| reachable::present(facts, node))
     };
-    facts.missed_rotation.iter().any(has_joined)
+    facts.missed_endpoint_rotation.iter().any(has_joined)
 }

@@ -9,7 +9,7 @@ use quorate_proto::v1::{CloseConsoleRequest, OpenConsoleRequest};
 
 pub async fn run(session: &Session<'_>, off: bool) -> Outcome<Exit> {
     let (context, mut client) = session.open().await?;
-    let (terminal, explain) = (session.console, |failure| {
+    let (streams, explain) = (session.streams, |failure| {
         explain_version(failure, "console")
     });
     if off {
@@ -20,18 +20,18 @@ pub async fn run(session: &Session<'_>, off: bool) -> Outcome<Exit> {
         )
         .await
         .map_err(explain)?;
-        terminal.note("The console is off.");
+        streams.note("The console is off.");
         return Ok(Exit::Ok);
     }
     let opened = call(&context, SHORT, client.open_console(OpenConsoleRequest {}))
         .await
         .map_err(explain)?;
     if opened.turned_on {
-        terminal.note("The console is now on. To turn it off, run: quorate console --off");
+        streams.note("The console is now on. To turn it off, run: quorate console --off");
     }
-    terminal.note("Open this link within five minutes. It signs you in once:");
-    terminal.print(&format!("{}\n", clean(&opened.link)))?;
-    terminal.note(format!(
+    streams.note("Open this link within five minutes. It signs you in once:");
+    streams.print(&format!("{}\n", clean(&opened.link)))?;
+    streams.note(format!(
         "If the browser does not trust the certificate, compare its SHA-256 fingerprint:\n  {}",
         clean(&opened.fingerprint)
     ));

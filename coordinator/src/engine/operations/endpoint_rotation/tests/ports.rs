@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::engine::state::load_balancer;
-use quorate_planner::model::{ActiveOperation, Rotation, RotationStage};
+use quorate_planner::model::{ActiveOperation, EndpointRotation, EndpointRotationStage};
 use std::collections::BTreeSet;
 
 /// After a rename, HAProxy would mark the servers down at their first failed check and close their clients' connections.
@@ -16,13 +16,19 @@ async fn the_frontend_in_use_keeps_its_name() {
         };
         engine.rotate_endpoint(WHO, to).await.expect("begun");
         let mut record = engine.shared.cluster_entry("c").expect("c").value;
-        let rotation = record.active.rotation().cloned().expect("a rotation");
-        let soaking = Rotation {
-            stage: RotationStage::Soak,
+        let rotation = record
+            .active
+            .endpoint_rotation()
+            .cloned()
+            .expect("a rotation");
+        let soaking = EndpointRotation {
+            stage: EndpointRotationStage::Soak,
             ..rotation.clone()
         };
         for rotation in [rotation, soaking.rollback().expect("a rollback")] {
-            record.active.set(ActiveOperation::Rotation(rotation));
+            record
+                .active
+                .set(ActiveOperation::EndpointRotation(rotation));
             let found = load_balancer::action(&record, "lb", &BTreeSet::new()).frontends;
             let found: Vec<_> = found.into_iter().map(|it| (it.name, it.port)).collect();
             let expected = [("api".to_owned(), 2379), (format!("api-{port}"), port)];

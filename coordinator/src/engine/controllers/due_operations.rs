@@ -2,23 +2,23 @@
 
 use crate::engine::observe::{View, certificates};
 use crate::engine::operations::Admission;
-use crate::engine::operations::rotation::admit;
+use crate::engine::operations::endpoint_rotation::admit;
 use crate::engine::state::{Adoption, ClusterRecord, OperationKind};
 use crate::store::Transaction;
 use quorate_planner::model::{ActiveOperation, NodeName, Time};
-use quorate_planner::operations::{rotation, update};
+use quorate_planner::operations::{endpoint_rotation, update};
 use quorate_proto::v1::Problem;
 
 /// The delay before a failed operation is started again. Its steps were already tried three times, and certificates have months left.
 const BACKOFF_MS: u64 = 60 * 60 * 1_000;
 
 #[derive(Default)]
-pub struct Maintenance {
+pub struct DueOperations {
     /// When an operation that the coordinator had started last failed.
     failed_ms: Option<u64>,
 }
 
-impl Maintenance {
+impl DueOperations {
     pub fn back_off(&mut self, now: Time) {
         self.failed_ms = Some(now.0);
     }
@@ -32,11 +32,11 @@ impl Maintenance {
         let adoption = view.record.adoption.as_ref();
         let is_new =
             adoption.is_some_and(|it| view.now.since(Time(it.at_ms)) < Adoption::RENEWAL_DELAY_MS);
-        let (kind, operation) = if rotation::needs_repair(&view.facts, &view.desired) {
+        let (kind, operation) = if endpoint_rotation::needs_repair(&view.facts, &view.desired) {
             let repair = admit::repair_rotation(&view.record);
             (
                 OperationKind::EndpointRepair,
-                ActiveOperation::Rotation(repair),
+                ActiveOperation::EndpointRotation(repair),
             )
         } else if let Some(renewal) =
             certificates::due(&view.record, &view.agents, view.now.0).filter(|_| !is_new)

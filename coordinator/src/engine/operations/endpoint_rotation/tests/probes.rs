@@ -21,7 +21,7 @@ async fn a_control_planes_own_address_leads_only_to_that_node() {
         ("10.0.0.2", true, all.clone()),
         (NEW, false, all),
     ] {
-        let Some(ActiveOperation::Rotation(rotation)) = &mut desired.operation else {
+        let Some(ActiveOperation::EndpointRotation(rotation)) = &mut desired.operation else {
             panic!("no rotation");
         };
         rotation.external = external;

@@ -9,12 +9,12 @@ const ROLLBACK_SOAK_MS: u64 = 5_000;
 
 /// A change of the endpoint. Without `other` it only changes SANs or repairs outdated references.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Rotation {
+pub struct EndpointRotation {
     pub target: Address,
     /// The old address, which is dropped at the end.
     #[serde(rename = "other")]
     pub previous: Option<Address>,
-    pub stage: RotationStage,
+    pub stage: EndpointRotationStage,
     /// Additional names that are dropped at the end.
     pub drop: BTreeSet<String>,
     /// How long the old address must be unused before it is dropped.
@@ -34,7 +34,7 @@ pub struct Rotation {
 /// The stages of a rotation, in order. Each is persisted before its steps start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum RotationStage {
+pub enum EndpointRotationStage {
     /// All control planes get certificates for both addresses, and the new address is probed.
     Accept,
     /// Every endpoint reference gets the new address.
@@ -47,28 +47,30 @@ pub enum RotationStage {
     Retire,
 }
 
-impl RotationStage {
+impl EndpointRotationStage {
     pub fn as_str(self) -> &'static str {
         match self {
-            RotationStage::Accept => "accept",
-            RotationStage::Switch => "switch",
-            RotationStage::Soak => "soak",
-            RotationStage::Drop => "drop",
-            RotationStage::Retire => "retire",
+            EndpointRotationStage::Accept => "accept",
+            EndpointRotationStage::Switch => "switch",
+            EndpointRotationStage::Soak => "soak",
+            EndpointRotationStage::Drop => "drop",
+            EndpointRotationStage::Retire => "retire",
         }
     }
 }
 
-impl Rotation {
+impl EndpointRotation {
     /// The rollback of this rotation, if it is still possible. Before the switch, a rollback only has to drop the new name.
-    pub fn rollback(&self) -> Option<Rotation> {
+    pub fn rollback(&self) -> Option<EndpointRotation> {
         let back = self.previous.clone()?;
         let stage = match self.stage {
-            RotationStage::Accept => RotationStage::Drop,
-            RotationStage::Switch | RotationStage::Soak => RotationStage::Switch,
-            RotationStage::Drop | RotationStage::Retire => return None,
+            EndpointRotationStage::Accept => EndpointRotationStage::Drop,
+            EndpointRotationStage::Switch | EndpointRotationStage::Soak => {
+                EndpointRotationStage::Switch
+            }
+            EndpointRotationStage::Drop | EndpointRotationStage::Retire => return None,
         };
-        Some(Rotation {
+        Some(EndpointRotation {
             target: back,
             previous: Some(self.target.clone()),
             stage,
@@ -91,12 +93,16 @@ mod tests {
 
     #[test]
     fn a_rollback_drops_the_operators_overrides() {
-        let forward = Rotation {
+        let forward = EndpointRotation {
             without_absent: true,
             skip_soak: true,
             external: false,
             previous_external: true,
-            ..rotation(address("a", 1), address("b", 1), RotationStage::Switch)
+            ..rotation(
+                address("a", 1),
+                address("b", 1),
+                EndpointRotationStage::Switch,
+            )
         };
         let back = forward.rollback().unwrap();
         assert_eq!((back.target, back.external), (address("a", 1), true));

@@ -19,7 +19,7 @@ const BACKOFF_MS: [u64; MAX_ATTEMPTS as usize] = [2_000, 10_000, 10_000];
 /// The limit on concurrent queries to members. Their agents accept a few dozen orders, and have other work.
 pub const MAX_CONCURRENT_QUERIES: u32 = 16;
 
-pub struct Context {
+pub struct LoopState {
     pub shared: Arc<Shared>,
     pub cluster: String,
     pub inbox: mpsc::Sender<LoopEvent>,
@@ -37,9 +37,9 @@ pub struct Context {
     pub undelivered: BTreeSet<String>,
 }
 
-impl Context {
+impl LoopState {
     pub fn new(shared: &Arc<Shared>, cluster: &str, inbox: mpsc::Sender<LoopEvent>) -> Self {
-        Context {
+        LoopState {
             shared: Arc::clone(shared),
             cluster: cluster.to_owned(),
             inbox,

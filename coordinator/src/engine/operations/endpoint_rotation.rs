@@ -11,14 +11,14 @@ mod validate;
 
 use super::operation::{CancelRefusal, Effect, OnFailure, Operation};
 use super::refusals::busy;
-use crate::engine::execute::Context;
+use crate::engine::execute::LoopState;
 use crate::engine::observe::View;
 use crate::engine::state::ClusterRecord;
-use quorate_planner::model::{Decision, Rotation};
+use quorate_planner::model::{Decision, EndpointRotation};
 use quorate_proto::v1::Problem;
 
 #[tonic::async_trait]
-impl Operation for Rotation {
+impl Operation for EndpointRotation {
     fn conflict(&self, record: &ClusterRecord) -> Option<Problem> {
         let (name, target) = (&record.name, &self.target);
         let Some(previous) = &self.previous else {
@@ -61,7 +61,7 @@ impl Operation for Rotation {
 
     async fn advance(
         &self,
-        cx: &mut Context,
+        cx: &mut LoopState,
         view: &View,
         decision: &Decision,
     ) -> Result<Effect, Problem> {

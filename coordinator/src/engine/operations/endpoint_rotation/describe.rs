@@ -40,7 +40,7 @@ pub async fn plan(
         }
     };
     response.refusals = precheck::refusals(shared, &record, &rotation).await?;
-    let planned = record.with(ActiveOperation::Rotation(rotation));
+    let planned = record.with(ActiveOperation::EndpointRotation(rotation));
     let Observation {
         desired,
         facts,
@@ -48,7 +48,7 @@ pub async fn plan(
     } = Observation::of(shared, &planned)?;
     let tokens = join_tokens::valid_tokens(&shared.agents_of(&planned));
     response.warnings = warnings(&planned, &facts, &desired, &tokens);
-    let stages = predict::unroll_rotation(&facts, &desired, now);
+    let stages = predict::unroll_endpoint_rotation(&facts, &desired, now);
     response.stages = stages.iter().map(|it| wire_stage(it, &planned)).collect();
     Ok(response)
 }
@@ -59,7 +59,7 @@ fn unverified_health_check(
     facts: &Facts,
     desired: &DesiredState,
 ) -> Option<String> {
-    let rotation = record.active.rotation().filter(|it| it.external)?;
+    let rotation = record.active.endpoint_rotation().filter(|it| it.external)?;
     let all_alive =
         desired.control_planes().count() == reachable::control_planes(facts, desired).len();
     all_alive.then(|| {
@@ -84,7 +84,10 @@ pub fn warnings(
         ));
     }
     warnings.extend(unverified_health_check(record, facts, desired));
-    let previous = record.active.rotation().and_then(|it| it.previous.as_ref());
+    let previous = record
+        .active
+        .endpoint_rotation()
+        .and_then(|it| it.previous.as_ref());
     if let Some(previous) = previous {
         warnings.push(format!(
             "update the kubeconfigs of users, CI and other machines that use {previous} before it is dropped"
@@ -101,7 +104,7 @@ pub fn warnings(
         }
         let retired = record
             .active
-            .rotation()
+            .endpoint_rotation()
             .map(|it| load_balancer::retired_after(record, it));
         for node in retired.into_iter().flatten() {
             warnings.push(format!(

@@ -7,7 +7,7 @@ use crate::engine::operations::refusals::ensure_none;
 use crate::engine::state::{ClusterRecord, OperationKind, desired};
 use crate::store::{Entry, Key, Transaction};
 use quorate_pki::Name;
-use quorate_planner::model::{ActiveOperation, Rotation, RotationStage};
+use quorate_planner::model::{ActiveOperation, EndpointRotation, EndpointRotationStage};
 use quorate_proto::v1::*;
 use std::collections::BTreeSet;
 
@@ -20,17 +20,17 @@ pub fn is_current_endpoint(
 ) -> Result<bool, Problem> {
     let target = validate::target(record, request.to.as_ref())?;
     let current = desired::address(record.spec.cluster.endpoint.as_ref());
-    Ok(record.active.rotation().is_none() && current == target)
+    Ok(record.active.endpoint_rotation().is_none() && current == target)
 }
 
 /// Returns the active rotation if it has the requested target, and otherwise a new one.
 pub fn requested_rotation(
     admission: &Admission<'_>,
     request: &RotateEndpointRequest,
-) -> Result<(Entry<ClusterRecord>, Rotation), Problem> {
+) -> Result<(Entry<ClusterRecord>, EndpointRotation), Problem> {
     let entry = admission.shared.cluster_entry(&request.cluster)?;
     let target = validate::target(&entry.value, request.to.as_ref())?;
-    if let Some(active) = entry.value.active.rotation()
+    if let Some(active) = entry.value.active.endpoint_rotation()
         && active.target == target
         && active.previous.is_some()
     {
@@ -57,10 +57,10 @@ pub fn requested_rotation(
     if !external && let Some(problem) = validate::port_taken(record, &target) {
         return Err(problem);
     }
-    let rotation = Rotation {
+    let rotation = EndpointRotation {
         target,
         previous: Some(desired::address(record.spec.cluster.endpoint.as_ref())),
-        stage: RotationStage::Accept,
+        stage: EndpointRotationStage::Accept,
         drop: BTreeSet::new(),
         soak_ms: u64::from(request.soak_seconds) * 1_000,
         without_absent: false,
@@ -81,7 +81,7 @@ pub async fn rotate(
         return Ok(admission::nothing_to_do());
     }
     let (entry, rotation) = requested_rotation(admission, request)?;
-    if entry.value.active.rotation().is_some()
+    if entry.value.active.endpoint_rotation().is_some()
         && let Some(operation) = &entry.value.operation
     {
         return Ok(admission::running(operation.clone()));
@@ -89,7 +89,9 @@ pub async fn rotate(
     check_revision(&entry.value, request.expected_revision)?;
     ensure_none(precheck::refusals(admission.shared, &entry.value, &rotation).await?)?;
     begin(admission, OperationKind::EndpointRotate, entry, |record| {
-        record.active.set(ActiveOperation::Rotation(rotation));
+        record
+            .active
+            .set(ActiveOperation::EndpointRotation(rotation));
     })
     .await
 }
@@ -113,7 +115,7 @@ fn check_revision(record: &ClusterRecord, expected: u64) -> Result<(), Problem> 
 
 pub async fn roll_back(admission: &Admission<'_>, cluster: &str) -> Result<ApplyResponse, Problem> {
     let entry = admission.shared.cluster_entry(cluster)?;
-    let Some(rotation) = entry.value.active.rotation() else {
+    let Some(rotation) = entry.value.active.endpoint_rotation() else {
         return Err(Problem::new(
             "refused-no-rotation",
             "there is no endpoint rotation to roll back",
@@ -147,13 +149,17 @@ pub async fn roll_back(admission: &Admission<'_>, cluster: &str) -> Result<Apply
         OperationKind::EndpointRollback,
         entry,
         |record| {
-            if rollback.stage >= RotationStage::Switch && rollback.stage < RotationStage::Drop {
+            if rollback.stage >= EndpointRotationStage::Switch
+                && rollback.stage < EndpointRotationStage::Drop
+            {
                 record.spec.cluster.endpoint = Some(desired::endpoint(&rollback.target));
                 record.external = rollback.external;
                 // Join commands from before the switch are valid again. Later ones name the address that is now dropped.
                 record.join_tokens = &valid_tokens - &record.join_tokens;
             }
-            record.active.set(ActiveOperation::Rotation(rollback));
+            record
+                .active
+                .set(ActiveOperation::EndpointRotation(rollback));
         },
     )
     .await
@@ -166,9 +172,13 @@ pub async fn drop_old_address(
 ) -> Result<ApplyResponse, Problem> {
     let shared = admission.shared;
     let entry = shared.cluster_entry(&request.cluster)?;
-    let ready = entry.value.active.rotation().is_some_and(|rotation| {
-        rotation.previous.is_some() && rotation.stage >= RotationStage::Switch
-    });
+    let ready = entry
+        .value
+        .active
+        .endpoint_rotation()
+        .is_some_and(|rotation| {
+            rotation.previous.is_some() && rotation.stage >= EndpointRotationStage::Switch
+        });
     if !ready {
         return Err(
             Problem::new("refused-no-rotation", "there is no old address to drop")
@@ -183,10 +193,12 @@ pub async fn drop_old_address(
         );
     }
     let skip_soak = |record: &mut ClusterRecord| {
-        if let Some(mut rotation) = record.active.rotation().cloned() {
+        if let Some(mut rotation) = record.active.endpoint_rotation().cloned() {
             rotation.skip_soak = true;
             rotation.without_absent |= request.without_absent;
-            record.active.set(ActiveOperation::Rotation(rotation));
+            record
+                .active
+                .set(ActiveOperation::EndpointRotation(rotation));
         }
     };
     let Some(operation) = entry.value.operation.clone() else {
@@ -206,11 +218,11 @@ pub async fn drop_old_address(
 }
 
 /// A rotation that keeps the endpoint and corrects outdated SANs and references. Unreachable nodes are updated when they return.
-pub fn repair_rotation(record: &ClusterRecord) -> Rotation {
-    Rotation {
+pub fn repair_rotation(record: &ClusterRecord) -> EndpointRotation {
+    EndpointRotation {
         target: desired::address(record.spec.cluster.endpoint.as_ref()),
         previous: None,
-        stage: RotationStage::Accept,
+        stage: EndpointRotationStage::Accept,
         drop: record.dropped_sans.clone(),
         soak_ms: 0,
         without_absent: true,
@@ -226,7 +238,7 @@ pub async fn repair(admission: &Admission<'_>, cluster: &str) -> Result<ApplyRes
     begin(admission, OperationKind::EndpointRepair, entry, |record| {
         record
             .active
-            .set(ActiveOperation::Rotation(repair_rotation(record)));
+            .set(ActiveOperation::EndpointRotation(repair_rotation(record)));
     })
     .await
 }
@@ -276,7 +288,10 @@ pub async fn set_names(
             let drop = drop.union(&rotation.drop).cloned().collect();
             record
                 .active
-                .set(ActiveOperation::Rotation(Rotation { drop, ..rotation }));
+                .set(ActiveOperation::EndpointRotation(EndpointRotation {
+                    drop,
+                    ..rotation
+                }));
         },
     )
     .await

@@ -6,7 +6,7 @@ use super::control_planes::Update;
 use crate::controllers::local_proxy;
 use crate::health::{self, reachable};
 use crate::model::{
-    Context, Decision, DesiredNode, DesiredState, Distribution, EndpointReference, Facts, NodeName,
+    Decision, DesiredNode, DesiredState, Distribution, EndpointReference, Facts, Inputs, NodeName,
     ObjectFacts, Observed, Step, StepKind, WaitReason,
 };
 use crate::rollout::{self, Batch, NodeState, Rollout};
@@ -21,8 +21,8 @@ const MAX_BATCH: usize = 100;
 /// The suffix of `admin.conf` and `super-admin.conf`. Nothing restarts when they change.
 const ADMIN_KUBECONFIG: &str = "admin.conf";
 
-pub(super) fn update(cx: Context<'_>) -> Decision {
-    let Context { facts, desired, .. } = cx;
+pub(super) fn update(cx: Inputs<'_>) -> Decision {
+    let Inputs { facts, desired, .. } = cx;
     if desired.distribution == Distribution::Etcd {
         return Decision::default(); // only the certificates refer to the endpoint
     }
@@ -46,8 +46,8 @@ pub(super) fn update(cx: Context<'_>) -> Decision {
 }
 
 /// kube-proxy's configuration is the same for all nodes, so all of them need a proxy before it changes, even those that cannot be reached.
-fn await_proxies(cx: Context<'_>) -> Decision {
-    let Context { facts, desired, .. } = cx;
+fn await_proxies(cx: Inputs<'_>) -> Decision {
+    let Inputs { facts, desired, .. } = cx;
     let switched = |it: &ObjectFacts| it.proxy == desired.node_endpoint().to_string();
     if !desired.node_local
         || !desired.switching_nodes
@@ -63,7 +63,7 @@ fn await_proxies(cx: Context<'_>) -> Decision {
     Decision::wait(lacking.map(|it| WaitReason::LocalProxyNotReady(it.name.clone())))
 }
 
-pub(super) fn update_objects(cx: Context<'_>) -> Decision {
+pub(super) fn update_objects(cx: Inputs<'_>) -> Decision {
     match &cx.facts.objects {
         _ if cx.desired.distribution == Distribution::Etcd => Decision::default(),
         Observed::Unknown => Decision::wait([WaitReason::ObjectsUnknown]),
@@ -121,8 +121,8 @@ fn batch_size(nodes: usize) -> usize {
 }
 
 /// Updates the workers in a sliding window: a new step starts whenever one ends.
-fn update_workers(cx: Context<'_>) -> Decision {
-    let Context { facts, desired, .. } = cx;
+fn update_workers(cx: Inputs<'_>) -> Decision {
+    let Inputs { facts, desired, .. } = cx;
     let mut decision = rollout::next(&Workers, cx);
     let running = facts
         .running
@@ -141,22 +141,22 @@ fn update_workers(cx: Context<'_>) -> Decision {
 struct Workers;
 
 impl Rollout for Workers {
-    fn batches<'a>(&self, cx: Context<'a>) -> Vec<Batch<'a>> {
+    fn batches<'a>(&self, cx: Inputs<'a>) -> Vec<Batch<'a>> {
         vec![reachable::workers(cx.facts, cx.desired)]
     }
 
     /// The step writes the files first and restarts the kubelet afterwards, so a node is not done while its step runs.
-    fn state(&self, cx: Context<'_>, node: &DesiredNode) -> NodeState {
+    fn state(&self, cx: Inputs<'_>, node: &DesiredNode) -> NodeState {
         let running = cx.facts.is_running(StepKind::UpdateKubeconfigs, &node.name);
         let current = node_is_current(cx.facts, cx.desired, &node.name);
         NodeState::of(node, current.map(|current| current && !running))
     }
 
-    fn admission_blocker(&self, _: Context<'_>, _: &DesiredNode) -> Option<WaitReason> {
+    fn admission_blocker(&self, _: Inputs<'_>, _: &DesiredNode) -> Option<WaitReason> {
         None
     }
 
-    fn act(&self, _: Context<'_>, node: &DesiredNode) -> Option<Decision> {
+    fn act(&self, _: Inputs<'_>, node: &DesiredNode) -> Option<Decision> {
         let node = node.name.clone();
         Some(Decision::run([Step::UpdateKubeconfigs { node }]))
     }
@@ -170,18 +170,18 @@ fn proxy_is_outdated(
     current: &str,
     wanted: &str,
 ) -> bool {
-    let rotation = desired.rotation();
+    let rotation = desired.endpoint_rotation();
     let moves = rotation.is_some_and(|it| it.previous.is_some() && !it.rolling_back);
     match current {
         "" if desired.switching_nodes => true,
-        "" => !desired.node_local && (moves || facts.missed_rotation.contains(node)),
+        "" => !desired.node_local && (moves || facts.missed_endpoint_rotation.contains(node)),
         current => current != wanted,
     }
 }
 
 /// Restarts one batch of the kube-proxy pods on reachable nodes that use another address.
-fn restart_proxies(cx: Context<'_>) -> Decision {
-    let Context { facts, desired, .. } = cx;
+fn restart_proxies(cx: Inputs<'_>) -> Decision {
+    let Inputs { facts, desired, .. } = cx;
     let Some(objects) = facts.objects.known().filter(|it| !it.proxy.is_empty()) else {
         return Decision::default();
     };
@@ -208,8 +208,8 @@ fn restart_proxies(cx: Context<'_>) -> Decision {
 
 /// Runs the step on a control plane. One that is already running such a step is chosen again, so that no second one begins it: a control
 /// plane is briefly not known to serve after its own kubeconfigs have changed.
-fn via_api(cx: Context<'_>, kind: StepKind, step: impl FnOnce(NodeName) -> Step) -> Decision {
-    let Context { facts, desired, .. } = cx;
+fn via_api(cx: Inputs<'_>, kind: StepKind, step: impl FnOnce(NodeName) -> Step) -> Decision {
+    let Inputs { facts, desired, .. } = cx;
     let running = facts
         .running
         .iter()

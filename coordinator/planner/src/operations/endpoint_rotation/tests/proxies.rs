@@ -8,7 +8,10 @@ fn a_proxy_that_uses_the_old_address_is_restarted() {
     let rotation = rotation_mut(&mut desired);
     rotation.rolling_back = true;
     let settled = next(&facts, &desired, NOW);
-    assert_eq!(settled.advance, Some(Advance::To(RotationStage::Drop)));
+    assert_eq!(
+        settled.advance,
+        Some(Advance::To(EndpointRotationStage::Drop))
+    );
     facts.stale_proxies.insert(name("n5"));
     let restarted = Step::RestartProxies {
         via: name("n1"),
@@ -18,7 +21,7 @@ fn a_proxy_that_uses_the_old_address_is_restarted() {
     assert_eq!(decision.steps, vec![restarted.clone()]);
     assert_eq!(decision.advance, None);
     // It is restarted only once.
-    let stages = predict::unroll_rotation(&facts, &desired, NOW);
+    let stages = predict::unroll_endpoint_rotation(&facts, &desired, NOW);
     let steps = stages.iter().flat_map(|stage| &stage.steps);
     assert_eq!(steps.filter(|it| **it == restarted).count(), 1);
 }

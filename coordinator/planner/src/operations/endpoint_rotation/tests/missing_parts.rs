@@ -10,7 +10,10 @@ fn a_rotation_works_without_cluster_info() {
     known_mut(&mut facts.objects).info.clear();
     let decision = next(&facts, &desired, NOW);
     assert_eq!(decision.steps, vec![]);
-    assert_eq!(decision.advance, Some(Advance::To(RotationStage::Drop)));
+    assert_eq!(
+        decision.advance,
+        Some(Advance::To(EndpointRotationStage::Drop))
+    );
 }
 
 #[test]
@@ -72,10 +75,13 @@ fn names_that_agents_always_keep_do_not_block_the_drop() {
     ];
     desired.endpoint.service = Some(service.to_owned());
     let rotation = rotation_mut(&mut desired);
-    (rotation.previous, rotation.stage) = (None, RotationStage::Drop);
+    (rotation.previous, rotation.stage) = (None, EndpointRotationStage::Drop);
     rotation.drop = kept.map(str::to_owned).into();
     add_to_certificates(&mut facts, &kept);
     let decision = next(&facts, &desired, NOW);
     assert_eq!(decision.steps, vec![]);
-    assert_eq!(decision.advance, Some(Advance::To(RotationStage::Retire)));
+    assert_eq!(
+        decision.advance,
+        Some(Advance::To(EndpointRotationStage::Retire))
+    );
 }

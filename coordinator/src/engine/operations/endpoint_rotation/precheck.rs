@@ -5,7 +5,9 @@ use crate::engine::observe::{Observation, endpoint};
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired, load_balancer};
 use quorate_planner::health::reachable;
-use quorate_planner::model::{DesiredState, Facts, MemberList, NodeName, Rotation, StepKind};
+use quorate_planner::model::{
+    DesiredState, EndpointRotation, Facts, MemberList, NodeName, StepKind,
+};
 use quorate_planner::safety;
 use quorate_planner::safety::quorum;
 use quorate_proto::v1::order::Action;
@@ -18,9 +20,9 @@ const MAX_PROBING_NODES: usize = 8;
 pub async fn refusals(
     shared: &Arc<Shared>,
     record: &ClusterRecord,
-    rotation: &Rotation,
+    rotation: &EndpointRotation,
 ) -> Result<Vec<Problem>, Problem> {
-    if record.active.rotation().is_some() {
+    if record.active.endpoint_rotation().is_some() {
         return Ok(Vec::new()); // A resumed rotation runs its own probes before it changes anything.
     }
     let Observation { desired, facts, .. } = Observation::of(shared, record)?;
@@ -86,7 +88,7 @@ fn unhealthy(record: &ClusterRecord, facts: &Facts, desired: &DesiredState) -> V
 /// Unless the new address is a control plane's own, a managed load balancer must be running to serve it.
 fn no_running_balancer(
     record: &ClusterRecord,
-    rotation: &Rotation,
+    rotation: &EndpointRotation,
     facts: &Facts,
 ) -> Option<Problem> {
     let to_control_plane = record
@@ -126,7 +128,7 @@ fn no_running_balancer(
 async fn probe_from_nodes(
     shared: &Arc<Shared>,
     record: &ClusterRecord,
-    rotation: &Rotation,
+    rotation: &EndpointRotation,
     facts: &Facts,
     desired: &DesiredState,
 ) -> Vec<Problem> {

@@ -1,19 +1,19 @@
 //! Stores each stage of a rotation before its steps start, and ends the rotation.
 
-use crate::engine::execute::{Context, completion};
+use crate::engine::execute::{LoopState, completion};
 use crate::engine::observe::{View, join_tokens};
 use crate::engine::operations::operation::{Effect, discard_leftover};
 use crate::engine::state::{desired, load_balancer};
 use quorate_planner::health::reachable;
 use quorate_planner::model::{
-    ActiveOperation, Advance, Decision, NodeName, Rotation, RotationStage,
+    ActiveOperation, Advance, Decision, EndpointRotation, EndpointRotationStage, NodeName,
 };
 use quorate_proto::v1::Problem;
 
 pub async fn advance(
-    cx: &mut Context,
+    cx: &mut LoopState,
     view: &View,
-    rotation: &Rotation,
+    rotation: &EndpointRotation,
     decision: &Decision,
 ) -> Result<Effect, Problem> {
     if view.operation.is_none() {
@@ -29,7 +29,7 @@ pub async fn advance(
         }
         Some(Advance::Complete) => {
             let mut record = view.record.idle();
-            if !record.missed_rotation.is_empty() {
+            if !record.missed_endpoint_rotation.is_empty() {
                 let old = rotation.previous.iter().map(|other| other.host.clone());
                 record.dropped_sans.extend(old.chain(rotation.drop.clone()));
             }
@@ -42,14 +42,14 @@ pub async fn advance(
 }
 
 async fn enter(
-    cx: &mut Context,
+    cx: &mut LoopState,
     view: &View,
-    rotation: &Rotation,
-    stage: RotationStage,
+    rotation: &EndpointRotation,
+    stage: EndpointRotationStage,
 ) -> Result<(), Problem> {
     let mut entered = rotation.clone();
     entered.stage = stage;
-    let mut record = view.record.with(ActiveOperation::Rotation(entered));
+    let mut record = view.record.with(ActiveOperation::EndpointRotation(entered));
     let is_cluster_node = |name: &&NodeName| {
         let node = record.spec.node(&name.0);
         node.is_some_and(|node| node.config.member || node.config.worker)
@@ -60,21 +60,21 @@ async fn enter(
         .map(|name| name.0.clone())
         .collect();
     match stage {
-        RotationStage::Accept => {}
-        RotationStage::Switch => {
-            record.missed_rotation.extend(unreachable);
+        EndpointRotationStage::Accept => {}
+        EndpointRotationStage::Switch => {
+            record.missed_endpoint_rotation.extend(unreachable);
             record.join_tokens = join_tokens::valid_tokens(&view.agents);
             record.spec.cluster.endpoint = Some(desired::endpoint(&rotation.target));
             record.external = rotation.external;
         }
-        RotationStage::Soak | RotationStage::Drop | RotationStage::Retire => {
-            record.missed_rotation.extend(unreachable)
-        }
+        EndpointRotationStage::Soak
+        | EndpointRotationStage::Drop
+        | EndpointRotationStage::Retire => record.missed_endpoint_rotation.extend(unreachable),
     }
     cx.write(view, &record, &format!("endpoint-{}", stage.as_str()))
         .await?;
     cx.log(view, "", &stage_message(rotation, stage));
-    if stage == RotationStage::Drop
+    if stage == EndpointRotationStage::Drop
         && let Some(warning) = join_tokens::drop_warning(&record, &view.agents)
     {
         cx.log(view, "", &warning);
@@ -82,20 +82,20 @@ async fn enter(
     Ok(())
 }
 
-fn stage_message(rotation: &Rotation, stage: RotationStage) -> String {
+fn stage_message(rotation: &EndpointRotation, stage: EndpointRotationStage) -> String {
     let target = &rotation.target;
     match stage {
-        RotationStage::Accept => format!("adding {target} to the certificates"),
-        RotationStage::Switch => {
+        EndpointRotationStage::Accept => format!("adding {target} to the certificates"),
+        EndpointRotationStage::Switch => {
             format!("{target} leads to this cluster; switching all endpoint references to it")
         }
-        RotationStage::Soak => match &rotation.previous {
+        EndpointRotationStage::Soak => match &rotation.previous {
             Some(previous) => {
                 format!("all references use {target}; waiting until no client uses {previous}")
             }
             None => format!("all references use {target}"),
         },
-        RotationStage::Drop => "removing obsolete SANs from the certificates".to_owned(),
-        RotationStage::Retire => "removing obsolete load balancer frontends".to_owned(),
+        EndpointRotationStage::Drop => "removing obsolete SANs from the certificates".to_owned(),
+        EndpointRotationStage::Retire => "removing obsolete load balancer frontends".to_owned(),
     }
 }

@@ -12,7 +12,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// The longest accepted answer to a prompt. Any node name fits.
 const MAX_ANSWER: u64 = 1024;
 
-pub struct Console {
+pub struct Streams {
     out: Stream,
     err: Stream,
     input: Mutex<Box<dyn BufRead + Send>>,
@@ -32,7 +32,7 @@ pub struct Stream {
     pub width: Option<u16>,
 }
 
-impl Console {
+impl Streams {
     pub fn of_process(no_color: bool, quiet: bool, verbose: bool) -> Self {
         let variables = ColorVariables::from_process();
         let (out, err) = (io::stdout(), io::stderr());
@@ -40,7 +40,7 @@ impl Console {
         let dumb = variables.term.as_deref() == Some("dumb");
         let out_width = comfy_table::Table::new().width();
         let err_width = comfy_table::Table::new().use_stderr().width();
-        Console {
+        Streams {
             out: Stream {
                 writer: Mutex::new(Box::new(out)),
                 color: wants_color(no_color, &variables, out_terminal),
@@ -62,7 +62,7 @@ impl Console {
 
     #[cfg(test)]
     pub fn of_test(out: Stream, err: Stream, input: &'static str) -> Self {
-        Console {
+        Streams {
             out,
             err,
             input: Mutex::new(Box::new(input.as_bytes())),
@@ -189,18 +189,18 @@ mod tests {
             (ErrorKind::BrokenPipe, Exit::Ok, 0),
             (ErrorKind::StorageFull, Exit::Failure, 1),
         ] {
-            let console = Console::of_test(to(Broken(kind)), to(io::sink()), "");
-            let failure = console.print("x").unwrap_err();
+            let streams = Streams::of_test(to(Broken(kind)), to(io::sink()), "");
+            let failure = streams.print("x").unwrap_err();
             assert_eq!((failure.exit, failure.problems.len()), (exit, problems));
         }
     }
 
     #[test]
     fn answers_are_bounded_and_may_be_missing() {
-        let console = |input| Console::of_test(to(io::sink()), to(io::sink()), input);
-        assert_eq!(console(" yes \nmore").prompt("?").unwrap(), "yes");
-        assert_eq!(console("").prompt("?").unwrap(), "");
+        let streams = |input| Streams::of_test(to(io::sink()), to(io::sink()), input);
+        assert_eq!(streams(" yes \nmore").prompt("?").unwrap(), "yes");
+        assert_eq!(streams("").prompt("?").unwrap(), "");
         let long: &'static str = Box::leak("y".repeat(5000).into_boxed_str());
-        assert_eq!(console(long).prompt("?").unwrap().len() as u64, MAX_ANSWER);
+        assert_eq!(streams(long).prompt("?").unwrap().len() as u64, MAX_ANSWER);
     }
 }
