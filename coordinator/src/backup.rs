@@ -10,8 +10,8 @@ pub use file::{Backup, read, write};
 pub use restore::{Discarded, RestoreOptions, RestoreReport, discard_work_in_progress, restore};
 
 use crate::auth::Files;
+use crate::config::Config;
 use crate::files::read_text;
-use crate::serve::Config;
 use crate::store::{Copy, Store};
 use quorate_proto::v1::Problem;
 use serde::{Deserialize, Serialize};

@@ -44,7 +44,7 @@ use streams::Streams;
 use tokio::runtime::{Builder, Runtime};
 
 pub use attachments::collect as plan_request;
-pub use context::{ContextFile, SYSTEM_CONTEXT};
+pub use context::SYSTEM_CONTEXT;
 
 /// Parses the arguments and runs the command. On a usage error, clap exits with 2.
 pub fn main() -> ExitCode {

@@ -7,10 +7,10 @@ mod privileges;
 pub(crate) use privileges::as_owner;
 
 use crate::auth::{Auth, Files, server_names};
-use crate::cli::context::ContextFile;
 use crate::clock;
+use crate::config::{Config, METRICS};
+use crate::context_file::ContextFile;
 use crate::files::{hostname, make_folder, write_atomic};
-use crate::serve::{Config, METRICS};
 use crate::store::Store;
 use nix::unistd::{User, geteuid};
 use quorate_pki::KeyRequest;

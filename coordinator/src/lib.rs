@@ -1,6 +1,7 @@
 //! The quorate coordinator: tracks clusters, decides the next safe steps and orders agents to execute them.
 //!
 //! - [`serve`] assembles the daemon, [`init`] sets up a new one, [`cli`] is the command line, and [`console`] the web console.
+//! - [`config`] is the daemon's configuration, and [`context_file`] a user's.
 //! - [`engine`] is the reconcile loop, and [`spec`] parses the cluster file.
 //! - [`server`] has the listeners and gRPC services, [`auth`] decides who may call them, and [`sessions`] tracks connected agents.
 //! - [`store`] holds durable state, [`backup`] saves and restores it, and [`epoch`] fences a superseded coordinator.
@@ -12,7 +13,9 @@ pub mod auth;
 pub mod backup;
 pub mod cli;
 pub mod clock;
+pub mod config;
 pub mod console;
+pub mod context_file;
 pub mod engine;
 pub mod epoch;
 pub mod files;
@@ -29,3 +32,5 @@ pub mod sessions;
 pub mod spec;
 pub mod store;
 mod text;
+
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");

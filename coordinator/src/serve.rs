@@ -1,13 +1,11 @@
 //! Assembles and runs the daemon: store, auth, sessions, engine and listeners.
 
-mod config;
 mod notify;
-
-pub use config::{Config, METRICS};
 
 use crate::artifacts::Artifacts;
 use crate::auth::{Auth, server_names};
 use crate::backup::Installation;
+use crate::config::Config;
 use crate::engine::Engine;
 use crate::engine::agents::bridge;
 use crate::engine::state::artifacts::ArtifactChooser;
@@ -17,7 +15,7 @@ use crate::server::console_access::{ConsoleAccess, Opened};
 use crate::server::{self, AgentRuntime, Components};
 use crate::sessions::{SUPERSEDED, Sessions};
 use crate::store::Store;
-use crate::{console, metrics};
+use crate::{VERSION, console, metrics};
 use anyhow::Context;
 use quorate_proto::v1::Problem;
 use std::future::Future;
@@ -34,8 +32,6 @@ use tokio_util::task::TaskTracker;
 
 /// The grace period for running calls at shutdown. systemd waits for 90 s.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
-
-pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 pub struct Daemon {
     pub parts: Components,

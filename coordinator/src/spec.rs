@@ -4,7 +4,6 @@
 //! [`export`] writes it again, [`import`] makes one from the files of other installers, and [`adopted`] from a running cluster.
 //! The other modules each handle one section or kind of value.
 
-pub mod access;
 pub mod addon_subnets;
 pub mod addons;
 pub mod address;
@@ -20,7 +19,6 @@ pub mod files;
 pub mod images;
 pub mod import;
 mod kubeadm;
-pub mod kubelet_names;
 pub mod orphans;
 pub mod probes;
 pub mod reach;
@@ -32,7 +30,7 @@ pub mod storage;
 mod subnets;
 mod syntax;
 
-pub use resolve::{Spec, SpecNode};
+pub use resolve::{Spec, SpecNode, access, kubelet_names};
 pub use syntax::is_label_value;
 
 /// The path of an invalid field, and the error message.

@@ -3,7 +3,7 @@
 use crate::coordinator::Coordinator;
 use crate::outputs::STARTUP;
 use crate::release::{Release, V0_2, run};
-use anyhow::{ContextFile, Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use quorate_tests::lab::eventually;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use std::fs;

@@ -3,7 +3,7 @@
 //! The release's CA is replaced by a new one, so that the tests do not depend on the date.
 
 use crate::release::{Backup, Release, program, run};
-use anyhow::{ContextFile, Result};
+use anyhow::{Context, Result};
 use quorate::store::{Key, Store, Transaction};
 use quorate_pki::Ca;
 use serde_json::{Value, json};

@@ -7,7 +7,7 @@ use crate::release::{
 };
 use anyhow::{Context as _, Result, bail, ensure};
 use quorate::auth::{CertificateRecord, JoinRecord, NodeRecord, TokenRecord, UserRecord};
-use quorate::cli::ContextFile;
+use quorate::context_file::ContextFile;
 use quorate::engine::state::history::History;
 use quorate::engine::state::records::{
     ClusterRecord, FindingsRecord, MembershipLockRecord, OperationRecord, OrderRecord,

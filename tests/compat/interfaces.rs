@@ -3,7 +3,7 @@
 use crate::coordinator::Coordinator;
 use crate::outputs::STARTUP;
 use crate::release::{V0_1, each, name, program, run};
-use anyhow::{ContextFile, Result, ensure};
+use anyhow::{Context, Result, ensure};
 use prost::Message;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 use quorate_tests::lab::eventually;

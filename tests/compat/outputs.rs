@@ -2,7 +2,7 @@
 
 use crate::coordinator::{Coordinator, restore};
 use crate::release::{Release, V0_1, V0_2, each, json, name, round_trip};
-use anyhow::{ContextFile, Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use quorate_proto::v1;
 use quorate_tests::lab::eventually;
 use serde_json::{Deserializer, Value};

@@ -1,6 +1,6 @@
 //! The releases' data, and how it is compared with today's.
 
-use anyhow::{ContextFile, Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use quorate::engine::state::ClusterRecord;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -2,7 +2,7 @@
 
 use crate::outputs::undecorate;
 use crate::release::{Release, V0_1, V0_2, contains, json, name};
-use anyhow::{ContextFile, Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use quorate::artifacts::Artifacts;
 use quorate::engine::Engine;
 use quorate::engine::agents::{AgentEvent, AgentState, Agents};

@@ -58,7 +58,7 @@ pub fn write(installation: Installation, copy: &Copy, to: impl Write) -> Result<
     };
     let header = Header {
         made_unix_ms: clock::unix_ms(),
-        version: crate::serve::VERSION.to_owned(),
+        version: crate::VERSION.to_owned(),
         host: crate::files::hostname(),
         revision: copy.revision(),
         records: copy.len(),
@@ -184,7 +184,7 @@ impl<R: BufRead> Lines<R> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::serve::Config;
+    use crate::config::Config;
     use crate::store::{Key, Store, Transaction};
 
     async fn backup_bytes() -> Vec<u8> {

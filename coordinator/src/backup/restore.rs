@@ -2,15 +2,15 @@
 
 use super::{Backup, check};
 use crate::auth::{Files, TokenRecord};
-use crate::cli::context::ContextFile;
 use crate::clock;
+use crate::config::Config;
+use crate::context_file::ContextFile;
 use crate::engine::state::records::{
     ClusterRecord, IsolationRecord, MembershipLockRecord, OperationRecord, OperationState,
 };
 use crate::epoch::{machine, restored_key, superseded_key};
 use crate::files::{make_folder, problem, write_atomic};
 use crate::init::{as_owner, chown_to_daemon, config_for, config_text, first_admin};
-use crate::serve::Config;
 use crate::store::{GAP, Key, Kind, Prefix, Store, StoreError, Transaction};
 use quorate_planner::model::{ActiveOperation, ChangeKind, ShutdownTarget};
 use quorate_proto::v1::{ArtifactRef, Problem};

@@ -26,12 +26,13 @@ pub mod token;
 pub mod user;
 
 use super::connect::{self, Client};
-use super::context::{self, ContextFile, ContextPaths};
+use super::context::{self, ContextPaths};
 use super::exit::Exit;
 use super::failure::{Failure, Outcome};
 use super::files::PrivateFile;
 use super::streams::Streams;
 use crate::clock;
+use crate::context_file::ContextFile;
 use quorate_proto::v1::{FileChunk, Problem};
 use std::time::Duration;
 use tokio::time::timeout;

@@ -2,10 +2,10 @@
 
 mod cause;
 
-use super::context::ContextFile;
 use super::exit::Exit;
 use super::failure::{Failure, Outcome};
 use crate::clock;
+use crate::context_file::ContextFile;
 use hyper_util::rt::TokioIo;
 use quorate_proto::limits::{
     KEEPALIVE_INTERVAL_SECONDS, KEEPALIVE_TIMEOUT_SECONDS, MAX_MESSAGE_BYTES,

@@ -4,11 +4,11 @@
 //! control needs no confirmation.
 
 use super::attachments::{MAX_FILE_BYTES, PathField, path_fields};
-use super::context::ContextFile;
 use super::exit::Exit;
 use super::failure::{Failure, Outcome};
 use super::streams::Streams;
 use super::{confirm, files};
+use crate::context_file::ContextFile;
 use crate::spec::addons::{self, Location};
 use crate::text::clean;
 use quorate_proto::v1::Problem;

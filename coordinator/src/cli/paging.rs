@@ -2,11 +2,11 @@
 
 use super::args::Format;
 use super::connect::{SHORT, call};
-use super::context::ContextFile;
 use super::failure::Outcome;
 use super::output;
 use super::render::Show;
 use super::streams::Streams;
+use crate::context_file::ContextFile;
 use quorate_proto::v1::{
     ListCertificatesResponse, ListNodesResponse, ListTokensResponse, Problem,
     ShowCertificatesResponse, StatusResponse,

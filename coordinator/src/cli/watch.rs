@@ -12,11 +12,11 @@ mod view;
 
 use super::args::WatchArgs;
 use super::connect::{Client, failed};
-use super::context::ContextFile;
 use super::exit::{self, Exit};
 use super::failure::{Failure, Outcome};
 use super::render::operations::{is_finished, result_line, succeeded};
 use super::streams::Streams;
+use crate::context_file::ContextFile;
 use crate::text::clean;
 use quorate_proto::v1::{OperationInfo, Problem, WatchOperationRequest};
 use std::future::Future;

@@ -1,9 +1,9 @@
 //! Collects metrics from in-memory state. The number of series depends on the number of clusters, not of nodes.
 
 use super::process;
+use crate::VERSION;
 use crate::engine::state::node_index::NodePlacements;
 use crate::instruments::INSTRUMENTS;
-use crate::serve::VERSION;
 use crate::server::Components;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};

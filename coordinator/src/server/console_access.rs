@@ -6,6 +6,7 @@
 use super::connection::Caller;
 use super::listener::bind;
 use crate::auth::Auth;
+use crate::config::ConsoleSettings;
 use crate::store::{Key, Store, Transaction};
 use crate::{clock, files};
 use data_encoding::BASE64URL_NOPAD;
@@ -17,7 +18,6 @@ use rustls_pki_types::pem::PemObject;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::net::TcpListener;
@@ -29,15 +29,6 @@ const LINK_VALIDITY: Duration = Duration::from_secs(5 * 60);
 pub const SESSION_VALIDITY: Duration = Duration::from_secs(12 * 3600);
 /// The most links, and the most sessions, of one user. A further one replaces the oldest.
 const MAX_PER_USER: usize = 20;
-
-pub struct ConsoleSettings {
-    pub listen: SocketAddr,
-    /// The address in links. Without one, it is made of `host` and the listener's port.
-    pub url: Option<String>,
-    pub host: String,
-    /// The files of the user's own certificate and key.
-    pub certificate: Option<(PathBuf, PathBuf)>,
-}
 
 /// The console was turned on, and is to be served until `off`.
 pub struct Opened {

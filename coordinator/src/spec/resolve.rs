@@ -1,10 +1,12 @@
 //! Validates a cluster file and fills in its defaults. All errors are reported, not only the first.
 
+pub mod access;
 mod cluster;
 mod documents;
 mod endpoint;
 mod high_availability;
 mod install;
+pub mod kubelet_names;
 mod nodes;
 #[cfg(test)]
 mod tests;
@@ -12,11 +14,10 @@ mod tests;
 use super::file::{self, ClusterFile, DistributionField, Mode};
 use super::files::{self, SpecFile};
 use super::kubeadm::Findings;
-use super::kubelet_names;
 use super::rollout::{self, Rollout};
 use super::snapshots::{self, Snapshots};
 use super::storage::{self, Storage};
-use super::{FieldError, access, addon_subnets, address, dead_nodes, orphans, probes};
+use super::{FieldError, addon_subnets, address, dead_nodes, orphans, probes};
 use quorate_planner::model::{DeadNodeSettings, IndexedVec, Keyed};
 use quorate_proto::v1::{
     AptSource, ClusterConfig, ContainerdConfig, Distribution, Manifest, NetworkAccess, NodeConfig,

@@ -363,3 +363,28 @@ fn sled_error(folder: &Path, error: &sled::Error) -> StoreError {
         | sled::Error::Corruption { .. } => StoreError::Corrupt(error.to_string()),
     }
 }
+
+/// Lists the files named "<prefix><number><suffix>" in ascending order.
+pub(crate) fn numbered(
+    folder: &Path,
+    prefix: &str,
+    suffix: &str,
+) -> Result<Vec<(Revision, PathBuf)>, StoreError> {
+    let fail = |error: std::io::Error| StoreError::io("list", folder, &error);
+    let mut found = Vec::new();
+    for entry in fs::read_dir(folder).map_err(fail)? {
+        let entry = entry.map_err(fail)?;
+        let name = entry.file_name();
+        let digits = name.to_str().and_then(|name| {
+            name.strip_prefix(prefix)?
+                .strip_suffix(suffix)?
+                .parse()
+                .ok()
+        });
+        if let Some(digits) = digits {
+            found.push((Revision(digits), entry.path()));
+        }
+    }
+    found.sort();
+    Ok(found)
+}

@@ -1,6 +1,6 @@
 //! Logical exports: all records as lines of text, from which the database can be rebuilt.
 
-use super::disk::{remove_files, sync_folder};
+use super::disk::{numbered, remove_files, sync_folder};
 use super::record::{Records, Revision};
 use super::wal::{self, Written};
 use super::{StoreError, json_line, number};
@@ -123,29 +123,4 @@ fn prune(folder: &Path) -> Result<(), StoreError> {
         fs::remove_file(path).map_err(|error| StoreError::io("remove", path, &error))?;
     }
     Ok(())
-}
-
-/// Lists the files named "<prefix><number><suffix>" in ascending order.
-pub(crate) fn numbered(
-    folder: &Path,
-    prefix: &str,
-    suffix: &str,
-) -> Result<Vec<(Revision, PathBuf)>, StoreError> {
-    let fail = |error: std::io::Error| StoreError::io("list", folder, &error);
-    let mut found = Vec::new();
-    for entry in fs::read_dir(folder).map_err(fail)? {
-        let entry = entry.map_err(fail)?;
-        let name = entry.file_name();
-        let digits = name.to_str().and_then(|name| {
-            name.strip_prefix(prefix)?
-                .strip_suffix(suffix)?
-                .parse()
-                .ok()
-        });
-        if let Some(digits) = digits {
-            found.push((Revision(digits), entry.path()));
-        }
-    }
-    found.sort();
-    Ok(found)
 }

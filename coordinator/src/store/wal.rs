@@ -3,7 +3,7 @@
 //!
 //! A segment is a file "tail-REVISION". It continues from that revision and ends where the next segment starts.
 
-use super::disk::sync_folder;
+use super::disk::{numbered, sync_folder};
 use super::json_line;
 use super::record::{Record, Records, Revision, Writes};
 use super::{StoreError, number};
@@ -139,7 +139,7 @@ impl Written {
 
 /// Lists the segments with their start revisions, oldest first.
 pub(crate) fn list(folder: &Path) -> Result<Vec<(Revision, PathBuf)>, StoreError> {
-    super::export::numbered(folder, PREFIX, "")
+    numbered(folder, PREFIX, "")
 }
 
 /// Reads the writes that continue from a revision without a gap.

@@ -1,5 +1,9 @@
 //! A certificate authority, created by quorate, kubeadm or OpenSSL.
 
+mod crl;
+mod reissue;
+mod seal;
+
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
@@ -10,13 +14,11 @@ use rcgen::{
 use rustls_pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
+use crate::inspect::{SKEW, has_key};
 use crate::{
     CertificateInfo, Issued, IssuedWithKey, Leaf, PkiError, Result, Usage, csr, der, inspect_der,
     key, pem, tls,
 };
-
-/// How far a certificate is backdated, for peers whose clock is behind.
-pub const SKEW: Duration = Duration::from_secs(5 * 60);
 
 /// A CA certificate with its key.
 pub struct Ca {
@@ -25,7 +27,7 @@ pub struct Ca {
     cert: CertificateDer<'static>,
     info: CertificateInfo,
     of_cluster: bool,
-    pub(crate) issuer: Issuer<'static, KeyPair>,
+    issuer: Issuer<'static, KeyPair>,
 }
 
 impl fmt::Debug for Ca {
@@ -279,13 +281,6 @@ fn random_serial() -> Result<SerialNumber> {
     // Positive and without a leading zero, so that its hex form has a fixed length.
     serial[0] = (serial[0] & 0x7f) | 0x40;
     Ok(SerialNumber::from_slice(&serial))
-}
-
-/// Whether `key` is the private half of the certificate's key.
-pub(crate) fn has_key(cert: &[u8], key: &KeyPair) -> Result<bool> {
-    let cert = der::certificate(cert)?;
-    // Compare the raw key, because its parameters have more than one valid encoding.
-    Ok(cert.public_key().subject_public_key.data.as_ref() == key.public_key_raw())
 }
 
 /// [`Ca::spki_pin`] of a certificate.

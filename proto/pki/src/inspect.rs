@@ -1,13 +1,17 @@
 //! Parses certificates and checks their signatures and keys.
 
 use std::net::IpAddr;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
+use rcgen::KeyPair;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::error::X509Error;
 use x509_parser::extensions::GeneralName;
 
-use crate::{Name, PkiError, Result, SKEW, ca, der, key, pem};
+use crate::{Name, PkiError, Result, der, key, pem};
+
+/// How far a certificate is backdated, for peers whose clock is behind.
+pub const SKEW: Duration = Duration::from_secs(5 * 60);
 
 /// The readable parts of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,9 +112,7 @@ pub fn pair_matches(cert_pem: &str, key_pem: &str) -> bool {
     let pair = || -> Result<bool> {
         let key = key::load("key", key_pem)?;
         let certs = pem::certificates("certificate", cert_pem)?;
-        certs
-            .first()
-            .map_or(Ok(false), |cert| ca::has_key(cert, &key))
+        certs.first().map_or(Ok(false), |cert| has_key(cert, &key))
     };
     pair().unwrap_or(false)
 }
@@ -149,4 +151,11 @@ pub(crate) fn is_signed_by(cert: &[u8], ca: &[u8]) -> Result<bool> {
         )),
         Err(_) => Ok(false),
     }
+}
+
+/// Whether `key` is the private half of the certificate's key.
+pub(crate) fn has_key(cert: &[u8], key: &KeyPair) -> Result<bool> {
+    let cert = der::certificate(cert)?;
+    // Compare the raw key, because its parameters have more than one valid encoding.
+    Ok(cert.public_key().subject_public_key.data.as_ref() == key.public_key_raw())
 }

@@ -5,7 +5,6 @@
 
 mod ca;
 mod capture;
-mod crl;
 mod csr;
 mod der;
 mod error;
@@ -17,21 +16,19 @@ mod name;
 mod openpgp;
 mod pem;
 mod pinned;
-mod reissue;
 mod reloadable;
 mod renewal;
 mod request;
 mod revoked;
-mod seal;
 mod tls;
 
-pub use ca::{Ca, SKEW, spki_pin_of_cert_der, spki_pin_of_cert_pem};
+pub use ca::{Ca, spki_pin_of_cert_der, spki_pin_of_cert_pem};
 pub use capture::{CapturedCertificate, capture_config};
 pub use csr::{CsrContents, inspect_request};
 pub use error::{PkiError, Result};
 pub use identity::{Identity, Role};
 pub use inspect::{
-    CertificateInfo, der_signed_by, inspect_der, inspect_pem, pair_matches, signed_by,
+    CertificateInfo, SKEW, der_signed_by, inspect_der, inspect_pem, pair_matches, signed_by,
 };
 pub use leaf::{Issued, IssuedWithKey, Leaf, Usage};
 pub use name::Name;

@@ -5,7 +5,7 @@ use crate::product::packages::packages;
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use quorate::serve::Config;
+use quorate::config::Config;
 use quorate_pki::TlsMaterial;
 use serde::Deserialize;
 use std::fs::File;

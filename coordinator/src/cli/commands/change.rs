@@ -6,7 +6,6 @@
 use crate::cli::args::{ChangeArgs, Format, WatchArgs};
 use crate::cli::confirm;
 use crate::cli::connect::{Client, LONG, SHORT, call};
-use crate::cli::context::ContextFile;
 use crate::cli::exit::{self, Exit};
 use crate::cli::failure::Outcome;
 use crate::cli::output::show;
@@ -14,6 +13,7 @@ use crate::cli::render::Show;
 use crate::cli::render::operations::is_finished;
 use crate::cli::streams::Streams;
 use crate::cli::watch::{self, Detach, Watcher};
+use crate::context_file::ContextFile;
 use crate::text::clean;
 use quorate_proto::v1::{ApplyResponse, ListOperationsRequest, OperationInfo, Problem};
 use std::time::Duration;

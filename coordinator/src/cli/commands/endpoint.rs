@@ -6,13 +6,13 @@ use crate::cli::args::{
     DropArgs, EndpointChangeArgs, EndpointCommand, EndpointShowArgs, RotateArgs,
 };
 use crate::cli::connect::{Client, LONG, SHORT, call};
-use crate::cli::context::ContextFile;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::output::show;
 use crate::cli::render::endpoint;
 use crate::cli::render::endpoint_rotation::{address, from_to};
 use crate::cli::streams::Streams;
+use crate::context_file::ContextFile;
 use crate::text::{clean, units};
 use quorate_proto::v1::{
     DropEndpointRequest, PlanRotationResponse, RepairEndpointRequest, RollBackEndpointRequest,

@@ -3,10 +3,10 @@
 use super::{Session, explain_version};
 use crate::cli::args::LogsArgs;
 use crate::cli::connect::{Client, SHORT, call, failed};
-use crate::cli::context::ContextFile;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::streams::Streams;
+use crate::context_file::ContextFile;
 use crate::text::clean;
 use crate::text::units::rfc3339;
 use quorate_proto::v1::{LogComponent, LogPage, ReadLogsRequest};

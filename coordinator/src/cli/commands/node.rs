@@ -4,11 +4,11 @@ use super::{Session, maintenance, removal};
 use crate::cli::args::{Format, NodeCommand, NodeState, NodesArgs, word};
 use crate::cli::confirm;
 use crate::cli::connect::{Client, SHORT, call};
-use crate::cli::context::ContextFile;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::paging;
 use crate::cli::render::MAX_ROWS;
+use crate::context_file::ContextFile;
 use crate::text::clean;
 use quorate_proto::v1::{ListNodesRequest, ListNodesResponse, NodeInfo, RevokeNodeRequest};
 

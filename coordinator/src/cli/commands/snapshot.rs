@@ -3,12 +3,12 @@
 use super::{Session, download, resolve_cluster};
 use crate::cli::args::SnapshotCommand;
 use crate::cli::connect::{Client, SHORT, call};
-use crate::cli::context::ContextFile;
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::files::PrivateFile;
 use crate::cli::output::show;
 use crate::cli::streams::Streams;
+use crate::context_file::ContextFile;
 use crate::text::units::bytes;
 use crate::text::{clean, clean_path};
 use quorate_proto::v1::{

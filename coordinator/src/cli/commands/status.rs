@@ -3,12 +3,12 @@
 use super::Session;
 use crate::cli::args::{CheckArgs, StatusArgs};
 use crate::cli::connect::{Client, LONG, call};
-use crate::cli::context::ContextFile;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::render::{check, status};
 use crate::cli::watch;
 use crate::cli::{output, paging};
+use crate::context_file::ContextFile;
 use quorate_proto::v1::{CheckRequest, StatusRequest, StatusResponse};
 
 pub async fn status(session: &Session<'_>, args: StatusArgs) -> Outcome<Exit> {

@@ -3,11 +3,11 @@
 use super::Session;
 use crate::cli::args::{AuditArgs, UserCommand, UserRole, word};
 use crate::cli::connect::{SHORT, call};
-use crate::cli::context::ContextFile;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::output::show;
 use crate::cli::{confirm, files};
+use crate::context_file::ContextFile;
 use crate::text::{clean, clean_path, units};
 use quorate_pki::KeyRequest;
 use quorate_proto::v1::{CreateUserRequest, ListAuditRequest, Problem, RevokeUserRequest};

@@ -2,8 +2,8 @@
 
 use super::harness::Harness;
 use crate::backup::{self, Installation};
+use crate::config::Config;
 use crate::init::initialize;
-use crate::serve::Config;
 use crate::store::{Key, Store, Transaction};
 use nix::unistd::{User, geteuid};
 use std::fs::Permissions;

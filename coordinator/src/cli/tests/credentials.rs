@@ -1,7 +1,7 @@
 //! Tokens, users, kubeconfigs and revocation.
 
 use super::harness::Harness;
-use crate::cli::context::ContextFile;
+use crate::context_file::ContextFile;
 use quorate_proto::v1::Distribution;
 use serde_json::Value;
 

@@ -3,10 +3,11 @@
 use super::fake_coordinator::tls::{leaf, listen};
 use super::fake_coordinator::{Fake, State};
 use crate::cli::args::Cli;
-use crate::cli::context::{ContextFile, ContextPaths};
+use crate::cli::context::ContextPaths;
 use crate::cli::fixtures::{self, assert_contains};
 use crate::cli::streams::{Stream, Streams};
 use crate::cli::{finish, run};
+use crate::context_file::ContextFile;
 use clap::Parser;
 use quorate_pki::{Ca, Role};
 use quorate_proto::v1::{OperationEvent, OperationInfo};

@@ -1,13 +1,16 @@
 //! Selects the nodes for the live view. If they do not all fit, failed and working nodes come first.
 
 use super::changes::TrackedNode;
-use super::summary::{is_slow, summary};
+use crate::cli::render::{count, counts};
 use crate::text::units::elapsed;
 use crate::text::{Style, Tone, activity, clean, one_line};
 use quorate_proto::v1::NodeProgress;
+use std::collections::BTreeMap;
 
 /// Leaves room for earlier output on a small terminal.
 pub const ROWS: usize = 16;
+/// Most steps take seconds. The longest, installing packages over a slow link, takes a few minutes.
+const SLOW_MS: i64 = 5 * 60_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum State {
@@ -30,6 +33,22 @@ pub fn state(node: &NodeProgress) -> State {
         "waiting" => State::Waiting,
         _ => State::Working,
     }
+}
+
+/// `300 nodes: 1 failed, 12 install, 287 ready`, with the most urgent phase first.
+pub fn summary<'a>(nodes: impl Iterator<Item = &'a TrackedNode>) -> String {
+    let mut phases: BTreeMap<(State, &str), usize> = BTreeMap::new();
+    for seen in nodes {
+        let phase = (state(&seen.node), seen.node.phase.as_str());
+        *phases.entry(phase).or_default() += 1;
+    }
+    let all = count(phases.values().sum(), "node", "nodes");
+    let parts = phases.iter().map(|((_, phase), number)| (*number, *phase));
+    format!("{all}: {}", clean(&counts(parts)))
+}
+
+pub fn is_slow(seen: &TrackedNode, now_ms: i64) -> bool {
+    state(&seen.node) == State::Working && now_ms - seen.since_ms >= SLOW_MS
 }
 
 /// One row per node in name order if they all fit; otherwise a summary and the most urgent nodes.

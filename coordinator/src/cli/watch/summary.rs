@@ -1,32 +1,13 @@
 //! Progress for many nodes: counts by phase, and a line for each node that failed or is slow.
 
 use super::changes::TrackedNode;
-use super::rows::{State, detail, state};
-use crate::cli::render::{count, counts};
+use super::rows::{State, detail, is_slow, state, summary};
 use crate::text::clean;
 use crate::text::units::elapsed;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// The minimum interval between summary lines.
 const INTERVAL_MS: i64 = 10_000;
-/// Most steps take seconds. The longest, installing packages over a slow link, takes a few minutes.
-const SLOW_MS: i64 = 5 * 60_000;
-
-/// `300 nodes: 1 failed, 12 install, 287 ready`, with the most urgent phase first.
-pub fn summary<'a>(nodes: impl Iterator<Item = &'a TrackedNode>) -> String {
-    let mut phases: BTreeMap<(State, &str), usize> = BTreeMap::new();
-    for seen in nodes {
-        let phase = (state(&seen.node), seen.node.phase.as_str());
-        *phases.entry(phase).or_default() += 1;
-    }
-    let all = count(phases.values().sum(), "node", "nodes");
-    let parts = phases.iter().map(|((_, phase), number)| (*number, *phase));
-    format!("{all}: {}", clean(&counts(parts)))
-}
-
-pub fn is_slow(seen: &TrackedNode, now_ms: i64) -> bool {
-    state(&seen.node) == State::Working && now_ms - seen.since_ms >= SLOW_MS
-}
 
 /// Remembers what was printed.
 #[derive(Default)]

@@ -1,9 +1,10 @@
 //! Test harness: a running coordinator, and clients for operators and agents.
 
 use crate::backup::{RestoreOptions, RestoreReport, restore};
-use crate::cli::context::ContextFile;
+use crate::config::Config;
+use crate::context_file::ContextFile;
 use crate::init::initialize;
-use crate::serve::{Config, Daemon};
+use crate::serve::Daemon;
 use hyper_util::rt::TokioIo;
 use quorate_pki::{KeyRequest, TlsMaterial, client_config, pinned_client_config};
 use quorate_proto::token::JoinToken;

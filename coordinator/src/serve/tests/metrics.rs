@@ -69,7 +69,7 @@ async fn a_scrape_reports_nodes_and_their_certificates() {
     };
     let (issued, other) = (end(&node), end(&other));
     for line in [
-        format!("quorate_build_info{{version=\"{}\"}} 1", crate::serve::VERSION),
+        format!("quorate_build_info{{version=\"{}\"}} 1", crate::VERSION),
         "quorate_agents_connected 1".to_owned(),
         "quorate_agents_enrolled 2".to_owned(),
         "# TYPE quorate_certificate_expiry_timestamp_seconds gauge".to_owned(),

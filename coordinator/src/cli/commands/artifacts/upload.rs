@@ -3,11 +3,11 @@
 use crate::artifacts::merged_releases;
 use crate::cli::bundle::LocalArtifact;
 use crate::cli::connect::{Client, SHORT, call};
-use crate::cli::context::ContextFile;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::progress;
 use crate::cli::render::count;
 use crate::cli::streams::Streams;
+use crate::context_file::ContextFile;
 use crate::files::problem;
 use crate::text::clean;
 use crate::text::units::bytes;

@@ -6,8 +6,8 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use nix::mount::{MntFlags, umount2};
 
-use super::host::{Host, LAYERS, WORK};
-use super::machine;
+use super::{Host, LAYERS, WORK};
+use crate::lab::machine;
 
 impl Host {
     /// Copies the disk of a powered-off host into a directory of its name in `folder`.

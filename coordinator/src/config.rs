@@ -1,7 +1,6 @@
 //! The daemon's configuration, `/etc/quorate/coordinator.yaml`. Written by `quorate init`.
 
 use crate::files;
-use crate::server::console_access::ConsoleSettings;
 use quorate_proto::token::{Address, MAX_ADDRESSES, parse_endpoint};
 use quorate_proto::v1::Problem;
 use serde::{Deserialize, Serialize};
@@ -49,6 +48,15 @@ pub struct ConsoleConfig {
     /// PEM files. They default to the coordinator's own serving certificate.
     pub certificate: Option<PathBuf>,
     pub key: Option<PathBuf>,
+}
+
+pub struct ConsoleSettings {
+    pub listen: SocketAddr,
+    /// The address in links. Without one, it is made of `host` and the listener's port.
+    pub url: Option<String>,
+    pub host: String,
+    /// The files of the user's own certificate and key.
+    pub certificate: Option<(PathBuf, PathBuf)>,
 }
 
 impl Config {

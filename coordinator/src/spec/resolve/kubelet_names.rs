@@ -1,6 +1,6 @@
 //! `kubernetes.kubeletCertificateNames`: the names that kubelets may have in their serving certificates besides their nodes' own.
 
-use super::{FieldError, Spec, address};
+use crate::spec::{FieldError, Spec, address};
 use quorate_pki::Name;
 use quorate_proto::cidr;
 use quorate_proto::kubeadm::documents::parse;

@@ -6,7 +6,8 @@ use rcgen::{KeyPair, KeyUsagePurpose};
 use x509_parser::certificate::X509Certificate;
 use zeroize::Zeroizing;
 
-use crate::{Ca, IssuedWithKey, Leaf, Name, PkiError, Result, Usage, ca, der};
+use crate::inspect::has_key;
+use crate::{Ca, IssuedWithKey, Leaf, Name, PkiError, Result, Usage, der};
 use crate::{inspect_der, key, pem};
 
 impl Ca {
@@ -50,7 +51,7 @@ impl Ca {
 fn next_key(certificate: &[u8], current: &str) -> Result<(KeyPair, Zeroizing<String>)> {
     let current_key = key::load("current key", current).ok();
     if let Some(key) = current_key
-        && ca::has_key(certificate, &key)?
+        && has_key(certificate, &key)?
     {
         return Ok((key, Zeroizing::new(current.to_owned())));
     }

@@ -1,8 +1,8 @@
 //! The `proxy` and `registries` sections. They may hold passwords, so no message quotes their values.
 
-use super::file::{self, ClusterFile, DistributionField};
-use super::syntax::is_word;
-use super::{FieldError, Spec, subnets};
+use crate::spec::file::{self, ClusterFile, DistributionField};
+use crate::spec::syntax::is_word;
+use crate::spec::{FieldError, Spec, subnets};
 use quorate_proto::v1::{NetworkAccess, NodeConfig, Proxy, Registry};
 use std::collections::BTreeMap;
 
