@@ -5,7 +5,7 @@
 //! intervention, the operation succeeds, etcd's member list never breaks an invariant ([`crate::product::observer`]), and
 //! no acknowledged write is lost.
 //!
-//! [`case`] lists the cases, [`inject`] implements the faults, [`testbed`] runs a case, and [`table`] records the
+//! [`case`] lists the cases, [`inject`] implements the faults, [`trial`] runs a case, and [`table`] records the
 //! results.
 
 pub mod case;
@@ -18,11 +18,14 @@ mod events;
 mod expired;
 pub mod inject;
 mod journals;
+mod names;
 pub mod operation;
+mod outage;
 mod relay;
 mod stale_copy;
 pub mod table;
 pub mod testbed;
+mod trial;
 mod writer;
 
 use crate::lab::Lab;
@@ -90,7 +93,7 @@ pub fn run_cases(cases: &[Case]) -> Result<()> {
     let mut table = Table::open(out.path(), false)?;
     let mut testbed = Testbed::new(Lab::open_beside()?, Distribution::Etcd, false)?;
     for case in cases {
-        table.push(testbed.row(case)?)?;
+        table.push(trial::row(&mut testbed, case)?)?;
     }
     ensure!(table.survived(), "some cases failed:\n{table}");
     Ok(())
@@ -133,7 +136,7 @@ impl Run {
                 Some(testbed) => testbed,
                 None => Testbed::new(Lab::open_numbered(lab)?, self.distribution, rewinds)?,
             };
-            let row = testbed.row(&case);
+            let row = trial::row(&mut testbed, &case);
             let mut table = lock(&self.table);
             match row {
                 Ok(row) => {

@@ -16,16 +16,11 @@
 //! Tests are idle most of the time, so two can run at once in separate labs if they use [`Lab::open_beside`].
 
 pub mod apt;
-mod background;
 mod base;
 pub mod cache;
 mod cgroups;
 mod cloud_image;
-mod disks;
-mod exec;
-mod faults;
-mod files;
-mod forward;
+mod debian;
 mod host;
 mod journals;
 mod layout;
@@ -33,18 +28,14 @@ mod lock;
 pub(crate) mod machine;
 mod names;
 mod network;
-mod nspawn;
 mod open;
 mod processes;
-mod qemu;
 mod record;
 mod shared;
 mod sweep;
 mod wait;
 
-pub use background::Background;
-pub use exec::Output;
-pub use host::{Host, each};
+pub use host::{Background, Host, Output, each};
 pub use layout::Layout;
 pub use open::Lab;
 pub use wait::{eventually, with_margin};

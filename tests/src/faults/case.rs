@@ -3,6 +3,7 @@
 use super::crash_loop;
 use super::distribution::Distribution;
 use super::inject::{Fault, Span};
+pub use super::operation::Moment;
 use super::operation::Operation;
 use std::fmt;
 
@@ -11,15 +12,6 @@ pub struct Case {
     pub fault: Fault,
     pub operation: Operation,
     pub moment: Moment,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Moment {
-    /// When an agent has journaled the operation's n-th order of this kind. That node is the fault's target.
-    Order(&'static str, usize),
-    /// At a daemon's n-th write, counted from 1, and repeatedly after that.
-    Write(usize),
-    Throughout,
 }
 
 impl Case {
@@ -66,17 +58,6 @@ fn moments(fault: Fault, steps: &[Moment]) -> Vec<Moment> {
         Span::EachWrite => (1..=crash_loop::KILL_INTERVAL).map(Moment::Write).collect(),
         Span::SomeWrites => vec![Moment::Write(crash_loop::KILL_INTERVAL / 2)],
         Span::Throughout => vec![Moment::Throughout],
-    }
-}
-
-impl fmt::Display for Moment {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Moment::Order(kind, 1) => f.write_str(kind),
-            Moment::Order(kind, number) => write!(f, "{kind} {number}"),
-            Moment::Write(number) => write!(f, "from write {number}"),
-            Moment::Throughout => f.write_str("throughout"),
-        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Shifts one host's time of day by hours or years, for all its services except Go programs.
 
-use super::inject::OUTAGE;
+use super::outage::OUTAGE;
 use crate::lab::Host;
 use crate::preload;
 use anyhow::{Result, ensure};

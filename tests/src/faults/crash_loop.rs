@@ -4,7 +4,7 @@
 //! was killed at every write would make no progress, so it is killed at one in [`KILL_INTERVAL`], and that many cases each start
 //! at a different write.
 
-use super::inject::{Cleanup, kill};
+use super::outage::{Cleanup, kill};
 use super::testbed::Testbed;
 use crate::lab::{Host, eventually};
 use anyhow::{Context, Result, ensure};

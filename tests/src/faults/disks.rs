@@ -1,6 +1,6 @@
 //! Full disks and a damaged store.
 
-use super::inject::{Cleanup, OUTAGE};
+use super::outage::{Cleanup, OUTAGE};
 use crate::lab::Host;
 use anyhow::{Result, ensure};
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! The differences between testing an etcd cluster and a Kubernetes cluster.
 
-use super::operation::{CLUSTER, MEMBERS};
+use super::names::{CLUSTER, MEMBERS};
 use crate::lab::{Host, Lab};
 use crate::product::{Fleet, file, kubernetes};
 use anyhow::{Result, ensure};

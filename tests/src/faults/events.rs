@@ -1,7 +1,7 @@
 //! Waits for an operation's orders and for its result.
 
 use super::journals::Journals;
-use super::operation::CLUSTER;
+use super::names::CLUSTER;
 use crate::lab::{Host, eventually};
 use crate::product::Fleet;
 use anyhow::{Context, Result, anyhow, bail, ensure};

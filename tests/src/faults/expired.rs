@@ -1,6 +1,7 @@
 //! An agent whose certificate has expired. Its owner follows the fix that the agent suggests.
 
-use super::inject::{AGENT, Cleanup};
+use super::names::AGENT;
+use super::outage::Cleanup;
 use super::relay::ca;
 use super::testbed::Testbed;
 use crate::lab::{Host, eventually};

@@ -1,9 +1,10 @@
 //! The faults. Whatever a fault takes away returns after a while, and quorate is not notified of either.
 
-use super::case::Moment;
 use super::clock::{self, Shift};
 use super::crash_loop::CrashLoop;
-use super::operation::{JOINER, MEMBERS, SUCCESSOR};
+use super::names::{AGENT, COORDINATOR, JOINER, MEMBERS, SUCCESSOR};
+use super::operation::Moment;
+use super::outage::{Cleanup, OUTAGE, kill};
 use super::relay::Relay;
 use super::stale_copy::StaleCopy;
 use super::testbed::Testbed;
@@ -14,10 +15,6 @@ use anyhow::{Result, bail};
 use std::thread::sleep;
 use std::time::Duration;
 
-/// The length of an outage: shorter than any dead-node threshold, and longer than an election or a heartbeat.
-pub const OUTAGE: Duration = Duration::from_secs(10);
-pub const COORDINATOR: &str = "quorate-coordinator.service";
-pub const AGENT: &str = "quorate-agent.service";
 /// The limit for etcd to respond while the cluster is forming.
 const SERVES: Duration = Duration::from_secs(90);
 /// Slows a member down by stopping etcd for 300 ms of every 400 ms, as a poor disk or network would.
@@ -268,48 +265,6 @@ impl Prepared {
             Prepared::Relay(relay) => Ok(Cleanup::lasting(move |testbed| relay.finish(testbed))),
         }
     }
-}
-
-type Finish = Box<dyn FnOnce(&Testbed) -> Result<String>>;
-
-/// The cleanup after the operation, such as restoring a daemon's command line. It returns the note for the table.
-pub struct Cleanup {
-    lasts: bool,
-    finish: Finish,
-}
-
-impl Cleanup {
-    pub fn nothing() -> Self {
-        Cleanup::new(|_| Ok(String::new()))
-    }
-
-    pub fn new(finish: impl FnOnce(&Testbed) -> Result<String> + 'static) -> Self {
-        Cleanup {
-            lasts: false,
-            finish: Box::new(finish),
-        }
-    }
-
-    /// For a fault that lasts for the whole operation, which then gets more time.
-    pub fn lasting(finish: impl FnOnce(&Testbed) -> Result<String> + 'static) -> Self {
-        Cleanup {
-            lasts: true,
-            ..Cleanup::new(finish)
-        }
-    }
-
-    pub fn lasts(&self) -> bool {
-        self.lasts
-    }
-
-    pub fn finish(self, testbed: &Testbed) -> Result<String> {
-        (self.finish)(testbed)
-    }
-}
-
-pub fn kill(host: &Host, unit: &str) -> Result<()> {
-    host.ok(["systemctl", "kill", "--signal", "KILL", unit])
-        .map(drop)
 }
 
 /// Also kills the agent's orders, which run in their own units.

@@ -1,13 +1,9 @@
 //! The operations that faults are injected into, and the machines that they involve.
 
-use super::case::Moment::{self, Order};
 use super::distribution::Distribution;
-
-pub const CLUSTER: &str = "prod";
-pub const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
-/// The node that joins and is later replaced, and its replacement.
-pub const JOINER: &str = "n4";
-pub const SUCCESSOR: &str = "n5";
+use super::names::{JOINER, MEMBERS, SUCCESSOR};
+use Moment::Order;
+use std::fmt;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
@@ -163,6 +159,26 @@ impl Operation {
             Operation::Form | Operation::Join | Operation::Rotate | Operation::Update => None,
             Operation::Replace => Some(JOINER),
             Operation::Remove => Some(SUCCESSOR),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Moment {
+    /// When an agent has journaled the operation's n-th order of this kind. That node is the fault's target.
+    Order(&'static str, usize),
+    /// At a daemon's n-th write, counted from 1, and repeatedly after that.
+    Write(usize),
+    Throughout,
+}
+
+impl fmt::Display for Moment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Moment::Order(kind, 1) => f.write_str(kind),
+            Moment::Order(kind, number) => write!(f, "{kind} {number}"),
+            Moment::Write(number) => write!(f, "from write {number}"),
+            Moment::Throughout => f.write_str("throughout"),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! A stale copy of the coordinator on another machine, made before the coordinator's last restart.
 
-use super::inject::{COORDINATOR, Cleanup, kill};
-use super::operation::MEMBERS;
+use super::names::{COORDINATOR, MEMBERS};
+use super::outage::{Cleanup, kill};
 use super::testbed::Testbed;
 use crate::lab::{Host, Output, eventually};
 use crate::product::packages::packages;

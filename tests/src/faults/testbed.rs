@@ -1,20 +1,17 @@
-//! The hosts of the fault matrix, and running one case on them.
+//! The hosts of the fault matrix.
 
-use super::case::{Case, Moment};
 use super::client::Client;
 use super::distribution::Distribution;
 use super::events;
-use super::journals::Journals;
-use super::operation::{CLUSTER, JOINER, MEMBERS, Operation, SUCCESSOR};
-use super::table::Row;
+use super::names::{CLUSTER, JOINER, MEMBERS, SUCCESSOR};
+use super::operation::Operation;
 use super::writer::{Writer, Writes};
 use crate::lab::{Host, Lab, each, eventually};
 use crate::product::load::Target;
-use crate::product::observer::Observer;
 use crate::product::{Fleet, etcd};
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Packages that faults need on a host.
 const TOOLS: [&str; 1] = ["strace"];
@@ -33,13 +30,13 @@ pub struct Testbed {
     tools: PathBuf,
     /// The disks of the fresh hosts.
     saved: tempfile::TempDir,
-    writer: Option<Writer>,
+    pub(super) writer: Option<Writer>,
     /// The index of the load balancer that has the endpoint.
     at: usize,
     /// The current fourth member, if any.
     extra: Option<&'static str>,
     stage: Stage,
-    injected: usize,
+    pub(super) injected: usize,
     /// The number of finished updates, which selects the settings in the cluster file.
     updates: usize,
 }
@@ -159,7 +156,7 @@ impl Testbed {
         hosts.collect()
     }
 
-    fn client(&self) -> Result<Client> {
+    pub(super) fn client(&self) -> Result<Client> {
         Client::new(&self.fleet.lab, self.members()?)
     }
 
@@ -178,7 +175,7 @@ impl Testbed {
         self.fleet.node(MEMBERS[usize::from(first_leads)])
     }
 
-    fn make_lead(&self, name: &str) -> Result<()> {
+    pub(super) fn make_lead(&self, name: &str) -> Result<()> {
         eventually(ANSWER, &format!("{name} to lead"), || {
             let leader = self.leader()?;
             if leader.name() == name {
@@ -219,80 +216,13 @@ impl Testbed {
         self.ended(operation)
     }
 
-    /// Runs one case and evaluates the result.
-    pub fn row(&mut self, case: &Case) -> Result<Row> {
-        self.make_ready_for(case.operation)?;
-        if let Some(removed) = case.operation.leaves() {
-            self.make_lead(removed)?;
-        }
-        let began_from = self.history();
-        let writer = match self.writer.take() {
-            Some(writer) => writer,
-            None => Writer::start(self.client()?),
-        };
-        let written_before = self.writer.insert(writer).so_far();
-        let mut client = self.client()?;
-        let observer = Observer::with(move || client.members());
-        let (subject, took, note) = self
-            .run_with_fault(case)
-            .map_err(|error| anyhow!("{error:#}\n{}", events::records(&self.fleet)))?;
-        self.ended(case.operation)?;
-        let (reads, violations) = observer.finish();
-        let writes = self.writes()?;
-        self.injected += 1;
-        Ok(Row {
-            fault: case.fault.name(),
-            operation: case.operation.name().to_owned(),
-            step: case.moment.to_string(),
-            subject: subject.name().to_owned(),
-            began_from,
-            seconds: Some((took.as_secs_f64() * 10.0).round() / 10.0),
-            good: violations.is_empty()
-                && reads > 0
-                && writes.all > written_before
-                && writes.lost.is_empty(),
-            invariants: match violations.first() {
-                None => format!("held ({reads} checks)"),
-                Some(first) => format!("BROKEN: {first}"),
-            },
-            written_during: writes.all.saturating_sub(written_before),
-            written: writes.all,
-            lost: Some(writes.lost.len()),
-            note,
-        })
-    }
-
-    /// Returns the target, the time from the fault until the cluster is healthy, and the fault's note.
-    fn run_with_fault(&self, case: &Case) -> Result<(Host, Duration, String)> {
-        let Case {
-            fault,
-            operation,
-            moment,
-        } = *case;
-        let about = self.fleet.node(operation.subject())?;
-        let prepared = fault.prepare(self, about, moment)?;
-        let journals = Journals::from_now(&self.fleet.nodes);
-        let id = self.begin(operation)?;
-        let subject = match moment {
-            Moment::Order(kind, number) => events::ordered(journals, kind, number)?,
-            Moment::Write(_) | Moment::Throughout => about.clone(),
-        };
-        let since = Instant::now();
-        let after = fault.inject(self, &subject, prepared)?;
-        self.converged(&id, operation, after.lasts())?;
-        let took = since.elapsed();
-        let note = after.finish(self)?;
-        self.wait_healthy(operation)?;
-        Ok((subject, took, note))
-    }
-
-    fn writes(&self) -> Result<Writes> {
+    pub(super) fn writes(&self) -> Result<Writes> {
         let writer = self.writer.as_ref().context("no writer is running")?;
         writer.look(self.fleet.node(MEMBERS[0])?)
     }
 
     /// Starts the operation and returns its ID.
-    fn begin(&self, operation: Operation) -> Result<String> {
+    pub(super) fn begin(&self, operation: Operation) -> Result<String> {
         let fleet = &self.fleet;
         match operation {
             Operation::Form | Operation::Join | Operation::Update => {
@@ -344,7 +274,7 @@ impl Testbed {
     }
 
     /// Waits, without intervening, until the operation succeeds and the cluster is healthy.
-    fn converged(&self, id: &str, operation: Operation, lasts: bool) -> Result<()> {
+    pub(super) fn converged(&self, id: &str, operation: Operation, lasts: bool) -> Result<()> {
         let bound = match (operation == Operation::Update, lasts) {
             (true, _) => CONVERGE_UPDATE,
             (false, true) => CONVERGE_LASTING,
@@ -355,7 +285,7 @@ impl Testbed {
     }
 
     /// Waits until the cluster has the expected members and is healthy.
-    fn wait_healthy(&self, operation: Operation) -> Result<()> {
+    pub(super) fn wait_healthy(&self, operation: Operation) -> Result<()> {
         let wanted = operation.voters_after();
         let host = self.fleet.node(MEMBERS[0])?;
         eventually(ANSWER, &format!("the voters {wanted:?}"), || {
@@ -370,7 +300,7 @@ impl Testbed {
     }
 
     /// Records the new state, and enrolls a removed machine again for the next cycle.
-    fn ended(&mut self, operation: Operation) -> Result<()> {
+    pub(super) fn ended(&mut self, operation: Operation) -> Result<()> {
         if operation == Operation::Rotate {
             self.at = 1 - self.at;
         }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use super::apt::{Debian, mirror};
+use super::debian::{Debian, mirror};
 use super::{cache, machine};
 
 /// Excludes everything that quorate must install itself.

@@ -1,5 +1,17 @@
 //! Creates and boots one host.
 
+mod background;
+mod disks;
+mod exec;
+mod faults;
+mod files;
+mod forward;
+mod nspawn;
+pub(super) mod qemu;
+
+pub use background::Background;
+pub use exec::Output;
+
 use std::fmt;
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -15,9 +27,7 @@ use nix::mount::{MsFlags, mount};
 use super::cgroups::Cgroups;
 use super::layout::Layout;
 use super::network;
-use super::nspawn;
 use super::processes::{Process, init_of, supervisors_below};
-use super::qemu;
 use super::shared::Shared;
 use super::sweep;
 use super::wait::eventually;
@@ -63,6 +73,12 @@ impl Host {
             ip,
             state,
         }))
+    }
+
+    /// The handles of all hosts in the lab's record.
+    pub(super) fn all(shared: &Arc<Shared>) -> Vec<Self> {
+        let host = |(name, ip): (String, _)| Host::existing(Arc::clone(shared), &name, ip);
+        shared.hosts().into_iter().map(host).collect()
     }
 
     pub fn name(&self) -> &str {

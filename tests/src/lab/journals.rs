@@ -5,9 +5,9 @@ use std::thread;
 
 use anyhow::Result;
 
-use super::host::Host;
+use super::host::{Host, qemu};
 use super::layout::Layout;
-use super::{machine, qemu};
+use super::machine;
 
 /// Saves each host's journal in a directory named after the test, before the disks are deleted.
 pub(super) fn save(layout: &Layout, hosts: &[Host]) -> Result<()> {

@@ -10,11 +10,11 @@ use anyhow::{Context, Result, ensure};
 use nix::fcntl::Flock;
 
 use super::apt::{self, Debian};
-use super::host::{Host, each};
+use super::host::{Host, each, qemu};
 use super::layout::Layout;
 use super::shared::{Shared, lock as locked};
 use super::sweep::sweep;
-use super::{base, cgroups, cloud_image, journals, lock, network, qemu};
+use super::{base, cgroups, cloud_image, journals, lock, network};
 
 /// A lab. It holds a lock so that tests do not disturb each other, and removes its hosts on drop.
 pub struct Lab {
@@ -108,7 +108,7 @@ impl Lab {
     pub fn inspect() -> Result<Vec<Host>> {
         let layout = Layout::from_env()?;
         let shared = Shared::new(layout, PathBuf::new())?;
-        Ok(Arc::new(shared).existing())
+        Ok(Host::all(&Arc::new(shared)))
     }
 
     fn with(layout: Layout, release: Debian, locks: Vec<Flock<File>>) -> Result<Self> {
@@ -118,7 +118,7 @@ impl Lab {
         network::make_switch(&layout).context("cannot create the lab's network")?;
         drop(making);
         let shared = Arc::new(Shared::new(layout, base)?);
-        let hosts = shared.existing();
+        let hosts = Host::all(&shared);
         let keep = Layout::keep();
         Ok(Self {
             shared,

@@ -8,7 +8,8 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::qemu;
+/// The supervisor of a virtual machine.
+pub(super) const QEMU: &str = "qemu-system-x86_64";
 
 /// Identifies a process by PID and start time, because PIDs are reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,7 +80,7 @@ fn runs_root_below(pid: i32, dir: &Path) -> bool {
     let mut args = line.split('\0');
     let option = match args.next() {
         Some(program) if program.ends_with("systemd-nspawn") => "--directory=",
-        Some(qemu::PROGRAM) => "file=",
+        Some(QEMU) => "file=",
         _ => return false,
     };
     args.filter_map(|arg| arg.strip_prefix(option))

@@ -3,11 +3,10 @@
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::Result;
 
-use super::host::Host;
 use super::layout::Layout;
 use super::names;
 use super::record::Record;
@@ -33,10 +32,8 @@ impl Shared {
         })
     }
 
-    pub(super) fn existing(self: &Arc<Self>) -> Vec<Host> {
-        let record = lock(&self.record);
-        let host = |(name, ip): (&String, &Ipv4Addr)| Host::existing(Arc::clone(self), name, *ip);
-        record.hosts.iter().map(host).collect()
+    pub(super) fn hosts(&self) -> Vec<(String, Ipv4Addr)> {
+        lock(&self.record).hosts.clone().into_iter().collect()
     }
 
     /// Changes the lab's record, saves it and updates every host's /etc/hosts.

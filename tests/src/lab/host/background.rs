@@ -12,9 +12,9 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
+use super::Host;
 use super::exec::{exit_code, shown, words};
-use super::host::Host;
-use super::wait::eventually;
+use crate::lab::wait::eventually;
 
 /// A running command; killed when dropped.
 pub struct Background {

@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-use super::host::Host;
-use super::{machine, qemu};
+use super::Host;
+use super::qemu;
+use crate::lab::machine;
 
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// A command that hangs, such as on a disconnected host, must not hang the whole run.

@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use super::host::Host;
-use super::wait::eventually;
-use super::{network, qemu, sweep};
+use super::Host;
+use super::qemu;
+use crate::lab::network;
+use crate::lab::sweep;
+use crate::lab::wait::eventually;
 
 const SHUTDOWN: Duration = Duration::from_secs(100);
 

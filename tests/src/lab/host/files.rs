@@ -6,9 +6,9 @@ use std::process::Stdio;
 
 use anyhow::{Context, Result, bail, ensure};
 
+use super::Host;
 use super::exec::{Input, words};
-use super::host::Host;
-use super::machine;
+use crate::lab::machine;
 
 /// Atomically stores standard input as file $1 with mode $2. The script is fixed and takes its parameters as arguments.
 const STORE: &str = r#"set -eu

@@ -1,6 +1,7 @@
 //! Lets programs of this machine, such as a browser, reach a host's port. The lab's network is otherwise closed to them.
 
-use super::{Host, network};
+use super::Host;
+use crate::lab::network;
 use anyhow::Result;
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;

@@ -4,9 +4,9 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::cgroups;
-use super::host::Host;
-use super::network;
+use super::Host;
+use crate::lab::cgroups;
+use crate::lab::network;
 
 /// overlayfs on overlayfs does not work, and containerd's snapshots are overlays.
 const OWN_FOLDERS: &[(&str, &str)] = &[

@@ -9,11 +9,13 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use super::host::Host;
-use super::layout::Layout;
-use super::{cloud_image, machine, network};
+use super::Host;
+use crate::lab::cloud_image;
+use crate::lab::layout::Layout;
+use crate::lab::machine;
+use crate::lab::network;
+use crate::lab::processes::QEMU;
 
-pub(super) const PROGRAM: &str = "qemu-system-x86_64";
 const SWAP_BYTES: u64 = 256 << 20;
 /// Emulation needs nothing of the machine, whereas KVM is missing or broken on many that are virtual themselves.
 const HARDWARE: &str = "-accel tcg,tb-size=1024 -cpu Nehalem -smp 2 -m 3072 -nodefaults -display none -serial stdio \
@@ -24,7 +26,7 @@ const SSH: &str = "ssh -F /dev/null -o BatchMode=yes -o LogLevel=ERROR -o Connec
                    -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null";
 
 /// Whether the host is a virtual machine. Its files tell, so that other processes know it too.
-pub(super) fn is_virtual(host: &Host) -> bool {
+pub(in crate::lab) fn is_virtual(host: &Host) -> bool {
     image(host).is_symlink()
 }
 
@@ -34,7 +36,7 @@ fn image(host: &Host) -> PathBuf {
 }
 
 /// Creates a root disk over the image, a swap disk, and the seed of cloud-init's NoCloud data source.
-pub(super) fn make_disks(host: &Host, cached: &Path, user_data: &str) -> Result<()> {
+pub(in crate::lab) fn make_disks(host: &Host, cached: &Path, user_data: &str) -> Result<()> {
     let (disks, seed) = (host.disk(), host.dir().join("seed"));
     fs::create_dir_all(&disks)?;
     fs::create_dir(&seed)?;
@@ -77,7 +79,7 @@ pub(super) fn complete(command: &mut Command, host: &Host) -> Result<()> {
         // Unlike a container, an abandoned virtual machine would keep a core busy until the next test sweeps the lab.
         command.args(["setpriv", "--pdeathsig", "KILL"]);
     }
-    command.arg(PROGRAM).args(HARDWARE.split_whitespace());
+    command.arg(QEMU).args(HARDWARE.split_whitespace());
     let uuid = format!("00000000-0000-4000-8000-{:012x}", host.ip().to_bits());
     command.args(["-uuid", &uuid, "-append", KERNEL_ARGUMENTS]);
     command.arg("-kernel").arg(image.join(cloud_image::KERNEL));
