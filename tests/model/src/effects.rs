@@ -19,6 +19,10 @@ pub enum Effect<'a> {
     /// Records that the node belongs to the order's cluster, unless it belongs to another one.
     Claim,
     RequireClaim,
+    /// Ends the order with this code and text.
+    Fail(&'static str, &'static str),
+    Discover(&'a Discover),
+    Adopt(&'a Adopt),
 
     CreateCa,
     RequireCa,
@@ -53,6 +57,7 @@ pub enum Effect<'a> {
     SpreadDns,
     RunBalancer(bool),
     RemoveBalancer,
+    BeginDrill(&'a str),
     RunPart(DrillPart, bool),
     /// Removes etcd's service, the kubelet and the static pods.
     RemoveServices,
@@ -92,6 +97,7 @@ pub enum Effect<'a> {
     Reboot(&'a str),
     EvictPods(&'a str),
     Taint(&'a TaintNode),
+    ForceDeletePods(&'a str),
     Untaint(&'a str),
 }
 
@@ -136,6 +142,12 @@ impl<X> Model<X> {
                 let is_ours = node.markers.cluster_id == cluster.id;
                 require(is_ours, "not-prepared", "an earlier step is missing")?;
             }
+            Effect::Fail(code, what) => return Err(Problem::new(code, what)),
+            Effect::Discover(Discover { cluster: true }) => {
+                run.result.discovered_cluster = self.discover_cluster(name);
+            }
+            Effect::Discover(_) => run.result.discovered_node = node.discover(),
+            Effect::Adopt(order) => node.adopt(order, &cluster.id),
 
             Effect::CreateCa => node.has_ca = true,
             Effect::RequireCa => require(node.has_ca, "no-authority", "the node has no CA")?,
@@ -243,7 +255,7 @@ impl<X> Model<X> {
             Effect::EndRecovery => node.etcd.force_new_cluster = false,
 
             Effect::ConfigureBalancer(order) => {
-                node.balancer = Some(balancer(order));
+                (node.balancer, node.balancer_config) = (Some(balancer(order)), order.clone());
                 node.markers.load_balancer.clone_from(&order.digest);
             }
             Effect::ConfigureLocalProxy(order) => {
@@ -266,6 +278,7 @@ impl<X> Model<X> {
                 node.balancer = None;
                 node.markers.load_balancer.clear();
             }
+            Effect::BeginDrill(id) => id.clone_into(&mut node.drill),
             Effect::RunPart(part, running) => node.run_part(part, running, now_ms),
             Effect::RemoveServices => {
                 (node.etcd.process, node.etcd.config) = (None, None);
@@ -341,8 +354,18 @@ impl<X> Model<X> {
             Effect::Reboot(boot_id) => node.boots += u32::from(node.boots.to_string() == boot_id),
             Effect::Cordon(target) => api.cordon(target),
             Effect::Uncordon(target) => api.uncordon(target),
-            Effect::EvictPods(target) => api.evict_pods(target)?,
+            Effect::EvictPods(target) => {
+                api.evict_pods(target)?;
+                if let Some(node) = self.nodes.get_mut(target) {
+                    node.kubeadm.runs_pods = false;
+                }
+            }
             Effect::Taint(order) => api.taint(order)?,
+            Effect::ForceDeletePods(target) => {
+                if let Some(object) = api.nodes.get_mut(target) {
+                    object.pods = 0;
+                }
+            }
             Effect::Untaint(target) => api.untaint(target),
         }
         Ok(())

@@ -1,6 +1,7 @@
 //! Runs an order on a node, step by step or all at once.
 
 use crate::effects::require;
+use crate::kubernetes::{Component, StaticPod};
 use crate::node::{EtcdConfig, Start};
 use crate::processes::Immediate;
 use crate::{Condition, Model, Step, steps};
@@ -119,6 +120,20 @@ impl<X> Model<X> {
             Condition::IsMember(id) => self.process(node).is_some_and(|it| it.member == id),
             Condition::LacksCa => !node.has_ca,
             Condition::RecoveryIsNew(id) => node.etcd.recovery != id,
+            Condition::MayRestartEtcd => self.may_restart(name),
+            Condition::ApiReady => self.api_ready(name),
+            Condition::OtherMinorEtcd(version) => {
+                is_other_minor(node.kubeadm.static_pods.get(&StaticPod::Etcd), version)
+            }
+            Condition::OtherMinorKubelet(version) => {
+                is_other_minor(node.kubeadm.kubelet.as_ref(), version)
+            }
+            Condition::CrashesWith(documents) => {
+                (node.crashes_with).is_some_and(|text| documents.iter().any(|it| it.contains(text)))
+            }
+            Condition::PodsCanEnd(target) => (self.nodes.get(target))
+                .is_none_or(|it| !it.kubeadm.runs_pods || self.reaches_api(it)),
+            Condition::DrillIsNew(id) => node.drill != id,
         })
     }
 
@@ -145,4 +160,8 @@ impl<X> Model<X> {
         }
         Ok(())
     }
+}
+
+fn is_other_minor(component: Option<&Component>, version: &str) -> bool {
+    component.is_some_and(|it| it.version.split('.').nth(1) != version.split('.').nth(1))
 }

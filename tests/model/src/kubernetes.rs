@@ -16,6 +16,10 @@ pub struct Kubeadm {
     pub proxy_endpoint: String,
     /// The client URLs of the external etcd in the API server's manifest.
     pub etcd_servers: Vec<String>,
+    /// The API server's container has been restarted, and is not ready before this time.
+    pub api_starts_ms: u64,
+    /// The containers of pods other than static ones are running.
+    pub runs_pods: bool,
     /// The API server's certificate gets a new serial number whenever its SANs change.
     pub(crate) serial: u64,
 }
@@ -48,10 +52,11 @@ impl Kubeadm {
         self.kubelet_runs() && self.static_pods.get(&pod).is_some_and(|it| it.enabled)
     }
 
-    pub(crate) fn run_kubelet(&mut self, running: bool) {
+    pub fn run_kubelet(&mut self, running: bool) {
         if let Some(kubelet) = &mut self.kubelet {
             kubelet.enabled = running;
         }
+        self.runs_pods &= running;
     }
 
     pub(crate) fn enable(&mut self, pods: &[StaticPod], enabled: bool) {
@@ -70,6 +75,8 @@ pub struct Api {
     pub config: String,
     /// Cluster DNS. A test that needs it sets it.
     pub dns: Option<DnsView>,
+    /// The cluster when it was bootstrapped.
+    pub(crate) created: ClusterConfig,
     /// The endpoint that kube-proxy's pod template is annotated with. It is empty until the first restart.
     proxy_template: String,
 }
@@ -89,10 +96,19 @@ pub struct NodeObject {
     pub terminating: u32,
 }
 
+impl NodeObject {
+    pub fn takes_pods(&self) -> bool {
+        self.node.ready && !self.node.unschedulable && !self.tainted
+    }
+}
+
 impl Api {
     /// The objects that `kubeadm init` creates.
     pub(crate) fn new(cluster: &ClusterConfig) -> Self {
-        let mut api = Api::default();
+        let mut api = Api {
+            created: cluster.clone(),
+            ..Api::default()
+        };
         api.set_endpoint(&SetClusterEndpoint {
             endpoint: node_endpoint(cluster),
             names: cluster_names(cluster).collect(),
@@ -169,8 +185,7 @@ impl Api {
             return Err(Problem::new("drain-failed", what).at(name));
         }
         let pods = std::mem::take(&mut object.pods);
-        let fits = |it: &&mut NodeObject| it.node.ready && !it.node.unschedulable && !it.tainted;
-        if let Some(target) = self.nodes.values_mut().find(fits) {
+        if let Some(target) = self.nodes.values_mut().find(|it| it.takes_pods()) {
             target.pods += pods;
         }
         Ok(())
@@ -198,7 +213,10 @@ impl Api {
 impl<X> Model<X> {
     /// An API server is ready if its pod runs and its local etcd member serves.
     pub fn api_ready(&self, name: &str) -> bool {
-        let runs = |it: &Node<X>| it.kubeadm.runs(StaticPod::ApiServer);
+        let runs = |it: &Node<X>| {
+            let kubeadm = &it.kubeadm;
+            it.alive && kubeadm.runs(StaticPod::ApiServer) && self.now_ms >= kubeadm.api_starts_ms
+        };
         let reaches_etcd = |node: &Node<X>| {
             let servers = &node.kubeadm.etcd_servers;
             let answers = |it: &Node<X>| {
@@ -214,6 +232,12 @@ impl<X> Model<X> {
         self.nodes
             .get(name)
             .is_some_and(|it| runs(it) && reaches_etcd(it))
+    }
+
+    /// Whether an API server is ready in the node's network partition.
+    pub fn reaches_api(&self, node: &Node<X>) -> bool {
+        let mut near = (self.nodes.values()).filter(|it| it.partition == node.partition);
+        node.alive && near.any(|it| self.api_ready(&it.name))
     }
 
     /// Renews the node's Lease if its kubelet runs, and marks the Node as not ready otherwise.

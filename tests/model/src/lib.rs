@@ -4,6 +4,7 @@
 //! load generator run all steps at once with [`Model::execute`]. The simulation runs them one by one through an [`Execution`], so that
 //! time passes and faults occur between them.
 
+mod adoption;
 mod effects;
 pub mod etcd;
 mod execution;

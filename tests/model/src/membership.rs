@@ -116,6 +116,12 @@ impl<X> Model<X> {
         Ok(())
     }
 
+    /// Whether the others keep the quorum while this member restarts. With fewer than three voters, an agent does not wait for that.
+    pub(crate) fn may_restart(&self, name: &str) -> bool {
+        self.etcd().is_none_or(|it| it.voters().count() < 3)
+            || self.require_quorum_of_others(name).is_ok()
+    }
+
     /// Moves the leadership to another voter if the member on this node has it.
     pub(crate) fn transfer_leadership(&mut self, name: &str) -> Result<(), Problem> {
         let Some(via) = self.connections(name) else {

@@ -1,10 +1,13 @@
 //! One node: its disk and its services.
 
+use crate::RESTART_MS;
 use crate::kubernetes::Kubeadm;
-use quorate_proto::v1::{LoadBalancerView, Markers, SnapshotInfo};
+use quorate_proto::v1::{ConfigureLoadBalancer, LoadBalancerView, Markers, SnapshotInfo};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
 
+/// An API server is ready this long after a boot.
+const API_START_MS: u64 = 3_000;
 const CERTIFICATE_VALIDITY_SECONDS: i64 = 365 * 24 * 3_600;
 
 /// Dereferences to what the user of the model keeps for the node.
@@ -15,7 +18,7 @@ pub struct Node<X = ()> {
     pub peer_url: String,
     /// The node has power.
     pub alive: bool,
-    /// The number of ordered reboots, which is also the boot ID.
+    /// The number of reboots, which is also the boot ID.
     pub boots: u32,
     /// etcd members reach each other only within a network partition. The main one is 0.
     pub partition: u8,
@@ -29,7 +32,12 @@ pub struct Node<X = ()> {
     pub etcd: EtcdService,
     pub kubeadm: Kubeadm,
     pub balancer: Option<LoadBalancerView>,
+    pub(crate) balancer_config: ConfigureLoadBalancer,
     pub local_proxy: Option<LoadBalancerView>,
+    /// The ID of the last order that took this node down for a drill.
+    pub drill: String,
+    /// The API server crashes on this node if the configuration contains this text.
+    pub crashes_with: Option<&'static str>,
     pub snapshots: Vec<SnapshotInfo>,
     /// The cluster file's `files`, by path.
     pub files: BTreeMap<String, Vec<u8>>,
@@ -130,6 +138,19 @@ impl<X> Node<X> {
         (self.balancer, self.local_proxy) = (None, None);
         self.snapshots.clear();
         self.files.clear();
+    }
+
+    /// Powers the node on, and starts the services that are enabled.
+    pub fn boot(&mut self, now_ms: u64) {
+        self.alive = true;
+        self.boots += 1;
+        self.etcd.restarts = 0;
+        self.etcd.stopped = self.etcd.disabled;
+        self.etcd.next_start_ms = now_ms + RESTART_MS;
+        self.kubeadm.api_starts_ms = now_ms + API_START_MS;
+        let is_enabled = self.markers.stopped.is_empty();
+        self.kubeadm.run_kubelet(is_enabled);
+        self.run_balancer(is_enabled);
     }
 
     pub(crate) fn run_balancer(&mut self, running: bool) {

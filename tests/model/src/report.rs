@@ -115,7 +115,7 @@ impl<X> Model<X> {
                     ready: it.node.ready,
                     tainted: it.tainted,
                     terminating: it.terminating,
-                    to_free: 0,
+                    to_free: if it.tainted { it.pods } else { 0 },
                 })
             };
             view.api_version = node.kubeadm.static_pods[&StaticPod::ApiServer]

@@ -6,6 +6,7 @@ use crate::kubernetes::StaticPod::{self, ApiServer, ControllerManager, Etcd, Sch
 use crate::node::Start;
 use Condition::*;
 use Step::*;
+use quorate_proto::problem::UPDATE_ROLLED_BACK;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{self, Distribution, MemberAddress, Order};
 
@@ -37,6 +38,16 @@ pub enum Condition<'a> {
     IsMember(u64),
     LacksCa,
     RecoveryIsNew(&'a str),
+    MayRestartEtcd,
+    ApiReady,
+    /// etcd's static pod belongs to another minor version of Kubernetes than this one.
+    OtherMinorEtcd(&'a str),
+    OtherMinorKubelet(&'a str),
+    /// The API server does not start with these kubeadm documents.
+    CrashesWith(&'a [String]),
+    /// The kubelet of this node can confirm that its pods have ended.
+    PodsCanEnd(&'a str),
+    DrillIsNew(&'a str),
 }
 
 /// Concatenates steps, effects and lists of steps.
@@ -66,17 +77,21 @@ fn when(condition: bool, steps: Vec<Step<'_>>) -> Vec<Step<'_>> {
 pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
     let cluster = order.cluster.as_ref();
     let cluster_id = cluster.map_or("", |it| &it.id);
+    let version = cluster.map_or("", |it| &it.version);
+    let documents = cluster.map_or(&[][..], |it| &it.kubeadm_documents);
     let is_kubeadm = cluster.is_some_and(|it| it.distribution() == Distribution::Kubeadm);
     let is_external = cluster.is_some_and(|it| !it.etcd_servers.is_empty());
-    let is_member = !is_external && order.node.as_ref().is_some_and(|it| it.member);
+    let is_server = order.node.as_ref().is_some_and(|it| it.member);
+    let is_member = is_server && !is_external;
     let kubeadm = |steps| when(is_kubeadm, steps);
     let api = |steps: Vec<Step<'a>>| steps![Work(10, 500), RequireApi, steps];
     match action {
         // Any node
         Action::Preflight(it) => steps![Work(100, 800), Mark(|m| &mut m.preflight, &it.digest)],
-        // The model has no clusters that quorate did not form.
         Action::SurveyNetwork(_) | Action::ProbeNetwork(_) => steps![Work(1, 50)],
-        Action::TryPorts(_) | Action::Check(_) | Action::Collect(_) | Action::Discover(_) | Action::Adopt(_) => steps![Work(1, 50)],
+        Action::TryPorts(_) | Action::Check(_) | Action::Collect(_) => steps![Work(1, 50)],
+        Action::Discover(it) => steps![Work(100, 3_000), when(it.cluster, steps![RequireApi]), Discover(it)],
+        Action::Adopt(it) => steps![Work(100, 3_000), Adopt(it)],
         Action::Install(it) if it.packages_only => steps![Work(300, 3_000), Mark(|m| &mut m.packages, &it.packages_digest)],
         Action::Install(it) => steps![
             Work(300, 3_000), Mark(|m| &mut m.images, &it.images_digest),
@@ -148,7 +163,7 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         ],
 
         // Removal
-        Action::DrainNode(it) => api(steps![Cordon(&it.name), Work(100, 5_000), EvictPods(&it.name)]),
+        Action::DrainNode(it) => api(steps![Cordon(&it.name), Work(100, 5_000), Await(PodsCanEnd(&it.name)), EvictPods(&it.name)]),
         Action::TransferLeadership(it) => steps![
             Work(1, 50), If(IsMember(it.leader), steps![Settle, TransferLeadership]),
         ],
@@ -170,8 +185,15 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         Action::PrepareUpdate(it) => steps![Work(300, 3_000), Mark(|m| &mut m.prepared_update, &it.digest)],
         Action::UpdateControlPlane(it) if !it.etcd_image.is_empty() => steps![RequireClaim, Work(100, 5_000), SetEtcdImage(&it.etcd_image)],
         Action::UpdateControlPlane(it) if is_kubeadm => steps![
-            RequireClaim, WriteFiles(it.files.as_ref()), MoveManifestsAside(&[ApiServer]),
-            Work(100, 5_000), WriteManifests(if is_external { CONTROL_PLANE } else { ALL_PODS }), api(Vec::new()),
+            RequireClaim, WriteFiles(it.files.as_ref()),
+            If(OtherMinorEtcd(version), steps![Await(MayRestartEtcd)]),
+            MoveManifestsAside(&[ApiServer]), Work(100, 5_000),
+            If(CrashesWith(documents), steps![
+                Work(1_000, 10_000), RestoreManifests(&[ApiServer]), Await(ApiReady),
+                Fail(UPDATE_ROLLED_BACK, "the update failed, and was rolled back"),
+            ]),
+            If(OtherMinorEtcd(version), restart_etcd()),
+            WriteManifests(if is_external { CONTROL_PLANE } else { ALL_PODS }), Await(ApiReady),
         ],
         Action::UpdateControlPlane(it) => steps![
             RequireClaim, WriteFiles(it.files.as_ref()), Settle, RequireQuorumOfOthers, StopEtcd, Settle,
@@ -179,7 +201,12 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         ],
         Action::UpdateCluster(_) => api(steps![UploadConfig]),
         Action::UpdateNode(it) => steps![
-            RequireClaim, WriteFiles(it.files.as_ref()), Work(500, 4_000), UpdateKubelet,
+            RequireClaim, WriteFiles(it.files.as_ref()), Work(500, 4_000),
+            when(is_server, steps![If(OtherMinorKubelet(version), steps![
+                when(is_member, steps![Await(MayRestartEtcd)]), RunKubelet(false), Work(100, 3_000),
+                when(is_member, restart_etcd()), RunKubelet(true), Await(ApiReady),
+            ])]),
+            UpdateKubelet,
             Mark(|m| &mut m.install, it.install.as_ref().map_or("", |it| &it.digest)),
         ],
         Action::UncordonNode(it) => api(steps![Uncordon(&it.name)]),
@@ -212,9 +239,10 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         ],
         Action::TakeDown(it) => {
             let ms = u64::from(it.seconds) * 1_000;
-            steps![RunPart(it.part(), false), Settle, Work(ms, ms), RunPart(it.part(), true), Settle]
+            let down = steps![BeginDrill(&order.id), RunPart(it.part(), false), Settle, Work(ms, ms)];
+            steps![If(DrillIsNew(&order.id), down), RunPart(it.part(), true), Settle]
         }
-        Action::Measure(_) => steps![Work(1_000, 30_000)],
+        Action::Measure(_) => steps![Work(10, 500)],
         Action::ReplacePod(_) => api(Vec::new()),
 
         // Certificates and the endpoint
@@ -235,9 +263,22 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         Action::UploadConfig(_) => api(steps![UploadConfig]),
         Action::SpreadDns(_) => api(steps![SpreadDns]),
         Action::ConfigureNode(it) => api(steps![ConfigureNode(it)]),
-        Action::TaintNode(it) => api(steps![Taint(it)]),
+        // The second `Taint` only checks the Lease again.
+        Action::TaintNode(it) => api(steps![Taint(it), Work(1, 300), Taint(it), Work(1, 300), RequireApi, ForceDeletePods(&it.name)]),
         Action::UntaintNode(it) => api(steps![Untaint(&it.name)]),
     }
+}
+
+fn restart_etcd<'a>() -> Vec<Step<'a>> {
+    steps![
+        Await(MayRestartEtcd),
+        StopEtcd,
+        Settle,
+        Work(100, 2_000),
+        EnableEtcd,
+        Settle,
+        Await(EtcdServes),
+    ]
 }
 
 fn start_etcd(start: Start, initial_cluster: &[MemberAddress]) -> Vec<Step<'_>> {

@@ -57,13 +57,27 @@ pub fn start(world: &Arc<World>, name: &str) {
 /// The model's report of the node.
 fn observe(process: &Process, sequence: u64, pace: &Pace) -> NodeReport {
     process.world.settle();
-    let mut report = process.world.lock().model.report(&process.name, pace);
+    let model = &process.world.lock().model;
+    let mut report = model.report(&process.name, pace);
     report.sequence = sequence;
+    let machine = &model.nodes[&process.name];
+    report.isolation = machine.fence.view();
+    report.host.get_or_insert_default().addresses = vec![machine.address.clone()];
+    // HAProxy checks the health of API servers.
+    let views = report
+        .load_balancer
+        .iter_mut()
+        .chain(&mut report.local_proxy);
+    for backend in views.flat_map(|it| &mut it.backends) {
+        let has_kubelet = model.nodes[&backend.name].kubeadm.kubelet.is_some();
+        backend.up = !has_kubelet || model.api_ready(&backend.name);
+    }
     report
 }
 
 async fn run(process: Process) {
     let outbox = Arc::new(Outbox::default());
+    process.machine(|it| it.outbox = Arc::clone(&outbox));
     backdate_journal(&process);
     let seen = process.clone();
     let settings = Settings {
@@ -206,7 +220,8 @@ async fn serve(process: &Process, runner: &Arc<Runner>, outbox: &Arc<Outbox>, li
         report_ms: IDLE_REPORT_MS,
         ..Pace::default()
     };
-    let beat = Duration::from_secs(HEARTBEAT_SECONDS.into());
+    let usual_beat = Duration::from_secs(HEARTBEAT_SECONDS.into());
+    let mut beat = usual_beat;
     let (mut beats, mut reports) = (0, 0);
     let (mut next_beat, mut next_report) = (Instant::now() + beat, Instant::now());
     loop {
@@ -218,8 +233,13 @@ async fn serve(process: &Process, runner: &Arc<Runner>, outbox: &Arc<Outbox>, li
                     Some(Theirs::Delivery(delivery)) => deliver(process, runner, *delivery),
                     Some(Theirs::Acknowledge(done)) => runner.acknowledge(&done.id),
                     Some(Theirs::Pace(asked)) => {
-                        if asked.report_ms != pace.report_ms {
-                            next_report = Instant::now();
+                        beat = match asked.heartbeat_ms {
+                            0 => usual_beat,
+                            ms => Duration::from_millis(ms.into()),
+                        };
+                        (next_report, next_beat) = (Instant::now(), next_beat.min(Instant::now() + beat));
+                        if asked.isolation.is_some() {
+                            process.machine(|it| it.fence.terms.clone_from(&asked.isolation));
                         }
                         pace = asked;
                     }
@@ -241,7 +261,8 @@ async fn serve(process: &Process, runner: &Arc<Runner>, outbox: &Arc<Outbox>, li
             () = tokio::time::sleep_until(next_beat) => {
                 beats += 1;
                 next_beat += beat;
-                line.send(&process.world, Ours::Heartbeat(Heartbeat { sequence: beats, unix_ms: 0 }));
+                let unix_ms = process.world.now_ms().cast_signed();
+                line.send(&process.world, Ours::Heartbeat(Heartbeat { sequence: beats, unix_ms }));
                 if beats % RESEND_HEARTBEATS == 0 {
                     resend_results(runner, outbox);
                 }
@@ -251,7 +272,10 @@ async fn serve(process: &Process, runner: &Arc<Runner>, outbox: &Arc<Outbox>, li
             reports += 1;
             let report = runner.report(reports, pace.clone(), false).await;
             line.send(&process.world, Ours::Report(Box::new(report)));
-            next_report = Instant::now() + Duration::from_millis(pace.report_ms.into());
+            let least_ms =
+                process.world.lock().least_report_ms * u32::from(pace.suspects.is_empty());
+            next_report =
+                Instant::now() + Duration::from_millis(pace.report_ms.max(least_ms).into());
         }
     }
 }

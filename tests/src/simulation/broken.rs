@@ -1,44 +1,15 @@
 //! Coordinators that each lack one rule, to prove that the checks detect it. Each wraps the real planner and hides facts from it or drops
 //! its steps: the product has no switch for this.
 
-use quorate::engine::shared::Decide;
-use quorate_planner::controllers::dead;
-use quorate_planner::controllers::dead::Dead;
-use quorate_planner::membership::{self};
+use quorate_planner::membership;
 use quorate_planner::model::{
     ChangeKind, DesiredState, Facts, MemberList, MembershipChange, MembershipDecision,
-    MembershipStep, Step, StepKind, Time,
+    MembershipStep, Observed, Step, StepKind, Time,
 };
 use quorate_planner::round::{self, Round};
-use std::sync::Arc;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Missing {
-    /// The planner does not see joins that are in flight.
-    Serialization,
-    /// A learner whose node has died is never removed.
-    StaleLearnerCleanup,
-    /// The planner takes every voter for healthy, so every addition looks safe.
-    Target,
-    /// A node is taken down without a storage check.
-    Storage,
-    /// All members are updated at once.
-    OneAtATime,
-}
-
-impl Missing {
-    pub fn decide(self) -> Decide {
-        match self {
-            Missing::Serialization => Arc::new(without_serialization),
-            Missing::StaleLearnerCleanup => Arc::new(without_cleanup),
-            Missing::Target => Arc::new(without_target),
-            Missing::Storage => Arc::new(without_storage),
-            Missing::OneAtATime => Arc::new(without_turns),
-        }
-    }
-}
-
-fn without_serialization(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
+/// The planner does not see joins that are in flight.
+pub fn without_serialization(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
     let mut round = round::next(facts, desired, now);
     let Some(MembershipChange {
         kind: ChangeKind::Join,
@@ -64,7 +35,8 @@ fn without_serialization(facts: &Facts, desired: &DesiredState, now: Time) -> Ro
     round
 }
 
-fn without_cleanup(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
+/// A learner whose node has died is never removed.
+pub fn without_cleanup(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
     let mut round = round::next(facts, desired, now);
     let removes = matches!(
         &round.membership,
@@ -77,26 +49,43 @@ fn without_cleanup(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
     round
 }
 
-fn without_storage(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
+/// A node is taken down without a storage check.
+pub fn without_storage(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
     let mut unchecked = desired.clone();
     unchecked.storage = false;
     round::next(facts, &unchecked, now)
 }
 
-fn without_turns(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
+/// All servers are updated at once.
+pub fn without_turns(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
     let mut round = round::next(facts, desired, now);
     if round
         .steps
         .iter()
         .any(|it| it.kind() == StepKind::UpdateControlPlane)
     {
-        let all = desired.update.servers.iter().cloned();
+        let all = desired.control_planes().map(|it| it.name.clone());
         round.steps = all.map(|node| Step::UpdateControlPlane { node }).collect();
     }
     round
 }
 
-fn without_target(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
+/// The rollout takes every other API server for ready, so it admits any control plane.
+pub fn without_admission(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
+    let mut optimistic = facts.clone();
+    for node in optimistic.nodes.values_mut() {
+        if node.api_ready.is(&false) {
+            node.api_ready = Observed::Known(true);
+        }
+        if let Observed::Known(balancer) = &mut node.balancer {
+            balancer.up.clone_from(&balancer.members);
+        }
+    }
+    round::next(&optimistic, desired, now)
+}
+
+/// The planner takes every voter for healthy, so every addition looks safe.
+pub fn without_target(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
     let mut optimistic = facts.clone();
     if let MemberList::Known(members) = &mut optimistic.etcd.list {
         let sample = members
@@ -115,9 +104,9 @@ fn without_target(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
     round::next(&optimistic, desired, now)
 }
 
-/// For the simulation of pods: it does not wait until a silent node must have stopped its pods.
-pub fn without_fence_time(facts: &Facts, desired: &DesiredState, now: Time) -> Dead {
+/// The planner does not wait until a silent node must have stopped its pods.
+pub fn without_fence_time(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
     let mut impatient = desired.clone();
     impatient.dead_nodes.after_ms = 0;
-    dead::next(facts, &impatient, now)
+    round::next(facts, &impatient, now)
 }

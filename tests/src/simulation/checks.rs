@@ -24,6 +24,35 @@ pub struct Voter {
     pub excused: bool,
 }
 
+impl Voter {
+    /// The voter as it was this long ago, or in a better state.
+    pub fn earlier(&self, ms: u64) -> Voter {
+        let down_for_ms = self.down_for_ms.saturating_sub(ms);
+        Voter {
+            down_for_ms,
+            ..*self
+        }
+    }
+}
+
+/// The true state of one API server.
+#[derive(Clone, Debug)]
+pub struct ApiServer {
+    pub name: String,
+    pub serves: bool,
+    /// When it last served.
+    pub served_ms: u64,
+    /// An order keeps it down, not a fault.
+    pub taken_down: bool,
+}
+
+impl ApiServer {
+    /// Whether the coordinator could count on this server when it decided on the order.
+    fn could_take_over(&self, order: &Order) -> bool {
+        !self.taken_down && self.served_ms + NOT_YET_KNOWN_MS >= decided_ms(order)
+    }
+}
+
 /// The true membership when an order is sent. Learners are given by peer URL.
 pub struct Membership<'a> {
     pub voters: &'a [Voter],
@@ -213,11 +242,7 @@ impl Checks {
         // A crash between storing and sending an order delays it, as a cut link does. The decision is judged as of the time at which it was
         // made. A removal is judged again when it takes effect.
         let age_ms = truth.now_ms.saturating_sub(decided_ms(order));
-        let then = |voter: &Voter| Voter {
-            down_for_ms: voter.down_for_ms.saturating_sub(age_ms),
-            ..*voter
-        };
-        let voters: Vec<Voter> = truth.voters.iter().map(then).collect();
+        let voters: Vec<Voter> = truth.voters.iter().map(|it| it.earlier(age_ms)).collect();
         if let Action::AddMember(add) = action {
             self.addition(&add.peer_url, &truth.learners, &voters);
         }
@@ -299,7 +324,7 @@ impl Checks {
         }
     }
 
-    /// A voter that stops for its removal or its update is still on the list, so the others must be a quorum of the whole list.
+    /// A voter that an order stops is still on the list, so the others must be a quorum of the whole list.
     pub fn stop(&mut self, member: u64, voters: &[Voter]) {
         let alive = others_alive(voters, member);
         if voters.iter().any(|it| it.member == member) && alive < voters.len() / 2 + 1 {
@@ -307,6 +332,41 @@ impl Checks {
                 "a voter of {} stops, and {alive} others are up",
                 voters.len()
             ));
+        }
+    }
+
+    /// An order stops an API server that serves only if another one takes over. The only control plane has no choice.
+    pub fn api_server_stops(&mut self, order: &Order, node: &str, servers: &[ApiServer]) {
+        let (own, others): (Vec<_>, Vec<_>) = servers.iter().partition(|it| it.name == node);
+        let is_last = !others.is_empty() && !others.iter().any(|it| it.could_take_over(order));
+        if is_last && own.iter().any(|it| it.serves) {
+            self.violated(format!("the last API server, on {node}, is taken down"));
+        }
+    }
+
+    /// A load balancer drops an API server that serves only if it keeps another one that does.
+    pub fn backends_change(
+        &mut self,
+        order: &Order,
+        before: &[&str],
+        after: &[&str],
+        servers: &[ApiServer],
+    ) {
+        let is_in = |list: &[&str], it: &ApiServer| list.contains(&it.name.as_str());
+        let dropped =
+            (servers.iter()).find(|it| it.serves && is_in(before, it) && !is_in(after, it));
+        let keeps_one = (servers.iter()).any(|it| is_in(after, it) && it.could_take_over(order));
+        if let Some(ApiServer { name, .. }) = dropped.filter(|_| !keeps_one) {
+            self.violated(format!(
+                "the last API server, on {name}, is taken out of a load balancer"
+            ));
+        }
+    }
+
+    /// The pod of a StatefulSet never runs twice.
+    pub fn pod(&mut self, runs_on: &[String]) {
+        if runs_on.len() > 1 {
+            self.violated(format!("the pod runs on {runs_on:?} at once"));
         }
     }
 
@@ -362,7 +422,7 @@ impl Checks {
 }
 
 /// An order's ULID holds the time of the decision.
-fn decided_ms(order: &Order) -> u64 {
+pub fn decided_ms(order: &Order) -> u64 {
     Ulid::from_string(&order.id).map_or(0, |id| id.timestamp_ms())
 }
 

@@ -1,10 +1,8 @@
 //! Runs many schedules and prints their speed, the slowest convergence, the injected faults and each failure.
 
-use super::coverage::Coverage;
-use super::pods;
-use super::schedule::{self, Options, Report};
+use super::coverage::{Coverage, Operations};
+use super::schedule::{Options, Report, run};
 use anyhow::{Context, Result, ensure};
-use quorate_planner::controllers::dead;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -19,10 +17,11 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(60);
 const MEMORY: &str = "/dev/shm";
 
 #[derive(Default)]
-pub struct Summary {
+pub(super) struct Summary {
     pub schedules: u64,
     pub events: u64,
     pub faults: BTreeMap<&'static str, u64>,
+    pub operations: Operations,
     pub coverage: Coverage,
     pub failed: Vec<(u64, Vec<String>)>,
     /// The seed that took longest to converge, and its time.
@@ -36,6 +35,7 @@ impl Summary {
         for (kind, count) in report.faults {
             *self.faults.entry(kind).or_default() += count;
         }
+        self.operations.add(report.topology, &report.completed);
         self.coverage.merge(&report.coverage);
         if report.converged_ms >= self.worst.1 {
             self.worst = (report.seed, report.converged_ms);
@@ -54,17 +54,8 @@ pub fn scratch() -> PathBuf {
     }
 }
 
-/// Runs both simulations with this seed.
-fn run(seed: u64, scratch: &Path, options: Options) -> Result<Report> {
-    let pods = pods::run(seed, dead::next, options.keep_trace)?;
-    let mut report = schedule::run(seed, scratch, options)?;
-    report.violations.extend(pods.violation);
-    report.lines.extend(pods.lines);
-    Ok(report)
-}
-
 /// Runs these seeds on `jobs` threads.
-pub fn run_all(seeds: RangeInclusive<u64>, jobs: usize, verbose: bool) -> Result<Summary> {
+pub(super) fn run_all(seeds: RangeInclusive<u64>, jobs: usize, verbose: bool) -> Result<Summary> {
     let summary = Mutex::new(Summary::default());
     let next = AtomicU64::new(*seeds.start());
     let (began, scratch) = (Instant::now(), scratch());
@@ -132,12 +123,17 @@ pub fn many(seeds: RangeInclusive<u64>, jobs: usize) -> Result<()> {
     for (kind, count) in &summary.faults {
         println!("{count:>10}  {kind}");
     }
-    println!("\n{}", summary.coverage);
+    println!("\n{}\n{}", summary.operations, summary.coverage);
     ensure!(
         summary.failed.is_empty(),
         "{} of {} schedules failed; their seeds are above",
         summary.failed.len(),
         summary.schedules
+    );
+    let missed = summary.operations.missed(summary.schedules);
+    ensure!(
+        missed.is_empty(),
+        "no kubeadm cluster went through {missed:?}"
     );
     let missed = summary.coverage.missed(summary.schedules);
     ensure!(missed.is_empty(), "crashes do not reach {missed:?}");

@@ -1,6 +1,8 @@
-//! Counts the crashes that hit each kind of change to the coordinator's records, before the change was durable and after. A change is named
-//! after the fields that it changes.
+//! Counts the operations that were completed, and the crashes that hit each kind of change to the coordinator's records, before the change
+//! was durable and after. A change is named after the fields that it changes.
 
+use super::cluster::Topology;
+use super::goals::Operation;
 use super::random::Random;
 use quorate::store::{WritePhase, Written};
 use serde_json::Value;
@@ -8,6 +10,42 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 use tokio::time::Instant;
+
+/// This many schedules are enough to complete every operation on a kubeadm cluster.
+const ENOUGH_SCHEDULES: u64 = 200;
+
+/// How often each operation was completed, by topology.
+#[derive(Debug, Default)]
+pub struct Operations(BTreeMap<Operation, [u64; 3]>);
+
+impl Operations {
+    pub fn add(&mut self, topology: Topology, completed: &[Operation]) {
+        for operation in completed {
+            self.0.entry(*operation).or_default()[topology as usize] += 1;
+        }
+    }
+
+    /// The operations that no kubeadm cluster went through, although there were enough schedules.
+    pub fn missed(&self, schedules: u64) -> Vec<Operation> {
+        let ran = |it: &Operation| {
+            self.0
+                .get(it)
+                .is_some_and(|[_, stacked, external]| stacked + external > 0)
+        };
+        let missed = Operation::LATER.into_iter().filter(|it| !ran(it));
+        missed.filter(|_| schedules >= ENOUGH_SCHEDULES).collect()
+    }
+}
+
+impl fmt::Display for Operations {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "      etcd    stacked   external  completed operation")?;
+        for (operation, [etcd, stacked, external]) in &self.0 {
+            writeln!(f, "{etcd:>10} {stacked:>10} {external:>10}  {operation:?}")?;
+        }
+        Ok(())
+    }
+}
 
 /// How often a change was written, and how often a crash hit each half of the write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

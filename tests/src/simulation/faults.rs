@@ -1,9 +1,11 @@
 //! The faults of a schedule, and when they occur.
 
 use super::agent;
+use super::cluster::{Cluster, Policy};
 use super::coordinator::{Coordinator, Coordinators};
 use super::failover::fail_over;
 use super::host::Machine;
+use super::operator::POLL;
 use super::random::Random;
 use super::site::SITES;
 use super::state::{State, Trigger, World};
@@ -22,6 +24,11 @@ const NEXT_STEPS: u64 = 120;
 /// A trigger that has not fired by then is given up.
 const TRIGGER_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// If only the pod's node is lost, the pod runs elsewhere within this time.
+const ELSEWHERE: Duration = Duration::from_secs(30);
+/// After the faults, this is enough for every agent to reconnect and for a new coordinator to stop waiting for them.
+const CALMS_DOWN: Duration = Duration::from_secs(60);
+
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     CoordinatorDies,
@@ -37,61 +44,69 @@ enum Fault {
     /// Packets to the coordinator are dropped silently.
     LinkIsCut,
     ConnectionResets,
-    /// The node's etcd cannot reach the other members.
+    /// The node cannot reach the other nodes.
     Partition,
+    /// The node reaches nothing.
+    CutOff,
     EtcdDies,
+    ApiServerCrashes,
     /// Somebody wipes a joining node by hand and leaves its member in the list.
     ManualReset,
     /// Somebody adds a member by hand and never starts it.
     ManualAdd,
 }
 
-const ALL: [Fault; 21] = [
-    Fault::CoordinatorDiesWriting,
-    Fault::CoordinatorDiesWriting,
-    Fault::HostDiesAtStep,
-    Fault::HostDiesAtStep,
-    Fault::AgentDiesAtStep,
-    Fault::AgentDiesAtStep,
-    Fault::CoordinatorDies,
-    Fault::CoordinatorDies,
-    Fault::AgentDies,
-    Fault::AgentDies,
-    Fault::HostDies,
-    Fault::HostDies,
-    Fault::HostDies,
-    Fault::HostIsReplaced,
-    Fault::LinkIsCut,
-    Fault::LinkIsCut,
-    Fault::ConnectionResets,
-    Fault::Partition,
-    Fault::EtcdDies,
-    Fault::ManualReset,
-    Fault::ManualAdd,
-];
+/// The faults that end by themselves. Those that are listed twice are twice as likely.
+#[rustfmt::skip]
+const TRANSIENT: [Fault; 20] = {
+    use Fault::*;
+    [
+        CoordinatorDiesWriting, CoordinatorDiesWriting, CoordinatorDies, CoordinatorDies,
+        AgentDiesAtStep, AgentDiesAtStep, AgentDies, AgentDies,
+        HostDiesAtStep, HostDiesAtStep, HostDies, HostDies, HostDies,
+        LinkIsCut, LinkIsCut, ConnectionResets, Partition, CutOff, EtcdDies, ApiServerCrashes,
+    ]
+};
+const LASTING: [Fault; 3] = [Fault::HostIsReplaced, Fault::ManualReset, Fault::ManualAdd];
 
 /// Injects the faults of this seed, and returns when all are over.
 pub async fn inject(world: Arc<World>, coordinators: Arc<Coordinators>, seed: u64) {
     let mut random = Random::new(seed ^ 2);
-    let names = world.names();
     let mut tasks = JoinSet::new();
     if world.addresses > 1 {
         tasks.spawn(fail_over(Arc::clone(&world), Arc::clone(&coordinators)));
     }
+    let faults = [&TRANSIENT[..], &LASTING].concat();
+    let count = random.between(0, MOST);
+    scatter(&world, &coordinators, &faults, count, &mut random).await;
+    while tasks.join_next().await.is_some() {}
+}
+
+/// Injects this many of the faults at random times and nodes, and returns when all are over.
+async fn scatter(
+    world: &Arc<World>,
+    coordinators: &Arc<Coordinators>,
+    faults: &[Fault],
+    count: u64,
+    random: &mut Random,
+) {
+    let (names, mut tasks) = (world.names(), JoinSet::new());
     let window = *random.pick(&WINDOWS_MS);
-    for _ in 0..random.between(0, MOST) {
+    for _ in 0..count {
         let at = Duration::from_millis(random.between(50, window));
-        let fault = *random.pick(&ALL);
+        let fault = *random.pick(faults);
         let name = random.pick(&names).clone();
         // Most faults are short. Some outlast every deadline.
         let long = random.chance(400);
         let lasts = random.between(10, if long { 50_000 } else { 4_000 });
         let lasts = Duration::from_millis(lasts);
         let after = random.next();
-        let (world, coordinators) = (Arc::clone(&world), Arc::clone(&coordinators));
+        let (world, coordinators) = (Arc::clone(world), Arc::clone(coordinators));
         tasks.spawn(async move {
             tokio::time::sleep(at).await;
-            one(&world, &coordinators, fault, &name, lasts, after).await;
+            if !world.lock().faults_over {
+                one(&world, &coordinators, fault, &name, lasts, after).await;
+            }
         });
     }
     while tasks.join_next().await.is_some() {}
@@ -128,6 +143,12 @@ async fn one(
         coordinator.crash();
         tokio::time::sleep(lasts).await;
         coordinator.start();
+    };
+    // This policy assumes that a machine that is not heard from has no power.
+    let fault = match (world.policy, fault) {
+        (Policy::Taint, Fault::AgentDiesAtStep) => Fault::HostDiesAtStep,
+        (Policy::Taint, Fault::AgentDies | Fault::LinkIsCut | Fault::CutOff) => Fault::HostDies,
+        _ => fault,
     };
     match fault {
         Fault::CoordinatorDies => coordinator_dies("the coordinator dies").await,
@@ -167,10 +188,24 @@ async fn one(
             state.sessions.iter_mut().for_each(|it| it.reset(name));
         }
         Fault::Partition => {
-            world.fault("etcd is partitioned", detail);
+            world.fault("a node is partitioned", detail);
             world.isolate(name);
             tokio::time::sleep(lasts).await;
             world.set_partition(name, 0);
+        }
+        Fault::CutOff => {
+            world.fault("a node is cut off", detail);
+            set_cut(world, name, |_| true, Some(world.now_ms()));
+            world.isolate(name);
+            tokio::time::sleep(lasts).await;
+            world.set_partition(name, 0);
+            set_cut(world, name, |_| true, None);
+        }
+        Fault::ApiServerCrashes => {
+            world.fault("an API server crashes", detail);
+            let until = world.now_ms() + u64::try_from(lasts.as_millis()).unwrap_or_default();
+            world.machine(name, |it| it.kubeadm.api_starts_ms = until);
+            tokio::time::sleep(lasts).await;
         }
         Fault::EtcdDies => {
             world.fault("etcd dies", detail);
@@ -214,22 +249,119 @@ pub async fn another_member_dies(world: Arc<World>, removed: String) {
     host_dies(&world, name, lasts, false, &detail).await;
 }
 
-/// May kill the coordinator, an agent or a host during an operation. During a shutdown or a start it may also cut all power.
+/// May take a control plane down, so long before an operation that the coordinator must know.
+pub async fn before_operation(
+    world: &Arc<World>,
+    coordinators: &Arc<Coordinators>,
+    cluster: &Cluster,
+) {
+    if !cluster.has_kubernetes() || !world.lock().fault_occurs(300) {
+        return;
+    }
+    let name = world.lock().random.pick(&cluster.servers()).clone();
+    let fault = *(world.lock().random).pick(&[Fault::ApiServerCrashes, Fault::HostDies]);
+    tokio::spawn(lasting(
+        Arc::clone(world),
+        Arc::clone(coordinators),
+        fault,
+        name,
+        20_000,
+    ));
+    tokio::time::sleep(Duration::from_secs(13)).await;
+}
+
+/// Injects a fault that lasts between `least_ms` and a minute.
+async fn lasting(
+    world: Arc<World>,
+    coordinators: Arc<Coordinators>,
+    fault: Fault,
+    name: String,
+    least_ms: u64,
+) {
+    let lasts = Duration::from_millis(world.lock().random.between(least_ms, 60_000));
+    one(&world, &coordinators, fault, &name, lasts, 0).await;
+}
+
+/// Injects a few faults. The first may hit one of the next writes or steps or, during a shutdown or a start, cut all power.
 pub async fn during_operation(world: Arc<World>, coordinators: Arc<Coordinators>, power: bool) {
     if world.lock().faults_over {
         return;
     }
-    let which = world.lock().random.between(0, 5);
-    let lasts = Duration::from_millis(world.lock().random.between(100, 30_000));
-    let after = world.lock().random.next();
-    let fault = match which {
-        0 => Fault::CoordinatorDiesWriting,
-        1 => Fault::HostDiesAtStep,
-        2 => Fault::AgentDiesAtStep,
-        3 if power => return power_cut(&world, &coordinators, lasts).await,
-        _ => return,
+    let mut random = Random::new(world.lock().random.next());
+    let (which, after, count) = (
+        random.between(0, 5),
+        random.between(0, 19),
+        random.between(0, 2),
+    );
+    let lasts = Duration::from_millis(random.between(100, 30_000));
+    let first = async {
+        let fault = match which {
+            0 => Fault::CoordinatorDiesWriting,
+            1 => Fault::HostDiesAtStep,
+            2 => Fault::AgentDiesAtStep,
+            3 if power => return power_cut(&world, &coordinators, lasts).await,
+            _ => return,
+        };
+        one(&world, &coordinators, fault, "", lasts, after).await;
     };
-    one(&world, &coordinators, fault, "", lasts, after % 20).await;
+    tokio::join!(
+        first,
+        scatter(&world, &coordinators, &TRANSIENT, count, &mut random)
+    );
+}
+
+/// Hits the pod's node with several faults. A calm outage has one, after all others, and the pod must soon run elsewhere.
+pub async fn outage(world: &Arc<World>, coordinators: &Arc<Coordinators>, calm: bool) {
+    use Fault::*;
+    let begin = |faults: &[Fault], name: String, least_ms| {
+        let fault = *world.lock().random.pick(faults);
+        tokio::spawn(lasting(
+            Arc::clone(world),
+            Arc::clone(coordinators),
+            fault,
+            name,
+            least_ms,
+        ));
+    };
+    if !calm {
+        let count = world.lock().random.between(1, 6);
+        for _ in 0..count {
+            world.sleep(500, 30_000).await;
+            let aimed = world.lock().pod_runs_on().pop();
+            let any = || {
+                let names = world.names();
+                world.lock().random.pick(&names).clone()
+            };
+            let name = aimed
+                .filter(|_| world.lock().random.chance(700))
+                .unwrap_or_else(any);
+            begin(
+                &[
+                    HostDies,
+                    LinkIsCut,
+                    Partition,
+                    CutOff,
+                    CutOff,
+                    CoordinatorDies,
+                ],
+                name,
+                1_000,
+            );
+        }
+        return tokio::time::sleep(ELSEWHERE).await;
+    }
+    while !world.lock().faults_over {
+        tokio::time::sleep(POLL).await;
+    }
+    tokio::time::sleep(CALMS_DOWN).await;
+    let Some(name) = world.lock().pod_runs_on().pop() else {
+        return world.violated("the pod runs nowhere in a healthy cluster");
+    };
+    begin(&[HostDies, CutOff], name.clone(), 35_000);
+    tokio::time::sleep(ELSEWHERE).await;
+    if world.lock().pod_runs_on().iter().all(|it| *it == name) {
+        world.violated(format!("{name} is lost, and its pod runs nowhere else"));
+    }
 }
 
 /// Cuts the power of all machines and coordinators. They come back in any order.
@@ -260,8 +392,7 @@ async fn power_cut(world: &Arc<World>, coordinators: &Coordinators, lasts: Durat
 }
 
 async fn host_dies(world: &Arc<World>, name: &str, lasts: Duration, empty: bool, detail: &str) {
-    // A voter keeps its disk, because replacing a voter is a goal of its own.
-    let empty = empty && !is_voter(&world.lock(), name);
+    let empty = empty && !keeps_disk(&world.lock(), name);
     let kind = match empty {
         true => "a host comes back empty",
         false => "a host dies",
@@ -274,7 +405,7 @@ async fn host_dies(world: &Arc<World>, name: &str, lasts: Duration, empty: bool,
     tokio::time::sleep(lasts).await;
     // The operator may have replaced the machine meanwhile.
     let is_off = world.machine(name, |it| !it.alive);
-    if empty && is_off && !is_voter(&world.lock(), name) {
+    if empty && is_off && !keeps_disk(&world.lock(), name) {
         world.reinstall(name);
     }
     world.power_on(name);
@@ -318,6 +449,15 @@ fn manual_add(world: &World, name: &str) {
             &format!("{id:x}, learner: {learner}"),
         );
     }
+}
+
+/// Replacing a voter, or any part of Kubernetes, is a goal of its own.
+fn keeps_disk(state: &State, name: &str) -> bool {
+    let has_kubelet = |it: &Machine| it.kubeadm.kubelet.is_some();
+    let machine = &state.model.nodes[name];
+    let has_joined = !machine.markers.finished.is_empty() || !machine.markers.worker.is_empty();
+    let forwards = machine.balancer.is_some() && state.model.nodes.values().any(has_kubelet);
+    is_voter(state, name) || (has_kubelet(machine) && has_joined) || forwards
 }
 
 /// Whether the node is a voter, or holds data of a cluster that was replaced.

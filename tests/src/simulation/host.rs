@@ -1,7 +1,9 @@
 //! The part of a node that only the simulation knows: its agent, its boots and its link to the coordinators. Also the faults of a node.
 
+use super::kubelets::Fence;
 use super::site::SITES;
 use super::state::World;
+use quorate_agent::link::outbox::Outbox;
 use quorate_model::{Node, RESTART_MS};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,11 +26,16 @@ pub struct Host {
     /// The names of the running transient units.
     pub units: BTreeSet<String>,
     pub units_changed: Arc<Notify>,
+    /// When the kubelet next renews its Lease.
+    pub lease_renews_ms: u64,
+    /// When the containers of the pod will have exited.
+    pub pod_ends_ms: Option<u64>,
 
     // Lost with the agent
     /// Counts the agent's processes.
     pub incarnation: u64,
     pub agent: Option<AbortHandle>,
+    pub outbox: Arc<Outbox>,
 
     // Lost with the disk
     /// Counts disks. Each disk enrolls with an identity of its own.
@@ -37,11 +44,14 @@ pub struct Host {
     pub accepted: BTreeMap<String, u64>,
     /// The highest epoch of a coordinator that the agent has accepted.
     pub epoch: u64,
+    pub fence: Fence,
 
     /// For each coordinator, the disk whose identity it has revoked or has never known.
     pub revoked: [Option<u64>; SITES],
     /// For each coordinator, since when the link to it has been cut.
     pub cut_since: [Option<u64>; SITES],
+    /// When its API server last served.
+    pub served_ms: u64,
     /// The end of the grace period after the last fault.
     pub excused_until: u64,
     /// The node was a voter and has lost its disk, so it does not come back by itself.
@@ -93,6 +103,8 @@ impl World {
             machine.alive = false;
             machine.boot += 1;
             machine.etcd.process = None;
+            machine.kubeadm.runs_pods = false;
+            machine.lease_renews_ms = 0;
             machine.units.clear();
             machine.units_changed.notify_waiters();
             machine.kill_agent();
@@ -106,10 +118,9 @@ impl World {
         }
         let _ = std::fs::remove_dir_all(self.paths(name).runtime());
         self.change(name, |machine, now| {
-            machine.alive = true;
-            machine.etcd.restarts = 0;
-            machine.etcd.stopped = machine.etcd.disabled;
-            machine.etcd.next_start_ms = now + RESTART_MS;
+            machine.boot(now);
+            let control_plane = machine.has_ca;
+            machine.fence.boot(control_plane);
             machine.excuse(now);
         });
     }
@@ -121,6 +132,7 @@ impl World {
             machine.wipe();
             machine.accepted.clear();
             machine.epoch = 0;
+            machine.fence = Fence::default();
             machine.disk += 1;
             if was_restored {
                 machine.revoked[0] = Some(machine.disk);

@@ -1,36 +1,64 @@
 //! What the operator does to machines by hand.
 
 use super::agent;
-use super::goals::{Goal, NodeState, name_of};
+use super::cluster::BROKEN;
+use super::goals::{Goal, NodeState};
 use super::operator::POLL;
 use super::state::World;
+use quorate_proto::v1::Markers;
 use std::sync::Arc;
 
 /// The number of log entries that have not reached all members when a quorum is lost.
 const ENTRIES_IN_FLIGHT: u64 = 3;
+const DAY_SECONDS: i64 = 86_400;
 
 /// Brings the machines into the state that the goal starts from.
 pub async fn prepare(world: &Arc<World>, goal: &Goal) {
     if let Goal::Recovery { gone, .. } = goal
         && !gone.is_empty()
     {
-        gone.iter().for_each(|it| lose(world, &name_of(*it)));
+        gone.iter().for_each(|it| lose(world, it));
         scatter_log(world);
     }
-    let Goal::Leave { node, state, .. } = goal else {
+    for machine in world.lock().model.nodes.values_mut() {
+        let crashes = *goal == Goal::Misconfigure(machine.name.clone());
+        machine.crashes_with = crashes.then_some(BROKEN);
+        if *goal == Goal::Renewal {
+            machine.issued_unix -= DAY_SECONDS;
+        } else if *goal == Goal::Adoption {
+            // The load balancers stay those of quorate.
+            let old = std::mem::take(&mut machine.markers);
+            machine.markers = Markers {
+                load_balancer: old.load_balancer,
+                local_proxy: old.local_proxy,
+                ..Markers::default()
+            };
+        }
+    }
+    let Goal::Leave {
+        node: name, state, ..
+    } = goal
+    else {
         return;
     };
-    let name = name_of(*node);
     // An orphaned voter and a dead machine together would lose the quorum, which is a goal of its own.
     while *state != NodeState::Living && world.has_orphaned_voter() {
         tokio::time::sleep(POLL).await;
     }
     match state {
         NodeState::Living => {}
-        NodeState::Dead => lose(world, &name),
-        NodeState::Reinstalled => replace_machine(world, &name).await,
+        NodeState::Dead => lose(world, name),
+        NodeState::Reinstalled => replace_machine(world, name).await,
     }
     world.trace(&format!("{name} is to leave: {state:?}"));
+}
+
+/// Deletes the Nodes of the machines that a recovery has given up, as its output asks.
+pub fn clean_up(world: &World, goal: &Goal) {
+    if let Goal::Recovery { gone, .. } = goal {
+        let nodes = &mut world.lock().model.kubernetes.nodes;
+        nodes.retain(|name, _| !gone.contains(name));
+    }
 }
 
 /// Lets the last writes reach some members and not others.
@@ -71,9 +99,8 @@ pub async fn replace_if_revoked(world: &Arc<World>, goal: &Goal) {
     else {
         return;
     };
-    let name = name_of(*node);
-    if node == successor && is_revoked(world, &name) {
-        replace_machine(world, &name).await;
+    if node == successor && is_revoked(world, node) {
+        replace_machine(world, node).await;
     }
 }
 

@@ -43,6 +43,23 @@ struct View {
     heard_ms: u64,
     reported_ms: u64,
     report: Option<Arc<NodeReport>>,
+    /// A result has arrived since the last report.
+    awaits_report: bool,
+}
+
+impl View {
+    /// Returns whether the report is news. Any other does not wake the engine, which polls anyway: those rounds would triple a
+    /// schedule's time.
+    fn store(&mut self, mut report: NodeReport, now: u64) -> bool {
+        let stamp = (report.sequence, report.unix_ms);
+        let is_same = self.report.as_deref().is_some_and(|old| {
+            (report.sequence, report.unix_ms) = (old.sequence, old.unix_ms);
+            report == *old
+        });
+        (report.sequence, report.unix_ms) = stamp;
+        (self.reported_ms, self.report) = (now, Some(Arc::new(report)));
+        std::mem::take(&mut self.awaits_report) || !is_same
+    }
 }
 
 impl Sessions {
@@ -117,6 +134,7 @@ impl World {
                 heard_ms: now,
                 reported_ms: 0,
                 report: None,
+                awaits_report: false,
             };
             sessions.views.insert(name.to_owned(), view);
             (number, sessions.events.clone()?)
@@ -171,15 +189,22 @@ impl World {
             let mut state = self.lock();
             let view = state.sessions[at].views.get_mut(name);
             let view = view.filter(|view| view.number == number && view.line.is_some());
-            view.map(|view| view.heard_ms = now).is_some()
+            let is_result = matches!(message, Theirs::Done(_));
+            view.map(|it| (it.heard_ms, it.awaits_report) = (now, it.awaits_report || is_result))
+                .is_some()
         };
         match message {
             Theirs::Report(report) if current => {
-                if let Some(view) = self.lock().sessions[at].views.get_mut(name) {
-                    view.reported_ms = now;
-                    view.report = Some(Arc::from(report));
+                let mut state = self.lock();
+                if (state.sessions[at].views.get_mut(name)).is_some_and(|it| it.store(*report, now))
+                {
+                    let _ = events.try_send(AgentEvent::Reported(name.to_owned()));
                 }
-                let _ = events.try_send(AgentEvent::Reported(name.to_owned()));
+            }
+            Theirs::Heartbeat(beat) if current => {
+                self.machine(name, |it| {
+                    it.fence.acknowledged(beat.unix_ms.cast_unsigned())
+                });
             }
             Theirs::Progress(progress) if current => {
                 let _ = events.try_send(AgentEvent::Progress(name.to_owned(), progress));
@@ -189,7 +214,8 @@ impl World {
                 if let Some(result) = &done.result {
                     self.lock().checks.result(result);
                     let (id, status) = (&result.id, result.status);
-                    self.trace(&format!("{name} result {id} status {status}"));
+                    let code = result.problem.as_ref().map_or("", |it| &it.code);
+                    self.trace(&format!("{name} result {id} status {status} {code}"));
                 }
                 for _ in 0..times {
                     let done =

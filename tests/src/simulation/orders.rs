@@ -1,8 +1,8 @@
 //! Runs the model's steps of an order in virtual time. The agent or the host can die between any two of them.
 
-use super::checks::{RunningChange, membership_subject};
-use super::state::World;
-use super::{membership, storage};
+use super::checks::{RunningChange, decided_ms, membership_subject};
+use super::state::{State, World};
+use super::{agent, membership, storage};
 use quorate_agent::etcd::standalone::data::Decision;
 use quorate_agent::etcd::standalone::{data, environment};
 use quorate_model::node::Start;
@@ -14,6 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub const POLL_MS: u64 = 100;
+/// A measurement waits this many seconds for its part to go down.
+const MEASURE_POLLS: u32 = 40;
 
 /// The process that runs an order. It dies with the host, and also with the agent if `incarnation` is set.
 pub struct Worker {
@@ -117,10 +119,20 @@ impl Worker {
             let voter = state.model.voter_on(&state.model.nodes[&self.name]);
             state.checks.reset(&self.name, voter.is_some());
         }
+        if let Action::Measure(_) = action {
+            self.measure(order).await?;
+        }
         while let Some(step) = run.next() {
             match step {
+                // API calls can be slow when machines are lost.
+                Step::Work(..)
+                    if matches!(action, Action::TaintNode(_))
+                        && self.world.lock().fault_occurs(300) =>
+                {
+                    self.work(2_000, 10_000).await?;
+                }
                 Step::Work(low_ms, high_ms) => self.work(low_ms, high_ms).await?,
-                Step::Apply(effect) => self.apply(action, run, effect)?,
+                Step::Apply(effect) => self.apply(order, action, run, effect)?,
                 Step::Settle => self.world.settle(),
                 Step::Await(condition) => self.wait_for(order, condition).await?,
                 Step::If(condition, steps) => {
@@ -136,21 +148,58 @@ impl Worker {
         Ok(())
     }
 
+    /// Reports progress while a drill is under way, and ends soon after a node has been taken down.
+    async fn measure(&self, order: &Order) -> Result<(), Abort> {
+        let drills = || {
+            Vec::from_iter(
+                self.world
+                    .lock()
+                    .model
+                    .nodes
+                    .values()
+                    .map(|it| it.drill.clone()),
+            )
+        };
+        let before = drills();
+        for _ in 0..MEASURE_POLLS {
+            let progress = OrderProgress {
+                id: order.id.clone(),
+                ..OrderProgress::default()
+            };
+            self.world
+                .machine(&self.name, |it| it.outbox.progress(progress));
+            self.work(1_000, 1_000).await?;
+            if drills() != before {
+                return Ok(());
+            }
+        }
+        Err(Problem::new("drill-nothing", "no part went down").into())
+    }
+
     fn apply(
         &self,
+        order: &Order,
         action: &Action,
         run: &mut Execution<'_>,
         effect: Effect<'_>,
     ) -> Result<(), Problem> {
         let state = &mut *self.world.lock();
-        let keeps_serving = matches!(action, Action::StopServing(it) if !it.for_good)
-            || matches!(action, Action::UpdateControlPlane(_));
-        if let Effect::StopEtcd = effect
-            && keeps_serving
-            && let Some(process) = state.model.nodes[&self.name].etcd.process
+        if let Effect::Reboot(boot_id) = effect
+            && state.model.nodes[&self.name].boots.to_string() != boot_id
         {
-            let voters = state.voters();
-            state.checks.stop(process.member, &voters);
+            return Ok(());
+        }
+        state.check_effect(&self.name, order, action, effect);
+        if let Effect::Reboot(_) = effect
+            && let Some(machine) = state.model.nodes.get_mut(&self.name)
+        {
+            machine.kubeadm.run_kubelet(false);
+            tokio::spawn(reboot(
+                Arc::clone(&self.world),
+                self.name.clone(),
+                self.boot,
+            ));
+            return Ok(());
         }
         if let Effect::EnableEtcd = effect
             && let Some(machine) = state.model.nodes.get_mut(&self.name)
@@ -210,5 +259,82 @@ impl Worker {
             Decision::Refuse(why) => return Err(Problem::new("etcd-data-in-the-way", why)),
         }
         Ok(())
+    }
+}
+
+/// An order only schedules the reboot, so that it has the time to report its result.
+async fn reboot(world: Arc<World>, name: String, boot: u64) {
+    world.sleep(2_000, 2_000).await;
+    if world.machine(&name, |it| it.boot == boot) {
+        world.power_off(&name);
+        world.sleep(2_000, 12_000).await;
+        world.power_on(&name);
+        agent::start(&world, &name);
+    }
+}
+
+impl State {
+    /// Tells the checks what an effect is about to take down. A shutdown and a recovery are meant to stop everything.
+    fn check_effect(&mut self, name: &str, order: &Order, action: &Action, effect: Effect<'_>) {
+        if let Action::StopNode(_)
+        | Action::RecoverMember(_)
+        | Action::StopServing(StopServing { for_good: true, .. }) = action
+        {
+            return;
+        }
+        // The agent does not count the voters again before a reboot or a drill.
+        let is_unchecked = matches!(
+            effect,
+            Effect::Reboot(_) | Effect::RunPart(DrillPart::Node | DrillPart::ControlPlane, false)
+        );
+        if is_unchecked
+            || matches!(
+                effect,
+                Effect::MoveManifestsAside(_) | Effect::RunKubelet(false) | Effect::RemoveServices
+            )
+        {
+            let servers = self.api_servers();
+            self.checks.api_server_stops(order, name, &servers);
+        }
+        if (is_unchecked || matches!(effect, Effect::StopEtcd))
+            && let Some(process) = self.model.nodes[name].etcd.process
+        {
+            let age_ms = if is_unchecked {
+                self.model.now_ms - decided_ms(order)
+            } else {
+                0
+            };
+            let voters = Vec::from_iter(self.voters().iter().map(|it| it.earlier(age_ms)));
+            let has_quorum = voters.iter().filter(|it| it.up).count() > voters.len() / 2;
+            // Fewer than three voters cannot be updated without downtime.
+            if has_quorum && (voters.len() >= 3 || matches!(action, Action::StopServing(_))) {
+                self.checks.stop(process.member, &voters);
+            }
+        }
+        if let Effect::ConfigureBalancer(new) | Effect::ConfigureLocalProxy(new) = effect
+            && !new.frontends.is_empty()
+        {
+            let servers = self.api_servers();
+            let machine = &self.model.nodes[name];
+            let is_proxy = matches!(effect, Effect::ConfigureLocalProxy(_));
+            let old = if is_proxy {
+                &machine.local_proxy
+            } else {
+                &machine.balancer
+            };
+            let before = Vec::from_iter(
+                old.iter()
+                    .flat_map(|it| &it.backends)
+                    .map(|it| it.name.as_str()),
+            );
+            let after = Vec::from_iter(
+                new.frontends
+                    .iter()
+                    .flat_map(|it| &it.backends)
+                    .map(|it| it.name.as_str()),
+            );
+            self.checks
+                .backends_change(order, &before, &after, &servers);
+        }
     }
 }

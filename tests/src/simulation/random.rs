@@ -28,6 +28,10 @@ impl Random {
     pub fn pick<'a, T>(&mut self, of: &'a [T]) -> &'a T {
         &of[(self.next() % of.len() as u64) as usize]
     }
+
+    pub fn pick_any<'a, T>(&mut self, of: &'a [T]) -> Option<&'a T> {
+        (!of.is_empty()).then(|| self.pick(of))
+    }
 }
 
 impl quorate_model::Randomness for Random {

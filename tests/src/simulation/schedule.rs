@@ -1,19 +1,20 @@
 //! Runs one schedule, from its seed to its verdict.
 
-use super::agent;
-use super::broken::Missing;
+use super::cluster::{Cluster, Topology, address_of};
 use super::coordinator::Coordinators;
 use super::coverage::Coverage;
-use super::faults;
-use super::goals::{
-    BALANCER, BALANCER_ADDRESS, Goal, NodeState, address_of, name_of, unsettled, voters_of,
-};
+use super::goals::{Goal, Operation};
 use super::host::Host;
-use super::operator::operate;
+use super::operator::Operator;
+use super::outcome::is_settled;
 use super::random::Random;
+use super::requests::WHO;
+use super::scenario::Scenario;
 use super::site::SITES;
 use super::state::World;
 use super::storage::Answer;
+use super::{agent, faults, kubelets};
+use quorate::engine::shared::Decide;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -29,12 +30,13 @@ const REST: Duration = Duration::from_secs(20);
 const LOGGED_EVERY: u64 = 16;
 const POLL: Duration = Duration::from_millis(500);
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct Options {
     pub keep_trace: bool,
-    pub missing: Option<Missing>,
-    /// Replaces the goals of the seed.
-    pub goals: Option<Vec<Goal>>,
+    /// Replaces the planner.
+    pub decide: Option<Decide>,
+    /// Replaces the scenario of the seed.
+    pub scenario: Option<Scenario>,
 }
 
 #[derive(Debug)]
@@ -44,6 +46,8 @@ pub struct Report {
     pub events: u64,
     pub violations: Vec<String>,
     pub faults: BTreeMap<&'static str, u64>,
+    pub topology: Topology,
+    pub completed: Vec<Operation>,
     pub coverage: Coverage,
     /// The time from the end of the faults to convergence.
     pub converged_ms: u64,
@@ -72,125 +76,41 @@ pub fn run(seed: u64, scratch: &Path, options: Options) -> std::io::Result<Repor
     Ok(report)
 }
 
-fn goals_of(random: &mut Random) -> Vec<Goal> {
-    let balancer = random.chance(400);
-    let members = |count| Goal::Members { count, balancer };
-    let mut goals = match random.between(0, 9) {
-        0 => vec![members(1)],
-        1 | 2 => vec![members(1), members(3)],
-        3..=5 => vec![members(3)],
-        6..=8 => vec![members(3), members(5)],
-        _ => vec![members(5)],
-    };
-    if balancer && random.chance(500) {
-        goals.push(Goal::EndpointRotation);
-    }
-    let (members, rotated) = (
-        voters_of(&goals).len(),
-        goals.contains(&Goal::EndpointRotation),
-    );
-    if members > 1 && random.chance(500) {
-        goals.push(leave(random, members, rotated));
-    } else if random.chance(400) {
-        goals.extend(recovery(random, members));
-    }
-    if random.chance(300) {
-        goals.push(Goal::Power { on: false });
-        if random.chance(750) {
-            goals.push(Goal::Power { on: true });
-        }
-    }
-    goals
-}
-
-/// Upgrades some of the clusters that have no other goal than their members. It has its own stream, so that other schedules stay the same.
-fn with_upgrade(mut goals: Vec<Goal>, random: &mut Random) -> Vec<Goal> {
-    if let Some(&Goal::Members { count, balancer }) = goals.last()
-        && count >= 3
-        && random.chance(600)
-    {
-        goals.push(Goal::Upgrade { count, balancer });
-    }
-    goals
-}
-
-/// Removes a member that the others do not need. The first node's address is the endpoint unless that was rotated.
-fn leave(random: &mut Random, members: usize, rotated: bool) -> Goal {
-    let first = if rotated { 1 } else { 2 };
-    let node = random.between(first, members as u64) as usize;
-    let other = Some(members + 1);
-    let same = Some(node);
-    let (state, successor) = *random.pick(&[
-        (NodeState::Living, None),
-        (NodeState::Living, other),
-        (NodeState::Living, same),
-        (NodeState::Dead, None),
-        (NodeState::Dead, other),
-        (NodeState::Dead, same),
-        (NodeState::Reinstalled, same),
-    ]);
-    Goal::Leave {
-        node,
-        state,
-        successor,
-    }
-}
-
-/// Either the quorum is lost or the data is bad. Bad data is replaced by an earlier snapshot.
-fn recovery(random: &mut Random, members: usize) -> Vec<Goal> {
-    let lost = members > 1 && random.chance(700);
-    let back = !lost || random.chance(300);
-    // Lose so many nodes that the rest have no quorum.
-    let gone = match lost {
-        true => (members.div_ceil(2).max(2)..=members).collect(),
-        false => Vec::new(),
-    };
-    let before = back.then_some(Goal::Snapshot);
-    let recovery = Goal::Recovery { gone, back };
-    before.into_iter().chain([recovery]).collect()
-}
-
 async fn run_schedule(seed: u64, folder: &Path, options: &Options) -> Report {
-    let goals = options.goals.clone();
-    let goals = goals.unwrap_or_else(|| {
-        with_upgrade(
-            goals_of(&mut Random::new(seed ^ 3)),
-            &mut Random::new(seed ^ 18),
-        )
-    });
+    let scenario = options.scenario.clone();
+    let scenario = scenario.unwrap_or_else(|| Scenario::of(seed));
     let mut random = Random::new(seed ^ 4);
     // In some schedules the coordinator is restored at a second site.
-    let sites = if random.chance(150) { SITES } else { 1 };
-    // In some schedules the crashes continue until all goals are met.
-    let late = random.chance(500);
-    let world = World::new(seed, folder.to_owned(), options.keep_trace, sites);
-    let most = goals.iter().map(|goal| match goal {
-        Goal::Members { count, .. } => *count,
-        Goal::Upgrade { .. }
-        | Goal::EndpointRotation
-        | Goal::Snapshot
-        | Goal::Recovery { .. }
-        | Goal::Power { .. } => 0,
-        Goal::Leave { successor, .. } => successor.unwrap_or_default(),
-    });
-    let balancer = goals
-        .iter()
-        .any(|goal| matches!(goal, Goal::Members { balancer: true, .. }));
-    let mut machines: Vec<(String, String)> = (1..=most.max().unwrap_or_default())
-        .map(|n| (name_of(n), address_of(n)))
-        .collect();
-    if balancer {
-        machines.push((BALANCER.to_owned(), BALANCER_ADDRESS.to_owned()));
-    }
-    for (name, address) in &machines {
-        world.lock().model.add_node(name, address, Host::default());
+    let fails_over = random.chance(200) && scenario.allows_failover();
+    let sites = if fails_over { SITES } else { 1 };
+    // In most schedules the faults continue until all goals are met.
+    let late = (random.chance(750) || scenario.has(&Goal::Outage { calm: false }))
+        && !scenario.has(&Goal::Outage { calm: true });
+    let (first, last) = (&scenario.first, &scenario.last);
+    let world = World::new(
+        seed,
+        folder.to_owned(),
+        options.keep_trace,
+        sites,
+        first.policy,
+    );
+    world.trace(&first.file());
+    for name in &scenario.machines {
+        let mut host = Host::default();
+        host.fence.drift = random.between(0, kubelets::MAX_DRIFT);
+        world.lock().model.add_node(name, &address_of(name), host);
         agent::start(&world, name);
     }
-    let decide = options.missing.map(Missing::decide);
-    let coordinators = Coordinators::new(&world, decide.as_ref());
+    if first.has_kubernetes() {
+        tokio::spawn(kubelets::run(Arc::clone(&world)));
+    }
+    let coordinators = Coordinators::new(&world, options.decide.as_ref());
     coordinators.start();
-    let operator = operate(Arc::clone(&world), Arc::clone(&coordinators), goals.clone());
-    let operator = tokio::spawn(operator);
+    let operator = Operator {
+        world: Arc::clone(&world),
+        coordinators: Arc::clone(&coordinators),
+    };
+    let operator = tokio::spawn(operator.run(scenario.clone()));
     let operating = operator.abort_handle();
     let injected = async {
         faults::inject(Arc::clone(&world), Arc::clone(&coordinators), seed).await;
@@ -209,7 +129,7 @@ async fn run_schedule(seed: u64, folder: &Path, options: &Options) -> Report {
     let over = world.elapsed_ms();
     let converges = async {
         let ended = operator.await.is_ok();
-        while unsettled(&goals, &world).is_some() {
+        while is_settled(last, &world).is_err() {
             tokio::time::sleep(POLL).await;
         }
         ended
@@ -223,8 +143,11 @@ async fn run_schedule(seed: u64, folder: &Path, options: &Options) -> Report {
     let converged_ms = world.elapsed_ms().saturating_sub(over);
     if world.lock().checks.violations().is_empty() {
         match converged {
-            true => stays_converged(&world, &goals).await,
-            false => world.violated(format!("no convergence: {}", describe(&world, &goals))),
+            true => stays_converged(&world, last).await,
+            false => world.violated(format!(
+                "no convergence: {}",
+                describe(&world, &coordinators, last).await
+            )),
         }
     }
     for site in &world.sites {
@@ -246,6 +169,8 @@ async fn run_schedule(seed: u64, folder: &Path, options: &Options) -> Report {
         events: state.trace.events(),
         violations: state.checks.violations().to_vec(),
         faults: state.faults.clone(),
+        topology: first.topology,
+        completed: state.completed.clone(),
         coverage,
         converged_ms,
         lines: state.trace.take_lines(),
@@ -267,6 +192,13 @@ fn end_faults(world: &Arc<World>, coordinators: &Coordinators) {
         state.storage = Answer::Yes;
     }
     for name in world.names() {
+        world.change(&name, |machine, _| {
+            machine.cut_since = Default::default();
+            machine.kubeadm.api_starts_ms = 0;
+        });
+        if world.machine(&name, |it| it.partition != 0) {
+            world.set_partition(&name, 0);
+        }
         world.power_on(&name);
         agent::start(world, &name);
     }
@@ -274,19 +206,26 @@ fn end_faults(world: &Arc<World>, coordinators: &Coordinators) {
 }
 
 /// Checks that the goals stay met while the cluster is idle.
-async fn stays_converged(world: &World, goals: &[Goal]) {
+async fn stays_converged(world: &World, cluster: &Cluster) {
     tokio::time::sleep(REST).await;
-    if let Some(why) = unsettled(goals, world) {
-        world.violated(format!("{goals:?} are no longer met: {why}"));
+    if let Err(why) = is_settled(cluster, world) {
+        world.violated(format!("the goals are no longer met: {why}"));
     }
 }
 
-fn describe(world: &World, goals: &[Goal]) -> String {
-    let unmet = unsettled(goals, world).unwrap_or_default();
-    let state = world.lock();
-    let learners = state.model.members().iter().filter(|it| it.learner);
-    let learners: Vec<_> = learners.map(|it| &it.peer_url).collect();
-    format!("{unmet}; learners {learners:?}")
+/// What is missing, and what the coordinator says that it waits for.
+async fn describe(world: &World, coordinators: &Coordinators, cluster: &Cluster) -> String {
+    let unmet = is_settled(cluster, world).err().unwrap_or_default();
+    let mut waits = Vec::new();
+    if let Some(engine) = coordinators.engine()
+        && let Ok(status) = engine.status(WHO, Default::default()).await
+    {
+        waits.extend(status.clusters.into_iter().flat_map(|it| it.waiting_on));
+    }
+    format!(
+        "{unmet}; after {:?}, it waits on {waits:?}",
+        world.lock().completed
+    )
 }
 
 /// Checks that no secret is in the log or on an agent's disk. The `run` folders are skipped, because they are in memory on a real node.

@@ -2,7 +2,9 @@
 //!
 //! It changes in one thread, one event at a time, so that a schedule is determined by its seed.
 
-use super::checks::{Checks, Voter};
+use super::checks::{ApiServer, Checks, Voter};
+use super::cluster::Policy;
+use super::goals::Operation;
 use super::host::{Host, Machine, is_excused};
 use super::network::Sessions;
 use super::random::Random;
@@ -11,6 +13,7 @@ use super::storage::Answer;
 use super::trace::Trace;
 use quorate_agent::paths::Paths;
 use quorate_model::etcd::{Member, Settings};
+use quorate_model::kubernetes::StaticPod;
 use quorate_model::{Event, Model};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -57,6 +60,7 @@ pub struct World {
     pub active: watch::Sender<Option<usize>>,
     /// The number of coordinator addresses that agents know.
     pub addresses: usize,
+    pub policy: Policy,
     /// Counts the steps of orders on all machines.
     pub steps: Trigger,
 }
@@ -70,6 +74,9 @@ pub struct State {
     /// How often each fault was injected.
     pub faults: BTreeMap<&'static str, u64>,
     pub faults_over: bool,
+    pub completed: Vec<Operation>,
+    /// A StatefulSet keeps one pod running, on any node.
+    pub has_stateful_set: bool,
     pub storage: Answer,
     /// The members that were added by hand and then forgotten.
     pub orphans: BTreeSet<u64>,
@@ -79,10 +86,18 @@ pub struct State {
     pub failures_per_mille: u64,
     /// How often a message arrives twice.
     pub duplicates_per_mille: u64,
+    /// Agents send periodic reports at most this often, which makes a schedule much cheaper.
+    pub least_report_ms: u32,
 }
 
 impl World {
-    pub fn new(seed: u64, folder: PathBuf, keep_trace: bool, addresses: usize) -> Arc<Self> {
+    pub fn new(
+        seed: u64,
+        folder: PathBuf,
+        keep_trace: bool,
+        addresses: usize,
+        policy: Policy,
+    ) -> Arc<Self> {
         let mut random = Random::new(seed);
         let mut model = Model::default();
         model.settings = Settings {
@@ -95,12 +110,15 @@ impl World {
                 model,
                 failures_per_mille: *random.pick(&[0, 0, 10, 40]),
                 duplicates_per_mille: *random.pick(&[0, 0, 20, 200]),
+                least_report_ms: *random.pick(&[0, 1_500, 1_500, 1_500, 2_500]),
                 random,
                 trace: Trace::new(keep_trace),
                 checks: Checks::default(),
                 sessions: Default::default(),
                 faults: BTreeMap::new(),
                 faults_over: false,
+                completed: Vec::new(),
+                has_stateful_set: false,
                 storage: Answer::default(),
                 orphans: BTreeSet::new(),
                 triggered_on: String::new(),
@@ -110,6 +128,7 @@ impl World {
             sites: [Site::new(seed, 0), Site::new(seed, 1)],
             active: watch::Sender::new(Some(0)),
             addresses,
+            policy,
             steps: Trigger::default(),
         })
     }
@@ -207,6 +226,36 @@ impl State {
             }
         };
         cluster.voters().map(voter).collect()
+    }
+
+    /// The true state of the API servers on the control planes that still exist.
+    pub fn api_servers(&mut self) -> Vec<ApiServer> {
+        let (model, mut servers) = (&self.model, Vec::new());
+        for machine in model.nodes.values() {
+            let has_pod = machine
+                .kubeadm
+                .static_pods
+                .contains_key(&StaticPod::ApiServer);
+            if has_pod && !machine.gone {
+                let serves = model.api_ready(&machine.name);
+                servers.push(ApiServer {
+                    name: machine.name.clone(),
+                    serves,
+                    served_ms: if serves {
+                        model.now_ms
+                    } else {
+                        machine.served_ms
+                    },
+                    taken_down: !machine.kubeadm.runs(StaticPod::ApiServer),
+                });
+            }
+        }
+        for server in &servers {
+            if let Some(machine) = self.model.nodes.get_mut(&server.name) {
+                machine.served_ms = server.served_ms;
+            }
+        }
+        servers
     }
 
     /// The members that quorate has added.

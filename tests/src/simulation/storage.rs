@@ -4,6 +4,7 @@ use super::orders::{Abort, Worker};
 use super::state::World;
 use quorate_agent::orders::storage::UNHEALTHY_CODE;
 use quorate_proto::v1::{CheckStorage, Problem};
+use std::sync::Arc;
 use std::time::Duration;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,7 +34,7 @@ pub async fn check(worker: &Worker, order: &CheckStorage) -> Result<(), Abort> {
 }
 
 /// Makes the storage unhealthy or silent for a while, in half of all calls.
-pub async fn disturb(world: &World) {
+pub async fn disturb(world: Arc<World>) {
     if world.lock().faults_over {
         return;
     }

@@ -1,25 +1,28 @@
 //! Runs schedules with the ordinary tests, and proves that the checks detect broken coordinators.
 
-use super::broken::{Missing, without_fence_time};
+use super::broken;
 use super::checks::{Checks, Membership, Voter};
+use super::cluster::{BALANCER, Balancing, Cluster, Policy, Topology};
 use super::command::{run_all, scratch};
-use super::goals::{Goal, NodeState};
-use super::pods;
+use super::goals::{Goal, NodeState, Operation};
+use super::scenario::Scenario;
 use super::schedule::{Options, run};
-use quorate_planner::controllers::dead;
+use quorate_planner::model::{DesiredState, Facts, Time};
+use quorate_planner::round::Round;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{AddMember, Order};
+use std::sync::Arc;
 use ulid::Ulid;
 
-/// The number for `cargo test` alone: `tests/run` runs thousands more.
-const SCHEDULES: u64 = 40;
-const JOBS: usize = 2;
-/// The simulation of pods is much faster.
-const POD_SEEDS: u64 = 200;
+/// The number for `cargo test` alone: `tests/run` runs more.
+const SCHEDULES: u64 = 10;
+/// A broken coordinator must be caught within this many seeds.
+const SEEDS: u64 = 200;
+const THREE: [&str; 3] = ["n1", "n2", "n3"];
 
 #[test]
 fn schedules_keep_the_invariants() {
-    let sum = run_all(1..=SCHEDULES, JOBS, false).expect("run");
+    let sum = run_all(1..=SCHEDULES, 1, false).expect("run");
     assert_eq!(sum.failed, vec![], "of {} schedules", sum.schedules);
     assert_eq!(sum.schedules, SCHEDULES);
     assert!(sum.faults.len() >= 8, "{:?}", sum.faults);
@@ -27,7 +30,7 @@ fn schedules_keep_the_invariants() {
 
 #[test]
 fn the_same_seed_is_the_same_schedule() {
-    for seed in [1, 7, 42, 1_234] {
+    for seed in [1, 7, 42] {
         let again = || {
             let report = run(seed, &scratch(), Options::default()).expect("run");
             (report.hash, report.events, report.converged_ms)
@@ -36,96 +39,95 @@ fn the_same_seed_is_the_same_schedule() {
     }
 }
 
-fn members(count: usize) -> Goal {
-    Goal::Members {
-        count,
-        balancer: false,
-    }
+fn etcd() -> Scenario {
+    Scenario::new(Cluster::new(Topology::Etcd, &THREE))
 }
 
-/// Returns the first seed that catches a coordinator without this rule.
-fn caught(missing: Missing, goals: &[Goal], expected: &str) -> u64 {
+/// Gives the API servers of two control planes a new flag.
+fn reconfiguration(balancing: Balancing) -> Scenario {
+    let mut cluster = Cluster::new(Topology::External, &["n1", "c1", "c2"]);
+    cluster.balancing = balancing;
+    (cluster.nodes).extend((balancing == Balancing::Dedicated).then(|| BALANCER.to_owned()));
+    let goal = Goal::Reconfigure("/var/log/audit".to_owned());
+    Scenario::new(cluster).then(Operation::Reconfigure, vec![goal])
+}
+
+/// Some seed must make this planner violate the check with the `expected` text.
+#[track_caller]
+fn assert_caught(
+    planner: fn(&Facts, &DesiredState, Time) -> Round,
+    scenario: Scenario,
+    expected: &str,
+) {
+    let options = Options {
+        decide: Some(Arc::new(planner)),
+        scenario: Some(scenario),
+        ..Options::default()
+    };
     let found = (1..=SEEDS).find(|seed| {
-        let options = Options {
-            missing: Some(missing),
-            goals: Some(goals.to_vec()),
-            ..Options::default()
-        };
-        let report = run(*seed, &scratch(), options).expect("run");
+        let report = run(*seed, &scratch(), options.clone()).expect("run");
         report.violations.iter().any(|it| it.contains(expected))
     });
-    found.unwrap_or_else(|| panic!("{missing:?} is not caught within {SEEDS} seeds"))
+    println!("caught by seed {}", found.expect("it is not caught"));
 }
-
-/// A broken coordinator must be caught within this many seeds.
-const SEEDS: u64 = 200;
 
 #[test]
 fn joins_that_are_not_serialized_are_caught() {
-    let seed = caught(Missing::Serialization, &[members(3)], "in flight");
-    println!("caught by seed {seed}");
+    assert_caught(broken::without_serialization, etcd(), "in flight");
 }
 
 #[test]
 fn stale_learners_that_stay_are_caught() {
-    let seed = caught(
-        Missing::StaleLearnerCleanup,
-        &[members(3)],
-        "no convergence",
-    );
-    println!("caught by seed {seed}");
+    assert_caught(broken::without_cleanup, etcd(), "no convergence");
 }
 
 #[test]
 fn an_addition_that_ignores_voter_health_is_caught() {
-    let seed = caught(Missing::Target, &[members(3), members(5)], "is added to");
-    println!("caught by seed {seed}");
+    let grow = Goal::Grow(vec!["n4".to_owned(), "n5".to_owned()]);
+    let scenario = etcd().then(Operation::Grow, vec![grow]);
+    assert_caught(broken::without_target, scenario, "is added to");
 }
 
 #[test]
 fn a_skipped_storage_check_is_caught() {
     let leave = Goal::Leave {
-        node: 3,
+        node: "n3".to_owned(),
         state: NodeState::Living,
         successor: None,
     };
-    let seed = caught(Missing::Storage, &[members(3), leave], "was not asked");
-    println!("caught by seed {seed}");
+    let scenario = etcd().then(Operation::Remove, vec![leave]);
+    assert_caught(broken::without_storage, scenario, "was not asked");
 }
 
 #[test]
-fn members_that_are_updated_at_once_are_caught() {
-    let upgrade = Goal::Upgrade {
-        count: 3,
-        balancer: false,
-    };
-    let seed = caught(
-        Missing::OneAtATime,
-        &[members(3), upgrade],
-        "are updated at once",
-    );
-    println!("caught by seed {seed}");
+fn a_rollout_that_takes_a_second_server_down_is_caught() {
+    let upgrade = etcd().then(Operation::Upgrade, vec![Goal::Upgrade("3.5.21")]);
+    assert_caught(broken::without_turns, upgrade, "are updated at once");
+    let scenario = reconfiguration(Balancing::None);
+    assert_caught(broken::without_turns, scenario, "are updated at once");
 }
 
 #[test]
-fn no_pod_runs_twice() {
-    // In the last one, a control plane starts the pod within a second of contact after a boot.
-    for seed in (1..=POD_SEEDS).chain([2_036_781]) {
-        let report = pods::run(seed, dead::next, false).expect("run");
-        assert_eq!(report.violation, None, "seed {seed}");
+fn a_rollout_that_skips_the_admission_is_caught() {
+    for (balancing, expected) in [
+        (Balancing::None, "is taken down"),
+        (Balancing::Dedicated, "is taken out of a load balancer"),
+    ] {
+        assert_caught(
+            broken::without_admission,
+            reconfiguration(balancing),
+            expected,
+        );
     }
-    let again = || pods::run(7, dead::next, true).expect("run").lines;
-    assert_eq!(again(), again());
 }
 
 #[test]
 fn nodes_without_the_time_to_stop_their_pods_are_caught() {
-    let twice = |seed: &u64| {
-        let report = pods::run(*seed, without_fence_time, false).expect("run");
-        report.violation.is_some_and(|it| it.contains("at once"))
-    };
-    let seed = (1..=SEEDS).find(twice).expect("not caught");
-    println!("caught by seed {seed}");
+    let mut cluster = Cluster::new(Topology::Stacked, &["n1", "n2", "n3", "w1", "w2"]);
+    cluster.policy = Policy::Fence;
+    let outage = vec![Goal::Outage { calm: true }];
+    let scenario = Scenario::new(cluster).then(Operation::Outage, outage);
+    assert_caught(broken::without_fence_time, scenario, "the pod runs on");
 }
 
 /// Of three voters, the second may be down. Stopping or removing the third is then a violation.

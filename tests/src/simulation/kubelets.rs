@@ -1,0 +1,210 @@
+//! What Kubernetes does by itself: kubelets renew their Leases, and a StatefulSet keeps one pod running. Beside each kubelet, the agent
+//! makes its real fencing decisions.
+
+use super::host::Machine;
+use super::random::Random;
+use super::state::{State, World};
+use quorate_agent::isolation::decide::{self, Action, IsolationState, PodState};
+use quorate_model::kubernetes::NodeObject;
+use quorate_proto::v1::Isolation;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The interval of an agent's fencing checks.
+const TICK: Duration = Duration::from_millis(500);
+const RENEWS_MS: u64 = 10_000;
+/// A node is not ready after this long without a Lease renewal.
+const READY_MS: u64 = 40_000;
+/// A node has two seconds for clock drift and for its other work. One is for the drift: this many millionths of 18 s.
+pub const MAX_DRIFT: u64 = 54_000;
+/// The rest of the node's time is for killing all containers.
+const KILLS_MS: (u64, u64) = (100, 4_000);
+/// A force-deleted pod takes this long to terminate if its kubelet runs.
+const ENDS_MS: (u64, u64) = (1_000, 10_000);
+
+/// What an agent knows when it decides whether pods may run. Unlike its session, this outlives the agent's process.
+#[derive(Default)]
+pub struct Fence {
+    /// The coordinator's settings.
+    pub terms: Option<Isolation>,
+    armed: bool,
+    /// By how many millionths this machine's clock is slower than the coordinator's.
+    pub drift: u64,
+    coordinator_ms: Option<u64>,
+    api_ms: Option<u64>,
+    stopped: bool,
+}
+
+impl Fence {
+    fn clock(&self, now: u64) -> u64 {
+        now - now * self.drift / 1_000_000
+    }
+
+    fn fence_ms(&self) -> Option<u64> {
+        self.terms
+            .as_ref()
+            .map(|it| it.fence_ms)
+            .filter(|it| *it > 0)
+    }
+
+    /// The coordinator has acknowledged the heartbeat that was sent at this time.
+    pub fn acknowledged(&mut self, sent_ms: u64) {
+        self.coordinator_ms = Some(self.clock(sent_ms));
+        self.armed = self.fence_ms().is_some();
+    }
+
+    pub fn view(&self) -> Option<Isolation> {
+        self.terms.clone().filter(|_| self.armed)
+    }
+
+    pub fn has_stopped_pods(&self) -> bool {
+        self.stopped
+    }
+
+    /// The kubelet of a worker that fences itself waits for the agent to start it.
+    pub fn boot(&mut self, control_plane: bool) {
+        (self.coordinator_ms, self.api_ms) = (None, None);
+        self.stopped = self.armed && !control_plane;
+    }
+}
+
+pub async fn run(world: Arc<World>) {
+    loop {
+        tokio::time::sleep(TICK).await;
+        let lines = world.lock().run_kubelets();
+        lines.iter().for_each(|it| world.trace(it));
+    }
+}
+
+impl State {
+    pub fn pod_runs_on(&self) -> Vec<String> {
+        let machines = self.model.nodes.values();
+        let runs = machines.filter(|it| it.kubeadm.runs_pods);
+        runs.map(|it| it.name.clone()).collect()
+    }
+
+    /// Returns lines for the trace.
+    fn run_kubelets(&mut self) -> Vec<String> {
+        let serving = self.api_servers().into_iter().filter(|it| it.serves);
+        let partitions =
+            BTreeSet::from_iter(serving.map(|it| self.model.nodes[&it.name].partition));
+        let (now, mut lines) = (self.model.now_ms, Vec::new());
+        let objects = &mut self.model.kubernetes.nodes;
+        for machine in self.model.nodes.values_mut().filter(|it| it.alive) {
+            let object = objects.get_mut(&machine.name);
+            let mut kubelet = Kubelet {
+                object: object.filter(|_| partitions.contains(&machine.partition)),
+                machine,
+                random: &mut self.random,
+                now,
+            };
+            let events = [kubelet.fence(), kubelet.sync()].into_iter().flatten();
+            lines.extend(events.map(|it| format!("{} {it}", kubelet.machine.name)));
+        }
+        if !partitions.is_empty() {
+            for object in objects.values_mut() {
+                object.node.ready = object.lease_us > microseconds(now - READY_MS);
+            }
+            if self.has_stateful_set && objects.values().all(|it| it.pods == 0) {
+                let mut able = Vec::from_iter(objects.values_mut().filter(|it| it.takes_pods()));
+                let at = self.random.between(0, able.len().saturating_sub(1) as u64);
+                (able.get_mut(at as usize).into_iter()).for_each(|it| it.pods = 1);
+            }
+        }
+        let runs_on = self.pod_runs_on();
+        self.checks.pod(&runs_on);
+        lines
+    }
+}
+
+struct Kubelet<'a> {
+    machine: &'a mut Machine,
+    /// Its Node, if it reaches an API server.
+    object: Option<&'a mut NodeObject>,
+    random: &'a mut Random,
+    now: u64,
+}
+
+impl Kubelet<'_> {
+    /// The agent decides whether pods may run.
+    fn fence(&mut self) -> Option<&'static str> {
+        let machine = &mut *self.machine;
+        let (healthy, runs_pods) = (machine.kubeadm.kubelet_runs(), machine.kubeadm.runs_pods);
+        let control_plane = machine.has_ca;
+        let fence = &mut machine.fence;
+        let known = IsolationState {
+            now_ms: fence.clock(self.now),
+            fence_ms: fence.fence_ms().filter(|_| fence.armed),
+            coordinator_ms: fence.coordinator_ms,
+            api_ms: fence.api_ms,
+            pods: if fence.stopped {
+                PodState::Stopped
+            } else {
+                PodState::MayRun
+            },
+            still_running: runs_pods,
+            control_plane,
+        };
+        if let Some(at) = known.contact_implied_by_pods().filter(|_| runs_pods) {
+            fence.coordinator_ms = Some(at);
+        }
+        match decide::next(&known) {
+            Action::Nothing => None,
+            // While pods run, the agent renews the Lease only for a healthy kubelet.
+            Action::RenewLease => {
+                let object = self.object.as_mut().filter(|_| healthy || fence.stopped)?;
+                object.lease_us = microseconds(self.now);
+                fence.api_ms = Some(known.now_ms);
+                None
+            }
+            Action::Start => {
+                fence.stopped = false;
+                machine.lease_renews_ms = 0;
+                Some("may run pods again")
+            }
+            Action::Stop => {
+                let is_new = !std::mem::replace(&mut fence.stopped, true);
+                self.end_pod(KILLS_MS);
+                is_new.then_some("stops its pods")
+            }
+        }
+    }
+
+    /// The kubelet admits no pod on a node that is out of service.
+    fn sync(&mut self) -> Option<&'static str> {
+        let machine = &mut *self.machine;
+        if machine.pod_ends_ms.take_if(|it| *it <= self.now).is_some() {
+            machine.kubeadm.runs_pods = false;
+        }
+        let runs = machine.kubeadm.kubelet_runs() && !machine.fence.stopped;
+        let object = self.object.as_mut().filter(|_| runs)?;
+        if self.now >= machine.lease_renews_ms || !object.node.ready || object.lease_us == 0 {
+            machine.lease_renews_ms = self.now + RENEWS_MS;
+            object.lease_us = microseconds(self.now);
+        }
+        match (
+            machine.kubeadm.runs_pods,
+            object.pods > 0 && !object.tainted,
+        ) {
+            (true, true) => {}
+            (true, false) => self.end_pod(ENDS_MS),
+            (false, false) => object.pods = 0,
+            (false, true) => {
+                (machine.kubeadm.runs_pods, machine.pod_ends_ms) = (true, None);
+                return Some("runs the pod");
+            }
+        }
+        None
+    }
+
+    fn end_pod(&mut self, (low_ms, high_ms): (u64, u64)) {
+        let ends = self.now + self.random.between(low_ms, high_ms);
+        let earlier = self.machine.pod_ends_ms.unwrap_or(u64::MAX);
+        self.machine.pod_ends_ms = Some(ends.min(earlier));
+    }
+}
+
+fn microseconds(ms: u64) -> i64 {
+    i64::try_from(ms * 1_000).unwrap_or(i64::MAX)
+}
