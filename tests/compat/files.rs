@@ -33,7 +33,7 @@ fn check_record(key: &str, old: &Value) -> Result<()> {
         ["artifact", id] => (Key::artifact(id), round_trip::<ArtifactRef>(old)),
         ["audit", id] => (Key::audit(id.parse()?), round_trip::<AuditRecord>(old)),
         ["certificate", id] => (Key::certificate(id), round_trip::<CertificateRecord>(old)),
-        ["cluster", id] => (Key::cluster(id), round_trip::<ClusterRecord>(old)),
+        ["cluster", id] => (Key::cluster(id), round_trip::<ClusterRecord>(&kept(old))),
         ["finding", of, id] => (Key::finding(of, id), round_trip::<FindingsRecord>(old)),
         ["history", id] => (Key::history(id), round_trip::<History>(old)),
         ["join", id] => (Key::join(id), round_trip::<JoinRecord>(old)),
@@ -53,6 +53,15 @@ fn check_record(key: &str, old: &Value) -> Result<()> {
     };
     ensure!(today.as_str() == key, "the key became {today}");
     decoded
+}
+
+/// A cluster's record without the list of the nodes that were prepared for an update. Their markers say the same.
+fn kept(cluster: &Value) -> Value {
+    let mut cluster = cluster.clone();
+    if let Some(Value::Object(update)) = cluster.get_mut("update") {
+        update.remove("prepared");
+    }
+    cluster
 }
 
 #[test]

@@ -54,7 +54,9 @@ pub fn add_steps(cx: Inputs<'_>, following: Decision, steps: &mut Vec<Step>) {
         let known = cx.facts.node(&node.name);
         known.connected && known.markers.known().is_none()
     };
-    if cx.facts.api_formed && cx.desired.control_planes().any(is_unknown) {
+    // An update puts one node back and takes the next one out with a single change, once the first has reported.
+    let restarts = cx.facts.api_formed || cx.desired.update.begun;
+    if restarts && cx.desired.control_planes().any(is_unknown) {
         steps.retain(|it| {
             !matches!(
                 it,
@@ -89,13 +91,12 @@ impl Rollout for Follow {
         }
     }
 
-    /// An API server that is down has nothing to lose, so it does not wait for the others.
-    fn admission_blocker(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<WaitReason> {
-        if cx.facts.is_running(StepKind::SetEtcdServers, &node.name) || is_down(cx, node) {
-            return None;
-        }
-        let other = rollout::disrupted_control_plane(cx).map(WaitReason::OneAtATime);
-        other.or_else(|| rollout::unhealthy_peer(cx, node))
+    fn is_broken(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
+        cx.facts.is_running(StepKind::SetEtcdServers, &node.name) || is_down(cx, node)
+    }
+
+    fn checks_storage(&self, _: Inputs<'_>, _: &DesiredNode) -> bool {
+        false
     }
 
     fn leaves_balancers(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {

@@ -1,6 +1,7 @@
 //! Questions about the cluster that combine the facts with the desired state: which nodes have joined, which serve, and which can run a
 //! step on behalf of another.
 
+pub mod balancers;
 pub mod reachable;
 pub mod sans;
 

@@ -15,8 +15,8 @@ pub mod shutdown;
 pub mod update;
 
 use crate::model::{
-    ActiveOperation, ChangeKind, Decision, DesiredState, Inputs, MembershipDecision, NodeName,
-    Outcome, Phase, Step, WaitReason,
+    ActiveOperation, ChangeKind, Decision, Inputs, MembershipDecision, NodeName, Outcome, Phase,
+    Step, WaitReason,
 };
 use crate::progress::{self, Progress};
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,8 +64,10 @@ pub(crate) struct Planned<'a> {
 }
 
 /// The only place that dispatches on the kind of operation.
-pub(crate) fn active(desired: &DesiredState) -> &dyn Operation {
+pub(crate) fn active(cx: Inputs<'_>) -> &dyn Operation {
+    let desired = cx.desired;
     match &desired.operation {
+        None if update::is_due(cx) => &update::Update,
         None if desired.switching_nodes => &node_local::Switch,
         None => &NoOperation,
         Some(ActiveOperation::Recovery(it)) => it,

@@ -36,10 +36,10 @@ pub fn unroll(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<Stage> {
     let mut now = now;
     let mut stages = Vec::new();
     assume_unreachable(&mut facts);
+    // Assume that the connections to a control plane end as soon as it has left the load balancers.
+    let servers = desired.control_planes();
+    facts.out_of_balancers_since = servers.map(|it| (it.name.clone(), Time(0))).collect();
     for _ in 0..max_stages(&desired) {
-        // Assume that the connections to a removed or updated node have ended.
-        let leaves = desired.removal().is_some() || desired.update.active;
-        facts.out_of_balancers_since = leaves.then_some(Time(0));
         let round = round::next(&facts, &desired, now);
         if round.outcome == Outcome::Settled {
             break;
@@ -105,7 +105,6 @@ fn record_update_step(update: &mut DesiredUpdate, step: &Step) {
         reason = "other steps are no part of an update"
     )]
     match step.kind() {
-        StepKind::PrepareUpdate => drop(update.prepared.insert(node.clone())),
         StepKind::TakeSnapshot => (update.snapshot, update.begun) = (false, true),
         StepKind::UpdateCluster => (update.cluster, update.begun) = (false, true),
         StepKind::UpdateEtcd => update.begun |= update.etcd_patch.remove(node),

@@ -3,10 +3,11 @@
 //! An operation implements [`Rollout`], and [`next`] takes its nodes through these stages, one batch after the other:
 //!
 //! ```text
-//!   admit ─> take out of the load balancers ─> drain ─> act ─> wait until healthy ─> put back ─> next batch
+//!   admit ─> take out of the load balancers ─> drain ─> connections end ─> transfer etcd leadership ─> act
+//!     ─> wait until healthy ─> put back ─> next batch
 //! ```
 //!
-//! Only `act` is required. By default a node is admitted only while no other control plane is being disrupted and all the others serve.
+//! Only `act` is required. A node is admitted while [`outage::blockers`] finds nothing against it.
 //!
 //! A rollout keeps no position. Each round finds the first unfinished stage from the facts, so a restarted coordinator, a node that
 //! returns and a manual change are all handled alike.
@@ -14,11 +15,12 @@
 #[cfg(test)]
 mod tests;
 
-use crate::health::{self, reachable};
+use crate::health::{self, balancers, reachable};
 use crate::model::{
-    Advance, BalancerFacts, Decision, DesiredNode, EtcdPlacement, Inputs, NodeName, Step, StepKind,
-    WaitReason,
+    Advance, BalancerFacts, Balancing, Capability, Decision, DesiredNode, Inputs, NodeName, Step,
+    StepKind, WaitReason,
 };
+use crate::safety::outage::{self, Outage};
 use crate::safety::{self, storage};
 use std::collections::BTreeSet;
 
@@ -58,14 +60,21 @@ pub trait Rollout {
     /// The nodes, in the order in which they are handled.
     fn batches<'a>(&self, cx: Inputs<'a>) -> Vec<Batch<'a>>;
 
+    /// How many nodes of a batch are handled at once. The next one begins as soon as another is done.
+    fn max_unavailable(&self, _cx: Inputs<'_>) -> usize {
+        usize::MAX
+    }
+
     fn state(&self, cx: Inputs<'_>, node: &DesiredNode) -> NodeState;
 
-    /// Why a pending node may not be touched now. This is asked in every round, not only before the first step.
-    fn admission_blocker(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<WaitReason> {
-        let other = disrupted_control_plane(cx).filter(|it| *it != node.name);
-        other
-            .map(WaitReason::OneAtATime)
-            .or_else(|| unhealthy_peer(cx, node))
+    /// What has yet to go down on a pending node. With `None`, no client depends on it, or the whole cluster goes down anyway.
+    fn outage(&self, _cx: Inputs<'_>, _node: &DesiredNode) -> Option<Outage> {
+        Some(Outage::Restart)
+    }
+
+    /// Whether the node is down already, and `act` may bring it back. It goes first, and does not wait for the others to serve.
+    fn is_broken(&self, _cx: Inputs<'_>, _node: &DesiredNode) -> bool {
+        false
     }
 
     /// Whether the load balancers must stop forwarding to an admitted node. They add it again once it is done and serves.
@@ -78,9 +87,14 @@ pub trait Rollout {
         false
     }
 
-    /// Whether the storage check must pass before the drain, and wherever `act` calls [`after_storage_check`].
-    fn checks_storage(&self, _node: &DesiredNode) -> bool {
+    /// Whether the storage check must pass before the drain and the later stages, and wherever `act` calls [`after_storage_check`].
+    fn checks_storage(&self, _cx: Inputs<'_>, _node: &DesiredNode) -> bool {
         true
+    }
+
+    /// The nodes whose etcd has yet to stop or restart. If `node` is one of them and leads, it hands the leadership over first.
+    fn etcd_restarts(&self, _cx: Inputs<'_>, _node: &DesiredNode) -> BTreeSet<NodeName> {
+        BTreeSet::new()
     }
 
     /// The operation's own work on the node.
@@ -100,17 +114,23 @@ pub trait Rollout {
 /// The rollout's decision for this round. It is complete when every node is done.
 pub fn next(rollout: &impl Rollout, cx: Inputs<'_>) -> Decision {
     let mut decision = Decision::default();
-    for batch in rollout.batches(cx) {
+    let window = rollout.max_unavailable(cx).max(1);
+    let mut batches = rollout.batches(cx);
+    batches.sort_by_cached_key(|batch| !batch.iter().any(|it| rollout.is_broken(cx, it)));
+    for batch in batches {
         let mut unfinished = Vec::new();
         let mut finished = Vec::new();
         for node in batch {
+            if unfinished.len() == window {
+                break;
+            }
             let stage = match rollout.state(cx, node) {
                 NodeState::Done => None,
                 NodeState::Skipped(wait) => {
                     decision.waits.push(wait);
                     continue;
                 }
-                NodeState::Blocked(wait) => Some(Decision::wait([wait])),
+                NodeState::Blocked(wait) => Some(hold(rollout, cx, node, vec![wait])),
                 NodeState::Pending => next_stage(rollout, cx, node, &mut decision.out_of_balancers),
             };
             match stage {
@@ -139,62 +159,55 @@ fn next_stage(
     node: &DesiredNode,
     out_of_balancers: &mut BTreeSet<NodeName>,
 ) -> Option<Decision> {
-    if let Some(wait) = rollout.admission_blocker(cx, node) {
-        return Some(Decision::wait([wait]));
+    let (outage, is_broken) = (rollout.outage(cx, node), rollout.is_broken(cx, node));
+    let blockers = outage.map(|it| outage::blockers(cx, node, it, is_broken));
+    if let Some(blockers) = blockers.filter(|it| !it.is_empty()) {
+        return Some(hold(rollout, cx, node, blockers));
     }
-    if rollout.leaves_balancers(cx, node) {
+    let leaves = rollout.leaves_balancers(cx, node);
+    if leaves {
         out_of_balancers.insert(node.name.clone());
         if let Some(wait) = wait_for_balancers(cx, node, Backend::Removed) {
             return Some(wait);
         }
     }
-    if rollout.needs_drain(cx, node) {
-        return Some(via_peer(cx, node, |via| {
-            let step = Step::Drain {
-                node: node.name.clone(),
-                via,
-            };
-            after_storage_check(rollout, cx, node, attempt(cx, vec![step]))
-        }));
+    let stage = if rollout.needs_drain(cx, node) {
+        let name = node.name.clone();
+        Some(via_peer(cx, node, |via| {
+            attempt(cx, vec![Step::Drain { node: name, via }])
+        }))
+    } else if outage.is_some() && !is_broken {
+        let connections = wait_for_connections(cx, node).filter(|_| leaves);
+        connections.or_else(|| transfer_leadership(rollout, cx, node))
+    } else {
+        None
+    };
+    // The storage check also runs while the connections end, so that the two delays overlap.
+    let stage = stage.map(|it| after_storage_check(rollout, cx, node, it));
+    stage.or_else(|| rollout.act(cx, node))
+}
+
+/// Makes the node wait. If it has left the load balancers, it stays out until it is needed: a node's state is unknown for a moment after
+/// each of its steps, so each change of the backends could otherwise undo the one before.
+fn hold(
+    rollout: &impl Rollout,
+    cx: Inputs<'_>,
+    node: &DesiredNode,
+    waits: Vec<WaitReason>,
+) -> Decision {
+    let mut decision = Decision::wait(waits);
+    if node.control_plane
+        && rollout.leaves_balancers(cx, node)
+        && balancers::has_left(cx, &node.name)
+        && outage::is_spared(cx, node)
+    {
+        decision.out_of_balancers.insert(node.name.clone());
     }
-    rollout.act(cx, node)
+    decision
 }
 
 pub fn one_at_a_time<'a>(nodes: impl IntoIterator<Item = &'a DesiredNode>) -> Vec<Batch<'a>> {
     nodes.into_iter().map(|node| vec![node]).collect()
-}
-
-/// The control plane that a running step is disrupting, if any.
-pub fn disrupted_control_plane(cx: Inputs<'_>) -> Option<NodeName> {
-    let run = cx.facts.running.iter().find(|run| {
-        run.kind.properties().disrupts_control_plane
-            && cx
-                .desired
-                .node(&run.subject)
-                .is_some_and(DesiredNode::is_server)
-    })?;
-    Some(run.subject.clone())
-}
-
-/// The problem of the first other control plane that can be reached but does not serve.
-pub fn unhealthy_peer(cx: Inputs<'_>, node: &DesiredNode) -> Option<WaitReason> {
-    let Inputs { facts, desired, .. } = cx;
-    let mut peers = match node.etcd {
-        EtcdPlacement::Dedicated => reachable::etcd_members(facts, desired),
-        EtcdPlacement::Stacked | EtcdPlacement::Remote => reachable::control_planes(facts, desired),
-    }
-    .into_iter();
-    let peer = peers
-        .find(|it| it.name != node.name && health::serves(facts, desired, it) != Some(true))?;
-    Some(
-        match health::has_expired_certificates(facts, desired, peer) {
-            true => WaitReason::CertificatesExpired(peer.name.clone()),
-            false if !peer.control_plane => WaitReason::MemberNotServing {
-                name: peer.name.0.clone(),
-            },
-            false => WaitReason::ApiNotReady(peer.name.clone()),
-        },
-    )
 }
 
 /// Whether a node should be among the backends of the load balancers.
@@ -234,14 +247,28 @@ pub fn wait_for_balancers(cx: Inputs<'_>, node: &DesiredNode, wanted: Backend) -
     Decision::blocked_by(waiting.map(|it| WaitReason::BalancerOutdated(it.name.clone())))
 }
 
-/// Moves etcd's leadership away from the node if it is among the `restarts` that are still to come. It prefers a member that is not, so
-/// that the leadership moves at most twice.
-pub fn transfer_leadership(
+/// Gives the requests of a control plane time to finish after the last load balancer has dropped it.
+fn wait_for_connections(cx: Inputs<'_>, node: &DesiredNode) -> Option<Decision> {
+    let is_balanced = cx.desired.balancing == Balancing::Managed || cx.desired.node_local;
+    let since = cx.facts.out_of_balancers_since.get(&node.name);
+    let remaining_ms = CONNECTIONS_END_MS.saturating_sub(since.map_or(0, |it| cx.now.since(*it)));
+    (node.control_plane && is_balanced && remaining_ms > 0).then(|| {
+        let node = node.name.clone();
+        Decision::wait([WaitReason::ConnectionsDraining { node, remaining_ms }])
+    })
+}
+
+/// Moves etcd's leadership away from a node that restarts, if its member reports that it leads: its own view is the most recent. A member
+/// that does not restart later is preferred, so that the leadership moves at most twice. Every voter takes part, because each has
+/// clients whose writes would be lost while there is no leader.
+fn transfer_leadership(
+    rollout: &impl Rollout,
     cx: Inputs<'_>,
     node: &DesiredNode,
-    restarts: &BTreeSet<NodeName>,
 ) -> Option<Decision> {
     let Inputs { facts, desired, .. } = cx;
+    let member = facts.member(&node.peer_url)?;
+    let restarts = Some(rollout.etcd_restarts(cx, node)).filter(|it| it.contains(&node.name))?;
     if let Some(run) = facts
         .running
         .iter()
@@ -249,9 +276,6 @@ pub fn transfer_leadership(
     {
         return Some(Decision::wait([WaitReason::StepRunning(run.on.clone())]));
     }
-    let member = facts
-        .member(&node.peer_url)
-        .filter(|_| restarts.contains(&node.name))?;
     member.health.known().filter(|it| it.leader == member.id)?;
     if facts.node(&node.name).markers.known().is_none() {
         return Some(Decision::wait([WaitReason::StateUnknown(
@@ -267,21 +291,24 @@ pub fn transfer_leadership(
             it.health.known().map(|health| health.applied),
         )
     })?;
+    let too_old = |(_, name)| facts.missing_capability(name, Capability::TransferLeadership);
+    let too_old = Decision::blocked_by(voters.clone().filter_map(too_old));
     let steps = voters.map(|(_, name)| Step::TransferLeadership {
         node: name.clone(),
         leader: member.id,
         transferee: transferee.id,
     });
-    Some(attempt(cx, steps.collect()))
+    too_old.or_else(|| Some(attempt(cx, steps.collect())))
 }
 
-/// Decides on a step about `node` that another control plane runs, or waits until one can.
+/// Decides on a step about `node` that another control plane runs, or waits until one can. The only control plane runs it itself.
 pub fn via_peer(
     cx: Inputs<'_>,
     node: &DesiredNode,
     decide: impl FnOnce(NodeName) -> Decision,
 ) -> Decision {
-    match health::api_member_where(cx.facts, cx.desired, |via| *via != node.name) {
+    let is_alone = reachable::joined_control_planes(cx.facts, cx.desired).len() == 1;
+    match health::api_member_where(cx.facts, cx.desired, |via| is_alone || *via != node.name) {
         Some(via) => decide(via),
         None => Decision::wait([WaitReason::NoHealthyMember]),
     }
@@ -294,7 +321,7 @@ pub fn after_storage_check(
     node: &DesiredNode,
     decision: Decision,
 ) -> Decision {
-    if !node.runs_workloads() || !rollout.checks_storage(node) {
+    if !node.runs_workloads() || !rollout.checks_storage(cx, node) {
         return decision;
     }
     storage::check(cx, &node.name).unwrap_or(decision)

@@ -15,8 +15,7 @@ use crate::model::{
     ChangeKind, Decision, DesiredState, Facts, Inputs, MembershipDecision, NodeName, Outcome,
     Phase, Step, StepFailure, StepKind, Time, WaitReason,
 };
-use crate::operations::update::{self, Update};
-use crate::operations::{self, Operation, Planned};
+use crate::operations::{self, Operation, Planned, update};
 use crate::progress::{self, Progress};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,11 +37,7 @@ pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
         desired,
         now,
     };
-    let due = Update::due(cx);
-    let operation: &dyn Operation = match &due {
-        Some(update) => update,
-        None => operations::active(desired),
-    };
+    let operation = operations::active(cx);
     let decision = operation.next(cx);
     let (membership, side, dead) = if operation.is_exclusive() {
         let membership = decision
@@ -51,12 +46,7 @@ pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
             .unwrap_or(MembershipDecision::Settled);
         (membership, decision.steps.clone(), Dead::default())
     } else {
-        with_controllers(
-            cx,
-            operation,
-            &decision,
-            update::holds_joins(cx, due.as_ref()),
-        )
+        with_controllers(cx, operation, &decision)
     };
     let planned = Planned {
         decision: &decision,
@@ -84,7 +74,6 @@ fn with_controllers(
     cx: Inputs<'_>,
     operation: &dyn Operation,
     decision: &Decision,
-    holds_joins: bool,
 ) -> (MembershipDecision, Vec<Step>, Dead) {
     let Inputs {
         facts,
@@ -98,6 +87,7 @@ fn with_controllers(
     );
     let membership = membership::with_request(cx, decision.membership.clone());
     let mut membership = images::before_membership_change(membership, &steps);
+    let holds_joins = update::holds_joins(cx);
     let held =
         |kind| (holds_joins && kind == ChangeKind::Join).then_some(WaitReason::UpdateInProgress);
     if let MembershipDecision::Begin(change, _) = &membership

@@ -1,6 +1,7 @@
 //! The preconditions of membership changes and of taking a node down. Each check returns all of its blockers, not only the first.
 
 pub mod availability;
+pub mod outage;
 pub mod quorum;
 pub mod storage;
 

@@ -334,7 +334,8 @@ pub fn inputs<'a>(facts: &'a Facts, desired: &'a DesiredState, now: Time) -> Inp
 
 /// The decision of the active operation.
 pub fn decide(facts: &Facts, desired: &DesiredState, now: Time) -> Decision {
-    operations::active(desired).next(inputs(facts, desired, now))
+    let cx = inputs(facts, desired, now);
+    operations::active(cx).next(cx)
 }
 
 pub fn controller_steps(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<Step> {
@@ -349,6 +350,21 @@ pub fn next_membership(facts: &Facts, desired: &DesiredState, now: Time) -> Memb
 pub fn brief(reason: &WaitReason) -> String {
     let text = format!("{reason:?}");
     text.replace("NodeName(\"", "").replace("\")", "")
+}
+
+/// The decision on one line, such as "out(n1) Drain(n1)".
+pub fn brief_decision(decision: &Decision) -> String {
+    let out = decision
+        .out_of_balancers
+        .iter()
+        .map(|it| format!("out({it})"));
+    let steps = decision
+        .steps
+        .iter()
+        .map(|it| format!("{:?}({})", it.kind(), it.subject()));
+    let waits = decision.waits.iter().map(brief);
+    let complete = decision.is_complete().then(|| "complete".to_owned());
+    Vec::from_iter(out.chain(steps).chain(waits).chain(complete)).join(" ")
 }
 
 #[track_caller]

@@ -6,7 +6,8 @@
 //! - `describe.rs` shows the plan before the operator confirms it;
 //! - `advance.rs` updates the cluster's record after a round, and ends the operation.
 //!
-//! The planner decides the steps. `apply` has no state of its own: it is what the loop does when no other operation is active.
+//! The planner decides the steps. An `apply` that changes running nodes is an update. Any other has no state of its own: it is what the
+//! loop does when no operation is active.
 
 pub mod admission;
 pub mod adoption;
@@ -22,6 +23,7 @@ mod refusals;
 pub mod removal;
 pub mod renewal;
 pub mod shutdown;
+mod update;
 
 pub use admission::Admission;
 pub use operation::{CancelRefusal, Effect, OnFailure, Operation};
@@ -47,9 +49,13 @@ pub fn of(operation: &ActiveOperation) -> &dyn Operation {
     }
 }
 
-/// The cluster's active operation, if it has one.
+/// The cluster's active operation, if it has one. An update keeps its state beside the others', because that outlives it.
 pub fn current(record: &ClusterRecord) -> Option<&dyn Operation> {
-    record.active.current().map(of)
+    let update = record
+        .update
+        .active
+        .then_some(&record.update as &dyn Operation);
+    record.active.current().map(of).or(update)
 }
 
 /// `notify` makes the cluster's loop pick up a new operation once it is stored.

@@ -17,6 +17,19 @@ pub fn belongs(facts: &Facts, node: &DesiredNode) -> bool {
     }
 }
 
+/// A node without a report is assumed to have joined, unless etcd shows that it has not.
+pub fn has_joined(facts: &Facts, node: &DesiredNode) -> bool {
+    let unlisted =
+        node.holds_etcd() && facts.member_list().is_ok() && facts.member(&node.peer_url).is_none();
+    belongs(facts, node) && !unlisted && !facts.dirty.contains(&node.name)
+}
+
+/// The control planes that have joined, whether or not they can be reached.
+pub fn joined_control_planes<'a>(facts: &Facts, desired: &'a DesiredState) -> Vec<&'a DesiredNode> {
+    let all = desired.control_planes();
+    all.filter(|node| has_joined(facts, node)).collect()
+}
+
 pub fn present(facts: &Facts, node: &DesiredNode) -> bool {
     belongs(facts, node) && facts.node(&node.name).connected
 }

@@ -50,8 +50,8 @@ pub struct Facts {
     pub api_formed: bool,
     /// Control planes that may hold a cluster that the restored coordinator does not know of. They block a bootstrap.
     pub may_hold_data: BTreeSet<NodeName>,
-    /// Since when no load balancer has listed the node that is being removed or updated. `None` while one does or may.
-    pub out_of_balancers_since: Option<Time>,
+    /// Since when each control plane that no load balancer lists has been out of all of them.
+    pub out_of_balancers_since: BTreeMap<NodeName, Time>,
     pub out_of_service: BTreeMap<NodeName, OutOfService>,
     /// The latest result of the storage check. It is not persisted, so the check is repeated after a restart.
     pub storage: Option<StorageCheck>,
@@ -209,6 +209,8 @@ pub struct Markers {
     pub prepared: bool,
     /// It has not finished joining, and was prepared with a `kubernetes.config` that has changed since.
     pub outdated: bool,
+    /// It has passed the checks of the running update, and has downloaded what that needs.
+    pub update_prepared: bool,
     pub finished: bool,
     pub worker: bool,
     pub manifests: Digest,

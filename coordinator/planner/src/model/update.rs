@@ -25,8 +25,6 @@ pub struct DesiredUpdate {
     pub cluster: bool,
     /// The nodes whose kubelet, container runtime or files lack a change.
     pub nodes: BTreeSet<NodeName>,
-    /// The nodes that have passed this operation's checks.
-    pub prepared: BTreeSet<NodeName>,
     /// The nodes that have yet to be drained for their update.
     pub to_drain: BTreeSet<NodeName>,
     /// The nodes that a drain may have cordoned.

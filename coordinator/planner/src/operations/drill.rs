@@ -14,10 +14,9 @@ use super::{Operation, Planned};
 use crate::health;
 use crate::model::{
     Advance, Balancing, Capability, Decision, DesiredNode, DesiredState, Distribution, Drill,
-    DrillTarget, Facts, Inputs, Member, NodeName, Outcome, Step, StepKind, VirtualIpState,
-    WaitReason,
+    DrillTarget, Facts, Inputs, NodeName, Outcome, Step, StepKind, VirtualIpState, WaitReason,
 };
-use crate::safety::{self, quorum, storage};
+use crate::safety::{self, storage};
 
 /// How long a drill may wait to start. A member recovers from a brief disturbance within this time, and a later start would surprise the
 /// operator.
@@ -108,7 +107,7 @@ pub fn blockers(facts: &Facts, desired: &DesiredState, drill: &Drill) -> Vec<Wai
         }
     };
     if takes_member(drill, node) {
-        blockers.extend(costs_quorum(members, node));
+        blockers.extend(safety::outage::costs_quorum(facts, node));
     }
     blockers.extend(safety::problems(members));
     blockers.extend(unready_api_servers(facts, desired));
@@ -130,17 +129,6 @@ fn takes_balancer(drill: &Drill, node: &DesiredNode) -> bool {
         DrillTarget::LoadBalancer | DrillTarget::Node | DrillTarget::Network => node.balancer,
         DrillTarget::ControlPlane | DrillTarget::Pod => false,
     }
-}
-
-fn costs_quorum(members: &[Member], node: &DesiredNode) -> Option<WaitReason> {
-    let target = members.iter().find(|it| it.peer_url == node.peer_url)?;
-    let voters = members.iter().filter(|it| !it.learner).count();
-    (!target.learner && !safety::can_stop(members, target)).then(|| WaitReason::DownCostsQuorum {
-        node: node.name.clone(),
-        voters,
-        healthy: safety::other_live_voters(members, target.id),
-        needed: quorum::quorum(voters),
-    })
 }
 
 /// The control planes whose API server does not serve, which can happen while etcd is healthy.

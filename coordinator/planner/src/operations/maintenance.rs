@@ -1,7 +1,8 @@
 //! Reboots, drains or uncordons nodes, or upgrades their agents, one batch after the other.
 //!
 //! ```text
-//!   out of the load balancers ─> drain ─> transfer etcd leadership ─> reboot ─> healthy ─> back in the load balancers ─> uncordon
+//!   out of the load balancers ─> drain ─> connections end ─> transfer etcd leadership ─> reboot ─> healthy
+//!     ─> back in the load balancers ─> uncordon
 //! ```
 
 use super::{Operation, Planned};
@@ -9,18 +10,17 @@ use crate::health::{self, serves};
 use crate::model::MaintenanceStage::{AgentInstalled, Drained, Pending, Rebooting, Uncordoned};
 use crate::model::{
     Advance, Decision, DesiredNode, DesiredState, Distribution, Facts, Inputs, MaintainedNode,
-    Maintenance, MaintenanceStage, NodeMaintenance, NodeName, Outcome, Step, VirtualIpState,
-    WaitReason,
+    Maintenance, MaintenanceStage, NodeMaintenance, NodeName, Outcome, Step, WaitReason,
 };
 use crate::progress::Progress;
 use crate::rollout::{self, Backend, Batch, NodeState, Rollout, attempt};
-use crate::safety::{self, quorum};
-use std::collections::BTreeMap;
+use crate::safety::{self, outage::Outage};
+use std::collections::{BTreeMap, BTreeSet};
 
 impl Operation for NodeMaintenance {
     fn next(&self, cx: Inputs<'_>) -> Decision {
         let mut decision = match self.action {
-            Maintenance::Reboot => return reboot(self, cx),
+            Maintenance::Reboot => return rollout::next(self, cx),
             Maintenance::UpgradeAgent => upgrade_agents(self, cx),
             Maintenance::Drain => each(self, cx, Drained, |node, via| Step::Drain { node, via }),
             Maintenance::Uncordon => each(self, cx, Uncordoned, |node, via| Step::Uncordon {
@@ -89,26 +89,6 @@ fn upgrade_agents(maintenance: &NodeMaintenance, cx: Inputs<'_>) -> Decision {
     decision.advance_if_idle(Advance::Complete)
 }
 
-fn reboot(maintenance: &NodeMaintenance, cx: Inputs<'_>) -> Decision {
-    let Inputs { facts, desired, .. } = cx;
-    let mut decision = rollout::next(maintenance, cx);
-    // A node's state is unknown for a moment after each step there, which must not put the rebooting one back in the load balancers.
-    let is_down = |it: &DesiredNode| {
-        !facts.node(&it.name).connected || serves(facts, desired, it) == Some(false)
-    };
-    for node in maintenance
-        .current()
-        .iter()
-        .filter(|it| !has_rebooted(facts, it))
-    {
-        let mut others = desired.control_planes().filter(|it| it.name != node.name);
-        if others.any(|it| !is_down(it)) {
-            decision.out_of_balancers.insert(node.name.clone());
-        }
-    }
-    decision
-}
-
 /// A report from the new boot is the proof. An uncordon has followed one.
 fn has_rebooted(facts: &Facts, node: &MaintainedNode) -> bool {
     let boot_id = facts.node(&node.name).boot_id.known();
@@ -120,39 +100,6 @@ pub fn is_drained_for_reboot(desired: &DesiredState, node: &DesiredNode) -> bool
     desired.distribution == Distribution::Kubeadm
         && node.runs_workloads()
         && desired.control_planes().any(|it| it.name != node.name)
-}
-
-/// Why clients would lose access to the cluster while the node reboots.
-pub fn downtime(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> Option<WaitReason> {
-    if let Some(member) = facts.member(&node.peer_url)
-        && !safety::can_stop(facts.members(), member)
-    {
-        return Some(WaitReason::DownCostsQuorum {
-            node: node.name.clone(),
-            voters: facts.voters(),
-            healthy: safety::other_live_voters(facts.members(), member.id),
-            needed: quorum::quorum(facts.voters()),
-        });
-    }
-    let host = &desired.endpoint.address.host;
-    let is_only_server = node.control_plane && desired.control_planes().count() == 1;
-    if is_only_server || [&node.name.0, &node.address].contains(&host) {
-        return Some(WaitReason::NodeIsEndpoint(node.name.clone()));
-    }
-    let takes_over = |other: &DesiredNode| {
-        let balancer = facts.node(&other.name).balancer.known();
-        let stands_by = balancer.is_some_and(|it| it.virtual_ip != VirtualIpState::Off);
-        other.name != node.name && health::forwards(facts, other) && stands_by
-    };
-    let is_last = match desired.virtual_ip.as_ref() == Some(host) {
-        true => !desired.balancers().any(takes_over),
-        // The endpoint is a name or an address that leads to the load balancers, unless it is another node's.
-        false => {
-            let is_endpoint = |it: &DesiredNode| [&it.name.0, &it.address].contains(&host);
-            desired.balancers().count() == 1 && !desired.nodes.iter().any(is_endpoint)
-        }
-    };
-    (node.balancer && is_last).then(|| WaitReason::LastBalancer(node.name.clone()))
 }
 
 impl Rollout for NodeMaintenance {
@@ -174,15 +121,9 @@ impl Rollout for NodeMaintenance {
         }
     }
 
-    fn admission_blocker(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<WaitReason> {
-        let Inputs { facts, desired, .. } = cx;
-        let unknown = node
-            .holds_etcd()
-            .then(|| facts.member_list().err())
-            .flatten();
-        let unhealthy = || rollout::unhealthy_peer(cx, node).filter(|_| node.is_server());
-        let downtime = || downtime(facts, desired, node).filter(|_| !self.accept_downtime);
-        unknown.or_else(unhealthy).or_else(downtime)
+    fn outage(&self, _: Inputs<'_>, _: &DesiredNode) -> Option<Outage> {
+        let accept_downtime = self.accept_downtime;
+        Some(Outage::Reboot { accept_downtime })
     }
 
     fn leaves_balancers(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
@@ -194,27 +135,19 @@ impl Rollout for NodeMaintenance {
             && self.node(&node.name).is_some_and(|it| it.stage == Pending)
     }
 
-    fn checks_storage(&self, _: &DesiredNode) -> bool {
+    fn checks_storage(&self, _: Inputs<'_>, _: &DesiredNode) -> bool {
         !self.without_storage
     }
 
+    fn etcd_restarts(&self, _: Inputs<'_>, _: &DesiredNode) -> BTreeSet<NodeName> {
+        let nodes = self.batches.iter().flatten();
+        nodes.map(|it| it.name.clone()).collect()
+    }
+
     fn act(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<Decision> {
-        let reboot = || {
-            attempt(
-                cx,
-                vec![Step::Reboot {
-                    node: node.name.clone(),
-                }],
-            )
-        };
-        let restarts = self.batches.iter().flatten().map(|it| it.name.clone());
-        let decision = rollout::transfer_leadership(cx, node, &restarts.collect());
-        Some(rollout::after_storage_check(
-            self,
-            cx,
-            node,
-            decision.unwrap_or_else(reboot),
-        ))
+        let name = node.name.clone();
+        let reboot = attempt(cx, vec![Step::Reboot { node: name }]);
+        Some(rollout::after_storage_check(self, cx, node, reboot))
     }
 
     fn health_blockers(&self, cx: Inputs<'_>, batch: &[&DesiredNode]) -> Vec<WaitReason> {

@@ -17,6 +17,7 @@ use crate::model::{
     Outcome, Recovery, Step, StepKind, WaitReason,
 };
 use crate::rollout::{self, Batch, NodeState, Rollout};
+use crate::safety::outage::Outage;
 use std::collections::BTreeSet;
 
 impl Operation for Recovery {
@@ -82,12 +83,13 @@ impl Rollout for StopOthers<'_> {
             _ if !known.connected => NodeState::Blocked(WaitReason::Offline(name.clone())),
             Observed::Unknown => NodeState::Blocked(WaitReason::StateUnknown(name.clone())),
             Observed::Known(false) if stays_down => NodeState::Done,
-            Observed::Known(_) => NodeState::Pending,
+            Observed::Known(_) => unavailable(cx, StepKind::StopServing, name)
+                .map_or(NodeState::Pending, NodeState::Blocked),
         }
     }
 
-    fn admission_blocker(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<WaitReason> {
-        unavailable(cx, StepKind::StopServing, &node.name)
+    fn outage(&self, _: Inputs<'_>, _: &DesiredNode) -> Option<Outage> {
+        None
     }
 
     fn act(&self, _: Inputs<'_>, node: &DesiredNode) -> Option<Decision> {

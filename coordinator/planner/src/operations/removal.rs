@@ -15,13 +15,13 @@ use crate::controllers::external_etcd;
 use crate::health::{self, Presence, presence};
 use crate::membership::{removal, restart};
 use crate::model::{
-    Balancing, Capability, Decision, DesiredNode, DesiredState, Distribution, Facts, Inputs,
-    Member, NodeName, Observed, Outcome, Phase, Removal, Step, StepKind, WaitReason,
+    Decision, DesiredNode, DesiredState, Distribution, Facts, Inputs, NodeName, Observed, Outcome,
+    Phase, Removal, Step, StepKind, WaitReason,
 };
 use crate::progress::{self, Progress};
-use crate::rollout::{self, Batch, CONNECTIONS_END_MS, NodeState, Rollout, attempt};
-use crate::safety;
-use std::collections::BTreeMap;
+use crate::rollout::{self, Batch, NodeState, Rollout, attempt};
+use crate::safety::{self, outage::Outage};
+use std::collections::{BTreeMap, BTreeSet};
 
 impl Operation for Removal {
     fn next(&self, cx: Inputs<'_>) -> Decision {
@@ -71,34 +71,50 @@ impl Rollout for Removal {
         rollout::one_at_a_time(cx.desired.node(&self.node))
     }
 
-    /// The node stays in the load balancers for as long as its replacement is awaited.
-    fn state(&self, cx: Inputs<'_>, _: &DesiredNode) -> NodeState {
-        match removal::awaited_replacement(cx.facts, cx.desired, self, cx.now) {
-            Some(replacement) => NodeState::Blocked(WaitReason::ReplacementPending(replacement)),
-            None => NodeState::Pending,
+    fn state(&self, cx: Inputs<'_>, node: &DesiredNode) -> NodeState {
+        let (
+            Inputs {
+                facts,
+                desired,
+                now,
+            },
+            name,
+        ) = (cx, node.name.clone());
+        if let Some(replacement) = removal::awaited_replacement(facts, desired, self, now) {
+            return NodeState::Blocked(WaitReason::ReplacementPending(replacement));
         }
-    }
-
-    /// The health of the other members is checked later, by the rules for removing an etcd member.
-    fn admission_blocker(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<WaitReason> {
-        match presence(cx.facts, node) {
+        let blocker = match presence(facts, node) {
             _ if self.reset => None,
-            Presence::Unreachable if !self.dead => Some(WaitReason::NodeLost(node.name.clone())),
-            Presence::Unknown => Some(WaitReason::StateUnknown(node.name.clone())),
+            Presence::Unreachable if !self.dead => Some(WaitReason::NodeLost(name)),
+            Presence::Unknown => Some(WaitReason::StateUnknown(name)),
+            Presence::Present if node.holds_etcd() && has_clients(self, cx, node) => {
+                let users = external_etcd::removal_blockers(facts, desired, now);
+                users.into_iter().next()
+            }
             Presence::Unreachable | Presence::Present | Presence::Clean => None,
-        }
+        };
+        blocker.map_or(NodeState::Pending, NodeState::Blocked)
     }
 
-    fn leaves_balancers(&self, _: Inputs<'_>, _: &DesiredNode) -> bool {
-        true
+    fn outage(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<Outage> {
+        has_clients(self, cx, node).then_some(Outage::Removal)
+    }
+
+    /// The node stays in the load balancers for as long as its replacement is awaited.
+    fn leaves_balancers(&self, cx: Inputs<'_>, _: &DesiredNode) -> bool {
+        removal::awaited_replacement(cx.facts, cx.desired, self, cx.now).is_none()
     }
 
     fn needs_drain(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
         !self.drained && has_node_object(cx.desired, node) && is_live(self, cx.facts, node)
     }
 
-    fn checks_storage(&self, _: &DesiredNode) -> bool {
+    fn checks_storage(&self, _: Inputs<'_>, _: &DesiredNode) -> bool {
         !self.without_storage
+    }
+
+    fn etcd_restarts(&self, _: Inputs<'_>, node: &DesiredNode) -> BTreeSet<NodeName> {
+        [node.name.clone()].into()
     }
 
     fn act(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<Decision> {
@@ -108,7 +124,8 @@ impl Rollout for Removal {
             node,
         };
         teardown
-            .remove_member()
+            .stop_serving()
+            .or_else(|| teardown.remove_member())
             .or_else(|| teardown.reset())
             .or_else(|| teardown.delete_node_object())
     }
@@ -117,6 +134,30 @@ impl Rollout for Removal {
 /// Whether the node can be reached and still holds a part of the cluster.
 fn is_live(removal: &Removal, facts: &Facts, node: &DesiredNode) -> bool {
     !removal.reset && presence(facts, node) == Presence::Present
+}
+
+/// Whether the server that clients use on the node runs: its API server, or else its etcd member.
+fn serving<'a>(cx: Inputs<'a>, node: &DesiredNode) -> &'a Observed<bool> {
+    let known = cx.facts.node(&node.name);
+    match cx.desired.distribution {
+        Distribution::Kubeadm if node.control_plane => &known.api_ready,
+        Distribution::Kubeadm | Distribution::Etcd => &known.etcd_running,
+    }
+}
+
+/// Whether that server has yet to be stopped. A membership change that holds the lock completes first.
+fn has_clients(removal: &Removal, cx: Inputs<'_>, node: &DesiredNode) -> bool {
+    let (facts, name) = (cx.facts, &node.name);
+    let serves = match node.holds_etcd() {
+        true => {
+            serving(cx, node).is(&true)
+                && !restart::is_starting(facts, name)
+                && facts.member(&node.peer_url).is_some()
+                && facts.membership_lock.is_none()
+        }
+        false => node.control_plane && !removal.stopped && !serving(cx, node).is(&false),
+    };
+    serves && is_live(removal, facts, node) && !facts.is_running(StepKind::StopServing, name)
 }
 
 fn has_node_object(desired: &DesiredState, node: &DesiredNode) -> bool {
@@ -131,20 +172,18 @@ struct Teardown<'a> {
 }
 
 impl Teardown<'_> {
-    /// Stops the API server of a control plane with external etcd, once its connections have ended.
-    fn stop_api_server(&self) -> Option<Decision> {
-        let (facts, name) = (self.cx.facts, &self.node.name);
-        let serves =
-            !facts.node(name).api_ready.is(&false) || facts.is_running(StepKind::StopServing, name);
-        if !self.node.control_plane
-            || !serves
-            || self.removal.stopped
-            || !is_live(self.removal, facts, self.node)
-        {
-            return None;
-        }
-        let stop = || self.disrupt(vec![Step::StopServing { node: name.clone() }]);
-        Some(self.wait_for_connections().unwrap_or_else(stop))
+    /// Sends the server's clients elsewhere. A member without which the others have no quorum serves until it is removed.
+    fn stop_serving(&self) -> Option<Decision> {
+        let Teardown { removal, cx, node } = *self;
+        let member = cx.facts.member(&node.peer_url);
+        let can_stop = member.is_none_or(|it| safety::can_stop(cx.facts.members(), it));
+        // A terminating API server is not ready but answers for some seconds. Without its etcd member it would answer with errors.
+        let is_stopping = is_live(removal, cx.facts, node)
+            && cx.facts.is_running(StepKind::StopServing, &node.name);
+        (is_stopping || (has_clients(removal, cx, node) && can_stop)).then(|| {
+            let node = node.name.clone();
+            self.disrupt(vec![Step::StopServing { node }])
+        })
     }
 
     fn remove_member(&self) -> Option<Decision> {
@@ -154,7 +193,7 @@ impl Teardown<'_> {
             now,
         } = self.cx;
         if !self.node.holds_etcd() {
-            return self.stop_api_server();
+            return None;
         }
         if let Err(wait) = facts.member_list() {
             return Some(Decision::wait([wait]));
@@ -165,88 +204,14 @@ impl Teardown<'_> {
             return Some(request());
         }
         let member = facts.member(&self.node.peer_url)?;
-        self.stop_serving(member)
-            .or_else(|| Decision::blocked_by(safety::removal_blockers(facts, member, now)))
-            .or_else(|| Some(self.after_storage_check(request())))
-    }
-
-    /// Gives the clients of a serving member time to finish, and then sends them elsewhere.
-    fn stop_serving(&self, member: &Member) -> Option<Decision> {
-        let Inputs {
-            facts,
-            desired,
-            now,
-        } = self.cx;
-        if !is_live(self.removal, facts, self.node) {
-            return None;
-        }
-        let (name, known) = (&self.node.name, facts.node(&self.node.name));
-        let stop = || self.disrupt(vec![Step::StopServing { node: name.clone() }]);
-        // A terminating API server is not ready but answers for some seconds. Without its etcd member it would answer with errors.
-        if facts.is_running(StepKind::StopServing, name) {
-            return Some(stop());
-        }
-        let serving = match desired.distribution {
-            Distribution::Kubeadm if self.node.control_plane => &known.api_ready,
-            Distribution::Kubeadm | Distribution::Etcd => &known.etcd_running,
-        };
-        if restart::is_starting(facts, name) || *serving == Observed::Unknown {
+        let name = &self.node.name;
+        let is_unknown =
+            restart::is_starting(facts, name) || serving(self.cx, self.node).known().is_none();
+        if is_unknown && is_live(self.removal, facts, self.node) {
             return Some(Decision::wait([WaitReason::StateUnknown(name.clone())]));
         }
-        if serving.is(&false) {
-            return None;
-        }
-        self.wait_for_connections()
-            .or_else(|| Decision::blocked_by(safety::removal_blockers(facts, member, now)))
-            .or_else(|| Decision::blocked_by(external_etcd::removal_blockers(facts, desired, now)))
-            .or_else(|| self.transfer_leadership(member))
-            .or_else(|| safety::can_stop(facts.members(), member).then(stop))
-    }
-
-    /// The storage check runs during this wait, so that the two delays overlap.
-    fn wait_for_connections(&self) -> Option<Decision> {
-        let Inputs {
-            facts,
-            desired,
-            now,
-        } = self.cx;
-        let elapsed_ms = facts
-            .out_of_balancers_since
-            .map_or(0, |since| now.since(since));
-        (self.node.control_plane
-            && (desired.balancing == Balancing::Managed || desired.node_local)
-            && elapsed_ms < CONNECTIONS_END_MS)
-            .then(|| {
-                self.after_storage_check(Decision::wait([WaitReason::ConnectionsDraining {
-                    node: self.node.name.clone(),
-                    remaining_ms: CONNECTIONS_END_MS - elapsed_ms,
-                }]))
-            })
-    }
-
-    /// Moves the leadership to the most up-to-date other voter, if the member itself reports that it leads: its own view is the most
-    /// recent. Every voter takes part, because each has clients whose writes would be lost while there is no leader.
-    fn transfer_leadership(&self, member: &Member) -> Option<Decision> {
-        let Inputs { facts, desired, .. } = self.cx;
-        member.health.known().filter(|it| it.leader == member.id)?;
-        let applied = |it: &&Member| it.health.known().map(|health| health.applied);
-        let others = facts.members().iter().filter(|it| it.id != member.id);
-        let transferee = others
-            .filter(|it| safety::can_vote(it))
-            .max_by_key(applied)?;
-        let voters = facts.members().iter().filter(|it| !it.learner);
-        let steps: Vec<Step> = voters
-            .filter_map(|voter| desired.by_peer_url(&voter.peer_url))
-            .map(|node| Step::TransferLeadership {
-                node: node.name.clone(),
-                leader: member.id,
-                transferee: transferee.id,
-            })
-            .collect();
-        let too_old = steps.iter().filter_map(|step| {
-            facts.missing_capability(step.subject(), Capability::TransferLeadership)
-        });
-        Some(Decision::blocked_by(too_old).unwrap_or_else(|| self.disrupt(steps)))
+        Decision::blocked_by(safety::removal_blockers(facts, member, now))
+            .or_else(|| Some(self.after_storage_check(request())))
     }
 
     /// A node whose join has failed runs nothing of the cluster, but may hold its passwords, files and CA keys.

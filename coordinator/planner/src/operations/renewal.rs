@@ -29,16 +29,10 @@ impl Operation for Renewal {
 }
 
 impl Rollout for Renewal {
-    /// Nodes with expired certificates go first, because the others wait for them.
     fn batches<'a>(&self, cx: Inputs<'a>) -> Vec<Batch<'a>> {
         let nodes = self.nodes.iter().filter_map(|name| cx.desired.node(name));
         let mut nodes: Vec<_> = nodes.filter(|node| node.is_server()).collect();
-        nodes.sort_by_key(|node| {
-            (
-                !has_expired_certificates(cx.facts, cx.desired, node),
-                !node.holds_etcd(),
-            )
-        });
+        nodes.sort_by_key(|node| !node.holds_etcd());
         rollout::one_at_a_time(nodes)
     }
 
@@ -68,10 +62,8 @@ impl Rollout for Renewal {
         )
     }
 
-    fn admission_blocker(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<WaitReason> {
-        let expired = has_expired_certificates(cx.facts, cx.desired, node);
-        let disrupted = rollout::disrupted_control_plane(cx).map(WaitReason::OneAtATime);
-        disrupted.or_else(|| rollout::unhealthy_peer(cx, node).filter(|_| !expired))
+    fn is_broken(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
+        has_expired_certificates(cx.facts, cx.desired, node)
     }
 
     fn act(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<Decision> {

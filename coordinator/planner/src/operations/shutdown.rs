@@ -19,6 +19,7 @@ use crate::model::{
     Observed, Outcome, Shutdown, ShutdownTarget, Step, StepKind, Time, WaitReason,
 };
 use crate::rollout::{self, Batch, NodeState, Rollout};
+use crate::safety::outage::Outage;
 
 /// How long a start waits for unreachable nodes and for control planes that do not serve. A server with much memory takes minutes to
 /// boot. After that the operator has to investigate, and the start must not block other operations.
@@ -97,21 +98,22 @@ impl Rollout for Shutdown {
         };
         match done {
             Some(true) => NodeState::Done,
-            Some(false) => NodeState::Pending,
+            Some(false) => {
+                let busy = facts
+                    .busy(name)
+                    .then(|| WaitReason::StepRunning(name.clone()));
+                let backoff = facts.backoff(step(self.wanted, node).kind(), name, now);
+                backoff
+                    .or(busy)
+                    .map_or(NodeState::Pending, NodeState::Blocked)
+            }
             None => NodeState::Blocked(WaitReason::StateUnknown(name.clone())),
         }
     }
 
     /// The other nodes need not be healthy, since the whole cluster goes down or comes up.
-    fn admission_blocker(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<WaitReason> {
-        let name = &node.name;
-        let busy = cx
-            .facts
-            .busy(name)
-            .then(|| WaitReason::StepRunning(name.clone()));
-        cx.facts
-            .backoff(step(self.wanted, node).kind(), name, cx.now)
-            .or(busy)
+    fn outage(&self, _: Inputs<'_>, _: &DesiredNode) -> Option<Outage> {
+        None
     }
 
     fn act(&self, _: Inputs<'_>, node: &DesiredNode) -> Option<Decision> {

@@ -8,16 +8,18 @@
 
 mod kubelets;
 mod servers;
+#[cfg(test)]
+mod tests;
 mod work;
 
 use super::{Operation, Planned};
 use crate::controllers::nodes::{Gate, preflight_gate};
 use crate::controllers::{images, limits};
-use crate::health;
+use crate::health::{self, balancers};
 use crate::model::{Decision, Inputs, NodeName, Outcome, Step, StepKind, WaitReason};
 use crate::progress::Progress;
 use crate::rollout::attempt;
-use crate::safety::storage;
+use crate::safety::{outage, storage};
 use std::collections::{BTreeMap, BTreeSet};
 use work::Work;
 pub use work::{agents_are_too_old, has_returned, is_left_behind};
@@ -38,43 +40,30 @@ pub(crate) const JOINS: [StepKind; 3] = [
     StepKind::UploadConfig,
 ];
 
-pub(crate) struct Update<'a>(Work<'a>);
+/// Its state is [`DesiredUpdate`](crate::model::DesiredUpdate), which outlives the operation: the next apply starts from what is left.
+pub(crate) struct Update;
 
-impl<'a> Update<'a> {
-    /// The update, unless another operation is active or there is nothing to do.
-    pub(crate) fn due(cx: Inputs<'a>) -> Option<Self> {
-        let update = &cx.desired.update;
-        if cx.desired.operation.is_some() || (!update.active && update.cordoned.is_empty()) {
-            return None;
-        }
-        let work = Work::of(cx);
-        (!work.is_empty() || !update.cordoned.is_empty()).then_some(Update(work))
-    }
-
-    fn stages(&self, cx: Inputs<'_>) -> Decision {
-        let work = &self.0;
-        let away = work.control_planes.iter();
-        let away = away.filter(|it| !cx.facts.node(&it.name).connected);
-        let waits = away.map(|it| WaitReason::Offline(it.name.clone()));
-        let joiner = cx.facts.membership_lock.iter();
-        let waits = waits.chain(joiner.map(|it| WaitReason::StepRunning(it.node.clone())));
-        Decision::wait(waits)
-            .then(|| checks(cx, work))
-            .then(|| snapshot(cx, work))
-            .then(|| servers::next(cx, work))
-            .then(|| cluster(cx, work))
-            .then(|| kubelets::next(cx, work))
-    }
+/// Whether there is a change to roll out, or a node to uncordon.
+pub(crate) fn is_due(cx: Inputs<'_>) -> bool {
+    !cx.desired.update.cordoned.is_empty() || !Work::of(cx).is_empty()
 }
 
-impl Operation for Update<'_> {
+impl Operation for Update {
     fn next(&self, cx: Inputs<'_>) -> Decision {
-        let mut decision = match self.0.is_empty() || is_halted(cx) {
-            true => Decision::default(),
-            false => self.stages(cx),
+        let (work, mut decision) = (Work::of(cx), Decision::default());
+        if !work.is_empty() && !is_halted(cx) {
+            decision.merge(stages(cx, &work));
+        }
+        decision.merge(kubelets::uncordon(cx, &work));
+        // A control plane stays out of the load balancers until its step ends, even if the update has stopped meanwhile.
+        let restarts = |it: &NodeName| {
+            work::RESTARTS
+                .iter()
+                .any(|kind| cx.facts.is_running(*kind, it))
         };
-        decision.merge(kubelets::uncordon(cx, &self.0));
-        decision.out_of_balancers.extend(servers::restarting(cx));
+        let servers = cx.desired.control_planes().map(|it| it.name.clone());
+        let out = servers.filter(|it| restarts(it) && balancers::has_left(cx, it));
+        decision.out_of_balancers.extend(out);
         decision.steps = limits::apply(cx.facts, decision.steps);
         decision
     }
@@ -85,7 +74,7 @@ impl Operation for Update<'_> {
 
     /// The checks go first. They import the same images once they have passed.
     fn allows_step(&self, cx: Inputs<'_>, step: &Step) -> bool {
-        self.0.is_empty() || cx.desired.update.begun || !images::is_import(step)
+        !cx.desired.update.active || cx.desired.update.begun || !images::is_import(step)
     }
 
     fn report(
@@ -109,9 +98,27 @@ impl Operation for Update<'_> {
 
 /// New nodes join with the file's version and settings, so the control planes must have them first. That also holds for the operations that
 /// follow a failed apply.
-pub(crate) fn holds_joins(cx: Inputs<'_>, due: Option<&Update<'_>>) -> bool {
-    due.is_some_and(|it| !it.0.servers.is_empty() || it.0.cluster)
-        || (cx.desired.operation.is_some() && cx.desired.update.is_halted())
+pub(crate) fn holds_joins(cx: Inputs<'_>) -> bool {
+    match cx.desired.operation {
+        Some(_) => cx.desired.update.is_halted(),
+        None => Work::of(cx).has_control_plane(),
+    }
+}
+
+fn stages(cx: Inputs<'_>, work: &Work<'_>) -> Decision {
+    let away = work.control_planes.iter();
+    let away = away.filter(|it| !cx.facts.node(&it.name).connected);
+    let waits = away.map(|it| WaitReason::Offline(it.name.clone()));
+    let joiner = cx.facts.membership_lock.iter();
+    let waits = waits.chain(joiner.map(|it| WaitReason::StepRunning(it.node.clone())));
+    Decision::wait(waits)
+        .then(|| checks(cx, work))
+        .then(|| snapshot(cx, work))
+        .then(|| match (work.servers.is_empty(), work.cluster) {
+            (false, _) => servers::next(cx, work),
+            (true, true) => cluster(cx, work),
+            (true, false) => kubelets::next(cx, work),
+        })
 }
 
 /// One failure stops the whole rollout, because the next node would fail in the same way.
@@ -132,7 +139,7 @@ fn checks(cx: Inputs<'_>, work: &Work<'_>) -> Decision {
         .filter(|it| !update.servers.contains(&it.name));
     let nodes = || work.servers.iter().chain(only_kubelet.clone());
     let mut decision = Decision::default();
-    for node in nodes().filter(|it| !update.prepared.contains(&it.name)) {
+    for node in nodes().filter(|it| !cx.facts.node(&it.name).is_marked(|it| it.update_prepared)) {
         decision.merge(work::prepare(cx, node));
     }
     // A control plane that an earlier update left broken may be the only one that could run the storage check.
@@ -154,10 +161,10 @@ fn snapshot(cx: Inputs<'_>, work: &Work<'_>) -> Decision {
 }
 
 fn cluster(cx: Inputs<'_>, work: &Work<'_>) -> Decision {
-    if !work.cluster {
-        return Decision::default();
-    }
-    Decision::wait(servers::not_in_service(cx, &work.control_planes)).then(|| {
+    Decision::wait(outage::not_in_service(cx, &work.control_planes, |_, _| {
+        false
+    }))
+    .then(|| {
         once(cx, StepKind::UpdateCluster, || {
             let via = health::api_control_plane(cx.facts, cx.desired);
             via.map(|via| Step::UpdateCluster { via })

@@ -237,13 +237,13 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
             let want = desired.update.files.get(node).cloned().unwrap_or_default();
             edit(facts, node, |_, markers| markers.files = want);
         }
+        Step::PrepareUpdate { node } => edit(facts, node, |_, it| it.update_prepared = true),
         Step::UpdateEtcd { node } | Step::UpdateControlPlane { node } => {
             edit(facts, node, |known, _| {
                 known.api_ready = Observed::Known(true);
             })
         }
         Step::Drain { .. }
-        | Step::PrepareUpdate { .. }
         | Step::TakeSnapshot { .. }
         | Step::UpdateNode { .. }
         | Step::Uncordon { .. }

@@ -1,4 +1,6 @@
-//! Each stage is tested with a reboot, which uses all of them.
+//! The stages are tested with a reboot, and the admission with each operation.
+
+mod admission;
 
 use super::*;
 use crate::model::*;
@@ -68,20 +70,8 @@ fn set_backends(facts: &mut Facts, nodes: &[&str]) {
     node_mut(facts, "n8").balancer = balancer_node(nodes).balancer;
 }
 
-/// The decision on one line, such as "out(n1) Drain(n1)".
 fn summary(reboot: &Reboot, facts: &Facts, desired: &DesiredState) -> String {
-    let decision = next(reboot, inputs(facts, desired, NOW));
-    let out = decision
-        .out_of_balancers
-        .iter()
-        .map(|it| format!("out({it})"));
-    let steps = decision
-        .steps
-        .iter()
-        .map(|it| format!("{:?}({})", it.kind(), it.subject()));
-    let waits = decision.waits.iter().map(brief);
-    let complete = decision.is_complete().then(|| "complete".to_owned());
-    Vec::from_iter(out.chain(steps).chain(waits).chain(complete)).join(" ")
+    brief_decision(&next(reboot, inputs(facts, desired, NOW)))
 }
 
 #[test]
@@ -128,6 +118,9 @@ fn each_rule_holds_back_the_drain() {
         f.running.push(running("n3", StepKind::Renew))
     });
     check("ApiNotReady(n3)", |f, _| {
+        node_mut(f, "n3").api_ready = Observed::Known(false)
+    });
+    check("out(n2) ApiNotReady(n3)", |f, _| {
         node_mut(f, "n3").api_ready = Observed::Unknown
     });
     check("Offline(n1)", |f, _| disconnect(f, "n1"));

@@ -208,7 +208,7 @@ impl<'a> OrderBuilder<'a> {
             Step::TakeSnapshot { .. } => {
                 take_snapshot(self.record, self.shared.new_id().to_string())
             }
-            Step::UpdateEtcd { .. } => self.update_etcd(),
+            Step::UpdateEtcd { .. } => self.update_etcd()?,
             Step::UpdateControlPlane { node } => self.update_control_plane(node)?,
             Step::UpdateCluster { .. } => self.update_cluster(),
             Step::UpdateNode { node } => self.update_node(node)?,

@@ -37,7 +37,8 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
     let dialers = endpoint::old_endpoint_clients(sources);
     tracker.observe_old_endpoint_clients(&dialers, sources.now);
     let dialers = dialers.by;
-    let out = is_out_of_balancers(sources, &nodes).or_else(|| is_out_for_update(sources, &nodes));
+    let servers = sources.desired.control_planes().map(|it| &it.name);
+    let out = servers.map(|it| (it, is_out_of_balancers(sources, &nodes, it)));
     tracker.observe_balancers(out, sources.now);
     let follow = views.iter().filter(|(_, it)| it.running && it.leader != 0);
     tracker.observe_followers(follow.map(|(_, it)| it.member_id), sources.now);
@@ -101,51 +102,26 @@ fn dns(sources: &Sources<'_>) -> Observed<DnsFacts> {
     })
 }
 
-/// Whether all reachable load balancers have dropped the node that is being removed. `None` if one has not reported.
+/// Whether all reachable load balancers and local proxies have dropped the control plane. `None` if one has not reported.
 fn is_out_of_balancers(
     sources: &Sources<'_>,
     nodes: &BTreeMap<NodeName, NodeFacts>,
+    node: &NodeName,
 ) -> Option<bool> {
-    let removal = &sources.record.active.removal()?.node;
-    let mut out = true;
-    for balancer in sources.desired.nodes.iter().filter(|it| it.balancer) {
-        let known = nodes.get(&balancer.name)?;
-        if known.connected || known.may_reconnect(sources.now) {
-            out &= !known.balancer.known()?.members.contains(removal);
-        }
-    }
-    let mut proxies = nodes
-        .values()
-        .filter_map(|it| it.local_proxy.known()?.as_ref());
-    out &= !proxies.any(|it| it.members.contains(removal));
-    Some(out)
-}
-
-/// The same for a control plane that an update has yet to restart.
-fn is_out_for_update(sources: &Sources<'_>, nodes: &BTreeMap<NodeName, NodeFacts>) -> Option<bool> {
-    let update = &sources.desired.update;
-    if !update.active || sources.desired.operation.is_some() {
-        return None;
-    }
+    let central = sources
+        .desired
+        .balancers()
+        .filter_map(|it| nodes.get(&it.name));
+    let central = central.filter(|it| it.connected || it.may_reconnect(sources.now));
+    let central = Vec::from_iter(central.map(|it| it.balancer.known()));
     let proxies = nodes
         .values()
         .filter_map(|it| it.local_proxy.known()?.as_ref());
-    let mut balancers: Vec<_> = proxies.collect();
-    for balancer in sources.desired.balancers() {
-        let known = nodes.get(&balancer.name)?;
-        if known.connected || known.may_reconnect(sources.now) {
-            balancers.push(known.balancer.known()?);
-        }
+    let mut all = central.iter().flatten().copied().chain(proxies);
+    match all.any(|it| it.running && it.members.contains(node)) {
+        true => Some(false),
+        false => central.iter().all(Option::is_some).then_some(true),
     }
-    let is_out = |node: &NodeName| balancers.iter().all(|it| !it.members.contains(node));
-    let has_joined = |node: &&NodeName| {
-        nodes
-            .get(*node)
-            .is_some_and(|it| it.connected && !it.is_marked(|it| !it.finished))
-    };
-    let drained = update.cordoned.intersection(&update.nodes);
-    let restarting = update.servers.iter().chain(drained);
-    Some(restarting.filter(has_joined).any(is_out))
 }
 
 fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>) -> NodeFacts {
@@ -255,6 +231,8 @@ fn markers(sources: &Sources<'_>, name: &NodeName, report: &NodeReport) -> Marke
         outdated: set(&wire.prepared)
             && !set(&wire.finished)
             && desired::is_outdated(sources.record, name, &wire.prepared),
+        update_prepared: sources.record.update.active
+            && wire.prepared_update == desired::update_digest(sources.record),
         finished: set(&wire.finished),
         worker: set(&wire.worker),
         etcd_servers: wire.etcd_servers.iter().cloned().collect(),

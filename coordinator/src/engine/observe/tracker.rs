@@ -27,8 +27,8 @@ pub struct Tracker {
     /// Since when no client has connected to the old address.
     quiet: Option<Time>,
     dialed: Option<u64>,
-    /// Since when the node that is being removed has been out of all load balancers.
-    out: Option<Time>,
+    /// Since when each control plane has been out of all load balancers.
+    out: BTreeMap<NodeName, Time>,
     /// The learner that was added last, unless a member has been removed since.
     pub added: Option<Added>,
     pub liveness: SilenceTimers,
@@ -164,12 +164,17 @@ impl Tracker {
     }
 
     /// A missing report does not mean that the node is back in a load balancer.
-    pub fn observe_balancers(&mut self, out: Option<bool>, now: Time) {
-        self.out = match out {
-            Some(true) => self.out.or(Some(now)),
-            Some(false) => None,
-            None => self.out,
+    pub fn observe_balancers<'a>(
+        &mut self,
+        out: impl Iterator<Item = (&'a NodeName, Option<bool>)>,
+        now: Time,
+    ) {
+        let since = |(node, is_out): (&NodeName, Option<bool>)| {
+            let earlier = self.out.get(node).copied();
+            let since = is_out.map_or(earlier, |it| it.then(|| earlier.unwrap_or(now)));
+            Some((node.clone(), since?))
         };
+        self.out = out.filter_map(since).collect();
     }
 
     /// Records since when each of the `listed` orphans has been seen.
@@ -188,8 +193,8 @@ impl Tracker {
         self.unknown
     }
 
-    pub fn out_of_balancers_since(&self) -> Option<Time> {
-        self.out
+    pub fn out_of_balancers_since(&self) -> BTreeMap<NodeName, Time> {
+        self.out.clone()
     }
 
     pub fn old_endpoint_unused_since(&self) -> Option<Time> {

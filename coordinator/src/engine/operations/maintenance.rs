@@ -48,6 +48,11 @@ impl Operation for NodeMaintenance {
         }
     }
 
+    /// A failure ends a maintenance for good.
+    fn retry_advice(&self) -> Option<&'static str> {
+        Some("fix the cause, then run the command again")
+    }
+
     async fn advance(
         &self,
         cx: &mut LoopState,

@@ -6,7 +6,7 @@ use crate::engine::state::{ClusterRecord, OrderRecord};
 use quorate_planner::model::{ActiveOperation, Decision};
 use quorate_proto::v1::Problem;
 
-/// Implemented by the state of each [`ActiveOperation`].
+/// Implemented by the state of each [`ActiveOperation`], and by that of an update.
 #[tonic::async_trait]
 pub trait Operation: Sync {
     /// The error for any other request that would change the cluster. `None` lets a request supersede this operation.
@@ -25,6 +25,11 @@ pub trait Operation: Sync {
 
     /// What happens to this state when the operation fails or is cancelled.
     fn on_failure(&self, view: &View) -> OnFailure;
+
+    /// The next step after a failure, unless it is the one that [`Self::conflict`] names.
+    fn retry_advice(&self) -> Option<&'static str> {
+        None
+    }
 
     /// Stores what follows from the planner's decision, and ends the operation when it is complete. This runs in every round, also if
     /// the state has outlived its operation record (`view.operation` is `None`).

@@ -1,7 +1,7 @@
 //! Converts the stages that the planner predicts into the plan that an operator sees.
 
 use crate::engine::observe::Observation;
-use crate::engine::state::{ClusterRecord, desired};
+use crate::engine::state::{ClusterRecord, desired, images};
 use quorate_planner::model::{MembershipStep, Step};
 use quorate_planner::predict;
 use quorate_planner::predict::Stage;
@@ -99,7 +99,10 @@ fn wire_step(step: &Step, record: &ClusterRecord) -> PlanStep {
             let packages = node.map(|it| desired::added_packages(&record.spec, it).join(", "));
             format!("{what}: {}", packages.unwrap_or_default())
         }
-        Step::UpdateEtcd { .. } => format!("{what}: {}", record.update.etcd_image),
+        Step::UpdateEtcd { .. } => format!(
+            "{what}: {}",
+            images::etcd_patch(&record.spec).unwrap_or_default()
+        ),
         Step::ConfigureBalancer { members, .. } if members.is_empty() => {
             format!("{what}: no backends yet")
         }

@@ -4,7 +4,7 @@ use crate::engine::execute::{LoopState, completion};
 use crate::engine::observe::View;
 use crate::engine::operations::{self, OnFailure};
 use crate::engine::state::{ClusterRecord, OperationState};
-use quorate_planner::model::{ActiveOperation, NodeName, Phase};
+use quorate_planner::model::{NodeName, Phase};
 use quorate_planner::round::Round;
 use quorate_proto::v1::Problem;
 use std::collections::BTreeSet;
@@ -127,15 +127,11 @@ fn cancelled(view: &View, after: &ClusterRecord, caller: &str) -> Problem {
 
 /// The next step after a failed operation.
 fn next_step(record: &ClusterRecord) -> String {
+    if let Some(advice) = operations::current(record).and_then(|it| it.retry_advice()) {
+        return advice.to_owned();
+    }
     match conflict_after(record) {
-        // A failure ends a maintenance for good.
-        Some(_) if matches!(record.active.current(), Some(ActiveOperation::Maintenance(_))) => {
-            "fix the cause, then run the command again".to_owned()
-        }
         Some(problem) => format!("fix the cause, then: {}", problem.next),
-        None if record.update.active && record.update.begun => {
-            "fix the cause, then apply the file again, or apply the earlier file to roll back; finished steps are not repeated".to_owned()
-        }
         None => {
             "fix the cause, then apply the file again; finished steps are not repeated".to_owned()
         }

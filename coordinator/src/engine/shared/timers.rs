@@ -9,7 +9,7 @@ pub struct Timers {
     /// Only silent nodes have an entry.
     lives: BTreeMap<NodeName, Liveness>,
     quiet: Option<Time>,
-    out: Option<Time>,
+    out: BTreeMap<NodeName, Time>,
     stable: Option<Time>,
 }
 
@@ -22,7 +22,7 @@ impl Timers {
                 .map(|(name, node)| (name.clone(), node.liveness.clone()))
                 .collect(),
             quiet: facts.old_endpoint_unused_since,
-            out: facts.out_of_balancers_since,
+            out: facts.out_of_balancers_since.clone(),
             stable: facts.etcd.stable_since,
         }
     }
@@ -30,9 +30,9 @@ impl Timers {
     /// Corrects the facts of a single observation, in which everything seems to have just started.
     pub fn apply(self, facts: &mut Facts) {
         facts.old_endpoint_unused_since = self.quiet;
-        facts.out_of_balancers_since = facts
-            .out_of_balancers_since
-            .map(|now| self.out.unwrap_or(now));
+        for (node, since) in &mut facts.out_of_balancers_since {
+            *since = self.out.get(node).copied().unwrap_or(*since);
+        }
         let stable = &mut facts.etcd.stable_since;
         *stable = stable.map(|now| self.stable.unwrap_or(now));
         for (name, life) in self.lives {

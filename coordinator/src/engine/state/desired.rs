@@ -333,3 +333,8 @@ pub fn digest(value: &impl Serialize) -> Digest {
     let bytes = serde_json::to_vec(value).unwrap_or_default();
     Digest(hex::encode(&Sha256::digest(bytes)[..16]))
 }
+
+/// The marker that a node records when it is prepared for the update of this revision.
+pub fn update_digest(record: &ClusterRecord) -> String {
+    digest(&(&record.id, record.revision)).0
+}

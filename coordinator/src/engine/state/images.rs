@@ -8,7 +8,7 @@ use crate::spec::Spec;
 use crate::spec::images::full_name;
 use quorate_proto::kubeadm::documents::{Kind, parse};
 use quorate_proto::kubeadm::{configures_registries, is_image};
-use quorate_proto::releases::EtcdUpgrade;
+use quorate_proto::releases::{self, Minor};
 use quorate_proto::v1::{ArtifactRef, NodeConfig};
 use serde_json::Value;
 
@@ -102,8 +102,10 @@ fn wanted(spec: &Spec, node: &NodeConfig) -> Vec<String> {
     images
 }
 
-/// The image of the patch release that `rule` takes etcd through. `None` if etcd is external, or the user has chosen its tag.
-pub fn etcd_patch(spec: &Spec, rule: &EtcdUpgrade) -> Option<String> {
+/// The image of the patch release that leads to the etcd of the file's version. `None` if etcd is external, or the user has chosen its tag.
+pub fn etcd_patch(spec: &Spec) -> Option<String> {
+    let etcd = releases::default_etcd(Minor::parse(&spec.cluster.version)?)?;
+    let rule = releases::etcd_upgrade(etcd)?;
     let node = spec.members().next().filter(|_| spec.is_kubeadm())?;
     // The add-ons' images come first.
     let mut kubeadms = wanted(spec, &node.config)

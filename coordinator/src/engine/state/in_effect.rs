@@ -20,7 +20,7 @@ pub struct InEffect {
     pub bootstrapping: bool,
 }
 
-/// How far the rollout of the cluster file has come.
+/// What the nodes' reports cannot tell about the rollout of the cluster file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct UpdateRecord {
@@ -36,14 +36,11 @@ pub struct UpdateRecord {
     pub from_version: String,
     /// The nodes that had not joined then.
     pub joining: BTreeSet<String>,
-    pub prepared: BTreeSet<String>,
     pub snapshot_due: bool,
     /// The version and the ID of the last snapshot that was taken before a version was left.
     pub snapshot: Option<(String, String)>,
-    /// The control planes whose member has yet to run `etcd_image`.
+    /// The control planes whose member has yet to run the patch release of etcd that its next minor release requires.
     pub etcd_patch: BTreeSet<String>,
-    /// The patch release of etcd that its next minor release requires.
-    pub etcd_image: String,
     /// The nodes that are drained for their update.
     pub drains: BTreeSet<String>,
     /// The nodes that a drain was ordered for, until they are uncordoned.
@@ -70,7 +67,6 @@ impl UpdateRecord {
             active: false,
             begun: false,
             only: BTreeSet::new(),
-            prepared: BTreeSet::new(),
             snapshot_due: false,
             etcd_patch: BTreeSet::new(),
             ..self.clone()

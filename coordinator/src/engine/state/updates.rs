@@ -6,7 +6,7 @@ use crate::spec::Spec;
 use crate::spec::files::SpecFile;
 use crate::spec::reach::{self, Reach};
 use crate::spec::settings::{self, Settings};
-use quorate_planner::model::{DesiredUpdate, Digest, NodeName, Step, StepKind};
+use quorate_planner::model::{DesiredUpdate, Digest, NodeName, Phase, Step, StepKind};
 use quorate_proto::v1::NodeConfig;
 use quorate_proto::v1::order::Action;
 use std::collections::BTreeSet;
@@ -69,7 +69,6 @@ pub fn desired(record: &ClusterRecord) -> DesiredUpdate {
         uncertain: names(&stored.uncertain_servers),
         cluster: objects_are_outdated(record),
         nodes: names(&stored.uncertain_nodes),
-        prepared: names(&stored.prepared),
         to_drain: names(&(&stored.drains - &stored.drained)),
         cordoned: names(&stored.cordoned),
         joining: names(&stored.joining),
@@ -193,7 +192,7 @@ pub fn before_step(record: &mut ClusterRecord, step: &Step) {
 pub fn is_recorded(record: &ClusterRecord, done: &OrderRecord) -> bool {
     let properties = done.step.properties();
     let is_drain = [StepKind::Drain, StepKind::Uncordon].contains(&done.step);
-    properties.phase == quorate_planner::model::Phase::Update
+    (properties.phase == Phase::Update && done.step != StepKind::PrepareUpdate)
         || (is_drain && record.update.cordoned.contains(&done.subject))
         || (properties.completes_join && record.in_effect.release.of(&done.subject).is_some())
 }
@@ -217,7 +216,6 @@ pub fn after_step(record: &mut ClusterRecord, done: &OrderRecord) {
             record.uploaded_documents = Some(cluster.kubeadm_documents);
         }
         _ if !is_current => {}
-        (StepKind::PrepareUpdate, _) => drop(update.prepared.insert(node.clone())),
         (_, Some(Action::TakeSnapshot(order))) => {
             update.snapshot_due = false;
             // The first snapshot of a version is the one that no later version has touched.

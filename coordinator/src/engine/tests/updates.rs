@@ -4,7 +4,9 @@ mod releases;
 
 use super::*;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{MaintenanceAction, MaintenanceRequest, PlanResponse, RemovalRequest};
+use quorate_proto::v1::{
+    CancelOperationRequest, MaintenanceAction, MaintenanceRequest, PlanResponse, RemovalRequest,
+};
 
 const NODES: [&str; 7] = ["n1", "n2", "n3", "n4", "n5", "n6", "lb"];
 const OLD: &str = "v1.32.3";
@@ -139,7 +141,8 @@ async fn control_planes_that_are_load_balancers_and_have_proxies_are_not_install
     for kind in ["install", "preflight", "drain-node"] {
         assert_eq!(count_orders(&world, kind), 0, "{kind}");
     }
-    assert_eq!(count_orders(&world, "configure-load-balancer"), 3 * 6);
+    // Each control plane leaves with the change that brings the previous one back.
+    assert_eq!(count_orders(&world, "configure-load-balancer"), 3 * 4);
 }
 
 #[tokio::test(start_paused = true)]
@@ -328,6 +331,55 @@ async fn an_absent_control_plane_blocks_the_rollout() {
     sleep_secs(120).await;
     assert_eq!(changes(&world), [""; 0]);
     assert_contains(&wait_reasons(&engine).await, "n3");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_update_that_waits_for_a_dead_node_gives_way() {
+    let (world, _, engine) = formed(1).await;
+    power_off(&world, &["n3"]).await;
+    let first = begin_apply(&engine, cluster(OLD, 1, &flag("a"))).await;
+    let second = begin_apply(&engine, cluster(OLD, 1, &flag("b"))).await;
+    assert_eq!(end(&engine, &first).await.state.as_str(), "superseded");
+    let cancel = CancelOperationRequest { id: second.clone() };
+    engine
+        .cancel_operation(WHO, cancel)
+        .await
+        .expect("cancelled");
+    ends(&engine, &second, "cancelled").await;
+    remove(&engine, dead(removal("n3"))).await;
+    let two = cluster(OLD, 1, &flag("b")).replace(&kubeadm_nodes(3, 0), &kubeadm_nodes(2, 0));
+    let third = begin_apply(&engine, two).await;
+    power_off(&world, &["n2"]).await;
+    recover(&engine, recovery("n1", &["n2"])).await;
+    assert_eq!(end(&engine, &third).await.state.as_str(), "superseded");
+}
+
+/// The record is what 0.2.0 has stored once the first control plane is drained for its kubelet.
+#[tokio::test(start_paused = true)]
+async fn an_upgrade_that_an_earlier_release_began_is_resumed() {
+    let (world, store, engine) = formed(1).await;
+    let operation = begin_apply(&engine, cluster(NEW, 1, "")).await;
+    let is_drained = || !cluster_record(&engine).update.drained.is_empty();
+    until("the first drain", is_drained).await;
+    engine.stop();
+    let mut record = serde_json::to_value(cluster_record(&engine)).expect("JSON");
+    record["update"] = serde_json::json!({
+        "active": true, "begun": true, "halted": false, "only": [], "from_version": OLD, "joining": [],
+        "prepared": NODES[..4], "snapshot_due": false, "snapshot": [OLD, "id"],
+        "drains": NODES[..4], "cordoned": ["n1"], "drained": ["n1"],
+        "uncertain_servers": [], "uncertain_nodes": [], "objects_version": null, "attempted_objects": null,
+        "earlier_documents": [], "behind": [],
+    });
+    let stored = Transaction::new().put(Key::cluster("c"), &record);
+    store.commit(stored).await.expect("stored");
+    let engine = restart(&world, &store, &engine, &NODES).await;
+    done(&engine, &operation).await;
+    assert_eq!(recipients(&world, "update-control-plane"), THREE);
+    assert_eq!(recipients(&world, "update-node"), NODES[..4]);
+    for kind in ["prepare-update", "drain-node", "uncordon-node"] {
+        assert_eq!(count_orders(&world, kind), 4, "{kind}");
+    }
+    assert_eq!(kubelets(&world), [NEW; 4]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -10,6 +10,7 @@ use crate::model::{
     ObjectFacts, Observed, Step, StepKind, WaitReason,
 };
 use crate::rollout::{self, Batch, NodeState, Rollout};
+use crate::safety::outage::Outage;
 use std::collections::BTreeSet;
 
 /// The fewest kubelets that restart at once. A fault in the new address shows on a few nodes before it reaches all.
@@ -152,7 +153,7 @@ impl Rollout for Workers {
         NodeState::of(node, current.map(|current| current && !running))
     }
 
-    fn admission_blocker(&self, _: Inputs<'_>, _: &DesiredNode) -> Option<WaitReason> {
+    fn outage(&self, _: Inputs<'_>, _: &DesiredNode) -> Option<Outage> {
         None
     }
 

@@ -12,6 +12,7 @@ mod storage;
 
 use super::*;
 use crate::model::*;
+use crate::rollout::CONNECTIONS_END_MS;
 use crate::testing::*;
 use crate::{predict, round};
 
@@ -19,7 +20,7 @@ use crate::{predict, round};
 fn cluster(distribution: Distribution, pool: &[&str]) -> (Facts, DesiredState) {
     let mut facts = healthy(3);
     facts.formed = true;
-    facts.out_of_balancers_since = Some(Time(0));
+    facts.out_of_balancers_since = [(name("n3"), Time(0))].into();
     let mut desired = desired(3);
     (desired.distribution, desired.balancing) = (distribution, Balancing::Managed);
     desired.operation = Some(ActiveOperation::Removal(removal("n3")));
@@ -80,13 +81,13 @@ fn first_out_of_the_load_balancer_then_drained_then_stopped_then_removed() {
     *node_mut(&mut facts, "n8") = balancer_node(&["n1", "n2"]);
     assert_eq!(steps(&facts, &desired), [StepKind::Drain]);
     removal_mut(&mut desired).drained = true;
-    facts.out_of_balancers_since = Some(ago(CONNECTIONS_END_MS - 1));
+    facts.out_of_balancers_since = [(name("n3"), ago(CONNECTIONS_END_MS - 1))].into();
     let waits = decide(&facts, &desired, NOW).waits;
     let [WaitReason::ConnectionsDraining { remaining_ms, .. }] = waits[..] else {
         panic!("{waits:?}");
     };
     assert_eq!(remaining_ms, 1);
-    facts.out_of_balancers_since = Some(ago(CONNECTIONS_END_MS));
+    facts.out_of_balancers_since = [(name("n3"), ago(CONNECTIONS_END_MS))].into();
     assert_eq!(steps(&facts, &desired), [StepKind::StopServing]);
     // It is still answering its last clients, which would see errors without its etcd member.
     let stopping = running("n3", StepKind::StopServing);

@@ -1,11 +1,17 @@
 //! Which of the recorded changes can be rolled out now.
 
-use crate::health::reachable;
+use crate::health::reachable::{has_joined, joined_control_planes};
 use crate::model::{
     Capability, Decision, DesiredNode, DesiredState, Facts, Inputs, NodeName, Step, StepKind,
     WaitReason,
 };
 use crate::rollout::attempt;
+
+pub const RESTARTS: [StepKind; 3] = [
+    StepKind::UpdateEtcd,
+    StepKind::UpdateControlPlane,
+    StepKind::UpdateNode,
+];
 
 #[derive(Default)]
 pub struct Work<'a> {
@@ -20,11 +26,13 @@ impl<'a> Work<'a> {
     pub fn of(cx: Inputs<'a>) -> Self {
         let Inputs { facts, desired, .. } = cx;
         let update = &desired.update;
-        let control_planes = desired.control_planes().filter(|it| has_joined(facts, it));
-        let control_planes: Vec<_> = control_planes.collect();
+        if !update.active {
+            return Work::default();
+        }
+        let control_planes = joined_control_planes(facts, desired);
         let forming =
             control_planes.is_empty() || (desired.has_external_etcd() && !facts.api_formed);
-        if !update.active || forming || agents_are_too_old(facts, desired) {
+        if forming || agents_are_too_old(facts, desired) {
             return Work::default();
         }
         let servers = control_planes.iter().copied();
@@ -45,15 +53,13 @@ impl<'a> Work<'a> {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.servers.is_empty() && self.nodes.is_empty() && !self.cluster
+        !self.has_control_plane() && self.nodes.is_empty()
     }
-}
 
-/// A node without a report is assumed to have joined, unless etcd shows that it has not.
-fn has_joined(facts: &Facts, node: &DesiredNode) -> bool {
-    let unlisted =
-        node.holds_etcd() && facts.member_list().is_ok() && facts.member(&node.peer_url).is_none();
-    reachable::belongs(facts, node) && !unlisted && !facts.dirty.contains(&node.name)
+    /// Whether there is work on the servers or on the cluster's objects.
+    pub fn has_control_plane(&self) -> bool {
+        !self.servers.is_empty() || self.cluster
+    }
 }
 
 fn is_too_old(facts: &Facts, node: &NodeName) -> bool {
@@ -89,6 +95,20 @@ pub fn has_returned(facts: &Facts, desired: &DesiredState, node: &NodeName) -> b
         && desired
             .control_planes()
             .all(|it| facts.node(&it.name).connected)
+}
+
+/// Whether another control plane can take the clients of the one that restarts.
+pub fn has_peers(cx: Inputs<'_>) -> bool {
+    joined_control_planes(cx.facts, cx.desired).len() > 1
+}
+
+/// The reason to wait, if a step of the update is changing the node.
+pub fn changing(cx: Inputs<'_>, node: &NodeName) -> Option<WaitReason> {
+    let mut kinds = RESTARTS
+        .iter()
+        .chain(&[StepKind::Drain, StepKind::Uncordon]);
+    let runs = kinds.any(|it| cx.facts.is_running(*it, node));
+    runs.then(|| WaitReason::StepRunning(node.clone()))
 }
 
 pub fn prepare(cx: Inputs<'_>, node: &DesiredNode) -> Decision {

@@ -1,7 +1,7 @@
 //! Builds the orders that update a running node.
 
 use super::OrderBuilder;
-use crate::engine::state::{desired, updates};
+use crate::engine::state::{desired, images, updates};
 use quorate_planner::model::{DRAIN_SECONDS, NodeName};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
@@ -28,7 +28,7 @@ impl OrderBuilder<'_> {
     pub(super) fn prepare_update(&self, node: &NodeName) -> Option<Action> {
         let (record, update) = (self.record, &self.desired.update);
         Some(Action::PrepareUpdate(PrepareUpdate {
-            digest: desired::digest(&(&record.id, record.revision)).0,
+            digest: desired::update_digest(record),
             install: Some(self.update_install(node)?),
             from_version: record.update.from_version.clone(),
             // A broken control plane cannot read the budgets, and a forced drain overrides them.
@@ -36,17 +36,17 @@ impl OrderBuilder<'_> {
                 && !update.uncertain.contains(node)
                 && !record.spec.rollout.force_drain,
             etcd_image: match update.etcd_patch.contains(node) {
-                true => record.update.etcd_image.clone(),
+                true => images::etcd_patch(&record.spec)?,
                 false => String::new(),
             },
         }))
     }
 
-    pub(super) fn update_etcd(&self) -> Action {
-        Action::UpdateControlPlane(UpdateControlPlane {
-            etcd_image: self.record.update.etcd_image.clone(),
+    pub(super) fn update_etcd(&self) -> Option<Action> {
+        Some(Action::UpdateControlPlane(UpdateControlPlane {
+            etcd_image: images::etcd_patch(&self.record.spec)?,
             ..UpdateControlPlane::default()
-        })
+        }))
     }
 
     pub(super) fn update_control_plane(&self, node: &NodeName) -> Option<Action> {

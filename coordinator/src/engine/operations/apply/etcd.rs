@@ -13,26 +13,26 @@ const EXTERNAL_VERSION: &str = "ExternalEtcdVersion";
 
 type Agents = BTreeMap<String, AgentState>;
 
-/// The image of the patch release that the target's etcd requires, and those of the `servers` whose member lacks it. A member that reports
+/// Those of the `servers` whose member lacks the patch release that the target's etcd requires. A member that reports
 /// no version lacks it if Kubernetes `from` has an earlier minor release of etcd.
 pub fn patch(
     spec: &Spec,
     agents: &Agents,
     servers: &BTreeSet<NodeName>,
     from: &str,
-) -> Option<(String, BTreeSet<String>)> {
+) -> Option<BTreeSet<String>> {
     let rule = releases::etcd_upgrade(default_etcd(&spec.cluster.version)?)?;
     let may_lack = default_etcd(from).is_some_and(|it| it < rule.to);
     let lacks = |node: &String| reported(agents, node).map_or(may_lack, |it| rule.applies_to(it));
     let members = servers.iter().map(|it| it.0.clone()).filter(lacks);
-    Some((images::etcd_patch(spec, &rule)?, members.collect()))
+    images::etcd_patch(spec).map(|_| members.collect())
 }
 
 /// The warning that an upgrade of Kubernetes brings a new minor release of etcd.
 pub fn new_minor(spec: &Spec) -> Option<String> {
     let kubernetes = Minor::parse(&spec.cluster.version)?;
     let rule = releases::etcd_upgrade_with(kubernetes)?;
-    images::etcd_patch(spec, &rule)?;
+    images::etcd_patch(spec)?;
     let (from, to) = (Minor::of(rule.through), rule.to);
     Some(format!(
         "etcd goes from {from} to {to} with Kubernetes {kubernetes}, and cannot go back once all members run {to}"

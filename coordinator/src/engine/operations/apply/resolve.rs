@@ -9,7 +9,7 @@ use crate::engine::state::{ClusterRecord, desired, images, pending_settings, upd
 use crate::spec::resolve::{self, Examined};
 use crate::spec::{Spec, addons, compare, export};
 use crate::store::Key;
-use quorate_planner::model::{Facts, NodeName, VirtualIpState};
+use quorate_planner::model::{Facts, NodeName, Observed, VirtualIpState};
 use quorate_planner::safety::quorum;
 use quorate_proto::helm::Helm;
 use quorate_proto::v1::*;
@@ -132,6 +132,12 @@ pub fn evaluate(
             &mut warnings,
         ));
         seen.desired.update = updates::desired(&record);
+        // The nodes were prepared for the update that this one supersedes.
+        for node in seen.facts.nodes.values_mut() {
+            if let Observed::Known(markers) = &mut node.markers {
+                markers.update_prepared = false;
+            }
+        }
         changes = changes::lines(old, &record, &seen.desired.update);
         let (work, agents) = (&seen.desired.update, shared.agents_of(&record));
         refusals.extend(adopted::removed_files(

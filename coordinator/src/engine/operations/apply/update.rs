@@ -84,8 +84,7 @@ pub fn begin(
     if minor(&from) < minor(&target) {
         refusals.extend(etcd::external_too_old(&record.spec, &agents));
     }
-    let (etcd_image, etcd_patch) =
-        etcd::patch(&record.spec, &agents, &work.servers, &from).unwrap_or_default();
+    let etcd_patch = etcd::patch(&record.spec, &agents, &work.servers, &from).unwrap_or_default();
     let patched = etcd_patch.iter().map(|it| NodeName(it.clone()));
     refusals.extend(patched.filter_map(|it| lacks(facts, &it, Capability::UpdateEtcd)));
     warnings.extend(consequences(&record.spec, &work, &from));
@@ -95,7 +94,7 @@ pub fn begin(
     let update = &mut record.update;
     update.joining = new.map(|it| it.config.name.clone()).collect();
     update.drains = drains;
-    (update.etcd_image, update.etcd_patch) = (etcd_image, etcd_patch);
+    update.etcd_patch = etcd_patch;
     // A broken member may not allow a snapshot, and one was taken before it broke.
     let runs_etcd = |node| facts.node(node).etcd_running.is(&true);
     update.snapshot_due = work.uncertain.iter().all(runs_etcd)

@@ -11,7 +11,7 @@ use quorate_planner::model::{
     ActiveOperation, Capability, DesiredNode, Distribution, MaintainedNode, Maintenance,
     MaintenanceStage, NodeMaintenance, NodeName, WaitReason,
 };
-use quorate_planner::operations::maintenance::downtime;
+use quorate_planner::safety::outage::downtime;
 use quorate_proto::v1::{ApplyResponse, MaintenanceAction, MaintenanceRequest, Problem};
 
 pub struct Proposal {

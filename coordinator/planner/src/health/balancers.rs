@@ -1,0 +1,19 @@
+//! Which control planes the load balancers and node-local proxies forward to.
+
+use crate::model::{BalancerFacts, Inputs, NodeName};
+
+/// The load balancers and local proxies that are known to forward to the API, each with its node.
+pub fn forwarding(cx: Inputs<'_>) -> impl Iterator<Item = (&NodeName, &BalancerFacts)> {
+    let all = cx.desired.nodes.iter().flat_map(move |node| {
+        let known = cx.facts.node(&node.name);
+        let balancer = known.balancer.known().filter(|_| node.balancer);
+        let proxy = known.local_proxy.known().and_then(Option::as_ref);
+        balancer.into_iter().chain(proxy).map(|it| (&node.name, it))
+    });
+    all.filter(|(_, it)| it.running && !it.retired)
+}
+
+/// Whether one of them has dropped the control plane.
+pub fn has_left(cx: Inputs<'_>, node: &NodeName) -> bool {
+    forwarding(cx).any(|(_, it)| !it.members.contains(node))
+}
