@@ -202,6 +202,10 @@ fn hold(
         && outage::is_spared(cx, node)
     {
         decision.out_of_balancers.insert(node.name.clone());
+        // Its connections end meanwhile.
+        if cx.facts.out_of_balancers_since.contains_key(&node.name) {
+            decision.merge(wait_for_connections(cx, node).unwrap_or_default());
+        }
     }
     decision
 }
