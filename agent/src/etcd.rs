@@ -17,6 +17,7 @@ pub mod standalone;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod version;
+pub mod writeback;
 
 pub use access::{CLIENT_PORT, EtcdAccess};
 pub use client::EtcdClient;

@@ -7,6 +7,7 @@ pub mod cache;
 use super::dial;
 use super::failure::LinkFailure;
 use crate::context::Artifacts;
+use crate::etcd::writeback;
 use crate::paths::Paths;
 use crate::state::identity::AgentIdentity;
 use cache::{CacheEntry, Digest, Download};
@@ -65,8 +66,9 @@ impl ArtifactClient {
         digest: &Digest,
         entry: &CacheEntry,
     ) -> Result<(), Problem> {
+        let max_dirty = writeback::is_needed(&self.paths).then_some(writeback::MAX_DIRTY_BYTES);
         for _ in 0..MAX_DOWNLOADS {
-            let mut download = entry.resume().await?;
+            let mut download = entry.resume(max_dirty).await?;
             let is_whole = artifact.size > 0 && download.size >= artifact.size;
             if !is_whole && !download.matches(digest) {
                 self.receive(artifact, entry, &mut download).await?;

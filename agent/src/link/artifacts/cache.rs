@@ -61,8 +61,8 @@ impl CacheEntry {
         self.map_io_error(locked.await)
     }
 
-    /// Opens the download, and hashes what an earlier attempt has left.
-    pub async fn resume(&self) -> Result<Download, Problem> {
+    /// Opens the download, and hashes what an earlier attempt has left. With `max_dirty`, it is synced after each so many bytes.
+    pub async fn resume(&self, max_dirty: Option<u64>) -> Result<Download, Problem> {
         let path = self.data();
         let opened = blocking(move || {
             let mut options = File::options();
@@ -70,7 +70,12 @@ impl CacheEntry {
             let mut hash = Sha256::new();
             let size = io::copy(&mut BufReader::with_capacity(READ_BYTES, &file), &mut hash)?;
             let file = Arc::new(file);
-            Ok(Download { file, hash, size })
+            Ok(Download {
+                file,
+                hash,
+                size,
+                max_dirty,
+            })
         });
         self.map_io_error(opened.await)
     }
@@ -127,20 +132,29 @@ impl CacheEntry {
     }
 }
 
-/// The part of an artifact that is on disk, with its digest so far. It is never synced: it is hashed again before any later use, and is
-/// usually deleted before the kernel has written it.
+/// The part of an artifact that is on disk, with its digest so far. It need not survive a crash, because it is hashed again before any
+/// later use.
 pub struct Download {
     file: Arc<File>,
     hash: Sha256,
     pub size: u64,
+    max_dirty: Option<u64>,
 }
 
 impl Download {
     pub async fn append(&mut self, data: Vec<u8>) -> io::Result<()> {
         self.hash.update(&data);
+        let before = self.size;
         self.size += data.len() as u64;
+        let sync = self
+            .max_dirty
+            .is_some_and(|it| self.size / it > before / it);
         let file = Arc::clone(&self.file);
-        blocking(move || file.as_ref().write_all(&data)).await
+        blocking(move || {
+            file.as_ref().write_all(&data)?;
+            if sync { file.sync_data() } else { Ok(()) }
+        })
+        .await
     }
 
     /// The length is checked too, because the last write of a cancelled download may have arrived late.

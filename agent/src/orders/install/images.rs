@@ -10,6 +10,7 @@ use crate::activity::{Meter, Task};
 use crate::containerd::images::{ImageDigests, list};
 use crate::containerd::{CONTROL_PLANE, ctr, host_config};
 use crate::context::Context;
+use crate::etcd::writeback;
 use crate::host::files;
 use crate::host::tool::Tool;
 use crate::paths::Paths;
@@ -197,6 +198,8 @@ async fn import_all(
         wait(context, &mut running, beside).await?;
         tags.extend(&archive.images);
         let import = import(archive.name.clone(), path, snapshotter.clone());
+        let paths = context.paths.clone();
+        let import = async move { writeback::during(&paths, import).await };
         running
             .archives
             .push((running.imports.spawn(import).id(), archive));

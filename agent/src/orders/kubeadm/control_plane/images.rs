@@ -8,6 +8,7 @@ use crate::activity::{INTERVAL, Meter, Task};
 use crate::containerd::cri::Cri;
 use crate::containerd::host_config;
 use crate::context::Context;
+use crate::etcd::writeback;
 use crate::findings;
 use crate::host::files;
 use crate::kubeadm::command;
@@ -59,6 +60,7 @@ pub async fn pull_missing(context: &Context, wanted: &[String]) -> Result<(), Pr
     for (done, image) in (0..).zip(missing) {
         let sample = || Some(Task::PullImages.at(done, total, image));
         let pull = cri.pull_if_missing(image, context.time_left());
+        let pull = writeback::during(&context.paths, pull);
         match meter.during(context, sample, pull).await {
             Ok(true) => context.say(format!("pulled {image}")),
             Ok(false) => {}
