@@ -317,8 +317,6 @@ mod tests {
     use super::*;
     use crate::host::tool::Output;
     use crate::host::{fault_injection, files};
-    use crate::state::markers;
-    use crate::testing::temp_root::temp_paths;
 
     fn policy(fence_ms: u64) -> v1::Isolation {
         v1::Isolation {
@@ -330,13 +328,7 @@ mod tests {
 
     /// A worker that has joined.
     fn worker() -> (tempfile::TempDir, Arc<Isolation>) {
-        let (root, paths) = temp_paths();
-        files::make_folder(&paths.runtime(), 0o700).unwrap();
-        markers::update(&paths, |markers| {
-            markers.cluster_id = "c".into();
-            markers.worker = "x".into();
-        })
-        .unwrap();
+        let (root, paths) = record::tests::joined();
         (root, Arc::new(Isolation::new(paths)))
     }
 

@@ -108,7 +108,7 @@ impl TestCluster {
                 "--log-outputs",
                 "stderr",
             ])
-            .arg("--data-dir")
+            .args(["--unsafe-no-fsync", "--data-dir"])
             .arg(home.join("data"))
             .args(["--listen-peer-urls", &peer_url])
             .args(["--initial-advertise-peer-urls", &peer_url])

@@ -126,11 +126,11 @@ pub fn load_last_contact(paths: &Paths) -> Option<u64> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use crate::testing::temp_root::temp_paths;
 
-    fn joined() -> (tempfile::TempDir, Paths) {
+    pub fn joined() -> (tempfile::TempDir, Paths) {
         let (root, paths) = temp_paths();
         files::make_folder(&paths.runtime(), 0o700).unwrap();
         markers::update(&paths, |markers| {

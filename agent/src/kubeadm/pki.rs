@@ -222,6 +222,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn installing_keeps_the_administrators_files_in_a_mounted_directory() {
         use crate::host::files::testing::{bind, in_mount_namespace, touch};
         in_mount_namespace(|root| {

@@ -39,6 +39,7 @@ mod tests {
     use std::net::{TcpListener, TcpStream};
 
     #[test]
+    #[ignore = "needs root"]
     fn only_connections_of_that_peer_and_port_are_killed() {
         assert!(nix::unistd::geteuid().is_root(), "this test needs root");
         for host in ["127.0.0.1", "::1"] {

@@ -11,14 +11,6 @@ use quorate_proto::v1::{ArtifactKind, ArtifactRef, Endpoint, Finding, Problem, S
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use tempfile::TempDir;
-
-/// Paths under a temporary root directory, which lives as long as the `TempDir`.
-pub fn temp_paths() -> (TempDir, Paths) {
-    let root = tempfile::tempdir().unwrap();
-    let paths = Paths::under(root.path());
-    (root, paths)
-}
 
 /// The context of an order without artifacts.
 pub fn context_at(paths: &Paths) -> Context {

@@ -172,6 +172,7 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     #[test]
+    #[ignore = "needs root"]
     fn chown_does_not_follow_symlinks() {
         assert!(geteuid().is_root(), "this test needs root");
         let nobody = User::from_name("nobody").unwrap().unwrap();
@@ -230,6 +231,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn etcd_can_enter_a_home_that_root_mounted() {
         let (etcd, _) = account()
             .unwrap()

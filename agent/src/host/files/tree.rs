@@ -161,6 +161,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn a_bind_mount_of_the_same_file_system_stops_the_delete() {
         in_mount_namespace(|root| {
             let at = |name: &str| root.join(name);
@@ -187,6 +188,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn files_move_between_mounts() {
         in_mount_namespace(|root| {
             touch(&root.join("disk/file"));

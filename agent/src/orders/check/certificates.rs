@@ -158,7 +158,8 @@ fn evaluate_one(certificate: &Certificate, now: SystemTime) -> Option<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::{assert_explained, severities, temp_paths, write_at, write_file};
+    use crate::orders::testing::{assert_explained, severities, write_at, write_file};
+    use crate::testing::temp_root::temp_paths;
     use quorate_pki::Ca;
     use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
 

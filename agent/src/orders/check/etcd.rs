@@ -169,7 +169,8 @@ fn evaluate_size(view: &EtcdView) -> Finding {
 mod tests {
     use super::*;
     use crate::kubeadm::etcd_manifest::SAMPLE;
-    use crate::orders::testing::{severities, temp_paths, write_file};
+    use crate::orders::testing::{severities, write_file};
+    use crate::testing::temp_root::temp_paths;
     use quorate_proto::v1::EtcdAlarm;
     use quorate_proto::v1::Severity::{self, Fatal, Ok as Good, Warning};
 

@@ -162,7 +162,8 @@ fn swap(context: &Context, documents: &Documents) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::{temp_paths, write_at};
+    use crate::orders::testing::write_at;
+    use crate::testing::temp_root::temp_paths;
     use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
 
     #[test]

@@ -104,7 +104,7 @@ async fn nft(script: &str) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::temp_paths;
+    use crate::testing::temp_root::temp_paths;
 
     #[test]
     fn only_interfaces_that_leave_the_machine_are_cut() {

@@ -191,8 +191,8 @@ async fn cancel_timer() -> Result<(), Problem> {
 mod tests {
     use super::*;
     use crate::orders::drill::tests::context;
-    use crate::orders::testing::temp_paths;
     use crate::state::markers;
+    use crate::testing::temp_root::temp_paths;
     use quorate_proto::v1::order::Action;
     use std::sync::Arc;
 

@@ -6,9 +6,10 @@ use crate::context::Context;
 use crate::etcd::EtcdClient;
 use crate::etcd::testing::TestCluster;
 use crate::kube::testing::FakeApi;
-use crate::orders::testing::{api_in_cluster, temp_paths};
+use crate::orders::testing::api_in_cluster;
 use crate::paths::Paths;
 use crate::testing::context::{FakeArtifacts, context_under};
+use crate::testing::temp_root::temp_paths;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
     ClusterConfig, Distribution, Measure, Measured, NodeConfig, Order, Problem, ReplacePod,

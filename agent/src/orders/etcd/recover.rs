@@ -132,6 +132,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn a_snapshot_is_restored_into_a_mounted_data_directory() {
         use crate::host::files::testing::{bind, in_mount_namespace, touch};
         in_mount_namespace(|root| {

@@ -46,7 +46,7 @@ fn remove_files(paths: &Paths) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::temp_paths;
+    use crate::testing::temp_root::temp_paths;
 
     #[test]
     fn a_linked_data_directory_loses_only_the_members_data() {

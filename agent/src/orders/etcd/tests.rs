@@ -52,7 +52,10 @@ impl Node {
         files::make_folder(&data_folder(&self.paths()), 0o700).unwrap();
         let root = self.root.path().display();
         let mut command = Command::new(ETCD);
-        command.env_clear().env("GOMAXPROCS", "1");
+        command
+            .env_clear()
+            .env("GOMAXPROCS", "1")
+            .arg("--unsafe-no-fsync");
         for line in options.lines().filter(|line| !line.starts_with('#')) {
             let (name, value) = line.split_once('=').unwrap();
             let value = match value.starts_with('/') {
@@ -162,7 +165,8 @@ async fn a_member_joins_and_refuses_to_restart_without_its_data() {
 }
 
 /// Recovery resumes from the state on disk after a kill at each step, and never forces a new cluster again once it is done.
-#[tokio::test]
+/// The table of idempotence tests runs this.
+#[tokio::main(flavor = "current_thread")]
 pub async fn a_survivor_forms_a_cluster_of_one_from_its_data() {
     let [first, second] = nodes();
     let options = render(&first, StartMode::New, &[first.member()]);

@@ -317,8 +317,9 @@ pub async fn enable(context: &Context, unit: &str) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::{binary_artifact, context_at, temp_paths, write_file};
+    use crate::orders::testing::{binary_artifact, context_at, write_file};
     use crate::testing::context::{FakeArtifacts, context_under};
+    use crate::testing::temp_root::temp_paths;
     use sha2::{Digest, Sha256};
     use std::fs;
 

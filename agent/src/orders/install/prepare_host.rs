@@ -78,7 +78,8 @@ impl Artifacts for Standalone {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::{temp_paths, write_at};
+    use crate::orders::testing::write_at;
+    use crate::testing::temp_root::temp_paths;
 
     #[tokio::test]
     async fn a_node_of_an_earlier_release_is_repaired_and_another_host_is_left_alone() {

@@ -278,9 +278,10 @@ fn crictl(context: &Context) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::{context_at, temp_paths, write_file};
+    use crate::orders::testing::{context_at, write_file};
     use crate::paths::Paths;
     use crate::testing::context::{FakeArtifacts, context_under};
+    use crate::testing::temp_root::temp_paths;
 
     #[test]
     fn parses_the_state_of_the_cri_plugin() {

@@ -105,8 +105,9 @@ fn etcd_data(context: &Context) -> String {
 mod tests {
     use super::*;
     use crate::host::files::testing::{bind, in_mount_namespace, touch};
-    use crate::orders::testing::{context_at, temp_paths, write_file};
+    use crate::orders::testing::{context_at, write_file};
     use crate::paths::Paths;
+    use crate::testing::temp_root::temp_paths;
     use std::fs::{self, File};
     use std::time::{Duration, SystemTime};
 
@@ -175,6 +176,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn directories_may_be_mount_points() {
         in_mount_namespace(|root| {
             let paths = Paths::under(root);

@@ -89,7 +89,8 @@ async fn join(cluster: &mut TestCluster, number: u8) -> PromoteMember {
     target
 }
 
-#[tokio::test]
+/// The table of idempotence tests runs this.
+#[tokio::main(flavor = "current_thread")]
 pub async fn a_second_member_joins_and_leaves() {
     let mut cluster = TestCluster::start().await;
     let first = voters(&cluster).await;

@@ -125,6 +125,7 @@ mod tests {
 
     /// The pod is a namespace that is connected to nothing. It has the address .2, and the address .3 stands for a pod that answers.
     #[test]
+    #[ignore = "needs root"]
     fn connections_come_from_the_pod_that_has_the_address() {
         let script = "ip link set lo up && ip link add v0 type veth peer name v1 && ip link set v0 up && ip link set v1 up \
                       && ip address add 192.0.2.2/24 dev v0 && ip address add 192.0.2.3/24 dev v0 && echo && exec cat";

@@ -148,7 +148,7 @@ fn evaluate(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::temp_paths;
+    use crate::testing::temp_root::temp_paths;
     use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
 
     #[test]

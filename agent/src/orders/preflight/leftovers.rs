@@ -248,8 +248,8 @@ mod tests {
     use crate::orders::preflight::role::testing::{
         control_plane, etcd_member, load_balancer, worker,
     };
-    use crate::orders::testing::temp_paths;
     use crate::state::markers;
+    use crate::testing::temp_root::temp_paths;
     use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
     use std::fs;
 

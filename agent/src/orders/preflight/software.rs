@@ -127,25 +127,25 @@ async fn future_containerd(
 ) -> Option<(u32, u32, u32)> {
     const NAME: &str = "containerd";
     match choose_origin(NAME, cluster, offer) {
-        Origin::Artifact(digest) => upstream(
-            &offer
-                .artifacts
-                .iter()
-                .find(|it| it.digest == digest)?
-                .version,
-        ),
+        Origin::Artifact(digest) => artifact_version(offer, &digest),
         Origin::Source(_) if !cluster.containerd_version.is_empty() => {
             upstream(&cluster.containerd_version)
         }
-        Origin::Source(_) => {
-            let policy = Tool::new("apt-cache").args(["policy", NAME]);
-            let policy = policy.env("LC_ALL", "C").ok().await.ok()?.stdout;
-            candidate(&policy)
-        }
+        Origin::Source(_) => candidate(&apt_policy(NAME).await?),
         Origin::Present | Origin::Binary | Origin::Missing(_) => {
             version_of(NAME, &["--version"], 2).await
         }
     }
+}
+
+fn artifact_version(offer: &Available<'_>, digest: &str) -> Option<(u32, u32, u32)> {
+    let mut artifacts = offer.artifacts.iter();
+    upstream(&artifacts.find(|it| it.digest == digest)?.version)
+}
+
+async fn apt_policy(package: &str) -> Option<String> {
+    let policy = Tool::new("apt-cache").args(["policy", package]);
+    Some(policy.env("LC_ALL", "C").ok().await.ok()?.stdout)
 }
 
 fn upstream(version: &str) -> Option<(u32, u32, u32)> {

@@ -102,7 +102,7 @@ mod tests {
     use super::*;
     use crate::etcd::EtcdClient;
     use crate::etcd::testing::TestCluster;
-    use crate::orders::testing::temp_paths;
+    use crate::testing::temp_root::temp_paths;
     use std::time::Duration;
 
     const CLUSTER: &str = "01jd0000000000000000000000";

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::etcd::testing::TestCluster;
-use crate::orders::testing::temp_paths;
 use crate::state::snapshot_store;
+use crate::testing::temp_root::temp_paths;
 use std::os::unix::fs::PermissionsExt;
 
 /// A cluster ID in the coordinator's format.

@@ -157,7 +157,8 @@ fn pair(layout: &Layout<'_>, stem: &str) -> Pair {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::{context_at, temp_paths, write_file};
+    use crate::orders::testing::{context_at, write_file};
+    use crate::testing::temp_root::temp_paths;
     use base64::Engine;
     use base64::engine::general_purpose::STANDARD;
     use quorate_pki::{Leaf, Usage, pair_matches};

@@ -41,7 +41,8 @@ pub fn renew_if_expired(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::{temp_paths, write_file};
+    use crate::orders::testing::write_file;
+    use crate::testing::temp_root::temp_paths;
     use quorate_pki::{Ca, Leaf, Usage, pair_matches};
     use std::os::unix::fs::symlink;
     use std::time::Duration;

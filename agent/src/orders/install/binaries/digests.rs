@@ -95,7 +95,7 @@ impl Entry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::temp_paths;
+    use crate::testing::temp_root::temp_paths;
     use std::fs;
 
     #[test]

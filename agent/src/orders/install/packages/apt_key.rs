@@ -51,7 +51,8 @@ mod tests {
     use crate::host::fault_injection::{self, Programs};
     use crate::host::tool::Output;
     use crate::orders::install::packages::{apt, apt_source};
-    use crate::orders::testing::{context_at, temp_paths};
+    use crate::orders::testing::context_at;
+    use crate::testing::temp_root::temp_paths;
     use quorate_proto::v1::AptSource;
 
     const EXPIRED: &str = include_str!("../../../../../proto/pki/testdata/expired.asc");

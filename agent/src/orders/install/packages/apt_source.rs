@@ -146,8 +146,9 @@ fn stanza(fields: &str, with_key: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::{context_at, temp_paths, write_file};
+    use crate::orders::testing::{context_at, write_file};
     use crate::testing::context::{FakeArtifacts, context_under};
+    use crate::testing::temp_root::temp_paths;
 
     const FIELDS: &str =
         "Types: deb\nURIs: https://pkgs.example.org/core:/stable:/v1.33/deb/\nSuites: /";

@@ -254,6 +254,7 @@ COMMIT
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn removes_the_plugins_routes_and_keeps_the_hosts() {
         let test = || {
             nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET)

@@ -165,12 +165,14 @@ fn unescape(mut field: &[u8]) -> PathBuf {
 mod tests {
     use super::*;
     use crate::host::files::testing::{bind, in_mount_namespace, touch};
-    use crate::orders::testing::{context_at, temp_paths, write_at};
+    use crate::orders::testing::{context_at, write_at};
     use crate::testing::context::{FakeArtifacts, context_under};
+    use crate::testing::temp_root::temp_paths;
     use std::fs::{File, create_dir_all};
     use std::os::unix::fs::symlink;
 
     #[test]
+    #[ignore = "needs root"]
     fn volumes_keep_their_data_behind_a_linked_kubelet_directory() {
         in_mount_namespace(|root| {
             let at = |name: &str| root.join(name);
@@ -230,6 +232,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn a_custom_root_directory_loses_only_the_kubelets_files() {
         let drop_in = format!("{DROP_INS}/20-disk.conf");
         for location in [KUBELET_FLAGS[0], KUBELET_FLAGS[1], drop_in.as_str()] {

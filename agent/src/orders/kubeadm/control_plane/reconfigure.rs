@@ -130,7 +130,8 @@ mod tests {
     use super::*;
     use crate::host::fault_injection::{self, Programs};
     use crate::host::tool::Output;
-    use crate::orders::testing::{context_at, temp_paths, write_file};
+    use crate::orders::testing::{context_at, write_file};
+    use crate::testing::temp_root::temp_paths;
     use quorate_proto::v1::{ClusterConfig, NodeConfig};
     use std::time::SystemTime;
 

@@ -206,7 +206,8 @@ fn record(paths: &Paths, recovery: &str, stage: Stage) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::{temp_paths, write_file};
+    use crate::orders::testing::write_file;
+    use crate::testing::temp_root::temp_paths;
 
     #[test]
     fn progress_is_recorded_per_recovery() {

@@ -199,7 +199,8 @@ pub fn set_aside(paths: &Paths, manifest: &str) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::{temp_paths, write_file};
+    use crate::orders::testing::write_file;
+    use crate::testing::temp_root::temp_paths;
 
     #[test]
     fn detects_the_api_server_process() {

@@ -89,7 +89,8 @@ fn read(file: &Path) -> Result<Option<Zeroizing<String>>, Problem> {
 mod tests {
     use super::*;
     use crate::kube::testing::kubeconfig_for;
-    use crate::orders::testing::{context_at, temp_paths, write_file};
+    use crate::orders::testing::{context_at, write_file};
+    use crate::testing::temp_root::temp_paths;
     use std::os::unix::fs::PermissionsExt;
 
     #[test]

@@ -50,7 +50,8 @@ fn evaluate(file: &str, text: &str) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::{temp_paths, write_at};
+    use crate::orders::testing::write_at;
+    use crate::testing::temp_root::temp_paths;
     use quorate_proto::v1::Severity::{Ok as Good, Warning};
 
     #[test]

@@ -1,8 +1,7 @@
 //! Checks that kubeadm would accept the etcd that a dedicated etcd node is going to run.
 
-use super::upstream;
+use super::{apt_policy, artifact_version, upstream};
 use crate::findings::{fatal, ok, warning};
-use crate::host::tool::Tool;
 use crate::orders::install::packages::origin::{Available, Origin, choose_origin};
 use quorate_proto::releases::{OLDEST_EXTERNAL_ETCD, RECOMMENDED_EXTERNAL_ETCD, Version, dotted};
 use quorate_proto::v1::{ClusterConfig, Finding, Problem};
@@ -13,16 +12,9 @@ const PACKAGE: &str = "etcd-server";
 /// `first` is set on the node that bootstraps the cluster. A running cluster must be able to replace a member with the version that it has.
 pub async fn check(cluster: &ClusterConfig, offer: &Available<'_>, first: bool) -> Option<Finding> {
     let version = match choose_origin(PACKAGE, cluster, offer) {
-        Origin::Artifact(digest) => upstream(
-            &offer
-                .artifacts
-                .iter()
-                .find(|it| it.digest == digest)?
-                .version,
-        ),
+        Origin::Artifact(digest) => artifact_version(offer, &digest),
         Origin::Source(_) => {
-            let policy = Tool::new("apt-cache").args(["policy", PACKAGE]);
-            let policy = policy.env("LC_ALL", "C").ok().await.ok()?.stdout;
+            let policy = apt_policy(PACKAGE).await?;
             upstream(policy.lines().find(|it| it.contains("Candidate:"))?)
         }
         Origin::Present | Origin::Binary | Origin::Missing(_) => {
