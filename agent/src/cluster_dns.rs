@@ -4,6 +4,5 @@
 //! - [`failover`] stops sending queries to the pods of a dead node.
 
 pub mod failover;
-pub mod matching;
 pub mod placement;
 pub mod snapshot;

@@ -130,8 +130,15 @@ fn is_expected_line(line: &str) -> bool {
     known.contains(&first) && (first != "server" || words.nth(2) == Some("check"))
 }
 
+/// Runs a fraction of the usual cases, because unoptimized parsers of YAML and TOML take milliseconds for each.
+fn config(divisor: u32) -> ProptestConfig {
+    let mut config = fuzz::config();
+    config.cases /= divisor;
+    config
+}
+
 proptest! {
-    #![proptest_config(fuzz::config())]
+    #![proptest_config(config(4))]
 
     #[test]
     fn fuzz_kubeconfigs(text in fuzz::damaged_text(&[KUBECONFIG]), server in fuzz::text()) {
@@ -301,15 +308,15 @@ proptest! {
 
     #[test]
     fn fuzz_cluster_objects(text in fuzz::damaged_text(&[KUBECONFIG, DOCUMENTS]), more in fuzz::text()) {
-        let data = |key: &str| json!({"data": {key: text, "other": more}, "metadata": {"name": more, "annotations": more}});
+        let data = |key: &str| json!({"data": {key: text, "other": more}, "metadata": {"name": more, "annotations": more}}).into();
         let info = data("kubeconfig");
         let _ = (cluster_info::server(&info), cluster_info::endpoint(&info), cluster_info::signer_ids(&info));
         let _ = cluster_info::server_patch(&info, "https://10.0.0.9:6443");
         let proxy = data("kubeconfig.conf");
         let _ = (kube_proxy::endpoint(&proxy), kube_proxy::server_patch(&proxy, "https://10.0.0.9:6443"));
-        let list = json!({"items": [proxy, more, {"spec": more, "status": {"conditions": more}}]});
-        let _ = kube_proxy::pods(&list);
-        let _ = bootstrap_token::secrets_for_node(&more, &list);
+        let odd = [json!({"data": {"description": text}}), json!(more), json!({"spec": more, "status": {"conditions": more}})];
+        let _ = kube_proxy::ready_by_node(&odd.clone().map(Into::into));
+        let _ = bootstrap_token::secrets_for_node(&more, &odd.map(Into::into));
         let _ = kubeadm_config::read(&data("ClusterConfiguration"));
         let _ = bootstrap_token::lifetime(&more);
     }
@@ -317,7 +324,7 @@ proptest! {
 
 proptest! {
     // Each case writes a file, so run fewer of them.
-    #![proptest_config(proptest::test_runner::Config { cases: fuzz::config().cases / 10, ..fuzz::config() })]
+    #![proptest_config(config(20))]
 
     #[test]
     fn fuzz_journal_records(bytes in fuzz::damaged(vec![

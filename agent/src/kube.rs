@@ -8,6 +8,8 @@ pub mod kubeconfig;
 pub mod kubectl;
 pub mod kubelet_probe;
 pub mod local_api_server;
+pub mod matching;
 pub mod objects;
 #[cfg(test)]
 pub mod testing;
+pub mod types;

@@ -4,11 +4,11 @@
 
 mod decide;
 
-use super::snapshot::{DNS_PODS, PODS, name, record_path};
-use crate::json::array;
+use super::snapshot::{DNS_PODS, PODS, record_path};
 use crate::kube::api::{Api, cached};
 use crate::kube::health::dns::{self, SLICES, slices_path};
 use crate::kube::local_api_server::is_control_plane;
+use crate::kube::types::Pod;
 use crate::paths::Paths;
 use decide::{Endpoint, Reach};
 use jiff::Timestamp;
@@ -77,17 +77,16 @@ impl Watcher {
             return Ok(());
         }
         let mut api = self.take_api()?;
-        let slices = match api.get(&cached(&record_path())).await? {
-            Some(_) => api.get(&cached(&slices_path())).await?,
-            None => None,
+        let slices = match api.exists(&cached(&record_path())).await? {
+            true => api.list(&cached(&slices_path())).await?,
+            false => Vec::new(),
         };
-        let mut endpoints = decide::endpoints(&slices.unwrap_or_default(), &self.endpoints);
+        let mut endpoints = decide::endpoints(&slices, &self.endpoints);
         if endpoints.iter().any(|it| it.host.is_none()) {
-            let pods = api.get(&cached(DNS_PODS)).await?.unwrap_or_default();
+            let pods: Vec<Pod> = api.list(&cached(DNS_PODS)).await?;
             for endpoint in &mut endpoints {
-                let mut pods = array(&pods["items"]).iter();
-                let pod = pods.find(|it| it["metadata"]["uid"] == endpoint.uid);
-                endpoint.host = pod.and_then(|it| it["status"]["hostIP"].as_str()?.parse().ok());
+                let pod = pods.iter().find(|it| it.metadata.uid == endpoint.uid);
+                endpoint.host = pod.and_then(|it| it.status.host_ip.parse().ok());
             }
             self.question = dns::service_name(&self.paths);
         }
@@ -130,10 +129,10 @@ impl Watcher {
     /// pod follows, because the EndpointSlice controller would otherwise restore the endpoint.
     async fn withdraw(&mut self, dead: &Endpoint) -> Result<bool, Problem> {
         let mut api = self.take_api()?;
-        let slices = api.get(&slices_path()).await?.unwrap_or_default();
+        let slices = api.list(&slices_path()).await?;
         if decide::has_survivor(&slices, &self.endpoints, dead) {
-            for slice in array(&slices["items"]) {
-                let path = format!("{SLICES}/{}", name(slice));
+            for slice in &slices {
+                let path = format!("{SLICES}/{}", slice.metadata.name);
                 if let Some(patch) = decide::slice_patch(slice, dead)
                     && api.merge(&path, &patch).await?.is_none()
                 {
@@ -141,7 +140,7 @@ impl Watcher {
                 }
             }
             let path = format!("{PODS}/{}", dead.pod);
-            let pod = api.get(&path).await?.unwrap_or_default();
+            let pod = api.get_or_empty(&path).await?;
             let now = format!("{:.0}", Timestamp::now());
             if let Some(patch) = decide::pod_patch(&pod, dead, &now) {
                 let status = format!("{path}/status");

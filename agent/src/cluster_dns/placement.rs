@@ -1,9 +1,8 @@
 //! Decides the next step that spreads the cluster DNS over nodes and zones. The order and the report both use it. Pure.
 
-use super::matching::{selects, selects_node, tolerates};
-use super::snapshot::{RECORD, Snapshot, name};
-use crate::json::array;
-use crate::kube::objects::{condition, is_ready};
+use super::snapshot::{RECORD, Snapshot};
+use crate::kube::matching::{covers, selects_node, tolerates};
+use crate::kube::types::{Budget, ConfigMap, Metadata, Node, Pod, PodSpec, Taint, WorkloadObject};
 use jiff::Timestamp;
 use quorate_proto::v1::DnsView;
 use serde::{Deserialize, Serialize};
@@ -38,7 +37,7 @@ pub enum Step {
     DeleteBudget,
     /// Patch the record first, so that every eviction is counted.
     Evict {
-        pod: Value,
+        pod: Box<Metadata>,
         record: Value,
     },
     Wait,
@@ -58,7 +57,7 @@ struct Attempt {
 }
 
 pub fn view(snapshot: &Snapshot, now: Timestamp) -> DnsView {
-    let ready = snapshot.pods.iter().filter(|it| is_ready(it));
+    let ready = snapshot.pods.iter().filter(|it| it.is_ready());
     let mut nodes: Vec<String> = ready.map(|it| node_of(it).to_owned()).collect();
     nodes.sort();
     nodes.dedup();
@@ -86,42 +85,42 @@ fn metadata(name: &str) -> Value {
 }
 
 /// A merge patch that adds the constraints and tolerations for which the Deployment has none of its own.
-pub fn deployment_patch(deployment: &Value) -> Option<Value> {
+pub fn deployment_patch(deployment: &WorkloadObject) -> Option<Value> {
     let spec = pod_spec(deployment);
-    let mut constraints = array(&spec["topologySpreadConstraints"]).to_vec();
-    let mut tolerations = array(&spec["tolerations"]).to_vec();
+    let mut constraints = spec.topology_spread_constraints.clone();
+    let mut tolerations = spec.tolerations.clone();
     let before = constraints.len() + tolerations.len();
     // The scheduler ignores all soft constraints on a node that lacks the label of one of them, so the constraint on nodes is a hard
     // one. It counts only nodes whose taints the pod tolerates, so a single, cordoned or failed node leaves no pod pending.
     for (key, otherwise) in [(HOSTNAME, "DoNotSchedule"), (ZONE, "ScheduleAnyway")] {
-        if !constraints.iter().any(|it| it["topologyKey"] == key) {
+        if !constraints.iter().any(|it| it.topology_key == key) {
             constraints.push(json!({
                 "topologyKey": key, "maxSkew": 1, "whenUnsatisfiable": otherwise, "nodeTaintsPolicy": "Honor",
-                "labelSelector": deployment["spec"]["selector"], "matchLabelKeys": ["pod-template-hash"],
-            }));
+                "labelSelector": deployment.spec.selector, "matchLabelKeys": ["pod-template-hash"],
+            }).into());
         }
     }
     for key in [
         "node.kubernetes.io/not-ready",
         "node.kubernetes.io/unreachable",
     ] {
-        if !tolerates(spec, &json!({"key": key, "effect": "NoExecute"})) {
+        if !tolerates(spec, &json!({"key": key, "effect": "NoExecute"}).into()) {
             tolerations.push(json!({
                 "key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": TOLERATION_SECONDS,
-            }));
+            }).into());
         }
     }
-    (constraints.len() + tolerations.len() > before).then(|| {
-        json!({
-            "metadata": {"resourceVersion": deployment["metadata"]["resourceVersion"]},
-            "spec": {"template": {"spec": {"topologySpreadConstraints": constraints, "tolerations": tolerations}}},
-        })
-    })
+    let changed = constraints.len() + tolerations.len() > before;
+    let patch = json!({"spec": {"template": {"spec": {"topologySpreadConstraints": constraints, "tolerations": tolerations}}}});
+    changed.then(|| deployment.metadata.unless_changed(patch))
 }
 
 fn budget_step(snapshot: &Snapshot) -> Option<Step> {
-    let ours = snapshot.budgets.iter().find(|it| name(it) == BUDGET);
-    if budgets(snapshot).any(|it| name(it) != BUDGET) {
+    let ours = snapshot
+        .budgets
+        .iter()
+        .find(|it| it.metadata.name == BUDGET);
+    if budgets(snapshot).any(|it| it.metadata.name != BUDGET) {
         return ours.map(|_| Step::DeleteBudget);
     }
     let alone = hosts(snapshot).count() < 2;
@@ -130,31 +129,26 @@ fn budget_step(snapshot: &Snapshot) -> Option<Step> {
         return Some(Step::CreateBudget(json!({
             "apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": metadata(BUDGET),
             "spec": {
-                "selector": snapshot.deployment["spec"]["selector"],
+                "selector": snapshot.deployment.spec.selector,
                 "maxUnavailable": limit, "unhealthyPodEvictionPolicy": "AlwaysAllow",
             },
         })));
     };
-    ((ours["spec"]["maxUnavailable"] == UNLIMITED) != alone).then(|| {
-        Step::PatchBudget(json!({
-            "metadata": {"resourceVersion": ours["metadata"]["resourceVersion"]},
-            "spec": {"maxUnavailable": limit, "minAvailable": null},
-        }))
-    })
+    let patch = json!({"spec": {"maxUnavailable": limit, "minAvailable": null}});
+    ((ours.spec.max_unavailable == UNLIMITED) != alone)
+        .then(|| Step::PatchBudget(ours.metadata.unless_changed(patch)))
 }
 
-fn move_step(snapshot: &Snapshot, record: &Value, now: Timestamp) -> Option<Step> {
-    let attempt = record["metadata"]["annotations"][ATTEMPT].as_str();
+fn move_step(snapshot: &Snapshot, record: &ConfigMap, now: Timestamp) -> Option<Step> {
+    let attempt = record.metadata.annotations.get(ATTEMPT);
     let attempt: Option<Attempt> = attempt.and_then(|it| serde_json::from_str(it).ok());
-    let ready = hosts(snapshot).filter(|it| is_ready(it) && it["spec"]["unschedulable"] != true);
+    let ready = hosts(snapshot).filter(|it| it.is_ready() && !it.spec.unschedulable);
     let spec = pod_spec(&snapshot.deployment);
-    let (available, tainted): (Vec<&Value>, Vec<&Value>) =
+    let (available, tainted): (Vec<&Node>, Vec<&Node>) =
         ready.partition(|it| obstacles(spec, it).next().is_none());
     // Kubernetes and the pod network remove their taints shortly after a node becomes ready.
-    let arriving = tainted.iter().any(|it| {
-        let since = &condition(&it["status"], "Ready")["lastTransitionTime"];
-        is_recent(since, now)
-    });
+    let mut readiness = tainted.iter().filter_map(|it| it.status.conditions.ready());
+    let arriving = readiness.any(|it| is_recent(it.last_transition_time, now));
     let evicted = attempt
         .as_ref()
         .is_some_and(|it| is_within(it.at, now, SETTLE_SECONDS));
@@ -191,49 +185,41 @@ fn move_step(snapshot: &Snapshot, record: &Value, now: Timestamp) -> Option<Step
         tries,
     };
     Some(Step::Evict {
-        pod: pod.clone(),
+        pod: Box::new(pod.metadata.clone()),
         record: record_patch(record, serde_json::to_string(&attempt).ok()),
     })
 }
 
-fn record_patch(record: &Value, attempt: Option<String>) -> Value {
-    json!({"metadata": {
-        "resourceVersion": record["metadata"]["resourceVersion"],
-        "annotations": {ATTEMPT: attempt},
-    }})
+fn record_patch(record: &ConfigMap, attempt: Option<String>) -> Value {
+    let patch = json!({"metadata": {"annotations": {ATTEMPT: attempt}}});
+    record.metadata.unless_changed(patch)
 }
 
 /// Whether the Deployment has rolled out and all of its pods are ready.
 fn is_settled(snapshot: &Snapshot) -> bool {
     let (deployment, pods) = (&snapshot.deployment, &snapshot.pods);
-    let replicas = deployment["spec"]["replicas"].as_u64().unwrap_or(1);
-    is_observed(deployment)
-        && deployment["status"]["updatedReplicas"]
-            .as_u64()
-            .unwrap_or(0)
-            == replicas
+    let replicas = deployment.spec.replicas.unwrap_or(1);
+    deployment.is_observed()
+        && deployment.status.updated_replicas == replicas
         && pods.len() as u64 == replicas
-        && pods.iter().all(is_ready)
+        && pods.iter().all(Pod::is_ready)
 }
 
-fn is_observed(object: &Value) -> bool {
-    object["status"]["observedGeneration"].as_u64() >= object["metadata"]["generation"].as_u64()
-}
-
-fn allows_eviction(budget: &Value) -> bool {
-    is_observed(budget) && budget["status"]["disruptionsAllowed"].as_u64() > Some(0)
+fn allows_eviction(budget: &Budget) -> bool {
+    budget.status.observed_generation >= budget.metadata.generation
+        && budget.status.disruptions_allowed > 0
 }
 
 /// Whether a pod or a budget is new, or the Deployment was edited, so recently that the controllers may still be working on it.
 fn has_changed(snapshot: &Snapshot, now: Timestamp) -> bool {
-    let mut created = snapshot.pods.iter().chain(budgets(snapshot));
-    let mut writers = array(&snapshot.deployment["metadata"]["managedFields"]).iter();
-    created.any(|it| is_recent(&it["metadata"]["creationTimestamp"], now))
-        || writers.any(|it| it["subresource"] != "status" && is_recent(&it["time"], now))
+    let pods = snapshot.pods.iter().map(|it| &it.metadata);
+    let mut created = pods.chain(budgets(snapshot).map(|it| &it.metadata));
+    let mut writers = snapshot.deployment.metadata.managed_fields.iter();
+    created.any(|it| is_recent(it.creation_timestamp, now))
+        || writers.any(|it| it.subresource != "status" && is_recent(it.time, now))
 }
 
-fn is_recent(time: &Value, now: Timestamp) -> bool {
-    let time = time.as_str().and_then(|it| it.parse::<Timestamp>().ok());
+fn is_recent(time: Option<Timestamp>, now: Timestamp) -> bool {
     time.is_some_and(|it| is_within(it, now, SETTLE_SECONDS))
 }
 
@@ -243,52 +229,53 @@ fn is_within(time: Timestamp, now: Timestamp, seconds: u64) -> bool {
 }
 
 /// The budgets that select the DNS pods.
-fn budgets(snapshot: &Snapshot) -> impl Iterator<Item = &Value> {
-    let labels = &snapshot.deployment["spec"]["template"]["metadata"]["labels"];
-    let all = snapshot.budgets.iter();
-    all.filter(move |it| selects(&it["spec"]["selector"], labels))
+fn budgets(snapshot: &Snapshot) -> impl Iterator<Item = &Budget> {
+    let labels = &snapshot.deployment.spec.template.metadata.labels;
+    snapshot.budgets.iter().filter(|it| covers(it, labels))
 }
 
 /// The nodes that can run DNS when they are healthy and not cordoned.
-fn hosts(snapshot: &Snapshot) -> impl Iterator<Item = &Value> {
+fn hosts(snapshot: &Snapshot) -> impl Iterator<Item = &Node> {
     let spec = pod_spec(&snapshot.deployment);
     let all = snapshot.nodes.iter();
     all.filter(move |it| selects_node(spec, it) && obstacles(spec, it).all(is_temporary))
 }
 
 /// The taints that keep the pod off the node.
-fn obstacles<'a>(spec: &'a Value, node: &'a Value) -> impl Iterator<Item = &'a Value> {
-    let taints = array(&node["spec"]["taints"]).iter();
-    taints.filter(move |it| it["effect"] != "PreferNoSchedule" && !tolerates(spec, it))
+fn obstacles<'a>(spec: &'a PodSpec, node: &'a Node) -> impl Iterator<Item = &'a Taint> {
+    let taints = node.spec.taints.iter().map(|it| &**it);
+    taints.filter(move |it| it.effect != "PreferNoSchedule" && !tolerates(spec, it))
 }
 
-fn is_temporary(taint: &Value) -> bool {
-    let key = taint["key"].as_str().unwrap_or_default();
-    key.starts_with("node.kubernetes.io/") || key.ends_with("agent-not-ready")
+fn is_temporary(taint: &Taint) -> bool {
+    taint.key.starts_with("node.kubernetes.io/") || taint.key.ends_with("agent-not-ready")
 }
 
-fn digest(nodes: &[&Value]) -> String {
-    let zones: BTreeMap<_, _> = nodes.iter().map(|it| (name(it), zone_of(it))).collect();
+fn digest(nodes: &[&Node]) -> String {
+    let zones: BTreeMap<_, _> = nodes
+        .iter()
+        .map(|it| (&it.metadata.name, zone_of(it)))
+        .collect();
     hex::encode(Sha256::digest(json!(zones).to_string()))
 }
 
-fn pod_spec(deployment: &Value) -> &Value {
-    &deployment["spec"]["template"]["spec"]
+fn pod_spec(deployment: &WorkloadObject) -> &PodSpec {
+    &deployment.spec.template.spec
 }
 
-fn node_of(pod: &Value) -> &str {
-    pod["spec"]["nodeName"].as_str().unwrap_or_default()
+fn node_of(pod: &Pod) -> &str {
+    &pod.spec.node_name
 }
 
-fn zone_of(node: &Value) -> Option<&str> {
-    node["metadata"]["labels"][ZONE].as_str()
+fn zone_of(node: &Node) -> Option<&str> {
+    node.metadata.labels.get(ZONE)
 }
 
 /// How many pods each node and each zone has.
 #[derive(Default)]
 struct Counts<'a> {
     /// Each pod with its zone.
-    pods: Vec<(&'a Value, Option<&'a str>)>,
+    pods: Vec<(&'a Pod, Option<&'a str>)>,
     nodes: BTreeMap<&'a str, usize>,
     zones: BTreeMap<&'a str, usize>,
 }
@@ -297,7 +284,10 @@ impl<'a> Counts<'a> {
     fn of(snapshot: &'a Snapshot) -> Self {
         let mut counts = Counts::default();
         for pod in &snapshot.pods {
-            let node = snapshot.nodes.iter().find(|it| name(it) == node_of(pod));
+            let node = snapshot
+                .nodes
+                .iter()
+                .find(|it| it.metadata.name == node_of(pod));
             let zone = node.and_then(zone_of);
             counts.pods.push((pod, zone));
             *counts.nodes.entry(node_of(pod)).or_default() += 1;
@@ -325,10 +315,10 @@ impl<'a> Counts<'a> {
     }
 
     /// The most crowded pod whose move would lessen the crowding. It always shares its node or its zone, so it is never the last one.
-    fn pod_to_move(&self, available: &[&Value]) -> Option<&'a Value> {
+    fn pod_to_move(&self, available: &[&Node]) -> Option<&'a Pod> {
         let has_better_node = |(on_node, in_zone): (usize, Option<usize>)| {
             available.iter().any(|node| {
-                let (there, in_that_zone) = self.at(name(node), zone_of(node));
+                let (there, in_that_zone) = self.at(&node.metadata.name, zone_of(node));
                 let emptier_zone = in_zone.zip(in_that_zone).is_some_and(|(a, b)| a > b + 1);
                 on_node > there + 1 || (on_node > there && emptier_zone)
             })

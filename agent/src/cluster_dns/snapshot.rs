@@ -1,11 +1,10 @@
 //! Reads the objects that decide where the cluster DNS runs.
 
-use crate::json::array;
 use crate::kube::api::Api;
 use crate::kube::health::workload::Workload;
 use crate::kube::objects::nodes::node_path;
+use crate::kube::types::{Budget, ConfigMap, Node, Pod, WorkloadObject};
 use quorate_proto::v1::Problem;
-use serde_json::Value;
 
 pub const CONFIG_MAPS: &str = "/api/v1/namespaces/kube-system/configmaps";
 /// The ConfigMap that records that quorate manages the cluster DNS. `kubeadm upgrade` would erase a record on the Deployment.
@@ -19,21 +18,17 @@ const SOME_NODES: &str = "/api/v1/nodes?limit=100";
 
 #[derive(Clone, Debug, Default)]
 pub struct Snapshot {
-    pub deployment: Value,
-    pub record: Option<Value>,
-    pub budgets: Vec<Value>,
+    pub deployment: WorkloadObject,
+    pub record: Option<ConfigMap>,
+    pub budgets: Vec<Budget>,
     /// The Deployment's pods that are neither terminating nor finished.
-    pub pods: Vec<Value>,
+    pub pods: Vec<Pod>,
     /// Includes the nodes of `pods`.
-    pub nodes: Vec<Value>,
+    pub nodes: Vec<Node>,
 }
 
 pub fn record_path() -> String {
     format!("{CONFIG_MAPS}/{RECORD}")
-}
-
-pub fn name(object: &Value) -> &str {
-    object["metadata"]["name"].as_str().unwrap_or_default()
 }
 
 /// Returns `None` if the cluster has no CoreDNS Deployment. It bypasses the API server's cache, which may not show an eviction yet.
@@ -41,17 +36,14 @@ pub async fn read(api: &mut Api) -> Result<Option<Snapshot>, Problem> {
     let Some(deployment) = api.get(&Workload::coredns().path()).await? else {
         return Ok(None);
     };
-    let items = |list: Option<Value>| array(&list.unwrap_or_default()["items"]).to_vec();
     let record = api.get(&record_path()).await?;
-    let budgets = items(api.get(BUDGETS).await?);
-    let mut pods = items(api.get(DNS_PODS).await?);
+    let budgets = api.list(BUDGETS).await?;
+    let mut pods = api.list(DNS_PODS).await?;
     pods.retain(is_live_replica);
-    let mut nodes = items(api.get_one(SOME_NODES).await?);
-    for pod in &pods {
-        if let Some(node) = pod["spec"]["nodeName"].as_str()
-            && !nodes.iter().any(|it| name(it) == node)
-        {
-            nodes.extend(api.get(&node_path(node)).await?);
+    let (mut nodes, _) = api.page::<Node>(SOME_NODES).await?;
+    for node in pods.iter().map(|it| &it.spec.node_name) {
+        if !node.is_empty() && !nodes.iter().any(|it| it.metadata.name == *node) {
+            nodes.extend(api.get::<Node>(&node_path(node)).await?);
         }
     }
     Ok(Some(Snapshot {
@@ -63,13 +55,11 @@ pub async fn read(api: &mut Api) -> Result<Option<Snapshot>, Problem> {
     }))
 }
 
-fn is_live_replica(pod: &Value) -> bool {
-    let metadata = &pod["metadata"];
-    let hash = metadata["labels"]["pod-template-hash"].as_str();
-    let owner = metadata["ownerReferences"][0]["name"].as_str();
+fn is_live_replica(pod: &Pod) -> bool {
+    let hash = pod.metadata.labels.get("pod-template-hash");
+    let owner = pod.metadata.owner_references.first();
     hash.is_some()
-        && owner.and_then(|it| it.strip_prefix("coredns-")) == hash
-        && metadata["deletionTimestamp"].is_null()
-        && pod["status"]["phase"] != "Failed"
-        && pod["status"]["phase"] != "Succeeded"
+        && owner.and_then(|it| it.name.strip_prefix("coredns-")) == hash
+        && !pod.metadata.is_terminating()
+        && !pod.has_finished()
 }

@@ -5,6 +5,8 @@ use crate::containerd;
 use crate::host::files;
 use crate::host::tool::Tool;
 use crate::host::version::parse_version;
+use crate::json::from_yaml;
+use crate::kube::types::Pod;
 use crate::paths::Paths;
 use quorate_proto::v1::Problem;
 use std::cmp::Reverse;
@@ -74,8 +76,7 @@ pub async fn revision(paths: &Paths, snapshot: &Path) -> Result<u64, Problem> {
 fn image(paths: &Paths) -> Option<String> {
     ["manifests", "tmp"].into_iter().find_map(|folder| {
         let text = files::read_text(&paths.kubernetes().join(folder).join("etcd.yaml")).ok()?;
-        let pod: serde_json::Value = serde_saphyr::from_str(&text).ok()?;
-        Some(pod["spec"]["containers"][0]["image"].as_str()?.to_owned())
+        from_yaml::<Pod>(&text).image().map(str::to_owned)
     })
 }
 

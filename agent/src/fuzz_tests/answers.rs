@@ -4,7 +4,9 @@ use crate::containerd::config::{Generation, HostConfig, Settings, render};
 use crate::etcd::metrics;
 use crate::fuzz;
 use crate::host::tool::Output;
+use crate::json::array;
 use crate::kube::objects::serving_csrs;
+use crate::kube::types::Csr;
 use crate::net::listeners;
 use crate::orders::preflight::environment;
 use crate::orders::storage::ceph;
@@ -33,7 +35,7 @@ fn output(stdout: &str) -> Output {
 }
 
 proptest! {
-    #![proptest_config(fuzz::config())]
+    #![proptest_config(super::config(4))]
 
     #[test]
     fn fuzz_etcd_metrics(text in fuzz::damaged_text(&[METRICS])) {
@@ -61,14 +63,15 @@ proptest! {
     #[test]
     fn fuzz_kubelet_serving_csrs(text in fuzz::damaged_text(&[REQUESTS]), user in fuzz::text()) {
         let Ok(mut list) = serde_json::from_str::<Value>(&text) else { return Ok(()) };
-        let nodes = serving_csrs::nodes(&list);
-        prop_assert!(nodes.len() <= serving_csrs::pending(&list).len());
+        let requests = |list: &Value| Vec::from_iter(array(&list["items"]).iter().cloned().map(Csr::from));
+        let nodes = serving_csrs::nodes(&requests(&list));
+        prop_assert!(nodes.len() <= serving_csrs::pending(&requests(&list)).count());
         // Only a user that is authenticated as a node counts as a node.
         if let Some(spec) = list.pointer_mut("/items/1/spec").and_then(Value::as_object_mut) {
             spec.insert("username".to_owned(), user.clone().into());
             let named = |node: &String| user == format!("system:node:{node}");
             let others = nodes.iter().filter(|node| *node != "n2").count();
-            let now = serving_csrs::nodes(&list);
+            let now = serving_csrs::nodes(&requests(&list));
             prop_assert!(now.iter().filter(|node| !nodes.contains(node)).all(named));
             prop_assert!(now.len() <= others + 1);
         }

@@ -1,7 +1,9 @@
 //! Fuzzes Kubernetes objects that others write: static pod manifests, Nodes and Pods.
 
 use crate::fuzz;
-use crate::kube::objects::{self, nodes, pods};
+use crate::json::array;
+use crate::kube::objects::{nodes, pods};
+use crate::kube::types::{Node, Pod};
 use crate::kubeadm::etcd_manifest::{self, SAMPLE, StartMode};
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -52,7 +54,7 @@ fn replace(value: &mut Value, path: &[prop::sample::Index], other: Value) {
 }
 
 proptest! {
-    #![proptest_config(fuzz::config())]
+    #![proptest_config(super::config(4))]
 
     #[test]
     fn fuzz_etcd_manifest(text in prop_oneof![
@@ -71,17 +73,19 @@ proptest! {
 
     #[test]
     fn fuzz_nodes(node in mutated(node())) {
-        prop_assert!(!objects::is_ready(&node));
-        prop_assert!(nodes::is_tainted(nodes::taint(&node).as_ref().unwrap_or(&node)));
-        prop_assert!(nodes::untaint(&node).is_none_or(|patch| !nodes::is_tainted(&patch)));
+        let node = Node::from(node);
+        prop_assert!(!node.is_ready());
+        prop_assert!(nodes::is_tainted(&nodes::taint(&node).map_or(node.clone(), Node::from)));
+        prop_assert!(nodes::untaint(&node).is_none_or(|patch| !nodes::is_tainted(&patch.into())));
     }
 
     /// A deletion applies only to the exact pod that was read.
     #[test]
     fn fuzz_pods(list in mutated(pods())) {
-        for pod in pods::to_force_delete(&list, &nodes::out_of_service()) {
-            prop_assert_eq!(&pods::delete_options(pod)["preconditions"]["uid"], &pod["metadata"]["uid"]);
-            prop_assert!(pods::failed_patch(pod, "now").is_none_or(|patch| patch["status"]["phase"] == "Failed"));
+        for object in array(&list["items"]) {
+            let (pod, uid) = (Pod::from(object.clone()), object["metadata"]["uid"].as_str());
+            prop_assert_eq!(&pods::delete_options(&pod)["preconditions"]["uid"], uid.unwrap_or_default());
+            prop_assert!(pods::failed_patch(&pod, "now").is_none_or(|patch| patch["status"]["phase"] == "Failed"));
         }
     }
 }

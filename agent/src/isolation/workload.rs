@@ -5,6 +5,8 @@ use super::record;
 use crate::containerd::{self, live_tasks};
 use crate::host::service;
 use crate::host::tool::{Output, Tool};
+use crate::json::from_yaml;
+use crate::kube::types::Pod;
 use crate::kubeadm::kubelet;
 use crate::paths::Paths;
 use crate::state::markers;
@@ -123,10 +125,9 @@ fn static_pods(paths: &Paths) -> Vec<(String, String)> {
     files
         .filter_map(|file| {
             let text = std::fs::read_to_string(file.path()).ok()?;
-            let pod: serde_json::Value = serde_saphyr::from_str(&text).ok()?;
-            let name = pod["metadata"]["name"].as_str()?.to_owned();
-            let namespace = pod["metadata"]["namespace"].as_str().unwrap_or("default");
-            Some((namespace.to_owned(), name))
+            let pod = from_yaml::<Pod>(&text).metadata;
+            let namespace = Some(pod.namespace).filter(|it| !it.is_empty());
+            (!pod.name.is_empty()).then(|| (namespace.unwrap_or("default".to_owned()), pod.name))
         })
         .collect()
 }

@@ -15,6 +15,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const PAGE_SIZE: usize = 500;
 /// The page limit for one list. It allows more than the 150,000 pods that a cluster supports.
 const MAX_PAGES: usize = 400;
+/// The kubelet and controllers also write to the objects that the agent changes. Each conflict costs one attempt.
+pub const ATTEMPTS: usize = 10;
 const FROM_CACHE: &str = "resourceVersion=0";
 
 /// Reuses its connection between calls, and reconnects when the connection is lost.
@@ -60,27 +62,9 @@ pub fn percent_encode(text: &str) -> String {
     text.bytes().map(escape).collect()
 }
 
-fn is_list(path: &str) -> bool {
-    let segments: Vec<&str> = path
-        .split('?')
-        .next()
-        .unwrap_or_default()
-        .split('/')
-        .collect();
-    match segments.as_slice() {
-        ["", "api", _, rest @ ..] | ["", "apis", _, _, rest @ ..] => {
-            matches!(rest, [_] | ["namespaces", _, _])
-        }
-        _ => false,
-    }
-}
-
 impl Api {
     pub fn new(paths: &Paths) -> Result<Self, Problem> {
-        Ok(Api {
-            target: target(paths)?,
-            connection: None,
-        })
+        Ok(Api::at(target(paths)?))
     }
 
     /// Uses other credentials than the administrator's, such as the kubelet's.
@@ -98,10 +82,7 @@ impl Api {
             port,
             ..target(paths)?
         };
-        Ok(Api {
-            target,
-            connection: None,
-        })
+        Ok(Api::at(target))
     }
 
     async fn call(&mut self, call: Call<'_>) -> Result<Response, Problem> {
@@ -126,56 +107,77 @@ impl Api {
         Ok(answer)
     }
 
-    /// Returns `None` if the object does not exist. A list is read in pages and returned whole.
-    pub async fn get(&mut self, path: &str) -> Result<Option<Value>, Problem> {
-        if !is_list(path) {
-            return self.get_one(path).await;
-        }
-        let Some(uncached) = path.strip_suffix(FROM_CACHE) else {
-            return self.pages(path).await;
-        };
-        // The API server's cache ignores the page size.
-        match self.get_one(path).await {
-            Err(problem) if problem.code == TOO_LARGE => {
-                self.pages(uncached.trim_end_matches(['?', '&'])).await
-            }
-            result => result,
-        }
+    /// Returns `None` if the object does not exist.
+    pub async fn get<T: From<Value>>(&mut self, path: &str) -> Result<Option<T>, Problem> {
+        let answer = self.call(Call::get(path)).await?;
+        Ok(object_unless(&[404], path, answer)?.map(T::from))
     }
 
-    async fn pages(&mut self, path: &str) -> Result<Option<Value>, Problem> {
+    /// An object that does not exist counts as empty.
+    pub async fn get_or_empty<T: From<Value>>(&mut self, path: &str) -> Result<T, Problem> {
+        Ok(T::from(self.get(path).await?.unwrap_or_default()))
+    }
+
+    pub async fn exists(&mut self, path: &str) -> Result<bool, Problem> {
+        Ok(self.get::<Value>(path).await?.is_some())
+    }
+
+    /// Reads a whole list, in pages. A kind that the API server does not know has no objects.
+    pub async fn list<T: From<Value>>(&mut self, mut path: &str) -> Result<Vec<T>, Problem> {
+        if let Some(uncached) = path.strip_suffix(FROM_CACHE) {
+            // The API server's cache ignores the page size.
+            match self.page(path).await {
+                Err(problem) if problem.code == TOO_LARGE => {
+                    path = uncached.trim_end_matches(['?', '&'])
+                }
+                page => return Ok(page?.0),
+            }
+        }
         let first = with_parameter(path, &format!("limit={PAGE_SIZE}"));
         let (mut next, mut items) = (first.clone(), Vec::new());
         for _ in 0..MAX_PAGES {
-            let Some(mut page) = self.get_one(&next).await? else {
-                return Ok(None);
-            };
-            let Some(found) = page.get_mut("items").and_then(Value::as_array_mut) else {
-                return Ok(Some(page));
-            };
-            // Managed fields are about half of each object, and are never read.
-            for item in &mut *found {
-                if let Some(metadata) = item.get_mut("metadata").and_then(Value::as_object_mut) {
-                    metadata.remove("managedFields");
-                }
+            let (found, token) = self.page(&next).await?;
+            items.extend(found);
+            if token.is_empty() {
+                return Ok(items);
             }
-            items.append(found);
-            match page["metadata"]["continue"]
-                .as_str()
-                .filter(|it| !it.is_empty())
-            {
-                Some(token) => next = format!("{first}&continue={}", percent_encode(token)),
-                None => {
-                    page["items"] = Value::Array(items);
-                    return Ok(Some(page));
-                }
+            next = format!("{first}&continue={}", percent_encode(&token));
+        }
+        let what = format!("the list has more than {MAX_PAGES} pages");
+        Err(Problem::new(TOO_LARGE, what).at(path))
+    }
+
+    /// The items of one response, and the token for the next page, which is empty after the last one.
+    pub async fn page<T: From<Value>>(&mut self, path: &str) -> Result<(Vec<T>, String), Problem> {
+        let mut page: Value = self.get_or_empty(path).await?;
+        let token = page["metadata"]["continue"]
+            .as_str()
+            .unwrap_or_default()
+            .to_owned();
+        let items = page
+            .get_mut("items")
+            .and_then(Value::as_array_mut)
+            .into_iter()
+            .flatten();
+        Ok((items.map(|it| T::from(it.take())).collect(), token))
+    }
+
+    /// Applies the merge patch that `change` returns, if any, and starts again after a conflict. Returns whether the object exists.
+    pub async fn update<T: From<Value>>(
+        &mut self,
+        path: &str,
+        change: impl Fn(&T) -> Result<Option<Value>, Problem>,
+    ) -> Result<bool, Problem> {
+        for _ in 0..ATTEMPTS {
+            let Some(patch) = self.get(path).await?.map(|it| change(&it)) else {
+                return Ok(false);
+            };
+            match patch? {
+                Some(patch) if self.merge(path, &patch).await?.is_none() => {}
+                Some(_) | None => return Ok(true),
             }
         }
-        Err(Problem::new(
-            TOO_LARGE,
-            format!("the list has more than {MAX_PAGES} pages"),
-        )
-        .at(path))
+        Err(conflict(path))
     }
 
     /// A plain-text resource, such as a pod's log. `None` if it cannot be read in time.
@@ -189,12 +191,6 @@ impl Api {
         answer
             .success()
             .then(|| String::from_utf8_lossy(&answer.body).into_owned())
-    }
-
-    /// Makes a single request, so it returns only the first page of a list.
-    pub async fn get_one(&mut self, path: &str) -> Result<Option<Value>, Problem> {
-        let answer = self.call(Call::get(path)).await?;
-        object_unless(&[404], path, answer)
     }
 
     /// Returns `None` if an object with that name already exists.
@@ -249,6 +245,11 @@ impl Api {
         };
         self.call(call).await
     }
+}
+
+pub fn conflict(path: &str) -> Problem {
+    let what = "every attempt to update the object conflicted with another write";
+    Problem::new("api-refused", what).at(path)
 }
 
 /// The object in the response, or `None` for one of the `expected` error statuses.
@@ -306,19 +307,6 @@ mod tests {
         let second = format!("{list}&continue=b%2B%3D");
         fake.put(&second, json!({"metadata": {"continue": ""}, "items": [2]}));
         let mut api = Api::new(&fake.paths).unwrap();
-        assert_eq!(
-            api.get(list).await.unwrap().unwrap()["items"],
-            json!([1, 2])
-        );
-        for (path, expected) in [
-            ("/api/v1/nodes", true),
-            ("/apis/apps/v1/namespaces/a/deployments", true),
-            ("/api/v1/nodes/n1", false),
-            ("/api/v1/namespaces/kube-system", false),
-            ("/api/v1/namespaces/a/pods/b", false),
-            ("/version", false),
-        ] {
-            assert_eq!(is_list(path), expected, "{path}");
-        }
+        assert_eq!(api.list::<Value>(list).await.unwrap(), [1, 2]);
     }
 }

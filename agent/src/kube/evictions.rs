@@ -1,13 +1,12 @@
 //! Finds the pods and disruption budgets that would hold up the drain of a node that returns to service.
 
 use super::api::{Api, cached};
+use super::objects::BUDGETS;
 use super::objects::nodes::pods_path;
-use super::objects::{BUDGETS, qualified_name};
 use crate::findings::{fatal, ok, warning};
-use crate::json::array;
+use crate::kube::types::{Budget, Pod};
 use quorate_proto::problem::{DISRUPTION_BUDGETS, UNMANAGED_PODS};
 use quorate_proto::v1::{Finding, Problem};
-use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// Bounds the pods that a message names.
@@ -17,17 +16,14 @@ pub async fn check(api: &mut Api, nodes: &[String]) -> Result<Vec<Finding>, Prob
     let (mut unmanaged, mut namespaces) = (Vec::new(), BTreeSet::new());
     // The list of all pods may be too large for one answer.
     for node in nodes {
-        let pods = api
-            .get(&cached(&pods_path(node)))
-            .await?
-            .unwrap_or_default();
+        let pods = api.list(&cached(&pods_path(node))).await?;
         unmanaged.extend(without_controller(&pods));
-        namespaces.extend(array(&pods["items"]).iter().map(namespace));
+        namespaces.extend(pods.into_iter().map(|it| it.metadata.namespace));
     }
-    let list = api.get(BUDGETS).await?.unwrap_or_default();
-    let concerned = array(&list["items"])
+    let all: Vec<Budget> = api.list(BUDGETS).await?;
+    let concerned = all
         .iter()
-        .filter(|it| namespaces.contains(&namespace(it)));
+        .filter(|it| namespaces.contains(&it.metadata.namespace));
     let pods = match unmanaged_pods(&unmanaged) {
         Some(problem) => fatal(UNMANAGED_PODS, problem),
         None => ok(UNMANAGED_PODS, "every pod has a controller"),
@@ -35,21 +31,13 @@ pub async fn check(api: &mut Api, nodes: &[String]) -> Result<Vec<Finding>, Prob
     Ok(vec![budgets(concerned), pods])
 }
 
-fn namespace(object: &Value) -> String {
-    object["metadata"]["namespace"]
-        .as_str()
-        .unwrap_or_default()
-        .to_owned()
-}
-
 /// Warns of the budgets that allow no eviction although all of their pods are healthy. Storage and database operators keep such budgets,
 /// and relax them when they see the cordon.
-fn budgets<'a>(all: impl Iterator<Item = &'a Value>) -> Finding {
-    let blocks = |budget: &&Value| {
-        let count = |field: &str| budget["status"][field].as_u64().unwrap_or(0);
-        count("expectedPods") > 0 && count("desiredHealthy") >= count("expectedPods")
+fn budgets<'a>(all: impl Iterator<Item = &'a Budget>) -> Finding {
+    let blocks = |it: &&Budget| {
+        it.status.expected_pods > 0 && it.status.desired_healthy >= it.status.expected_pods
     };
-    let names = Vec::from_iter(all.filter(blocks).map(qualified_name));
+    let names = Vec::from_iter(all.filter(blocks).map(|it| it.metadata.qualified_name()));
     if names.is_empty() {
         return ok(DISRUPTION_BUDGETS, "every disruption budget can be met");
     }
@@ -65,19 +53,12 @@ fn budgets<'a>(all: impl Iterator<Item = &'a Value>) -> Finding {
 }
 
 /// The pods that a drain would lose for good, because nothing recreates them.
-pub fn without_controller(list: &Value) -> impl Iterator<Item = String> {
-    let is_lost = |pod: &&Value| {
-        let mut owners = array(&pod["metadata"]["ownerReferences"]).iter();
-        let has_ended = matches!(
-            pod["status"]["phase"].as_str(),
-            Some("Succeeded" | "Failed")
-        );
-        !has_ended && !owners.any(|it| it["controller"] == true)
-    };
-    array(&list["items"])
+pub fn without_controller(pods: &[Pod]) -> impl Iterator<Item = String> {
+    let has_controller = |pod: &Pod| pod.metadata.owner_references.iter().any(|it| it.controller);
+    let lost = pods
         .iter()
-        .filter(is_lost)
-        .map(qualified_name)
+        .filter(move |it| !it.has_finished() && !has_controller(it));
+    lost.map(|it| it.metadata.qualified_name())
 }
 
 pub fn unmanaged_pods(names: &[String]) -> Option<Problem> {
@@ -105,7 +86,7 @@ mod tests {
             (0, 1, Severity::Ok),
         ] {
             let budget = serde_json::json!({"status": {"expectedPods": expected, "desiredHealthy": desired}});
-            let found = budgets([&budget].into_iter());
+            let found = budgets([&budget.into()].into_iter());
             assert_eq!(found.severity(), severity);
             assert!(!format!("{found:?}").contains("forceDrain"));
         }
@@ -122,7 +103,7 @@ mod tests {
             pod("ended", "Succeeded", false),
             pod("owned", "Running", true),
         ];
-        let list = serde_json::json!({"items": pods});
+        let list = pods.map(Pod::from);
         assert_eq!(Vec::from_iter(without_controller(&list)), ["a/bare"]);
         let advice = unmanaged_pods(&["a/bare".to_owned()]).unwrap().next;
         assert!(advice.contains("kubectl delete pod -n a bare"));

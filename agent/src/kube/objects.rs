@@ -11,20 +11,12 @@ pub mod pods;
 pub mod serving_csrs;
 pub mod tokens;
 
-use crate::json::array;
+use super::types::ConfigMap;
 use quorate_proto::v1::Problem;
-use serde_json::{Value, json};
 
-/// A merge patch that is refused if the object has changed since it was read.
-fn patch(object: &Value, data: Value) -> Value {
-    json!({
-        "metadata": {"resourceVersion": object["metadata"]["resourceVersion"]},
-        "data": data,
-    })
-}
-
-fn text<'a>(object: &'a Value, key: &str) -> Option<&'a str> {
-    object["data"][key].as_str()
+fn required<'a>(object: &'a ConfigMap, path: &str, key: &str) -> Result<&'a str, Problem> {
+    let text = object.data.get(key);
+    text.ok_or_else(|| unusable(path, format!("it has no {key}")))
 }
 
 fn unusable(path: &str, reason: impl Into<String>) -> Problem {
@@ -37,24 +29,5 @@ fn unusable(path: &str, reason: impl Into<String>) -> Problem {
     .next("compare it with what `kubeadm init phase` writes, and correct it")
 }
 
-/// The condition of this type in the status of a pod or a node, or null.
-pub fn condition<'a>(status: &'a Value, kind: &str) -> &'a Value {
-    let mut conditions = array(&status["conditions"]).iter();
-    conditions
-        .find(|it| it["type"] == kind)
-        .unwrap_or(&Value::Null)
-}
-
-/// Whether the Ready condition of a Pod or a Node is true.
-pub fn is_ready(object: &Value) -> bool {
-    condition(&object["status"], "Ready")["status"] == "True"
-}
-
 /// The PodDisruptionBudgets of all namespaces.
 pub const BUDGETS: &str = "/apis/policy/v1/poddisruptionbudgets";
-
-/// `NAMESPACE/NAME`.
-pub fn qualified_name(object: &Value) -> String {
-    let field = |name: &str| object["metadata"][name].as_str().unwrap_or_default();
-    format!("{}/{}", field("namespace"), field("name"))
-}

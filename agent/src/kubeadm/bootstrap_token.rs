@@ -1,7 +1,7 @@
 //! Builds the Secret of a short-lived bootstrap token that lets one node join.
 
-use crate::json::array;
-use crate::kube::objects::tokens::DESCRIPTION_PREFIX;
+use crate::kube::objects::tokens::{DESCRIPTION_PREFIX, field};
+use crate::kube::types::Secret;
 use quorate_proto::v1::Problem;
 use rand::Rng;
 use serde_json::{Value, json};
@@ -69,15 +69,11 @@ fn description(node: &str) -> String {
 }
 
 /// The names of the Secrets in a list that were created for `node`.
-pub fn secrets_for_node(node: &str, list: &Value) -> Vec<String> {
-    use base64::Engine;
-    let wanted = base64::engine::general_purpose::STANDARD.encode(description(node));
-    array(&list["items"])
+pub fn secrets_for_node(node: &str, list: &[Secret]) -> Vec<String> {
+    let own = list
         .iter()
-        .filter(|secret| secret["data"]["description"] == wanted.as_str())
-        .filter_map(|secret| secret["metadata"]["name"].as_str())
-        .map(str::to_owned)
-        .collect()
+        .filter(|it| field(it, "description") == Some(description(node)));
+    own.map(|it| it.metadata.name.clone()).collect()
 }
 
 /// Parses a token's TTL in kubeadm's duration format. The default is 15 minutes.
@@ -132,11 +128,12 @@ mod tests {
         use base64::Engine;
         let encode = |text: &str| base64::engine::general_purpose::STANDARD.encode(text);
         let secret = |name: &str, text: &str| json!({"metadata": {"name": name}, "data": {"description": encode(text)}});
-        let list = json!({"items": [
+        let list = [
             secret("a", &description("w1")),
             secret("b", &description("w10")),
-            {"metadata": {"name": "c"}},
-        ]});
+            json!({"metadata": {"name": "c"}}),
+        ]
+        .map(Secret::from);
         assert_eq!(secrets_for_node("w1", &list), ["a"]);
         assert!(secrets_for_node("w2", &list).is_empty());
     }

@@ -203,10 +203,11 @@ impl Config {
 
     /// The taints that a control plane gets: the user's, or else kubeadm's default. One that is also a worker never gets the default.
     pub fn control_plane_taints(&self) -> Vec<Value> {
-        let default = control_plane_role::default_taint();
         let given = self.init["nodeRegistration"]["taints"].as_array().cloned();
-        let mut taints = given.unwrap_or_else(|| vec![default.clone()]);
-        taints.retain(|taint| !(self.worker && control_plane_role::same_taint(taint, &default)));
+        let mut taints = given.unwrap_or_else(|| vec![control_plane_role::default_taint()]);
+        taints.retain(|taint| {
+            !(self.worker && control_plane_role::is_default_taint(&taint.clone().into()))
+        });
         taints
     }
 }

@@ -1,6 +1,7 @@
 //! Builds the role label, taints and CRI socket annotation that kubeadm puts on a control plane's Node.
 
-use crate::json::array;
+use crate::json::Verbatim;
+use crate::kube::types::{Node, Taint};
 use quorate_proto::kubeadm::CRI_SOCKET;
 use serde_json::{Map, Value, json};
 
@@ -13,44 +14,32 @@ pub fn default_taint() -> Value {
     json!({"key": CONTROL_PLANE, "effect": "NoSchedule"})
 }
 
+pub fn is_default_taint(taint: &Taint) -> bool {
+    taint.is_same(&default_taint().into())
+}
+
 /// A merge patch that marks `node` as a control plane, or `None` if it is marked. The patch fails if the Node has changed since.
 /// A control plane that is also a `worker` remains a backend for LoadBalancer Services.
-pub fn patch(node: &Value, taints: &[Value], worker: bool) -> Option<Value> {
-    let present = array(&node["spec"]["taints"]).to_vec();
-    let mut wanted = taints.to_vec();
-    wanted.extend(
-        present
-            .iter()
-            .filter(|taint| !contains(taints, taint))
-            .cloned(),
-    );
-    let metadata = &node["metadata"];
+pub fn patch(node: &Node, taints: &[Value], worker: bool) -> Option<Value> {
+    let (metadata, present) = (&node.metadata, &node.spec.taints);
+    let own = Vec::from_iter(taints.iter().cloned().map(Verbatim::<Taint>::from));
+    let others = present
+        .iter()
+        .filter(|it| !own.iter().any(|taint| taint.is_same(it)));
+    let wanted = Vec::from_iter(own.iter().chain(others));
     let mut labels = Map::from_iter([(CONTROL_PLANE.to_owned(), json!(""))]);
     if !worker {
         labels.insert(EXCLUDE_FROM_BALANCERS.to_owned(), json!(""));
     }
-    let labelled = labels.keys().all(|label| metadata["labels"][label] == "");
-    let annotated = metadata["annotations"][SOCKET] == CRI_SOCKET;
+    let labelled = labels
+        .keys()
+        .all(|label| metadata.labels.get(label) == Some(""));
+    let annotated = metadata.annotations.text(SOCKET) == CRI_SOCKET;
     if labelled && annotated && wanted.len() == present.len() {
         return None;
     }
-    Some(json!({
-        "metadata": {
-            "resourceVersion": metadata["resourceVersion"],
-            "labels": labels,
-            "annotations": {SOCKET: CRI_SOCKET},
-        },
-        "spec": {"taints": wanted},
-    }))
-}
-
-/// Compares taints by key and effect, because the API server adds timestamps and omits empty values.
-pub fn same_taint(one: &Value, other: &Value) -> bool {
-    one["key"] == other["key"] && one["effect"] == other["effect"]
-}
-
-fn contains(taints: &[Value], wanted: &Value) -> bool {
-    taints.iter().any(|taint| same_taint(taint, wanted))
+    let patch = json!({"metadata": {"labels": labels, "annotations": {SOCKET: CRI_SOCKET}}, "spec": {"taints": wanted}});
+    Some(metadata.unless_changed(patch))
 }
 
 #[cfg(test)]
@@ -64,20 +53,23 @@ mod tests {
             "metadata": {"resourceVersion": "7", "labels": {"a": "b"}},
             "spec": {"taints": [not_ready]},
         });
-        let patch = super::patch(&node, &[default_taint()], false).unwrap();
+        let patch = super::patch(&node.clone().into(), &[default_taint()], false).unwrap();
         assert_eq!(patch["metadata"]["resourceVersion"], "7");
         assert_eq!(patch["metadata"]["labels"][EXCLUDE_FROM_BALANCERS], "");
         assert_eq!(patch["spec"]["taints"], json!([default_taint(), not_ready]));
 
         crate::kubeadm::documents::merge(&mut node, &patch);
         assert_eq!(node["metadata"]["labels"]["a"], "b");
-        assert_eq!(super::patch(&node, &[default_taint()], false), None);
+        assert_eq!(
+            super::patch(&node.clone().into(), &[default_taint()], false),
+            None
+        );
     }
 
     #[test]
     fn a_control_plane_that_is_a_worker_gets_only_the_role_label() {
         let node = json!({"metadata": {"resourceVersion": "7"}, "spec": {}});
-        let patch = super::patch(&node, &[], true).unwrap();
+        let patch = super::patch(&node.clone().into(), &[], true).unwrap();
         assert_eq!(patch["spec"]["taints"], json!([]));
         assert_eq!(patch["metadata"]["labels"], json!({CONTROL_PLANE: ""}));
     }

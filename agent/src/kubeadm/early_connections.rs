@@ -7,10 +7,10 @@
 use super::kubelet::kubelet_target;
 use super::layout::{KUBELET_CONF, Layout};
 use crate::host::tool::Tool;
-use crate::net::http::{Call, Connection};
+use crate::kube::api::Api;
+use crate::kube::types::Service;
 use crate::paths::Paths;
 use crate::state::markers;
-use serde_json::Value;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -57,18 +57,10 @@ async fn reachable_service(paths: &Paths) -> SocketAddr {
 }
 
 async fn service_address(paths: &Paths) -> Option<SocketAddr> {
-    let target = kubelet_target(&Layout::of(paths))?;
-    let mut connection = Connection::open(&target, CALL_TIMEOUT).await.ok()?;
-    let response = connection
-        .call(Call::get(SERVICE), CALL_TIMEOUT)
-        .await
-        .ok()?;
-    let spec = &serde_json::from_slice::<Value>(&response.body).ok()?["spec"];
-    let port = spec["ports"][0]["port"].as_u64()?.try_into().ok()?;
-    Some(SocketAddr::new(
-        spec["clusterIP"].as_str()?.parse().ok()?,
-        port,
-    ))
+    let mut api = Api::at(kubelet_target(&Layout::of(paths))?);
+    let spec = api.get::<Service>(SERVICE).await.ok()??.spec;
+    let port = spec.ports.first()?.port?;
+    Some(SocketAddr::new(spec.cluster_ip.parse().ok()?, port))
 }
 
 /// Deletes only the entries that are neither answered nor translated. `conntrack` runs in its own unit, because the daemon may not do that.

@@ -2,6 +2,7 @@
 //! including manual edits.
 
 use crate::json::array;
+use crate::kube::types::Pod;
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -32,7 +33,7 @@ const MEMBERSHIP_FLAGS: [&str; 3] = [
 
 /// The name and peer URL of the manifest's member.
 pub fn local_member(manifest: &str) -> Result<LocalMember, Problem> {
-    let pod = parse(manifest)?;
+    let pod = parse(manifest)?.into();
     let own = value(&pod, "--name=").zip(value(&pod, "--initial-advertise-peer-urls="));
     let (name, peer_url) =
         own.ok_or_else(|| malformed("--name or --initial-advertise-peer-urls is not set"))?;
@@ -41,24 +42,22 @@ pub fn local_member(manifest: &str) -> Result<LocalMember, Problem> {
 
 /// The member's data directory.
 pub fn data_dir(manifest: &str) -> Result<String, Problem> {
-    let data = value(&parse(manifest)?, "--data-dir=");
+    let data = value(&parse(manifest)?.into(), "--data-dir=");
     data.ok_or_else(|| malformed("--data-dir is not set"))
 }
 
 /// The host path of `--wal-dir`. `None` if the flag is not set, or if the directory is not on a hostPath volume and so is ephemeral.
 pub fn wal_dir(manifest: &str) -> Option<String> {
-    let pod = parse(manifest).ok()?;
+    let pod = Pod::from(parse(manifest).ok()?);
     let wal = value(&pod, "--wal-dir=")?;
-    let mounts = pod["spec"]["containers"][0]["volumeMounts"].as_array()?;
-    let holding = mounts.iter().filter_map(|mount| {
-        let rest = Path::new(&wal).strip_prefix(mount["mountPath"].as_str()?);
+    let mounts = pod.spec.containers.first()?.volume_mounts.iter();
+    let holding = mounts.filter_map(|mount| {
+        let rest = Path::new(&wal).strip_prefix(mount.mount_path.as_ref()?);
         Some((mount, rest.ok()?))
     });
     let (mount, rest) = holding.min_by_key(|(_, rest)| rest.components().count())?;
-    let volumes = pod["spec"]["volumes"].as_array()?;
-    let volume = volumes.iter().find(|it| it["name"] == mount["name"])?;
-    let host = Path::new(volume["hostPath"]["path"].as_str()?);
-    let folder = host.join(mount["subPath"].as_str().unwrap_or_default());
+    let volume = pod.spec.volumes.iter().find(|it| it.name == mount.name)?;
+    let folder = Path::new(&volume.host_path.as_ref()?.path).join(&mount.sub_path);
     Some(folder.join(rest).display().to_string())
 }
 
@@ -110,14 +109,8 @@ fn add(list: &mut Value, item: &Value) {
     }
 }
 
-/// Serializes the pod, and verifies that the text parses back to the same value.
 pub fn to_yaml(pod: &Value) -> Result<String, Problem> {
-    let text = serde_saphyr::to_string(pod).map_err(|error| malformed(&error.to_string()))?;
-    let back: Option<Value> = serde_saphyr::from_str(&text).ok();
-    match back.as_ref() == Some(pod) {
-        true => Ok(text),
-        false => Err(malformed("its content changes when it is written as YAML")),
-    }
+    crate::json::to_yaml(pod).map_err(|reason| malformed(&reason))
 }
 
 pub fn is_forced(manifest: &str) -> bool {
@@ -126,11 +119,8 @@ pub fn is_forced(manifest: &str) -> bool {
 
 /// The etcd image, which also contains etcd's tools.
 pub fn image(manifest: &str) -> Result<String, Problem> {
-    let pod = parse(manifest)?;
-    let image = pod["spec"]["containers"][0]["image"].as_str();
-    image
-        .map(str::to_owned)
-        .ok_or_else(|| malformed("its first container has no image"))
+    let image = Pod::from(parse(manifest)?).image().map(str::to_owned);
+    image.ok_or_else(|| malformed("its first container has no image"))
 }
 
 pub fn parse(manifest: &str) -> Result<Value, Problem> {
@@ -143,12 +133,8 @@ pub fn parse(manifest: &str) -> Result<Value, Problem> {
 }
 
 /// The value of a static pod's flag. `option` ends with `=`.
-pub fn value(pod: &Value, option: &str) -> Option<String> {
-    let arguments = pod["spec"]["containers"][0]["command"].as_array()?;
-    let mut values = arguments
-        .iter()
-        .filter_map(|it| it.as_str()?.strip_prefix(option));
-    values.next().map(str::to_owned)
+pub fn value(pod: &Pod, option: &str) -> Option<String> {
+    pod.flag(option).next().map(str::to_owned)
 }
 
 pub fn arguments_mut(pod: &mut Value) -> Result<&mut Vec<Value>, Problem> {

@@ -5,47 +5,43 @@
 
 pub mod node;
 
-use crate::json::array;
+use crate::json::Verbatim;
 use crate::kube::api::Api;
 use crate::kube::health::workload::{Controller, Workload};
+use crate::kube::types::{Container, EnvVar, WorkloadObject};
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 
 const PROGRAM: &str = "flanneld";
 /// flanneld reads each flag also from a variable. `--iface` takes an interface's name or address.
 const VARIABLE: &str = "FLANNELD_IFACE";
-/// The DaemonSet controller also writes to a new DaemonSet. Each conflict costs one attempt.
-const ATTEMPTS: usize = 10;
 
-fn variable() -> Value {
-    json!({"name": VARIABLE, "valueFrom": {"fieldRef": {"apiVersion": "v1", "fieldPath": "status.hostIP"}}})
+fn variable() -> Verbatim<EnvVar> {
+    json!({"name": VARIABLE, "valueFrom": {"fieldRef": {"apiVersion": "v1", "fieldPath": "status.hostIP"}}}).into()
 }
 
-fn words(container: &Value) -> impl Iterator<Item = &str> {
-    let all = array(&container["command"])
-        .iter()
-        .chain(array(&container["args"]));
-    all.filter_map(Value::as_str)
-        .flat_map(str::split_whitespace)
+fn words(container: &Container) -> impl Iterator<Item = &str> {
+    let all = container.command.iter().chain(&container.args);
+    all.flat_map(|it| it.split_whitespace())
 }
 
-fn runs_flannel(container: &Value) -> bool {
+fn runs_flannel(container: &Container) -> bool {
     words(container).any(|it| it.rsplit('/').next() == Some(PROGRAM))
 }
 
 /// Whether the user has told Flannel which interface or address to use, or may have.
-fn has_own_choice(container: &Value) -> bool {
+fn has_own_choice(container: &Container) -> bool {
     let is_flag = |it: &str| {
         let name = it.trim_start_matches('-');
         name != it && (name.starts_with("iface") || name.starts_with("public-ip"))
     };
-    let is_variable = |it: &Value| {
-        let name = it["name"].as_str().unwrap_or_default();
+    let is_variable = |it: &Verbatim<EnvVar>| {
+        let name = &it.name;
         (name.starts_with(VARIABLE) || name.starts_with("FLANNELD_PUBLIC_IP")) && *it != variable()
     };
     words(container).any(is_flag)
-        || array(&container["env"]).iter().any(is_variable)
-        || !array(&container["envFrom"]).is_empty()
+        || container.env.iter().any(is_variable)
+        || !container.env_from.is_empty()
 }
 
 /// Adds the variable to a DaemonSet, or takes it away if the user has made a choice since. Returns whether it changed.
@@ -53,32 +49,29 @@ fn set_variable(daemon_set: &mut Value) -> bool {
     let containers = daemon_set
         .pointer_mut("/spec/template/spec/containers")
         .and_then(Value::as_array_mut);
-    let Some(container) = containers.into_iter().flatten().find(|it| runs_flannel(it)) else {
+    let mut containers = containers
+        .into_iter()
+        .flatten()
+        .map(|json| (Container::from(json.clone()), json));
+    let Some((container, json)) = containers.find(|(it, _)| runs_flannel(it)) else {
         return false;
     };
-    let mut variables = array(&container["env"]).to_vec();
-    match (variables.contains(&variable()), has_own_choice(container)) {
+    let mut variables = container.env.clone();
+    match (variables.contains(&variable()), has_own_choice(&container)) {
         (false, false) => variables.push(variable()),
         (true, true) => variables.retain(|it| *it != variable()),
         (true, false) | (false, true) => return false,
     }
-    container["env"] = variables.into();
+    json["env"] = json!(variables);
     true
 }
 
 /// Whether a Flannel runs that has chosen its interface by itself. The variable could move it to another network, one node after the other.
 pub async fn runs_without_variable(api: &mut Api) -> Result<bool, Problem> {
-    let all = api
-        .get("/apis/apps/v1/daemonsets")
-        .await?
-        .unwrap_or_default();
-    let pods = array(&all["items"])
-        .iter()
-        .map(|it| &it["spec"]["template"]["spec"]);
-    let mut containers = pods.flat_map(|it| array(&it["containers"]));
-    Ok(containers.any(|it| {
-        runs_flannel(it) && !has_own_choice(it) && !array(&it["env"]).contains(&variable())
-    }))
+    let all: Vec<WorkloadObject> = api.list("/apis/apps/v1/daemonsets").await?;
+    let mut containers = all.iter().flat_map(|it| &it.spec.template.spec.containers);
+    Ok(containers
+        .any(|it| runs_flannel(it) && !has_own_choice(it) && !it.env.contains(&variable())))
 }
 
 /// The manifest with the variable in Flannel's DaemonSet. All other documents stay as they are written.
@@ -108,29 +101,18 @@ pub fn in_manifest(yaml: &str) -> String {
 
 /// Changes the DaemonSet that a chart has just created, while its first pods are still being set up.
 pub async fn in_release(api: &mut Api, workloads: &[Workload]) -> Result<(), Problem> {
-    'workloads: for workload in workloads
+    let patch = |object: &Value| {
+        let mut patch = json!({
+            "metadata": {"resourceVersion": object["metadata"]["resourceVersion"]},
+            "spec": {"template": object["spec"]["template"]},
+        });
+        Ok(set_variable(&mut patch).then_some(patch))
+    };
+    for workload in workloads
         .iter()
         .filter(|it| it.kind == Controller::DaemonSet)
     {
-        let path = workload.path();
-        for _ in 0..ATTEMPTS {
-            let mut object = api.get(&path).await?.unwrap_or_default();
-            if !set_variable(&mut object) {
-                continue 'workloads;
-            }
-            let patch = json!({
-                "metadata": {"resourceVersion": object["metadata"]["resourceVersion"]},
-                "spec": {"template": object["spec"]["template"]},
-            });
-            if api.merge(&path, &patch).await?.is_some() {
-                continue 'workloads;
-            }
-        }
-        return Err(Problem::new(
-            "api-refused",
-            "every attempt to update the DaemonSet conflicted with another write",
-        )
-        .at(path));
+        api.update(&workload.path(), patch).await?;
     }
     Ok(())
 }

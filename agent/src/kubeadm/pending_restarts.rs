@@ -7,12 +7,13 @@ use super::static_pod::{self, Component};
 use super::wait::{self, until};
 use crate::context::Context;
 use crate::host::{files, service};
+use crate::json::from_bytes;
 use crate::kube::objects::nodes;
+use crate::kube::types::Lease;
 use crate::net::http::{Call, Connection};
 use crate::paths::Paths;
 use jiff::Timestamp;
 use quorate_proto::v1::Problem;
-use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -114,7 +115,7 @@ async fn wait_for_renewal(context: &Context, since: Timestamp) -> Result<(), Pro
             })?;
             let mut connection = Connection::open(&target, REQUEST_TIMEOUT).await?;
             let answer = connection.call(Call::get(&path), REQUEST_TIMEOUT).await?;
-            let lease: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+            let lease = from_bytes(&answer.body);
             match answer.success() && is_newer(&lease, since) {
                 true => Ok(()),
                 false => Err(Problem::new(
@@ -131,9 +132,8 @@ async fn wait_for_renewal(context: &Context, since: Timestamp) -> Result<(), Pro
     .await
 }
 
-fn is_newer(lease: &Value, since: Timestamp) -> bool {
-    let renewed = lease["spec"]["renewTime"].as_str();
-    renewed.is_some_and(|text| text.parse().is_ok_and(|time: Timestamp| time > since))
+fn is_newer(lease: &Lease, since: Timestamp) -> bool {
+    lease.spec.renew_time > Some(since)
 }
 
 #[cfg(test)]
@@ -170,7 +170,7 @@ mod tests {
             (json!(null), false),
         ] {
             let lease = json!({"spec": {"renewTime": time}});
-            assert_eq!(is_newer(&lease, since), newer, "{lease}");
+            assert_eq!(is_newer(&lease.into(), since), newer, "{time}");
         }
     }
 }

@@ -9,7 +9,7 @@ use super::wait::until_started;
 use crate::context::Context;
 use crate::host::files;
 use crate::kube::api::Api;
-use crate::kube::objects;
+use crate::kube::types::Pod;
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -92,7 +92,7 @@ async fn wait_ready(
     );
     let mut api = Api::new(&context.paths)?;
     until_started(context, component.name(), &[component.name()], async || {
-        let pod = api.get(&path).await?.unwrap_or_default();
+        let pod = api.get_or_empty(&path).await?;
         match is_ready(&pod, checksum) {
             true => Ok(()),
             false => Err(Problem::new(
@@ -105,8 +105,8 @@ async fn wait_ready(
     .await
 }
 
-fn is_ready(pod: &Value, checksum: &str) -> bool {
-    objects::is_ready(pod) && pod["metadata"]["annotations"][ANNOTATION] == checksum
+fn is_ready(pod: &Pod, checksum: &str) -> bool {
+    pod.is_ready() && pod.metadata.annotations.get(ANNOTATION) == Some(checksum)
 }
 
 fn checksum(kubeconfig: &[u8]) -> String {
@@ -131,12 +131,7 @@ fn annotated(manifest: &str, checksum: &str) -> Result<Option<String>, String> {
         pod["metadata"]["annotations"] = json!({});
     }
     pod["metadata"]["annotations"][ANNOTATION] = json!(checksum);
-    let text = serde_saphyr::to_string(&pod).map_err(|error| error.to_string())?;
-    let back: Option<Value> = serde_saphyr::from_str(&text).ok();
-    match back == Some(pod) {
-        true => Ok(Some(text)),
-        false => Err("its content changes when it is written as YAML".to_owned()),
-    }
+    crate::json::to_yaml(&pod).map(Some)
 }
 
 #[cfg(test)]
@@ -181,11 +176,12 @@ status: {}
         let pod = |checksum: &str, ready: &str| {
             json!({"metadata": {"annotations": {ANNOTATION: checksum}},
                 "status": {"conditions": [{"type": "Ready", "status": ready}]}})
+            .into()
         };
         assert!(is_ready(&pod("abc", "True"), "abc"));
         assert!(!is_ready(&pod("abc", "False"), "abc"));
         assert!(!is_ready(&pod("def", "True"), "abc"));
-        assert!(!is_ready(&Value::Null, "abc"));
+        assert!(!is_ready(&Pod::default(), "abc"));
         assert_eq!(checksum(b"a").len(), 23);
         assert_ne!(checksum(b"a"), checksum(b"b"));
     }

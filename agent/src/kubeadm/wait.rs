@@ -5,9 +5,9 @@ use crate::context::Context;
 use crate::kube::api::{self, Api};
 use crate::kube::kubelet_probe::kubelet_health;
 use crate::kube::objects::nodes::node_path;
+use crate::kube::types::Node;
 use crate::net::http::{Call, Connection, Response, Target};
 use quorate_proto::v1::Problem;
-use serde_json::Value;
 use std::time::{Duration, Instant};
 
 /// A tenth of the API server's fastest start. The probes are cheap.
@@ -86,7 +86,7 @@ async fn readyz(target: &Target) -> Result<Response, Problem> {
 }
 
 /// Waits until the kubelet has registered this node.
-pub async fn registered(context: &Context) -> Result<Value, Problem> {
+pub async fn registered(context: &Context) -> Result<Node, Problem> {
     let path = node_path(&context.node()?.name);
     let mut api = Api::new(&context.paths)?;
     let what = "the kubelet to register its node";

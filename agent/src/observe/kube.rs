@@ -3,9 +3,11 @@
 
 pub mod dns;
 
+use crate::json::from_bytes;
+use crate::kube::api;
 use crate::kube::kubelet_probe::kubelet_health;
 use crate::kube::objects::nodes::node_path;
-use crate::kube::{api, objects};
+use crate::kube::types::Node;
 use crate::net::http::{Call, Connection, Response};
 use crate::paths::Paths;
 use quorate_proto::v1::{KubeNode, KubeView, Markers, Problem};
@@ -71,7 +73,7 @@ async fn query(paths: &Paths, view: &mut KubeView) -> Result<(), Problem> {
     }
     view.api_ready = true;
     let version = connection.call(Call::get("/version"), TIMEOUT).await?;
-    view.api_version = json(&version)["gitVersion"]
+    view.api_version = from_bytes::<Value>(&version.body)["gitVersion"]
         .as_str()
         .unwrap_or_default()
         .to_owned();
@@ -80,7 +82,7 @@ async fn query(paths: &Paths, view: &mut KubeView) -> Result<(), Problem> {
         ..Call::get(NODES)
     };
     let answer = connection.call(call, TIMEOUT).await?;
-    view.nodes = nodes(&json(&answer)).ok_or_else(|| {
+    view.nodes = nodes(&from_bytes(&answer.body)).ok_or_else(|| {
         Problem::new(
             "nodes-unknown",
             format!(
@@ -99,13 +101,9 @@ async fn query(paths: &Paths, view: &mut KubeView) -> Result<(), Problem> {
         let answer = connection
             .call(Call::get(&node_path(&node.name)), TIMEOUT)
             .await?;
-        node.reason = reason(&json(&answer));
+        node.reason = reason(&from_bytes(&answer.body));
     }
     Ok(())
-}
-
-fn json(answer: &Response) -> Value {
-    serde_json::from_slice(&answer.body).unwrap_or_default()
 }
 
 /// Builds a problem that lists the failed checks of `/readyz`.
@@ -164,10 +162,9 @@ fn nodes(table: &Value) -> Option<Vec<KubeNode>> {
 }
 
 /// The reason and message of the node's Ready condition.
-fn reason(node: &Value) -> String {
-    let ready = objects::condition(&node["status"], "Ready");
-    let part = |name: &str| ready[name].as_str().unwrap_or_default();
-    match (part("reason"), part("message")) {
+fn reason(node: &Node) -> String {
+    let ready = node.status.conditions.ready().cloned().unwrap_or_default();
+    match (ready.reason.as_str(), ready.message.as_str()) {
         ("", message) => message.to_owned(),
         (reason, "") => reason.to_owned(),
         (reason, message) => format!("{reason}: {message}"),

@@ -1,8 +1,7 @@
 //! Decides when a DNS endpoint is on a dead node, and builds the patches that withdraw it. Pure.
 
-use crate::json::array;
 use crate::kube::health::dns::address;
-use crate::kube::objects::is_ready;
+use crate::kube::types::{ConditionType, EndpointSlice, Pod, Port, SliceEndpoint};
 use serde_json::{Value, json};
 use std::net::{IpAddr, SocketAddr};
 
@@ -56,11 +55,11 @@ impl Endpoint {
 }
 
 /// The ready endpoints in a list of EndpointSlices, one for each pod. Those in `known` keep their history.
-pub fn endpoints(slices: &Value, known: &[Endpoint]) -> Vec<Endpoint> {
+pub fn endpoints(slices: &[EndpointSlice], known: &[Endpoint]) -> Vec<Endpoint> {
     let mut found: Vec<Endpoint> = Vec::new();
-    for slice in array(&slices["items"]) {
-        let all = array(&slice["endpoints"]).iter();
-        for new in all.filter_map(|it| ready_endpoint(it, &slice["ports"])) {
+    for slice in slices {
+        let all = slice.endpoints.iter();
+        for new in all.filter_map(|it| ready_endpoint(it, &slice.ports)) {
             if !found.iter().any(|it| it.uid == new.uid) {
                 let mut known = known.iter();
                 let old = known.find(|it| it.uid == new.uid && it.address == new.address);
@@ -71,15 +70,16 @@ pub fn endpoints(slices: &Value, known: &[Endpoint]) -> Vec<Endpoint> {
     found
 }
 
-fn ready_endpoint(endpoint: &Value, ports: &Value) -> Option<Endpoint> {
-    if endpoint["conditions"]["ready"] == false {
-        return None;
-    }
+fn ready_endpoint(endpoint: &SliceEndpoint, ports: &[Port]) -> Option<Endpoint> {
+    let pod = endpoint
+        .target_ref
+        .clone()
+        .filter(|_| endpoint.is_ready())?;
     Some(Endpoint {
-        pod: endpoint["targetRef"]["name"].as_str()?.to_owned(),
-        uid: endpoint["targetRef"]["uid"].as_str()?.to_owned(),
-        node: endpoint["nodeName"].as_str()?.to_owned(),
-        address: address(&endpoint["addresses"][0], ports)?,
+        pod: pod.name,
+        uid: pod.uid,
+        node: endpoint.node_name.clone()?,
+        address: address(endpoint.addresses.first()?, ports)?,
         host: None,
         failures: 0,
         reach: Reach::Unknown,
@@ -88,7 +88,7 @@ fn ready_endpoint(endpoint: &Value, ports: &Value) -> Option<Endpoint> {
 
 /// Whether an endpoint on another node that answers is still ready in these slices. Without one, the fault may be this node's own, or
 /// two control planes that cannot reach each other would withdraw each other's pod.
-pub fn has_survivor(slices: &Value, known: &[Endpoint], dead: &Endpoint) -> bool {
+pub fn has_survivor(slices: &[EndpointSlice], known: &[Endpoint], dead: &Endpoint) -> bool {
     let ready = endpoints(slices, known);
     ready
         .iter()
@@ -96,32 +96,37 @@ pub fn has_survivor(slices: &Value, known: &[Endpoint], dead: &Endpoint) -> bool
 }
 
 /// A merge patch that marks the pod's endpoint as not ready. kube-proxy keeps the UDP flows of an endpoint that is still `serving`.
-pub fn slice_patch(slice: &Value, dead: &Endpoint) -> Option<Value> {
-    let mut endpoints = array(&slice["endpoints"]).to_vec();
-    let endpoint = endpoints
-        .iter_mut()
-        .find(|it| it["targetRef"]["uid"] == dead.uid && it["conditions"]["ready"] != false)?;
-    endpoint["conditions"] = json!({"ready": false, "serving": false, "terminating": false});
-    Some(json!({
-        "metadata": {"resourceVersion": slice["metadata"]["resourceVersion"]},
-        "endpoints": endpoints,
-    }))
+pub fn slice_patch(slice: &EndpointSlice, dead: &Endpoint) -> Option<Value> {
+    let is_dead = |it: &SliceEndpoint| {
+        it.target_ref
+            .as_ref()
+            .is_some_and(|pod| pod.uid == dead.uid)
+    };
+    let index = slice
+        .endpoints
+        .iter()
+        .position(|it| is_dead(it) && it.is_ready())?;
+    let mut patch = json!({"endpoints": slice.endpoints});
+    patch["endpoints"][index]["conditions"] =
+        json!({"ready": false, "serving": false, "terminating": false});
+    Some(slice.metadata.unless_changed(patch))
 }
 
 /// A status patch that marks the pod as not ready, as the node lifecycle controller does much later. A kubelet that runs reverts it.
-pub fn pod_patch(pod: &Value, dead: &Endpoint, now: &str) -> Option<Value> {
-    if pod["metadata"]["uid"] != dead.uid || !is_ready(pod) {
+pub fn pod_patch(pod: &Pod, dead: &Endpoint, now: &str) -> Option<Value> {
+    if pod.metadata.uid != dead.uid || !pod.is_ready() {
         return None;
     }
-    let mut conditions = array(&pod["status"]["conditions"]).to_vec();
-    *conditions.iter_mut().find(|it| it["type"] == "Ready")? = json!({
+    let mut conditions = pod.status.conditions.0.clone();
+    *conditions
+        .iter_mut()
+        .find(|it| it.r#type == ConditionType::Ready)? = json!({
         "type": "Ready", "status": "False", "lastTransitionTime": now,
         "reason": "NodeUnreachableByQuorate", "message": "neither the pod nor its node answers",
-    });
-    Some(json!({
-        "metadata": {"resourceVersion": pod["metadata"]["resourceVersion"]},
-        "status": {"conditions": conditions},
-    }))
+    })
+    .into();
+    let patch = json!({"status": {"conditions": conditions}});
+    Some(pod.metadata.unless_changed(patch))
 }
 
 #[cfg(test)]
@@ -129,10 +134,10 @@ mod tests {
     use super::*;
 
     /// One pod on each of these nodes.
-    fn slices(nodes: &[&str]) -> Value {
+    fn slices(nodes: &[&str]) -> [EndpointSlice; 1] {
         let endpoint = |(index, node): (usize, &&str)| json!({"addresses": ["192.0.2.1"], "nodeName": node, "targetRef": {"name": "p", "uid": index.to_string()}});
         let all: Vec<Value> = nodes.iter().enumerate().map(endpoint).collect();
-        json!({"items": [{"ports": [{"protocol": "UDP", "port": 53}], "endpoints": all}]})
+        [json!({"ports": [{"protocol": "UDP", "port": 53}], "endpoints": all}).into()]
     }
 
     #[test]
@@ -163,21 +168,22 @@ mod tests {
         known[2].record(true);
         assert!(has_survivor(&slices, &known, &known[0]));
         // Another control plane withdraws the survivor first.
-        let patch = slice_patch(&slices["items"][0], &known[2]).unwrap();
+        let patch = slice_patch(&slices[0], &known[2]).unwrap();
         assert_eq!(patch["endpoints"][2]["conditions"]["serving"], false);
-        slices["items"][0]["endpoints"] = patch["endpoints"].clone();
+        slices[0].endpoints = EndpointSlice::from(patch).endpoints;
         assert!(!has_survivor(&slices, &known, &known[0]));
-        assert_eq!(slice_patch(&slices["items"][0], &known[2]), None);
+        assert_eq!(slice_patch(&slices[0], &known[2]), None);
     }
 
     #[test]
     fn only_the_ready_condition_of_the_same_pod_changes() {
         let known = endpoints(&slices(&["a", "b"]), &[]);
         let conditions = json!([{"type": "Initialized"}, {"type": "Ready", "status": "True"}]);
-        let mut pod = json!({"metadata": {"uid": "0"}, "status": {"conditions": conditions}});
+        let mut pod: Pod =
+            json!({"metadata": {"uid": "0"}, "status": {"conditions": conditions}}).into();
         assert_eq!(pod_patch(&pod, &known[1], "now"), None);
-        pod["status"] = pod_patch(&pod, &known[0], "now").unwrap()["status"].clone();
-        assert_eq!(pod["status"]["conditions"][0], conditions[0]);
+        pod.status = Pod::from(pod_patch(&pod, &known[0], "now").unwrap()).status;
+        assert_eq!(json!(pod.status.conditions.0[0]), conditions[0]);
         assert_eq!(pod_patch(&pod, &known[0], "now"), None);
     }
 }

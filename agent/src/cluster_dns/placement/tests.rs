@@ -22,24 +22,24 @@ fn cluster(nodes: &[&str], pods: &[&str]) -> Snapshot {
         }},
         "status": {"updatedReplicas": pods.len()},
     });
-    let patch = deployment_patch(&deployment).unwrap();
-    deployment["spec"]["template"]["spec"] = pod_spec(&patch).clone();
+    let patch = deployment_patch(&deployment.clone().into()).unwrap();
+    deployment["spec"]["template"]["spec"] = patch["spec"]["template"]["spec"].clone();
     let node = |text: &&str| {
         let mut parts = text.split('/');
         let (name, zone) = (parts.next(), parts.next());
         json!({"metadata": {"name": name, "labels": {ZONE: zone}}, "status": ready()})
     };
-    let pod = |node: &&str| json!({"metadata": {"creationTimestamp": START}, "spec": {"nodeName": node}, "status": ready()});
+    let pod = |node: &&str| json!({"metadata": {"name": node, "creationTimestamp": START}, "spec": {"nodeName": node}, "status": ready()});
     let mut snapshot = Snapshot {
-        deployment,
-        record: Some(json!({})),
+        deployment: deployment.into(),
+        record: Some(ConfigMap::default()),
         budgets: Vec::new(),
-        pods: pods.iter().map(pod).collect(),
-        nodes: nodes.iter().map(node).collect(),
+        pods: pods.iter().map(pod).map(Pod::from).collect(),
+        nodes: nodes.iter().map(node).map(Node::from).collect(),
     };
     if let Some(Step::CreateBudget(mut budget)) = budget_step(&snapshot) {
         budget["status"] = json!({"disruptionsAllowed": 1});
-        snapshot.budgets.push(budget);
+        snapshot.budgets.push(budget.into());
     }
     snapshot
 }
@@ -49,8 +49,8 @@ fn evict(snapshot: &mut Snapshot, second: i64) -> Option<String> {
     let Some(Step::Evict { pod, record }) = next(snapshot, at(second)) else {
         return None;
     };
-    snapshot.record = Some(record);
-    Some(node_of(&pod).to_owned())
+    snapshot.record = Some(record.into());
+    Some(pod.name)
 }
 
 #[test]
@@ -81,11 +81,14 @@ fn a_node_that_cannot_take_the_pod_is_no_destination() {
         ("status", json!({}), false),
     ] {
         let mut snapshot = cluster(&["a", "b"], &["a", "a"]);
-        snapshot.nodes[1][field] = value.clone();
+        let mut node = json!({"metadata": {"name": "b"}, "status": ready()});
+        node[field] = value.clone();
+        snapshot.nodes[1] = node.into();
         assert_eq!(evict(&mut snapshot, 100).is_some(), moves, "{value}");
     }
     let mut snapshot = cluster(&["a/1", "b/2"], &["a", "a"]);
-    snapshot.deployment["spec"]["template"]["spec"]["nodeSelector"] = json!({ZONE: "1"});
+    let selector = &mut snapshot.deployment.spec.template.spec.node_selector;
+    selector.0.insert(ZONE.into(), "1".into());
     assert_eq!(evict(&mut snapshot, 100), None);
 }
 
@@ -98,8 +101,8 @@ fn useless_evictions_stop_until_much_later_or_until_the_nodes_change() {
     let mut grown = cluster(&["a", "b", "c"], &["a", "a"]);
     grown.record.clone_from(&snapshot.record);
     assert!(evict(&mut grown, 120).is_some());
-    snapshot.pods[1]["spec"]["nodeName"] = json!("b");
-    let forget = Step::PatchRecord(record_patch(&Value::Null, None));
+    snapshot.pods[1].spec.node_name = "b".into();
+    let forget = Step::PatchRecord(record_patch(&ConfigMap::default(), None));
     assert_eq!(next(&snapshot, at(120)), Some(forget));
 }
 
@@ -107,15 +110,15 @@ fn useless_evictions_stop_until_much_later_or_until_the_nodes_change() {
 fn every_wait_ends() {
     let crowded = cluster(&["a", "b"], &["a", "a"]);
     let (mut starting, mut forbidden, mut arriving) = (crowded.clone(), crowded.clone(), crowded);
-    starting.pods[0]["status"] = json!({});
-    forbidden.budgets[0]["status"]["disruptionsAllowed"] = json!(0);
-    arriving.nodes[1]["spec"] = json!({"taints": [{"key": "node.kubernetes.io/not-ready"}]});
+    starting.pods[0].status = Default::default();
+    forbidden.budgets[0].status.disruptions_allowed = 0;
+    arriving.nodes[1].spec = json!({"taints": [{"key": "node.kubernetes.io/not-ready"}]}).into();
     for snapshot in [&starting, &forbidden, &arriving] {
         assert_eq!(next(snapshot, at(10)), Some(Step::Wait));
         assert_eq!(next(snapshot, at(100)), None);
     }
     for node in &mut starting.nodes {
-        node["status"] = json!({});
+        node.status = Default::default();
     }
     assert_eq!(next(&starting, at(10)), None, "there is no pod network");
 }
@@ -123,13 +126,13 @@ fn every_wait_ends() {
 #[test]
 fn the_budget_spares_a_single_node_and_gives_way_to_the_users() {
     let single = cluster(&["a"], &["a", "a"]);
-    assert_eq!(single.budgets[0]["spec"]["maxUnavailable"], UNLIMITED);
+    assert_eq!(single.budgets[0].spec.max_unavailable, UNLIMITED);
     let mut snapshot = cluster(&["a", "b"], &["a", "b"]);
     snapshot.budgets = single.budgets;
     assert!(matches!(budget_step(&snapshot), Some(Step::PatchBudget(_))));
     let expression = json!({"key": "k8s-app", "operator": "In", "values": ["kube-dns"]});
     let users = json!({"spec": {"selector": {"matchExpressions": [expression]}}});
-    snapshot.budgets.push(users);
+    snapshot.budgets.push(users.into());
     assert_eq!(budget_step(&snapshot), Some(Step::DeleteBudget));
     snapshot.budgets.remove(0);
     assert_eq!(budget_step(&snapshot), None);
@@ -139,12 +142,13 @@ fn the_budget_spares_a_single_node_and_gives_way_to_the_users() {
 fn an_overwritten_deployment_is_patched_again_and_keeps_its_own_rules() {
     let mut snapshot = cluster(&["a", "b"], &["a", "b"]);
     let own = json!({"topologyKey": ZONE, "maxSkew": 3});
-    snapshot.deployment["spec"]["template"]["spec"] =
-        json!({"topologySpreadConstraints": [own], "tolerations": [{"operator": "Exists"}]});
+    snapshot.deployment.spec.template.spec =
+        json!({"topologySpreadConstraints": [own], "tolerations": [{"operator": "Exists"}]}).into();
     let seen = view(&snapshot, at(100));
     assert!(seen.managed && !seen.spread);
     let patch = deployment_patch(&snapshot.deployment).unwrap();
-    let constraints = array(&pod_spec(&patch)["topologySpreadConstraints"]);
-    assert_eq!((constraints.len(), &constraints[0]), (2, &own));
-    assert_eq!(array(&pod_spec(&patch)["tolerations"]).len(), 1);
+    let spec = WorkloadObject::from(patch).spec.template.spec;
+    let constraints = spec.topology_spread_constraints;
+    assert_eq!((constraints.len(), json!(constraints[0])), (2, own));
+    assert_eq!(spec.tolerations.len(), 1);
 }

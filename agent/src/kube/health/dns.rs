@@ -1,7 +1,8 @@
 //! Queries the cluster DNS for the `kubernetes` Service, at the address that pods use.
 
-use super::workload::{Workload, items};
+use super::workload::Workload;
 use crate::kube::api::{Api, cached, percent_encode};
+use crate::kube::types::{EndpointSlice, Port, Service};
 use crate::paths::Paths;
 use quorate_proto::problem::DNS_UNAVAILABLE;
 use quorate_proto::v1::Problem;
@@ -45,7 +46,7 @@ pub async fn resolve(api: &mut Api, paths: &Paths) -> Result<Resolution, Problem
         .because(cause)
         .next("kubectl -n kube-system logs -l k8s-app=kube-dns")
     };
-    let slices = api.get(&cached(&slices_path())).await?.unwrap_or_default();
+    let slices = api.list(&cached(&slices_path())).await?;
     let (Some(address), Some(pod)) = (service_address(&service), ready_pod(&slices)) else {
         return Ok(Resolution::Failed(failed(
             "the Service kube-dns has no ready endpoint".to_owned(),
@@ -64,9 +65,9 @@ pub async fn resolve(api: &mut Api, paths: &Paths) -> Result<Resolution, Problem
             let problem = failed(format!("{cause}, although the DNS pod at {pod} answers"))
                 .next("check kube-proxy or its replacement, and the pod network between the nodes");
             // kube-proxy routes Service addresses for the host as it does for pods.
-            match api.get(&Workload::kube_proxy().path()).await? {
-                Some(_) => Resolution::Failed(problem),
-                None => Resolution::PodOnly(problem),
+            match api.exists(&Workload::kube_proxy().path()).await? {
+                true => Resolution::Failed(problem),
+                false => Resolution::PodOnly(problem),
             }
         }
         Err(pod_error) => Resolution::Failed(failed(format!(
@@ -94,26 +95,21 @@ pub fn cluster_domain(paths: &Paths) -> String {
     domain.unwrap_or("cluster.local").to_owned()
 }
 
-pub fn service_address(service: &Value) -> Option<SocketAddr> {
-    address(&service["spec"]["clusterIP"], &service["spec"]["ports"])
+pub fn service_address(service: &Service) -> Option<SocketAddr> {
+    address(&service.spec.cluster_ip, &service.spec.ports)
 }
 
-fn ready_pod(slices: &Value) -> Option<SocketAddr> {
-    items(slices).iter().find_map(|slice| {
-        let mut endpoints = slice["endpoints"].as_array()?.iter();
-        let ready = endpoints.find(|it| it["conditions"]["ready"] != false)?;
-        address(&ready["addresses"][0], &slice["ports"])
+fn ready_pod(slices: &[EndpointSlice]) -> Option<SocketAddr> {
+    slices.iter().find_map(|slice| {
+        let ready = slice.endpoints.iter().find(|it| it.is_ready())?;
+        address(ready.addresses.first()?, &slice.ports)
     })
 }
 
 /// The IP address with the UDP port among `ports`.
-pub fn address(ip: &Value, ports: &Value) -> Option<SocketAddr> {
-    let port = ports
-        .as_array()?
-        .iter()
-        .find(|it| it["protocol"] == "UDP")?;
-    let port = u16::try_from(port["port"].as_u64()?).ok()?;
-    Some(SocketAddr::new(ip.as_str()?.parse().ok()?, port))
+pub fn address(ip: &str, ports: &[Port]) -> Option<SocketAddr> {
+    let port = ports.iter().find(|it| it.protocol == "UDP")?.port?;
+    Some(SocketAddr::new(ip.parse().ok()?, port))
 }
 
 /// Whether the server responds to a single query, even if with an error.

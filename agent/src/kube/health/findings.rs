@@ -1,9 +1,11 @@
 //! The state of the cluster's components as findings. A fatal finding means that the component is down.
 
 use super::dns::{self, Resolution};
-use super::pod::{Pod, State};
+use super::pod::{PodHealth, State};
 use super::workload::{self, Controller, Rollout, Workload, explain, last_lines, read_pods};
-use crate::kube::api::Api;
+use crate::kube::api::{Api, cached};
+use crate::kube::objects::nodes::NODES;
+use crate::kube::types::Node;
 use crate::paths::Paths;
 use quorate_proto::problem::NOT_INSTALLED;
 use quorate_proto::v1::{Finding, Problem, Severity};
@@ -130,29 +132,17 @@ async fn without_network(api: &mut Api, problem: Problem) -> Result<Problem, Pro
     if !problem.cause.contains("cannot be scheduled") {
         return Ok(problem);
     }
-    let nodes = api
-        .get(&crate::kube::api::cached("/api/v1/nodes"))
-        .await?
-        .unwrap_or_default();
-    Ok(match lacks_network(workload::items(&nodes)) {
+    Ok(match lacks_network(&api.list(&cached(NODES)).await?) {
         true => no_network(),
         false => problem,
     })
 }
 
 /// Whether no node is ready, and a kubelet says that it has no network plugin.
-pub fn lacks_network(nodes: &[serde_json::Value]) -> bool {
-    let ready = || {
-        nodes
-            .iter()
-            .map(|node| crate::kube::objects::condition(&node["status"], "Ready"))
-    };
-    ready().all(|it| it["status"] != "True")
-        && ready().any(|it| {
-            it["message"]
-                .as_str()
-                .is_some_and(|it| it.contains("NetworkReady=false"))
-        })
+pub fn lacks_network(nodes: &[Node]) -> bool {
+    let mut conditions = nodes.iter().filter_map(|it| it.status.conditions.ready());
+    !nodes.iter().any(Node::is_ready)
+        && conditions.any(|it| it.message.contains("NetworkReady=false"))
 }
 
 pub fn no_network() -> Problem {
@@ -206,17 +196,17 @@ async fn assess(api: &mut Api, workload: &Workload) -> Result<Option<Verdict>, P
 /// A pod that is still starting, as on a node that has just joined, does not make a workload count as down. Nor does a spare replica
 /// that has no node.
 fn is_down(kind: Controller, rollout: &Rollout) -> bool {
-    let is_down = |pod: &Pod| match &pod.state {
+    let is_down = |pod: &PodHealth| match &pod.state {
         State::Failing(failure) => failure.kind.is_definite() || !is_starting(pod),
         State::Unschedulable(_) => kind == Controller::DaemonSet && !is_starting(pod),
         State::Creating | State::Running { ready: false } => !is_starting(pod),
         State::Ready | State::Running { ready: true } => false,
     };
-    let none_ready = rollout.available == 0 && !rollout.pods.iter().any(Pod::is_ready);
+    let none_ready = rollout.available == 0 && !rollout.pods.iter().any(PodHealth::is_ready);
     none_ready || rollout.pods.iter().any(is_down)
 }
 
-fn is_starting(pod: &Pod) -> bool {
+fn is_starting(pod: &PodHealth) -> bool {
     pod.age < START_SECONDS
 }
 
@@ -334,7 +324,7 @@ mod tests {
             object["metadata"]["creationTimestamp"] = json!(ago(age));
             let rollout = Rollout {
                 available: 3,
-                pods: Vec::from_iter(Pod::read(&object, Timestamp::now())),
+                pods: Vec::from_iter(PodHealth::read(&object.into(), Timestamp::now())),
                 ..Rollout::default()
             };
             assert_eq!(is_down(Controller::DaemonSet, &rollout), expected);

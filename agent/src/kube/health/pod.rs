@@ -1,8 +1,7 @@
 //! The state of one pod, from its object and its events. Pure.
 
-use crate::kube::objects::condition;
+use crate::kube::types::{ConditionStatus, ConditionType, ContainerStatus, Event, Pod};
 use jiff::Timestamp;
-use serde_json::Value;
 
 /// A container that has exited after this many restarts is in a crash loop. A normal start on a busy machine may need one or two.
 pub const LOOP_RESTARTS: u64 = 2;
@@ -12,7 +11,7 @@ const RECOVERED_AFTER: i64 = 15;
 const STABLE_AFTER: i64 = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pod {
+pub struct PodHealth {
     pub namespace: String,
     pub name: String,
     pub uid: String,
@@ -68,26 +67,26 @@ impl FailureKind {
     }
 }
 
-impl Pod {
+impl PodHealth {
     /// `None` for a pod that has finished or is being deleted.
-    pub fn read(object: &Value, now: Timestamp) -> Option<Pod> {
-        let (metadata, status) = (&object["metadata"], &object["status"]);
-        let finished = status["phase"] == "Succeeded" || status["phase"] == "Failed";
-        if finished || !metadata["deletionTimestamp"].is_null() {
+    pub fn read(pod: &Pod, now: Timestamp) -> Option<PodHealth> {
+        let (metadata, labels) = (&pod.metadata, &pod.metadata.labels);
+        if pod.has_finished() || metadata.is_terminating() {
             return None;
         }
-        let starts = containers(status).map(|it| &it["state"]["running"]["startedAt"]);
-        let times = starts.chain([&metadata["creationTimestamp"]]);
-        let labels = &metadata["labels"];
-        Some(Pod {
-            namespace: text(&metadata["namespace"]),
-            name: text(&metadata["name"]),
-            uid: text(&metadata["uid"]),
-            node: text(&object["spec"]["nodeName"]),
-            revision: text(&labels["pod-template-hash"])
-                + &text(&labels["controller-revision-hash"]),
+        let times = containers(pod)
+            .map(started)
+            .chain([metadata.creation_timestamp]);
+        Some(PodHealth {
+            namespace: metadata.namespace.clone(),
+            name: metadata.name.clone(),
+            uid: metadata.uid.clone(),
+            node: pod.spec.node_name.clone(),
+            revision: ["pod-template-hash", "controller-revision-hash"]
+                .map(|it| labels.text(it))
+                .concat(),
             age: times.filter_map(|it| age(it, now)).min().unwrap_or(0),
-            state: state(status, now),
+            state: state(pod, now),
         })
     }
 
@@ -109,45 +108,44 @@ impl Pod {
     }
 }
 
-fn state(status: &Value, now: Timestamp) -> State {
-    if let Some(failure) = containers(status).find_map(|it| failure(it, now)) {
+fn state(pod: &Pod, now: Timestamp) -> State {
+    if let Some(failure) = containers(pod).find_map(|it| failure(it, now)) {
         return State::Failing(failure);
     }
-    let scheduled = condition(status, "PodScheduled");
-    if scheduled["status"] == "False" {
-        return State::Unschedulable(text(&scheduled["message"]));
+    let scheduled = pod.status.conditions.get(ConditionType::PodScheduled);
+    if let Some(refusal) = scheduled.filter(|it| it.status == ConditionStatus::False) {
+        return State::Unschedulable(refusal.message.clone());
     }
-    let ready = condition(status, "Ready")["status"] == "True";
-    let is_new = |container: &Value| {
-        let limit = match container["restartCount"].as_u64() {
-            Some(1..) => RECOVERED_AFTER,
-            Some(0) | None => STABLE_AFTER,
+    let ready = pod.is_ready();
+    let is_new = |container: &ContainerStatus| {
+        let limit = match container.restart_count {
+            0 => STABLE_AFTER,
+            1.. => RECOVERED_AFTER,
         };
-        age(&container["state"]["running"]["startedAt"], now).is_some_and(|age| age < limit)
+        age(started(container), now).is_some_and(|age| age < limit)
     };
     let has_run =
-        |it: &Value| it["state"]["waiting"].is_null() || !it["lastState"]["terminated"].is_null();
-    let is_running = |it: &Value| !it["state"]["running"].is_null();
-    if ready && !containers(status).any(is_new) {
+        |it: &ContainerStatus| it.state.waiting.is_none() || it.last_state.terminated.is_some();
+    let is_running = |it: &ContainerStatus| it.state.running.is_some();
+    if ready && !containers(pod).any(is_new) {
         State::Ready
-    } else if ready || containers(status).any(is_running) {
+    } else if ready || containers(pod).any(is_running) {
         State::Running { ready }
-    } else if containers(status).next().is_none() || !containers(status).all(has_run) {
+    } else if containers(pod).next().is_none() || !containers(pod).all(has_run) {
         State::Creating
     } else {
         State::Running { ready }
     }
 }
 
-fn failure(container: &Value, now: Timestamp) -> Option<PodFailure> {
-    let (state, previous) = (&container["state"], &container["lastState"]["terminated"]);
-    let restarts = container["restartCount"].as_u64().unwrap_or(0);
-    let waiting = &state["waiting"];
-    let reason = waiting["reason"].as_str().unwrap_or_default();
+fn failure(container: &ContainerStatus, now: Timestamp) -> Option<PodFailure> {
+    let previous = &container.last_state.terminated.clone().unwrap_or_default();
+    let waiting = container.state.waiting.clone().unwrap_or_default();
+    let (reason, restarts) = (waiting.reason.as_str(), container.restart_count);
     let blocked = |kind| PodFailure {
         kind,
         attempt: 0,
-        message: format!("{reason}: {}", text(&waiting["message"])),
+        message: format!("{reason}: {}", waiting.message),
     };
     let (exit, attempt, restarted) = match reason {
         "ErrImagePull" | "ImagePullBackOff" | "ErrImageNeverPull" | "InvalidImageName" => {
@@ -158,81 +156,78 @@ fn failure(container: &Value, now: Timestamp) -> Option<PodFailure> {
         }
         "CrashLoopBackOff" | "RunContainerError" => (previous, restarts, false),
         // A completed init container is ready. "Unknown" is an exit that a reboot caused.
-        _ if state["terminated"].is_object() && container["ready"] != true => {
-            (&state["terminated"], restarts, false)
+        _ if container.state.terminated.is_some() && !container.ready => {
+            (container.state.terminated.as_ref()?, restarts, false)
         }
-        _ if age(&state["running"]["startedAt"], now)? < RECOVERED_AFTER => {
-            let ran = age(&previous["startedAt"], now)? - age(&previous["finishedAt"], now)?;
+        _ if age(started(container), now)? < RECOVERED_AFTER => {
+            let ran = age(previous.started_at, now)? - age(previous.finished_at, now)?;
             (ran < RECOVERED_AFTER).then_some((previous, restarts.saturating_sub(1), true))?
         }
         _ => return None,
     };
-    if attempt < LOOP_RESTARTS || exit["reason"] == "Unknown" {
+    if attempt < LOOP_RESTARTS || exit.reason == "Unknown" {
         return None;
     }
-    let details = [text(&exit["reason"]), text(&exit["message"])];
+    let code = exit
+        .exit_code
+        .map_or("unknown".to_owned(), |it| it.to_string());
+    let details = format!("{} {}", exit.reason, exit.message);
     Some(PodFailure {
         kind: FailureKind::Crash {
-            container: text(&container["name"]),
+            container: container.name.clone(),
             restarted,
         },
         attempt,
-        message: format!(
-            "exit code {}, {}",
-            exit["exitCode"],
-            details.join(" ").trim()
-        ),
+        message: format!("exit code {code}, {}", details.trim()),
     })
 }
 
 /// The failure that the newest event of a pod reports. Older warnings no longer apply.
-pub fn failure_in_events(events: &Value) -> Option<PodFailure> {
-    let events = events["items"].as_array()?.iter();
+pub fn failure_in_events(events: &[Event]) -> Option<PodFailure> {
     let newest = events
-        .filter(|event| event["reason"] != "Scheduled" && event["reason"] != "DNSConfigForming")
-        .max_by_key(|event| (event["lastTimestamp"].as_str(), event["type"] == "Normal"))?;
-    let reason = newest["reason"].as_str()?;
+        .iter()
+        .filter(|it| it.reason != "Scheduled" && it.reason != "DNSConfigForming")
+        .max_by_key(|it| (it.last_timestamp, it.r#type == "Normal"))?;
+    let reason = newest.reason.as_str();
     let kind = match reason {
         "FailedMount" => FailureKind::Mount,
         "FailedCreatePodSandBox" => FailureKind::Sandbox,
         _ => return None,
     };
     // Each sandbox has a new ID, so its events are not always merged into one with a count.
-    let time = newest["lastTimestamp"]
-        .as_str()?
-        .parse::<Timestamp>()
-        .ok()?;
+    let time = newest.last_timestamp?;
     Some(PodFailure {
         kind,
         attempt: time.as_second().unsigned_abs(),
-        message: format!("{reason}: {}", text(&newest["message"])),
+        message: format!("{reason}: {}", newest.message),
     })
 }
 
-fn containers(status: &Value) -> impl Iterator<Item = &Value> {
-    let lists = [
-        &status["initContainerStatuses"],
-        &status["containerStatuses"],
-    ];
-    lists.into_iter().filter_map(Value::as_array).flatten()
+fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
+    let status = &pod.status;
+    status
+        .init_container_statuses
+        .iter()
+        .chain(&status.container_statuses)
 }
 
-fn age(time: &Value, now: Timestamp) -> Option<i64> {
-    Some(now.as_second() - time.as_str()?.parse::<Timestamp>().ok()?.as_second())
+fn started(container: &ContainerStatus) -> Option<Timestamp> {
+    container.state.running.as_ref()?.started_at
 }
 
-fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_default().to_owned()
+fn age(time: Option<Timestamp>, now: Timestamp) -> Option<i64> {
+    Some(now.as_second() - time?.as_second())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::kube::health::fixtures::{ago, crashing, pod, running, waiting};
+    use serde_json::Value;
     use serde_json::json;
 
     fn state_of(container: Value) -> State {
-        Pod::read(&pod("a", container), Timestamp::now())
+        PodHealth::read(&pod("a", container).into(), Timestamp::now())
             .unwrap()
             .state
     }
@@ -274,8 +269,8 @@ mod tests {
         let mount = json!({"type": "Warning", "reason": "FailedMount", "message": "no secret", "lastTimestamp": ago(9)});
         let pulling = json!({"type": "Normal", "reason": "Pulling", "lastTimestamp": ago(2)});
         let scheduled = json!({"type": "Normal", "reason": "Scheduled", "lastTimestamp": ago(1)});
-        let found = failure_in_events(&json!({"items": [mount, scheduled]})).unwrap();
+        let found = failure_in_events(&[mount.clone().into(), scheduled.into()]).unwrap();
         assert_eq!(found.message, "FailedMount: no secret");
-        assert_eq!(failure_in_events(&json!({"items": [pulling, mount]})), None);
+        assert_eq!(failure_in_events(&[pulling.into(), mount.into()]), None);
     }
 }

@@ -1,10 +1,10 @@
 //! Deployments, DaemonSets and StatefulSets: how far they have rolled out, and why their pods do not run.
 
-use super::pod::{FailureKind, Pod, PodFailure, State, failure_in_events};
+use super::pod::{FailureKind, PodFailure, PodHealth, State, failure_in_events};
 use super::quote;
 use crate::host::logs::redact;
-use crate::json::array;
 use crate::kube::api::{Api, cached, percent_encode};
+use crate::kube::types::{ConditionType, ConfigMap, Operator, Pod, Selector, WorkloadObject};
 use jiff::Timestamp;
 use quorate_proto::problem::{CRASH_LOOP, POD_CANNOT_START};
 use quorate_proto::v1::Problem;
@@ -28,6 +28,12 @@ pub enum Controller {
     StatefulSet,
 }
 
+impl Controller {
+    pub fn resource(self) -> String {
+        format!("{self:?}s").to_lowercase()
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Workload {
     pub kind: Controller,
@@ -49,7 +55,7 @@ pub struct Rollout {
     pub updated: bool,
     /// The controller's reason for not creating pods, such as a quota or a missing service account.
     pub message: String,
-    pub pods: Vec<Pod>,
+    pub pods: Vec<PodHealth>,
     pub selector: String,
 }
 
@@ -90,7 +96,7 @@ impl Workload {
     }
 
     pub fn path(&self) -> String {
-        let resource = format!("{:?}s", self.kind).to_lowercase();
+        let resource = self.kind.resource();
         let (namespace, name) = (percent_encode(&self.namespace), percent_encode(&self.name));
         format!("/apis/apps/v1/namespaces/{namespace}/{resource}/{name}")
     }
@@ -101,53 +107,49 @@ impl Workload {
         Ok(object.map(|object| Rollout::read(self.kind, &object)))
     }
 
-    pub async fn pods(&self, api: &mut Api, rollout: &Rollout) -> Result<Vec<Pod>, Problem> {
+    pub async fn pods(&self, api: &mut Api, rollout: &Rollout) -> Result<Vec<PodHealth>, Problem> {
         let (namespace, selector) = (
             percent_encode(&self.namespace),
             percent_encode(&rollout.selector),
         );
         let path = format!("/api/v1/namespaces/{namespace}/pods?labelSelector={selector}");
-        let list = api.get(&cached(&path)).await?.unwrap_or_default();
-        read_pods(api, items(&list)).await
+        let pods = api.list(&cached(&path)).await?;
+        read_pods(api, &pods).await
     }
 }
 
 impl Rollout {
-    fn read(kind: Controller, object: &Value) -> Self {
-        let (spec, status) = (&object["spec"], &object["status"]);
-        let count = |field: &str| status[field].as_u64().unwrap_or(0);
-        let replicas = spec["replicas"].as_u64().unwrap_or(1);
+    fn read(kind: Controller, object: &WorkloadObject) -> Self {
+        let (spec, status) = (&object.spec, &object.status);
         let (desired, available, updated) = match kind {
             Controller::DaemonSet => (
-                count("desiredNumberScheduled"),
-                count("numberAvailable"),
-                count("updatedNumberScheduled"),
+                status.desired_number_scheduled,
+                status.number_available,
+                status.updated_number_scheduled,
             ),
             Controller::Deployment | Controller::StatefulSet => (
-                replicas,
-                count("availableReplicas"),
-                count("updatedReplicas"),
+                spec.replicas.unwrap_or(1),
+                status.available_replicas,
+                status.updated_replicas,
             ),
         };
-        let strategy = &spec["updateStrategy"];
-        let held_back = strategy["rollingUpdate"]["partition"].as_u64().unwrap_or(0);
-        let manual = strategy["type"] == "OnDelete" || spec["paused"] == true;
-        let old_pods_remain = kind == Controller::Deployment && count("replicas") > updated;
-        let generation = object["metadata"]["generation"].as_u64().unwrap_or(0);
-        let message = crate::kube::objects::condition(status, "ReplicaFailure")["message"].as_str();
+        let held_back = spec.update_strategy.rolling_update.partition;
+        let manual = spec.update_strategy.r#type == "OnDelete" || spec.paused;
+        let old_pods_remain = kind == Controller::Deployment && status.replicas > updated;
+        let failure = status.conditions.get(ConditionType::ReplicaFailure);
         Rollout {
             desired,
             available,
-            updated: count("observedGeneration") >= generation
+            updated: object.is_observed()
                 && (manual || (updated + held_back >= desired && !old_pods_remain)),
-            message: message.unwrap_or_default().to_owned(),
+            message: failure.map(|it| it.message.clone()).unwrap_or_default(),
             pods: Vec::new(),
-            selector: selector(&spec["selector"]),
+            selector: selector(&spec.selector),
         }
     }
 
     pub fn is_complete(&self) -> bool {
-        let is_settled = |pod: &Pod| pod.state == State::Ready;
+        let is_settled = |pod: &PodHealth| pod.state == State::Ready;
         self.updated && self.available >= self.desired && self.pods.iter().all(is_settled)
     }
 
@@ -192,32 +194,31 @@ impl Rollout {
     }
 }
 
-fn selector(selector: &Value) -> String {
-    let word = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let labels = selector["matchLabels"].as_object().into_iter().flatten();
-    let labels = labels.map(|(key, value)| format!("{key}={}", word(value)));
-    let expressions = array(&selector["matchExpressions"]).iter();
-    let expressions = expressions.map(|it| {
-        let values: Vec<String> = array(&it["values"]).iter().map(word).collect();
-        let (key, values) = (word(&it["key"]), values.join(","));
-        match it["operator"].as_str() {
-            Some("In") => format!("{key} in ({values})"),
-            Some("NotIn") => format!("{key} notin ({values})"),
-            Some("DoesNotExist") => format!("!{key}"),
-            _ => key,
+fn selector(selector: &Selector) -> String {
+    let labels = selector
+        .match_labels
+        .0
+        .iter()
+        .map(|(key, value)| format!("{key}={value}"));
+    let expressions = selector.match_expressions.iter().map(|it| {
+        let (key, values) = (&it.key, it.values.join(","));
+        match it.operator {
+            Operator::In => format!("{key} in ({values})"),
+            Operator::NotIn => format!("{key} notin ({values})"),
+            Operator::DoesNotExist => format!("!{key}"),
+            Operator::Exists | Operator::Other => key.clone(),
         }
     });
     labels.chain(expressions).collect::<Vec<_>>().join(",")
 }
 
-pub fn items(list: &Value) -> &[Value] {
-    array(&list["items"])
-}
-
 /// Reads pod objects, and looks up in their events why containers are not being created.
-pub async fn read_pods(api: &mut Api, objects: &[Value]) -> Result<Vec<Pod>, Problem> {
+pub async fn read_pods(api: &mut Api, objects: &[Pod]) -> Result<Vec<PodHealth>, Problem> {
     let now = Timestamp::now();
-    let mut pods: Vec<Pod> = objects.iter().filter_map(|it| Pod::read(it, now)).collect();
+    let mut pods: Vec<PodHealth> = objects
+        .iter()
+        .filter_map(|it| PodHealth::read(it, now))
+        .collect();
     let mut explained = 0;
     for pod in &mut pods {
         if pod.state != State::Creating || explained == PODS_EXPLAINED {
@@ -228,7 +229,7 @@ pub async fn read_pods(api: &mut Api, objects: &[Value]) -> Result<Vec<Pod>, Pro
         let path = format!(
             "/api/v1/namespaces/{namespace}/events?fieldSelector=involvedObject.uid%3D{uid}"
         );
-        if let Some(failure) = api.get(&path).await?.as_ref().and_then(failure_in_events) {
+        if let Some(failure) = failure_in_events(&api.list(&path).await?) {
             pod.state = State::Failing(failure);
         }
     }
@@ -236,7 +237,7 @@ pub async fn read_pods(api: &mut Api, objects: &[Value]) -> Result<Vec<Pod>, Pro
 }
 
 /// The last lines of a crashed container. Empty for other failures, and if the log cannot be read.
-pub async fn last_lines(api: &mut Api, pod: &Pod, failure: &PodFailure) -> Vec<String> {
+pub async fn last_lines(api: &mut Api, pod: &PodHealth, failure: &PodFailure) -> Vec<String> {
     let FailureKind::Crash {
         container,
         restarted,
@@ -248,7 +249,12 @@ pub async fn last_lines(api: &mut Api, pod: &Pod, failure: &PodFailure) -> Vec<S
 }
 
 /// The last lines of a container's current or previous run. Empty if the log cannot be read.
-pub async fn log_lines(api: &mut Api, pod: &Pod, container: &str, previous: bool) -> Vec<String> {
+pub async fn log_lines(
+    api: &mut Api,
+    pod: &PodHealth,
+    container: &str,
+    previous: bool,
+) -> Vec<String> {
     let path = format!(
         "{}/log?container={container}&previous={previous}&tailLines=100&limitBytes=262144",
         pod.path()
@@ -258,7 +264,7 @@ pub async fn log_lines(api: &mut Api, pod: &Pod, container: &str, previous: bool
     redact(&text).lines().map(printable).collect()
 }
 
-pub fn explain(pod: &Pod, failure: &PodFailure, lines: &[String]) -> Problem {
+pub fn explain(pod: &PodHealth, failure: &PodFailure, lines: &[String]) -> Problem {
     let name = format!("pod {}/{}", pod.namespace, pod.name);
     let (code, what) = match &failure.kind {
         FailureKind::Crash { container, .. } => (
@@ -314,9 +320,9 @@ pub async fn record_addons(api: &mut Api, addons: &[Addon]) -> Result<(), Proble
     let data =
         json!({"workloads": json!(workloads).to_string(), "addons": json!(addons).to_string()});
     let object = json!({"metadata": {"name": ADDONS}, "data": data});
-    let written = match api.get(&path).await? {
-        Some(_) => api.merge(&path, &object).await?,
-        None => api.create(CONFIG_MAPS, &object).await?,
+    let written = match api.exists(&path).await? {
+        true => api.merge(&path, &object).await?,
+        false => api.create(CONFIG_MAPS, &object).await?,
     };
     let conflict =
         || Problem::new("api-refused", "the ConfigMap was modified concurrently").at(&path);
@@ -325,15 +331,11 @@ pub async fn record_addons(api: &mut Api, addons: &[Addon]) -> Result<(), Proble
 
 /// `None` if no add-ons have been applied, or an older agent has applied them.
 pub async fn recorded_addons(api: &mut Api) -> Result<Option<Vec<Addon>>, Problem> {
-    let object = api
-        .get(&format!("{CONFIG_MAPS}/{ADDONS}"))
-        .await?
-        .unwrap_or_default();
-    let text = |key: &str| object["data"][key].as_str().unwrap_or_default();
-    let Ok(workloads) = serde_json::from_str::<Vec<Workload>>(text("workloads")) else {
+    let object: ConfigMap = api.get_or_empty(&format!("{CONFIG_MAPS}/{ADDONS}")).await?;
+    let Ok(workloads) = serde_json::from_str::<Vec<Workload>>(object.data.text("workloads")) else {
         return Ok(None);
     };
-    let addons = serde_json::from_str::<Vec<Addon>>(text("addons")).ok();
+    let addons = serde_json::from_str::<Vec<Addon>>(object.data.text("addons")).ok();
     // An older agent has written the first key alone.
     let addons = addons.filter(|it| it.iter().flat_map(|it| &it.workloads).eq(&workloads));
     Ok(Some(addons.unwrap_or_else(|| {
@@ -376,13 +378,13 @@ mod tests {
         ] {
             let object = json!({"spec": spec, "status": status});
             assert_eq!(
-                Rollout::read(kind, &object).is_complete(),
+                Rollout::read(kind, &object.clone().into()).is_complete(),
                 expected,
                 "{object}"
             );
         }
         let unobserved = json!({"metadata": {"generation": 1}, "status": {}});
-        assert!(!Rollout::read(DaemonSet, &unobserved).is_complete());
+        assert!(!Rollout::read(DaemonSet, &unobserved.into()).is_complete());
     }
 
     #[test]
@@ -392,6 +394,6 @@ mod tests {
             {"key": "c", "operator": "DoesNotExist"},
         ]);
         let both = json!({"matchLabels": {"a": "1"}, "matchExpressions": expressions});
-        assert_eq!(selector(&both), "a=1,b in (x,y),!c");
+        assert_eq!(selector(&both.into()), "a=1,b in (x,y),!c");
     }
 }

@@ -1,18 +1,19 @@
 //! Reads and patches kube-public/cluster-info. A joining worker verifies it by a signature that the controller manager adds.
 
-use super::{patch, text, unusable};
+use super::{required, unusable};
 use crate::json::array;
 use crate::kube::kubeconfig::{split_url, with_server};
+use crate::kube::types::ConfigMap;
 use quorate_proto::v1::Problem;
-use serde_json::{Map, Value};
+use serde_json::{Value, json};
 
 pub const PATH: &str = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
 const KEY: &str = "kubeconfig";
 const SIGNATURE: &str = "jws-kubeconfig-";
 
 /// The server, as `https://host:port`.
-pub fn server(object: &Value) -> Result<String, Problem> {
-    let text = text(object, KEY).ok_or_else(|| unusable(PATH, "it has no kubeconfig"))?;
+pub fn server(object: &ConfigMap) -> Result<String, Problem> {
+    let text = required(object, PATH, KEY)?;
     match servers(text).as_slice() {
         [one] => Ok(one.clone()),
         several => Err(unusable(
@@ -22,35 +23,40 @@ pub fn server(object: &Value) -> Result<String, Problem> {
     }
 }
 
-pub fn endpoint(object: &Value) -> Option<(String, u16)> {
+pub fn endpoint(object: &ConfigMap) -> Option<(String, u16)> {
     split_url(&server(object).ok()?)
 }
 
 /// A patch that sets the server and removes all signatures. A stale signature would make a join fail permanently, while a missing one
 /// only makes it wait.
-pub fn server_patch(object: &Value, wanted: &str) -> Result<Option<Value>, Problem> {
+pub fn server_patch(object: &ConfigMap, wanted: &str) -> Result<Option<Value>, Problem> {
     if server(object)? == wanted {
         return Ok(None);
     }
-    let changed = with_server(text(object, KEY).unwrap_or_default(), wanted);
+    let changed = with_server(object.data.text(KEY), wanted);
     if servers(&changed) != [wanted] {
         return Err(unusable(
             PATH,
             "the server field is not on a line of its own",
         ));
     }
-    let mut data = Map::new();
-    data.insert(KEY.to_owned(), changed.into());
+    let patch = kubeconfig_patch(object, &changed);
+    Ok(Some(object.metadata.unless_changed(patch)))
+}
+
+/// A patch that replaces the kubeconfig and removes the signatures of the old one, so that the controller manager signs the new one.
+pub fn kubeconfig_patch(object: &ConfigMap, text: &str) -> Value {
+    let mut data = json!({KEY: text});
     for id in signer_ids(object) {
-        data.insert(format!("{SIGNATURE}{id}"), Value::Null);
+        data[format!("{SIGNATURE}{id}")] = Value::Null;
     }
-    Ok(Some(patch(object, Value::Object(data))))
+    json!({"data": data})
 }
 
 /// The IDs of the tokens that have signed the ConfigMap.
-pub fn signer_ids(object: &Value) -> Vec<String> {
-    let keys = object["data"].as_object().into_iter().flatten();
-    keys.filter_map(|(key, _)| key.strip_prefix(SIGNATURE))
+pub fn signer_ids(object: &ConfigMap) -> Vec<String> {
+    let keys = object.data.0.keys();
+    keys.filter_map(|key| key.strip_prefix(SIGNATURE))
         .map(str::to_owned)
         .collect()
 }
@@ -67,7 +73,6 @@ fn servers(text: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     const TEXT: &str = "apiVersion: v1
 clusters:
@@ -83,9 +88,10 @@ users: null
 
     #[test]
     fn changing_the_server_removes_the_signatures() {
-        let object = json!({"metadata": {"resourceVersion": "9"}, "data": {
+        let object: ConfigMap = json!({"metadata": {"resourceVersion": "9"}, "data": {
             KEY: TEXT, "jws-kubeconfig-aaaaaa": "x", "jws-kubeconfig-bbbbbb": "y", "other": "z",
-        }});
+        }})
+        .into();
         assert_eq!(endpoint(&object), Some(("10.77.0.50".to_owned(), 6443)));
         assert_eq!(signer_ids(&object), ["aaaaaa", "bbbbbb"]);
         assert_eq!(
@@ -95,7 +101,7 @@ users: null
         let six = server_patch(&object, "https://[fd00::50]:6443")
             .unwrap()
             .unwrap();
-        assert_eq!(endpoint(&six), Some(("fd00::50".to_owned(), 6443)));
+        assert_eq!(endpoint(&six.into()), Some(("fd00::50".to_owned(), 6443)));
         let patch = server_patch(&object, "https://lb:6443").unwrap().unwrap();
         assert_eq!(patch["metadata"]["resourceVersion"], "9");
         let data = patch["data"].as_object().unwrap();
@@ -113,9 +119,9 @@ users: null
             "- cluster: {server: \"https://b:1\"}\n  name: b\ncontexts: null",
         );
         for text in ["clusters: []", "a: [", &two] {
-            let object = json!({"data": {KEY: text}});
+            let object = json!({"data": {KEY: text}}).into();
             assert_eq!(server(&object).unwrap_err().code, "cluster-object");
         }
-        assert!(server(&json!({})).is_err());
+        assert!(server(&ConfigMap::default()).is_err());
     }
 }

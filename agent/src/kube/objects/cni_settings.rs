@@ -1,7 +1,7 @@
 //! Finds API server addresses in the settings of network plugins. quorate reports them and does not change them.
 
-use crate::json::array;
 use crate::kube::endpoint;
+use crate::kube::types::{ConfigMap, WorkloadObject};
 use quorate_proto::v1::{EndpointRef, EndpointRefKind};
 use serde_json::Value;
 
@@ -26,7 +26,7 @@ const PORTS: [&str; 3] = [
 const PORT: u16 = 6443;
 
 /// The API server address in an object from [`PATHS`], if it has one.
-pub fn find(path: &str, object: &Value) -> Option<EndpointRef> {
+pub fn find(path: &str, object: Value) -> Option<EndpointRef> {
     let settings = settings(object);
     let value = |keys: [&str; 3]| {
         let found = settings
@@ -49,19 +49,15 @@ pub fn find(path: &str, object: &Value) -> Option<EndpointRef> {
 }
 
 /// A ConfigMap's data, or the environment of a DaemonSet's containers.
-fn settings(object: &Value) -> Vec<(String, String)> {
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let data = object["data"].as_object().into_iter().flatten();
-    let mut found: Vec<(String, String)> = data
-        .map(|(key, value)| (key.clone(), text(value)))
-        .collect();
-    let pod = &object["spec"]["template"]["spec"];
-    for containers in [&pod["containers"], &pod["initContainers"]] {
-        for container in array(containers) {
-            let environment = array(&container["env"]).iter();
-            found.extend(environment.map(|it| (text(&it["name"]), text(&it["value"]))));
-        }
-    }
+fn settings(object: Value) -> Vec<(String, String)> {
+    let mut found = Vec::from_iter(ConfigMap::from(object.clone()).data.0);
+    let pod = WorkloadObject::from(object).spec.template.spec;
+    let variables = pod
+        .containers
+        .iter()
+        .chain(&pod.init_containers)
+        .flat_map(|it| &it.env);
+    found.extend(variables.map(|it| (it.name.clone(), it.value.clone())));
     found
 }
 
@@ -96,7 +92,7 @@ mod tests {
             (0, json!({"data": {"debug": "false"}}), None),
             (0, Value::Null, None),
         ] {
-            let found = find(PATHS[index], &object);
+            let found = find(PATHS[index], object);
             let seen = found
                 .as_ref()
                 .map(|it| (it.location.as_str(), it.value.as_str()));

@@ -1,8 +1,8 @@
 //! Reads and patches kube-proxy's ConfigMap and DaemonSet, and finds the endpoint that each of its pods was started with.
 
-use super::{is_ready, patch, text, unusable};
-use crate::json::array;
+use super::{required, unusable};
 use crate::kube::kubeconfig::{current_server, split_url, with_endpoint};
+use crate::kube::types::{ConfigMap, Pod};
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -20,20 +20,20 @@ const KEY: &str = "kubeconfig.conf";
 /// kubeadm sets this annotation on a configuration that it generated and may regenerate during an upgrade.
 const HASH: &str = "kubeadm.kubernetes.io/component-config.hash";
 
-pub fn endpoint(object: &Value) -> Option<(String, u16)> {
-    split_url(&current_server(text(object, KEY)?).ok()?)
+pub fn endpoint(object: &ConfigMap) -> Option<(String, u16)> {
+    split_url(&current_server(object.data.get(KEY)?).ok()?)
 }
 
 /// A patch that sets the server.
-pub fn server_patch(object: &Value, wanted: &str) -> Result<Option<Value>, Problem> {
-    let text = text(object, KEY).ok_or_else(|| unusable(PATH, format!("it has no {KEY}")))?;
+pub fn server_patch(object: &ConfigMap, wanted: &str) -> Result<Option<Value>, Problem> {
+    let text = required(object, PATH, KEY)?;
     let changed = with_endpoint(text, wanted).map_err(|reason| unusable(PATH, reason))?;
     Ok(changed.map(|it| data_patch(object, KEY, &it)))
 }
 
 /// A patch that sets the mode to iptables, if it is left to kube-proxy's default.
-pub fn mode_patch(object: &Value) -> Option<Value> {
-    let text = text(object, SETTINGS)?;
+pub fn mode_patch(object: &ConfigMap) -> Option<Value> {
+    let text = object.data.get(SETTINGS)?;
     let settings: Value = serde_saphyr::from_str(text).ok()?;
     if settings["mode"].as_str().is_some_and(|it| !it.is_empty()) {
         return None;
@@ -50,33 +50,26 @@ pub fn mode_patch(object: &Value) -> Option<Value> {
 }
 
 /// kubeadm's hash is updated only if it matched, because a mismatch records a manual edit.
-fn data_patch(object: &Value, key: &str, changed: &str) -> Value {
-    let mut patch = patch(object, json!({key: changed}));
-    if object["metadata"]["annotations"][HASH] == hash(object).as_str() {
+fn data_patch(object: &ConfigMap, key: &str, changed: &str) -> Value {
+    let mut patch = json!({"data": {key: changed}});
+    if object.metadata.annotations.text(HASH) == hash(object) {
         let mut after = object.clone();
-        after["data"][key] = json!(changed);
-        patch["metadata"]["annotations"] = json!({HASH: hash(&after)});
+        after.data.0.insert(key.to_owned(), changed.to_owned());
+        patch["metadata"] = json!({"annotations": {HASH: hash(&after)}});
     }
-    patch
+    object.metadata.unless_changed(patch)
 }
 
 /// Hashes all values in key order, as kubeadm does.
-fn hash(object: &Value) -> String {
+fn hash(object: &ConfigMap) -> String {
     let mut sum = Sha256::new();
-    // serde_json's map is a BTreeMap, so it is sorted by key.
-    for value in object["data"]
-        .as_object()
-        .into_iter()
-        .flat_map(|it| it.values())
-    {
-        sum.update(value.as_str().unwrap_or_default());
-    }
+    object.data.0.values().for_each(|it| sum.update(it));
     format!("sha256:{}", hex::encode(sum.finalize()))
 }
 
-/// The endpoint annotation of the pod template.
-pub fn template_endpoint(daemon_set: &Value) -> &str {
-    annotation(&daemon_set["spec"]["template"])
+/// The endpoint that a pod was started with, or that a template gives its pods.
+pub fn endpoint_of(pod: &Pod) -> &str {
+    pod.metadata.annotations.text(ANNOTATION)
 }
 
 pub fn template_patch(endpoint: &str) -> Value {
@@ -101,45 +94,14 @@ pub fn request_patch(daemon_set: &Value) -> Option<Value> {
     Some(json!({"spec": {"template": {"spec": {"containers": containers}}}}))
 }
 
-/// The fields of a pod that a restart depends on.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pod {
-    pub name: String,
-    pub node: String,
-    pub endpoint: String,
-    pub ready: bool,
-    pub terminating: bool,
-}
-
-pub fn pods(list: &Value) -> Vec<Pod> {
-    let items = array(&list["items"]).iter();
-    items
-        .map(|item| Pod {
-            name: string_of(&item["metadata"]["name"]),
-            node: string_of(&item["spec"]["nodeName"]),
-            endpoint: annotation(item).to_owned(),
-            ready: is_ready(item),
-            terminating: item["metadata"]["deletionTimestamp"].is_string(),
-        })
-        .collect()
-}
-
 /// Maps each node to the endpoint of its ready pod. Terminating pods are ignored.
-pub fn ready_by_node(pods: &[Pod]) -> BTreeMap<String, String> {
-    pods.iter()
-        .filter(|pod| pod.ready && !pod.terminating && !pod.node.is_empty())
-        .map(|pod| (pod.node.clone(), pod.endpoint.clone()))
+pub fn ready_by_node<'a>(pods: impl IntoIterator<Item = &'a Pod>) -> BTreeMap<String, String> {
+    pods.into_iter()
+        .filter(|pod| {
+            pod.is_ready() && !pod.metadata.is_terminating() && !pod.spec.node_name.is_empty()
+        })
+        .map(|pod| (pod.spec.node_name.clone(), endpoint_of(pod).to_owned()))
         .collect()
-}
-
-fn annotation(object: &Value) -> &str {
-    object["metadata"]["annotations"][ANNOTATION]
-        .as_str()
-        .unwrap_or_default()
-}
-
-fn string_of(value: &Value) -> String {
-    value.as_str().unwrap_or_default().to_owned()
 }
 
 #[cfg(test)]
@@ -166,11 +128,11 @@ users:
     tokenFile: /var/run/secrets/kubernetes.io/serviceaccount/token
 ";
 
-    fn object(value: &str) -> Value {
-        json!({
+    fn object(value: &str) -> ConfigMap {
+        ConfigMap::from(json!({
             "metadata": {"resourceVersion": "3", "annotations": {HASH: value}},
             "data": {"kubeconfig.conf": CONF, "config.conf": "mode: nftables\n"},
-        })
+        }))
     }
 
     #[test]
@@ -200,12 +162,12 @@ users:
         let moved = CONF.replace("10.77.0.50", "lb");
         assert_eq!(patch["data"], json!({KEY: moved}));
         let mut after = object("");
-        after["data"][KEY] = json!(moved);
+        after.data.0.insert(KEY.to_owned(), moved);
         assert_eq!(patch["metadata"]["annotations"][HASH], hash(&after));
         assert_eq!(endpoint(&after), Some(("lb".to_owned(), 6443)));
 
         let six = server_patch(&object(&right), "https://[fd00::50]:6443").unwrap();
-        let six = endpoint(&six.unwrap());
+        let six = endpoint(&six.unwrap().into());
         assert_eq!(six, Some(("fd00::50".to_owned(), 6443)));
 
         let edited = server_patch(&object("sha256:0"), "https://lb:6443").unwrap();
@@ -224,23 +186,22 @@ users:
                 "status": {"conditions": [{"type": "Ready", "status": ready}]},
             })
         };
-        let list = json!({"items": [
+        let pods = [
             pod("a", "n1", Some("lb:1"), "True", false),
             pod("b", "n2", None, "True", false),
             pod("c", "n3", Some("lb:1"), "False", false),
             pod("d", "n4", Some("lb:1"), "True", true),
             pod("e", "n4", None, "False", false),
-        ]});
-        let pods = pods(&list);
-        assert_eq!(pods.len(), 5);
+        ]
+        .map(Pod::from);
         let ready = ready_by_node(&pods);
         let expected = [("n1", "lb:1"), ("n2", "")];
         assert_eq!(
             ready,
             expected.map(|(a, b)| (a.to_owned(), b.to_owned())).into()
         );
-        assert_eq!(template_endpoint(&template_patch("lb:1")), "lb:1");
-        assert_eq!(template_endpoint(&json!({})), "");
+        let template = template_patch("lb:1")["spec"]["template"].take();
+        assert_eq!(endpoint_of(&template.into()), "lb:1");
     }
 
     #[test]
@@ -257,7 +218,7 @@ users:
             (r#"{"mode": ""}"#, Some(r#"{"mode":"iptables"}"#)),
             ("mode: nftables\n", None),
         ] {
-            let patch = mode_patch(&json!({"data": {SETTINGS: before}})).unwrap_or_default();
+            let patch = mode_patch(&json!({"data": {SETTINGS: before}}).into()).unwrap_or_default();
             assert_eq!(patch["data"][SETTINGS].as_str(), after);
         }
     }

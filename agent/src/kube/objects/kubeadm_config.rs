@@ -1,7 +1,8 @@
 //! Reads and patches kube-system/kubeadm-config, which kubeadm uses for joins, upgrades and certificate renewal.
 
-use super::{patch, text, unusable};
+use super::{required, unusable};
 use crate::json::array;
+use crate::kube::types::ConfigMap;
 use quorate_pki::Name;
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
@@ -15,7 +16,7 @@ pub struct View {
     pub names: Vec<String>,
 }
 
-pub fn read(object: &Value) -> Result<View, Problem> {
+pub fn read(object: &ConfigMap) -> Result<View, Problem> {
     let configuration = parse(object)?;
     Ok(View {
         endpoint: configuration["controlPlaneEndpoint"]
@@ -28,7 +29,7 @@ pub fn read(object: &Value) -> Result<View, Problem> {
 
 /// A patch that sets the endpoint, if one is given, and adds and drops certificate SANs. `None` if nothing would change.
 pub fn endpoint_patch(
-    object: &Value,
+    object: &ConfigMap,
     endpoint: Option<&str>,
     add: &[String],
     drop: &[String],
@@ -49,7 +50,7 @@ pub fn endpoint_patch(
 }
 
 /// The patch that sets the members of an external etcd, or `None` if they are set already.
-pub fn etcd_patch(object: &Value, servers: &[String]) -> Result<Option<Value>, Problem> {
+pub fn etcd_patch(object: &ConfigMap, servers: &[String]) -> Result<Option<Value>, Problem> {
     let mut configuration = parse(object)?;
     let before = configuration.clone();
     if let Some(endpoints) = configuration.pointer_mut("/etcd/external/endpoints") {
@@ -63,24 +64,16 @@ pub fn etcd_patch(object: &Value, servers: &[String]) -> Result<Option<Value>, P
 }
 
 fn replacement(
-    object: &Value,
+    object: &ConfigMap,
     before: &Value,
     configuration: Value,
 ) -> Result<Option<Value>, Problem> {
     if configuration == *before {
         return Ok(None);
     }
-    let yaml = serde_saphyr::to_string(&configuration)
-        .map_err(|error| unusable(PATH, error.to_string()))?;
-    // Verify that kubeadm will read back the intended configuration.
-    let back: Option<Value> = serde_saphyr::from_str(&yaml).ok();
-    if back.as_ref() != Some(&configuration) {
-        return Err(unusable(
-            PATH,
-            "its content changes when it is written as YAML",
-        ));
-    }
-    Ok(Some(patch(object, json!({KEY: yaml}))))
+    let yaml = crate::json::to_yaml(&configuration).map_err(|reason| unusable(PATH, reason))?;
+    let patch = json!({"data": {KEY: yaml}});
+    Ok(Some(object.metadata.unless_changed(patch)))
 }
 
 /// The present names followed by the added ones, without those in `drop`. Different spellings of a name count as one.
@@ -108,8 +101,8 @@ fn cert_sans(configuration: &Value) -> Vec<String> {
     names.filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
-fn parse(object: &Value) -> Result<Value, Problem> {
-    let text = text(object, KEY).ok_or_else(|| unusable(PATH, format!("it has no {KEY}")))?;
+fn parse(object: &ConfigMap) -> Result<Value, Problem> {
+    let text = required(object, PATH, KEY)?;
     serde_saphyr::from_str(text)
         .ok()
         .filter(Value::is_object)
@@ -138,8 +131,8 @@ networking:
   podSubnet: 10.244.0.0/16
 ";
 
-    fn object(text: &str) -> Value {
-        json!({"metadata": {"resourceVersion": "7"}, "data": {KEY: text}})
+    fn object(text: &str) -> ConfigMap {
+        json!({"metadata": {"resourceVersion": "7"}, "data": {KEY: text}}).into()
     }
 
     fn strings(texts: &[&str]) -> Vec<String> {
@@ -206,7 +199,7 @@ networking:
 
     #[test]
     fn a_malformed_config_map_is_rejected() {
-        for object in [json!({}), object("- a"), object("a: [")] {
+        for object in [ConfigMap::default(), object("- a"), object("a: [")] {
             assert_eq!(read(&object).unwrap_err().code, "cluster-object");
         }
     }

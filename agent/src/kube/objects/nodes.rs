@@ -1,8 +1,9 @@
 //! Reads whether a node is alive from its Lease, its Node object and its terminating pods, and sets the out-of-service taint.
 
-use super::{is_ready, pods};
-use crate::json::array;
+use super::pods;
+use crate::json::Verbatim;
 use crate::kube::api::Api;
+use crate::kube::types::{Lease, Node, Pod, Taint};
 use jiff::Timestamp;
 use quorate_proto::v1::{NodeLife, Problem};
 use serde_json::{Value, json};
@@ -14,8 +15,10 @@ const VALUE: &str = "nodeshutdown";
 /// A Node annotation that records that quorate set the taint. A taint that someone else set is never removed.
 pub const TAINT_ANNOTATION: &str = "quorate.dev/out-of-service";
 
+pub const NODES: &str = "/api/v1/nodes";
+
 pub fn node_path(name: &str) -> String {
-    format!("/api/v1/nodes/{name}")
+    format!("{NODES}/{name}")
 }
 
 pub fn lease_path(name: &str) -> String {
@@ -31,18 +34,18 @@ pub async fn read(api: &mut Api, name: &str) -> Result<Option<NodeLife>, Problem
     let Some(lease_unix_us) = lease_renew_time(api, name).await? else {
         return Ok(None);
     };
-    let Some(node) = api.get(&node_path(name)).await? else {
+    let Some(node) = api.get::<Node>(&node_path(name)).await? else {
         return Ok(None);
     };
     let tainted = is_tainted(&node);
     let (terminating, to_free) = match tainted {
         false => (0, 0),
-        true => pod_counts(&api.get(&pods_path(name)).await?.unwrap_or_default()),
+        true => pod_counts(&api.list(&pods_path(name)).await?),
     };
     Ok(Some(NodeLife {
         name: name.to_owned(),
         lease_unix_us,
-        ready: is_ready(&node),
+        ready: node.is_ready(),
         tainted,
         terminating,
         to_free,
@@ -52,108 +55,86 @@ pub async fn read(api: &mut Api, name: &str) -> Result<Option<NodeLife>, Problem
 /// The time of the kubelet's last Lease renewal, in Unix microseconds. The kubelet creates the Lease ten seconds after its first start,
 /// so the heartbeat in the Node's status is used for a node that fails earlier.
 pub async fn lease_renew_time(api: &mut Api, name: &str) -> Result<Option<i64>, Problem> {
-    let lease = api.get(&lease_path(name)).await?;
-    match lease.as_ref().and_then(renewed_us) {
-        Some(renewed) => Ok(Some(renewed)),
-        None => Ok(api
-            .get(&node_path(name))
-            .await?
-            .as_ref()
-            .and_then(status_us)),
+    let mut time = api
+        .get_or_empty::<Lease>(&lease_path(name))
+        .await?
+        .spec
+        .renew_time;
+    if time.is_none() {
+        let node: Node = api.get_or_empty(&node_path(name)).await?;
+        time = node
+            .status
+            .conditions
+            .ready()
+            .and_then(|it| it.last_heartbeat_time);
     }
+    Ok(time.map(Timestamp::as_microsecond))
 }
 
-fn renewed_us(lease: &Value) -> Option<i64> {
-    let time: Timestamp = lease["spec"]["renewTime"].as_str()?.parse().ok()?;
-    Some(time.as_microsecond())
-}
-
-/// The time of the kubelet's last status update.
-fn status_us(node: &Value) -> Option<i64> {
-    let time = super::condition(&node["status"], "Ready")["lastHeartbeatTime"].as_str()?;
-    Some(time.parse::<Timestamp>().ok()?.as_microsecond())
-}
-
-pub fn is_tainted(node: &Value) -> bool {
-    taints(node).iter().any(is_out_of_service)
+pub fn is_tainted(node: &Node) -> bool {
+    node.spec
+        .taints
+        .iter()
+        .any(|it| it.is_same(&out_of_service()))
 }
 
 /// Counts the terminating pods, and the pods that still have to be force-deleted.
-fn pod_counts(list: &Value) -> (u32, u32) {
-    let pods = array(&list["items"]).iter();
-    let terminating = pods.filter(|pod| pod["metadata"]["deletionTimestamp"].is_string());
-    let to_free = pods::to_force_delete(list, &out_of_service());
-    let to_free = to_free.iter().filter(|pod| !pods::is_force_deleted(pod));
+fn pod_counts(all: &[Pod]) -> (u32, u32) {
+    let terminating = all.iter().filter(|pod| pod.metadata.is_terminating());
+    let to_free = all
+        .iter()
+        .filter(|pod| pods::must_force_delete(pod, &out_of_service()));
     let count = |it: usize| u32::try_from(it).unwrap_or(u32::MAX);
     (count(terminating.count()), count(to_free.count()))
 }
 
-fn taints(node: &Value) -> Vec<Value> {
-    array(&node["spec"]["taints"]).to_vec()
-}
-
-pub fn out_of_service() -> Value {
-    json!({"key": KEY, "value": VALUE, "effect": EFFECT})
-}
-
-fn is_out_of_service(taint: &Value) -> bool {
-    taint["key"] == KEY && taint["effect"] == EFFECT
+pub fn out_of_service() -> Verbatim<Taint> {
+    json!({"key": KEY, "value": VALUE, "effect": EFFECT}).into()
 }
 
 /// A merge patch that sets the taint, or `None` if it is set. The patch fails if the Node has changed since it was read.
-pub fn taint(node: &Value) -> Option<Value> {
-    let mut taints = taints(node);
-    if taints.iter().any(is_out_of_service) {
-        return None;
-    }
-    taints.push(out_of_service());
-    Some(patch(node, &taints, json!("true")))
+pub fn taint(node: &Node) -> Option<Value> {
+    let taints = [&node.spec.taints[..], &[out_of_service()]].concat();
+    (!is_tainted(node)).then(|| patch(node, &taints, json!("true")))
 }
 
 /// A merge patch that removes the taint, or `None` if quorate did not set it.
-pub fn untaint(node: &Value) -> Option<Value> {
-    if node["metadata"]["annotations"][TAINT_ANNOTATION].is_null() {
-        return None;
-    }
-    let mut taints = taints(node);
-    taints.retain(|taint| !is_out_of_service(taint));
+pub fn untaint(node: &Node) -> Option<Value> {
+    node.metadata.annotations.get(TAINT_ANNOTATION)?;
+    let mut taints = node.spec.taints.clone();
+    taints.retain(|it| !it.is_same(&out_of_service()));
     Some(patch(node, &taints, Value::Null))
 }
 
-fn patch(node: &Value, taints: &[Value], ours: Value) -> Value {
-    json!({
-        "metadata": {
-            "resourceVersion": node["metadata"]["resourceVersion"],
-            "annotations": {TAINT_ANNOTATION: ours},
-        },
-        "spec": {"taints": taints},
-    })
+fn patch(node: &Node, taints: &[Verbatim<Taint>], ours: Value) -> Value {
+    let patch =
+        json!({"metadata": {"annotations": {TAINT_ANNOTATION: ours}}, "spec": {"taints": taints}});
+    node.metadata.unless_changed(patch)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn reads_heartbeats_readiness_and_pod_counts() {
+    #[tokio::test]
+    async fn reads_heartbeats_readiness_and_pod_counts() {
+        let fake = crate::kube::testing::FakeApi::start().await;
+        let mut api = Api::new(&fake.paths).unwrap();
+        let ready = json!({"type": "Ready", "status": "Unknown", "lastHeartbeatTime": "1970-01-01T00:00:01Z"});
+        let node =
+            json!({"status": {"conditions": [{"type": "DiskPressure", "status": "True"}, ready]}});
+        assert_eq!(read(&mut api, "a").await, Ok(None));
+        fake.put(&node_path("a"), node);
         for (text, expected) in [
-            ("1970-01-01T00:00:01.000002Z", Some(1_000_002)),
-            ("yesterday", None),
+            ("1970-01-01T00:00:01.000002Z", 1_000_002),
+            ("yesterday", 1_000_000),
         ] {
-            let lease = json!({"spec": {"renewTime": text}});
-            assert_eq!(renewed_us(&lease), expected, "{text}");
+            fake.put(&lease_path("a"), json!({"spec": {"renewTime": text}}));
+            let life = read(&mut api, "a").await.unwrap().unwrap();
+            assert_eq!((life.lease_unix_us, life.ready), (expected, false));
         }
-        assert_eq!(renewed_us(&json!({"spec": {}})), None);
-        let node = |status: &str| json!({"status": {"conditions": [{"type": "DiskPressure", "status": "True"}, {"type": "Ready", "status": status}]}});
-        assert!(is_ready(&node("True")) && !is_ready(&node("Unknown")));
-        assert_eq!(status_us(&node("True")), None);
-        let reported = json!({"status": {"conditions": [{"type": "Ready", "lastHeartbeatTime": "1970-01-01T00:00:01Z"}]}});
-        assert_eq!(status_us(&reported), Some(1_000_000));
-        let pods = json!({"items": [
-            {"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 30}},
-            {"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 0}},
-            {"metadata": {}},
-        ]});
+        let deleted = |grace: u32| json!({"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": grace}});
+        let pods = [deleted(30), deleted(0), json!({})].map(Pod::from);
         assert_eq!(pod_counts(&pods), (2, 2));
     }
 }

@@ -1,7 +1,6 @@
 //! Reads the kubelets' requests for serving certificates.
 
-use crate::json::array;
-use serde_json::Value;
+use crate::kube::types::{ConditionType, Csr};
 
 pub const PATH: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
 /// Lists only the requests for kubelet serving certificates.
@@ -10,36 +9,32 @@ const SIGNER: &str = "kubernetes.io/kubelet-serving";
 const USER: &str = "system:node:";
 
 /// The requests that have not been approved, denied or issued, and have not failed.
-pub fn pending(list: &Value) -> Vec<&Value> {
-    let items = array(&list["items"]).iter();
-    items
-        .filter(|item| item["spec"]["signerName"] == SIGNER)
-        .filter(|item| !is_decided(item))
-        .collect()
+pub fn pending(all: &[Csr]) -> impl Iterator<Item = &Csr> {
+    all.iter()
+        .filter(|it| it.spec.signer_name == SIGNER && !is_decided(it))
 }
 
 /// The requesting node, according to the authenticated user name.
-pub fn node(request: &Value) -> Option<&str> {
-    request["spec"]["username"].as_str()?.strip_prefix(USER)
+pub fn node(request: &Csr) -> Option<&str> {
+    request.spec.username.strip_prefix(USER)
 }
 
 /// The nodes that have a pending request, without duplicates.
-pub fn nodes(list: &Value) -> Vec<String> {
-    let mut nodes: Vec<String> = pending(list)
-        .into_iter()
-        .filter_map(node)
-        .map(str::to_owned)
-        .collect();
+pub fn nodes(all: &[Csr]) -> Vec<String> {
+    let mut nodes: Vec<String> = pending(all).filter_map(node).map(str::to_owned).collect();
     nodes.sort_unstable();
     nodes.dedup();
     nodes
 }
 
-fn is_decided(request: &Value) -> bool {
-    let has_condition = array(&request["status"]["conditions"])
-        .iter()
-        .any(|it| it["type"] == "Approved" || it["type"] == "Denied" || it["type"] == "Failed");
-    has_condition || request["status"]["certificate"].is_string()
+fn is_decided(request: &Csr) -> bool {
+    let decisions = [
+        ConditionType::Approved,
+        ConditionType::Denied,
+        ConditionType::Failed,
+    ];
+    let has = |it| request.status.conditions.get(it).is_some();
+    decisions.into_iter().any(has) || request.status.certificate.is_some()
 }
 
 #[cfg(test)]
@@ -55,16 +50,21 @@ mod tests {
                 "status": {"conditions": decided.map(|it| json!([{"type": it}]))},
             })
         };
-        let list = json!({"items": [
+        let list = [
             request("system:node:n2", SIGNER, None),
             request("system:node:n1", SIGNER, None),
             request("system:node:n1", SIGNER, None),
             request("system:node:n3", SIGNER, Some("Approved")),
             request("system:node:n4", SIGNER, Some("Denied")),
-            request("system:node:n5", "kubernetes.io/kube-apiserver-client-kubelet", None),
+            request(
+                "system:node:n5",
+                "kubernetes.io/kube-apiserver-client-kubelet",
+                None,
+            ),
             request("admin", SIGNER, None),
-        ]});
+        ]
+        .map(Csr::from);
         assert_eq!(nodes(&list), ["n1", "n2"]);
-        assert_eq!(pending(&list).len(), 4);
+        assert_eq!(pending(&list).count(), 4);
     }
 }

@@ -1,10 +1,10 @@
 //! Finds the bootstrap tokens that sign cluster-info, and those that users can join nodes with.
 
-use crate::json::array;
+use super::cluster_info;
+use crate::kube::types::{ConfigMap, Secret};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
-use serde_json::Value;
 
 /// Lists only the Secrets of bootstrap tokens.
 pub const TOKENS: &str =
@@ -14,16 +14,23 @@ pub const TOKENS: &str =
 pub const DESCRIPTION_PREFIX: &str = "made by quorate for the join of node";
 
 /// The IDs of the unexpired signing tokens in a list of Secrets. The token secrets are not read.
-pub fn signing_ids(list: &Value, now: Timestamp) -> Vec<String> {
+pub fn signing_ids(list: &[Secret], now: Timestamp) -> Vec<String> {
     let signing = unexpired(list, now, "usage-bootstrap-signing");
     signing
         .filter_map(|secret| field(secret, "token-id"))
         .collect()
 }
 
+/// How many signing tokens have no signature in cluster-info yet.
+pub fn unsigned(info: &ConfigMap, list: &[Secret]) -> usize {
+    let signed = cluster_info::signer_ids(info);
+    let wanted = signing_ids(list, Timestamp::now());
+    wanted.iter().filter(|id| !signed.contains(id)).count()
+}
+
 /// The IDs of the unexpired tokens that let nodes join, except those that quorate created.
-pub fn foreign_join_ids(list: &Value, now: Timestamp) -> Vec<String> {
-    let ours = |secret: &&Value| {
+pub fn foreign_join_ids(list: &[Secret], now: Timestamp) -> Vec<String> {
+    let ours = |secret: &&Secret| {
         let text = field(secret, "description");
         text.is_some_and(|text| text.starts_with(DESCRIPTION_PREFIX))
     };
@@ -34,31 +41,35 @@ pub fn foreign_join_ids(list: &Value, now: Timestamp) -> Vec<String> {
         .collect()
 }
 
-fn unexpired<'a>(list: &'a Value, now: Timestamp, usage: &str) -> impl Iterator<Item = &'a Value> {
-    let items = array(&list["items"]).iter();
-    items
-        .filter(|secret| secret["type"] == "bootstrap.kubernetes.io/token")
-        .filter(|secret| secret["metadata"]["deletionTimestamp"].is_null())
+fn unexpired<'a>(
+    list: &'a [Secret],
+    now: Timestamp,
+    usage: &str,
+) -> impl Iterator<Item = &'a Secret> {
+    list.iter()
+        .filter(|secret| secret.r#type == "bootstrap.kubernetes.io/token")
+        .filter(|secret| !secret.metadata.is_terminating())
         .filter(move |secret| field(secret, usage).as_deref() == Some("true"))
         .filter(move |secret| is_unexpired(secret, now))
 }
 
 /// The controller manager ignores a token whose expiry it cannot parse.
-fn is_unexpired(secret: &Value, now: Timestamp) -> bool {
+fn is_unexpired(secret: &Secret, now: Timestamp) -> bool {
     match field(secret, "expiration") {
         None => true,
         Some(text) => text.parse().is_ok_and(|expiry: Timestamp| expiry > now),
     }
 }
 
-fn field(secret: &Value, name: &str) -> Option<String> {
-    let bytes = STANDARD.decode(secret["data"][name].as_str()?).ok()?;
+pub fn field(secret: &Secret, name: &str) -> Option<String> {
+    let bytes = STANDARD.decode(secret.data.get(name)?).ok()?;
     String::from_utf8(bytes).ok()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::Value;
     use serde_json::json;
 
     #[test]
@@ -74,16 +85,17 @@ mod tests {
         };
         let mut other = secret("other1", "true", None);
         other["type"] = json!("Opaque");
-        let list = json!({"items": [
+        let list = [
             secret("alive1", "true", Some("2026-11-21T12:00:01Z")),
             secret("ended1", "true", Some("2026-11-21T11:59:59Z")),
             secret("silent", "false", None),
             secret("always", "true", None),
             secret("broken", "true", Some("soon")),
             other,
-        ]});
+        ]
+        .map(Secret::from);
         assert_eq!(signing_ids(&list, now), ["alive1", "always"]);
-        assert!(signing_ids(&json!({}), now).is_empty());
+
         assert!(
             foreign_join_ids(&list, now).is_empty(),
             "signing tokens cannot join nodes"
@@ -96,7 +108,7 @@ mod tests {
             secret
         };
         let ours = format!("{DESCRIPTION_PREFIX} w1");
-        let list = json!({"items": [joins("theirs", "for Bob"), joins("ours01", &ours)]});
+        let list = [joins("theirs", "for Bob"), joins("ours01", &ours)].map(Secret::from);
         assert_eq!(foreign_join_ids(&list, now), ["theirs"]);
     }
 }

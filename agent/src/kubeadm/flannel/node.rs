@@ -5,10 +5,11 @@
 
 use super::{has_own_choice, runs_flannel, variable};
 use crate::host::routes;
-use crate::json::array;
+use crate::json::StringMap;
 use crate::keepalived;
 use crate::kube::api::{Api, cached};
 use crate::kube::objects::nodes::{node_path, pods_path};
+use crate::kube::types::{Node, Pod};
 use crate::kubeadm::kubelet::{kubelet_target, node_name};
 use crate::kubeadm::layout::{KUBELET_CONF, Layout};
 use crate::net::interfaces;
@@ -67,16 +68,14 @@ pub async fn run(paths: Paths) {
 }
 
 /// This node's Flannel pod and its Node, read with the kubelet's credentials.
-async fn read(paths: &Paths) -> Option<(Api, Value, Value)> {
+async fn read(paths: &Paths) -> Option<(Api, Pod, Node)> {
     let layout = Layout::of(paths);
     let (name, mut api) = (node_name(&layout)?, Api::at(kubelet_target(&layout)?));
     let pods = format!("{}&labelSelector=app%3Dflannel", pods_path(&name));
-    let pods = api.get(&cached(&pods)).await.ok()??;
-    let pod = array(&pods["items"])
-        .iter()
-        .find(|it| it["metadata"]["deletionTimestamp"].is_null())?;
+    let pods: Vec<Pod> = api.list(&cached(&pods)).await.ok()?;
+    let pod = pods.into_iter().find(|it| !it.metadata.is_terminating())?;
     let node = api.get(&node_path(&name)).await.ok()??;
-    Some((api, pod.clone(), node))
+    Some((api, pod, node))
 }
 
 /// Whether Flannel has registered this address for the node.
@@ -84,7 +83,7 @@ pub async fn has_registered(paths: &Paths, address: IpAddr) -> bool {
     let key = REGISTERED[usize::from(address.is_ipv6())];
     read(paths)
         .await
-        .is_some_and(|(_, _, node)| node["metadata"]["annotations"][key] == address.to_string())
+        .is_some_and(|(_, _, node)| node.metadata.annotations.text(key) == address.to_string())
 }
 
 async fn correct(paths: &Paths) -> Result<(), Problem> {
@@ -94,10 +93,7 @@ async fn correct(paths: &Paths) -> Result<(), Problem> {
     let Some((mut api, pod, node)) = read(paths).await else {
         return Ok(());
     };
-    let internal = array(&node["status"]["addresses"])
-        .iter()
-        .find(|it| it["type"] == "InternalIP");
-    let address = internal.and_then(|it| it["address"].as_str()?.parse::<IpAddr>().ok());
+    let address = node.internal_ip().and_then(|it| it.parse::<IpAddr>().ok());
     // A kubelet without `--node-ip` may have taken the virtual IP too.
     let Some(address) = address.filter(|it| Some(*it) != keepalived::address(paths)) else {
         return Ok(());
@@ -112,43 +108,31 @@ async fn correct(paths: &Paths) -> Result<(), Problem> {
         Some(_) => DefaultRoute::Elsewhere,
         None => DefaultRoute::Missing,
     };
-    let text = |object: &Value, field: &str| {
-        object["metadata"][field]
-            .as_str()
-            .unwrap_or_default()
-            .to_owned()
-    };
-    match decide(&pod, &node["metadata"]["annotations"], address, default) {
+
+    match decide(&pod, &node.metadata.annotations, address, default) {
         Some(Change::Annotate(annotations)) => {
             let patch = json!({"metadata": {"annotations": annotations}});
-            api.merge(&node_path(&text(&node, "name")), &patch)
+            api.merge(&node_path(&node.metadata.name), &patch)
                 .await
                 .map(drop)
         }
         Some(Change::Restart) => {
             tracing::warn!(%address, "restarting Flannel, which has registered the wrong address");
-            let path = format!(
-                "/api/v1/namespaces/{}/pods/{}",
-                text(&pod, "namespace"),
-                text(&pod, "name")
-            );
-            api.delete(&path).await.map(drop)
+            api.delete(&pod.path()).await.map(drop)
         }
         None => Ok(()),
     }
 }
 
 fn decide(
-    pod: &Value,
-    annotations: &Value,
+    pod: &Pod,
+    annotations: &StringMap,
     address: IpAddr,
     default: DefaultRoute,
 ) -> Option<Change> {
-    let container = array(&pod["spec"]["containers"])
-        .iter()
-        .find(|it| runs_flannel(it))?;
+    let container = pod.spec.containers.iter().find(|it| runs_flannel(it))?;
     let (family, address) = (usize::from(address.is_ipv6()), address.to_string());
-    let text = |key: &str| annotations[key].as_str().unwrap_or_default();
+    let text = |key: &str| annotations.text(key);
     let (current, registered) = (text(WANTED[family]), text(REGISTERED[family]));
     let (ours, early_pod) = text(RECORD).split_once('/').unwrap_or_default();
     if current != ours || !text(&format!("{}-overwrite", REGISTERED[family])).is_empty() {
@@ -160,9 +144,9 @@ fn decide(
         DefaultRoute::Elsewhere => false,
         DefaultRoute::Missing => registered.is_empty(),
     };
-    let is_needed = keeps_interface && !array(&container["env"]).contains(&variable());
+    let is_needed = keeps_interface && !container.env.contains(&variable());
     let pins = !has_own_choice(container) && (is_needed || !ours.is_empty());
-    let uid = pod["metadata"]["uid"].as_str()?;
+    let uid = pod.metadata.uid.as_str();
     let wanted = if pins { address.as_str() } else { "" };
     if current != wanted {
         let record = format!("{wanted}/{uid}");
@@ -186,7 +170,13 @@ mod tests {
         let mut restarts = 0;
         for _ in 0..5 {
             let pod = json!({"metadata": {"uid": format!("u{restarts}")}, "spec": {"containers": [container]}});
-            match decide(&pod, annotations, OWN.parse().unwrap(), default) {
+            let node = Node::from(json!({"metadata": {"annotations": annotations}}));
+            match decide(
+                &pod.into(),
+                &node.metadata.annotations,
+                OWN.parse().unwrap(),
+                default,
+            ) {
                 Some(Change::Annotate(Value::Object(new))) => {
                     annotations.as_object_mut().unwrap().extend(new)
                 }

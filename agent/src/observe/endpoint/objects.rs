@@ -8,7 +8,6 @@ use crate::observe::Changed;
 use crate::paths::Paths;
 use jiff::Timestamp;
 use quorate_proto::v1::{ClusterObjects, Pace, Problem};
-use serde_json::Value;
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
 
@@ -109,9 +108,9 @@ async fn read(paths: &Paths) -> Result<ClusterObjects, Problem> {
     let discovery = async {
         let mut api = Api::new(paths)?;
         if let Some(info) = api.get(cluster_info::PATH).await? {
-            let list = api.get(TOKENS).await?.unwrap_or_default();
+            let list = api.list(TOKENS).await?;
             view.info_endpoint = text(cluster_info::endpoint(&info));
-            view.info_signed = is_signed(&info, &list);
+            view.info_signed = tokens::unsigned(&info, &list) == 0;
             view.join_tokens = tokens::foreign_join_ids(&list, Timestamp::now());
         }
         Ok::<(), Problem>(())
@@ -120,12 +119,11 @@ async fn read(paths: &Paths) -> Result<ClusterObjects, Problem> {
         let mut api = Api::new(paths)?;
         if let Some(object) = api.get(kube_proxy::PATH).await? {
             view.proxy_endpoint = text(kube_proxy::endpoint(&object));
-            let list = cached(kube_proxy::PODS);
-            let pods = kube_proxy::pods(&api.get(&list).await?.unwrap_or_default());
+            let pods = api.list(&cached(kube_proxy::PODS)).await?;
             view.proxies = kube_proxy::ready_by_node(&pods);
         }
-        let requests = api.get(&cached(serving_csrs::LIST)).await?;
-        view.serving_requests = serving_csrs::nodes(&requests.unwrap_or_default());
+        let requests = api.list(&cached(serving_csrs::LIST)).await?;
+        view.serving_requests = serving_csrs::nodes(&requests);
         Ok(())
     };
     let settings = async {
@@ -137,19 +135,13 @@ async fn read(paths: &Paths) -> Result<ClusterObjects, Problem> {
         }
         for path in cni_settings::PATHS {
             if let Some(object) = api.get(&cached(path)).await? {
-                view.outside.extend(cni_settings::find(path, &object));
+                view.outside.extend(cni_settings::find(path, object));
             }
         }
         Ok(())
     };
     tokio::try_join!(discovery, of_nodes, settings)?;
     Ok(view)
-}
-
-fn is_signed(info: &Value, tokens: &Value) -> bool {
-    let signed = cluster_info::signer_ids(info);
-    let wanted = tokens::signing_ids(tokens, Timestamp::now());
-    wanted.iter().all(|id| signed.contains(id))
 }
 
 fn text(location: Option<(String, u16)>) -> String {

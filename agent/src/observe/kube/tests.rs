@@ -56,14 +56,15 @@ fn a_response_without_a_table_is_not_an_empty_list() {
 
 #[test]
 fn reports_why_a_node_is_not_ready() {
-    let node = |ready: Value| json!({"status": {"conditions": [{"type": "DiskPressure"}, ready]}});
+    let node =
+        |ready: Value| json!({"status": {"conditions": [{"type": "DiskPressure"}, ready]}}).into();
     let full = json!({"type": "Ready", "reason": "KubeletNotReady", "message": "cni plugin not initialized"});
     assert_eq!(
         reason(&node(full)),
         "KubeletNotReady: cni plugin not initialized"
     );
     assert_eq!(reason(&node(json!({"type": "Ready", "reason": "X"}))), "X");
-    assert_eq!(reason(&json!({})), "");
+    assert_eq!(reason(&Node::default()), "");
 }
 
 #[test]

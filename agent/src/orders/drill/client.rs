@@ -2,9 +2,9 @@
 
 use crate::context::{self, Context, Distro};
 use crate::etcd::{EtcdAccess, EtcdClient};
-use crate::json::array;
 use crate::kube::api::Api;
 use crate::kube::endpoint;
+use crate::kube::types::Object;
 use crate::paths::Paths;
 use quorate_proto::v1::Problem;
 use serde_json::json;
@@ -134,12 +134,8 @@ impl Client {
             } => {
                 let mut api = Api::via_endpoint(paths, &address.0, address.1)?;
                 let path = format!("{OBJECTS}?labelSelector={LABEL}={id}");
-                let list = api.get(&path).await?.unwrap_or_default();
-                let items = array(&list["items"]).to_vec();
-                let names = items
-                    .iter()
-                    .filter_map(|it| it["metadata"]["name"].as_str());
-                names.map(str::to_owned).collect()
+                let objects: Vec<Object> = api.list(&path).await?;
+                objects.into_iter().map(|it| it.metadata.name).collect()
             }
         };
         let number = |name: &String| name.rsplit(['/', '-']).next()?.parse().ok();

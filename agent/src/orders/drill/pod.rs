@@ -1,12 +1,11 @@
 //! Evicts a pod, which respects its disruption budget, and waits until its replacement is ready with the same volumes.
 
 use crate::context::{Context, Done, Outcome};
-use crate::json::array;
 use crate::kube::api::Api;
-use crate::kube::objects;
+use crate::kube::types::{Pod, VolumeClaim};
 use crate::kubeadm::ownership;
 use quorate_proto::v1::{Measured, Problem, ReplacePod};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -20,12 +19,12 @@ pub async fn run(context: &Context, order: &ReplacePod) -> Done {
     let mut api = Api::new(&context.paths)?;
     let pods = format!("/api/v1/namespaces/{}/pods", order.namespace);
     let path = format!("{pods}/{}", order.name);
-    let pod = api.get(&path).await?.ok_or_else(|| {
+    let pod: Pod = api.get(&path).await?.ok_or_else(|| {
         Problem::new("missing-pod", "the pod does not exist")
             .at(&path)
             .next(format!("kubectl get pods --namespace {}", order.namespace))
     })?;
-    let before = api.get(&pods).await?.unwrap_or_default();
+    let before = api.list(&pods).await?;
     let owner = Owner::of(&pod)?;
     owner.check_evictable(&pod, &before, order.accept_downtime)?;
     if order.only_look {
@@ -39,7 +38,7 @@ pub async fn run(context: &Context, order: &ReplacePod) -> Done {
     let mut longest_gap = Duration::ZERO;
     let successor = loop {
         // A failed list is retried, because this drill does not measure the API server's availability.
-        if let Ok(Some(now)) = api.get(&pods).await {
+        if let Ok(now) = api.list(&pods).await {
             let ready = owner.ready(&now);
             match (ready.is_empty(), gap_start) {
                 (true, None) => gap_start = Some(Instant::now()),
@@ -63,8 +62,8 @@ pub async fn run(context: &Context, order: &ReplacePod) -> Done {
         tokio::time::sleep(POLL).await;
     };
     let away = begun.elapsed();
-    let after = api.get(&format!("{pods}/{successor}")).await?;
-    let after = self::volumes(&mut api, order, &after.unwrap_or_default()).await?;
+    let after = api.get_or_empty(&format!("{pods}/{successor}")).await?;
+    let after = self::volumes(&mut api, order, &after).await?;
     let mut outcome = Outcome::done();
     outcome.result.measured = Some(Measured {
         longest_gap_ms: ms(longest_gap),
@@ -96,12 +95,11 @@ struct Owner {
 }
 
 impl Owner {
-    fn of(pod: &Value) -> Result<Self, Problem> {
-        let mut owners = array(&pod["metadata"]["ownerReferences"]).iter();
+    fn of(pod: &Pod) -> Result<Self, Problem> {
+        let mut owners = pod.metadata.owner_references.iter();
         // A static pod's mirror pod is owned by its Node.
-        let controller = owners.find(|it| it["controller"] == true && it["kind"] != "Node");
-        let text = |field: &str| Some(controller?[field].as_str()?.to_owned());
-        let found = text("uid").zip(text("name"));
+        let found = owners.find(|it| it.controller && it.kind != "Node");
+        let found = found.map(|it| (it.uid.clone(), it.name.clone()));
         let (controller, name) = found.ok_or_else(|| {
             Problem::new("refused-alone", "this pod would not be replaced")
                 .because("it has no controller, such as a Deployment or StatefulSet")
@@ -111,32 +109,27 @@ impl Owner {
     }
 
     /// Returns the UID and name of each of the controller's pods that is ready and not terminating.
-    fn ready(&self, list: &Value) -> Vec<(String, String)> {
-        let pods = array(&list["items"]).iter();
-        let ready = |pod: &&Value| {
-            let mut owners = array(&pod["metadata"]["ownerReferences"]).iter();
-            owners.any(|it| it["uid"] == self.controller.as_str())
-                && objects::is_ready(pod)
-                && pod["metadata"]["deletionTimestamp"].is_null()
+    fn ready(&self, list: &[Pod]) -> Vec<(String, String)> {
+        let ready = |pod: &&Pod| {
+            let mut owners = pod.metadata.owner_references.iter();
+            owners.any(|it| it.uid == self.controller)
+                && pod.is_ready()
+                && !pod.metadata.is_terminating()
         };
-        let text = |pod: &Value, field: &str| {
-            let text = pod["metadata"][field].as_str();
-            text.unwrap_or_default().to_owned()
-        };
-        pods.filter(ready)
-            .map(|pod| (text(pod, "uid"), text(pod, "name")))
+        list.iter()
+            .filter(ready)
+            .map(|pod| (pod.metadata.uid.clone(), pod.metadata.name.clone()))
             .collect()
     }
 
     fn check_evictable(
         &self,
-        pod: &Value,
-        list: &Value,
+        pod: &Pod,
+        list: &[Pod],
         accept_downtime: bool,
     ) -> Result<(), Problem> {
         let ready = self.ready(list);
-        let own = pod["metadata"]["uid"].as_str().unwrap_or_default();
-        if !ready.iter().any(|(uid, _)| uid == own) {
+        if !ready.iter().any(|(uid, _)| *uid == pod.metadata.uid) {
             return Err(Problem::new("refused-unwell", "the pod is not ready")
                 .because("a drill requires a healthy workload"));
         }
@@ -156,29 +149,29 @@ impl Owner {
 async fn volumes(
     api: &mut Api,
     order: &ReplacePod,
-    pod: &Value,
+    pod: &Pod,
 ) -> Result<BTreeMap<String, String>, Problem> {
     let mut volumes = BTreeMap::new();
-    let mounted = pod["spec"]["volumes"].as_array().cloned();
-    for volume in mounted.unwrap_or_default() {
-        let Some(claim) = volume["persistentVolumeClaim"]["claimName"].as_str() else {
-            continue;
-        };
-        let namespace = &order.namespace;
+    for source in pod
+        .spec
+        .volumes
+        .iter()
+        .flat_map(|it| &it.persistent_volume_claim)
+    {
+        let (namespace, claim) = (&order.namespace, &source.claim_name);
         let path = format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/{claim}");
-        let claimed = api.get(&path).await?.unwrap_or_default();
-        let bound = claimed["spec"]["volumeName"].as_str().unwrap_or_default();
-        volumes.insert(claim.to_owned(), bound.to_owned());
+        let claimed: VolumeClaim = api.get_or_empty(&path).await?;
+        volumes.insert(claim.clone(), claimed.spec.volume_name);
     }
     Ok(volumes)
 }
 
-async fn evict(api: &mut Api, path: &str, order: &ReplacePod, pod: &Value) -> Result<(), Problem> {
+async fn evict(api: &mut Api, path: &str, order: &ReplacePod, pod: &Pod) -> Result<(), Problem> {
     let eviction = json!({
         "apiVersion": "policy/v1",
         "kind": "Eviction",
         "metadata": {"name": order.name, "namespace": order.namespace},
-        "deleteOptions": {"preconditions": {"uid": pod["metadata"]["uid"]}},
+        "deleteOptions": {"preconditions": {"uid": pod.metadata.uid}},
     });
     match api.create(&format!("{path}/eviction"), &eviction).await? {
         Some(_) => Ok(()),

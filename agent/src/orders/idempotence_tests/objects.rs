@@ -1,7 +1,8 @@
 //! Cases for orders that change Kubernetes objects from a control plane.
 
 use super::harness::{Case, TestEnv, case, member};
-use crate::kube::objects::{cluster_info, kube_proxy, kubeadm_config, nodes, pods, serving_csrs};
+use crate::kube::objects::{cluster_info, kube_proxy, kubeadm_config, nodes, serving_csrs};
+use crate::kube::types::Pod;
 use crate::orders::kubeadm::approve_csrs::tests::{NAMES, SUBJECT, request};
 use crate::orders::testing::{endpoint_at, kube_proxy_pod};
 use quorate_proto::v1::Distribution::Kubeadm;
@@ -146,7 +147,7 @@ pub fn taint_node() -> Case {
             "spec": {},
             "status": {"phase": "Running"},
         });
-        let path = pods::path(&pod).expect("a name");
+        let path = Pod::from(pod.clone()).path();
         env.api.put(&path, pod.clone());
         let list = json!({"items": [pod]});
         env.api.put(&nodes::pods_path(NODE), list);

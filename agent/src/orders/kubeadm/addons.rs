@@ -8,10 +8,12 @@ use crate::json::array;
 use crate::kube::api::{Api, cached};
 use crate::kube::health::dns::{self, Resolution};
 use crate::kube::health::findings::{lacks_network, no_network};
-use crate::kube::health::pod::{Pod, State};
+use crate::kube::health::pod::{PodHealth, State};
 use crate::kube::health::quote;
-use crate::kube::health::workload::{self, Addon, Controller, Workload, items};
+use crate::kube::health::workload::{self, Addon, Controller, Workload};
 use crate::kube::kubectl::kubectl;
+use crate::kube::objects::nodes::NODES;
+use crate::kube::types::{Node, Pod};
 use crate::kubeadm::{crash_loop, flannel, ownership};
 use crate::state::markers;
 use quorate_proto::problem::{MANIFESTS_REFUSED, WARNING};
@@ -198,7 +200,7 @@ fn parse(manifests: &[Manifest]) -> Result<(Vec<&Manifest>, Vec<Workload>), Prob
         let objects = documents
             .iter()
             .flat_map(|document| match document["items"].is_array() {
-                true => items(document),
+                true => array(&document["items"]),
                 false => std::slice::from_ref(document),
             });
         let objects: Vec<&Value> = objects.filter(|it| !it.is_null()).collect();
@@ -285,12 +287,8 @@ impl AddonWaiter<'_> {
         // A poll that ends early, as with an overloaded API server, restarts the grace period.
         let dns_fails = self.dns_failing_since.take();
         let seen = rollouts::read_workloads(&mut self.api, &self.workloads).await?;
-        let nodes = self
-            .api
-            .get(&cached("/api/v1/nodes"))
-            .await?
-            .unwrap_or_default();
-        let nodes_missing = items(&nodes).len() < self.expected_nodes;
+        let nodes: Vec<Node> = self.api.list(&cached(NODES)).await?;
+        let nodes_missing = nodes.len() < self.expected_nodes;
         if let Some(problem) = self
             .failures
             .permanent(&mut self.api, &seen, nodes_missing)
@@ -330,19 +328,16 @@ impl AddonWaiter<'_> {
             }
             Resolution::Failed(problem) => problem,
         };
-        if dns_has_started(&seen, items(&nodes)) {
+        if dns_has_started(&seen, &nodes) {
             let since = dns_fails.unwrap_or_else(Instant::now);
             if since.elapsed() >= DNS_GRACE {
                 return Err(self.with_dns_log(&seen, problem).await);
             }
             self.dns_failing_since = Some(since);
         }
-        match lacks_network(items(&nodes)) {
+        match lacks_network(&nodes) {
             true => self.network().await,
-            false => {
-                self.dns_pods(&seen, items(&nodes), nodes_missing, problem)
-                    .await
-            }
+            false => self.dns_pods(&seen, &nodes, nodes_missing, problem).await,
         }
     }
 
@@ -368,16 +363,9 @@ impl AddonWaiter<'_> {
 
     /// Waits for a pod network, unless the add-ons include none.
     async fn network(&mut self) -> Result<Option<Problem>, Problem> {
-        let pods = self
-            .api
-            .get(&cached("/api/v1/pods"))
-            .await?
-            .unwrap_or_default();
-        let on_host: Vec<&Value> = items(&pods)
-            .iter()
-            .filter(|it| is_addon_on_host(it))
-            .collect();
-        let plugins: Vec<Workload> = on_host.iter().filter_map(|it| network_plugin(it)).collect();
+        let mut on_host = self.api.list(&cached("/api/v1/pods")).await?;
+        on_host.retain(is_addon_on_host);
+        let plugins: Vec<Workload> = on_host.iter().filter_map(network_plugin).collect();
         let may_come = !plugins.is_empty() || (!on_host.is_empty() && !self.grace_is_over());
         for plugin in plugins {
             if !self.workloads.contains(&plugin) {
@@ -398,7 +386,7 @@ impl AddonWaiter<'_> {
     async fn dns_pods(
         &mut self,
         seen: &WorkloadStatus,
-        nodes: &[Value],
+        nodes: &[Node],
         nodes_missing: bool,
         unresolved: Problem,
     ) -> Result<Option<Problem>, Problem> {
@@ -427,14 +415,14 @@ impl AddonWaiter<'_> {
 }
 
 /// `None` if the cluster has no CoreDNS.
-fn coredns_pods(seen: &WorkloadStatus) -> Option<&[Pod]> {
+fn coredns_pods(seen: &WorkloadStatus) -> Option<&[PodHealth]> {
     let (_, rollout) = seen.iter().find(|(it, _)| *it == Workload::coredns())?;
     Some(&rollout.pods)
 }
 
 /// Whether CoreDNS runs, and neither a pod nor the network of a node is still being set up.
-fn dns_has_started(seen: &WorkloadStatus, nodes: &[Value]) -> bool {
-    let runs = |pod: &Pod| matches!(pod.state, State::Ready | State::Running { .. });
+fn dns_has_started(seen: &WorkloadStatus, nodes: &[Node]) -> bool {
+    let runs = |pod: &PodHealth| matches!(pod.state, State::Ready | State::Running { .. });
     let mut pods = seen.iter().flat_map(|(_, rollout)| &rollout.pods);
     coredns_pods(seen).is_none_or(|it| it.iter().any(runs))
         && pods.all(|it| it.state != State::Creating)
@@ -442,41 +430,35 @@ fn dns_has_started(seen: &WorkloadStatus, nodes: &[Value]) -> bool {
 }
 
 /// Whether a pod runs in the host's network, as every pod network and its operator do, and is not one of kubeadm's.
-fn is_addon_on_host(pod: &Value) -> bool {
-    let metadata = &pod["metadata"];
-    pod["spec"]["hostNetwork"] == true
-        && metadata["ownerReferences"][0]["kind"] != "Node"
-        && metadata["labels"]["k8s-app"] != "kube-proxy"
+fn is_addon_on_host(pod: &Pod) -> bool {
+    let owner = pod.metadata.owner_references.first();
+    pod.spec.host_network
+        && owner.is_none_or(|it| it.kind != "Node")
+        && pod.metadata.labels.text("k8s-app") != "kube-proxy"
 }
 
 /// Returns the pod's DaemonSet if the pod mounts the host's CNI directories.
-fn network_plugin(pod: &Value) -> Option<Workload> {
-    let mut volumes = pod["spec"]["volumes"].as_array()?.iter();
-    let mounts_cni = volumes.any(|it| {
-        it["hostPath"]["path"]
-            .as_str()
-            .is_some_and(|it| it.contains("/cni"))
-    });
-    let owner = &pod["metadata"]["ownerReferences"][0];
-    (mounts_cni && owner["kind"] == "DaemonSet").then_some(Workload {
+fn network_plugin(pod: &Pod) -> Option<Workload> {
+    let mounts_cni = pod.host_paths().any(|it| it.contains("/cni"));
+    let owner = pod.metadata.owner_references.first()?;
+    (mounts_cni && owner.kind == "DaemonSet").then(|| Workload {
         kind: Controller::DaemonSet,
-        namespace: pod["metadata"]["namespace"].as_str()?.to_owned(),
-        name: owner["name"].as_str()?.to_owned(),
+        namespace: pod.metadata.namespace.clone(),
+        name: owner.name.clone(),
     })
 }
 
 /// Whether a node has a taint that keeps CoreDNS off it, and that does not go away by itself.
-fn excludes_coredns(node: &Value) -> bool {
+fn excludes_coredns(node: &Node) -> bool {
     let harmless = [
         "node.kubernetes.io/not-ready",
         "node.kubernetes.io/network-unavailable",
         crate::kubeadm::control_plane_role::CONTROL_PLANE,
         "CriticalAddonsOnly",
     ];
-    let mut taints = array(&node["spec"]["taints"]).iter();
-    taints.any(|taint| {
-        let key = taint["key"].as_str().unwrap_or_default();
-        taint["effect"] != "PreferNoSchedule"
+    node.spec.taints.iter().any(|taint| {
+        let key = taint.key.as_str();
+        taint.effect != "PreferNoSchedule"
             && !harmless.contains(&key)
             && !key.ends_with("agent-not-ready")
     })

@@ -9,6 +9,7 @@ pub mod tests;
 
 use crate::context::{Context, Done, Outcome, malformed};
 use crate::host::files;
+use crate::json::from_yaml;
 use crate::kubeadm::baseline;
 use crate::kubeadm::layout::Layout;
 use crate::paths::Paths;
@@ -84,10 +85,9 @@ fn ca_hash(paths: &Paths) -> Result<String, Problem> {
         .map_err(|error| Problem::new("authority", error.to_string()).at("ca.crt"))
 }
 
-/// A YAML file as a value, which is null if the file is missing or invalid.
-fn read_yaml(file: &std::path::Path) -> serde_json::Value {
-    let text = files::read_text(file).unwrap_or_default();
-    serde_saphyr::from_str(&text).unwrap_or_default()
+/// A file that is missing or invalid counts as empty.
+fn read_yaml<T: From<serde_json::Value>>(file: &std::path::Path) -> T {
+    from_yaml(&files::read_text(file).unwrap_or_default())
 }
 
 fn refusal(what: impl Into<String>) -> Problem {

@@ -5,9 +5,9 @@
 use crate::context::{Context, Done, Outcome};
 use crate::findings::warning;
 use crate::host::{files, key_pair};
-use crate::json::array;
 use crate::kube::api::Api;
 use crate::kube::objects::serving_csrs::{LIST, PATH, node, pending};
+use crate::kube::types::Csr;
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::ownership;
 use base64::Engine;
@@ -29,10 +29,10 @@ const MAX_REASONS: usize = 8;
 pub async fn run(context: &Context, order: &ApproveServing) -> Done {
     ownership::require(context)?;
     let mut api = Api::new(&context.paths)?;
-    let list = api.get(LIST).await?.unwrap_or_default();
+    let list = api.list(LIST).await?;
     let (valid, refusals) = review(context, order, &list)?;
     for request in valid {
-        let (name, node) = (name(request), node(request).unwrap_or_default());
+        let (name, node) = (&request.metadata.name, node(request).unwrap_or_default());
         context.say(format!("approving CSR {name} of node {node}"));
         // On a conflict, either someone else has decided or the next order will.
         api.merge(&format!("{PATH}/{name}/approval"), &approval(request))
@@ -46,8 +46,8 @@ pub async fn run(context: &Context, order: &ApproveServing) -> Done {
 /// The warnings that [`run`] would have. There are none if the API server does not answer, which another check reports.
 pub async fn check(context: &Context, order: &ApproveServing) -> Vec<Finding> {
     let refusals = async {
-        let list = Api::new(&context.paths)?.get(LIST).await?;
-        Ok::<_, Problem>(review(context, order, &list.unwrap_or_default())?.1)
+        let list = Api::new(&context.paths)?.list(LIST).await?;
+        Ok::<_, Problem>(review(context, order, &list)?.1)
     };
     let answer = tokio::time::timeout(CHECK_TIMEOUT, refusals).await;
     answer.ok().and_then(Result::ok).unwrap_or_default()
@@ -57,8 +57,8 @@ pub async fn check(context: &Context, order: &ApproveServing) -> Vec<Finding> {
 fn review<'a>(
     context: &Context,
     order: &ApproveServing,
-    list: &'a Value,
-) -> Result<(Vec<&'a Value>, Vec<Finding>), Problem> {
+    list: &'a [Csr],
+) -> Result<(Vec<&'a Csr>, Vec<Finding>), Problem> {
     let served = files::read_optional(&Layout::of(&context.paths).pki().join("apiserver.crt"))?;
     let served = served.and_then(|it| key_pair::first_certificate(&String::from_utf8_lossy(&it)));
     let served = served
@@ -76,36 +76,33 @@ fn review<'a>(
         let Some(config) = config else { continue };
         match validate(request, config, &names) {
             Ok(()) => valid.push(request),
-            Err(reasons) => {
-                drop(refusals.insert(&config.name, refused(name(request), config, &reasons)))
-            }
+            Err(reasons) => drop(refusals.insert(
+                &config.name,
+                refused(&request.metadata.name, config, &reasons),
+            )),
         }
     }
     let finding = |(node, problem)| warning(format!("KubeletServing-{node}"), problem);
     Ok((valid, refusals.into_iter().map(finding).collect()))
 }
 
-fn name(request: &Value) -> &str {
-    request["metadata"]["name"].as_str().unwrap_or_default()
-}
-
 /// Validates a CSR and returns the reasons to reject it.
 fn validate(
-    request: &Value,
+    request: &Csr,
     config: &NodeConfig,
     names: &KubeletNames<'_>,
 ) -> Result<(), Vec<String>> {
     let mut wrong = Vec::new();
-    let spec = &request["spec"];
-    if !texts(&spec["groups"]).contains(&GROUP) {
+    let spec = &request.spec;
+    if !spec.groups.iter().any(|it| it == GROUP) {
         wrong.push(format!("the requester is not in the group {GROUP}"));
     }
-    let usages = texts(&spec["usages"]);
+    let usages = Vec::from_iter(spec.usages.iter().map(String::as_str));
     if !usages.contains(&"server auth") || usages.iter().any(|it| !USAGES.contains(it)) {
         wrong.push(format!("it has unexpected usages: {}", usages.join(", ")));
     }
     let asked = STANDARD
-        .decode(spec["request"].as_str().unwrap_or_default())
+        .decode(&spec.request)
         .ok()
         .and_then(|bytes| String::from_utf8(bytes).ok())
         .ok_or_else(|| vec!["it cannot be decoded".to_owned()])?;
@@ -130,21 +127,14 @@ fn validate(
     if wrong.is_empty() { Ok(()) } else { Err(wrong) }
 }
 
-fn texts(value: &Value) -> Vec<&str> {
-    let all = array(value).iter();
-    all.filter_map(Value::as_str).collect()
-}
-
-fn approval(request: &Value) -> Value {
-    json!({
-        "metadata": {"resourceVersion": request["metadata"]["resourceVersion"]},
+fn approval(request: &Csr) -> Value {
+    request.metadata.unless_changed(json!({
         "status": {"conditions": [{
             "type": "Approved",
             "status": "True",
             "reason": "QuorateApproved",
-            "message": "requests only its own node's names",
-        }]},
-    })
+            "message": "requests only its own node's names"}]},
+    }))
 }
 
 fn refused(name: &str, config: &NodeConfig, reasons: &[String]) -> Problem {

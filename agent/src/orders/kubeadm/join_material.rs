@@ -5,6 +5,7 @@ use crate::host::files;
 use crate::kube::api::Api;
 use crate::kube::objects::cluster_info;
 use crate::kube::objects::tokens::TOKENS;
+use crate::kube::types::ConfigMap;
 use crate::kubeadm::bootstrap_token::{self, SECRETS, Token};
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::wait::until;
@@ -48,7 +49,7 @@ pub async fn run(context: &Context, action: &ExportJoinMaterial) -> Done {
 async fn create_token(context: &Context, node: &str) -> Result<String, Problem> {
     let lifetime = bootstrap_token::lifetime(&context.cluster()?.token_ttl)?;
     let mut api = Api::new(&context.paths)?;
-    let list = api.get(TOKENS).await?.unwrap_or_default();
+    let list = api.list(TOKENS).await?;
     for name in bootstrap_token::secrets_for_node(node, &list) {
         api.delete(&format!("{SECRETS}/{name}")).await?;
     }
@@ -61,14 +62,14 @@ async fn create_token(context: &Context, node: &str) -> Result<String, Problem> 
         )
         .next("run the command again"));
     }
-    let key = format!("jws-kubeconfig-{}", token.id);
+
     let signed = until(
         context,
         "the token's signature",
         SIGNING_TIMEOUT,
         async || {
-            let info = api.get(cluster_info::PATH).await?.unwrap_or_default();
-            match info["data"][&key].is_string() {
+            let info: ConfigMap = api.get_or_empty(cluster_info::PATH).await?;
+            match cluster_info::signer_ids(&info).contains(&token.id) {
                 true => Ok(()),
                 false => Err(Problem::new("not-ready", "not signed yet").at("cluster-info")),
             }

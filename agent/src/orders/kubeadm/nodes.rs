@@ -7,13 +7,3 @@ pub mod object;
 pub mod out_of_service;
 #[cfg(test)]
 mod tests;
-
-use quorate_proto::v1::Problem;
-
-/// The kubelet and controllers also write to a Node. Each conflict costs one attempt.
-const ATTEMPTS: usize = 10;
-
-fn conflict(path: &str) -> Problem {
-    let what = "every attempt to update the Node conflicted with another write";
-    Problem::new("api-refused", what).at(path)
-}

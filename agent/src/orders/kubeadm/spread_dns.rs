@@ -1,10 +1,11 @@
 //! Carries out the steps that spread the cluster DNS over nodes and zones.
 
 use crate::cluster_dns::placement::{self, BUDGET, Step};
-use crate::cluster_dns::snapshot::{self, BUDGETS, CONFIG_MAPS, PODS, name, record_path};
+use crate::cluster_dns::snapshot::{self, BUDGETS, CONFIG_MAPS, PODS, record_path};
 use crate::context::{Context, Done, Outcome};
 use crate::kube::api::Api;
 use crate::kube::health::workload::Workload;
+use crate::kube::types::Metadata;
 use crate::kubeadm::ownership;
 use jiff::Timestamp;
 use quorate_proto::v1::Problem;
@@ -76,12 +77,12 @@ async fn take(context: &Context, api: &mut Api, step: Step) -> Result<bool, Prob
 }
 
 /// A refused eviction does not fail the order. It counts as a try, and DNS keeps running where it is.
-async fn evict(context: &Context, api: &mut Api, pod: &Value) -> Option<Value> {
+async fn evict(context: &Context, api: &mut Api, pod: &Metadata) -> Option<Value> {
     let eviction = json!({
-        "apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name(pod)},
-        "deleteOptions": {"preconditions": {"uid": pod["metadata"]["uid"]}},
+        "apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod.name},
+        "deleteOptions": {"preconditions": {"uid": pod.uid}},
     });
-    let pod = name(pod);
+    let pod = &pod.name;
     context.say(format!(
         "evicting the DNS pod {pod}, which shares its node or zone with another one"
     ));

@@ -6,6 +6,7 @@ use crate::context::{Context, Done, Outcome};
 use crate::kube::api::Api;
 use crate::kube::health::workload::Workload;
 use crate::kube::objects::{kube_proxy, kubeadm_config};
+use crate::kube::types::{ConfigMap, WorkloadObject};
 use crate::kubeadm::command::{capture_stdout, phase};
 use crate::kubeadm::config::Config;
 use crate::kubeadm::documents::{self, Kind};
@@ -45,9 +46,9 @@ pub async fn run(context: &Context, action: &UploadConfig) -> Done {
 /// Deployment, and also a Corefile that differs from the default one only in its upstream server.
 async fn update_coredns(context: &Context, config: &str) -> Result<(), Problem> {
     let coredns = Workload::coredns();
-    match Api::new(&context.paths)?.get(&coredns.path()).await? {
-        Some(_) => set_image(context, &coredns, config).await,
-        None => phase(context, &["addon", "coredns"], config).await,
+    match Api::new(&context.paths)?.exists(&coredns.path()).await? {
+        true => set_image(context, &coredns, config).await,
+        false => phase(context, &["addon", "coredns"], config).await,
     }
 }
 
@@ -58,7 +59,7 @@ pub async fn set_image(
     config: &str,
 ) -> Result<(), Problem> {
     let (mut api, path) = (Api::new(&context.paths)?, workload.path());
-    let mut deployment = api.get(&path).await?.unwrap_or_default();
+    let mut deployment: Value = api.get_or_empty(&path).await?;
     let listed = capture_stdout(context, &["config", "images", "list"], config).await?;
     let name = format!("/{}:", workload.name);
     let image = listed.lines().find(|it| it.contains(&name));
@@ -79,17 +80,17 @@ pub async fn set_image(
 /// kube-proxy reads its ConfigMap only when it starts. A changed pod template replaces its pods one at a time.
 async fn update_kube_proxy(context: &Context, config: &str) -> Result<(), Problem> {
     let mut api = Api::new(&context.paths)?;
-    let before = api.get(kube_proxy::DAEMON_SET).await?.unwrap_or_default();
+    let before: WorkloadObject = api.get_or_empty(kube_proxy::DAEMON_SET).await?;
     let revision = context.order.generation.to_string();
     // kubeadm replaces the DaemonSet, and with it the annotations.
-    let mut annotations = before["spec"]["template"]["metadata"]["annotations"].clone();
-    if annotations[REVISION] == revision {
+    let mut annotations = before.spec.template.metadata.annotations.0;
+    if annotations.get(REVISION) == Some(&revision) {
         return Ok(());
     }
-    annotations[REVISION] = json!(revision);
+    annotations.insert(REVISION.to_owned(), revision);
     phase(context, &["addon", "kube-proxy"], config).await?;
     bootstrap::request_cpu_for_kube_proxy(context).await?;
-    if api.get(kube_proxy::DAEMON_SET).await?.is_some() {
+    if api.exists(kube_proxy::DAEMON_SET).await? {
         let patch = json!({"spec": {"template": {"metadata": {"annotations": annotations}}}});
         api.merge(kube_proxy::DAEMON_SET, &patch).await?;
     }
@@ -132,8 +133,8 @@ fn merged(all: &[(Kind, Value)], kind: Kind) -> Value {
     merged
 }
 
-fn running_version(config_map: &Value) -> Option<String> {
-    let text = config_map["data"]["ClusterConfiguration"].as_str()?;
+fn running_version(config_map: &ConfigMap) -> Option<String> {
+    let text = config_map.data.get("ClusterConfiguration")?;
     let configuration: Value = serde_saphyr::from_str(text).ok()?;
     Some(configuration["kubernetesVersion"].as_str()?.to_owned())
 }
@@ -210,7 +211,7 @@ mod tests {
     #[test]
     fn the_version_of_an_upgraded_cluster_is_read() {
         let stored = json!({"data": {"ClusterConfiguration": "kubernetesVersion: v1.34.1\n"}});
-        assert_eq!(running_version(&stored).as_deref(), Some("v1.34.1"));
-        assert_eq!(running_version(&json!({})), None);
+        assert_eq!(running_version(&stored.into()).as_deref(), Some("v1.34.1"));
+        assert_eq!(running_version(&ConfigMap::default()), None);
     }
 }

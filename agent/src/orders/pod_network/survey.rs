@@ -2,11 +2,11 @@
 //! never chosen.
 
 use crate::context::{Context, Done, Outcome};
-use crate::json::array;
 use crate::kube::api::{Api, cached};
-use crate::kube::objects::is_ready;
+use crate::kube::objects::nodes::NODES;
+use crate::kube::types::{ApiGroups, Node, Object, Pod};
+
 use quorate_proto::v1::{NetworkNode, Problem};
-use serde_json::Value;
 use std::collections::BTreeSet;
 
 const PODS: &str = "/api/v1/pods?fieldSelector=status.phase%3DRunning";
@@ -50,33 +50,24 @@ const EVERYWHERE: &str = "";
 pub async fn run(context: &Context) -> Done {
     let mut api = Api::new(&context.paths)?;
     let restricted = restricted_namespaces(&mut api).await?;
-    let nodes = api.get(&cached("/api/v1/nodes")).await?.unwrap_or_default();
-    let pods = api.get(&cached(PODS)).await?.unwrap_or_default();
+    let nodes = api.list(&cached(NODES)).await?;
+    let pods = api.list(&cached(PODS)).await?;
     let mut outcome = Outcome::done();
-    outcome.result.network_nodes =
-        choose(array(&nodes["items"]), array(&pods["items"]), &restricted);
+    outcome.result.network_nodes = choose(&nodes, &pods, &restricted);
     Ok(outcome)
 }
 
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
 async fn restricted_namespaces(api: &mut Api) -> Result<BTreeSet<String>, Problem> {
-    let groups = api.get("/apis").await?.unwrap_or_default();
+    let discovery: ApiGroups = api.get_or_empty("/apis").await?;
     let mut restricted = BTreeSet::new();
-    for group in array(&groups["groups"]) {
-        let known = POLICIES.iter().filter(|it| group["name"] == it.0);
+    for group in discovery.groups {
+        let known = POLICIES.iter().filter(|it| group.name == it.0);
         for resource in known.flat_map(|it| it.1) {
-            for version in array(&group["versions"]) {
-                let path = format!("/apis/{}/{resource}", text(&version["groupVersion"]));
-                match api.get(&cached(&path)).await {
-                    Ok(list) => {
-                        let list = list.unwrap_or_default();
-                        let policies = array(&list["items"]).iter();
-                        restricted.extend(
-                            policies.map(|it| text(&it["metadata"]["namespace"]).to_owned()),
-                        );
+            for version in &group.versions {
+                let path = format!("/apis/{}/{resource}", version.group_version);
+                match api.list::<Object>(&cached(&path)).await {
+                    Ok(policies) => {
+                        restricted.extend(policies.into_iter().map(|it| it.metadata.namespace))
                     }
                     // An aggregated API may be down, and its policies still apply.
                     Err(_) => restricted.extend([EVERYWHERE.to_owned()]),
@@ -87,53 +78,49 @@ async fn restricted_namespaces(api: &mut Api) -> Result<BTreeSet<String>, Proble
     Ok(restricted)
 }
 
-fn choose(nodes: &[Value], pods: &[Value], restricted: &BTreeSet<String>) -> Vec<NetworkNode> {
-    let is_open = |pod: &&Value| {
-        let scopes = [EVERYWHERE, text(&pod["metadata"]["namespace"])];
+fn choose(nodes: &[Node], pods: &[Pod], restricted: &BTreeSet<String>) -> Vec<NetworkNode> {
+    let is_open = |pod: &&Pod| {
+        let scopes = [EVERYWHERE, &pod.metadata.namespace];
         !scopes.iter().any(|it| restricted.contains(*it)) && has_plain_network(pod)
     };
-    let node = |node: &Value| {
-        let name = text(&node["metadata"]["name"]);
-        let own = || pods.iter().filter(|it| it["spec"]["nodeName"] == name);
+    let node = |node: &Node| {
+        let name = node.metadata.name.as_str();
+        let own = || pods.iter().filter(|it| it.spec.node_name == name);
         // The oldest pod is the least likely to end in the next seconds.
         let pod = own()
             .filter(is_open)
-            .min_by_key(|it| text(&it["metadata"]["creationTimestamp"]));
+            .min_by_key(|it| it.metadata.creation_timestamp);
         NetworkNode {
             name: name.to_owned(),
-            pod_address: pod.map_or("", |it| text(&it["status"]["podIP"])).to_owned(),
-            kube_proxy: own().any(|it| it["metadata"]["labels"]["k8s-app"] == "kube-proxy"),
+            pod_address: pod.map(|it| it.status.pod_ip.clone()).unwrap_or_default(),
+            kube_proxy: own().any(|it| it.metadata.labels.text("k8s-app") == "kube-proxy"),
         }
     };
-    nodes.iter().filter(|it| is_ready(it)).map(node).collect()
+    nodes.iter().filter(|it| it.is_ready()).map(node).collect()
 }
 
 /// False for a pod that may have its own network stack or packet filter, as a virtual machine, a VPN client or a sidecar proxy has.
-fn has_plain_network(pod: &Value) -> bool {
-    let (metadata, spec) = (&pod["metadata"], &pod["spec"]);
-    let mut containers = array(&spec["containers"])
-        .iter()
-        .chain(array(&spec["initContainers"]));
-    let may_filter = containers.any(|it| {
-        let added = array(&it["securityContext"]["capabilities"]["add"]);
-        it["securityContext"]["privileged"] == true
-            || added
-                .iter()
-                .any(|it| text(it).ends_with("NET_ADMIN") || it == "ALL")
+fn has_plain_network(pod: &Pod) -> bool {
+    let (metadata, spec) = (&pod.metadata, &pod.spec);
+    let containers = spec.containers.iter().chain(&spec.init_containers);
+    let may_filter = containers.map(|it| &it.security_context).any(|it| {
+        let mut added = it.capabilities.add.iter();
+        it.privileged || added.any(|it| it.ends_with("NET_ADMIN") || it == "ALL")
     });
-    let mut keys = ["labels", "annotations"]
-        .iter()
-        .filter_map(|it| metadata[it].as_object())
-        .flat_map(|it| it.keys());
+    let mut keys = metadata
+        .labels
+        .0
+        .keys()
+        .chain(metadata.annotations.0.keys());
     let is_special = keys.any(|key| {
         ["istio.io/", "linkerd.io/", "kubevirt.io", "default-network"]
             .iter()
             .any(|it| key.contains(it))
     });
-    spec["hostNetwork"] != true
-        && spec["runtimeClassName"].is_null()
-        && metadata["deletionTimestamp"].is_null()
-        && pod["status"]["podIP"].is_string()
+    !spec.host_network
+        && spec.runtime_class_name.is_none()
+        && !metadata.is_terminating()
+        && !pod.status.pod_ip.is_empty()
         && !may_filter
         && !is_special
 }
@@ -143,6 +130,7 @@ mod tests {
     use super::*;
     use crate::kube::testing::FakeApi;
     use crate::testing::context::{FakeArtifacts, context_under};
+    use serde_json::Value;
     use serde_json::json;
 
     #[tokio::test]

@@ -6,6 +6,7 @@ use crate::kube::api::{self, Api};
 use crate::kube::endpoint;
 use crate::kube::kubeconfig::Kubeconfig;
 use crate::kube::objects::nodes::node_path;
+use crate::kube::types::Object;
 use crate::paths::Paths;
 use quorate_pki::plain_https_client_config;
 use quorate_proto::v1::Problem;
@@ -116,8 +117,8 @@ async fn kubernetes(context: &Context) -> Result<Option<(Credentials, Requests)>
         paths.kubernetes().join("kubelet.conf"),
     );
     if admin.exists() && api::local_endpoint(paths).is_ok() {
-        let namespace = Api::new(paths)?.get(KUBE_SYSTEM).await?.unwrap_or_default();
-        let uid = namespace["metadata"]["uid"].as_str().unwrap_or_default();
+        let namespace: Object = Api::new(paths)?.get_or_empty(KUBE_SYSTEM).await?;
+        let uid = namespace.metadata.uid.as_str();
         if uid.is_empty() {
             return Err(Problem::new(
                 "api-refused",

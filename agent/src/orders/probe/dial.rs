@@ -2,6 +2,8 @@
 
 use super::client::{Credentials, KUBE_SYSTEM, ProbeClient, Requests};
 use super::verdict::{Attempt, RejectedCertificate};
+use crate::json::from_bytes;
+use crate::kube::types::Object;
 use crate::net::http::{Call, Connection, Response, authority};
 use crate::net::tls_probe::probe;
 use quorate_pki::{Name, der_signed_by, inspect_der};
@@ -164,8 +166,8 @@ fn other(answer: &Response, uid: &str) -> Option<Attempt> {
     if !answer.success() {
         return Some(Attempt::Unready(answer.status));
     }
-    let namespace: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-    (namespace["metadata"]["uid"] != uid).then_some(Attempt::OtherCluster)
+    let namespace: Object = from_bytes(&answer.body);
+    (namespace.metadata.uid != uid).then_some(Attempt::OtherCluster)
 }
 
 fn timed_out() -> String {

@@ -1,11 +1,11 @@
 //! Replaces a DaemonSet's pods while a node is down. Its controller counts that node against `maxUnavailable`, and so replaces none.
 
 use crate::context::Context;
-use crate::json::array;
 use crate::kube::api::{Api, cached};
-use crate::kube::objects::{is_ready, kube_proxy};
+use crate::kube::objects::kube_proxy;
+use crate::kube::objects::nodes::NODES;
+use crate::kube::types::{Node, Pod, WorkloadObject};
 use quorate_proto::v1::Problem;
-use serde_json::Value;
 use std::collections::BTreeSet;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -26,10 +26,10 @@ pub struct Replaced(BTreeSet<String>);
 impl Replaced {
     /// Takes kube-proxy's rollout one step further if a node is down. Returns whether only such nodes are left.
     pub async fn advance(&mut self, context: &Context, api: &mut Api) -> Result<bool, Problem> {
-        let daemon_set = api.get(kube_proxy::DAEMON_SET).await?.unwrap_or_default();
-        let pods = api.get(kube_proxy::PODS).await?.unwrap_or_default();
-        let nodes = api.get(&cached("/api/v1/nodes")).await?.unwrap_or_default();
-        let next = self.next(&daemon_set, array(&pods["items"]), array(&nodes["items"]));
+        let daemon_set = api.get_or_empty(kube_proxy::DAEMON_SET).await?;
+        let pods = api.list(kube_proxy::PODS).await?;
+        let nodes = api.list(&cached(NODES)).await?;
+        let next = self.next(&daemon_set, &pods, &nodes);
         if let Next::Delete { pod, node } = next {
             context.say(format!("restarting kube-proxy on {node}"));
             let path = format!("/api/v1/namespaces/kube-system/pods/{pod}");
@@ -39,28 +39,28 @@ impl Replaced {
         Ok(next == Next::Done)
     }
 
-    fn next<'a>(&self, daemon_set: &Value, pods: &'a [Value], nodes: &[Value]) -> Next<'a> {
-        let (metadata, status) = (&daemon_set["metadata"], &daemon_set["status"]);
-        let is_observed = status["observedGeneration"].as_u64() >= metadata["generation"].as_u64();
-        if !is_observed || nodes.iter().all(is_ready) {
+    fn next<'a>(&self, daemon_set: &WorkloadObject, pods: &'a [Pod], nodes: &[Node]) -> Next<'a> {
+        if !daemon_set.is_observed() || nodes.iter().all(Node::is_ready) {
             return Next::Wait;
         }
-        let node_of = |pod: &'a Value| pod["spec"]["nodeName"].as_str().unwrap_or_default();
+        let node_of = |pod: &'a Pod| pod.spec.node_name.as_str();
         let is_up = |name: &str| {
-            let mut nodes = nodes.iter();
-            nodes.any(|it| it["metadata"]["name"] == name && is_ready(it))
+            nodes
+                .iter()
+                .any(|it| it.metadata.name == name && it.is_ready())
         };
-        let template = &metadata["annotations"]["deprecated.daemonset.template.generation"];
-        let (new, old): (Vec<&Value>, Vec<&Value>) = pods
+        let annotations = &daemon_set.metadata.annotations;
+        let template = annotations.get("deprecated.daemonset.template.generation");
+        let (new, old): (Vec<&Pod>, Vec<&Pod>) = pods
             .iter()
             .filter(|it| is_up(node_of(it)))
-            .partition(|it| it["metadata"]["labels"]["pod-template-generation"] == *template);
+            .partition(|it| it.metadata.labels.get("pod-template-generation") == template);
         let has_no_pod = |node: &String| is_up(node) && new.iter().all(|it| node_of(it) != node);
-        if self.0.iter().any(has_no_pod) || !new.iter().all(|it| is_ready(it)) {
+        if self.0.iter().any(has_no_pod) || !new.iter().all(|it| it.is_ready()) {
             return Next::Wait;
         }
         old.first().map_or(Next::Done, |pod| Next::Delete {
-            pod: pod["metadata"]["name"].as_str().unwrap_or_default(),
+            pod: &pod.metadata.name,
             node: node_of(pod),
         })
     }
@@ -69,15 +69,16 @@ impl Replaced {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::Value;
     use serde_json::json;
 
     /// A Node, or the pod on it.
-    fn object(node: &str, generation: &str, ready: &str) -> Value {
-        json!({
+    fn object<T: From<Value>>(node: &str, generation: &str, ready: &str) -> T {
+        T::from(json!({
             "metadata": {"name": node, "labels": {"pod-template-generation": generation}},
             "spec": {"nodeName": node},
             "status": {"conditions": [{"type": "Ready", "status": ready}]},
-        })
+        }))
     }
 
     #[test]
@@ -85,10 +86,11 @@ mod tests {
         let daemon_set = json!({
             "metadata": {"generation": 2, "annotations": {"deprecated.daemonset.template.generation": "2"}},
             "status": {"observedGeneration": 2},
-        });
+        }).into();
         let old = |node| object(node, "1", "True");
         let new = |node, ready| object(node, "2", ready);
-        let nodes = [object("down", "", "Unknown"), old("a"), old("b")];
+        let nodes = [("down", "Unknown"), ("a", "True"), ("b", "True")]
+            .map(|(name, ready)| object(name, "", ready));
         let delete = |node| Next::Delete { pod: node, node };
 
         let all_old = [old("down"), old("a"), old("b")];

@@ -1,7 +1,7 @@
 //! Adapts the static pod manifests that kubeadm generates to a running control plane, and compares them. Pure.
 
 use crate::host::version::parse_version;
-use crate::json::array;
+use crate::kube::types::Pod;
 use crate::kubeadm::etcd_data_guard;
 use crate::kubeadm::etcd_manifest::{self, arguments_mut, parse, to_yaml};
 use quorate_proto::releases::Version;
@@ -85,10 +85,9 @@ pub fn tag_version(image: &str) -> Option<Version> {
 
 /// Whether the pod mounts this file, or a directory that contains it.
 pub fn mounts(manifest: &str, file: &str) -> bool {
-    let pod = parse(manifest).unwrap_or_default();
-    let volumes = array(&pod["spec"]["volumes"]).iter();
-    let mut paths = volumes.filter_map(|it| it["hostPath"]["path"].as_str());
-    paths.any(|path| Path::new(file).starts_with(path))
+    let pod = Pod::from(parse(manifest).unwrap_or_default());
+    pod.host_paths()
+        .any(|path| Path::new(file).starts_with(path))
 }
 
 /// Whether two manifests differ only in formatting, empty fields, and the order of flags and volumes.

@@ -7,7 +7,9 @@ use crate::containerd::containers::{self, Stage};
 use crate::context::{Context, Done, Outcome, malformed};
 use crate::host::version::parse_version;
 use crate::host::{files, service};
-use crate::kube::objects::{self, nodes};
+use crate::json::from_bytes;
+use crate::kube::objects::nodes;
+use crate::kube::types::Node;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::kubelet::{self, kubelet_target};
 use crate::kubeadm::layout::{KUBELET_SETTINGS, Layout};
@@ -19,7 +21,6 @@ use crate::orders::kubeadm::control_plane::stop;
 use crate::orders::membership::before_stop;
 use crate::state::rollback::{Part, Rollback};
 use quorate_proto::v1::{Install, Problem, UpdateNode};
-use serde_json::Value;
 use std::time::Duration;
 
 /// An API server returns a Node within milliseconds.
@@ -156,16 +157,16 @@ async fn wait_ready(context: &Context) -> Result<(), Problem> {
         })?;
         let mut connection = Connection::open(&target, REQUEST_TIMEOUT).await?;
         let answer = connection.call(Call::get(&path), REQUEST_TIMEOUT).await?;
-        let node: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-        let reported = node["status"]["nodeInfo"]["kubeletVersion"].as_str();
-        if version.is_some() && reported != version.as_deref() {
+        let node: Node = from_bytes(&answer.body);
+        let reported = &node.status.node_info.kubelet_version;
+        if version.as_ref().is_some_and(|it| it != reported) {
             return Err(Problem::new(
                 "not-ready",
                 "the Node does not report the installed kubelet's version",
             ));
         }
-        let message = objects::condition(&node["status"], "Ready")["message"].as_str();
-        match objects::is_ready(&node) {
+        let message = node.status.conditions.ready().map(|it| it.message.as_str());
+        match node.is_ready() {
             true => Ok(()),
             false => Err(Problem::new(
                 "not-ready",

@@ -6,9 +6,10 @@ use crate::etcd::standalone::health;
 use crate::findings;
 use crate::host::files;
 use crate::host::version::parse_version;
-use crate::json::array;
 use crate::kube::api::{Api, cached};
 use crate::kube::evictions;
+use crate::kube::objects::nodes::NODES;
+use crate::kube::types::Object;
 use crate::kubeadm::command::KUBEADM;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::layout::Layout;
@@ -127,11 +128,9 @@ async fn check_cluster(context: &Context, order: &PrepareUpdate) -> Result<Vec<F
         });
     }
     if order.drains {
-        let nodes = api.get(&cached("/api/v1/nodes")).await?.unwrap_or_default();
-        let names = array(&nodes["items"])
-            .iter()
-            .filter_map(|it| it["metadata"]["name"].as_str());
-        found.extend(evictions::check(&mut api, &Vec::from_iter(names.map(str::to_owned))).await?);
+        let nodes: Vec<Object> = api.list(&cached(NODES)).await?;
+        let names = Vec::from_iter(nodes.into_iter().map(|it| it.metadata.name));
+        found.extend(evictions::check(&mut api, &names).await?);
     }
     Ok(found)
 }

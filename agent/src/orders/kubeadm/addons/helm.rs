@@ -9,8 +9,9 @@ use crate::host::files;
 use crate::host::logs::redact;
 use crate::host::tool::Tool;
 use crate::kube::api::{Api, local_endpoint};
-use crate::kube::health::workload::{Workload, items};
+use crate::kube::health::workload::{Controller, Workload};
 use crate::kube::health::{blames_dependency, quote};
+use crate::kube::types::{Metadata, Object};
 use crate::net::http::authority;
 use crate::orders::install::binaries;
 use base64::Engine;
@@ -18,7 +19,6 @@ use base64::prelude::BASE64_STANDARD;
 use quorate_proto::helm::Helm;
 use quorate_proto::problem::MANIFESTS_REFUSED;
 use quorate_proto::v1::{ApplyManifests, Chart, Problem};
-use serde_json::Value;
 use std::path::Path;
 
 const DIGEST_LABEL: &str = "quorate.dev/digest";
@@ -60,45 +60,26 @@ async fn next_revision(
     digest: &str,
 ) -> Result<Option<u64>, Problem> {
     let secrets = format!("/api/v1/namespaces/{namespace}/secrets");
-    let list = api
-        .get(&format!(
-            "{secrets}?labelSelector=owner%3Dhelm%2Cname%3D{name}"
-        ))
-        .await?
-        .unwrap_or_default();
-    let revision = |it: &&Value| {
-        it["labels"]["version"]
-            .as_str()
-            .and_then(|it| it.parse::<u64>().ok())
-    };
-    let Some(newest) = items(&list)
-        .iter()
-        .map(|it| &it["metadata"])
-        .max_by_key(revision)
-    else {
+    let path = format!("{secrets}?labelSelector=owner%3Dhelm%2Cname%3D{name}");
+    let list: Vec<Object> = api.list(&path).await?;
+    let revision = |it: &&Metadata| it.labels.text("version").parse::<u64>().ok();
+    let Some(newest) = list.iter().map(|it| &it.metadata).max_by_key(revision) else {
         return Ok(Some(1));
     };
     let number = revision(&newest).unwrap_or_default();
-    let (status, label) = (
-        newest["labels"]["status"].as_str().unwrap_or_default(),
-        &newest["labels"][DIGEST_LABEL],
-    );
+    let status = newest.labels.text("status");
     if !status.starts_with("pending-") {
-        let is_current = status == "deployed" && label == digest;
+        let is_current = status == "deployed" && newest.labels.get(DIGEST_LABEL) == Some(digest);
         return Ok((!is_current).then_some(number + 1));
     }
-    if newest["labels"][REVISION_LABEL] != newest["labels"]["version"] {
+    if newest.labels.get(REVISION_LABEL) != newest.labels.get("version") {
         return Err(Problem::new(MANIFESTS_REFUSED, format!("the release {name} is {status}, and quorate has not started that"))
             .next(format!("wait for the other helm command, or: helm --namespace {namespace} rollback {name}; then apply again")));
     }
     context.say(format!(
         "removing the interrupted revision of the release {name}, which is {status}"
     ));
-    api.delete(&format!(
-        "{secrets}/{}",
-        newest["name"].as_str().unwrap_or_default()
-    ))
-    .await?;
+    api.delete(&format!("{secrets}/{}", newest.name)).await?;
     Ok(Some(number))
 }
 
@@ -182,20 +163,25 @@ async fn upgrade(
 /// Helm labels and annotates every object of a release, in whichever namespace.
 async fn workloads(api: &mut Api, name: &str, namespace: &str) -> Result<Vec<Workload>, Problem> {
     let mut found = Vec::new();
-    for kind in ["DaemonSet", "Deployment", "StatefulSet"] {
+    for kind in [
+        Controller::DaemonSet,
+        Controller::Deployment,
+        Controller::StatefulSet,
+    ] {
         let path = format!(
-            "/apis/apps/v1/{}s?labelSelector=app.kubernetes.io%2Fmanaged-by%3DHelm",
-            kind.to_lowercase()
+            "/apis/apps/v1/{}?labelSelector=app.kubernetes.io%2Fmanaged-by%3DHelm",
+            kind.resource()
         );
-        for object in items(&api.get(&path).await?.unwrap_or_default()) {
-            let annotations = &object["metadata"]["annotations"];
-            if annotations["meta.helm.sh/release-name"] == name
-                && annotations["meta.helm.sh/release-namespace"] == namespace
+        for Object { metadata } in api.list(&path).await? {
+            if metadata.annotations.get("meta.helm.sh/release-name") == Some(name)
+                && metadata.annotations.get("meta.helm.sh/release-namespace") == Some(namespace)
             {
-                // The items of a list have no kind.
-                found.extend(Workload::from_object(
-                    &serde_json::json!({"kind": kind, "metadata": object["metadata"]}),
-                ));
+                let (namespace, name) = (metadata.namespace, metadata.name);
+                found.push(Workload {
+                    kind,
+                    namespace,
+                    name,
+                });
             }
         }
     }

@@ -2,8 +2,9 @@
 
 use crate::kube::api::{Api, cached};
 use crate::kube::health::blames_dependency;
-use crate::kube::health::pod::{FailureKind, Pod, PodFailure, State};
-use crate::kube::health::workload::{Rollout, Workload, explain, items, last_lines};
+use crate::kube::health::pod::{FailureKind, PodFailure, PodHealth, State};
+use crate::kube::health::workload::{Rollout, Workload, explain, last_lines};
+use crate::kube::types::Pod;
 use jiff::Timestamp;
 use quorate_proto::v1::Problem;
 use std::collections::BTreeMap;
@@ -70,12 +71,10 @@ impl Failures {
             return Ok(None);
         }
         // Pods that an operator has created, such as those of a pod network.
-        let pending = api.get(&cached(PENDING_PODS)).await?.unwrap_or_default();
-        let others = items(&pending)
-            .iter()
-            .filter(|it| it["spec"]["hostNetwork"] == true);
-        let others: Vec<Pod> = others
-            .filter_map(|it| Pod::read(it, Timestamp::now()))
+        let pending: Vec<Pod> = api.list(&cached(PENDING_PODS)).await?;
+        let others = pending.iter().filter(|it| it.spec.host_network);
+        let others: Vec<PodHealth> = others
+            .filter_map(|it| PodHealth::read(it, Timestamp::now()))
             .filter(|other| !pods().any(|pod| pod.uid == other.uid))
             .collect();
         for (own, (_, rollout)) in seen.iter().enumerate() {
@@ -100,7 +99,13 @@ impl Failures {
     }
 
     /// Whether the failure has lasted for long enough, and has happened again since it was last excused.
-    fn persists(&mut self, pod: &Pod, failure: &PodFailure, excused: bool, now: Instant) -> bool {
+    fn persists(
+        &mut self,
+        pod: &PodHealth,
+        failure: &PodFailure,
+        excused: bool,
+        now: Instant,
+    ) -> bool {
         let first = || Record {
             kind: discriminant(&failure.kind),
             since: now,
@@ -130,7 +135,12 @@ impl Failures {
 
 /// Whether something that is still starting may be what a failing pod lacks: its own replacement, the pod network of its node, or a
 /// controller that creates a Secret. `own` is the index of the pod's workload.
-fn may_recover(failing: &Pod, own: usize, seen: &WorkloadStatus, nodes_missing: bool) -> bool {
+fn may_recover(
+    failing: &PodHealth,
+    own: usize,
+    seen: &WorkloadStatus,
+    nodes_missing: bool,
+) -> bool {
     let kind = failing.failure().map(|it| &it.kind);
     let lacks_object = matches!(kind, Some(FailureKind::Mount | FailureKind::Create));
     seen.iter().enumerate().any(|(index, (_, rollout))| {
@@ -148,7 +158,7 @@ fn may_recover(failing: &Pod, own: usize, seen: &WorkloadStatus, nodes_missing: 
     })
 }
 
-fn is_starting(pod: &Pod) -> bool {
+fn is_starting(pod: &PodHealth) -> bool {
     match pod.state {
         State::Creating => true,
         State::Running { .. } => pod.age < STARTING_SECONDS,
@@ -163,8 +173,8 @@ mod tests {
     use crate::kube::testing::FakeApi;
     use serde_json::Value;
 
-    fn read(container: Value) -> Pod {
-        Pod::read(&pod("a", container), Timestamp::now()).unwrap()
+    fn read(container: Value) -> PodHealth {
+        PodHealth::read(&pod("a", container).into(), Timestamp::now()).unwrap()
     }
 
     /// Each observation has a time in seconds, a container status, and whether the failure is excused.
@@ -203,7 +213,7 @@ mod tests {
         put_workload(&fake, &workloads[0], &containers);
         let mut api = Api::new(&fake.paths).unwrap();
         let seen = read_workloads(&mut api, &workloads).await.unwrap();
-        let paths: Vec<String> = seen[0].1.pods.iter().map(Pod::path).collect();
+        let paths: Vec<String> = seen[0].1.pods.iter().map(PodHealth::path).collect();
         for path in &paths {
             fake.put(path, serde_json::json!({"metadata": {}}));
         }

@@ -206,6 +206,6 @@ fn only_a_lasting_taint_means_that_no_node_can_run_coredns() {
         ("dedicated", true),
     ] {
         let node = json!({"spec": {"taints": [{"key": key, "effect": "NoSchedule"}]}});
-        assert_eq!(excludes_coredns(&node), expected, "{key}");
+        assert_eq!(excludes_coredns(&node.into()), expected, "{key}");
     }
 }

@@ -1,13 +1,14 @@
 //! Reads a cluster's configuration and nodes through the API server of this control plane or, failing that, from its files.
 
 use super::{ca_hash, node, others, read_yaml, refusal};
-use crate::json::array;
+use crate::json::from_yaml;
 use crate::kube::api::Api;
 use crate::kube::endpoint::format_host_port;
 use crate::kube::health::workload::Workload;
 use crate::kube::kubeconfig::read_server;
-use crate::kube::objects::{kube_proxy, kubeadm_config};
-use crate::kubeadm::control_plane_role::{CONTROL_PLANE, default_taint, same_taint};
+use crate::kube::objects::{kube_proxy, kubeadm_config, nodes};
+use crate::kube::types::{ConfigMap, Node, Pod};
+use crate::kubeadm::control_plane_role::{CONTROL_PLANE, is_default_taint};
 use crate::kubeadm::documents::Kind;
 use crate::kubeadm::etcd_manifest::value as flag;
 use crate::kubeadm::layout::Layout;
@@ -20,9 +21,9 @@ const KUBELET_CONFIG: &str = "/api/v1/namespaces/kube-system/configmaps/kubelet-
 
 pub async fn discover(paths: &Paths) -> Result<DiscoveredCluster, Problem> {
     let layout = Layout::of(paths);
-    let server = read_yaml(&layout.manifests().join("kube-apiserver.yaml"));
+    let server: Pod = read_yaml(&layout.manifests().join("kube-apiserver.yaml"));
     let admin = read_server(&layout.kubernetes("admin.conf"))?;
-    let Some(admin) = admin.filter(|_| server.is_object()) else {
+    let Some(admin) = admin.filter(|_| server != Pod::default()) else {
         return Err(
             refusal("this machine is not a control plane that kubeadm has set up")
                 .because("it lacks /etc/kubernetes/admin.conf or the static pod of kube-apiserver")
@@ -73,26 +74,24 @@ async fn through_api(paths: &Paths, found: &mut DiscoveredCluster) -> Result<Vec
         (KUBELET_CONFIG, "kubelet"),
         (kube_proxy::PATH, "config.conf"),
     ] {
-        let object = api.get(path).await?.unwrap_or_default();
-        let text = object["data"][key].as_str().unwrap_or_default();
-        documents.push(serde_saphyr::from_str::<Value>(text).unwrap_or_default());
+        let object: ConfigMap = api.get_or_empty(path).await?;
+        documents.push(from_yaml::<Value>(object.data.text(key)));
     }
     for (key, addon) in [
         ("proxy", Workload::kube_proxy()),
         ("dns", Workload::coredns()),
     ] {
-        if api.get(&addon.path()).await?.is_none() && documents[0].is_object() {
+        if !api.exists(&addon.path()).await? && documents[0].is_object() {
             documents[0][key] = json!({"disabled": true});
         }
     }
-    for object in array(&api.get("/api/v1/nodes").await?.unwrap_or_default()["items"]) {
-        let node = node_of(object);
-        let runtime = object["status"]["nodeInfo"]["containerRuntimeVersion"].as_str();
-        if let Some(other) = runtime.filter(|it| !it.is_empty() && !it.starts_with("containerd://"))
-        {
+    for object in api.list(nodes::NODES).await? {
+        let node = node_of(&object);
+        let runtime = &object.status.node_info.container_runtime_version;
+        if !runtime.is_empty() && !runtime.starts_with("containerd://") {
             found
                 .refusals
-                .push(node::other_runtime(other).at(&node.name));
+                .push(node::other_runtime(runtime).at(&node.name));
         }
         // No kubelet has ever reported for a Node without an address.
         found
@@ -103,27 +102,21 @@ async fn through_api(paths: &Paths, found: &mut DiscoveredCluster) -> Result<Vec
     Ok(documents)
 }
 
-pub(super) fn node_of(object: &Value) -> NodeConfig {
-    let member = object["metadata"]["labels"].get(CONTROL_PLANE).is_some();
-    let mut taints = array(&object["spec"]["taints"]).iter();
-    let mut addresses = array(&object["status"]["addresses"]).iter();
-    let address = addresses.find(|it| it["type"] == "InternalIP");
+pub(super) fn node_of(object: &Node) -> NodeConfig {
+    let member = object.metadata.labels.get(CONTROL_PLANE).is_some();
     NodeConfig {
-        address: address
-            .and_then(|it| it["address"].as_str())
-            .unwrap_or_default()
-            .to_owned(),
+        address: object.internal_ip().unwrap_or_default().to_owned(),
         member,
-        worker: !member || !taints.any(|it| same_taint(it, &default_taint())),
+        worker: !member || !object.spec.taints.iter().any(|it| is_default_taint(it)),
         ..labels::read(object)
     }
 }
 
 /// What the manifests and the kubelet's configuration show. Any other setting then counts as a local edit.
-fn from_files(layout: &Layout<'_>, server: &Value) -> Vec<Value> {
+fn from_files(layout: &Layout<'_>, server: &Pod) -> Vec<Value> {
     let pod = |name: &str| read_yaml(&layout.manifests().join(name));
-    let kubelet = read_yaml(&layout.kubelet("config.yaml"));
-    let image = server["spec"]["containers"][0]["image"].as_str();
+    let kubelet: Value = read_yaml(&layout.kubelet("config.yaml"));
+    let image = server.image();
     let mut cluster = Kind::Cluster.document();
     cluster["imageRepository"] = json!(image.and_then(|it| it.rsplit_once('/')).map(|it| it.0));
     cluster["etcd"]["local"]["dataDir"] = json!(flag(&pod("etcd.yaml"), "--data-dir="));

@@ -6,6 +6,7 @@ use crate::context::Context;
 use crate::host::logs::redact_flag;
 use crate::host::version::parse_version;
 use crate::host::{files, service};
+use crate::kube::types::Pod;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::etcd_manifest::value as flag;
 use crate::kubeadm::kubelet::node_name;
@@ -81,7 +82,7 @@ pub async fn discover(context: &Context) -> Result<Option<DiscoveredNode>, Probl
 /// The node's name, address and role according to its files. `assumed` has the values for what they do not show.
 pub fn identify(paths: &Paths, assumed: &NodeConfig) -> NodeConfig {
     let layout = Layout::of(paths);
-    let server = read_yaml(&layout.manifests().join(API_SERVER));
+    let server: Pod = read_yaml(&layout.manifests().join(API_SERVER));
     let name = node_name(&layout);
     let flags = KUBELET_FLAGS.map(|it| flags_in(paths, it)).concat();
     let node_ips = flags
@@ -98,7 +99,7 @@ pub fn identify(paths: &Paths, assumed: &NodeConfig) -> NodeConfig {
         [first, second] if second == address => first,
         _ => "",
     };
-    let member = server.is_object();
+    let member = server != Pod::default();
     NodeConfig {
         name: name.unwrap_or_else(|| assumed.name.clone()),
         address,
@@ -131,7 +132,7 @@ pub async fn refusals(paths: &Paths, node: &NodeConfig) -> Vec<Problem> {
         kubelet_flags(paths).await,
     ]
     .concat();
-    let settings = read_yaml(&layout.kubelet("config.yaml"));
+    let settings: Value = read_yaml(&layout.kubelet("config.yaml"));
     let socket = flags
         .iter()
         .rev()
@@ -202,8 +203,8 @@ pub(super) fn control_plane_refusals(layout: &Layout<'_>, node: &NodeConfig) -> 
 }
 
 /// The version in the tag of a static pod's image.
-pub fn image_version(pod: &Value) -> Option<String> {
-    let image = pod["spec"]["containers"][0]["image"].as_str()?;
+pub fn image_version(pod: &Pod) -> Option<String> {
+    let image = pod.image()?;
     let (major, minor, patch) = parse_version(image.split('@').next()?.rsplit_once(':')?.1)?;
     Some(format!("v{major}.{minor}.{patch}"))
 }

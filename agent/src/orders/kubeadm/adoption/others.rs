@@ -1,9 +1,8 @@
 //! Finds the programs besides quorate that change a cluster. They are only named.
 
 use crate::host::files;
-use crate::json::array;
 use crate::kube::api::Api;
-use crate::kube::objects::qualified_name;
+use crate::kube::types::Object;
 use crate::kubeadm::layout::{Layout, STATIC_PODS};
 use crate::paths::Paths;
 use quorate_proto::v1::Problem;
@@ -36,11 +35,10 @@ const UNITS: &str = "/etc/systemd/system";
 pub async fn in_cluster(api: &mut Api) -> Result<Vec<String>, Problem> {
     let mut found = Vec::new();
     for path in ["/apis/apps/v1/deployments", "/apis/apps/v1/daemonsets"] {
-        for object in array(&api.get(path).await?.unwrap_or_default()["items"]) {
-            let name = object["metadata"]["name"].as_str().unwrap_or_default();
-            let known = WORKLOADS.iter().find(|it| name.contains(it.0));
+        for Object { metadata } in api.list(path).await? {
+            let known = WORKLOADS.iter().find(|it| metadata.name.contains(it.0));
             found.extend(known.map(|(_, program, does)| {
-                format!("{program} ({}) {does}", qualified_name(object))
+                format!("{program} ({}) {does}", metadata.qualified_name())
             }));
         }
     }

@@ -164,14 +164,14 @@ fn a_control_plane_without_its_taint_is_also_a_worker() {
         "metadata": {"name": "n1", "labels": {"node-role.kubernetes.io/control-plane": "", "own": "x", "topology.kubernetes.io/zone": "a"}},
         "status": {"addresses": [{"type": "Hostname", "address": "n1"}, {"type": "InternalIP", "address": "10.0.0.1"}]},
     });
-    let node = cluster::node_of(&object);
+    let node = cluster::node_of(&object.clone().into());
     assert_eq!(
         (node.member, node.worker, &*node.zone, &*node.address),
         (true, true, "a", "10.0.0.1")
     );
     assert!(node.labels.is_empty(), "the user's labels stay the user's");
     object["spec"]["taints"] = json!([crate::kubeadm::control_plane_role::default_taint()]);
-    assert!(!cluster::node_of(&object).worker);
+    assert!(!cluster::node_of(&object.clone().into()).worker);
 }
 
 fn order_for(context: &mut Context, node: NodeConfig) -> Adopt {

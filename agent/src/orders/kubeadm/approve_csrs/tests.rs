@@ -52,7 +52,7 @@ fn allows_only_the_nodes_own_names() {
         ..ClusterConfig::default()
     };
     let names = KubeletNames::new(&cluster, &order, Vec::new());
-    let judged = |request: &Value| validate(request, &order.nodes[0], &names);
+    let judged = |request: &Value| validate(&request.clone().into(), &order.nodes[0], &names);
     for names in [NAMES, "IP:fd00::1,DNS:N1.example"] {
         assert_eq!(judged(&request(SUBJECT, names)), Ok(()), "{names}");
     }

@@ -7,6 +7,7 @@ use crate::host::files;
 use crate::kube::api::{self, Api};
 use crate::kube::kubeconfig::{Kubeconfig, with_server};
 use crate::kube::objects::{cluster_info, kube_proxy};
+use crate::kube::types::ConfigMap;
 use crate::kubeadm::bootstrap_token::Token;
 use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
@@ -18,7 +19,7 @@ use crate::orders::kubeadm::spread_dns;
 use quorate_proto::kubeadm::{API_PORT, node_endpoint};
 use quorate_proto::releases;
 use quorate_proto::v1::Problem;
-use serde_json::{Value, json};
+use serde_json::json;
 
 pub async fn run(context: &Context, config: &Config) -> Result<(), Problem> {
     if calls_local_api_server(config.version()) {
@@ -115,24 +116,11 @@ fn set_admin_server(context: &Context, url: &str) -> Result<(), Problem> {
 /// Points cluster-info to the endpoint. kubeadm copied the local address into it from admin.conf.
 async fn correct_cluster_info(context: &Context, url: &str) -> Result<(), Problem> {
     let mut api = Api::new(&context.paths)?;
-    let info = api.get(cluster_info::PATH).await?.unwrap_or_default();
-    let patch = cluster_info_patch(&info, url);
+    let info: ConfigMap = api.get_or_empty(cluster_info::PATH).await?;
+    let patch =
+        cluster_info::kubeconfig_patch(&info, &with_server(info.data.text("kubeconfig"), url));
     api.merge(cluster_info::PATH, &patch).await?;
     Ok(())
-}
-
-/// Also removes the signatures of the old kubeconfig, so that the controller manager signs the new one.
-fn cluster_info_patch(info: &Value, url: &str) -> Value {
-    let empty = serde_json::Map::new();
-    let data = info["data"].as_object().unwrap_or(&empty);
-    let mut changes: serde_json::Map<String, Value> = data
-        .keys()
-        .filter(|key| key.starts_with("jws-kubeconfig-"))
-        .map(|key| (key.clone(), Value::Null))
-        .collect();
-    let text = info["data"]["kubeconfig"].as_str().unwrap_or_default();
-    changes.insert("kubeconfig".to_owned(), json!(with_server(text, url)));
-    json!({"data": changes})
 }
 
 #[cfg(test)]
@@ -159,21 +147,6 @@ mod tests {
         ] {
             assert_eq!(calls_local_api_server(version), expected, "{version}");
         }
-    }
-
-    #[test]
-    fn correcting_cluster_info_removes_its_signatures() {
-        let info = json!({"data": {
-            "kubeconfig": "clusters:\n- cluster:\n    server: https://10.0.0.1:6443\n",
-            "jws-kubeconfig-abcdef": "signature",
-        }});
-        assert_eq!(
-            cluster_info_patch(&info, "https://lb:6443"),
-            json!({"data": {
-                "kubeconfig": "clusters:\n- cluster:\n    server: https://lb:6443\n",
-                "jws-kubeconfig-abcdef": null,
-            }})
-        );
     }
 
     #[test]

@@ -5,6 +5,7 @@ use crate::context::{Context, Done, Outcome, malformed};
 use crate::host::{files, service};
 use crate::kube::api::Api;
 use crate::kube::objects::kubeadm_config;
+use crate::kube::types::ConfigMap;
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::{baseline, kubelet, ownership, wait};
 use crate::state::markers;
@@ -63,16 +64,8 @@ pub async fn run(context: &Context) -> Done {
 async fn update_kubeadm_config(context: &Context, servers: &[String]) -> Result<(), Problem> {
     let (mut api, path) = (Api::new(&context.paths)?, kubeadm_config::PATH);
     wait::until(context, "kubeadm-config", UPDATE_TIMEOUT, async || {
-        let Some(object) = api.get(path).await? else {
-            return Ok(());
-        };
-        let Some(patch) = kubeadm_config::etcd_patch(&object, servers)? else {
-            return Ok(());
-        };
-        let updated = api.merge(path, &patch).await?;
-        updated
-            .map(drop)
-            .ok_or_else(|| Problem::new("api-refused", "the update conflicted").at(path))
+        let patch = |object: &ConfigMap| kubeadm_config::etcd_patch(object, servers);
+        api.update(path, patch).await.map(drop)
     })
     .await
 }

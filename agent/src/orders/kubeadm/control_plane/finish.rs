@@ -97,7 +97,7 @@ async fn mark_control_plane(context: &Context, config: &Config) -> Result<(), Pr
     let worker = context.node()?.worker;
     let mut api = Api::new(&context.paths)?;
     wait::until(context, "the Node's role label", MARK_TIMEOUT, async || {
-        let node = api.get(&path).await?.unwrap_or_default();
+        let node = api.get_or_empty(&path).await?;
         let Some(patch) = control_plane_role::patch(&node, &config.control_plane_taints(), worker)
         else {
             return Ok(());

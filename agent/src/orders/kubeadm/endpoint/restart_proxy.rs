@@ -5,11 +5,11 @@ use super::required;
 use crate::context::{Context, Done, Outcome};
 use crate::kube::api::{Api, cached};
 use crate::kube::endpoint::format_host_port;
-use crate::kube::objects::kube_proxy::{self, DAEMON_SET, PODS, Pod};
+use crate::kube::objects::kube_proxy::{self, DAEMON_SET, PODS, endpoint_of};
+use crate::kube::types::{Pod, WorkloadObject};
 use crate::kubeadm::ownership;
 use crate::kubeadm::wait::until;
 use quorate_proto::v1::{Problem, RestartKubeProxy};
-use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -25,21 +25,18 @@ pub async fn run(context: &Context, order: &RestartKubeProxy) -> Done {
     ownership::require(context)?;
     let wanted = format_host_port(&required(order.endpoint.as_ref())?);
     let mut api = Api::new(&context.paths)?;
-    let Some(present) = api.get(DAEMON_SET).await? else {
+    let Some(present) = api.get::<WorkloadObject>(DAEMON_SET).await? else {
         context.say("this cluster has no kube-proxy");
         return Ok(Outcome::done());
     };
-    if kube_proxy::template_endpoint(&present) != wanted {
+    if endpoint_of(&present.spec.template) != wanted {
         let patch = kube_proxy::template_patch(&wanted);
         api.merge(DAEMON_SET, &patch).await?;
     }
     template_observed(context, &mut api, &wanted).await?;
     let stale_nodes = match order.stale_nodes.is_empty() {
         true => BTreeSet::new(),
-        false => pods_on(
-            &api.get(PODS).await?.unwrap_or_default(),
-            &order.stale_nodes,
-        ),
+        false => pods_on(&api.list(PODS).await?, &order.stale_nodes),
     };
     let wanted = DesiredPods {
         endpoint: wanted,
@@ -59,15 +56,16 @@ struct DesiredPods {
 
 impl DesiredPods {
     fn matches(&self, pod: &Pod) -> bool {
-        pod.endpoint == self.endpoint && !self.stale_pods.contains(&pod.name)
+        endpoint_of(pod) == self.endpoint && !self.stale_pods.contains(&pod.metadata.name)
     }
 }
 
 /// The names of the pods on these nodes.
-fn pods_on(list: &Value, nodes: &[String]) -> BTreeSet<String> {
-    let pods = kube_proxy::pods(list).into_iter();
-    let there = pods.filter(|pod| nodes.contains(&pod.node));
-    there.map(|pod| pod.name).collect()
+fn pods_on(pods: &[Pod], nodes: &[String]) -> BTreeSet<String> {
+    let there = pods
+        .iter()
+        .filter(|pod| nodes.contains(&pod.spec.node_name));
+    there.map(|pod| pod.metadata.name.clone()).collect()
 }
 
 /// Waits until the controller has observed the new template. Before that, it would create pods from the old one.
@@ -77,10 +75,8 @@ async fn template_observed(context: &Context, api: &mut Api, wanted: &str) -> Re
         "the kube-proxy DaemonSet to be updated",
         OBSERVE_TIMEOUT,
         async || {
-            let present = api.get(&cached(DAEMON_SET)).await?.unwrap_or_default();
-            let seen = present["status"]["observedGeneration"].as_i64();
-            let current = present["metadata"]["generation"].as_i64();
-            match kube_proxy::template_endpoint(&present) == wanted && seen >= current {
+            let present: WorkloadObject = api.get_or_empty(&cached(DAEMON_SET)).await?;
+            match endpoint_of(&present.spec.template) == wanted && present.is_observed() {
                 true => Ok(()),
                 false => Err(Problem::new(
                     "daemon-set-unnoticed",
@@ -101,17 +97,20 @@ async fn wait_until_replaced(
 ) -> Result<(), Problem> {
     let mut deleted: BTreeSet<String> = BTreeSet::new();
     until(context, "kube-proxy", context.time_left(), async || {
-        let list = api.get(&cached(PODS)).await?.unwrap_or_default();
+        let list = api.list(&cached(PODS)).await?;
         let (old, waiting) = outdated(&list, wanted, nodes);
         // Delete in parallel, because each deletion is several writes and takes a second in a busy cluster.
         let mut deleting = JoinSet::new();
-        for pod in old.into_iter().filter(|pod| !deleted.contains(&pod.name)) {
-            context.say(format!("restarting kube-proxy on {}", pod.node));
+        for pod in old
+            .into_iter()
+            .filter(|pod| !deleted.contains(&pod.metadata.name))
+        {
+            context.say(format!("restarting kube-proxy on {}", pod.spec.node_name));
             let (mut api, path) = (
                 Api::new(&context.paths)?,
-                format!("{POD}/{}?{NO_GRACE_PERIOD}", pod.name),
+                format!("{POD}/{}?{NO_GRACE_PERIOD}", pod.metadata.name),
             );
-            deleting.spawn(async move { api.delete(&path).await.map(|_| pod.name) });
+            deleting.spawn(async move { api.delete(&path).await.map(|_| pod.metadata.name) });
         }
         for name in deleting.join_all().await {
             deleted.insert(name?);
@@ -132,20 +131,14 @@ async fn wait_until_replaced(
 
 /// Returns the pods to delete and the nodes without a ready new pod. Terminating pods are included, because the controller deletes one
 /// itself when the template changes, with the full grace period.
-fn outdated(list: &Value, wanted: &DesiredPods, nodes: &[String]) -> (Vec<Pod>, Vec<String>) {
-    let pods = kube_proxy::pods(list);
-    let ready = kube_proxy::ready_by_node(
-        &pods
-            .iter()
-            .filter(|pod| wanted.matches(pod))
-            .cloned()
-            .collect::<Vec<_>>(),
-    );
+fn outdated(pods: &[Pod], wanted: &DesiredPods, nodes: &[String]) -> (Vec<Pod>, Vec<String>) {
+    let ready = kube_proxy::ready_by_node(pods.iter().filter(|pod| wanted.matches(pod)));
     let waiting = nodes.iter().filter(|node| !ready.contains_key(*node));
     let waiting = waiting.cloned().collect();
     let old = pods
-        .into_iter()
-        .filter(|pod| nodes.contains(&pod.node) && !wanted.matches(pod))
+        .iter()
+        .filter(|pod| nodes.contains(&pod.spec.node_name) && !wanted.matches(pod))
+        .cloned()
         .collect();
     (old, waiting)
 }
@@ -165,13 +158,14 @@ mod tests {
                 "status": {"conditions": [{"type": "Ready", "status": ready}]},
             })
         };
-        let list = json!({"items": [
+        let list = [
             pod("old", "n1", "a:1", "True", false),
             pod("ending", "n2", "a:1", "True", true),
             pod("new", "n2", "b:1", "True", false),
             pod("starting", "n3", "b:1", "False", false),
             pod("elsewhere", "n4", "a:1", "True", false),
-        ]});
+        ]
+        .map(Pod::from);
         let nodes = ["n1", "n2", "n3", "n5"].map(str::to_owned);
         for (stale_nodes, expected, waits) in [
             (vec![], vec!["old", "ending"], vec!["n1", "n3", "n5"]),
@@ -187,7 +181,7 @@ mod tests {
                 stale_pods: pods_on(&list, &stale_nodes),
             };
             let (old, waiting) = outdated(&list, &wanted, &nodes);
-            let old: Vec<&str> = old.iter().map(|pod| pod.name.as_str()).collect();
+            let old: Vec<&str> = old.iter().map(|pod| pod.metadata.name.as_str()).collect();
             assert_eq!(old, expected);
             assert_eq!(waiting, waits);
         }

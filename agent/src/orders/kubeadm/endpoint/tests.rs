@@ -66,23 +66,23 @@ async fn updates_every_object_and_waits_for_signatures() {
     let order = move_all();
     let work = cluster::run(&context, &order);
     let signing = async {
-        while !cluster_info::signer_ids(&api.get(cluster_info::PATH)).is_empty() {
+        while !cluster_info::signer_ids(&api.get(cluster_info::PATH).into()).is_empty() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         // The order must not proceed without the signature.
         tokio::time::sleep(Duration::from_millis(300)).await;
-        let proxy = kube_proxy::endpoint(&api.get(kube_proxy::PATH)).unwrap();
+        let proxy = kube_proxy::endpoint(&api.get(kube_proxy::PATH).into()).unwrap();
         assert_eq!(format_host_port(&proxy), OLD);
         sign(&api);
     };
     let (done, ()) = tokio::join!(work, signing);
     done.unwrap();
-    let view = kubeadm_config::read(&api.get(kubeadm_config::PATH)).unwrap();
+    let view = kubeadm_config::read(&api.get(kubeadm_config::PATH).into()).unwrap();
     assert_eq!(view.endpoint, "lb.example:6443");
     assert_eq!(view.names, ["10.77.0.50", "lb.example"]);
     for location in [
-        cluster_info::endpoint(&api.get(cluster_info::PATH)),
-        kube_proxy::endpoint(&api.get(kube_proxy::PATH)),
+        cluster_info::endpoint(&api.get(cluster_info::PATH).into()),
+        kube_proxy::endpoint(&api.get(kube_proxy::PATH).into()),
     ] {
         assert_eq!(format_host_port(&location.unwrap()), "lb.example:6443");
     }
@@ -110,13 +110,13 @@ async fn a_concurrent_change_is_kept() {
     cluster::run(&on_control_plane(&api), &order).await.unwrap();
     let object = api.get(kubeadm_config::PATH);
     assert_eq!(object["data"]["theirs"], "kept");
-    let view = kubeadm_config::read(&object).unwrap();
+    let view = kubeadm_config::read(&object.into()).unwrap();
     assert_eq!(
         (view.endpoint.as_str(), view.names),
         (OLD, vec!["lb.example".to_owned()])
     );
     // Without an endpoint, the other objects are unchanged.
-    let proxy = kube_proxy::endpoint(&api.get(kube_proxy::PATH)).unwrap();
+    let proxy = kube_proxy::endpoint(&api.get(kube_proxy::PATH).into()).unwrap();
     assert_eq!(format_host_port(&proxy), OLD);
 }
 
@@ -164,11 +164,8 @@ async fn kube_proxy_restarts_on_the_given_nodes() {
         }
     }));
     restart_proxy::run(&context, &order).await.unwrap();
-    let daemon_set = api.get(kube_proxy::DAEMON_SET);
-    assert_eq!(
-        kube_proxy::template_endpoint(&daemon_set),
-        "lb.example:6443"
-    );
+    let template = api.get(kube_proxy::DAEMON_SET)["spec"]["template"].take();
+    assert_eq!(kube_proxy::endpoint_of(&template.into()), "lb.example:6443");
     assert_eq!(api.get(path), Value::Null);
     api.before(Box::new(|method, path, _| panic!("{method} {path}")));
     restart_proxy::run(&context, &order).await.unwrap();

@@ -1,9 +1,9 @@
 //! Cordons and uncordons a Node. An annotation records that quorate cordoned it, so that an administrator's cordon is kept.
 
-use super::{ATTEMPTS, conflict};
 use crate::context::{Context, Done, Outcome};
 use crate::kube::api::Api;
 use crate::kube::objects::nodes;
+use crate::kube::types::Node;
 use crate::kubeadm::ownership;
 use quorate_proto::v1::{Problem, UncordonNode};
 use serde_json::{Value, json};
@@ -48,20 +48,13 @@ pub async fn uncordon(context: &Context, order: &UncordonNode) -> Done {
 /// Does nothing if the Node does not exist.
 pub async fn apply(api: &mut Api, name: &str, change: Change) -> Result<(), Problem> {
     let path = nodes::node_path(name);
-    for _ in 0..ATTEMPTS {
-        let Some(patch) = api.get(&path).await?.and_then(|node| patch(&node, change)) else {
-            return Ok(());
-        };
-        if api.merge(&path, &patch).await?.is_some() {
-            return Ok(());
-        }
-    }
-    Err(conflict(&path))
+    api.update(&path, |node| Ok(patch(node, change))).await?;
+    Ok(())
 }
 
-fn patch(node: &Value, change: Change) -> Option<Value> {
-    let cordoned = node["spec"]["unschedulable"] == true;
-    let recorded = node["metadata"]["annotations"][ANNOTATION].as_str();
+fn patch(node: &Node, change: Change) -> Option<Value> {
+    let cordoned = node.spec.unschedulable;
+    let recorded = node.metadata.annotations.get(ANNOTATION);
     let (needed, purpose) = match change {
         Change::Cordon(purpose) => {
             let takes_over =
@@ -71,12 +64,8 @@ fn patch(node: &Value, change: Change) -> Option<Value> {
         Change::Undo(purpose) => (recorded == Some(purpose.value()), None),
         Change::Uncordon => (cordoned || recorded.is_some(), None),
     };
-    needed.then(|| {
-        json!({
-            "metadata": {"resourceVersion": node["metadata"]["resourceVersion"], "annotations": {ANNOTATION: purpose}},
-            "spec": {"unschedulable": purpose.map(|_| true)},
-        })
-    })
+    let patch = json!({"metadata": {"annotations": {ANNOTATION: purpose}}, "spec": {"unschedulable": purpose.map(|_| true)}});
+    needed.then(|| node.metadata.unless_changed(patch))
 }
 
 #[cfg(test)]
@@ -89,12 +78,12 @@ mod tests {
             Change::Cordon(Purpose::Temporary),
             Change::Undo(Purpose::Temporary),
         );
-        let theirs = json!({"spec": {"unschedulable": true}});
+        let theirs = json!({"spec": {"unschedulable": true}}).into();
         assert_eq!(patch(&theirs, cordon), None);
         assert_eq!(patch(&theirs, undo), None);
         assert!(patch(&theirs, Change::Uncordon).is_some());
-        let ours = patch(&json!({}), cordon).unwrap();
-        assert_eq!(ours["spec"]["unschedulable"], true);
+        let ours = Node::from(patch(&Node::default(), cordon).unwrap());
+        assert!(ours.spec.unschedulable);
         assert!(patch(&ours, undo).unwrap()["spec"]["unschedulable"].is_null());
         assert_eq!(patch(&ours, Change::Undo(Purpose::Removal)), None);
     }

@@ -1,17 +1,16 @@
 //! Drains a node with `kubectl drain`, which cordons it and evicts its pods, so disruption budgets are respected.
 
 use super::cordon::{self, Change, Purpose};
-use crate::cluster_dns::matching::selects;
 use crate::context::{Context, Done, Outcome};
-use crate::json::array;
 use crate::kube::api::Api;
 use crate::kube::evictions;
 use crate::kube::kubectl::kubectl;
+use crate::kube::matching::covers;
 use crate::kube::objects::{self, nodes};
+use crate::kube::types::{Budget, Node, Pod};
 use crate::kubeadm::command::report_line;
 use crate::kubeadm::ownership;
 use quorate_proto::v1::{DrainNode, Problem};
-use serde_json::Value;
 use std::time::Duration;
 
 /// Added to kubectl's own timeout, so that it can print its reasons before it is killed.
@@ -26,7 +25,7 @@ const REASON_LINES: usize = 6;
 pub async fn run(context: &Context, order: &DrainNode) -> Done {
     ownership::require(context)?;
     let mut api = Api::new(&context.paths)?;
-    let Some(node) = api.get(&nodes::node_path(&order.name)).await? else {
+    let Some(node) = api.get::<Node>(&nodes::node_path(&order.name)).await? else {
         context.say(format!("node {} not found", order.name));
         return Ok(Outcome::done());
     };
@@ -36,7 +35,7 @@ pub async fn run(context: &Context, order: &DrainNode) -> Done {
         false => Purpose::Removal,
     };
     cordon::apply(&mut api, &order.name, Change::Cordon(purpose)).await?;
-    let ready = objects::is_ready(&node);
+    let ready = node.is_ready();
     let mut drained = drain(context, order, arguments(order), ready).await;
     if order.force && drained.is_err() {
         context.say("deleting the remaining pods in spite of their disruption budgets");
@@ -47,9 +46,9 @@ pub async fn run(context: &Context, order: &DrainNode) -> Done {
     let Err(mut problem) = drained else {
         return Ok(Outcome::done());
     };
-    if let (Ok(Some(pods)), Ok(Some(budgets))) = (
-        api.get(&nodes::pods_path(&order.name)).await,
-        api.get(objects::BUDGETS).await,
+    if let (Ok(pods), Ok(budgets)) = (
+        api.list(&nodes::pods_path(&order.name)).await,
+        api.list(objects::BUDGETS).await,
     ) {
         // After a timeout, kubectl's own words name no budget. They stay in the step's log.
         let causes = protected(&pods, &budgets);
@@ -111,17 +110,17 @@ fn arguments(order: &DrainNode) -> Vec<String> {
 }
 
 /// Names the pods whose disruption budgets allow no eviction.
-fn protected(pods: &Value, budgets: &Value) -> Vec<String> {
+fn protected(pods: &[Pod], budgets: &[Budget]) -> Vec<String> {
     let mut found = Vec::new();
-    for pod in array(&pods["items"]) {
-        for budget in array(&budgets["items"]) {
-            if budget["metadata"]["namespace"] == pod["metadata"]["namespace"]
-                && budget["status"]["disruptionsAllowed"] == 0
-                && selects(&budget["spec"]["selector"], &pod["metadata"]["labels"])
+    for pod in pods {
+        for budget in budgets {
+            if budget.metadata.namespace == pod.metadata.namespace
+                && budget.status.disruptions_allowed == 0
+                && covers(budget, &pod.metadata.labels)
             {
                 let (pod, budget) = (
-                    objects::qualified_name(pod),
-                    objects::qualified_name(budget),
+                    pod.metadata.qualified_name(),
+                    budget.metadata.qualified_name(),
                 );
                 found.push(format!(
                     "pod {pod} is protected by PodDisruptionBudget {budget}"

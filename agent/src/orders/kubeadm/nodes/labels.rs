@@ -1,8 +1,8 @@
 //! Computes the patch that gives a Node the labels and taints of the cluster file. It removes only those that quorate has set.
 
-use crate::json::array;
-use crate::kubeadm::control_plane_role::same_taint;
-use quorate_proto::v1::{NodeConfig, Taint};
+use crate::json::Verbatim;
+use crate::kube::types::{Node, Taint};
+use quorate_proto::v1::{self, NodeConfig};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,13 +21,13 @@ struct Applied {
 }
 
 /// Returns a merge patch that makes `node` match `target`, or `None` if it already does. The patch is bound to the resourceVersion.
-pub fn patch(node: &Value, target: &NodeConfig) -> Option<Value> {
+pub fn patch(node: &Node, target: &NodeConfig) -> Option<Value> {
     let before = last_applied(node);
     let labels = desired_labels(target);
-    let taints: Vec<Value> = target.taints.iter().map(taint).collect();
+    let taints = Vec::from_iter(target.taints.iter().map(taint));
     let after = Applied {
         labels: labels.keys().cloned().collect(),
-        taints: taints.iter().map(taint_id).collect(),
+        taints: taints.iter().map(|it| taint_id(it)).collect(),
     };
     let label_changes = label_changes(node, &before, &labels);
     let taint_list = taint_list(node, &before, &taints);
@@ -35,46 +35,42 @@ pub fn patch(node: &Value, target: &NodeConfig) -> Option<Value> {
         return None;
     }
     let mut patch = json!({"metadata": {
-        "resourceVersion": node["metadata"]["resourceVersion"],
         "labels": label_changes,
         "annotations": {APPLIED: serde_json::to_string(&after).unwrap_or_default()},
     }});
     if let Some(taints) = taint_list {
         patch["spec"] = json!({"taints": taints});
     }
-    Some(patch)
+    Some(node.metadata.unless_changed(patch))
 }
 
 /// The zone of a Node, and the labels and taints that quorate has given it.
-pub fn read(node: &Value) -> NodeConfig {
-    let (ours, labels) = (last_applied(node), &node["metadata"]["labels"]);
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let keys = ours
-        .labels
+pub fn read(node: &Node) -> NodeConfig {
+    let (ours, labels) = (last_applied(node), &node.metadata.labels);
+    let keys = ours.labels.iter().filter(|it| *it != ZONE);
+    let taints = node
+        .spec
+        .taints
         .iter()
-        .filter(|it| *it != ZONE && labels[it].is_string());
-    let taints = array(&node["spec"]["taints"]).iter();
-    let taints = taints
-        .filter(|it| ours.taints.contains(&taint_id(it)))
-        .map(|it| Taint {
-            key: text(&it["key"]),
-            value: text(&it["value"]),
-            effect: text(&it["effect"]),
-        });
+        .filter(|it| ours.taints.contains(&taint_id(it)));
+    let taints = taints.map(|it| v1::Taint {
+        key: it.key.clone(),
+        value: it.value.clone(),
+        effect: it.effect.clone(),
+    });
     NodeConfig {
-        name: text(&node["metadata"]["name"]),
-        zone: text(&labels[ZONE]),
-        labels: keys.map(|it| (it.clone(), text(&labels[it]))).collect(),
+        name: node.metadata.name.clone(),
+        zone: labels.text(ZONE).to_owned(),
+        labels: keys
+            .filter_map(|it| Some((it.clone(), labels.get(it)?.to_owned())))
+            .collect(),
         taints: taints.collect(),
         ..NodeConfig::default()
     }
 }
 
-fn last_applied(node: &Value) -> Applied {
-    node["metadata"]["annotations"][APPLIED]
-        .as_str()
-        .and_then(|text| serde_json::from_str(text).ok())
-        .unwrap_or_default()
+fn last_applied(node: &Node) -> Applied {
+    serde_json::from_str(node.metadata.annotations.text(APPLIED)).unwrap_or_default()
 }
 
 fn desired_labels(target: &NodeConfig) -> BTreeMap<String, String> {
@@ -86,59 +82,53 @@ fn desired_labels(target: &NodeConfig) -> BTreeMap<String, String> {
 }
 
 fn label_changes(
-    node: &Value,
+    node: &Node,
     before: &Applied,
     wanted: &BTreeMap<String, String>,
 ) -> Map<String, Value> {
-    let present = &node["metadata"]["labels"];
+    let present = &node.metadata.labels;
     let gone = before
         .labels
         .iter()
-        .filter(|name| !wanted.contains_key(*name) && !present[name.as_str()].is_null())
+        .filter(|name| !wanted.contains_key(*name) && present.get(name).is_some())
         .map(|name| (name.clone(), Value::Null));
     let set = wanted
         .iter()
-        .filter(|(name, value)| present[name.as_str()] != value.as_str())
+        .filter(|(name, value)| present.get(name) != Some(value))
         .map(|(name, value)| (name.clone(), json!(value)));
     gone.chain(set).collect()
 }
 
 /// Returns the whole list, because a merge patch replaces it, or `None` if it is unchanged.
-fn taint_list(node: &Value, before: &Applied, wanted: &[Value]) -> Option<Vec<Value>> {
-    let present = array(&node["spec"]["taints"]).to_vec();
-    let mut list: Vec<Value> = present
-        .iter()
-        .filter(|taint| {
-            let ours = before.taints.contains(&taint_id(taint));
-            !ours || wanted.iter().any(|other| same_taint(other, taint))
-        })
-        .cloned()
-        .collect();
+fn taint_list(
+    node: &Node,
+    before: &Applied,
+    wanted: &[Verbatim<Taint>],
+) -> Option<Vec<Verbatim<Taint>>> {
+    let mut list = node.spec.taints.clone();
+    list.retain(|it| {
+        !before.taints.contains(&taint_id(it)) || wanted.iter().any(|other| other.is_same(it))
+    });
     for taint in wanted {
-        match list.iter_mut().find(|other| same_taint(other, taint)) {
-            Some(other) if value_of(other) == value_of(taint) => {}
+        match list.iter_mut().find(|other| other.is_same(taint)) {
+            Some(other) if other.value == taint.value => {}
             Some(other) => *other = taint.clone(),
             None => list.push(taint.clone()),
         }
     }
-    (list != present).then_some(list)
+    (list != node.spec.taints).then_some(list)
 }
 
-fn taint(taint: &Taint) -> Value {
+fn taint(taint: &v1::Taint) -> Verbatim<Taint> {
     let mut value = json!({"key": taint.key, "effect": taint.effect});
     if !taint.value.is_empty() {
         value["value"] = json!(taint.value);
     }
-    value
+    value.into()
 }
 
-fn taint_id(taint: &Value) -> String {
-    let part = |name: &str| taint[name].as_str().unwrap_or_default().to_owned();
-    format!("{}:{}", part("key"), part("effect"))
-}
-
-fn value_of(taint: &Value) -> &str {
-    taint["value"].as_str().unwrap_or_default()
+fn taint_id(taint: &Taint) -> String {
+    format!("{}:{}", taint.key, taint.effect)
 }
 
 #[cfg(test)]

@@ -1,9 +1,10 @@
 //! Sets the labels, taints and zone of a Node object, or deletes it.
 
-use super::{ATTEMPTS, conflict, labels};
+use super::labels;
 use crate::context::{Context, Done, Outcome, malformed};
 use crate::kube::api::Api;
 use crate::kube::objects::nodes;
+use crate::kube::types::Node;
 use crate::kubeadm::ownership;
 use crate::state::markers;
 use quorate_proto::v1::{ConfigureNode, DeleteNode, Problem};
@@ -15,37 +16,32 @@ pub async fn configure(context: &Context, action: &ConfigureNode) -> Done {
     let target = target.ok_or_else(|| malformed("the order has no node to configure"))?;
     let path = nodes::node_path(&target.name);
     let mut api = Api::new(&context.paths)?;
-    for _ in 0..ATTEMPTS {
-        let node = api.get(&path).await?.ok_or_else(|| {
+    if !api
+        .update(&path, |node| Ok(labels::patch(node, target)))
+        .await?
+    {
+        return Err(
             Problem::new("node-missing", format!("node {} not found", target.name))
-                .because("its kubelet has not registered it yet")
-        })?;
-        let settled = match labels::patch(&node, target) {
-            None => true,
-            Some(patch) => api.merge(&path, &patch).await?.is_some(),
-        };
-        if settled {
-            markers::update(&context.paths, |markers| {
-                let nodes = &mut markers.configured_nodes;
-                match action.digest.is_empty() {
-                    // The cluster file no longer sets anything on this Node.
-                    true => nodes.remove(&target.name),
-                    false => nodes.insert(target.name.clone(), action.digest.clone()),
-                };
-            })?;
-            return Ok(Outcome::done());
-        }
+                .because("its kubelet has not registered it yet"),
+        );
     }
-    Err(conflict(&path))
+    markers::update(&context.paths, |markers| {
+        let nodes = &mut markers.configured_nodes;
+        match action.digest.is_empty() {
+            // The cluster file no longer sets anything on this Node.
+            true => nodes.remove(&target.name),
+            false => nodes.insert(target.name.clone(), action.digest.clone()),
+        };
+    })?;
+    Ok(Outcome::done())
 }
 
 /// Deletes a Node that no kubelet has written to. The preconditions protect a kubelet that registers in the meantime.
 async fn delete_unwritten(api: &mut Api, path: &str) -> Result<bool, Problem> {
-    let Some(node) = api.get(path).await? else {
+    let Some(node) = api.get::<Node>(path).await? else {
         return Ok(false);
     };
-    let version = &node["status"]["nodeInfo"]["kubeletVersion"];
-    if version.as_str().is_some_and(|it| !it.is_empty()) {
+    if !node.status.node_info.kubelet_version.is_empty() {
         return Err(
             Problem::new("node-written", "a kubelet has registered this Node")
                 .at(path)
@@ -53,13 +49,7 @@ async fn delete_unwritten(api: &mut Api, path: &str) -> Result<bool, Problem> {
                 .next("run `quorate status` to see the node and the next steps"),
         );
     }
-    let metadata = &node["metadata"];
-    let options = json!({
-        "preconditions": {
-            "uid": metadata["uid"],
-            "resourceVersion": metadata["resourceVersion"],
-        },
-    });
+    let options = json!({"preconditions": {"uid": node.metadata.uid, "resourceVersion": node.metadata.resource_version}});
     api.delete_with_options(path, &options).await
 }
 

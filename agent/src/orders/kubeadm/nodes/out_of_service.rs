@@ -1,9 +1,9 @@
 //! Taints a dead node as out of service and force-deletes its pods, and removes the taint again.
 
-use super::{ATTEMPTS, conflict};
 use crate::context::{Context, Done, Outcome};
-use crate::kube::api::Api;
+use crate::kube::api::{ATTEMPTS, Api, conflict};
 use crate::kube::objects::{nodes, pods};
+use crate::kube::types::Pod;
 use crate::kubeadm::ownership;
 use jiff::Timestamp;
 use quorate_proto::v1::{Problem, TaintNode, UntaintNode};
@@ -42,15 +42,10 @@ async fn verify_still_dead(api: &mut Api, order: &TaintNode) -> Result<(), Probl
 /// Force-deletes the node's pods as the pod garbage collector would, but without waiting most of a minute for NotReady and then for its
 /// next run. Because of the taint, volumes are detached as soon as no pod on the node uses them.
 async fn force_delete_pods(context: &Context, api: &mut Api, order: &TaintNode) -> Done {
-    let pods = api.get(&nodes::pods_path(&order.name)).await?;
-    let pods = pods.unwrap_or_default();
-    let taint = nodes::out_of_service();
-    let all = pods::to_force_delete(&pods, &taint);
-    let mut freed = 0;
-    for pod in all.into_iter().filter(|pod| !pods::is_force_deleted(pod)) {
-        let Some(path) = pods::path(pod) else {
-            continue;
-        };
+    let all: Vec<Pod> = api.list(&nodes::pods_path(&order.name)).await?;
+    let (taint, mut freed) = (nodes::out_of_service(), 0);
+    for pod in all.iter().filter(|it| pods::must_force_delete(it, &taint)) {
+        let path = pod.path();
         if let Some(patch) = pods::failed_patch(pod, &Timestamp::now().to_string()) {
             // This fails if the pod is gone or was replaced. The deletion handles both cases.
             if let Err(problem) = api.merge(&format!("{path}/status"), &patch).await {
@@ -70,16 +65,8 @@ pub async fn untaint(context: &Context, order: &UntaintNode) -> Done {
     ownership::require(context)?;
     let mut api = Api::new(&context.paths)?;
     let path = nodes::node_path(&order.name);
-    for _ in 0..ATTEMPTS {
-        let node = api.get(&path).await?.unwrap_or_default();
-        let Some(patch) = nodes::untaint(&node) else {
-            return Ok(Outcome::done());
-        };
-        if api.merge(&path, &patch).await?.is_some() {
-            return Ok(Outcome::done());
-        }
-    }
-    Err(conflict(&path))
+    api.update(&path, |node| Ok(nodes::untaint(node))).await?;
+    Ok(Outcome::done())
 }
 
 fn alive(name: &str, has_lease: bool) -> Problem {

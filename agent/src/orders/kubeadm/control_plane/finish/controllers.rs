@@ -3,14 +3,15 @@
 
 use crate::context::Context;
 use crate::host::files;
+use crate::json::from_yaml;
 use crate::kube::api::Api;
+use crate::kube::types::{Object, Pod};
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::static_pod::Component;
 use crate::kubeadm::user_settings::Documents;
 use crate::kubeadm::{crash_loop, wait};
 use crate::net::tls_probe;
 use quorate_proto::v1::Problem;
-use serde_json::Value;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
@@ -35,7 +36,7 @@ pub async fn wait_started(context: &Context) -> Result<(), Problem> {
     }
     let mut api = Api::new(&context.paths)?;
     let works = wait::until(context, "the controllers", START_TIMEOUT, async || {
-        let account = api.get(DEFAULT_ACCOUNT).await?;
+        let account = api.get::<Object>(DEFAULT_ACCOUNT).await?;
         account
             .ok_or_else(|| Problem::new("not-ready", "the default ServiceAccount does not exist"))
     });
@@ -68,14 +69,8 @@ pub async fn wait_serving(
 
 /// Where the component serves its health endpoint. `None` if its manifest turns that off or cannot be understood.
 fn address(component: Component, manifest: &str) -> Option<SocketAddr> {
-    let pod: Value = serde_saphyr::from_str(manifest).ok()?;
-    let command = pod["spec"]["containers"][0]["command"].as_array()?;
-    let flag = |name: &str| {
-        command
-            .iter()
-            .rev()
-            .find_map(|it| it.as_str()?.strip_prefix(name))
-    };
+    let pod: Pod = from_yaml(manifest);
+    let flag = |name| pod.flag(name).last();
     let port = match (flag("--secure-port="), component) {
         (Some(port), _) => port.parse().ok().filter(|port| *port != 0)?,
         (None, Component::ControllerManager) => 10257,

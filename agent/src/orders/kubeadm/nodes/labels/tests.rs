@@ -12,7 +12,7 @@ fn target(zone: &str, labels: &[(&str, &str)], taints: &[(&str, &str, &str)]) ->
             .collect(),
         taints: taints
             .iter()
-            .map(|(key, value, effect)| Taint {
+            .map(|(key, value, effect)| v1::Taint {
                 key: (*key).to_owned(),
                 value: (*value).to_owned(),
                 effect: (*effect).to_owned(),
@@ -58,13 +58,13 @@ fn applies_the_desired_state_and_keeps_other_labels_and_taints() {
         (json!({"kubernetes.io/os": "linux"}), json!([foreign])),
     ];
     for (step, (labels, taints)) in steps.iter().zip(expected) {
-        let patch = patch(&node, step).unwrap();
+        let patch = patch(&node.clone().into(), step).unwrap();
         assert_eq!(patch["metadata"]["resourceVersion"], "1");
         apply(&mut node, &patch);
         assert_eq!(node["metadata"]["labels"], labels);
         assert_eq!(node["spec"]["taints"], taints);
         assert_eq!(
-            super::patch(&node, step),
+            super::patch(&node.clone().into(), step),
             None,
             "the second run changes nothing"
         );
@@ -74,7 +74,7 @@ fn applies_the_desired_state_and_keeps_other_labels_and_taints() {
 #[test]
 fn a_manually_set_label_is_kept() {
     let node = json!({"metadata": {"resourceVersion": "1", "labels": {"mine": "1"}}, "spec": {}});
-    assert_eq!(patch(&node, &target("", &[], &[])), None);
+    assert_eq!(patch(&node.into(), &target("", &[], &[])), None);
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn an_already_removed_label_is_only_dropped_from_the_annotation() {
         "metadata": {"resourceVersion": "1", "annotations": {APPLIED: "{\"labels\":[\"x\"],\"taints\":[]}"}},
         "spec": {},
     });
-    let patch = patch(&node, &target("", &[], &[])).unwrap();
+    let patch = patch(&node.into(), &target("", &[], &[])).unwrap();
     assert_eq!(patch["metadata"]["labels"], json!({}));
     assert_eq!(
         patch["metadata"]["annotations"][APPLIED],

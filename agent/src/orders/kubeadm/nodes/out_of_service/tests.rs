@@ -93,7 +93,7 @@ fn pod_path(name: &str) -> String {
 
 fn put_pods(api: &FakeApi, pods: &[Value]) {
     for pod in pods {
-        api.put(&pods::path(pod).unwrap(), pod.clone());
+        api.put(&Pod::from(pod.clone()).path(), pod.clone());
     }
     api.put(&nodes::pods_path(NODE), json!({"items": pods}));
 }

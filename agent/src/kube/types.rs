@@ -1,0 +1,305 @@
+//! The Kubernetes objects that the agent reads, with only the fields in use. They are never written whole: a change is a merge patch,
+//! and because that replaces a list, the elements of such a list are [`Verbatim`].
+
+use crate::json::{StringMap, Verbatim, lenient_structs};
+use jiff::Timestamp;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+lenient_structs! {
+    /// An object of any kind.
+    struct Object { metadata: Metadata }
+    struct Metadata {
+        name: String,
+        namespace: String,
+        uid: String,
+        resource_version: Option<String>,
+        generation: u64,
+        creation_timestamp: Option<Timestamp>,
+        deletion_timestamp: Option<String>,
+        deletion_grace_period_seconds: Option<i64>,
+        labels: StringMap,
+        annotations: StringMap,
+        owner_references: Vec<OwnerReference>,
+        managed_fields: Vec<ManagedFields>,
+    }
+    struct OwnerReference { kind: String, name: String, uid: String, controller: bool }
+    struct ManagedFields { subresource: String, time: Option<Timestamp> }
+    struct Condition {
+        r#type: ConditionType,
+        status: ConditionStatus,
+        reason: String,
+        message: String,
+        last_heartbeat_time: Option<Timestamp>,
+        last_transition_time: Option<Timestamp>,
+    }
+    /// A label selector, or a term of a node selector.
+    struct Selector { match_labels: StringMap, match_expressions: Vec<Requirement>, match_fields: Vec<Requirement> }
+    struct Requirement { key: String, operator: Operator, values: Vec<String> }
+
+    struct Node { metadata: Metadata, spec: NodeSpec, status: NodeStatus }
+    struct NodeSpec { unschedulable: bool, taints: Vec<Verbatim<Taint>> }
+    struct Taint { key: String, value: String, effect: String }
+    struct NodeStatus { conditions: Conditions, addresses: Vec<NodeAddress>, node_info: NodeInfo }
+    struct NodeAddress { r#type: String, address: String }
+    struct NodeInfo { kubelet_version: String, container_runtime_version: String }
+    struct Lease { spec: LeaseSpec }
+    struct LeaseSpec { renew_time: Option<Timestamp> }
+
+    /// A Pod, a static pod's manifest or a pod template.
+    struct Pod { metadata: Metadata, spec: PodSpec, status: PodStatus }
+    struct PodSpec {
+        node_name: String,
+        host_network: bool,
+        runtime_class_name: Option<String>,
+        init_containers: Vec<Container>,
+        containers: Vec<Container>,
+        volumes: Vec<Volume>,
+        node_selector: StringMap,
+        affinity: Affinity,
+        tolerations: Vec<Verbatim<Toleration>>,
+        topology_spread_constraints: Vec<Verbatim<SpreadConstraint>>,
+    }
+    struct Container {
+        image: Option<String>,
+        command: Vec<String>,
+        args: Vec<String>,
+        env: Vec<Verbatim<EnvVar>>,
+        env_from: Vec<Value>,
+        volume_mounts: Vec<VolumeMount>,
+        security_context: SecurityContext,
+    }
+    struct EnvVar { name: String, value: String }
+    struct VolumeMount { name: String, mount_path: Option<String>, sub_path: String }
+    struct SecurityContext { privileged: bool, capabilities: Capabilities }
+    struct Capabilities { add: Vec<String> }
+    struct Volume { name: String, host_path: Option<HostPath>, persistent_volume_claim: Option<ClaimSource> }
+    struct HostPath { path: String }
+    struct ClaimSource { claim_name: String }
+    struct Affinity { node_affinity: NodeAffinity }
+    struct NodeAffinity { required_during_scheduling_ignored_during_execution: Option<NodeSelector> }
+    struct NodeSelector { node_selector_terms: Vec<Selector> }
+    struct Toleration { key: String, operator: Operator, value: String, effect: String }
+    struct SpreadConstraint { topology_key: String }
+    struct PodStatus {
+        phase: Phase,
+        conditions: Conditions,
+        #[serde(rename = "hostIP")]
+        host_ip: String,
+        #[serde(rename = "podIP")]
+        pod_ip: String,
+        init_container_statuses: Vec<ContainerStatus>,
+        container_statuses: Vec<ContainerStatus>,
+    }
+    struct ContainerStatus { name: String, ready: bool, restart_count: u64, state: ContainerState, last_state: ContainerState }
+    struct ContainerState { waiting: Option<Waiting>, running: Option<Running>, terminated: Option<Terminated> }
+    struct Waiting { reason: String, message: String }
+    struct Running { started_at: Option<Timestamp> }
+    struct Terminated {
+        exit_code: Option<i64>,
+        reason: String,
+        message: String,
+        started_at: Option<Timestamp>,
+        finished_at: Option<Timestamp>,
+    }
+    struct Event { r#type: String, reason: String, message: String, last_timestamp: Option<Timestamp> }
+    struct VolumeClaim { spec: VolumeClaimSpec }
+    struct VolumeClaimSpec { volume_name: String }
+
+    /// A Deployment, a DaemonSet or a StatefulSet.
+    struct WorkloadObject { metadata: Metadata, spec: WorkloadSpec, status: WorkloadCounts }
+    struct WorkloadSpec {
+        replicas: Option<u64>,
+        paused: bool,
+        selector: Verbatim<Selector>,
+        template: Pod,
+        update_strategy: UpdateStrategy,
+    }
+    struct UpdateStrategy { r#type: String, rolling_update: RollingUpdate }
+    struct RollingUpdate { partition: u64 }
+    struct WorkloadCounts {
+        observed_generation: u64,
+        conditions: Conditions,
+        replicas: u64,
+        available_replicas: u64,
+        updated_replicas: u64,
+        desired_number_scheduled: u64,
+        number_available: u64,
+        updated_number_scheduled: u64,
+    }
+    /// A PodDisruptionBudget.
+    struct Budget { metadata: Metadata, spec: BudgetSpec, status: BudgetStatus }
+    struct BudgetSpec {
+        selector: Option<Selector>,
+        /// A number or a percentage.
+        max_unavailable: Value,
+    }
+    struct BudgetStatus { observed_generation: u64, disruptions_allowed: u64, expected_pods: u64, desired_healthy: u64 }
+
+    struct Service { spec: ServiceSpec }
+    struct ServiceSpec {
+        #[serde(rename = "clusterIP")]
+        cluster_ip: String,
+        ports: Vec<Port>,
+    }
+    struct Port { protocol: String, port: Option<u16> }
+    struct EndpointSlice { metadata: Metadata, endpoints: Vec<Verbatim<SliceEndpoint>>, ports: Vec<Port> }
+    struct SliceEndpoint { addresses: Vec<String>, conditions: EndpointConditions, node_name: Option<String>, target_ref: Option<TargetRef> }
+    struct EndpointConditions { ready: Option<bool> }
+    struct TargetRef { name: String, uid: String }
+
+    struct ConfigMap { metadata: Metadata, data: StringMap }
+    struct Secret { metadata: Metadata, r#type: String, data: StringMap }
+    /// A CertificateSigningRequest.
+    struct Csr { metadata: Metadata, spec: CsrSpec, status: CsrStatus }
+    struct CsrSpec { signer_name: String, username: String, groups: Vec<String>, usages: Vec<String>, request: String }
+    struct CsrStatus { conditions: Conditions, certificate: Option<String> }
+
+    struct ApiGroups { groups: Vec<ApiGroup> }
+    struct ApiGroup { name: String, versions: Vec<GroupVersion> }
+    struct GroupVersion { group_version: String }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+pub enum ConditionType {
+    Ready,
+    PodScheduled,
+    DisruptionTarget,
+    ReplicaFailure,
+    Approved,
+    Denied,
+    Failed,
+    #[default]
+    Other,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+pub enum ConditionStatus {
+    True,
+    False,
+    #[default]
+    Unknown,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+pub enum Operator {
+    In,
+    NotIn,
+    Exists,
+    DoesNotExist,
+    #[default]
+    Other,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+pub enum Phase {
+    Succeeded,
+    Failed,
+    #[default]
+    Unfinished,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+pub struct Conditions(pub Vec<Verbatim<Condition>>);
+
+impl Conditions {
+    pub fn get(&self, wanted: ConditionType) -> Option<&Condition> {
+        self.0.iter().find(|it| it.r#type == wanted).map(|it| &**it)
+    }
+
+    pub fn ready(&self) -> Option<&Condition> {
+        self.get(ConditionType::Ready)
+    }
+
+    fn is_ready(&self) -> bool {
+        self.ready()
+            .is_some_and(|it| it.status == ConditionStatus::True)
+    }
+}
+
+impl Metadata {
+    /// `NAMESPACE/NAME`.
+    pub fn qualified_name(&self) -> String {
+        format!("{}/{}", self.namespace, self.name)
+    }
+
+    pub fn is_terminating(&self) -> bool {
+        self.deletion_timestamp.is_some()
+    }
+
+    /// Makes a merge patch fail if the object has changed since it was read.
+    pub fn unless_changed(&self, mut patch: Value) -> Value {
+        patch["metadata"]["resourceVersion"] = json!(self.resource_version);
+        patch
+    }
+}
+
+impl Node {
+    pub fn is_ready(&self) -> bool {
+        self.status.conditions.is_ready()
+    }
+
+    pub fn internal_ip(&self) -> Option<&str> {
+        let mut addresses = self.status.addresses.iter();
+        Some(&addresses.find(|it| it.r#type == "InternalIP")?.address)
+    }
+}
+
+impl Taint {
+    /// A node has at most one taint with a key and an effect.
+    pub fn is_same(&self, other: &Taint) -> bool {
+        self.key == other.key && self.effect == other.effect
+    }
+}
+
+impl Pod {
+    pub fn path(&self) -> String {
+        format!(
+            "/api/v1/namespaces/{}/pods/{}",
+            self.metadata.namespace, self.metadata.name
+        )
+    }
+
+    pub fn is_ready(&self) -> bool {
+        self.status.conditions.is_ready()
+    }
+
+    pub fn has_finished(&self) -> bool {
+        self.status.phase != Phase::Unfinished
+    }
+
+    /// The image of the first container.
+    pub fn image(&self) -> Option<&str> {
+        self.spec.containers.first()?.image.as_deref()
+    }
+
+    /// The values of a flag in the command of the first container. `option` ends with `=`.
+    pub fn flag(&self, option: &str) -> impl Iterator<Item = &str> {
+        let command = self
+            .spec
+            .containers
+            .first()
+            .into_iter()
+            .flat_map(|it| &it.command);
+        command.filter_map(move |it| it.strip_prefix(option))
+    }
+
+    pub fn host_paths(&self) -> impl Iterator<Item = &str> {
+        let volumes = self.spec.volumes.iter();
+        volumes.filter_map(|it| Some(it.host_path.as_ref()?.path.as_str()))
+    }
+}
+
+impl WorkloadObject {
+    /// Whether the controller has seen the newest spec.
+    pub fn is_observed(&self) -> bool {
+        self.status.observed_generation >= self.metadata.generation
+    }
+}
+
+impl SliceEndpoint {
+    /// Kubernetes counts an unknown state as ready.
+    pub fn is_ready(&self) -> bool {
+        self.conditions.ready != Some(false)
+    }
+}
