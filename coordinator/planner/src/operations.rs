@@ -3,6 +3,7 @@
 //! To add one, add its state as a variant of [`ActiveOperation`], implement `Operation` for that state in a new module here, and add the
 //! arm to `active`. An operation that works node by node implements [`Rollout`](crate::rollout::Rollout) too.
 
+mod adoption;
 pub mod drill;
 pub mod endpoint_rotation;
 pub mod maintenance;
@@ -73,6 +74,7 @@ pub(crate) fn active(cx: Inputs<'_>) -> &dyn Operation {
         Some(ActiveOperation::Recovery(it)) => it,
         Some(ActiveOperation::Shutdown(it)) => it,
         Some(ActiveOperation::Drill(it)) => it,
+        Some(ActiveOperation::Adoption(it)) => it,
         Some(ActiveOperation::Maintenance(it)) => it,
         Some(ActiveOperation::EndpointRotation(it)) => it,
         Some(ActiveOperation::Renewal(it)) => it,

@@ -166,8 +166,7 @@ fn convergence(
         desired
             .node(name)
             .is_some_and(|it| update::is_left_behind(cx, it))
-            // An adopted cluster may have nodes without an agent.
-            || (facts.unadopted.contains(name) && !facts.node(name).enrolled)
+            || facts.runs_without_agent(name)
     };
     let others_rest = progress.iter().all(|(name, it)| {
         matches!(it.phase, Phase::Ready | Phase::Failed) || blocked(it) || left_behind(name)

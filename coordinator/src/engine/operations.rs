@@ -38,6 +38,7 @@ use std::sync::Arc;
 /// The one place that dispatches on the operation. The compiler reports a variant that is missing here.
 pub fn of(operation: &ActiveOperation) -> &dyn Operation {
     match operation {
+        ActiveOperation::Adoption(adoption) => adoption,
         ActiveOperation::Drill(drill) => drill,
         ActiveOperation::Maintenance(maintenance) => maintenance,
         ActiveOperation::OrphanRemoval(removal) => removal,

@@ -16,7 +16,7 @@ pub mod pending_settings;
 pub mod records;
 pub mod updates;
 
-pub use adoption::Adoption;
+pub use adoption::AdoptionRecord;
 pub use artifacts::ArtifactChoice;
 pub use errors::{store_error, unknown_cluster, unknown_operation};
 pub use in_effect::UpdateRecord;

@@ -335,6 +335,11 @@ impl Facts {
             })
     }
 
+    /// Whether the node is in service although no agent is enrolled on it, as in an adopted cluster. Nothing waits for such a node.
+    pub fn runs_without_agent(&self, node: &NodeName) -> bool {
+        self.unadopted.contains(node) && !self.node(node).enrolled
+    }
+
     pub fn busy(&self, node: &NodeName) -> bool {
         self.running
             .by_name(&node.0)

@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 /// The operation that a cluster is undergoing. There is at most one. An apply has no variant, because it only changes the desired state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ActiveOperation {
+    Adoption(Adoption),
     Recovery(Recovery),
     Shutdown(Shutdown),
     Drill(Drill),
@@ -24,6 +25,10 @@ pub enum ActiveOperation {
     OrphanRemoval(OrphanRemoval),
     Maintenance(NodeMaintenance),
 }
+
+/// The adoption of a running cluster. The nodes that remain are in [`Facts::unadopted`], because some may outlast the operation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Adoption {}
 
 /// A recovery from the loss of quorum, or the restore of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

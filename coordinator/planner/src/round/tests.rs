@@ -318,34 +318,3 @@ fn a_released_lock_and_a_dropped_learner_have_a_reason() {
     let reason = reason::undone(&facts, &desired, change, later);
     assert_eq!(reason, "its etcd was started but has not run for 30 s");
 }
-
-/// One control plane that has been adopted, and a worker that has not.
-fn being_adopted() -> (Facts, DesiredState) {
-    let (mut facts, mut desired) = (healthy(1), kubeadm(1));
-    desired.nodes.push(worker(2));
-    facts.unadopted.insert(desired.nodes[1].name.clone());
-    (facts, desired)
-}
-
-#[test]
-fn a_node_of_an_adopted_cluster_is_never_installed_or_joined() {
-    let (mut facts, desired) = being_adopted();
-    let node = desired.nodes[1].name.clone();
-    facts.nodes.insert(node.clone(), fresh_node());
-    assert_eq!(
-        round::next(&facts, &desired, NOW).steps,
-        [Step::Adopt { node: node.clone() }]
-    );
-    node_mut(&mut facts, &node.0)
-        .missing_capabilities
-        .insert(Capability::Adoption);
-    assert_eq!(round::next(&facts, &desired, NOW).steps, []);
-}
-
-#[test]
-fn only_an_adopted_cluster_settles_without_an_agent() {
-    let (mut facts, desired) = being_adopted();
-    assert_eq!(round::next(&facts, &desired, NOW).outcome, Outcome::Settled);
-    facts.unadopted.clear();
-    assert_eq!(round::next(&facts, &desired, NOW).outcome, Outcome::Working);
-}

@@ -3,16 +3,27 @@
 use crate::engine::execute::LoopState;
 use crate::engine::observe::{View, isolation};
 use crate::engine::operations::endpoint_rotation::admit;
-use crate::engine::state::{ClusterRecord, images, pending_settings};
+use crate::engine::state::{ClusterRecord, OperationKind, images, pending_settings};
 use crate::store::Kind;
 use quorate_planner::health::sans;
 use quorate_planner::membership::bootstrap;
 use quorate_planner::model::{
-    ActiveOperation, DesiredState, EndpointRotation, EndpointRotationStage, NodeName,
+    ActiveOperation, Adoption, DesiredState, EndpointRotation, EndpointRotationStage, NodeName,
     ShutdownTarget,
 };
 use quorate_planner::operations::endpoint_rotation;
 use quorate_proto::v1::Problem;
+
+/// Gives a running operation the state that its release did not store: 0.2.0 stored none for an adoption.
+pub async fn migrate(cx: &LoopState, view: &View) -> Result<bool, Problem> {
+    let kind = view.operation.as_ref().map(|it| &it.kind);
+    if kind != Some(&OperationKind::Adopt) || view.record.active.adoption().is_some() {
+        return Ok(false);
+    }
+    let record = view.record.with(ActiveOperation::Adoption(Adoption {}));
+    cx.commit(view.update(&record)).await?;
+    Ok(true)
+}
 
 /// Updates the record's isolation state and its `dirty` and `may_hold` sets from the nodes' reports.
 pub async fn record_nodes(cx: &LoopState, view: &View) -> Result<bool, Problem> {

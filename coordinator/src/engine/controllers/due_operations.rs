@@ -3,7 +3,7 @@
 use crate::engine::observe::{View, certificates};
 use crate::engine::operations::Admission;
 use crate::engine::operations::endpoint_rotation::admit;
-use crate::engine::state::{Adoption, ClusterRecord, OperationKind};
+use crate::engine::state::{AdoptionRecord, ClusterRecord, OperationKind};
 use crate::store::Transaction;
 use quorate_planner::model::{ActiveOperation, NodeName, Time};
 use quorate_planner::operations::{endpoint_rotation, update};
@@ -30,8 +30,8 @@ impl DueOperations {
             return Ok(false);
         }
         let adoption = view.record.adoption.as_ref();
-        let is_new =
-            adoption.is_some_and(|it| view.now.since(Time(it.at_ms)) < Adoption::RENEWAL_DELAY_MS);
+        let is_new = adoption
+            .is_some_and(|it| view.now.since(Time(it.at_ms)) < AdoptionRecord::RENEWAL_DELAY_MS);
         let (kind, operation) = if endpoint_rotation::needs_repair(&view.facts, &view.desired) {
             let repair = admit::repair_rotation(&view.record);
             (

@@ -1,13 +1,28 @@
 //! `quorate adopt`: makes a running kubeadm cluster the desired state, without changing it.
 //!
-//! [`discover`] asks the agents, [`proposal`] decides on their answers, and [`admit`] stores the cluster. Like an apply, an adoption has
-//! no active operation: the node controller sends each agent its order, also one that is enrolled much later.
+//! [`discover`] asks the agents, [`proposal`] decides on their answers, and [`admit`] stores the cluster.
 
 pub mod admit;
-pub mod advance;
 mod discover;
 mod findings;
 mod found;
 mod proposal;
 #[cfg(test)]
 mod tests;
+
+use super::operation::{OnFailure, Operation};
+use crate::engine::observe::View;
+use crate::engine::state::ClusterRecord;
+use quorate_planner::model::Adoption;
+use quorate_proto::v1::Problem;
+
+/// The node controller adopts the remaining nodes also without the operation, so an apply may supersede it.
+impl Operation for Adoption {
+    fn conflict(&self, _record: &ClusterRecord) -> Option<Problem> {
+        None
+    }
+
+    fn on_failure(&self, _view: &View) -> OnFailure {
+        OnFailure::Discard
+    }
+}

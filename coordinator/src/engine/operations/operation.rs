@@ -38,7 +38,9 @@ pub trait Operation: Sync {
         cx: &mut LoopState,
         view: &View,
         decision: &Decision,
-    ) -> Result<Effect, Problem>;
+    ) -> Result<Effect, Problem> {
+        finish_if_complete(cx, view, decision).await
+    }
 
     /// Stores what the nodes' reports show, before the planner decides. Returns whether the record changed.
     async fn before_round(&self, _cx: &mut LoopState, _view: &View) -> Result<bool, Problem> {

@@ -11,7 +11,7 @@ use crate::engine::execute::{LoopState, delivery, dispatch, failures, membership
 use crate::engine::observe::View;
 use crate::engine::observe::pace::FRESH_AT_WORK_MS;
 use crate::engine::operations::apply::advance;
-use crate::engine::operations::{self, Effect, adoption};
+use crate::engine::operations::{self, Effect};
 use crate::engine::shared::Shared;
 use crate::engine::shared::inbox::LoopEvent;
 use crate::engine::state::COORDINATOR;
@@ -118,7 +118,6 @@ impl Reconciler {
         if bookkeeping::record_caught_up(&self.cx, view).await?
             || bookkeeping::record_images(&self.cx, view, &mut self.seen_artifacts).await?
             || joins::run(&mut self.cx, &admission, view, round).await?
-            || adoption::advance::end_if_complete(&mut self.cx, view).await?
         {
             return Ok(true);
         }
@@ -158,7 +157,7 @@ impl Reconciler {
 
 /// Stores what the nodes report, before the planner decides. Returns whether the record changed.
 async fn record_observations(cx: &mut LoopState, view: &View) -> Result<bool, Problem> {
-    if bookkeeping::record_nodes(cx, view).await? {
+    if bookkeeping::migrate(cx, view).await? || bookkeeping::record_nodes(cx, view).await? {
         return Ok(true);
     }
     if let Some(operation) = operations::current(&view.record)

@@ -6,8 +6,8 @@ mod tests;
 use std::mem::discriminant;
 
 use quorate_planner::model::{
-    ActiveOperation, Drill, EndpointRotation, NodeMaintenance, OrphanRemoval, Recovery, Removal,
-    Renewal, Shutdown,
+    ActiveOperation, Adoption, Drill, EndpointRotation, NodeMaintenance, OrphanRemoval, Recovery,
+    Removal, Renewal, Shutdown,
 };
 use serde::{Deserialize, Serialize};
 
@@ -110,6 +110,7 @@ stored_operations! {
     "rotation" => endpoint_rotation: EndpointRotation(EndpointRotation),
     "renewal" => renewal: Renewal(Renewal),
     "leaving" => removal: Removal(Removal),
+    "adopting" => adoption: Adoption(Adoption),
     "stray" => orphan_removal: OrphanRemoval(OrphanRemoval),
     "maintenance" => maintenance: Maintenance(NodeMaintenance),
 }

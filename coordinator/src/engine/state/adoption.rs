@@ -10,7 +10,7 @@ pub const UNREAD_CHECK: &str = "UnreadSettings";
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Adoption {
+pub struct AdoptionRecord {
     pub at_ms: u64,
     /// The cluster as it was found. A node that is enrolled later is compared with this.
     pub found: ClusterConfig,
@@ -25,7 +25,7 @@ pub struct Adoption {
     pub changed: bool,
 }
 
-impl Adoption {
+impl AdoptionRecord {
     /// Certificates are not renewed automatically for this long, because an adoption restarts nothing.
     pub const RENEWAL_DELAY_MS: u64 = 24 * 60 * 60 * 1_000;
 

@@ -1,7 +1,7 @@
 //! The records that the engine stores. Everything else is observed again after a restart.
 
 use super::active::ActiveOperations;
-use super::adoption::Adoption;
+use super::adoption::AdoptionRecord;
 use super::in_effect::{InEffect, UpdateRecord};
 use super::kind::OperationKind;
 use crate::spec::Spec;
@@ -99,7 +99,7 @@ pub struct ClusterRecord {
     #[serde(default)]
     pub uploaded_documents: Option<Vec<String>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub adoption: Option<Adoption>,
+    pub adoption: Option<AdoptionRecord>,
 }
 
 impl ClusterRecord {

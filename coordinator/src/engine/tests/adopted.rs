@@ -1,7 +1,7 @@
-//! An adopted cluster does not silently lose the settings that the adoption could not read.
+//! An adoption survives an upgrade of the coordinator, and the cluster does not silently lose the settings that the adoption could not read.
 
 use super::*;
-use crate::engine::state::Adoption;
+use crate::engine::state::{AdoptionRecord, OperationKind, OperationState};
 use crate::spec::file::Role;
 use quorate_proto::v1::UnreadSetting;
 
@@ -11,9 +11,9 @@ async fn adopted() -> Cluster {
     let (world, store, engine) =
         bootstrap(World::new(&["n1", "n2", "n3"]), kubeadm_file(1, "")).await;
     let mut record = cluster_record(&engine);
-    record.adoption = Some(Adoption {
+    record.adoption = Some(AdoptionRecord {
         unread: [UnreadSetting::Files].into(),
-        ..Adoption::default()
+        ..AdoptionRecord::default()
     });
     let put = Transaction::new().put(Key::cluster("c"), &record);
     store.commit(put).await.expect("stored");
@@ -60,4 +60,34 @@ async fn replacements_and_joins_by_token_wait_for_the_unread_settings() {
 
     converge(&engine, kubeadm_file(1, ONLY_A)).await;
     assert_eq!(cluster_record(&engine).unread_settings(), []);
+}
+
+/// 0.2.0 stored the operation's record and the pending nodes, but no active operation.
+#[tokio::test(start_paused = true)]
+async fn an_adoption_that_0_2_began_goes_on() {
+    let (world, store, engine) = unformed(&THREE);
+    let mut operation = apply_and_wait(&engine, kubeadm_file(2, "")).await;
+    engine.stop();
+    (operation.kind, operation.state) = (OperationKind::Adopt, OperationState::Running);
+    operation.finished_ms = 0;
+    let mut record = serde_json::to_value(cluster_record(&engine)).expect("written");
+    record
+        .as_object_mut()
+        .expect("an object")
+        .remove("adopting");
+    record["operation"] = operation.id.clone().into();
+    record["adoption"] = serde_json::json!({"pending": ["n2", "n3"]});
+    let put = Transaction::new()
+        .put(Key::cluster("c"), &record)
+        .put(Key::operation(&operation.id), &operation);
+    store.commit(put).await.expect("stored");
+    set_alive(&world, &["n3"], false);
+
+    let engine = restart(&world, &store, &engine, &["n1", "n2"]).await;
+    done(&engine, &operation.id).await;
+    assert_eq!(recipients(&world, "adopt"), ["n2"]);
+    assert_eq!(cluster_record(&engine).active.current(), None);
+    set_alive(&world, &["n3"], true);
+    sleep_secs(60).await;
+    assert_eq!(cluster_record(&engine).unadopted().count(), 0);
 }

@@ -7,6 +7,7 @@ use crate::engine::operations::refusals::{combine, ineligible_nodes};
 use crate::engine::state::{ClusterRecord, OperationKind, images};
 use crate::spec::resolve::is_name;
 use crate::store::{Entry, Key, Transaction};
+use quorate_planner::model::{ActiveOperation, Adoption};
 use quorate_proto::v1::{AdoptRequest, ApplyResponse, PlanAdoptionResponse, Problem};
 
 pub async fn plan(
@@ -42,6 +43,7 @@ pub async fn begin(
         record.revision = record.revision.max(old.value.revision);
     }
     record.images = images::digest(&record.spec, &*admission.shared.artifacts);
+    record.active.set(ActiveOperation::Adoption(Adoption {}));
     let transaction = Transaction::new().put(Key::source(&record.name), &plan.file);
     let expected = replaced.map(|it| it.revision);
     admission

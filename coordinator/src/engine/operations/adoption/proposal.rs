@@ -3,7 +3,7 @@
 use super::findings;
 use super::found::{Found, Machine};
 use crate::engine::state::load_balancer::API;
-use crate::engine::state::{Adoption, ClusterRecord};
+use crate::engine::state::{AdoptionRecord, ClusterRecord};
 use crate::spec::address;
 use crate::spec::adopted::{self, Running};
 use crate::spec::resolve::{self, API_PORT, Examined};
@@ -90,7 +90,7 @@ pub fn make(
             .as_ref()
             .map(|_| UnreadSetting::ConfigMaps),
     );
-    record.adoption = Some(Adoption {
+    record.adoption = Some(AdoptionRecord {
         at_ms: now_ms,
         found: record.spec.cluster.clone(),
         ca_hash: found.cluster.ca_hash.clone(),

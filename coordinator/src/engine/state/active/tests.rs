@@ -19,6 +19,7 @@ fn stored_states() -> Value {
         "renewal": {"since_unix": -1, "nodes": ["n1"]},
         "leaving": {"node": "n1", "identity": "i", "dead": false, "successor": "n2", "without_storage": false, "drained": true,
             "stopped": false, "removed": false, "reset": false, "deleted": false},
+        "adopting": {},
         "stray": {"member": u64::MAX, "peer_url": "https://10.0.0.9:2380"},
     })
 }
