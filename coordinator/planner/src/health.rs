@@ -6,8 +6,7 @@ pub mod reachable;
 pub mod sans;
 
 use crate::model::{
-    DesiredNode, DesiredState, Distribution, EtcdPlacement, Facts, Member, MemberList, NodeName,
-    Observed,
+    DesiredNode, DesiredState, EtcdPlacement, Facts, Member, MemberList, NodeName, Observed,
 };
 
 /// Whether this control plane or etcd member answers clients, or `None` if that is unknown.
@@ -17,9 +16,9 @@ pub fn serves(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> Opti
         return api_ready();
     }
     let member = facts.member(&node.peer_url)?;
-    match desired.distribution {
-        Distribution::Kubeadm if node.control_plane => api_ready(),
-        Distribution::Kubeadm | Distribution::Etcd => Some(member.is_healthy()),
+    match desired.runs_static_pods(node) {
+        true => api_ready(),
+        false => Some(member.is_healthy()),
     }
 }
 
@@ -86,13 +85,9 @@ fn healthy_member(facts: &Facts, eligible: impl Fn(&NodeName) -> bool) -> Option
 /// learners but are not promoted.
 pub fn unfinished_bootstrap(facts: &Facts, desired: &DesiredState) -> Option<NodeName> {
     let mut voters = facts.members().iter().filter(|it| !it.learner);
-    let (Distribution::Kubeadm, Some(only), None) =
-        (desired.distribution, voters.next(), voters.next())
-    else {
-        return None;
-    };
+    let only = voters.next().filter(|_| voters.next().is_none())?;
     let node = desired.by_peer_url(&only.peer_url);
-    let name = &node.filter(|it| it.control_plane)?.name;
+    let name = &node.filter(|it| desired.runs_static_pods(it))?.name;
     let finished = facts.node(name).is_marked(|it| it.finished);
     (!finished).then(|| name.clone())
 }

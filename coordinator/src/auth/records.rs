@@ -78,15 +78,10 @@ impl Placement {
 
     /// Refuses a desired state that gives the node `name` more than this.
     pub fn exceeded_by(&self, spec: &Spec, name: &str) -> Option<Problem> {
-        let (cluster, kubeadm) = (&spec.cluster.name, spec.is_kubeadm());
-        let wanted = Role::of(&spec.node(name)?.config, kubeadm);
-        // A member has the cluster's CA keys, so a further role gives it nothing.
-        let member = if kubeadm {
-            Role::ControlPlane
-        } else {
-            Role::Etcd
-        };
+        let (cluster, member) = (&spec.cluster.name, spec.member_role());
+        let wanted = Role::of(&spec.node(name)?.config, member);
         let has = |role: &Role| self.roles.contains(role);
+        // A member has the cluster's CA keys, so a further role gives it nothing.
         let is_covered = *cluster == self.cluster && (has(&member) || wanted.iter().all(has));
         (!is_covered).then(|| {
             let what = format!("{name} cannot have the role {} in {cluster}", Role::list(&wanted));

@@ -5,6 +5,7 @@ use super::failure::{Failure, Outcome};
 use crate::artifacts::Platform;
 use crate::spec::address::bracketed;
 use crate::spec::export::{field, node_item};
+use crate::spec::file::Role;
 use quorate_proto::cidr;
 use quorate_proto::v1::{NodeConfig, NodeInfo, Problem};
 use serde_json::json;
@@ -62,7 +63,11 @@ pub fn text(starter: &Starter<'_>) -> Outcome<String> {
             "\n# A control plane that is also a worker runs ordinary pods. A node may have a zone, labels and taints.\nnodes:\n"
         }
     };
-    text.extend(nodes.iter().map(|it| node_item(it, true, "  ")));
+    text.extend(
+        nodes
+            .iter()
+            .map(|it| node_item(it, Role::ControlPlane, "  ")),
+    );
     // The rest is not made of the user's arguments, and refers to files.
     if let Err(problems) = crate::spec::resolve::resolve(
         &(text.clone() + &subnets(starter)?),

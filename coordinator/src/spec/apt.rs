@@ -12,7 +12,7 @@ const NOTICE: u64 = 30 * 86_400;
 /// A repository for one minor release of Kubernetes follows `version`. The stored source stays as written, because markers depend on it.
 pub fn source(spec: &Spec) -> Option<AptSource> {
     let mut source = spec.apt.clone()?;
-    let minor = Minor::parse(&spec.cluster.version).filter(|_| spec.is_kubeadm());
+    let minor = Minor::parse(&spec.cluster.version).filter(|_| spec.has_kubernetes());
     if let Some((uri, minor)) = source.uri().zip(minor) {
         source.line = source
             .line

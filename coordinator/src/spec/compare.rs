@@ -10,7 +10,9 @@ pub fn refusals(old: &Spec, new: &Spec) -> Vec<Problem> {
     let nodes = old.nodes.iter();
     let mut refusals: Vec<Problem> = nodes.flat_map(|node| of_node(old, new, node)).collect();
     refusals.extend(of_cluster(&old.cluster, &new.cluster));
-    if old.has_external_etcd() != new.has_external_etcd() && old.is_kubeadm() == new.is_kubeadm() {
+    if old.has_external_etcd() != new.has_external_etcd()
+        && old.distribution() == new.distribution()
+    {
         let topology = |it: &Spec| {
             if it.has_external_etcd() {
                 "external"
@@ -126,8 +128,7 @@ fn of_cluster(old: &ClusterConfig, new: &ClusterConfig) -> Vec<Problem> {
 fn role(spec: &Spec, node: &SpecNode) -> &'static str {
     match (node.config.member, node.config.worker) {
         (true, true) => "control-plane, worker",
-        (true, _) if spec.is_kubeadm() => "control-plane",
-        (true, _) => "etcd",
+        (true, false) => spec.member_role().as_str(),
         (false, true) => "worker",
         (false, false) if node.config.etcd => "etcd",
         (false, false) => "load-balancer",

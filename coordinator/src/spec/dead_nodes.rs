@@ -2,7 +2,7 @@
 
 use super::FieldError;
 use super::duration::seconds_in;
-use super::file::{ClusterFile, DeadPolicy, DistributionField, Role};
+use super::file::{ClusterFile, DeadPolicy, Role};
 use quorate_planner::controllers::dead::MIN_FENCED_AFTER_MS;
 use quorate_planner::model::{DeadNodePolicy, DeadNodeSettings};
 use std::ops::RangeInclusive;
@@ -32,7 +32,7 @@ pub fn resolve(file: &ClusterFile) -> Result<DeadNodeSettings, FieldError> {
             u32::try_from(MIN_FENCED_AFTER_MS / 1_000).unwrap_or(*AFTER.end())
         }
     };
-    if file.distribution == DistributionField::Etcd && resolved.policy != DeadNodePolicy::Off {
+    if !file.distribution.has_kubernetes() && resolved.policy != DeadNodePolicy::Off {
         let wrong = "a standalone etcd cluster has no pods to evict, so the policy must be `off`";
         return Err(("deadNodes.policy", wrong.to_owned()));
     }

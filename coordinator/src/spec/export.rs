@@ -208,7 +208,7 @@ fn edit_nodes(block: &str, parsed: &ClusterFile, spec: &Spec) -> String {
         .position(|it| describes(it, &node.config))
     {
         Some(at) => items[at].clone(),
-        None => node_item(&node.config, spec.is_kubeadm(), indent),
+        None => node_item(&node.config, spec.member_role(), indent),
     };
     head.to_owned() + &String::from_iter(spec.nodes.iter().map(item))
 }

@@ -4,6 +4,7 @@ mod forms;
 #[cfg(test)]
 mod tests;
 
+use quorate_planner::model::Distribution;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ use std::collections::BTreeMap;
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct ClusterFile {
     pub name: String,
-    pub distribution: DistributionField,
+    pub distribution: Distribution,
     #[serde(default)]
     pub version: Option<String>,
     /// The `host[:port]` at which clients reach the cluster.
@@ -222,13 +223,6 @@ pub struct Snapshots {
     pub every: Option<String>,
     #[serde(default)]
     pub keep: Option<u32>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum DistributionField {
-    Kubeadm,
-    Etcd,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -448,11 +442,19 @@ impl ClusterFile {
 }
 
 impl Role {
-    /// The roles of a node, as the cluster file has them.
-    pub fn of(node: &quorate_proto::v1::NodeConfig, kubeadm: bool) -> Vec<Role> {
+    /// The role of the nodes that serve a cluster's endpoint.
+    pub fn of_members(distribution: Distribution) -> Role {
+        match distribution {
+            Distribution::Kubeadm => Role::ControlPlane,
+            Distribution::Etcd => Role::Etcd,
+        }
+    }
+
+    /// The roles of a node, as the cluster file has them. `member` is the role of its cluster's members.
+    pub fn of(node: &quorate_proto::v1::NodeConfig, member: Role) -> Vec<Role> {
         let roles = [
-            (Role::ControlPlane, node.member && kubeadm),
-            (Role::Etcd, node.etcd || (node.member && !kubeadm)),
+            (member, node.member),
+            (Role::Etcd, node.etcd),
             (Role::Worker, node.worker),
             (Role::LoadBalancer, node.load_balancer),
         ];

@@ -66,12 +66,12 @@ impl SpecFile {
 pub fn resolve(
     entries: &[file::NodeFile],
     attachments: &BTreeMap<String, String>,
-    kubeadm: bool,
+    kubernetes: bool,
 ) -> Result<Vec<SpecFile>, FieldError> {
     let mut files: Vec<SpecFile> = Vec::new();
     for entry in entries {
         let invalid = |what: &str| ("files", format!("{:?} {what}", entry.path));
-        let file = resolve_one(entry, attachments, kubeadm).map_err(invalid)?;
+        let file = resolve_one(entry, attachments, kubernetes).map_err(invalid)?;
         let nested = |a: &str, b: &str| Path::new(a).starts_with(b);
         if files
             .iter()
@@ -96,7 +96,7 @@ pub fn resolve(
 fn resolve_one(
     entry: &file::NodeFile,
     attachments: &BTreeMap<String, String>,
-    kubeadm: bool,
+    kubernetes: bool,
 ) -> Result<SpecFile, &'static str> {
     check_path(&entry.path)?;
     let content = match (&entry.source, &entry.content) {
@@ -113,7 +113,7 @@ fn resolve_one(
     let mode = entry.mode.as_ref().map_or(Some(DEFAULT_MODE), |text| {
         u32::from_str_radix(text, 8).ok().filter(|it| *it <= 0o777)
     });
-    let (member, allowed, expected): (_, &[Role], _) = match kubeadm {
+    let (member, allowed, expected): (_, &[Role], _) = match kubernetes {
         true => (
             Role::ControlPlane,
             &[Role::ControlPlane, Role::Worker],

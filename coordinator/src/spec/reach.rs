@@ -30,7 +30,7 @@ pub enum Reach {
 }
 
 pub fn of(spec: &Spec, setting: &str, node: &NodeConfig) -> Reach {
-    let kubernetes = spec.is_kubeadm() && (node.member || node.worker);
+    let kubernetes = spec.has_kubelet(node);
     let files = if node.member {
         Reach::Server
     } else {
@@ -91,7 +91,7 @@ pub fn restarts(spec: &Spec, setting: &str, node: &NodeConfig) -> Vec<&'static s
     match of(spec, setting, node) {
         Reach::Nothing | Reach::Join => Vec::new(),
         Reach::Server | Reach::Node if setting.starts_with("install.") => Vec::new(),
-        Reach::Server if !spec.is_kubeadm() => vec![ETCD],
+        Reach::Server if !spec.has_kubernetes() => vec![ETCD],
         Reach::Server | Reach::Node if setting.starts_with("files.") => {
             vec!["the components that use the changed files"]
         }

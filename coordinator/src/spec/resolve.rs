@@ -11,17 +11,16 @@ mod nodes;
 #[cfg(test)]
 mod tests;
 
-use super::file::{self, ClusterFile, DistributionField, Mode};
+use super::file::{self, ClusterFile, Mode, Role};
 use super::files::{self, SpecFile};
 use super::kubeadm::Findings;
 use super::rollout::{self, Rollout};
 use super::snapshots::{self, Snapshots};
 use super::storage::{self, Storage};
 use super::{FieldError, addon_subnets, address, dead_nodes, orphans, probes};
-use quorate_planner::model::{DeadNodeSettings, IndexedVec, Keyed};
+use quorate_planner::model::{DeadNodeSettings, Distribution, IndexedVec, Keyed};
 use quorate_proto::v1::{
-    AptSource, ClusterConfig, ContainerdConfig, Distribution, Manifest, NetworkAccess, NodeConfig,
-    Problem,
+    self, AptSource, ClusterConfig, ContainerdConfig, Manifest, NetworkAccess, NodeConfig, Problem,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -145,8 +144,30 @@ impl Spec {
         ignored.any(|it| it.eq_ignore_ascii_case("all") || it.eq_ignore_ascii_case(check))
     }
 
-    pub fn is_kubeadm(&self) -> bool {
-        self.cluster.distribution == Distribution::Kubeadm as i32
+    pub fn distribution(&self) -> Distribution {
+        match self.cluster.distribution() {
+            v1::Distribution::Kubeadm => Distribution::Kubeadm,
+            v1::Distribution::Etcd | v1::Distribution::Unspecified => Distribution::Etcd,
+        }
+    }
+
+    pub fn has_kubernetes(&self) -> bool {
+        self.distribution().has_kubernetes()
+    }
+
+    /// Whether the node is a Kubernetes node, with a kubelet, pods and a Node object.
+    pub fn has_kubelet(&self, node: &NodeConfig) -> bool {
+        self.has_kubernetes() && (node.member || node.worker)
+    }
+
+    /// Whether the node runs an API server, and its etcd member if it holds one, as static pods. Any other member is a systemd service.
+    pub fn runs_static_pods(&self, node: &NodeConfig) -> bool {
+        self.has_kubernetes() && node.member
+    }
+
+    /// The role that the cluster file gives to [`Spec::members`].
+    pub fn member_role(&self) -> Role {
+        Role::of_members(self.distribution())
     }
 
     pub fn has_charts(&self) -> bool {
@@ -154,11 +175,7 @@ impl Spec {
     }
 
     pub fn api_port(&self) -> u16 {
-        if self.is_kubeadm() {
-            API_PORT
-        } else {
-            ETCD_CLIENT_PORT
-        }
+        self.distribution().server_port()
     }
 }
 
@@ -261,14 +278,14 @@ impl Resolver<'_> {
         let virtual_ip = self.virtual_ip(&nodes);
         let endpoint = self.endpoint(&nodes, virtual_ip.as_deref());
         self.check_ports(&nodes, &endpoint);
-        let kubeadm = self.file.distribution == DistributionField::Kubeadm;
+        let kubernetes = self.file.distribution.has_kubernetes();
         let documents = self.read_documents(texts);
         let mut cluster = self.cluster(&nodes, endpoint, texts, &documents);
         self.check_virtual_ip_subnets(virtual_ip.as_deref(), &cluster);
         cluster.kubeadm_documents = self.check_documents(documents, &cluster, &nodes);
         self.check_external_etcd(&nodes, &cluster);
         let manifests = self.manifests();
-        if kubeadm {
+        if kubernetes {
             for manifest in manifests.iter().filter(|it| it.chart.is_none()) {
                 self.check_manifest(manifest);
             }
@@ -286,12 +303,12 @@ impl Resolver<'_> {
             nodes: nodes.into(),
             images: self.images(&manifests),
             manifests,
-            containerd: kubeadm.then(|| self.containerd()),
+            containerd: kubernetes.then(|| self.containerd()),
             apt: self.apt(),
             hold: self.file.install.hold.unwrap_or(true),
             packages: self.packages(),
             snapshots: self.or_report(snapshots::resolve(&self.file.snapshots)),
-            storage: self.or_report(storage::resolve(&self.file.storage, kubeadm)),
+            storage: self.or_report(storage::resolve(&self.file.storage, kubernetes)),
             dead_nodes: self.or_report(dead_nodes::resolve(self.file)),
             probes: self.or_report(probes::resolve(prove_within)),
             orphans_after_ms: self.or_report(orphans::resolve(&self.file.orphans)),
@@ -299,7 +316,11 @@ impl Resolver<'_> {
                 &self.file.kubernetes.kubelet_certificate_names,
             )),
             rollout: self.or_report(rollout::resolve(&self.file.rollout)),
-            files: self.or_report(files::resolve(&self.file.files, self.attachments, kubeadm)),
+            files: self.or_report(files::resolve(
+                &self.file.files,
+                self.attachments,
+                kubernetes,
+            )),
             access: self.or_report(access::resolve(self.file, self.attachments)),
         }
     }
@@ -312,10 +333,10 @@ impl Resolver<'_> {
         })
     }
 
-    fn distribution(&self) -> Distribution {
+    fn distribution(&self) -> v1::Distribution {
         match self.file.distribution {
-            DistributionField::Kubeadm => Distribution::Kubeadm,
-            DistributionField::Etcd => Distribution::Etcd,
+            Distribution::Kubeadm => v1::Distribution::Kubeadm,
+            Distribution::Etcd => v1::Distribution::Etcd,
         }
     }
 

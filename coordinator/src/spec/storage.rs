@@ -26,7 +26,7 @@ pub enum Check {
     RookCeph(String),
 }
 
-pub fn resolve(section: &file::Storage, kubeadm: bool) -> Result<Option<Storage>, FieldError> {
+pub fn resolve(section: &file::Storage, kubernetes: bool) -> Result<Option<Storage>, FieldError> {
     let Some(section) = &section.check else {
         return Ok(None);
     };
@@ -36,7 +36,7 @@ pub fn resolve(section: &file::Storage, kubeadm: bool) -> Result<Option<Storage>
     };
     let check = match (&section.command, &section.rook_ceph) {
         (Some(words), None) => Check::Command(command(words)?),
-        (None, Some(rook)) if kubeadm => Check::RookCeph(namespace(&rook.namespace)?),
+        (None, Some(rook)) if kubernetes => Check::RookCeph(namespace(&rook.namespace)?),
         (None, Some(_)) => {
             let wrong = "Rook needs Kubernetes, but this is a standalone etcd cluster";
             return Err(("storage.check.rook-ceph", wrong.to_owned()));
@@ -86,9 +86,9 @@ fn namespace(name: &str) -> Result<String, FieldError> {
 mod tests {
     use super::*;
 
-    fn resolved(text: &str, kubeadm: bool) -> Result<Option<Storage>, String> {
+    fn resolved(text: &str, kubernetes: bool) -> Result<Option<Storage>, String> {
         let section: file::Storage = serde_saphyr::from_str(text).map_err(|it| it.to_string())?;
-        resolve(&section, kubeadm).map_err(|(field, _)| field.to_owned())
+        resolve(&section, kubernetes).map_err(|(field, _)| field.to_owned())
     }
 
     #[test]

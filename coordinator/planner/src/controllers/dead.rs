@@ -12,8 +12,8 @@ mod tests;
 
 use crate::health;
 use crate::model::{
-    DeadNodePolicy, DesiredNode, DesiredState, Distribution, Facts, Inputs, NodeName, OutOfService,
-    Role, RunningStep, Step, StepKind, Time, WaitReason,
+    DeadNodePolicy, DesiredNode, DesiredState, Facts, Inputs, NodeName, OutOfService, Role,
+    RunningStep, Step, StepKind, Time, WaitReason,
 };
 use crate::safety::{quorum, storage};
 use signals::doubts;
@@ -52,9 +52,7 @@ pub struct Dead {
 
 pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Dead {
     let mut dead = Dead::default();
-    if desired.distribution != Distribution::Kubeadm {
-        return dead;
-    }
+
     let mut to_taint = Vec::new();
     let mut tainted = Vec::new();
     for node in kubernetes_nodes(desired) {
@@ -184,7 +182,7 @@ fn via(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> Option<Node
 
 /// The nodes whose leases the control planes should watch: those that are silent or out of service.
 pub fn watched(facts: &Facts, desired: &DesiredState) -> Vec<NodeName> {
-    if desired.distribution != Distribution::Kubeadm || desired.shutdown().is_some() {
+    if desired.shutdown().is_some() {
         return Vec::new();
     }
     kubernetes_nodes(desired)
@@ -201,8 +199,7 @@ pub fn watched(facts: &Facts, desired: &DesiredState) -> Vec<NodeName> {
 
 /// Whether a policy for dead nodes is in effect.
 pub fn is_enabled(desired: &DesiredState) -> bool {
-    desired.distribution == Distribution::Kubeadm
-        && desired.dead_nodes.policy != DeadNodePolicy::Off
+    desired.has_kubernetes() && desired.dead_nodes.policy != DeadNodePolicy::Off
 }
 
 /// How long a node may be isolated before it stops its own pods, if the policy requires fencing.
@@ -216,7 +213,7 @@ pub fn fence_ms(desired: &DesiredState) -> Option<u64> {
 }
 
 fn kubernetes_nodes(desired: &DesiredState) -> impl Iterator<Item = &DesiredNode> {
-    desired.nodes.iter().filter(|it| it.runs_workloads())
+    desired.nodes.iter().filter(|it| desired.has_kubelet(it))
 }
 
 /// Whether the node has joined and is connected, but has not confirmed that it will fence itself.

@@ -4,8 +4,8 @@ use super::{balancer, external_etcd, images, local_proxy, objects, virtual_ip};
 use crate::health::{self, api_control_plane, installed, joined};
 use crate::membership::{bootstrap, join::JOINER_DOWN_MS};
 use crate::model::{
-    Balancing, Capability, ChangeKind, DesiredNode, DesiredState, Distribution, EtcdPlacement,
-    Facts, Inputs, Markers, MemberList, NodeName, ObjectFacts, Step, StepKind, Time,
+    Balancing, Capability, ChangeKind, DesiredNode, DesiredState, EtcdPlacement, Facts, Inputs,
+    Markers, MemberList, NodeName, ObjectFacts, Step, StepKind, Time,
 };
 use std::collections::BTreeSet;
 
@@ -229,7 +229,7 @@ fn is_stalled(facts: &Facts, desired: &DesiredState, node: &DesiredNode, now: Ti
                 && (joins || (markers.bootstrapped && !facts.formed))
         }
     };
-    desired.distribution == Distribution::Kubeadm && node.control_plane && down && votes
+    desired.runs_static_pods(node) && down && votes
 }
 
 fn control_plane_step(

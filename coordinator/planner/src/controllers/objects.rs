@@ -2,13 +2,11 @@
 
 use super::images;
 use crate::health::{api_control_plane, joined, serves};
-use crate::model::{
-    Capability, DesiredNode, DesiredState, Distribution, Facts, Markers, NodeName, Step,
-};
+use crate::model::{Capability, DesiredNode, DesiredState, Facts, Markers, NodeName, Step};
 
 pub fn steps(facts: &Facts, desired: &DesiredState) -> Vec<Step> {
     let mut steps = Vec::new();
-    if desired.distribution == Distribution::Etcd {
+    if !desired.has_kubernetes() {
         return steps;
     }
     let Some(via) = api_control_plane(facts, desired) else {

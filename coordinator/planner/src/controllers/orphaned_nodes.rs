@@ -6,7 +6,7 @@
 use super::limits::MAX_ORDERS_PER_NODE;
 use crate::health;
 use crate::membership::orphans::Disposition;
-use crate::model::{Capability, DesiredState, Distribution, Facts, NodeName, Step, StepKind, Time};
+use crate::model::{Capability, DesiredState, Facts, NodeName, Step, StepKind, Time};
 
 /// The orphaned Node objects, and what happens to each.
 pub fn objects<'a>(
@@ -43,7 +43,7 @@ pub fn steps(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<Step> {
         .filter(|name| startable(name))
         .take(MAX_ORDERS_PER_NODE)
         .collect();
-    if names.is_empty() || desired.distribution == Distribution::Etcd {
+    if names.is_empty() || !desired.has_kubernetes() {
         return Vec::new();
     }
     let via = health::api_control_plane(facts, desired);

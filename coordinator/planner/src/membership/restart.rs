@@ -4,9 +4,7 @@
 //! still counts as a voter, so the failure of another voter at that moment would cost the quorum.
 
 use crate::health::{Presence, presence};
-use crate::model::{
-    DesiredNode, DesiredState, Distribution, Facts, NodeName, Observed, Step, StepKind, Time,
-};
+use crate::model::{DesiredNode, DesiredState, Facts, NodeName, Observed, Step, StepKind, Time};
 
 /// The member list is briefly unknown after each membership change, and for seconds during an election.
 pub const AFTER_MS: u64 = 10_000;
@@ -42,6 +40,5 @@ pub fn is_running_again(facts: &Facts, desired: &DesiredState) -> bool {
 fn removed_member(desired: &DesiredState) -> Option<&DesiredNode> {
     let removal = desired.removal().filter(|it| !it.removed && !it.reset)?;
     let node = desired.node(&removal.node)?;
-    let standalone = desired.distribution == Distribution::Etcd || !node.control_plane;
-    (node.holds_etcd() && standalone).then_some(node)
+    (node.holds_etcd() && !desired.runs_static_pods(node)).then_some(node)
 }

@@ -164,6 +164,20 @@ impl DesiredState {
         self.nodes.first(&name.0)
     }
 
+    pub fn has_kubernetes(&self) -> bool {
+        self.distribution.has_kubernetes()
+    }
+
+    /// Whether the node is a Kubernetes node, with a kubelet, pods and a Node object.
+    pub fn has_kubelet(&self, node: &DesiredNode) -> bool {
+        self.has_kubernetes() && node.runs_workloads()
+    }
+
+    /// Whether the node runs an API server, and its etcd member if it holds one, as static pods. Any other member is a systemd service.
+    pub fn runs_static_pods(&self, node: &DesiredNode) -> bool {
+        self.has_kubernetes() && node.control_plane
+    }
+
     pub fn control_planes(&self) -> impl Iterator<Item = &DesiredNode> {
         self.nodes.central().filter(|node| node.control_plane)
     }

@@ -49,13 +49,20 @@ pub enum Capability {
     UpdateEtcd,
 }
 
+/// What a cluster runs. Decisions do not compare it, but ask what they mean, such as [`has_kubelet`](super::DesiredState::has_kubelet).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum Distribution {
     Kubeadm,
     Etcd,
 }
 
 impl Distribution {
+    /// Whether the cluster has the Kubernetes API, with its objects, pods and images.
+    pub fn has_kubernetes(self) -> bool {
+        self == Distribution::Kubeadm
+    }
+
     /// The port on which a control plane serves clients.
     pub fn server_port(self) -> u16 {
         match self {

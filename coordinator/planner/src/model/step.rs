@@ -270,7 +270,7 @@ impl Step {
         match self.kind().properties().at_rest {
             AtRest::Never => false,
             AtRest::Always => true,
-            AtRest::OnKubeadm => distribution == Distribution::Kubeadm,
+            AtRest::WithKubernetes => distribution.has_kubernetes(),
             AtRest::ForImports => matches!(
                 self,
                 Step::Install {

@@ -13,8 +13,8 @@ mod tests;
 use super::{Operation, Planned};
 use crate::health;
 use crate::model::{
-    Advance, Balancing, Capability, Decision, DesiredNode, DesiredState, Distribution, Drill,
-    DrillTarget, Facts, Inputs, NodeName, Outcome, Step, StepKind, VirtualIpState, WaitReason,
+    Advance, Balancing, Capability, Decision, DesiredNode, DesiredState, Drill, DrillTarget, Facts,
+    Inputs, NodeName, Outcome, Step, StepKind, VirtualIpState, WaitReason,
 };
 use crate::safety::{self, storage};
 
@@ -133,11 +133,9 @@ fn takes_balancer(drill: &Drill, node: &DesiredNode) -> bool {
 
 /// The control planes whose API server does not serve, which can happen while etcd is healthy.
 fn unready_api_servers(facts: &Facts, desired: &DesiredState) -> Vec<WaitReason> {
-    if desired.distribution == Distribution::Etcd {
-        return Vec::new();
-    }
     let silent = desired
         .control_planes()
+        .filter(|it| desired.runs_static_pods(it))
         .filter(|it| health::serves(facts, desired, it) != Some(true));
     silent
         .map(|it| WaitReason::ApiNotReady(it.name.clone()))

@@ -15,8 +15,8 @@ mod tests;
 use super::{Operation, Planned};
 use crate::health;
 use crate::model::{
-    BalancerFacts, Balancing, Decision, DesiredNode, DesiredState, Distribution, Facts, Inputs,
-    Observed, Outcome, Shutdown, ShutdownTarget, Step, StepKind, Time, WaitReason,
+    BalancerFacts, Balancing, Decision, DesiredNode, DesiredState, Facts, Inputs, Observed,
+    Outcome, Shutdown, ShutdownTarget, Step, StepKind, Time, WaitReason,
 };
 use crate::rollout::{self, Batch, NodeState, Rollout};
 use crate::safety::outage::Outage;
@@ -271,10 +271,7 @@ fn balancers_not_ready(facts: &Facts, desired: &DesiredState) -> Option<WaitReas
 fn nodes_not_ready(facts: &Facts, desired: &DesiredState) -> Vec<WaitReason> {
     let not_ready = |node: &&DesiredNode| {
         let known = facts.node(&node.name);
-        desired.distribution == Distribution::Kubeadm
-            && node.runs_workloads()
-            && known.connected
-            && !known.node_ready.is(&true)
+        desired.has_kubelet(node) && known.connected && !known.node_ready.is(&true)
     };
     let nodes = desired.nodes.iter().filter(not_ready);
     nodes

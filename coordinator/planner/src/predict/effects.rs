@@ -138,7 +138,7 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
         }
         Step::Install { node, images_only } => {
             let want = markers(node);
-            let kubernetes = desired.distribution == Distribution::Kubeadm;
+            let kubernetes = desired.has_kubernetes();
             edit(facts, node, |known, markers| {
                 markers.images = want.images;
                 if !images_only {
@@ -275,7 +275,7 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
             let stacked = desired
                 .node(node)
                 .is_some_and(|it| it.etcd == EtcdPlacement::Stacked);
-            let kubernetes = desired.distribution == Distribution::Kubeadm && stacked;
+            let kubernetes = desired.has_kubernetes() && stacked;
             if let (MemberList::Known(members), Some(url)) = (&mut facts.etcd.list, url) {
                 move_leadership(members, &url, kubernetes);
             }

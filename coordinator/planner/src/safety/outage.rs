@@ -3,8 +3,8 @@
 use super::{can_stop, can_vote, other_live_voters, quorum, removal_blockers};
 use crate::health::{self, balancers, reachable};
 use crate::model::{
-    BalancerFacts, DesiredNode, DesiredState, Distribution, EtcdPlacement, Facts, Inputs, Member,
-    NodeName, VirtualIpState, WaitReason,
+    BalancerFacts, DesiredNode, DesiredState, EtcdPlacement, Facts, Inputs, Member, NodeName,
+    VirtualIpState, WaitReason,
 };
 
 /// What goes down on a node. In each case, no other server may be in the middle of a step that disrupts it.
@@ -88,7 +88,7 @@ fn not_serving(cx: Inputs<'_>, node: &DesiredNode) -> Option<WaitReason> {
         None
     } else if health::has_expired_certificates(facts, desired, node) {
         Some(WaitReason::CertificatesExpired(name))
-    } else if node.control_plane && desired.distribution == Distribution::Kubeadm {
+    } else if node.control_plane && desired.has_kubernetes() {
         Some(WaitReason::ApiNotReady(name))
     } else {
         Some(WaitReason::MemberNotServing { name: name.0 })

@@ -47,8 +47,8 @@ pub fn placement(
     let record = shared.cluster_entry(&request.cluster)?.value;
     let spec = &record.spec;
     let has = |role: &Role| match role {
-        Role::ControlPlane | Role::Worker => spec.is_kubeadm(),
-        Role::Etcd => !spec.is_kubeadm() || spec.has_external_etcd(),
+        Role::ControlPlane | Role::Worker => spec.has_kubernetes(),
+        Role::Etcd => !spec.has_kubernetes() || spec.has_external_etcd(),
         Role::LoadBalancer => spec.mode == file::Mode::Managed,
     };
     let known = Vec::from_iter(

@@ -29,7 +29,7 @@ pub async fn sign_user(
         .at(record.name.clone())
         .next(format!("quorate status {}", record.name))
     })?;
-    let kubeadm = record.spec.is_kubeadm();
+    let kubeadm = record.spec.has_kubernetes();
     let action = Action::SignClient(SignClient {
         csr_pem: request.csr_pem,
         common_name: request.user.clone(),

@@ -217,7 +217,7 @@ fn new_node(
     placement: &Placement,
 ) -> Result<NodeConfig, Problem> {
     let (spec, has) = (&record.spec, |role| placement.roles.contains(&role));
-    let member = has(Role::ControlPlane) || (has(Role::Etcd) && !spec.is_kubeadm());
+    let member = has(Role::ControlPlane) || has(spec.member_role());
     let first = spec.members().next().map_or("", |it| &it.config.address);
     let mut node = NodeConfig {
         name: agent.name.clone(),

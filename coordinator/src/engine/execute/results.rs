@@ -281,7 +281,9 @@ fn succeeded(
             // The bootstrap node creates the ConfigMaps when it finishes.
             let record = &view.record;
             let bootstraps = !record.formed && record.bootstrap_node.as_ref() == Some(subject);
-            if record.spec.is_kubeadm() && (bootstraps || pending.step == StepKind::UploadConfig) {
+            if record.spec.has_kubernetes()
+                && (bootstraps || pending.step == StepKind::UploadConfig)
+            {
                 let cluster = pending.order.cluster.as_ref();
                 changes.record_mut(view).uploaded_documents =
                     cluster.map(|it| it.kubeadm_documents.clone());

@@ -2,7 +2,7 @@
 
 use crate::engine::agents::AgentState;
 use crate::spec::Spec;
-use quorate_planner::model::{Address, DesiredState, Distribution, Facts};
+use quorate_planner::model::{Address, DesiredState, Facts};
 use quorate_planner::safety::availability::faults::{self, Fault};
 use quorate_planner::safety::availability::layout::{
     self, Group, Host, Layout, Part, Surroundings,
@@ -187,7 +187,7 @@ fn machine_cure(part: Part, redundant: bool, host: &Host, desired: &DesiredState
         (Part::Dns, true) => "run `quorate apply -f FILE` to spread DNS",
         (Part::Dns, false) => "add a second node to the cluster file",
         (_, true) => "bring the other machines into service; `quorate check` shows what is wrong",
-        (Part::Etcd, false) if desired.distribution == Distribution::Etcd => {
+        (Part::Etcd, false) if !desired.has_kubernetes() => {
             "list three nodes with the role etcd in the cluster file"
         }
         (Part::Etcd, false) => {
@@ -225,7 +225,7 @@ fn endpoint_cure(host: &Host, desired: &DesiredState) -> String {
         ),
     }
     let mut cure = steps.join(", then ");
-    if desired.distribution == Distribution::Kubeadm && !desired.node_local {
+    if desired.has_kubernetes() && !desired.node_local {
         cure += "; loadBalancer.nodeLocal: true keeps the nodes working without the endpoint";
     }
     cure

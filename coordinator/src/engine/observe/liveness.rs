@@ -7,8 +7,7 @@ use super::sources::Sources;
 use crate::engine::agents::AgentState;
 use quorate_planner::controllers::dead;
 use quorate_planner::model::{
-    Distribution, Facts, Lease, Liveness, MemberList, NodeFacts, NodeName, NodeObject, Observed,
-    Time,
+    Facts, Lease, Liveness, MemberList, NodeFacts, NodeName, NodeObject, Observed, Time,
 };
 use quorate_proto::limits::ACTIVE_REPORT_MS;
 use quorate_proto::v1::{EtcdView, KubeView};
@@ -39,7 +38,7 @@ pub fn observe(
     // A cluster start and a reboot wait until the nodes are Ready, regardless of the dead node policy.
     let active = &sources.record.active;
     let off = off && active.shutdown().is_none() && active.maintenance().is_none();
-    if off || sources.desired.distribution != Distribution::Kubeadm {
+    if off || !sources.desired.has_kubernetes() {
         return;
     }
     let views: Vec<&AgentState> = sources

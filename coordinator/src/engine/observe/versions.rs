@@ -77,7 +77,7 @@ pub fn of(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> Vers
     };
     let servers = spec.members().filter_map(|node| {
         let name = &node.config.name;
-        let reported = report(name).and_then(|it| match spec.is_kubeadm() {
+        let reported = report(name).and_then(|it| match spec.runs_static_pods(&node.config) {
             true => Some(&it.kube.as_ref()?.api_version),
             false => Some(&it.etcd.as_ref()?.version),
         });
@@ -85,7 +85,7 @@ pub fn of(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> Vers
     });
     let nodes = spec.nodes.iter().map(|it| &it.config);
     let kubelets = nodes
-        .filter(|it| spec.is_kubeadm() && (it.member || it.worker))
+        .filter(|it| spec.has_kubelet(it))
         .filter_map(|it| running(&it.name, KUBELET_VERSION, listed.get(&it.name).copied()));
     Versions {
         servers: servers.collect(),
@@ -96,7 +96,7 @@ pub fn of(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> Vers
 /// For `quorate status`: the versions and images that differ from the desired ones, and a rollout that has stopped.
 pub fn notes(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> Vec<String> {
     let (versions, wanted) = (of(record, agents), &record.spec.cluster.version);
-    let server = if record.spec.is_kubeadm() {
+    let server = if record.spec.has_kubernetes() {
         "kube-apiserver"
     } else {
         "etcd"
@@ -173,7 +173,7 @@ pub fn notes(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> V
 
 /// The warning that the file's release of Kubernetes is out of support.
 pub fn support_ended(spec: &Spec, now: Time) -> Option<Problem> {
-    let minor = Minor::parse(&spec.cluster.version).filter(|_| spec.is_kubeadm())?;
+    let minor = Minor::parse(&spec.cluster.version).filter(|_| spec.has_kubernetes())?;
     let today = Date::at(now.0 / 1_000);
     let last = releases::support_ends(minor).filter(|it| *it < today)?;
     let supported = releases::known_minors().find(|it| !releases::support_has_ended(*it, today));

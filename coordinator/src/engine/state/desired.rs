@@ -7,7 +7,7 @@ use crate::spec::file::Mode;
 use crate::spec::{Spec, SpecNode};
 use quorate_planner::model::{
     Address, Balancing, Capability, DesiredEndpoint, DesiredMarkers, DesiredNode, DesiredState,
-    Digest, Distribution, EtcdPlacement, NodeName,
+    Digest, EtcdPlacement, NodeName,
 };
 use quorate_proto::kubeadm::first_service;
 use quorate_proto::v1::{Endpoint, NodeConfig};
@@ -18,17 +18,13 @@ use std::collections::BTreeMap;
 
 pub fn desired_state(record: &ClusterRecord) -> DesiredState {
     let spec = &record.spec;
-    let kubeadm = spec.is_kubeadm();
+    let kubernetes = spec.has_kubernetes();
     let mut inputs = SharedInputs {
         cluster: to_raw_value(&spec.cluster).unwrap_or_default(),
         installs: BTreeMap::new(),
     };
     DesiredState {
-        distribution: if kubeadm {
-            Distribution::Kubeadm
-        } else {
-            Distribution::Etcd
-        },
+        distribution: spec.distribution(),
         balancing: match spec.mode {
             Mode::None | Mode::External | Mode::Managed if record.external => Balancing::External,
             Mode::None => Balancing::None,
@@ -44,14 +40,14 @@ pub fn desired_state(record: &ClusterRecord) -> DesiredState {
             .iter()
             .map(|node| desired_node(record, node, &mut inputs))
             .collect(),
-        manifests: (kubeadm && !spec.manifests.is_empty())
+        manifests: (kubernetes && !spec.manifests.is_empty())
             .then(|| digest(&spec.manifests))
             .filter(|it| record.applied_addons.as_ref() != Some(&it.0)),
         endpoint: DesiredEndpoint {
             address: address(spec.cluster.endpoint.as_ref()),
             extra_names: spec.cluster.extra_names.iter().cloned().collect(),
             service: first_service(&spec.cluster.service_subnet)
-                .filter(|_| kubeadm)
+                .filter(|_| kubernetes)
                 .map(|ip| ip.to_string()),
         },
         operation: record.active.current().cloned(),
@@ -112,10 +108,7 @@ fn desired_node(record: &ClusterRecord, node: &SpecNode, inputs: &mut SharedInpu
                 containerd => digest(&(inputs, containerd)),
             };
             // Only containerd keeps these settings. apt gets the proxy with each order.
-            match spec.access != Default::default()
-                && spec.is_kubeadm()
-                && (config.member || config.worker)
-            {
+            match spec.access != Default::default() && spec.has_kubelet(config) {
                 true => digest(&(install, &spec.access)),
                 false => install,
             }
@@ -160,7 +153,7 @@ pub fn once_marker(record: &ClusterRecord, node: &NodeName) -> String {
 
 /// The completion marker of a control plane's preparation, which is repeated if `kubernetes.config` changes before the node has joined.
 pub fn prepare_marker(record: &ClusterRecord, node: &NodeName) -> String {
-    match record.spec.is_kubeadm() {
+    match record.spec.has_kubernetes() {
         true => digest(&(&record.id, &node.0, &record.spec.cluster.kubeadm_documents)).0,
         false => once_marker(record, node),
     }
@@ -175,7 +168,7 @@ pub fn is_outdated(record: &ClusterRecord, node: &NodeName, marker: &str) -> boo
 fn configure_digest(record: &ClusterRecord, node: &SpecNode) -> Option<Digest> {
     let (spec, config) = (&record.spec, &node.config);
     let any = !config.labels.is_empty() || !config.taints.is_empty() || !config.zone.is_empty();
-    let kubernetes = spec.is_kubeadm() && (config.member || config.worker);
+    let kubernetes = spec.has_kubelet(config);
     let wanted = (&config.labels, &config.taints, &config.zone);
     (kubernetes && any).then(|| match record.removed_at_revision.get(&config.name) {
         None => digest(&wanted),
@@ -252,7 +245,7 @@ fn role_packages(spec: &Spec, node: &SpecNode) -> Vec<&'static str> {
     if node.config.load_balancer {
         packages.push("haproxy");
     }
-    if spec.is_kubeadm() && (node.config.member || node.config.worker) {
+    if spec.has_kubelet(&node.config) {
         packages.extend([
             "containerd",
             "containernetworking-plugins",
@@ -262,7 +255,7 @@ fn role_packages(spec: &Spec, node: &SpecNode) -> Vec<&'static str> {
             "socat",
         ]);
     }
-    if node.config.etcd || (!spec.is_kubeadm() && node.config.member) {
+    if spec.holds_etcd(&node.config) && !spec.runs_static_pods(&node.config) {
         packages.extend(["etcd-server", "etcd-client"]);
     }
     packages
@@ -279,7 +272,7 @@ pub struct ArtifactNeeds {
 }
 
 pub fn needs(spec: &Spec, node: &SpecNode, platform: Platform) -> ArtifactNeeds {
-    let kubernetes = spec.is_kubeadm() && (node.config.member || node.config.worker);
+    let kubernetes = spec.has_kubelet(&node.config);
     let asked = |name: &&str| with_version(spec, name);
     let programs: &[&str] = if kubernetes { &PROGRAMS } else { &[] };
     let programs: Vec<String> = programs.iter().map(asked).collect();
@@ -312,7 +305,7 @@ pub fn needs_helm(platform: Platform) -> ArtifactNeeds {
 
 /// Appends the version that the cluster file requires to the name of a package or program.
 fn with_version(spec: &Spec, name: &str) -> String {
-    let follows = if spec.is_kubeadm() {
+    let follows = if spec.has_kubernetes() {
         PROGRAMS.contains(&name)
     } else {
         name.starts_with("etcd-")

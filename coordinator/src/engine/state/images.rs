@@ -19,7 +19,7 @@ const REPOSITORY: &str = "registry.k8s.io";
 /// the coordinator changes no plan. Empty if there are no others.
 pub fn digest(spec: &Spec, artifacts: &dyn ArtifactChoice) -> String {
     let archives = artifacts.choose(&ArtifactNeeds {
-        images: spec.is_kubeadm(),
+        images: spec.has_kubernetes(),
         ..ArtifactNeeds::default()
     });
     let counted = archives.iter().filter(|it| it.sequence > 0);
@@ -31,7 +31,7 @@ pub fn digest(spec: &Spec, artifacts: &dyn ArtifactChoice) -> String {
 }
 
 pub fn missing(spec: &Spec, node: &NodeConfig, artifacts: &[ArtifactRef]) -> Vec<String> {
-    if !spec.is_kubeadm() || !(node.member || node.worker) {
+    if !spec.has_kubelet(node) {
         return Vec::new();
     }
     let held = || artifacts.iter().flat_map(|artifact| &artifact.images);
@@ -106,7 +106,7 @@ fn wanted(spec: &Spec, node: &NodeConfig) -> Vec<String> {
 pub fn etcd_patch(spec: &Spec) -> Option<String> {
     let etcd = releases::default_etcd(Minor::parse(&spec.cluster.version)?)?;
     let rule = releases::etcd_upgrade(etcd)?;
-    let node = spec.members().next().filter(|_| spec.is_kubeadm())?;
+    let node = spec.members().next().filter(|_| spec.has_kubernetes())?;
     // The add-ons' images come first.
     let mut kubeadms = wanted(spec, &node.config)
         .into_iter()

@@ -70,7 +70,7 @@ fn api_frontend(spec: &Spec, name: String, port: u16, members: &BTreeSet<NodeNam
         backends: backends
             .map(|node| backend(node, spec.api_port()))
             .collect(),
-        check: if spec.is_kubeadm() {
+        check: if spec.has_kubernetes() {
             HealthCheck::Readyz
         } else {
             HealthCheck::Etcd

@@ -86,10 +86,7 @@ fn of(cluster: &ClusterRecord) -> NodePlacements {
             cluster: cluster.name.clone(),
             roles: roles(&node.config),
             zone: node.config.zone.clone(),
-            distribution: match cluster.spec.is_kubeadm() {
-                true => Distribution::Kubeadm,
-                false => Distribution::Etcd,
-            },
+            distribution: cluster.spec.cluster.distribution(),
         };
         let placement = kinds
             .entry(placement)

@@ -16,14 +16,10 @@ type Attachments = BTreeMap<String, String>;
 pub fn rebuild(spec: &Spec) -> (String, Attachments) {
     let mut attachments = Attachments::new();
     let all = fields(spec, &mut attachments);
-    let distribution = if spec.is_kubeadm() { "kubeadm" } else { "etcd" };
+    let distribution = json!(spec.distribution());
     let minimal = format!(
         "{{name: a, distribution: {distribution}, version: v1.33.0, nodes: [{{name: a, address: 192.0.2.1, roles: [{}]}}]}}",
-        if spec.is_kubeadm() {
-            "control-plane"
-        } else {
-            "etcd"
-        }
+        spec.member_role().as_str()
     );
     let minimal = crate::spec::resolve::resolve(&minimal, &Attachments::new(), &|_| None).ok();
     let defaults = minimal
@@ -39,7 +35,7 @@ pub fn rebuild(spec: &Spec) -> (String, Attachments) {
     }
     let cluster = &spec.cluster;
     text += &field("name", &json!(cluster.name));
-    text += &field("distribution", &json!(distribution));
+    text += &field("distribution", &distribution);
     text.extend((!cluster.version.is_empty()).then(|| field("version", &json!(cluster.version))));
     text += &field("endpoint", &json!(cluster.endpoint.as_ref().map(host_port)));
     text += &nodes(spec);
@@ -176,11 +172,7 @@ fn dead_nodes(spec: &Spec) -> Value {
 
 /// The content is secret, so each file is referenced by a path.
 fn files(spec: &Spec, attachments: &mut Attachments) -> Value {
-    let member = if spec.is_kubeadm() {
-        "control-plane"
-    } else {
-        "etcd"
-    };
+    let member = spec.member_role().as_str();
     let entries = spec.files.iter().map(|it| {
         let source = format!("files{}", it.path);
         attachments.insert(source.clone(), it.content.0.clone());

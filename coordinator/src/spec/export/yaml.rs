@@ -13,15 +13,15 @@ pub fn nodes(spec: &Spec) -> String {
     let items = spec
         .nodes
         .iter()
-        .map(|it| node_item(&it.config, spec.is_kubeadm(), "  "));
+        .map(|it| node_item(&it.config, spec.member_role(), "  "));
     format!("nodes:\n{}", String::from_iter(items))
 }
 
-/// One entry of the list `nodes`.
-pub fn node_item(node: &NodeConfig, kubeadm: bool, indent: &str) -> String {
+/// One entry of the list `nodes`. `member` is the role of the cluster's members.
+pub fn node_item(node: &NodeConfig, member: Role, indent: &str) -> String {
     let mut text =
         field("name", &json!(node.name)) + &field("address", &json!(node.address_list()));
-    text += &format!("roles: [{}]\n", Role::list(&Role::of(node, kubeadm)));
+    text += &format!("roles: [{}]\n", Role::list(&Role::of(node, member)));
     for (key, value, is_set) in [
         ("zone", json!(node.zone), !node.zone.is_empty()),
         ("labels", json!(node.labels), !node.labels.is_empty()),

@@ -1,6 +1,6 @@
 //! The `proxy` and `registries` sections. They may hold passwords, so no message quotes their values.
 
-use crate::spec::file::{self, ClusterFile, DistributionField};
+use crate::spec::file::{self, ClusterFile};
 use crate::spec::syntax::is_word;
 use crate::spec::{FieldError, Spec, subnets};
 use quorate_proto::v1::{NetworkAccess, NodeConfig, Proxy, Registry};
@@ -13,7 +13,7 @@ pub fn resolve(
     file: &ClusterFile,
     attachments: &BTreeMap<String, String>,
 ) -> Result<NetworkAccess, FieldError> {
-    if file.distribution == DistributionField::Etcd && !file.registries.is_empty() {
+    if !file.distribution.has_kubernetes() && !file.registries.is_empty() {
         return Err((
             "registries",
             "a standalone etcd cluster runs no containers".to_owned(),
@@ -150,7 +150,7 @@ pub fn for_node(spec: &Spec, node: &NodeConfig) -> Option<NetworkAccess> {
 fn exceptions(spec: &Spec, given: &[String]) -> Vec<String> {
     let cluster = &spec.cluster;
     let mut all = Vec::from(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
-    if spec.is_kubeadm() {
+    if spec.has_kubernetes() {
         let subnets = [&cluster.pod_subnet, &cluster.service_subnet].into_iter();
         all.extend(
             subnets

@@ -3,7 +3,7 @@
 use super::documents::Document;
 use super::{Resolver, SpecNode};
 use crate::spec::address;
-use crate::spec::file::{DistributionField, Kubernetes};
+use crate::spec::file::Kubernetes;
 use crate::spec::kubeadm::managed;
 use crate::spec::subnets::{self, Subnets, has_address, is_subnets, overlap};
 use crate::spec::syntax::is_word;
@@ -93,8 +93,10 @@ impl Resolver<'_> {
         nodes: &[SpecNode],
         documents: &[String],
     ) -> Subnets {
-        let kubeadm = self.file.distribution == DistributionField::Kubeadm;
-        let members = nodes.iter().filter(|node| kubeadm && node.config.member);
+        let kubernetes_cluster = self.file.distribution.has_kubernetes();
+        let members = nodes
+            .iter()
+            .filter(|node| kubernetes_cluster && node.config.member);
         let addresses: Vec<IpAddr> = members
             .filter_map(|node| node.config.address.parse().ok())
             .collect();
@@ -103,7 +105,7 @@ impl Resolver<'_> {
         if let Some((field, what)) = wrong.or_else(|| subnets.invalid_size(documents)) {
             self.report(field, what);
         }
-        if kubeadm {
+        if kubernetes_cluster {
             self.check_overlaps(&subnets, nodes);
         }
         subnets
@@ -198,7 +200,7 @@ impl Resolver<'_> {
 
     fn version(&mut self) -> String {
         let Some(version) = self.file.version.clone() else {
-            if self.file.distribution == DistributionField::Kubeadm {
+            if self.file.distribution.has_kubernetes() {
                 self.report(
                     "version",
                     "the Kubernetes version is required, such as v1.33.13",
@@ -206,7 +208,7 @@ impl Resolver<'_> {
             }
             return String::new();
         };
-        if self.file.distribution == DistributionField::Etcd {
+        if !self.file.distribution.has_kubernetes() {
             if !is_word(&version, b".+~:-") {
                 self.report(
                     "version",

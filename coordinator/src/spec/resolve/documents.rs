@@ -1,7 +1,6 @@
 //! Validates the user's kubeadm documents, so that errors are reported at once rather than when a node joins.
 
 use super::{Resolver, SpecNode};
-use crate::spec::file::DistributionField;
 use crate::spec::kubeadm::managed::ManagedFields;
 use crate::spec::kubeadm::{Findings, arguments, convert, schema};
 use quorate_proto::kubeadm::documents::{Kind, kind_of, read};
@@ -24,7 +23,7 @@ pub(super) struct Document {
 impl Resolver<'_> {
     pub(super) fn read_documents(&mut self, texts: &[String]) -> Vec<Document> {
         let mut documents = Vec::new();
-        if self.file.distribution != DistributionField::Kubeadm {
+        if !self.file.distribution.has_kubernetes() {
             return documents;
         }
         for (text, (location, content)) in self.locations().iter().zip(texts).enumerate() {
@@ -59,7 +58,7 @@ impl Resolver<'_> {
         nodes: &[SpecNode],
     ) -> Vec<String> {
         let mut texts = cluster.kubeadm_documents.clone();
-        if self.file.distribution != DistributionField::Kubeadm {
+        if !self.file.distribution.has_kubernetes() {
             return texts;
         }
         let nodes = nodes.iter().map(|node| &node.config);

@@ -1,8 +1,8 @@
 //! Resolves the cluster endpoint and validates the load balancer's ports.
 
-use super::{API_PORT, ETCD_CLIENT_PORT, Resolver, STATS_PORT, SpecFrontend, SpecNode};
+use super::{Resolver, STATS_PORT, SpecFrontend, SpecNode};
 use crate::spec::address;
-use crate::spec::file::{self, DistributionField, Mode};
+use crate::spec::file::{self, Mode};
 use crate::spec::syntax::is_reserved;
 use quorate_proto::kubeadm::LOCAL_PROXY;
 use quorate_proto::ports;
@@ -10,15 +10,8 @@ use quorate_proto::v1::{Distribution, Endpoint, NodeConfig};
 use std::collections::BTreeSet;
 
 impl Resolver<'_> {
-    fn server_port(&self) -> u16 {
-        match self.file.distribution {
-            DistributionField::Kubeadm => API_PORT,
-            DistributionField::Etcd => ETCD_CLIENT_PORT,
-        }
-    }
-
     pub(super) fn endpoint(&mut self, nodes: &[SpecNode], virtual_ip: Option<&str>) -> Endpoint {
-        let port = self.server_port();
+        let port = self.file.distribution.server_port();
         if let Some(text) = &self.file.endpoint {
             return address::parse_endpoint(text, port).unwrap_or_else(|error| {
                 self.report("endpoint", error);
@@ -66,7 +59,7 @@ impl Resolver<'_> {
         // While the endpoint is a control plane's own server, no load balancer on a control plane listens on that port.
         let is_server =
             |node: &SpecNode| node.config.member && node.config.address == endpoint.host;
-        let direct = endpoint.port == u32::from(self.server_port())
+        let direct = endpoint.port == u32::from(self.file.distribution.server_port())
             && self.file.endpoint.is_some()
             && nodes.iter().any(is_server);
         let balancers = nodes.iter().map(|node| &node.config);

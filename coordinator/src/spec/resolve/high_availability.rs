@@ -2,7 +2,7 @@
 
 use super::nodes::is_reachable;
 use super::{Resolver, SpecNode};
-use crate::spec::file::{DistributionField, Mode};
+use crate::spec::file::Mode;
 use quorate_proto::cidr;
 use quorate_proto::v1::ClusterConfig;
 use std::net::IpAddr;
@@ -72,7 +72,7 @@ impl Resolver<'_> {
 
     pub(super) fn node_local(&mut self) -> bool {
         let wanted = self.file.load_balancer.node_local;
-        if wanted && self.file.distribution == DistributionField::Etcd {
+        if wanted && !self.file.distribution.has_kubernetes() {
             self.report("loadBalancer.nodeLocal", "only Kubernetes nodes have a node-local proxy: remove this field from an etcd cluster");
         }
         wanted

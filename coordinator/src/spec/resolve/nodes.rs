@@ -1,7 +1,7 @@
 //! Resolves the nodes: names, addresses, roles, labels and taints.
 
 use super::{Resolver, SpecNode};
-use crate::spec::file::{self, DistributionField, Mode, Role};
+use crate::spec::file::{self, Mode, Role};
 use crate::spec::syntax::{is_label_key, is_label_value};
 use quorate_proto::kubeadm::documents::parse;
 use quorate_proto::token::is_dns_name;
@@ -133,16 +133,10 @@ impl Resolver<'_> {
 
     fn roles(&mut self, field: &str, node: &file::Node) -> (bool, bool, bool) {
         let has = |role| node.roles.contains(&role);
-        let etcd_cluster = self.file.distribution == DistributionField::Etcd;
-        let (member, foreign) = if etcd_cluster {
-            (
-                has(Role::Etcd),
-                has(Role::ControlPlane) || has(Role::Worker),
-            )
-        } else {
-            // Every control plane runs etcd; files from other installers list both roles.
-            (has(Role::ControlPlane), false)
-        };
+        let member = has(Role::of_members(self.file.distribution));
+        // The reverse is allowed: files from other installers give control planes the role etcd too.
+        let foreign = !self.file.distribution.has_kubernetes()
+            && (has(Role::ControlPlane) || has(Role::Worker));
         if node.roles.is_empty() {
             self.report(field, "the node has no role");
         }
@@ -182,11 +176,7 @@ impl Resolver<'_> {
 
     pub(super) fn check_topology(&mut self, nodes: &[SpecNode]) {
         if !nodes.iter().any(|node| node.config.member) {
-            let role = if self.file.distribution == DistributionField::Etcd {
-                "etcd"
-            } else {
-                "control-plane"
-            };
+            let role = Role::of_members(self.file.distribution).as_str();
             self.report("nodes", format!("no node has the role {role}"));
         }
         let balancers = nodes

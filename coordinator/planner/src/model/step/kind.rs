@@ -131,7 +131,7 @@ pub enum AtRest {
     Never,
     Always,
     /// Only in a Kubernetes cluster.
-    OnKubeadm,
+    WithKubernetes,
     /// Only for an orphaned Node object.
     ForOrphans,
     /// Only to import image archives.
@@ -288,7 +288,7 @@ impl StepKind {
             // Runs at rest because a new voter has no API server without it, and a learner may be waiting for the bootstrap node.
             StepKind::Finish => Properties {
                 description: "waiting until the control plane is ready",
-                at_rest: AtRest::OnKubeadm,
+                at_rest: AtRest::WithKubernetes,
                 occupies_node: true,
                 fails_fast: true,
                 during_endpoint_rotation: true,

@@ -6,8 +6,8 @@ use super::control_planes::Update;
 use crate::controllers::local_proxy;
 use crate::health::{self, reachable};
 use crate::model::{
-    Decision, DesiredNode, DesiredState, Distribution, EndpointReference, Facts, Inputs, NodeName,
-    ObjectFacts, Observed, Step, StepKind, WaitReason,
+    Decision, DesiredNode, DesiredState, EndpointReference, Facts, Inputs, NodeName, ObjectFacts,
+    Observed, Step, StepKind, WaitReason,
 };
 use crate::rollout::{self, Batch, NodeState, Rollout};
 use crate::safety::outage::Outage;
@@ -24,7 +24,7 @@ const ADMIN_KUBECONFIG: &str = "admin.conf";
 
 pub(super) fn update(cx: Inputs<'_>) -> Decision {
     let Inputs { facts, desired, .. } = cx;
-    if desired.distribution == Distribution::Etcd {
+    if !desired.has_kubernetes() {
         return Decision::default(); // only the certificates refer to the endpoint
     }
     await_proxies(cx).then(|| update_objects(cx)).then(|| {
@@ -66,7 +66,7 @@ fn await_proxies(cx: Inputs<'_>) -> Decision {
 
 pub(super) fn update_objects(cx: Inputs<'_>) -> Decision {
     match &cx.facts.objects {
-        _ if cx.desired.distribution == Distribution::Etcd => Decision::default(),
+        _ if !cx.desired.has_kubernetes() => Decision::default(),
         Observed::Unknown => Decision::wait([WaitReason::ObjectsUnknown]),
         Observed::Known(objects) if objects_are_current(objects, cx.desired) => Decision::default(),
         Observed::Known(_) => via_api(cx, StepKind::UpdateEndpointObjects, |via| {

@@ -1,9 +1,7 @@
 //! The machines that each part of a cluster runs on, as the cluster file will make it or as it is observed.
 
 use crate::health;
-use crate::model::{
-    Balancing, DesiredNode, DesiredState, Distribution, Facts, NodeName, VirtualIpState,
-};
+use crate::model::{Balancing, DesiredNode, DesiredState, Facts, NodeName, VirtualIpState};
 use crate::safety::quorum;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -111,7 +109,7 @@ pub fn live(facts: &Facts, desired: &DesiredState, around: &Surroundings) -> Lay
 }
 
 fn expects_dns(desired: &DesiredState, around: &Surroundings) -> bool {
-    desired.distribution == Distribution::Kubeadm && !around.dns_disabled
+    desired.has_kubernetes() && !around.dns_disabled
 }
 
 /// kubeadm runs two DNS pods. Any two nodes stand for theirs, in different zones if there are any.
@@ -127,7 +125,7 @@ fn spread_dns(desired: &DesiredState) -> Group {
 fn serving(desired: &DesiredState, around: &Surroundings, facts: Option<&Facts>) -> Layout {
     let host = host(desired, &around.resolved);
     let mut groups = BTreeMap::new();
-    if desired.distribution == Distribution::Kubeadm {
+    if desired.has_kubernetes() {
         let serving = desired
             .control_planes()
             .filter(|node| facts.is_none_or(|it| health::serves(it, desired, node) == Some(true)));

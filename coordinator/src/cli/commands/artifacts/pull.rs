@@ -195,7 +195,7 @@ async fn add_packages(
     let mut extra = apt::source(spec).filter(|it| it.uri().is_some() && named.is_none());
     if let Some(source) = &mut extra {
         repository::renew_key(cache, source, now).await;
-    } else if let Some(minor) = Minor::parse(version).filter(|_| spec.is_kubeadm()) {
+    } else if let Some(minor) = Minor::parse(version).filter(|_| spec.has_kubernetes()) {
         extra = Some(repository::source(cache, &repository::uri(named, minor), now).await?);
         // A file that was written inside the air gap has the first patch release.
         if let Ok(Some((_, _, patch))) = repository::newest(cache, named, Some(minor)).await
@@ -229,7 +229,7 @@ async fn add_packages(
             .streams
             .note(format!("pulled {number} for {platform} ({})", bytes(size)));
     }
-    let Some(platform) = platforms.first().filter(|_| spec.is_kubeadm()) else {
+    let Some(platform) = platforms.first().filter(|_| spec.has_kubernetes()) else {
         return Ok(Vec::new());
     };
     let own = Platform {

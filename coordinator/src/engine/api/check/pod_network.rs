@@ -68,8 +68,8 @@ async fn probe(shared: &Arc<Shared>, record: &ClusterRecord) -> Result<Answers, 
                 .missing_capability(name, Capability::ProbeNetwork)
                 .is_none()
     };
-    let Some(via) =
-        api_control_plane(&facts, &desired).filter(|it| record.spec.is_kubeadm() && is_able(it))
+    let Some(via) = api_control_plane(&facts, &desired)
+        .filter(|it| record.spec.has_kubernetes() && is_able(it))
     else {
         return Ok(Answers::new());
     };

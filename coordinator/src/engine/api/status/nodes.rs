@@ -35,7 +35,7 @@ pub fn node_statuses(
             let progress = round.progress.get(&name);
             let state = dead_nodes::detail(&round.dead, facts, agents.get(&name.0), &name);
             let object = kube.get(&node.config.name);
-            let component = if record.spec.is_kubeadm() && !node.config.etcd {
+            let component = if record.spec.has_kubernetes() && !node.config.etcd {
                 "kubelet"
             } else {
                 "etcd"
@@ -45,8 +45,7 @@ pub fn node_statuses(
                 host.versions.get(component).cloned()
             });
             let joined = progress.is_some_and(|p| p.phase == Phase::Ready);
-            let has_kubelet =
-                record.spec.is_kubeadm() && (node.config.member || node.config.worker);
+            let has_kubelet = record.spec.has_kubelet(&node.config);
             ClusterNodeStatus {
                 name: name.0.clone(),
                 roles: roles(&node.config),

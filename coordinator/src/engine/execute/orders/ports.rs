@@ -56,7 +56,6 @@ pub fn ports_of(spec: &Spec, from: &NodeConfig, to: &NodeConfig, peer: Peer) -> 
 }
 
 fn between<'a>(spec: &'a Spec, from: &NodeConfig, to: &NodeConfig) -> BTreeMap<u32, Purpose<'a>> {
-    let kubernetes = spec.is_kubeadm();
     let mut ports = BTreeMap::new();
     let mut add = |port: u32, purpose: &'a str, listens: bool| {
         ports.entry(port).or_insert((purpose, listens));
@@ -69,14 +68,14 @@ fn between<'a>(spec: &'a Spec, from: &NodeConfig, to: &NodeConfig) -> BTreeMap<u
         add(ETCD_CLIENT_PORT.into(), "etcd client", true);
     }
     let only_etcd = from.etcd && !from.load_balancer;
-    if kubernetes && to.member && !only_etcd {
+    if spec.runs_static_pods(to) && !only_etcd {
         // The Service "kubernetes" sends the pods of every node to every API server.
         add(API_PORT.into(), "API", true);
     } else if to.member && from.load_balancer {
         add(ETCD_CLIENT_PORT.into(), "etcd client", true);
         add(ETCD_HEALTH_PORT.into(), "etcd health", true);
     }
-    if kubernetes && from.member && (to.member || to.worker) {
+    if from.member && spec.has_kubelet(to) {
         add(KUBELET_PORT, "kubelet", true);
     }
     if to.load_balancer && (from.member || from.worker) {

@@ -25,7 +25,8 @@ pub fn begin(
         .as_ref()
         .unwrap_or(&old.spec.cluster.version);
     record.update = UpdateRecord {
-        objects_version: (record.spec.is_kubeadm() && *objects != target).then(|| objects.clone()),
+        objects_version: (record.spec.has_kubernetes() && *objects != target)
+            .then(|| objects.clone()),
         halted: false,
         ..old.update.restarted()
     };
@@ -131,9 +132,7 @@ fn drains(old: &ClusterRecord, spec: &Spec, running: &Versions) -> BTreeSet<Stri
     let reported = running.kubelets.iter().map(|it| (&it.node, &it.version));
     let reported: std::collections::BTreeMap<_, _> = reported.collect();
     let nodes = old.spec.nodes.iter().map(|it| &it.config);
-    let nodes: Vec<_> = nodes
-        .filter(|it| spec.is_kubeadm() && (it.member || it.worker))
-        .collect();
+    let nodes: Vec<_> = nodes.filter(|it| spec.has_kubelet(it)).collect();
     let changes = |name: &&String| {
         let interrupted =
             old.update.uncertain_nodes.contains(*name) && old.update.drains.contains(*name);
@@ -225,7 +224,7 @@ fn missing_artifacts(
     running: &Versions,
 ) -> Option<Problem> {
     let target = &new.cluster.version;
-    let (names, running): (&[&str], _) = match new.is_kubeadm() {
+    let (names, running): (&[&str], _) = match new.has_kubernetes() {
         true => (&desired::PROGRAMS, &running.kubelets),
         false => (&["etcd-server", "etcd-client"], &running.servers),
     };

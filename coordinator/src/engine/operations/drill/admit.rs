@@ -7,8 +7,8 @@ use crate::engine::operations::refusals::{QUORUM_LOSS, ensure_none};
 use crate::engine::state::{ClusterRecord, OperationKind};
 use crate::store::{Entry, Key, Transaction};
 use quorate_planner::model::{
-    ActiveOperation, Balancing, DesiredNode, DesiredState, Distribution, Drill, DrillTarget, Facts,
-    NodeName, WaitReason,
+    ActiveOperation, Balancing, DesiredNode, DesiredState, Drill, DrillTarget, Facts, NodeName,
+    WaitReason,
 };
 use quorate_planner::operations::drill;
 use quorate_proto::v1::order::Action;
@@ -189,7 +189,7 @@ fn subject(
 }
 
 fn validate_pod(request: &DrillRequest, desired: &DesiredState) -> Result<(), Problem> {
-    if desired.distribution != Distribution::Kubeadm {
+    if !desired.has_kubernetes() {
         return Err(invalid("a standalone etcd cluster has no pods"));
     }
     let is_name = |text: &str| {

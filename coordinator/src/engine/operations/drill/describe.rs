@@ -6,7 +6,7 @@ use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan;
 use crate::spec::address::host_port;
 use quorate_planner::controllers::dead;
-use quorate_planner::model::{DesiredNode, Distribution, DrillTarget};
+use quorate_planner::model::{DesiredNode, DrillTarget};
 use quorate_proto::v1::{DrillRequest, PlanDrillResponse, PlanStage, Problem};
 
 pub async fn plan(
@@ -71,9 +71,9 @@ fn stages(proposal: &Proposal) -> Vec<PlanStage> {
         true => "cut-off",
         false => "kill",
     };
-    let dns = match proposal.desired.distribution {
-        Distribution::Kubeadm => " and queries the cluster DNS",
-        Distribution::Etcd => "",
+    let dns = match proposal.desired.has_kubernetes() {
+        true => " and queries the cluster DNS",
+        false => "",
     };
     vec![
         step(
@@ -96,8 +96,7 @@ fn stages(proposal: &Proposal) -> Vec<PlanStage> {
 
 /// Describes what the drill takes down on the node, without a graceful shutdown.
 fn taken_down(proposal: &Proposal, node: &DesiredNode) -> String {
-    let kubernetes =
-        proposal.desired.distribution == Distribution::Kubeadm && node.runs_workloads();
+    let kubernetes = proposal.desired.has_kubelet(node);
     let control = match kubernetes {
         true => "its control plane and its kubelet",
         false => "its etcd",

@@ -92,7 +92,7 @@ pub fn warnings(
         warnings.push(format!(
             "update the kubeconfigs of users, CI and other machines that use {previous} before it is dropped"
         ));
-        if record.spec.is_kubeadm() {
+        if record.spec.has_kubernetes() {
             let tokens: Vec<&str> = tokens.iter().map(String::as_str).collect();
             let token_list = match tokens.is_empty() {
                 true => String::new(),

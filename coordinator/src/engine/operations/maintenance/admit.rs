@@ -8,8 +8,8 @@ use crate::engine::state::{ClusterRecord, OperationKind};
 use crate::store::{Entry, Transaction};
 use quorate_planner::health::{self, reachable};
 use quorate_planner::model::{
-    ActiveOperation, Capability, DesiredNode, Distribution, MaintainedNode, Maintenance,
-    MaintenanceStage, NodeMaintenance, NodeName, WaitReason,
+    ActiveOperation, Capability, DesiredNode, MaintainedNode, Maintenance, MaintenanceStage,
+    NodeMaintenance, NodeName, WaitReason,
 };
 use quorate_planner::safety::outage::downtime;
 use quorate_proto::v1::{ApplyResponse, MaintenanceAction, MaintenanceRequest, Problem};
@@ -182,8 +182,7 @@ fn refusal(seen: &Observation, action: Maintenance, node: &DesiredNode) -> Optio
             health::api_control_plane(facts, desired).unwrap_or_else(|| name.clone())
         }
     };
-    let is_kubernetes =
-        desired.distribution == Distribution::Kubeadm && reachable::belongs(facts, node);
+    let is_kubernetes = desired.has_kubernetes() && reachable::belongs(facts, node);
     if action != Maintenance::Reboot && !is_kubernetes {
         return refused(
             "refused-role",

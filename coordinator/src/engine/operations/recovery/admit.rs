@@ -232,7 +232,7 @@ fn snapshot_warnings(survey: &Survey<'_>, snapshot: &SnapshotInfo) -> Vec<String
                 .to_owned(),
         );
     }
-    if survey.record.spec.is_kubeadm() {
+    if survey.record.spec.has_kubernetes() {
         warnings.push("if the endpoint or loadBalancer.nodeLocal has changed since the snapshot, run quorate endpoint repair afterwards".to_owned());
     }
     warnings

@@ -13,7 +13,7 @@ pub fn plan(
     let mut response = PlanRecoveryResponse {
         cluster: record.name.clone(),
         revision: record.revision,
-        kubernetes: record.spec.is_kubeadm(),
+        kubernetes: record.spec.has_kubernetes(),
         ..proposal.plan
     };
     if let Some(recovery) = proposal.recovery {

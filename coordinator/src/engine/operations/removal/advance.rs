@@ -67,7 +67,7 @@ fn may_have_stale_labels(view: &View, removal: &Removal) -> bool {
         .desired
         .control_planes()
         .filter(|it| it.name != removal.node);
-    view.record.spec.is_kubeadm()
+    view.record.spec.has_kubernetes()
         && others.any(|member| {
             let markers = view.facts.node(&member.name).markers.known();
             markers.is_none_or(|it| it.configured.contains_key(&removal.node))

@@ -83,7 +83,7 @@ fn warnings(shared: &Shared, proposal: &Proposal, request: &PowerRequest) -> Vec
         warnings.push("the storage check runs first, and may refuse the stop".to_owned());
         warnings.push("storage that runs in pods stops at the same time as the workloads that use it: scale those down first".to_owned());
     }
-    if record.spec.is_kubeadm() {
+    if record.spec.has_kubernetes() {
         warnings.push(
             "pods are not moved or deleted: their processes get 30 s to terminate".to_owned(),
         );
