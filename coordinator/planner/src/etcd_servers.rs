@@ -5,7 +5,7 @@ mod tests;
 
 use crate::controllers::external_etcd::{is_outdated, is_settled, leaving, servers};
 use crate::health;
-use crate::model::{Decision, DesiredNode, Inputs, Step, StepKind, WaitReason};
+use crate::model::{Decision, DesiredNode, Formation, Inputs, Step, StepKind, WaitReason};
 use crate::rollout::{self, Batch, NodeState, Rollout};
 
 pub fn next(cx: Inputs<'_>) -> Decision {
@@ -55,7 +55,7 @@ pub fn add_steps(cx: Inputs<'_>, following: Decision, steps: &mut Vec<Step>) {
         known.connected && known.markers.known().is_none()
     };
     // An update puts one node back and takes the next one out with a single change, once the first has reported.
-    let restarts = cx.facts.api_formed || cx.desired.update.begun;
+    let restarts = cx.facts.formation == Formation::ApiFormed || cx.desired.update.begun;
     if restarts && cx.desired.control_planes().any(is_unknown) {
         steps.retain(|it| {
             !matches!(

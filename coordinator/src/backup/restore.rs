@@ -293,7 +293,10 @@ fn reset_cluster(mut cluster: ClusterRecord) -> ClusterRecord {
             ActiveOperation::EndpointRotation(_) | ActiveOperation::Renewal(_)
         )
     });
-    let unsure = cluster.spec.etcd_members().filter(|_| !cluster.formed);
+    let unsure = cluster
+        .spec
+        .etcd_members()
+        .filter(|_| !cluster.formation.is_formed());
     let may_hold = unsure.map(|it| it.config.name.clone()).collect();
     ClusterRecord {
         may_hold_data: may_hold,

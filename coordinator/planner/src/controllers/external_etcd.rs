@@ -3,7 +3,8 @@
 use crate::health;
 use crate::membership::removal::awaited_replacement;
 use crate::model::{
-    Capability, DesiredNode, DesiredState, Facts, Markers, Step, StepKind, Time, WaitReason,
+    Capability, DesiredNode, DesiredState, Facts, Formation, Markers, Step, StepKind, Time,
+    WaitReason,
 };
 use std::collections::BTreeSet;
 
@@ -67,7 +68,7 @@ pub fn join_step(
             .control_planes()
             .filter(|it| is_marked(it, |m| m.finished))
     };
-    let formed = facts.api_formed || finished().next().is_some();
+    let formed = facts.formation == Formation::ApiFormed || finished().next().is_some();
     if is_marked(node, |it| it.prepared) {
         let first = first(facts, desired).is_some_and(|it| it.name == name);
         if is_marked(node, |it| it.ca) && (formed || !first) {

@@ -127,7 +127,7 @@ mod tests {
     #[test]
     fn a_bootstrap_that_failed_gets_the_images_before_it_is_tried_again() {
         let (mut facts, desired) = (healthy(1), with_new_images(1));
-        facts.formed = false;
+        facts.formation = Formation::New;
         facts.etcd.list = MemberList::Unknown;
         facts.membership_lock = Some(lock(ChangeKind::Bootstrap, 1));
         let markers = markers_mut(node_mut(&mut facts, "n1"));

@@ -226,7 +226,7 @@ fn is_stalled(facts: &Facts, desired: &DesiredState, node: &DesiredNode, now: Ti
         // Without its vote there may be no quorum, and so no member list.
         None => {
             facts.etcd.list == MemberList::Unknown
-                && (joins || (markers.bootstrapped && !facts.formed))
+                && (joins || (markers.bootstrapped && !facts.formation.is_formed()))
         }
     };
     desired.runs_static_pods(node) && down && votes

@@ -72,7 +72,7 @@ fn parallel_installs_are_limited() {
 #[test]
 fn the_bootstrap_node_is_not_prepared_to_join_while_the_list_is_unknown() {
     let (mut facts, desired) = (healthy(2), desired(2));
-    facts.formed = true;
+    facts.formation = Formation::Formed;
     facts.etcd.list = MemberList::Unknown;
     let markers = Markers {
         ca: true,

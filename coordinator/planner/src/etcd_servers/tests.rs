@@ -1,6 +1,8 @@
 use super::*;
 use crate::controllers::external_etcd::{client_url, join_step, removal_blockers};
-use crate::model::{ActiveOperation, Capability, DesiredState, EtcdPlacement, Facts, Observed};
+use crate::model::{
+    ActiveOperation, Capability, DesiredState, EtcdPlacement, Facts, Formation, Observed,
+};
 use crate::testing::*;
 
 /// n1 to n3 hold etcd, and n4 and n5 are control planes that have been installed.
@@ -67,7 +69,7 @@ fn the_cas_are_not_created_while_they_may_exist() {
         Err(WaitReason::StateUnknown(name("n5")))
     );
     let (mut facts, desired) = installed();
-    facts.api_formed = true;
+    facts.formation = Formation::ApiFormed;
     assert_eq!(join(&facts, &desired, "n4"), Err(WaitReason::NoCaSource));
 }
 

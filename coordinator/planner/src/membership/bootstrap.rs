@@ -8,7 +8,7 @@ use crate::model::{
 
 /// The node that should bootstrap the cluster: the recorded one, or else the first connected control plane in the cluster file.
 pub fn candidate(facts: &Facts, desired: &DesiredState) -> Option<NodeName> {
-    if facts.formed {
+    if facts.formation.is_formed() {
         return None;
     }
     if facts.bootstrap_node.is_some() {
@@ -79,7 +79,7 @@ pub fn begin(facts: &Facts, desired: &DesiredState, now: Time) -> Option<Members
         return Some(MembershipDecision::Wait(possible_data_holders(facts)));
     };
     let bootstrapped = facts.node(name).is_marked(|it| it.bootstrapped);
-    let exists = bootstrapped || facts.formed || !facts.members().is_empty();
+    let exists = bootstrapped || facts.formation.is_formed() || !facts.members().is_empty();
     (!exists).then(|| begin_on(facts, desired, name, now))
 }
 
@@ -121,7 +121,7 @@ pub fn resume(
 ) -> MembershipDecision {
     let node = &change.node;
     // A restored coordinator has learned that other nodes joined. The bootstrap node may be gone by now.
-    if facts.formed {
+    if facts.formation.is_formed() {
         return MembershipDecision::Complete(node.clone());
     }
     let known = facts.node(node);

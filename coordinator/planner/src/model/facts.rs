@@ -7,8 +7,8 @@ pub use failure::StepFailure;
 pub use silence::*;
 
 use super::{
-    Capability, Digest, EtcdFacts, IndexedVec, Keyed, Member, MemberList, MembershipChange,
-    NodeName, Observed, StepKind, Time, WaitReason,
+    Capability, Digest, EtcdFacts, Formation, IndexedVec, Keyed, Member, MemberList,
+    MembershipChange, NodeName, Observed, StepKind, Time, WaitReason,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,10 +44,7 @@ pub struct Facts {
     pub old_endpoint_clients: Vec<String>,
     /// Nodes whose kube-proxy uses the old endpoint whatever its pod says, because it restarted while its ConfigMap held that address.
     pub stale_proxies: BTreeSet<NodeName>,
-    /// The cluster has, or once had, a second member. It must never be bootstrapped again or get new CAs.
-    pub formed: bool,
-    /// With external etcd: a control plane has finished joining, so the Kubernetes CAs must never be created again.
-    pub api_formed: bool,
+    pub formation: Formation,
     /// Control planes that may hold a cluster that the restored coordinator does not know of. They block a bootstrap.
     pub may_hold_data: BTreeSet<NodeName>,
     /// Since when each control plane that no load balancer lists has been out of all of them.

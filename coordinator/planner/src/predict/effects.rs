@@ -196,12 +196,13 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
                 .node(node)
                 .is_some_and(|it| it.etcd == EtcdPlacement::Remote)
             {
-                facts.config_changed &= facts.api_formed;
-                facts.api_formed = true;
+                facts.config_changed &= facts.formation == Formation::ApiFormed;
+                facts.formation = Formation::ApiFormed;
                 follow_members(facts, desired, node);
             }
             // The bootstrap node creates the ConfigMaps.
-            facts.config_changed &= facts.formed || facts.bootstrap_node.as_ref() != Some(node);
+            facts.config_changed &=
+                facts.formation.is_formed() || facts.bootstrap_node.as_ref() != Some(node);
             edit(facts, node, |known, markers| {
                 markers.finished = true;
                 known.api_ready = Observed::Known(true);

@@ -63,7 +63,7 @@ fn served_by(record: &ClusterRecord, desired: &DesiredState) -> &'static str {
         return "first-member";
     }
     match record.spec.mode {
-        Mode::None | Mode::External | Mode::Managed if record.external => "external",
+        Mode::None | Mode::External | Mode::Managed if record.endpoint.external => "external",
         Mode::None => "first-member",
         Mode::External => "external",
         Mode::Managed => "managed",

@@ -8,8 +8,8 @@ use crate::store::Kind;
 use quorate_planner::health::sans;
 use quorate_planner::membership::bootstrap;
 use quorate_planner::model::{
-    ActiveOperation, Adoption, DesiredState, EndpointRotation, EndpointRotationStage, NodeName,
-    ShutdownTarget,
+    ActiveOperation, Adoption, DesiredState, EndpointRotation, EndpointRotationStage, Formation,
+    NodeName, ShutdownTarget,
 };
 use quorate_planner::operations::endpoint_rotation;
 use quorate_proto::v1::Problem;
@@ -44,7 +44,7 @@ pub async fn record_nodes(cx: &LoopState, view: &View) -> Result<bool, Problem> 
     let bootstrap_node = before
         .bootstrap_node
         .as_ref()
-        .filter(|_| before.bootstrapped);
+        .filter(|_| before.formation >= Formation::Bootstrapped);
     may_hold.retain(|name| {
         let known = view.facts.node(&NodeName(name.clone()));
         bootstrap_node == Some(name) || !bootstrap::holds_no_data(known)
@@ -64,14 +64,14 @@ pub async fn record_nodes(cx: &LoopState, view: &View) -> Result<bool, Problem> 
 
 /// Marks the cluster as formed once a control plane has joined.
 pub async fn record_formed(cx: &LoopState, view: &View) -> Result<bool, Problem> {
-    if view.record.formed {
+    if view.record.formation.is_formed() {
         return Ok(false);
     }
     let Some(joiner) = bootstrap::joined_control_plane(&view.facts, &view.desired) else {
         return Ok(false);
     };
     let mut record = ClusterRecord::clone(&view.record);
-    record.formed = true;
+    record.formation.reach(Formation::Formed);
     record.bootstrap_node.get_or_insert(joiner.0);
     cx.write(view, &record, "formed").await?;
     Ok(true)
@@ -110,12 +110,12 @@ pub async fn record_caught_up(cx: &LoopState, view: &View) -> Result<bool, Probl
     }
     let mut record = ClusterRecord::clone(&view.record);
     for node in &caught_up {
-        record.missed_endpoint_rotation.remove(&node.0);
+        record.endpoint.missed_rotation.remove(&node.0);
         cx.log(view, &node.0, "has caught up with the cluster's endpoint");
     }
-    if record.missed_endpoint_rotation.is_empty() {
+    if record.endpoint.missed_rotation.is_empty() {
         // A running repair has its own copy of these names.
-        record.dropped_sans.clear();
+        record.endpoint.dropped_sans.clear();
     }
     cx.write(view, &record, "endpoint-caught-up").await?;
     Ok(true)
@@ -125,9 +125,9 @@ pub async fn record_caught_up(cx: &LoopState, view: &View) -> Result<bool, Probl
 fn serves_dropped_sans(view: &View, node: &NodeName) -> bool {
     let record = &view.record;
     let member = view.desired.node(node).filter(|it| it.control_plane);
-    let Some(member) = member
-        .filter(|_| record.active.endpoint_rotation().is_none() && !record.dropped_sans.is_empty())
-    else {
+    let Some(member) = member.filter(|_| {
+        record.active.endpoint_rotation().is_none() && !record.endpoint.dropped_sans.is_empty()
+    }) else {
         return false;
     };
     let mut dropping = DesiredState::clone(&view.desired);

@@ -107,7 +107,10 @@ fn blocker(
     });
     if record.active.current().is_some() || record.operation.is_some() {
         Some("another operation is in progress, or the cluster is stopped".to_owned())
-    } else if record.bootstrap_node.is_none() || record.update.halted || record.switching_nodes {
+    } else if record.bootstrap_node.is_none()
+        || record.update.halted
+        || record.endpoint.switching_nodes
+    {
         Some("the last apply has not finished; apply the cluster file again".to_owned())
     } else if let Some(it) = record.unread_settings().first() {
         Some(format!("{}; {}", it.what, it.next))

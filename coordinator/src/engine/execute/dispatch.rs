@@ -8,7 +8,7 @@ use super::{out_of_service, prerequisites};
 use crate::engine::observe::View;
 use crate::engine::state::{ClusterRecord, OrderRecord, updates};
 use crate::store::Transaction;
-use quorate_planner::model::{NodeName, Step};
+use quorate_planner::model::{Formation, NodeName, Step};
 use quorate_proto::v1::Problem;
 use std::sync::Arc;
 
@@ -114,7 +114,11 @@ fn choose_bootstrap_node(view: &View, node: &NodeName) -> Option<Transaction> {
         record.dirty.extend(outdated.map(|it| it.0.clone()));
     }
     let markers = view.facts.node(node).markers.known();
-    record.bootstrapped = markers.is_some_and(|it| it.bootstrapped);
+    record.formation = match markers.is_some_and(|it| it.bootstrapped) {
+        _ if record.formation.is_formed() => record.formation,
+        true => Formation::Bootstrapped,
+        false => Formation::New,
+    };
     if *record.bootstrap_node.get_or_insert_with(|| node.0.clone()) != node.0 {
         return None;
     }

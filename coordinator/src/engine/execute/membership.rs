@@ -8,8 +8,8 @@ use crate::engine::state::{ClusterRecord, MembershipLockRecord, history};
 use crate::store::{Key, Transaction};
 use quorate_planner::membership::reason;
 use quorate_planner::model::{
-    ChangeKind, DesiredState, Facts, MembershipChange, MembershipDecision, MembershipStep,
-    NodeName, Time,
+    ChangeKind, DesiredState, Facts, Formation, MembershipChange, MembershipDecision,
+    MembershipStep, NodeName, Time,
 };
 use quorate_proto::v1::Problem;
 use std::sync::Arc;
@@ -104,10 +104,13 @@ impl MembershipLock<'_> {
         let kind = self.view.facts.membership_lock.as_ref().map(|it| it.kind);
         let before = &self.view.record;
         let mut record = ClusterRecord::clone(before);
-        record.bootstrapped |= kind == Some(ChangeKind::Bootstrap);
-        // From now on a bootstrap node with an empty disk joins like any other node.
-        record.formed |= kind == Some(ChangeKind::Join);
-        if (record.bootstrapped, record.formed) != (before.bootstrapped, before.formed) {
+        if kind == Some(ChangeKind::Bootstrap) {
+            record.formation.reach(Formation::Bootstrapped);
+        } else if kind == Some(ChangeKind::Join) {
+            // From now on a bootstrap node with an empty disk joins like any other node.
+            record.formation.reach(Formation::Formed);
+        }
+        if record.formation != before.formation {
             transaction = transaction.put(Key::cluster(&record.name), &record);
         }
         self.cx.commit(transaction).await?;

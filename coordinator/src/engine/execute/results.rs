@@ -9,7 +9,7 @@ use crate::engine::state::history::{self, StepEntry};
 use crate::engine::state::{ClusterRecord, FindingsRecord, OrderRecord, pending_settings, updates};
 use crate::sessions::Share;
 use crate::store::{Key, Transaction};
-use quorate_planner::model::{ActiveOperation, NodeName, StepKind};
+use quorate_planner::model::{ActiveOperation, Formation, NodeName, StepKind};
 use quorate_proto::problem::UPDATE_ROLLED_BACK;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{Measured, OrderDone, OrderResult, OrderStatus, Problem};
@@ -266,11 +266,11 @@ fn succeeded(
         (StepKind::Finish, _) if view.record.spec.has_external_etcd() => {
             let cluster = pending.order.cluster.as_ref();
             if let Some(cluster) = cluster.filter(|it| !it.etcd_servers.is_empty())
-                && !changes.record(view).api_formed
+                && changes.record(view).formation < Formation::ApiFormed
             {
                 let record = changes.record_mut(view);
                 // The external etcd now holds a Kubernetes cluster, so neither is ever bootstrapped again.
-                (record.api_formed, record.formed) = (true, true);
+                record.formation = Formation::ApiFormed;
                 record.uploaded_documents = Some(cluster.kubeadm_documents.clone());
                 record.in_effect.bootstrap.take_if(|_| {
                     cluster.kubeadm_documents == record.spec.cluster.kubeadm_documents
@@ -280,7 +280,8 @@ fn succeeded(
         (StepKind::Finish | StepKind::UploadConfig, _) => {
             // The bootstrap node creates the ConfigMaps when it finishes.
             let record = &view.record;
-            let bootstraps = !record.formed && record.bootstrap_node.as_ref() == Some(subject);
+            let bootstraps =
+                !record.formation.is_formed() && record.bootstrap_node.as_ref() == Some(subject);
             if record.spec.has_kubernetes()
                 && (bootstraps || pending.step == StepKind::UploadConfig)
             {

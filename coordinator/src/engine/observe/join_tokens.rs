@@ -28,7 +28,10 @@ fn issued_before_move(
     agents: &BTreeMap<String, AgentState>,
 ) -> Vec<String> {
     let alive = valid_tokens(agents);
-    alive.intersection(&record.join_tokens).cloned().collect()
+    alive
+        .intersection(&record.endpoint.join_tokens)
+        .cloned()
+        .collect()
 }
 
 /// How to update a join command. Only the endpoint changes: the old tokens sign the new cluster-info, and the CA is the same.

@@ -26,14 +26,16 @@ pub fn desired_state(record: &ClusterRecord) -> DesiredState {
     DesiredState {
         distribution: spec.distribution(),
         balancing: match spec.mode {
-            Mode::None | Mode::External | Mode::Managed if record.external => Balancing::External,
+            Mode::None | Mode::External | Mode::Managed if record.endpoint.external => {
+                Balancing::External
+            }
             Mode::None => Balancing::None,
             Mode::External => Balancing::External,
             Mode::Managed => Balancing::Managed,
         },
         virtual_ip: spec.virtual_ip.clone(),
         node_local: spec.cluster.node_local,
-        switching_nodes: record.switching_nodes,
+        switching_nodes: record.endpoint.switching_nodes,
         as_adopted: record.adoption.as_ref().is_some_and(|it| !it.changed),
         nodes: spec
             .nodes

@@ -35,7 +35,7 @@ pub fn action(
     });
     let own = spec.node(node).map(|it| &it.config.address);
     let peers = balancers(record).map(|it| &it.config.address);
-    let mut peers: BTreeSet<&String> = peers.chain(&record.lost_balancers).collect();
+    let mut peers: BTreeSet<&String> = peers.chain(&record.endpoint.lost_balancers).collect();
     peers.retain(|it| Some(*it) != own);
     with_digest(ConfigureLoadBalancer {
         digest: String::new(),
@@ -165,7 +165,7 @@ pub fn serves_api(record: &ClusterRecord, node: &str) -> bool {
 }
 
 fn is_retired(record: &ClusterRecord, node: &str) -> bool {
-    let at_rest = !record.retired.contains(node);
+    let at_rest = !record.endpoint.retired.contains(node);
     !match record.active.endpoint_rotation() {
         None => at_rest,
         Some(rotation) => {
@@ -208,7 +208,7 @@ pub fn retired_after(record: &ClusterRecord, rotation: &EndpointRotation) -> BTr
         return balancers(record).map(name).collect();
     }
     let Some(other) = &rotation.previous else {
-        return record.retired.clone();
+        return record.endpoint.retired.clone();
     };
     let (old, new) = (
         balancers_at(record, other),
@@ -219,10 +219,10 @@ pub fn retired_after(record: &ClusterRecord, rotation: &EndpointRotation) -> BTr
         let from_virtual = record.spec.virtual_ip.as_ref() == Some(&other.host);
         let to_member = (record.spec.members()).any(|it| it.config.address == rotation.target.host);
         return match from_virtual && !to_member {
-            true => record.retired.clone(),
+            true => record.endpoint.retired.clone(),
             false => old,
         };
     }
-    let retired: BTreeSet<String> = record.retired.union(&old).cloned().collect();
+    let retired: BTreeSet<String> = record.endpoint.retired.union(&old).cloned().collect();
     retired.difference(&new).cloned().collect()
 }

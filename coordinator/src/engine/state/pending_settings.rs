@@ -44,8 +44,9 @@ pub fn after_apply(old: &ClusterRecord, new: &Spec, images: &str, facts: &Facts)
         .node(&NodeName(bootstrap_node.clone()))
         .markers
         .known();
-    let bootstrapping =
-        markers.is_some_and(|it| !it.finished && !it.prepared && (!old.formed || it.bootstrapped));
+    let bootstrapping = markers.is_some_and(|it| {
+        !it.finished && !it.prepared && (!old.formation.is_formed() || it.bootstrapped)
+    });
     let bootstrap = before.bootstrap.as_ref().unwrap_or(&old_documents);
     let differs = *bootstrap != new_documents;
     InEffect {

@@ -6,7 +6,7 @@ use super::in_effect::{InEffect, UpdateRecord};
 use super::kind::OperationKind;
 use crate::spec::Spec;
 use quorate_planner::model::{
-    ActiveOperation, MembershipChange, OutOfService, StepFailure, StepKind,
+    ActiveOperation, Formation, MembershipChange, OutOfService, StepFailure, StepKind,
 };
 use quorate_proto::v1::{
     Finding, Measured, OperationInfo, Order, PendingSettings, Problem, Severity,
@@ -29,6 +29,11 @@ pub struct ClusterRecord {
     /// The only node that may ever bootstrap this cluster.
     #[serde(rename = "founder")]
     pub bootstrap_node: Option<String>,
+    #[serde(flatten)]
+    pub formation: Formation,
+    /// After a restore, the members that may have bootstrapped or joined the cluster since the backup, until they report otherwise.
+    #[serde(default, rename = "may_hold")]
+    pub may_hold_data: BTreeSet<String>,
     /// Nodes that may hold leftovers of an abandoned join or of a former cluster. Those that do are reset before they are used again.
     pub dirty: BTreeSet<String>,
     /// The ID of the running [`OperationRecord`].
@@ -36,45 +41,8 @@ pub struct ClusterRecord {
     /// The state of the operation in progress. It can outlive its [`OperationRecord`], as that of a stopped cluster does.
     #[serde(flatten)]
     pub active: ActiveOperations,
-    /// Nodes that were unreachable during an endpoint rotation and have not been updated since.
-    #[serde(default, rename = "behind")]
-    pub missed_endpoint_rotation: BTreeSet<String>,
-    /// The SANs that were dropped while those nodes were unreachable.
-    #[serde(default, rename = "gone")]
-    pub dropped_sans: BTreeSet<String>,
-    /// The bootstrap tokens that were valid at the last rotation. Join commands with these tokens name an earlier endpoint.
-    #[serde(default)]
-    pub join_tokens: BTreeSet<String>,
-    /// No apply has verified the external load balancer or the virtual IP yet.
-    #[serde(default, rename = "unproven")]
-    pub balancer_unverified: bool,
-    /// `loadBalancer.nodeLocal` has changed, and no apply has finished since.
-    #[serde(default)]
-    pub switching_nodes: bool,
-    /// The endpoint is an external load balancer, regardless of the mode in the cluster file.
-    #[serde(default)]
-    pub external: bool,
-    /// Load balancers that no longer serve the API, because the endpoint has moved away from them.
-    #[serde(default)]
-    pub retired: BTreeSet<String>,
-
-    /// The addresses of load balancers that were removed without a reset, oldest first. They stay peers of the virtual IP: if one starts
-    /// again and hears no holder, it takes the address too.
-    #[serde(default)]
-    pub lost_balancers: Vec<String>,
-    /// The cluster is never bootstrapped again: a second member has joined, a node was removed or replaced, or the cluster was recovered.
-    /// The name of the bootstrap node may belong to another machine by now.
-    #[serde(default)]
-    pub formed: bool,
-    /// With external etcd: a control plane has finished joining, so the Kubernetes CAs must never be created again.
-    #[serde(default)]
-    pub api_formed: bool,
-    /// The bootstrap node has bootstrapped the cluster.
-    #[serde(default, rename = "founded")]
-    pub bootstrapped: bool,
-    /// After a restore, the members that may have bootstrapped or joined the cluster since the backup, until they report otherwise.
-    #[serde(default, rename = "may_hold")]
-    pub may_hold_data: BTreeSet<String>,
+    #[serde(flatten)]
+    pub endpoint: EndpointRecord,
     /// Dead nodes, from just before they get the out-of-service taint until it is removed.
     #[serde(default)]
     pub out_of_service: BTreeMap<String, OutOfService>,
@@ -114,17 +82,8 @@ impl ClusterRecord {
             dirty: BTreeSet::new(),
             operation: None,
             active: ActiveOperations::default(),
-            missed_endpoint_rotation: BTreeSet::new(),
-            dropped_sans: BTreeSet::new(),
-            join_tokens: BTreeSet::new(),
-            balancer_unverified: false,
-            switching_nodes: false,
-            external: false,
-            retired: BTreeSet::new(),
-            lost_balancers: Vec::new(),
-            formed: false,
-            api_formed: false,
-            bootstrapped: false,
+            endpoint: EndpointRecord::default(),
+            formation: Formation::New,
             may_hold_data: BTreeSet::new(),
             out_of_service: BTreeMap::new(),
             isolation: IsolationRecord::default(),
@@ -162,9 +121,9 @@ impl ClusterRecord {
     pub fn remember_lost(&mut self, node: &str) {
         let node = self.spec.node(node).map(|it| &it.config);
         if let Some(node) = node.filter(|it| it.load_balancer && self.spec.virtual_ip.is_some()) {
-            self.lost_balancers.push(node.address.clone());
-            let excess = self.lost_balancers.len().saturating_sub(MAX_LOST_BALANCERS);
-            self.lost_balancers.drain(..excess);
+            let lost = &mut self.endpoint.lost_balancers;
+            lost.push(node.address.clone());
+            lost.drain(..lost.len().saturating_sub(MAX_LOST_BALANCERS));
         }
     }
 
@@ -182,6 +141,32 @@ impl ClusterRecord {
             ..self.clone()
         }
     }
+}
+
+/// What rotations, applies and removals have left of the endpoint and its load balancers, beyond what the cluster file says.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct EndpointRecord {
+    /// Nodes that were unreachable during an endpoint rotation and have not been updated since.
+    #[serde(rename = "behind")]
+    pub missed_rotation: BTreeSet<String>,
+    /// The SANs that were dropped while those nodes were unreachable.
+    #[serde(rename = "gone")]
+    pub dropped_sans: BTreeSet<String>,
+    /// The bootstrap tokens that were valid at the last rotation. Join commands with these tokens name an earlier endpoint.
+    pub join_tokens: BTreeSet<String>,
+    /// No apply has verified the external load balancer or the virtual IP yet.
+    #[serde(rename = "unproven")]
+    pub balancer_unverified: bool,
+    /// `loadBalancer.nodeLocal` has changed, and no apply has finished since.
+    pub switching_nodes: bool,
+    /// The endpoint is an external load balancer, regardless of the mode in the cluster file.
+    pub external: bool,
+    /// Load balancers that no longer serve the API, because the endpoint has moved away from them.
+    pub retired: BTreeSet<String>,
+    /// The addresses of load balancers that were removed without a reset, oldest first. They stay peers of the virtual IP: if one starts
+    /// again and hears no holder, it takes the address too.
+    pub lost_balancers: Vec<String>,
 }
 
 /// The fencing settings, under which nodes stop their own pods when they are isolated.

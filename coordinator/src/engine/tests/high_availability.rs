@@ -172,7 +172,7 @@ async fn a_name_for_the_virtual_ip_keeps_the_load_balancers_and_an_absent_node_c
     done(&engine, &repair.expect("admitted").operation).await;
     set_alive(&world, &["n4"], true);
     sleep_secs(60).await;
-    assert_eq!(cluster_record(&engine).missed_endpoint_rotation.len(), 0);
+    assert_eq!(cluster_record(&engine).endpoint.missed_rotation.len(), 0);
 }
 
 #[tokio::test(start_paused = true)]

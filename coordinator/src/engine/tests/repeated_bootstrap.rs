@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::engine::state::MembershipLockRecord;
-use quorate_planner::model::{ChangeKind, MembershipChange};
+use quorate_planner::model::{ChangeKind, Formation, MembershipChange};
 
 fn wipe_bootstrap_node(world: &World) {
     world.enroll("n1", "n1");
@@ -116,12 +116,12 @@ async fn a_cluster_with_several_members_is_never_bootstrapped_again() {
 async fn a_restored_coordinator_sees_that_others_have_joined() {
     for bootstrap_node in [None, Some("n1".to_owned())] {
         let (world, store, mut before) = formed().await;
-        (before.bootstrap_node, before.formed) = (bootstrap_node, false);
+        (before.bootstrap_node, before.formation) = (bootstrap_node, Formation::Bootstrapped);
         restore(&world, &store, &before).await;
         let restored = start(&world, &store);
         sleep_secs(60).await;
         let now = cluster_record(&restored);
-        assert!(now.formed && now.bootstrap_node.is_some());
+        assert!(now.formation.is_formed() && now.bootstrap_node.is_some());
         restored.stop();
     }
 }
@@ -131,7 +131,7 @@ async fn a_restored_coordinator_sees_that_others_have_joined() {
 async fn a_restored_coordinator_does_not_bootstrap_while_members_are_unreachable() {
     for bootstrap_node in [None, Some("n1".to_owned())] {
         let (world, store, mut before) = formed().await;
-        (before.bootstrap_node, before.formed) = (bootstrap_node, false);
+        (before.bootstrap_node, before.formation) = (bootstrap_node, Formation::Bootstrapped);
         restore(&world, &store, &before).await;
         set_alive(&world, &["n2", "n3"], false);
         wipe_bootstrap_node(&world);
@@ -147,7 +147,7 @@ async fn a_restored_coordinator_does_not_bootstrap_while_members_are_unreachable
         }
         set_alive(&world, &["n2", "n3"], true);
         sleep_secs(60).await;
-        assert!(cluster_record(&engine).formed);
+        assert!(cluster_record(&engine).formation.is_formed());
         engine.stop();
     }
 }
@@ -157,7 +157,7 @@ async fn a_restored_coordinator_does_not_bootstrap_while_members_are_unreachable
 async fn an_old_file_does_not_bootstrap_again_after_a_restore() {
     let (world, store, engine) = bootstrap(World::new(&THREE), file(1, false)).await;
     let before = cluster_record(&engine);
-    assert!(before.bootstrapped && !before.formed);
+    assert_eq!(before.formation, Formation::Bootstrapped);
     converge(&engine, file(3, false)).await;
     engine.stop();
     restore(&world, &store, &before).await;
@@ -172,7 +172,7 @@ async fn an_old_file_does_not_bootstrap_again_after_a_restore() {
     // The newest file lists the nodes that hold the data.
     apply(&engine, file(3, false)).await.expect("applied");
     sleep_secs(60).await;
-    assert!(cluster_record(&engine).formed);
+    assert!(cluster_record(&engine).formation.is_formed());
     assert_not_bootstrapped(&world, since);
 }
 
@@ -197,7 +197,7 @@ async fn a_restored_new_cluster_is_bootstrapped_once_all_members_have_reported()
 #[tokio::test(start_paused = true)]
 async fn a_restored_coordinator_recovers_without_the_bootstrap_node() {
     let (world, store, mut before) = formed().await;
-    before.formed = false;
+    before.formation = Formation::Bootstrapped;
     let lock = MembershipLockRecord {
         change: MembershipChange {
             kind: ChangeKind::Bootstrap,

@@ -123,7 +123,7 @@ fn a_lost_bootstrap_node_holds_the_lock_until_others_are_seen_to_have_joined() {
     facts.membership_lock = Some(bootstrap_lock());
     let waits = MembershipDecision::Wait(vec![WaitReason::MayHoldData(name("n1"))]);
     assert_eq!(next(&facts), waits);
-    facts.formed = true;
+    facts.formation = Formation::Formed;
     assert_eq!(next(&facts), MembershipDecision::Complete(name("n1")));
 }
 

@@ -19,7 +19,7 @@ use crate::{predict, round};
 /// Three control planes behind a load balancer with these backends. The third is being removed.
 fn cluster(distribution: Distribution, pool: &[&str]) -> (Facts, DesiredState) {
     let mut facts = healthy(3);
-    facts.formed = true;
+    facts.formation = Formation::Formed;
     facts.out_of_balancers_since = [(name("n3"), Time(0))].into();
     let mut desired = desired(3);
     (desired.distribution, desired.balancing) = (distribution, Balancing::Managed);
@@ -278,7 +278,7 @@ fn the_lock_is_released_when_the_removal_is_cancelled_or_fails() {
 #[test]
 fn a_cluster_is_not_bootstrapped_again_after_a_removal() {
     let mut facts = healthy(3);
-    facts.formed = true;
+    facts.formation = Formation::Formed;
     members_mut(&mut facts).remove(0);
     facts.nodes.insert(name("n1"), fresh_node());
     let desired = desired(3);

@@ -2,8 +2,8 @@
 
 use crate::health::reachable::{has_joined, joined_control_planes};
 use crate::model::{
-    Capability, Decision, DesiredNode, DesiredState, Facts, Inputs, NodeName, Step, StepKind,
-    WaitReason,
+    Capability, Decision, DesiredNode, DesiredState, Facts, Formation, Inputs, NodeName, Step,
+    StepKind, WaitReason,
 };
 use crate::rollout::attempt;
 
@@ -30,8 +30,8 @@ impl<'a> Work<'a> {
             return Work::default();
         }
         let control_planes = joined_control_planes(facts, desired);
-        let forming =
-            control_planes.is_empty() || (desired.has_external_etcd() && !facts.api_formed);
+        let forming = control_planes.is_empty()
+            || (desired.has_external_etcd() && facts.formation < Formation::ApiFormed);
         if forming || agents_are_too_old(facts, desired) {
             return Work::default();
         }

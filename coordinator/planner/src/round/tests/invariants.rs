@@ -80,7 +80,7 @@ proptest! {
             let successor = same.then(|| removal.node.clone());
             ActiveOperation::Removal(Removal { dead, drained, replacement: successor, ..removal })
         });
-        facts.formed = leaves.is_some();
+        facts.formation = leaves.as_ref().map_or(Formation::New, |_| Formation::Formed);
         if let Some(change) = facts.membership_lock.as_mut().filter(|_| removal_lock) {
             change.kind = ChangeKind::Remove;
         }
@@ -128,7 +128,7 @@ proptest! {
         for step in &round.steps {
             let on = step.nodes().0;
             let leaves = desired.is_being_removed(on);
-            let made_again = facts.formed && step.kind() == StepKind::CreateCa;
+            let made_again = facts.formation.is_formed() && step.kind() == StepKind::CreateCa;
             prop_assert!(!made_again, "creates the CAs again");
             if step.kind() == StepKind::Reset && leaves {
                 let url = desired.node(on).map(|n| n.peer_url.clone()).unwrap_or_default();

@@ -36,7 +36,7 @@ impl OrderBuilder<'_> {
             // Use the wall clock, because the engine's clock does not follow changes of the system time.
             coordinator_unix_ms: clock::unix_ms(),
             clock_ahead_ms: self.agent(node).map_or(0, |it| it.clock_offset_ms.max(0)),
-            first_member: !self.record.formed
+            first_member: !self.record.formation.is_formed()
                 && bootstrap_node.as_deref() == Some(&node.config.name),
             external_etcd: spec.has_external_etcd() && spec.holds_etcd(&node.config),
             images: images::missing(spec, &installed.config, &artifacts),

@@ -7,6 +7,7 @@ use crate::engine::state::{AdoptionRecord, ClusterRecord};
 use crate::spec::address;
 use crate::spec::adopted::{self, Running};
 use crate::spec::resolve::{self, API_PORT, Examined};
+use quorate_planner::model::Formation;
 use quorate_proto::v1::*;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -103,8 +104,7 @@ pub fn make(
         unread,
         changed: false,
     });
-    (record.bootstrap_node, record.bootstrapped, record.formed) =
-        (Some(request.from.clone()), true, true);
+    (record.bootstrap_node, record.formation) = (Some(request.from.clone()), Formation::Formed);
     record.uploaded_documents = Some(record.spec.cluster.kubeadm_documents.clone());
     // Agents refuse orders with a lower revision than they have seen.
     record.revision = answers
@@ -119,7 +119,7 @@ pub fn make(
         .endpoint
         .iter()
         .any(|it| it.port == u32::from(API_PORT));
-    record.retired = names(&|node, it| {
+    record.endpoint.retired = names(&|node, it| {
         let is_idle = |it: &ConfigureLoadBalancer| it.frontends.iter().all(|it| it.name != API);
         it.load_balancer.as_ref().is_some_and(is_idle) && !(node.member && is_server_port)
     });

@@ -62,7 +62,7 @@ pub async fn begin(
             now,
         } = &proposal.observation;
         let outcome = round::next(facts, desired, *now).outcome;
-        if outcome == Outcome::Settled && !proposal.record.balancer_unverified {
+        if outcome == Outcome::Settled && !proposal.record.endpoint.balancer_unverified {
             let (shared, name) = (admission.shared, &proposal.record.name);
             let stored = |key| shared.store.read::<String>(&key).map_err(store_error);
             // The comments or the author may be new, or an earlier release has applied the file.
@@ -103,7 +103,7 @@ async fn start(
     // An operation without a conflict is superseded.
     record.active.clear();
     let desired = &proposal.observation.desired;
-    record.balancer_unverified =
+    record.endpoint.balancer_unverified =
         desired.balancing == Balancing::External || desired.virtual_ip.is_some();
     admission.begin(kind, record, expected, transaction).await
 }

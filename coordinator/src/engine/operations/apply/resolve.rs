@@ -96,10 +96,9 @@ pub fn evaluate(
         .flat_map(|old| old.spec.nodes.iter().map(|node| node.config.name.clone()))
         .collect();
     refusals.extend(ineligible_nodes(shared, &spec));
+    let switches = formed.is_some_and(|old| old.spec.cluster.node_local != spec.cluster.node_local);
     let mut record = match existing.clone() {
         Some(old) => ClusterRecord {
-            switching_nodes: old.switching_nodes
-                || (formed.is_some() && old.spec.cluster.node_local != spec.cluster.node_local),
             spec,
             uploaded_documents: (old.uploaded_documents)
                 .or(Some(old.spec.cluster.kubeadm_documents)),
@@ -107,6 +106,7 @@ pub fn evaluate(
         },
         None => ClusterRecord::new(shared.new_id().to_string().to_ascii_lowercase(), spec),
     };
+    record.endpoint.switching_nodes |= switches;
     record.images = images;
     if let Some(old) = existing.as_ref().filter(|_| !unchanged && hidden.is_none()) {
         refusals.extend(adopted::change(old, &mut record, &mut warnings));

@@ -169,7 +169,7 @@ fn subject(
         let first = desired
             .nodes
             .iter()
-            .find(|it| has_role(it) && !record.retired.contains(&it.name.0));
+            .find(|it| has_role(it) && !record.endpoint.retired.contains(&it.name.0));
         let worst = match part {
             DrillTarget::ControlPlane => drill::default_target(facts, desired),
             DrillTarget::LoadBalancer => drill::virtual_ip_holder(facts, desired),

@@ -67,7 +67,7 @@ pub fn requested_rotation(
         skip_soak: false,
         rolling_back: false,
         external,
-        previous_external: record.external,
+        previous_external: record.endpoint.external,
     };
     Ok((entry, rotation))
 }
@@ -153,9 +153,9 @@ pub async fn roll_back(admission: &Admission<'_>, cluster: &str) -> Result<Apply
                 && rollback.stage < EndpointRotationStage::Drop
             {
                 record.spec.cluster.endpoint = Some(desired::endpoint(&rollback.target));
-                record.external = rollback.external;
+                record.endpoint.external = rollback.external;
                 // Join commands from before the switch are valid again. Later ones name the address that is now dropped.
-                record.join_tokens = &valid_tokens - &record.join_tokens;
+                record.endpoint.join_tokens = &valid_tokens - &record.endpoint.join_tokens;
             }
             record
                 .active
@@ -223,13 +223,13 @@ pub fn repair_rotation(record: &ClusterRecord) -> EndpointRotation {
         target: desired::address(record.spec.cluster.endpoint.as_ref()),
         previous: None,
         stage: EndpointRotationStage::Accept,
-        drop: record.dropped_sans.clone(),
+        drop: record.endpoint.dropped_sans.clone(),
         soak_ms: 0,
         without_absent: true,
         skip_soak: true,
         rolling_back: false,
-        external: record.external,
-        previous_external: record.external,
+        external: record.endpoint.external,
+        previous_external: record.endpoint.external,
     }
 }
 

@@ -29,11 +29,14 @@ pub async fn advance(
         }
         Some(Advance::Complete) => {
             let mut record = view.record.idle();
-            if !record.missed_endpoint_rotation.is_empty() {
+            if !record.endpoint.missed_rotation.is_empty() {
                 let old = rotation.previous.iter().map(|other| other.host.clone());
-                record.dropped_sans.extend(old.chain(rotation.drop.clone()));
+                record
+                    .endpoint
+                    .dropped_sans
+                    .extend(old.chain(rotation.drop.clone()));
             }
-            record.retired = load_balancer::retired_after(&view.record, rotation);
+            record.endpoint.retired = load_balancer::retired_after(&view.record, rotation);
             completion::succeed(cx, view, record).await?;
         }
         Some(Advance::To(_)) | None => return Ok(Effect::Unchanged),
@@ -62,14 +65,14 @@ async fn enter(
     match stage {
         EndpointRotationStage::Accept => {}
         EndpointRotationStage::Switch => {
-            record.missed_endpoint_rotation.extend(unreachable);
-            record.join_tokens = join_tokens::valid_tokens(&view.agents);
+            record.endpoint.missed_rotation.extend(unreachable);
+            record.endpoint.join_tokens = join_tokens::valid_tokens(&view.agents);
             record.spec.cluster.endpoint = Some(desired::endpoint(&rotation.target));
-            record.external = rotation.external;
+            record.endpoint.external = rotation.external;
         }
         EndpointRotationStage::Soak
         | EndpointRotationStage::Drop
-        | EndpointRotationStage::Retire => record.missed_endpoint_rotation.extend(unreachable),
+        | EndpointRotationStage::Retire => record.endpoint.missed_rotation.extend(unreachable),
     }
     cx.write(view, &record, &format!("endpoint-{}", stage.as_str()))
         .await?;

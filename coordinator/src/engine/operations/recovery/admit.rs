@@ -9,7 +9,7 @@ use crate::engine::state::{ClusterRecord, MembershipLockRecord, OperationKind, d
 use crate::store::{Entry, Key, Revision, Transaction};
 
 use quorate_planner::model::{
-    ActiveOperation, ChangeKind, Facts, MemberList, MembershipChange, NodeName, Recovery,
+    ActiveOperation, ChangeKind, Facts, Formation, MemberList, MembershipChange, NodeName, Recovery,
 };
 
 use quorate_proto::v1::*;
@@ -69,7 +69,7 @@ pub async fn begin(
     // This replaces a removal, whose node is now either a survivor or lost.
     updated.active.set(ActiveOperation::Recovery(recovery));
     // No node may ever bootstrap the cluster again.
-    updated.formed = true;
+    updated.formation.reach(Formation::Formed);
     let kind = OperationKind::Recover;
     let revision = Some(proposal.entry.revision);
     admission.begin(kind, updated, revision, transaction).await

@@ -9,7 +9,7 @@ use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, OperationKind, desired};
 use crate::store::{Entry, Transaction};
 use quorate_planner::health::{Presence, presence};
-use quorate_planner::model::{ActiveOperation, DesiredState, Facts, NodeName, Removal};
+use quorate_planner::model::{ActiveOperation, DesiredState, Facts, Formation, NodeName, Removal};
 use quorate_proto::v1::*;
 
 /// A validated removal request.
@@ -63,7 +63,7 @@ pub fn evaluate(admission: &Admission<'_>, request: &RemovalRequest) -> Result<P
     };
     let mut updated = entry.value.clone();
     // From now on, only joined control planes may pass on the cluster's CAs.
-    updated.formed = true;
+    updated.formation.reach(Formation::Formed);
     updated
         .active
         .set(ActiveOperation::Removal(removal.clone()));

@@ -88,9 +88,9 @@ fn without_node(mut record: ClusterRecord, removal: &Removal) -> ClusterRecord {
             let first = record.spec.etcd_members().next();
             record.bootstrap_node = first.map(|it| it.config.name.clone());
         }
-        record.retired.remove(node);
+        record.endpoint.retired.remove(node);
     }
-    record.missed_endpoint_rotation.remove(node);
+    record.endpoint.missed_rotation.remove(node);
     record.end_adoption_of(node);
     record.out_of_service.remove(node);
     // A machine that was declared dead may have been repaired and enrolled again with its old data.

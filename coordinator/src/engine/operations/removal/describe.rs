@@ -83,7 +83,7 @@ fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> V
             lowest.voters
         ));
     }
-    let external = updated.spec.mode == Mode::External || updated.external;
+    let external = updated.spec.mode == Mode::External || updated.endpoint.external;
     if external && config.member {
         warnings.push(format!(
             "quorate does not manage the load balancer: remove {node} ({}) from it before you continue",

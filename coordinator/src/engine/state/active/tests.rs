@@ -24,12 +24,17 @@ fn stored_states() -> Value {
     })
 }
 
-/// Reads a record that has only these operations, and checks that it is written back unchanged.
-fn round_trip(keys: &[&str]) -> ActiveOperations {
+/// A record with only the fields that every release has stored.
+fn minimal() -> Value {
     let file =
         "name: c\ndistribution: etcd\nnodes: [{name: n1, address: 10.0.0.1, roles: [etcd]}]\n";
     let spec = resolve(file, &BTreeMap::new(), &|_| None).expect("a valid file");
-    let mut stored = json!({"id": "c", "name": "c", "revision": 1, "spec": spec, "founder": "n1", "dirty": [], "operation": null});
+    json!({"id": "c", "name": "c", "revision": 1, "spec": spec, "founder": "n1", "dirty": [], "operation": null})
+}
+
+/// Reads a record that has only these operations, and checks that it is written back unchanged.
+fn round_trip(keys: &[&str]) -> ActiveOperations {
+    let mut stored = minimal();
     let states = stored_states();
     for key in keys {
         stored[key] = states[key].clone();
@@ -79,4 +84,26 @@ fn set_updates_an_operation_in_place_or_replaces_another() {
     assert_eq!(active, round_trip(&["shutdown", "rotation"]));
     active.set(only("recovery"));
     assert_eq!(active, round_trip(&["recovery"]));
+}
+
+#[test]
+fn the_furthest_stored_stage_of_the_formation_counts() {
+    use quorate_planner::model::Formation::{self, *};
+    for (flags, stage) in [
+        ("", New),
+        ("founded", Bootstrapped),
+        ("formed", Formed),
+        ("founded formed", Formed),
+        ("founded formed api_formed", ApiFormed),
+    ] {
+        let mut stored = minimal();
+        flags
+            .split_whitespace()
+            .for_each(|it| stored[it] = true.into());
+        let record: ClusterRecord = serde_json::from_value(stored).expect("read");
+        assert_eq!(record.formation, stage);
+        let written = serde_json::to_value(&record).expect("written");
+        assert!(flags.split_whitespace().all(|it| written[it] == true));
+        assert_eq!(Formation::deserialize(written).expect("read"), stage);
+    }
 }
