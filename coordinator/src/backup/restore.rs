@@ -293,10 +293,8 @@ fn reset_cluster(mut cluster: ClusterRecord) -> ClusterRecord {
             ActiveOperation::EndpointRotation(_) | ActiveOperation::Renewal(_)
         )
     });
-    let unsure = cluster
-        .spec
-        .etcd_members()
-        .filter(|_| !cluster.formation.is_formed());
+    let is_formed = cluster.formation.is_formed();
+    let unsure = cluster.spec.etcd_members().filter(|_| !is_formed);
     let may_hold = unsure.map(|it| it.config.name.clone()).collect();
     ClusterRecord {
         may_hold_data: may_hold,

@@ -63,11 +63,8 @@ pub fn text(starter: &Starter<'_>) -> Outcome<String> {
             "\n# A control plane that is also a worker runs ordinary pods. A node may have a zone, labels and taints.\nnodes:\n"
         }
     };
-    text.extend(
-        nodes
-            .iter()
-            .map(|it| node_item(it, Role::ControlPlane, "  ")),
-    );
+    let item = |it| node_item(it, Role::ControlPlane, "  ");
+    text.extend(nodes.iter().map(item));
     // The rest is not made of the user's arguments, and refers to files.
     if let Err(problems) = crate::spec::resolve::resolve(
         &(text.clone() + &subnets(starter)?),

@@ -4,8 +4,7 @@ mod documents;
 
 use super::address::{host_port, parse_endpoint, parse_host};
 use super::export::{field, node_item};
-use super::file::Role;
-use super::file::{Mode, Target};
+use super::file::{Mode, Role, Target};
 use super::kubeadm::take;
 use super::resolve::{API_PORT, STATS_PORT};
 use super::subnets;
@@ -91,12 +90,8 @@ pub fn file(running: &Running<'_>) -> String {
             json!({"hostSources": is_packaged.then_some(true)}),
         ),
     ]);
-    let nodes = String::from_iter(
-        running
-            .nodes
-            .iter()
-            .map(|it| node_item(it, Role::ControlPlane, "  ")),
-    );
+    let item = |it| node_item(it, Role::ControlPlane, "  ");
+    let nodes = String::from_iter(running.nodes.iter().map(item));
     let kubernetes = fields(&[("kubernetes", kubernetes)]);
     format!("# Written by `quorate adopt`.\n{head}nodes:\n{nodes}{kubernetes}")
 }

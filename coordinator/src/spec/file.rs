@@ -13,10 +13,8 @@ use std::collections::BTreeMap;
 pub struct ClusterFile {
     pub name: String,
     pub distribution: Distribution,
-    #[serde(default)]
     pub version: Option<String>,
     /// The `host[:port]` at which clients reach the cluster.
-    #[serde(default)]
     pub endpoint: Option<String>,
     /// Additional SANs of the serving certificates.
     #[serde(default)]
@@ -43,7 +41,6 @@ pub struct ClusterFile {
     pub rollout: Rollout,
     #[serde(default)]
     pub files: Vec<NodeFile>,
-    #[serde(default)]
     pub proxy: Option<Proxy>,
     /// By host.
     #[serde(default)]
@@ -69,13 +66,9 @@ pub struct Registry {
     #[serde(default, deserialize_with = "forms::one_or_list")]
     pub mirrors: Vec<String>,
     /// The path of the CA certificates.
-    #[serde(default)]
     pub ca: Option<String>,
-    #[serde(default)]
     pub username: Option<String>,
-    #[serde(default)]
     pub password: Option<Secret>,
-    #[serde(default)]
     pub password_file: Option<String>,
 }
 
@@ -104,14 +97,11 @@ pub struct Addon {
 
 /// How changes reach the workers of a running cluster.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct Rollout {
     /// A number, or a percentage such as "25%".
-    #[serde(default)]
     pub max_unavailable: Option<serde_json::Value>,
-    #[serde(default)]
     pub drain_timeout: Option<String>,
-    #[serde(default)]
     pub force_drain: bool,
 }
 
@@ -120,11 +110,8 @@ pub struct Rollout {
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct NodeFile {
     pub path: String,
-    #[serde(default)]
     pub source: Option<String>,
-    #[serde(default)]
     pub content: Option<Secret>,
-    #[serde(default)]
     pub mode: Option<String>,
     #[serde(deserialize_with = "forms::one_or_list")]
     pub roles: Vec<Role>,
@@ -143,30 +130,25 @@ impl std::fmt::Debug for Secret {
 
 /// Cleanup of cluster members and objects that belong to no node in the file.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct Orphans {
-    #[serde(default)]
     pub after: Option<String>,
 }
 
 /// Replicated storage that has its own quorum.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct Storage {
-    #[serde(default)]
     pub check: Option<StorageCheck>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct StorageCheck {
-    #[serde(default)]
     pub command: Option<Vec<String>>,
-    #[serde(default)]
     pub rook_ceph: Option<RookCeph>,
     #[serde(default)]
     pub on: StorageOn,
-    #[serde(default)]
     pub timeout: Option<String>,
 }
 
@@ -191,17 +173,12 @@ fn rook_namespace() -> String {
 
 /// What to do about nodes that stay unreachable.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct DeadNodes {
-    #[serde(default)]
     pub policy: DeadPolicy,
-    #[serde(default)]
     pub after: Option<String>,
-    #[serde(default)]
     pub purge_after: Option<String>,
-    #[serde(default)]
     pub min_healthy_control_planes: Option<u32>,
-    #[serde(default)]
     pub min_healthy_workers: Option<u32>,
 }
 
@@ -217,11 +194,9 @@ pub enum DeadPolicy {
 
 /// Scheduled etcd snapshots.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct Snapshots {
-    #[serde(default)]
     pub every: Option<String>,
-    #[serde(default)]
     pub keep: Option<u32>,
 }
 
@@ -235,23 +210,18 @@ pub enum Mode {
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct LoadBalancer {
-    #[serde(default)]
     pub mode: Mode,
     /// An address that moves between the managed load balancers.
-    #[serde(default, rename = "virtualIP", alias = "virtualIp")]
+    #[serde(rename = "virtualIP", alias = "virtualIp")]
     pub virtual_ip: Option<String>,
     /// Each node reaches the API servers through its own proxy.
-    #[serde(default)]
     pub node_local: bool,
-    #[serde(default)]
     pub stats_port: Option<u16>,
     /// How long an external load balancer may take to route to all control planes or etcd members.
-    #[serde(default)]
     pub prove_within: Option<String>,
     /// Additional TCP frontends.
-    #[serde(default)]
     pub frontends: Vec<Frontend>,
 }
 
@@ -261,7 +231,6 @@ pub struct Frontend {
     pub name: String,
     pub port: u16,
     /// Defaults to `port`.
-    #[serde(default)]
     pub backend_port: Option<u16>,
     pub to: Target,
 }
@@ -302,11 +271,9 @@ pub enum Role {
 pub struct Node {
     pub name: String,
     /// One address, or one of each IP family with a comma between them. Defaults to the first address that the enrolled agent reports.
-    #[serde(default)]
     pub address: Option<String>,
     #[serde(deserialize_with = "forms::one_or_list")]
     pub roles: Vec<Role>,
-    #[serde(default)]
     pub zone: Option<String>,
     #[serde(default, deserialize_with = "forms::labels")]
     pub labels: BTreeMap<String, String>,
@@ -324,62 +291,46 @@ pub struct Taint {
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct Kubernetes {
-    #[serde(default)]
     pub pod_subnet: Option<String>,
-    #[serde(default)]
     pub service_subnet: Option<String>,
-    #[serde(default)]
     pub dns_domain: Option<String>,
     /// kubeadm, kubelet and kube-proxy YAML documents, merged over quorate's by kind.
-    #[serde(default, deserialize_with = "forms::documents")]
+    #[serde(deserialize_with = "forms::documents")]
     pub config: Option<String>,
-    #[serde(default)]
     pub config_files: Vec<String>,
     /// Names, domains and subnets that a kubelet's serving certificate may have besides its node's name and addresses.
-    #[serde(default)]
     pub kubelet_certificate_names: Vec<String>,
     /// Applied once the first control plane is ready. They usually include a CNI plugin.
-    #[serde(default, deserialize_with = "forms::addons")]
+    #[serde(deserialize_with = "forms::addons")]
     pub addons: Vec<Addon>,
     /// Images that no add-on names, for `quorate artifacts pull` and the preflight checks.
-    #[serde(default)]
     pub images: Vec<String>,
-    #[serde(default)]
     pub containerd: Containerd,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct Containerd {
     /// The paths of TOML files that are merged after quorate's configuration, by file name.
-    #[serde(default)]
     pub drop_ins: BTreeMap<String, String>,
     /// The version that the package must have.
-    #[serde(default)]
     pub version: Option<String>,
-    #[serde(default)]
     pub sandbox_image: Option<String>,
-    #[serde(default)]
     pub systemd_cgroup: Option<bool>,
-    #[serde(default)]
     pub restrict_oom_score_adj: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct Install {
-    #[serde(default)]
     pub apt: Option<Apt>,
     /// Also allow packages from the machines' own apt sources.
-    #[serde(default)]
     pub host_sources: bool,
     /// Hold the packages at their version. Defaults to true.
-    #[serde(default)]
     pub hold: Option<bool>,
     /// Further packages for every node.
-    #[serde(default)]
     pub packages: Vec<String>,
 }
 

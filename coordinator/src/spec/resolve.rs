@@ -111,6 +111,12 @@ impl Spec {
         self.nodes.central().filter(|node| node.config.member)
     }
 
+    pub fn balancers(&self) -> impl Iterator<Item = &SpecNode> {
+        self.nodes
+            .central()
+            .filter(|node| node.config.load_balancer)
+    }
+
     /// Whether nodes of their own hold the etcd of this kubeadm cluster.
     pub fn has_external_etcd(&self) -> bool {
         self.nodes.central().any(|node| node.config.etcd)

@@ -52,7 +52,6 @@ pub struct Dead {
 
 pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Dead {
     let mut dead = Dead::default();
-
     let mut to_taint = Vec::new();
     let mut tainted = Vec::new();
     for node in kubernetes_nodes(desired) {

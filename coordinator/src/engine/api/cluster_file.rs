@@ -48,7 +48,7 @@ pub fn placement(
     let spec = &record.spec;
     let has = |role: &Role| match role {
         Role::ControlPlane | Role::Worker => spec.has_kubernetes(),
-        Role::Etcd => !spec.has_kubernetes() || spec.has_external_etcd(),
+        Role::Etcd => spec.member_role() == Role::Etcd || spec.has_external_etcd(),
         Role::LoadBalancer => spec.mode == file::Mode::Managed,
     };
     let known = Vec::from_iter(

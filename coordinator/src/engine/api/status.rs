@@ -358,9 +358,7 @@ fn load_balancers(
 ) -> Vec<LoadBalancerStatus> {
     record
         .spec
-        .nodes
-        .iter()
-        .filter(|node| node.config.load_balancer)
+        .balancers()
         .map(|node| {
             let agent = agents.get(&node.config.name);
             let fresh = agent

@@ -29,12 +29,12 @@ pub async fn sign_user(
         .at(record.name.clone())
         .next(format!("quorate status {}", record.name))
     })?;
-    let kubeadm = record.spec.has_kubernetes();
+
     let action = Action::SignClient(SignClient {
         csr_pem: request.csr_pem,
         common_name: request.user.clone(),
         // kubeadm's admin group. Unlike system:masters, it gets cluster-admin from a binding that can be deleted.
-        organization: if kubeadm {
+        organization: if record.spec.has_kubernetes() {
             vec!["kubeadm:cluster-admins".into()]
         } else {
             Vec::new()

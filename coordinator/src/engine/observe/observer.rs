@@ -189,14 +189,12 @@ pub fn running<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::tests::{apply, unformed};
+    use crate::engine::tests::{apply, file, unformed};
 
     #[tokio::test(start_paused = true)]
     async fn the_last_order_of_a_removed_node_is_forgotten() {
         let (_, _, engine) = unformed(&["n1"]);
-        let file =
-            "name: c\ndistribution: etcd\nnodes: [{name: n1, address: 10.0.0.1, roles: [etcd]}]\n";
-        apply(&engine, file.to_owned()).await.expect("applied");
+        apply(&engine, file(1, false)).await.expect("applied");
         let mut own = Observer::new("c");
         let ended = OrderEnd {
             at_ms: 1,

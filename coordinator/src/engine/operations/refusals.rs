@@ -12,6 +12,16 @@ pub fn busy(record: &ClusterRecord, what: &str) -> Problem {
     Problem::new("refused-busy", what).at(record.name.clone())
 }
 
+/// The cluster has changed since the operator confirmed the plan.
+pub fn outdated_plan(cluster: &str, revision: u64, planned: u64) -> Problem {
+    let what = format!(
+        "the cluster is at revision {revision}, but the plan was made at revision {planned}"
+    );
+    Problem::new("refused-conflict", what)
+        .at(cluster)
+        .because("the cluster was changed after the plan was made")
+}
+
 pub fn not_bootstrapped(cluster: &str) -> Problem {
     Problem::new("refused-unformed", format!("{cluster} is not bootstrapped yet"))
         .at(cluster)

@@ -170,9 +170,8 @@ pub fn is_outdated(record: &ClusterRecord, node: &NodeName, marker: &str) -> boo
 fn configure_digest(record: &ClusterRecord, node: &SpecNode) -> Option<Digest> {
     let (spec, config) = (&record.spec, &node.config);
     let any = !config.labels.is_empty() || !config.taints.is_empty() || !config.zone.is_empty();
-    let kubernetes = spec.has_kubelet(config);
     let wanted = (&config.labels, &config.taints, &config.zone);
-    (kubernetes && any).then(|| match record.removed_at_revision.get(&config.name) {
+    (spec.has_kubelet(config) && any).then(|| match record.removed_at_revision.get(&config.name) {
         None => digest(&wanted),
         Some(left) => digest(&(wanted, left)),
     })

@@ -34,7 +34,7 @@ pub fn action(
         check: HealthCheck::Tcp as i32,
     });
     let own = spec.node(node).map(|it| &it.config.address);
-    let peers = balancers(record).map(|it| &it.config.address);
+    let peers = record.spec.balancers().map(|it| &it.config.address);
     let mut peers: BTreeSet<&String> = peers.chain(&record.endpoint.lost_balancers).collect();
     peers.retain(|it| Some(*it) != own);
     with_digest(ConfigureLoadBalancer {
@@ -84,14 +84,6 @@ fn backend(node: &SpecNode, port: u16) -> Backend {
         address: node.config.address.clone(),
         port: port.into(),
     }
-}
-
-fn balancers(record: &ClusterRecord) -> impl Iterator<Item = &SpecNode> {
-    record
-        .spec
-        .nodes
-        .central()
-        .filter(|it| it.config.load_balancer)
 }
 
 /// Whether `node` is being removed and must leave the extra frontends. A control plane stays for as long as it is an API backend.
@@ -180,7 +172,9 @@ fn is_retired(record: &ClusterRecord, node: &str) -> bool {
 fn balancers_at(record: &ClusterRecord, address: &Address) -> BTreeSet<String> {
     let is_virtual = record.spec.virtual_ip.as_ref() == Some(&address.host);
     let is_server_port = address.port == record.spec.api_port();
-    balancers(record)
+    record
+        .spec
+        .balancers()
         .filter(|node| !(node.config.member && is_server_port))
         .filter(|node| {
             is_virtual || [&node.config.address, &node.config.name].contains(&&address.host)
@@ -205,7 +199,7 @@ fn is_served_by(record: &ClusterRecord, node: &str, rotation: &EndpointRotation)
 pub fn retired_after(record: &ClusterRecord, rotation: &EndpointRotation) -> BTreeSet<String> {
     let name = |node: &SpecNode| node.config.name.clone();
     if rotation.external {
-        return balancers(record).map(name).collect();
+        return record.spec.balancers().map(name).collect();
     }
     let Some(other) = &rotation.previous else {
         return record.endpoint.retired.clone();

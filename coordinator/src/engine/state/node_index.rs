@@ -114,15 +114,13 @@ pub fn roles(node: &NodeConfig) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::tests::{apply, cluster_record, unformed};
+    use crate::engine::tests::{apply, cluster_record, file, unformed};
     use crate::store::{Key, Transaction};
 
     #[tokio::test(start_paused = true)]
     async fn a_moved_node_is_found_without_reading_other_clusters() {
         let (_, _, engine) = unformed(&["n1"]);
-        let file =
-            "name: c\ndistribution: etcd\nnodes: [{name: n1, address: 10.0.0.1, roles: [etcd]}]\n";
-        apply(&engine, file.to_owned()).await.expect("applied");
+        apply(&engine, file(1, false)).await.expect("applied");
         let any = cluster_record(&engine);
         let store = Store::in_memory();
         let with = |cluster: &str, nodes: &[&str]| {

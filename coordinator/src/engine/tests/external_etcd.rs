@@ -1,7 +1,7 @@
 //! A kubeadm cluster whose etcd runs on nodes of its own.
 
 use super::*;
-use quorate_proto::v1::{CreateSnapshotRequest, PowerRequest, RecoveryRequest, RemovalRequest};
+use quorate_proto::v1::{CreateSnapshotRequest, RecoveryRequest};
 
 const HOSTS: [&str; 8] = ["n1", "n2", "n3", "n4", "n5", "n6", "n7", "lb"];
 const CONTROL_PLANES: [&str; 2] = ["n4", "n5"];
@@ -15,15 +15,6 @@ fn file_with(etcd: &[&str], control_planes: &[&str]) -> String {
 
 async fn formed() -> Cluster {
     bootstrap(World::new(&HOSTS), file_with(&THREE, &CONTROL_PLANES)).await
-}
-
-fn replacement(old: &str, new: &str) -> RemovalRequest {
-    RemovalRequest {
-        replace: true,
-        successor: new.into(),
-        address: format!("10.0.0.{}", &new[1..]),
-        ..removal(old)
-    }
 }
 
 /// Exactly these nodes vote, every API server uses exactly them, and one control plane has created the Kubernetes CAs.
@@ -70,7 +61,7 @@ async fn it_forms_as_planned_without_restarting_an_api_server() {
 async fn api_servers_move_between_the_promotion_and_the_removal() {
     let (world, _, engine) = formed().await;
     let since = world.state().done.len();
-    let operation = begin_removal(&engine, replacement("n3", "n6")).await;
+    let operation = begin_removal(&engine, replace_with("n3", "n6")).await;
     until("the replacement ends", || {
         let serves = |name: &&str| world.state().api_ready(name);
         let pool: Vec<&str> = CONTROL_PLANES
@@ -110,7 +101,7 @@ async fn api_servers_follow_behind_local_proxies_and_their_own_load_balancers() 
         );
     let (world, _, engine) = bootstrap(World::new(&HOSTS), file).await;
     let since = world.state().done.len();
-    remove(&engine, replacement("n3", "n6")).await;
+    remove(&engine, replace_with("n3", "n6")).await;
     assert_healthy(&world, &engine, &["n1", "n2", "n6"], &CONTROL_PLANES).await;
     let orders = orders_since(&world, since);
     let changes = orders.iter().filter(|it| *it == "configure-local-proxy n5");
@@ -122,7 +113,7 @@ async fn api_servers_follow_behind_local_proxies_and_their_own_load_balancers() 
 async fn a_dead_etcd_node_is_replaced() {
     let (world, _, engine) = formed().await;
     power_off(&world, &["n1"]).await;
-    remove(&engine, dead(replacement("n1", "n6"))).await;
+    remove(&engine, dead(replace_with("n1", "n6"))).await;
     assert_eq!(recipients(&world, "set-etcd-servers"), CONTROL_PLANES);
     assert_healthy(&world, &engine, &["n2", "n3", "n6"], &CONTROL_PLANES).await;
 }
@@ -130,7 +121,7 @@ async fn a_dead_etcd_node_is_replaced() {
 #[tokio::test(start_paused = true)]
 async fn control_planes_come_and_go_without_a_membership_change() {
     let (world, _, engine) = formed().await;
-    remove(&engine, replacement("n4", "n7")).await;
+    remove(&engine, replace_with("n4", "n7")).await;
     assert_healthy(&world, &engine, &THREE, &["n5", "n7"]).await;
     remove(&engine, removal("n5")).await;
     assert_healthy(&world, &engine, &THREE, &["n7"]).await;
@@ -199,20 +190,8 @@ async fn a_lost_quorum_is_recovered_only_with_every_control_plane_accounted_for(
 async fn etcd_stops_last_and_starts_first() {
     let (world, _, engine) = formed().await;
     for on in [false, true] {
-        let request = PowerRequest {
-            cluster: "c".into(),
-            on,
-            ..PowerRequest::default()
-        };
-        done(
-            &engine,
-            &engine
-                .set_power(WHO, request)
-                .await
-                .expect("begun")
-                .operation,
-        )
-        .await;
+        let begun = engine.set_power(WHO, power_request(on)).await;
+        done(&engine, &begun.expect("begun").operation).await;
     }
     assert_eq!(
         recipients(&world, "stop-node"),

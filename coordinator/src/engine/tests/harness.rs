@@ -429,3 +429,28 @@ pub fn replace_with(node: &str, successor: &str) -> RemovalRequest {
         ..removal(node)
     }
 }
+
+pub fn power_request(on: bool) -> PowerRequest {
+    PowerRequest {
+        cluster: "c".into(),
+        on,
+        ..PowerRequest::default()
+    }
+}
+
+pub fn forgetting(reset: bool) -> PowerRequest {
+    PowerRequest {
+        forget: "c".into(),
+        reset,
+        ..PowerRequest::default()
+    }
+}
+
+pub fn rotation_to(host: &str, port: u32) -> RotateEndpointRequest {
+    let host = host.into();
+    RotateEndpointRequest {
+        cluster: "c".into(),
+        to: Some(Endpoint { host, port }),
+        ..RotateEndpointRequest::default()
+    }
+}

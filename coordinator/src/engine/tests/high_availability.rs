@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::engine::state::load_balancer;
-use quorate_proto::v1::{DnsView, Endpoint, RepairEndpointRequest, RotateEndpointRequest};
+use quorate_proto::v1::{DnsView, RepairEndpointRequest, RotateEndpointRequest};
 
 const PROXY: &str = "127.0.0.1:6444";
 const FIRST: &str = "10.0.0.1:6443";
@@ -38,13 +38,8 @@ fn assert_nodes_use(world: &World, address: &str) {
 async fn rotate(engine: &Engine, to: &str) {
     let (host, port) = to.split_once(':').expect("a port");
     let request = RotateEndpointRequest {
-        cluster: "c".into(),
-        to: Some(Endpoint {
-            host: host.into(),
-            port: port.parse().expect("a port"),
-        }),
         soak_seconds: 1,
-        ..RotateEndpointRequest::default()
+        ..rotation_to(host, port.parse().expect("a port"))
     };
     let answer = engine.rotate_endpoint(WHO, request).await;
     done(engine, &answer.expect("admitted").operation).await;

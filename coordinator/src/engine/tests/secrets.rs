@@ -3,15 +3,10 @@
 use super::*;
 use prost::Message;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{ExportClusterRequest, JoinMaterial, PowerRequest};
+use quorate_proto::v1::{ExportClusterRequest, JoinMaterial};
 
 const NODES: [&str; 2] = ["n1", "n2"];
 const SECRET: &str = "hunter2";
-
-fn cluster(workers: usize, more: &str) -> String {
-    let nodes = kubeadm_nodes(1, workers);
-    format!("name: c\ndistribution: kubeadm\nversion: v1.33.4\nnodes:\n{nodes}{more}")
-}
 
 /// Forms a cluster with a secret in each place that is withheld, and returns what its installations and add-ons were sent as.
 async fn deliveries(protocol: Option<u32>) -> (Arc<Engine>, Vec<(Action, JoinMaterial)>) {
@@ -21,7 +16,7 @@ async fn deliveries(protocol: Option<u32>) -> (Arc<Engine>, Vec<(Action, JoinMat
         "install: {{apt: {{uri: 'https://me:{SECRET}@apt.example/', suite: /, key: key}}}}
 kubernetes: {{addons: [secret.yaml], containerd: {{dropIns: {{auth: auth.toml}}}}}}\n"
     );
-    let mut request = plan_request(cluster(0, &more));
+    let mut request = plan_request(kubeadm_file(0, &more));
     let attachments = [
         ("key", "-----BEGIN PGP PUBLIC KEY BLOCK-----".to_owned()),
         (
@@ -82,11 +77,11 @@ async fn an_agent_of_an_earlier_release_gets_whole_orders() {
 
 /// A cluster whose worker has failed at this kind of order.
 async fn failed_join(kind: &'static str) -> Cluster {
-    let (world, store, engine) = bootstrap(World::new(&NODES), cluster(0, "")).await;
+    let (world, store, engine) = bootstrap(World::new(&NODES), kubeadm_file(0, "")).await;
     edit_node(&world, "n2", |it| it.refuses = Some(kind));
     ends(
         &engine,
-        &begin_apply(&engine, cluster(1, "")).await,
+        &begin_apply(&engine, kubeadm_file(1, "")).await,
         "failed",
     )
     .await;
@@ -105,18 +100,14 @@ async fn a_node_whose_join_has_failed_is_reset_when_it_is_removed() {
 #[tokio::test(start_paused = true)]
 async fn a_node_whose_join_has_failed_is_reset_with_its_cluster() {
     let (world, _, engine) = failed_join("join-worker").await;
-    let request = PowerRequest {
-        forget: "c".into(),
-        reset: true,
-        ..PowerRequest::default()
-    };
-    engine.set_power(WHO, request).await.expect("begun");
+    let begun = engine.set_power(WHO, forgetting(true)).await;
+    begun.expect("begun");
     until("both are reset", || count_orders(&world, "reset") == 2).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_kubelets_request_is_approved_at_rest_however_often_that_has_failed() {
-    let (world, _, _engine) = bootstrap(World::new(&NODES), cluster(1, "")).await;
+    let (world, _, _engine) = bootstrap(World::new(&NODES), kubeadm_file(1, "")).await;
     world.state().refused.insert("approve-serving");
     world
         .state()

@@ -36,14 +36,6 @@ async fn a_file_can_be_corrected_during_preflight_checks() {
     converge(&engine, file(2, false)).await;
 }
 
-fn forgetting(reset: bool) -> PowerRequest {
-    PowerRequest {
-        forget: "c".into(),
-        reset,
-        ..PowerRequest::default()
-    }
-}
-
 async fn forget(engine: &Engine, reset: bool) -> Result<ApplyResponse, Problem> {
     engine.set_power(WHO, forgetting(reset)).await
 }

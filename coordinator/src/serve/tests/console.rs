@@ -3,10 +3,11 @@
 use super::harness::*;
 use crate::server::problem;
 use quorate_pki::TlsMaterial;
-use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::*;
 use reqwest::{Client, RequestBuilder, StatusCode};
 
+const FILE: &str =
+    "{name: a, distribution: etcd, nodes: [{name: n1, address: 10.0.0.1, roles: [etcd]}]}";
 const PAGES: [&str; 8] = [
     "/",
     "/nodes",
@@ -117,24 +118,6 @@ async fn with_cluster() -> TestEnv {
     let env = TestEnv::new().await;
     env.node("n1").await;
     env
-}
-
-async fn apply(env: &TestEnv) {
-    let file =
-        "{name: a, distribution: etcd, nodes: [{name: n1, address: 10.0.0.1, roles: [etcd]}]}"
-            .to_owned();
-    let plan = Some(PlanRequest {
-        file,
-        ..Default::default()
-    });
-    env.operator(&env.admin)
-        .await
-        .apply(ApplyRequest {
-            plan,
-            expected_revision: 0,
-        })
-        .await
-        .unwrap();
 }
 
 #[tokio::test]
@@ -254,14 +237,8 @@ async fn text_from_machines_and_addresses_stays_text() {
         addresses: vec!["10.0.0.1".to_owned()],
         ..Default::default()
     };
-    session
-        .send(FromAgent::Report(Box::new(NodeReport {
-            host: Some(host),
-            ..Default::default()
-        })))
-        .await;
-    until(|| async { env.listed("n1").await.host.is_some() }).await;
-    apply(&env).await;
+    env.report(&session, host).await;
+    env.apply(FILE).await;
     let tab = Tab::signed_in(&env, &env.admin).await;
     for path in PAGES {
         assert_eq!(tab.get(path).await.0, StatusCode::OK, "{path}");

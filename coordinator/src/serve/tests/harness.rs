@@ -165,6 +165,38 @@ impl TestEnv {
         nodes.find(|it| it.name == name && !it.revoked).unwrap()
     }
 
+    /// Applies the file of a new cluster.
+    pub async fn apply(&self, file: &str) {
+        let mut request = ApplyRequest::default();
+        request.plan.get_or_insert_default().file = file.to_owned();
+        let mut admin = self.operator(&self.admin).await;
+        admin.apply(request).await.unwrap();
+    }
+
+    pub async fn status(&self) -> StatusResponse {
+        let mut admin = self.operator(&self.admin).await;
+        let status = admin.status(StatusRequest::default()).await;
+        status.unwrap().into_inner()
+    }
+
+    pub async fn artifacts(&self) -> Vec<ArtifactRef> {
+        let mut admin = self.operator(&self.admin).await;
+        let listed = admin.list_artifacts(ListArtifactsRequest {}).await;
+        listed.unwrap().into_inner().artifacts
+    }
+
+    /// Sends the first report of the node n1, and waits until it is listed.
+    pub async fn report(&self, session: &TestSession, host: HostFacts) {
+        let report = NodeReport {
+            sequence: 1,
+            unix_ms: crate::clock::unix_ms(),
+            host: Some(host),
+            ..NodeReport::default()
+        };
+        session.send(FromAgent::Report(Box::new(report))).await;
+        until(|| async { self.listed("n1").await.host.is_some() }).await;
+    }
+
     /// The audit log, newest first.
     pub async fn audit(&self) -> Vec<AuditEntry> {
         let mut admin = self.operator(&self.admin).await;
@@ -314,6 +346,16 @@ impl TestNode {
 impl TestSession {
     pub async fn send(&self, what: FromAgent) {
         self.sender.send(message(what)).await.unwrap();
+    }
+
+    /// Sends a heartbeat, whose reply tells the agent when it was last heard.
+    pub async fn assert_heard(&mut self) {
+        let beat = Heartbeat {
+            sequence: 7,
+            unix_ms: 1,
+        };
+        self.send(FromAgent::Heartbeat(beat)).await;
+        assert_eq!(self.next().await, Some(ToAgent::Heard(beat)));
     }
 
     /// Returns `None` when the stream ends or fails.

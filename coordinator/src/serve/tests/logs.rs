@@ -21,12 +21,7 @@ async fn connect(env: &TestEnv, node: &TestNode, logs: bool) -> TestSession {
     if logs {
         session.send(FromAgent::Features(Features { logs })).await;
     }
-    let report = NodeReport {
-        host: Some(HostFacts::default()),
-        ..NodeReport::default()
-    };
-    session.send(FromAgent::Report(Box::new(report))).await;
-    until(|| async { env.listed("n1").await.host.is_some() }).await;
+    env.report(&session, HostFacts::default()).await;
     session
 }
 

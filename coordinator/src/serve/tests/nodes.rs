@@ -47,13 +47,7 @@ async fn a_session_shows_in_the_list() {
     assert_eq!(host.versions["etcd"], "3.5.24");
     assert!(listed.peer_address.starts_with("127.0.0.1:"));
 
-    // The reply tells the agent when it was last heard.
-    let beat = Heartbeat {
-        sequence: 7,
-        unix_ms: 1,
-    };
-    session.send(FromAgent::Heartbeat(beat)).await;
-    assert_eq!(session.next().await, Some(ToAgent::Heard(beat)));
+    session.assert_heard().await;
 
     session.send(FromAgent::Goodbye(Goodbye::default())).await;
     assert_eq!(session.next().await, None);
@@ -156,12 +150,7 @@ async fn a_new_serving_certificate_ends_no_session() {
     let auth = &env.daemon.parts.auth;
     auth.replace_server(crate::clock::now()).unwrap();
     assert_ne!(served(&node).await, before);
-    let beat = Heartbeat {
-        sequence: 7,
-        unix_ms: 1,
-    };
-    session.send(FromAgent::Heartbeat(beat)).await;
-    assert_eq!(session.next().await, Some(ToAgent::Heard(beat)));
+    session.assert_heard().await;
     // Enrollment also still works on its own port.
     env.node("n2").await.session().await;
 }

@@ -33,15 +33,10 @@ async fn an_upload_can_be_downloaded_from_any_offset() {
         let added = env.upload(header.clone(), &content).await.unwrap();
         assert_eq!(added.already_there, already_there);
     }
-    let mut admin = env.operator(&env.admin).await;
-    let listed = admin
-        .list_artifacts(ListArtifactsRequest {})
-        .await
-        .unwrap()
-        .into_inner();
+
     // Adding an image archive again makes it the newest.
     assert_eq!(
-        listed.artifacts,
+        env.artifacts().await,
         [ArtifactRef {
             sequence: 2,
             ..header

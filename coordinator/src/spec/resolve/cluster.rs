@@ -93,10 +93,8 @@ impl Resolver<'_> {
         nodes: &[SpecNode],
         documents: &[String],
     ) -> Subnets {
-        let kubernetes_cluster = self.file.distribution.has_kubernetes();
-        let members = nodes
-            .iter()
-            .filter(|node| kubernetes_cluster && node.config.member);
+        let has_api = self.file.distribution.has_kubernetes();
+        let members = nodes.iter().filter(|node| has_api && node.config.member);
         let addresses: Vec<IpAddr> = members
             .filter_map(|node| node.config.address.parse().ok())
             .collect();
@@ -105,7 +103,7 @@ impl Resolver<'_> {
         if let Some((field, what)) = wrong.or_else(|| subnets.invalid_size(documents)) {
             self.report(field, what);
         }
-        if kubernetes_cluster {
+        if has_api {
             self.check_overlaps(&subnets, nodes);
         }
         subnets

@@ -157,9 +157,8 @@ async fn cancelling_a_finished_operation_changes_nothing() {
 async fn a_cluster_stop_cannot_be_cancelled() {
     let (_world, engine) = formed(3).await;
     let stop = PowerRequest {
-        cluster: "c".to_owned(),
         without_snapshot: true,
-        ..PowerRequest::default()
+        ..power_request(false)
     };
     let started = engine.set_power(CALLER, stop).await.expect("started");
     let refused = cancel(&engine, &started.operation).await;

@@ -45,7 +45,7 @@ pub fn node_statuses(
                 host.versions.get(component).cloned()
             });
             let joined = progress.is_some_and(|p| p.phase == Phase::Ready);
-            let has_kubelet = record.spec.has_kubelet(&node.config);
+
             ClusterNodeStatus {
                 name: name.0.clone(),
                 roles: roles(&node.config),
@@ -57,7 +57,7 @@ pub fn node_statuses(
                     .unwrap_or_default(),
                 version: version.unwrap_or_default(),
                 ready: object.map_or(joined, |o| o.ready && !may_be_stale),
-                ready_unknown: joined && has_kubelet && kube.is_empty(),
+                ready_unknown: joined && record.spec.has_kubelet(&node.config) && kube.is_empty(),
                 detail: match (progress, object) {
                     _ if state.is_some() => state.unwrap_or_default(),
                     (Some(p), _) if !p.detail.is_empty() => p.detail.clone(),

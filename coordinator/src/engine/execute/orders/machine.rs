@@ -217,8 +217,7 @@ impl OrderBuilder<'_> {
         let spec = &self.record.spec;
         let mut packages = desired::packages(spec, node);
         let packaged = |name: &str| artifacts.iter().any(|artifact| artifact.package == name);
-        let kubernetes = spec.has_kubelet(&node.config);
-        if kubernetes && (spec.apt.is_some() || packaged(PROGRAMS[0])) {
+        if spec.has_kubelet(&node.config) && (spec.apt.is_some() || packaged(PROGRAMS[0])) {
             packages.extend(PROGRAMS);
         }
         packages.into_iter().map(str::to_owned).collect()

@@ -142,10 +142,7 @@ fn the_file_has_what_was_chosen_and_no_defaults() {
         (&json!("none"), "")
     );
     assert_eq!(Vec::from_iter(record.unadopted()), ["n1", "w1", "w2"]);
-    assert!(
-        record.formation.is_formed(),
-        "it must never be bootstrapped"
-    );
+    assert!(record.formation.is_formed(), "it is never bootstrapped");
     assert_eq!(plan.problems[0].what, "no agent is connected on w2");
 }
 

@@ -3,7 +3,7 @@
 use super::resolve::{self, Proposal};
 use crate::engine::observe::Observation;
 use crate::engine::operations::admission::{self, Admission};
-use crate::engine::operations::refusals::combine_for_file;
+use crate::engine::operations::refusals::{combine_for_file, outdated_plan};
 use crate::engine::state::{ClusterRecord, OperationKind, store_error};
 use crate::spec::storage::{Check, Storage};
 use crate::store::{Key, Prefix, Transaction};
@@ -75,16 +75,10 @@ pub async fn begin(
         }
     }
     if request.expected_revision != revision {
-        return Err(Problem::new(
-            "refused-conflict",
-            format!(
-                "the cluster is at revision {revision}, but the plan was made at revision {}",
-                request.expected_revision
-            ),
-        )
-        .at(proposal.record.name)
-        .because("the cluster was changed after the plan was made")
-        .next("review quorate plan -f FILE, then apply again"));
+        return Err(
+            outdated_plan(&proposal.record.name, revision, request.expected_revision)
+                .next("review quorate plan -f FILE, then apply again"),
+        );
     }
     start(admission, proposal, entry.map(|e| e.revision), source).await
 }

@@ -266,8 +266,7 @@ fn unreachable(facts: &Facts, spec: &Spec, known: &BTreeSet<String>) -> Vec<Prob
 
 /// Refuses to take away the virtual IP that is the endpoint, unless it is known that quorate has never brought it up.
 fn virtual_ip_in_use(facts: &Facts, old: &Spec, new: &Spec) -> Option<Problem> {
-    let mut balancers = old.nodes.central().filter(|it| it.config.load_balancer);
-    let may_run = balancers.any(|node| {
+    let may_run = old.balancers().any(|node| {
         let balancer = facts
             .node(&NodeName(node.config.name.clone()))
             .balancer

@@ -3,7 +3,7 @@
 use super::{precheck, validate};
 use crate::engine::observe::join_tokens;
 use crate::engine::operations::admission::{self, Admission};
-use crate::engine::operations::refusals::ensure_none;
+use crate::engine::operations::refusals::{ensure_none, outdated_plan};
 use crate::engine::state::{ClusterRecord, OperationKind, desired};
 use crate::store::{Entry, Key, Transaction};
 use quorate_pki::Name;
@@ -101,16 +101,8 @@ fn check_revision(record: &ClusterRecord, expected: u64) -> Result<(), Problem> 
     if expected == 0 || expected == record.revision {
         return Ok(());
     }
-    Err(Problem::new(
-        "refused-conflict",
-        format!(
-            "the cluster is at revision {}, but the plan was made at revision {expected}",
-            record.revision
-        ),
-    )
-    .at(&record.name)
-    .because("the cluster was changed after the plan was made")
-    .next("run the command again to see the current plan"))
+    Err(outdated_plan(&record.name, record.revision, expected)
+        .next("run the command again to see the current plan"))
 }
 
 pub async fn roll_back(admission: &Admission<'_>, cluster: &str) -> Result<ApplyResponse, Problem> {

@@ -31,10 +31,8 @@ pub async fn advance(
             let mut record = view.record.idle();
             if !record.endpoint.missed_rotation.is_empty() {
                 let old = rotation.previous.iter().map(|other| other.host.clone());
-                record
-                    .endpoint
-                    .dropped_sans
-                    .extend(old.chain(rotation.drop.clone()));
+                let dropped = old.chain(rotation.drop.clone());
+                record.endpoint.dropped_sans.extend(dropped);
             }
             record.endpoint.retired = load_balancer::retired_after(&view.record, rotation);
             completion::succeed(cx, view, record).await?;

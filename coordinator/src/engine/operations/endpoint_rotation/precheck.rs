@@ -100,9 +100,7 @@ fn no_running_balancer(
     }
     let serving: Vec<&str> = record
         .spec
-        .nodes
-        .iter()
-        .filter(|node| node.config.load_balancer)
+        .balancers()
         .map(|node| node.config.name.as_str())
         .filter(|name| {
             !load_balancer::retired_after(record, rotation).contains(*name)

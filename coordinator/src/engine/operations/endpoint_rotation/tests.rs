@@ -31,19 +31,10 @@ async fn formed() -> Cluster {
     bootstrap(World::new(&["n1", "n2", "n3", "lb"]), file()).await
 }
 
-fn to(host: &str, port: u32) -> RotateEndpointRequest {
-    let host = host.into();
-    RotateEndpointRequest {
-        cluster: "c".into(),
-        to: Some(Endpoint { host, port }),
-        ..RotateEndpointRequest::default()
-    }
-}
-
 fn to_new(soak_seconds: u32) -> RotateEndpointRequest {
     RotateEndpointRequest {
         soak_seconds,
-        ..to(NEW, 0)
+        ..rotation_to(NEW, 0)
     }
 }
 
@@ -321,10 +312,10 @@ async fn invalid_rotations_are_refused_before_anything_changes() {
     assert!(warns_of_health_check(&plan), "{plan:?}");
     let before = world.state().done.len();
     for (request, code) in [
-        (to("not a host", 0), "invalid-endpoint"),
-        (to("127.0.0.1", 0), "invalid-endpoint"),
-        (to(NEW, 70_000), "invalid-endpoint"),
-        (to(NEW, 8080), "refused-port"),
+        (rotation_to("not a host", 0), "invalid-endpoint"),
+        (rotation_to("127.0.0.1", 0), "invalid-endpoint"),
+        (rotation_to(NEW, 70_000), "invalid-endpoint"),
+        (rotation_to(NEW, 8080), "refused-port"),
         (to_new(u32::MAX), "invalid-soak"),
     ] {
         let refused = engine.rotate_endpoint(WHO, request.clone()).await;
@@ -341,7 +332,7 @@ async fn invalid_rotations_are_refused_before_anything_changes() {
     let refused = engine.rotate_endpoint(WHO, to_new(0)).await;
     assert_code(refused, "refused-load-balancer");
     let unchanged = engine
-        .rotate_endpoint(WHO, to(OLD, 2379))
+        .rotate_endpoint(WHO, rotation_to(OLD, 2379))
         .await
         .expect("the current endpoint");
     assert!(unchanged.nothing_to_do);

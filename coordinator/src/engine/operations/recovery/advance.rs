@@ -79,11 +79,10 @@ fn recovered_record(mut record: ClusterRecord, recovery: &Recovery) -> ClusterRe
     for node in &recovery.lost {
         record.remember_lost(&node.0);
         record.end_adoption_of(&node.0);
+        record.endpoint.retired.remove(&node.0);
+        record.endpoint.missed_rotation.remove(&node.0);
     }
     record.spec.nodes.retain(|it| !is_lost(&it.config.name));
-    record.endpoint.retired.retain(|it| !is_lost(it));
-    record.endpoint.missed_rotation.retain(|it| !is_lost(it));
-
     let others = record.spec.etcd_members().map(|it| it.config.name.clone());
     let others: Vec<String> = others.filter(|it| *it != recovery.node.0).collect();
     record

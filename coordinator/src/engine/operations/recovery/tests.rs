@@ -48,11 +48,8 @@ fn assert_recovered(world: &World, engine: &Engine, members: &[&str], source: &s
         .map(|node| node.config.name.clone());
     assert_eq!(names.collect::<Vec<_>>(), members);
     assert_eq!(record.bootstrap_node.as_deref(), Some(source));
-    assert!(
-        record.formation.is_formed()
-            && record.active.recovery().is_none()
-            && record.dirty.is_empty()
-    );
+    assert!(record.formation.is_formed());
+    assert!(record.active.recovery().is_none() && record.dirty.is_empty());
     assert!(engine.shared.membership_lock("c").expect("store").is_none());
 }
 

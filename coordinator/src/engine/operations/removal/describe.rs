@@ -96,12 +96,7 @@ fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> V
             config.address
         ));
     }
-    for balancer in updated
-        .spec
-        .nodes
-        .iter()
-        .filter(|it| it.config.load_balancer)
-    {
+    for balancer in updated.spec.balancers() {
         let name = NodeName(balancer.config.name.clone());
         if config.member && &name != node && !proposal.observation.facts.node(&name).connected {
             warnings.push(format!(

@@ -95,8 +95,7 @@ fn endpoint(case: &Case<'_>) -> Option<Problem> {
 
 fn balancer(case: &Case<'_>) -> Option<Problem> {
     let spec = &case.record.spec;
-    let balancers = spec.nodes.iter().filter(|it| it.config.load_balancer);
-    let last = case.node.config.load_balancer && balancers.count() == 1;
+    let last = case.node.config.load_balancer && spec.balancers().count() == 1;
     (spec.mode == Mode::Managed && last && case.removal.replacement.is_none()).then(|| {
         Problem::new(
             "refused-load-balancer",

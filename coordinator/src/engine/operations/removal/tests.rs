@@ -210,14 +210,7 @@ async fn a_removal_excludes_other_operations() {
     let other = engine.remove_node(WHO, removal("n2")).await;
     assert_eq!(other.expect_err("one at a time").code, "refused-busy");
     assert_code(apply(&engine, file(&THREE)).await, "refused-busy");
-    let rotation = RotateEndpointRequest {
-        cluster: "c".into(),
-        to: Some(Endpoint {
-            host: "10.0.0.99".into(),
-            port: 7379,
-        }),
-        ..RotateEndpointRequest::default()
-    };
+    let rotation = rotation_to("10.0.0.99", 7379);
     let rotated = engine.rotate_endpoint(WHO, rotation.clone()).await;
     assert_eq!(rotated.expect_err("rotation").code, "refused-busy");
     let renewed = renew(&engine).await;

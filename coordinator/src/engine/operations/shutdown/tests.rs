@@ -14,14 +14,6 @@ async fn formed() -> Cluster {
     bootstrap(World::new(&["n1", "n2", "n3", "lb"]), file(3, true)).await
 }
 
-fn power_request(on: bool) -> PowerRequest {
-    PowerRequest {
-        cluster: "c".into(),
-        on,
-        ..PowerRequest::default()
-    }
-}
-
 async fn request_power(engine: &Engine, on: bool) -> Result<ApplyResponse, Problem> {
     engine.set_power(WHO, power_request(on)).await
 }

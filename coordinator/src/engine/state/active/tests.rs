@@ -97,9 +97,9 @@ fn the_furthest_stored_stage_of_the_formation_counts() {
         ("founded formed api_formed", ApiFormed),
     ] {
         let mut stored = minimal();
-        flags
-            .split_whitespace()
-            .for_each(|it| stored[it] = true.into());
+        for flag in flags.split_whitespace() {
+            stored[flag] = true.into();
+        }
         let record: ClusterRecord = serde_json::from_value(stored).expect("read");
         assert_eq!(record.formation, stage);
         let written = serde_json::to_value(&record).expect("written");

@@ -108,18 +108,12 @@ async fn an_agent_cannot_impersonate_another() {
     let mut honest = two.session().await;
     let liar = one.session().await;
     // These messages carry no node identity, so they always apply to the sender.
-    let report = NodeReport {
-        sequence: 1,
-        unix_ms: crate::clock::unix_ms(),
-        host: Some(HostFacts {
-            hostname: "n2".into(),
-            cpus: 99,
-            ..HostFacts::default()
-        }),
-        ..NodeReport::default()
+    let host = HostFacts {
+        hostname: "n2".into(),
+        cpus: 99,
+        ..HostFacts::default()
     };
-    liar.send(FromAgent::Report(Box::new(report))).await;
-    until(|| async { env.listed("n1").await.host.is_some() }).await;
+    env.report(&liar, host).await;
     assert!(env.listed("n2").await.host.is_none());
     // A second hello with another node's ID is ignored.
     let hello = Hello {

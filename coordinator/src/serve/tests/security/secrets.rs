@@ -113,14 +113,7 @@ async fn secrets_are_in_no_file_no_answer_and_no_log() {
     let done = Box::new(done);
     let printed = format!("{done:?} {:?}", FromAgent::Done(done.clone()));
     session.send(FromAgent::Done(done)).await;
-    session
-        .send(FromAgent::Report(Box::new(NodeReport {
-            sequence: 1,
-            host: Some(HostFacts::default()),
-            ..NodeReport::default()
-        })))
-        .await;
-    until(|| async { env.listed("n1").await.host.is_some() }).await;
+    env.report(&session, HostFacts::default()).await;
 
     let mut admin = env.operator(&env.admin).await;
     let audit = env.audit().await;
@@ -130,11 +123,7 @@ async fn secrets_are_in_no_file_no_answer_and_no_log() {
         .unwrap()
         .into_inner();
     let nodes = list_nodes(&mut admin).await.unwrap();
-    let status = admin
-        .status(StatusRequest::default())
-        .await
-        .unwrap()
-        .into_inner();
+    let status = env.status().await;
     let certificates = admin
         .list_certificates(ListCertificatesRequest::default())
         .await

@@ -147,18 +147,7 @@ async fn with_cluster() -> TestEnv {
     until(async || env.nodes().await.iter().all(|it| it.connected)).await;
     let file = "{name: prod, distribution: kubeadm, version: v1.33.13, nodes: [\
                 {name: cp1, address: 10.0.0.1, roles: [control-plane]}, {name: w1, address: 10.0.0.2, roles: [worker]}]}";
-    let plan = Some(PlanRequest {
-        file: file.into(),
-        ..Default::default()
-    });
-    env.operator(&env.admin)
-        .await
-        .apply(ApplyRequest {
-            plan,
-            expected_revision: 0,
-        })
-        .await
-        .unwrap();
+    env.apply(file).await;
     drop(sessions);
     until(async || env.nodes().await.iter().all(|it| !it.connected)).await;
     env
@@ -268,11 +257,7 @@ async fn tokens_and_waiting_joins_end_with_their_creator() {
         (&*first.created_by, &*first.state),
         ("operator/ann", "revoked")
     );
-    let status = admin
-        .status(StatusRequest::default())
-        .await
-        .unwrap()
-        .into_inner();
+    let status = env.status().await;
     assert_eq!(
         status.clusters[0].joins[0].what,
         "early cannot join: its token is from ann, who may no longer add nodes"

@@ -102,13 +102,8 @@ async fn a_truncated_or_altered_upload_leaves_no_files() {
     upload.abort();
     drop(sender);
     until(|| async { kept(&env).is_empty() }).await;
-    let mut admin = env.operator(&env.admin).await;
-    let listed = admin
-        .list_artifacts(ListArtifactsRequest {})
-        .await
-        .unwrap()
-        .into_inner();
-    assert!(listed.artifacts.is_empty());
+
+    assert!(env.artifacts().await.is_empty());
     env.upload(header(), CONTENT).await.unwrap();
 }
 

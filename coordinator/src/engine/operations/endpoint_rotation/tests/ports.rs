@@ -12,7 +12,7 @@ async fn the_frontend_in_use_keeps_its_name() {
     for port in [443, 7379] {
         let to = RotateEndpointRequest {
             soak_seconds: 600,
-            ..to(NEW, port)
+            ..rotation_to(NEW, port)
         };
         engine.rotate_endpoint(WHO, to).await.expect("begun");
         let mut record = engine.shared.cluster_entry("c").expect("c").value;
