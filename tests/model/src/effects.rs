@@ -387,22 +387,6 @@ impl<X> Model<X> {
     }
 }
 
-impl<X> Node<X> {
-    /// Stops or starts what a drill takes down.
-    pub fn run_part(&mut self, part: DrillPart, running: bool, now_ms: u64) {
-        if matches!(part, DrillPart::Node | DrillPart::LoadBalancer) {
-            self.run_balancer(running);
-        }
-        if matches!(part, DrillPart::Node | DrillPart::ControlPlane) {
-            self.kubeadm.run_kubelet(running);
-            match running {
-                true => self.etcd.start(now_ms),
-                false => self.etcd.stop(),
-            }
-        }
-    }
-}
-
 fn own_names<X>(node: &Node<X>) -> [String; 2] {
     [node.name.clone(), node.address.clone()]
 }

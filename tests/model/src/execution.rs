@@ -4,25 +4,11 @@ use crate::effects::require;
 use crate::kubernetes::{Component, StaticPod};
 use crate::node::{EtcdConfig, Start};
 use crate::processes::Immediate;
-use crate::{Condition, Model, Step, steps};
-use quorate_proto::v1::{ClusterConfig, JoinMaterial, Order, OrderResult, OrderStatus, Problem};
-use std::collections::VecDeque;
+use crate::{Condition, Execution, Model, Step, steps};
+use quorate_proto::v1::{JoinMaterial, Order, OrderResult, OrderStatus, Problem};
 
 /// The agent gives up on a service that has failed to start more often than this.
 const MAX_RESTARTS: u32 = 3;
-
-/// One run of an order. It yields the steps that remain.
-pub struct Execution<'a> {
-    pub(crate) node: &'a str,
-    pub(crate) cluster: ClusterConfig,
-    /// The secret that was delivered with the order.
-    pub(crate) material: Option<JoinMaterial>,
-    /// The secret that is returned with the result.
-    pub(crate) exported: Option<JoinMaterial>,
-    pub result: OrderResult,
-    order: &'a Order,
-    steps: VecDeque<Step<'a>>,
-}
 
 impl<'a> Execution<'a> {
     pub fn new(node: &'a str, order: &'a Order, material: Option<JoinMaterial>) -> Self {

@@ -8,6 +8,7 @@ mod adoption;
 mod effects;
 pub mod etcd;
 mod execution;
+mod kubeadm;
 pub mod kubernetes;
 mod membership;
 pub mod node;
@@ -18,13 +19,13 @@ mod steps;
 mod tests;
 
 pub use effects::{Effect, JOIN_SECRET};
-pub use execution::Execution;
 pub use membership::{Change, REMOVAL_REFUSED};
-pub use node::Node;
-pub use processes::{Event, RESTART_MS, Randomness};
+pub use node::{Node, RESTART_MS};
+pub use processes::{Event, Randomness};
 pub use steps::{Condition, Step};
 
-use std::collections::{BTreeMap, BTreeSet};
+use quorate_proto::v1::{ClusterConfig, JoinMaterial, Order, OrderResult};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// `X` is what the user of the model keeps for each node, such as injected faults.
 #[derive(Default)]
@@ -84,4 +85,17 @@ impl<X> Model<X> {
     fn now_unix(&self) -> i64 {
         i64::try_from(self.now_ms / 1_000).unwrap_or(i64::MAX)
     }
+}
+
+/// One run of an order. It yields the steps that remain.
+pub struct Execution<'a> {
+    node: &'a str,
+    cluster: ClusterConfig,
+    /// The secret that was delivered with the order.
+    material: Option<JoinMaterial>,
+    /// The secret that is returned with the result.
+    exported: Option<JoinMaterial>,
+    pub result: OrderResult,
+    order: &'a Order,
+    steps: VecDeque<Step<'a>>,
 }

@@ -1,13 +1,17 @@
 //! One node: its disk and its services.
 
-use crate::RESTART_MS;
-use crate::kubernetes::Kubeadm;
+mod effects;
+mod report;
+
+use crate::kubeadm::Kubeadm;
 use quorate_proto::v1::{ConfigureLoadBalancer, LoadBalancerView, Markers, SnapshotInfo};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
 
 /// An API server is ready this long after a boot.
 const API_START_MS: u64 = 3_000;
+/// systemd waits this long before it restarts etcd.
+pub const RESTART_MS: u64 = 1_000;
 const CERTIFICATE_VALIDITY_SECONDS: i64 = 365 * 24 * 3_600;
 
 /// Dereferences to what the user of the model keeps for the node.

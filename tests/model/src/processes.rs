@@ -1,12 +1,9 @@
 //! What etcd's processes do by themselves: they start, elect a leader, publish their names, and exit once they are removed.
 
 use crate::etcd::{Cluster, Member, quorum};
-use crate::node::{Data, EtcdConfig, Process, Start};
+use crate::node::{Data, EtcdConfig, Process, RESTART_MS, Start};
 use crate::{Model, Node};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// systemd waits this long before it restarts etcd.
-pub const RESTART_MS: u64 = 1_000;
 
 /// The source of everything that varies between runs.
 pub trait Randomness {
