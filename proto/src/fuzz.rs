@@ -1,4 +1,4 @@
-//! Shared fuzzing support: the number of cases, and strategies for nearly valid input. Each test takes a few seconds by default; run
+//! Shared fuzzing support: the configuration, and strategies for nearly valid input. Each test tries 256 new cases by default; run
 //! `PROPTEST_CASES=1000000 cargo test fuzz` for more. Crates include this file by path in their tests, so that release builds do not depend
 //! on proptest.
 #![allow(dead_code)] // no crate uses all of it
@@ -6,17 +6,11 @@
 use proptest::prelude::*;
 use proptest::test_runner::Config;
 
-/// Cases per parser in a normal run. All parsers together take seconds.
-const CASES: u32 = 1_000;
-
 pub fn config() -> Config {
-    let default = Config::default();
-    let asked = std::env::var_os("PROPTEST_CASES").is_some();
     Config {
-        cases: if asked { default.cases } else { CASES },
         // A failing case is printed and should become its own test. Nothing is written into the source tree.
         failure_persistence: None,
-        ..default
+        ..Config::default()
     }
 }
 

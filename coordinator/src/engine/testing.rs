@@ -14,6 +14,10 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+/// Once neither the test nor an order has touched the nodes for this long, they report about as rarely as idle agents do. Every report
+/// causes a round, so this makes long waits cheap.
+const IDLE_AFTER_MS: u64 = 10_000;
+const IDLE_REPORT_MS: u64 = 4_000;
 
 pub type Node = quorate_model::Node<Agent>;
 
@@ -78,6 +82,7 @@ pub struct Agent {
 #[derive(Default)]
 pub struct State {
     model: Model<Agent>,
+    touched_ms: u64,
     pub events: Option<mpsc::Sender<AgentEvent>>,
 
     // What has happened
@@ -147,13 +152,24 @@ impl World {
         }
         let reporter = Arc::downgrade(&world);
         tokio::spawn(async move {
+            let mut reported_ms = 0;
             loop {
                 tokio::time::sleep(REPORT_INTERVAL).await;
                 let Some(world) = reporter.upgrade() else {
                     return;
                 };
-                let names: Vec<String> = world.state().nodes.keys().cloned().collect();
-                names.iter().for_each(|name| world.state().report(name));
+                let mut state = world.lock();
+                let is_idle = state.now_ms > state.touched_ms + IDLE_AFTER_MS;
+                if !is_idle || state.now_ms >= reported_ms + IDLE_REPORT_MS {
+                    reported_ms = state.now_ms;
+                    let names: Vec<String> = state.nodes.keys().cloned().collect();
+                    names.iter().for_each(|name| state.report(name));
+                }
+                // Heartbeats continue between the reports.
+                let now = state.now_ms;
+                for node in state.nodes.values_mut().filter(|it| is_heard(it)) {
+                    node.heard_ms = now;
+                }
             }
         });
         world
@@ -170,8 +186,14 @@ impl World {
         state.report(name);
     }
 
-    /// Locks the state and advances the model's clock.
     pub fn state(&self) -> MutexGuard<'_, State> {
+        let mut state = self.lock();
+        state.touched_ms = state.now_ms;
+        state
+    }
+
+    /// Locks the state and advances the model's clock.
+    fn lock(&self) -> MutexGuard<'_, State> {
         let mut state = self.state.lock().expect("no panic under the lock");
         state.now_ms = self.now_ms();
         state
@@ -225,12 +247,12 @@ impl State {
 #[tonic::async_trait]
 impl Agents for World {
     fn all(&self) -> Vec<AgentState> {
-        let names: Vec<String> = self.state().nodes.keys().cloned().collect();
+        let names: Vec<String> = self.lock().nodes.keys().cloned().collect();
         names.iter().filter_map(|name| self.get(name)).collect()
     }
 
     fn get(&self, name: &str) -> Option<AgentState> {
-        let state = self.state();
+        let state = self.lock();
         let node = state.nodes.get(name)?;
         Some(AgentState {
             node_id: node.identity.clone(),

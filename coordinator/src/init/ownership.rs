@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn links_out_of_the_directory_are_not_followed() {
-        let nobody = User::from_name("nobody").unwrap().unwrap();
+        let other = User::from_name("daemon").unwrap().unwrap();
         let location = tempfile::tempdir().unwrap();
         let (state, outside) = (
             location.path().join("state"),
@@ -95,19 +95,19 @@ mod tests {
         // Simulate a file that was replaced by a link after it was listed.
         symlink(&outside, state.join("link")).unwrap();
         let folder = Dir::open(&state, OFlag::empty(), Mode::empty()).unwrap();
-        chown_entry(&folder, c"link", &state, &nobody).unwrap();
+        chown_entry(&folder, c"link", &state, &other).unwrap();
 
         hard_link(&outside, &second).unwrap();
         let folder = Dir::open(&state.join("store"), OFlag::empty(), Mode::empty()).unwrap();
-        let refused = chown_entry(&folder, c"second", &state, &nobody).unwrap_err();
+        let refused = chown_entry(&folder, c"second", &state, &other).unwrap_err();
         assert_eq!(refused.code, "file-linked");
         remove_file(&second).unwrap();
 
         // Only root can change the owner of a file.
         if geteuid().is_root() {
-            chown_tree(&state, &nobody).unwrap();
+            chown_tree(&state, &other).unwrap();
             for given in [&state, &own] {
-                assert_eq!(metadata(given).unwrap().uid(), nobody.uid.as_raw());
+                assert_eq!(metadata(given).unwrap().uid(), other.uid.as_raw());
             }
         }
         assert_eq!(metadata(&outside).unwrap().uid(), geteuid().as_raw());

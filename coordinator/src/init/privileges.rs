@@ -55,6 +55,7 @@ mod tests {
     use std::os::unix::fs::{PermissionsExt, chown, symlink};
 
     #[tokio::test]
+    #[ignore = "needs root"]
     async fn root_is_limited_to_the_owners_permissions() {
         assert!(geteuid().is_root(), "this test needs root");
         let nobody = User::from_name("nobody").unwrap().unwrap();

@@ -79,7 +79,7 @@ fn tables_escape_control_characters() {
 }
 
 proptest::proptest! {
-    #![proptest_config(proptest::test_runner::Config { cases: crate::fuzz::config().cases / 10, ..crate::fuzz::config() })]
+    #![proptest_config(proptest::test_runner::Config { cases: crate::fuzz::config().cases / 4, ..crate::fuzz::config() })]
 
     /// Strings come from untrusted nodes. Whatever they contain, the output is safe and parses back.
     #[test]

@@ -100,7 +100,8 @@ async fn no_order_is_sent_after_a_cancelled_operation_ends() {
         let ended = end(&engine, &operation).await.state.as_str();
         assert!(ended == "cancelled" || tick > 0, "{ended}");
         let before = orders();
-        tokio::time::sleep(QUIET).await;
+        // Longer than any backoff.
+        sleep_secs(15).await;
         assert_eq!(orders(), before, "{ended}, cancelled after {tick} ticks");
         engine.stop();
     }

@@ -87,8 +87,9 @@ async fn drop_without_absent(engine: &Engine) {
 
 /// Waits until this many orders have run in total, or the rotation has ended.
 async fn until_orders(world: &World, engine: &Engine, total: usize) {
-    while world.state().done.len() < total && show(engine).await.rotation.is_some() {
-        tokio::time::sleep(TICK).await;
+    let is_rotating = || cluster_record(engine).active.endpoint_rotation().is_some();
+    while world.state().done.len() < total && is_rotating() {
+        tokio::time::sleep(5 * TICK).await;
     }
 }
 

@@ -81,13 +81,12 @@ async fn an_idle_enrollment_connection_is_closed() {
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0",
     ] {
         let connector = TlsConnector::from(Arc::new(pinned_client_config(&pin).unwrap()));
-        let address = env.daemon.enroll_address;
+        let name = rustls_pki_types::ServerName::try_from("localhost").unwrap();
+        let stream = TcpStream::connect(env.daemon.enroll_address).await.unwrap();
+        let mut stream = connector.connect(name, stream).await.unwrap();
+        stream.write_all(said).await.unwrap();
+        stream.flush().await.unwrap();
         ends.spawn(async move {
-            let name = rustls_pki_types::ServerName::try_from("localhost").unwrap();
-            let stream = TcpStream::connect(address).await.unwrap();
-            let mut stream = connector.connect(name, stream).await.unwrap();
-            stream.write_all(said).await.unwrap();
-            stream.flush().await.unwrap();
             // Read the server's settings and pings without answering.
             let end = async {
                 while matches!(stream.read(&mut [0; 1024]).await, Ok(read) if read > 0) {}
@@ -96,6 +95,8 @@ async fn an_idle_enrollment_connection_is_closed() {
         });
     }
     assert!(is_served(&env).await);
+    // The enrollment listener runs on this runtime, so its timeouts follow the paused clock.
+    tokio::time::pause();
     assert_eq!(ends.join_all().await, [true; 3]);
 }
 
