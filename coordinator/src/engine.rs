@@ -33,9 +33,9 @@ pub mod shared;
 pub mod state;
 
 #[cfg(test)]
-mod testing;
+pub mod testing;
 #[cfg(test)]
-mod tests;
+pub mod tests;
 
 pub use api::Engine;
 pub use api::certificates::{coordinator_certificate, in_state};

@@ -252,4 +252,4 @@ fn local(listener: &TcpListener) -> Result<SocketAddr, Problem> {
 }
 
 #[cfg(test)]
-mod tests;
+pub mod tests;

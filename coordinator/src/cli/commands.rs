@@ -5,7 +5,7 @@ pub mod apply;
 pub mod artifacts;
 pub mod backup;
 pub mod certificates;
-mod change;
+pub mod change;
 pub mod cluster;
 pub mod console;
 pub mod credentials;
@@ -100,7 +100,7 @@ async fn download(
 }
 
 /// An older coordinator denies the calls that it does not know.
-fn explain_version(failure: Failure, command: &str) -> Failure {
+pub fn explain_version(failure: Failure, command: &str) -> Failure {
     if failure.problems.iter().all(|it| it.code != "denied-method") {
         return failure;
     }

@@ -1,4 +1,4 @@
-//! Sample responses for the tests of rendering and of whole commands.
+//! Sample responses for the tests of rendering.
 
 mod endpoint;
 
@@ -207,27 +207,6 @@ pub fn status() -> StatusResponse {
     }
 }
 
-pub fn snapshots() -> ListSnapshotsResponse {
-    let line = |node: &str, connected| SnapshotLine {
-        cluster: "prod".into(),
-        node: node.into(),
-        snapshot: Some(SnapshotInfo {
-            id: "01K9SNAP".into(),
-            taken_unix_ms: NOW_MS - 3_600_000,
-            bytes: 20 * 1024 * 1024,
-            // The SHA-256 of "saved".
-            sha256: "d81c55f49c5bb0d36bc11e3966ec4efab66f8dfefbbc1761161ca9d230e5466a".into(),
-            revision: 4711,
-            etcd_version: "3.5.21".into(),
-            location: "/var/lib/quorate-agent/snapshots/c1/01K9SNAP.db".into(),
-        }),
-        connected,
-    };
-    ListSnapshotsResponse {
-        snapshots: vec![line("cp2", true), line("cp3", false)],
-    }
-}
-
 pub fn check() -> CheckResponse {
     let line =
         |category: &str, node: &str, name: &str, severity: Severity, problem: Option<Problem>| {
@@ -338,38 +317,4 @@ pub fn operations() -> ListOperationsResponse {
 #[track_caller]
 pub fn assert_contains(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in:\n{text}");
-}
-
-pub fn removal_plan() -> PlanRemovalResponse {
-    let stage = |one: PlanStep| PlanStage { steps: vec![one] };
-    let effect = |change: &str, voters, tolerance| QuorumEffect {
-        change: change.into(),
-        voters,
-        quorum: 2,
-        tolerance,
-    };
-    PlanRemovalResponse {
-        cluster: "prod".into(),
-        node: "cp3".into(),
-        revision: 3,
-        stages: vec![
-            stage(step("lb", "load-balancer", "configuring: cp1, cp2", false)),
-            stage(step(
-                "cp3",
-                "drain",
-                "moving its pods to other nodes",
-                false,
-            )),
-            stage(step(
-                "cp3",
-                "remove",
-                "removing it from etcd through cp1",
-                true,
-            )),
-            stage(step("cp3", "reset", "resetting the machine", false)),
-        ],
-        quorum: vec![effect("now", 3, 1), effect("cp3 is removed", 2, 0)],
-        warnings: vec!["the 2 remaining voters tolerate 0 failures".into()],
-        ..PlanRemovalResponse::default()
-    }
 }

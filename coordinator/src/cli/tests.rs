@@ -1,4 +1,4 @@
-//! Runs whole commands against a fake coordinator in this process, over TLS on the loopback interface.
+//! Runs whole commands against the coordinator in this process, over TLS on the loopback interface. Its nodes are modelled.
 
 mod apply;
 mod backup;
@@ -9,7 +9,6 @@ mod connection;
 mod credentials;
 mod drill;
 mod endpoint;
-mod fake_coordinator;
 mod harness;
 mod logs;
 mod paging;

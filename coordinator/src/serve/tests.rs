@@ -2,8 +2,8 @@
 
 mod access;
 mod console;
-mod harness;
-mod logs;
+pub mod harness;
+pub mod logs;
 mod metrics;
 mod nodes;
 mod security;

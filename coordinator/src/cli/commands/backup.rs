@@ -32,13 +32,17 @@ pub async fn backup(session: &Session<'_>, args: &BackupArgs) -> Outcome<Exit> {
             download(chunks, &mut file, |_| {}).await?;
         }
     }
+    session.streams.note(verify_and_commit(file)?);
+    Ok(Exit::Ok)
+}
+
+/// Verifies the whole backup before it gets its final name. Returns its summary.
+pub fn verify_and_commit(file: PrivateFile) -> Outcome<String> {
     file.sync()?;
-    // Verify the whole backup before it gets its final name.
     let verified = backup::check(file.temporary.path())?;
     let note = backup_summary(&verified, file.path());
     file.commit()?;
-    session.streams.note(note);
-    Ok(Exit::Ok)
+    Ok(note)
 }
 
 async fn from_files(config: &Path, to: &mut PrivateFile) -> Outcome<()> {

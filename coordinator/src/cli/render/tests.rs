@@ -181,3 +181,27 @@ fn result_lines() {
         "× prod: failed after 46s\n  cp3 did not start\n    where: cp3\n    next:  journalctl -u kubelet\n"
     );
 }
+
+#[test]
+fn measurements_of_a_drill() {
+    let measured = Measured {
+        writes: 512,
+        failed: 3,
+        longest_gap_ms: 1_420,
+        away_ms: 20_300,
+        dns_outage_ms: Some(8_100),
+        detail: "connection reset".into(),
+        ..Measured::default()
+    };
+    assert_eq!(
+        measured.table(&STYLE),
+        "\
+Longest client outage:     1.4 s
+Longest DNS outage:        8.1 s
+Component downtime:        20.3 s
+Writes acknowledged:       512
+Writes failed:             3, last error: connection reset
+Acknowledged writes lost:  none
+"
+    );
+}

@@ -1,71 +1,91 @@
 //! Commands that wait while another operation is running.
 
-use super::harness::Harness;
-use crate::cli::fixtures::operation;
+use super::harness::*;
+use crate::cli::args::{Cli, Command};
+use crate::cli::commands::change::Change;
+use crate::cli::connect::connect;
+use clap::Parser;
+use quorate_proto::v1::Problem;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+use tokio::task::unconstrained;
 
-/// Commands and the calls that they make. The first two have a plan.
-const COMMANDS: [(&str, &str); 5] = [
-    ("apply -f @prod.yaml", "apply at 0"),
-    ("endpoint rotate a", "rotate prod to a:0 soak 60 at 3"),
-    ("endpoint repair", "repair prod"),
-    ("certificates renew", "renew prod []"),
-    ("certificates set-names --add a", "names prod +[\"a\"] -[]"),
-];
+const DRILL: &str = "drill control-plane n3 --for 10s --accept-downtime";
+const APPLY: &str = "apply -f @c.yaml";
+const ROTATE: &str = "endpoint rotate 10.0.0.99 --soak 0s";
 
-async fn busy(sequence: &[bool]) -> Harness {
-    let cli = Harness::new().await;
-    cli.write("prod.yaml", "name: prod\n");
-    cli.state().busy.extend(sequence);
+async fn formed() -> Harness {
+    let cli = Harness::formed(direct_file()).await;
+    cli.write("c.yaml", &(direct_file() + "snapshots: {every: never}\n"));
     cli
 }
 
 #[tokio::test]
 async fn waits_for_the_running_operation() {
-    for (line, call) in COMMANDS {
-        let cli = busy(&[true, true]).await;
+    let cli = formed().await;
+    let others = [
+        "endpoint repair",
+        "certificates renew",
+        "certificates set-names --add a",
+    ];
+    for line in [APPLY, ROTATE].into_iter().chain(others) {
+        let id = cli.start(DRILL).await;
         let output = cli.run(5, &format!("{line} --yes --no-wait")).await;
         assert_eq!(output.out, "");
         assert!(!output.err.contains("waiting for operation"), "{output:?}");
-
-        cli.watch([operation("running"), operation("failed")]);
-        cli.completes("apply");
+        let output = cli.run(5, &format!("{line} --yes --timeout 1s")).await;
+        output.err_has("stopped waiting");
         let output = cli.run(0, &format!("{line} --yes --progress json")).await;
-        output.err_has("waiting for operation 01k9 (apply of prod)\n");
-        assert_eq!(output.json_lines().len(), 1, "prints only its own events");
-        let calls = cli.state().calls.clone();
-        assert_eq!(calls[calls.len() - 3..], ["watch 01k9", call, "watch 01k9"]);
+        output.err_has(&format!("waiting for operation {id} (drill of c)\n"));
+        assert!(!output.out.contains(&id), "prints only its own events");
     }
 }
 
 #[tokio::test]
-async fn replans_after_losing_a_race_only_with_yes() {
-    for &(line, call) in &COMMANDS[..2] {
-        let cli = busy(&[false, true, false, false, false, true]).await;
-        cli.completes("apply");
-        cli.completes("apply");
-        cli.run(0, &format!("{line} --yes")).await;
-        cli.assert_calls(&[call, "watch 01k9", call, "watch 01k9"]);
-        cli.input(5, line, "y\n").await;
-        cli.assert_calls(&[call]);
+async fn replans_after_losing_a_race() {
+    let cli = formed().await;
+    for line in [APPLY, ROTATE] {
+        let line = format!("{line} --yes");
+        let raced = cli.run_during(&line, async |[_, err]| {
+            // The command is polled first, so this is polled between its plan and the arrival of its request.
+            let plans = || err.text().matches("Plan ").count();
+            let planned = |count| {
+                poll_fn(move |_| {
+                    if plans() < count {
+                        Poll::Pending
+                    } else {
+                        Poll::Ready(())
+                    }
+                })
+            };
+            planned(1).await;
+            // Begin a renewal without letting any other task run.
+            let mut renewal = pin!(unconstrained(renew(&cli.engine)));
+            let mut context = Context::from_waker(Waker::noop());
+            while renewal.as_mut().poll(&mut context).is_pending() {
+                std::thread::sleep(Duration::from_millis(1));
+            }
+            planned(2).await;
+        });
+        raced.await.err_has("waiting for operation");
+        sleep_secs(2).await;
     }
 }
 
 #[tokio::test]
-async fn retries_once_if_no_operation_is_running() {
-    for (refused, code, calls) in [(1, 0, &["apply at 0", "watch 01k9"][..]), (2, 5, &[])] {
-        let cli = busy(&[true, true][..refused]).await;
-        cli.state().operations.operations = vec![operation("failed")];
-        cli.completes("apply");
-        cli.run(code, "apply -f @prod.yaml --yes").await;
-        cli.assert_calls(calls);
+async fn replans_only_with_yes_and_once_if_no_operation_is_running() {
+    let cli = Harness::new().await;
+    let (client, (streams, _)) = (connect(&cli.context).await.unwrap(), cli.streams(""));
+    let busy = Err(Problem::new("refused-busy", "busy").at("c").into());
+    for (flags, replans) in [(&[][..], false), (&["--yes"], true)] {
+        let words = [&["quorate", "apply", "-f", "c"], flags].concat();
+        let Command::Apply(args) = Cli::parse_from(words).command else {
+            panic!("not an apply");
+        };
+        let mut change = Change::new(&streams, &cli.context, &client, &args.change);
+        assert_eq!(change.should_replan(&busy).await.unwrap(), replans);
+        assert!(!change.should_replan(&busy).await.unwrap());
     }
-}
-
-#[tokio::test]
-async fn timeout_ends_the_wait() {
-    let cli = busy(&[true]).await;
-    let output = cli.run(5, "apply -f @prod.yaml --yes --timeout 1s").await;
-    output.err_has("stopped waiting");
-    output.err_has("× the endpoint is rotating");
-    cli.assert_calls(&["watch 01k9"]);
 }

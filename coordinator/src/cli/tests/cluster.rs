@@ -1,62 +1,82 @@
 //! `quorate cluster`.
 
-use super::harness::Harness;
+use super::harness::*;
+use quorate_proto::v1::ApplyRequest;
 
 #[tokio::test]
 async fn stop_and_start_show_the_plan_and_confirm() {
-    let cli = Harness::new().await;
-    cli.run(2, "cluster stop prod").await;
-    cli.input(1, "cluster stop prod", "n\n").await;
-    cli.assert_calls(&[]);
-    let output = cli.start("cluster stop prod", "y\n").await;
-    output.err_has("Plan to stop prod (revision 3)");
-    output.err_has("cp2").err_has("Stop prod?");
-    cli.start("cluster stop prod --no-snapshot --yes", "").await;
-    let output = cli.start("cluster start prod --yes", "").await;
-    output.err_has("Plan to start prod");
-    cli.assert_calls(&["stop prod", "stop prod without snapshot", "start prod"]);
+    let cli = Harness::formed(file(3, false)).await;
+    cli.run(2, "cluster stop c").await;
+    cli.input(1, "cluster stop c", "n\n").await;
+    cli.assert_nothing_started().await;
+    let snapshots = || count_orders(&cli.world, "take-snapshot");
+    let before = snapshots();
+    cli.run(0, "cluster stop c --no-snapshot --yes").await;
+    assert_eq!(snapshots(), before);
+    cli.run(0, "cluster start c --yes")
+        .await
+        .err_has("Plan to start c");
+    let output = cli.input(0, "cluster stop c", "y\n").await;
+    output
+        .err_has("Plan to stop c (revision ")
+        .err_has("n2")
+        .err_has("Stop c?");
+    assert!(snapshots() > before);
 }
 
 #[tokio::test]
-async fn refusal_starts_nothing() {
-    let cli = Harness::new().await;
-    let line = "cluster stop prod";
-    cli.assert_refused(5, line, "refused-busy").await;
-}
-
-#[tokio::test]
-async fn forget_needs_the_typed_name() {
-    let cli = Harness::new().await;
-    let line = "cluster forget prod --reset";
+async fn forget_needs_the_typed_name_and_resets_on_request() {
+    let cli = Harness::formed(file(1, false)).await;
+    let line = "cluster forget c --reset";
     for (input, code) in [("", 2), ("y\n", 1), ("other\n", 1)] {
         cli.input(code, line, input).await;
     }
-    cli.assert_calls(&[]);
-    let output = cli.start(line, "prod\n").await;
-    output.err_has("Plan to forget prod");
-    cli.start("cluster forget prod --yes", "").await;
-    cli.assert_calls(&["forget prod reset", "forget prod"]);
+    cli.assert_nothing_started().await;
+    cli.input(0, line, "c\n").await.err_has("Plan to forget c");
+    assert_eq!(count_orders(&cli.world, "reset"), 1);
+    converge(&cli.engine, file(0, false) + &etcd_nodes(["n2"])).await;
+    cli.run(0, "cluster forget c --yes").await;
+    assert_eq!(recipients(&cli.world, "reset"), ["n1"]);
 }
 
 #[tokio::test]
 async fn paths_from_another_user_need_the_users_own_answer() {
-    let cli = Harness::new().await;
+    let cli = Harness::with_machines().await;
     std::fs::create_dir(cli.path("work")).unwrap();
     let secret = cli.write("secret", "mine").display().to_string();
     let file = |path: &str| {
-        format!("name: prod\nregistries: {{r.example: {{username: u, passwordFile: {path}}}}}\n")
+        kubeadm_file(
+            0,
+            &format!("registries: {{r.example: {{username: u, passwordFile: {path}}}}}\n"),
+        )
     };
-    let export = async |file: String, other_author: &str| {
-        let other_author = other_author.to_owned();
-        cli.state().exported =
-            Some(quorate_proto::v1::ExportClusterResponse { file, other_author });
-        let exported = cli.run(0, "cluster export prod").await.out;
+    let export = async |file: String, path: &str, author: &str| {
+        // A changed password makes each apply store its text.
+        let mut plan = plan_request(file);
+        plan.attachments
+            .insert(path.to_owned(), format!("{path} {author}"));
+        let expected_revision = cli
+            .engine
+            .plan(author, plan.clone())
+            .await
+            .unwrap()
+            .revision;
+        let request = ApplyRequest {
+            plan: Some(plan),
+            expected_revision,
+        };
+        done(
+            &cli.engine,
+            &cli.engine.apply(author, request).await.unwrap().operation,
+        )
+        .await;
+        let exported = cli.run(0, "cluster export c").await.out;
         cli.write("work/c.yaml", &exported);
         exported
     };
     cli.write("work/.hidden", "mine");
     for path in [&secret, "../secret", ".hidden"] {
-        export(file(path), "operator/ann").await;
+        export(file(path), path, "operator/ann").await;
         for command in ["apply --yes", "plan", "artifacts pull"] {
             let output = cli.run(2, &format!("{command} -f @work/c.yaml")).await;
             output
@@ -64,17 +84,22 @@ async fn paths_from_another_user_need_the_users_own_answer() {
                 .err_has(&format!("registries.r.example.passwordFile: {path}"));
         }
         cli.input(1, "apply --yes -f @work/c.yaml", "n\n").await;
-        assert!(cli.state().planned.is_none());
+        assert_eq!(
+            list_operations(&cli.engine)
+                .await
+                .iter()
+                .filter(|it| it.ordered_by == "admin/root")
+                .count(),
+            0
+        );
     }
-    cli.input(0, "plan -f @work/c.yaml", "y\n").await;
-    assert_eq!(
-        cli.state().planned.take().unwrap().attachments[".hidden"],
-        "mine"
-    );
+    cli.input(0, "apply --yes -f @work/c.yaml", "y\n").await;
+    let access = cluster_record(&cli.engine).spec.access;
+    assert_eq!(access.registries["r.example"].password, "mine");
 
     // The user's own paths are only named, also if the text was applied with the note.
-    let noted = export(file(&secret), "operator/ann").await;
-    assert_eq!(export(noted, "").await, file(&secret));
+    let noted = export(file(&secret), &secret, "operator/ann").await;
+    assert_eq!(export(noted, &secret, "admin/root").await, file(&secret));
     cli.run(0, "plan -f @work/c.yaml").await.err_has(&secret);
     std::os::unix::fs::symlink(&secret, cli.path("work/link")).unwrap();
     cli.write("work/c.yaml", &file("link"));
@@ -82,8 +107,8 @@ async fn paths_from_another_user_need_the_users_own_answer() {
         .await
         .err_has("passwordFile: link");
     assert_eq!(
-        export(file("password.txt"), "operator/ann").await,
-        file("password.txt")
+        export(file("a.txt"), "a.txt", "operator/ann").await,
+        file("a.txt")
     );
 
     cli.write("c.yaml", &file("own-context.yaml"));

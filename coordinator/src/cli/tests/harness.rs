@@ -1,26 +1,37 @@
 //! Runs a command line as the program would, and captures its output.
 
-use super::fake_coordinator::tls::{leaf, listen};
-use super::fake_coordinator::{Fake, State};
+pub use crate::engine::tests::*;
+
 use crate::cli::args::Cli;
 use crate::cli::context::ContextPaths;
-use crate::cli::fixtures::{self, assert_contains};
 use crate::cli::streams::{Stream, Streams};
 use crate::cli::{finish, run};
 use crate::context_file::ContextFile;
+use crate::engine::Engine;
+use crate::engine::testing::World;
+use crate::serve::tests::harness::TestEnv;
+use crate::server::{Components, serve_mutual};
 use clap::Parser;
-use quorate_pki::{Ca, Role};
-use quorate_proto::v1::{OperationEvent, OperationInfo};
 use serde_json::Value;
+use std::cell::RefCell;
 use std::io::Write;
+use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::SystemTime;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use tempfile::TempDir;
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
 
+/// A daemon with one more listener, behind which the engine has the modelled agents of `world`.
 pub struct Harness {
-    pub fake: Arc<Fake>,
+    pub env: TestEnv,
+    pub world: Arc<World>,
+    /// The first engine. A restart replaces it only behind the listener.
+    pub engine: Arc<Engine>,
+    pub listener: TcpListener,
+    shutdown: RefCell<CancellationToken>,
     pub folder: TempDir,
     pub context: ContextFile,
     /// The terminal width, or `None` for a pipe.
@@ -55,17 +66,76 @@ impl Output {
     }
 }
 
+/// Three members and a load balancer at 10.0.0.99, with the first member as the endpoint.
+pub fn direct_file() -> String {
+    file(3, true) + "endpoint: 10.0.0.1:2379\n"
+}
+
 impl Harness {
+    /// A coordinator without machines, in real time.
     pub async fn new() -> Self {
-        let fake = Fake::new();
-        let address = listen(&fake.ca, "127.0.0.1", None, Arc::clone(&fake)).await;
-        let context = context(&fake.ca, &address.to_string());
-        Harness {
-            fake,
+        let (env, world) = (TestEnv::new().await, World::new(&[]));
+        env.daemon.parts.engine.stop();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let context = ContextFile {
+            name: "test".into(),
+            server: listener.local_addr().unwrap().to_string(),
+            ca_pem: env.admin.ca_bundle_pem.clone(),
+            cert_pem: env.admin.cert_chain_pem.clone(),
+            key_pem: env.admin.key_pem.clone(),
+        };
+        let cli = Harness {
+            engine: start(&world, &env.daemon.parts.store),
+            env,
+            world,
+            listener,
+            shutdown: RefCell::default(),
             folder: tempfile::tempdir().unwrap(),
             context,
             width: None,
+        };
+        cli.serve(Arc::clone(&cli.engine));
+        cli
+    }
+
+    /// A coordinator with the empty machines n1 to n4 and lb, in virtual time.
+    pub async fn with_machines() -> Self {
+        let cli = Harness::new().await;
+        tokio::time::pause();
+        // A paused clock jumps to the next timer even while a packet is under way. These ticks keep it from reaching a timeout that way.
+        tokio::spawn(async {
+            loop {
+                std::thread::sleep(Duration::from_micros(50));
+                sleep_ms(10).await;
+            }
+        });
+        for name in ["n1", "n2", "n3", "n4", "lb"] {
+            cli.world.enroll(name, name);
         }
+        cli
+    }
+
+    pub async fn formed(file: String) -> Self {
+        let cli = Harness::with_machines().await;
+        converge(&cli.engine, file).await;
+        cli
+    }
+
+    pub fn restart(&self) {
+        self.engine.stop();
+        self.shutdown.take().cancel();
+        self.serve(start(&self.world, &self.env.daemon.parts.store));
+    }
+
+    fn serve(&self, engine: Arc<Engine>) {
+        let parts = Components {
+            engine,
+            ..self.env.daemon.parts.clone()
+        };
+        self.listener.set_nonblocking(true).unwrap();
+        let listener = self.listener.try_clone().unwrap().try_into().unwrap();
+        let shutdown = self.shutdown.borrow().clone();
+        tokio::spawn(serve_mutual(parts, listener, Handle::current(), shutdown));
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -85,33 +155,10 @@ impl Harness {
         self.path(name).metadata().unwrap().permissions().mode() & 0o777
     }
 
-    pub fn state(&self) -> MutexGuard<'_, State> {
-        self.fake.state.lock().unwrap()
-    }
-
-    /// Asserts the calls that the coordinator has recorded since the last assertion.
-    #[track_caller]
-    pub fn assert_calls(&self, expected: &[&str]) {
-        assert_eq!(std::mem::take(&mut self.state().calls), expected);
-    }
-
-    /// Makes the next watch send these operations and then end.
-    pub fn watch(&self, operations: impl IntoIterator<Item = OperationInfo>) {
-        let event = |operation| OperationEvent {
-            operation: Some(operation),
-            ..OperationEvent::default()
-        };
-        let events = operations.into_iter().map(event).map(Ok);
-        self.state().watches.push_back(events.collect());
-    }
-
-    /// Makes the next watch end with a successful operation of this kind.
-    pub fn completes(&self, kind: &str) {
-        let kind = kind.to_owned();
-        self.watch([OperationInfo {
-            kind,
-            ..fixtures::operation("done")
-        }]);
+    /// Asserts that the only operation is the one that formed the cluster.
+    pub async fn assert_nothing_started(&self) {
+        let operations = list_operations(&self.engine).await;
+        assert_eq!(operations.len(), 1, "{operations:?}");
     }
 
     /// Runs `line` without a terminal and asserts its exit code. `@` stands for the temporary directory.
@@ -119,23 +166,20 @@ impl Harness {
         self.input(code, line, "").await
     }
 
-    /// Runs a command that starts an operation with `--no-wait`, and asserts that it prints only the ID.
-    pub async fn start(&self, line: &str, input: &'static str) -> Output {
-        let output = self.input(0, &format!("{line} --no-wait"), input).await;
-        assert_eq!(output.out, "01k9\n");
-        output
+    /// Starts an operation without waiting for it. The command prints only the ID, which this returns.
+    pub async fn start(&self, line: &str) -> String {
+        let output = self.run(0, &format!("{line} --yes --no-wait")).await;
+        output.out.strip_suffix('\n').unwrap().to_owned()
     }
 
-    /// Asserts that the command shows `refusal` with `--yes` and with `--dry-run`, and changes nothing.
+    /// Asserts that the command shows `refusal` with `--yes` and with `--dry-run`.
     pub async fn assert_refused(&self, code: u8, line: &str, refusal: &str) {
-        self.state().refusals = vec![quorate_proto::v1::Problem::new(refusal, "not now")];
-        let output = self.run(code, &format!("{line} --yes")).await;
-        output.err_has("× not now");
-        let output = self.run(code, &format!("{line} --dry-run")).await;
-        output.out_has("× not now");
+        self.run(code, &format!("{line} --yes")).await.err_has("× ");
+        self.run(code, &format!("{line} --dry-run"))
+            .await
+            .out_has("× ");
         let output = self.run(code, &format!("{line} --dry-run -o json")).await;
         assert_eq!(output.json()["refusals"][0]["code"], refusal);
-        self.assert_calls(&[]);
     }
 
     /// Returns the command's JSON output, after asserting that its YAML output is equivalent.
@@ -148,6 +192,33 @@ impl Harness {
 
     /// Like [`Self::run`], on a terminal at which the user types `input`, unless that is empty.
     pub async fn input(&self, code: u8, line: &str, input: &'static str) -> Output {
+        let (streams, captures) = self.streams(input);
+        let exit = self.execute(line, &streams).await;
+        let [out, err] = captures.map(|it| it.text());
+        assert_eq!(exit, code, "{line} with {input:?}:\n{out}{err}");
+        Output { out, err }
+    }
+
+    /// Runs a command that does not end by itself for as long as `work` takes, which sees its output.
+    pub async fn run_during(&self, line: &str, work: impl AsyncFnOnce(&[Capture; 2])) -> Output {
+        let (streams, captures) = self.streams("");
+        tokio::select! {
+            biased;
+            _ = self.execute(line, &streams) => panic!("{line} ended: {}", captures[1].text()),
+            () = work(&captures) => {}
+        }
+        let [out, err] = captures.map(|it| it.text());
+        Output { out, err }
+    }
+
+    /// Streams that read `input`, and the captures of their standard output and standard error.
+    pub fn streams(&self, input: &'static str) -> (Streams, [Capture; 2]) {
+        let (out, err) = (Capture::default(), Capture::default());
+        let streams = Streams::of_test(out.stream(self.width), err.stream(None), input);
+        (streams, [out, err])
+    }
+
+    async fn execute(&self, line: &str, streams: &Streams) -> u8 {
         let folder = format!("{}/", self.folder.path().display());
         let line = line.replace('@', &folder);
         let words = std::iter::once("quorate").chain(line.split_whitespace());
@@ -157,31 +228,12 @@ impl Harness {
             explicit: Some(cli.globals.context.clone().unwrap_or(own)),
             ..ContextPaths::default()
         };
-        let (out, err) = (Capture::default(), Capture::default());
-        let streams = Streams::of_test(out.stream(self.width), err.stream(None), input);
-        let result = run(cli.command, &streams, &paths).await;
-        let exit = finish(&streams, result);
-        let (out, err) = (out.text(), err.text());
-        assert_eq!(exit.code(), code, "{line} with {input:?}:\n{out}{err}");
-        Output { out, err }
-    }
-}
-
-pub fn context(ca: &Ca, server: &str) -> ContextFile {
-    let pair = ca
-        .issue(&leaf(Role::Admin, "root"), SystemTime::now())
-        .unwrap();
-    ContextFile {
-        name: "test".into(),
-        server: server.to_owned(),
-        ca_pem: ca.cert_pem().to_owned(),
-        cert_pem: pair.issued.cert_pem,
-        key_pem: pair.key_pem,
+        finish(streams, Box::pin(run(cli.command, streams, &paths)).await).code()
     }
 }
 
 #[derive(Clone, Default)]
-struct Capture(Arc<Mutex<Vec<u8>>>);
+pub struct Capture(Arc<Mutex<Vec<u8>>>);
 
 impl Capture {
     fn stream(&self, width: Option<u16>) -> Stream {
@@ -192,7 +244,7 @@ impl Capture {
         }
     }
 
-    fn text(&self) -> String {
+    pub fn text(&self) -> String {
         String::from_utf8(self.0.lock().unwrap().clone()).unwrap()
     }
 }

@@ -1,30 +1,29 @@
 //! `quorate logs`.
 
-use super::harness::Harness;
-use quorate_proto::v1::Problem;
+use super::harness::*;
+use crate::serve::tests::logs::{connect, reply};
+use quorate_proto::v1::LogComponent;
 
 #[tokio::test]
-async fn lines_have_timestamps_and_no_control_characters() {
+async fn lines_are_escaped_and_a_follower_resumes_at_the_cursor() {
     let cli = Harness::new().await;
-    let output = cli.run(0, "logs cp1").await;
-    assert_eq!(output.out, "2026-11-21T01:43:00Z first\\u{1b}[2J\n");
-    cli.assert_calls(&["logs cp1 Agent 200"]);
-}
+    let mut session = connect(&cli.env, &cli.env.node("n1").await, true).await;
+    let (output, query) = tokio::join!(cli.run(0, "logs n1"), reply(&mut session, "a\x1b[2J"));
+    assert_eq!(output.out, "1970-01-01T00:00:00Z a\\u{1b}[2J\n");
+    assert_eq!((query.component(), query.tail), (LogComponent::Agent, 200));
 
-#[tokio::test]
-async fn follow_resumes_at_the_cursor() {
-    let cli = Harness::new().await;
-    let output = cli.run(0, "logs cp1 kube-apiserver -f --tail 5").await;
-    let texts: Vec<_> = output.out.lines().map(|line| &line[21..]).collect();
-    assert_eq!(texts, ["first\\u{1b}[2J", "after c1"], "{output:?}");
+    let output = cli.run_during("logs n1 kube-apiserver -f --tail 5", async |[out, _]| {
+        let query = reply(&mut session, "one").await;
+        assert_eq!(
+            (query.component(), query.tail),
+            (LogComponent::KubeApiserver, 5)
+        );
+        until("a line", || out.text().contains("one")).await;
+        cli.restart();
+        assert_eq!(reply(&mut session, "two").await.cursor, "one");
+        until("another line", || out.text().contains("two")).await;
+    });
+    let output = output.await;
+    assert_eq!(output.out.lines().count(), 2, "{output:?}");
     assert_eq!(output.err.matches("reconnecting").count(), 1);
-}
-
-#[tokio::test]
-async fn reports_an_outdated_coordinator() {
-    let cli = Harness::new().await;
-    cli.state().error = Some(Problem::new("denied-method", "not known"));
-    for line in ["logs cp1", "operation show 01k9"] {
-        cli.run(1, line).await.err_has("the coordinator is too old");
-    }
 }

@@ -1,66 +1,73 @@
 //! Paging, filters and `status --watch`.
 
-use super::harness::Harness;
-use crate::cli::fixtures;
-use quorate_proto::v1::{ClusterStatus, StatusEvent};
+use super::harness::*;
+use crate::cli::args::Format;
+use crate::cli::commands::explain_version;
+use crate::cli::watch::status::draw;
+use crate::cli::{fixtures, paging};
+use quorate_proto::v1::*;
 
 #[tokio::test]
-async fn pipe_gets_every_page_and_terminal_gets_a_few_rows() {
+async fn pipe_gets_every_node_and_terminal_gets_a_few_with_the_lost_first() {
     let mut cli = Harness::new().await;
-    cli.state().node_count = 250;
-    let names = cli.run(0, "nodes -o name").await.out;
-    assert_eq!((names.lines().count(), &names[..6]), (250, "w0000\n"));
-    cli.assert_calls(&[
-        "nodes     of 4294967295 after ",
-        "nodes     of 4294967295 after 100",
-        "nodes     of 4294967295 after 200",
-    ]);
-    let limited = cli.run(0, "nodes --limit 150 -o name").await.out;
-    assert_eq!(limited.lines().count(), 150);
-    cli.assert_calls(&["nodes     of 150 after ", "nodes     of 50 after 100"]);
-
+    let none = cli.run(0, "nodes --state lost").await;
+    assert_eq!(none.out, "No matching resources found.\n");
+    let _session = cli.env.node("w00").await.session().await;
+    for number in 1..42 {
+        cli.env.node(&format!("w{number:02}")).await;
+    }
+    for (flags, count) in [
+        ("", 42),
+        ("--limit 7", 7),
+        ("w1*", 10),
+        ("--state connected", 1),
+        ("--cluster c", 0),
+        ("--role worker", 0),
+    ] {
+        let names = cli.run(0, &format!("nodes {flags} -o name")).await.out;
+        assert_eq!(names.lines().count(), count, "{flags}");
+    }
+    let json = cli.document(0, "nodes --limit 1").await;
+    assert_eq!(json["schema_version"], 1);
+    assert_contains(json["nodes"][0]["last_seen"].as_str().unwrap(), "Z");
     cli.width = Some(120);
-    let filtered = "nodes w* --cluster c --role load-balancer --state lost";
-    cli.run(0, filtered).await;
-    cli.assert_calls(&["nodes w* c load-balancer lost of 40 after "]);
     let screen = cli.run(0, "nodes").await.out;
     let lines: Vec<&str> = screen.lines().collect();
-    assert_eq!(lines[0], "250 nodes: 2 lost, 248 connected");
-    assert!(lines[2].starts_with("NAME "), "{screen}");
-    assert!(lines[3].starts_with("w0099  lost"), "{screen}");
-    assert!(lines[4].starts_with("w0199  lost"), "{screen}");
-    assert!(lines[5].starts_with("w0000  connected"), "{screen}");
-    assert!(lines.len() < 50, "{screen}");
-    assert!(lines.last().unwrap().starts_with("... and 210 more"));
+    assert_eq!(lines[0], "42 nodes: 41 lost, 1 connected");
+    assert!(lines[3].starts_with("w01   lost"), "{screen}");
+    assert!(lines.last().unwrap().starts_with("... and 2 more"));
 }
 
 #[tokio::test]
-async fn filters_fail_on_a_coordinator_that_ignores_them() {
-    let mut cli = Harness::new().await;
-    cli.width = Some(120);
-    assert_eq!(cli.run(0, "nodes -o name").await.out, "cp1\nnew\n");
-    for line in [
-        "nodes --state lost",
-        "nodes cp1",
-        "nodes --cluster prod",
-        "nodes --limit 1",
-        "certificates --node cp1",
-        "certificates --state not-ok",
-    ] {
-        let output = cli.run(1, line).await;
-        assert_eq!(output.err_has("older than this client").out, "");
-    }
-}
-
-#[tokio::test]
-async fn empty_filtered_list_says_that_nothing_matches() {
-    let cli = Harness::new().await;
-    cli.state().node_count = 50;
-    cli.state().certificates.certificates.clear();
-    cli.state().certificates.chosen = true;
-    for line in ["nodes --state lost", "certificates --state not-ok"] {
-        assert_eq!(cli.run(0, line).await.out, "No matching resources found.\n");
-    }
+async fn pages_are_fetched_up_to_the_limit_and_an_old_coordinator_is_reported() {
+    let context = Harness::new().await.context;
+    let fetch = async |limit: Option<u32>, counts: Option<NodeCounts>| {
+        let page = async |size: u32, token: String| {
+            let after = token.parse().unwrap_or(0);
+            let end = 250.min(after + size.min(100) as usize);
+            Ok(tonic::Response::new(ListNodesResponse {
+                nodes: vec![NodeInfo::default(); end - after],
+                next_page_token: if end < 250 {
+                    end.to_string()
+                } else {
+                    String::new()
+                },
+                counts,
+            }))
+        };
+        let all = paging::all(&context, limit, limit.is_some(), page).await;
+        all.map(|it| it.nodes.len())
+    };
+    assert_eq!(fetch(None, None).await.unwrap(), 250);
+    assert_eq!(
+        fetch(Some(150), Some(NodeCounts::default())).await.unwrap(),
+        150
+    );
+    // An old coordinator ignores filters and sends no counts, and denies the calls that it does not know.
+    let unfiltered = fetch(Some(150), None).await.unwrap_err();
+    assert_contains(&unfiltered.problems[0].cause, "older than this client");
+    let denied = explain_version(Problem::new("denied-method", "no").into(), "logs");
+    assert_contains(&denied.problems[0].what, "too old for `quorate logs`");
 }
 
 #[tokio::test]
@@ -83,17 +90,20 @@ async fn status_watch_shows_the_full_state_and_then_each_change() {
         }),
         ..event(&cluster.nodes[..2], &[])
     };
-    let events = vec![
+    let events = [
         Ok(first),
         Ok(event(&cluster.nodes[2..], &[])),
         Ok(event(&[lost], &["cp1"])),
-        Err(tonic::Status::permission_denied("no more")),
     ];
-    cli.state().status_events = events.clone();
-    let output = cli.run(1, "status prod --watch").await;
-    cli.assert_calls(&["watch-status prod"]);
+    let drawn = async |format| {
+        let (streams, [out, _]) = cli.streams("");
+        let events = tokio_stream::iter(events.clone());
+        draw(&streams, format, events, &mut true).await.unwrap_err();
+        out.text()
+    };
+    let out = drawn(Format::Table).await;
     // The name and the agent state of each node, frame by frame. The first two events make one frame.
-    let frames = output.out.split("prod  kubeadm").skip(1).map(|frame| {
+    let frames = out.split("prod  kubeadm").skip(1).map(|frame| {
         let table = frame.split("\n  etcd").next().unwrap();
         let rows = table.lines().filter(|line| line.starts_with("  cp"));
         let nodes = rows.map(|row| (&row[2..5], row.contains(" connected ")));
@@ -103,8 +113,6 @@ async fn status_watch_shows_the_full_state_and_then_each_change() {
     let changed = vec![("cp2", false), ("cp3", true)];
     assert_eq!(frames.collect::<Vec<_>>(), [full, changed]);
 
-    cli.state().status_events = events;
-    let objects = cli.run(1, "status --watch -o json").await.json_lines();
-    assert_eq!(objects.len(), 3);
-    assert_eq!(objects[2]["gone"][0], "cp1");
+    let json = drawn(Format::Json).await;
+    assert_contains(json.lines().nth(2).unwrap(), r#""gone":["cp1"]"#);
 }

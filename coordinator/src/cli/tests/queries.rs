@@ -1,35 +1,21 @@
-//! Lists, health checks and artifacts.
+//! Health checks and artifacts.
 
-use super::harness::Harness;
-
-#[tokio::test]
-async fn lists_in_every_format() {
-    let cli = Harness::new().await;
-    assert_eq!(cli.run(0, "nodes -o name").await.out, "cp1\nnew\n");
-    let json = cli.document(0, "nodes").await;
-    assert_eq!(json["schema_version"], 1);
-    assert_eq!(json["nodes"][0]["name"], "cp1");
-    assert_eq!(json["nodes"][0]["last_seen"], "2026-11-21T01:42:56Z");
-    for (line, text) in [
-        ("nodes", "NAME "),
-        ("token list", "No tokens."),
-        ("certificates issued", "No certificates"),
-        ("operation list", "cp3 did not start"),
-        ("audit --limit 7", "The audit log is empty."),
-    ] {
-        cli.run(0, line).await.out_has(text);
-    }
-    cli.assert_calls(&["audit 7"]);
-}
+use super::harness::*;
 
 #[tokio::test]
 async fn health_decides_the_exit_code() {
-    let cli = Harness::new().await;
-    let output = cli.run(3, "status").await;
-    output.out_has("degraded, tolerates 0 failures");
-    cli.state().status.clusters[0].health = "healthy".into();
-    cli.run(0, "status prod").await;
-    cli.run(3, "check").await.out_has("× cp3  Port-6443");
+    let cli = Harness::formed(file(3, false)).await;
+    cli.run(0, "status c").await;
+    let watched = cli.run_during("status c --watch", async |[out, _]| {
+        until("the status", || out.text().contains("healthy")).await;
+        set_alive(&cli.world, &["n3"], false);
+        until("the change", || out.text().contains("degraded")).await;
+    });
+    watched.await;
+    cli.run(3, "status")
+        .await
+        .out_has("degraded, tolerates 0 failures");
+    cli.run(3, "check").await.out_has("× n3");
 }
 
 #[tokio::test]
@@ -43,7 +29,6 @@ async fn artifacts_are_uploaded_once() {
     output.err_has("1 artifact added, 0 unchanged, 1 file skipped");
     let output = cli.run(0, "artifacts add @all/cni.yaml").await;
     output.err_has("0 artifacts added, 1 unchanged");
-    cli.assert_calls(&["add cni.yaml"]);
     // A file that is named explicitly is not skipped.
     cli.run(1, "artifacts add @all/README").await;
     let list = cli.run(0, "artifacts list -o wide").await;

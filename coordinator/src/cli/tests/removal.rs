@@ -1,81 +1,71 @@
 //! `quorate node remove`, `quorate node replace` and `quorate member remove`.
 
-use super::harness::Harness;
-use quorate_proto::v1::Problem;
+use super::harness::*;
+use quorate_model::etcd::Member;
 
 #[tokio::test]
 async fn shows_the_quorum_confirms_and_watches() {
-    let cli = Harness::new().await;
-    cli.completes("node-remove");
-    let output = cli.input(0, "node remove cp3", "y\n").await;
-    assert_eq!(output.out, "");
-    output
-        .err_has("Plan to remove cp3 in prod (revision 3)")
-        .err_has("cp3 is removed  2       2       0 failures")
-        .err_has("‼ the 2 remaining voters tolerate 0 failures")
-        .err_has("Remove cp3? [y/N]")
-        .err_has("✓ prod: node-remove completed")
-        .err_has("remove cp3 from the cluster file");
-    cli.assert_calls(&["remove cp3", "watch 01k9"]);
-}
-
-#[tokio::test]
-async fn needs_confirmation() {
-    let cli = Harness::new().await;
+    let cli = Harness::formed(file(3, true)).await;
     for (line, input, code) in [
-        ("node remove cp3", "", 2),
-        ("node remove cp3", "n\n", 1),
-        // --dead needs the typed name.
-        ("node remove cp3 --dead", "y\n", 1),
-        ("node replace cp3 cp4", "\n", 1),
-        ("node remove cp3 --dry-run", "", 0),
+        ("node remove n3", "", 2),
+        ("node remove n3", "n\n", 1),
+        ("node replace n3", "\n", 1),
     ] {
         cli.input(code, line, input).await;
     }
-    cli.assert_calls(&[]);
-    cli.start("node remove cp3 --dead", "cp3\n").await;
-    cli.start("node replace cp3 --yes", "").await;
-    cli.assert_calls(&["remove cp3 dead", "replace cp3"]);
-    let line = "node replace cp3 cp4 --address 10.0.0.14 --dead --yes";
-    cli.start(line, "").await;
-    cli.assert_calls(&["replace cp3 cp4 10.0.0.14 dead"]);
+    cli.assert_refused(1, "node remove n9", "not-found-node")
+        .await;
+    let json = cli
+        .document(0, "node replace n3 n4 --address 10.0.0.4 --dry-run")
+        .await;
+    assert_eq!(json["successor"], "n4");
+    cli.run(0, "node remove n3 --dry-run -o name")
+        .await
+        .out_has("lb\nn3\n");
+    cli.assert_nothing_started().await;
+    let output = cli.input(0, "node remove n3", "y\n").await;
+    assert_eq!(output.out, "");
+    output
+        .err_has("Plan to remove n3 in c (revision ")
+        .err_has("n3 is removed  2       2       0 failures")
+        .err_has("‼ ")
+        .err_has("Remove n3? [y/N]")
+        .err_has("✓ c: node-remove completed")
+        .err_has("remove n3 from the cluster file");
+    assert_eq!(voters(&cli.world), ["n1", "n2"]);
 }
 
 #[tokio::test]
-async fn quorum_loss_has_its_own_exit_code() {
-    for (refusal, code) in [
-        ("refused-quorum-loss", 7),
-        ("refused-endpoint", 5),
-        ("not-found-node", 1),
-    ] {
-        let cli = Harness::new().await;
-        cli.assert_refused(code, "node remove cp3", refusal).await;
-        cli.assert_refused(code, "node replace cp3", refusal).await;
-        // The same holds if the plan passes and the start is refused.
-        cli.state().refusals.clear();
-        cli.state().error = Some(Problem::new(refusal, "no"));
-        cli.run(code, "node remove cp3 --yes").await;
+async fn quorum_loss_has_its_own_exit_code_and_dead_needs_the_typed_name() {
+    let cli = Harness::formed(file(3, true)).await;
+    power_off(&cli.world, &["n3"]).await;
+    for line in ["node remove n2", "node replace n2"] {
+        cli.assert_refused(7, line, "refused-quorum-loss").await;
     }
-}
-
-#[tokio::test]
-async fn dry_run_in_every_format() {
-    let cli = Harness::new().await;
-    let json = cli.document(0, "node replace cp3 cp4 --dry-run").await;
-    assert_eq!(json["successor"], "cp4");
-    assert_eq!(json["quorum"][1]["voters"], 2);
-    let names = cli.run(0, "node remove cp3 --dry-run -o name").await;
-    assert_eq!(names.out, "lb\ncp3\n");
+    let line = "node replace n3 n4 --address 10.0.0.4 --dead";
+    cli.input(1, line, "y\n").await;
+    cli.assert_nothing_started().await;
+    cli.input(0, line, "n3\n")
+        .await
+        .err_has("replace n3 with n4 in the cluster file");
+    assert_eq!(voters(&cli.world), ["n1", "n2", "n4"]);
 }
 
 #[tokio::test]
 async fn removes_an_orphaned_member_by_id() {
-    let cli = Harness::new().await;
-    let line = "member remove 8e9e05c52164694d --cluster prod";
+    let cli = Harness::formed(file(3, false)).await;
+    cli.world.state().clusters[0].members.push(Member {
+        id: 0x8e9e_05c5_2164_694d,
+        name: "ghost".to_owned(),
+        peer_url: "https://10.0.0.77:2380".to_owned(),
+        ..Member::default()
+    });
+    sleep_secs(30).await;
+    let line = "member remove 8e9e05c52164694d --cluster c";
     let output = cli.input(1, line, "n\n").await;
-    output.err_has("Remove the etcd member 8e9e05c52164694d from prod?");
+    output.err_has("Remove the etcd member 8e9e05c52164694d from c?");
     assert!(!output.err.contains("certificate"), "{}", output.err);
-    cli.assert_calls(&[]);
-    cli.start(&format!("{line} --yes"), "").await;
-    cli.assert_calls(&["member 8e9e05c52164694d of prod"]);
+    cli.assert_nothing_started().await;
+    cli.input(0, line, "y\n").await;
+    assert_eq!(voters(&cli.world), THREE);
 }

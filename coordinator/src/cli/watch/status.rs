@@ -15,7 +15,8 @@ use crate::text::units::rfc3339;
 use quorate_proto::v1::{StatusEvent, WatchStatusRequest};
 use std::time::Duration;
 use tokio::time::sleep;
-use tonic::{Status, Streaming};
+use tokio_stream::{Stream, StreamExt};
+use tonic::Status;
 
 /// The delay between reconnection attempts.
 const RECONNECT_DELAY: Duration = Duration::from_secs(2);
@@ -63,14 +64,14 @@ pub async fn follow(
 }
 
 /// Runs until the stream breaks or the output is closed.
-async fn draw(
+pub async fn draw(
     streams: &Streams,
     format: Format,
-    mut events: Streaming<StatusEvent>,
+    mut events: impl Stream<Item = Result<StatusEvent, Status>> + Unpin,
     healthy: &mut bool,
 ) -> Result<Outcome<()>, Status> {
     let mut cache = StatusCache::default();
-    while let Some(event) = events.message().await? {
+    while let Some(event) = events.next().await.transpose()? {
         let more = event.more;
         if format == Format::Json
             && let Err(failure) = output::json_line(streams, &event)

@@ -5,11 +5,12 @@ use crate::engine::agents::AgentEvent;
 use crate::sessions::Share;
 use prost::Message;
 use quorate_model::REMOVAL_REFUSED;
+use quorate_pki::{Ca, Leaf, Usage};
 use quorate_proto::problem::{CRASH_LOOP, ORDER_CANCELLED, UPDATE_ROLLED_BACK};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 const ORDER_DURATION: Duration = Duration::from_millis(300);
 
@@ -214,6 +215,10 @@ impl State {
                 name: World::VOTER.to_owned(),
                 ..Finding::default()
             });
+        } else if let Action::SignClient(it) = action
+            && let Ok(signed) = sign(it)
+        {
+            (result.client_certificate_pem, result.ca_pem) = signed;
         } else if let Action::Measure(_) = action {
             result.measured = Some(Measured {
                 writes: 100,
@@ -260,4 +265,20 @@ fn findings(agent: &mut super::Agent, action: &Action) -> Vec<Finding> {
         findings.extend(preflight.extra_findings.iter().cloned());
     }
     findings
+}
+
+/// A real certificate for a real request, and the new CA that has signed it.
+fn sign(order: &SignClient) -> quorate_pki::Result<(String, String)> {
+    let leaf = Leaf {
+        common_name: order.common_name.clone(),
+        organization: order.organization.clone(),
+        names: Vec::new(),
+        uri: None,
+        usage: Usage::Client,
+        validity: Duration::from_secs(order.validity_seconds.into()),
+    };
+    let now = SystemTime::now();
+    let ca = Ca::create("cluster", leaf.validity * 2, now)?;
+    let issued = ca.sign_request(&order.csr_pem, &leaf, now)?;
+    Ok((issued.cert_pem, ca.cert_pem().to_owned()))
 }

@@ -16,7 +16,7 @@ fn request(node: &str, follow: bool) -> ReadLogsRequest {
     }
 }
 
-async fn connect(env: &TestEnv, node: &TestNode, logs: bool) -> TestSession {
+pub async fn connect(env: &TestEnv, node: &TestNode, logs: bool) -> TestSession {
     let session = node.session().await;
     if logs {
         session.send(FromAgent::Features(Features { logs })).await;
@@ -26,7 +26,7 @@ async fn connect(env: &TestEnv, node: &TestNode, logs: bool) -> TestSession {
 }
 
 /// Answers the next query with one line, whose text is also the cursor.
-async fn reply(session: &mut TestSession, text: &str) -> LogQuery {
+pub async fn reply(session: &mut TestSession, text: &str) -> LogQuery {
     let query = loop {
         if let ToAgent::LogQuery(query) = session.next().await.unwrap() {
             break query;

@@ -170,3 +170,37 @@ fn many_warnings_are_counted() {
     let text = response.table(&STYLE);
     assert_contains(&text, "... and 30 more that are not ok\n");
 }
+
+#[test]
+fn drift_and_unknown_state_are_not_in_sync() {
+    use crate::cli::render::endpoint::is_in_sync;
+    let changes: [fn(&mut ShowEndpointResponse); 4] = [
+        |it| it.references[1].state = "stray".into(),
+        |it| it.references[1].state = "unknown".into(),
+        |it| it.members[1].missing.push("api.example".into()),
+        |it| it.members[1].known = false,
+    ];
+    for change in changes {
+        let mut response = fixtures::endpoint();
+        assert!(is_in_sync(&response));
+        change(&mut response);
+        assert!(!is_in_sync(&response));
+    }
+    let drift = crate::cli::render::endpoint::drift(&fixtures::drifted_endpoint(), &STYLE);
+    assert_contains(&drift, "kubelet.conf");
+}
+
+#[test]
+fn only_the_state_ok_is_healthy() {
+    let mut response = fixtures::certificates();
+    response.certificates.truncate(1);
+    for state in ["ok", "ends-soon", "ended", "unreadable", "future-state"] {
+        response.certificates[0].state = state.into();
+        assert_eq!(
+            crate::cli::render::certificates::all_ok(&response),
+            state == "ok"
+        );
+    }
+    response.certificates.clear();
+    assert_contains(&response.table(&STYLE), "No certificates");
+}
