@@ -1,7 +1,8 @@
-//! Checks that sibling modules of the engine, the planner and the agent import each other in one direction only.
+//! Checks that sibling modules import each other in one direction only, at any depth of every crate in the workspace.
 //!
 //! Re-exports are followed to the module that declares the item. An `impl Type` block elsewhere counts as a dependency of the module
-//! that declares the type, because its callers reach that block without an import. Code under `#[cfg(test)]` is exempt.
+//! that declares the type, because its callers reach that block without an import. Generated types are exempt from that, since
+//! their methods have no other place. Code under `#[cfg(test)]` is exempt.
 
 use proc_macro2::{TokenStream, TokenTree};
 use quote::ToTokens;
@@ -20,15 +21,16 @@ struct Module {
     paths: Vec<Segments>,
     /// The types of its inherent `impl` blocks.
     extends: Vec<Segments>,
+    is_generated: bool,
 }
 
 #[derive(Default)]
 struct Crate(BTreeMap<Segments, Module>);
 
 impl Crate {
-    fn read(source: &Path) -> Self {
+    fn new(items: Vec<Item>, folder: &Path) -> Self {
         let mut all = Crate::default();
-        all.add(Vec::new(), parse(&source.join("lib.rs")), source);
+        all.add(Vec::new(), items, folder);
         all
     }
 
@@ -50,6 +52,7 @@ impl Crate {
                     let segments = of.path.segments.iter().map(|it| it.ident.to_string());
                     module.extends.push(segments.collect());
                 }
+                module.is_generated |= matches!(&item, Item::Macro(it) if it.mac.path.segments.iter().any(|it| it.ident == "include_proto"));
                 module.scan(item.into_token_stream());
             }
         }
@@ -89,18 +92,17 @@ impl Crate {
                 add(name, &self.resolve(name, path, 8), example(" uses ", path));
             }
             for path in &module.extends {
-                add(
-                    &self.resolve(name, path, 8),
-                    name,
-                    example(" has impl ", path),
-                );
+                let owner = self.resolve(name, path, 8);
+                if !self.0[&owner].is_generated {
+                    add(&owner, name, example(" has impl ", path));
+                }
             }
         }
         edges
     }
 
-    /// Describes each dependency that is part of a cycle inside the module `within`.
-    fn cycles(&self, within: &[&str]) -> Vec<String> {
+    /// Describes each dependency that is part of a cycle.
+    fn cycles(&self) -> Vec<String> {
         let edges = self.edges();
         let reaches = |start, goal: &Segments| {
             let (mut seen, mut open) = (BTreeSet::new(), vec![start]);
@@ -110,10 +112,9 @@ impl Crate {
             }
             seen.contains(goal)
         };
-        let inside = |it: &Segments| it.len() > within.len() && it[..within.len()] == *within;
         edges
             .iter()
-            .filter(|((from, to), _)| inside(from) && reaches(to, from))
+            .filter(|((from, to), _)| reaches(to, from))
             .map(|((from, to), why)| format!("{} -> {} ({why})", from.join("::"), to.join("::")))
             .collect()
     }
@@ -179,15 +180,19 @@ fn is_test(item: &Item) -> bool {
 #[test]
 fn sibling_modules_form_no_cycle() {
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let checked: [(&str, &[&str]); 3] = [
-        ("coordinator/src", &["engine"]),
-        ("coordinator/planner/src", &[]),
-        ("agent/src", &[]),
-    ];
-    for (source, within) in checked {
-        let cycles = Crate::read(&repository.join(source)).cycles(within);
-        assert!(cycles.is_empty(), "{source}:\n{}", cycles.join("\n"));
+    let manifest = std::fs::read_to_string(repository.join("Cargo.toml")).expect("a manifest");
+    let members = manifest.split_once("members = [").expect("a workspace").1;
+    let members = members.split_once(']').expect("a list").0;
+    let mut cycles = Vec::new();
+    for member in members.split('"').skip(1).step_by(2) {
+        let source = repository.join(member).join("src");
+        let program = Some(source.join("main.rs")).filter(|it| it.exists());
+        for root in program.into_iter().chain([source.join("lib.rs")]) {
+            let found = Crate::new(parse(&root), &source).cycles();
+            cycles.extend(found.iter().map(|it| format!("{member}: {it}")));
+        }
     }
+    assert!(cycles.is_empty(), "{}", cycles.join("\n"));
 }
 
 #[test]
@@ -196,9 +201,7 @@ fn each_way_of_forming_a_cycle_is_found() {
         let text =
             format!("pub use a::A; mod a {{ pub struct A; use crate::b::B; }} mod b {{ {b} }}");
         let items = syn::parse_file(&text).expect("valid Rust").items;
-        let mut all = Crate::default();
-        all.add(Vec::new(), items, Path::new(""));
-        all.cycles(&[]).len()
+        Crate::new(items, Path::new("")).cycles().len()
     };
     assert_eq!(cycles("pub struct B;"), 0);
     assert_eq!(cycles("#[cfg(test)] mod tests { use crate::a::A; }"), 0);

@@ -3,8 +3,8 @@
 //! A seed determines the whole schedule. [`crate::loadgen`] is a different tool: it measures a real coordinator process.
 //!
 //! - Running: `schedule` runs one seed and [`command`] many; `trace` and `random` serve them.
-//! - Nodes: `state` holds the model, `host` adds power and partitions, `kubelets` adds Leases, a pod and fencing, `agent` runs the agent,
-//!   and `orders`, `membership` and `storage` run its orders step by step.
+//! - Nodes: the `World` holds the model, and `state` has its basic methods. `host` adds power and partitions, `kubelets` adds Leases, a pod
+//!   and fencing, and `storage` the answers to storage checks. `agent` runs the agent, and its orders step by step.
 //! - Coordinators: `coordinator` is the process, `site` its disk, `failover` restores a second one, and `network` connects the agents.
 //! - Scenarios: a `scenario` has a `cluster` and `goals`. The `operator` pursues them with `requests` and manual `interventions`, in spite
 //!   of `faults`.
@@ -25,10 +25,8 @@ mod goals;
 mod host;
 mod interventions;
 mod kubelets;
-mod membership;
 mod network;
 mod operator;
-mod orders;
 mod outcome;
 mod random;
 mod requests;
@@ -41,3 +39,61 @@ mod trace;
 
 #[cfg(test)]
 mod tests;
+
+use checks::Checks;
+use cluster::Policy;
+use goals::Operation;
+use host::Host;
+use network::Sessions;
+use quorate_model::Model;
+use random::Random;
+use site::{SITES, Site, Trigger};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Mutex;
+use std::time::Duration;
+use storage::Answer;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use trace::Trace;
+
+struct World {
+    state: Mutex<State>,
+    start: Instant,
+    folder: PathBuf,
+    pub sites: [Site; SITES],
+    /// The site of the coordinator that operators call. There is none during a failover.
+    pub active: watch::Sender<Option<usize>>,
+    /// The number of coordinator addresses that agents know.
+    pub addresses: usize,
+    pub policy: Policy,
+    /// Counts the steps of orders on all machines.
+    pub steps: Trigger,
+}
+
+struct State {
+    pub model: Model<Host>,
+    pub random: Random,
+    pub trace: Trace,
+    pub checks: Checks,
+    pub sessions: [Sessions; SITES],
+    /// How often each fault was injected.
+    pub faults: BTreeMap<&'static str, u64>,
+    pub faults_over: bool,
+    pub completed: Vec<Operation>,
+    /// A StatefulSet keeps one pod running, on any node.
+    pub has_stateful_set: bool,
+    pub storage: Answer,
+    /// The members that were added by hand and then forgotten.
+    pub orphans: BTreeSet<u64>,
+    /// The machine on which [`World::steps`] fired last.
+    pub triggered_on: String,
+    /// How often an order fails without a reason.
+    pub failures_per_mille: u64,
+    /// How often a message arrives twice.
+    pub duplicates_per_mille: u64,
+    /// Agents send periodic reports at most this often, which makes a schedule much cheaper.
+    pub least_report_ms: u32,
+}
+
+const POLL: Duration = Duration::from_millis(700);

@@ -1,11 +1,13 @@
 //! An agent on a simulated machine. Its runner, journal and inbox are real and use a folder in memory. The network, the execution of orders
 //! and the reports are simulated.
 
+mod orders;
+
+use super::World;
 use super::failover::is_newer_coordinator;
 use super::host::Machine;
 use super::network::{InFlight, Reader};
-use super::orders::Worker;
-use super::state::World;
+use orders::Worker;
 use quorate_agent::link::Handler;
 use quorate_agent::link::backoff::{AttemptEnd, Backoff};
 use quorate_agent::link::outbox::Outbox;

@@ -1,8 +1,8 @@
 //! The coordinators' processes: the real engine and store transactions, on a simulated disk and network.
 
+use super::World;
 use super::network::Network;
 use super::site::{SITES, Site};
-use super::state::World;
 use quorate::backup::discard_work_in_progress;
 use quorate::engine::Engine;
 use quorate::engine::agents::AgentEvent;

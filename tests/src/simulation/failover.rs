@@ -2,8 +2,7 @@
 //! turns out to have run all along.
 
 use super::coordinator::Coordinators;
-use super::operator::POLL;
-use super::state::World;
+use super::{POLL, World};
 use quorate_proto::limits::EPOCH_RESTORE_SHIFT;
 use std::sync::Arc;
 use std::time::Duration;

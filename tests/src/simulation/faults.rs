@@ -1,14 +1,12 @@
 //! The faults of a schedule, and when they occur.
 
-use super::agent;
 use super::cluster::{Cluster, Policy};
 use super::coordinator::{Coordinator, Coordinators};
 use super::failover::fail_over;
 use super::host::Machine;
-use super::operator::POLL;
 use super::random::Random;
-use super::site::SITES;
-use super::state::{State, Trigger, World};
+use super::site::{SITES, Trigger};
+use super::{POLL, State, World, agent};
 use quorate_model::Change;
 use quorate_proto::v1::AddMember;
 use std::sync::Arc;

@@ -1,10 +1,8 @@
 //! What the operator does to machines by hand.
 
-use super::agent;
 use super::cluster::BROKEN;
 use super::goals::{Goal, NodeState};
-use super::operator::POLL;
-use super::state::World;
+use super::{POLL, World, agent};
 use quorate_proto::v1::Markers;
 use std::sync::Arc;
 

@@ -3,10 +3,9 @@
 
 use super::host::Machine;
 use super::random::Random;
-use super::state::{State, World};
+use super::{State, World};
 use quorate_agent::isolation::decide::{self, Action, IsolationState, PodState};
 use quorate_model::kubernetes::NodeObject;
-use quorate_proto::v1::Isolation;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,52 +21,6 @@ pub const MAX_DRIFT: u64 = 54_000;
 const KILLS_MS: (u64, u64) = (100, 4_000);
 /// A force-deleted pod takes this long to terminate if its kubelet runs.
 const ENDS_MS: (u64, u64) = (1_000, 10_000);
-
-/// What an agent knows when it decides whether pods may run. Unlike its session, this outlives the agent's process.
-#[derive(Default)]
-pub struct Fence {
-    /// The coordinator's settings.
-    pub terms: Option<Isolation>,
-    armed: bool,
-    /// By how many millionths this machine's clock is slower than the coordinator's.
-    pub drift: u64,
-    coordinator_ms: Option<u64>,
-    api_ms: Option<u64>,
-    stopped: bool,
-}
-
-impl Fence {
-    fn clock(&self, now: u64) -> u64 {
-        now - now * self.drift / 1_000_000
-    }
-
-    fn fence_ms(&self) -> Option<u64> {
-        self.terms
-            .as_ref()
-            .map(|it| it.fence_ms)
-            .filter(|it| *it > 0)
-    }
-
-    /// The coordinator has acknowledged the heartbeat that was sent at this time.
-    pub fn acknowledged(&mut self, sent_ms: u64) {
-        self.coordinator_ms = Some(self.clock(sent_ms));
-        self.armed = self.fence_ms().is_some();
-    }
-
-    pub fn view(&self) -> Option<Isolation> {
-        self.terms.clone().filter(|_| self.armed)
-    }
-
-    pub fn has_stopped_pods(&self) -> bool {
-        self.stopped
-    }
-
-    /// The kubelet of a worker that fences itself waits for the agent to start it.
-    pub fn boot(&mut self, control_plane: bool) {
-        (self.coordinator_ms, self.api_ms) = (None, None);
-        self.stopped = self.armed && !control_plane;
-    }
-}
 
 pub async fn run(world: Arc<World>) {
     loop {

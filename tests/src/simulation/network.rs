@@ -1,9 +1,9 @@
 //! The network between agents and coordinators. A link delays messages, duplicates them, is cut or is reset. Messages keep their order
 //! within a session, but not across sessions.
 
+use super::World;
 use super::checks::Membership;
 use super::host::node_id;
-use super::state::World;
 use quorate::engine::agents::{AgentEvent, AgentState, Agents};
 use quorate::sessions::Share;
 use quorate_proto::limits::HEARTBEAT_SECONDS;

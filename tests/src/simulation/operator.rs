@@ -6,13 +6,11 @@ use super::goals::{Goal, Operation};
 use super::interventions::{clean_up, prepare, replace_if_revoked};
 use super::requests::{Reply, Task, WHO};
 use super::scenario::Scenario;
-use super::state::World;
-use super::{faults, outcome, storage};
+use super::{POLL, World, faults, outcome, storage};
 use quorate_proto::v1::*;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub const POLL: Duration = Duration::from_millis(700);
 const PAUSE: Duration = Duration::from_secs(2);
 const STOP: Goal = Goal::Power { on: false };
 

@@ -4,7 +4,7 @@ use super::cluster::{BROKEN, Cluster, Topology, address_of};
 use super::goals::Goal;
 use super::host::Machine;
 use super::site::Site;
-use super::state::{State, World};
+use super::{State, World};
 use quorate_model::kubernetes::StaticPod;
 use quorate_proto::kubeadm::LOCAL_PROXY;
 use quorate_proto::limits::EPOCH_RESTORE_SHIFT;

@@ -1,9 +1,9 @@
 //! The calls to the engine with which the operator asks for each goal, and follows the advice of a refusal.
 
+use super::World;
 use super::cluster::{BALANCER, Cluster, NAME, address_of, peer_url_of};
 use super::goals::{Goal, NodeState};
 use super::interventions::{is_revoked, restart_as_advised};
-use super::state::World;
 use quorate::engine::Engine;
 use quorate_proto::v1::*;
 

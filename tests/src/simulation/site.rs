@@ -3,9 +3,9 @@
 
 use super::coverage::Recorder;
 use super::random::Random;
-use super::state::Trigger;
 use quorate::store::SimulatedDisk;
 use quorate_proto::limits::EPOCH_RESTORE_SHIFT;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
@@ -83,5 +83,30 @@ impl Site {
     pub fn take_over(&self, other: &Site) {
         self.disk.copy_from(&other.disk);
         self.recorder().follow(&other.recorder());
+    }
+}
+
+/// Fires at the n-th write or step from now, so that a fault occurs in the middle of a write or between two steps of an order.
+#[derive(Default)]
+pub struct Trigger {
+    count: AtomicU64,
+    at: AtomicU64,
+    pub fired: Notify,
+}
+
+impl Trigger {
+    pub fn arm(&self, after: u64) {
+        let at = self.count.load(Ordering::Relaxed) + after;
+        self.at.store(at, Ordering::Relaxed);
+    }
+
+    /// Counts one occurrence and returns whether the trigger fires.
+    pub fn count(&self) -> bool {
+        let number = self.count.fetch_add(1, Ordering::Relaxed) + 1;
+        let fires = number == self.at.load(Ordering::Relaxed);
+        if fires {
+            self.fired.notify_one();
+        }
+        fires
     }
 }

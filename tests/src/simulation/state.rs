@@ -4,91 +4,25 @@
 
 use super::checks::{ApiServer, Checks, Voter};
 use super::cluster::Policy;
-use super::goals::Operation;
-use super::host::{Host, Machine, is_excused};
-use super::network::Sessions;
+use super::host::{Machine, is_excused};
 use super::random::Random;
-use super::site::{SITES, Site, TRIGGERED_STEP};
+use super::site::{Site, TRIGGERED_STEP, Trigger};
 use super::storage::Answer;
 use super::trace::Trace;
+use super::{State, World};
 use quorate_agent::paths::Paths;
 use quorate_model::etcd::{Member, Settings};
 use quorate_model::kubernetes::StaticPod;
 use quorate_model::{Event, Model};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// The Unix time at which every schedule begins, in 2026.
 const START_MS: u64 = 1_795_000_000_000;
-
-/// Fires at the n-th write or step from now, so that a fault occurs in the middle of a write or between two steps of an order.
-#[derive(Default)]
-pub struct Trigger {
-    count: AtomicU64,
-    at: AtomicU64,
-    pub fired: Notify,
-}
-
-impl Trigger {
-    pub fn arm(&self, after: u64) {
-        let at = self.count.load(Ordering::Relaxed) + after;
-        self.at.store(at, Ordering::Relaxed);
-    }
-
-    /// Counts one occurrence and returns whether the trigger fires.
-    pub fn count(&self) -> bool {
-        let number = self.count.fetch_add(1, Ordering::Relaxed) + 1;
-        let fires = number == self.at.load(Ordering::Relaxed);
-        if fires {
-            self.fired.notify_one();
-        }
-        fires
-    }
-}
-
-pub struct World {
-    state: Mutex<State>,
-    start: Instant,
-    folder: PathBuf,
-    pub sites: [Site; SITES],
-    /// The site of the coordinator that operators call. There is none during a failover.
-    pub active: watch::Sender<Option<usize>>,
-    /// The number of coordinator addresses that agents know.
-    pub addresses: usize,
-    pub policy: Policy,
-    /// Counts the steps of orders on all machines.
-    pub steps: Trigger,
-}
-
-pub struct State {
-    pub model: Model<Host>,
-    pub random: Random,
-    pub trace: Trace,
-    pub checks: Checks,
-    pub sessions: [Sessions; SITES],
-    /// How often each fault was injected.
-    pub faults: BTreeMap<&'static str, u64>,
-    pub faults_over: bool,
-    pub completed: Vec<Operation>,
-    /// A StatefulSet keeps one pod running, on any node.
-    pub has_stateful_set: bool,
-    pub storage: Answer,
-    /// The members that were added by hand and then forgotten.
-    pub orphans: BTreeSet<u64>,
-    /// The machine on which [`World::steps`] fired last.
-    pub triggered_on: String,
-    /// How often an order fails without a reason.
-    pub failures_per_mille: u64,
-    /// How often a message arrives twice.
-    pub duplicates_per_mille: u64,
-    /// Agents send periodic reports at most this often, which makes a schedule much cheaper.
-    pub least_report_ms: u32,
-}
 
 impl World {
     pub fn new(

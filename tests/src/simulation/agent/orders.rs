@@ -1,10 +1,13 @@
 //! Runs the model's steps of an order in virtual time. The agent or the host can die between any two of them.
 
-use super::checks::{RunningChange, decided_ms, membership_subject};
-use super::state::{State, World};
-use super::{agent, membership, storage};
+mod membership;
+
+use crate::simulation::checks::{RunningChange, decided_ms, membership_subject};
+use crate::simulation::storage::Answer;
+use crate::simulation::{State, World};
 use quorate_agent::etcd::standalone::data::Decision;
 use quorate_agent::etcd::standalone::{data, environment};
+use quorate_agent::orders::storage::UNHEALTHY_CODE;
 use quorate_model::node::Start;
 use quorate_model::{Condition, Effect, Execution, Step};
 use quorate_proto::limits::EPOCH_RESTORE_SHIFT;
@@ -142,7 +145,7 @@ impl Worker {
                 Step::ChangeMembership(change) => {
                     membership::change(self, order, change, &mut run.result).await?;
                 }
-                Step::CheckStorage(it) => storage::check(self, it).await?,
+                Step::CheckStorage(it) => check_storage(self, it).await?,
             }
         }
         Ok(())
@@ -269,7 +272,7 @@ async fn reboot(world: Arc<World>, name: String, boot: u64) {
         world.power_off(&name);
         world.sleep(2_000, 12_000).await;
         world.power_on(&name);
-        agent::start(&world, &name);
+        super::start(&world, &name);
     }
 }
 
@@ -336,5 +339,23 @@ impl State {
             self.checks
                 .backends_change(order, &before, &after, &servers);
         }
+    }
+}
+
+/// Runs the operator's check command on a member.
+async fn check_storage(worker: &Worker, order: &CheckStorage) -> Result<(), Abort> {
+    worker.work(5, 300).await?;
+    let world = &worker.world;
+    if world.lock().storage == Answer::Silence {
+        let timeout_ms = u64::from(order.within_seconds) * 1_000;
+        worker.work(timeout_ms, timeout_ms).await?;
+        return Err(Problem::new("tool-timeout", "no answer in time").into());
+    }
+    let mut state = world.lock();
+    let yes = state.storage == Answer::Yes;
+    (state.checks).storage_answered(&order.node, world.now_ms(), yes);
+    match yes {
+        true => Ok(()),
+        false => Err(Problem::new(UNHEALTHY_CODE, "data would be on too few machines").into()),
     }
 }

@@ -1,7 +1,7 @@
 //! Membership orders against the model's etcd, with the real agent's decisions ([`add::decide`] and the like), its retries, and
 //! replies that get lost.
 
-use super::orders::{Abort, POLL_MS, Worker};
+use super::{Abort, POLL_MS, Worker};
 use quorate_agent::etcd::EtcdRefusal;
 use quorate_agent::orders::membership::{add, promote, remove};
 use quorate_model::etcd::{self, Refusal};
