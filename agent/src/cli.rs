@@ -12,7 +12,7 @@ use crate::state::identity::not_enrolled;
 use clap::{CommandFactory, Parser, Subcommand, ValueEnum};
 use nix::unistd::geteuid;
 use quorate_proto::token::JoinToken;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::future::Future;
 use std::io::{IsTerminal, Read};
 use std::os::unix::process::CommandExt;
@@ -138,7 +138,7 @@ fn reexec_as_root(command: &Command, root: &Path) -> Result<(), Problem> {
         return Ok(());
     }
     let not_root = |cause: std::io::Error| {
-        Problem::new("not-root", "this command must be run as root")
+        Problem::new(Code::NotRoot, "this command must be run as root")
             .because(format!("cannot run sudo: {cause}"))
             .next("log in as root and run the command again")
     };
@@ -178,7 +178,7 @@ async fn enroll_node(paths: &Paths, token: &JoinToken, options: Options) -> Resu
         Ok(false) => println!("start the agent with: quorate-agent run"),
         Err(problem) => {
             return Err(Problem::new(
-                "agent-not-started",
+                Code::AgentNotStarted,
                 "the node is enrolled, but its service did not start",
             )
             .because(problem.to_string())
@@ -236,7 +236,7 @@ fn read_token(argument: String) -> Result<JoinToken, Problem> {
         .read_to_string(&mut text)
         .map_err(|error| {
             Problem::new(
-                "token-malformed",
+                Code::TokenMalformed,
                 format!("cannot read the token from standard input: {error}"),
             )
         })?;
@@ -249,7 +249,7 @@ fn show_status(paths: &Paths, output: Format) -> Result<ExitCode, Problem> {
         Format::Text => print!("{status}"),
         Format::Json => {
             let text = serde_json::to_string_pretty(&status)
-                .map_err(|error| Problem::new("status", error.to_string()))?;
+                .map_err(|error| Problem::new(Code::Status, error.to_string()))?;
             println!("{text}");
         }
     }
@@ -269,7 +269,7 @@ fn in_runtime<T>(work: impl Future<Output = Result<T, Problem>>) -> Result<T, Pr
         .thread_keep_alive(Duration::from_secs(1))
         .enable_all()
         .build()
-        .map_err(|error| Problem::new("runtime", error.to_string()))?;
+        .map_err(|error| Problem::new(Code::Runtime, error.to_string()))?;
     let done = runtime.block_on(work);
     runtime.shutdown_timeout(SHUTDOWN);
     done

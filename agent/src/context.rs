@@ -2,7 +2,7 @@
 
 use crate::paths::Paths;
 use quorate_proto::v1::{
-    Activity, ClusterConfig, Distribution, JoinMaterial, NetworkAccess, NodeConfig, Order,
+    Activity, ClusterConfig, Code, Distribution, JoinMaterial, NetworkAccess, NodeConfig, Order,
     OrderResult, OrderStatus, Problem,
 };
 use std::net::IpAddr;
@@ -70,7 +70,7 @@ impl Context {
             Distribution::Kubeadm => Ok(Distro::Kubeadm),
             Distribution::Etcd => Ok(Distro::Etcd),
             Distribution::Unspecified => Err(version_skew(
-                "distribution-unknown",
+                Code::DistributionUnknown,
                 format!(
                     "this agent does not support distribution number {}",
                     cluster.distribution
@@ -90,7 +90,7 @@ impl Context {
         let NodeConfig { name, address, .. } = self.node()?;
         address.parse().map_err(|_| {
             Problem::new(
-                "address-invalid",
+                Code::AddressInvalid,
                 format!("{address:?} is not an IP address"),
             )
             .at(format!("node {name}"))
@@ -120,10 +120,10 @@ impl Context {
 
 /// Builds the problem for an order that lacks something that this agent needs.
 pub fn malformed(what: impl Into<String>) -> Problem {
-    version_skew("order-malformed", what.into())
+    version_skew(Code::OrderMalformed, what.into())
 }
 
-fn version_skew(code: &str, what: String) -> Problem {
+fn version_skew(code: Code, what: String) -> Problem {
     Problem::new(code, what)
         .because("the coordinator and the agent have different versions")
         .next("install the same version of quorate on the coordinator and on this node")

@@ -21,7 +21,7 @@ use crate::runner::unit::{self, UnitLauncher};
 use crate::runner::{Launcher, Runner, Settings};
 use crate::state::identity::{AgentIdentity, not_enrolled};
 use quorate_pki::Reloadable;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use sd_notify::NotifyState;
 use status::LinkStatus;
 use std::sync::Arc;
@@ -169,7 +169,7 @@ fn settings(
 }
 
 fn stop_on_signals(stop: CancellationToken) -> Result<(), Problem> {
-    let fail = |error: std::io::Error| Problem::new("signals", error.to_string());
+    let fail = |error: std::io::Error| Problem::new(Code::Signals, error.to_string());
     let mut terminate = signal(SignalKind::terminate()).map_err(fail)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(fail)?;
     tokio::spawn(async move {

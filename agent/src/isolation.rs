@@ -14,7 +14,7 @@ use crate::kube::local_api_server;
 use crate::paths::Paths;
 use decide::{Action, IsolationState, PodState};
 use lease::Route;
-use quorate_proto::v1::{self, Problem};
+use quorate_proto::v1::{self, Code, Problem};
 use record::Policy;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -87,7 +87,7 @@ pub fn start(
     node: String,
     stop: CancellationToken,
 ) -> Result<(), Problem> {
-    let fail = |error: std::io::Error| Problem::new("isolation", error.to_string());
+    let fail = |error: std::io::Error| Problem::new(Code::Isolation, error.to_string());
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

@@ -23,7 +23,7 @@ use dial::Dialer;
 use failure::LinkFailure;
 use outbox::Outbox;
 use quorate_proto::v1::{
-    Delivery, Goodbye, Hello, Isolation, NodeReport, OrderResult, Pace, Problem, Welcome,
+    Code, Delivery, Goodbye, Hello, Isolation, NodeReport, OrderResult, Pace, Problem, Welcome,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -165,7 +165,10 @@ impl<H: Handler> Link<H> {
 }
 
 fn goodbye_problem(endpoint: &str, reason: &str) -> Problem {
-    Problem::new("coordinator-goodbye", "the coordinator ended the session")
-        .at(endpoint)
-        .because(reason)
+    Problem::new(
+        Code::CoordinatorGoodbye,
+        "the coordinator ended the session",
+    )
+    .at(endpoint)
+    .because(reason)
 }

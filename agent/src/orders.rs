@@ -30,8 +30,8 @@ use crate::haproxy::Instance;
 use crate::host::key_pair;
 use certificates::{renewal, serving, sign_client};
 use kubeadm::{adoption, control_plane, endpoint, nodes};
-use quorate_proto::v1::Problem;
 use quorate_proto::v1::order::Action;
+use quorate_proto::v1::{Code, Problem};
 
 /// Executes the order. It is safe to repeat an order, however far the first attempt got.
 pub async fn execute(context: &Context) -> Done {
@@ -152,7 +152,7 @@ fn complete_pairs(context: &Context, action: &Action) -> Result<(), Problem> {
 
 fn misdirected(action: &Action) -> Problem {
     Problem::new(
-        "order-misdirected",
+        Code::OrderMisdirected,
         format!(
             "the action {} does not apply to this cluster's distribution",
             action.kind()

@@ -29,8 +29,8 @@ use prost::Message;
 use queue::Work;
 use quorate_proto::limits::PROTOCOL;
 use quorate_proto::v1::{
-    self, Delivery, Hello, JoinMaterial, NodeReport, Order, OrderDone, OrderResult, OrderStatus,
-    Pace, Problem, Welcome,
+    self, Code, Delivery, Hello, JoinMaterial, NodeReport, Order, OrderDone, OrderResult,
+    OrderStatus, Pace, Problem, Welcome,
 };
 use std::future::Future;
 use std::pin::Pin;
@@ -361,7 +361,7 @@ fn kind_of(order: &Order) -> &'static str {
 }
 
 fn busy(id: &str) -> Problem {
-    Problem::new("node-busy", "too many orders are queued on this node")
+    Problem::new(Code::NodeBusy, "too many orders are queued on this node")
         .at(id)
         .next("none: the coordinator retries after earlier orders have finished")
 }

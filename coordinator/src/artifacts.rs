@@ -21,7 +21,7 @@ use crate::files::problem as file_problem;
 use crate::spec::addons::Source;
 use crate::store::{Key, Kind, Prefix, Store, StoreError, Transaction};
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
-use quorate_proto::v1::{ArtifactRef, Problem};
+use quorate_proto::v1::{ArtifactRef, Code, Problem};
 use std::io::SeekFrom;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -79,7 +79,7 @@ impl Artifacts {
         let known = self.known(digest)?;
         let left = known.size.checked_sub(offset).ok_or_else(|| {
             Problem::new(
-                "invalid-offset",
+                Code::InvalidOffset,
                 format!("the artifact has {} bytes", known.size),
             )
             .at(digest)
@@ -118,7 +118,7 @@ impl Artifacts {
 
     fn known(&self, digest: &str) -> Result<ArtifactRef, Problem> {
         self.get(digest)?.ok_or_else(|| {
-            Problem::new("missing-artifact", "artifact not found")
+            Problem::new(Code::MissingArtifact, "artifact not found")
                 .at(digest.chars().take(80).collect::<String>())
                 .next("quorate artifacts list")
         })
@@ -127,7 +127,7 @@ impl Artifacts {
     fn path(&self, digest: &str) -> Result<PathBuf, Problem> {
         let hex = digest_hex(digest).ok_or_else(|| {
             Problem::new(
-                "invalid-digest",
+                Code::InvalidDigest,
                 "a digest must be sha256: followed by 64 hex digits",
             )
             .at(digest.chars().take(80).collect::<String>())

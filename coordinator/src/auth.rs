@@ -28,7 +28,7 @@ use quorate_pki::{
     Ca, CertificateInfo as Inspected, Identity, Issued, Leaf, Name, PkiError, Reloadable, Role,
     TlsMaterial, Usage, enroll_server_config, inspect_pem, mutual_server_config,
 };
-use quorate_proto::v1::{CertificateInfo, Problem};
+use quorate_proto::v1::{CertificateInfo, Code, Problem};
 use rate_limit::FailureLimit;
 use revoke::Denied;
 use rustls::ServerConfig;
@@ -217,8 +217,8 @@ pub(crate) fn problem(error: PkiError) -> Problem {
             | PkiError::Time { .. }
     );
     let code = match of_caller {
-        true => "invalid-request",
-        false => "authority",
+        true => Code::InvalidRequest,
+        false => Code::Authority,
     };
     Problem::new(code, error.to_string())
 }
@@ -233,7 +233,7 @@ fn seconds(duration: Duration) -> i64 {
 
 /// The error for a valid certificate whose node is revoked or has no record.
 pub(crate) fn not_enrolled() -> Problem {
-    Problem::new("denied-node", "this node is no longer enrolled")
+    Problem::new(Code::DeniedNode, "this node is no longer enrolled")
         .next("enroll it again with a new token")
 }
 

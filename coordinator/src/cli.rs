@@ -38,7 +38,7 @@ use commands::{
 use context::ContextPaths;
 use exit::Exit;
 use failure::Outcome;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::process::ExitCode;
 use streams::Streams;
 use tokio::runtime::{Builder, Runtime};
@@ -69,7 +69,7 @@ fn runtime(command: &Command) -> Outcome<Runtime> {
         Builder::new_current_thread()
     };
     let built = builder.enable_all().build();
-    built.map_err(|error| Problem::new("runtime-failed", error.to_string()).into())
+    built.map_err(|error| Problem::new(Code::RuntimeFailed, error.to_string()).into())
 }
 
 fn finish(streams: &Streams, result: Outcome<Exit>) -> Exit {

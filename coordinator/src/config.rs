@@ -2,7 +2,7 @@
 
 use crate::files;
 use quorate_proto::token::{Address, MAX_ADDRESSES, parse_endpoint};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -68,7 +68,7 @@ impl Config {
     pub fn parse(text: &str) -> Result<Self, Problem> {
         let wrong = |cause: String| {
             Problem::new(
-                "invalid-config",
+                Code::InvalidConfig,
                 "the coordinator's configuration is invalid",
             )
             .because(cause)
@@ -124,7 +124,7 @@ impl Config {
         };
         let port = port.ok_or_else(|| {
             Problem::new(
-                "invalid-config",
+                Code::InvalidConfig,
                 "the port of `listen` is too high to derive the enrollment port from it",
             )
             .next("set enroll_listen")

@@ -3,7 +3,7 @@
 use crate::clock;
 use crate::text::{clean, units};
 use quorate_pki::{Identity, TlsMaterial};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_saphyr::DoubleQuoted;
 use std::fmt;
@@ -60,7 +60,7 @@ impl ContextFile {
     /// Rejects an expired certificate locally, with a clearer error than the TLS handshake would give.
     pub fn check_expiry(&self, now_ms: i64) -> Result<(), Problem> {
         let certificates = quorate_pki::inspect_pem(&self.cert_pem)
-            .map_err(|error| Problem::new("context-unreadable", error.to_string()))?;
+            .map_err(|error| Problem::new(Code::ContextUnreadable, error.to_string()))?;
         let Some(end) = certificates.first().map(|info| info.not_after) else {
             return Ok(());
         };
@@ -70,7 +70,7 @@ impl ContextFile {
         }
         let when = units::rfc3339(end_ms);
         Err(
-            Problem::new("certificate-expired", format!("your certificate expired at {when}"))
+            Problem::new(Code::CertificateExpired, format!("your certificate expired at {when}"))
                 .because("it was not renewed in time, or this machine's clock is wrong")
                 .next("ask an admin for a new one: quorate user create NAME --role ROLE -o context.yaml\nif no admin has a valid certificate, see quorate-recovery(7)"),
         )

@@ -9,7 +9,7 @@ pub mod machine;
 use crate::auth::Auth;
 use crate::store::{Key, Store, StoreError, Transaction};
 use quorate_proto::limits::EPOCH_RESTORE_SHIFT;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -121,7 +121,7 @@ impl Epoch {
     pub fn refusal(&self) -> Option<Problem> {
         self.newer().map(|newer| {
             Problem::new(
-                "refused-superseded",
+                Code::RefusedSuperseded,
                 "this coordinator was superseded and is read-only",
             )
             .because(format!(

@@ -1,6 +1,6 @@
 //! File helpers, including atomic and durable writes.
 
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::fs::{self, File, Permissions};
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
@@ -41,8 +41,8 @@ pub fn make_folder(path: &Path, mode: u32) -> Result<(), Problem> {
 
 pub fn problem(verb: &str, path: &Path, error: &std::io::Error) -> Problem {
     let code = match error.kind() == ErrorKind::StorageFull {
-        true => "exhausted-disk",
-        false => "file",
+        true => Code::ExhaustedDisk,
+        false => Code::File,
     };
     Problem::new(code, format!("cannot {verb} a file: {error}")).at(path.display().to_string())
 }

@@ -15,7 +15,7 @@ use crate::store::Store;
 use nix::unistd::{User, geteuid};
 use quorate_pki::KeyRequest;
 use quorate_proto::token::parse_endpoint;
-use quorate_proto::v1::{CreateUserRequest, Problem};
+use quorate_proto::v1::{Code, CreateUserRequest, Problem};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -49,7 +49,7 @@ pub async fn initialize(
     let config_path = config_dir.join("coordinator.yaml");
     if config_path.exists() {
         return Err(Problem::new(
-            "exists-coordinator",
+            Code::ExistsCoordinator,
             "this machine already has a coordinator",
         )
         .at(config_path.display().to_string())
@@ -84,7 +84,7 @@ async fn make_state(config: &Config) -> Result<(ContextFile, String), Problem> {
 pub(crate) fn config_for(state_dir: &Path, advertise: &[String]) -> Result<Config, Problem> {
     let (first, also) = advertise
         .split_first()
-        .ok_or_else(|| Problem::new("endpoint-malformed", "there is no address to advertise"))?;
+        .ok_or_else(|| Problem::new(Code::EndpointMalformed, "there is no address to advertise"))?;
     let config = Config {
         advertise: first.clone(),
         advertise_also: also.to_vec(),
@@ -131,7 +131,7 @@ pub(crate) async fn first_admin(
 /// The wildcard address with the advertised port.
 fn listen_address(endpoint: &quorate_proto::v1::Endpoint) -> Result<SocketAddr, Problem> {
     let port = u16::try_from(endpoint.port)
-        .map_err(|_| Problem::new("endpoint-malformed", "the port is out of range"))?;
+        .map_err(|_| Problem::new(Code::EndpointMalformed, "the port is out of range"))?;
     let any: IpAddr = match Path::new(IPV6).exists() {
         true => Ipv6Addr::UNSPECIFIED.into(),
         false => Ipv4Addr::UNSPECIFIED.into(),
@@ -141,7 +141,7 @@ fn listen_address(endpoint: &quorate_proto::v1::Endpoint) -> Result<SocketAddr, 
 
 pub(crate) fn config_text(config: &Config) -> Result<String, Problem> {
     let body = serde_saphyr::to_string(config)
-        .map_err(|error| Problem::new("internal", format!("cannot write YAML: {error}")))?;
+        .map_err(|error| Problem::new(Code::Internal, format!("cannot write YAML: {error}")))?;
     // Validate now rather than when the daemon starts.
     Config::parse(&body)?;
     Ok(format!(
@@ -156,7 +156,7 @@ pub(crate) fn chown_to_daemon(state_dir: &Path) -> Result<Option<String>, Proble
         return Ok(None);
     }
     let user = User::from_name(DAEMON_USER).map_err(|errno| {
-        Problem::new("user-unknown", format!("cannot look up a user: {errno}")).at(DAEMON_USER)
+        Problem::new(Code::UserUnknown, format!("cannot look up a user: {errno}")).at(DAEMON_USER)
     })?;
     let Some(user) = user else {
         return Ok(None);

@@ -17,7 +17,7 @@ use crate::sessions::{SUPERSEDED, Sessions};
 use crate::store::Store;
 use crate::{VERSION, console, metrics};
 use anyhow::Context;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -87,7 +87,8 @@ impl Daemon {
         // Listen first, so that agents queue while the store opens instead of being refused and backing off. A bind error is reported
         // later, because a locked store is the more informative error.
         let agents = AgentRuntime::start();
-        let agents = agents.map_err(|error| Problem::new("runtime-failed", error.to_string()))?;
+        let agents =
+            agents.map_err(|error| Problem::new(Code::RuntimeFailed, error.to_string()))?;
         let session_listener = {
             let _runtime = agents.runtime.enter();
             listen(config.listen)
@@ -236,7 +237,7 @@ async fn stop_on_exit(serve: impl Future<Output = ()>, shutdown: CancellationTok
 
 fn listen(address: SocketAddr) -> Result<TcpListener, Problem> {
     server::bind(address).map_err(|error| {
-        Problem::new("listen-failed", format!("cannot listen: {error}"))
+        Problem::new(Code::ListenFailed, format!("cannot listen: {error}"))
             .at(address.to_string())
             .next(format!(
                 "see what uses the port: ss -ltnp 'sport = :{}'",
@@ -248,7 +249,7 @@ fn listen(address: SocketAddr) -> Result<TcpListener, Problem> {
 fn local(listener: &TcpListener) -> Result<SocketAddr, Problem> {
     listener
         .local_addr()
-        .map_err(|error| Problem::new("listen-failed", error.to_string()))
+        .map_err(|error| Problem::new(Code::ListenFailed, error.to_string()))
 }
 
 #[cfg(test)]

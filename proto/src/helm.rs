@@ -1,6 +1,7 @@
 //! The versions of Helm that can install the add-ons.
 
-use crate::v1::Problem;
+use crate::releases::Minor;
+use crate::v1::{Code, Problem};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Helm {
@@ -12,13 +13,12 @@ impl Helm {
     /// From the output of `helm version --short`, with or without its `v`.
     pub fn of(version: &str) -> Result<Self, Problem> {
         let version = version.trim().trim_start_matches('v');
-        let mut numbers = version.split(['.', '+', '-']).map(str::parse::<u32>);
-        match (numbers.next(), numbers.next()) {
+        match Minor::parse(version) {
             // Earlier releases cannot label a revision.
-            (Some(Ok(3)), Some(Ok(13..))) => Ok(Helm::V3),
-            (Some(Ok(4)), Some(Ok(_))) => Ok(Helm::V4),
+            Some(Minor(3, 13..)) => Ok(Helm::V3),
+            Some(Minor(4, _)) => Ok(Helm::V4),
             _ => Err(Problem::new(
-                crate::problem::MANIFESTS_REFUSED,
+                Code::ManifestsRefused,
                 format!("the helm binary has the version {version:?}, and charts need Helm 3.13 or later, or Helm 4"),
             )
             .next("quorate artifacts pull -f FILE, or add your own: quorate artifacts add PATH/helm")),

@@ -2,7 +2,8 @@
 //!
 //! - [`v1`]: messages and services of quorate, generated from `quorate/v1/*.proto`.
 //! - [`etcd`]: the part of etcd's API that quorate calls.
-//! - [`action`]: properties of orders; [`codec`]: message encoding; [`kubeadm`]: rules for the user's kubeadm documents;
+//! - [`action`]: properties of orders; [`check`]: findings; [`codec`]: message encoding;
+//!   [`kubeadm`]: rules for the user's kubeadm documents;
 //!   [`limits`]: protocol limits; [`cidr`]: IP networks; [`debian`]: package versions and relations; [`ports`]: the ports of each role;
 //!   [`problem`]: user-facing errors; [`redacted`]: `Debug` output without secrets; [`token`]: the join token;
 //!   [`withheld`]: the parts of an order that are sent beside it.
@@ -11,6 +12,11 @@
 #[allow(clippy::all, clippy::unwrap_used)]
 pub mod v1 {
     tonic::include_proto!("quorate.v1");
+
+    // The values of the fields that hold a name as text.
+    pub use crate::check::CheckName;
+    pub use crate::code::{Class, Code};
+    pub use crate::state::*;
 }
 
 #[allow(clippy::all, clippy::unwrap_used)]
@@ -21,7 +27,9 @@ pub mod etcd {
 pub mod action;
 #[cfg(test)]
 mod boundary;
+pub mod check;
 pub mod cidr;
+mod code;
 pub mod codec;
 pub mod debian;
 #[cfg(test)]
@@ -35,7 +43,10 @@ mod outcome;
 pub mod ports;
 pub mod problem;
 pub mod redacted;
+#[cfg(test)]
+mod reference;
 pub mod releases;
+mod state;
 pub mod token;
 pub mod withheld;
 

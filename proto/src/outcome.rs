@@ -35,7 +35,7 @@ mod tests {
 
     #[test]
     fn a_reason_is_one_bounded_line() {
-        let problem = Problem::new("crash", "etcd exited").because("first\n  second");
+        let problem = Problem::unlisted("crash", "etcd exited").because("first\n  second");
         assert_eq!(problem.reason(), "crash: etcd exited: first second");
         let long = problem.because("ü".repeat(5_000)).reason();
         assert_eq!(long.chars().count(), MAX_REASON);

@@ -132,15 +132,47 @@ pub fn dotted((major, minor, patch): Version) -> String {
     format!("{major}.{minor}.{patch}")
 }
 
-/// Parses a version such as `v1.33.13`, `1.6.20~ds1` or `3.5.21-0`. A missing patch number is 0.
+/// A version, divided at the end of its numbers.
+struct Parts<'a> {
+    minor: Minor,
+    patch: Option<u32>,
+    suffix: &'a str,
+}
+
+fn parts(version: &str) -> Option<Parts<'_>> {
+    fn number(text: &str) -> Option<(u32, &str)> {
+        let rest = text.trim_start_matches(|c: char| c.is_ascii_digit());
+        Some((text.strip_suffix(rest)?.parse().ok()?, rest))
+    }
+    let (major, rest) = number(version.strip_prefix('v').unwrap_or(version))?;
+    let (minor, rest) = number(rest.strip_prefix('.')?)?;
+    let patch = rest.strip_prefix('.').and_then(number);
+    Some(Parts {
+        minor: Minor(major, minor),
+        patch: patch.map(|it| it.0),
+        suffix: patch.map_or(rest, |it| it.1),
+    })
+}
+
+/// Parses the version of a program or a package, such as `v1.33.13`, `1.6.20~ds1` or `1:3.5.21-1`. A missing patch number is 0.
 pub fn parse_version(version: &str) -> Option<Version> {
-    let plain = version.trim().trim_start_matches('v');
-    let core = plain.split(['-', '+', '~']).next()?;
-    let mut parts = core.split('.').map(str::parse);
-    let major = parts.next()?.ok()?;
-    let minor = parts.next()?.ok()?;
-    let patch = parts.next().and_then(Result::ok).unwrap_or(0);
-    Some((major, minor, patch))
+    let version = version.trim();
+    let epoch = version
+        .split_once(':')
+        .filter(|it| it.0.parse::<u32>().is_ok());
+    let Parts { minor, patch, .. } = parts(epoch.map_or(version, |it| it.1))?;
+    Some((minor.0, minor.1, patch.unwrap_or(0)))
+}
+
+/// Parses a version that a user has written, such as `1.33` or `v1.33.13`, into its minor release and patch number. Nothing may follow.
+pub fn parse_exact(version: &str) -> Option<(Minor, Option<u32>)> {
+    let parts = parts(version).filter(|it| it.suffix.is_empty())?;
+    Some((parts.minor, parts.patch))
+}
+
+/// The first word of a program's output that is a version.
+pub fn version_in(output: &str) -> Option<&str> {
+    output.split_whitespace().find(|word| parts(word).is_some())
 }
 
 impl Minor {
@@ -200,6 +232,51 @@ mod tests {
         assert_eq!(parse_version("v2.1.0-rc.1"), Some((2, 1, 0)));
         assert_eq!(parse_version("unknown"), None);
         assert_eq!(Minor::parse("1.37"), Some(Minor(1, 37)));
+        assert_eq!(parse_version("1:3.5.21-1"), Some((3, 5, 21)));
+    }
+
+    #[test]
+    fn a_users_version_has_only_numbers() {
+        assert_eq!(parse_exact("v1.33.13"), Some((Minor(1, 33), Some(13))));
+        assert_eq!(parse_exact("1.33"), Some((Minor(1, 33), None)));
+        for wrong in [
+            "1",
+            "1.33.",
+            "1.+33.0",
+            "1.33.0-rc.1",
+            "1.33.0.1",
+            "vv1.33.0",
+            " 1.33",
+        ] {
+            assert_eq!(parse_exact(wrong), None, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn finds_the_version_in_a_programs_output() {
+        for (output, version) in [
+            ("Kubernetes v1.33.13\n", "v1.33.13"),
+            (
+                "Client Version: v1.33.13\nKustomize Version: v5.6.0",
+                "v1.33.13",
+            ),
+            (
+                "containerd github.com/containerd/containerd/v2 v2.0.5 fb4c",
+                "v2.0.5",
+            ),
+            (
+                "containerd github.com/containerd/containerd 1.6.20~ds1 1.6.20~ds1-1",
+                "1.6.20~ds1",
+            ),
+            ("etcd Version: 3.5.30\nGo Version: go1.24\n", "3.5.30"),
+            (
+                "HAProxy version 2.6.12-1+deb12u2 2025/04/22",
+                "2.6.12-1+deb12u2",
+            ),
+        ] {
+            assert_eq!(version_in(output), Some(version));
+        }
+        assert_eq!(version_in("no version here 12\n"), None);
     }
 
     #[test]

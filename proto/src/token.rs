@@ -1,7 +1,7 @@
 //! A join token is one string with everything that a new node needs to find and trust its coordinator. It is `q1.` followed by a small JSON
 //! object in base64url. The coordinator creates it and the agent reads it.
 
-use crate::v1::{Endpoint, Problem};
+use crate::v1::{Code, Endpoint, Problem};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
@@ -166,7 +166,7 @@ impl fmt::Debug for JoinToken {
 /// Reads "host:port" with a DNS name, an IPv4 address or an IPv6 address in brackets.
 pub fn parse_endpoint(text: &str) -> Result<Endpoint, Problem> {
     let wrong = || {
-        Problem::new("endpoint-malformed", "invalid coordinator address")
+        Problem::new(Code::EndpointMalformed, "invalid coordinator address")
             .at(text.chars().take(MAX_NAME + 8).collect::<String>())
             .next("use the form HOST:PORT, with an IPv6 address in brackets")
     };
@@ -215,7 +215,7 @@ fn is_valid_field(text: &str, at_least: usize) -> bool {
 }
 
 fn malformed(cause: &str) -> Problem {
-    Problem::new("token-malformed", "invalid join token")
+    Problem::new(Code::TokenMalformed, "invalid join token")
         .because(cause)
         .next("copy the whole string that `quorate token create` printed")
 }

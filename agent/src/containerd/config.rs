@@ -6,7 +6,7 @@ use super::config_versions::{
 };
 use super::toml_tables::{get, leaves, merge, merge_at, set, strings, take};
 use crate::host::version::parse_version;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use toml_edit::{Array, DocumentMut, Item, Table};
@@ -312,7 +312,7 @@ fn validate_mirrors(file: &Table) -> Result<(), Problem> {
         return Ok(());
     }
     Err(Problem::new(
-        "containerd-config",
+        Code::ContainerdConfig,
         "containerd does not accept registry.mirrors together with registry.config_path",
     )
     .because("the host's configuration and the drop-ins of the cluster file together set both")
@@ -321,7 +321,7 @@ fn validate_mirrors(file: &Table) -> Result<(), Problem> {
 
 fn refused(name: &str, reason: String) -> Problem {
     Problem::new(
-        "containerd-drop-in",
+        Code::ContainerdDropIn,
         format!("a containerd drop-in cannot be used: {reason}"),
     )
     .at(name)

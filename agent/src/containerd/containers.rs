@@ -3,7 +3,7 @@
 
 use super::{CONTROL_PLANE, live_tasks};
 use crate::context::Context;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -86,7 +86,7 @@ pub async fn stop(context: &Context, stage: Stage) -> Result<(), Problem> {
         return Ok(());
     }
     Err(Problem::new(
-        "containers-stay",
+        Code::ContainersStay,
         format!("{} containers are still running after SIGKILL", left.len()),
     )
     .at(left.into_iter().collect::<Vec<_>>().join(", "))

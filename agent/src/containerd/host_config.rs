@@ -7,7 +7,7 @@ use super::toml_tables::{strings, take};
 use crate::host::backups::BackupKind;
 use crate::host::files;
 use crate::paths::Paths;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -87,7 +87,7 @@ impl Reader<'_> {
     fn parse(&mut self, file: &Path) -> Result<Table, Problem> {
         let unusable = |reason: String| {
             let what = format!("the host's containerd configuration cannot be read: {reason}");
-            Problem::new("containerd-config", what)
+            Problem::new(Code::ContainerdConfig, what)
                 .at(file.display().to_string())
                 .next("correct or remove the file on the node, then apply again")
         };

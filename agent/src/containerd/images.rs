@@ -2,7 +2,7 @@
 
 use super::ctr;
 use crate::host::service;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maps each image tag to its digest.
@@ -17,7 +17,7 @@ pub async fn list() -> Result<ImageDigests, Problem> {
     // Check the unit first, because ctr waits ten seconds for a missing socket.
     if service::active_state(super::UNIT).await? != "active" {
         return Err(
-            Problem::new("containerd-silent", "containerd is not running")
+            Problem::new(Code::ContainerdSilent, "containerd is not running")
                 .next("quorate logs NODE containerd"),
         );
     }

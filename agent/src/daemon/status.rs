@@ -193,7 +193,7 @@ mod tests {
         assert!(shown.contains("connected to a:1") && shown.contains("a:1, b:1"));
         assert!(shown.contains("none running") && !shown.contains("EXPIRED"));
         let disconnected = LinkState::Disconnected {
-            problem: Problem::new("x", "no answer"),
+            problem: Problem::unlisted("x", "no answer"),
             again_in: Duration::from_secs(1),
         };
         LinkStatus::of(&disconnected).store(&paths).expect("stored");

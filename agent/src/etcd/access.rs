@@ -4,7 +4,7 @@ use crate::host::files;
 use crate::net::http::authority;
 use crate::paths::Paths;
 use quorate_pki::plain_https_client_config;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use rustls::ClientConfig;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -51,7 +51,7 @@ impl EtcdAccess {
     pub fn required(paths: &Paths) -> Result<Self, Problem> {
         Self::locate(paths)?.ok_or_else(|| {
             Problem::new(
-                "etcd-credentials-missing",
+                Code::EtcdCredentialsMissing,
                 "this node has no etcd client certificate",
             )
             .at(paths.etcd_pki().display().to_string())
@@ -126,7 +126,7 @@ impl EtcdAccess {
         let key = Zeroizing::new(files::read_text(&files.key)?);
         Self::with_pem(authority, &ca, &certificate, &key).map_err(|error| {
             Problem::new(
-                "etcd-credentials-unusable",
+                Code::EtcdCredentialsUnusable,
                 format!("cannot use the etcd client certificate: {error}"),
             )
             .at(files.certificate.display().to_string())

@@ -5,7 +5,7 @@ use super::{EtcdAccess, EtcdClient, EtcdFailure};
 use crate::context::Context;
 use quorate_proto::etcd::alarm_request::AlarmAction;
 use quorate_proto::etcd::{AlarmMember, AlarmType};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 
 /// The member must have a leader. If there is a second voter, the alarms belong to a running cluster and are left alone.
 pub async fn clear(context: &Context, access: &EtcdAccess) -> Result<(), Problem> {
@@ -26,7 +26,7 @@ pub async fn clear(context: &Context, access: &EtcdAccess) -> Result<(), Problem
     let is_full = |it: &&AlarmMember| it.alarm() == AlarmType::Nospace;
     let (full, corrupt): (Vec<&AlarmMember>, Vec<&AlarmMember>) = alarms.iter().partition(is_full);
     if corrupt.iter().any(|it| it.member_id == own.member_id) {
-        return Err(Problem::new("etcd-corrupt", "etcd has marked this member's data as corrupt")
+        return Err(Problem::new(Code::EtcdCorrupt, "etcd has marked this member's data as corrupt")
             .because("the member that the cluster is being recovered from has a CORRUPT alarm")
             .next("recover from a snapshot; or accept this data with `etcdctl alarm disarm`, and run the command again"));
     }

@@ -1,7 +1,7 @@
 //! The ways in which a call to etcd can fail, and the error that the user sees for each.
 
 use super::EtcdRefusal;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::error::Error;
 use std::time::Duration;
 
@@ -61,14 +61,15 @@ impl EtcdFailure {
                 text,
                 member,
             } => refused(*refusal, text).at(member),
-            EtcdFailure::Unreachable { text, member } => {
-                Problem::new("etcd-unreachable", format!("etcd is unreachable: {text}"))
-                    .at(member)
-                    .because(unreachable_cause(text))
-                    .next("check etcd's log on that node: quorate logs NODE etcd")
-            }
+            EtcdFailure::Unreachable { text, member } => Problem::new(
+                Code::EtcdUnreachable,
+                format!("etcd is unreachable: {text}"),
+            )
+            .at(member)
+            .because(unreachable_cause(text))
+            .next("check etcd's log on that node: quorate logs NODE etcd"),
             EtcdFailure::TimedOut { within, member } => Problem::new(
-                "etcd-no-answer",
+                Code::EtcdNoAnswer,
                 format!("etcd did not respond within {} ms", within.as_millis()),
             )
             .at(member)
@@ -118,9 +119,12 @@ fn refused(refusal: EtcdRefusal, text: &str) -> Problem {
         | EtcdRefusal::MemberNotFound
         | EtcdRefusal::Other => ("", "check the current members with `etcdctl member list`"),
     };
-    Problem::new("etcd-refused", format!("etcd rejected the request: {text}"))
-        .because(cause)
-        .next(next)
+    Problem::new(
+        Code::EtcdRefused,
+        format!("etcd rejected the request: {text}"),
+    )
+    .because(cause)
+    .next(next)
 }
 
 /// The status message with its chain of causes, because tonic itself only says "transport error".

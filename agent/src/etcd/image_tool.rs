@@ -8,7 +8,7 @@ use crate::host::version::parse_version;
 use crate::json::from_yaml;
 use crate::kube::types::Pod;
 use crate::paths::Paths;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -45,7 +45,7 @@ impl EtcdTool {
                 let _ = files::remove_tree(&folder);
                 let installed = Restorer::find(&["etcdutl".into()]).await;
                 installed.map_err(|_| {
-                    Problem::new("tool-missing", "this node has no tool that can restore an etcd snapshot")
+                    Problem::new(Code::ToolMissing, "this node has no tool that can restore an etcd snapshot")
                         .at(image)
                         .because(problem.what)
                         .next("install the etcdutl that matches etcd's version as /usr/local/bin/etcdutl on this node, then run the command again")
@@ -105,7 +105,7 @@ async fn first_that_restores(from: &Path, to: &Path) -> Result<Restorer, Problem
             continue;
         }
         std::fs::copy(&source, &program).map_err(|error| {
-            Problem::new("file", format!("cannot copy etcd's tool: {error}"))
+            Problem::new(Code::File, format!("cannot copy etcd's tool: {error}"))
                 .at(source.display().to_string())
         })?;
         if let Ok(restorer) = Restorer::find(&[program]).await {
@@ -113,7 +113,7 @@ async fn first_that_restores(from: &Path, to: &Path) -> Result<Restorer, Problem
         }
     }
     let what = "etcd's image has neither etcdutl nor an etcdctl that can restore";
-    Err(Problem::new("tool-missing", what))
+    Err(Problem::new(Code::ToolMissing, what))
 }
 
 /// The image's own tools, then those of other versions that it bundles, newest first. The image of Kubernetes 1.34.0 and 1.34.1 has no

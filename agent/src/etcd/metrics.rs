@@ -3,7 +3,7 @@
 
 use super::access::LOOPBACKS;
 use crate::net::http::plain_get;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::time::Duration;
 
 pub const METRICS_PORT: u16 = 2381;
@@ -35,7 +35,7 @@ pub async fn read() -> Result<Gauges, Problem> {
 
 fn missing(subject: &str) -> Problem {
     let what = format!("etcd does not report its {subject} metrics");
-    Problem::new("etcd-metrics", what)
+    Problem::new(Code::EtcdMetrics, what)
         .at(format!("port {METRICS_PORT}, /metrics"))
         .because(
             "another program listens on that port, or the agent does not support this etcd version",

@@ -2,7 +2,7 @@
 
 use super::EtcdClient;
 use crate::context::malformed;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 
 /// Validates a recovery ID, which is used as a directory name.
 pub fn validate_id(recovery: &str) -> Result<&str, Problem> {
@@ -27,7 +27,7 @@ pub async fn ensure_sole_member(client: &EtcdClient, own_url: &str) -> Result<()
         return Ok(());
     }
     Err(Problem::new(
-        "not-alone",
+        Code::NotAlone,
         format!("etcd lists {} members after the recovery", members.len()),
     )
     .at(own_url)

@@ -6,7 +6,7 @@ use crate::host::tool::{Output, Tool};
 use crate::paths::Paths;
 use crate::state::order_id::is_order_id;
 use crate::state::snapshot_store::{SnapshotStore, is_cluster_id};
-use quorate_proto::v1::{Problem, SnapshotInfo};
+use quorate_proto::v1::{Code, Problem, SnapshotInfo};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -58,7 +58,7 @@ impl Restorer {
         }
         let names: Vec<_> = programs.iter().map(|it| it.display().to_string()).collect();
         Err(Problem::new(
-            "tool-missing",
+            Code::ToolMissing,
             "this node has no tool that can restore an etcd snapshot",
         )
         .at(names.join(", "))
@@ -77,7 +77,11 @@ impl Restorer {
             .await?;
         let status: serde_json::Value = serde_json::from_str(&output.stdout).unwrap_or_default();
         status["revision"].as_u64().ok_or_else(|| {
-            Problem::new("snapshot-unreadable", "cannot read the snapshot's revision").at(location)
+            Problem::new(
+                Code::SnapshotUnreadable,
+                "cannot read the snapshot's revision",
+            )
+            .at(location)
         })
     }
 
@@ -103,7 +107,7 @@ impl Restorer {
             return Ok(());
         }
         Err(Problem::new(
-            "snapshot-not-restored",
+            Code::SnapshotNotRestored,
             format!(
                 "{} exited with code {}",
                 self.program.display(),
@@ -141,7 +145,7 @@ pub fn verified_snapshot(paths: &Paths, cluster: &str, id: &str) -> Result<Snaps
         return Ok(info);
     }
     Err(Problem::new(
-        "snapshot-damaged",
+        Code::SnapshotDamaged,
         "the snapshot file does not match its checksum",
     )
     .at(info.location)
@@ -151,7 +155,7 @@ pub fn verified_snapshot(paths: &Paths, cluster: &str, id: &str) -> Result<Snaps
 
 pub fn digest(path: &Path) -> Result<String, Problem> {
     let fail = |error: std::io::Error| {
-        let problem = Problem::new("file", format!("cannot read a snapshot: {error}"));
+        let problem = Problem::new(Code::File, format!("cannot read a snapshot: {error}"));
         problem.at(path.display().to_string())
     };
     File::open(path).and_then(files::sha256).map_err(fail)
@@ -194,7 +198,7 @@ pub fn back_up_once(data: &Path, aside: &Path) -> Result<(), Problem> {
     let member = data.join(MEMBER);
     if !member.exists() {
         return Err(
-            Problem::new("etcd-data-missing", "this member has no etcd data")
+            Problem::new(Code::EtcdDataMissing, "this member has no etcd data")
                 .at(data.display().to_string())
                 .because("the data was deleted, or a different disk is mounted there")
                 .next("recover from another member: quorate recover --cluster NAME --from-member NODE"),
@@ -301,7 +305,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let (data, aside) = (root.path().join("data"), root.path().join("before"));
         fs::create_dir_all(data.join("member/old")).unwrap();
-        let fail = async |_: &Path| Err(Problem::new("no", "no"));
+        let fail = async |_: &Path| Err(Problem::unlisted("no", "no"));
         assert!(swap_data(&data, &aside, fail).await.is_err());
         assert!(data.join("member/old").exists() && !aside.exists());
     }

@@ -1,14 +1,14 @@
 //! The oldest etcd that quorate works with. Before 3.4 etcd has no learners, and adds a voter when asked for one.
 
 use crate::host::tool::Tool;
-use quorate_proto::v1::Problem;
+use quorate_proto::releases::Minor;
+use quorate_proto::v1::{Code, Problem};
 
-const OLDEST: (u32, u32) = (3, 4);
+const OLDEST: Minor = Minor(3, 4);
 
 /// Accepts a version that cannot be parsed: the reply to adding a learner is checked as well.
 pub fn require_learners(version: &str) -> Result<(), Problem> {
-    let mut numbers = version.split('.').map(|number| number.parse::<u32>().ok());
-    match numbers.next().flatten().zip(numbers.next().flatten()) {
+    match Minor::parse(version) {
         Some(found) if found < OLDEST => Err(too_old(format!(
             "etcd {version} is too old; quorate needs 3.4 or later"
         ))),
@@ -26,7 +26,7 @@ pub async fn require_installed() -> Result<(), Problem> {
 }
 
 pub fn too_old(what: String) -> Problem {
-    Problem::new("etcd-too-old", what)
+    Problem::new(Code::EtcdTooOld, what)
         .because(
             "members join as learners, which etcd has had since 3.4; Ubuntu 22.04 packages 3.3",
         )

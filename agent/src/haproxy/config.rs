@@ -4,7 +4,7 @@ use super::instance::Instance;
 use crate::paths::Paths;
 use quorate_pki::Name;
 use quorate_proto::kubeadm::LOCAL_PROXY;
-use quorate_proto::v1::{Backend, ConfigureLoadBalancer, Frontend, HealthCheck, Problem};
+use quorate_proto::v1::{Backend, Code, ConfigureLoadBalancer, Frontend, HealthCheck, Problem};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -174,7 +174,7 @@ fn proxy(frontend: &Frontend, bind: &str, timing: &str) -> Result<String, Proble
 fn health_check(frontend: &Frontend) -> Result<(&'static [&'static str], String), Problem> {
     let unknown = || {
         Problem::new(
-            "load-balancer-invalid",
+            Code::LoadBalancerInvalid,
             format!("unknown health check type {}", frontend.check),
         )
         .at(&frontend.name)
@@ -284,7 +284,7 @@ fn port(field: &str, port: u32) -> Result<u16, Problem> {
 }
 
 fn invalid(field: &str, what: impl Into<String>) -> Problem {
-    Problem::new("load-balancer-invalid", what)
+    Problem::new(Code::LoadBalancerInvalid, what)
         .at(field)
         .next("correct the loadBalancer section of the cluster file")
 }

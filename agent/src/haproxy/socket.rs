@@ -3,7 +3,7 @@
 use super::instance::Instance;
 use super::stats::{self, Row};
 use crate::paths::Paths;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::io::Error;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -19,7 +19,7 @@ pub async fn stats(paths: &Paths, instance: Instance) -> Result<Vec<Row>, Proble
     let table = send_command(paths, instance, "show stat").await?;
     stats::parse(&table).ok_or_else(|| {
         Problem::new(
-            "haproxy-unreadable",
+            Code::HaproxyUnreadable,
             "cannot parse HAProxy's server statistics",
         )
         .at(instance.socket())
@@ -35,7 +35,7 @@ pub async fn process_id(paths: &Paths, instance: Instance) -> Result<u32, Proble
         .find_map(|line| line.strip_prefix("Pid: "))
         .and_then(|pid| pid.trim().parse().ok())
         .ok_or_else(|| {
-            Problem::new("haproxy-unreadable", "cannot read HAProxy's process id")
+            Problem::new(Code::HaproxyUnreadable, "cannot read HAProxy's process id")
                 .at(instance.socket())
         })
 }
@@ -67,7 +67,7 @@ pub async fn send_command(
 }
 
 fn unreachable(instance: Instance, what: String) -> Problem {
-    Problem::new("haproxy-down", what)
+    Problem::new(Code::HaproxyDown, what)
         .at(instance.socket())
         .because(format!("{} is not running", instance.unit()))
         .next(instance.logs())

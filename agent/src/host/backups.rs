@@ -2,7 +2,7 @@
 
 use super::files;
 use crate::context::Context;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -65,7 +65,7 @@ pub fn back_up(context: &Context, file: &Path) -> Result<(), Problem> {
     }
     let backup = BackupKind::Permanent.path(file, last + 1);
     std::fs::hard_link(file, &backup).map_err(|error| {
-        Problem::new("file", format!("cannot back up a file: {error}"))
+        Problem::new(Code::File, format!("cannot back up a file: {error}"))
             .at(file.display().to_string())
     })?;
     files::flush(&backup)?;

@@ -2,7 +2,7 @@
 //! has no effect either. It applies only to the thread that called [`begin`].
 
 use super::tool::Output;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::cell::RefCell;
 use std::panic::resume_unwind;
 use std::path::Path;
@@ -57,7 +57,7 @@ pub fn fake_servers(serve: FakeServer) {
 pub fn server(port: u16, request: &str) -> Option<Result<String, Problem>> {
     let answer = INJECTION
         .with_borrow(|injection| Some(injection.as_ref()?.servers.as_ref()?(port, request)))?;
-    Some(answer.ok_or_else(|| Problem::new("no-answer", format!("port {port} is closed"))))
+    Some(answer.ok_or_else(|| Problem::new(Code::NoAnswer, format!("port {port} is closed"))))
 }
 
 pub fn end() -> EffectLog {
@@ -77,7 +77,7 @@ pub fn effect(what: String) -> Result<(), Problem> {
             return Ok(false);
         };
         if seen.killed || std::thread::panicking() {
-            return Err(Problem::new("killed", what));
+            return Err(Problem::new(Code::Killed, what));
         }
         seen.killed = *killed_at == Some(seen.effects.len());
         seen.effects.push(what);
@@ -116,7 +116,7 @@ pub fn program(
     let input = String::from_utf8_lossy(input.unwrap_or_default());
     INJECTION.with_borrow_mut(|injection| {
         let output = (injection.as_mut()?.programs.play)(&words, &input);
-        let missing = || Problem::new("tool-missing", format!("cannot start {name}"));
+        let missing = || Problem::new(Code::ToolMissing, format!("cannot start {name}"));
         Some(output.ok_or_else(missing))
     })
 }

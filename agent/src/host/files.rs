@@ -10,7 +10,7 @@ pub use tree::{entries, is_relocated, remove_entries, remove_if_empty, remove_tr
 use super::fault_injection;
 use crate::context::Context;
 use nix::fcntl::{Flock, FlockArg};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 use std::fs::{self, File, Metadata};
@@ -249,7 +249,7 @@ fn sync_folder(folder: &Path) -> Result<(), Problem> {
 }
 
 fn io_problem(verb: &str, path: &Path, error: &std::io::Error) -> Problem {
-    let problem = Problem::new("file", format!("cannot {verb} a file: {error}"))
+    let problem = Problem::new(Code::File, format!("cannot {verb} a file: {error}"))
         .at(path.display().to_string());
     if error.kind() == ErrorKind::StorageFull {
         return problem

@@ -5,9 +5,9 @@ use super::router_advertisements;
 use super::sysctl::set;
 use super::tool::Tool;
 use crate::context::Context;
-use crate::findings::is_ignored;
+use crate::findings::{FindingName, is_ignored};
 use crate::paths::Paths;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{CheckName, Code, Problem};
 
 const MODULES_FILE: &str = "/etc/modules-load.d/quorate.conf";
 /// Files are applied in the order of their names, and /etc/sysctl.conf is linked as 99-sysctl.conf.
@@ -32,10 +32,12 @@ impl Module {
     }
 
     /// The name of the check in `ignorePreflightErrors`. The bridge check has the name that kubeadm used.
-    pub fn check_name(self) -> &'static str {
+    pub fn check_name(self) -> FindingName {
         match self {
-            Module::Overlay => "KernelModule-overlay",
-            Module::BridgeNetfilter => BRIDGE_CHECK,
+            Module::Overlay => CheckName::KernelModule.of("overlay"),
+            Module::BridgeNetfilter => {
+                CheckName::FileContent.of("/proc/sys/net/bridge/bridge-nf-call-iptables")
+            }
         }
     }
 
@@ -50,8 +52,6 @@ impl Module {
         }
     }
 }
-
-pub const BRIDGE_CHECK: &str = "FileContent--proc-sys-net-bridge-bridge-nf-call-iptables";
 
 /// Each key, as a path below /proc/sys, with its value.
 pub const SYSCTLS: [(&str, &str); 4] = [
@@ -106,7 +106,7 @@ async fn load(context: &Context, module: Module, ignored: &[String]) -> Result<(
     if is_ignored(ignored, module.check_name()) {
         context.say(format!(
             "cannot load the kernel module {name}; continuing because ignorePreflightErrors covers {}",
-            module.check_name()
+            module.check_name().as_ref()
         ));
         return Ok(());
     }
@@ -118,13 +118,13 @@ async fn load(context: &Context, module: Module, ignored: &[String]) -> Result<(
 pub fn unavailable(module: Module) -> Problem {
     let name = module.name();
     Problem::new(
-        "kernel-module",
+        Code::KernelModule,
         format!("the kernel module {name} is not available"),
     )
     .at(name)
     .next(format!(
         "install a kernel with {name} and reboot, or add {} to ignorePreflightErrors",
-        module.check_name()
+        module.check_name().as_ref()
     ))
 }
 
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn a_check_is_ignored_by_name_in_any_case() {
-        let check = Module::BridgeNetfilter.check_name();
+        let check = "FileContent--proc-sys-net-bridge-bridge-nf-call-iptables";
         for (ignored, passes) in [
             (vec![], false),
             (vec!["Swap".to_owned()], false),

@@ -175,6 +175,7 @@ mod tests {
     use super::*;
     use crate::testing::temp_root::{mode, temp_paths};
     use quorate_pki::{Ca, IssuedWithKey, Leaf, Usage};
+    use quorate_proto::v1::Code;
     use std::os::unix::fs::PermissionsExt;
     use std::time::{Duration, SystemTime};
 
@@ -206,7 +207,7 @@ mod tests {
 
     /// Starts an installation that is killed before `effect`.
     fn install_until(pair: &Pair, new: &IssuedWithKey, effect: Effect) -> Result<(), Problem> {
-        let killed = || Problem::new("killed", "killed");
+        let killed = || Problem::new(Code::Killed, "killed");
         let kill = |at| if at == effect { Err(killed()) } else { Ok(()) };
         pair.install_until(&new.issued.cert_pem, &new.key_pem, |_| Ok(()), kill)
     }

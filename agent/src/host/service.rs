@@ -3,7 +3,7 @@
 use super::files;
 use super::tool::Tool;
 use crate::paths::Paths;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -135,7 +135,7 @@ fn age(since: &str, now: Duration) -> Option<Duration> {
 fn now() -> Result<Duration, Problem> {
     nix::time::clock_gettime(nix::time::ClockId::CLOCK_MONOTONIC)
         .map(Duration::from)
-        .map_err(|error| Problem::new("clock", error.to_string()))
+        .map_err(|error| Problem::new(Code::Clock, error.to_string()))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use super::tool::Tool;
 use super::{backups, files, service};
 use crate::context::Context;
 use crate::paths::Paths;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::time::Duration;
 
 const FSTAB: &str = "/etc/fstab";
@@ -49,7 +49,7 @@ pub async fn disable(context: &Context) -> Result<(), Problem> {
         return Ok(());
     }
     let what = format!("swap is still on: {}", left.join(", "));
-    Err(still_on(Problem::new("swap-on", what), &left))
+    Err(still_on(Problem::new(Code::SwapOn, what), &left))
 }
 
 /// Whether swap is off and no unit will turn it on.
@@ -65,7 +65,7 @@ pub fn allow(context: &Context) -> Result<(), Problem> {
 }
 
 fn still_on(problem: Problem, devices: &[String]) -> Problem {
-    Problem { code: "swap-on".into(), ..problem }
+    Problem { code: Code::SwapOn.into(), ..problem }
         .at(devices.join(", "))
         .because("there is not enough free memory for the swapped pages, or another service turns swap on")
         .next("turn swap off on the node, or set failSwapOn: false in a KubeletConfiguration of the cluster file")

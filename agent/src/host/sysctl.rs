@@ -2,7 +2,7 @@
 
 use super::files;
 use crate::context::Context;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 
 /// A missing key is skipped: it belongs to a disabled protocol, or to a module whose absence the user accepted.
 pub fn set(context: &Context, key: &str, value: &str) -> Result<(), Problem> {
@@ -15,7 +15,7 @@ pub fn set(context: &Context, key: &str, value: &str) -> Result<(), Problem> {
         Some(_) => {}
     }
     let refused = |what: String| {
-        Problem::new("sysctl", what)
+        Problem::new(Code::Sysctl, what)
             .at(path.display().to_string())
             .because(
                 "this host is not allowed to change kernel parameters, or another program resets this one",

@@ -1,6 +1,6 @@
 //! Runs programs without a shell, with limits on time and output size.
 
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::collections::VecDeque;
 use std::process::Stdio;
 use std::time::Duration;
@@ -118,7 +118,7 @@ impl<'a> Tool<'a> {
         }
         let mut child = command.spawn().map_err(|error| {
             Problem::new(
-                "tool-missing",
+                Code::ToolMissing,
                 format!("cannot start {}: {error}", self.program),
             )
             .at(line.clone())
@@ -149,9 +149,9 @@ impl<'a> Tool<'a> {
         };
         match tokio::time::timeout(self.timeout, work).await {
             Ok(Ok(output)) => Ok(output),
-            Ok(Err(error)) => Err(Problem::new("tool-failed", error.to_string()).at(line)),
+            Ok(Err(error)) => Err(Problem::new(Code::ToolFailed, error.to_string()).at(line)),
             Err(_) => Err(Problem::new(
-                "tool-timeout",
+                Code::ToolTimeout,
                 format!(
                     "{} did not finish within {} s",
                     self.program,
@@ -170,7 +170,7 @@ impl<'a> Tool<'a> {
             return Ok(output);
         }
         Err(Problem::new(
-            "tool-failed",
+            Code::ToolFailed,
             format!("exit code {}: {}", output.code, output.tail(8).join(" | ")),
         )
         .at(line))

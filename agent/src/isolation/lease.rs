@@ -9,7 +9,7 @@ use crate::net::http::{Call, Connection, ContentType, Target};
 use crate::paths::Paths;
 use hyper::Method;
 use jiff::Timestamp;
-use quorate_proto::v1::{Endpoint, Problem};
+use quorate_proto::v1::{Code, Endpoint, Problem};
 use rand::seq::SliceRandom;
 use serde_json::json;
 use std::sync::Arc;
@@ -51,7 +51,7 @@ pub async fn renew(
     match timeout(within, renew).await {
         Ok(renewed) => renewed.map(|()| begun_ms),
         Err(_) => Err(Problem::new(
-            "lease-not-renewed",
+            Code::LeaseNotRenewed,
             format!("Lease not renewed within {} ms", within.as_millis()),
         )
         .at("kubelet.conf")),
@@ -68,7 +68,7 @@ async fn renew_at_any(
     let config = Kubeconfig::read(&paths.kubernetes().join("kubelet.conf"))?;
     let kubelet_server = config
         .endpoint()
-        .ok_or_else(|| Problem::new("kubeconfig", "no server is set").at("kubelet.conf"))?;
+        .ok_or_else(|| Problem::new(Code::Kubeconfig, "no server is set").at("kubelet.conf"))?;
     let tls = config.tls().map_err(|it| it.at("kubelet.conf"))?;
     let mut requests = JoinSet::new();
     for (index, (host, port)) in (0..).zip(servers(kubelet_server, others)) {
@@ -86,7 +86,7 @@ async fn renew_at_any(
             Err(error) => tracing::error!(%error, "a Lease renewal task failed"),
         }
     }
-    Err(failed.unwrap_or_else(|| Problem::new("lease-not-renewed", "no request completed")))
+    Err(failed.unwrap_or_else(|| Problem::new(Code::LeaseNotRenewed, "no request completed")))
 }
 
 /// The kubelet's server first, then the others shuffled, so that the nodes do not all call the same one.
@@ -119,7 +119,7 @@ async fn patch(target: &Target, node: &str, within: Duration) -> Result<(), Prob
     match answer.success() || answer.status == 404 {
         true => Ok(()),
         false => Err(Problem::new(
-            "lease-not-renewed",
+            Code::LeaseNotRenewed,
             format!("Lease renewal failed with HTTP {}", answer.status),
         )
         .at(target.url())),

@@ -8,7 +8,7 @@ use super::decide::PodState;
 use crate::host::files;
 use crate::paths::Paths;
 use crate::state::markers;
-use quorate_proto::v1::{Endpoint, Isolation, Problem};
+use quorate_proto::v1::{Code, Endpoint, Isolation, Problem};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
@@ -48,7 +48,7 @@ pub fn load(paths: &Paths) -> Result<Option<Policy>, Problem> {
     };
     let terms: Policy = serde_json::from_slice(&bytes).map_err(|error| {
         Problem::new(
-            "isolation-unreadable",
+            Code::IsolationUnreadable,
             format!("cannot parse the self-fencing policy: {error}"),
         )
         .at(policy_file(paths).display().to_string())

@@ -10,7 +10,7 @@ use crate::kube::types::Pod;
 use crate::kubeadm::kubelet;
 use crate::paths::Paths;
 use crate::state::markers;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::task::{JoinError, JoinSet};
@@ -92,7 +92,7 @@ async fn containers(paths: &Paths, node: &str) -> Result<BTreeSet<String>, Probl
 fn failure_of(ended: Result<Result<Output, Problem>, JoinError>) -> Option<Problem> {
     match ended {
         Ok(ended) => ended.err(),
-        Err(error) => Some(Problem::new("tool-failed", error.to_string()).at("ctr")),
+        Err(error) => Some(Problem::new(Code::ToolFailed, error.to_string()).at("ctr")),
     }
 }
 

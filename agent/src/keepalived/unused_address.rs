@@ -4,10 +4,10 @@ use crate::findings::{fatal, ok};
 use crate::host::tool::Tool;
 use crate::net::dial::{DialResult, connect};
 use crate::net::interfaces::{self, Address};
-use quorate_proto::v1::{Finding, Problem};
+use quorate_proto::v1::{CheckName, Code, Finding, Problem};
 use std::net::IpAddr;
 
-const NAME: &str = "VirtualIP";
+const NAME: CheckName = CheckName::VirtualIP;
 /// Any port will do, because a refusal is an answer too.
 const DISCARD_PORT: u32 = 9;
 
@@ -46,12 +46,12 @@ fn evaluate(ip: IpAddr, own: &[Address], answer: &DialResult, mac: Option<&str>)
     match (interfaces::on_segment(own, ip), user) {
         (None, _) => fatal(
             NAME,
-            problem("virtual-ip-off-segment", format!("the virtual IP {ip} is in no subnet of this node"))
+            problem(Code::VirtualIpOffSegment, format!("the virtual IP {ip} is in no subnet of this node"))
                 .because("a virtual IP can only move between machines on one network segment"),
         ),
         (Some(_), Some(user)) => fatal(
             NAME,
-            problem("virtual-ip-in-use", format!("the virtual IP {ip} is in use by {user}"))
+            problem(Code::VirtualIpInUse, format!("the virtual IP {ip} is in use by {user}"))
                 .because("it belongs to a machine or to another cluster, or the network answers for every address, as some clouds do"),
         ),
         (Some(own), None) => ok(NAME, format!("{ip} is unused on {}", own.interface)),

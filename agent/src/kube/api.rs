@@ -1,10 +1,10 @@
 //! A client for this node's API server that authenticates with kubeadm's `admin.conf`.
 
 use super::kubeconfig::{self, Kubeconfig};
-use crate::net::http::{CLOSED, Call, Connection, ContentType, Response, TOO_LARGE, Target};
+use crate::net::http::{Call, Connection, ContentType, Response, Target};
 use crate::paths::Paths;
 use hyper::Method;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ pub struct Api {
 pub fn local_endpoint(paths: &Paths) -> Result<(String, u16), Problem> {
     let file = paths.kubernetes().join("controller-manager.conf");
     kubeconfig::read_server(&file)?.ok_or_else(|| {
-        Problem::new("no-api-server", "this node does not run kube-apiserver")
+        Problem::new(Code::NoApiServer, "this node does not run kube-apiserver")
             .at(file.display().to_string())
             .because("the node is not a control plane, or has not been prepared yet")
     })
@@ -92,7 +92,7 @@ impl Api {
         }
         if let Some(connection) = self.connection.as_mut() {
             match connection.call(call.clone(), CALL_TIMEOUT).await {
-                Err(problem) if problem.code == CLOSED => {}
+                Err(problem) if problem.code == Code::ConnectionClosed => {}
                 Err(problem) => {
                     self.connection = None;
                     return Err(problem);
@@ -127,7 +127,7 @@ impl Api {
         if let Some(uncached) = path.strip_suffix(FROM_CACHE) {
             // The API server's cache ignores the page size.
             match self.page(path).await {
-                Err(problem) if problem.code == TOO_LARGE => {
+                Err(problem) if problem.code == Code::AnswerTooLarge => {
                     path = uncached.trim_end_matches(['?', '&'])
                 }
                 page => return Ok(page?.0),
@@ -144,7 +144,7 @@ impl Api {
             next = format!("{first}&continue={}", percent_encode(&token));
         }
         let what = format!("the list has more than {MAX_PAGES} pages");
-        Err(Problem::new(TOO_LARGE, what).at(path))
+        Err(Problem::new(Code::AnswerTooLarge, what).at(path))
     }
 
     /// The items of one response, and the token for the next page, which is empty after the last one.
@@ -249,7 +249,7 @@ impl Api {
 
 pub fn conflict(path: &str) -> Problem {
     let what = "every attempt to update the object conflicted with another write";
-    Problem::new("api-refused", what).at(path)
+    Problem::new(Code::ApiRefused, what).at(path)
 }
 
 /// The object in the response, or `None` for one of the `expected` error statuses.
@@ -264,7 +264,7 @@ fn object_unless(expected: &[u16], path: &str, answer: Response) -> Result<Optio
     // The body is a Status object. Its message names objects but never quotes their content.
     let message = value["message"].as_str().unwrap_or("no reason given");
     Err(Problem::new(
-        "api-refused",
+        Code::ApiRefused,
         format!("kube-apiserver returned HTTP {}: {message}", answer.status),
     )
     .at(path))

@@ -5,8 +5,7 @@ use super::objects::BUDGETS;
 use super::objects::nodes::pods_path;
 use crate::findings::{fatal, ok, warning};
 use crate::kube::types::{Budget, Pod};
-use quorate_proto::problem::{DISRUPTION_BUDGETS, UNMANAGED_PODS};
-use quorate_proto::v1::{Finding, Problem};
+use quorate_proto::v1::{CheckName, Code, Finding, Problem};
 use std::collections::BTreeSet;
 
 /// Bounds the pods that a message names.
@@ -25,8 +24,8 @@ pub async fn check(api: &mut Api, nodes: &[String]) -> Result<Vec<Finding>, Prob
         .iter()
         .filter(|it| namespaces.contains(&it.metadata.namespace));
     let pods = match unmanaged_pods(&unmanaged) {
-        Some(problem) => fatal(UNMANAGED_PODS, problem),
-        None => ok(UNMANAGED_PODS, "every pod has a controller"),
+        Some(problem) => fatal(CheckName::UnmanagedPods, problem),
+        None => ok(CheckName::UnmanagedPods, "every pod has a controller"),
     };
     Ok(vec![budgets(concerned), pods])
 }
@@ -39,7 +38,10 @@ fn budgets<'a>(all: impl Iterator<Item = &'a Budget>) -> Finding {
     };
     let names = Vec::from_iter(all.filter(blocks).map(|it| it.metadata.qualified_name()));
     if names.is_empty() {
-        return ok(DISRUPTION_BUDGETS, "every disruption budget can be met");
+        return ok(
+            CheckName::DisruptionBudgets,
+            "every disruption budget can be met",
+        );
     }
     let what = format!(
         "these PodDisruptionBudgets allow no eviction now: {}",
@@ -47,8 +49,8 @@ fn budgets<'a>(all: impl Iterator<Item = &'a Budget>) -> Finding {
     );
     let next = "a drain waits up to rollout.drainTimeout for them; unless an operator relaxes them once the node is cordoned, add replicas or relax them yourself";
     warning(
-        DISRUPTION_BUDGETS,
-        Problem::new("drain-blocked", what).next(next),
+        CheckName::DisruptionBudgets,
+        Problem::new(Code::DrainBlocked, what).next(next),
     )
 }
 
@@ -70,7 +72,7 @@ pub fn unmanaged_pods(names: &[String]) -> Option<Problem> {
     let next = format!(
         "delete them (kubectl delete pod -n {namespace} {name}), or set rollout.forceDrain to have them deleted"
     );
-    Some(Problem::new("drain-blocked", what).next(next))
+    Some(Problem::new(Code::DrainBlocked, what).next(next))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use crate::host::files;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use quorate_pki::plain_https_client_config;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use rustls::ClientConfig;
 use serde::Deserialize;
 use std::path::Path;
@@ -89,7 +89,7 @@ impl Kubeconfig {
     pub fn read(path: &Path) -> Result<Self, Problem> {
         let text = Zeroizing::new(files::read_text(path)?);
         parse(&text).map_err(|reason| {
-            Problem::new("kubeconfig", format!("invalid kubeconfig: {reason}"))
+            Problem::new(Code::Kubeconfig, format!("invalid kubeconfig: {reason}"))
                 .at(path.display().to_string())
                 .because("the file is truncated, or was not written by kubeadm")
         })
@@ -101,7 +101,7 @@ impl Kubeconfig {
         let config = plain_https_client_config(&self.ca_pem, pair);
         config
             .map(Arc::new)
-            .map_err(|error| Problem::new("kubeconfig", error.to_string()))
+            .map_err(|error| Problem::new(Code::Kubeconfig, error.to_string()))
     }
 
     /// Host and port of the server.

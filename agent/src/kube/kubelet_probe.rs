@@ -1,7 +1,7 @@
 //! Calls the health endpoint of the local kubelet.
 
 use crate::net::http::plain_get;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::time::Duration;
 
 pub const KUBELET_HEALTH_PORT: u16 = 10248;
@@ -12,7 +12,7 @@ pub async fn kubelet_health(within: Duration) -> Result<(), Problem> {
     match answer.success() {
         true => Ok(()),
         false => Err(Problem::new(
-            "kubelet-unhealthy",
+            Code::KubeletUnhealthy,
             format!("the kubelet's /healthz returned HTTP {}", answer.status),
         )),
     }

@@ -12,7 +12,7 @@ pub mod serving_csrs;
 pub mod tokens;
 
 use super::types::ConfigMap;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 
 fn required<'a>(object: &'a ConfigMap, path: &str, key: &str) -> Result<&'a str, Problem> {
     let text = object.data.get(key);
@@ -21,7 +21,7 @@ fn required<'a>(object: &'a ConfigMap, path: &str, key: &str) -> Result<&'a str,
 
 fn unusable(path: &str, reason: impl Into<String>) -> Problem {
     Problem::new(
-        "cluster-object",
+        Code::ClusterObject,
         format!("invalid Kubernetes object: {}", reason.into()),
     )
     .at(path)

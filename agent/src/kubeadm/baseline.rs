@@ -11,8 +11,8 @@ use crate::findings;
 use crate::host::files;
 use crate::paths::Paths;
 use quorate_proto::kubeadm::ours::CERTIFICATES;
-use quorate_proto::problem::{UPDATE_REFUSED, WARNING};
-use quorate_proto::v1::Problem;
+use quorate_proto::problem::WARNING;
+use quorate_proto::v1::{CheckName, Code, Problem};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -90,7 +90,7 @@ async fn kubelet_by(
     match generated.contains_key("config.yaml") {
         true => Ok(generated),
         false => Err(Problem::new(
-            "kubeadm-failed",
+            Code::KubeadmFailed,
             "kubeadm has not generated the kubelet's configuration",
         )),
     }
@@ -101,7 +101,7 @@ pub fn load(paths: &Paths) -> Result<Files, Problem> {
         return Ok(Files::new());
     };
     serde_json::from_slice(&bytes).map_err(|error| {
-        Problem::new("baseline-unreadable", format!("cannot parse the baseline of kubeadm's files: {error}"))
+        Problem::new(Code::BaselineUnreadable, format!("cannot parse the baseline of kubeadm's files: {error}"))
             .at(record_file(paths).display().to_string())
             .next("remove the file; the next update then overwrites manual edits of the static pods and the kubelet's settings")
     })
@@ -165,14 +165,14 @@ pub fn with_edits(
     let edits = format!("{file} {}", merged.conflicts.join(", and "));
     if findings::is_ignored(
         &context.cluster()?.ignore_preflight_errors,
-        local_edits::CHECK,
+        CheckName::LocalEdits,
     ) {
         context.say(format!("{WARNING}replacing a local edit: {edits}"));
         return Ok(merged.text);
     }
-    Err(Problem::new(UPDATE_REFUSED, "the update changes a field that was edited on the node")
+    Err(Problem::new(Code::UpdateRefused, "the update changes a field that was edited on the node")
         .because(edits)
-        .next(format!("put the value that you want into kubernetes.config, or add {} to ignorePreflightErrors to have the edit replaced", local_edits::CHECK)))
+        .next(format!("put the value that you want into kubernetes.config, or add {} to ignorePreflightErrors to have the edit replaced", CheckName::LocalEdits)))
 }
 
 fn location(paths: &Paths, name: &str) -> PathBuf {

@@ -2,7 +2,7 @@
 
 use crate::kube::objects::tokens::{DESCRIPTION_PREFIX, field};
 use crate::kube::types::Secret;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use rand::Rng;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
@@ -85,9 +85,12 @@ pub fn lifetime(text: &str) -> Result<jiff::SignedDuration, Problem> {
     parsed
         .filter(jiff::SignedDuration::is_positive)
         .ok_or_else(|| {
-            Problem::new("token-ttl", format!("{text:?} is not a positive duration"))
-                .at("token_ttl")
-                .next("use a duration such as 15m or 1h30m")
+            Problem::new(
+                Code::TokenTtl,
+                format!("{text:?} is not a positive duration"),
+            )
+            .at("token_ttl")
+            .next("use a duration such as 15m or 1h30m")
         })
 }
 

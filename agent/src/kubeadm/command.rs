@@ -3,7 +3,7 @@
 use crate::context::Context;
 use crate::host::files;
 use crate::host::tool::{Output, Tool};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -94,7 +94,7 @@ pub fn check_exit(words: &[&str], output: &Output) -> Result<(), Problem> {
     if output.success() {
         return Ok(());
     }
-    Err(Problem::new("kubeadm-failed", reason(output))
+    Err(Problem::new(Code::KubeadmFailed, reason(output))
         .at(format!("kubeadm {}", words.join(" ")))
         .next("check kubeadm's output in the step's log; the step is safe to retry"))
 }

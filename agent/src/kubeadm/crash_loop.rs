@@ -13,8 +13,7 @@ use crate::host::logs::{self, Attempt, Container, Line, Range, Unit};
 use crate::host::service;
 use crate::kube::health::pod::LOOP_RESTARTS;
 use crate::kube::health::{blames_dependency, quote};
-use quorate_proto::problem::{CRASH_LOOP, POD_CANNOT_START};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -66,7 +65,7 @@ pub fn guard<T>(
             problem = Box::pin(watch(context, pods)) => return Err(problem),
         };
         match result {
-            Err(problem) if problem.code == "not-ready" => {
+            Err(problem) if problem.code == Code::NotReady => {
                 Err(Box::pin(with_cause(context, pods, problem)).await)
             }
             result => result,
@@ -97,7 +96,7 @@ async fn watch(context: &Context, pods: &[&'static str]) -> Problem {
         tokio::time::sleep(POLL_INTERVAL).await;
         if kubelet.is_looping(kubelet_exits(context).await) {
             let cause = kubelet_exit::cause().await;
-            return Problem::new(CRASH_LOOP, "the kubelet is in a crash loop")
+            return Problem::new(Code::CrashLoop, "the kubelet is in a crash loop")
                 .at(node(context))
                 .next(kubelet_exit::advice(&cause, node(context)))
                 .because(cause);
@@ -109,9 +108,9 @@ async fn watch(context: &Context, pods: &[&'static str]) -> Problem {
             if let Some(stopped) = stopped(context, pod).await
                 && let Some(code) = history.permanent_failure(&stopped, since_ms)
             {
-                let what = match code {
-                    CRASH_LOOP => format!("{pod} is in a crash loop"),
-                    _ => format!("the kubelet cannot start {pod}"),
+                let what = match code == Code::CrashLoop {
+                    true => format!("{pod} is in a crash loop"),
+                    false => format!("the kubelet cannot start {pod}"),
                 };
                 return Problem::new(code, what)
                     .at(node(context))
@@ -134,7 +133,7 @@ async fn etcd_health(context: &Context) -> Option<()> {
 /// Why a static pod that has a manifest is not running. `None` if it runs, or if that cannot be determined.
 pub async fn pod_failure(context: &Context, pod: &str) -> Option<Problem> {
     let stopped = stopped(context, pod).await?;
-    let problem = Problem::new("static-pod-down", format!("{pod} is not running"))
+    let problem = Problem::new(Code::StaticPodDown, format!("{pod} is not running"))
         .at(node(context))
         .because(stopped.cause());
     Some(problem.next(format!("quorate logs {} {pod}", node(context))))
@@ -149,7 +148,7 @@ pub async fn kubelet_failure(context: &Context) -> Option<Problem> {
         "inactive" => "its service is stopped".to_owned(),
         _ => kubelet_exit::cause().await,
     };
-    let problem = Problem::new("kubelet-unhealthy", "the kubelet is not running")
+    let problem = Problem::new(Code::KubeletUnhealthy, "the kubelet is not running")
         .at(node(context))
         .because(cause);
     Some(problem.next(format!("quorate logs {} kubelet", node(context))))
@@ -256,12 +255,12 @@ impl PodHistory {
 
     /// The code of the permanent failure, if there is one. A failure from before `since_ms` is never enough: its cause may have been
     /// corrected since.
-    fn permanent_failure(&mut self, stopped: &StoppedPod, since_ms: i64) -> Option<&'static str> {
+    fn permanent_failure(&mut self, stopped: &StoppedPod, since_ms: i64) -> Option<Code> {
         if let Some(run) = &stopped.run {
             // An API server that cannot connect to a healthy etcd has a wrong address or certificate. Its runs are slow, so two are enough.
             let had_etcd = self.etcd_healthy_ms.is_some_and(|it| it <= run.first_ms);
             if had_etcd && run.restarts > 0 && run.lines.iter().any(|it| it.contains(NO_STORAGE)) {
-                return Some(CRASH_LOOP);
+                return Some(Code::CrashLoop);
             }
             let crashed =
                 run.last_ms - run.first_ms < SHORT_RUN_MS && !blames_dependency(&run.lines);
@@ -270,7 +269,7 @@ impl PodHistory {
             self.crashes = crashed.then(|| (run.folder.clone(), first));
             let repeated = crashed && run.restarts > first && run.restarts >= LOOP_RESTARTS;
             if repeated && run.first_ms >= since_ms {
-                return Some(CRASH_LOOP);
+                return Some(Code::CrashLoop);
             }
         }
         // Errors from before the last run no longer apply.
@@ -287,7 +286,7 @@ impl PodHistory {
         };
         let known = self.first_error_ms.filter(|time| *time > after_ms);
         self.first_error_ms = known.or(times().next());
-        (times().next_back()? - self.first_error_ms? >= BLOCKED_MS).then_some(POD_CANNOT_START)
+        (times().next_back()? - self.first_error_ms? >= BLOCKED_MS).then_some(Code::PodCannotStart)
     }
 }
 

@@ -3,7 +3,7 @@
 
 use crate::json::array;
 use crate::kube::types::Pod;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use serde_json::{Value, json};
 use std::path::Path;
 
@@ -144,7 +144,7 @@ pub fn arguments_mut(pod: &mut Value) -> Result<&mut Vec<Value>, Problem> {
 
 fn malformed(reason: &str) -> Problem {
     Problem::new(
-        "manifest",
+        Code::Manifest,
         format!("cannot read etcd's static pod manifest: {reason}"),
     )
     .at(MANIFEST)

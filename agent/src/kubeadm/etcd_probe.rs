@@ -3,7 +3,7 @@
 use super::config::Config;
 use crate::etcd::metrics::METRICS_PORT;
 use crate::net::http::plain_get;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::time::Duration;
 
 pub const TIMEOUT: Duration = Duration::from_secs(2);
@@ -30,7 +30,7 @@ pub async fn health(config: &Config) -> Result<(), Problem> {
     let answer = plain_get(config.loopback(), METRICS_PORT, "/health", TIMEOUT).await?;
     match answer.success() {
         true => Ok(()),
-        false => Err(Problem::new("etcd-unhealthy", "etcd is not healthy yet")
+        false => Err(Problem::new(Code::EtcdUnhealthy, "etcd is not healthy yet")
             .at(format!("port {METRICS_PORT}"))),
     }
 }

@@ -11,7 +11,7 @@ use crate::host::{files, key_pair, service};
 use crate::kube::kubeconfig::{Kubeconfig, with_pair_file, with_server};
 use crate::net::http::Target;
 use quorate_proto::kubeadm::LOCAL_PROXY;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -83,7 +83,7 @@ fn replace_symlink(link: &Path, target: &Path) -> Result<(), Problem> {
     symlink(target, &fresh)
         .and_then(|()| fs::rename(&fresh, link))
         .map_err(|error| {
-            Problem::new("file", format!("cannot create a symlink: {error}"))
+            Problem::new(Code::File, format!("cannot create a symlink: {error}"))
                 .at(link.display().to_string())
         })
 }

@@ -5,11 +5,9 @@
 
 use super::etcd_manifest::to_yaml;
 use crate::host::logs::redact_value;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use serde_json::{Value, json};
 
-/// The name of the finding, and of the entry in `ignorePreflightErrors` with which the cluster file wins a conflict.
-pub const CHECK: &str = "LocalEdits";
 /// Fields and flags that quorate or the version of kubeadm decide, by prefix.
 const MANAGED: [&str; 7] = [
     "--initial-cluster",
@@ -197,7 +195,7 @@ fn parse(name: &str, text: &str) -> Result<Value, Problem> {
     }
     let value = serde_saphyr::from_str(text).ok().filter(Value::is_object);
     value.ok_or_else(|| {
-        Problem::new("manifest", format!("{name} is not valid YAML"))
+        Problem::new(Code::Manifest, format!("{name} is not valid YAML"))
             .because("it was edited by hand")
             .next("correct the file on the node")
     })

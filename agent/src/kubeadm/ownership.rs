@@ -6,7 +6,7 @@ use super::user_settings::Documents;
 use crate::context::Context;
 use crate::host::files;
 use crate::state::markers;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::path::{Path, PathBuf};
 
 /// Accompanies all advice to run `kubeadm reset`.
@@ -32,7 +32,7 @@ pub fn require(context: &Context) -> Result<(), Problem> {
         return Ok(());
     }
     Err(Problem::new(
-        "not-prepared",
+        Code::NotPrepared,
         "this node has not been prepared for the cluster",
     )
     .because("an earlier step did not run, or the node has been reset since"))
@@ -47,7 +47,7 @@ pub fn written_since_join(context: &Context, file: &Path) -> bool {
 
 fn decide(present: &str, wanted: &str, leftovers: &[String]) -> Result<(), Problem> {
     let occupied = |what: String| {
-        Problem::new("node-occupied", what).next(format!(
+        Problem::new(Code::NodeOccupied, what).next(format!(
             "remove the node from its cluster, or run `kubeadm reset` on it; {RESET_WARNING}"
         ))
     };
@@ -88,7 +88,7 @@ fn move_conflicts_aside(context: &Context, control_plane: bool) -> Result<(), Pr
         let kept = displaced(&file);
         if kept.symlink_metadata().is_ok() {
             let what = format!("{} and {} both exist", file.display(), kept.display());
-            return Err(Problem::new("node-occupied", what)
+            return Err(Problem::new(Code::NodeOccupied, what)
                 .because("kubeadm overwrites the first file, and quorate needs the second name for its backup")
                 .next("move one of them away, then apply again"));
         }

@@ -13,7 +13,7 @@ use crate::kube::types::Lease;
 use crate::net::http::{Call, Connection};
 use crate::paths::Paths;
 use jiff::Timestamp;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -110,7 +110,7 @@ async fn wait_for_renewal(context: &Context, since: Timestamp) -> Result<(), Pro
         RENEWAL_TIMEOUT,
         async || {
             let target = kubelet_target(&layout).ok_or_else(|| {
-                Problem::new("kubeconfig", "the kubelet's kubeconfig is missing or invalid")
+                Problem::new(Code::Kubeconfig, "the kubelet's kubeconfig is missing or invalid")
                     .at(layout.kubernetes(KUBELET_CONF).display().to_string())
             })?;
             let mut connection = Connection::open(&target, REQUEST_TIMEOUT).await?;
@@ -119,7 +119,7 @@ async fn wait_for_renewal(context: &Context, since: Timestamp) -> Result<(), Pro
             match answer.success() && is_newer(&lease, since) {
                 true => Ok(()),
                 false => Err(Problem::new(
-                    "lease-not-renewed",
+                    Code::LeaseNotRenewed,
                     format!(
                         "the kubelet has not renewed its Lease since it restarted (reading the Lease returned HTTP {})",
                         answer.status

@@ -8,7 +8,7 @@ use crate::context::Context;
 use crate::etcd::standalone::certificates::LEAF_VALIDITY;
 use crate::host::files;
 use quorate_pki::{Ca, Leaf, Usage};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -56,7 +56,7 @@ pub fn validate_shared(material: &BTreeMap<String, Vec<u8>>) -> Result<SharedKey
     let given: std::collections::BTreeSet<&str> = material.keys().map(String::as_str).collect();
     if given != expected {
         return Err(Problem::new(
-            "join-material",
+            Code::JoinMaterial,
             "the order does not contain the expected set of shared control plane keys",
         )
         .because("the coordinator and the agent run different versions"));
@@ -137,7 +137,7 @@ pub fn load_ca(layout: &Layout<'_>, name: &str) -> Result<Ca, Problem> {
     let location = key.display().to_string();
     let Some(bytes) = files::read_optional(key)? else {
         return Err(
-            Problem::new("authority-missing", "this node does not have the CA key")
+            Problem::new(Code::AuthorityMissing, "this node does not have the CA key")
                 .at(location)
                 .because("the node is not a control plane, or the cluster uses an external CA"),
         );
@@ -145,7 +145,11 @@ pub fn load_ca(layout: &Layout<'_>, name: &str) -> Result<Ca, Problem> {
     let text = Zeroizing::new(String::from_utf8(bytes).unwrap_or_default());
     let ca = Ca::load(&files::read_text(certificate)?, &text);
     ca.map(Ca::of_cluster).map_err(|error| {
-        Problem::new("certificates", format!("cannot sign with the CA: {error}")).at(location)
+        Problem::new(
+            Code::Certificates,
+            format!("cannot sign with the CA: {error}"),
+        )
+        .at(location)
     })
 }
 
@@ -164,7 +168,7 @@ pub fn only_etcd_ca(material: &BTreeMap<String, Vec<u8>>) -> Option<SharedKeys> 
 fn issue_etcd_client(folder: &Path) -> Result<(), Problem> {
     let failed = |error| {
         Problem::new(
-            "certificates",
+            Code::Certificates,
             format!("cannot issue the API server's etcd client certificate: {error}"),
         )
     };

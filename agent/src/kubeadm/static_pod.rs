@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::host::files;
 use crate::kube::api::Api;
 use crate::kube::types::Pod;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
@@ -67,7 +67,7 @@ pub fn trigger_restart(context: &Context, component: Component) -> Result<Option
     let checksum = checksum(&files::read(&layout.kubernetes(component.kubeconfig()))?);
     let annotated = annotated(&String::from_utf8_lossy(&bytes), &checksum).map_err(|reason| {
         Problem::new(
-            "manifest",
+            Code::Manifest,
             format!("cannot update the static pod manifest: {reason}"),
         )
         .at(manifest.display().to_string())
@@ -96,7 +96,7 @@ async fn wait_ready(
         match is_ready(&pod, checksum) {
             true => Ok(()),
             false => Err(Problem::new(
-                "static-pod-not-ready",
+                Code::StaticPodNotReady,
                 "the pod is not ready with its new kubeconfig yet",
             )
             .at(&path)),

@@ -1,7 +1,7 @@
 //! Reads the settings in the user's kubeadm documents that affect installing and checking a node.
 
 use super::layout::ETCD_DATA;
-use quorate_proto::v1::{ClusterConfig, Problem};
+use quorate_proto::v1::{ClusterConfig, Code, Problem};
 use serde_json::Value;
 
 /// kubeadm's own default.
@@ -19,7 +19,7 @@ impl Documents {
         for text in &cluster.kubeadm_documents {
             let parsed: Vec<Value> = serde_saphyr::from_multiple(text).map_err(|error| {
                 Problem::new(
-                    "kubeadm-documents",
+                    Code::KubeadmDocuments,
                     format!(
                         "cannot parse a kubeadm document: {}",
                         crate::json::yaml_error(&error)

@@ -7,7 +7,7 @@ use crate::kube::kubelet_probe::kubelet_health;
 use crate::kube::objects::nodes::node_path;
 use crate::kube::types::Node;
 use crate::net::http::{Call, Connection, Response, Target};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::time::{Duration, Instant};
 
 /// A tenth of the API server's fastest start. The probes are cheap.
@@ -32,7 +32,7 @@ pub async fn until<T>(
             Err(problem) if Instant::now() >= end => {
                 let node = context.node().map_or("NODE", |node| &node.name);
                 let what = format!("timed out after {} s waiting for {what}", limit.as_secs());
-                return Err(Problem::new("not-ready", what)
+                return Err(Problem::new(Code::NotReady, what)
                     .at(problem.r#where)
                     .because(problem.what)
                     .next(format!("quorate check; quorate logs {node} kubelet")));
@@ -61,7 +61,7 @@ pub async fn api_ready(context: &Context) -> Result<(), Problem> {
         match answer.success() {
             true => Ok(()),
             false => Err(Problem::new(
-                "not-ready",
+                Code::NotReady,
                 format!("/readyz returned HTTP {}", answer.status),
             )
             .at(target.url())),
@@ -92,7 +92,7 @@ pub async fn registered(context: &Context) -> Result<Node, Problem> {
     let what = "the kubelet to register its node";
     until_started(context, what, &[ETCD, API_SERVER], async || {
         let node = api.get(&path).await?;
-        node.ok_or_else(|| Problem::new("not-ready", "the Node object does not exist").at(&path))
+        node.ok_or_else(|| Problem::new(Code::NotReady, "the Node object does not exist").at(&path))
     })
     .await
 }

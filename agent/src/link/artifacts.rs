@@ -12,7 +12,7 @@ use crate::paths::Paths;
 use crate::state::identity::AgentIdentity;
 use cache::{CacheEntry, Digest, Download};
 use quorate_proto::v1::agent_client::AgentClient;
-use quorate_proto::v1::{ArtifactRef, FetchArtifactRequest, Problem};
+use quorate_proto::v1::{ArtifactRef, Code, FetchArtifactRequest, Problem};
 use std::error::Error;
 use std::future::Future;
 use std::path::PathBuf;
@@ -83,7 +83,7 @@ impl ArtifactClient {
             entry.discard()?;
         }
         Err(Problem::new(
-            "artifact-digest",
+            Code::ArtifactDigest,
             format!("{} does not match its expected digest", artifact.name),
         )
         .at(&artifact.digest)
@@ -176,7 +176,7 @@ impl ArtifactClient {
     async fn connect(&self) -> Result<(String, Channel), StreamError> {
         let identity = AgentIdentity::load(&self.paths).map_err(StreamError::Permanent)?;
         let identity = identity.ok_or_else(|| {
-            StreamError::Permanent(Problem::new("not-enrolled", "this node is not enrolled"))
+            StreamError::Permanent(Problem::new(Code::NotEnrolled, "this node is not enrolled"))
         })?;
         dial::side_channel(&identity)
             .await
@@ -222,7 +222,7 @@ async fn with_timeout<T>(
         }
         Err(_) => Err(StreamError::Transient(
             Problem::new(
-                "coordinator-silent",
+                Code::CoordinatorSilent,
                 "the artifact download from the coordinator stalled",
             )
             .at(endpoint),
@@ -232,7 +232,7 @@ async fn with_timeout<T>(
 
 fn too_short(artifact: &ArtifactRef, size: u64) -> Problem {
     Problem::new(
-        "artifact-short",
+        Code::ArtifactShort,
         format!(
             "the download of {} ended after {size} of {} bytes",
             artifact.name, artifact.size
@@ -242,7 +242,7 @@ fn too_short(artifact: &ArtifactRef, size: u64) -> Problem {
 
 fn too_long(artifact: &ArtifactRef, limit: u64) -> Problem {
     Problem::new(
-        "artifact-long",
+        Code::ArtifactLong,
         format!("{} is longer than {limit} bytes", artifact.name),
     )
     .at(&artifact.digest)

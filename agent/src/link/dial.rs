@@ -8,7 +8,7 @@ use quorate_proto::limits::{
     ARTIFACT_CHUNK_BYTES, KEEPALIVE_INTERVAL_SECONDS, KEEPALIVE_TIMEOUT_SECONDS,
 };
 use quorate_proto::token::parse_endpoint;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use std::io;
@@ -60,9 +60,12 @@ impl Dialer {
 
     pub async fn channel(&self, endpoint: &str) -> Result<Channel, LinkFailure> {
         let config = self.config().map_err(|error| {
-            Problem::new("identity-broken", "the agent's certificate cannot be used")
-                .because(error.to_string())
-                .next("enroll again: quorate-agent enroll --force TOKEN")
+            Problem::new(
+                Code::IdentityBroken,
+                "the agent's certificate cannot be used",
+            )
+            .because(error.to_string())
+            .next("enroll again: quorate-agent enroll --force TOKEN")
         })?;
         connect(endpoint, config).await
     }
@@ -72,7 +75,7 @@ impl Dialer {
 pub async fn connect(endpoint: &str, config: ClientConfig) -> Result<Channel, LinkFailure> {
     let address = parse_endpoint(endpoint)?;
     let name = ServerName::try_from(address.host.clone())
-        .map_err(|error| Problem::new("endpoint-malformed", error.to_string()).at(endpoint))?;
+        .map_err(|error| Problem::new(Code::EndpointMalformed, error.to_string()).at(endpoint))?;
     let port = u16::try_from(address.port).unwrap_or_default();
     let target = Arc::new((address.host, port, name));
     let has_client_cert = config.client_auth_cert_resolver.has_certs();
@@ -105,7 +108,7 @@ pub async fn connect(endpoint: &str, config: ClientConfig) -> Result<Channel, Li
         Ok(Ok(channel)) => Ok(channel),
         Ok(Err(error)) => Err(LinkFailure::from_transport(endpoint, &error)),
         Err(_) => Err(Problem::new(
-            "coordinator-unreachable",
+            Code::CoordinatorUnreachable,
             format!(
                 "cannot connect to the coordinator within {} s",
                 CONNECT_TIMEOUT.as_secs()
@@ -130,7 +133,7 @@ pub async fn side_channel(identity: &AgentIdentity) -> Result<(String, Channel),
     }
     Err(last.unwrap_or_else(|| {
         Problem::new(
-            "identity-broken",
+            Code::IdentityBroken,
             "the agent's identity has no coordinator address",
         )
         .into()

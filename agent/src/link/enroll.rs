@@ -10,10 +10,10 @@ use quorate_pki::KeyRequest;
 use quorate_proto::limits::MAX_ENROLL_BYTES;
 use quorate_proto::token::{JoinToken, is_dns_name, parse_endpoint};
 use quorate_proto::v1::enrollment_client::EnrollmentClient;
-use quorate_proto::v1::{EnrollRequest, EnrollResponse, Problem};
+use quorate_proto::v1::{Code, EnrollRequest, EnrollResponse, Problem};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-use tonic::{Code, Status};
+use tonic::Status;
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 /// Attempts per enrollment. If a response is lost, the request is repeated with the same key.
@@ -44,7 +44,7 @@ pub async fn enroll(
     options: Options,
 ) -> Result<AgentIdentity, Problem> {
     if !options.force && paths.identity().exists() {
-        return Err(Problem::new("already-enrolled", "this node is already enrolled")
+        return Err(Problem::new(Code::AlreadyEnrolled, "this node is already enrolled")
             .at(paths.identity().display().to_string())
             .next("show the identity with: quorate-agent status; replace it with: quorate-agent enroll --force TOKEN"));
     }
@@ -140,7 +140,7 @@ pub async fn request_with_retries(
             }
         }
     }
-    Err(last.unwrap_or_else(|| Problem::new("enroll", "no attempt was made")))
+    Err(last.unwrap_or_else(|| Problem::new(Code::Enroll, "no attempt was made")))
 }
 
 /// The flag in the error says whether a retry may succeed.
@@ -150,12 +150,12 @@ async fn request_once(
     request: EnrollRequest,
 ) -> Result<EnrollResponse, (Problem, bool)> {
     let config = quorate_pki::pinned_client_config(pin).map_err(|error| {
-        let problem = Problem::new("token-malformed", "the token's pin cannot be used");
+        let problem = Problem::new(Code::TokenMalformed, "the token's pin cannot be used");
         (problem.because(error.to_string()), false)
     })?;
     // The handshake, which checks the pin, completes before the token is sent.
     let channel = dial::connect(endpoint, config).await.map_err(|failure| {
-        let transient = failure.problem.code == "coordinator-unreachable";
+        let transient = failure.problem.code == Code::CoordinatorUnreachable;
         (failure.problem, transient)
     })?;
     let mut client = EnrollmentClient::new(channel)
@@ -169,7 +169,7 @@ async fn request_once(
         }
         Err(_) => {
             let problem = Problem::new(
-                "coordinator-silent",
+                Code::CoordinatorSilent,
                 "the coordinator did not respond to the enrollment request",
             );
             Err((problem.at(endpoint), true))
@@ -180,7 +180,10 @@ async fn request_once(
 fn refused(endpoint: &str, status: &Status) -> Problem {
     if matches!(
         status.code(),
-        Code::Unauthenticated | Code::PermissionDenied | Code::NotFound | Code::FailedPrecondition
+        tonic::Code::Unauthenticated
+            | tonic::Code::PermissionDenied
+            | tonic::Code::NotFound
+            | tonic::Code::FailedPrecondition
     ) {
         let details = details(status);
         let cause = match details.cause.as_str() {
@@ -191,7 +194,7 @@ fn refused(endpoint: &str, status: &Status) -> Problem {
             "" => "create a new token on the coordinator: quorate token create",
             next => next,
         };
-        return Problem::new("token-refused", "the coordinator rejected the token")
+        return Problem::new(Code::TokenRefused, "the coordinator rejected the token")
             .at(endpoint)
             .because(cause)
             .next(next);
@@ -205,7 +208,7 @@ fn node_name(paths: &Paths, token: &JoinToken, asked: Option<String>) -> Result<
         && fixed != asked
     {
         return Err(Problem::new(
-            "token-of-another-node",
+            Code::TokenOfAnotherNode,
             format!("the token is for node {fixed}, not {asked}"),
         )
         .next("omit --name, or create a token for this node: quorate token create --node NAME"));
@@ -217,7 +220,7 @@ fn node_name(paths: &Paths, token: &JoinToken, asked: Option<String>) -> Result<
         return Ok(name);
     }
     Err(
-        Problem::new("node-name", format!("{name:?} is not a valid node name"))
+        Problem::new(Code::NodeName, format!("{name:?} is not a valid node name"))
             .because("a node name may contain only lowercase letters, digits, hyphens and dots")
             .next("specify a valid name with --name"),
     )
@@ -234,7 +237,8 @@ fn pending_key(paths: &Paths, token: &JoinToken) -> Result<KeyRequest, Problem> 
             csr_pem: pending.csr_pem.clone(),
         });
     }
-    let fail = |cause: String| Problem::new("key", "cannot generate a private key").because(cause);
+    let fail =
+        |cause: String| Problem::new(Code::Key, "cannot generate a private key").because(cause);
     let request = KeyRequest::generate().map_err(|error| fail(error.to_string()))?;
     let pending = PendingKey {
         token_id: token.id.clone(),

@@ -2,16 +2,15 @@
 
 use prost::Message;
 use quorate_pki::PkiError;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use rustls::{AlertDescription, CertificateError, Error as TlsError, OtherError};
 use std::error::Error;
 use std::io;
 use std::time::Duration;
-use tonic::{Code, Status};
+use tonic::Status;
 
 /// The metadata key in which a busy coordinator says how long to wait.
 pub const RETRY_AFTER: &str = "retry-after-ms";
-const BUSY: &str = "coordinator-busy";
 /// A coordinator with too many pending handshakes sends a TLS alert, which cannot carry a delay. It completes a few thousand handshakes in
 /// this time.
 const BUSY_RETRY_WINDOW: Duration = Duration::from_secs(4);
@@ -37,7 +36,7 @@ impl From<Problem> for LinkFailure {
 impl LinkFailure {
     pub fn from_transport(endpoint: &str, error: &tonic::transport::Error) -> Self {
         let problem = source_problem(error).unwrap_or_else(|| unreachable(&error.to_string()));
-        let busy = problem.code == BUSY;
+        let busy = problem.code == Code::CoordinatorBusy;
         LinkFailure {
             problem: problem.at(endpoint),
             retry_after: None,
@@ -66,30 +65,33 @@ impl LinkFailure {
     pub fn is_transient(status: &Status) -> bool {
         matches!(
             status.code(),
-            Code::Unavailable | Code::Unknown | Code::DeadlineExceeded | Code::Cancelled
+            tonic::Code::Unavailable
+                | tonic::Code::Unknown
+                | tonic::Code::DeadlineExceeded
+                | tonic::Code::Cancelled
         )
     }
 }
 
 fn code_problem(status: &Status) -> Problem {
     let code = match status.code() {
-        Code::Unauthenticated => "not-authenticated",
-        Code::PermissionDenied => "not-permitted",
-        Code::Unavailable => "coordinator-unavailable",
-        Code::ResourceExhausted => BUSY,
-        Code::Unimplemented => "version-mismatch",
-        Code::Ok
-        | Code::Cancelled
-        | Code::Unknown
-        | Code::InvalidArgument
-        | Code::DeadlineExceeded
-        | Code::NotFound
-        | Code::AlreadyExists
-        | Code::FailedPrecondition
-        | Code::Aborted
-        | Code::OutOfRange
-        | Code::Internal
-        | Code::DataLoss => "coordinator-error",
+        tonic::Code::Unauthenticated => Code::NotAuthenticated,
+        tonic::Code::PermissionDenied => Code::NotPermitted,
+        tonic::Code::Unavailable => Code::CoordinatorUnavailable,
+        tonic::Code::ResourceExhausted => Code::CoordinatorBusy,
+        tonic::Code::Unimplemented => Code::VersionMismatch,
+        tonic::Code::Ok
+        | tonic::Code::Cancelled
+        | tonic::Code::Unknown
+        | tonic::Code::InvalidArgument
+        | tonic::Code::DeadlineExceeded
+        | tonic::Code::NotFound
+        | tonic::Code::AlreadyExists
+        | tonic::Code::FailedPrecondition
+        | tonic::Code::Aborted
+        | tonic::Code::OutOfRange
+        | tonic::Code::Internal
+        | tonic::Code::DataLoss => Code::CoordinatorError,
     };
     let details = details(status);
     let next = match details.next.as_str() {
@@ -151,26 +153,26 @@ fn tls_problem(error: &TlsError) -> Problem {
     let problem = |code, what: &str| Problem::new(code, what).because(error.to_string());
     if let TlsError::AlertReceived(alert) = error {
         if *alert == AlertDescription::InternalError {
-            return problem(BUSY, "the coordinator is handling too many connections").next(
+            return problem(Code::CoordinatorBusy, "the coordinator is handling too many connections").next(
                 "the agent retries automatically; if this persists, run on the coordinator: journalctl -u quorate-coordinator",
             );
         }
         return if *alert == AlertDescription::CertificateExpired {
             problem(
-                "certificate-expired",
+                Code::CertificateExpired,
                 "this agent's certificate has expired",
             )
             .next("enroll again with a new token: quorate-agent enroll --force TOKEN")
         } else {
             problem(
-                "certificate-refused",
+                Code::CertificateRefused,
                 "the coordinator rejected this agent's certificate",
             )
             .next("unless the node was revoked on purpose, enroll again: quorate-agent enroll --force TOKEN")
         };
     }
     let TlsError::InvalidCertificate(reason) = error else {
-        return problem("tls-failed", "the TLS handshake failed")
+        return problem(Code::TlsFailed, "the TLS handshake failed")
             .next("check that the address and port belong to the coordinator");
     };
     if let CertificateError::Other(OtherError(inner)) = reason {
@@ -180,9 +182,9 @@ fn tls_problem(error: &TlsError) -> Problem {
         );
         return Problem::new(
             if mismatch {
-                "pin-mismatch"
+                Code::PinMismatch
             } else {
-                "pin-unusable"
+                Code::PinUnusable
             },
             "the server is not the coordinator that issued the token",
         )
@@ -191,20 +193,20 @@ fn tls_problem(error: &TlsError) -> Problem {
     }
     if is_wrong_name(reason) {
         return problem(
-            "coordinator-wrong-name",
+            Code::CoordinatorWrongName,
             "the server's certificate is not valid for this address",
         )
         .next("use a name or address that the coordinator was set up with");
     }
     if is_outside_validity(reason) {
         return problem(
-            "coordinator-certificate-dates",
+            Code::CoordinatorCertificateDates,
             "the server's certificate has expired or is not yet valid",
         )
         .next("check this machine's clock, then the coordinator's certificate");
     }
     problem(
-        "coordinator-untrusted",
+        Code::CoordinatorUntrusted,
         "the server's certificate is not signed by a trusted CA",
     )
     .next("check the coordinator's address; if it was reinstalled, enroll again: quorate-agent enroll --force TOKEN")
@@ -228,7 +230,7 @@ fn is_outside_validity(reason: &CertificateError) -> bool {
 }
 
 fn unreachable(what: &str) -> Problem {
-    Problem::new("coordinator-unreachable", what)
+    Problem::new(Code::CoordinatorUnreachable, what)
         .next("check the address, and that this node can reach the port")
 }
 
@@ -253,7 +255,7 @@ mod tests {
         let table = [
             (alert(CertificateRevoked), "certificate-refused"),
             (alert(CertificateExpired), "certificate-expired"),
-            (alert(InternalError), BUSY),
+            (alert(InternalError), "coordinator-busy"),
             (invalid(Other(OtherError(Arc::new(pin)))), "pin-mismatch"),
             (invalid(UnknownIssuer), "coordinator-untrusted"),
             (invalid(NotValidForName), "coordinator-wrong-name"),

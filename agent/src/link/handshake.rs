@@ -6,7 +6,7 @@ use quorate_proto::limits::MAX_MESSAGE_BYTES;
 use quorate_proto::v1::agent_client::AgentClient;
 use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::coordinator_message::Message as ToAgent;
-use quorate_proto::v1::{AgentMessage, CoordinatorMessage, Problem, Welcome};
+use quorate_proto::v1::{AgentMessage, Code, CoordinatorMessage, Problem, Welcome};
 use tokio::sync::mpsc::{self, Sender};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
@@ -29,9 +29,12 @@ pub(super) async fn exchange_hello<H: Handler>(
     let failed = |status: tonic::Status| LinkFailure::from_status(endpoint, &status);
     let (sender, receiver) = mpsc::channel(SEND_QUEUE);
     let hello = wrap(FromAgent::Hello(link.handler.hello()));
-    sender
-        .try_send(hello)
-        .map_err(|_| Problem::new("link", "the session closed before the agent sent its hello"))?;
+    sender.try_send(hello).map_err(|_| {
+        Problem::new(
+            Code::Link,
+            "the session closed before the agent sent its hello",
+        )
+    })?;
     let mut client = AgentClient::new(channel)
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES);
@@ -49,7 +52,7 @@ pub(super) async fn exchange_hello<H: Handler>(
             message: Some(ToAgent::Goodbye(goodbye)),
         }) => Err(ended(endpoint).because(goodbye.reason).into()),
         Some(_) => Err(Problem::new(
-            "version-mismatch",
+            Code::VersionMismatch,
             "the coordinator's first message is not a welcome",
         )
         .at(endpoint)
@@ -66,5 +69,5 @@ pub fn wrap(message: FromAgent) -> AgentMessage {
 }
 
 pub fn ended(endpoint: &str) -> Problem {
-    Problem::new("session-ended", "the coordinator closed the session").at(endpoint)
+    Problem::new(Code::SessionEnded, "the coordinator closed the session").at(endpoint)
 }

@@ -6,7 +6,7 @@ use crate::host::service;
 use crate::keepalived;
 use crate::link::outbox::Outbox;
 use crate::paths::Paths;
-use quorate_proto::v1::{LogComponent, LogLine, LogPage, LogQuery, LogReply, Problem};
+use quorate_proto::v1::{Code, LogComponent, LogLine, LogPage, LogQuery, LogReply, Problem};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
@@ -24,7 +24,7 @@ pub fn respond(paths: Paths, outbox: Arc<Outbox>, query: LogQuery) {
         let page = match &permit {
             Ok(_) => read(paths, &query).await,
             Err(_) => Err(
-                Problem::new("exhausted-logs", "the agent is reading too many logs")
+                Problem::new(Code::ExhaustedLogs, "the agent is reading too many logs")
                     .next("try again in a few seconds"),
             ),
         };
@@ -43,7 +43,7 @@ async fn read(paths: Paths, query: &LogQuery) -> Result<Page, Problem> {
     };
     if query.previous {
         return Err(Problem::new(
-            "invalid-logs",
+            Code::InvalidLogs,
             "--previous applies to containers, and this component is a systemd service",
         )
         .next("use --tail to see earlier runs of the service"));
@@ -65,7 +65,7 @@ async fn read_pod(paths: Paths, name: &'static str, query: LogQuery) -> Result<P
             false => Attempt::Newest,
         };
         match logs::container(&paths, Container::system(name), attempt, range(&query)) {
-            Err(problem) if problem.code != "log-absent" => Err(problem),
+            Err(problem) if problem.code != Code::LogAbsent => Err(problem),
             // The pod that is being followed was removed, and its replacement has not started yet.
             Err(_) if !query.cursor.is_empty() => Ok(Page {
                 cursor: query.cursor,
@@ -80,7 +80,7 @@ async fn read_pod(paths: Paths, name: &'static str, query: LogQuery) -> Result<P
         }
     };
     let read = tokio::task::spawn_blocking(read).await;
-    read.unwrap_or_else(|error| Err(Problem::new("agent-bug", error.to_string())))
+    read.unwrap_or_else(|error| Err(Problem::new(Code::AgentBug, error.to_string())))
 }
 
 fn source(paths: &Paths, query: &LogQuery) -> Result<Source, Problem> {
@@ -100,7 +100,7 @@ fn source(paths: &Paths, query: &LogQuery) -> Result<Source, Problem> {
         LogComponent::KubeProxy => Source::Pod("kube-proxy"),
         LogComponent::Unspecified => {
             return Err(
-                Problem::new("agent-too-old", "the agent does not know this component")
+                Problem::new(Code::AgentTooOld, "the agent does not know this component")
                     .next("upgrade the quorate-agent package on the node"),
             );
         }
@@ -127,7 +127,7 @@ fn range(query: &LogQuery) -> Range<'_> {
 }
 
 fn absent(what: String) -> Problem {
-    Problem::new("log-absent", what)
+    Problem::new(Code::LogAbsent, what)
         .because("the node's role does not include this component, or it has not been started yet")
         .next("quorate nodes shows the role of each node")
 }

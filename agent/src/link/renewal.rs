@@ -7,7 +7,7 @@ use crate::paths::Paths;
 use crate::state::identity::{AgentIdentity, IssuedCertificate, merge_endpoints};
 use quorate_pki::{KeyRequest, Reloadable, TlsMaterial};
 use quorate_proto::v1::agent_client::AgentClient;
-use quorate_proto::v1::{Problem, RenewRequest};
+use quorate_proto::v1::{Code, Problem, RenewRequest};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 use tokio::sync::watch;
@@ -90,13 +90,13 @@ impl Renewal {
     /// The new certificate is used only after it is on disk. The old one stays valid until it expires.
     async fn renew(&mut self) -> Result<(), Problem> {
         let request = KeyRequest::generate().map_err(|error| {
-            Problem::new("key", "cannot generate a private key").because(error.to_string())
+            Problem::new(Code::Key, "cannot generate a private key").because(error.to_string())
         })?;
         let granted = tokio::time::timeout(TIMEOUT, self.request_certificate(&request.csr_pem))
             .await
             .map_err(|_| {
                 Problem::new(
-                    "coordinator-silent",
+                    Code::CoordinatorSilent,
                     "the coordinator did not respond to the certificate renewal request",
                 )
             })??;

@@ -10,8 +10,8 @@ use quorate_proto::limits::{HEARTBEAT_SECONDS, IDLE_REPORT_MS};
 use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::coordinator_message::Message as ToAgent;
 use quorate_proto::v1::{
-    AgentMessage, CoordinatorMessage, Features, Goodbye, Heartbeat, NodeReport, OrderDone, Pace,
-    Problem, Welcome,
+    AgentMessage, Code, CoordinatorMessage, Features, Goodbye, Heartbeat, NodeReport, OrderDone,
+    Pace, Problem, Welcome,
 };
 use std::collections::VecDeque;
 use std::future::Future;
@@ -414,7 +414,7 @@ fn bounded(requested: u32, default: u32, (low, high): (u32, u32)) -> u32 {
 
 fn welcome_timeout(endpoint: &str) -> Problem {
     Problem::new(
-        "coordinator-unreachable",
+        Code::CoordinatorUnreachable,
         format!(
             "the coordinator did not accept the session within {} s",
             WELCOME_TIMEOUT.as_secs()

@@ -5,7 +5,7 @@ use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::{Method, Request, header};
 use hyper_util::rt::TokioIo;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use std::sync::Arc;
@@ -17,12 +17,6 @@ use tokio_rustls::TlsConnector;
 
 /// The largest response that is read, enough for a table of tens of thousands of nodes.
 const MAX_RESPONSE_BYTES: usize = 16 * 1024 * 1024;
-
-/// The error code of a request that was never sent because the server had closed the connection, which it may do at any time.
-pub const CLOSED: &str = "connection-closed";
-
-/// The error code of a response that exceeds the size limit.
-pub const TOO_LARGE: &str = "answer-too-large";
 
 /// A server's address and TLS configuration. Its certificate is verified against `host`.
 #[derive(Clone)]
@@ -166,7 +160,8 @@ impl Connection {
         let work = async {
             let sent = self.sender.send_request(request).await;
             let answer = sent.map_err(|error| match error.is_canceled() || error.is_closed() {
-                true => Problem::new(CLOSED, "the server closed the connection").at(&location),
+                true => Problem::new(Code::ConnectionClosed, "the server closed the connection")
+                    .at(&location),
                 false => unreachable(&location, &error.to_string()),
             })?;
             let status = answer.status().as_u16();
@@ -177,7 +172,8 @@ impl Connection {
                 .collect()
                 .await
                 .map_err(|error| match error.is::<LengthLimitError>() {
-                    true => Problem::new(TOO_LARGE, "the response is too large").at(&location),
+                    true => Problem::new(Code::AnswerTooLarge, "the response is too large")
+                        .at(&location),
                     false => unreachable(&location, &error.to_string()),
                 })?
                 .to_bytes();
@@ -226,7 +222,7 @@ async fn with_timeout<T>(
 }
 
 fn unreachable(location: &str, cause: &str) -> Problem {
-    Problem::new("no-answer", format!("no response: {cause}")).at(location)
+    Problem::new(Code::NoAnswer, format!("no response: {cause}")).at(location)
 }
 
 /// Formats `host:port`, with an IPv6 address in brackets.
@@ -287,12 +283,12 @@ mod tests {
         let call = connection.call(Call::get("/x"), Duration::from_secs(5));
         let problem = call.await.unwrap_err();
         assert!(
-            problem.code == CLOSED || problem.code == "no-answer",
+            problem.code == Code::ConnectionClosed || problem.code == "no-answer",
             "{problem}"
         );
         // By now the client has noticed that the connection is closed.
         let again = connection.call(Call::get("/x"), Duration::from_secs(5));
-        assert_eq!(again.await.unwrap_err().code, CLOSED);
+        assert_eq!(again.await.unwrap_err().code, Code::ConnectionClosed);
     }
 
     #[tokio::test]

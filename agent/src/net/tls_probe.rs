@@ -2,7 +2,7 @@
 
 use super::http::authority;
 use quorate_pki::{CertificateInfo, capture_config, inspect_der};
-use quorate_proto::v1::{Problem, ServingCertificate};
+use quorate_proto::v1::{Code, Problem, ServingCertificate};
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use std::net::SocketAddr;
@@ -42,7 +42,7 @@ pub async fn probe_as(
     }
     let location = authority(&address.ip().to_string(), address.port());
     let fail = |cause: String| {
-        Problem::new("no-handshake", format!("TLS handshake failed: {cause}")).at(&location)
+        Problem::new(Code::NoHandshake, format!("TLS handshake failed: {cause}")).at(&location)
     };
     let (mut config, presented) = capture_config().map_err(|error| fail(error.to_string()))?;
     if let Some(client) = client {

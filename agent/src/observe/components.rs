@@ -5,7 +5,7 @@ use crate::kube::api::Api;
 use crate::kube::health::findings;
 use crate::kube::kubeconfig::Kubeconfig;
 use crate::paths::Paths;
-use quorate_proto::v1::{Finding, KubeView, Markers, Problem, Severity};
+use quorate_proto::v1::{CheckName, Code, Finding, KubeView, Markers, Problem, Severity};
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
@@ -74,7 +74,7 @@ impl Components {
         self.task = Some(AbortOnDropHandle::new(tokio::spawn(async move {
             let late = |_| {
                 Err(Problem::new(
-                    "no-answer",
+                    Code::NoAnswer,
                     "kube-apiserver did not respond in time",
                 ))
             };
@@ -106,7 +106,7 @@ fn node_name(paths: &Paths) -> Result<String, Problem> {
         .and_then(|it| it.common_name.strip_prefix("system:node:"));
     name.map(str::to_owned).ok_or_else(|| {
         Problem::new(
-            "kubeconfig",
+            Code::Kubeconfig,
             "the kubelet's client certificate contains no node name",
         )
     })
@@ -114,14 +114,14 @@ fn node_name(paths: &Paths) -> Result<String, Problem> {
 
 fn unknown(cause: Problem) -> Reading {
     let problem = Problem::new(
-        "components-unknown",
+        Code::ComponentsUnknown,
         "the state of DNS, kube-proxy, the controllers and the add-ons is unknown",
     )
     .because(cause.what)
     .next("check the API server of this node");
     Reading {
         own: vec![Finding {
-            name: "Components".to_owned(),
+            name: CheckName::Components.to_string(),
             severity: Severity::Warning as i32,
             problem: Some(problem),
         }],

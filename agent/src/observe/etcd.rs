@@ -5,7 +5,7 @@ mod quota;
 use crate::etcd::{EtcdAccess, EtcdClient, EtcdFailure, metrics};
 use crate::paths::Paths;
 use quorate_proto::etcd::{AlarmMember, AlarmType, Member, StatusResponse};
-use quorate_proto::v1::{EtcdAlarm, EtcdMember, EtcdView, Markers, Problem};
+use quorate_proto::v1::{Code, EtcdAlarm, EtcdMember, EtcdView, Markers, Problem};
 use std::time::Duration;
 
 /// The timeout of the concurrent calls. An older view is useless for decisions.
@@ -126,7 +126,7 @@ fn expects_member(markers: &Markers) -> bool {
 
 fn credentials_missing() -> Problem {
     Problem::new(
-        "etcd-credentials-missing",
+        Code::EtcdCredentialsMissing,
         "the node is an etcd member, but its etcd client certificate is missing",
     )
     .because("files were removed by hand")
@@ -134,7 +134,7 @@ fn credentials_missing() -> Problem {
 }
 
 fn no_leader() -> Problem {
-    Problem::new("etcd-no-leader", "etcd is running but has no leader")
+    Problem::new(Code::EtcdNoLeader, "etcd is running but has no leader")
         .because("a majority of the members is down or unreachable, or an election is in progress")
         .next("check that a majority of the members are running and can reach each other")
 }

@@ -9,6 +9,7 @@ use crate::net::interfaces;
 use crate::paths::Paths;
 use nix::sys::statvfs::statvfs;
 use quorate_proto::limits::AGENT_PACKAGE;
+use quorate_proto::releases::version_in;
 use quorate_proto::v1::HostFacts;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -259,7 +260,8 @@ async fn version(paths: &Paths, name: &str, arguments: &[&str]) -> Option<String
         .run()
         .await
         .ok();
-    let version = output.and_then(|output| version_in(&output.stdout));
+    let version =
+        output.and_then(|it| Some(version_in(&it.stdout)?.chars().take(MAX_VERSION).collect()));
     version_cache().insert(
         program,
         CachedVersion {
@@ -273,23 +275,6 @@ async fn version(paths: &Paths, name: &str, arguments: &[&str]) -> Option<String
 
 fn version_cache() -> std::sync::MutexGuard<'static, BTreeMap<PathBuf, CachedVersion>> {
     VERSION_CACHE.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// The first word that looks like a version: an optional `v`, digits, a dot and a digit.
-fn version_in(output: &str) -> Option<String> {
-    let looks_right = |word: &&str| {
-        let bare = word.strip_prefix('v').unwrap_or(word);
-        let mut parts = bare.splitn(3, '.');
-        let major = parts.next().unwrap_or_default();
-        let minor = parts.next().unwrap_or_default();
-        !major.is_empty()
-            && major.bytes().all(|b| b.is_ascii_digit())
-            && minor.starts_with(|c: char| c.is_ascii_digit())
-    };
-    output
-        .split_whitespace()
-        .find(looks_right)
-        .map(|word| word.chars().take(MAX_VERSION).collect())
 }
 
 #[cfg(test)]
@@ -336,38 +321,6 @@ mod tests {
             let ordered = preferred_first(&found, local.parse().ok(), routes);
             assert_eq!(ordered[0].to_string(), first, "{local}");
             assert_eq!(ordered.len(), found.len());
-        }
-    }
-
-    #[test]
-    fn versions_are_found_in_what_the_tools_print() {
-        for (output, expected) in [
-            ("v1.33.13\n", Some("v1.33.13")),
-            ("Kubernetes v1.33.13\n", Some("v1.33.13")),
-            (
-                "Client Version: v1.33.13\nKustomize Version: v5.6.0\n",
-                Some("v1.33.13"),
-            ),
-            (
-                "containerd github.com/containerd/containerd 1.6.20~ds1 1.6.20~ds1-1+deb12u2\n",
-                Some("1.6.20~ds1"),
-            ),
-            (
-                "containerd github.com/containerd/containerd/v2 v2.0.5 fb4c30d\n",
-                Some("v2.0.5"),
-            ),
-            (
-                "etcd Version: 3.5.30\nGit SHA: Not provided\nGo Version: go1.24\n",
-                Some("3.5.30"),
-            ),
-            (
-                "HAProxy version 2.6.12-1+deb12u2 2025/04/22 - https://haproxy.org/\n",
-                Some("2.6.12-1+deb12u2"),
-            ),
-            ("no version here 12\n", None),
-            ("", None),
-        ] {
-            assert_eq!(version_in(output).as_deref(), expected, "{output}");
         }
     }
 

@@ -10,7 +10,7 @@ use crate::kube::objects::nodes::node_path;
 use crate::kube::types::Node;
 use crate::net::http::{Call, Connection, Response};
 use crate::paths::Paths;
-use quorate_proto::v1::{KubeNode, KubeView, Markers, Problem};
+use quorate_proto::v1::{Code, KubeNode, KubeView, Markers, Problem};
 use serde_json::Value;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -54,7 +54,7 @@ async fn api_view(paths: &Paths) -> KubeView {
     let result = timeout(TIMEOUT, query(paths, &mut view)).await;
     let result = result.unwrap_or_else(|_| {
         Err(Problem::new(
-            "no-answer",
+            Code::NoAnswer,
             "kube-apiserver did not respond within 2 s",
         ))
     });
@@ -84,7 +84,7 @@ async fn query(paths: &Paths, view: &mut KubeView) -> Result<(), Problem> {
     let answer = connection.call(call, TIMEOUT).await?;
     view.nodes = nodes(&from_bytes(&answer.body)).ok_or_else(|| {
         Problem::new(
-            "nodes-unknown",
+            Code::NodesUnknown,
             format!(
                 "cannot list nodes: kube-apiserver returned HTTP {}",
                 answer.status
@@ -115,7 +115,7 @@ fn not_ready(answer: &Response) -> Problem {
         .filter_map(|line| line.split(' ').next())
         .collect();
     let mut problem = Problem::new(
-        "api-not-ready",
+        Code::ApiNotReady,
         format!(
             "kube-apiserver is not ready: /readyz returned HTTP {}",
             answer.status

@@ -5,7 +5,7 @@ use crate::haproxy::{Instance, config, socket};
 use crate::host::files;
 use crate::keepalived;
 use crate::paths::Paths;
-use quorate_proto::v1::{BackendState, FrontendState, LoadBalancerView, Markers, Problem};
+use quorate_proto::v1::{BackendState, Code, FrontendState, LoadBalancerView, Markers, Problem};
 
 /// Always returns a view, because not being a load balancer is a known state.
 pub async fn view(paths: &Paths, markers: &Markers) -> Option<LoadBalancerView> {
@@ -48,7 +48,7 @@ fn digest(paths: &Paths, instance: Instance, marker: &str) -> Result<String, Pro
         return Ok(marker.to_owned());
     }
     Err(Problem::new(
-        "load-balancer-changed",
+        Code::LoadBalancerChanged,
         "HAProxy's configuration differs from the one that quorate wrote for this cluster",
     )
     .at(file.display().to_string())

@@ -18,7 +18,7 @@ use crate::kubeadm::user_settings::Documents;
 use crate::observe;
 use crate::state::markers;
 use quorate_proto::v1::{
-    Check, ClusterConfig, Distribution, Finding, Markers, NodeConfig, Problem,
+    Check, CheckName, ClusterConfig, Code, Distribution, Finding, Markers, NodeConfig, Problem,
 };
 use std::time::SystemTime;
 
@@ -75,7 +75,10 @@ async fn check_all(
     );
     let mut findings = services;
     if findings.is_empty() {
-        findings.push(ok("Role", "no cluster component runs on this node yet"));
+        findings.push(ok(
+            CheckName::Role,
+            "no cluster component runs on this node yet",
+        ));
     }
     if local_etcd {
         findings.extend(unfinished(&cluster.name, markers));
@@ -113,14 +116,14 @@ fn unfinished(cluster: &str, markers: &Markers) -> Option<Finding> {
         return None;
     }
     let problem = Problem::new(
-        "join-unfinished",
+        Code::JoinUnfinished,
         "this node votes in etcd, but its join has not finished",
     )
     .because("a join step after the promotion to voter has failed or is still running")
     .next(format!(
         "quorate status {cluster}; if the join has failed, fix the reported problem and apply the cluster file again"
     ));
-    Some(warning("Join", problem))
+    Some(warning(CheckName::Join, problem))
 }
 
 /// What runs on this node according to its markers and etcd's member list, regardless of the desired state.

@@ -22,7 +22,8 @@ use packages::installed::Installed;
 use packages::origin::Available;
 use packages::required;
 use quorate_proto::v1::{
-    ArtifactRef, ClusterConfig, ContainerdConfig, Distribution, Install, NetworkAccess, Problem,
+    ArtifactRef, ClusterConfig, Code, ContainerdConfig, Distribution, Install, NetworkAccess,
+    Problem,
 };
 use runtime::sandbox_image;
 
@@ -205,7 +206,7 @@ async fn verify_kubeadm_version(cluster: &ClusterConfig) -> Result<(), Problem> 
         Distribution::Etcd | Distribution::Unspecified => return Ok(()),
     }
     let there = required::version("kubeadm").await.ok_or_else(|| {
-        Problem::new("kubeadm-missing", "cannot determine the version of kubeadm")
+        Problem::new(Code::KubeadmMissing, "cannot determine the version of kubeadm")
             .at("kubeadm")
             .because("the installed file is not an executable for this machine's architecture")
             .next("add kubeadm, kubelet and kubectl in the cluster's version with `quorate artifacts add`")
@@ -214,7 +215,7 @@ async fn verify_kubeadm_version(cluster: &ClusterConfig) -> Result<(), Problem> 
         return Ok(());
     }
     Err(Problem::new(
-        "kubeadm-version",
+        Code::KubeadmVersion,
         format!(
             "kubeadm is version {there}, but the cluster needs {}",
             cluster.version

@@ -14,7 +14,7 @@ use crate::host::{files, logs, service};
 use crate::net::listeners;
 use crate::paths::Paths;
 use crate::state::markers;
-use quorate_proto::v1::{ConfigureLoadBalancer, Problem};
+use quorate_proto::v1::{Code, ConfigureLoadBalancer, Problem};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -95,7 +95,7 @@ async fn check(file: &Path, text: &str) -> Result<(), Problem> {
         return Ok(());
     }
     Err(Problem::new(
-        "load-balancer-invalid",
+        Code::LoadBalancerInvalid,
         "HAProxy rejected the new configuration; the old one is still in place",
     )
     .at(file.display().to_string())
@@ -120,7 +120,7 @@ fn check_ports_free(
     if taken.is_empty() {
         return Ok(());
     }
-    Err(Problem::new("port-in-use", taken.join(", "))
+    Err(Problem::new(Code::PortInUse, taken.join(", "))
         .at(instance.unit())
         .because("another service is running on this machine")
         .next("stop and disable it, or choose another port in the cluster file"))
@@ -204,7 +204,7 @@ async fn restore(context: &Context, instance: Instance, file: &Path, present: Op
 async fn activation_failed(instance: Instance) -> Problem {
     let log = logs::unit_tail(instance.unit(), 8).await;
     Problem::new(
-        "load-balancer-not-taken-over",
+        Code::LoadBalancerNotTakenOver,
         "HAProxy did not load the new configuration; the old one was restored",
     )
     .at(instance.unit())

@@ -16,7 +16,7 @@ use crate::etcd::{EtcdAccess, EtcdClient, EtcdFailure};
 use crate::kube::kubeconfig::split_url;
 use crate::net::kill_connections;
 use quorate_proto::etcd::Member;
-use quorate_proto::v1::{OrderResult, OrderStatus, Problem};
+use quorate_proto::v1::{Code, OrderResult, OrderStatus, Problem};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -191,7 +191,7 @@ fn voters_differ(members: &[Member], expected: &[u64], peer_url: &str) -> Proble
     };
     let expected = list(expected.iter().copied().collect());
     Problem::new(
-        "voters-changed",
+        Code::VotersChanged,
         format!(
             "etcd's voters are [{}], but the order expects [{expected}]",
             list(voters(members))

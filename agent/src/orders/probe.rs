@@ -9,7 +9,7 @@ pub mod virtual_ip;
 
 use crate::context::{self, Context, Done, Outcome};
 use client::ProbeClient;
-use quorate_proto::v1::{ProbeEndpoint, Problem, ServingMember};
+use quorate_proto::v1::{Code, ProbeEndpoint, Problem, ServingMember};
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::net::lookup_host;
@@ -47,7 +47,7 @@ pub async fn run(context: &Context, order: &ProbeEndpoint) -> Done {
 async fn resolve(target: &(String, u16)) -> Result<Vec<SocketAddr>, Problem> {
     let unresolved = |cause: String| {
         Problem::new(
-            "endpoint-name-unresolved",
+            Code::EndpointNameUnresolved,
             format!("the name {} does not resolve on this node", target.0),
         )
         .at(crate::kube::endpoint::format_host_port(target))

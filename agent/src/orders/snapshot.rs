@@ -12,7 +12,7 @@ use crate::paths::Paths;
 use crate::state::order_id::is_order_id;
 use crate::state::snapshot_store::{SnapshotStore, is_cluster_id};
 use nix::sys::statvfs::statvfs;
-use quorate_proto::v1::{Problem, SnapshotInfo, TakeSnapshot};
+use quorate_proto::v1::{Code, Problem, SnapshotInfo, TakeSnapshot};
 use std::path::Path;
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ async fn take(
     let kept = usize::try_from(order.keep).unwrap_or(MAX_KEPT);
     if !is_order_id(&order.snapshot) || !is_cluster_id(cluster) || !(1..=MAX_KEPT).contains(&kept) {
         return Err(Problem::new(
-            "order-malformed",
+            Code::OrderMalformed,
             "the order has an invalid snapshot ID, cluster ID or retention count",
         )
         .next("install the same version of quorate on the coordinator and on this node"));
@@ -60,7 +60,7 @@ async fn take(
     let status = client.status().await?;
     if status.is_learner {
         return Err(Problem::new(
-            "member-is-learner",
+            Code::MemberIsLearner,
             "cannot take a snapshot of this member: it is a learner, and its data may be outdated",
         ));
     }
@@ -87,7 +87,7 @@ fn check_space(folder: &Path, size: u64) -> Result<(), Problem> {
     let location = folder.display().to_string();
     let stat = statvfs(&folder).map_err(|error| {
         Problem::new(
-            "disk-unknown",
+            Code::DiskUnknown,
             format!("cannot read the free space: {error}"),
         )
         .at(&location)
@@ -102,7 +102,7 @@ fn evaluate_space(free: u64, size: u64) -> Result<(), Problem> {
         return Ok(());
     }
     Err(Problem::new(
-        "little-space",
+        Code::LittleSpace,
         format!("a snapshot of {size} bytes needs {needed} bytes of free space, but only {free} are available"),
     )
     .because("the snapshot could fill the disk, which would stop etcd")

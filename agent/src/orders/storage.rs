@@ -7,11 +7,9 @@ use crate::context::{Context, Done, Outcome, malformed};
 use crate::host::tool::{Output, Tool};
 use crate::kube::kubectl::kubectl;
 use quorate_proto::v1::check_storage::By;
-use quorate_proto::v1::{CheckStorage, Problem};
+use quorate_proto::v1::{CheckStorage, Code, Problem};
 use std::time::Duration;
 
-/// The problem code that distinguishes a refusal from a check that could not run.
-pub const UNHEALTHY_CODE: &str = "storage-unhealthy";
 /// How many lines of the command's output an error shows.
 const LINES: usize = 4;
 
@@ -44,7 +42,7 @@ async fn run_check(
 ) -> Result<(), Problem> {
     let Some((program, arguments)) = words.split_first() else {
         return Err(Problem::new(
-            "order-malformed",
+            Code::OrderMalformed,
             "the storage check command is empty",
         ));
     };
@@ -61,7 +59,7 @@ async fn run_check(
 }
 
 fn unhealthy(why: &str) -> Problem {
-    Problem::new(UNHEALTHY_CODE, why)
+    Problem::new(Code::StorageUnhealthy, why)
 }
 
 fn describe_exit(output: &Output) -> String {
@@ -96,15 +94,15 @@ mod tests {
         let problem = run_check(&order("n3"), &line, within)
             .await
             .expect_err("a no");
-        assert_eq!(problem.code, UNHEALTHY_CODE);
+        assert_eq!(problem.code, Code::StorageUnhealthy);
         assert_eq!(
             problem.what,
             "the command exited with code 7: n3: 2 of 3; rm -rf"
         );
         let missing = run_check(&order("n3"), &words(&["/nonexistent/ceph"]), within).await;
-        assert_ne!(missing.expect_err("no answer").code, UNHEALTHY_CODE);
+        assert_ne!(missing.expect_err("no answer").code, Code::StorageUnhealthy);
         let slow = words(&["/bin/sleep", "30"]);
         let late = run_check(&order("n3"), &slow, Duration::from_millis(200)).await;
-        assert_ne!(late.expect_err("no answer").code, UNHEALTHY_CODE);
+        assert_ne!(late.expect_err("no answer").code, Code::StorageUnhealthy);
     }
 }

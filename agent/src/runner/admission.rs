@@ -5,7 +5,7 @@ use crate::context::malformed;
 use crate::state::fence::Fence;
 use crate::state::journal::{Entry, State};
 use crate::state::order_id::is_order_id;
-use quorate_proto::v1::{Order, OrderResult, Problem};
+use quorate_proto::v1::{Code, Order, OrderResult, Problem};
 use serde_json::{Value, json};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -73,7 +73,7 @@ fn is_part_of(known: &Value, delivered: &Value) -> bool {
 
 fn reused(id: &str) -> Problem {
     Problem::new(
-        "order-id-reused",
+        Code::OrderIdReused,
         "a different order with this ID is already in the journal",
     )
     .at(id)

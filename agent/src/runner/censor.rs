@@ -141,7 +141,7 @@ mod tests {
                     };
                     let values = order.manifests[0].chart.clone().unwrap().values.concat();
                     context.say(format!("pod webapp-0 in storage: {values}"));
-                    Err(Problem::new("failed", "via http://me:pw@proxy").because(values))
+                    Err(Problem::unlisted("failed", "via http://me:pw@proxy").because(values))
                 })
             }),
         };

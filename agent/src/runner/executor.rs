@@ -4,8 +4,7 @@ use super::cancel;
 use super::censor::Censor;
 use crate::context::{Artifacts, Context, Done, Progress};
 use crate::paths::Paths;
-use quorate_proto::problem::ORDER_CANCELLED;
-use quorate_proto::v1::{JoinMaterial, Order, OrderResult, OrderStatus, Problem};
+use quorate_proto::v1::{Code, JoinMaterial, Order, OrderResult, OrderStatus, Problem};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -105,7 +104,7 @@ fn restore(order: &mut Order, material: Option<&JoinMaterial>) -> Result<(), Pro
     let parts = material
         .and_then(|it| it.withheld.as_ref())
         .ok_or_else(|| {
-            Problem::new("order-outdated", "the order came without its secrets")
+            Problem::new(Code::OrderOutdated, "the order came without its secrets")
                 .because("the cluster file has changed since the order was made")
                 .next("none: the coordinator makes a new order")
         })?;
@@ -132,13 +131,13 @@ pub(super) fn insert_node_name(result: &mut OrderResult, node: &str) {
 }
 
 fn cancelled() -> Problem {
-    Problem::new(ORDER_CANCELLED, "the step was cancelled")
+    Problem::new(Code::OrderCancelled, "the step was cancelled")
 }
 
 fn panicked() -> Problem {
     // The panic message could contain a secret, so it goes only to the systemd journal.
     Problem::new(
-        "agent-bug",
+        Code::AgentBug,
         "the order failed because of a bug in the agent",
     )
     .next("report it with the output of: quorate logs NODE")
@@ -146,7 +145,7 @@ fn panicked() -> Problem {
 
 fn timed_out(timeout: Duration) -> Problem {
     Problem::new(
-        "order-timeout",
+        Code::OrderTimeout,
         format!("the order did not finish within {} s", timeout.as_secs()),
     )
     .because("the last progress line shows what it was waiting for")

@@ -1,7 +1,7 @@
 //! Watches directories for changes with inotify, so that callers need not poll.
 
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use tokio::net::unix::pipe::Receiver;
@@ -18,7 +18,7 @@ impl Watch {
     /// The directories must exist.
     pub fn new(folders: &[&Path]) -> Result<Self, Problem> {
         let fail = |error: std::io::Error| {
-            Problem::new("watch", format!("cannot watch files: {error}"))
+            Problem::new(Code::Watch, format!("cannot watch files: {error}"))
                 .because("the limit fs.inotify.max_user_instances or max_user_watches is reached")
         };
         let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)

@@ -4,7 +4,7 @@ use crate::context::Progress;
 use crate::host::files;
 use crate::link::outbox::Outbox;
 use crate::paths::Paths;
-use quorate_proto::v1::{Activity, OrderProgress, Problem};
+use quorate_proto::v1::{Activity, Code, OrderProgress, Problem};
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -95,8 +95,11 @@ impl FileProgress {
             .open(&path)
             .and_then(|file| Ok((file.metadata()?.len(), file)));
         let (size, file) = opened.map_err(|error| {
-            Problem::new("file", format!("cannot open the progress file: {error}"))
-                .at(path.display().to_string())
+            Problem::new(
+                Code::File,
+                format!("cannot open the progress file: {error}"),
+            )
+            .at(path.display().to_string())
         })?;
         Ok(FileProgress {
             inner: Mutex::new((file, size)),

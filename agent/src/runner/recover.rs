@@ -1,7 +1,7 @@
 //! Decides what happens to an order that was unfinished when the agent stopped. The decision is pure.
 
 use crate::state::journal::{Entry, State};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::time::Duration;
 
 /// Limits the attempts of one order, so that an order that crashes the machine does not do so forever.
@@ -65,7 +65,7 @@ pub fn recover(entry: &Entry, timeout: Duration, found: HostState) -> Recovery {
 
 fn interrupted(cause: &str) -> Recovery {
     Recovery::Interrupted(
-        Problem::new("order-interrupted", "the order was interrupted")
+        Problem::new(Code::OrderInterrupted, "the order was interrupted")
             .because(cause)
             .next("none: the coordinator checks the node and retries"),
     )

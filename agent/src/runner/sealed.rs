@@ -3,7 +3,7 @@
 use crate::host::files;
 use crate::paths::Paths;
 use prost::Message;
-use quorate_proto::v1::{JoinMaterial, Problem};
+use quorate_proto::v1::{Code, JoinMaterial, Problem};
 use std::path::PathBuf;
 use zeroize::Zeroizing;
 
@@ -27,7 +27,7 @@ pub fn take(paths: &Paths, id: &str) -> Result<Option<JoinMaterial>, Problem> {
         .map(Some)
         .map_err(|error| {
             Problem::new(
-                "order-malformed",
+                Code::OrderMalformed,
                 "cannot decode the secrets sent with the order",
             )
             .because(error.to_string())

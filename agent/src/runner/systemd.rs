@@ -5,7 +5,7 @@ use crate::host::service;
 use crate::host::tool::Tool;
 use crate::paths::Paths;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{Order, Problem};
+use quorate_proto::v1::{Code, Order, Problem};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -132,7 +132,7 @@ fn arguments(
 /// Returns the path of this program. After an upgrade the running file is deleted, and the new one has the same path.
 fn own_program() -> Result<PathBuf, Problem> {
     let program = std::env::current_exe()
-        .map_err(|error| Problem::new("agent-program", error.to_string()))?;
+        .map_err(|error| Problem::new(Code::AgentProgram, error.to_string()))?;
     let text = program.to_string_lossy();
     Ok(match text.strip_suffix(" (deleted)") {
         Some(installed) => PathBuf::from(installed),

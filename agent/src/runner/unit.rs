@@ -9,7 +9,7 @@ use crate::host::files;
 use crate::link::outbox::Outbox;
 use crate::paths::Paths;
 use crate::state::journal::{self, State};
-use quorate_proto::v1::{OrderResult, Problem};
+use quorate_proto::v1::{Code, OrderResult, Problem};
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -146,7 +146,7 @@ pub async fn execute(executor: &Executor, id: &str) -> Result<(), Problem> {
 }
 
 fn not_runnable(id: &str, cause: &str) -> Problem {
-    Problem::new("order-not-to-run", "cannot run this order")
+    Problem::new(Code::OrderNotToRun, "cannot run this order")
         .at(id)
         .because(cause)
         .next("none: the agent starts orders automatically")
@@ -154,7 +154,7 @@ fn not_runnable(id: &str, cause: &str) -> Problem {
 
 fn died(job: &Job, verdict: &str) -> Problem {
     let node = job.order.node.as_ref().map_or("NODE", |node| &node.name);
-    Problem::new("order-interrupted", "the order ended without a result")
+    Problem::new(Code::OrderInterrupted, "the order ended without a result")
         .at(&job.unit)
         .because(format!("systemd reports the unit's result as {verdict}"))
         .next(format!("quorate logs {node}"))

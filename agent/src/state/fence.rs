@@ -2,7 +2,7 @@
 
 use crate::host::files;
 use crate::paths::Paths;
-use quorate_proto::v1::{Order, Problem};
+use quorate_proto::v1::{Code, Order, Problem};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ impl Fence {
             return Ok(());
         }
         Err(Problem::new(
-            "stale-coordinator",
+            Code::StaleCoordinator,
             format!(
                 "the coordinator's epoch {epoch} is lower than epoch {}, which this agent has already seen",
                 self.epoch
@@ -82,7 +82,7 @@ impl Fence {
             return Ok(());
         }
         Err(Problem::new(
-            "stale-generation",
+            Code::StaleGeneration,
             format!(
                 "the order belongs to revision {} of cluster {}, but this agent has already seen revision {seen}",
                 order.generation, cluster.name
@@ -99,7 +99,7 @@ pub fn load(paths: &Paths) -> Result<Fence, Problem> {
     };
     serde_json::from_slice(&bytes).map_err(|error| {
         Problem::new(
-            "fence-unreadable",
+            Code::FenceUnreadable,
             format!("cannot parse the fence file: {error}"),
         )
         .at(fence_file(paths).display().to_string())

@@ -5,7 +5,7 @@ use crate::paths::Paths;
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use quorate_pki::{KeyRequest, PkiError, TlsMaterial};
 use quorate_proto::token::parse_endpoint;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -192,13 +192,13 @@ fn unreadable(error: &PkiError) -> Problem {
 }
 
 fn broken(cause: &str) -> Problem {
-    Problem::new("identity-broken", "the agent's identity cannot be used")
+    Problem::new(Code::IdentityBroken, "the agent's identity cannot be used")
         .because(cause)
         .next("enroll again: quorate-agent enroll --force TOKEN")
 }
 
 pub fn not_enrolled() -> Problem {
-    Problem::new("not-enrolled", "this node is not enrolled").next(
+    Problem::new(Code::NotEnrolled, "this node is not enrolled").next(
         "get a token from the coordinator (quorate token create), then: quorate-agent enroll TOKEN",
     )
 }

@@ -8,7 +8,7 @@ use super::fence::Fence;
 use crate::host::clock::now_ms;
 use crate::host::files;
 use crate::paths::Paths;
-use quorate_proto::v1::{Order, OrderResult, Problem};
+use quorate_proto::v1::{Code, Order, OrderResult, Problem};
 pub use record::{Entry, State, path_of, read, unfinished, write_result};
 use record::{FileContent, find, missing, quarantine, unusable, write};
 use std::collections::BTreeMap;
@@ -128,7 +128,7 @@ impl Journal {
         self.prune()?;
         if self.index.len() >= MAX_ENTRIES && !self.index.contains_key(&order.id) {
             return Err(Problem::new(
-                "journal-full",
+                Code::JournalFull,
                 format!("{MAX_ENTRIES} order results are waiting for the coordinator to acknowledge them"),
             )
             .at(self.folder.display().to_string())

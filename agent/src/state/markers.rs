@@ -3,7 +3,7 @@
 
 use crate::host::files;
 use crate::paths::Paths;
-use quorate_proto::v1::{Markers, Problem};
+use quorate_proto::v1::{Code, Markers, Problem};
 
 pub fn load(paths: &Paths) -> Result<Markers, Problem> {
     let file = paths.markers();
@@ -11,7 +11,7 @@ pub fn load(paths: &Paths) -> Result<Markers, Problem> {
         None => Ok(Markers::default()),
         Some(bytes) => serde_json::from_slice(&bytes).map_err(|error| {
             Problem::new(
-                "marks-unreadable",
+                Code::MarksUnreadable,
                 format!("cannot parse the node's completion markers: {error}"),
             )
             .at(file.display().to_string())
@@ -26,7 +26,7 @@ pub fn update(paths: &Paths, change: impl FnOnce(&mut Markers)) -> Result<(), Pr
     let mut markers = load(paths)?;
     change(&mut markers);
     let bytes = serde_json::to_vec_pretty(&markers)
-        .map_err(|error| Problem::new("marks-unwritable", error.to_string()))?;
+        .map_err(|error| Problem::new(Code::MarksUnwritable, error.to_string()))?;
     files::write_atomic(&paths.markers(), &bytes, 0o600)
 }
 

@@ -3,7 +3,7 @@
 
 use crate::host::files;
 use crate::paths::Paths;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -54,7 +54,7 @@ impl Rollback {
         let record = match files::read_optional(&file)? {
             Some(bytes) => serde_json::from_slice(&bytes).map_err(|error| {
                 Problem::new(
-                    "file",
+                    Code::File,
                     format!("cannot parse the record of an interrupted update: {error}"),
                 )
                 .at(file.display().to_string())

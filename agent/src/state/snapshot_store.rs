@@ -4,7 +4,7 @@
 use super::order_id::is_order_id;
 use crate::host::files;
 use crate::paths::Paths;
-use quorate_proto::v1::{Problem, SnapshotInfo};
+use quorate_proto::v1::{Code, Problem, SnapshotInfo};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -58,7 +58,7 @@ impl SnapshotStore {
         let database = self.database(&info.id);
         info.location = database.display().to_string();
         let json = serde_json::to_vec_pretty(&info)
-            .map_err(|error| Problem::new("snapshot-unwritable", error.to_string()))?;
+            .map_err(|error| Problem::new(Code::SnapshotUnwritable, error.to_string()))?;
         files::write_atomic(&self.metadata_file(&info.id), &json, 0o600)?;
         files::rename(part, &database)?;
         Ok(info)
@@ -118,7 +118,7 @@ impl SnapshotStore {
 }
 
 pub fn unknown(id: &str) -> Problem {
-    Problem::new("missing-snapshot", "this node has no such snapshot")
+    Problem::new(Code::MissingSnapshot, "this node has no such snapshot")
         .at(id.chars().take(80).collect::<String>())
         .because("it may have been pruned to make room for a newer snapshot")
         .next("quorate snapshot list")

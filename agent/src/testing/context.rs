@@ -27,7 +27,9 @@ impl Artifacts for FakeArtifacts {
         artifact: &'a ArtifactRef,
     ) -> Pin<Box<dyn Future<Output = Result<PathBuf, Problem>> + Send + 'a>> {
         let found = self.0.get(&artifact.digest).cloned();
-        Box::pin(async move { found.ok_or_else(|| Problem::new("absent", "not in the folder")) })
+        Box::pin(
+            async move { found.ok_or_else(|| Problem::unlisted("absent", "not in the folder")) },
+        )
     }
 }
 

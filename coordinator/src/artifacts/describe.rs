@@ -2,7 +2,8 @@
 
 use super::architecture::{self, HEADER};
 use super::{charts, images};
-use quorate_proto::v1::{ArtifactKind, ArtifactRef, Problem};
+use quorate_proto::releases::version_in;
+use quorate_proto::v1::{ArtifactKind, ArtifactRef, Code, Problem};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -20,7 +21,7 @@ pub fn describe(path: &Path) -> Result<ArtifactRef, Problem> {
         .and_then(|name| name.to_str())
         .ok_or_else(|| {
             Problem::new(
-                "invalid-artifact",
+                Code::InvalidArtifact,
                 "the file name is missing or not valid UTF-8",
             )
             .at(show(path))
@@ -62,7 +63,7 @@ pub fn describe(path: &Path) -> Result<ArtifactRef, Problem> {
         })
     } else {
         Err(Problem::new(
-            "invalid-artifact",
+            Code::InvalidArtifact,
             "unsupported artifact type",
         )
         .at(show(path))
@@ -92,18 +93,10 @@ fn program_version(path: &Path, name: &str) -> String {
         .arg(path)
         .args(arguments)
         .output();
-    output
-        .ok()
-        .and_then(|output| version_in(&String::from_utf8_lossy(&output.stdout)))
-        .unwrap_or_default()
-}
-
-/// Parses "v1.33.13", "Kubernetes v1.33.13", or "Client Version: v1.33.13" followed by more lines.
-fn version_in(text: &str) -> Option<String> {
-    text.split_whitespace()
-        .filter_map(|word| word.strip_prefix('v'))
-        .find(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
-        .map(str::to_owned)
+    let printed = output.map(|it| it.stdout).unwrap_or_default();
+    let printed = String::from_utf8_lossy(&printed);
+    let version = version_in(&printed).and_then(|it| it.strip_prefix('v'));
+    version.unwrap_or_default().to_owned()
 }
 
 fn with_kind(artifact: ArtifactRef, kind: ArtifactKind) -> ArtifactRef {
@@ -137,7 +130,7 @@ fn digest(path: &Path) -> Result<(String, u64, Vec<u8>), Problem> {
 
 fn package(path: &Path, base: ArtifactRef) -> Result<ArtifactRef, Problem> {
     let fail = |cause: String| {
-        Problem::new("invalid-artifact", "dpkg-deb cannot read this package")
+        Problem::new(Code::InvalidArtifact, "dpkg-deb cannot read this package")
             .at(show(path))
             .because(cause)
     };
@@ -265,21 +258,6 @@ mod tests {
             &real,
             std::env::consts::ARCH
         ));
-    }
-
-    #[test]
-    fn versions_are_parsed_from_program_output() {
-        for (output, version) in [
-            ("v1.33.13\n", Some("1.33.13")),
-            ("Kubernetes v1.33.13\n", Some("1.33.13")),
-            (
-                "Client Version: v1.33.13\nKustomize Version: v5.6.0\n",
-                Some("1.33.13"),
-            ),
-            ("very sorry\n", None),
-        ] {
-            assert_eq!(version_in(output).as_deref(), version, "{output}");
-        }
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use crate::spec::images::full_name;
 use flate2::read::MultiGzDecoder;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +26,7 @@ pub struct Images {
 
 pub fn inspect(path: &Path) -> Result<Images, Problem> {
     let fail = |cause: String| {
-        Problem::new("invalid-artifact", "the file is not an image archive")
+        Problem::new(Code::InvalidArtifact, "the file is not an image archive")
             .at(path.display().to_string())
             .because(cause)
             .next("create one with `ctr images export` or `docker save`")

@@ -4,7 +4,7 @@ use super::{Artifacts, INCOMING, MAX_ARTIFACT_BYTES, file_problem};
 use crate::files::free_bytes;
 use crate::store::{Key, Transaction};
 use bytes::Bytes;
-use quorate_proto::v1::{ArtifactKind, ArtifactRef, Problem};
+use quorate_proto::v1::{ArtifactKind, ArtifactRef, Code, Problem};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -53,7 +53,7 @@ impl Artifacts {
             return Ok(Upload::AlreadyThere);
         }
         let _permit = self.uploads.try_acquire().map_err(|_| {
-            Problem::new("exhausted-uploads", "too many concurrent uploads")
+            Problem::new(Code::ExhaustedUploads, "too many concurrent uploads")
                 .next("try again when another upload has finished")
         })?;
         self.check_space(header.size)?;
@@ -69,7 +69,7 @@ impl Artifacts {
             File::open(&folder)?.sync_all()
         })
         .await
-        .map_err(|error| Problem::new("file", format!("the upload task failed: {error}")))?
+        .map_err(|error| Problem::new(Code::File, format!("the upload task failed: {error}")))?
         .map_err(|error| file_problem("write", &self.folder, &error))?;
         self.record(who, header).await?;
         Ok(Upload::Stored)
@@ -92,7 +92,7 @@ impl Artifacts {
             free_bytes(&self.folder).map_err(|error| file_problem("stat", &self.folder, &error))?;
         if free < size.saturating_add(RESERVE) {
             return Err(Problem::new(
-                "exhausted-disk",
+                Code::ExhaustedDisk,
                 format!("not enough disk space for {size} bytes: {free} are free, of which {RESERVE} are reserved"),
             )
             .at(self.folder.display().to_string())
@@ -153,14 +153,14 @@ async fn fill(
 }
 
 fn stalled() -> Problem {
-    Problem::new("timeout-upload", "the upload stalled")
+    Problem::new(Code::TimeoutUpload, "the upload stalled")
         .because(format!("no data arrived for {} s", STALL_TIMEOUT.as_secs()))
         .next("check the network, then add the file again")
 }
 
 fn content_mismatch(cause: &str) -> Problem {
     Problem::new(
-        "invalid-content",
+        Code::InvalidContent,
         "the uploaded content does not match its header",
     )
     .because(cause)
@@ -169,7 +169,7 @@ fn content_mismatch(cause: &str) -> Problem {
 
 fn check(header: &ArtifactRef) -> Result<(), Problem> {
     let refuse = |cause: &str| {
-        Err(Problem::new("invalid-artifact", "the artifact header is invalid").because(cause))
+        Err(Problem::new(Code::InvalidArtifact, "the artifact header is invalid").because(cause))
     };
     let name = &header.name;
     if name.is_empty() || name.len() > MAX_NAME || name.starts_with('.') {

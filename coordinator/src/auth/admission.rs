@@ -1,7 +1,7 @@
 //! Decides whether a machine may enroll, from its token, the requested name and the node that has that name (pure).
 
 use super::{TokenRecord, TokenUse};
-use quorate_proto::v1::{EnrollRequest, Problem};
+use quorate_proto::v1::{Code, EnrollRequest, Problem};
 use std::time::Duration;
 
 /// Within this time the same token and key get the same response, so that an agent can retry after a lost reply.
@@ -41,18 +41,18 @@ pub fn decide(
             count => format!("{count} nodes enrolled with it, which is its limit"),
         };
         return Admission::Refuse(
-            denied("denied-token-used", "this token has already been used").because(cause),
+            denied(Code::DeniedTokenUsed, "this token has already been used").because(cause),
         );
     }
     if token.revoked_unix.is_some() {
-        return Admission::Refuse(denied("denied-token-revoked", "this token was revoked"));
+        return Admission::Refuse(denied(Code::DeniedTokenRevoked, "this token was revoked"));
     }
     if now >= token.expires_unix {
-        return Admission::Refuse(denied("denied-token-expired", "this token has expired"));
+        return Admission::Refuse(denied(Code::DeniedTokenExpired, "this token has expired"));
     }
     if !token.node.is_empty() && token.node != name {
         return Admission::Refuse(
-            denied("denied-node-name", "this token is for another node").at(name),
+            denied(Code::DeniedNodeName, "this token is for another node").at(name),
         );
     }
     match holder {
@@ -60,7 +60,7 @@ pub fn decide(
         // A token created for this name permits replacing the node.
         Some(_) if token.node == name => Admission::Enroll,
         Some(old) if old.machine_id != request.machine_id => Admission::Refuse(
-            Problem::new("denied-name-taken", "another machine has this node name")
+            Problem::new(Code::DeniedNameTaken, "another machine has this node name")
                 .at(name)
                 .next(format!(
                     "choose another name, or replace the other machine: quorate token create --node {name}"
@@ -73,7 +73,7 @@ pub fn decide(
 }
 
 fn connected(name: &str) -> Problem {
-    Problem::new("denied-name-connected", "a node with this name is already connected")
+    Problem::new(Code::DeniedNameConnected, "a node with this name is already connected")
         .at(name)
         .because("this machine is a clone with the same /etc/machine-id, or is already enrolled")
         .next(format!(
@@ -81,7 +81,7 @@ fn connected(name: &str) -> Problem {
         ))
 }
 
-pub fn denied(code: &str, what: &str) -> Problem {
+pub fn denied(code: Code, what: &str) -> Problem {
     Problem::new(code, what).next("create a new token: quorate token create")
 }
 

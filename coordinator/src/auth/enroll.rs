@@ -10,7 +10,7 @@ use crate::clock;
 use crate::sessions::Node;
 use crate::store::{Entry, Key, Transaction};
 use quorate_pki::spki_pin_of_cert_pem;
-use quorate_proto::v1::{EnrollRequest, EnrollResponse, Problem};
+use quorate_proto::v1::{Class, Code, EnrollRequest, EnrollResponse, Problem};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 use subtle::ConstantTimeEq;
@@ -41,7 +41,7 @@ impl Auth {
     ) -> Result<Enrolled, Problem> {
         if !lock(&self.failures).allows(peer, Instant::now()) {
             return Err(Problem::new(
-                "exhausted-tries",
+                Code::ExhaustedTries,
                 "too many failed enrollments from this address",
             )
             .at(peer.to_string())
@@ -49,7 +49,7 @@ impl Auth {
         }
         for _ in 0..MAX_CONFLICTS {
             match self.try_enroll(request, connected, check_name).await {
-                Err(problem) if problem.code == "conflict-changed" => {}
+                Err(problem) if problem.code == Code::ConflictChanged => {}
                 Err(problem) => {
                     self.record_denial(peer, request, &problem).await;
                     return Err(problem);
@@ -58,7 +58,7 @@ impl Auth {
             }
         }
         Err(Problem::new(
-            "conflict-changed",
+            Code::ConflictChanged,
             "the node or its token keeps being modified concurrently",
         )
         .next("try again"))
@@ -66,7 +66,7 @@ impl Auth {
 
     /// Counts and audits a denied attempt. Server-side failures, such as a full disk, are not held against the caller.
     async fn record_denial(&self, peer: IpAddr, request: &EnrollRequest, problem: &Problem) {
-        if !problem.code.starts_with("denied-") {
+        if problem.class() != Some(Class::Denied) {
             return;
         }
         lock(&self.failures).failed(peer, Instant::now());
@@ -168,8 +168,11 @@ impl Auth {
             .as_bytes()
             .ct_eq(stored.unwrap_or(&nothing).as_bytes());
         found.filter(|_| bool::from(same)).ok_or_else(|| {
-            denied("denied-token", "the token is not known to this coordinator")
-                .because("it was mistyped, or created by another coordinator")
+            denied(
+                Code::DeniedToken,
+                "the token is not known to this coordinator",
+            )
+            .because("it was mistyped, or created by another coordinator")
         })
     }
 
@@ -243,7 +246,7 @@ fn requested_name<'a>(
         .all(|b| b.is_ascii_alphanumeric() || b == b'-');
     if machine.is_empty() || machine.len() > MAX_MACHINE_ID || !plain {
         return Err(
-            Problem::new("invalid-machine-id", "the machine ID is invalid")
+            Problem::new(Code::InvalidMachineId, "the machine ID is invalid")
                 .next("check /etc/machine-id on the node"),
         );
     }

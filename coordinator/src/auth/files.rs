@@ -3,7 +3,7 @@
 use super::problem;
 use crate::files;
 use quorate_pki::{Ca, Leaf, Name, TlsMaterial, Usage, inspect_pem, pair_matches, signed_by};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use zeroize::Zeroizing;
@@ -43,7 +43,7 @@ impl Files {
     /// Creates the coordinator's CA. Never replaces an existing one.
     pub fn create_ca(&self, now: SystemTime) -> Result<Ca, Problem> {
         if self.ca_key().exists() || self.ca_cert().exists() {
-            return Err(Problem::new("exists-authority", "a CA already exists")
+            return Err(Problem::new(Code::ExistsAuthority, "a CA already exists")
                 .at(self.ca_cert().display().to_string()));
         }
         // The creation time gives each CA a unique, readable name.

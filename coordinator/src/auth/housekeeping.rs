@@ -5,7 +5,7 @@ use super::{Auth, CertificateRecord, NodeRecord, TokenRecord, TokenUse, lock, pr
 use crate::clock;
 use crate::store::{Key, Kind, Prefix, Transaction};
 use quorate_pki::{enroll_server_config, inspect_pem, is_due};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{CredentialState, Problem};
 use std::time::{Duration, Instant, SystemTime};
 use tokio_util::sync::CancellationToken;
 
@@ -69,7 +69,8 @@ impl Auth {
             let is_over =
                 |it: &TokenUse| now.saturating_sub(it.unix) > super::seconds(REPEAT_WINDOW);
             // A live token may be written by an enrollment at the same time.
-            let mut shorter = Some(token.clone()).filter(|it| it.state(now) != "live")?;
+            let mut shorter =
+                Some(token.clone()).filter(|it| it.state(now) != CredentialState::Live)?;
             let uses = shorter.earlier_uses.iter_mut().chain(&mut shorter.used);
             uses.filter(|it| is_over(it))
                 .for_each(|it| it.certificate_pem.clear());

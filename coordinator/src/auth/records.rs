@@ -2,7 +2,7 @@
 
 use crate::spec::Spec;
 use crate::spec::file::Role;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, CredentialState, Problem};
 use serde::{Deserialize, Serialize};
 
 /// An issued certificate. The record is kept until shortly after the certificate expires.
@@ -86,7 +86,7 @@ impl Placement {
         (!is_covered).then(|| {
             let what = format!("{name} cannot have the role {} in {cluster}", Role::list(&wanted));
             let cause = format!("its join token is for the role {} in {}", Role::list(&self.roles), self.cluster);
-            Problem::new("refused-token-scope", what).at(name).because(cause).next(format!(
+            Problem::new(Code::RefusedTokenScope, what).at(name).because(cause).next(format!(
                 "if you trust the machine with that: quorate token create --node {name}, then on the machine: quorate-agent enroll --force TOKEN"
             ))
         })
@@ -112,7 +112,7 @@ pub enum JoinState {
 }
 
 pub fn join_refusal(node: &str, cluster: &str, causes: &[String]) -> Problem {
-    Problem::new("refused-join", format!("{node} cannot join: {}", causes.join("; ")))
+    Problem::new(Code::RefusedJoin, format!("{node} cannot join: {}", causes.join("; ")))
         .at(node)
         .next(format!("correct that, then add it to the file (quorate cluster export {cluster}) and apply; or: quorate node revoke {node}"))
 }
@@ -150,15 +150,10 @@ impl TokenRecord {
         self
     }
 
-    pub fn state(&self, now_unix: i64) -> &'static str {
-        if self.used.is_some() {
-            "used"
-        } else if self.revoked_unix.is_some() {
-            "revoked"
-        } else if now_unix >= self.expires_unix {
-            "expired"
-        } else {
-            "live"
+    pub fn state(&self, now_unix: i64) -> CredentialState {
+        match self.used {
+            Some(_) => CredentialState::Used,
+            None => CredentialState::of(self.revoked_unix.is_some(), now_unix >= self.expires_unix),
         }
     }
 }

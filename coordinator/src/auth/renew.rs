@@ -4,7 +4,7 @@ use super::enroll::AGENT_VALIDITY;
 use super::{Auth, NodeRecord, agent_identity};
 use crate::clock;
 use crate::store::{Key, Transaction};
-use quorate_proto::v1::{Problem, RenewResponse};
+use quorate_proto::v1::{Code, Problem, RenewResponse};
 
 /// Each certificate is stored for a month. An agent needs one every three weeks, plus retries if a response was lost or could not be saved.
 pub(super) const RENEWALS_PER_DAY: u32 = 16;
@@ -26,7 +26,7 @@ impl Auth {
         if node.renewals >= RENEWALS_PER_DAY {
             let what =
                 format!("this node has already received {RENEWALS_PER_DAY} certificates today");
-            return Err(Problem::new("exhausted-renewals", what)
+            return Err(Problem::new(Code::ExhaustedRenewals, what)
                 .because("its clock is weeks ahead, or its disk is not writable")
                 .next("check both on the node; the agent retries automatically"));
         }

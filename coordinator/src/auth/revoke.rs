@@ -5,7 +5,7 @@ use crate::clock;
 use crate::sessions::Node;
 use crate::store::{Entry, Key, Kind, Prefix, Store, StoreError, Transaction};
 use quorate_pki::{Ca, Identity, mutual_server_config};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::PoisonError;
 use std::time::{Duration, SystemTime};
@@ -66,7 +66,7 @@ impl Auth {
     /// Revokes a node's identity. The caller must close its session.
     pub async fn revoke_node(&self, who: &str, name: &str) -> Result<Node, Problem> {
         let Some(entry) = self.node_by_name(name)? else {
-            return Err(Problem::new("missing-node", "node not found")
+            return Err(Problem::new(Code::MissingNode, "node not found")
                 .at(name.chars().take(80).collect::<String>())
                 .next("quorate nodes"));
         };
@@ -90,13 +90,13 @@ impl Auth {
         let _turn = self.shared_tokens.lock().await;
         let key = Key::user(name);
         let Some(entry) = self.store.entry::<UserRecord>(&key)? else {
-            return Err(Problem::new("missing-user", "user not found")
+            return Err(Problem::new(Code::MissingUser, "user not found")
                 .at(name.chars().take(80).collect::<String>())
                 .next("quorate certificates issued"));
         };
         if who == format!("{}/{name}", entry.value.role) {
             return Err(
-                Problem::new("refused-own-user", "you cannot revoke your own user")
+                Problem::new(Code::RefusedOwnUser, "you cannot revoke your own user")
                     .next("ask another admin to do it"),
             );
         }

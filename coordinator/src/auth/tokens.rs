@@ -5,7 +5,7 @@ use crate::clock;
 use crate::store::{Key, Kind, Prefix, StoreError, Transaction};
 use data_encoding::BASE64URL_NOPAD;
 use quorate_proto::token::{Address, JoinToken, is_dns_name};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, CredentialState, Problem};
 use rand::TryRngCore;
 use rand::rngs::OsRng;
 use sha2::{Digest, Sha256};
@@ -51,7 +51,7 @@ impl Auth {
     ) -> Result<NewToken, Problem> {
         let (first, further) = addresses
             .split_first()
-            .ok_or_else(|| Problem::new("internal", "the coordinator has no address"))?;
+            .ok_or_else(|| Problem::new(Code::Internal, "the coordinator has no address"))?;
         if !node.is_empty() {
             check_node_name(&node)?;
         }
@@ -59,12 +59,12 @@ impl Auth {
             let what = format!(
                 "a token is for one named node, or for up to {MAX_COUNT} machines with any names"
             );
-            return Err(Problem::new("invalid-count", what).next("create several tokens"));
+            return Err(Problem::new(Code::InvalidCount, what).next("create several tokens"));
         }
         let ttl = ttl.unwrap_or(DEFAULT_TTL);
         if ttl.is_zero() || ttl > MAX_TTL {
             return Err(Problem::new(
-                "invalid-ttl",
+                Code::InvalidTtl,
                 "a token's TTL must be between 1 second and 7 days",
             )
             .next("quorate token create --ttl 1h"));
@@ -129,7 +129,7 @@ impl Auth {
             .scan_entries::<TokenRecord>(&Prefix::all(Kind::Token))?
         {
             let (key, mut token) = (Key::token(&id), entry.value);
-            if is_user(&token.created_by) && token.state(now) == "live" {
+            if is_user(&token.created_by) && token.state(now) == CredentialState::Live {
                 token.revoked_unix = Some(now);
                 transaction = transaction
                     .unchanged(key.clone(), entry.revision)
@@ -162,14 +162,14 @@ impl Auth {
     pub async fn revoke_token(&self, who: &str, id: &str) -> Result<(), Problem> {
         let key = Key::token(id);
         let Some(entry) = self.store.entry::<TokenRecord>(&key)? else {
-            return Err(Problem::new("missing-token", "token not found")
+            return Err(Problem::new(Code::MissingToken, "token not found")
                 .at(id.chars().take(80).collect::<String>())
                 .next("quorate token list"));
         };
         let mut token = entry.value;
         if token.used.is_some() {
             return Err(
-                Problem::new("refused-token", "the token has already been used")
+                Problem::new(Code::RefusedToken, "the token has already been used")
                     .at(id)
                     .next("to revoke the node that used it: quorate node revoke"),
             );
@@ -188,7 +188,9 @@ fn new_secret() -> Result<Zeroizing<String>, Problem> {
     let mut bytes = Zeroizing::new([0; SECRET_BYTES]);
     OsRng
         .try_fill_bytes(bytes.as_mut_slice())
-        .map_err(|error| Problem::new("authority", format!("cannot get random bytes: {error}")))?;
+        .map_err(|error| {
+            Problem::new(Code::Authority, format!("cannot get random bytes: {error}"))
+        })?;
     Ok(Zeroizing::new(BASE64URL_NOPAD.encode(bytes.as_slice())))
 }
 
@@ -202,7 +204,7 @@ pub(super) fn check_node_name(name: &str) -> Result<(), Problem> {
         return Ok(());
     }
     Err(Problem::new(
-        "invalid-node-name",
+        Code::InvalidNodeName,
         "a node name must be a lower-case DNS name of at most 63 characters",
     )
     .at(name.chars().take(80).collect::<String>())

@@ -4,7 +4,7 @@ use super::{Auth, UserRecord};
 use crate::clock;
 use crate::store::{Key, Transaction};
 use quorate_pki::{Identity, Role};
-use quorate_proto::v1::{CreateUserRequest, CreateUserResponse, Problem};
+use quorate_proto::v1::{Code, CreateUserRequest, CreateUserResponse, Problem};
 use std::time::Duration;
 
 const DEFAULT_VALIDITY: Duration = Duration::from_secs(90 * 24 * 3600);
@@ -82,7 +82,7 @@ fn refuse_own_role(who: &str, old: &str) -> Result<(), Problem> {
         return Ok(());
     }
     Err(
-        Problem::new("refused-own-user", "you cannot change your own role")
+        Problem::new(Code::RefusedOwnUser, "you cannot change your own role")
             .next("ask another admin to do it"),
     )
 }
@@ -91,7 +91,7 @@ fn user_role(text: &str) -> Result<Role, Problem> {
     match text.parse::<Role>() {
         Ok(role @ (Role::Admin | Role::Operator | Role::Viewer)) => Ok(role),
         Ok(Role::Agent | Role::Coordinator) | Err(_) => Err(Problem::new(
-            "invalid-role",
+            Code::InvalidRole,
             "the role must be admin, operator or viewer",
         )
         .at(text.chars().take(80).collect::<String>())),
@@ -105,7 +105,7 @@ fn validity(seconds: u32) -> Result<Duration, Problem> {
     };
     if wanted > MAX_USER_VALIDITY {
         return Err(Problem::new(
-            "invalid-validity",
+            Code::InvalidValidity,
             "a user certificate can be valid for at most one year",
         )
         .next("quorate user create with --ttl 365d or less"));

@@ -10,7 +10,7 @@
 use super::Installation;
 use crate::clock;
 use crate::store::{Copy, Revision, json_line};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::io::{BufRead, Read, Write};
@@ -52,7 +52,7 @@ pub fn write(installation: Installation, copy: &Copy, to: impl Write) -> Result<
     };
     let fail = |error: std::io::Error| {
         Problem::new(
-            "backup-unwritable",
+            Code::BackupUnwritable,
             format!("cannot write a backup: {error}"),
         )
     };
@@ -65,7 +65,7 @@ pub fn write(installation: Installation, copy: &Copy, to: impl Write) -> Result<
         installation,
     };
     let header = json_line::encode(&header)
-        .map_err(|error| Problem::new("backup-unwritable", error.to_string()))?;
+        .map_err(|error| Problem::new(Code::BackupUnwritable, error.to_string()))?;
     out.write_all(format!("{MAGIC}{FORMAT_VERSION}{WARNING}").as_bytes())
         .map_err(fail)?;
     out.write_all(header.as_bytes()).map_err(fail)?;
@@ -118,13 +118,13 @@ fn check_format(first: &str) -> Result<(), Problem> {
     match form {
         Some(FORMAT_VERSION) => Ok(()),
         Some(other) => Err(Problem::new(
-            "backup-version",
+            Code::BackupVersion,
             format!("the backup has format version {other}, but this version of quorate reads only version {FORMAT_VERSION}"),
         )
         .because("it was written by another version of quorate")
         .next("install the version of quorate that wrote it, restore, then upgrade")),
         None => Err(
-            Problem::new("backup-unreadable", "the file is not a coordinator backup")
+            Problem::new(Code::BackupUnreadable, "the file is not a coordinator backup")
                 .next("specify a file written by `quorate backup`"),
         ),
     }
@@ -163,7 +163,7 @@ impl<R: BufRead> Lines<R> {
             .read_until(b'\n', &mut bytes)
             .map_err(|error| {
                 Problem::new(
-                    "backup-unreadable",
+                    Code::BackupUnreadable,
                     format!("cannot read the backup: {error}"),
                 )
             })?;
@@ -173,7 +173,7 @@ impl<R: BufRead> Lines<R> {
 
     fn damaged(&self) -> Problem {
         Problem::new(
-            "backup-damaged",
+            Code::BackupDamaged,
             format!("the backup is corrupt or truncated at line {}", self.number),
         )
         .because("it was copied incompletely or modified in transit")

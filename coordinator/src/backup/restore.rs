@@ -6,14 +6,14 @@ use crate::clock;
 use crate::config::Config;
 use crate::context_file::ContextFile;
 use crate::engine::state::records::{
-    ClusterRecord, IsolationRecord, MembershipLockRecord, OperationRecord, OperationState,
+    ClusterRecord, IsolationRecord, MembershipLockRecord, OperationRecord,
 };
 use crate::epoch::{machine, restored_key, superseded_key};
 use crate::files::{make_folder, problem, write_atomic};
 use crate::init::{as_owner, chown_to_daemon, config_for, config_text, first_admin};
 use crate::store::{GAP, Key, Kind, Prefix, Store, StoreError, Transaction};
 use quorate_planner::model::{ActiveOperation, ChangeKind, ShutdownTarget};
-use quorate_proto::v1::{ArtifactRef, Problem};
+use quorate_proto::v1::{ArtifactRef, Code, CredentialState, OperationState, Problem};
 use std::path::{Path, PathBuf};
 
 const WHO: &str = "restore";
@@ -111,7 +111,7 @@ fn present(wanted: &RestoreOptions<'_>) -> Result<Vec<PathBuf>, Problem> {
     let present: Vec<PathBuf> = state.chain(config).filter(|path| path.exists()).collect();
     match present.first() {
         Some(first) if !wanted.force => Err(Problem::new(
-            "exists-coordinator",
+            Code::ExistsCoordinator,
             "this machine already has coordinator state; nothing was changed",
         )
         .at(first.display().to_string())
@@ -213,7 +213,7 @@ async fn invalidate_stale(
     let mut tokens = 0;
     for (id, mut token) in store.scan::<TokenRecord>(&Prefix::all(Kind::Token))? {
         // The token may have been used since the backup.
-        if token.state(clock::unix()) == "live" {
+        if token.state(clock::unix()) == CredentialState::Live {
             token.revoked_unix = Some(clock::unix());
             tokens += 1;
             change = change.put(Key::token(&id), &token);
@@ -314,7 +314,7 @@ fn reset_cluster(mut cluster: ClusterRecord) -> ClusterRecord {
 
 fn aborted_by_restore(cluster: &str) -> Problem {
     let what = "the coordinator was restored from a backup taken during this operation";
-    Problem::new("operation-restored", what)
+    Problem::new(Code::OperationRestored, what)
         .at(cluster)
         .next(format!(
             "quorate status {cluster}; run the command again if it is still needed"

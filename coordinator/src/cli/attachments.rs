@@ -6,7 +6,7 @@ use crate::spec::addons::{self, Location};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
-use quorate_proto::v1::{PlanRequest, Problem};
+use quorate_proto::v1::{Code, PlanRequest, Problem};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io;
@@ -108,7 +108,7 @@ pub fn collect(text: String, folder: &Path, label: &str) -> Result<PlanRequest, 
             match read_chart(&folder.join(path)) {
                 Ok(archive) => attachments.extend(source.attachment(archive).map(|it| (path.clone(), it))),
                 Err(error) => problems.push(
-                    Problem::new("file-unreadable", format!("cannot read the chart {}: {error}", folder.join(path).display()))
+                    Problem::new(Code::FileUnreadable, format!("cannot read the chart {}: {error}", folder.join(path).display()))
                         .at(format!("{label}, kubernetes.addons"))
                         .next("give the path of a chart's directory or .tgz file; a chart in a repository needs repo and version"),
                 ),
@@ -174,7 +174,7 @@ pub fn check_size(request: &PlanRequest, label: &str) -> Result<(), Problem> {
             units(content.len() as u64)
         )
     });
-    Err(Problem::new("file-too-large", what)
+    Err(Problem::new(Code::FileTooLarge, what)
         .at(label)
         .because(cause.unwrap_or_default())
         .next("apply large add-ons with kubectl after the cluster is running"))

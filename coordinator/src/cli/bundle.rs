@@ -2,7 +2,7 @@
 
 use super::files::{self, PrivateFile};
 use crate::files::problem;
-use quorate_proto::v1::{ArtifactRef, Problem};
+use quorate_proto::v1::{ArtifactRef, Code, Problem};
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};
@@ -83,7 +83,7 @@ pub fn append(
 /// Lists the artifacts without reading them. The coordinator verifies their digests.
 pub fn read(path: &Path) -> Result<Vec<LocalArtifact>, Problem> {
     entries(path).map_err(|error| {
-        Problem::new("invalid-bundle", "the bundle cannot be read")
+        Problem::new(Code::InvalidBundle, "the bundle cannot be read")
             .at(path.display().to_string())
             .because(error.to_string())
             .next("copy it again, or create it again: quorate artifacts pull -f FILE -o BUNDLE")

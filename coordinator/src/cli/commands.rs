@@ -33,7 +33,7 @@ use super::files::PrivateFile;
 use super::streams::Streams;
 use crate::clock;
 use crate::context_file::ContextFile;
-use quorate_proto::v1::{FileChunk, Problem};
+use quorate_proto::v1::{Code, FileChunk, Problem};
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::Streaming;
@@ -70,11 +70,14 @@ async fn resolve_cluster(
         (Some(only), []) => Ok(only),
         (Some(last), others) => Err(Failure::new(
             Exit::Usage,
-            Problem::new("cluster-needed", "there are several clusters; specify one")
-                .because(format!("found {} and {last}", others.join(", ")))
-                .next(format!("add --cluster NAME, such as --cluster {last}")),
+            Problem::new(
+                Code::ClusterNeeded,
+                "there are several clusters; specify one",
+            )
+            .because(format!("found {} and {last}", others.join(", ")))
+            .next(format!("add --cluster NAME, such as --cluster {last}")),
         )),
-        (None, _) => Err(Problem::new("not-found-cluster", "no clusters found")
+        (None, _) => Err(Problem::new(Code::NotFoundCluster, "no clusters found")
             .next("create one: quorate apply -f FILE")
             .into()),
     }
@@ -87,7 +90,7 @@ async fn download(
     mut inspect: impl FnMut(&[u8]),
 ) -> Outcome<()> {
     const STALL_TIMEOUT: Duration = Duration::from_secs(60);
-    let stalled = |_| Problem::new("timeout-coordinator", "the download stalled for 60 s");
+    let stalled = |_| Problem::new(Code::TimeoutCoordinator, "the download stalled for 60 s");
     loop {
         let next = timeout(STALL_TIMEOUT, chunks.message()).await;
         let next = next.map_err(stalled)?;
@@ -101,7 +104,11 @@ async fn download(
 
 /// An older coordinator denies the calls that it does not know.
 pub fn explain_version(failure: Failure, command: &str) -> Failure {
-    if failure.problems.iter().all(|it| it.code != "denied-method") {
+    if failure
+        .problems
+        .iter()
+        .all(|it| it.code != Code::DeniedMethod)
+    {
         return failure;
     }
     too_old(command)
@@ -109,7 +116,7 @@ pub fn explain_version(failure: Failure, command: &str) -> Failure {
 
 fn too_old(command: &str) -> Failure {
     let what = format!("the coordinator is too old for `quorate {command}`");
-    Problem::new("coordinator-too-old", what)
+    Problem::new(Code::CoordinatorTooOld, what)
         .next("upgrade the quorate-coordinator package on the coordinator host")
         .into()
 }

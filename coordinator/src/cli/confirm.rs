@@ -4,7 +4,7 @@ use super::exit::Exit;
 use super::failure::{Failure, Outcome};
 use super::streams::Streams;
 use crate::text::clean;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 
 /// Asks a `[y/N]` question. Any answer other than yes aborts the command.
 pub fn yes(streams: &Streams, question: &str, assume_yes: bool) -> Outcome<()> {
@@ -30,11 +30,11 @@ fn confirm(
     if !streams.interactive {
         let what = "confirmation is required, but there is no terminal";
         let problem =
-            Problem::new("confirmation-needed", what).next("add --yes to skip the prompt");
+            Problem::new(Code::ConfirmationNeeded, what).next("add --yes to skip the prompt");
         return Err(Failure::new(Exit::Usage, problem));
     }
     if accepts(&streams.prompt(prompt)?) {
         return Ok(());
     }
-    Err(Problem::new("not-confirmed", "not confirmed; nothing was changed").into())
+    Err(Problem::new(Code::NotConfirmed, "not confirmed; nothing was changed").into())
 }

@@ -10,8 +10,8 @@ use hyper_util::rt::TokioIo;
 use quorate_proto::limits::{
     KEEPALIVE_INTERVAL_SECONDS, KEEPALIVE_TIMEOUT_SECONDS, MAX_MESSAGE_BYTES,
 };
-use quorate_proto::v1::Problem;
 use quorate_proto::v1::operator_client::OperatorClient;
+use quorate_proto::v1::{Code, Problem};
 use rustls_pki_types::ServerName;
 use std::error::Error;
 use std::future::Future;
@@ -24,7 +24,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 use tower::service_fn;
 
 /// Allows for a lost packet or two in each step of the TCP and TLS handshakes.
@@ -69,7 +69,7 @@ struct Dialer {
 
 impl Dialer {
     fn new(context: &ContextFile) -> Outcome<Self> {
-        let invalid = |what: String| Problem::new("context-unreadable", what).at("context file");
+        let invalid = |what: String| Problem::new(Code::ContextUnreadable, what).at("context file");
         let (host, _) = context
             .server
             .rsplit_once(':')
@@ -120,7 +120,7 @@ pub async fn call<T>(
         Err(_) => Err(Failure::new(
             Exit::Unreachable,
             Problem::new(
-                "coordinator-silent",
+                Code::CoordinatorSilent,
                 format!(
                     "the coordinator did not respond within {} s",
                     limit.as_secs()
@@ -136,7 +136,7 @@ pub async fn call<T>(
 pub async fn failed(status: &Status, context: &ContextFile) -> Failure {
     let broken = matches!(
         status.code(),
-        Code::Unavailable | Code::Unknown | Code::Internal
+        tonic::Code::Unavailable | tonic::Code::Unknown | tonic::Code::Internal
     );
     match status.source() {
         // Only local errors have a source; a response from the coordinator has none.

@@ -3,7 +3,7 @@
 use super::failure::Outcome;
 use super::files;
 use crate::context_file::ContextFile;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
@@ -57,7 +57,7 @@ pub fn load(paths: &ContextPaths) -> Outcome<ContextFile> {
         }
     }
     let tried: Vec<String> = candidates.iter().map(|p| p.display().to_string()).collect();
-    Err(Problem::new("context-missing", "no context file found")
+    Err(Problem::new(Code::ContextMissing, "no context file found")
         .at(tried.join(", "))
         .next("on the coordinator host, use sudo; elsewhere, pass the file from `quorate user create` with --context")
         .into())
@@ -71,7 +71,7 @@ fn read(path: &Path) -> Result<ContextFile, Problem> {
     // Report only the location, because the parser's message could quote the private key.
     serde_saphyr::from_str(&text).map_err(|error| {
         let line = error.location().map(|at| format!(", line {}", at.line()));
-        Problem::new("context-unreadable", "invalid context file")
+        Problem::new(Code::ContextUnreadable, "invalid context file")
             .at(format!("{}{}", path.display(), line.unwrap_or_default()))
             .because("expected exactly these fields: name, server, ca_pem, cert_pem, key_pem")
             .next(

@@ -1,7 +1,6 @@
 //! Exit codes, which scripts rely on.
 
-use quorate_proto::v1::Problem;
-use tonic::Code;
+use quorate_proto::v1::{Class, Code, Problem};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
@@ -29,16 +28,16 @@ impl Exit {
     }
 
     /// The exit code for an error response.
-    pub fn of(code: Code, problem: &Problem) -> Exit {
+    pub fn of(code: tonic::Code, problem: &Problem) -> Exit {
         if is_quorum_loss(problem) {
             return Exit::Quorum;
         }
         // `Aborted` means that a concurrent change won, so this request changed nothing.
-        if is_refusal(problem) || code == Code::Aborted {
+        if is_refusal(problem) || code == tonic::Code::Aborted {
             Exit::Refused
-        } else if code == Code::Unavailable {
+        } else if code == tonic::Code::Unavailable {
             Exit::Unreachable
-        } else if code == Code::DeadlineExceeded {
+        } else if code == tonic::Code::DeadlineExceeded {
             Exit::StillRunning
         } else {
             Exit::Failure
@@ -48,11 +47,11 @@ impl Exit {
 
 /// Whether the problem comes from a safety rule.
 pub fn is_refusal(problem: &Problem) -> bool {
-    problem.code.starts_with("refused")
+    problem.class() == Some(Class::Refused)
 }
 
 pub fn is_quorum_loss(problem: &Problem) -> bool {
-    problem.code == "refused-quorum-loss"
+    problem.code == Code::RefusedQuorumLoss
 }
 
 /// The footer of `--help` and of the main man page.
@@ -75,7 +74,7 @@ Man pages (for example, `man 7 quorate-node`):
   Files       quorate-cluster-file(5), quorate-coordinator-file(5)
   Operations  quorate-cluster(7), quorate-endpoint(7), quorate-node(7)
   Failures    quorate-troubleshooting(7), quorate-drill(7), quorate-recovery(7)
-  Monitoring  quorate-metrics(7), quorate-limits(7)";
+  Monitoring  quorate-metrics(7), quorate-limits(7), quorate-json(7)";
 
 #[cfg(test)]
 mod tests {
@@ -84,20 +83,20 @@ mod tests {
     #[test]
     fn maps_responses_to_exit_codes() {
         for (code, problem, want) in [
-            (Code::InvalidArgument, "file-invalid", 1),
-            (Code::NotFound, "cluster-unknown", 1),
-            (Code::PermissionDenied, "role-insufficient", 1),
-            (Code::Internal, "store-failed", 1),
-            (Code::Unavailable, "", 4),
-            (Code::DeadlineExceeded, "", 6),
-            (Code::FailedPrecondition, "refused-conflict", 5),
-            (Code::FailedPrecondition, "cluster-not-ready", 1),
-            (Code::Aborted, "conflict-changed", 5),
-            (Code::InvalidArgument, "refused-omission", 5),
-            (Code::Unavailable, "refused-quorum", 5),
-            (Code::FailedPrecondition, "refused-quorum-loss", 7),
+            (tonic::Code::InvalidArgument, "file-invalid", 1),
+            (tonic::Code::NotFound, "cluster-unknown", 1),
+            (tonic::Code::PermissionDenied, "role-insufficient", 1),
+            (tonic::Code::Internal, "store-failed", 1),
+            (tonic::Code::Unavailable, "", 4),
+            (tonic::Code::DeadlineExceeded, "", 6),
+            (tonic::Code::FailedPrecondition, "refused-conflict", 5),
+            (tonic::Code::FailedPrecondition, "cluster-not-ready", 1),
+            (tonic::Code::Aborted, "conflict-changed", 5),
+            (tonic::Code::InvalidArgument, "refused-omission", 5),
+            (tonic::Code::Unavailable, "refused-quorum", 5),
+            (tonic::Code::FailedPrecondition, "refused-quorum-loss", 7),
         ] {
-            let exit = Exit::of(code, &Problem::new(problem, "x"));
+            let exit = Exit::of(code, &Problem::unlisted(problem, "x"));
             assert_eq!(exit.code(), want, "{code:?} {problem}");
         }
     }

@@ -3,7 +3,7 @@
 use super::exit::Exit;
 use crate::text::{Style, Tone, clean};
 use prost::Message;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use tonic::Status;
 
 #[derive(Clone, Debug)]
@@ -31,7 +31,7 @@ impl Failure {
     }
 
     pub fn usage(what: &str, next: &str) -> Self {
-        Failure::new(Exit::Usage, Problem::new("usage", what).next(next))
+        Failure::new(Exit::Usage, Problem::new(Code::Usage, what).next(next))
     }
 
     /// Converts an error response. Its details hold the problem; without them, the code and message are used.
@@ -117,16 +117,15 @@ pub fn problem_lines(problem: &Problem, indent: &str, style: &Style) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tonic::Code;
 
     #[test]
     fn the_problem_comes_from_the_details() {
-        let problem = Problem::new("refused-quorum", "quorum would be lost")
+        let problem = Problem::new(Code::RefusedQuorum, "quorum would be lost")
             .at("cluster prod")
             .because("2 of 3 voters are healthy")
             .next("repair cp3 first\nquorate check prod");
         let status = Status::with_details(
-            Code::FailedPrecondition,
+            tonic::Code::FailedPrecondition,
             "ignored",
             problem.encode_to_vec().into(),
         );
@@ -150,7 +149,8 @@ mod tests {
     fn falls_back_to_code_and_message() {
         // The second case is a `google.rpc.Status`, whose first field has another type than `Problem`'s.
         for details in [&b""[..], b"\x08\x05\x12\x01x", b"garbage", b"\x12\x00"] {
-            let status = Status::with_details(Code::Internal, "disk", details.to_vec().into());
+            let status =
+                Status::with_details(tonic::Code::Internal, "disk", details.to_vec().into());
             let failure = Failure::from_status(&status);
             assert_eq!(failure.exit, Exit::Failure);
             assert_eq!(
@@ -158,14 +158,14 @@ mod tests {
                 "error: the coordinator returned an error: disk\n"
             );
         }
-        let empty = Failure::from_status(&Status::new(Code::NotFound, ""));
+        let empty = Failure::from_status(&Status::new(tonic::Code::NotFound, ""));
         assert!(empty.problems[0].what.contains("not found"), "{empty:?}");
     }
 
     #[test]
     fn control_characters_are_escaped() {
         let failure =
-            Failure::from(Problem::new("x", "a\x1b]0;t\x07b").next("c\u{202e}d\r\ne\x07"));
+            Failure::from(Problem::unlisted("x", "a\x1b]0;t\x07b").next("c\u{202e}d\r\ne\x07"));
         let text = render(&failure, true, &Style::default());
         assert_eq!(
             text,

@@ -1,7 +1,7 @@
 //! Reads and writes the user's local files.
 
 use crate::files::problem;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::fs::File;
 use std::io::{ErrorKind, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -21,7 +21,7 @@ pub fn read_text(path: &Path, limit: u64) -> Result<String, Problem> {
         .map_err(fail)?;
     if !file.metadata().map_err(fail)?.is_file() {
         return Err(
-            Problem::new("file-unreadable", "not a regular file").at(path.display().to_string())
+            Problem::new(Code::FileUnreadable, "not a regular file").at(path.display().to_string())
         );
     }
     let mut bytes = Vec::new();
@@ -33,11 +33,11 @@ pub fn read_text(path: &Path, limit: u64) -> Result<String, Problem> {
 pub fn decode(bytes: Vec<u8>, limit: u64) -> Result<String, Problem> {
     if bytes.len() as u64 > limit {
         return Err(Problem::new(
-            "file-too-large",
+            Code::FileTooLarge,
             format!("larger than {}", crate::text::units::bytes(limit)),
         ));
     }
-    String::from_utf8(bytes).map_err(|_| Problem::new("file-unreadable", "not valid UTF-8"))
+    String::from_utf8(bytes).map_err(|_| Problem::new(Code::FileUnreadable, "not valid UTF-8"))
 }
 
 /// The files in a directory and below it, in order and without hidden ones. Symlinks to directories could form a loop, and are not followed.
@@ -120,7 +120,7 @@ pub fn write_private(path: &Path, content: &[u8], force: bool) -> Result<(), Pro
 }
 
 pub fn exists(path: &Path) -> Problem {
-    Problem::new("file-exists", "the file already exists")
+    Problem::new(Code::FileExists, "the file already exists")
         .at(path.display().to_string())
         .next("choose another path, or add --force to overwrite it")
 }

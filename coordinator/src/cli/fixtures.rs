@@ -27,7 +27,7 @@ fn availability() -> Availability {
         outside_clients_only: part == "endpoint",
     };
     let problem = Problem::new(
-        "single-point-etcd",
+        Code::SinglePointEtcd,
         "the loss of any one of cp1, cp2 takes down etcd",
     );
     Availability {
@@ -184,7 +184,7 @@ pub fn status() -> StatusResponse {
             waiting_on: vec!["cp3 to be in sync".into()],
             orphans: vec![
                 Problem::new(
-                    "orphan-node",
+                    Code::OrphanNode,
                     "the Node w9 belongs to no node of the cluster file",
                 )
                 .at("w9")
@@ -220,7 +220,7 @@ pub fn check() -> CheckResponse {
                 }),
             }
         };
-    let clock = Problem::new("clock", "the clock is 3s ahead")
+    let clock = Problem::new(Code::Clock, "the clock is 3s ahead")
         .because("no time synchronisation runs")
         .next("on cp2: timedatectl set-ntp true");
     CheckResponse {
@@ -233,14 +233,14 @@ pub fn check() -> CheckResponse {
                 "cp3",
                 "Port-6443",
                 Severity::Fatal,
-                Some(Problem::new("port", "port 6443 is taken").at("cp3")),
+                Some(Problem::unlisted("port", "port 6443 is taken").at("cp3")),
             ),
             line(
                 "node",
                 "cp3",
                 "Swap",
                 Severity::Ignored,
-                Some(Problem::new("swap", "swap is on")),
+                Some(Problem::unlisted("swap", "swap is on")),
             ),
         ],
     }
@@ -298,7 +298,7 @@ pub fn operation(state: &str) -> OperationInfo {
         started_unix_ms: NOW_MS - 46_000,
         finished_unix_ms: if state == "running" { 0 } else { NOW_MS },
         problem: (state == "failed").then(|| {
-            Problem::new("join-failed", "cp3 did not start")
+            Problem::unlisted("join-failed", "cp3 did not start")
                 .at("cp3")
                 .next("journalctl -u kubelet")
         }),

@@ -4,7 +4,7 @@ use super::files::{self, PRIVATE_FOLDER};
 use crate::files::{make_folder, problem};
 use crate::text::kubeconfig::{Credentials, text};
 use crate::text::yaml::to_yaml;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use serde_json::{Map, Value, json};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
@@ -54,7 +54,7 @@ fn parse(text: &str) -> Result<Value, Problem> {
 }
 
 fn unreadable(what: &str) -> Problem {
-    Problem::new("kubeconfig-unreadable", what).next("write a separate file with -f OUT")
+    Problem::new(Code::KubeconfigUnreadable, what).next("write a separate file with -f OUT")
 }
 
 /// Adds the cluster, user and context, and makes that context current. An existing entry for the same cluster is
@@ -103,7 +103,7 @@ fn check_same(config: &Map<String, Value>, list: &str, entry: &Value) -> Result<
     }
     let name = entry["name"].as_str().unwrap_or_default();
     Err(Problem::new(
-        "kubeconfig-taken",
+        Code::KubeconfigTaken,
         format!("the kubeconfig already has a different entry {name:?} under {list}"),
     )
     .because("the entry belongs to another cluster with this name, or the cluster was recreated")

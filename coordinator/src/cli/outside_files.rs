@@ -11,7 +11,7 @@ use super::{confirm, files};
 use crate::context_file::ContextFile;
 use crate::spec::addons::{self, Location};
 use crate::text::clean;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::path::{Component, Path};
 
 /// The author follows it.
@@ -45,7 +45,7 @@ pub fn review(streams: &Streams, text: &str, folder: &Path, label: &str) -> Outc
         // Only an admin sets `files`, and may want to give the nodes a context.
         if !field.starts_with("files[") && serde_saphyr::from_str::<ContextFile>(&content).is_ok() {
             let problem = Problem::new(
-                "file-invalid",
+                Code::FileInvalid,
                 format!("{path} is a quorate context, which holds a user's private key"),
             );
             return Err(problem
@@ -75,7 +75,7 @@ pub fn review(streams: &Streams, text: &str, folder: &Path, label: &str) -> Outc
             false,
         );
     }
-    let problem = Problem::new("confirmation-needed", format!("these paths come from {author}, and your files would be sent"))
+    let problem = Problem::new(Code::ConfirmationNeeded, format!("these paths come from {author}, and your files would be sent"))
         .at(label)
         .next("check the paths, then delete the comment that `cluster export` has put at the top of the file");
     Err(Failure::new(Exit::Usage, problem))

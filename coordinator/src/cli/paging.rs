@@ -8,7 +8,7 @@ use super::render::Show;
 use super::streams::Streams;
 use crate::context_file::ContextFile;
 use quorate_proto::v1::{
-    ListCertificatesResponse, ListNodesResponse, ListTokensResponse, Problem,
+    Code, ListCertificatesResponse, ListNodesResponse, ListTokensResponse, Problem,
     ShowCertificatesResponse, StatusResponse,
 };
 use tonic::{Response, Status};
@@ -67,7 +67,7 @@ pub fn show<T: Paged + Show>(
 }
 
 fn outdated_coordinator() -> Problem {
-    Problem::new("version-mismatch", "the coordinator does not support filters or limits")
+    Problem::new(Code::VersionMismatch, "the coordinator does not support filters or limits")
         .because("the coordinator is older than this client")
         .next("install the same quorate version on both sides, or omit the name, --node, --role, --state and --limit")
 }

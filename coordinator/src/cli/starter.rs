@@ -7,7 +7,7 @@ use crate::spec::address::bracketed;
 use crate::spec::export::{field, node_item};
 use crate::spec::file::Role;
 use quorate_proto::cidr;
-use quorate_proto::v1::{NodeConfig, NodeInfo, Problem};
+use quorate_proto::v1::{Code, NodeConfig, NodeInfo, Problem};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -45,7 +45,7 @@ pub fn text(starter: &Starter<'_>) -> Outcome<String> {
     let nodes = nodes(starter);
     if nodes.is_empty() {
         let problem = Problem::new(
-            "not-found-node",
+            Code::NotFoundNode,
             "no connected machine is free for a new cluster",
         );
         return Err(problem
@@ -154,7 +154,7 @@ fn subnets(starter: &Starter<'_>) -> Result<String, Problem> {
     let is_ipv6 = hosts().any(|it| it.addresses.first().is_some_and(|it| it.contains(':')));
     let pods = POD_SUBNETS.into_iter().find(is_free).filter(|_| !is_ipv6);
     if starter.network.is_none() && pods != Some(POD_SUBNETS[0]) {
-        return Err(Problem::new("network-needed", "the default pod network does not fit these machines")
+        return Err(Problem::new(Code::NetworkNeeded, "the default pod network does not fit these machines")
             .because(format!("Flannel's manifest needs IPv4 nodes, and {} for itself", POD_SUBNETS[0]))
             .next("name a manifest that does with --network FILE, and put its subnet into kubernetes.podSubnet"));
     }

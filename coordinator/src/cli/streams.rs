@@ -5,7 +5,7 @@ use super::failure::{self, Failure, Outcome};
 use crate::clock;
 use crate::text::Style;
 use crate::text::style::{ColorVariables, wants_color};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::io::{self, BufRead, ErrorKind, IsTerminal, Read, Write};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -93,7 +93,7 @@ impl Streams {
             Err(error) if error.kind() == ErrorKind::BrokenPipe => {
                 Err(Failure::all(Exit::Ok, Vec::new()))
             }
-            Err(error) => Err(Problem::new("output-failed", error.to_string())
+            Err(error) => Err(Problem::new(Code::OutputFailed, error.to_string())
                 .at("standard output")
                 .into()),
         }
@@ -130,7 +130,7 @@ impl Streams {
             .take(MAX_ANSWER)
             .read_line(&mut answer)
             .map_err(|error| {
-                Problem::new("input-failed", error.to_string()).at("standard input")
+                Problem::new(Code::InputFailed, error.to_string()).at("standard input")
             })?;
         Ok(answer.trim().to_owned())
     }

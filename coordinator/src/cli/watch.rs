@@ -18,7 +18,7 @@ use super::render::operations::{is_finished, result_line, succeeded};
 use super::streams::Streams;
 use crate::context_file::ContextFile;
 use crate::text::clean;
-use quorate_proto::v1::{OperationInfo, Problem, WatchOperationRequest};
+use quorate_proto::v1::{Code, OperationInfo, Problem, WatchOperationRequest};
 use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
@@ -72,7 +72,7 @@ impl Watcher<'_> {
             Stop::Finished(operation) => Ok(self.report(&operation)),
             Stop::TimedOut => {
                 let failure = Problem::new(
-                    "time-up",
+                    Code::TimeUp,
                     "timed out waiting for the operation, which is still running",
                 );
                 Err(Failure::new(
@@ -167,7 +167,7 @@ impl Watcher<'_> {
 
     fn lost(&self, mut failure: Failure) -> Failure {
         let lost = Problem::new(
-            "watch-lost",
+            Code::WatchLost,
             "stopped watching; the operation may still be running",
         );
         failure.problems.push(lost.next(self.watch_command()));
@@ -195,10 +195,7 @@ impl Watcher<'_> {
 
 /// The commands that help to diagnose a failed operation.
 fn next_commands(operation: &OperationInfo) -> String {
-    // These problems list the nodes that failed or were waited for.
-    let about_nodes = |it: &&Problem| ["operation-failed", "operation-waited"].contains(&&*it.code);
-    let problem = operation.problem.as_ref().filter(about_nodes);
-    let node = problem.and_then(|it| it.r#where.split(", ").find(|name| !name.is_empty()));
+    let node = operation.problem_nodes.first().map(String::as_str);
     let (id, cluster) = (clean(&operation.id), clean(&operation.cluster));
     format!(
         "Steps and failed attempts: quorate operation show {id}\n\
@@ -210,7 +207,7 @@ fn next_commands(operation: &OperationInfo) -> String {
 
 fn ended_early() -> Failure {
     let what = "the coordinator keeps closing the watch before the operation finishes";
-    Failure::new(Exit::Unreachable, Problem::new("watch-ended", what))
+    Failure::new(Exit::Unreachable, Problem::new(Code::WatchEnded, what))
 }
 
 #[cfg(test)]
@@ -220,7 +217,7 @@ mod tests {
     #[test]
     fn failure_suggests_steps_and_node_logs() {
         let operation = OperationInfo {
-            problem: Some(Problem::new("operation-failed", "2 failed").at("cp2, cp3")),
+            problem_nodes: vec!["cp2".into(), "cp3".into()],
             ..crate::cli::fixtures::operation("failed")
         };
         let text = next_commands(&operation);

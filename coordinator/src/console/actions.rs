@@ -157,7 +157,7 @@ pub async fn run(
 ) -> Result<Response, PageError> {
     if fields.dead && fields.typed != fields.node {
         return Err(Problem::new(
-            "invalid-confirmation",
+            Code::InvalidConfirmation,
             "the typed name is not the node's; nothing was changed",
         )
         .into());
@@ -185,7 +185,7 @@ pub async fn run(
                 .pop();
             return match problem {
                 Some(it) => Err(Problem::new(
-                    "snapshot-incomplete",
+                    Code::SnapshotIncomplete,
                     "the snapshot was saved, but one of its copies failed",
                 )
                 .because(it.reason())

@@ -150,7 +150,7 @@ pub async fn progress(Extension(session): Extension<Session>, Path(id): Path<Str
     let token = tokens
         .into_iter()
         .find(|it| it.id == id)
-        .ok_or_else(|| Problem::new("missing-token", "there is no such token"))?;
+        .ok_or_else(|| Problem::new(Code::MissingToken, "there is no such token"))?;
     let cluster = session.cluster(&token.cluster).await?.0;
     let machine = |name: &str| {
         let node = cluster.nodes.iter().find(|it| it.name == name);

@@ -10,7 +10,7 @@ use axum::extract::{Form, Path};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use quorate_pki::KeyRequest;
-use quorate_proto::v1::{Problem, SignUserRequest, SupportBundleRequest};
+use quorate_proto::v1::{Code, Problem, SignUserRequest, SupportBundleRequest};
 use serde::Deserialize;
 use tokio_stream::StreamExt;
 
@@ -22,7 +22,7 @@ pub async fn kubeconfig(
     Path(cluster): Path<String>,
 ) -> Result<Response, PageError> {
     let key =
-        KeyRequest::generate().map_err(|error| Problem::new("internal", error.to_string()))?;
+        KeyRequest::generate().map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
     let user = session.identity.id.clone();
     let request = SignUserRequest {
         cluster,

@@ -7,8 +7,8 @@ use axum::Extension;
 use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
 use quorate_pki::Identity;
-use quorate_proto::v1::Problem;
-use tonic::{Code, Status};
+use quorate_proto::v1::{Code, Problem};
+use tonic::Status;
 
 pub type Shown = Result<Page, PageError>;
 
@@ -23,7 +23,7 @@ impl Page {
     pub fn new(title: &str, content: &impl Template) -> Shown {
         let html = content
             .render()
-            .map_err(|error| Problem::new("internal", error.to_string()))?;
+            .map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
         Ok(Page {
             title: title.to_owned(),
             html,
@@ -54,8 +54,8 @@ impl From<Problem> for PageError {
 impl From<Status> for PageError {
     fn from(status: Status) -> Self {
         let mut problem = problem(&status);
-        if problem.code == "denied-role" {
-            problem = Problem::new("denied-role", "your role does not allow this")
+        if problem.code == Code::DeniedRole {
+            problem = Problem::new(Code::DeniedRole, "your role does not allow this")
                 .next("ask an operator or an admin");
         }
         PageError(problem)
@@ -64,6 +64,7 @@ impl From<Status> for PageError {
 
 impl IntoResponse for PageError {
     fn into_response(self) -> Response {
+        use tonic::Code;
         const STATUSES: [(Code, StatusCode, &str); 6] = [
             (Code::Unauthenticated, StatusCode::UNAUTHORIZED, "Sign in"),
             (Code::PermissionDenied, StatusCode::FORBIDDEN, "Not allowed"),
@@ -102,7 +103,7 @@ impl IntoResponse for PageError {
 }
 
 pub async fn not_found() -> PageError {
-    Problem::new("missing-page", "there is no such page").into()
+    Problem::new(Code::MissingPage, "there is no such page").into()
 }
 
 pub struct User {

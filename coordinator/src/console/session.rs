@@ -13,7 +13,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect, Response};
 use quorate_pki::Identity;
 use quorate_proto::v1::operator_client::OperatorClient;
-use quorate_proto::v1::{ClusterStatus, Problem, StatusRequest};
+use quorate_proto::v1::{ClusterStatus, Code, Problem, StatusRequest};
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use std::net::SocketAddr;
@@ -59,7 +59,7 @@ impl Session {
         };
         let mut status = self.api().status(request).await?.into_inner();
         let cluster = status.clusters.pop().filter(|it| it.name == name);
-        let missing = || Problem::new("missing-cluster", "there is no such cluster").at(name);
+        let missing = || Problem::new(Code::MissingCluster, "there is no such cluster").at(name);
         Ok((cluster.ok_or_else(missing)?, status.notices))
     }
 
@@ -78,7 +78,7 @@ pub async fn require(
 ) -> Result<Response, PageError> {
     let token = cookie(request.headers());
     let caller = gate.access.caller(token).ok_or_else(|| {
-        Problem::new("unauthenticated-session", "you are not signed in")
+        Problem::new(Code::UnauthenticatedSession, "you are not signed in")
             .next("run this command and open the link that it prints: quorate console")
     })?;
     let session = Session {
@@ -104,7 +104,7 @@ pub async fn require(
         request.extensions_mut().insert(session);
         Ok::<_, PageError>(next.run(request).await)
     };
-    let late = |_| Err(Problem::new("timeout-coordinator", "the request took too long").into());
+    let late = |_| Err(Problem::new(Code::TimeoutCoordinator, "the request took too long").into());
     let response = tokio::time::timeout(REQUEST_TIMEOUT, respond)
         .await
         .unwrap_or_else(late);
@@ -126,7 +126,7 @@ async fn check_csrf(request: Request, expected: &str) -> Result<Request, PageErr
             Ok(Request::from_parts(head, Body::from(body)))
         }
         Ok(_) | Err(_) => Err(Problem::new(
-            "denied-form",
+            Code::DeniedForm,
             "the form does not belong to this session",
         )
         .next("reload the page and try again")
@@ -139,7 +139,7 @@ pub async fn same_origin(request: Request, next: Next) -> Result<Response, PageE
     let site = request.headers().get("sec-fetch-site");
     match request.method().is_safe() || site.is_none_or(|it| it == "same-origin") {
         true => Ok(next.run(request).await),
-        false => Err(Problem::new("denied-origin", "the request came from another site").into()),
+        false => Err(Problem::new(Code::DeniedOrigin, "the request came from another site").into()),
     }
 }
 

@@ -1,10 +1,11 @@
 //! Lays out the timeline of an operation: a lane for the membership lock, and one for each node (pure).
 
-use super::view::{HasState, State};
+use super::view::{HasState, State, phase_badge};
 use crate::text::activity;
 use crate::text::units::elapsed;
 use askama::Template;
 use askama::filters::HtmlSafe;
+use quorate_planner::model::Phase;
 use quorate_proto::v1::{NodeProgress, OperationInfo, OperationStep};
 use std::collections::BTreeMap;
 
@@ -87,7 +88,10 @@ pub fn of(
         }
     }
     let progress = BTreeMap::from_iter(progress.iter().map(|it| (it.node.as_str(), it)));
-    for (node, _) in progress.iter().filter(|(_, it)| it.phase != "ready") {
+    for (node, _) in progress
+        .iter()
+        .filter(|(_, it)| it.phase.parse() != Ok(Phase::Ready))
+    {
         nodes.entry(node).or_default();
     }
     let mut nodes = Vec::from_iter(nodes);
@@ -125,7 +129,7 @@ pub fn of(
             }));
         }
         let now = progress.get(node);
-        if let Some(now) = now.filter(|it| it.phase == "waiting") {
+        if let Some(now) = now.filter(|it| it.phase.parse() == Ok(Phase::Waiting)) {
             bars.push(bar(idle_since(i64::MAX), end, "wait", &now.detail));
         }
         let mut busy_until = 0;
@@ -144,9 +148,8 @@ pub fn of(
                 ..bar(from, to, class, &label)
             }
         }));
-        let state = match now.map(|it| it.phase.as_str()) {
-            Some(phase @ ("ready" | "waiting" | "failed" | "stopped")) => Some(phase.badge()),
-            Some(phase) => Some(State::new("busy", phase)),
+        let state = match now {
+            Some(now) => Some(phase_badge(&now.phase)),
             None => steps.last().map(|it| it.outcome.badge()),
         };
         Lane {

@@ -4,6 +4,7 @@ use crate::clock;
 use crate::text::{Tone, readiness, units};
 use askama::Template;
 use askama::filters::HtmlSafe;
+use quorate_planner::model::Phase;
 use quorate_proto::v1::{
     Availability, ClusterNodeStatus, ClusterStatus, Distribution, Finding, OperationInfo, Problem,
     Severity,
@@ -70,16 +71,22 @@ impl HasState for str {
     }
 }
 
+pub fn phase_badge(phase: &str) -> State {
+    match phase.parse() {
+        Ok(Phase::Ready | Phase::Waiting | Phase::Failed | Phase::Stopped) => phase.badge(),
+        Ok(_) | Err(_) => State::new("busy", phase),
+    }
+}
+
 impl HasState for ClusterNodeStatus {
     fn badge(&self) -> State {
-        match (self.connected, self.phase.as_str()) {
-            (_, "failed") => State::new("bad", "failed"),
+        match (self.connected, self.phase.parse()) {
+            (_, Ok(Phase::Failed)) => State::new("bad", "failed"),
             (false, _) => State::new("bad", "not connected"),
-            (true, "ready") if self.ready_unknown => State::new("warn", "unknown"),
-            (true, "ready") if !self.ready => State::new("bad", "not ready"),
-            (true, "ready") if self.cordoned => State::new("warn", "cordoned"),
-            (true, "ready" | "waiting" | "stopped") => self.phase.badge(),
-            (true, phase) => State::new("busy", phase),
+            (true, Ok(Phase::Ready)) if self.ready_unknown => State::new("warn", "unknown"),
+            (true, Ok(Phase::Ready)) if !self.ready => State::new("bad", "not ready"),
+            (true, Ok(Phase::Ready)) if self.cordoned => State::new("warn", "cordoned"),
+            (true, _) => phase_badge(&self.phase),
         }
     }
 }
@@ -112,7 +119,7 @@ impl AsNote for Problem {
 
 impl AsNote for str {
     fn note(&self, tone: &'static str) -> Note {
-        Problem::new("", self).note(tone)
+        Problem::unlisted("", self).note(tone)
     }
 }
 

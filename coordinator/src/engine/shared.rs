@@ -23,7 +23,7 @@ use quorate_planner::model::{DesiredState, Facts, StorageCheck, Time};
 use quorate_planner::round;
 use quorate_planner::round::Round;
 use quorate_proto::v1::{
-    CoordinatorMessage, Delivery, Order, OrderDone, Problem, coordinator_message,
+    Code, CoordinatorMessage, Delivery, Order, OrderDone, Problem, coordinator_message,
 };
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -406,7 +406,7 @@ impl Shared {
                 Ok(done)
             }
             Ok(Err(_)) | Err(_) => Err(Problem::new(
-                "agent-no-answer",
+                Code::AgentNoAnswer,
                 format!(
                     "{node} did not answer {kind} within {} s",
                     timeout.as_secs()

@@ -21,7 +21,8 @@ pub use artifacts::ArtifactChoice;
 pub use errors::{store_error, unknown_cluster, unknown_operation};
 pub use in_effect::UpdateRecord;
 pub use kind::OperationKind;
+pub use quorate_proto::v1::OperationState;
 pub use records::{
     COORDINATOR, ClusterRecord, FindingsRecord, IsolationRecord, MembershipLockRecord,
-    OperationRecord, OperationState, OrderRecord,
+    OperationRecord, OrderRecord,
 };

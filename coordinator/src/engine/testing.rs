@@ -275,7 +275,7 @@ impl Agents for World {
     fn send(&self, name: &str, message: CoordinatorMessage) -> Result<(), Problem> {
         let mut state = self.state();
         let node = state.nodes.get_mut(name).filter(|it| is_heard(it));
-        let node = node.ok_or_else(|| Problem::new("agent-away", "the agent is silent"))?;
+        let node = node.ok_or_else(|| Problem::new(Code::AgentAway, "the agent is silent"))?;
         match message.message {
             Some(Message::Pace(pace)) => {
                 node.isolation = pace.isolation.clone().filter(|_| !node.old);
@@ -285,7 +285,7 @@ impl Agents for World {
             Some(Message::Cancel(order)) => drop(state.cancelled.insert(order.id)),
             Some(Message::Delivery(_)) if node.no_room > 0 => {
                 node.no_room -= 1;
-                return Err(Problem::new("agent-away", "its queue is full"));
+                return Err(Problem::new(Code::AgentAway, "its queue is full"));
             }
             Some(Message::Delivery(delivery)) => {
                 if let Some(world) = self.me.upgrade() {
@@ -305,7 +305,7 @@ impl Agents for World {
         }
         if state.refused.contains("revoke") {
             return Err(Problem::new(
-                "store",
+                Code::Store,
                 "the write after the revocation failed",
             ));
         }

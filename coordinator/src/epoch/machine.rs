@@ -2,7 +2,7 @@
 //! records are.
 
 use crate::store::{Key, Store, Transaction};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 
 const MACHINE_ID: &str = "/etc/machine-id";
 
@@ -35,7 +35,7 @@ async fn claim_as(store: &Store, id: &str) -> Result<(), Problem> {
 }
 
 fn copied() -> Problem {
-    Problem::new("refused-copied", "the state directory belongs to the coordinator of another machine")
+    Problem::new(Code::RefusedCopied, "the state directory belongs to the coordinator of another machine")
         .at(MACHINE_ID)
         .because("it was copied here, or this machine's ID has changed; agents could be split between two coordinators")
         .next(

@@ -7,7 +7,7 @@ use nix::errno::Errno;
 use nix::fcntl::{OFlag, openat};
 use nix::sys::stat::Mode;
 use nix::unistd::User;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::ffi::{CStr, CString, OsStr};
 use std::fs::File;
 use std::io;
@@ -64,7 +64,7 @@ fn linked(path: &Path, to: &User) -> Problem {
         "a file has several hard links, so its owner was not changed to {}",
         to.name
     );
-    Problem::new("file-linked", what)
+    Problem::new(Code::FileLinked, what)
         .at(path.display().to_string())
         .because("it may be an unrelated file that was linked here to gain access to it")
         .next(format!(

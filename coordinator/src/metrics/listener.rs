@@ -10,7 +10,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use prometheus_client::encoding::prometheus_text::{CONTENT_TYPE, encode};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -120,7 +120,7 @@ async fn answer<B>(served: &Served, request: &Request<B>) -> Response<String> {
 fn text(parts: &Components) -> Result<String, Problem> {
     let mut text = String::new();
     let encoded = encode(&mut text, &collect(parts)?);
-    encoded.map_err(|_| Problem::new("metrics", "cannot encode the metrics"))?;
+    encoded.map_err(|_| Problem::new(Code::Metrics, "cannot encode the metrics"))?;
     Ok(text)
 }
 

@@ -12,7 +12,7 @@ use fetch::Fetches;
 use quorate_proto::v1::agent_server::Agent;
 use quorate_proto::v1::snapshot_part::Part;
 use quorate_proto::v1::{
-    AgentMessage, CoordinatorMessage, FetchArtifactRequest, FileChunk, Problem, RenewRequest,
+    AgentMessage, Code, CoordinatorMessage, FetchArtifactRequest, FileChunk, Problem, RenewRequest,
     RenewResponse, SendSnapshotResponse, SnapshotPart,
 };
 use std::net::SocketAddr;
@@ -61,7 +61,7 @@ pub fn caller<T>(request: &Request<T>) -> Result<(Arc<Caller>, SocketAddr), Prob
     let caller = peer.and_then(|peer| Some((peer.caller.clone()?, peer.address)));
     caller.ok_or_else(|| {
         Problem::new(
-            "unauthenticated-certificate",
+            Code::UnauthenticatedCertificate,
             "the call has no client certificate",
         )
     })
@@ -118,8 +118,10 @@ impl Agent for AgentService {
             Some(Part::Data(_)) | None => None,
         };
         let to = to.ok_or_else(|| {
-            let problem =
-                Problem::new("missing-transfer", "no client is waiting for this snapshot");
+            let problem = Problem::new(
+                Code::MissingTransfer,
+                "no client is waiting for this snapshot",
+            );
             to_status(problem.because("the client that requested it has disconnected"))
         })?;
         while let Some(part) = parts.message().await? {
@@ -128,7 +130,7 @@ impl Agent for AgentService {
             };
             if to.send(Ok(FileChunk { data })).await.is_err() {
                 let problem = Problem::new(
-                    "missing-transfer",
+                    Code::MissingTransfer,
                     "the client that requested the snapshot has disconnected",
                 );
                 return Err(to_status(problem));

@@ -7,7 +7,7 @@ use crate::clock;
 use crate::epoch::Epoch;
 use crate::instruments;
 use quorate_pki::Role;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -135,7 +135,7 @@ pub fn may_call(role: Role, method: &str) -> bool {
 }
 
 /// The error for a certificate that expired or was revoked after the connection was opened.
-fn stale_certificate(caller: &Caller, code: &str, what: &str) -> Problem {
+fn stale_certificate(caller: &Caller, code: Code, what: &str) -> Problem {
     let next = match caller.identity.role {
         Role::Agent => "enroll again with a new token: quorate-agent enroll --force TOKEN",
         Role::Admin | Role::Operator | Role::Viewer | Role::Coordinator => {
@@ -164,8 +164,11 @@ impl Authorize {
             .get::<Peer>()
             .and_then(|peer| peer.caller.as_deref());
         let unknown = || {
-            Problem::new("denied-method", "the coordinator does not know this method")
-                .next("install the same version of quorate on both sides")
+            Problem::new(
+                Code::DeniedMethod,
+                "the coordinator does not know this method",
+            )
+            .next("install the same version of quorate on both sides")
         };
         let allowed = rule(path).ok_or_else(unknown)?;
         if let Some(caller) = caller {
@@ -173,14 +176,14 @@ impl Authorize {
             if caller.expires <= clock::now() {
                 return Err(stale_certificate(
                     caller,
-                    "unauthenticated-expired",
+                    Code::UnauthenticatedExpired,
                     "your certificate has expired",
                 ));
             }
             if self.auth.is_denied(&caller.identity, &caller.serial) {
                 return Err(stale_certificate(
                     caller,
-                    "unauthenticated-revoked",
+                    Code::UnauthenticatedRevoked,
                     "your certificate was revoked",
                 ));
             }
@@ -195,7 +198,7 @@ impl Authorize {
             caller.identity.to_string()
         });
         Err(Problem::new(
-            "denied-role",
+            Code::DeniedRole,
             format!("{who} is not allowed to call this method"),
         )
         .at(path.rsplit('/').next().unwrap_or_default())

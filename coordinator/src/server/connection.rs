@@ -4,7 +4,7 @@ use super::limits::{Limiter, Permit};
 use crate::auth::Auth;
 use crate::clock;
 use quorate_pki::{Identity, Role, inspect_der};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -51,7 +51,7 @@ impl Caller {
             return Ok(None);
         };
         let unusable = |error: quorate_pki::PkiError| {
-            Problem::new("unauthenticated-certificate", error.to_string())
+            Problem::new(Code::UnauthenticatedCertificate, error.to_string())
         };
         let info = inspect_der(certificate).map_err(unusable)?;
         Ok(Some(Arc::new(Caller {
@@ -84,7 +84,7 @@ impl Connection {
         let own = agent.map(|it| {
             let problem = || {
                 Problem::new(
-                    "exhausted-connections",
+                    Code::ExhaustedConnections,
                     format!("{} has too many connections", it.identity),
                 )
             };

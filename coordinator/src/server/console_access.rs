@@ -11,7 +11,7 @@ use crate::store::{Key, Store, Transaction};
 use crate::{clock, files};
 use data_encoding::BASE64URL_NOPAD;
 use quorate_pki::https_server_config;
-use quorate_proto::v1::{OpenConsoleResponse, Problem};
+use quorate_proto::v1::{Code, OpenConsoleResponse, Problem};
 use rustls::ServerConfig;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
@@ -91,7 +91,7 @@ impl ConsoleAccess {
             }
             None => {
                 return Err(Problem::new(
-                    "denied-console",
+                    Code::DeniedConsole,
                     "the console is off, and a viewer may not turn it on",
                 )
                 .next("ask an operator to run: quorate console"));
@@ -133,7 +133,7 @@ impl ConsoleAccess {
             .filter(|it| it.is_valid(&self.auth))
         else {
             return Err(Problem::new(
-                "unauthenticated-link",
+                Code::UnauthenticatedLink,
                 "this link has been used or has expired",
             )
             .next("print a new one: quorate console"));
@@ -166,9 +166,12 @@ impl ConsoleAccess {
             None => self.auth.serving_pair(),
         };
         let config = https_server_config(&chain, &key).map_err(|error| {
-            Problem::new("invalid-config", "the console's certificate cannot be used")
-                .because(error.to_string())
-                .next(NEXT)
+            Problem::new(
+                Code::InvalidConfig,
+                "the console's certificate cannot be used",
+            )
+            .because(error.to_string())
+            .next(NEXT)
         })?;
         let first = CertificateDer::from_pem_slice(chain.as_bytes());
         Ok((
@@ -181,7 +184,7 @@ impl ConsoleAccess {
 
     fn listen(&self) -> Result<(u16, DropGuard), Problem> {
         let failed = |error: &dyn std::fmt::Display| {
-            Problem::new("listen-failed", format!("cannot listen: {error}"))
+            Problem::new(Code::ListenFailed, format!("cannot listen: {error}"))
                 .at(self.settings.listen.to_string())
                 .next("set another console.listen in coordinator.yaml and restart the coordinator")
         };

@@ -1,40 +1,38 @@
 //! Converts between a `Problem` and a gRPC status that carries it in its details.
 
 use prost::Message;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Class, Code, Problem};
 use std::error::Error;
-use tonic::{Code, Status};
+use tonic::Status;
 
 /// A status travels in size-limited headers. No useful message is longer than this.
 const MAX_PART: usize = 1500;
 
-/// The gRPC code for each prefix of a problem code. The default is `FailedPrecondition`.
-const CODES: [(&str, Code); 17] = [
-    ("conflict-", Code::Aborted),
-    ("denied-", Code::PermissionDenied),
-    ("exhausted-", Code::ResourceExhausted),
-    ("exists-", Code::AlreadyExists),
-    ("invalid-", Code::InvalidArgument),
-    ("missing-", Code::NotFound),
-    ("refused-", Code::FailedPrecondition),
-    ("unauthenticated-", Code::Unauthenticated),
-    ("unavailable-", Code::Unavailable),
-    ("timeout-", Code::DeadlineExceeded),
-    ("endpoint-malformed", Code::InvalidArgument),
-    ("token-malformed", Code::InvalidArgument),
-    ("store-locked", Code::Unavailable),
-    ("store-", Code::Internal),
-    ("file", Code::Internal),
-    ("authority", Code::Internal),
-    ("internal", Code::Internal),
-];
+/// The gRPC code follows from the class of the problem, except for a few codes.
+fn grpc_code(problem: &Problem) -> tonic::Code {
+    use tonic::Code as Grpc;
+    let is = |code: Code| problem.code == code;
+    match problem.class() {
+        _ if is(Code::EndpointMalformed) || is(Code::TokenMalformed) => Grpc::InvalidArgument,
+        _ if is(Code::StoreLocked) => Grpc::Unavailable,
+        _ if is(Code::Store) => Grpc::FailedPrecondition,
+        Some(Class::Conflict) => Grpc::Aborted,
+        Some(Class::Denied) => Grpc::PermissionDenied,
+        Some(Class::Exhausted) => Grpc::ResourceExhausted,
+        Some(Class::Exists) => Grpc::AlreadyExists,
+        Some(Class::Invalid) => Grpc::InvalidArgument,
+        Some(Class::Missing) => Grpc::NotFound,
+        Some(Class::Unauthenticated) => Grpc::Unauthenticated,
+        Some(Class::Unavailable) => Grpc::Unavailable,
+        Some(Class::Timeout) => Grpc::DeadlineExceeded,
+        Some(Class::Store | Class::File | Class::Authority | Class::Internal) => Grpc::Internal,
+        Some(Class::Refused) | None => Grpc::FailedPrecondition,
+    }
+}
 
 pub fn to_status(problem: Problem) -> Status {
     let problem = shorten(problem);
-    let found = CODES
-        .iter()
-        .find(|(word, _)| problem.code.starts_with(word));
-    let code = found.map_or(Code::FailedPrecondition, |(_, code)| *code);
+    let code = grpc_code(&problem);
     let details = problem.encode_to_vec();
     Status::with_details(code, problem.what, details.into())
 }
@@ -63,8 +61,8 @@ fn without_details(status: &Status) -> Problem {
     }
     let cause = causes.pop().unwrap_or_default();
     match status.code() {
-        Code::Unavailable | Code::Unknown | Code::Cancelled => Problem::new(
-            "unavailable-coordinator",
+        tonic::Code::Unavailable | tonic::Code::Unknown | tonic::Code::Cancelled => Problem::new(
+            Code::UnavailableCoordinator,
             "the coordinator cannot be reached",
         )
         .because(if cause.is_empty() {
@@ -73,63 +71,63 @@ fn without_details(status: &Status) -> Problem {
             cause
         })
         .next("systemctl status quorate-coordinator on the coordinator; check its address and the network"),
-        Code::DeadlineExceeded => Problem::new(
-            "timeout-coordinator",
+        tonic::Code::DeadlineExceeded => Problem::new(
+            Code::TimeoutCoordinator,
             "the coordinator did not answer in time",
         ),
-        Code::Unimplemented => Problem::new(
-            "version-mismatch",
+        tonic::Code::Unimplemented => Problem::new(
+            Code::VersionMismatch,
             "the coordinator does not know this method",
         )
         .next("install the same version of quorate on both sides"),
-        Code::Ok
-        | Code::InvalidArgument
-        | Code::NotFound
-        | Code::AlreadyExists
-        | Code::PermissionDenied
-        | Code::ResourceExhausted
-        | Code::FailedPrecondition
-        | Code::Aborted
-        | Code::OutOfRange
-        | Code::Internal
-        | Code::DataLoss
-        | Code::Unauthenticated => Problem::new(
-            "internal",
+        tonic::Code::Ok
+        | tonic::Code::InvalidArgument
+        | tonic::Code::NotFound
+        | tonic::Code::AlreadyExists
+        | tonic::Code::PermissionDenied
+        | tonic::Code::ResourceExhausted
+        | tonic::Code::FailedPrecondition
+        | tonic::Code::Aborted
+        | tonic::Code::OutOfRange
+        | tonic::Code::Internal
+        | tonic::Code::DataLoss
+        | tonic::Code::Unauthenticated => Problem::new(
+            Code::Internal,
             format!("{:?}: {}", status.code(), status.message()),
         ),
     }
 }
 
 /// Returns the problem code, message and next step for a TLS alert.
-fn known_alert(cause: &str) -> Option<(&'static str, &'static str, &'static str)> {
+fn known_alert(cause: &str) -> Option<(Code, &'static str, &'static str)> {
     let known = [
         (
             "CertificateRevoked",
-            "unauthenticated-revoked",
+            Code::UnauthenticatedRevoked,
             "your certificate was revoked",
             "ask an admin for a new one: quorate user create",
         ),
         (
             "CertificateExpired",
-            "unauthenticated-expired",
+            Code::UnauthenticatedExpired,
             "your certificate has expired",
             "ask an admin for a new one: quorate user create",
         ),
         (
             "CertificateRequired",
-            "unauthenticated-certificate",
+            Code::UnauthenticatedCertificate,
             "the coordinator requires a client certificate",
             "check the context file",
         ),
         (
             "UnknownCA",
-            "unauthenticated-authority",
+            Code::UnauthenticatedAuthority,
             "the coordinator does not trust the CA of your certificate",
             "check that the context file belongs to this coordinator",
         ),
         (
             "UnknownIssuer",
-            "unauthenticated-coordinator",
+            Code::UnauthenticatedCoordinator,
             "the coordinator's certificate was issued by another CA",
             "check that the context file belongs to this coordinator",
         ),
@@ -164,14 +162,14 @@ mod tests {
 
     #[test]
     fn a_problem_round_trips() {
-        let sent = Problem::new("conflict-changed", "modified concurrently")
+        let sent = Problem::new(Code::ConflictChanged, "modified concurrently")
             .at("cluster/a")
             .because("ü")
             .next("try again");
         let status = to_status(sent.clone());
         assert_eq!(
             (status.code(), status.message()),
-            (Code::Aborted, "modified concurrently")
+            (tonic::Code::Aborted, "modified concurrently")
         );
         assert_eq!(problem(&status), sent);
     }
@@ -179,20 +177,25 @@ mod tests {
     #[test]
     fn the_code_prefix_selects_the_grpc_code() {
         for (code, expected) in [
-            ("denied-token", Code::PermissionDenied),
-            ("missing-node", Code::NotFound),
-            ("exhausted-disk", Code::ResourceExhausted),
-            ("store-corrupt", Code::Internal),
-            ("store-locked", Code::Unavailable),
-            ("quorum-at-risk", Code::FailedPrecondition),
+            ("denied-token", tonic::Code::PermissionDenied),
+            ("missing-node", tonic::Code::NotFound),
+            ("exhausted-disk", tonic::Code::ResourceExhausted),
+            ("store-corrupt", tonic::Code::Internal),
+            ("store-locked", tonic::Code::Unavailable),
+            ("quorum-at-risk", tonic::Code::FailedPrecondition),
         ] {
-            assert_eq!(to_status(Problem::new(code, "")).code(), expected, "{code}");
+            assert_eq!(
+                to_status(Problem::unlisted(code, "")).code(),
+                expected,
+                "{code}"
+            );
         }
     }
 
     #[test]
     fn headers_stay_small() {
-        let status = to_status(Problem::new("x", "ü".repeat(100_000)).because("y".repeat(100_000)));
+        let status =
+            to_status(Problem::unlisted("x", "ü".repeat(100_000)).because("y".repeat(100_000)));
         assert!(status.details().len() < 4 * MAX_PART);
         assert!(problem(&status).what.ends_with("ü ..."));
     }

@@ -1,6 +1,6 @@
 //! Relays files from a node to an operator in chunks, without storing them.
 
-use quorate_proto::v1::{FileChunk, Problem};
+use quorate_proto::v1::{Code, FileChunk, Problem};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::mpsc;
@@ -37,7 +37,7 @@ impl Transfers {
         let mut waiting = lock(&self.waiting);
         if waiting.len() >= MAX_TRANSFERS {
             return Err(Problem::new(
-                "exhausted-transfers",
+                Code::ExhaustedTransfers,
                 format!("{MAX_TRANSFERS} transfers are already running"),
             )
             .next("try again when they are done"));

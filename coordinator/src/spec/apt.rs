@@ -4,7 +4,7 @@ use super::Spec;
 use quorate_pki::Keyring;
 use quorate_proto::debian::repository;
 use quorate_proto::releases::{Date, Minor};
-use quorate_proto::v1::{AptSource, Problem, Severity};
+use quorate_proto::v1::{AptSource, Code, Problem, Severity};
 
 /// How many seconds before a key expires its renewal is due.
 const NOTICE: u64 = 30 * 86_400;
@@ -34,9 +34,9 @@ pub fn key_expiry(source: Option<&AptSource>, now: u64) -> Option<(Severity, Pro
     let verb = if expires <= now { "expired" } else { "expires" };
     let what = format!("the key in install.apt.key {verb} on {}", Date::at(expires));
     if !is_due(&key, now) {
-        return Some((Severity::Ok, Problem::new("ok", what)));
+        return Some((Severity::Ok, Problem::new(Code::Ok, what)));
     }
-    let problem = Problem::new("apt-key-expiry", what)
+    let problem = Problem::new(Code::AptKeyExpiry, what)
         .at("cluster file, install.apt.key")
         .because("a node can then join or be upgraded only if the repository publishes a renewed copy of the key, which the node takes by itself")
         .next(format!(

@@ -3,7 +3,7 @@
 use super::kubeadm::managed;
 use super::{Spec, SpecNode, subnets};
 use quorate_proto::kubeadm::documents::parse;
-use quorate_proto::v1::{ClusterConfig, Distribution, NodeConfig, Problem};
+use quorate_proto::v1::{ClusterConfig, Code, Distribution, NodeConfig, Problem};
 use std::collections::BTreeSet;
 
 pub fn refusals(old: &Spec, new: &Spec) -> Vec<Problem> {
@@ -47,7 +47,7 @@ fn of_node(old: &Spec, new: &Spec, node: &SpecNode) -> Vec<Problem> {
             "add it back, or remove it explicitly: quorate node remove {name}\nto get the file with the current nodes: quorate cluster export {}",
             old.cluster.name
         );
-        let problem = Problem::new("refused-omission", what).at("cluster file, nodes");
+        let problem = Problem::new(Code::RefusedOmission, what).at("cluster file, nodes");
         return vec![
             problem
                 .because("apply never removes a node that is omitted from the file")
@@ -170,7 +170,7 @@ fn names(old: &ClusterConfig, new: &ClusterConfig) -> Option<Problem> {
 
 fn fixed(what: &str, old: &str, new: &str, next: &str) -> Problem {
     Problem::new(
-        "refused-change",
+        Code::RefusedChange,
         format!("the {what} cannot be changed from {old:?} to {new:?} by apply"),
     )
     .at(format!("cluster file, {what}"))

@@ -17,7 +17,7 @@ mod tests;
 
 use draft::Draft;
 use inventory::Mention;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use serde_json::Value;
 use source::Source;
 use std::collections::BTreeSet;
@@ -60,7 +60,7 @@ pub fn convert(inputs: Vec<Input>) -> Result<Imported, Problem> {
         .map(|it| it.documents.iter().zip(std::iter::repeat(&it.mentions)));
     let mut documents = Vec::from_iter(each.flatten());
     let format = documents.iter().find_map(|it| format_of(it.0)).ok_or_else(|| {
-        Problem::new("import-format", "the file is in no format that can be imported")
+        Problem::new(Code::ImportFormat, "the file is in no format that can be imported")
             .next("name KubeKey's files, a kubeadm configuration, a kURL Installer or a kubespray inventory")
     })?;
     documents.sort_by_key(|it| it.0["kind"] == "Config");
@@ -114,7 +114,7 @@ pub fn read(text: &str) -> Result<Input, Problem> {
             .location()
             .map(|it| format!(" at line {}, column {}", it.line(), it.column()));
         Problem::new(
-            "file-syntax",
+            Code::FileSyntax,
             format!("the file is not valid YAML{}", place.unwrap_or_default()),
         )
         .next("correct the file; common causes are tabs, a repeated key and an unquoted `{{`")

@@ -9,7 +9,7 @@ pub mod managed;
 pub mod schema;
 
 use quorate_proto::kubeadm::documents::Kind;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use serde_json::Value;
 
 /// The errors and warnings for one document. The location of each problem is `KIND FIELD`.
@@ -21,7 +21,7 @@ pub struct Findings {
 
 impl Findings {
     fn mistake(&mut self, kind: Kind, field: &str, what: &str, next: impl Into<String>) {
-        let problem = Problem::new("kubeadm-documents", format!("{field} {what}"));
+        let problem = Problem::new(Code::KubeadmDocuments, format!("{field} {what}"));
         let location = format!("{} {field}", kind.name());
         self.mistakes.push(problem.at(location).next(next));
     }
@@ -63,9 +63,4 @@ fn text(value: &Value) -> String {
     value
         .as_str()
         .map_or_else(|| value.to_string(), str::to_owned)
-}
-
-/// The minor number of a version such as `v1.33.4`.
-fn minor(version: &str) -> Option<u32> {
-    version.split('.').nth(1)?.parse().ok()
 }

@@ -19,8 +19,10 @@ use super::snapshots::{self, Snapshots};
 use super::storage::{self, Storage};
 use super::{FieldError, addon_subnets, address, dead_nodes, orphans, probes};
 use quorate_planner::model::{DeadNodeSettings, Distribution, IndexedVec, Keyed};
+use quorate_proto::check::is_ignored;
 use quorate_proto::v1::{
-    self, AptSource, ClusterConfig, ContainerdConfig, Manifest, NetworkAccess, NodeConfig, Problem,
+    self, AptSource, CheckName, ClusterConfig, Code, ContainerdConfig, Manifest, NetworkAccess,
+    NodeConfig, Problem,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -145,9 +147,8 @@ impl Spec {
     }
 
     /// Whether `ignorePreflightErrors` covers the check.
-    pub fn ignores(&self, check: &str) -> bool {
-        let mut ignored = self.cluster.ignore_preflight_errors.iter();
-        ignored.any(|it| it.eq_ignore_ascii_case("all") || it.eq_ignore_ascii_case(check))
+    pub fn ignores(&self, check: CheckName) -> bool {
+        is_ignored(&self.cluster.ignore_preflight_errors, check)
     }
 
     pub fn distribution(&self) -> Distribution {
@@ -227,7 +228,7 @@ pub fn examine(
 ) -> Result<Examined, Vec<Problem>> {
     let parsed = file::parse(text).map_err(|error| {
         vec![
-            Problem::new("file-syntax", "cannot parse the cluster file")
+            Problem::new(Code::FileSyntax, "cannot parse the cluster file")
                 .at("cluster file")
                 .because(error)
                 .next("correct the file; the fields are described in `man quorate-cluster-file`"),
@@ -348,7 +349,7 @@ impl Resolver<'_> {
 
     fn report(&mut self, field: &str, what: impl Into<String>) {
         self.problems
-            .push(Problem::new("file-invalid", what).at(format!("cluster file, {field}")));
+            .push(Problem::new(Code::FileInvalid, what).at(format!("cluster file, {field}")));
     }
 
     fn check_name(&mut self, field: &str, name: &str) {

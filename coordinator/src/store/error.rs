@@ -1,6 +1,6 @@
 //! Store errors and their conversion to problems.
 
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Clone, thiserror::Error)]
@@ -74,16 +74,16 @@ impl From<StoreError> for Problem {
 }
 
 impl StoreError {
-    fn code(&self) -> &'static str {
+    fn code(&self) -> Code {
         match self {
-            StoreError::Locked(_) => "store-locked",
-            StoreError::Io { .. } => "store-io",
-            StoreError::Corrupt(_) => "store-corrupt",
-            StoreError::Conflict(_) => "conflict-changed",
-            StoreError::Encode { .. } => "store-encode",
-            StoreError::Decode { .. } => "store-decode",
-            StoreError::NoSpace(_) => "exhausted-disk",
-            StoreError::Closed => "unavailable-store",
+            StoreError::Locked(_) => Code::StoreLocked,
+            StoreError::Io { .. } => Code::StoreIo,
+            StoreError::Corrupt(_) => Code::StoreCorrupt,
+            StoreError::Conflict(_) => Code::ConflictChanged,
+            StoreError::Encode { .. } => Code::StoreEncode,
+            StoreError::Decode { .. } => Code::StoreDecode,
+            StoreError::NoSpace(_) => Code::ExhaustedDisk,
+            StoreError::Closed => Code::UnavailableStore,
         }
     }
 }

@@ -1,15 +1,15 @@
 //! Orders failing checks so that causes come before their effects, for the console and the support bundle.
 
-use quorate_proto::v1::{CheckLine, Finding, Problem, Severity};
+use quorate_proto::v1::{Category, CheckLine, CheckName, Finding, Problem, Severity};
 
 /// These checks also fail when something else has failed, on this node or on another.
-const EFFECTS: [&str; 6] = [
-    "EtcdMember",
-    "ApiServer",
-    "NodeReady",
-    "LoadBalancer",
-    "LocalProxy",
-    "Addons",
+const EFFECTS: [CheckName; 6] = [
+    CheckName::EtcdMember,
+    CheckName::ApiServer,
+    CheckName::NodeReady,
+    CheckName::LoadBalancer,
+    CheckName::LocalProxy,
+    CheckName::Addons,
 ];
 const MAX_CAUSES: usize = 30;
 const MAX_PLACES: usize = 4;
@@ -31,9 +31,9 @@ pub fn ranked(lines: &[CheckLine]) -> (Vec<Cause>, bool) {
     failing.sort_by_key(|(line, it)| {
         (
             it.severity() != Severity::Fatal,
-            line.category == "cluster",
-            EFFECTS.contains(&it.name.as_str()),
-            it.name != "Agent",
+            line.category.parse() == Ok(Category::Cluster),
+            EFFECTS.iter().any(|effect| it.name == *effect),
+            it.name != CheckName::Agent,
         )
     });
     let (mut groups, mut more) = (Vec::<(&Finding, Vec<&str>)>::new(), false);
@@ -86,7 +86,7 @@ mod tests {
             finding: Some(Finding {
                 name: name.to_owned(),
                 severity: severity.into(),
-                problem: Some(Problem::new("code", name)),
+                problem: Some(Problem::unlisted("code", name)),
             }),
         };
         let (causes, _) = ranked(&[

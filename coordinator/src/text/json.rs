@@ -2,7 +2,7 @@
 
 use super::escape::needs_escape;
 use super::units;
-use quorate_proto::v1::{ArtifactKind, Distribution, DrillPart, Problem, Severity};
+use quorate_proto::v1::{ArtifactKind, Code, Distribution, DrillPart, Problem, Severity};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -12,7 +12,7 @@ const SCHEMA_VERSION: u32 = 1;
 /// Converts a message into the document that `-o json` and `-o yaml` print.
 pub fn document<T: Serialize>(message: &T) -> Result<Value, Problem> {
     let mut value = serde_json::to_value(message)
-        .map_err(|error| Problem::new("output-failed", error.to_string()))?;
+        .map_err(|error| Problem::new(Code::OutputFailed, error.to_string()))?;
     decorate(&mut value);
     if let Value::Object(map) = &mut value {
         map.insert("schema_version".to_owned(), SCHEMA_VERSION.into());

@@ -4,7 +4,7 @@ use super::yaml::to_yaml;
 use crate::spec::address::host_port;
 use data_encoding::BASE64;
 use quorate_pki::KeyRequest;
-use quorate_proto::v1::{Problem, SignUserResponse};
+use quorate_proto::v1::{Code, Problem, SignUserResponse};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
@@ -24,7 +24,7 @@ impl Credentials {
     pub fn new(user: String, key: KeyRequest, signed: SignUserResponse) -> Result<Self, Problem> {
         if !quorate_pki::pair_matches(&signed.certificate_pem, &key.key_pem) {
             let what = "the signed certificate does not match the generated key";
-            return Err(Problem::new("certificate-foreign", what).at(signed.cluster));
+            return Err(Problem::new(Code::CertificateForeign, what).at(signed.cluster));
         }
         let endpoint = signed.endpoint.as_ref().map(host_port).unwrap_or_default();
         Ok(Credentials {

@@ -1,6 +1,6 @@
 //! Parses the user's kubeadm documents into JSON values.
 
-use crate::v1::Problem;
+use crate::v1::{Code, Problem};
 use serde_json::Value;
 
 pub const KUBEADM: &str = "kubeadm.k8s.io/v1beta4";
@@ -87,7 +87,7 @@ pub fn kind_of(document: &Value) -> Result<Kind, Problem> {
 }
 
 pub fn refused(what: impl Into<String>) -> Problem {
-    Problem::new("kubeadm-documents", what)
+    Problem::new(Code::KubeadmDocuments, what)
         .at("kubeadm documents of the cluster file")
         .next("correct the document and apply the cluster file again")
 }

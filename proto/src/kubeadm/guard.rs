@@ -2,7 +2,7 @@
 //! but not change it.
 
 use super::documents::{Kind, refused};
-use crate::v1::Problem;
+use crate::v1::{Code, Problem};
 use serde_json::Value;
 
 /// Fields that the generated document sets. The user's document may only repeat the value.
@@ -121,7 +121,7 @@ fn conflict(kind: Kind, field: &str, why: &str) -> Problem {
         "{}: {field} cannot be set here: {why}",
         kind.name()
     ));
-    problem.code = "kubeadm-guarded-field".to_owned();
+    problem.code = Code::KubeadmGuardedField.into();
     problem
         .at(format!("{} {field}", kind.name()))
         .next("remove it from the document")

@@ -20,7 +20,7 @@ pub enum Effect<'a> {
     Claim,
     RequireClaim,
     /// Ends the order with this code and text.
-    Fail(&'static str, &'static str),
+    Fail(Code, &'static str),
     Discover(&'a Discover),
     Adopt(&'a Adopt),
 
@@ -102,7 +102,7 @@ pub enum Effect<'a> {
 }
 
 pub(crate) fn require(condition: bool, code: &str, what: &str) -> Result<(), Problem> {
-    (condition.then_some(())).ok_or_else(|| Problem::new(code, what))
+    (condition.then_some(())).ok_or_else(|| Problem::unlisted(code, what))
 }
 
 impl<X> Model<X> {

@@ -5,7 +5,7 @@ use crate::kubernetes::{Component, StaticPod};
 use crate::node::{EtcdConfig, Start};
 use crate::processes::Immediate;
 use crate::{Condition, Execution, Model, Step, steps};
-use quorate_proto::v1::{JoinMaterial, Order, OrderResult, OrderStatus, Problem};
+use quorate_proto::v1::{Code, JoinMaterial, Order, OrderResult, OrderStatus, Problem};
 
 /// The agent gives up on a service that has failed to start more often than this.
 const MAX_RESTARTS: u32 = 3;
@@ -46,7 +46,7 @@ impl<'a> Execution<'a> {
     }
 
     pub(crate) fn unknown_node(&self) -> Problem {
-        Problem::new("not-found-node", "the model has no such node").at(self.node)
+        Problem::new(Code::NotFoundNode, "the model has no such node").at(self.node)
     }
 }
 
@@ -141,7 +141,7 @@ impl<X> Model<X> {
             (Some(Start::Join(_)), Start::Join(_)) => etcd.discard_data(),
             _ => {
                 let what = "the data directory belongs to another member";
-                return Err(Problem::new("etcd-data-in-the-way", what));
+                return Err(Problem::new(Code::EtcdDataInTheWay, what));
             }
         }
         Ok(())

@@ -97,7 +97,7 @@ impl Api {
         let is_written = |it: &NodeObject| !it.node.kubelet_version.is_empty();
         if order.unwritten_only && self.nodes.get(&order.name).is_some_and(is_written) {
             let what = "a kubelet has written the Node's status";
-            return Err(Problem::new("node-written", what));
+            return Err(Problem::new(Code::NodeWritten, what));
         }
         self.nodes.remove(&order.name);
         self.objects.proxies.remove(&order.name);
@@ -124,7 +124,7 @@ impl Api {
         if object.protected {
             object.node.unschedulable = false;
             let what = "a PodDisruptionBudget forbids the eviction";
-            return Err(Problem::new("drain-failed", what).at(name));
+            return Err(Problem::unlisted("drain-failed", what).at(name));
         }
         let pods = std::mem::take(&mut object.pods);
         if let Some(target) = self.nodes.values_mut().find(|it| it.takes_pods()) {
@@ -139,7 +139,7 @@ impl Api {
         };
         if object.lease_us != order.lease_unix_us {
             let what = "the kubelet has renewed its Lease since the decision";
-            return Err(Problem::new("node-alive", what).at(&order.name));
+            return Err(Problem::new(Code::NodeAlive, what).at(&order.name));
         }
         object.tainted = true;
         Ok(())

@@ -2,7 +2,7 @@
 
 use crate::Model;
 use crate::etcd::{Cluster, Connections, Refusal, quorum};
-use quorate_proto::v1::{AddMember, Problem, PromoteMember, RemoveMember};
+use quorate_proto::v1::{AddMember, Code, Problem, PromoteMember, RemoveMember};
 use std::collections::BTreeSet;
 
 /// The problem code of a removal that is unsafe, or that was decided on another member list.
@@ -17,7 +17,7 @@ pub enum Change<'a> {
 
 impl From<Refusal> for Problem {
     fn from(refusal: Refusal) -> Self {
-        Problem::new("etcd-refused", refusal.to_string())
+        Problem::new(Code::EtcdRefused, refusal.to_string())
     }
 }
 
@@ -111,7 +111,7 @@ impl<X> Model<X> {
         let others = cluster.voters().filter(|it| it.id != via.member);
         if others.filter(|it| via.reaches(it.id)).count() + 1 == quorum(cluster.voters().count()) {
             let what = "too few other voters are healthy";
-            return Err(Problem::new("quorum-would-be-lost", what));
+            return Err(Problem::new(Code::QuorumWouldBeLost, what));
         }
         Ok(())
     }
@@ -132,7 +132,7 @@ impl<X> Model<X> {
             let mut voters = cluster.voters().map(|it| it.id);
             let next = voters.find(|it| *it != via.member && via.reaches(*it));
             drop(voters);
-            let nobody = || Problem::new("no-heir", "no other voter can take the leadership");
+            let nobody = || Problem::new(Code::NoHeir, "no other voter can take the leadership");
             cluster.elect(next.ok_or_else(nobody)?);
         }
         Ok(())
@@ -165,5 +165,5 @@ fn check_removal(
     } else {
         return Ok(());
     };
-    Err(Problem::new(REMOVAL_REFUSED, refusal))
+    Err(Problem::unlisted(REMOVAL_REFUSED, refusal))
 }

@@ -6,9 +6,8 @@ use crate::kubernetes::StaticPod::{self, ApiServer, ControllerManager, Etcd, Sch
 use crate::node::Start;
 use Condition::*;
 use Step::*;
-use quorate_proto::problem::UPDATE_ROLLED_BACK;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{self, Distribution, MemberAddress, Order};
+use quorate_proto::v1::{self, Code, Distribution, MemberAddress, Order};
 
 const CONTROL_PLANE: &[StaticPod] = &[ApiServer, ControllerManager, Scheduler];
 const ALL_PODS: &[StaticPod] = &[Etcd, ApiServer, ControllerManager, Scheduler];
@@ -190,7 +189,7 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
             MoveManifestsAside(&[ApiServer]), Work(100, 5_000),
             If(CrashesWith(documents), steps![
                 Work(1_000, 10_000), RestoreManifests(&[ApiServer]), Await(ApiReady),
-                Fail(UPDATE_ROLLED_BACK, "the update failed, and was rolled back"),
+                Fail(Code::UpdateRolledBack, "the update failed, and was rolled back"),
             ]),
             If(OtherMinorEtcd(version), restart_etcd()),
             WriteManifests(if is_external { CONTROL_PLANE } else { ALL_PODS }), Await(ApiReady),

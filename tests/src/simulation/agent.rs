@@ -374,7 +374,7 @@ impl Process {
                 state: Recorded::Finished { result },
                 ..
             })) => JobOutcome::Finished(result, None),
-            Ok(_) | Err(_) => JobOutcome::Lost(Problem::new("order-interrupted", "no result")),
+            Ok(_) | Err(_) => JobOutcome::Lost(Problem::new(Code::OrderInterrupted, "no result")),
         }
     }
 }

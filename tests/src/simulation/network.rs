@@ -286,7 +286,7 @@ impl Agents for Network {
     }
 
     fn send(&self, name: &str, message: CoordinatorMessage) -> Result<(), Problem> {
-        let away = || Problem::new("agent-away", "there is no session").at(name);
+        let away = || Problem::new(Code::AgentAway, "there is no session").at(name);
         let (world, message) = (&self.world, message.message.ok_or_else(away)?);
         let mut times = 1;
         if let Ours::Delivery(delivery) = &message

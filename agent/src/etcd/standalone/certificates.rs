@@ -7,7 +7,7 @@ use crate::host::files;
 use crate::host::key_pair::{Pair, first_certificate};
 use crate::paths::Paths;
 use quorate_pki::{Ca, IssuedWithKey, Leaf, Name, PkiError, Usage, pair_matches, signed_by};
-use quorate_proto::v1::{ClusterConfig, NodeConfig, Problem};
+use quorate_proto::v1::{ClusterConfig, Code, NodeConfig, Problem};
 use std::fs::{Permissions, set_permissions};
 use std::net::IpAddr;
 use std::os::unix::fs::PermissionsExt;
@@ -51,7 +51,7 @@ pub fn load(paths: &Paths, cluster: &ClusterConfig) -> Result<Option<Ca>, Proble
 pub fn required(paths: &Paths, cluster: &ClusterConfig) -> Result<Ca, Problem> {
     load(paths, cluster)?.ok_or_else(|| {
         Problem::new(
-            "authority-missing",
+            Code::AuthorityMissing,
             "this node does not have the cluster's CA",
         )
         .at(paths.etcd_pki().display().to_string())
@@ -73,7 +73,7 @@ pub fn parse_cluster_ca(
         return Ok(ca);
     }
     Err(Problem::new(
-        "authority-of-another-cluster",
+        Code::AuthorityOfAnotherCluster,
         format!("the CA {found:?} belongs to another cluster"),
     )
     .because("the node was in another cluster and was not reset")
@@ -177,7 +177,7 @@ fn member_sans(
         .filter(|text| !text.is_empty())
     {
         names.push(Name::parse(text).map_err(|error| {
-            Problem::new("name-invalid", error.to_string())
+            Problem::new(Code::NameInvalid, error.to_string())
                 .next("use host names and addresses in the cluster file")
         })?);
     }
@@ -195,14 +195,14 @@ fn make_folder(paths: &Paths) -> Result<std::path::PathBuf, Problem> {
 pub fn let_etcd_read_key(key: &Path) -> Result<(), Problem> {
     set_etcd_group(key)?;
     set_permissions(key, Permissions::from_mode(0o640)).map_err(|error| {
-        Problem::new("file", format!("cannot set a file's mode: {error}"))
+        Problem::new(Code::File, format!("cannot set a file's mode: {error}"))
             .at(key.display().to_string())
     })
 }
 
 fn unusable(error: PkiError) -> Problem {
     Problem::new(
-        "certificates",
+        Code::Certificates,
         format!("cannot issue certificates: {error}"),
     )
 }

@@ -9,7 +9,7 @@ use nix::errno::Errno;
 use nix::fcntl::{AtFlags, OFlag};
 use nix::sys::stat::Mode;
 use nix::unistd::{Gid, Group, Uid, User, chown, fchownat, geteuid};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::ffi::CString;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -74,7 +74,7 @@ pub async fn prepare(context: &Context, cluster: &str, start: StartMode) -> Resu
             files::remove_tree(&folder.join("member"))?;
         }
         Decision::Refuse(why) => {
-            return Err(Problem::new("etcd-data-in-the-way", why)
+            return Err(Problem::new(Code::EtcdDataInTheWay, why)
                 .at(folder.display().to_string())
                 .next("reset the node; this removes that data"));
         }
@@ -143,7 +143,7 @@ fn change_owner(path: &Path, user_too: bool) -> Result<(), Problem> {
 }
 
 fn failed(path: &Path, errno: Errno) -> Problem {
-    Problem::new("file", format!("cannot change a file's owner: {errno}"))
+    Problem::new(Code::File, format!("cannot change a file's owner: {errno}"))
         .at(path.display().to_string())
 }
 
@@ -157,7 +157,7 @@ fn account() -> Result<Option<(Uid, Gid)>, Problem> {
     match (user, group) {
         (Some(user), Some(group)) => Ok(Some((user.uid, group.gid))),
         (None, _) | (_, None) => Err(Problem::new(
-            "etcd-not-installed",
+            Code::EtcdNotInstalled,
             "the etcd user or group does not exist on this node",
         )
         .because("the package etcd-server is not installed")

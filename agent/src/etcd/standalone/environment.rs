@@ -3,7 +3,7 @@
 //! Comments in the file name the cluster and the member, so that data of another one can be recognized.
 
 use crate::etcd::PEER_PORT;
-use quorate_proto::v1::{ClusterConfig, MemberAddress, NodeConfig, Problem};
+use quorate_proto::v1::{ClusterConfig, Code, MemberAddress, NodeConfig, Problem};
 use std::net::IpAddr;
 
 pub const DATA_FOLDER: &str = "/var/lib/etcd/quorate";
@@ -208,7 +208,7 @@ fn validated<'a>(field: &str, value: &'a str) -> Result<&'a str, Problem> {
         return Ok(value);
     }
     Err(Problem::new(
-        "option-invalid",
+        Code::OptionInvalid,
         format!("{value:?} is not a valid value for an etcd option"),
     )
     .at(field)

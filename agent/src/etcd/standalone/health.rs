@@ -5,7 +5,7 @@ use super::unit;
 use crate::context::Context;
 use crate::etcd::{EtcdAccess, EtcdClient, metrics};
 use crate::net::http::plain_get;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::future::Future;
 use std::time::{Duration, Instant};
 
@@ -61,7 +61,7 @@ async fn health_endpoint() -> Result<(), Problem> {
         return Ok(());
     }
     Err(Problem::new(
-        "etcd-unhealthy",
+        Code::EtcdUnhealthy,
         format!(
             "etcd is unhealthy (/health returned HTTP {})",
             answer.status

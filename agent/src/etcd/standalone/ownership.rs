@@ -2,7 +2,7 @@
 
 use crate::context::Context;
 use crate::state::markers;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 
 /// Records that this node belongs to the order's cluster. Call it before writing any file for that cluster.
 pub fn claim(context: &Context) -> Result<(), Problem> {
@@ -13,7 +13,7 @@ pub fn claim(context: &Context) -> Result<(), Problem> {
     }
     if !present.is_empty() {
         return Err(Problem::new(
-            "node-occupied",
+            Code::NodeOccupied,
             format!("this node belongs to cluster {present}"),
         )
         .next("remove it from its cluster first; that resets the node"));
@@ -29,7 +29,7 @@ pub fn require(context: &Context) -> Result<(), Problem> {
         return Ok(());
     }
     Err(Problem::new(
-        "not-prepared",
+        Code::NotPrepared,
         "this node has not been prepared for the cluster",
     )
     .because("an earlier step did not run, or the node has been reset since")

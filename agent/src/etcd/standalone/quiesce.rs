@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::etcd::{CLIENT_PORT, metrics};
 use crate::host::service;
 use crate::net::traffic_pause::{Gate, ServiceMode};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::time::{Duration, Instant};
 
 /// Paused clients wait this long too, and they time out after a few seconds. Even a busy member needs only a fraction of it.
@@ -68,7 +68,7 @@ async fn wait_until_idle() -> Result<Duration, Problem> {
         if since.elapsed() >= DRAIN_TIMEOUT {
             now?;
             let what = format!("etcd still has requests in flight after {DRAIN_TIMEOUT:?}");
-            return Err(Problem::new("etcd-busy", what).because(
+            return Err(Problem::new(Code::EtcdBusy, what).because(
                 "the disk is slow, or local clients connect through the loopback address",
             ));
         }

@@ -4,7 +4,7 @@ use super::environment::without_initial_peers;
 use super::{data_folder, environment_file};
 use crate::host::{files, logs, service};
 use crate::paths::Paths;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 
 pub const NAME: &str = "etcd.service";
 /// Log lines quoted when the unit fails. etcd logs the reason in its last lines.
@@ -84,7 +84,7 @@ pub async fn failure() -> Result<Option<Problem>, Problem> {
     let log = logs::unit_tail(NAME, LOG_LINES).await;
     Ok(Some(
         Problem::new(
-            "etcd-does-not-start",
+            Code::EtcdDoesNotStart,
             format!("etcd.service is {state} after {restarts} restarts"),
         )
         .at(NAME)

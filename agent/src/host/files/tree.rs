@@ -8,7 +8,7 @@ use nix::errno::Errno;
 use nix::fcntl::OFlag;
 use nix::sys::stat::Mode;
 use nix::unistd::{UnlinkatFlags, unlinkat};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -115,17 +115,20 @@ fn mount_id(file: BorrowedFd<'_>, path: &Path) -> Result<u64, Problem> {
         id.trim().parse().ok()
     });
     id.ok_or_else(|| {
-        Problem::new("file", "cannot tell whether a directory is a mount point")
-            .at(path.display().to_string())
-            .because("/proc/self/fdinfo is not readable")
-            .next("mount /proc, then try again")
+        Problem::new(
+            Code::File,
+            "cannot tell whether a directory is a mount point",
+        )
+        .at(path.display().to_string())
+        .because("/proc/self/fdinfo is not readable")
+        .next("mount /proc, then try again")
     })
 }
 
 fn mounted(path: &Path) -> Problem {
     let path = path.display();
     Problem::new(
-        "mount",
+        Code::Mount,
         format!("{path} is a mount point; its data was not deleted"),
     )
     .at(path.to_string())

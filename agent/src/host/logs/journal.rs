@@ -2,7 +2,7 @@
 
 use super::{MAX_LINES, Page, PageBuilder, Range};
 use crate::host::tool::Tool;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use serde_json::Value;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -30,9 +30,8 @@ pub async fn read(unit: Unit<'_>, range: Range<'_>) -> Result<Page, Problem> {
         .await?;
     // Some versions exit with 1, and print nothing, when no entry matches.
     if !output.success() && !output.stderr.trim().is_empty() {
-        return Err(
-            Problem::new("log-unreadable", "cannot read the journal").because(output.stderr.trim())
-        );
+        return Err(Problem::new(Code::LogUnreadable, "cannot read the journal")
+            .because(output.stderr.trim()));
     }
     let builder = builder.into_inner().unwrap_or_else(PoisonError::into_inner);
     let mut page = builder.page;

@@ -4,7 +4,7 @@
 
 use super::{MAX_BYTES, Page, PageBuilder, Range};
 use crate::paths::Paths;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::fs::{self, File, Metadata};
 use std::io::{Read, Seek, SeekFrom};
 use std::os::unix::fs::MetadataExt;
@@ -64,7 +64,7 @@ pub fn read(
     };
     let Some(file) = file else {
         let what = format!("there is no {qualifier}log of {}", container.name);
-        return Err(Problem::new("log-absent", what));
+        return Err(Problem::new(Code::LogAbsent, what));
     };
     let (file, start, limit) = match range {
         Range::Last(_) => {
@@ -77,7 +77,7 @@ pub fn read(
         }
     };
     let bytes = read_at(&file.path, start, limit).map_err(|error| {
-        Problem::new("log-unreadable", format!("cannot read a log: {error}"))
+        Problem::new(Code::LogUnreadable, format!("cannot read a log: {error}"))
             .at(file.path.display().to_string())
     })?;
     // An unfinished line is left for the next page, unless it is so long that it would block all later lines.

@@ -4,8 +4,7 @@ use super::workload::Workload;
 use crate::kube::api::{Api, cached, percent_encode};
 use crate::kube::types::{EndpointSlice, Port, Service};
 use crate::paths::Paths;
-use quorate_proto::problem::DNS_UNAVAILABLE;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use serde_json::Value;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -40,7 +39,7 @@ pub async fn resolve(api: &mut Api, paths: &Paths) -> Result<Resolution, Problem
     let name = service_name(paths);
     let failed = |cause: String| {
         Problem::new(
-            DNS_UNAVAILABLE,
+            Code::DnsUnavailable,
             format!("the cluster DNS does not resolve {name}"),
         )
         .because(cause)

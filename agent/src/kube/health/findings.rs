@@ -8,14 +8,14 @@ use crate::kube::objects::nodes::NODES;
 use crate::kube::types::Node;
 use crate::paths::Paths;
 use quorate_proto::problem::NOT_INSTALLED;
-use quorate_proto::v1::{Finding, Problem, Severity};
+use quorate_proto::v1::{CheckName, Code, Finding, Problem, Severity};
 
 /// A pod that is not ready this many seconds after its start counts as down.
 const START_SECONDS: i64 = 120;
 /// The finding name and the static pod of each controller on a control plane.
-pub const CONTROLLERS: [(&str, &str); 2] = [
-    ("ControllerManager", "kube-controller-manager"),
-    ("Scheduler", "kube-scheduler"),
+pub const CONTROLLERS: [(CheckName, &str); 2] = [
+    (CheckName::ControllerManager, "kube-controller-manager"),
+    (CheckName::Scheduler, "kube-scheduler"),
 ];
 
 type Verdict = (Severity, Problem);
@@ -32,8 +32,11 @@ pub async fn check_cluster_and_addons(
 ) -> Result<(Vec<Finding>, Vec<Finding>), Problem> {
     let proxy = assess(api, &Workload::kube_proxy()).await?;
     let mut findings = vec![
-        finding("DNS", check_dns(api, paths).await?),
-        finding("KubeProxy", proxy.unwrap_or_else(|| ok(NOT_INSTALLED))),
+        finding(CheckName::DNS, check_dns(api, paths).await?),
+        finding(
+            CheckName::KubeProxy,
+            proxy.unwrap_or_else(|| ok(NOT_INSTALLED)),
+        ),
     ];
     let mut each = Vec::new();
     if let Some(addons) = workload::recorded_addons(api).await? {
@@ -49,13 +52,16 @@ pub async fn check_cluster_and_addons(
             if !addon.applied && verdict.0 == Severity::Ok {
                 verdict = (
                     Severity::Warning,
-                    Problem::new("addon-pending", "it has not been applied yet")
+                    Problem::new(Code::AddonPending, "it has not been applied yet")
                         .next("apply the cluster file"),
                 );
             }
-            each.push(finding(&addon.name, verdict));
+            each.push(Finding {
+                name: addon.name,
+                ..finding(CheckName::Addons, verdict)
+            });
         }
-        findings.push(finding("Addons", worst));
+        findings.push(finding(CheckName::Addons, worst));
     }
     Ok((findings, each))
 }
@@ -79,7 +85,7 @@ async fn check_static_pod(
     node: &str,
 ) -> Result<Verdict, Problem> {
     let unready = |cause: &str| {
-        Problem::new("static-pod-not-ready", format!("{component} is not ready"))
+        Problem::new(Code::StaticPodNotReady, format!("{component} is not ready"))
             .at(node)
             .because(cause)
             .next(format!("quorate logs {node} {component}"))
@@ -147,7 +153,7 @@ pub fn lacks_network(nodes: &[Node]) -> bool {
 
 pub fn no_network() -> Problem {
     Problem::new(
-        "pod-network-missing",
+        Code::PodNetworkMissing,
         "the cluster has no pod network, so CoreDNS cannot run",
     )
     .because("no node has a CNI plugin configured")
@@ -161,7 +167,7 @@ async fn check_addons(api: &mut Api, addons: &[Workload]) -> Result<Verdict, Pro
     let mut worst = ok(format!("{0} of {0} workloads available", addons.len()));
     for addon in addons {
         let verdict = assess(api, addon).await?.unwrap_or_else(|| {
-            let problem = Problem::new("addon-missing", format!("{addon} does not exist"))
+            let problem = Problem::new(Code::AddonMissing, format!("{addon} does not exist"))
                 .because("it was deleted, or its manifest was rejected")
                 .next("apply its manifest with kubectl, or remove it from kubernetes.addons");
             (Severity::Fatal, problem)
@@ -211,15 +217,11 @@ fn is_starting(pod: &PodHealth) -> bool {
 }
 
 fn ok(seen: impl Into<String>) -> Verdict {
-    (Severity::Ok, Problem::new("ok", seen))
+    (Severity::Ok, Problem::new(Code::Ok, seen))
 }
 
-fn finding(name: &str, (severity, problem): Verdict) -> Finding {
-    Finding {
-        name: name.to_owned(),
-        severity: severity as i32,
-        problem: Some(problem),
-    }
+fn finding(name: CheckName, (severity, problem): Verdict) -> Finding {
+    Finding::new(name, severity, Some(problem))
 }
 
 #[cfg(test)]

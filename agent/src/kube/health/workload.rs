@@ -6,8 +6,7 @@ use crate::host::logs::redact;
 use crate::kube::api::{Api, cached, percent_encode};
 use crate::kube::types::{ConditionType, ConfigMap, Operator, Pod, Selector, WorkloadObject};
 use jiff::Timestamp;
-use quorate_proto::problem::{CRASH_LOOP, POD_CANNOT_START};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::fmt;
@@ -186,7 +185,7 @@ impl Rollout {
             name,
         } = workload;
         Problem::new(
-            "rollout-incomplete",
+            Code::RolloutIncomplete,
             format!("{workload} has {available} of {desired} pods available"),
         )
         .because(cause)
@@ -268,23 +267,23 @@ pub fn explain(pod: &PodHealth, failure: &PodFailure, lines: &[String]) -> Probl
     let name = format!("pod {}/{}", pod.namespace, pod.name);
     let (code, what) = match &failure.kind {
         FailureKind::Crash { container, .. } => (
-            CRASH_LOOP,
+            Code::CrashLoop,
             format!("container {container} of {name} is in a crash loop"),
         ),
         FailureKind::Image => (
-            POD_CANNOT_START,
+            Code::PodCannotStart,
             format!("the image of {name} cannot be pulled"),
         ),
         FailureKind::Create => (
-            POD_CANNOT_START,
+            Code::PodCannotStart,
             format!("a container of {name} cannot be created"),
         ),
         FailureKind::Mount => (
-            POD_CANNOT_START,
+            Code::PodCannotStart,
             format!("a volume of {name} cannot be mounted"),
         ),
         FailureKind::Sandbox => (
-            POD_CANNOT_START,
+            Code::PodCannotStart,
             format!("the sandbox of {name} cannot be created"),
         ),
     };
@@ -325,7 +324,7 @@ pub async fn record_addons(api: &mut Api, addons: &[Addon]) -> Result<(), Proble
         false => api.create(CONFIG_MAPS, &object).await?,
     };
     let conflict =
-        || Problem::new("api-refused", "the ConfigMap was modified concurrently").at(&path);
+        || Problem::new(Code::ApiRefused, "the ConfigMap was modified concurrently").at(&path);
     written.map(drop).ok_or_else(conflict)
 }
 

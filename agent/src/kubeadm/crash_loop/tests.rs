@@ -4,6 +4,7 @@ use super::*;
 use crate::host::fault_injection::{self, Programs};
 use crate::host::tool::Output;
 use crate::testing::temp_root::temp_context;
+use quorate_proto::v1::Code;
 
 const SINCE_MS: i64 = 1_000_000;
 const BAD_FLAG: &str = "Error: unknown flag: --nope";
@@ -23,7 +24,7 @@ fn exited(restarts: u64, second: i64, line: &str) -> StoppedPod {
     }
 }
 
-fn verdict(polls: &[StoppedPod]) -> Option<&'static str> {
+fn verdict(polls: &[StoppedPod]) -> Option<Code> {
     let mut history = PodHistory::default();
     polls
         .iter()
@@ -38,7 +39,7 @@ fn the_third_exit_is_a_crash_loop() {
         exited(2, 15, BAD_FLAG),
     ];
     assert_eq!(verdict(&polls[..2]), None);
-    assert_eq!(verdict(&polls), Some(CRASH_LOOP));
+    assert_eq!(verdict(&polls), Some(Code::CrashLoop));
 }
 
 #[test]
@@ -63,7 +64,7 @@ fn an_api_server_that_cannot_connect_to_a_healthy_etcd_is_in_a_crash_loop() {
         }
         history.permanent_failure(&exited(restarts, 21, line), SINCE_MS)
     };
-    assert_eq!(judged(&[(2, true), (42, true)], 1), Some(CRASH_LOOP));
+    assert_eq!(judged(&[(2, true), (42, true)], 1), Some(Code::CrashLoop));
     assert_eq!(judged(&[(2, true), (42, true)], 0), None);
     assert_eq!(judged(&[(2, true), (30, false), (42, true)], 1), None);
 }
@@ -75,7 +76,10 @@ fn crashes_from_before_a_correction_do_not_fail_the_next_attempt() {
     let mut corrected = exited(8, 3, "shutting down");
     corrected.run.as_mut().unwrap().folder = "another pod".into();
     assert_eq!(verdict(&[old.clone(), corrected]), None);
-    assert_eq!(verdict(&[old, exited(8, 3, BAD_FLAG)]), Some(CRASH_LOOP));
+    assert_eq!(
+        verdict(&[old, exited(8, 3, BAD_FLAG)]),
+        Some(Code::CrashLoop)
+    );
 }
 
 #[test]
@@ -94,7 +98,7 @@ fn a_mount_that_keeps_failing_is_permanent() {
     };
     assert_eq!(verdict(&[failing_at(&[-90, -30, 1, 16])]), None);
     let polls = [failing_at(&[1, 16]), failing_at(&[32])];
-    assert_eq!(verdict(&polls), Some(POD_CANNOT_START));
+    assert_eq!(verdict(&polls), Some(Code::PodCannotStart));
     assert_eq!(polls[1].cause(), text);
 }
 

@@ -3,7 +3,7 @@
 use crate::host::files;
 use nix::fcntl::{Flock, FlockArg};
 use quorate_proto::token::is_pin;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use sha2::{Digest as _, Sha256};
 use std::fs::{self, File};
 use std::io::{self, BufReader, ErrorKind, Write};
@@ -24,7 +24,7 @@ impl Digest {
         match text.strip_prefix("sha256:") {
             Some(hex) if is_pin(text) => Ok(Digest(hex.to_owned())),
             Some(_) | None => Err(Problem::new(
-                "artifact-malformed",
+                Code::ArtifactMalformed,
                 "the artifact's digest is not sha256: followed by 64 hex digits",
             )),
         }
@@ -88,7 +88,7 @@ impl CacheEntry {
     pub fn link_as(&self, name: &str) -> Result<PathBuf, Problem> {
         if !is_file_name(name) {
             return Err(Problem::new(
-                "artifact-malformed",
+                Code::ArtifactMalformed,
                 "the artifact's name is not a plain file name",
             ));
         }
@@ -110,7 +110,7 @@ impl CacheEntry {
     pub fn map_io_error<T>(&self, result: io::Result<T>) -> Result<T, Problem> {
         result.map_err(|error| {
             let problem = Problem::new(
-                "artifact-store",
+                Code::ArtifactStore,
                 format!("cannot store the artifact: {error}"),
             )
             .at(self.folder.display().to_string());

@@ -4,6 +4,7 @@ use super::*;
 use crate::testing::fake_coordinator::{self, Answers, Coordinator, soon};
 use crate::testing::temp_root::temp_paths;
 use prost::Message;
+use quorate_proto::v1::Code;
 use std::sync::Arc;
 
 const SECRET: &str = "c2VjcmV0LXNlY3JldC1zZWNyZXQ";
@@ -124,13 +125,13 @@ async fn a_rejected_token_is_reported_and_not_retried() {
 /// The default advice would be wrong here, because a new token would be rejected too.
 #[tokio::test]
 async fn the_next_step_from_the_coordinator_is_passed_on() {
-    let refusal = Problem::new("denied-name-taken", "another machine has this node name")
+    let refusal = Problem::new(Code::DeniedNameTaken, "another machine has this node name")
         .because("n1 is enrolled")
         .next("choose another name");
     let details = refusal.encode_to_vec().into();
     let fixture = fixture(Answers {
         enroll: Some(Status::with_details(
-            Code::PermissionDenied,
+            tonic::Code::PermissionDenied,
             refusal.what.clone(),
             details,
         )),

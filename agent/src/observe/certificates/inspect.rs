@@ -5,7 +5,7 @@ use crate::host::files;
 use crate::kube::kubeconfig::Kubeconfig;
 use crate::net::tls_probe::unix;
 use quorate_pki::{inspect_pem, pair_matches, signed_by};
-use quorate_proto::v1::{CertificateInfo, Problem};
+use quorate_proto::v1::{CertificateInfo, Code, Problem};
 use zeroize::Zeroizing;
 
 /// A certificate and, if available, its key, in PEM format.
@@ -56,7 +56,7 @@ fn describe(
     named: CertificateInfo,
     pems: &Pems,
 ) -> Result<CertificateInfo, Problem> {
-    let invalid = |what: String| Problem::new("certificate", what).at(&source.location);
+    let invalid = |what: String| Problem::new(Code::Certificate, what).at(&source.location);
     let first = inspect_pem(&pems.certificate)
         .map_err(|error| invalid(format!("cannot parse the certificate: {error}")))?
         .into_iter()
@@ -78,7 +78,7 @@ fn describe(
 
 /// Checks that the certificate matches its key and is signed by its CA.
 fn verify(source: &Source, pems: &Pems) -> Option<Problem> {
-    let invalid = |what: &str| Problem::new("certificate", what).at(&source.location);
+    let invalid = |what: &str| Problem::new(Code::Certificate, what).at(&source.location);
     if let Some(key) = &pems.key
         && !pair_matches(&pems.certificate, key)
     {

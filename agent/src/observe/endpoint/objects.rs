@@ -7,7 +7,7 @@ use crate::kube::objects::{cluster_info, cni_settings, kube_proxy, kubeadm_confi
 use crate::observe::Changed;
 use crate::paths::Paths;
 use jiff::Timestamp;
-use quorate_proto::v1::{ClusterObjects, Pace, Problem};
+use quorate_proto::v1::{ClusterObjects, Code, Pace, Problem};
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
 
@@ -56,7 +56,7 @@ impl ObjectCache {
         let read = match timeout(TIMEOUT, read(paths)).await {
             Ok(read) => read,
             Err(_) => Err(Problem::new(
-                "no-answer",
+                Code::NoAnswer,
                 "kube-apiserver did not return the cluster's objects within 2 s",
             )),
         };

@@ -7,7 +7,7 @@ use crate::kube::endpoint::{
 use crate::kube::kubeconfig::{current_server, split_url};
 use crate::kubeadm::pending_restarts;
 use crate::paths::Paths;
-use quorate_proto::v1::{EndpointRef, EndpointRefKind, Problem};
+use quorate_proto::v1::{Code, EndpointRef, EndpointRefKind, Problem};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -96,11 +96,12 @@ fn kubeconfig_reference(
         // Not every file that ends in .conf is a kubeconfig.
         Err(_) if !user && !KUBECONFIGS.contains(&name) => return Ok(None),
         Err(reason) => {
-            return Err(
-                Problem::new("kubeconfig", format!("cannot use a kubeconfig: {reason}"))
-                    .at(location)
-                    .because("the file was edited by hand or truncated"),
-            );
+            return Err(Problem::new(
+                Code::Kubeconfig,
+                format!("cannot use a kubeconfig: {reason}"),
+            )
+            .at(location)
+            .because("the file was edited by hand or truncated"));
         }
     };
     Ok(server.map(|server| EndpointRef {

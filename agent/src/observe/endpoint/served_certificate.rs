@@ -3,7 +3,7 @@
 use crate::etcd::EtcdAccess;
 use crate::kube::endpoint::HostPort;
 use crate::net::tls_probe::{probe_as, to_proto};
-use quorate_proto::v1::{Problem, ServingCertificate};
+use quorate_proto::v1::{Code, Problem, ServingCertificate};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ pub async fn view(
         return Ok(None);
     };
     let address: IpAddr = host.parse().map_err(|_| {
-        Problem::new("no-handshake", format!("{host:?} is not an IP address"))
+        Problem::new(Code::NoHandshake, format!("{host:?} is not an IP address"))
             .because("the configuration of kube-apiserver or etcd was edited by hand")
     })?;
     let client = etcd.map(EtcdAccess::tls);

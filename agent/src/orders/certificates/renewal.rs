@@ -9,7 +9,7 @@ use crate::context::{Context, Distro, Done};
 use crate::etcd::PEER_PORT;
 use crate::host::key_pair::{Pair, first_certificate};
 use quorate_pki::{Ca, CertificateInfo, IssuedWithKey, SKEW};
-use quorate_proto::v1::{Problem, RenewCertificates};
+use quorate_proto::v1::{Code, Problem, RenewCertificates};
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -77,7 +77,7 @@ fn renew_pair(
 }
 
 fn unreadable(location: &Path) -> Problem {
-    Problem::new("certificate", "cannot parse the certificate")
+    Problem::new(Code::Certificate, "cannot parse the certificate")
         .at(location.display().to_string())
         .because("it was edited by hand, or the disk is damaged")
         .next("reset the node and join it again")

@@ -9,7 +9,7 @@ pub mod verify;
 use crate::context::{Context, Done, Outcome};
 use crate::host::key_pair::first_certificate;
 use quorate_pki::{Name, PkiError, pair_matches, signed_by};
-use quorate_proto::v1::{Problem, SetServingNames};
+use quorate_proto::v1::{Code, Problem, SetServingNames};
 use servers::{ServerSpec, ServingPair};
 use std::time::SystemTime;
 
@@ -59,7 +59,7 @@ fn update_sans(
 fn parse(names: &[String]) -> Result<Vec<Name>, Problem> {
     let parse = |name: &String| {
         Name::parse(name).map_err(|error| {
-            Problem::new("name-invalid", error.to_string())
+            Problem::new(Code::NameInvalid, error.to_string())
                 .next("use only valid host names and IP addresses in the cluster file")
         })
     };
@@ -73,13 +73,13 @@ fn listed(names: &[Name]) -> String {
 
 pub fn issue_failed(error: &PkiError) -> Problem {
     Problem::new(
-        "certificates",
+        Code::Certificates,
         format!("cannot issue a certificate: {error}"),
     )
 }
 
 fn missing(location: &str) -> Problem {
-    Problem::new("not-prepared", "this node has no serving certificate")
+    Problem::new(Code::NotPrepared, "this node has no serving certificate")
         .at(location)
         .because("an earlier step has not run, or the node has been reset")
         .next("run `quorate apply` again to repeat the missing step")

@@ -4,7 +4,7 @@ use crate::context::{Context, Distro, Done, Outcome};
 use crate::host::files;
 use crate::paths::Paths;
 use quorate_pki::{Ca, Leaf, Usage};
-use quorate_proto::v1::{Problem, SignClient};
+use quorate_proto::v1::{Code, Problem, SignClient};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 use zeroize::Zeroizing;
@@ -18,7 +18,7 @@ pub async fn run(context: &Context, order: &SignClient) -> Done {
     let key = Zeroizing::new(files::read_text(&folder.join("ca.key"))?);
     let ca = Ca::load(&certificate, &key).map_err(|error| {
         Problem::new(
-            "authority-unusable",
+            Code::AuthorityUnusable,
             format!("cannot sign with the cluster CA: {error}"),
         )
         .at(folder.display().to_string())
@@ -37,7 +37,7 @@ fn sign(ca: &Ca, order: &SignClient, now: SystemTime) -> Done {
     let validity = Duration::from_secs(u64::from(order.validity_seconds));
     if validity > MAX_VALIDITY {
         return Err(Problem::new(
-            "validity-too-long",
+            Code::ValidityTooLong,
             format!(
                 "the requested validity of {} s exceeds one year",
                 order.validity_seconds
@@ -57,7 +57,7 @@ fn sign(ca: &Ca, order: &SignClient, now: SystemTime) -> Done {
     let issued = ca
         .sign_request(&order.csr_pem, &leaf, now)
         .map_err(|error| {
-            Problem::new("not-signed", error.to_string())
+            Problem::new(Code::NotSigned, error.to_string())
                 .at(&order.common_name)
                 .next("create a new key and certificate signing request")
         })?;

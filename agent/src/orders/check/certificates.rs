@@ -4,7 +4,7 @@ use crate::findings::{fatal, ok, warning};
 use crate::host::files;
 use crate::paths::Paths;
 use quorate_pki::inspect_pem;
-use quorate_proto::v1::{Finding, Problem};
+use quorate_proto::v1::{CheckName, Code, Finding, Problem};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -112,7 +112,7 @@ fn evaluate(certificates: &[Certificate], now: SystemTime) -> Vec<Finding> {
         findings.insert(
             0,
             ok(
-                "Certificates",
+                CheckName::Certificates,
                 format!("{good} valid; the earliest expiry is in {left} days"),
             ),
         );
@@ -122,9 +122,9 @@ fn evaluate(certificates: &[Certificate], now: SystemTime) -> Vec<Finding> {
 
 fn evaluate_one(certificate: &Certificate, now: SystemTime) -> Option<Finding> {
     let file = certificate.location.rsplit('/').next().unwrap_or_default();
-    let name = format!("Certificate-{file}");
+    let name = CheckName::Certificate.of(file);
     let problem = |what: String| {
-        Problem::new("certificate", what)
+        Problem::new(Code::Certificate, what)
             .at(certificate.location.clone())
             .next("quorate certificates shows how to renew each certificate")
     };

@@ -3,14 +3,14 @@
 use crate::context::Context;
 use crate::findings::fatal;
 use crate::kubeadm::crash_loop;
-use quorate_proto::v1::{Finding, Severity};
+use quorate_proto::v1::{CheckName, Finding, Severity};
 use std::time::Duration;
 
 /// The other checks must still be reported if containerd or the journal hangs.
 const TIMEOUT: Duration = Duration::from_secs(8);
 
 pub async fn find(context: &Context, kubelet: bool, etcd: bool) -> Vec<Finding> {
-    let of_pod = async |name: &'static str, pod: &str| {
+    let of_pod = async |name: CheckName, pod: &str| {
         let problem = crash_loop::pod_failure(context, pod)
             .await
             .filter(|_| etcd)?;
@@ -22,10 +22,10 @@ pub async fn find(context: &Context, kubelet: bool, etcd: bool) -> Vec<Finding> 
         }
         let kubelet = crash_loop::kubelet_failure(context).await;
         let pods = tokio::join!(
-            of_pod("EtcdContainer", crash_loop::ETCD),
-            of_pod("ApiServer", crash_loop::API_SERVER),
-            of_pod("ControllerManager", crash_loop::CONTROLLER_MANAGER),
-            of_pod("Scheduler", crash_loop::SCHEDULER),
+            of_pod(CheckName::EtcdContainer, crash_loop::ETCD),
+            of_pod(CheckName::ApiServer, crash_loop::API_SERVER),
+            of_pod(CheckName::ControllerManager, crash_loop::CONTROLLER_MANAGER),
+            of_pod(CheckName::Scheduler, crash_loop::SCHEDULER),
         );
         let pods = <[_; 4]>::from(pods).into_iter().flatten();
         let pods = Vec::from_iter(pods.map(|(name, problem)| match &kubelet {
@@ -36,7 +36,7 @@ pub async fn find(context: &Context, kubelet: bool, etcd: bool) -> Vec<Finding> 
             None => fatal(name, problem),
         }));
         kubelet
-            .map(|it| fatal("Kubelet", it))
+            .map(|it| fatal(CheckName::Kubelet, it))
             .into_iter()
             .chain(pods)
             .collect()
@@ -63,11 +63,14 @@ mod tests {
 
     #[test]
     fn a_cause_replaces_its_symptom() {
-        let failed = |name, what| fatal(name, Problem::new("x", what));
-        let mut findings = vec![ok("Kubelet", "healthy"), failed("ApiServer", "no answer")];
+        let failed = |name, what| fatal(name, Problem::unlisted("x", what));
+        let mut findings = vec![
+            ok(CheckName::Kubelet, "healthy"),
+            failed(CheckName::ApiServer, "no answer"),
+        ];
         let causes = vec![
-            failed("ApiServer", "unknown flag"),
-            failed("Scheduler", "panic"),
+            failed(CheckName::ApiServer, "unknown flag"),
+            failed(CheckName::Scheduler, "panic"),
         ];
         add(&mut findings, causes.clone());
         assert_eq!(findings[1..], causes);

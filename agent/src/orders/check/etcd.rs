@@ -5,7 +5,7 @@ use crate::host::files;
 use crate::kubeadm::etcd_data_guard;
 use crate::kubeadm::layout::Layout;
 use crate::paths::Paths;
-use quorate_proto::v1::{EtcdView, Finding, Problem};
+use quorate_proto::v1::{CheckName, Code, EtcdView, Finding, Problem};
 
 /// Warn at this share of the quota. etcd rejects writes once it reaches the quota.
 const FULL_PERCENT: u64 = 80;
@@ -25,7 +25,7 @@ pub fn evaluate(view: &EtcdView) -> Vec<Finding> {
 
 /// Checks that etcd's static pod has the data guard. Returns `None` while the manifest is moved aside.
 pub fn evaluate_pod(paths: &Paths) -> Option<Finding> {
-    const NAME: &str = "EtcdData";
+    const NAME: CheckName = CheckName::EtcdData;
     let file = Layout::of(paths).etcd_manifest();
     let manifest = files::read_optional(&file).ok()??;
     if etcd_data_guard::has_data_guard(&String::from_utf8_lossy(&manifest)) {
@@ -34,7 +34,7 @@ pub fn evaluate_pod(paths: &Paths) -> Option<Finding> {
     let what = "etcd would start even if its data were lost, which could corrupt the cluster";
     Some(warning(
         NAME,
-        Problem::new("etcd-data-unguarded", what)
+        Problem::new(Code::EtcdDataUnguarded, what)
             .at(file.display().to_string())
             .because(
                 "`kubeadm upgrade` rewrote the manifest, or the cluster file has its own patches",
@@ -44,10 +44,10 @@ pub fn evaluate_pod(paths: &Paths) -> Option<Finding> {
 }
 
 fn evaluate_member(view: &EtcdView) -> Finding {
-    const NAME: &str = "EtcdMember";
+    const NAME: CheckName = CheckName::EtcdMember;
     if !view.running {
         let problem = view.problem.clone().unwrap_or_else(|| {
-            Problem::new("etcd-down", "etcd is not responding on this node")
+            Problem::new(Code::EtcdDown, "etcd is not responding on this node")
                 .because("etcd is stopped or still starting")
                 .next("quorate logs NODE etcd")
         });
@@ -57,7 +57,7 @@ fn evaluate_member(view: &EtcdView) -> Finding {
         return fatal(NAME, problem.clone());
     }
     let problem = |what: String| {
-        Problem::new("etcd-unhealthy", what).at(format!("member {:x}", view.member_id))
+        Problem::new(Code::EtcdUnhealthy, what).at(format!("member {:x}", view.member_id))
     };
     if view.learner {
         return warning(
@@ -104,11 +104,11 @@ fn evaluate_member(view: &EtcdView) -> Finding {
 }
 
 fn evaluate_alarms(view: &EtcdView) -> Finding {
-    const NAME: &str = "EtcdAlarms";
+    const NAME: CheckName = CheckName::EtcdAlarms;
     if !view.alarms_known && !view.learner {
         return warning(
             NAME,
-            Problem::new("etcd-alarms-unknown", "cannot list etcd's alarms")
+            Problem::new(Code::EtcdAlarmsUnknown, "cannot list etcd's alarms")
                 .because("etcd is overloaded or cannot reach the other members")
                 .next("quorate logs NODE etcd"),
         );
@@ -127,14 +127,14 @@ fn evaluate_alarms(view: &EtcdView) -> Finding {
     };
     fatal(
         NAME,
-        Problem::new("etcd-alarm", format!("etcd has raised {}", listed.join(", ")))
+        Problem::new(Code::EtcdAlarm, format!("etcd has raised {}", listed.join(", ")))
             .because("NOSPACE: the database reached its quota; CORRUPT: a member's data differs from the others'")
             .next(next),
     )
 }
 
 fn evaluate_size(view: &EtcdView) -> Finding {
-    const NAME: &str = "EtcdDatabase";
+    const NAME: CheckName = CheckName::EtcdDatabase;
     let mebibytes = |bytes: u64| bytes / (1024 * 1024);
     let percent = view
         .db_size
@@ -151,7 +151,10 @@ fn evaluate_size(view: &EtcdView) -> Finding {
     if percent < FULL_PERCENT && !fragmented {
         return ok(NAME, seen);
     }
-    let problem = Problem::new("etcd-database", format!("etcd's database is large: {seen}"));
+    let problem = Problem::new(
+        Code::EtcdDatabase,
+        format!("etcd's database is large: {seen}"),
+    );
     warning(
         NAME,
         match fragmented {
@@ -214,7 +217,8 @@ mod tests {
         assert_eq!(severities(&evaluate(&healthy())), [Good, Good, Good]);
         assert_eq!(severities(&evaluate(&EtcdView::default())), [Fatal]);
 
-        let no_leader = after(|it| it.problem = Some(Problem::new("etcd-no-leader", "no leader")));
+        let no_leader =
+            after(|it| it.problem = Some(Problem::new(Code::EtcdNoLeader, "no leader")));
         assert_eq!(no_leader, [Fatal, Good, Good]);
         let learner = after(|it| {
             it.learner = true;

@@ -2,7 +2,7 @@
 
 use crate::containerd::host_config;
 use crate::context::Context;
-use crate::findings::{fatal, is_ignored, ok, path_check_name, warning};
+use crate::findings::{fatal, is_ignored, ok, warning};
 use crate::host::kernel::{MODULES, SYSCTLS};
 use crate::host::tool::Tool;
 use crate::host::{files, swap};
@@ -12,7 +12,7 @@ use crate::orders::preflight::disk::{self, DiskPurpose};
 use crate::orders::preflight::machine;
 use crate::paths::Paths;
 use crate::state::markers;
-use quorate_proto::v1::{ClusterConfig, Finding, Problem};
+use quorate_proto::v1::{CheckName, ClusterConfig, Code, Finding, Problem};
 use std::time::Duration;
 
 /// Leaves time for D-Bus to start systemd-timedated.
@@ -28,20 +28,20 @@ pub async fn clock() -> Finding {
 }
 
 fn evaluate_clock(answer: Result<String, Problem>) -> Finding {
-    const NAME: &str = "ClockSync";
+    const NAME: CheckName = CheckName::ClockSync;
     let next = "install and start chrony or systemd-timesyncd";
     match answer.as_deref() {
         Ok("yes") => ok(NAME, "the clock is synchronized"),
         Ok(_) => warning(
             NAME,
-            Problem::new("clock-unsynchronized", "the clock is not synchronized")
+            Problem::new(Code::ClockUnsynchronized, "the clock is not synchronized")
                 .because("no time service is running, or it cannot reach a time server")
                 .next(next),
         ),
         Err(problem) => warning(
             NAME,
             Problem::new(
-                "clock-unknown",
+                Code::ClockUnknown,
                 "timedatectl cannot report whether the clock is synchronized",
             )
             .because(problem.what.clone())
@@ -95,7 +95,7 @@ fn kernel(paths: &Paths, cluster: &ClusterConfig) -> Vec<Finding> {
             let what = format!("the kernel module {} is not loaded", module.name());
             findings.push(fatal(
                 module.check_name(),
-                Problem::new("kernel-module", what).next(NEXT),
+                Problem::new(Code::KernelModule, what).next(NEXT),
             ));
         }
     }
@@ -111,11 +111,11 @@ fn kernel(paths: &Paths, cluster: &ClusterConfig) -> Vec<Finding> {
             key.replace('/', "."),
             value.trim()
         );
-        let problem = Problem::new("sysctl-drift", what)
+        let problem = Problem::new(Code::SysctlDrift, what)
             .at(&path)
             .because("something changed it after the kubelet started, such as `sysctl -p` with another value in /etc/sysctl.conf")
             .next(NEXT);
-        let name = path_check_name("FileContent", &path);
+        let name = CheckName::FileContent.of(&path);
         let unused = key.contains('6') && !cluster.pod_subnet.contains(':');
         findings.push(match unused || key.contains("bridge") {
             true => warning(name, problem),
@@ -123,14 +123,17 @@ fn kernel(paths: &Paths, cluster: &ClusterConfig) -> Vec<Finding> {
         });
     }
     if findings.is_empty() {
-        findings.push(ok("KernelSettings", "modules and sysctls are as installed"));
+        findings.push(ok(
+            CheckName::KernelSettings,
+            "modules and sysctls are as installed",
+        ));
     }
     findings
 }
 
 /// If images are missing, changes the images marker so that the coordinator has them imported again.
 async fn imported_images(paths: &Paths) -> Option<Finding> {
-    const NAME: &str = "Images";
+    const NAME: CheckName = CheckName::Images;
     let lost = images::missing_tags(paths).await?;
     if lost.is_empty() {
         return Some(ok(NAME, "containerd has every image from the artifacts"));
@@ -144,7 +147,7 @@ async fn imported_images(paths: &Paths) -> Option<Finding> {
         "images from the artifacts are missing or changed: {}",
         lost.join(", ")
     );
-    let problem = Problem::new("images-lost", what)
+    let problem = Problem::new(Code::ImagesLost, what)
         .because(
             "the kubelet deleted them to free disk space, or they were removed or replaced by hand",
         )
@@ -155,7 +158,7 @@ async fn imported_images(paths: &Paths) -> Option<Finding> {
 fn swap(context: &Context, documents: &Documents) -> Finding {
     match swap::active_devices(&context.paths) {
         Ok(devices) => machine::evaluate_swap(&devices, documents.allow_swap(), true),
-        Err(problem) => warning("Swap", problem),
+        Err(problem) => warning(CheckName::Swap, problem),
     }
 }
 
@@ -172,7 +175,7 @@ mod tests {
             (Ok("yes"), Good),
             (Ok("no"), Warning),
             (Ok(""), Warning),
-            (Err(Problem::new("tool-missing", "x")), Warning),
+            (Err(Problem::new(Code::ToolMissing, "x")), Warning),
         ] {
             let finding = evaluate_clock(answer.clone().map(str::to_owned));
             assert_eq!(finding.severity(), expected, "{answer:?}");

@@ -2,9 +2,9 @@
 
 use crate::findings::{fatal, ok, warning};
 use crate::keepalived;
-use crate::kubeadm::{baseline, flannel, local_edits};
+use crate::kubeadm::{baseline, flannel};
 use crate::paths::Paths;
-use quorate_proto::v1::{Finding, KubeView, Problem};
+use quorate_proto::v1::{CheckName, Code, Finding, KubeView, Problem};
 
 /// `control_plane`: whether this node runs an API server.
 pub fn evaluate(view: &KubeView, node: &str, control_plane: bool) -> Vec<Finding> {
@@ -20,10 +20,10 @@ pub fn local_edits(paths: &Paths) -> Option<Finding> {
     match baseline::load(paths).and_then(|it| baseline::edits(paths, &it)) {
         Ok(edits) if edits.is_empty() => None,
         Ok(edits) => Some(ok(
-            local_edits::CHECK,
+            CheckName::LocalEdits,
             format!("updates keep these edits: {}", edits.join("; ")),
         )),
-        Err(problem) => Some(warning(local_edits::CHECK, problem)),
+        Err(problem) => Some(warning(CheckName::LocalEdits, problem)),
     }
 }
 
@@ -32,20 +32,20 @@ pub async fn flannel_address(paths: &Paths) -> Option<Finding> {
     const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
     let address = keepalived::address(paths)?;
     let is_wrong = tokio::time::timeout(TIMEOUT, flannel::node::has_registered(paths, address));
-    let problem = Problem::new("flannel-virtual-ip", format!("Flannel uses the virtual IP {address} as this node's address"))
+    let problem = Problem::new(Code::FlannelVirtualIp, format!("Flannel uses the virtual IP {address} as this node's address"))
         .because("the node's pods are cut off whenever another load balancer holds it")
         .next("give flanneld the variable FLANNELD_IFACE from the field status.hostIP, instead of any --iface flag");
-    (is_wrong.await == Ok(true)).then(|| warning("Flannel", problem))
+    (is_wrong.await == Ok(true)).then(|| warning(CheckName::Flannel, problem))
 }
 
 fn evaluate_kubelet(view: &KubeView) -> Finding {
-    const NAME: &str = "Kubelet";
+    const NAME: CheckName = CheckName::Kubelet;
     if view.kubelet_healthy {
         return ok(NAME, "healthy");
     }
     fatal(
         NAME,
-        Problem::new("kubelet-unhealthy", "the kubelet's health check failed")
+        Problem::new(Code::KubeletUnhealthy, "the kubelet's health check failed")
             .at("http://127.0.0.1:10248/healthz")
             .because("it is down, or cannot reach containerd or the API server")
             .next("quorate logs NODE kubelet"),
@@ -53,12 +53,15 @@ fn evaluate_kubelet(view: &KubeView) -> Finding {
 }
 
 fn evaluate_api(view: &KubeView) -> Finding {
-    const NAME: &str = "ApiServer";
+    const NAME: CheckName = CheckName::ApiServer;
     if view.api_ready {
         return ok(NAME, format!("ready, {}", view.api_version));
     }
     let problem = view.api_problem.clone().unwrap_or_else(|| {
-        Problem::new("api-not-ready", "kube-apiserver on this node is not ready")
+        Problem::new(
+            Code::ApiNotReady,
+            "kube-apiserver on this node is not ready",
+        )
     });
     let problem = match problem.cause.is_empty() {
         true => problem.because("it is starting, stopped, or waiting for etcd"),
@@ -72,11 +75,11 @@ fn evaluate_api(view: &KubeView) -> Finding {
 }
 
 fn evaluate_node(view: &KubeView, name: &str) -> Option<Finding> {
-    const NAME: &str = "NodeReady";
+    const NAME: CheckName = CheckName::NodeReady;
     if !view.nodes_known {
         return None;
     }
-    let problem = |what: String| Problem::new("node-not-ready", what).at(name);
+    let problem = |what: String| Problem::new(Code::NodeNotReady, what).at(name);
     Some(match view.nodes.iter().find(|node| node.name == name) {
         None => fatal(
             NAME,

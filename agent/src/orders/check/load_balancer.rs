@@ -1,16 +1,16 @@
 //! Checks this node's load balancer and the servers behind it.
 
 use crate::findings::{fatal, ok, warning};
-use quorate_proto::v1::{BackendState, Finding, LoadBalancerView, Problem};
+use quorate_proto::v1::{BackendState, CheckName, Code, Finding, LoadBalancerView, Problem};
 use std::collections::BTreeMap;
 
 pub fn evaluate(view: Option<&LoadBalancerView>) -> Vec<Finding> {
-    const NAME: &str = "LoadBalancer";
+    const NAME: CheckName = CheckName::LoadBalancer;
     let Some(view) = view else {
         return vec![warning(
             NAME,
             Problem::new(
-                "load-balancer-unknown",
+                Code::LoadBalancerUnknown,
                 "the state of the load balancer is not known",
             )
             .because("the agent has not observed it yet")
@@ -19,7 +19,7 @@ pub fn evaluate(view: Option<&LoadBalancerView>) -> Vec<Finding> {
     };
     if !view.running {
         let problem = view.problem.clone().unwrap_or_else(|| {
-            Problem::new("load-balancer-down", "the load balancer is not running")
+            Problem::new(Code::LoadBalancerDown, "the load balancer is not running")
                 .because("HAProxy was stopped or has exited")
                 .next("quorate logs NODE haproxy")
         });
@@ -45,19 +45,19 @@ pub fn evaluate(view: Option<&LoadBalancerView>) -> Vec<Finding> {
 }
 
 pub fn evaluate_local_proxy(view: &LoadBalancerView) -> Finding {
-    const NAME: &str = "LocalProxy";
+    const NAME: CheckName = CheckName::LocalProxy;
     match &view.problem {
         Some(problem) if view.running => warning(NAME, problem.clone()),
         Some(problem) => fatal(NAME, problem.clone()),
         None => Finding {
-            name: NAME.to_owned(),
+            name: NAME.to_string(),
             ..evaluate_frontend("api", &Vec::from_iter(&view.backends))
         },
     }
 }
 
 fn evaluate_frontend(frontend: &str, backends: &[&BackendState]) -> Finding {
-    let name = format!("Backends-{frontend}");
+    let name = CheckName::Backends.of(frontend);
     let down: Vec<String> = backends
         .iter()
         .filter(|backend| !backend.up)
@@ -72,7 +72,7 @@ fn evaluate_frontend(frontend: &str, backends: &[&BackendState]) -> Finding {
     }
     let listed = down.join(", ");
     let problem = Problem::new(
-        "backends-down",
+        Code::BackendsDown,
         format!("{} of {all} servers are down: {listed}", down.len()),
     )
     .at(frontend)

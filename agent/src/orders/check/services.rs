@@ -2,7 +2,7 @@
 
 use crate::findings::{fatal, ok, warning};
 use crate::host::service;
-use quorate_proto::v1::{Distribution, Finding, Markers, Problem};
+use quorate_proto::v1::{CheckName, Code, Distribution, Finding, Markers, Problem};
 
 /// A unit's state as reported by systemd.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub async fn check(distribution: Distribution, markers: &Markers, voter: bool) -
     for name in expected(distribution, markers, voter) {
         findings.push(match read(name).await {
             Ok(unit) => evaluate(name, &unit),
-            Err(problem) => fatal(format!("Service-{name}"), problem),
+            Err(problem) => fatal(CheckName::Service.of(name), problem),
         });
     }
     findings
@@ -62,9 +62,9 @@ async fn read(name: &str) -> Result<Unit, Problem> {
 }
 
 fn evaluate(name: &str, unit: &Unit) -> Finding {
-    let check = format!("Service-{name}");
+    let check = CheckName::Service.of(name);
     let problem = |what: String| {
-        Problem::new("service", what)
+        Problem::new(Code::Service, what)
             .at(format!("{name}.service"))
             .next(format!("quorate logs NODE {name}"))
     };

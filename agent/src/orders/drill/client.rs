@@ -6,7 +6,7 @@ use crate::kube::api::Api;
 use crate::kube::endpoint;
 use crate::kube::types::Object;
 use crate::paths::Paths;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -114,7 +114,7 @@ impl Client {
                 });
                 match timeout(WRITE_TIMEOUT, api.create(OBJECTS, &object)).await {
                     Ok(written) => written.map(drop),
-                    Err(_) => Err(Problem::new("no-answer", "no response within 1 s")),
+                    Err(_) => Err(Problem::new(Code::NoAnswer, "no response within 1 s")),
                 }
             }
         }

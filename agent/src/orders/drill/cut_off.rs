@@ -8,7 +8,7 @@ use crate::context::Context;
 use crate::host::tool::Tool;
 use crate::paths::Paths;
 use nix::ifaddrs::getifaddrs;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -20,7 +20,7 @@ const PRIORITY: i32 = -1000;
 pub async fn begin(context: &Context, time: Duration) -> Result<(), Problem> {
     let node = context.node()?;
     let failed = |cause: String| {
-        Problem::new("drill-no-cut", "cannot cut the node off from the network")
+        Problem::new(Code::DrillNoCut, "cannot cut the node off from the network")
             .at(&node.name)
             .because(cause)
             .next("this drill needs the package nftables and Linux 5.16 or later; otherwise use quorate drill node")

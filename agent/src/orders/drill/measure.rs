@@ -5,7 +5,7 @@ use super::dns::DnsProbe;
 use super::statistics::WriteStats;
 use super::watch;
 use crate::context::{Context, Distro, Done, Outcome, malformed};
-use quorate_proto::v1::{Endpoint, Measure, Measured, Problem};
+use quorate_proto::v1::{Code, Endpoint, Measure, Measured, Problem};
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 use tokio::time::MissedTickBehavior;
@@ -60,7 +60,7 @@ pub(super) async fn measure(
     };
     if stats.writes() < MIN_WRITES {
         return Err(Problem::new(
-            "drill-unanswered",
+            Code::DrillUnanswered,
             "writes through the endpoint are failing",
         )
         .because(stats.reason())

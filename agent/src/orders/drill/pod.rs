@@ -4,7 +4,7 @@ use crate::context::{Context, Done, Outcome};
 use crate::kube::api::Api;
 use crate::kube::types::{Pod, VolumeClaim};
 use crate::kubeadm::ownership;
-use quorate_proto::v1::{Measured, Problem, ReplacePod};
+use quorate_proto::v1::{Code, Measured, Problem, ReplacePod};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -20,7 +20,7 @@ pub async fn run(context: &Context, order: &ReplacePod) -> Done {
     let pods = format!("/api/v1/namespaces/{}/pods", order.namespace);
     let path = format!("{pods}/{}", order.name);
     let pod: Pod = api.get(&path).await?.ok_or_else(|| {
-        Problem::new("missing-pod", "the pod does not exist")
+        Problem::new(Code::MissingPod, "the pod does not exist")
             .at(&path)
             .next(format!("kubectl get pods --namespace {}", order.namespace))
     })?;
@@ -54,7 +54,7 @@ pub async fn run(context: &Context, order: &ReplacePod) -> Done {
         }
         if context.time_left() < DEADLINE_MARGIN {
             return Err(
-                Problem::new("drill-not-back", "no replacement pod became ready")
+                Problem::new(Code::DrillNotBack, "no replacement pod became ready")
                     .at(&path)
                     .next(format!("kubectl get pods --namespace {}", order.namespace)),
             );
@@ -101,7 +101,7 @@ impl Owner {
         let found = owners.find(|it| it.controller && it.kind != "Node");
         let found = found.map(|it| (it.uid.clone(), it.name.clone()));
         let (controller, name) = found.ok_or_else(|| {
-            Problem::new("refused-alone", "this pod would not be replaced")
+            Problem::new(Code::RefusedAlone, "this pod would not be replaced")
                 .because("it has no controller, such as a Deployment or StatefulSet")
                 .next("choose a pod that has a controller")
         })?;
@@ -130,12 +130,12 @@ impl Owner {
     ) -> Result<(), Problem> {
         let ready = self.ready(list);
         if !ready.iter().any(|(uid, _)| *uid == pod.metadata.uid) {
-            return Err(Problem::new("refused-unwell", "the pod is not ready")
+            return Err(Problem::new(Code::RefusedUnwell, "the pod is not ready")
                 .because("a drill requires a healthy workload"));
         }
         if ready.len() == 1 && !accept_downtime {
             return Err(Problem::new(
-                "refused-downtime",
+                Code::RefusedDowntime,
                 format!("no other pod of {} is ready", self.name),
             )
             .because("the workload would be down until the replacement pod is ready")
@@ -176,7 +176,7 @@ async fn evict(api: &mut Api, path: &str, order: &ReplacePod, pod: &Pod) -> Resu
     match api.create(&format!("{path}/eviction"), &eviction).await? {
         Some(_) => Ok(()),
         None => Err(Problem::new(
-            "drill-changed",
+            Code::DrillChanged,
             "the pod was replaced before it could be evicted",
         )
         .at(path)),

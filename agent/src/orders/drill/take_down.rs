@@ -10,7 +10,7 @@ use crate::host::tool::Tool;
 use crate::host::{files, service};
 use crate::kubeadm::{kubelet, wait};
 use crate::orders::power::{etcd, kubeadm, load_balancer};
-use quorate_proto::v1::{DrillPart, NodeConfig, Problem, TakeDown};
+use quorate_proto::v1::{Code, DrillPart, NodeConfig, Problem, TakeDown};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -67,7 +67,7 @@ async fn disconnect(context: &Context, time: Duration) -> Done {
 fn managed_roles(context: &Context, part: DrillPart) -> Result<Vec<Role>, Problem> {
     let node = context.node()?;
     let roles = roles(part, node, context.distro()?);
-    let nothing = |what: &str| Problem::new("drill-nothing", what).at(&node.name);
+    let nothing = |what: &str| Problem::new(Code::DrillNothing, what).at(&node.name);
     if roles.is_empty() {
         return Err(nothing("this node does not run the component to take down"));
     }

@@ -1,7 +1,7 @@
 //! Detects from another node when a component goes down and recovers, by connecting to its port.
 
 use crate::context::Context;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -23,20 +23,20 @@ pub async fn wait_for_recovery(
     address: &(String, u16),
     settles: Option<Duration>,
 ) -> Result<Duration, Problem> {
-    let problem = |code: &str, what: &str| {
+    let problem = |code: Code, what: &str| {
         Problem::new(code, what)
             .at(crate::kube::endpoint::format_host_port(address))
             .next("quorate status; then repeat the drill")
     };
     if !is_listening(address).await {
         return Err(problem(
-            "drill-unseen",
+            Code::DrillUnseen,
             "the drill's target is unreachable before the drill: it is down, or a firewall blocks it",
         ));
     }
     if !wait_for_state(address, false, TAKE_DOWN_TIMEOUT).await {
         return Err(problem(
-            "drill-not-begun",
+            Code::DrillNotBegun,
             "the drill's target did not go down",
         ));
     }
@@ -49,7 +49,7 @@ pub async fn wait_for_recovery(
     .await
     {
         return Err(problem(
-            "drill-not-back",
+            Code::DrillNotBack,
             "the drill's target did not recover in time",
         ));
     }

@@ -2,7 +2,7 @@
 
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::standalone::certificates;
-use quorate_proto::v1::{ExportJoinMaterial, JoinMaterial, Problem};
+use quorate_proto::v1::{Code, ExportJoinMaterial, JoinMaterial, Problem};
 
 pub const CA_CERTIFICATE: &str = "ca.crt";
 pub const CA_KEY: &str = "ca.key";
@@ -10,7 +10,7 @@ pub const CA_KEY: &str = "ca.key";
 pub async fn run(context: &Context, order: &ExportJoinMaterial) -> Done {
     if !order.member {
         return Err(Problem::new(
-            "order-misdirected",
+            Code::OrderMisdirected,
             "a standalone etcd cluster has no workers",
         )
         .at(&order.for_node));

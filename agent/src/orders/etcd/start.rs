@@ -5,7 +5,7 @@ use crate::context::{Context, Done, Outcome};
 use crate::etcd::standalone::environment::{self, StartMode};
 use crate::etcd::standalone::{certificates, data, health, ownership, unit};
 use crate::state::markers;
-use quorate_proto::v1::{MemberAddress, Problem, StartMember};
+use quorate_proto::v1::{Code, MemberAddress, Problem, StartMember};
 
 pub async fn run(context: &Context, order: &StartMember) -> Done {
     let (cluster, node, address) = order_target(context)?;
@@ -32,7 +32,7 @@ fn check_members(members: &[MemberAddress], name: &str, own_url: &str) -> Result
         return Ok(());
     }
     Err(Problem::new(
-        "members-incomplete",
+        Code::MembersIncomplete,
         "the initial cluster must list this node and at least one other member",
     )
     .at(format!("{name}={own_url}"))

@@ -14,7 +14,8 @@ use crate::testing::context::{FakeArtifacts, context_under};
 use quorate_pki::pair_matches;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
-    ArtifactRef, ClusterConfig, Distribution, JoinMaterial, Markers, NodeConfig, Order, Problem,
+    ArtifactRef, ClusterConfig, Code, Distribution, JoinMaterial, Markers, NodeConfig, Order,
+    Problem,
 };
 use serde_json::Value;
 use std::any::Any;
@@ -204,7 +205,7 @@ impl<'a> TestEnv<'a> {
                     sealed.files.keys().cloned().collect(),
                 )
             }),
-            Err(_) if seen.killed => Err(Problem::new("killed", "killed")),
+            Err(_) if seen.killed => Err(Problem::new(Code::Killed, "killed")),
             Err(panic) => resume_unwind(panic),
         };
         (seen, result)

@@ -14,8 +14,7 @@ use crate::paths::Paths;
 use crate::state::markers;
 use crate::state::rollback::Rollback;
 use digests::{Digests, Origin};
-use quorate_proto::problem::UPDATE_REFUSED;
-use quorate_proto::v1::{ArtifactRef, ClusterConfig, Install, Problem};
+use quorate_proto::v1::{ArtifactRef, ClusterConfig, Code, Install, Problem};
 use std::fs::{File, Metadata, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -100,7 +99,7 @@ fn install_path(paths: &Paths, artifact: &ArtifactRef) -> PathBuf {
 /// `sha256:<hex>` of an executable file; absent if it is missing or not executable.
 async fn digest(digests: &mut Digests, path: PathBuf) -> Result<Option<String>, Problem> {
     let failed = |error: io::Error| {
-        Problem::new("file", format!("cannot read the binary: {error}"))
+        Problem::new(Code::File, format!("cannot read the binary: {error}"))
             .at(path.display().to_string())
     };
     let file = match File::open(&path) {
@@ -152,7 +151,7 @@ pub fn refuse_packages(paths: &Paths, plan: &Plan, installed: &Installed) -> Res
         return Ok(());
     };
     let what = format!("{name} is installed as a binary, and a package cannot replace it");
-    Err(Problem::new(UPDATE_REFUSED, what)
+    Err(Problem::new(Code::UpdateRefused, what)
         .at(format!("{FOLDER}/{name}"))
         .next("add the new version's binaries with `quorate artifacts add`; to move a node to packages, replace it"))
 }
@@ -212,7 +211,7 @@ pub fn copy(from: &Path, to: &Path) -> Result<Metadata, Problem> {
         file.metadata()
     };
     write().map_err(|error| {
-        Problem::new("file", format!("cannot install the binary: {error}"))
+        Problem::new(Code::File, format!("cannot install the binary: {error}"))
             .at(to.display().to_string())
     })
 }

@@ -2,7 +2,7 @@
 
 use crate::activity::{Meter, Task};
 use crate::context::Context;
-use quorate_proto::v1::{ArtifactRef, Problem};
+use quorate_proto::v1::{ArtifactRef, Code, Problem};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -93,7 +93,7 @@ impl Downloads {
 
 fn stopped(reason: impl std::fmt::Display) -> Problem {
     Problem::new(
-        "artifact-fetch",
+        Code::ArtifactFetch,
         format!("the download was stopped: {reason}"),
     )
 }

@@ -14,7 +14,7 @@ use crate::etcd::writeback;
 use crate::host::files;
 use crate::host::tool::Tool;
 use crate::paths::Paths;
-use quorate_proto::v1::{ArtifactKind, ArtifactRef, Problem};
+use quorate_proto::v1::{ArtifactKind, ArtifactRef, Code, Problem};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -246,7 +246,7 @@ async fn import(
     snapshotter: Option<String>,
 ) -> Result<String, Problem> {
     let failed = |problem: Problem| {
-        Problem { code: "image-import".into(), ..problem }
+        Problem { code: Code::ImageImport.into(), ..problem }
             .at(&name)
             .because("the archive is not an OCI or Docker archive for this machine's architecture, or the disk is full")
             .next("check the archive with `ctr images import` on a machine with containerd and add it again")
@@ -276,7 +276,7 @@ impl Drop for TempFiles<'_> {
 
 /// Decompresses a gzip archive next to the original, because `ctr` from containerd 1.x cannot read gzip.
 async fn decompressed(archive: &Path) -> Result<Option<PathBuf>, Problem> {
-    let failed = |error| Problem::new("file", format!("cannot read an image archive: {error}"));
+    let failed = |error| Problem::new(Code::File, format!("cannot read an image archive: {error}"));
     let mut magic = [0; 2];
     let read = File::open(archive).and_then(|mut file| file.read_exact(&mut magic));
     read.map_err(failed)?;
@@ -298,7 +298,7 @@ async fn decompressed(archive: &Path) -> Result<Option<PathBuf>, Problem> {
 
 fn absent(tag: &str) -> Problem {
     Problem::new(
-        "image-absent",
+        Code::ImageAbsent,
         format!("containerd does not list the image {tag} after the import"),
     )
     .at("containerd")
@@ -307,7 +307,10 @@ fn absent(tag: &str) -> Problem {
 }
 
 fn stopped(reason: impl std::fmt::Display) -> Problem {
-    Problem::new("image-import", format!("the import was stopped: {reason}"))
+    Problem::new(
+        Code::ImageImport,
+        format!("the import was stopped: {reason}"),
+    )
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ use apt::{Mode, Request};
 use dependencies::{Closure, Control, closure, parse_control};
 use installed::Installed;
 use origin::{Available, Origin, candidates, choose_origin};
-use quorate_proto::v1::{ArtifactRef, ClusterConfig, Install, Problem};
+use quorate_proto::v1::{ArtifactRef, ClusterConfig, Code, Install, Problem};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -67,7 +67,7 @@ fn as_missing(way: &Origin) -> Option<&Problem> {
 
 fn merge_problems(problems: &[&Problem]) -> Option<Problem> {
     // Any other problem has its own next step, so it is reported alone.
-    let other = problems.iter().find(|it| it.code != "package-missing");
+    let other = problems.iter().find(|it| it.code != Code::PackageMissing);
     let first = (*other.or(problems.first())?).clone();
     if problems.len() == 1 || other.is_some() {
         return Some(first);
@@ -78,7 +78,7 @@ fn merge_problems(problems: &[&Problem]) -> Option<Problem> {
         .collect();
     let names = names.join(", ");
     Some(
-        Problem::new("package-missing", format!("no source for the packages {names}"))
+        Problem::new(Code::PackageMissing, format!("no source for the packages {names}"))
             .at(names.clone())
             .because("they are not installed in the required version, no artifact contains them, and the cluster file allows no apt source")
             .next(format!(
@@ -274,7 +274,7 @@ async fn hold(context: &Context, action: &Install, plan: &Plan) -> Result<(), Pr
         .collect();
     if !absent.is_empty() {
         return Err(Problem::new(
-            "package-missing",
+            Code::PackageMissing,
             format!(
                 "packages are still missing after the installation: {}",
                 absent.join(", ")
@@ -326,7 +326,7 @@ impl StagingDir {
             let path = self.0.join(format!("{number}.deb"));
             link(&cached, &path)?;
             let control = read_control(&path).await.map_err(|problem| {
-                Problem::new("deb-unreadable", problem.what)
+                Problem::new(Code::DebUnreadable, problem.what)
                     .at(artifact.name.clone())
                     .because("the artifact is not a Debian package")
                     .next("add the right file with `quorate artifacts add`")
@@ -361,6 +361,9 @@ fn link(from: &Path, to: &Path) -> Result<(), Problem> {
 }
 
 fn failed(path: &Path, error: &std::io::Error) -> Problem {
-    Problem::new("file", format!("cannot stage the package file: {error}"))
-        .at(path.display().to_string())
+    Problem::new(
+        Code::File,
+        format!("cannot stage the package file: {error}"),
+    )
+    .at(path.display().to_string())
 }

@@ -5,7 +5,7 @@ use crate::context::{Artifacts, Context, Progress};
 use crate::host::{files, kernel, swap};
 use crate::kubeadm::layout::KUBELET_FLAGS;
 use crate::paths::Paths;
-use quorate_proto::v1::{ArtifactRef, Problem};
+use quorate_proto::v1::{ArtifactRef, Code, Problem};
 use serde_json::Value;
 use std::path::PathBuf;
 use std::pin::Pin;
@@ -68,7 +68,7 @@ impl Artifacts for Standalone {
     ) -> Pin<Box<dyn Future<Output = Result<PathBuf, Problem>> + Send + 'a>> {
         Box::pin(async {
             Err(Problem::new(
-                "artifact-fetch",
+                Code::ArtifactFetch,
                 "only orders fetch artifacts",
             ))
         })

@@ -11,7 +11,7 @@ use crate::host::backups::{self, BackupKind};
 use crate::host::tool::{Output, Tool};
 use crate::host::{files, service};
 use quorate_proto::problem::WARNING;
-use quorate_proto::v1::{ContainerdConfig, NetworkAccess, Problem};
+use quorate_proto::v1::{Code, ContainerdConfig, NetworkAccess, Problem};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -140,7 +140,7 @@ pub async fn generation() -> Result<Generation, Problem> {
         })?;
     Generation::parse(&output.stdout).ok_or_else(|| {
         Problem::new(
-            "containerd-version",
+            Code::ContainerdVersion,
             "this version of containerd is not supported",
         )
         .at(output.stdout.trim())
@@ -177,7 +177,7 @@ async fn validate(draft: &Path) -> Result<(), Problem> {
     if output.success() {
         return Ok(());
     }
-    Err(Problem::new("containerd-config", format!("containerd rejected its configuration: {}", last_lines(&output)))
+    Err(Problem::new(Code::ContainerdConfig, format!("containerd rejected its configuration: {}", last_lines(&output)))
         .at(CONFIG)
         .because("kubernetes.containerd.dropIns or the host's own configuration has a setting that this containerd does not support")
         .next("correct that setting; the previous configuration is still in place"))
@@ -221,7 +221,7 @@ fn cni_plugins(context: &Context, generation: Generation) -> Result<(), Problem>
 async fn check_ready() -> Result<(), Problem> {
     let silent = |says: String| {
         Problem::new(
-            "containerd-silent",
+            Code::ContainerdSilent,
             format!("containerd is not responding: {says}"),
         )
         .at("/run/containerd/containerd.sock")
@@ -242,7 +242,7 @@ async fn check_ready() -> Result<(), Problem> {
     match cri_state(&plugins.stdout) {
         Some("ok") => Ok(()),
         state => Err(Problem::new(
-            "containerd-cri",
+            Code::ContainerdCri,
             format!("containerd's CRI plugin is {}", state.unwrap_or("missing")),
         )
         .at(CONFIG)

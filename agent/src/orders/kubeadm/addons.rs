@@ -16,8 +16,8 @@ use crate::kube::objects::nodes::NODES;
 use crate::kube::types::{Node, Pod};
 use crate::kubeadm::{crash_loop, flannel, ownership};
 use crate::state::markers;
-use quorate_proto::problem::{MANIFESTS_REFUSED, WARNING};
-use quorate_proto::v1::{ApplyManifests, Manifest, Problem};
+use quorate_proto::problem::WARNING;
+use quorate_proto::v1::{ApplyManifests, Code, Manifest, Problem};
 use rollouts::{Failures, WorkloadStatus};
 use serde_json::Value;
 use std::time::{Duration, Instant};
@@ -168,7 +168,7 @@ async fn roll_out(
         if Instant::now() >= end {
             // A permanent failure would have ended the wait earlier.
             return Err(Problem {
-                code: "rollout-incomplete".to_owned(),
+                code: Code::RolloutIncomplete.into(),
                 what: format!("after {} s, {}", action.wait_seconds, problem.what),
                 ..problem
             });
@@ -195,7 +195,8 @@ fn parse(manifests: &[Manifest]) -> Result<(Vec<&Manifest>, Vec<Workload>), Prob
     for manifest in manifests {
         let documents: Vec<Value> =
             serde_saphyr::from_multiple(&manifest.yaml).map_err(|error| {
-                Problem::new(MANIFESTS_REFUSED, crate::json::yaml_error(&error)).at(&manifest.name)
+                Problem::new(Code::ManifestsRefused, crate::json::yaml_error(&error))
+                    .at(&manifest.name)
             })?;
         let objects = documents
             .iter()
@@ -245,9 +246,9 @@ async fn apply<'a>(context: &Context, files: &'a [&'a Manifest]) -> Result<Defer
         let mentions = |signs: &[&str]| signs.iter().any(|sign| output.stderr.contains(sign));
         let (not_yet, unavailable) = (mentions(&TRANSIENT_ERRORS), mentions(&UNAVAILABLE));
         let code = if unavailable && !not_yet {
-            "api-unavailable"
+            Code::ApiUnavailable
         } else {
-            MANIFESTS_REFUSED
+            Code::ManifestsRefused
         };
         let problem = Problem::new(code, format!("the API server did not accept {}", file.name))
             .because(quote(&lines))

@@ -14,7 +14,7 @@ use crate::kubeadm::baseline;
 use crate::kubeadm::layout::Layout;
 use crate::paths::Paths;
 use crate::state::{earlier_coordinator, markers};
-use quorate_proto::v1::{Adopt, Discover, Problem};
+use quorate_proto::v1::{Adopt, Code, Discover, Problem};
 
 pub async fn discover(context: &Context, order: &Discover) -> Done {
     let mut outcome = Outcome::done();
@@ -41,7 +41,7 @@ pub async fn adopt(context: &Context, order: &Adopt) -> Done {
             || (&own.name, own.member) != (&wanted.name, wanted.member)
         {
             return Err(Problem::new(
-                "node-occupied",
+                Code::NodeOccupied,
                 format!(
                     "this machine is not the node {} of the adopted cluster",
                     wanted.name
@@ -82,7 +82,7 @@ pub async fn adopt(context: &Context, order: &Adopt) -> Done {
 fn ca_hash(paths: &Paths) -> Result<String, Problem> {
     let ca = files::read_text(&Layout::of(paths).pki().join("ca.crt"))?;
     quorate_pki::spki_pin_of_cert_pem(&ca)
-        .map_err(|error| Problem::new("authority", error.to_string()).at("ca.crt"))
+        .map_err(|error| Problem::new(Code::Authority, error.to_string()).at("ca.crt"))
 }
 
 /// A file that is missing or invalid counts as empty.
@@ -91,5 +91,5 @@ fn read_yaml<T: From<serde_json::Value>>(file: &std::path::Path) -> T {
 }
 
 fn refusal(what: impl Into<String>) -> Problem {
-    Problem::new("refused-adoption", what)
+    Problem::new(Code::RefusedAdoption, what)
 }

@@ -14,7 +14,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use quorate_pki::inspect_request;
 use quorate_proto::kubeadm::kubelet_names::{KubeletNames, Refusal};
-use quorate_proto::v1::{ApproveServing, Finding, NodeConfig, Problem};
+use quorate_proto::v1::{ApproveServing, CheckName, Code, Finding, NodeConfig, Problem};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -82,7 +82,7 @@ fn review<'a>(
             )),
         }
     }
-    let finding = |(node, problem)| warning(format!("KubeletServing-{node}"), problem);
+    let finding = |(node, problem)| warning(CheckName::KubeletServing.of(node), problem);
     Ok((valid, refusals.into_iter().map(finding).collect()))
 }
 
@@ -139,7 +139,7 @@ fn approval(request: &Csr) -> Value {
 
 fn refused(name: &str, config: &NodeConfig, reasons: &[String]) -> Problem {
     Problem::new(
-        "serving-request-refused",
+        Code::ServingRequestRefused,
         format!("CSR {name} of node {} was not approved", config.name),
     )
     .at(format!("{PATH}/{name}"))

@@ -11,7 +11,7 @@ use crate::kubeadm::layout::Layout;
 use crate::kubeadm::wait::until;
 use crate::kubeadm::{ownership, pki};
 use quorate_pki::spki_pin_of_cert_pem;
-use quorate_proto::v1::{ExportJoinMaterial, JoinMaterial, Problem};
+use quorate_proto::v1::{Code, ExportJoinMaterial, JoinMaterial, Problem};
 use std::time::Duration;
 
 /// The controller manager signs within a second. A timeout is not a failure, because the joining node retries every 5 s.
@@ -22,15 +22,18 @@ pub async fn run(context: &Context, action: &ExportJoinMaterial) -> Done {
     let layout = Layout::of(&context.paths);
     let ca = files::read_text(&layout.pki().join("ca.crt"))?;
     let pin = spki_pin_of_cert_pem(&ca)
-        .map_err(|error| Problem::new("authority", error.to_string()).at("ca.crt"))?;
+        .map_err(|error| Problem::new(Code::Authority, error.to_string()).at("ca.crt"))?;
     let mut material = JoinMaterial {
         ca_hashes: vec![pin],
         ..JoinMaterial::default()
     };
     if action.member {
         let shared = pki::read_shared(&layout)?.ok_or_else(|| {
-            Problem::new("no-authority", "this node does not have the cluster's CAs")
-                .at(layout.pki().display().to_string())
+            Problem::new(
+                Code::NoAuthority,
+                "this node does not have the cluster's CAs",
+            )
+            .at(layout.pki().display().to_string())
         })?;
         material.files = shared
             .iter()
@@ -57,7 +60,7 @@ async fn create_token(context: &Context, node: &str) -> Result<String, Problem> 
     let secret = token.secret(node, jiff::Timestamp::now() + lifetime);
     if api.create(SECRETS, &secret).await?.is_none() {
         return Err(Problem::new(
-            "token",
+            Code::Token,
             "a bootstrap token with the generated ID already exists",
         )
         .next("run the command again"));
@@ -71,7 +74,7 @@ async fn create_token(context: &Context, node: &str) -> Result<String, Problem> 
             let info: ConfigMap = api.get_or_empty(cluster_info::PATH).await?;
             match cluster_info::signer_ids(&info).contains(&token.id) {
                 true => Ok(()),
-                false => Err(Problem::new("not-ready", "not signed yet").at("cluster-info")),
+                false => Err(Problem::new(Code::NotReady, "not signed yet").at("cluster-info")),
             }
         },
     )

@@ -14,7 +14,7 @@ use crate::net::http::{Call, Connection, ContentType, Response};
 use crate::state::markers;
 use hyper::Method;
 use quorate_proto::kubeadm::CRI_SOCKET;
-use quorate_proto::v1::{JoinWorker, Problem};
+use quorate_proto::v1::{Code, JoinWorker, Problem};
 use serde_json::json;
 use std::time::Duration;
 
@@ -106,7 +106,7 @@ fn accepted(answer: &Response) -> Result<bool, Problem> {
         200..=299 => Ok(true),
         401 | 403 | 404 => Ok(false),
         status => Err(Problem::new(
-            "api-refused",
+            Code::ApiRefused,
             format!("the API server returned HTTP {status} for this node's Node object"),
         )
         .because("the control plane is not healthy")),
@@ -125,7 +125,7 @@ mod tests {
         let health = async || {
             asked += 1;
             match asked < 3 {
-                true => Err(Problem::new("kubelet-unhealthy", "it starts")),
+                true => Err(Problem::new(Code::KubeletUnhealthy, "it starts")),
                 false => Ok(()),
             }
         };

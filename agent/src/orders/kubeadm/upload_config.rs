@@ -11,7 +11,7 @@ use crate::kubeadm::command::{capture_stdout, phase};
 use crate::kubeadm::config::Config;
 use crate::kubeadm::documents::{self, Kind};
 use crate::kubeadm::ownership;
-use quorate_proto::v1::{Problem, UploadConfig};
+use quorate_proto::v1::{Code, Problem, UploadConfig};
 use serde_json::{Value, json};
 
 /// The revision of the cluster file that kube-proxy was last restarted for.
@@ -66,7 +66,7 @@ pub async fn set_image(
     let field = deployment.pointer_mut("/spec/template/spec/containers/0/image");
     let (Some(image), Some(field)) = (image, field) else {
         return Err(Problem::new(
-            "kubeadm-failed",
+            Code::KubeadmFailed,
             format!("cannot determine the image of {}", workload.name),
         )
         .at(&path));

@@ -4,7 +4,7 @@ use crate::context::{Context, malformed};
 use crate::host::{files, logs, service};
 use crate::keepalived::{self, CONFIG_FILE, HEALTH_SCRIPT, HEALTH_SCRIPT_FILE, Settings, UNIT};
 use crate::net::interfaces;
-use quorate_proto::v1::{ConfigureLoadBalancer, Problem, VirtualIp};
+use quorate_proto::v1::{Code, ConfigureLoadBalancer, Problem, VirtualIp};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ pub async fn apply(context: &Context, order: &ConfigureLoadBalancer) -> Result<(
         return Ok(());
     }
     Err(
-        Problem::new("keepalived-failed", "keepalived did not start")
+        Problem::new(Code::KeepalivedFailed, "keepalived did not start")
             .at(UNIT)
             .because(logs::unit_tail(UNIT, 8).await.join("\n"))
             .next("quorate logs NODE keepalived"),
@@ -63,7 +63,7 @@ fn settings(context: &Context, wanted: &VirtualIp, stats_port: u32) -> Result<Se
         .filter(|it| keepalived::is_interface_name(it));
     let interface = interface.ok_or_else(|| {
         let what = format!("this node has no interface for the virtual IP {address}");
-        Problem::new("virtual-ip-no-interface", what)
+        Problem::new(Code::VirtualIpNoInterface, what)
             .next("set loadBalancer.virtualIP to an unused address in the load balancers' subnet")
     })?;
     Ok(Settings {

@@ -4,7 +4,7 @@ use super::{Abort, LocalMember, Retries, describe, has_peer_url, outcome, voters
 use crate::context::{Context, Done};
 use crate::etcd::{EtcdRefusal, version};
 use quorate_proto::etcd::{Member, MemberAddResponse};
-use quorate_proto::v1::{AddMember, MemberAddress, OrderResult, Problem};
+use quorate_proto::v1::{AddMember, Code, MemberAddress, OrderResult, Problem};
 use std::collections::BTreeSet;
 
 pub async fn run(context: &Context, order: &AddMember) -> Done {
@@ -145,7 +145,7 @@ pub fn initial_cluster(members: &[Member], joiner: u64, joiner_name: &str) -> Ve
 
 fn address_taken(id: u64, order: &AddMember) -> Problem {
     Problem::new(
-        "peer-url-taken",
+        Code::PeerUrlTaken,
         format!("the peer URL already belongs to etcd voter {id:x}"),
     )
     .at(&order.peer_url)
@@ -160,7 +160,7 @@ fn too_many_learners(members: &[Member], order: &AddMember) -> Problem {
         .map(describe)
         .collect();
     Problem::new(
-        "learner-in-the-way",
+        Code::LearnerInTheWay,
         format!(
             "cannot add another learner while etcd has {}",
             learners.join("; ")

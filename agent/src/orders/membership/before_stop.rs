@@ -4,7 +4,7 @@ use super::LocalMember;
 use super::remove::{healthy_members, keeps_quorum};
 use crate::context::Context;
 use quorate_proto::etcd::Member;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::time::Duration;
 
 const POLL: Duration = Duration::from_secs(1);
@@ -25,7 +25,7 @@ pub(crate) async fn require_quorum_of_others(via: &LocalMember) -> Result<(), Pr
     }
     let what =
         format!("stopping this member would leave {healthy} of {voters} etcd voters healthy");
-    Err(Problem::new("quorum-would-be-lost", what)
+    Err(Problem::new(Code::QuorumWouldBeLost, what)
         .because("another voter is unreachable from this node")
         .next("quorate check"))
 }
@@ -62,7 +62,7 @@ pub(crate) async fn give_up_leadership(via: &LocalMember) -> Result<(), Problem>
             .await
             .map_err(Problem::from),
         None => Err(
-            Problem::new("no-heir", "no other etcd member can become the leader")
+            Problem::new(Code::NoHeir, "no other etcd member can become the leader")
                 .because("no other voter is reachable from this node")
                 .next("quorate check"),
         ),

@@ -4,7 +4,7 @@ use super::{Abort, LocalMember, Retries, describe, has_peer_url, outcome};
 use crate::context::{Context, Done};
 use crate::etcd::EtcdRefusal;
 use quorate_proto::etcd::Member;
-use quorate_proto::v1::{OrderResult, Problem, PromoteMember};
+use quorate_proto::v1::{Code, OrderResult, Problem, PromoteMember};
 use std::time::Duration;
 
 /// A learner of a small cluster is in sync within 100 ms of its start.
@@ -88,7 +88,7 @@ fn promoted(order: &PromoteMember) -> OrderResult {
 fn missing(members: &[Member], order: &PromoteMember) -> Problem {
     let list: Vec<String> = members.iter().map(describe).collect();
     Problem::new(
-        "member-missing",
+        Code::MemberMissing,
         format!(
             "etcd has no member {:x} with this peer URL; the members are: {}",
             order.member_id,
@@ -102,7 +102,7 @@ fn missing(members: &[Member], order: &PromoteMember) -> Problem {
 
 fn not_started(order: &PromoteMember) -> Problem {
     Problem::new(
-        "learner-not-started",
+        Code::LearnerNotStarted,
         format!("etcd learner {:x} has not started", order.member_id),
     )
     .at(&order.peer_url)

@@ -4,7 +4,7 @@ use super::{Abort, LocalMember, Retries, describe, has_peer_url, outcome};
 use crate::context::{Context, Done};
 use crate::etcd::{EtcdClient, EtcdRefusal};
 use quorate_proto::etcd::{Member, StatusResponse};
-use quorate_proto::v1::{OrderResult, Problem, RemoveMember};
+use quorate_proto::v1::{Code, OrderResult, Problem, RemoveMember};
 use std::time::{Duration, Instant};
 
 /// A healthy member responds at once. A slower one does not count toward the quorum.
@@ -215,7 +215,7 @@ async fn move_leader(via: &LocalMember, target: &Member, healthy: &[(u64, u64)])
 fn mismatch(members: &[Member], order: &RemoveMember) -> Problem {
     let list: Vec<String> = members.iter().map(describe).collect();
     Problem::new(
-        "member-mismatch",
+        Code::MemberMismatch,
         format!(
             "etcd member {:x} has a different peer URL; the members are: {}",
             order.member_id,
@@ -228,7 +228,7 @@ fn mismatch(members: &[Member], order: &RemoveMember) -> Problem {
 
 fn is_voter(order: &RemoveMember) -> Problem {
     Problem::new(
-        "member-is-voter",
+        Code::MemberIsVoter,
         format!("etcd member {:x} is now a voter", order.member_id),
     )
     .at(&order.peer_url)
@@ -238,7 +238,7 @@ fn is_voter(order: &RemoveMember) -> Problem {
 
 fn started(order: &RemoveMember) -> Problem {
     Problem::new(
-        "member-started",
+        Code::MemberStarted,
         format!(
             "etcd member {:x} has started in the meantime",
             order.member_id
@@ -251,7 +251,7 @@ fn started(order: &RemoveMember) -> Problem {
 
 fn alive(target: &Member) -> Problem {
     Problem::new(
-        "member-alive",
+        Code::MemberAlive,
         "the etcd member was declared dead, but it still responds",
     )
     .at(describe(target))
@@ -261,7 +261,7 @@ fn alive(target: &Member) -> Problem {
 
 fn removes_itself(target: &Member) -> Problem {
     Problem::new(
-        "member-removes-itself",
+        Code::MemberRemovesItself,
         "an etcd voter cannot remove itself",
     )
     .at(describe(target))
@@ -285,7 +285,7 @@ fn would_lose_quorum(target: &Member, rest: &[Member], healthy: &[(u64, u64)]) -
             missing.join("; ")
         ),
     };
-    Problem::new("quorum-would-be-lost", what)
+    Problem::new(Code::QuorumWouldBeLost, what)
         .at(describe(target))
         .next("restore those members, or add another member first")
 }

@@ -5,7 +5,7 @@ use crate::context::{Context, Done, Outcome};
 use crate::net::interfaces;
 use nix::sched::{CloneFlags, setns};
 use quorate_proto::kubeadm::first_service;
-use quorate_proto::v1::{NetworkProbed, ProbeNetwork, Problem};
+use quorate_proto::v1::{Code, NetworkProbed, ProbeNetwork, Problem};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr, TcpStream};
@@ -35,7 +35,7 @@ pub async fn run(context: &Context, order: &ProbeNetwork) -> Done {
     let mut outcome = Outcome::done();
     outcome.result.network_probed = Some(probed.map_err(|error| {
         Problem::new(
-            "probe-failed",
+            Code::ProbeFailed,
             format!("cannot test the pod network: {error}"),
         )
     })?);

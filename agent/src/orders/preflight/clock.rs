@@ -4,7 +4,7 @@
 //! behind. A delayed report makes it look behind, so the coordinator detects only that it is ahead.
 
 use crate::findings::{fatal, ok, warning};
-use quorate_proto::v1::{Finding, Preflight, Problem};
+use quorate_proto::v1::{CheckName, Code, Finding, Preflight, Problem};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// A larger offset makes logs and leases misleading.
@@ -12,7 +12,7 @@ const WARNING_OFFSET_MS: i64 = 500;
 /// With a larger offset, certificates issued elsewhere may not be valid here yet.
 const FATAL_OFFSET_MS: i64 = 5_000;
 
-const NAME: &str = "ClockOffset";
+const NAME: CheckName = CheckName::ClockOffset;
 
 /// `arrived` is the local time when the order started, so that time spent in other checks does not count as an offset.
 pub fn check(action: &Preflight, arrived: SystemTime) -> Finding {
@@ -36,7 +36,7 @@ fn evaluate(behind: i64, ahead: i64) -> Finding {
         return ok(NAME, "the clock matches the coordinator's");
     }
     let problem = Problem::new(
-        "clock-offset",
+        Code::ClockOffset,
         format!("this clock is at least {offset} ms {direction} the coordinator's"),
     )
     .because("one of the two machines does not synchronize its time")

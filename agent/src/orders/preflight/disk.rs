@@ -3,7 +3,7 @@
 use crate::findings::{fatal, ok, warning};
 use crate::host::files::nearest_existing;
 use nix::sys::statvfs::statvfs;
-use quorate_proto::v1::{Finding, Problem};
+use quorate_proto::v1::{CheckName, Code, Finding, Problem};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -106,13 +106,13 @@ fn p99(samples: &mut [Duration]) -> Duration {
         .unwrap_or_default()
 }
 
-const LATENCY: &str = "EtcdDiskLatency";
+const LATENCY: CheckName = CheckName::EtcdDiskLatency;
 
 fn unmeasured(location: &str, reason: String) -> Finding {
     warning(
         LATENCY,
         Problem::new(
-            "disk-unmeasured",
+            Code::DiskUnmeasured,
             format!("cannot measure the disk's latency: {reason}"),
         )
         .at(location)
@@ -130,7 +130,7 @@ fn evaluate_latency(latency: Latency, location: &str) -> Finding {
     if latency.p99 <= SLOW {
         return ok(LATENCY, seen);
     }
-    let problem = Problem::new("slow-disk", seen)
+    let problem = Problem::new(Code::SlowDisk, seen)
         .at(location)
         .because(format!(
             "etcd needs at most {} ms; a slow or busy disk causes leader elections",
@@ -156,7 +156,7 @@ pub fn check_space(folder: PathBuf, holds: DiskPurpose) -> Finding {
         Err(error) => warning(
             SPACE,
             Problem::new(
-                "disk-unknown",
+                Code::DiskUnknown,
                 format!("cannot read the free space: {error}"),
             )
             .at(location)
@@ -166,7 +166,7 @@ pub fn check_space(folder: PathBuf, holds: DiskPurpose) -> Finding {
     }
 }
 
-const SPACE: &str = "DiskSpace";
+const SPACE: CheckName = CheckName::DiskSpace;
 
 fn evaluate_space(holds: DiskPurpose, location: &str, free: u64, size: u64) -> Finding {
     let percent = free.saturating_mul(100).checked_div(size).unwrap_or(0);
@@ -179,7 +179,7 @@ fn evaluate_space(holds: DiskPurpose, location: &str, free: u64, size: u64) -> F
     if free >= holds.recommended() && percent >= holds.recommended_percent() {
         return ok(SPACE, seen);
     }
-    let problem = Problem::new("little-space", seen)
+    let problem = Problem::new(Code::LittleSpace, seen)
         .at(location)
         .because(holds.consequence())
         .next("free space or enlarge the disk");

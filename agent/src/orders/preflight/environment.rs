@@ -8,7 +8,7 @@ use crate::context::Context;
 use crate::findings::{ok, warning};
 use crate::host::service;
 use quorate_proto::cidr;
-use quorate_proto::v1::{ClusterConfig, Finding, NodeConfig, Problem};
+use quorate_proto::v1::{CheckName, ClusterConfig, Code, Finding, NodeConfig, Problem};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -25,8 +25,8 @@ pub async fn check(
     );
     let ufw = ufw && ufw_enabled(context);
     let mut findings = vec![
-        evaluate_firewall("Firewalld", firewalld),
-        evaluate_firewall("Ufw", ufw),
+        evaluate_firewall(CheckName::Firewalld, firewalld),
+        evaluate_firewall(CheckName::Ufw, ufw),
     ];
     // The rules of firewalld and ufw are already reported under those names.
     if !firewalld && !ufw {
@@ -57,14 +57,14 @@ fn ufw_enabled(context: &Context) -> bool {
     config.is_ok_and(|text| text.lines().any(|line| line.trim() == "ENABLED=yes"))
 }
 
-fn evaluate_firewall(name: &str, active: bool) -> Finding {
+fn evaluate_firewall(name: CheckName, active: bool) -> Finding {
     if !active {
         return ok(name, "not active");
     }
-    let program = name.to_lowercase();
+    let program = name.as_ref().to_lowercase();
     warning(
         name,
-        Problem::new("firewall", format!("{program} is active"))
+        Problem::new(Code::Firewall, format!("{program} is active"))
             .at(program)
             .because("it may drop traffic between the cluster's nodes and pods")
             .next("allow the cluster's ports and the pod network in the firewall, or stop it"),
@@ -109,7 +109,7 @@ pub(crate) fn evaluate_proxy(
     variables: &BTreeMap<String, String>,
     addresses: &[String],
 ) -> Finding {
-    const NAME: &str = "HTTPProxy";
+    const NAME: CheckName = CheckName::HTTPProxy;
     let value = |name: &str| {
         let lower = name.to_lowercase();
         let found = variables.get(&lower).or_else(|| variables.get(name));
@@ -137,7 +137,7 @@ pub(crate) fn evaluate_proxy(
         NAME,
         // Do not show the proxy's URL, which may contain a password.
         Problem::new(
-            "proxy",
+            Code::Proxy,
             format!("a proxy is set and would be used for {through}"),
         )
         .at("/etc/environment")
@@ -200,7 +200,10 @@ mod tests {
 
     #[test]
     fn firewalls_only_warn() {
-        assert_eq!(evaluate_firewall("Firewalld", true).severity(), Warning);
-        assert_eq!(evaluate_firewall("Ufw", false).severity(), Good);
+        assert_eq!(
+            evaluate_firewall(CheckName::Firewalld, true).severity(),
+            Warning
+        );
+        assert_eq!(evaluate_firewall(CheckName::Ufw, false).severity(), Good);
     }
 }

@@ -6,12 +6,12 @@ use crate::findings::{fatal, ok, warning};
 use crate::net::dial::{DialResult, connect};
 use crate::paths::Paths;
 use quorate_proto::kubeadm::is_image;
-use quorate_proto::v1::{Finding, Problem};
+use quorate_proto::v1::{CheckName, Code, Finding, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::task::JoinSet;
 
 /// The name of kubeadm's check.
-pub const NAME: &str = "ImagePull";
+pub const NAME: CheckName = CheckName::ImagePull;
 const HTTPS: u32 = 443;
 /// containerd's mirror configuration, with one directory per registry.
 const MIRRORS: &str = "/etc/containerd/certs.d";
@@ -122,7 +122,7 @@ fn evaluate(
         .filter_map(|(registry, why)| Some(format!("{registry}: {}", why.as_ref()?)))
         .collect();
     let problem = Problem::new(
-        "images-missing",
+        Code::ImagesMissing,
         format!("no source for the images {}", missing.join(", ")),
     )
     .at(reasons.join("; "));

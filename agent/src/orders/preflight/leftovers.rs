@@ -2,13 +2,13 @@
 
 use super::role::Role;
 use crate::context::Context;
-use crate::findings::{fatal, ok, path_check_name, warning};
+use crate::findings::{fatal, ok, warning};
 use crate::haproxy::{Instance::Balancer, config};
 use crate::host::{files, service};
 use crate::kubeadm::ownership::RESET_WARNING;
 use crate::kubeadm::user_settings::Documents;
 use crate::paths::Paths;
-use quorate_proto::v1::{ClusterConfig, Distribution, Finding, Markers, Problem};
+use quorate_proto::v1::{CheckName, ClusterConfig, Code, Distribution, Finding, Markers, Problem};
 use std::path::Path;
 
 const KUBELET_CONF: &str = "/etc/kubernetes/kubelet.conf";
@@ -56,7 +56,10 @@ pub async fn check(
         findings.push(evaluate_haproxy(&String::from_utf8_lossy(&config), active));
     }
     if role.managed {
-        findings.push(ok("Leftovers", "this node is part of the cluster already"));
+        findings.push(ok(
+            CheckName::Leftovers,
+            "this node is part of the cluster already",
+        ));
         return findings;
     }
     for location in candidates(role, documents) {
@@ -75,14 +78,14 @@ pub async fn check(
 
 /// `file` holds the marker. Only a reset by quorate removes it, so it must be removed by hand if that cluster no longer exists.
 fn evaluate_marker(marker: &str, cluster: &str, file: &Path) -> Finding {
-    const NAME: &str = "OtherCluster";
+    const NAME: CheckName = CheckName::OtherCluster;
     if marker.is_empty() || marker == cluster {
         return ok(NAME, "this node is not part of another cluster");
     }
     fatal(
         NAME,
         Problem::new(
-            "other-cluster",
+            Code::OtherCluster,
             format!("this node is part of the cluster {marker}"),
         )
         .because("it was not reset: it was never removed from that cluster, or was unreachable during its removal")
@@ -144,13 +147,13 @@ fn networks(paths: &Paths) -> Vec<String> {
 fn evaluate_leftover(location: &Leftover, found: &[String]) -> Finding {
     let (name, path, what) = match location {
         Leftover::File(path) => (
-            path_check_name("FileAvailable", path),
+            CheckName::FileAvailable.of(path),
             path,
             format!("{path} exists"),
         ),
         Leftover::Folder(path, _) => {
             let what = format!("{path} is not empty: {}", found.join(", "));
-            (path_check_name("DirAvailable", path), path, what)
+            (CheckName::DirAvailable.of(path), path, what)
         }
     };
     if found.is_empty() {
@@ -158,7 +161,7 @@ fn evaluate_leftover(location: &Leftover, found: &[String]) -> Finding {
     }
     fatal(
         name,
-        Problem::new("leftover", what)
+        Problem::new(Code::Leftover, what)
             .at(path.clone())
             .because("this machine was part of another cluster")
             .next(format!("if that cluster's data is no longer needed, run `kubeadm reset` or stop its etcd, then remove this path; {RESET_WARNING}")),
@@ -167,7 +170,7 @@ fn evaluate_leftover(location: &Leftover, found: &[String]) -> Finding {
 
 /// quorate replaces the whole file. The one from HAProxy's package has no frontends.
 fn evaluate_haproxy(config: &str, active: bool) -> Finding {
-    const NAME: &str = "HAProxyConfig";
+    const NAME: CheckName = CheckName::HAProxyConfig;
     let frontends = config.lines().filter_map(|line| {
         let mut words = line.split_whitespace();
         matches!(words.next()?, "frontend" | "listen").then(|| words.next())?
@@ -177,7 +180,7 @@ fn evaluate_haproxy(config: &str, active: bool) -> Finding {
         return ok(NAME, "HAProxy serves nothing else on this node");
     }
     let what = format!("HAProxy would no longer serve these frontends of the host: {frontends}");
-    let problem = Problem::new("haproxy-in-use", what)
+    let problem = Problem::new(Code::HaproxyInUse, what)
         .at(Balancer.config_file())
         .because("quorate replaces the file, and restores it when the node is removed")
         .next("use another machine as the load balancer, or add HAProxyConfig to ignorePreflightErrors to have the file replaced");
@@ -188,14 +191,14 @@ fn evaluate_haproxy(config: &str, active: bool) -> Finding {
 }
 
 fn evaluate_cni(files: &[String]) -> Finding {
-    const NAME: &str = "CNIConfig";
+    const NAME: CheckName = CheckName::CNIConfig;
     if files.is_empty() {
         return ok(NAME, format!("{CNI} is empty"));
     }
     warning(
         NAME,
         Problem::new(
-            "leftover-cni",
+            Code::LeftoverCni,
             format!("{CNI} contains a pod network configuration: {}", files.join(", ")),
         )
         .at(CNI)
@@ -205,7 +208,7 @@ fn evaluate_cni(files: &[String]) -> Finding {
 }
 
 fn evaluate_sockets(sockets: &[String]) -> Finding {
-    const NAME: &str = "CRISocket";
+    const NAME: CheckName = CheckName::CRISocket;
     let sockets_text = sockets.join(", ");
     match sockets.len() {
         0 => ok(NAME, "no container runtime yet"),
@@ -213,7 +216,7 @@ fn evaluate_sockets(sockets: &[String]) -> Finding {
         _ => warning(
             NAME,
             Problem::new(
-                "several-runtimes",
+                Code::SeveralRuntimes,
                 format!("several container runtimes: {sockets_text}"),
             )
             .at("/run")
@@ -224,14 +227,14 @@ fn evaluate_sockets(sockets: &[String]) -> Finding {
 }
 
 fn evaluate_kubelet(active: bool, configured: bool) -> Finding {
-    const NAME: &str = "RunningKubelet";
+    const NAME: CheckName = CheckName::RunningKubelet;
     if !(active && configured) {
         return ok(NAME, "no kubelet of another cluster is running");
     }
     fatal(
         NAME,
         Problem::new(
-            "other-kubelet",
+            Code::OtherKubelet,
             "a kubelet that belongs to another cluster is running",
         )
         .at(KUBELET_CONF)

@@ -5,7 +5,7 @@ use crate::context::Context;
 use crate::findings::{fatal, ok, warning};
 use crate::host::swap;
 use crate::kubeadm::user_settings::Documents;
-use quorate_proto::v1::{Finding, Problem};
+use quorate_proto::v1::{CheckName, Code, Finding, Problem};
 
 /// kubeadm's minimum for a control plane.
 const MIN_CPUS: usize = 2;
@@ -25,34 +25,34 @@ pub fn check(context: &Context, role: Role, documents: &Documents) -> Vec<Findin
     if role.runs_containers() {
         findings.push(match swap::active_devices(&context.paths) {
             Ok(devices) => evaluate_swap(&devices, documents.allow_swap(), role.installed),
-            Err(problem) => warning("Swap", problem),
+            Err(problem) => warning(CheckName::Swap, problem),
         });
     }
     findings
 }
 
 fn evaluate_user(root: bool) -> Finding {
-    const NAME: &str = "IsPrivilegedUser";
+    const NAME: CheckName = CheckName::IsPrivilegedUser;
     if root {
         return ok(NAME, "runs as root");
     }
     fatal(
         NAME,
-        Problem::new("not-root", "the agent does not run as root")
+        Problem::new(Code::NotRoot, "the agent does not run as root")
             .because("its unit was changed")
             .next("remove User= from overrides of quorate-agent.service"),
     )
 }
 
 fn evaluate_cpus(cpus: usize) -> Finding {
-    const NAME: &str = "NumCPU";
+    const NAME: CheckName = CheckName::NumCPU;
     if cpus >= MIN_CPUS {
         return ok(NAME, format!("{cpus} CPUs"));
     }
     fatal(
         NAME,
         Problem::new(
-            "few-cpus",
+            Code::FewCpus,
             format!("this node has {cpus} CPU, but a control plane needs {MIN_CPUS}"),
         )
         .next("give the machine more CPUs, or add NumCPU to ignorePreflightErrors"),
@@ -68,18 +68,18 @@ fn memory_mb(meminfo: &str) -> Option<u64> {
 }
 
 fn evaluate_memory(megabytes: Option<u64>) -> Finding {
-    const NAME: &str = "Mem";
+    const NAME: CheckName = CheckName::Mem;
     match megabytes {
         None => warning(
             NAME,
-            Problem::new("memory-unknown", "cannot read the amount of memory")
+            Problem::new(Code::MemoryUnknown, "cannot read the amount of memory")
                 .at("/proc/meminfo"),
         ),
         Some(size) if size >= MIN_MEMORY_MB => ok(NAME, format!("{size} MB of memory")),
         Some(size) => fatal(
             NAME,
             Problem::new(
-                "little-memory",
+                Code::LittleMemory,
                 format!("this node has {size} MB of memory, but a control plane needs {MIN_MEMORY_MB} MB"),
             )
             .next("give the machine more memory, or add Mem to ignorePreflightErrors"),
@@ -89,7 +89,7 @@ fn evaluate_memory(megabytes: Option<u64>) -> Finding {
 
 /// Swap is a warning before the installation, which turns it off. Afterwards it is fatal, because something turned it on again.
 pub fn evaluate_swap(devices: &[String], allowed: bool, installed: bool) -> Finding {
-    const NAME: &str = "Swap";
+    const NAME: CheckName = CheckName::Swap;
     if devices.is_empty() {
         return ok(NAME, "no swap");
     }
@@ -100,7 +100,7 @@ pub fn evaluate_swap(devices: &[String], allowed: bool, installed: bool) -> Find
             format!("swap on {devices}, allowed by failSwapOn: false"),
         );
     }
-    let problem = Problem::new("swap-on", format!("swap is on: {devices}")).at("/proc/swaps");
+    let problem = Problem::new(Code::SwapOn, format!("swap is on: {devices}")).at("/proc/swaps");
     if installed {
         fatal(
             NAME,
@@ -121,7 +121,7 @@ pub fn evaluate_swap(devices: &[String], allowed: bool, installed: bool) -> Find
 }
 
 fn evaluate_os(release: &str) -> Finding {
-    const NAME: &str = "OperatingSystem";
+    const NAME: CheckName = CheckName::OperatingSystem;
     let field = |key: &str| {
         release
             .lines()
@@ -144,7 +144,7 @@ fn evaluate_os(release: &str) -> Finding {
     }
     warning(
         NAME,
-        Problem::new("os-untested", format!("the operating system is {name}"))
+        Problem::new(Code::OsUntested, format!("the operating system is {name}"))
             .at("/etc/os-release")
             .because("quorate supports Debian and its derivatives, and installs packages with apt and dpkg")
             .next("use Debian or Ubuntu"),

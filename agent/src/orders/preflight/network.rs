@@ -2,7 +2,7 @@
 
 use crate::findings::{fatal, ok, warning};
 use nix::ifaddrs::getifaddrs;
-use quorate_proto::v1::{ClusterConfig, Finding, NodeConfig, Problem};
+use quorate_proto::v1::{CheckName, ClusterConfig, Code, Finding, NodeConfig, Problem};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -61,14 +61,14 @@ async fn check_endpoint(cluster: &ClusterConfig) -> Option<Finding> {
 }
 
 fn evaluate_endpoint(host: &str, found: &[IpAddr]) -> Finding {
-    const NAME: &str = "ControlPlaneEndpoint";
+    const NAME: CheckName = CheckName::ControlPlaneEndpoint;
     if !found.is_empty() {
         return ok(NAME, format!("{host} is {}", join(found)));
     }
     fatal(
         NAME,
         Problem::new(
-            "endpoint-unresolved",
+            Code::EndpointUnresolved,
             format!("the cluster's endpoint {host} does not resolve on this node"),
         )
         .at(host)
@@ -86,7 +86,7 @@ fn join(addresses: &[IpAddr]) -> String {
 }
 
 fn evaluate_address(address: &str, own: &[IpAddr]) -> Finding {
-    const NAME: &str = "NodeAddress";
+    const NAME: CheckName = CheckName::NodeAddress;
     let parsed: Option<IpAddr> = address.parse().ok();
     if parsed.is_some_and(|parsed| own.contains(&parsed)) {
         return ok(NAME, format!("{address} is on this machine"));
@@ -94,7 +94,7 @@ fn evaluate_address(address: &str, own: &[IpAddr]) -> Finding {
     fatal(
         NAME,
         Problem::new(
-            "address-elsewhere",
+            Code::AddressElsewhere,
             format!("the address {address} is not on this machine"),
         )
         .at(address)
@@ -104,18 +104,18 @@ fn evaluate_address(address: &str, own: &[IpAddr]) -> Finding {
 }
 
 fn evaluate_hostname(node: &str, host: &str, found: &[IpAddr], own: &[IpAddr]) -> Finding {
-    const NAME: &str = "Hostname";
+    const NAME: CheckName = CheckName::Hostname;
     if !is_dns_name(node) {
         return fatal(
             NAME,
-            Problem::new("node-name", format!("{node:?} is not a valid node name"))
+            Problem::new(Code::NodeName, format!("{node:?} is not a valid node name"))
                 .at(node)
                 .because("a node name has at most 253 characters: lowercase letters, digits, '-' and '.'")
                 .next("rename the node in the cluster file"),
         );
     }
     let problem = |what: String, next: &str| {
-        warning(NAME, Problem::new("hostname", what).at(node).next(next))
+        warning(NAME, Problem::new(Code::Hostname, what).at(node).next(next))
     };
     if found.is_empty() {
         problem(

@@ -6,7 +6,7 @@ use crate::findings::{fatal, ok, warning};
 use crate::net::listeners::{HAPROXY, port_owners};
 use quorate_proto::kubeadm::LOCAL_PROXY;
 use quorate_proto::ports;
-use quorate_proto::v1::{ClusterConfig, Distribution, Finding, OwnPort, Problem};
+use quorate_proto::v1::{CheckName, ClusterConfig, Code, Distribution, Finding, OwnPort, Problem};
 use std::collections::BTreeMap;
 
 /// The purpose of each required port.
@@ -38,7 +38,12 @@ pub fn check(
     if role.managed {
         return wanted
             .iter()
-            .map(|(port, purpose)| ok(name(*port), format!("{purpose}: used by this cluster")))
+            .map(|(port, purpose)| {
+                ok(
+                    CheckName::Port.of(port),
+                    format!("{purpose}: used by this cluster"),
+                )
+            })
             .collect();
     }
     let holder = port_owners(&context.paths);
@@ -46,10 +51,6 @@ pub fn check(
         .iter()
         .map(|(port, purpose)| evaluate(*port, purpose, holder(*port)))
         .collect()
-}
-
-fn name(port: u16) -> String {
-    format!("Port-{port}")
 }
 
 fn required_ports(role: Role, cluster: &ClusterConfig, balancer: &[OwnPort]) -> RequiredPorts {
@@ -81,24 +82,24 @@ fn required_ports(role: Role, cluster: &ClusterConfig, balancer: &[OwnPort]) -> 
 
 fn evaluate(port: u16, purpose: &Purpose, holder: Option<String>) -> Finding {
     let Some(holder) = holder else {
-        return ok(name(port), format!("free for {purpose}"));
+        return ok(CheckName::Port.of(port), format!("free for {purpose}"));
     };
     let problem = Problem::new(
-        "port-in-use",
+        Code::PortInUse,
         format!("port {port} ({purpose}) is in use by {holder}"),
     )
     .at(format!("port {port}"));
     let takes_over = matches!(purpose, Purpose::Balancer(_)) && holder.starts_with(HAPROXY);
     if takes_over {
         return warning(
-            name(port),
+            CheckName::Port.of(port),
             problem
                 .because("HAProxy is already running on this node, and its configuration will be replaced")
                 .next("no action is needed if that is intended; the previous file is kept next to the new one"),
         );
     }
     fatal(
-        name(port),
+        CheckName::Port.of(port),
         problem
             .because("another cluster or service is running on this machine")
             .next("stop and disable it, or use another machine"),

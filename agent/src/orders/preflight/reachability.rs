@@ -3,7 +3,7 @@
 use crate::findings::{fatal, ok, warning};
 use crate::net::dial::{DialResult, connect};
 use crate::net::http::authority;
-use quorate_proto::v1::{Finding, PeerPort, Problem};
+use quorate_proto::v1::{CheckName, Code, Finding, PeerPort, Problem};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -29,7 +29,7 @@ pub async fn check(peers: &[PeerPort]) -> Vec<Finding> {
 }
 
 fn evaluate(peer: &PeerPort, answer: &DialResult) -> Finding {
-    let name = format!("Reach-{}-{}", peer.node, peer.port);
+    let name = CheckName::Reach.of(format!("{}-{}", peer.node, peer.port));
     let location = match u16::try_from(peer.port) {
         Ok(port) => authority(&peer.address, port),
         Err(_) => peer.address.clone(),
@@ -42,13 +42,13 @@ fn evaluate(peer: &PeerPort, answer: &DialResult) -> Finding {
         }
         DialResult::Refused => fatal(
             name,
-            Problem::new("peer-refused", format!("{target} refuses connections"))
+            Problem::new(Code::PeerRefused, format!("{target} refuses connections"))
                 .at(target)
                 .because("the service there is down or listens on another address, or a firewall rejects the connection")
                 .next("start the service on that node"),
         ),
         DialResult::NoResponse(reason) => {
-            let problem = Problem::new("peer-unreachable", format!("{target} is not reachable: {reason}"))
+            let problem = Problem::new(Code::PeerUnreachable, format!("{target} is not reachable: {reason}"))
                 .at(target);
             match peer.may_be_away {
                 false => fatal(

@@ -8,9 +8,9 @@ use crate::host::routes::{self, Route};
 use crate::kubeadm::user_settings::Documents;
 use crate::net::interfaces;
 use quorate_proto::cidr::{self, IpNet};
-use quorate_proto::v1::{ClusterConfig, Finding, NodeConfig, Preflight, Problem};
+use quorate_proto::v1::{CheckName, ClusterConfig, Code, Finding, NodeConfig, Preflight, Problem};
 
-const NAME: &str = "ServiceRoute";
+const NAME: CheckName = CheckName::ServiceRoute;
 
 pub fn check(
     context: &Context,
@@ -51,7 +51,7 @@ fn evaluate(services: IpNet, routes: &[Route], interface: &str, is_needed: bool)
             format!("{services} is routed over {}", route.interface),
         );
     }
-    let problem = Problem::new("no-service-route", format!("this machine has no default route, and no route to the service subnet {services}"))
+    let problem = Problem::new(Code::NoServiceRoute, format!("this machine has no default route, and no route to the service subnet {services}"))
         .at(services.to_string())
         .because("pods in the host's network, such as those of Flannel and Calico, could not connect to any Service")
         .next(format!("ip route add {services} dev {interface}, and add that route to the machine's network configuration"));

@@ -16,7 +16,7 @@ use crate::orders::install::packages::required;
 use crate::paths::Paths;
 use quorate_proto::debian::version::compare;
 use quorate_proto::releases::{self, Minor, OLDEST_CONTAINERD, dotted};
-use quorate_proto::v1::{ClusterConfig, Finding, Preflight, Problem};
+use quorate_proto::v1::{CheckName, ClusterConfig, Code, Finding, Preflight, Problem};
 use std::cmp::Ordering;
 
 /// A kubelet may be this many minor versions older than the API server.
@@ -40,7 +40,7 @@ pub async fn check(
     let mut findings = match unknown {
         None => check_packages(role, cluster, &action.wanted_packages, &offer).await,
         Some(problem) => vec![fatal(
-            "Packages",
+            CheckName::Packages,
             problem.because("this is not a Debian-based system"),
         )],
     };
@@ -104,7 +104,7 @@ fn replaces_kubelet(role: Role, cluster: &ClusterConfig, offer: &Available<'_>) 
 
 /// A missing source is fatal here, because the installation would fail after other nodes had already been changed.
 fn evaluate_package(package: &str, way: Origin) -> Finding {
-    let name = format!("Package-{package}");
+    let name = CheckName::Package.of(package);
     match way {
         Origin::Present => ok(name, "installed"),
         Origin::Artifact(_) => ok(name, "among the artifacts"),
@@ -161,7 +161,7 @@ fn candidate(policy: &str) -> Option<(u32, u32, u32)> {
 
 /// The installation keeps the host's containerd settings. This names those that it cannot keep.
 fn evaluate_host_config(host: Result<HostConfig, Problem>, generation: Generation) -> Finding {
-    const NAME: &str = "ContainerdConfig";
+    const NAME: CheckName = CheckName::ContainerdConfig;
     let host = match host {
         Ok(host) => host,
         Err(problem) => return fatal(NAME, problem),
@@ -169,7 +169,7 @@ fn evaluate_host_config(host: Result<HostConfig, Problem>, generation: Generatio
     if let Some(socket) = host.other_socket() {
         let what =
             format!("the host's containerd listens on {socket}, and that setting would be lost");
-        let problem = Problem::new("containerd-socket", what)
+        let problem = Problem::new(Code::ContainerdSocket, what)
             .at(CONFIG)
             .because("the kubelet uses /run/containerd/containerd.sock")
             .next("remove the address from the file, or add ContainerdConfig to ignorePreflightErrors to have it replaced");
@@ -183,7 +183,7 @@ fn evaluate_host_config(host: Result<HostConfig, Problem>, generation: Generatio
         "these containerd settings of the host are overridden: {}",
         overridden.join(", ")
     );
-    let problem = Problem::new("containerd-overridden", what)
+    let problem = Problem::new(Code::ContainerdOverridden, what)
         .at(CONFIG)
         .because("network add-ons expect the standard CNI folders, and pods run with runc v2")
         .next("to keep them, set them in kubernetes.containerd.dropIns");
@@ -191,7 +191,7 @@ fn evaluate_host_config(host: Result<HostConfig, Problem>, generation: Generatio
 }
 
 fn evaluate_kubelet(kubelet: Option<(u32, u32, u32)>, cluster: Option<(u32, u32, u32)>) -> Finding {
-    const NAME: &str = "KubeletVersion";
+    const NAME: CheckName = CheckName::KubeletVersion;
     let (Some(kubelet), Some(cluster)) = (kubelet, cluster) else {
         return ok(NAME, "installed with the cluster's version");
     };
@@ -205,7 +205,7 @@ fn evaluate_kubelet(kubelet: Option<(u32, u32, u32)>, cluster: Option<(u32, u32,
     fatal(
         NAME,
         Problem::new(
-            "kubelet-version",
+            Code::KubeletVersion,
             format!("kubelet {shown} is incompatible with the cluster's v{major}.{minor}.{patch}"),
         )
         .because(format!(
@@ -220,14 +220,14 @@ fn evaluate_containerd(
     cluster: Option<(u32, u32, u32)>,
     archives: bool,
 ) -> Finding {
-    const NAME: &str = "ContainerRuntimeVersion";
+    const NAME: CheckName = CheckName::ContainerRuntimeVersion;
     let Some((major, minor, patch)) = containerd else {
         return ok(NAME, "no containerd yet");
     };
     let shown = format!("containerd {major}.{minor}.{patch}");
     let too_old = |cause: &str| {
         let what = format!("{shown} is older than this Kubernetes calls for");
-        let problem = Problem::new("containerd-version", what).because(cause);
+        let problem = Problem::new(Code::ContainerdVersion, what).because(cause);
         problem.next("provide a newer containerd as a package or an artifact")
     };
     let version = (major, minor, patch);
@@ -239,7 +239,7 @@ fn evaluate_containerd(
     if let Some(needed) = needed {
         let mut problem = too_old(&format!("containerd recommends {} for it", dotted(needed)));
         if archives && !pins {
-            problem.code = "containerd-no-pinning".into();
+            problem.code = Code::ContainerdNoPinning.into();
             problem.cause += ", and this version cannot pin the images that came from artifacts";
         }
         return warning(NAME, problem);

@@ -7,7 +7,7 @@ use crate::host::routes::{self, Route};
 use crate::kubeadm::user_settings::DEFAULT_SERVICE_SUBNET;
 use crate::net::interfaces;
 use quorate_proto::cidr::{self, IpNet, parse_list};
-use quorate_proto::v1::{ClusterConfig, Finding, NodeConfig, Problem};
+use quorate_proto::v1::{CheckName, ClusterConfig, Code, Finding, NodeConfig, Problem};
 use std::net::IpAddr;
 
 /// Interfaces of container networks. Their routes belong to this cluster, or disappear when the leftovers are removed.
@@ -53,8 +53,8 @@ pub fn check(
     let addresses = node.addresses().chain(endpoint);
     let addresses: Vec<IpAddr> = addresses.filter_map(|it| it.parse().ok()).collect();
     vec![
-        evaluate_subnet("PodSubnet", pods, &addresses, &routes),
-        evaluate_subnet("ServiceSubnet", services, &addresses, &routes),
+        evaluate_subnet(CheckName::PodSubnet, pods, &addresses, &routes),
+        evaluate_subnet(CheckName::ServiceSubnet, services, &addresses, &routes),
         evaluate_subnets(pods, services),
     ]
 }
@@ -68,13 +68,18 @@ fn is_service_route(route: &Route, services: &str, own: &[interfaces::Address]) 
 }
 
 /// `addresses`: the node's own and the endpoint's.
-fn evaluate_subnet(name: &str, subnet: &str, addresses: &[IpAddr], routes: &[Route]) -> Finding {
+fn evaluate_subnet(
+    name: CheckName,
+    subnet: &str,
+    addresses: &[IpAddr],
+    routes: &[Route],
+) -> Finding {
     let blocks = match parse_list(subnet) {
         Ok(blocks) => blocks,
         Err(wrong) => {
             return fatal(
                 name,
-                Problem::new("subnet", format!("{wrong:?} is not a valid CIDR block"))
+                Problem::new(Code::Subnet, format!("{wrong:?} is not a valid CIDR block"))
                     .at(subnet)
                     .next("use CIDR notation, such as 10.244.0.0/16, in kubernetes.podSubnet and kubernetes.serviceSubnet"),
             );
@@ -137,14 +142,14 @@ fn is_attached(route: &Route) -> bool {
 }
 
 fn overlap(block: &IpNet, with: String, harm: &str) -> Problem {
-    Problem::new("subnet-overlap", format!("{block} overlaps {with}"))
+    Problem::new(Code::SubnetOverlap, format!("{block} overlaps {with}"))
         .at(block.to_string())
         .because(harm)
         .next("choose another kubernetes.podSubnet or kubernetes.serviceSubnet in the cluster file")
 }
 
 fn evaluate_subnets(pods: &str, services: &str) -> Finding {
-    const NAME: &str = "Subnets";
+    const NAME: CheckName = CheckName::Subnets;
     let (Ok(pods), Ok(services)) = (parse_list(pods), parse_list(services)) else {
         return ok(NAME, "see PodSubnet and ServiceSubnet");
     };
@@ -195,7 +200,7 @@ mod tests {
             ("192.0.2.0/24", Fatal),
             ("ten", Fatal),
         ] {
-            let finding = evaluate_subnet("PodSubnet", subnet, &addresses, &routes);
+            let finding = evaluate_subnet(CheckName::PodSubnet, subnet, &addresses, &routes);
             assert_eq!(finding.severity(), expected, "{subnet}");
         }
     }
@@ -228,7 +233,7 @@ mod tests {
             ("10.244.8.0/24", "vxlan7", Fatal),
         ] {
             let routes = [route(block, interface, true)];
-            let finding = evaluate_subnet("PodSubnet", "10.244.0.0/16", &[], &routes);
+            let finding = evaluate_subnet(CheckName::PodSubnet, "10.244.0.0/16", &[], &routes);
             assert_eq!(finding.severity(), expected, "{block} {interface}");
         }
     }

@@ -4,17 +4,17 @@ mod kernel_config;
 
 use super::role::Role;
 use crate::context::Context;
-use crate::findings::{fatal, ok, path_check_name, warning};
+use crate::findings::{fatal, ok, warning};
 use crate::host::kernel::{MODULES, Module, unavailable};
 use crate::host::version::parse_version;
 use crate::kubeadm::user_settings::Documents;
 use crate::paths::Paths;
 use quorate_proto::releases::{CGROUP_V2_ONLY, Minor};
-use quorate_proto::v1::{ClusterConfig, Finding, Problem};
+use quorate_proto::v1::{CheckName, ClusterConfig, Code, Finding, Problem};
 
 /// kubeadm's minimum.
 const MIN_KERNEL: (u32, u32) = (4, 19);
-pub const NAME: &str = "SystemVerification";
+pub const NAME: CheckName = CheckName::SystemVerification;
 const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
 /// Required if pods have IPv6 addresses.
 const FORWARDING_V6: &str = "/proc/sys/net/ipv6/conf/default/forwarding";
@@ -89,7 +89,7 @@ fn evaluate_kernel(release: &str) -> Finding {
     fatal(
         NAME,
         Problem::new(
-            "old-kernel",
+            Code::OldKernel,
             format!("the kernel is {release:?}, but {major}.{minor} or later is required"),
         )
         .next("install a newer kernel and reboot"),
@@ -132,7 +132,7 @@ fn evaluate_groups(
         return fatal(
             NAME,
             Problem::new(
-                "cgroups-missing",
+                Code::CgroupsMissing,
                 format!("cgroup controllers are missing: {missing}"),
             )
             .at("/sys/fs/cgroup")
@@ -144,7 +144,7 @@ fn evaluate_groups(
         return ok(NAME, "the host uses cgroup v2");
     }
     let refuses = version.is_some_and(|it| Minor::of(it) >= CGROUP_V2_ONLY);
-    let problem = Problem::new("cgroups-v1", "the host uses cgroup v1").at("/sys/fs/cgroup");
+    let problem = Problem::new(Code::CgroupsV1, "the host uses cgroup v1").at("/sys/fs/cgroup");
     if refuses && !v1_allowed {
         fatal(
             NAME,
@@ -163,7 +163,7 @@ fn evaluate_groups(
 }
 
 fn evaluate_forwarding(key: &str, value: &str, installed: bool) -> Finding {
-    let name = path_check_name("FileContent", key);
+    let name = CheckName::FileContent.of(key);
     match (value, installed) {
         ("1", _) => ok(name, "packets are forwarded"),
         (_, false) => ok(
@@ -172,7 +172,7 @@ fn evaluate_forwarding(key: &str, value: &str, installed: bool) -> Finding {
         ),
         (_, true) => fatal(
             name,
-            Problem::new("no-forwarding", "the kernel does not forward packets")
+            Problem::new(Code::NoForwarding, "the kernel does not forward packets")
                 .at(key)
                 .because("something set it to 0 after the installation")
                 .next("on the node: quorate-agent prepare-host"),
@@ -266,8 +266,8 @@ mod tests {
     fn the_worst_finding_includes_all_messages() {
         let finding = worst(vec![
             ok(NAME, "kernel 6"),
-            fatal(NAME, Problem::new("x", "no config")),
-            warning(NAME, Problem::new("y", "old groups")),
+            fatal(NAME, Problem::unlisted("x", "no config")),
+            warning(NAME, Problem::unlisted("y", "old groups")),
         ]);
         assert_eq!(finding.severity(), Fatal);
         let problem = finding.problem.expect("problem");

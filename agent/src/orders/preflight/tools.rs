@@ -2,7 +2,7 @@
 
 use crate::findings::{fatal, ok};
 use crate::paths::Paths;
-use quorate_proto::v1::{Finding, Problem};
+use quorate_proto::v1::{CheckName, Code, Finding, Problem};
 
 /// Each program and its package.
 const TOOLS: [(&str, &str); 3] = [
@@ -32,14 +32,14 @@ pub fn check(paths: &Paths) -> Vec<Finding> {
 }
 
 fn evaluate(tool: &str, package: &str, is_installed: bool) -> Finding {
-    let name = format!("FileExisting-{tool}");
+    let name = CheckName::FileExisting.of(tool);
     if is_installed {
         return ok(name, format!("{tool} is installed"));
     }
     fatal(
         name,
         Problem::new(
-            "tool-missing",
+            Code::ToolMissing,
             format!("{tool} is not installed on this node"),
         )
         .because("the system was installed without it, and the kubelet needs it")

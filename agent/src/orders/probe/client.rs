@@ -9,7 +9,7 @@ use crate::kube::objects::nodes::node_path;
 use crate::kube::types::Object;
 use crate::paths::Paths;
 use quorate_pki::plain_https_client_config;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use rustls::ClientConfig;
 use std::sync::Arc;
 use std::time::Duration;
@@ -89,7 +89,7 @@ impl ProbeClient {
         let url = format!("https://{}", endpoint::format_host_port(target));
         let through = local.for_url(&url).ok_or_else(|| {
             Problem::new(
-                "order-malformed",
+                Code::OrderMalformed,
                 "the endpoint is not a valid host and port",
             )
             .at(&url)
@@ -121,7 +121,7 @@ async fn kubernetes(context: &Context) -> Result<Option<(Credentials, Requests)>
         let uid = namespace.metadata.uid.as_str();
         if uid.is_empty() {
             return Err(Problem::new(
-                "api-refused",
+                Code::ApiRefused,
                 "kube-apiserver on this node did not return the UID of the kube-system namespace",
             )
             .at(KUBE_SYSTEM));
@@ -159,7 +159,7 @@ fn etcd(paths: &Paths) -> Result<Option<(Credentials, Requests)>, Problem> {
 pub fn with_pair(ca_pem: String, pair: Option<(&str, &str)>) -> Result<Credentials, Problem> {
     let tls = plain_https_client_config(&ca_pem, pair).map_err(|error| {
         Problem::new(
-            "credentials-unusable",
+            Code::CredentialsUnusable,
             format!("cannot use this node's client certificate: {error}"),
         )
         .because("the file is incomplete or was edited by hand")

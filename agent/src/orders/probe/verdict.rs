@@ -1,6 +1,6 @@
 //! Judges an endpoint by the results of all connections through it. This module does no I/O.
 
-use quorate_proto::v1::{Problem, ServingMember};
+use quorate_proto::v1::{Code, Problem, ServingMember};
 
 /// The result of one connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -142,13 +142,13 @@ fn untrusted(certificate: &RejectedCertificate) -> Problem {
     );
     match certificate {
         RejectedCertificate { ours: true, covered: false, names, .. } => Problem::new(
-            "endpoint-name-not-covered",
+            Code::EndpointNameNotCovered,
             "the certificate behind the endpoint belongs to this cluster, but does not cover the endpoint's name",
         )
         .because(format!("it covers {}", names.join(", ")))
         .next("add the endpoint's name to the SANs of the serving certificates first"),
         RejectedCertificate { ours: true, expired: true, .. } => Problem::new(
-            "endpoint-certificate-ended",
+            Code::EndpointCertificateEnded,
             "a certificate behind the endpoint belongs to this cluster, but has expired or is not yet valid",
         )
         .because(format!("{presented}; it was not renewed, or this node's clock is wrong"))
@@ -161,7 +161,7 @@ fn untrusted(certificate: &RejectedCertificate) -> Problem {
 
 pub fn other_cluster(cause: &str) -> Problem {
     Problem::new(
-        "endpoint-other-cluster",
+        Code::EndpointOtherCluster,
         "the endpoint leads to another cluster",
     )
     .because(cause)
@@ -170,7 +170,7 @@ pub fn other_cluster(cause: &str) -> Problem {
 
 fn terminates_tls(cause: String) -> Problem {
     Problem::new(
-        "endpoint-terminates-tls",
+        Code::EndpointTerminatesTls,
         "the endpoint does not pass TLS through to the servers",
     )
     .because(cause)
@@ -179,7 +179,7 @@ fn terminates_tls(cause: String) -> Problem {
 
 fn unreachable(cause: &str) -> Problem {
     Problem::new(
-        "endpoint-unreachable",
+        Code::EndpointUnreachable,
         "no connection through the endpoint succeeds",
     )
     .because(cause)
@@ -188,7 +188,7 @@ fn unreachable(cause: &str) -> Problem {
 
 fn intermittent(failed: usize, of: usize, cause: &str) -> Problem {
     Problem::new(
-        "endpoint-fails-sometimes",
+        Code::EndpointFailsSometimes,
         format!("{failed} of {of} connections through the endpoint failed"),
     )
     .because(format!("the load balancer forwards to an unhealthy server: {cause}"))
@@ -197,7 +197,7 @@ fn intermittent(failed: usize, of: usize, cause: &str) -> Problem {
 
 fn member_missing(names: &[String], of: usize) -> Problem {
     Problem::new(
-        "endpoint-member-missing",
+        Code::EndpointMemberMissing,
         format!("the endpoint never leads to {}", names.join(", ")),
     )
     .because(format!(

@@ -2,7 +2,7 @@
 
 use crate::context::{Done, Outcome, malformed};
 use crate::net::dial::{DialResult, connect};
-use quorate_proto::v1::{ProbeVirtualIp, Problem};
+use quorate_proto::v1::{Code, ProbeVirtualIp, Problem};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -31,7 +31,7 @@ fn evaluate(address: &str, holders: &[String], answer: &DialResult) -> Result<()
         (_, DialResult::Accepted | DialResult::Refused) => Ok(()),
         ([], DialResult::NoResponse(_)) => Err(Problem::unheld_virtual_ip(address)),
         ([holder], DialResult::NoResponse(reason)) => Err(Problem::new(
-            "virtual-ip-not-carried",
+            Code::VirtualIpNotCarried,
             format!("the network does not carry the virtual IP {address}: {holder} holds it, but this node cannot reach it ({reason})"),
         )
         .because("most clouds deliver only the addresses that they have assigned to a machine, and a firewall may drop the packets")

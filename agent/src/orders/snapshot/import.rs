@@ -7,7 +7,7 @@ use crate::host::files;
 use crate::paths::Paths;
 use crate::state::markers;
 use crate::state::snapshot_store::{self, SnapshotStore};
-use quorate_proto::v1::{Problem, SnapshotInfo};
+use quorate_proto::v1::{Code, Problem, SnapshotInfo};
 use std::fs::{self, File, OpenOptions};
 use std::io::{Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -21,7 +21,7 @@ pub async fn add(paths: &Paths, file: &Path) -> Result<SnapshotInfo, Problem> {
     let cluster = markers::load(paths)?.cluster_id;
     if !snapshot_store::is_cluster_id(&cluster) {
         return Err(
-            Problem::new("not-prepared", "this node is not a member of a cluster")
+            Problem::new(Code::NotPrepared, "this node is not a member of a cluster")
                 .because("a cluster can be restored only from a snapshot that is stored on one of its members")
                 .next("form the cluster first: quorate apply; then add the file on a member"),
         );
@@ -70,7 +70,8 @@ fn copy(file: &Path, part: &Path) -> Result<super::stream::Saved, Problem> {
     let fail = |path: &Path| {
         let location = path.display().to_string();
         move |error: std::io::Error| {
-            Problem::new("file", format!("cannot copy a snapshot: {error}")).at(location.clone())
+            Problem::new(Code::File, format!("cannot copy a snapshot: {error}"))
+                .at(location.clone())
         }
     };
     let mut from = File::open(file).map_err(fail(file))?;

@@ -10,7 +10,7 @@ use crate::state::snapshot_store::{SnapshotStore, is_cluster_id, unknown};
 use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
 use quorate_proto::v1::agent_client::AgentClient;
 use quorate_proto::v1::snapshot_part::Part;
-use quorate_proto::v1::{Problem, SendSnapshot, SnapshotPart};
+use quorate_proto::v1::{Code, Problem, SendSnapshot, SnapshotPart};
 use std::path::Path;
 use tokio::fs::File;
 use tokio::io::AsyncReadExt;
@@ -26,7 +26,7 @@ pub async fn run(context: &Context, order: &SendSnapshot) -> Done {
     match tokio::time::timeout(context.time_left(), sending).await {
         Ok(sent) => sent.map(|()| Outcome::done()),
         Err(_) => Err(
-            Problem::new("timeout-transfer", "the snapshot was not sent in time")
+            Problem::new(Code::TimeoutTransfer, "the snapshot was not sent in time")
                 .next("copy the snapshot file from the node by other means, such as scp"),
         ),
     }
@@ -66,7 +66,7 @@ async fn feed(
     sender: mpsc::Sender<SnapshotPart>,
 ) -> Result<(), Problem> {
     let fail = |error: std::io::Error| {
-        let problem = Problem::new("file", format!("cannot read a snapshot: {error}"));
+        let problem = Problem::new(Code::File, format!("cannot read a snapshot: {error}"));
         problem.at(path.display().to_string())
     };
     let mut file = File::open(path).await.map_err(fail)?;

@@ -1,7 +1,7 @@
 //! Streams an etcd snapshot to a file and verifies etcd's checksum, without holding the whole snapshot in memory.
 
 use crate::etcd::EtcdClient;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use sha2::{Digest, Sha256};
 use std::path::Path;
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub struct Saved {
 /// Returns once the file is verified and synced to disk.
 pub async fn save(client: &EtcdClient, path: &Path) -> Result<Saved, Problem> {
     let fail = |error: std::io::Error| {
-        let problem = Problem::new("file", format!("cannot write a snapshot: {error}"));
+        let problem = Problem::new(Code::File, format!("cannot write a snapshot: {error}"));
         problem.at(path.display().to_string())
     };
     let mut file = OpenOptions::new()
@@ -75,7 +75,7 @@ impl Verifier {
         let whole = pages > 0 && pages.is_multiple_of(PAGE);
         if !whole || self.content.finalize().as_slice() != self.last {
             return Err(Problem::new(
-                "snapshot-damaged",
+                Code::SnapshotDamaged,
                 format!("the snapshot's {} bytes do not match etcd's checksum", self.bytes),
             )
             .because("the snapshot is truncated, or this machine's disk or memory is faulty")
@@ -90,7 +90,7 @@ impl Verifier {
 
 fn stalled() -> Problem {
     Problem::new(
-        "etcd-no-answer",
+        Code::EtcdNoAnswer,
         format!(
             "etcd sent no snapshot data for {} s",
             STALL_TIMEOUT.as_secs()

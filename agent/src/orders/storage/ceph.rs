@@ -3,7 +3,7 @@
 use super::{describe_exit, unhealthy};
 use crate::host::tool::Output;
 use crate::json::array;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use serde_json::Value;
 
 pub const TOOLBOX: &str = "deployment/rook-ceph-tools";
@@ -57,7 +57,7 @@ fn parse_output(output: Output) -> Result<Value, Problem> {
     let parsed = serde_json::from_str(&output.stdout).ok();
     parsed.filter(|_| output.success()).ok_or_else(|| {
         Problem::new(
-            "storage-silent",
+            Code::StorageSilent,
             format!("Ceph is not responding: {}", describe_exit(&output)),
         )
         .at(TOOLBOX)

@@ -2,8 +2,7 @@
 
 use crate::context::Context;
 use crate::state::rollback::Rollback;
-use quorate_proto::problem::{UPDATE_FAILED, UPDATE_ROLLED_BACK};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 
 /// The rollback gets at least a third of the order's time. It downloads nothing, so it is faster than the update.
 const ROLLBACK_DIVISOR: u32 = 3;
@@ -27,7 +26,7 @@ pub async fn run<T>(
     let cause = with_cause(&problem);
     if let Err(other) = Box::pin(undo(&mut rollback)).await {
         let node = context.node().map_or("NODE", |node| &node.name);
-        return Err(Problem::new(UPDATE_FAILED, "the update failed, and could not be undone")
+        return Err(Problem::new(Code::UpdateFailed, "the update failed, and could not be undone")
             .because(format!("{cause}; the rollback failed too: {}", with_cause(&other)))
             .next(format!("run `quorate check` and `quorate logs {node} kubelet`, correct the cause, then apply the cluster file again")));
     }
@@ -40,7 +39,10 @@ pub async fn run<T>(
         true => "correct the cause, then apply the cluster file again".to_owned(),
         false => problem.next,
     };
-    let failure = Problem::new(UPDATE_ROLLED_BACK, "the update failed, and was rolled back");
+    let failure = Problem::new(
+        Code::UpdateRolledBack,
+        "the update failed, and was rolled back",
+    );
     Err(failure.because(cause).next(next))
 }
 

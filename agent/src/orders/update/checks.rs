@@ -3,10 +3,7 @@
 use crate::findings::{fatal, ok, warning};
 use crate::host::version::parse_version;
 use quorate_proto::releases::{self, Minor, Version, dotted};
-use quorate_proto::v1::{Finding, Problem};
-
-pub const REMOVED_APIS: &str = "RemovedAPIs";
-pub const ETCD_VERSION: &str = "EtcdVersion";
+use quorate_proto::v1::{CheckName, Code, Finding, Problem};
 
 /// Finds the APIs that clients have requested since the API server started, and that a version after `from` and up to `to` removes.
 pub fn removed_apis(metrics: &str, from: Version, to: Version) -> Finding {
@@ -30,7 +27,7 @@ pub fn removed_apis(metrics: &str, from: Version, to: Version) -> Finding {
     };
     let names: Vec<String> = metrics.lines().filter_map(removed).collect();
     if names.is_empty() {
-        return ok(REMOVED_APIS, "no removed API is in use");
+        return ok(CheckName::RemovedAPIs, "no removed API is in use");
     }
     let what = format!(
         "clients use APIs that Kubernetes {}.{} does not serve: {}",
@@ -40,7 +37,10 @@ pub fn removed_apis(metrics: &str, from: Version, to: Version) -> Finding {
     );
     let next =
         "move the clients to the newer APIs; the API server remembers a request until it restarts";
-    fatal(REMOVED_APIS, Problem::new("api-removed", what).next(next))
+    fatal(
+        CheckName::RemovedAPIs,
+        Problem::new(Code::ApiRemoved, what).next(next),
+    )
 }
 
 /// `target` is the version in the tag of the image that kubeadm has chosen.
@@ -48,21 +48,26 @@ pub fn etcd(running: Version, target: Version) -> Finding {
     let (from, to) = (Minor::of(running), Minor::of(target));
     let seen = format!("etcd {}", dotted(running));
     let problem = |verb: &str, needed: String| {
-        Problem::new("etcd-too-old", format!("{seen} {verb} be upgraded to {needed} before etcd {to}"))
+        Problem::new(Code::EtcdTooOld, format!("{seen} {verb} be upgraded to {needed} before etcd {to}"))
             .next("upgrade etcd first; with kubeadm, set etcd.local.imageTag in the ClusterConfiguration for that step")
     };
     if to > from.next() {
-        return fatal(ETCD_VERSION, problem("must", from.next().to_string()));
+        return fatal(
+            CheckName::EtcdVersion,
+            problem("must", from.next().to_string()),
+        );
     }
     let or_later = |version| format!("{} or later", dotted(version));
     match releases::etcd_upgrade(to).filter(|_| from < to) {
-        Some(rule) if rule.applies_to(running) => {
-            fatal(ETCD_VERSION, problem("must", or_later(rule.required)))
-        }
-        Some(rule) if running < rule.through => {
-            warning(ETCD_VERSION, problem("should", or_later(rule.through)))
-        }
-        Some(_) | None => ok(ETCD_VERSION, seen),
+        Some(rule) if rule.applies_to(running) => fatal(
+            CheckName::EtcdVersion,
+            problem("must", or_later(rule.required)),
+        ),
+        Some(rule) if running < rule.through => warning(
+            CheckName::EtcdVersion,
+            problem("should", or_later(rule.through)),
+        ),
+        Some(_) | None => ok(CheckName::EtcdVersion, seen),
     }
 }
 

@@ -21,7 +21,7 @@ use crate::orders::kubeadm::control_plane::finish::controllers;
 use crate::orders::kubeadm::control_plane::{images, reconfigure, stop};
 use crate::orders::membership::before_stop;
 use crate::state::rollback::{Part, Rollback};
-use quorate_proto::v1::{Install, Problem, SetServingNames, UpdateControlPlane};
+use quorate_proto::v1::{Code, Install, Problem, SetServingNames, UpdateControlPlane};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -133,7 +133,7 @@ fn adapt(
     for (pod, previous) in &rollback.record.manifests {
         let text = generated.get(&file_name(pod)).ok_or_else(|| {
             Problem::new(
-                "kubeadm-failed",
+                Code::KubeadmFailed,
                 format!("kubeadm has not generated a manifest for {pod}"),
             )
         })?;
@@ -249,7 +249,7 @@ async fn wait_replaced(
         match !running.is_empty() && running.is_disjoint(&rollback.record.replaced) {
             true => Ok(()),
             false => Err(Problem::new(
-                "not-ready",
+                Code::NotReady,
                 "its new container is not running",
             )),
         }
@@ -266,7 +266,7 @@ fn require_data(context: &Context) -> Result<(), Problem> {
         return Ok(());
     }
     Err(
-        Problem::new("etcd-unhealthy", "etcd cannot be restarted safely")
+        Problem::new(Code::EtcdUnhealthy, "etcd cannot be restarted safely")
             .at(data)
             .because("its data is missing, or a recovery has not finished")
             .next("man quorate-recovery"),

@@ -9,7 +9,7 @@ use crate::orders::install::packages::installed::Installed;
 use crate::orders::install::update::{self as software, Scope};
 use crate::orders::membership::before_stop;
 use crate::state::rollback::{Part, Rollback};
-use quorate_proto::v1::{Install, Problem, UpdateControlPlane};
+use quorate_proto::v1::{Code, Install, Problem, UpdateControlPlane};
 use tokio::time::timeout;
 
 const SERVER_PACKAGE: &str = "etcd-server";
@@ -18,7 +18,7 @@ pub async fn run(context: &Context, order: &UpdateControlPlane, install: &Instal
     ownership::require(context)?;
     if !data_folder(&context.paths).join("member").is_dir() {
         return Err(
-            Problem::new("etcd-unhealthy", "etcd cannot be restarted safely")
+            Problem::new(Code::EtcdUnhealthy, "etcd cannot be restarted safely")
                 .because("its data is missing")
                 .next("man quorate-recovery"),
         );

@@ -12,11 +12,9 @@ use crate::kubeadm::config::Config;
 use crate::kubeadm::kubelet::UNIT;
 use crate::kubeadm::user_settings::Documents;
 use crate::orders::install::next_programs::{KUBELET, NextPrograms};
-use quorate_proto::v1::{Finding, Problem};
+use quorate_proto::v1::{CheckName, Code, Finding, Problem};
 use serde_json::Value;
 
-const KUBELET_CHECK: &str = "KubeletFlags";
-const SERVER_CHECK: &str = "ControlPlaneFlags";
 const DEFAULTS: &str = "/etc/default/kubelet";
 const EXTRA_ARGS: &str = "KUBELET_EXTRA_ARGS=";
 /// The kubelet validates its flags and feature gates, and then fails to read this file, which cannot exist.
@@ -39,7 +37,7 @@ pub async fn kubelet(
     let generated = match baseline::next_kubelet(context, &next.program(KUBEADM), config).await {
         Ok(generated) => generated,
         // kubeadm's patches may be among the files that the update has yet to write.
-        Err(problem) => return Ok(unchecked(KUBELET_CHECK, KUBELET, problem.what)),
+        Err(problem) => return Ok(unchecked(CheckName::KubeletFlags, KUBELET, problem.what)),
     };
     let text = |name: &str| generated.get(name).map_or("", String::as_str);
     let settings: Value = serde_saphyr::from_str(text("config.yaml")).unwrap_or_default();
@@ -73,12 +71,14 @@ async fn ask_kubelet(program: &str, version: &str, sources: Vec<Source>) -> Find
             .await
         {
             Ok(output) if output.stderr.contains(NO_CONFIG) => {}
-            Ok(output) => return refused(KUBELET_CHECK, KUBELET, version, &place, &output),
-            Err(problem) => return unchecked(KUBELET_CHECK, KUBELET, problem.what),
+            Ok(output) => {
+                return refused(CheckName::KubeletFlags, KUBELET, version, &place, &output);
+            }
+            Err(problem) => return unchecked(CheckName::KubeletFlags, KUBELET, problem.what),
         }
     }
     ok(
-        KUBELET_CHECK,
+        CheckName::KubeletFlags,
         "the kubelet accepts its flags and feature gates",
     )
 }
@@ -125,14 +125,19 @@ pub async fn servers(context: &Context, images: &[String]) -> Result<Vec<Finding
         let run = containerd::ctr(&["run", "--rm", image, CONTAINER, program, "--version"]);
         let place = format!("{key}.extraArgs of the ClusterConfiguration");
         found.push(match run.args(given.iter().filter_map(flag)).run().await {
-            Ok(output) if output.success() => {
-                ok(SERVER_CHECK, format!("{program} accepts its flags"))
-            }
-            Ok(output) if is_about_flags(&reason(&output)) => {
-                refused(SERVER_CHECK, program, &cluster.version, &place, &output)
-            }
-            Ok(output) => unchecked(SERVER_CHECK, program, reason(&output)),
-            Err(problem) => unchecked(SERVER_CHECK, program, problem.what),
+            Ok(output) if output.success() => ok(
+                CheckName::ControlPlaneFlags,
+                format!("{program} accepts its flags"),
+            ),
+            Ok(output) if is_about_flags(&reason(&output)) => refused(
+                CheckName::ControlPlaneFlags,
+                program,
+                &cluster.version,
+                &place,
+                &output,
+            ),
+            Ok(output) => unchecked(CheckName::ControlPlaneFlags, program, reason(&output)),
+            Err(problem) => unchecked(CheckName::ControlPlaneFlags, program, problem.what),
         });
     }
     Ok(found)
@@ -145,18 +150,27 @@ fn is_about_flags(reason: &str) -> bool {
         .any(|it| reason.contains(it))
 }
 
-fn refused(check: &str, program: &str, version: &str, place: &str, output: &Output) -> Finding {
+fn refused(
+    check: CheckName,
+    program: &str,
+    version: &str,
+    place: &str,
+    output: &Output,
+) -> Finding {
     let problem = Problem::new(
-        "flag-refused",
+        Code::FlagRefused,
         format!("{program} {version} would not start"),
     );
     let next = format!("remove or replace that setting in {place}");
     fatal(check, problem.because(reason(output)).next(next))
 }
 
-fn unchecked(check: &str, program: &str, cause: String) -> Finding {
+fn unchecked(check: CheckName, program: &str, cause: String) -> Finding {
     let what = format!("cannot check the flags of {program} in advance");
-    warning(check, Problem::new("flags-unchecked", what).because(cause))
+    warning(
+        check,
+        Problem::new(Code::FlagsUnchecked, what).because(cause),
+    )
 }
 
 /// The last line of a Kubernetes program's errors, without the prefix of its log.

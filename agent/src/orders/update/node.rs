@@ -20,7 +20,7 @@ use crate::orders::install::update::{self as software, Scope};
 use crate::orders::kubeadm::control_plane::stop;
 use crate::orders::membership::before_stop;
 use crate::state::rollback::{Part, Rollback};
-use quorate_proto::v1::{Install, Problem, UpdateNode};
+use quorate_proto::v1::{Code, Install, Problem, UpdateNode};
 use std::time::Duration;
 
 /// An API server returns a Node within milliseconds.
@@ -151,7 +151,7 @@ async fn wait_ready(context: &Context) -> Result<(), Problem> {
     wait::until_started(context, "the Node to become Ready", &[], async || {
         let target = kubelet_target(&Layout::of(&context.paths)).ok_or_else(|| {
             Problem::new(
-                "kubeconfig",
+                Code::Kubeconfig,
                 "the kubelet's kubeconfig is missing or invalid",
             )
         })?;
@@ -161,7 +161,7 @@ async fn wait_ready(context: &Context) -> Result<(), Problem> {
         let reported = &node.status.node_info.kubelet_version;
         if version.as_ref().is_some_and(|it| it != reported) {
             return Err(Problem::new(
-                "not-ready",
+                Code::NotReady,
                 "the Node does not report the installed kubelet's version",
             ));
         }
@@ -169,7 +169,7 @@ async fn wait_ready(context: &Context) -> Result<(), Problem> {
         match node.is_ready() {
             true => Ok(()),
             false => Err(Problem::new(
-                "not-ready",
+                Code::NotReady,
                 message.unwrap_or("the Node is not Ready"),
             )),
         }

@@ -20,9 +20,8 @@ use crate::orders::install::update as software;
 use crate::orders::kubeadm::control_plane::images;
 use crate::orders::preflight;
 use crate::state::markers;
-use quorate_proto::problem::UPDATE_REFUSED;
 use quorate_proto::releases::Version;
-use quorate_proto::v1::{Finding, PrepareUpdate, Problem, Severity};
+use quorate_proto::v1::{CheckName, Code, Finding, PrepareUpdate, Problem, Severity};
 use std::time::Duration;
 
 /// The metrics of a busy API server have several megabytes.
@@ -116,9 +115,9 @@ async fn check_cluster(context: &Context, order: &PrepareUpdate) -> Result<Vec<F
         found.push(match api.text("/metrics", METRICS_TIMEOUT).await {
             Some(metrics) => checks::removed_apis(&metrics, from, to),
             None => findings::warning(
-                checks::REMOVED_APIS,
+                CheckName::RemovedAPIs,
                 Problem::new(
-                    "api-refused",
+                    Code::ApiRefused,
                     "cannot read the API server's metrics, so the use of removed APIs is unknown",
                 )
                 .next(
@@ -158,10 +157,11 @@ fn refuse_if_fatal(context: &Context, mut found: Vec<Finding>) -> Result<(), Pro
     }
     steps.retain(|it| !it.is_empty());
     steps.push("to skip a check, add its name to ignorePreflightErrors".to_owned());
-    Err(
-        Problem::new(UPDATE_REFUSED, format!("node {node} cannot be updated"))
-            .at(node)
-            .because(causes.join("; "))
-            .next(steps.join("; ")),
+    Err(Problem::new(
+        Code::UpdateRefused,
+        format!("node {node} cannot be updated"),
     )
+    .at(node)
+    .because(causes.join("; "))
+    .next(steps.join("; ")))
 }

@@ -1,7 +1,7 @@
 //! Tests timeouts, concurrency, cancellation and crash recovery of orders.
 
 use super::*;
-use quorate_proto::problem::ORDER_CANCELLED;
+use quorate_proto::v1::Code;
 
 #[tokio::test]
 async fn a_panic_or_timeout_fails_only_that_order() {
@@ -118,7 +118,7 @@ async fn a_waiting_order_is_cancelled_and_an_installation_is_not() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     session.send(cancel(1)).await;
-    assert_eq!(code(&session.done().await), ORDER_CANCELLED);
+    assert_eq!(code(&session.done().await), Code::OrderCancelled);
     session.acknowledge(&id(1)).await;
 
     session.deliver(&hanging(2), &[]).await;

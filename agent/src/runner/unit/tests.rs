@@ -12,7 +12,7 @@ use crate::testing::fake_coordinator::soon;
 use crate::testing::temp_root::temp_paths;
 use quorate_proto::v1::agent_message::Message;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{Install, JoinMaterial, NodeConfig, Order, OrderStatus};
+use quorate_proto::v1::{Code, Install, JoinMaterial, NodeConfig, Order, OrderStatus};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 const ID: &str = "01JD0000000000000000000001";
@@ -38,7 +38,7 @@ impl Units for FakeSystemd {
         assert_eq!(unit, "u");
         assert!(is_order_id(&order.id));
         if self.behavior == Behavior::DoesNotStart {
-            return Err(Problem::new("tool-failed", "no such bus"));
+            return Err(Problem::new(Code::ToolFailed, "no such bus"));
         }
         self.active.store(true, Ordering::SeqCst);
         let (executor, active, behavior) =

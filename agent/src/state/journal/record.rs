@@ -4,7 +4,7 @@ use crate::host::clock::now_ms;
 use crate::host::files;
 use crate::paths::Paths;
 use crate::state::order_id::is_order_id;
-use quorate_proto::v1::{Order, OrderResult, Problem};
+use quorate_proto::v1::{Code, Order, OrderResult, Problem};
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -139,11 +139,11 @@ pub(super) fn quarantine(file: &Path) -> Result<(), Problem> {
 }
 
 pub(super) fn missing(id: &str) -> Problem {
-    Problem::new("order-unknown", "the order is not in the journal").at(id)
+    Problem::new(Code::OrderUnknown, "the order is not in the journal").at(id)
 }
 
 pub(super) fn unusable(path: &Path, cause: &str) -> Problem {
-    Problem::new("journal", "cannot use the order journal")
+    Problem::new(Code::Journal, "cannot use the order journal")
         .at(path.display().to_string())
         .because(cause)
         .next("none: the coordinator delivers the order again")

@@ -18,7 +18,7 @@ use crate::context_file::ContextFile;
 use crate::spec::addons::{self, Location};
 use crate::spec::import;
 use crate::text::clean_path;
-use quorate_proto::v1::{ApplyRequest, ListArtifactsRequest, PlanRequest, Problem};
+use quorate_proto::v1::{ApplyRequest, Code, ListArtifactsRequest, PlanRequest, Problem};
 use std::path::Path;
 
 pub async fn plan(session: &Session<'_>, args: PlanArgs) -> Outcome<Exit> {
@@ -114,9 +114,9 @@ pub fn read_text(streams: &Streams, path: &Path) -> Outcome<(String, String)> {
         path.display().to_string()
     };
     let text = if from_input {
-        let bytes = streams
-            .read_input(MAX_FILE_BYTES + 1)
-            .map_err(|error| Problem::new("input-failed", error.to_string()).at(label.clone()))?;
+        let bytes = streams.read_input(MAX_FILE_BYTES + 1).map_err(|error| {
+            Problem::new(Code::InputFailed, error.to_string()).at(label.clone())
+        })?;
         files::decode(bytes, MAX_FILE_BYTES).map_err(|problem| problem.at(label.clone()))?
     } else {
         let read = files::read_text(path, MAX_FILE_BYTES);
@@ -129,7 +129,7 @@ pub fn read(streams: &Streams, path: &Path) -> Outcome<PlanRequest> {
     let (text, label) = read_text(streams, path)?;
     if let Some(format) = import::detect(&text) {
         let problem = Problem::new(
-            "file-syntax",
+            Code::FileSyntax,
             format!("this is {format}, not a cluster file"),
         );
         let next = format!(

@@ -15,7 +15,7 @@ use crate::cli::output::show;
 use crate::cli::render::count;
 use crate::files::problem;
 use crate::text::{clean, clean_path};
-use quorate_proto::v1::{ArtifactRef, ListArtifactsRequest, Problem, RemoveArtifactRequest};
+use quorate_proto::v1::{ArtifactRef, Code, ListArtifactsRequest, Problem, RemoveArtifactRequest};
 use std::path::{Path, PathBuf};
 
 pub async fn run(session: &Session<'_>, command: ArtifactsCommand) -> Outcome<Exit> {
@@ -56,7 +56,7 @@ fn find_one(wanted: &str, mut all: Vec<ArtifactRef>) -> Result<ArtifactRef, Prob
         [_] => return Ok(all.remove(0)),
         several => format!("several artifacts have this name: {}", several.join(", ")),
     };
-    Err(Problem::new("missing-artifact", what)
+    Err(Problem::new(Code::MissingArtifact, what)
         .at(wanted)
         .next("specify the digest, from: quorate artifacts list -o json"))
 }
@@ -129,7 +129,7 @@ async fn inspect(path: &Path) -> Result<ArtifactRef, Problem> {
     let path = path.to_owned();
     tokio::task::spawn_blocking(move || describe(&path))
         .await
-        .unwrap_or_else(|error| Err(Problem::new("artifact-unreadable", error.to_string())))
+        .unwrap_or_else(|error| Err(Problem::new(Code::ArtifactUnreadable, error.to_string())))
 }
 
 #[cfg(test)]

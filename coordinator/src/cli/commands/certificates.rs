@@ -12,7 +12,7 @@ use crate::cli::paging;
 use crate::cli::render::certificates::{all_ok, table};
 use crate::text::clean;
 use quorate_proto::v1::{
-    ListCertificatesRequest, Problem, RenewClusterCertificatesRequest, SetNamesRequest,
+    Code, ListCertificatesRequest, Problem, RenewClusterCertificatesRequest, SetNamesRequest,
     ShowCertificatesRequest,
 };
 
@@ -114,7 +114,7 @@ async fn renew(session: &Session<'_>, args: RenewArgs) -> Outcome<Exit> {
 async fn set_names(session: &Session<'_>, args: SetNamesArgs) -> Outcome<Exit> {
     if let Some(both) = args.add.iter().find(|name| args.drop.contains(name)) {
         let what = format!("{} is given to both --add and --drop", clean(both));
-        let problem = Problem::new("names-unclear", what);
+        let problem = Problem::new(Code::NamesUnclear, what);
         return Err(Failure::new(Exit::Usage, problem));
     }
     let streams = session.streams;

@@ -15,13 +15,11 @@ use crate::cli::streams::Streams;
 use crate::cli::watch::{self, Detach, Watcher};
 use crate::context_file::ContextFile;
 use crate::text::clean;
-use quorate_proto::v1::{ApplyResponse, ListOperationsRequest, OperationInfo, Problem};
+use quorate_proto::v1::{ApplyResponse, Code, ListOperationsRequest, OperationInfo, Problem};
 use std::time::Duration;
 use tokio::time::Instant;
 use tonic::{Response, Status};
 
-/// The code of a refusal whose only reason is another operation.
-const BUSY: &str = "refused-busy";
 /// The wait without `--timeout`. The coordinator fails a stalled operation within a day.
 const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
 
@@ -136,7 +134,7 @@ impl<'a> Change<'a> {
     /// Waits for the running operation if it is the only reason for the refusals, and returns whether to retry. It does
     /// not wait for an operation that failed halfway, because only an operator can resolve that.
     pub async fn wait_if_busy(&mut self, refusals: &[Problem]) -> Outcome<bool> {
-        let waits = !self.args.no_wait && refusals.iter().all(|it| it.code == BUSY);
+        let waits = !self.args.no_wait && refusals.iter().all(|it| it.code == Code::RefusedBusy);
         let Some(first) = refusals.first().filter(|_| waits) else {
             return Ok(false);
         };

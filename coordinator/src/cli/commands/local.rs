@@ -12,7 +12,7 @@ use crate::serve;
 use clap::CommandFactory;
 use clap_complete::Shell;
 use nix::unistd::geteuid;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use tracing_subscriber::EnvFilter;
@@ -71,10 +71,10 @@ pub(super) fn start(streams: &Streams, args: &SetupArgs) -> Outcome<bool> {
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .status()
-        .map_err(|error| Problem::new("start-failed", error.to_string()).at("systemctl"))?;
+        .map_err(|error| Problem::new(Code::StartFailed, error.to_string()).at("systemctl"))?;
     if !status.success() {
         return Err(
-            Problem::new("start-failed", format!("{UNIT} did not start"))
+            Problem::new(Code::StartFailed, format!("{UNIT} did not start"))
                 .next(format!("systemctl status {UNIT}; journalctl -u {UNIT}"))
                 .into(),
         );
@@ -130,7 +130,7 @@ pub async fn serve(streams: &Streams, args: ServeArgs) -> Outcome<Exit> {
 fn serve_failure(error: anyhow::Error) -> Failure {
     match error.downcast::<Problem>() {
         Ok(problem) => problem.into(),
-        Err(error) => Problem::new("serve-failed", format!("{error:#}")).into(),
+        Err(error) => Problem::new(Code::ServeFailed, format!("{error:#}")).into(),
     }
 }
 

@@ -12,8 +12,8 @@ use crate::context_file::ContextFile;
 use crate::text::units::bytes;
 use crate::text::{clean, clean_path};
 use quorate_proto::v1::{
-    CreateSnapshotRequest, ExportSnapshotRequest, ListSnapshotsRequest, ListSnapshotsResponse,
-    Problem, SnapshotInfo, SnapshotLine,
+    Code, CreateSnapshotRequest, ExportSnapshotRequest, ListSnapshotsRequest,
+    ListSnapshotsResponse, Problem, SnapshotInfo, SnapshotLine,
 };
 use sha2::{Digest, Sha256};
 use std::path::Path;
@@ -74,7 +74,7 @@ async fn export(
     download(chunks, &mut file, |data| hash.update(data)).await?;
     if hex::encode(hash.finalize()) != info.sha256 {
         let what = "the download does not match the checksum that the node reported";
-        return Err(Problem::new("snapshot-damaged", what)
+        return Err(Problem::new(Code::SnapshotDamaged, what)
             .at(&line.node)
             .because("the transfer was cut short, or the file on the node is damaged")
             .next("export it again, or use the copy on another node: quorate snapshot list")
@@ -105,14 +105,14 @@ fn holder<'a>(
         .peekable();
     if holders.peek().is_none() {
         return Err(
-            Problem::new("missing-snapshot", "there is no such snapshot")
+            Problem::new(Code::MissingSnapshot, "there is no such snapshot")
                 .at(id)
                 .next("quorate snapshot list"),
         );
     }
     holders.find(|(line, _)| line.connected).ok_or_else(|| {
         Problem::new(
-            "agent-away",
+            Code::AgentAway,
             "no node that stores the snapshot is connected",
         )
         .at(id)

@@ -9,7 +9,7 @@ use crate::cli::paging;
 use crate::text::clean;
 use crate::text::units::{duration, ms, rfc3339, seconds};
 use quorate_proto::v1::{
-    CreateTokenRequest, CreateTokenResponse, ListTokensRequest, Problem, RevokeTokenRequest,
+    Code, CreateTokenRequest, CreateTokenResponse, ListTokensRequest, Problem, RevokeTokenRequest,
 };
 
 const ADD_AGENT: &str = "quorate artifacts add quorate-agent_*.deb";
@@ -128,7 +128,7 @@ fn unmet(args: &CreateTokenArgs, response: &CreateTokenResponse) -> Option<Failu
         ));
     }
     let problem = Problem::new(
-        "missing-artifact",
+        Code::MissingArtifact,
         "the artifacts have no quorate-agent package",
     )
     .next(ADD_AGENT);

@@ -10,7 +10,7 @@ use crate::cli::{confirm, files};
 use crate::context_file::ContextFile;
 use crate::text::{clean, clean_path, units};
 use quorate_pki::KeyRequest;
-use quorate_proto::v1::{CreateUserRequest, ListAuditRequest, Problem, RevokeUserRequest};
+use quorate_proto::v1::{Code, CreateUserRequest, ListAuditRequest, Problem, RevokeUserRequest};
 use std::path::Path;
 use std::time::Duration;
 
@@ -84,7 +84,7 @@ async fn create(
 }
 
 pub fn make_key() -> Result<KeyRequest, Problem> {
-    KeyRequest::generate().map_err(|error| Problem::new("key-failed", error.to_string()))
+    KeyRequest::generate().map_err(|error| Problem::new(Code::KeyFailed, error.to_string()))
 }
 
 pub async fn audit(session: &Session<'_>, args: AuditArgs) -> Outcome<Exit> {

@@ -1,7 +1,7 @@
 //! Finds the cause of a connection failure in the TLS and I/O errors of the source chain, and suggests a next step.
 
 use crate::text::clean;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use rustls::{AlertDescription, CertificateError};
 use std::error::Error;
 use std::io::{self, ErrorKind};
@@ -153,7 +153,7 @@ const NEW_CONTEXT: &str =
 pub fn problem(cause: &Cause, server: &str) -> Problem {
     let server = clean(server);
     let unreachable =
-        |what: String| Problem::new("coordinator-unreachable", what).at(server.to_string());
+        |what: String| Problem::new(Code::CoordinatorUnreachable, what).at(server.to_string());
     match cause {
         Cause::Refused => unreachable("the connection to the coordinator was refused".into())
             .because("the coordinator is not running, or listens on another address")
@@ -189,7 +189,7 @@ pub fn problem(cause: &Cause, server: &str) -> Problem {
         )
         .next("use an advertised address, or add this one to the coordinator's configuration"),
         Cause::Rejected(reason) => Problem::new(
-            "certificate-rejected",
+            Code::CertificateRejected,
             "the coordinator rejected your certificate",
         )
         .at(server.as_ref())
@@ -207,7 +207,7 @@ pub fn problem(cause: &Cause, server: &str) -> Problem {
 }
 
 fn untrusted(what: &str, server: &str) -> Problem {
-    Problem::new("coordinator-untrusted", what).at(server)
+    Problem::new(Code::CoordinatorUntrusted, what).at(server)
 }
 
 #[cfg(test)]

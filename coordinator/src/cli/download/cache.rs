@@ -6,7 +6,7 @@ use crate::files::problem;
 use bytes::Bytes;
 use nix::fcntl::{Flock, FlockArg};
 use quorate_proto::token::is_pin;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use reqwest::{StatusCode, header};
 use sha2::{Digest, Sha256};
 use std::error::Error;
@@ -47,7 +47,8 @@ impl<'a> Cache<'a> {
             .filter(|it| it.is_absolute());
         let base = base.or_else(|| Some(std::env::home_dir()?.join(".cache")));
         let base = base.ok_or_else(|| {
-            Problem::new("file", "there is no directory for downloads").next("set XDG_CACHE_HOME")
+            Problem::new(Code::File, "there is no directory for downloads")
+                .next("set XDG_CACHE_HOME")
         })?;
         Cache::open(streams, base.join("quorate"))
     }
@@ -67,7 +68,7 @@ impl<'a> Cache<'a> {
             .user_agent(concat!("quorate/", env!("CARGO_PKG_VERSION")))
             .build()
             .map_err(|error| {
-                Problem::new("download-failed", "cannot set up HTTPS")
+                Problem::new(Code::DownloadFailed, "cannot set up HTTPS")
                     .because(causes(&error))
                     .next("install the package ca-certificates")
             })?;
@@ -278,7 +279,7 @@ fn without_credentials(url: &str) -> String {
 }
 
 pub fn failed(what: &str, cause: String) -> Problem {
-    Problem::new("download-failed", format!("cannot download {}", without_credentials(what)))
+    Problem::new(Code::DownloadFailed, format!("cannot download {}", without_credentials(what)))
         .because(cause)
         .next("check the address and this machine's network (HTTPS_PROXY applies), then run the command again; downloads resume")
 }

@@ -2,7 +2,7 @@
 
 use crate::artifacts::Platform;
 use crate::files::problem;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -66,7 +66,7 @@ impl Mirrors<'_> {
         } else {
             let what = format!("this machine has no package sources for {release}");
             let next = format!("name a mirror of that distribution: --mirror {release}=URL");
-            return Err(Problem::new("mirror-needed", what).next(next));
+            return Err(Problem::new(Code::MirrorNeeded, what).next(next));
         }
         if !urls.is_empty() {
             let stanza = self.stanza(release, &Vec::from_iter(urls).join(" "))?;
@@ -96,7 +96,7 @@ impl Mirrors<'_> {
         let Some((_, suite)) = RELEASES.iter().find(|it| it.0 == release) else {
             let what = format!("the suites of {release} are unknown");
             let next = "run the command on that release, without --mirror";
-            return Err(Problem::new("mirror-needed", what).next(next));
+            return Err(Problem::new(Code::MirrorNeeded, what).next(next));
         };
         let distribution = release.split('-').next().unwrap_or_default();
         let keyring = self.keyring.map_or_else(

@@ -132,6 +132,7 @@ async fn read(cache: &Cache<'_>, url: &str) -> Result<Option<Vec<u8>>, Problem> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quorate_proto::v1::Code;
 
     #[tokio::test]
     async fn the_search_finds_ended_and_unknown_releases() {
@@ -148,7 +149,7 @@ mod tests {
     #[tokio::test]
     async fn an_error_ends_the_search() {
         let newest_of = async |it: Minor| match it.1 {
-            35 => Err(Problem::new("download-failed", "503")),
+            35 => Err(Problem::new(Code::DownloadFailed, "503")),
             minor => Ok(Some((1, minor, 0))),
         };
         assert_eq!(search(newest_of).await.unwrap_err().what, "503");

@@ -1,6 +1,6 @@
 //! Runs a program on this machine.
 
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
@@ -15,7 +15,7 @@ pub async fn run(command: &mut Command, on_line: impl Fn(&str)) -> Result<String
     let program = command.as_std().get_program().display().to_string();
     let name = program.rsplit('/').next().unwrap_or_default();
     let failed =
-        |cause: String| Problem::new("tool-failed", format!("{name} failed")).because(cause);
+        |cause: String| Problem::new(Code::ToolFailed, format!("{name} failed")).because(cause);
     let piped = command
         .env("LC_ALL", "C.UTF-8")
         .stdin(Stdio::null())

@@ -3,7 +3,7 @@
 use super::{MAX_ROWS, Show, count};
 use crate::text::units::{ms, relative, rfc3339};
 use crate::text::{Cell, Column, Style, Table, Tone, clean, one_line};
-use quorate_proto::v1::{NodeCertificate, ShowCertificatesResponse};
+use quorate_proto::v1::{CertificateState, NodeCertificate, ShowCertificatesResponse};
 
 /// The number of warnings to print below the table.
 const WARNINGS_SHOWN: usize = 20;
@@ -80,26 +80,22 @@ fn expiry(one: &NodeCertificate) -> i64 {
 }
 
 fn is_ok(one: &NodeCertificate) -> bool {
-    one.state == "ok"
+    one.state() == Some(CertificateState::Ok)
 }
 
-fn tone(state: &str) -> Tone {
-    match state {
-        "ok" => Tone::Good,
+fn tone(one: &NodeCertificate) -> Tone {
+    match one.state() {
+        Some(CertificateState::Ok) => Tone::Good,
 
-        "ended" | "unreadable" => Tone::Bad,
-        _ => Tone::Warn,
+        Some(CertificateState::Ended | CertificateState::Unreadable) => Tone::Bad,
+        Some(CertificateState::EndsSoon) | None => Tone::Warn,
     }
 }
 
 fn row(one: &NodeCertificate, style: &Style) -> [Cell; 11] {
     let info = one.certificate.clone().unwrap_or_default();
     let end = ms(info.not_after_unix);
-    let expiry_tone = if is_ok(one) {
-        Tone::Plain
-    } else {
-        tone(&one.state)
-    };
+    let expiry_tone = if is_ok(one) { Tone::Plain } else { tone(one) };
     // An unreadable certificate has no known expiry.
     let expires = match info.not_after_unix {
         0 => String::new(),
@@ -112,7 +108,7 @@ fn row(one: &NodeCertificate, style: &Style) -> [Cell; 11] {
         (&info.location).into(),
         Cell::new(expiry_tone, expires),
         common_name(&info.issuer).into(),
-        Cell::new(tone(&one.state), &one.state),
+        Cell::new(tone(one), &one.state),
         rfc3339(end).into(),
         (&info.subject).into(),
         info.names.join(", ").into(),
@@ -146,13 +142,15 @@ fn warnings(all: &[NodeCertificate], style: &Style) -> String {
 fn warning(one: &NodeCertificate, style: &Style) -> String {
     let info = one.certificate.clone().unwrap_or_default();
     let end = ms(info.not_after_unix);
-    let what = match (&info.problem, one.state.as_str()) {
+    let what = match (&info.problem, one.state()) {
         (Some(problem), _) => one_line(&problem.what),
-        (None, "ended") => format!("expired {}", relative(style.now_ms, end)),
-        (None, "ends-soon") => format!("expires {}", relative(style.now_ms, end)),
-        (None, other) => clean(other).into_owned(),
+        (None, Some(CertificateState::Ended)) => format!("expired {}", relative(style.now_ms, end)),
+        (None, Some(CertificateState::EndsSoon)) => {
+            format!("expires {}", relative(style.now_ms, end))
+        }
+        (None, _) => clean(&one.state).into_owned(),
     };
-    let symbol = style.symbol(tone(&one.state));
+    let symbol = style.symbol(tone(one));
     let mut out = format!(
         "{symbol} {}  {}: {what}\n",
         clean(&one.node),

@@ -4,7 +4,9 @@ use super::endpoint_rotation::{address, from_to};
 use super::{Show, collapse, count, section, short_list};
 use crate::text::units::{relative, rfc3339};
 use crate::text::{Cell, Column, Style, Table, Tone, clean, one_line};
-use quorate_proto::v1::{EndpointRefStatus, MemberNames, RotationInfo, ShowEndpointResponse};
+use quorate_proto::v1::{
+    EndpointRefStatus, MemberNames, ReferenceState, RotationInfo, ShowEndpointResponse,
+};
 
 /// The NODE column of a Kubernetes object.
 const NO_NODE: &str = "(cluster)";
@@ -46,7 +48,7 @@ pub fn drift(response: &ShowEndpointResponse, style: &Style) -> String {
     let drifted = response
         .references
         .iter()
-        .filter(|one| one.state == "stray");
+        .filter(|one| one.state() == Some(ReferenceState::Stray));
     let incomplete = response
         .members
         .iter()
@@ -74,10 +76,8 @@ pub fn drift(response: &ShowEndpointResponse, style: &Style) -> String {
 
 /// Lists the good states, so that an unknown state from a newer coordinator does not pass.
 fn is_current(reference: &EndpointRefStatus) -> bool {
-    matches!(
-        reference.state.as_str(),
-        "in-line" | "local" | "earlier" | "outside"
-    )
+    use ReferenceState::{Earlier, InLine, Local, Outside};
+    matches!(reference.state(), Some(InLine | Local | Earlier | Outside))
 }
 
 fn has_all_sans(member: &MemberNames) -> bool {

@@ -4,8 +4,8 @@ use super::Show;
 use crate::text::units::{bytes, ms, relative, rfc3339};
 use crate::text::{Cell, Column, Style, Table, json};
 use quorate_proto::v1::{
-    ListArtifactsResponse, ListAuditResponse, ListCertificatesResponse, ListSnapshotsResponse,
-    ListTokensResponse,
+    CredentialState, ListArtifactsResponse, ListAuditResponse, ListCertificatesResponse,
+    ListSnapshotsResponse, ListTokensResponse,
 };
 
 impl Show for ListTokensResponse {
@@ -107,14 +107,10 @@ impl Show for ListCertificatesResponse {
         ];
         let mut table = Table::new(COLUMNS);
         for one in &self.certificates {
-            let state = match (one.revoked, ms(one.expires_unix) <= style.now_ms) {
-                (true, _) => "revoked",
-                (false, true) => "expired",
-                (false, false) => "live",
-            };
+            let state = CredentialState::of(one.revoked, ms(one.expires_unix) <= style.now_ms);
             table.row([
                 (&one.identity).into(),
-                Cell::state(state),
+                Cell::state(state.to_string()),
                 relative(style.now_ms, ms(one.expires_unix)).into(),
                 (&one.serial).into(),
                 rfc3339(ms(one.issued_unix)).into(),

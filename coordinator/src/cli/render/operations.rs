@@ -4,7 +4,7 @@ use super::Show;
 use crate::cli::failure::problem_lines;
 use crate::text::units::{duration, elapsed, relative, rfc3339};
 use crate::text::{Cell, Column, Style, Table, Tone, clean};
-use quorate_proto::v1::{ListOperationsResponse, OperationInfo};
+use quorate_proto::v1::{ListOperationsResponse, OperationInfo, OperationState};
 use std::time::Duration;
 
 const COLUMNS: &[Column] = &[
@@ -58,11 +58,11 @@ pub fn duration_of(operation: &OperationInfo, now_ms: i64) -> String {
 }
 
 pub fn is_finished(operation: &OperationInfo) -> bool {
-    operation.state != "running"
+    operation.state() != Some(OperationState::Running)
 }
 
 pub fn succeeded(operation: &OperationInfo) -> bool {
-    operation.state == "done"
+    operation.state() == Some(OperationState::Done)
 }
 
 /// The result line, followed by the problem if the operation failed.

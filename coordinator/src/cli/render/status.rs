@@ -9,7 +9,7 @@ use crate::spec::address::host_port;
 use crate::text::units::{bytes, ms, relative, rfc3339};
 use crate::text::{Cell, Column, Style, Table, Tone, clean, json, one_line};
 use quorate_proto::v1::{
-    Availability, BackendState, CertificateStatus, ClusterStatus, EtcdRow, EtcdStatus,
+    Availability, BackendState, CertificateStatus, ClusterStatus, EtcdRow, EtcdStatus, Health,
     LoadBalancerStatus, Problem, StatusResponse,
 };
 
@@ -52,9 +52,8 @@ impl Show for StatusResponse {
 
 /// Whether every cluster is in its desired state, which is healthy or stopped.
 pub fn all_healthy(status: &StatusResponse) -> bool {
-    let desired = ["healthy", "stopped"];
     let mut clusters = status.clusters.iter();
-    clusters.all(|one| desired.contains(&one.health.as_str()))
+    clusters.all(|one| matches!(one.health(), Some(Health::Healthy | Health::Stopped)))
 }
 
 fn cluster(status: &ClusterStatus, style: &Style) -> String {

@@ -78,7 +78,7 @@ fn refused_plan() {
         cluster: "prod".into(),
         revision: 3,
         refusals: vec![
-            Problem::new("refused-omission", "cp3 is not in the file")
+            Problem::new(Code::RefusedOmission, "cp3 is not in the file")
                 .at("cluster file, nodes")
                 .next("put it back"),
         ],

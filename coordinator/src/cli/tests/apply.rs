@@ -2,7 +2,7 @@
 
 use super::harness::*;
 use crate::store::{Key, Transaction};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 
 #[tokio::test]
 async fn plan_sends_the_referenced_files() {
@@ -90,7 +90,7 @@ async fn outcome_decides_the_exit_code() {
     cli.run(0, "operation list").await.out_has(&id);
 
     let mut record = end(&cli.engine, &id).await;
-    record.problem = Some(Problem::new("refused-quorum", "quorum would be lost"));
+    record.problem = Some(Problem::new(Code::RefusedQuorum, "quorum would be lost"));
     let refused = Transaction::new().put(Key::operation(&id), &record);
     cli.engine.shared.commit(refused).await.unwrap();
     cli.run(5, &watch).await.err_has("quorum would be lost");

@@ -5,7 +5,7 @@ use crate::cli::args::{Cli, Command};
 use crate::cli::commands::change::Change;
 use crate::cli::connect::connect;
 use clap::Parser;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
@@ -78,7 +78,7 @@ async fn replans_after_losing_a_race() {
 async fn replans_only_with_yes_and_once_if_no_operation_is_running() {
     let cli = Harness::new().await;
     let (client, (streams, _)) = (connect(&cli.context).await.unwrap(), cli.streams(""));
-    let busy = Err(Problem::new("refused-busy", "busy").at("c").into());
+    let busy = Err(Problem::new(Code::RefusedBusy, "busy").at("c").into());
     for (flags, replans) in [(&[][..], false), (&["--yes"], true)] {
         let words = [&["quorate", "apply", "-f", "c"], flags].concat();
         let Command::Apply(args) = Cli::parse_from(words).command else {

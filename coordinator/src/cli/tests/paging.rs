@@ -66,7 +66,7 @@ async fn pages_are_fetched_up_to_the_limit_and_an_old_coordinator_is_reported() 
     // An old coordinator ignores filters and sends no counts, and denies the calls that it does not know.
     let unfiltered = fetch(Some(150), None).await.unwrap_err();
     assert_contains(&unfiltered.problems[0].cause, "older than this client");
-    let denied = explain_version(Problem::new("denied-method", "no").into(), "logs");
+    let denied = explain_version(Problem::new(Code::DeniedMethod, "no").into(), "logs");
     assert_contains(&denied.problems[0].what, "too old for `quorate logs`");
 }
 

@@ -4,6 +4,7 @@ use super::changes::TrackedNode;
 use crate::cli::render::{count, counts};
 use crate::text::units::elapsed;
 use crate::text::{Style, Tone, activity, clean, one_line};
+use quorate_planner::model::Phase;
 use quorate_proto::v1::NodeProgress;
 use std::collections::BTreeMap;
 
@@ -27,11 +28,11 @@ pub struct Row {
 }
 
 pub fn state(node: &NodeProgress) -> State {
-    match node.phase.as_str() {
-        "failed" => State::Failed,
-        "ready" => State::Ready,
-        "waiting" => State::Waiting,
-        _ => State::Working,
+    match node.phase.parse() {
+        Ok(Phase::Failed) => State::Failed,
+        Ok(Phase::Ready) => State::Ready,
+        Ok(Phase::Waiting) => State::Waiting,
+        Ok(_) | Err(_) => State::Working,
     }
 }
 
@@ -144,7 +145,7 @@ mod tests {
     #[test]
     fn few_nodes_keep_their_order() {
         let mut failed = node("w1", "failed", "ignored");
-        failed.node.problem = Some(Problem::new("x", "disk\x07 full"));
+        failed.node.problem = Some(Problem::unlisted("x", "disk\x07 full"));
         let nodes = [
             node("cp1", "ready", ""),
             node("cp-22", "join", "promotes"),

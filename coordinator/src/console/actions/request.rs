@@ -124,7 +124,7 @@ impl Action {
 
     pub fn call(self, fields: &Fields) -> Result<Call, Problem> {
         let (cluster, node) = (fields.cluster.clone(), fields.node.clone());
-        let invalid = |what: String| Problem::new("invalid-form", what);
+        let invalid = |what: String| Problem::new(Code::InvalidForm, what);
         let maintenance = |action: MaintenanceAction| {
             Call::Maintenance(MaintenanceRequest {
                 action: action.into(),

@@ -184,7 +184,7 @@ pub async fn one(
         .min_by_key(|it| it.revoked);
     let Some(info) = enrolled else {
         return Err(
-            Problem::new("missing-node", "no machine has enrolled under this name")
+            Problem::new(Code::MissingNode, "no machine has enrolled under this name")
                 .at(name)
                 .next("quorate token create")
                 .into(),

@@ -6,7 +6,7 @@ use crate::engine::clock::ms_of;
 use crate::instruments::INSTRUMENTS;
 use crate::sessions::{Event, NodeView, Sessions};
 use crate::store::{Kind, Prefix, Store};
-use quorate_proto::v1::{CoordinatorMessage, OrderDone, Problem};
+use quorate_proto::v1::{Code, CoordinatorMessage, OrderDone, Problem};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -86,7 +86,7 @@ impl Agents for SessionAgents {
     fn send(&self, name: &str, message: CoordinatorMessage) -> Result<(), Problem> {
         self.sessions.send(name, message).map_err(|error| {
             Problem::new(
-                "agent-away",
+                Code::AgentAway,
                 format!("cannot reach the agent of {name}: {error}"),
             )
             .at(name)

@@ -11,7 +11,7 @@ use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, OperationRecord, store_error, unknown_operation};
 use crate::store::{Key, Transaction};
 use quorate_planner::model::ChangeKind;
-use quorate_proto::v1::{CancelOperationResponse, Problem};
+use quorate_proto::v1::{CancelOperationResponse, Code, Problem};
 
 /// A write can conflict with the loop, which updates the same records up to a few times a second.
 const MAX_ATTEMPTS: u32 = 5;
@@ -28,7 +28,7 @@ pub async fn cancel(
     loop {
         attempts += 1;
         match store_request(shared, caller, id).await {
-            Err(problem) if problem.code == "refused-conflict" && attempts < MAX_ATTEMPTS => {}
+            Err(problem) if problem.code == Code::RefusedConflict && attempts < MAX_ATTEMPTS => {}
             result => {
                 let operation = result?;
                 return Ok(CancelOperationResponse {
@@ -119,6 +119,6 @@ async fn store_request(
 pub fn refusal(record: &ClusterRecord) -> Option<Problem> {
     let CancelRefusal { cause, next } =
         operations::current(record)?.cancel_refusal(&record.name)?;
-    let problem = Problem::new("refused-cancel", "this operation cannot be cancelled");
+    let problem = Problem::new(Code::RefusedCancel, "this operation cannot be cancelled");
     Some(problem.at(&record.name).because(cause).next(next))
 }

@@ -8,7 +8,8 @@ use crate::engine::state::{COORDINATOR, ClusterRecord};
 use crate::pagination;
 use crate::store::Key;
 use quorate_proto::v1::{
-    CertificateInfo, NodeCertificate, Problem, ShowCertificatesRequest, ShowCertificatesResponse,
+    CertificateInfo, CertificateState, NodeCertificate, Problem, ShowCertificatesRequest,
+    ShowCertificatesResponse,
 };
 
 pub fn show(
@@ -63,7 +64,7 @@ pub fn show(
 pub fn in_state(filter: &str, certificate: &NodeCertificate) -> bool {
     match filter {
         "" => true,
-        "not-ok" => certificate.state != "ok",
+        "not-ok" => certificate.state() != Some(CertificateState::Ok),
         state => certificate.state == state,
     }
 }

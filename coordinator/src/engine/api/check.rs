@@ -38,9 +38,13 @@ pub async fn check(shared: &Arc<Shared>, name: &str) -> Result<CheckResponse, Pr
         // A cluster that is stopped or still starting is not expected to be healthy.
         if let Some(problem) = record.active.shutdown().and_then(|it| it.conflict(record)) {
             parts.push(vec![CheckLine {
-                category: "cluster".into(),
+                category: Category::Cluster.to_string(),
                 node: record.name.clone(),
-                finding: Some(finding("Stopped", Severity::Warning, Some(problem))),
+                finding: Some(Finding::new(
+                    CheckName::Stopped,
+                    Severity::Warning,
+                    Some(problem),
+                )),
             }]);
             continue;
         }
@@ -50,7 +54,7 @@ pub async fn check(shared: &Arc<Shared>, name: &str) -> Result<CheckResponse, Pr
         let components = components::lines(record, &agents, shared.now());
         let (cluster_components, node_components): (Vec<_>, Vec<_>) = components
             .into_iter()
-            .partition(|it| it.category == "cluster");
+            .partition(|it| it.category.parse() == Ok(Category::Cluster));
         parts.push(cluster_components);
         let reviewer = serving_control_plane(record, &agents);
         let (location, lines) = (
@@ -135,18 +139,26 @@ pub fn voters(agents: &BTreeMap<String, AgentState>) -> BTreeSet<String> {
 async fn check_node(shared: Arc<Shared>, node: String, order: Order) -> Vec<CheckLine> {
     let answer = shared.query(&node, order).await;
     let line = |finding| CheckLine {
-        category: "node".into(),
+        category: Category::Node.to_string(),
         node: node.clone(),
         finding: Some(finding),
     };
     match answer {
-        Err(problem) => vec![line(finding("Agent", Severity::Fatal, Some(problem)))],
+        Err(problem) => vec![line(Finding::new(
+            CheckName::Agent,
+            Severity::Fatal,
+            Some(problem),
+        ))],
         Ok(done) => {
             let result = done.result.unwrap_or_default();
-            let mut lines = vec![line(finding("Agent", Severity::Ok, None))];
+            let mut lines = vec![line(Finding::new(CheckName::Agent, Severity::Ok, None))];
             lines.extend(result.findings.into_iter().map(line));
             if let Some(problem) = result.problem {
-                lines.push(line(finding("Check", Severity::Fatal, Some(problem))));
+                lines.push(line(Finding::new(
+                    CheckName::Check,
+                    Severity::Fatal,
+                    Some(problem),
+                )));
             }
             lines
         }
@@ -157,7 +169,7 @@ fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLin
     let status = status::cluster_status(shared, record, &desired::desired_state(record))?;
     let etcd = status.etcd.unwrap_or_default();
     let line = |finding| CheckLine {
-        category: "cluster".into(),
+        category: Category::Cluster.to_string(),
         node: record.name.clone(),
         finding: Some(finding),
     };
@@ -167,7 +179,7 @@ fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLin
         let member = member.map_or("NODE", |node| &node.config.name);
         Some(
             Problem::new(
-                "etcd-unknown",
+                Code::EtcdUnknown,
                 "no etcd member returns a linearizable member list",
             )
             .because("quorum is lost, or no etcd member has a connected agent")
@@ -176,7 +188,7 @@ fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLin
     } else if etcd.healthy_voters < etcd.voters {
         Some(
             Problem::new(
-                "etcd-degraded",
+                Code::EtcdDegraded,
                 format!(
                     "{} of {} voters are healthy; {} more may fail",
                     etcd.healthy_voters,
@@ -198,11 +210,11 @@ fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLin
         (Some(_), true) => Severity::Warning,
         (Some(_), false) => Severity::Fatal,
     };
-    lines.push(line(finding("EtcdQuorum", severity, members)));
+    lines.push(line(Finding::new(CheckName::EtcdQuorum, severity, members)));
     for balancer in &status.load_balancers {
         let problem = (!balancer.running).then(|| {
             Problem::new(
-                "load-balancer-down",
+                Code::LoadBalancerDown,
                 format!("the load balancer on {} is not running", balancer.node),
             )
             .at(balancer.node.clone())
@@ -214,7 +226,11 @@ fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLin
         } else {
             Severity::Ok
         };
-        lines.push(line(finding("LoadBalancer", severity, problem)));
+        lines.push(line(Finding::new(
+            CheckName::LoadBalancer,
+            severity,
+            problem,
+        )));
     }
     let Observation { desired, facts, .. } = Observation::of(shared, record)?;
     lines.extend(virtual_ip_finding(&facts, &desired).map(line));
@@ -225,35 +241,49 @@ fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLin
     );
     let agents = shared.agents_of(record);
     for problem in dead_nodes::findings(record, &agents) {
-        lines.push(line(finding("DeadNodes", Severity::Warning, Some(problem))));
+        lines.push(line(Finding::new(
+            CheckName::DeadNodes,
+            Severity::Warning,
+            Some(problem),
+        )));
     }
     let severity = match status.orphans.is_empty() {
         true => Severity::Ok,
         false => Severity::Warning,
     };
     if status.orphans.is_empty() {
-        lines.push(line(finding("Orphans", severity, None)));
+        lines.push(line(Finding::new(CheckName::Orphans, severity, None)));
     }
     for orphan in status.orphans {
-        lines.push(line(finding("Orphans", severity, Some(orphan))));
+        lines.push(line(Finding::new(
+            CheckName::Orphans,
+            severity,
+            Some(orphan),
+        )));
     }
     if let Some(problem) = versions::support_ended(&record.spec, shared.now()) {
-        const NAME: &str = "ReleaseSupport";
+        const NAME: CheckName = CheckName::ReleaseSupport;
         let severity = match record.spec.ignores(NAME) {
             true => Severity::Ignored,
             false => Severity::Warning,
         };
-        lines.push(line(finding(NAME, severity, Some(problem))));
+        lines.push(line(Finding::new(NAME, severity, Some(problem))));
     }
     let (severity, overdue) = snapshots::overdue(shared, record).unzip();
     let severity = severity.unwrap_or(Severity::Ok);
-    lines.push(line(finding("Snapshots", severity, overdue)));
+    lines.push(line(Finding::new(CheckName::Snapshots, severity, overdue)));
     let key = apt::key_expiry(record.spec.apt.as_ref(), clock::unix().unsigned_abs());
-    lines.extend(key.map(|(severity, it)| line(finding("AptKey", severity, Some(it)))));
+    lines.extend(
+        key.map(|(severity, it)| line(Finding::new(CheckName::AptKey, severity, Some(it)))),
+    );
     lines.extend(endpoint_lines(shared, record)?.into_iter().map(line));
     for notice in shared.store.notices() {
-        let problem = Problem::new("store-notice", notice).at("the coordinator's state");
-        lines.push(line(finding("Store", Severity::Warning, Some(problem))));
+        let problem = Problem::new(Code::StoreNotice, notice).at("the coordinator's state");
+        lines.push(line(Finding::new(
+            CheckName::Store,
+            Severity::Warning,
+            Some(problem),
+        )));
     }
     Ok(lines)
 }
@@ -263,7 +293,7 @@ fn expiry_findings(record: &ClusterRecord, facts: &Facts, desired: &DesiredState
     let found = renewal::expired(facts, desired).into_iter().map(|node| {
         let what =
             format!("the certificates of {node} have expired, so clients cannot connect to it");
-        let problem = Problem::new("certificates-ended", what)
+        let problem = Problem::new(Code::CertificatesEnded, what)
             .at(node.0)
             .because(
                 "they were not renewed because the coordinator or the node's agent was offline",
@@ -272,7 +302,7 @@ fn expiry_findings(record: &ClusterRecord, facts: &Facts, desired: &DesiredState
                 "quorate certificates renew --cluster {}",
                 record.name
             ));
-        finding("Certificates", Severity::Fatal, Some(problem))
+        Finding::new(CheckName::Certificates, Severity::Fatal, Some(problem))
     });
     found.collect()
 }
@@ -285,14 +315,14 @@ fn virtual_ip_finding(facts: &Facts, desired: &DesiredState) -> Option<Finding> 
         [] => (Severity::Fatal, Problem::unheld_virtual_ip(address)),
         [one] => (
             Severity::Ok,
-            Problem::new("ok", format!("{one} holds {address}")),
+            Problem::new(Code::Ok, format!("{one} holds {address}")),
         ),
         [_, _, ..] => (
             Severity::Fatal,
             Problem::split_virtual_ip(address, &holders),
         ),
     };
-    Some(finding("VirtualIP", severity, Some(problem)))
+    Some(Finding::new(CheckName::VirtualIP, severity, Some(problem)))
 }
 
 /// Counts the current endpoint references, and reports the other references and any certificate that lacks a SAN.
@@ -303,13 +333,17 @@ fn endpoint_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Finding
     let current = response
         .references
         .iter()
-        .filter(|it| it.state == "in-line");
+        .filter(|it| it.state() == Some(ReferenceState::InLine));
     let current = current.count();
     if current > 0 {
         let endpoint = desired::address(node_endpoint(&record.spec.cluster).as_ref());
         let what = format!("{current} endpoint references point to {endpoint}");
-        let inventory = Problem::new("endpoint-in-line", what);
-        findings.push(finding("Endpoint", Severity::Ok, Some(inventory)));
+        let inventory = Problem::new(Code::EndpointInLine, what);
+        findings.push(Finding::new(
+            CheckName::Endpoint,
+            Severity::Ok,
+            Some(inventory),
+        ));
     }
     let found = |it| reference_finding(it, &record.name, &repair);
     findings.extend(response.references.iter().filter_map(found));
@@ -319,7 +353,7 @@ fn endpoint_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Finding
         .filter(|it| it.known && !it.missing.is_empty())
     {
         let problem = Problem::new(
-            "endpoint-name-missing",
+            Code::EndpointNameMissing,
             format!(
                 "the serving certificate lacks these SANs: {}",
                 member.missing.join(", ")
@@ -329,10 +363,14 @@ fn endpoint_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Finding
             .at(member.node.clone())
             .because("it was changed by hand, or restored from an older copy")
             .next(repair.clone());
-        findings.push(finding("Endpoint", Severity::Warning, Some(problem)));
+        findings.push(Finding::new(
+            CheckName::Endpoint,
+            Severity::Warning,
+            Some(problem),
+        ));
     }
     if findings.is_empty() {
-        findings.push(finding("Endpoint", Severity::Ok, None));
+        findings.push(Finding::new(CheckName::Endpoint, Severity::Ok, None));
     }
     Ok(findings)
 }
@@ -344,25 +382,25 @@ fn reference_finding(
     repair: &str,
 ) -> Option<Finding> {
     let describe = || format!("{} points to {:?}", reference.location, reference.value);
-    let (severity, problem) = match reference.state.as_str() {
-        "stray" => (
+    let (severity, problem) = match reference.state() {
+        Some(ReferenceState::Stray) => (
             Severity::Warning,
-            Problem::new("endpoint-stray", describe())
+            Problem::new(Code::EndpointStray, describe())
                 .because("it was changed by hand, or restored from an older copy")
                 .next(repair),
         ),
-        "unknown" => (
+        Some(ReferenceState::Unknown) => (
             Severity::Warning,
             Problem::new(
-                "endpoint-unknown",
+                Code::EndpointUnknown,
                 "the node's endpoint references are unknown",
             )
             .because("its agent is disconnected, or older than the coordinator")
             .next(&reference.next),
         ),
-        "outside" if !reference.next.is_empty() => (
+        Some(ReferenceState::Outside) if !reference.next.is_empty() => (
             Severity::Ok,
-            Problem::new("endpoint-outside", describe()).next(&reference.next),
+            Problem::new(Code::EndpointOutside, describe()).next(&reference.next),
         ),
         _ => return None,
     };
@@ -370,13 +408,9 @@ fn reference_finding(
         "" => cluster,
         node => node,
     };
-    Some(finding("Endpoint", severity, Some(problem.at(at))))
-}
-
-fn finding(name: &str, severity: Severity, problem: Option<Problem>) -> Finding {
-    Finding {
-        name: name.to_owned(),
-        severity: severity as i32,
-        problem,
-    }
+    Some(Finding::new(
+        CheckName::Endpoint,
+        severity,
+        Some(problem.at(at)),
+    ))
 }

@@ -6,7 +6,7 @@ use crate::engine::state::store_error;
 use crate::spec::file::{self, Role};
 use crate::spec::{export, is_label_value};
 use crate::store::Key;
-use quorate_proto::v1::{CreateTokenRequest, ExportClusterResponse, Problem};
+use quorate_proto::v1::{Code, CreateTokenRequest, ExportClusterResponse, Problem};
 
 pub fn export(
     shared: &Shared,
@@ -21,7 +21,7 @@ pub fn export(
     let file = export::file(&record.spec, applied.as_deref());
     if !caller.starts_with("admin/") && file::parse(&file).is_ok_and(|it| it.has_inline_secrets()) {
         return Err(Problem::new(
-            "denied-export",
+            Code::DeniedExport,
             "only an admin may export this cluster file",
         )
         .at(cluster)
@@ -71,7 +71,7 @@ pub fn placement(
     else {
         let known = Role::list(&known);
         return Err(Problem::new(
-            "invalid-role",
+            Code::InvalidRole,
             format!("the roles of this cluster are {known}"),
         )
         .at(record.name)
@@ -79,7 +79,7 @@ pub fn placement(
     };
     if !is_label_value(&request.zone) {
         return Err(Problem::new(
-            "invalid-zone",
+            Code::InvalidZone,
             "a zone must be a valid label value, such as rack-1",
         ));
     }
@@ -106,7 +106,7 @@ pub fn check_name(shared: &Shared, placement: &Placement, name: &str) -> Result<
         ),
     };
     Err(Problem::new(
-        "denied-token-scope",
+        Code::DeniedTokenScope,
         "this token does not cover the node with this name",
     )
     .at(name)

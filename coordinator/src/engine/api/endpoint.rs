@@ -95,23 +95,23 @@ struct Classifier {
 }
 
 impl Classifier {
-    fn state(&self, kind: EndpointRefKind, value: &str) -> &'static str {
+    fn state(&self, kind: EndpointRefKind, value: &str) -> ReferenceState {
         match kind {
-            EndpointRefKind::Local => "local",
+            EndpointRefKind::Local => ReferenceState::Local,
             EndpointRefKind::Outside | EndpointRefKind::User | EndpointRefKind::Unspecified
                 if value == self.wanted || value == self.public =>
             {
-                "in-line"
+                ReferenceState::InLine
             }
-            EndpointRefKind::Outside | EndpointRefKind::Unspecified => "outside",
-            EndpointRefKind::Follows if value == self.wanted => "in-line",
+            EndpointRefKind::Outside | EndpointRefKind::Unspecified => ReferenceState::Outside,
+            EndpointRefKind::Follows if value == self.wanted => ReferenceState::InLine,
             EndpointRefKind::User | EndpointRefKind::Follows
                 if Some(value) == self.other.as_deref() =>
             {
-                "earlier"
+                ReferenceState::Earlier
             }
-            EndpointRefKind::User => "outside",
-            EndpointRefKind::Follows => "stray",
+            EndpointRefKind::User => ReferenceState::Outside,
+            EndpointRefKind::Follows => ReferenceState::Stray,
         }
     }
 
@@ -124,15 +124,20 @@ impl Classifier {
     ) -> EndpointRefStatus {
         let state = self.state(kind, value);
         let next = match state {
-            "stray" => "quorate endpoint repair",
-            "outside" => "quorate does not manage this reference: set it to the endpoint manually",
-            _ => "",
+            ReferenceState::Stray => "quorate endpoint repair",
+            ReferenceState::Outside => {
+                "quorate does not manage this reference: set it to the endpoint manually"
+            }
+            ReferenceState::InLine
+            | ReferenceState::Local
+            | ReferenceState::Earlier
+            | ReferenceState::Unknown => "",
         };
         EndpointRefStatus {
             node: node.to_owned(),
             location: location.to_owned(),
             value: value.to_owned(),
-            state: state.to_owned(),
+            state: state.to_string(),
             next: next.to_owned(),
         }
     }
@@ -168,7 +173,7 @@ fn references(
         {
             None => references.push(EndpointRefStatus {
                 node: node.name.0.clone(),
-                state: "unknown".into(),
+                state: ReferenceState::Unknown.to_string(),
                 next: format!("on {}: systemctl status quorate-agent", node.name),
                 ..EndpointRefStatus::default()
             }),
@@ -223,7 +228,7 @@ fn objects(
     if has_info && !objects.info_signed {
         references.push(EndpointRefStatus {
             location: "signatures of kube-public/cluster-info".into(),
-            state: "stray".into(),
+            state: ReferenceState::Stray.to_string(),
             next:
                 "check kube-controller-manager, which signs cluster-info for each bootstrap token"
                     .into(),

@@ -154,9 +154,9 @@ pub fn cluster_status(
     };
     let health = health(record, desired, &facts, &round, &etcd);
     // A cluster that is forming or stopped is not expected to run its virtual IP and its proxies.
-    let faults = match health {
-        "healthy" | "degraded" => faults::faults(&facts, desired),
-        _ => Vec::new(),
+    let faults = match matches!(health, Health::Healthy | Health::Degraded) {
+        true => faults::faults(&facts, desired),
+        false => Vec::new(),
     };
     down.extend(
         faults
@@ -166,10 +166,12 @@ pub fn cluster_status(
     let around = availability::surroundings(&record.spec, desired, &agents);
     let no_endpoint = faults.contains(&Fault::NoHolder)
         && layout::host(desired, &around.resolved) == Host::VirtualIp;
-    let health = match health {
-        _ if no_endpoint => "unavailable",
-        "healthy" if !down.is_empty() => "degraded",
-        health => health,
+    let health = if no_endpoint {
+        Health::Unavailable
+    } else if health == Health::Healthy && !down.is_empty() {
+        Health::Degraded
+    } else {
+        health
     };
     let mut nodes = nodes::node_statuses(record, &facts, &round, &agents, now);
     nodes::note_proxies(&mut nodes, &faults);
@@ -184,7 +186,7 @@ pub fn cluster_status(
         distribution: record.spec.cluster.distribution,
         version: record.spec.cluster.version.clone(),
         endpoint: record.spec.cluster.endpoint.clone(),
-        health: health.to_owned(),
+        health: health.to_string(),
         nodes,
         etcd: Some(etcd),
         load_balancers,
@@ -271,27 +273,27 @@ fn health(
     facts: &Facts,
     round: &round::Round,
     etcd: &EtcdStatus,
-) -> &'static str {
+) -> Health {
     if let Some(health) = operations::current(record).and_then(|it| it.health(record)) {
         return health;
     }
     if record.bootstrap_node.is_none() || (record.operation.is_some() && etcd.voters == 0) {
-        return "forming";
+        return Health::Forming;
     }
     if !etcd.known {
-        return "unknown";
+        return Health::Unknown;
     }
     if etcd.failure_tolerance < 0 {
-        return "unavailable";
+        return Health::Unavailable;
     }
     let all_ready = round.progress.values().all(|p| p.phase == Phase::Ready);
     let all_serve = desired
         .control_planes()
         .all(|node| health::serves(facts, desired, node) == Some(true));
     if all_ready && all_serve && etcd.healthy_voters == etcd.voters {
-        "healthy"
+        Health::Healthy
     } else {
-        "degraded"
+        Health::Degraded
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::engine::execute::query;
 use crate::engine::shared::Shared;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{Collect, Order, Problem};
+use quorate_proto::v1::{Code, Collect, Order, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 
 const COLLECT_PROTOCOL: u32 = 7;
@@ -19,7 +19,7 @@ pub async fn collect(shared: &Shared, node: &str) -> Result<BTreeMap<String, Str
         .is_some_and(|it| it.protocol < COLLECT_PROTOCOL)
     {
         return Err(Problem::new(
-            "agent-too-old",
+            Code::AgentTooOld,
             "its agent is too old to send more than logs",
         )
         .next(format!("quorate node upgrade-agent {node}")));

@@ -7,7 +7,7 @@ use crate::store::Transaction;
 use quorate_planner::health;
 use quorate_planner::model::NodeName;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{Problem, SignClient, SignUserRequest, SignUserResponse};
+use quorate_proto::v1::{Code, Problem, SignClient, SignUserRequest, SignUserResponse};
 use std::sync::Arc;
 
 const SIGN_SECONDS: u32 = 20;
@@ -23,7 +23,7 @@ pub async fn sign_user(
     let Observation { desired, facts, .. } = Observation::of(shared, &record)?;
     let signer: NodeName = health::api_control_plane(&facts, &desired).ok_or_else(|| {
         Problem::new(
-            "cluster-not-ready",
+            Code::ClusterNotReady,
             "no healthy control plane can sign the certificate",
         )
         .at(record.name.clone())

@@ -19,7 +19,7 @@ use quorate_planner::health;
 use quorate_planner::model::{DesiredState, Facts, NodeName, Phase, StepKind};
 use quorate_planner::round::Round;
 use quorate_proto::limits::PROTOCOL;
-use quorate_proto::v1::{NodeConfig, Problem};
+use quorate_proto::v1::{Code, NodeConfig, Problem};
 
 type Joins = [(String, JoinRecord)];
 
@@ -312,7 +312,8 @@ pub fn describe(
         JoinState::Waiting => {
             let reason = blocker(record, desired, facts, &joins)
                 .unwrap_or_else(|| "its agent has not reported".to_owned());
-            let problem = Problem::new("join-waiting", format!("{name} waits to join: {reason}"));
+            let problem =
+                Problem::new(Code::JoinWaiting, format!("{name} waits to join: {reason}"));
             Some(problem.at(name).next(format!(
                 "it then joins by itself; to prevent that: quorate node revoke {name}"
             )))

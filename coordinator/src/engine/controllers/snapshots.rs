@@ -139,7 +139,7 @@ mod tests {
             ask(&mut recent, NOW + 1).is_empty(),
             "both requests are running"
         );
-        let failed = Err(Problem::new("disk-full", "no space left"));
+        let failed = Err(Problem::unlisted("disk-full", "no space left"));
         record_failures(&mut recent, "prod", &[("c".to_owned(), failed)]);
         assert_eq!(ask(&mut recent, NOW + 2), ["a"]);
         assert!(ask(&mut recent, NOW + 3).is_empty());

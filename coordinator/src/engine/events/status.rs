@@ -4,7 +4,7 @@
 use crate::engine::mutex::lock;
 use crate::pagination;
 use crate::store::Revision;
-use quorate_proto::v1::{ClusterNodeStatus, ClusterStatus, Problem, StatusEvent};
+use quorate_proto::v1::{ClusterNodeStatus, ClusterStatus, Code, Problem, StatusEvent};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -72,7 +72,7 @@ impl StatusEvents {
     pub fn admit_watcher(&self) -> Result<OwnedSemaphorePermit, Problem> {
         Arc::clone(&self.permits).try_acquire_owned().map_err(|_| {
             let what = format!("the limit of {MAX_WATCHERS} status watchers is reached");
-            Problem::new("exhausted-watchers", what).next("run quorate status without --watch")
+            Problem::new(Code::ExhaustedWatchers, what).next("run quorate status without --watch")
         })
     }
 

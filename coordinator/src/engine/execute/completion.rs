@@ -76,7 +76,7 @@ pub async fn store(
 ) -> Result<(), Problem> {
     record.operation = None;
     end_rollout(&mut record, view, operation.state);
-    let detail = format!("{}: {}", operation.id, operation.state.as_str());
+    let detail = format!("{}: {}", operation.id, operation.state);
     let transaction = view
         .if_unchanged()
         .put(Key::operation(&operation.id), &operation)
@@ -99,7 +99,7 @@ pub fn report_end(cx: &mut LoopState, operation: &OperationRecord) {
         operation = %operation.id,
         cluster = %operation.cluster,
         kind = %operation.kind,
-        outcome = %operation.state.as_str(),
+        outcome = %operation.state,
         duration_ms = operation.finished_ms.saturating_sub(operation.started_ms),
         reason = operation.problem.as_ref().map(Problem::reason),
         "operation finished"

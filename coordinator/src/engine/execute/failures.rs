@@ -7,9 +7,8 @@ use crate::engine::state::history::{self, StepEntry, is_not_ready};
 use crate::store::{Key, Transaction};
 use quorate_planner::membership::join::JOINER_SILENT_MS;
 use quorate_planner::model::{LostWhen, NodeName, StepFailure, StepKind, Time};
-use quorate_proto::problem::ORDER_CANCELLED;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{OrderResult, Problem};
+use quorate_proto::v1::{Code, OrderResult, Problem};
 
 /// An agent ends an order at its deadline. The order counts as lost if no result has arrived this long afterwards.
 const LOST_AFTER_DEADLINE_MS: u64 = 60_000;
@@ -22,7 +21,7 @@ pub fn failed(cx: &mut LoopState, view: &StoredView, pending: &OrderRecord, resu
     let problem = result
         .problem
         .clone()
-        .unwrap_or_else(|| Problem::new("order-failed", "the order failed"));
+        .unwrap_or_else(|| Problem::new(Code::OrderFailed, "the order failed"));
     if is_not_ready(pending.step, &problem) {
         return;
     }
@@ -34,7 +33,7 @@ pub fn failed(cx: &mut LoopState, view: &StoredView, pending: &OrderRecord, resu
     // An order of an earlier operation used settings that this operation may have corrected.
     let operation = view.operation.as_ref();
     let earlier = operation.is_some_and(|it| it.id != pending.order.operation);
-    let cancelled = problem.code == ORDER_CANCELLED;
+    let cancelled = problem.code == Code::OrderCancelled;
     // The timeout of a temporary drain is the operator's limit, so it is not tried three times.
     let timed_out = matches!(&pending.order.action, Some(Action::DrainNode(it))
         if it.temporary && result.duration_ms / 1_000 >= it.within_seconds.into());
@@ -82,7 +81,7 @@ pub fn join_failed(cx: &mut LoopState, view: &View, node: &NodeName, reason: &st
     let error = last.map_or(reason, |it| &it.last_error).to_owned();
     let permanent = last.is_some_and(|it| it.permanent);
     cx.failures.retain(|it| !is_part(it));
-    let problem = Problem::new("join-abandoned", "the join was abandoned").because(&error);
+    let problem = Problem::new(Code::JoinAbandoned, "the join was abandoned").because(&error);
     cx.record_failure(StepKind::AddMember, node, error, view.now)
         .permanent = permanent;
     let operation = view.operation.as_ref();

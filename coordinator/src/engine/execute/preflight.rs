@@ -3,8 +3,9 @@
 
 use crate::engine::agents::AgentState;
 use quorate_planner::model::NodeName;
+use quorate_proto::check::{fatal, warning};
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{Finding, HostFacts, Order, Problem, Severity};
+use quorate_proto::v1::{CheckName, Code, Finding, HostFacts, Order, Problem};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::OnceLock;
 
@@ -14,12 +15,15 @@ const NO_MACHINE_ID: [&str; 2] = ["", "uninitialized"];
 /// Converts a member's findings about `node`, named `Reach-NODE-PORT`, into findings of `node`.
 pub fn findings_from(member: &str, node: &str, findings: &[Finding]) -> Vec<Finding> {
     let own = |finding: &Finding| {
-        let about = finding.name.strip_prefix("Reach-")?.rsplit_once('-');
+        let about = finding.subject(CheckName::Reach)?.rsplit_once('-');
         let (_, port) = about.filter(|(of, _)| *of == node)?;
         let mut problem = finding.problem.clone().unwrap_or_default();
         problem.what = format!("from {member}, {}", problem.what);
         problem.next = format!("allow connections from {member} to TCP port {port} of this node");
-        Some(fatal(&format!("ReachedFrom-{member}-{port}"), problem))
+        Some(fatal(
+            CheckName::ReachedFrom.of(format!("{member}-{port}")),
+            problem,
+        ))
     };
     findings.iter().filter_map(own).collect()
 }
@@ -97,39 +101,39 @@ impl<'a> Identity<'a> {
         match self {
             Identity::MachineId(id) => {
                 let what = format!("{node} and {other} have the same machine id, {id}");
-                let problem = Problem::new("machine-id-twice", what)
+                let problem = Problem::new(Code::MachineIdTwice, what)
                     .at("/etc/machine-id")
                     .because("they were copied from one disk; DHCP may give both the same address, and pod networks treat them as one machine")
                     .next(format!("on {node}: rm /etc/machine-id; systemd-machine-id-setup; reboot"));
-                fatal("UniqueMachineId", problem)
+                fatal(CheckName::UniqueMachineId, problem)
             }
             Identity::Hostname(name) => {
                 let what = format!("{node} and {other} have the same hostname, {name}");
-                let problem = Problem::new("hostname-twice", what)
+                let problem = Problem::new(Code::HostnameTwice, what)
                     .at("/etc/hostname")
                     .because("they were copied from one disk; Kubernetes requires a unique hostname for each machine")
                     .next(format!("on {node}: hostnamectl hostname {node}"));
-                fatal("UniqueHostname", problem)
+                fatal(CheckName::UniqueHostname, problem)
             }
             Identity::ProductUuid(uuid) => {
                 let what = format!("{node} and {other} have the same product UUID, {uuid}");
-                let problem = Problem::new("product-uuid-twice", what)
+                let problem = Problem::new(Code::ProductUuidTwice, what)
                     .at("/sys/class/dmi/id/product_uuid")
                     .because(
                         "they were cloned; storage drivers and some pod networks treat them as one machine",
                     )
                     .next(format!("give {node} a unique UUID in the hypervisor"));
-                warning("UniqueProductUuid", problem)
+                warning(CheckName::UniqueProductUuid, problem)
             }
             Identity::Mac(mac) => {
                 let what = format!("{node} and {other} have the same MAC address, {mac}");
-                let problem = Problem::new("mac-twice", what)
+                let problem = Problem::new(Code::MacTwice, what)
                     .at("/sys/class/net")
                     .because("they were cloned; on one network they get each other's packets")
                     .next(format!(
                         "give {node} a unique MAC address, unless the interfaces are on separate networks"
                     ));
-                warning("UniqueMac", problem)
+                warning(CheckName::UniqueMac, problem)
             }
         }
     }
@@ -139,25 +143,11 @@ fn host(agent: &AgentState) -> Option<&HostFacts> {
     agent.report.as_ref()?.host.as_ref()
 }
 
-fn warning(name: &str, problem: Problem) -> Finding {
-    Finding {
-        severity: Severity::Warning as i32,
-        ..fatal(name, problem)
-    }
-}
-
-fn fatal(name: &str, problem: Problem) -> Finding {
-    Finding {
-        name: name.to_owned(),
-        severity: Severity::Fatal as i32,
-        problem: Some(problem),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use quorate_proto::v1::NodeReport;
+    use quorate_proto::v1::Severity;
     use std::sync::Arc;
 
     fn agent(machine_id: &str, hostname: &str) -> AgentState {
@@ -235,7 +225,7 @@ mod tests {
             name: format!("Reach-{node}-2380"),
             severity: Severity::Fatal as i32,
             problem: Some(Problem::new(
-                "peer-unreachable",
+                Code::PeerUnreachable,
                 "10.0.0.4:2380 is not reachable",
             )),
         };

@@ -3,12 +3,16 @@
 
 use crate::engine::state::FindingsRecord;
 use quorate_planner::model::{DesiredNode, DesiredState, MAX_ATTEMPTS, StepFailure, StepKind};
-use quorate_proto::v1::{Finding, Severity};
+use quorate_proto::v1::{Code, Finding, Severity};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The codes of problems that can clear by themselves, for example when a machine boots or a network or registry recovers.
-const TRANSIENT: [&str; 3] = ["peer-unreachable", "peer-refused", "images-missing"];
+const TRANSIENT: [Code; 3] = [
+    Code::PeerUnreachable,
+    Code::PeerRefused,
+    Code::ImagesMissing,
+];
 
 /// Describes the fatal findings if all of them are transient and this was not the last attempt.
 pub fn transient_failure(
@@ -21,7 +25,9 @@ pub fn transient_failure(
         .filter(|finding| finding.severity() == Severity::Fatal)
         .map(|finding| finding.problem.clone().unwrap_or_default());
     let fatal: Vec<_> = fatal.collect();
-    let transient = fatal.iter().all(|it| TRANSIENT.contains(&it.code.as_str()));
+    let transient = fatal
+        .iter()
+        .all(|it| TRANSIENT.iter().any(|code| it.code == *code));
     let tried = failures
         .iter()
         .find(|it| it.kind == StepKind::Preflight && it.subject.0 == subject)
@@ -57,7 +63,7 @@ mod tests {
         Finding {
             name: "F".to_owned(),
             severity: Severity::Fatal as i32,
-            problem: Some(Problem::new(code, code)),
+            problem: Some(Problem::unlisted(code, code)),
         }
     }
 

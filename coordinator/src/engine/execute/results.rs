@@ -10,9 +10,8 @@ use crate::engine::state::{ClusterRecord, FindingsRecord, OrderRecord, pending_s
 use crate::sessions::Share;
 use crate::store::{Key, Transaction};
 use quorate_planner::model::{ActiveOperation, Formation, NodeName, StepKind};
-use quorate_proto::problem::UPDATE_ROLLED_BACK;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{Measured, OrderDone, OrderResult, OrderStatus, Problem};
+use quorate_proto::v1::{Code, Measured, OrderDone, OrderResult, OrderStatus, Problem};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -88,7 +87,7 @@ async fn record_batch(
         match commit_batch(cx, &view, &matched, after_step).await {
             Ok(()) => break,
             // An operator wrote the cluster's record in the same moment.
-            Err(problem) if problem.code == "refused-conflict" && tries < COMMIT_ATTEMPTS => {
+            Err(problem) if problem.code == Code::RefusedConflict && tries < COMMIT_ATTEMPTS => {
                 cx.failures = before;
             }
             Err(problem) => return Err(problem),
@@ -179,7 +178,7 @@ async fn commit_batch(
             if result
                 .problem
                 .as_ref()
-                .is_some_and(|it| it.code == UPDATE_ROLLED_BACK)
+                .is_some_and(|it| it.code == Code::UpdateRolledBack)
             {
                 updates::after_rollback(changes.record_mut(view), pending);
             }

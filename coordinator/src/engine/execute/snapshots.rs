@@ -135,7 +135,7 @@ pub async fn create(
     left.retain(|it| it.can_snapshot);
     if left.is_empty() {
         return Err(Problem::new(
-            "refused-no-quorum",
+            Code::RefusedNoQuorum,
             "cannot take a snapshot: no connected etcd member has quorum",
         )
         .at(name)
@@ -176,9 +176,11 @@ pub async fn send(
     let name = &request.cluster;
     let record = shared.cluster_entry(name)?.value;
     if record.spec.node(&request.node).is_none() {
-        return Err(Problem::new("missing-node", "the cluster has no such node")
-            .at(request.node)
-            .next("quorate snapshot list"));
+        return Err(
+            Problem::new(Code::MissingNode, "the cluster has no such node")
+                .at(request.node)
+                .next("quorate snapshot list"),
+        );
     }
     let detail = format!("{name}: {} of {}", request.snapshot, request.node);
     let audit = Transaction::new().audit(caller, "export-snapshot", detail);
@@ -238,7 +240,7 @@ pub fn overdue(shared: &Shared, record: &ClusterRecord) -> Option<(Severity, Pro
         ),
         None => "there is no snapshot of etcd".to_owned(),
     };
-    let problem = Problem::new("snapshot-overdue", what)
+    let problem = Problem::new(Code::SnapshotOverdue, what)
         .because(match failed.is_empty() {
             true => "no voter is reachable, or the voters' disks are full".to_owned(),
             false => failed.join("; "),
@@ -276,7 +278,7 @@ fn single(
         return None;
     };
     let what = format!("only {only} holds a recent snapshot of etcd");
-    let problem = Problem::new("snapshot-single", what);
+    let problem = Problem::new(Code::SnapshotSingle, what);
     if members.len() < COPIES {
         let problem = problem
             .because("it is the only member, so its snapshots are lost if its machine is")

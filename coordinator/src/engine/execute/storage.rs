@@ -12,8 +12,6 @@ use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use std::sync::Arc;
 
-/// The agent's problem code for a refusal.
-const REFUSED: &str = "storage-unhealthy";
 /// The Rook check runs three commands in the toolbox.
 const MAX_COMMANDS: u32 = 3;
 
@@ -21,7 +19,9 @@ fn verdict(result: &OrderResult) -> StorageVerdict {
     let problem = result.problem.clone().unwrap_or_default();
     match result.status() {
         OrderStatus::Succeeded => StorageVerdict::Approved,
-        OrderStatus::Failed if problem.code == REFUSED => StorageVerdict::Refused(problem.what),
+        OrderStatus::Failed if problem.code == Code::StorageUnhealthy => {
+            StorageVerdict::Refused(problem.what)
+        }
         OrderStatus::Failed
         | OrderStatus::Refused
         | OrderStatus::Interrupted
@@ -61,7 +61,7 @@ pub async fn check_before_stop(
     let storage = record.spec.storage.as_ref()?;
     let desired = desired::desired_state(record);
     let refused = |what: String| {
-        Problem::new("refused-storage", what)
+        Problem::new(Code::RefusedStorage, what)
             .at(record.name.clone())
             .because("the cluster file requires a storage check first (storage.check)")
             .next("repair the storage system, or apply the cluster file without `storage`")

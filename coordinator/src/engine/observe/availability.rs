@@ -9,7 +9,7 @@ use quorate_planner::safety::availability::layout::{
 };
 use quorate_planner::safety::availability::{Weakness, assess};
 use quorate_proto::kubeadm::documents::{Kind, parse};
-use quorate_proto::v1::{Availability, Loss, Problem};
+use quorate_proto::v1::{Availability, Code, Loss, Problem};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -178,7 +178,13 @@ fn single_point(part: Part, kind: &str, names: &[impl ToString], outside_only: b
     if outside_only && part == Part::Endpoint {
         what += " for outside clients; nodes keep working through their own proxies";
     }
-    Problem::new(&format!("single-point-{}", key(part)), what).at(format!("{kind}{names}"))
+    let code = match part {
+        Part::Etcd => Code::SinglePointEtcd,
+        Part::ApiServers => Code::SinglePointApiServers,
+        Part::Endpoint => Code::SinglePointEndpoint,
+        Part::Dns => Code::SinglePointDns,
+    };
+    Problem::new(code, what).at(format!("{kind}{names}"))
 }
 
 /// `redundant` says that the cluster file already provides a spare machine for this part.

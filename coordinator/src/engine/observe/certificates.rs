@@ -8,8 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The kind of an agent's own certificate.
 pub const AGENT: &str = "agent";
-const OK: &str = "ok";
-const UNREADABLE: &str = "unreadable";
 const DAY: i64 = 24 * 3600;
 /// How long before the expiry a warning is shown. Automatic renewal happens earlier.
 const SOON: i64 = 30 * DAY;
@@ -28,29 +26,31 @@ pub fn classify(
 ) -> NodeCertificate {
     let state = state(&certificate, now);
     let next = match state {
-        OK => String::new(),
-        UNREADABLE => format!("on {node}: inspect {}", certificate.location),
-        _ => next_step(cluster, node, &certificate),
+        CertificateState::Ok => String::new(),
+        CertificateState::Unreadable => format!("on {node}: inspect {}", certificate.location),
+        CertificateState::EndsSoon | CertificateState::Ended => {
+            next_step(cluster, node, &certificate)
+        }
     };
     NodeCertificate {
         cluster: cluster.to_owned(),
         node: node.to_owned(),
         certificate: Some(certificate),
-        state: state.to_owned(),
+        state: state.to_string(),
         next,
     }
 }
 
-fn state(certificate: &CertificateInfo, now: i64) -> &'static str {
+fn state(certificate: &CertificateInfo, now: i64) -> CertificateState {
     let left = certificate.not_after_unix - now;
     if certificate.problem.is_some() {
-        UNREADABLE
+        CertificateState::Unreadable
     } else if left <= 0 {
-        "ended"
+        CertificateState::Ended
     } else if left < SOON && left < lifetime(certificate) / WARNING_DIVISOR {
-        "ends-soon"
+        CertificateState::EndsSoon
     } else {
-        OK
+        CertificateState::Ok
     }
 }
 
@@ -63,7 +63,7 @@ pub fn summary(agents: &BTreeMap<String, AgentState>, now_ms: u64) -> Certificat
         let reported = agent.report.iter().flat_map(|report| &report.certificates);
         for one in reported.filter(|it| it.kind != AGENT) {
             summary.known += 1;
-            summary.not_ok += u32::from(state(one, now) != OK);
+            summary.not_ok += u32::from(state(one, now) != CertificateState::Ok);
             let Some(component) = component(&one.kind).filter(|_| one.not_after_unix != 0) else {
                 continue;
             };

@@ -5,7 +5,7 @@ use super::pace::FRESH_AT_REST_MS;
 use crate::engine::agents::AgentState;
 use crate::engine::state::ClusterRecord;
 use quorate_planner::model::Time;
-use quorate_proto::v1::{CheckLine, Finding, KubeView, Manifest, Severity};
+use quorate_proto::v1::{Category, CheckLine, CheckName, Finding, KubeView, Manifest, Severity};
 use std::collections::BTreeMap;
 
 /// Empty if the agents are older and do not report components.
@@ -14,8 +14,8 @@ pub fn lines(
     agents: &BTreeMap<String, AgentState>,
     now: Time,
 ) -> Vec<CheckLine> {
-    let line = |category: &str, node: &str, finding: &Finding| CheckLine {
-        category: category.to_owned(),
+    let line = |category: Category, node: &str, finding: &Finding| CheckLine {
+        category: category.to_string(),
         node: node.to_owned(),
         finding: Some(finding.clone()),
     };
@@ -23,7 +23,7 @@ pub fn lines(
     let mut of_nodes = Vec::new();
     for (node, view) in views(record, agents, now) {
         let own = view.own_components.iter();
-        of_nodes.extend(own.map(|it| line("node", node, it)));
+        of_nodes.extend(own.map(|it| line(Category::Node, node, it)));
         // The best view counts: a control plane that has just joined cannot reach DNS yet, and a recovery is seen by one of them first.
         for finding in &view.cluster_components {
             match of_cluster.iter_mut().find(|it| it.name == finding.name) {
@@ -34,10 +34,10 @@ pub fn lines(
         }
     }
     // The cluster remembers add-ons that the file no longer lists.
-    of_cluster.retain(|it| it.name != "Addons" || !record.spec.manifests.is_empty());
+    of_cluster.retain(|it| it.name != CheckName::Addons || !record.spec.manifests.is_empty());
     let of_cluster = of_cluster
         .into_iter()
-        .map(|it| line("cluster", &record.name, it));
+        .map(|it| line(Category::Cluster, &record.name, it));
     of_cluster.chain(of_nodes).collect()
 }
 

@@ -3,7 +3,7 @@
 
 use crate::engine::agents::AgentState;
 use crate::engine::state::{ClusterRecord, desired};
-use quorate_proto::v1::EndpointRefStatus;
+use quorate_proto::v1::{EndpointRefStatus, ReferenceState};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The command that prints a new join command on a control plane.
@@ -50,7 +50,7 @@ pub fn endpoint_references(
     let reference = |token: String| EndpointRefStatus {
         location: format!("join commands with the token {token}"),
         value: "an earlier endpoint".into(),
-        state: "outside".into(),
+        state: ReferenceState::Outside.to_string(),
         next: update_hint(record),
         ..EndpointRefStatus::default()
     };

@@ -5,22 +5,12 @@ use crate::engine::state::{ClusterRecord, updates};
 use crate::spec::Spec;
 use crate::spec::settings::{KUBELET_VERSION, VERSION};
 use quorate_planner::model::Time;
-use quorate_proto::releases::{self, Date, Minor};
-use quorate_proto::v1::Problem;
+use quorate_proto::releases::{self, Date, Minor, parse_version};
+use quorate_proto::v1::{Code, Problem};
 use std::collections::BTreeMap;
 
 /// The most nodes that a message names.
 const MAX_NAMED: usize = 8;
-
-/// The major, minor and patch numbers of `v1.33.4`, or of a package version such as `3.5.21-1`.
-pub fn numbers(version: &str) -> Option<(u32, u32, u32)> {
-    let version = version.split_once(':').map_or(version, |(_, rest)| rest);
-    let mut parts = version
-        .trim_start_matches('v')
-        .split(|c: char| !c.is_ascii_digit());
-    let mut next = || parts.next()?.parse().ok();
-    Some((next()?, next()?, next().unwrap_or(0)))
-}
 
 /// The version of one component on one node.
 pub struct Running {
@@ -62,11 +52,11 @@ pub fn of(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> Vers
             .of(node)
             .and_then(|it| it.get(setting));
         let installed = earlier.unwrap_or(&spec.cluster.version);
-        let reported = reported.filter(|it| numbers(it).is_some());
+        let reported = reported.filter(|it| parse_version(it).is_some());
         let version = reported.or(earlier)?;
         let is_ours = [installed, &spec.cluster.version]
             .iter()
-            .any(|it| it.is_empty() || numbers(it) == numbers(version));
+            .any(|it| it.is_empty() || parse_version(it) == parse_version(version));
         let uncertain =
             update.uncertain_servers.contains(node) || update.uncertain_nodes.contains(node);
         Some(Running {
@@ -105,7 +95,7 @@ pub fn notes(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> V
     for (component, running) in [(server, &versions.servers), ("kubelet", &versions.kubelets)] {
         let mut groups: BTreeMap<(&str, bool), Vec<&str>> = BTreeMap::new();
         for it in running {
-            if !wanted.is_empty() && numbers(&it.version) != numbers(wanted) {
+            if !wanted.is_empty() && parse_version(&it.version) != parse_version(wanted) {
                 groups
                     .entry((&it.version, it.by_hand))
                     .or_default()
@@ -184,7 +174,7 @@ pub fn support_ended(spec: &Spec, now: Time) -> Option<Problem> {
         format!("support for Kubernetes {minor} ended on {last}, so it gets no security fixes");
     let next = format!("use {goal}; a running cluster goes up one minor version at a time");
     Some(
-        Problem::new("release-unsupported", what)
+        Problem::new(Code::ReleaseUnsupported, what)
             .at("cluster file, version")
             .next(next),
     )

@@ -176,6 +176,7 @@ fn new(
         started_ms: shared.now_ms(),
         finished_ms: 0,
         problem: None,
+        problem_nodes: Vec::new(),
         failures: Vec::new(),
         rejected_calls: 0,
         membership_held_ms: 0,

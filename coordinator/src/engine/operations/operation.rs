@@ -4,7 +4,7 @@ use crate::engine::execute::{LoopState, completion};
 use crate::engine::observe::View;
 use crate::engine::state::{ClusterRecord, OrderRecord};
 use quorate_planner::model::{ActiveOperation, Decision};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Health, Problem};
 
 /// Implemented by the state of each [`ActiveOperation`], and by that of an update.
 #[tonic::async_trait]
@@ -63,7 +63,7 @@ pub trait Operation: Sync {
     }
 
     /// The word that `quorate status` shows in place of the cluster's health.
-    fn health(&self, _record: &ClusterRecord) -> Option<&'static str> {
+    fn health(&self, _record: &ClusterRecord) -> Option<Health> {
         None
     }
 

@@ -3,13 +3,10 @@
 use crate::engine::shared::Shared;
 use crate::engine::state::ClusterRecord;
 use crate::spec::Spec;
-use quorate_proto::v1::Problem;
-
-/// The CLI maps this code to its own exit code.
-pub const QUORUM_LOSS: &str = "refused-quorum-loss";
+use quorate_proto::v1::{Code, Problem};
 
 pub fn busy(record: &ClusterRecord, what: &str) -> Problem {
-    Problem::new("refused-busy", what).at(record.name.clone())
+    Problem::new(Code::RefusedBusy, what).at(record.name.clone())
 }
 
 /// The cluster has changed since the operator confirmed the plan.
@@ -17,13 +14,13 @@ pub fn outdated_plan(cluster: &str, revision: u64, planned: u64) -> Problem {
     let what = format!(
         "the cluster is at revision {revision}, but the plan was made at revision {planned}"
     );
-    Problem::new("refused-conflict", what)
+    Problem::new(Code::RefusedConflict, what)
         .at(cluster)
         .because("the cluster was changed after the plan was made")
 }
 
 pub fn not_bootstrapped(cluster: &str) -> Problem {
-    Problem::new("refused-unformed", format!("{cluster} is not bootstrapped yet"))
+    Problem::new(Code::RefusedUnformed, format!("{cluster} is not bootstrapped yet"))
         .at(cluster)
         .next(format!(
             "quorate apply -f FILE; if a machine that it waits for will not come back: quorate cluster forget {cluster} --reset, \
@@ -36,7 +33,7 @@ pub fn ineligible_nodes(shared: &Shared, spec: &Spec) -> Vec<Problem> {
     let refusal = |name: &String| match shared.cluster_of(name) {
         Some(other) if other != spec.cluster.name => Some(
             Problem::new(
-                "refused-taken",
+                Code::RefusedTaken,
                 format!("{name} already belongs to the cluster {other}"),
             )
             .at("cluster file, nodes")
@@ -69,7 +66,7 @@ pub fn combine(mut problems: Vec<Problem>) -> Problem {
         }
     }
     let code = problems.first().map(|p| p.code.clone()).unwrap_or_default();
-    Problem::new(&code, format!("found {} problems", problems.len()))
+    Problem::unlisted(&code, format!("found {} problems", problems.len()))
         .because(lines.join("\n         "))
         .next(next.join("\n"))
 }

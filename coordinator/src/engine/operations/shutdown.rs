@@ -13,7 +13,7 @@ use crate::engine::execute::LoopState;
 use crate::engine::observe::View;
 use crate::engine::state::ClusterRecord;
 use quorate_planner::model::{Decision, Shutdown, ShutdownTarget};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Health, Problem};
 
 #[tonic::async_trait]
 impl Operation for Shutdown {
@@ -37,7 +37,7 @@ impl Operation for Shutdown {
         };
         let since = crate::clock::rfc3339(i64::try_from(self.since.0).unwrap_or_default());
         Some(
-            Problem::new("refused-stopped", format!("{what} (since {since})"))
+            Problem::new(Code::RefusedStopped, format!("{what} (since {since})"))
                 .at(name.clone())
                 .next(next),
         )
@@ -84,13 +84,13 @@ impl Operation for Shutdown {
         advance::advance(cx, view, self, decision).await
     }
 
-    fn health(&self, record: &ClusterRecord) -> Option<&'static str> {
+    fn health(&self, record: &ClusterRecord) -> Option<Health> {
         Some(match self.wanted {
-            ShutdownTarget::Running => "starting",
-            ShutdownTarget::Forgotten => "being forgotten",
+            ShutdownTarget::Running => Health::Starting,
+            ShutdownTarget::Forgotten => Health::BeingForgotten,
             // The cluster stays stopped when its machines are switched off afterwards.
-            ShutdownTarget::Stopped if record.operation.is_none() => "stopped",
-            ShutdownTarget::Stopped => "stopping",
+            ShutdownTarget::Stopped if record.operation.is_none() => Health::Stopped,
+            ShutdownTarget::Stopped => Health::Stopping,
         })
     }
 }

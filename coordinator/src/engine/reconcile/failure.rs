@@ -6,7 +6,7 @@ use crate::engine::operations::{self, OnFailure};
 use crate::engine::state::{ClusterRecord, OperationState};
 use quorate_planner::model::{NodeName, Phase};
 use quorate_planner::round::Round;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::collections::BTreeSet;
 
 /// The most nodes that an error names. Thousands may fail for the same reason.
@@ -18,6 +18,24 @@ pub enum FailureCause<'a> {
     /// The steps on these nodes are not retried any more.
     Stuck(&'a [NodeName]),
     DeadlineExceeded(&'a Round),
+}
+
+impl FailureCause<'_> {
+    /// The first nodes that failed, or that the operation was waiting for.
+    fn nodes(&self) -> Vec<String> {
+        let name = |node: &NodeName| node.0.clone();
+        match self {
+            FailureCause::Cancelled(_) => Vec::new(),
+            FailureCause::Stuck(nodes) => nodes.iter().take(MAX_NAMED).map(name).collect(),
+            FailureCause::DeadlineExceeded(round) => {
+                let waiting = round
+                    .progress
+                    .iter()
+                    .filter(|it| it.1.phase != Phase::Ready);
+                waiting.take(MAX_NAMED).map(|it| name(it.0)).collect()
+            }
+        }
+    }
 }
 
 /// Ends the running operation, and removes the state that no command could continue.
@@ -38,6 +56,7 @@ pub async fn fail(
                 false
             }
         });
+    let problem_nodes = failure.nodes();
     let (state, mut problem) = match failure {
         FailureCause::Cancelled(caller) => {
             (OperationState::Cancelled, cancelled(view, &record, caller))
@@ -47,15 +66,22 @@ pub async fn fail(
             (OperationState::Failed, deadline_exceeded(view, round))
         }
     };
+    if !problem_nodes.is_empty() {
+        problem.r#where = problem_nodes.join(", ");
+    }
     if let Some(hint) = hint {
         problem.next = format!("{hint}\n{}", problem.next);
     }
-    completion::end(cx, view, record, state, Some(problem)).await
+    let Some(mut operation) = completion::ended(cx, view, state) else {
+        return Ok(());
+    };
+    operation.problem = Some(problem);
+    operation.problem_nodes = problem_nodes;
+    completion::store(cx, view, record, operation).await
 }
 
 /// The error that names the failed nodes and their causes.
 fn stuck(view: &View, nodes: &[NodeName]) -> Problem {
-    let named = &nodes[..nodes.len().min(MAX_NAMED)];
     let each = nodes.iter().map(|node| {
         let cause = match view.facts.failed(node) {
             Some(failure) => failure.last_error.clone(),
@@ -63,35 +89,29 @@ fn stuck(view: &View, nodes: &[NodeName]) -> Problem {
         };
         format!("{node}: {cause}")
     });
-    let names: Vec<&str> = named.iter().map(|it| it.0.as_str()).collect();
     Problem::new(
-        "operation-failed",
+        Code::OperationFailed,
         format!("{} of the nodes failed", nodes.len()),
     )
-    .at(names.join(", "))
     .because(causes(each))
     .next(next_step(&view.record))
 }
 
 /// The error that lists what the operation was waiting for.
 fn deadline_exceeded(view: &View, round: &Round) -> Problem {
-    let mut nodes = Vec::new();
     let mut reasons = BTreeSet::new();
     for (node, progress) in &round.progress {
         if progress.phase != Phase::Ready {
-            nodes.push(node.0.as_str());
             reasons.insert(format!("{node}: {}", progress.detail));
         } else if !progress.detail.is_empty() {
             reasons.insert(progress.detail.clone());
         }
     }
 
-    nodes.truncate(MAX_NAMED);
     Problem::new(
-        "operation-waited",
+        Code::OperationWaited,
         "the operation made no progress before its deadline",
     )
-    .at(nodes.join(", "))
     .because(causes(reasons.into_iter()))
     .next(format!(
         "{}\nif a machine will not come back: quorate node remove NAME --dead",
@@ -114,7 +134,7 @@ fn cancelled(view: &View, after: &ClusterRecord, caller: &str) -> Problem {
             it.kind.properties().description
         )
     });
-    Problem::new("operation-cancelled", format!("cancelled by {caller}"))
+    Problem::new(Code::OperationCancelled, format!("cancelled by {caller}"))
         .at(view.record.name.clone())
         .because(
             stopped

@@ -1,12 +1,12 @@
 //! What a cluster's record keeps of its adoption.
 
 use crate::spec::{Spec, adopted};
-use quorate_proto::v1::{ClusterConfig, Problem, UnreadSetting};
+use quorate_proto::v1::{CheckName, ClusterConfig, Code, Problem, UnreadSetting};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// The entry in `ignorePreflightErrors` that gives up the settings that could not be read.
-pub const UNREAD_CHECK: &str = "UnreadSettings";
+pub const UNREAD_CHECK: CheckName = CheckName::UnreadSettings;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -41,7 +41,7 @@ impl AdoptionRecord {
         }
         let refusal = |setting: &UnreadSetting| {
             let (what, next) = adopted::describe_unread(*setting, cluster);
-            Problem::new("refused-change", what)
+            Problem::new(Code::RefusedChange, what)
                 .at("cluster file")
                 .because("new and updated nodes would go without them")
                 .next(format!(
@@ -58,7 +58,7 @@ impl AdoptionRecord {
 
 pub fn gives_up_unread(spec: &Spec) -> bool {
     let mut ignored = spec.cluster.ignore_preflight_errors.iter();
-    ignored.any(|it| it.eq_ignore_ascii_case(UNREAD_CHECK))
+    ignored.any(|it| it.eq_ignore_ascii_case(UNREAD_CHECK.as_ref()))
 }
 
 fn has(spec: &Spec, setting: UnreadSetting) -> bool {

@@ -9,7 +9,8 @@ use super::records::{OperationRecord, OrderRecord};
 use crate::store::{FINISHED_OPERATIONS_KEPT, Key, Kind, Prefix, Store, Transaction};
 use quorate_planner::model::{StepKind, Time};
 use quorate_proto::v1::{
-    OperationStep, OrderResult, OrderStatus, Problem, Severity, ShowOperationResponse,
+    Code, OperationStep, OrderResult, OrderStatus, Problem, Severity, ShowOperationResponse,
+    StepOutcome,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -24,42 +25,11 @@ const PART_BYTES: usize = 500;
 /// How many excess operations accumulate before pruning, which has to read all of them.
 const PRUNE_BATCH: usize = 50;
 /// The problem codes of a promotion whose learner is not ready. It is retried for as long as the joining node is alive.
-const NOT_READY_CODES: [&str; 3] = ["learner-not-ready", "learner-not-started", "order-timeout"];
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-enum Outcome {
-    Running,
-    Succeeded,
-    /// The step asked whether something is ready, and is repeated until it is.
-    NotReady,
-    Failed,
-    Refused,
-    Interrupted,
-    /// No result arrived.
-    Lost,
-}
-
-impl Outcome {
-    fn as_str(self) -> &'static str {
-        match self {
-            Outcome::Running => "running",
-            Outcome::Succeeded => "succeeded",
-            Outcome::NotReady => "not-ready",
-            Outcome::Failed => "failed",
-            Outcome::Refused => "refused",
-            Outcome::Interrupted => "interrupted",
-            Outcome::Lost => "lost",
-        }
-    }
-
-    fn is_failure(self) -> bool {
-        !matches!(
-            self,
-            Outcome::Running | Outcome::Succeeded | Outcome::NotReady
-        )
-    }
-}
+const NOT_READY_CODES: [Code; 3] = [
+    Code::LearnerNotReady,
+    Code::LearnerNotStarted,
+    Code::OrderTimeout,
+];
 
 /// One attempt of a step.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -75,7 +45,7 @@ pub struct StepEntry {
     on: String,
     started_ms: u64,
     finished_ms: u64,
-    outcome: Outcome,
+    outcome: StepOutcome,
     attempt: u32,
     problem: Option<Problem>,
 }
@@ -100,7 +70,7 @@ impl StepEntry {
             on: pending.on.clone(),
             started_ms: pending.sent_ms,
             finished_ms: 0,
-            outcome: Outcome::Running,
+            outcome: StepOutcome::Running,
             attempt: 1,
             problem: None,
         }
@@ -111,13 +81,13 @@ impl StepEntry {
         let not_ready = pending.step == StepKind::CheckStorage
             || (problem.as_ref()).is_some_and(|it| is_not_ready(pending.step, it));
         let outcome = match result.status() {
-            OrderStatus::Succeeded if problem.is_none() => Outcome::Succeeded,
-            OrderStatus::Failed if not_ready => Outcome::NotReady,
+            OrderStatus::Succeeded if problem.is_none() => StepOutcome::Succeeded,
+            OrderStatus::Failed if not_ready => StepOutcome::NotReady,
             OrderStatus::Succeeded | OrderStatus::Failed | OrderStatus::Unspecified => {
-                Outcome::Failed
+                StepOutcome::Failed
             }
-            OrderStatus::Refused => Outcome::Refused,
-            OrderStatus::Interrupted => Outcome::Interrupted,
+            OrderStatus::Refused => StepOutcome::Refused,
+            OrderStatus::Interrupted => StepOutcome::Interrupted,
         };
         StepEntry {
             finished_ms: now.0,
@@ -131,8 +101,8 @@ impl StepEntry {
         let what = format!("{} did not report a result", pending.on);
         StepEntry {
             finished_ms: now.0,
-            outcome: Outcome::Lost,
-            problem: Some(Problem::new("order-lost", what)),
+            outcome: StepOutcome::Lost,
+            problem: Some(Problem::new(Code::OrderLost, what)),
             ..StepEntry::running(pending)
         }
     }
@@ -154,7 +124,7 @@ impl StepEntry {
             on: node.to_owned(),
             started_ms: now.0,
             finished_ms: now.0,
-            outcome: Outcome::Failed,
+            outcome: StepOutcome::Failed,
             attempt: 1,
             problem: Some(bounded(problem)),
         }
@@ -169,7 +139,7 @@ impl StepEntry {
                 node = %self.on,
                 subject = %self.node,
                 kind = %self.kind,
-                outcome = %self.outcome.as_str(),
+                outcome = %self.outcome,
                 duration_ms = self.finished_ms.saturating_sub(self.started_ms),
                 reason,
                 "order finished"
@@ -183,7 +153,7 @@ impl StepEntry {
             ran_on: self.on,
             action: self.kind,
             description: self.step.properties().description.to_owned(),
-            outcome: self.outcome.as_str().to_owned(),
+            outcome: self.outcome.to_string(),
             attempt: self.attempt,
             started_unix_ms: self.started_ms as i64,
             finished_unix_ms: self.finished_ms as i64,
@@ -205,7 +175,7 @@ impl History {
     fn previous_attempt(&self, step: &StepEntry) -> Option<usize> {
         let same = |it: &StepEntry| it.step == step.step && it.node == step.node;
         let position = self.steps.iter().rposition(same)?;
-        (self.steps[position].outcome != Outcome::Succeeded).then_some(position)
+        (self.steps[position].outcome != StepOutcome::Succeeded).then_some(position)
     }
 
     fn push(&mut self, mut step: StepEntry) {
@@ -213,7 +183,7 @@ impl History {
             let previous = &self.steps[position];
             step.attempt = previous.attempt.saturating_add(1);
             // Repeated not-ready attempts are merged into one entry.
-            if previous.outcome == Outcome::NotReady {
+            if previous.outcome == StepOutcome::NotReady {
                 step.started_ms = self.steps.remove(position).started_ms;
             }
         }
@@ -298,7 +268,7 @@ pub fn show(
 fn from_legacy_failures(operation: &OperationRecord) -> Vec<StepEntry> {
     let failures = operation.failures.iter().take(FAILURES_KEPT);
     let steps = failures.map(|failure| {
-        let problem = Problem::new("order-failed", &failure.last_error);
+        let problem = Problem::new(Code::OrderFailed, &failure.last_error);
         StepEntry {
             attempt: failure.attempts,
             ..StepEntry::failed(None, failure.kind, &failure.subject.0, problem, Time(0))
@@ -310,7 +280,7 @@ fn from_legacy_failures(operation: &OperationRecord) -> Vec<StepEntry> {
 /// A preflight order succeeds even if its checks fail.
 fn problem_of(result: &OrderResult) -> Option<Problem> {
     if result.status() != OrderStatus::Succeeded {
-        let unknown = || Problem::new("order-failed", "the order failed");
+        let unknown = || Problem::new(Code::OrderFailed, "the order failed");
         let problem = result.problem.clone().unwrap_or_else(unknown);
         let lines = std::iter::once(&problem.cause).chain(&result.log_tail);
         let lines: Vec<&str> = lines.map(String::as_str).collect();
@@ -322,7 +292,7 @@ fn problem_of(result: &OrderResult) -> Option<Problem> {
         .filter(|finding| finding.severity() == Severity::Fatal)
         .map(|it| format!("{}: {}", it.name, it.problem.clone().unwrap_or_default()))
         .collect();
-    let problem = || Problem::new("checks-failed", "the node did not pass its checks");
+    let problem = || Problem::new(Code::ChecksFailed, "the node did not pass its checks");
     (!fatal.is_empty()).then(|| problem().because(fatal.join("\n")))
 }
 
@@ -351,7 +321,7 @@ fn shorten(text: &mut String, bytes: usize) {
 
 /// Whether a failure only means that the step is to be repeated.
 pub fn is_not_ready(step: StepKind, problem: &Problem) -> bool {
-    step == StepKind::PromoteMember && NOT_READY_CODES.contains(&problem.code.as_str())
+    step == StepKind::PromoteMember && NOT_READY_CODES.iter().any(|it| problem.code == *it)
 }
 
 /// Adds the deletion of the oldest finished operations to `transaction`, if there are too many.

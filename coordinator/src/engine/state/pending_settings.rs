@@ -12,7 +12,7 @@ use crate::spec::settings::{self, Settings};
 use quorate_planner::model::{Capability, DesiredState, Facts, NodeName, StepKind};
 use quorate_proto::problem::NOT_INSTALLED;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{CheckLine, NodeConfig, PendingSettings};
+use quorate_proto::v1::{CheckLine, CheckName, NodeConfig, PendingSettings};
 use std::collections::BTreeMap;
 
 /// The limit on node or setting names in one message.
@@ -24,9 +24,9 @@ const KUBELET: &str = "KubeletConfiguration.";
 const BOOTSTRAP_TOKENS: &str = "InitConfiguration.bootstrapTokens";
 /// An upload installs an add-on that has been enabled, but never deletes one that has been disabled. Each setting comes with the name of
 /// the agents' finding about its add-on.
-const ADDONS_DISABLED: [(&str, &str); 2] = [
-    ("ClusterConfiguration.dns.disabled", "DNS"),
-    ("ClusterConfiguration.proxy.disabled", "KubeProxy"),
+const ADDONS_DISABLED: [(&str, CheckName); 2] = [
+    ("ClusterConfiguration.dns.disabled", CheckName::DNS),
+    ("ClusterConfiguration.proxy.disabled", CheckName::KubeProxy),
 ];
 
 /// What is in effect once `new` and the image archives with the digest `images` have replaced those of `old`.
@@ -244,7 +244,9 @@ pub fn of(record: &ClusterRecord, facts: &Facts, components: &[CheckLine]) -> Ve
 fn is_deleted(setting: &str, components: &[CheckLine]) -> bool {
     let mut findings = components.iter().filter_map(|line| line.finding.as_ref());
     findings.any(|finding| {
-        ADDONS_DISABLED.contains(&(setting, finding.name.as_str()))
+        ADDONS_DISABLED
+            .iter()
+            .any(|it| it.0 == setting && finding.name == it.1)
             && finding
                 .problem
                 .as_ref()

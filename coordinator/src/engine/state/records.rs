@@ -9,7 +9,7 @@ use quorate_planner::model::{
     ActiveOperation, Formation, MembershipChange, OutOfService, StepFailure, StepKind,
 };
 use quorate_proto::v1::{
-    Finding, Measured, OperationInfo, Order, PendingSettings, Problem, Severity,
+    Finding, Measured, OperationInfo, OperationState, Order, PendingSettings, Problem, Severity,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -180,30 +180,6 @@ pub struct IsolationRecord {
     pub armed: BTreeSet<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum OperationState {
-    Running,
-    Done,
-    Failed,
-    /// A later apply of the same cluster took over.
-    Superseded,
-    /// An operator cancelled it.
-    Cancelled,
-}
-
-impl OperationState {
-    pub fn as_str(self) -> &'static str {
-        match self {
-            OperationState::Running => "running",
-            OperationState::Done => "done",
-            OperationState::Failed => "failed",
-            OperationState::Superseded => "superseded",
-            OperationState::Cancelled => "cancelled",
-        }
-    }
-}
-
 /// The limit on failures in a finished operation. Hundreds of operations are kept, and each may have failed on thousands of nodes.
 const FAILURES_KEPT: usize = 20;
 
@@ -217,6 +193,9 @@ pub struct OperationRecord {
     pub started_ms: u64,
     pub finished_ms: u64,
     pub problem: Option<Problem>,
+    /// The nodes that the problem is about.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problem_nodes: Vec<String>,
     #[serde(rename = "troubles")]
     pub failures: Vec<StepFailure>,
     pub rejected_calls: u32,
@@ -238,11 +217,12 @@ impl OperationRecord {
             id: self.id.clone(),
             cluster: self.cluster.clone(),
             kind: self.kind.to_string(),
-            state: self.state.as_str().to_owned(),
+            state: self.state.to_string(),
             ordered_by: self.ordered_by.clone(),
             started_unix_ms: self.started_ms as i64,
             finished_unix_ms: self.finished_ms as i64,
             problem: self.problem.clone(),
+            problem_nodes: self.problem_nodes.clone(),
             rejected_etcd_calls: self.rejected_calls,
             membership_held_ms: self.membership_held_ms,
             measured: self.measured.clone(),

@@ -6,7 +6,6 @@ use crate::sessions::Share;
 use prost::Message;
 use quorate_model::REMOVAL_REFUSED;
 use quorate_pki::{Ca, Leaf, Usage};
-use quorate_proto::problem::{CRASH_LOOP, ORDER_CANCELLED, UPDATE_ROLLED_BACK};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use std::sync::Arc;
@@ -147,19 +146,25 @@ impl State {
         };
         let (status, problem) =
             if let (Action::CheckStorage(_), Some(why)) = (action, &self.storage) {
-                (OrderStatus::Failed, Problem::new("storage-unhealthy", why))
+                (
+                    OrderStatus::Failed,
+                    Problem::new(Code::StorageUnhealthy, why),
+                )
             } else if self.refused.contains(kind) || node.refuses == Some(kind) {
-                (OrderStatus::Refused, Problem::new("refused-here", kind))
+                (
+                    OrderStatus::Refused,
+                    Problem::unlisted("refused-here", kind),
+                )
             } else if self.cancelled.contains(&order.id) {
                 (
                     OrderStatus::Failed,
-                    Problem::new(ORDER_CANCELLED, "cancelled"),
+                    Problem::new(Code::OrderCancelled, "cancelled"),
                 )
             } else if node.crashes_at == Some(kind) && config.contains("broken") {
                 let code = if kind.starts_with("update-") {
-                    UPDATE_ROLLED_BACK
+                    Code::UpdateRolledBack
                 } else {
-                    CRASH_LOOP
+                    Code::CrashLoop
                 };
                 let problem = Problem::new(code, "a container keeps crashing");
                 (OrderStatus::Failed, problem.because(World::LAST_LINE))
@@ -206,9 +211,9 @@ impl State {
         {
             let what = format!("default/bare on {}", drains.join(", "));
             result.findings.push(Finding {
-                name: quorate_proto::problem::UNMANAGED_PODS.to_owned(),
+                name: CheckName::UnmanagedPods.to_string(),
                 severity: quorate_proto::v1::Severity::Fatal.into(),
-                problem: Some(Problem::new("drain-blocked", what)),
+                problem: Some(Problem::new(Code::DrainBlocked, what)),
             });
         } else if let Action::Check(Check { voter: true, .. }) = action {
             result.findings.push(Finding {
@@ -241,7 +246,7 @@ fn findings(agent: &mut super::Agent, action: &Action) -> Vec<Finding> {
     let fatal = |name: &str, code, what: &str| Finding {
         name: name.to_owned(),
         severity: Severity::Fatal.into(),
-        problem: Some(Problem::new(code, what)),
+        problem: Some(Problem::unlisted(code, what)),
     };
     let mut findings = Vec::new();
     if matches!(action, Action::Preflight(_) | Action::TryPorts(_)) && agent.peer_away > 0 {

@@ -15,7 +15,7 @@ fn forgery(id: &str) -> Box<OrderDone> {
         result: Some(OrderResult {
             id: id.to_owned(),
             status: OrderStatus::Failed as i32,
-            problem: Some(Problem::new("forged", "this is another node's order")),
+            problem: Some(Problem::unlisted("forged", "this is another node's order")),
             ..OrderResult::default()
         }),
         sealed: b"forged".to_vec(),

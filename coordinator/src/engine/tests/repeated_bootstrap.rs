@@ -35,8 +35,11 @@ async fn a_failing_bootstrap_ends_the_operation_with_its_error() {
     let (world, _, engine) = unformed(&["n1"]);
     world.state().refused.insert("init");
     let operation = begin_apply(&engine, file(1, false)).await;
-    let problem = end(&engine, &operation).await.problem.expect("failed");
+    let ended = end(&engine, &operation).await.info();
+    let problem = ended.problem.expect("failed");
     assert_eq!(problem.code, "operation-failed", "{problem}");
+    assert_eq!(problem.r#where, "n1");
+    assert_eq!(ended.problem_nodes, ["n1"]);
     world.state().refused.clear();
     converge(&engine, file(1, false)).await;
 }

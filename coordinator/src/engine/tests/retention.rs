@@ -15,6 +15,7 @@ fn ended(number: usize) -> OperationRecord {
         started_ms: 1,
         finished_ms: 2,
         problem: None,
+        problem_nodes: Vec::new(),
         failures: Vec::new(),
         rejected_calls: 0,
         membership_held_ms: 0,

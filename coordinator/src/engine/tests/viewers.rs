@@ -1,7 +1,7 @@
 //! A viewer learns none of a cluster's stored settings.
 
 use super::*;
-use quorate_proto::v1::{CheckRequest, ExportClusterRequest, Finding, PlanResponse};
+use quorate_proto::v1::{CheckRequest, Code, ExportClusterRequest, Finding, PlanResponse};
 
 const VIEWER: &str = "viewer/vera";
 /// Each word that begins with `hidden` is a stored value.
@@ -76,7 +76,7 @@ async fn a_check_does_not_quote_the_setting_that_an_edit_replaces() {
     let (world, _, engine) = formed().await;
     let edit = Finding {
         name: "LocalEdits".into(),
-        problem: Some(Problem::new("ok", "replaces --oidc-client-id=hidden6")),
+        problem: Some(Problem::new(Code::Ok, "replaces --oidc-client-id=hidden6")),
         ..Finding::default()
     };
     edit_node(&world, "n1", |it| it.components.1 = vec![edit]);

@@ -43,7 +43,7 @@ async fn a_scrape_reports_nodes_and_their_certificates() {
     let other = env.node("n2").await;
     let session = node.session().await;
     let mut unreadable = certificate("etcd-peer", "/pe\"er.crt", 0);
-    unreadable.problem = Some(Problem::new("certificate", "garbage"));
+    unreadable.problem = Some(Problem::new(Code::Certificate, "garbage"));
     let report = NodeReport {
         certificates: vec![
             certificate("api-server", "/api\"server.crt", 1_900_000_000),
@@ -137,7 +137,7 @@ async fn the_manual_dashboard_and_alerts_match_the_exported_metrics() {
     let node = env.node("n1").await;
     let session = node.session().await;
     let mut unreadable = certificate("ca", "/ca.crt", 0);
-    unreadable.problem = Some(Problem::new("certificate", "garbage"));
+    unreadable.problem = Some(Problem::new(Code::Certificate, "garbage"));
     let report = NodeReport {
         certificates: vec![unreadable],
         ..NodeReport::default()

@@ -4,7 +4,7 @@ use crate::artifacts::Artifacts;
 use crate::server::limits::{Bound, Limiter, Permit};
 use crate::server::status::to_status;
 use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
-use quorate_proto::v1::{ArtifactChunk, Problem};
+use quorate_proto::v1::{ArtifactChunk, Code, Problem};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,7 +48,7 @@ impl Fetches {
     /// Fails at once if the artifact does not exist. The content follows when a send permit is free.
     pub async fn start(&self, node: &str, digest: &str, offset: u64) -> Result<Chunks, Problem> {
         let open = self.open.try_acquire(node.to_owned()).ok_or_else(|| {
-            Problem::new("exhausted-downloads", "too many concurrent downloads")
+            Problem::new(Code::ExhaustedDownloads, "too many concurrent downloads")
                 .next("wait for running downloads to finish; the agent retries automatically")
         })?;
         let (file, left) = self.artifacts.read(digest, offset).await?;
@@ -102,7 +102,7 @@ async fn next(file: &mut File, left: u64) -> Result<Vec<u8>, Problem> {
         usize::try_from(left).map_or(ARTIFACT_CHUNK_BYTES, |left| left.min(ARTIFACT_CHUNK_BYTES));
     let mut data = vec![0; size];
     let read = file.read_exact(&mut data).await;
-    read.map_err(|error| Problem::new("file", format!("cannot read an artifact: {error}")))?;
+    read.map_err(|error| Problem::new(Code::File, format!("cannot read an artifact: {error}")))?;
     Ok(data)
 }
 

@@ -7,7 +7,7 @@ use crate::sessions::{Node, OutboxSender, SUPERSEDED, Session, goodbye};
 use quorate_proto::limits::{HEARTBEAT_SECONDS, LOST_AFTER_SECONDS};
 use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::coordinator_message::Message as ToAgent;
-use quorate_proto::v1::{AgentMessage, CoordinatorMessage, Hello, Problem, Welcome};
+use quorate_proto::v1::{AgentMessage, Code, CoordinatorMessage, Hello, Problem, Welcome};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +47,7 @@ async fn begin(
 ) -> Option<Session> {
     let hello = match timeout(HELLO_TIMEOUT, incoming.message()).await {
         Ok(received) => expect_hello(&node, received),
-        Err(_) => Err(Problem::new("unavailable-agent", "no hello within 10 s")),
+        Err(_) => Err(Problem::new(Code::UnavailableAgent, "no hello within 10 s")),
     };
     let hello = match hello {
         Ok(hello) => hello,
@@ -73,13 +73,13 @@ fn expect_hello(
     received: Result<Option<AgentMessage>, Status>,
 ) -> Result<Hello, Problem> {
     let message =
-        received.map_err(|status| Problem::new("unavailable-agent", status.to_string()))?;
+        received.map_err(|status| Problem::new(Code::UnavailableAgent, status.to_string()))?;
     match message.and_then(|message| message.message) {
         Some(FromAgent::Hello(hello)) if hello.node_id == node.id => Ok(hello),
         Some(FromAgent::Hello(hello)) => {
             let claimed: String = hello.node_id.chars().take(64).collect();
             Err(Problem::new(
-                "denied-node",
+                Code::DeniedNode,
                 "the node ID in the hello does not match the certificate",
             )
             .because(claimed))
@@ -95,7 +95,7 @@ fn expect_hello(
             | FromAgent::Goodbye(_),
         )
         | None => Err(Problem::new(
-            "invalid-hello",
+            Code::InvalidHello,
             "the first message is not a hello",
         )),
     }

@@ -51,7 +51,7 @@ pub async fn remove(
 
 fn invalid_upload() -> Problem {
     Problem::new(
-        "invalid-upload",
+        Code::InvalidUpload,
         "an upload must be one header followed by data",
     )
 }

@@ -5,7 +5,7 @@ use crate::server::Components;
 use crate::server::status::to_status;
 use crate::store::Transaction;
 use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
-use quorate_proto::v1::{FileChunk, Problem};
+use quorate_proto::v1::{Code, FileChunk, Problem};
 use std::io::{BufWriter, Write};
 use std::sync::Arc;
 use tokio::sync::{Semaphore, mpsc};
@@ -21,7 +21,7 @@ pub type Chunks = ReceiverStream<Result<FileChunk, Status>>;
 
 pub async fn start(parts: &Components, who: &str) -> Result<Chunks, Problem> {
     let permit = PERMITS.try_acquire().map_err(|_| {
-        Problem::new("exhausted-backups", "two backups are already running")
+        Problem::new(Code::ExhaustedBackups, "two backups are already running")
             .next("try again when they are done")
     })?;
     // Commit the audit entry first, so that the backup contains it.

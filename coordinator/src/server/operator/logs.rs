@@ -4,7 +4,7 @@ use crate::server::status::to_status;
 use crate::server::{Caller, Components};
 use crate::store::{Key, Transaction};
 use quorate_proto::limits::{LOG_LINES, LOG_READERS};
-use quorate_proto::v1::{LogComponent, LogPage, LogQuery, Problem, ReadLogsRequest};
+use quorate_proto::v1::{Code, LogComponent, LogPage, LogQuery, Problem, ReadLogsRequest};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc};
@@ -20,8 +20,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Cursors of the journal are about 130 bytes long.
 const MAX_CURSOR_BYTES: usize = 512;
-/// The code of the failures that end when the agent reconnects.
-pub const AWAY: &str = "agent-away";
 
 pub type Pages = ReceiverStream<Result<LogPage, Status>>;
 
@@ -54,7 +52,8 @@ impl LogReaders {
         validate(parts, &request)?;
         let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(|_| {
             let what = format!("{LOG_READERS} logs are being read already");
-            Problem::new("exhausted-logs", what).next("stop a `quorate logs -f` that is not needed")
+            Problem::new(Code::ExhaustedLogs, what)
+                .next("stop a `quorate logs -f` that is not needed")
         })?;
         let who = caller.identity.to_string();
         let audit = Transaction::new().audit(&who, "logs", audit_detail(&request));
@@ -109,7 +108,7 @@ impl Reader {
             sleep(POLL_INTERVAL).await;
             if !self.caller.is_valid(&self.parts.auth) {
                 let what = "your certificate has expired or was revoked";
-                return Problem::new("unauthenticated-certificate", what);
+                return Problem::new(Code::UnauthenticatedCertificate, what);
             }
             match self.page().await {
                 Ok(page) => {
@@ -119,7 +118,9 @@ impl Reader {
                     }
                     answered = Instant::now();
                 }
-                Err(problem) if problem.code == AWAY && answered.elapsed() < RECONNECT_TIMEOUT => {}
+                Err(problem)
+                    if problem.code == Code::AgentAway
+                        && answered.elapsed() < RECONNECT_TIMEOUT => {}
                 Err(problem) => return problem,
             }
         }
@@ -138,7 +139,7 @@ pub async fn page(parts: &Components, node: &str, query: LogQuery) -> Result<Log
     });
     if too_old == Some(true) {
         let what = format!("the agent of {node} is too old to send logs");
-        return Err(Problem::new("agent-too-old", what)
+        return Err(Problem::new(Code::AgentTooOld, what)
             .next(format!("upgrade the quorate-agent package on {node}")));
     }
     let reply = parts
@@ -166,20 +167,20 @@ fn validate(parts: &Components, request: &ReadLogsRequest) -> Result<(), Problem
     if enrolled.is_none() {
         let name: String = request.node.chars().take(80).collect();
         return Err(
-            Problem::new("missing-node", format!("there is no node {name:?}"))
+            Problem::new(Code::MissingNode, format!("there is no node {name:?}"))
                 .next("quorate nodes lists the enrolled nodes"),
         );
     }
     if request.component() == LogComponent::Unspecified {
         return Err(Problem::new(
-            "invalid-logs",
+            Code::InvalidLogs,
             "the coordinator does not know this component",
         )
         .next("install the same version of quorate on both sides"));
     }
     let cursor = &request.cursor;
     if cursor.len() > MAX_CURSOR_BYTES || !cursor.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err(Problem::new("invalid-logs", "the cursor is not valid"));
+        return Err(Problem::new(Code::InvalidLogs, "the cursor is not valid"));
     }
     Ok(())
 }
@@ -191,7 +192,7 @@ fn audit_detail(request: &ReadLogsRequest) -> String {
 }
 
 fn away(node: &str, cause: String) -> Problem {
-    Problem::new(AWAY, format!("cannot reach the agent of {node}"))
+    Problem::new(Code::AgentAway, format!("cannot reach the agent of {node}"))
         .because(cause)
         .next(format!(
             "check that the machine is up; then, on {node}: systemctl status quorate-agent"
@@ -199,5 +200,5 @@ fn away(node: &str, cause: String) -> Problem {
 }
 
 fn stopping() -> Problem {
-    Problem::new("unavailable-coordinator", "the coordinator is stopping")
+    Problem::new(Code::UnavailableCoordinator, "the coordinator is stopping")
 }

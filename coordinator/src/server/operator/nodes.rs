@@ -7,31 +7,14 @@ use crate::server::Components;
 use crate::sessions::NodeView;
 use quorate_proto::v1::*;
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
-    Connected,
-    Lost,
-    Revoked,
-}
-
-impl State {
-    fn word(self) -> &'static str {
-        match self {
-            State::Connected => "connected",
-            State::Lost => "lost",
-            State::Revoked => "revoked",
+fn state(parts: &Components, node: &NodeRecord) -> AgentConnection {
+    let connected = |view: &NodeView| view.id == node.id && view.connected;
+    match node.revoked_unix {
+        Some(_) => AgentConnection::Revoked,
+        None if parts.sessions.with_view(&node.name, connected) == Some(true) => {
+            AgentConnection::Connected
         }
-    }
-
-    fn of(parts: &Components, node: &NodeRecord) -> State {
-        let connected = |view: &NodeView| view.id == node.id && view.connected;
-        match node.revoked_unix {
-            Some(_) => State::Revoked,
-            None if parts.sessions.with_view(&node.name, connected) == Some(true) => {
-                State::Connected
-            }
-            None => State::Lost,
-        }
+        None => AgentConnection::Lost,
     }
 }
 
@@ -48,12 +31,12 @@ pub fn list(parts: &Components, request: &ListNodesRequest) -> Result<ListNodesR
     });
     let mut counts = NodeCounts::default();
     nodes.retain(|node| {
-        let state = State::of(parts, node);
-        let wanted = request.state.is_empty() || request.state == state.word();
+        let state = state(parts, node);
+        let wanted = request.state.is_empty() || request.state.parse() == Ok(state);
         *match state {
-            State::Connected => &mut counts.connected,
-            State::Lost => &mut counts.lost,
-            State::Revoked => &mut counts.revoked,
+            AgentConnection::Connected => &mut counts.connected,
+            AgentConnection::Lost => &mut counts.lost,
+            AgentConnection::Revoked => &mut counts.revoked,
         } += u32::from(wanted);
         wanted
     });

@@ -42,7 +42,7 @@ pub async fn create(
 ) -> Result<Chunks, Problem> {
     let _permit = PERMIT.try_acquire().map_err(|_| {
         Problem::new(
-            "exhausted-bundles",
+            Code::ExhaustedBundles,
             "another support bundle is being gathered",
         )
         .next("try again in a minute")
@@ -156,7 +156,7 @@ fn choose(evidence: &Evidence, wanted: &[String]) -> Result<(Vec<String>, usize)
         .iter()
         .find(|name| nodes.iter().all(|it| it.name != **name))
     {
-        return Err(Problem::new("missing-node", "there is no such node")
+        return Err(Problem::new(Code::MissingNode, "there is no such node")
             .at(unknown)
             .next("quorate nodes lists the enrolled nodes"));
     }
@@ -211,7 +211,7 @@ async fn of_node(
                         lines.collect(),
                     );
                 }
-                Err(problem) if problem.code == logs::AWAY => return Err(problem),
+                Err(problem) if problem.code == Code::AgentAway => return Err(problem),
                 // No node has all components.
                 Ok(_) | Err(_) => {}
             }
@@ -223,7 +223,7 @@ async fn of_node(
     };
     let late = || {
         Problem::new(
-            "timeout-node",
+            Code::TimeoutNode,
             format!("it did not answer within {} s", TIMEOUT.as_secs()),
         )
     };
@@ -235,5 +235,5 @@ async fn of_node(
 }
 
 fn internal(error: impl ToString) -> Problem {
-    Problem::new("internal", error.to_string())
+    Problem::new(Code::Internal, error.to_string())
 }

@@ -29,7 +29,7 @@ pub async fn create(
     if !caller.is_valid(&parts.auth) {
         // Nobody has seen the secret, so the token cannot be used.
         return Err(Problem::new(
-            "unauthenticated-revoked",
+            Code::UnauthenticatedRevoked,
             "your certificate is no longer valid",
         ));
     }
@@ -54,7 +54,7 @@ pub fn list(
 ) -> Result<ListTokensResponse, Problem> {
     let now = clock::unix();
     let tokens = parts.auth.tokens()?.into_iter().map(|token| TokenInfo {
-        state: token.state(now).to_owned(),
+        state: token.state(now).to_string(),
         used_by: Vec::from_iter(token.uses().map(|it| it.node_name.as_str())).join(","),
         count: token.count.unwrap_or(1),
         uses: token.uses().count() as u32,

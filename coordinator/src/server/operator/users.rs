@@ -45,7 +45,7 @@ pub fn certificates(
     found.retain(|one| {
         (one.expires_unix, one.serial.as_str()) > after
             && pagination::matches_pattern(&request.identity, &one.identity)
-            && (request.state.is_empty() || request.state == state(one, now))
+            && (request.state.is_empty() || request.state.parse() == Ok(state(one, now)))
     });
     found.sort_by(|a, b| (a.expires_unix, &a.serial).cmp(&(b.expires_unix, &b.serial)));
     let size = pagination::size(request.page_size, pagination::CERTIFICATES);
@@ -67,10 +67,6 @@ pub fn certificates(
     })
 }
 
-fn state(one: &CertificateRecord, now: i64) -> &'static str {
-    match (one.revoked_unix, one.expires_unix <= now) {
-        (Some(_), _) => "revoked",
-        (None, true) => "expired",
-        (None, false) => "live",
-    }
+fn state(one: &CertificateRecord, now: i64) -> CredentialState {
+    CredentialState::of(one.revoked_unix.is_some(), one.expires_unix <= now)
 }

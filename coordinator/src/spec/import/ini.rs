@@ -1,7 +1,7 @@
 //! Reads an Ansible inventory in INI form into the structure of one in YAML.
 
 use super::inventory::Mention;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use serde_json::{Value, json};
 
 /// Whether a line is a section's header. A YAML document has none at the start of a line.
@@ -30,7 +30,7 @@ pub fn parse(text: &str) -> Result<(Value, Vec<Mention>), Problem> {
         // The line itself may hold a password.
         let invalid = || {
             Problem::new(
-                "file-syntax",
+                Code::FileSyntax,
                 format!("line {number} of the inventory cannot be read"),
             )
             .next("write a host as NAME KEY=VALUE ..., and put quotes around a value with spaces")

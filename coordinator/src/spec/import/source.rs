@@ -1,6 +1,6 @@
 //! A document from which the converted fields are removed, so that the rest can be listed.
 
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -169,7 +169,7 @@ pub fn expand(pattern: &str) -> Result<Vec<String>, Problem> {
     };
     let invalid = || {
         Problem::new(
-            "import-range",
+            Code::ImportRange,
             format!("the host range {pattern:?} is invalid or too large"),
         )
         .next("write it as in node[1:10], or list the hosts one by one")

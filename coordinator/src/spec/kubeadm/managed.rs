@@ -4,11 +4,12 @@
 //! documents stay valid when the endpoint changes. A conflicting value is an error.
 
 use super::{API_SERVER, CONTROLLERS, ETCD, Findings, KUBELET};
-use super::{argument_lists, dotted, minor, take, text};
+use super::{argument_lists, dotted, take, text};
 use crate::spec::{address, subnets};
 use quorate_proto::kubeadm::documents::Kind;
 use quorate_proto::kubeadm::{API_PORT, CRI_SOCKET};
-use quorate_proto::v1::{ClusterConfig, NodeConfig, Problem};
+use quorate_proto::releases::Minor;
+use quorate_proto::v1::{ClusterConfig, Code, NodeConfig, Problem};
 use serde_json::Value;
 
 /// The token in the output of `kubeadm config print`. It is public, so it must never become a real token.
@@ -141,7 +142,7 @@ impl ManagedFields<'_> {
         }
         let (controlled_by, next) = self.controlled_by(source);
         let what = format!("{field} is {value}, which contradicts {controlled_by}");
-        let problem = Problem::new("kubeadm-guarded-field", what).next(next);
+        let problem = Problem::new(Code::KubeadmGuardedField, what).next(next);
         let location = format!("{} {field}", kind.name());
         findings.mistakes.push(problem.at(location));
         false
@@ -176,10 +177,10 @@ impl ManagedFields<'_> {
         match source {
             NodeName => given == "node",
             NodeAddress => given == "1.2.3.4",
-            Version => minor(&self.cluster.version).is_some_and(|minor| {
+            Version => Minor::parse(&self.cluster.version).is_some_and(|minor| {
                 matches!(given, "stable" | "stable-1")
-                    || given == format!("1.{minor}.0")
-                    || given == format!("stable-1.{minor}")
+                    || given == format!("{minor}.0")
+                    || given == format!("stable-{minor}")
             }),
             Endpoint | PodSubnet | ServiceSubnet | DnsDomain | Socket | Fixed(..) => false,
         }

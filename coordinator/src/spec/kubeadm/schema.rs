@@ -3,8 +3,9 @@
 //! kubeadm only warns about an unknown field and ignores it. Here it is an error if it resembles a known field or belongs elsewhere, and a
 //! warning otherwise, because a newer Kubernetes may have it.
 
-use super::{Findings, minor, text};
+use super::{Findings, text};
 use quorate_proto::kubeadm::documents::Kind;
+use quorate_proto::releases::Minor;
 use quorate_proto::token::is_dns_name;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -12,7 +13,7 @@ use std::net::IpAddr;
 use std::sync::LazyLock;
 
 /// The newest Kubernetes 1.x whose fields are all in `schema.txt`.
-const NEWEST_MINOR: u32 = 37;
+const NEWEST_MINOR: Minor = Minor(1, 37);
 
 /// The type of each field, by its name.
 type Fields = BTreeMap<&'static str, &'static str>;
@@ -35,7 +36,7 @@ static TYPES: LazyLock<BTreeMap<&'static str, Fields>> = LazyLock::new(|| {
 pub fn check(kind: Kind, document: &Value, version: &str, findings: &mut Findings) {
     let mut walk = Walk {
         kind,
-        newer: minor(version).is_some_and(|minor| minor > NEWEST_MINOR),
+        newer: Minor::parse(version).is_some_and(|minor| minor > NEWEST_MINOR),
         findings,
     };
     walk.value("", kind.name(), document);
@@ -120,7 +121,7 @@ impl Walk<'_> {
             hint => {
                 let hint = hint.map(|it| format!("; {it}")).unwrap_or_default();
                 let what = format!(
-                    "is not a field of Kubernetes up to 1.{NEWEST_MINOR}; it is passed on, and a version that lacks it ignores it{hint}"
+                    "is not a field of Kubernetes up to {NEWEST_MINOR}; it is passed on, and a version that lacks it ignores it{hint}"
                 );
                 self.findings.warn(self.kind, &field, &what);
             }

@@ -7,9 +7,10 @@ use crate::spec::file::Kubernetes;
 use crate::spec::kubeadm::managed;
 use crate::spec::subnets::{self, Subnets, has_address, is_subnets, overlap};
 use crate::spec::syntax::is_word;
+use quorate_proto::check::is_ignored;
 use quorate_proto::releases::{self, Minor};
 use quorate_proto::token::is_dns_name;
-use quorate_proto::v1::{ClusterConfig, Endpoint, Problem};
+use quorate_proto::v1::{CheckName, ClusterConfig, Code, Endpoint, Problem};
 use std::net::IpAddr;
 
 impl Resolver<'_> {
@@ -124,16 +125,14 @@ impl Resolver<'_> {
         let both = overlap(pods, services)
             .then(|| format!("{pods} overlaps the service subnet {services}"));
         for (check, field, what) in [
-            ("Subnets", "podSubnet", both),
-            ("PodSubnet", "podSubnet", node_in(pods)),
-            ("ServiceSubnet", "serviceSubnet", node_in(services)),
+            (CheckName::Subnets, "podSubnet", both),
+            (CheckName::PodSubnet, "podSubnet", node_in(pods)),
+            (CheckName::ServiceSubnet, "serviceSubnet", node_in(services)),
         ] {
-            let mut ignored = self.file.ignore_preflight_errors.iter();
             if let Some(what) = what
-                && !ignored
-                    .any(|it| it.eq_ignore_ascii_case(check) || it.eq_ignore_ascii_case("all"))
+                && !is_ignored(&self.file.ignore_preflight_errors, check)
             {
-                let problem = Problem::new("file-invalid", what)
+                let problem = Problem::new(Code::FileInvalid, what)
                     .at(format!("cluster file, kubernetes.{field}"))
                     .next(format!(
                         "choose another subnet or address, or add {check} to ignorePreflightErrors"
@@ -215,21 +214,10 @@ impl Resolver<'_> {
             }
             return version;
         }
-        // `parse` alone would also accept a sign.
-        let number = |part: &str| {
-            let digits = part.bytes().all(|b| b.is_ascii_digit());
-            digits.then(|| part.parse::<u32>().ok()).flatten()
-        };
-        let numbers: Vec<Option<u32>> = version
-            .strip_prefix('v')
-            .unwrap_or(&version)
-            .split('.')
-            .map(number)
-            .collect();
-        match numbers.as_slice() {
-            [Some(1), Some(minor), Some(_)]
-                if releases::known_minors().any(|it| it <= Minor(1, *minor)) => {}
-            [Some(1), Some(_), Some(_)] => self.report(
+        match releases::parse_exact(&version) {
+            Some((minor @ Minor(1, _), Some(_)))
+                if releases::known_minors().any(|it| it <= minor) => {}
+            Some((Minor(1, _), Some(_))) => self.report(
                 "version",
                 format!("{version} is not supported: the minimum Kubernetes version is 1.31"),
             ),

@@ -5,7 +5,7 @@ use crate::spec::syntax::is_word;
 use crate::spec::{addons, images};
 use quorate_proto::kubeadm::documents::read;
 use quorate_proto::limits::{AGENT_PACKAGE, MAX_MESSAGE_BYTES};
-use quorate_proto::v1::{AptSource, ContainerdConfig, Manifest, Problem};
+use quorate_proto::v1::{AptSource, Code, ContainerdConfig, Manifest, Problem};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -91,7 +91,7 @@ impl Resolver<'_> {
             Err(problem) => problem.what,
         };
         let problem = Problem::new(
-            "file-invalid",
+            Code::FileInvalid,
             format!("{name} is not a Kubernetes manifest"),
         )
         .at("cluster file, kubernetes.addons")

@@ -7,7 +7,6 @@ use crate::simulation::storage::Answer;
 use crate::simulation::{State, World};
 use quorate_agent::etcd::standalone::data::Decision;
 use quorate_agent::etcd::standalone::{data, environment};
-use quorate_agent::orders::storage::UNHEALTHY_CODE;
 use quorate_model::node::Start;
 use quorate_model::{Condition, Effect, Execution, Step};
 use quorate_proto::limits::EPOCH_RESTORE_SHIFT;
@@ -83,7 +82,7 @@ impl Worker {
                 Err(problem)
             }
             Err(_) if self.is_alive() => Err(Problem::new(
-                "order-timeout",
+                Code::OrderTimeout,
                 "the order did not finish in time",
             )),
             Ok(Err(Abort::Died)) | Err(_) => return None,
@@ -110,12 +109,12 @@ impl Worker {
 
     async fn take_steps<'a>(&self, order: &Order, run: &mut Execution<'a>) -> Result<(), Abort> {
         let action = order.action.as_ref();
-        let action = action.ok_or_else(|| Problem::new("order-malformed", "no action"))?;
+        let action = action.ok_or_else(|| Problem::new(Code::OrderMalformed, "no action"))?;
         self.work(5, 60).await?;
         let rate = self.world.lock().failures_per_mille;
         if self.world.lock().fault_occurs(rate) {
             self.world.fault("order fails", action.kind());
-            return Err(Problem::new("tool-failed", "a tool had a bad day").into());
+            return Err(Problem::new(Code::ToolFailed, "a tool had a bad day").into());
         }
         if let Action::Reset(_) = action {
             let state = &mut *self.world.lock();
@@ -176,7 +175,7 @@ impl Worker {
                 return Ok(());
             }
         }
-        Err(Problem::new("drill-nothing", "no part went down").into())
+        Err(Problem::new(Code::DrillNothing, "no part went down").into())
     }
 
     fn apply(
@@ -259,7 +258,7 @@ impl Worker {
         match decision {
             Decision::Use => {}
             Decision::Discard => (self.world).change(&self.name, |it, _| it.etcd.discard_data()),
-            Decision::Refuse(why) => return Err(Problem::new("etcd-data-in-the-way", why)),
+            Decision::Refuse(why) => return Err(Problem::new(Code::EtcdDataInTheWay, why)),
         }
         Ok(())
     }
@@ -349,13 +348,15 @@ async fn check_storage(worker: &Worker, order: &CheckStorage) -> Result<(), Abor
     if world.lock().storage == Answer::Silence {
         let timeout_ms = u64::from(order.within_seconds) * 1_000;
         worker.work(timeout_ms, timeout_ms).await?;
-        return Err(Problem::new("tool-timeout", "no answer in time").into());
+        return Err(Problem::new(Code::ToolTimeout, "no answer in time").into());
     }
     let mut state = world.lock();
     let yes = state.storage == Answer::Yes;
     (state.checks).storage_answered(&order.node, world.now_ms(), yes);
     match yes {
         true => Ok(()),
-        false => Err(Problem::new(UNHEALTHY_CODE, "data would be on too few machines").into()),
+        false => {
+            Err(Problem::new(Code::StorageUnhealthy, "data would be on too few machines").into())
+        }
     }
 }

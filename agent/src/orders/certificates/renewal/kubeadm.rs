@@ -14,7 +14,7 @@ use crate::orders::certificates::serving::servers::ServingPair;
 use crate::orders::certificates::serving::verify;
 use quorate_pki::Ca;
 use quorate_proto::kubeadm::API_PORT;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::SystemTime;
@@ -134,7 +134,7 @@ fn kubeconfigs(
         let text = Zeroizing::new(String::from_utf8_lossy(&bytes).into_owned());
         let changed = with_pair(&text, &new.issued.cert_pem, &new.key_pem).map_err(|reason| {
             Problem::new(
-                "kubeconfig",
+                Code::Kubeconfig,
                 format!("cannot update the kubeconfig: {reason}"),
             )
             .at(file.display().to_string())

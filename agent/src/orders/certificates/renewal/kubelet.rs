@@ -7,7 +7,7 @@ use crate::host::key_pair::first_certificate;
 use crate::kubeadm::kubelet::CURRENT;
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::pki::load_ca;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::fs;
 use std::path::PathBuf;
 use std::time::SystemTime;
@@ -30,8 +30,11 @@ pub fn renew_if_expired(
     }
     // Keep the symbolic link, because the kubelet does not renew a regular file.
     let file = fs::canonicalize(&link).map_err(|error| {
-        Problem::new("file", format!("cannot resolve the symbolic link: {error}"))
-            .at(link.display().to_string())
+        Problem::new(
+            Code::File,
+            format!("cannot resolve the symbolic link: {error}"),
+        )
+        .at(link.display().to_string())
     })?;
     let new = reissue(&load_ca(layout, "ca")?, &both, &both, None, since)?;
     let text = format!("{}{}", new.issued.cert_pem, new.key_pem.as_str());

@@ -11,7 +11,7 @@ use crate::kubeadm::user_settings::DEFAULT_SERVICE_SUBNET;
 use crate::kubeadm::{ownership as kubeadm_claim, pki};
 use quorate_pki::{Ca, CertificateInfo, Name, SKEW};
 use quorate_proto::kubeadm::{API_PORT, first_service};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
@@ -116,8 +116,8 @@ fn etcd(context: &Context) -> Result<ServerSpec, Problem> {
 fn node(context: &Context) -> Result<(IpAddr, Name), Problem> {
     let node = context.node()?;
     let address = context.node_address()?;
-    let name =
-        Name::parse(&node.name).map_err(|error| Problem::new("name-invalid", error.to_string()))?;
+    let name = Name::parse(&node.name)
+        .map_err(|error| Problem::new(Code::NameInvalid, error.to_string()))?;
     Ok((address, name))
 }
 

@@ -4,7 +4,7 @@ use super::servers::ServingPair;
 use crate::context::Context;
 use crate::host::key_pair::first_certificate;
 use crate::net::tls_probe::{ServedCertificate, probe};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::time::{Duration, Instant};
 
 /// kube-apiserver reloads a changed file at once, or at its next poll within 60 s. etcd reads its pair for each handshake.
@@ -37,7 +37,7 @@ pub async fn wait_until_served(context: &Context, serving: &ServingPair) -> Resu
 
 fn not_served(serving: &ServingPair, seen: Result<ServedCertificate, Problem>) -> Problem {
     let problem = Problem::new(
-        "certificate-not-served",
+        Code::CertificateNotServed,
         "the server does not present the new certificate that is on disk",
     )
     .at(serving.address.to_string());

@@ -8,7 +8,7 @@ use crate::containerd::access;
 use crate::context::Context;
 use crate::host::tool::{Output, Tool};
 use quorate_proto::debian::repository::key_urls;
-use quorate_proto::v1::{AptSource, Problem};
+use quorate_proto::v1::{AptSource, Code, Problem};
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -174,7 +174,7 @@ fn source_problem(says: &str) -> Problem {
 }
 
 fn failed(says: &str) -> Problem {
-    Problem::new("apt-failed", format!("apt-get failed: {says}")).at("apt-get")
+    Problem::new(Code::AptFailed, format!("apt-get failed: {says}")).at("apt-get")
 }
 
 /// Tries the cluster file's source first if it is `named`, and falls back to the host's own sources.

@@ -5,7 +5,7 @@ use crate::host::tool::Tool;
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::fs::{File, OpenOptions};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -44,7 +44,7 @@ pub async fn repair(context: &Context, broken: &[String]) -> Result<bool, Proble
         .await
         .map_err(|problem| {
             Problem {
-                code: "dpkg-interrupted".into(),
+                code: Code::DpkgInterrupted.into(),
                 ..problem
             }
             .because("dpkg was interrupted earlier and cannot finish")
@@ -66,7 +66,7 @@ fn interrupted(updates: &Path) -> bool {
 
 /// Holds the lock until the file is dropped.
 async fn acquire_lock(path: &Path, timeout: Duration) -> Result<File, Problem> {
-    let broken = |what: String| Problem::new("dpkg-lock", what).at(path.display().to_string());
+    let broken = |what: String| Problem::new(Code::DpkgLock, what).at(path.display().to_string());
     let file = OpenOptions::new()
         .create(true)
         .truncate(false)

@@ -3,7 +3,7 @@
 use super::installed::Installed;
 use quorate_proto::debian::relation::provided;
 use quorate_proto::debian::version::{self, compare};
-use quorate_proto::v1::{ArtifactKind, ArtifactRef, ClusterConfig, Distribution, Problem};
+use quorate_proto::v1::{ArtifactKind, ArtifactRef, ClusterConfig, Code, Distribution, Problem};
 use std::cmp::Ordering;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub fn choose_origin(package: &str, cluster: &ClusterConfig, offer: &Available<'
         let shown: String = package.chars().take(100).collect();
         return Origin::Missing(
             Problem::new(
-                "package-malformed",
+                Code::PackageMalformed,
                 format!("{shown:?} is not a valid package name"),
             )
             .because("the coordinator and the agent have different versions"),
@@ -170,7 +170,7 @@ fn missing(package: &str, asked: Option<&str>, present: Option<&str>) -> Problem
         Some(present) => format!("version {present} is installed"),
         None => "it is not installed".to_owned(),
     };
-    Problem::new("package-missing", format!("no source for the package {wanted}"))
+    Problem::new(Code::PackageMissing, format!("no source for the package {wanted}"))
         .at(package)
         .because(format!(
             "{there}, no artifact contains it, and the cluster file allows no apt source"
@@ -194,7 +194,7 @@ fn packaged(package: &str, there: &str, cluster: &ClusterConfig) -> Problem {
         Ordering::Equal | Ordering::Greater => remove,
     };
     Problem::new(
-        "program-packaged",
+        Code::ProgramPackaged,
         format!("{package} {there} is installed, but the cluster needs {wanted}"),
     )
     .at(package)

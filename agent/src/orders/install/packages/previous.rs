@@ -6,7 +6,7 @@ use crate::context::Context;
 use crate::host::files;
 use crate::host::tool::Tool;
 use crate::state::rollback::Rollback;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::path::Path;
 
 /// The fields of dpkg's status that a package's control file must not have.
@@ -132,7 +132,7 @@ fn copy_contents(root: &Path, listed: &str) -> Result<Vec<String>, Problem> {
                 Err(_) => std::fs::copy(path, &target).map(drop),
             };
             copied.map_err(|error| {
-                Problem::new("file", format!("cannot copy a package's file: {error}")).at(path)
+                Problem::new(Code::File, format!("cannot copy a package's file: {error}")).at(path)
             })?;
             contents.push(path.to_owned());
         }

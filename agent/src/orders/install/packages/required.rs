@@ -3,6 +3,7 @@
 
 use super::origin::{Available, Origin, PROGRAMS, choose_origin};
 use crate::host::tool::Tool;
+use quorate_proto::releases::version_in;
 use quorate_proto::v1::{ClusterConfig, Distribution};
 use std::time::Duration;
 
@@ -67,15 +68,7 @@ pub async fn version(program: &str) -> Option<String> {
         .timeout(VERSION_TIMEOUT)
         .ok()
         .await;
-    parse_version(&run.ok()?.stdout)
-}
-
-fn parse_version(text: &str) -> Option<String> {
-    let is_version = |word: &&str| {
-        word.strip_prefix('v')
-            .is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
-    };
-    text.split_whitespace().find(is_version).map(str::to_owned)
+    version_in(&run.ok()?.stdout).map(str::to_owned)
 }
 
 #[cfg(test)]
@@ -87,7 +80,7 @@ mod tests {
 
     #[test]
     fn a_binary_without_a_source_is_required_unless_installed() {
-        let missing = Origin::Missing(Problem::new("x", "x"));
+        let missing = Origin::Missing(Problem::unlisted("x", "x"));
         let source = Origin::Source("x".into());
         for (name, way, right, from_source, wanted) in [
             ("kubelet", &Origin::Binary, true, false, true),
@@ -101,21 +94,6 @@ mod tests {
         ] {
             let seen = is_wanted(name, way, right, from_source);
             assert_eq!(seen, wanted, "{name} {way:?} {right} {from_source}");
-        }
-    }
-
-    #[test]
-    fn parses_the_version_output_of_each_binary() {
-        for (text, version) in [
-            ("v1.33.13\n", Some("v1.33.13")),
-            ("Kubernetes v1.33.13\n", Some("v1.33.13")),
-            (
-                "Client Version: v1.33.13\nKustomize Version: v5.6.0\n",
-                Some("v1.33.13"),
-            ),
-            ("very sorry\n", None),
-        ] {
-            assert_eq!(parse_version(text).as_deref(), version, "{text}");
         }
     }
 

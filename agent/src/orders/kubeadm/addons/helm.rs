@@ -17,8 +17,7 @@ use crate::orders::install::binaries;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use quorate_proto::helm::Helm;
-use quorate_proto::problem::MANIFESTS_REFUSED;
-use quorate_proto::v1::{ApplyManifests, Chart, Problem};
+use quorate_proto::v1::{ApplyManifests, Chart, Code, Problem};
 use std::path::Path;
 
 const DIGEST_LABEL: &str = "quorate.dev/digest";
@@ -73,7 +72,7 @@ async fn next_revision(
         return Ok((!is_current).then_some(number + 1));
     }
     if newest.labels.get(REVISION_LABEL) != newest.labels.get("version") {
-        return Err(Problem::new(MANIFESTS_REFUSED, format!("the release {name} is {status}, and quorate has not started that"))
+        return Err(Problem::new(Code::ManifestsRefused, format!("the release {name} is {status}, and quorate has not started that"))
             .next(format!("wait for the other helm command, or: helm --namespace {namespace} rollback {name}; then apply again")));
     }
     context.say(format!(
@@ -92,7 +91,7 @@ async fn upgrade(
     folder: &Path,
 ) -> Result<(), Problem> {
     let artifact = action.helm.as_ref().ok_or_else(|| {
-        Problem::new(MANIFESTS_REFUSED, "the artifacts have no helm binary")
+        Problem::new(Code::ManifestsRefused, "the artifacts have no helm binary")
             .next("quorate artifacts pull -f FILE")
     })?;
     // /run does not allow programs to be executed.
@@ -150,9 +149,9 @@ async fn upgrade(
             .any(|it| it.contains("etcdserver:") || it.contains("failed calling webhook"));
     Err(Problem::new(
         if is_transient {
-            "api-unavailable"
+            Code::ApiUnavailable
         } else {
-            MANIFESTS_REFUSED
+            Code::ManifestsRefused
         },
         format!("helm cannot install the chart {name}"),
     )

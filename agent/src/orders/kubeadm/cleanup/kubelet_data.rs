@@ -7,7 +7,7 @@ use crate::kubeadm::layout::{KUBELET, KUBELET_FLAGS, KUBELET_SETTINGS, Layout};
 use crate::kubeadm::ownership::written_since_join;
 use crate::paths::Paths;
 use nix::mount::{MntFlags, umount2};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
@@ -114,7 +114,7 @@ fn unmount_below(folder: &Path) -> Result<(), Problem> {
             let unmounted = umount2(&mount, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW);
             result = result.and(unmounted.map_err(|errno| {
                 let mount = mount.display();
-                Problem::new("mount", format!("cannot unmount {mount}: {errno}"))
+                Problem::new(Code::Mount, format!("cannot unmount {mount}: {errno}"))
                     .at(mount.to_string())
                     .because("a pod's volume is still mounted; its data was not deleted")
                     .next("unmount it, then run the command again")

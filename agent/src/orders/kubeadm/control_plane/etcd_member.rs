@@ -11,7 +11,7 @@ use crate::kubeadm::layout::Layout;
 use crate::kubeadm::wait::{until, until_started};
 use crate::net::http::plain_get;
 use nix::fcntl::{Flock, FlockArg};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::path::Path;
@@ -97,7 +97,7 @@ pub async fn wait_stopped(context: &Context, config: &Config) -> Result<(), Prob
         STOP_TIMEOUT,
         async || match plain_get(config.loopback(), METRICS_PORT, "/health", TIMEOUT).await {
             Err(_) => released(&database),
-            Ok(_) => Err(Problem::new("etcd-running", "etcd is still responding")
+            Ok(_) => Err(Problem::new(Code::EtcdRunning, "etcd is still responding")
                 .at(format!("port {METRICS_PORT}"))),
         },
     )
@@ -111,7 +111,7 @@ fn released(database: &Path) -> Result<(), Problem> {
     };
     match Flock::lock(file, FlockArg::LockSharedNonblock) {
         Ok(_) => Ok(()),
-        Err(_) => Err(Problem::new("etcd-running", "etcd still locks its data")
+        Err(_) => Err(Problem::new(Code::EtcdRunning, "etcd still locks its data")
             .at(database.display().to_string())),
     }
 }

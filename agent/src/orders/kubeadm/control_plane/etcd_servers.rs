@@ -9,7 +9,7 @@ use crate::kube::types::ConfigMap;
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::{baseline, kubelet, ownership, wait};
 use crate::state::markers;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::time::Duration;
 
 const FLAG: &str = "--etcd-servers=";
@@ -73,7 +73,7 @@ async fn update_kubeadm_config(context: &Context, servers: &[String]) -> Result<
 fn with_servers(manifest: &str, servers: &[String]) -> Result<String, Problem> {
     let Some((before, rest)) = manifest.rsplit_once(FLAG) else {
         return Err(Problem::new(
-            "manifest",
+            Code::Manifest,
             "the API server's manifest has no --etcd-servers",
         )
         .at(MANIFEST)

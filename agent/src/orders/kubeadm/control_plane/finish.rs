@@ -14,7 +14,7 @@ use crate::kubeadm::config::Config;
 use crate::kubeadm::layout::{KUBELET_SETTINGS, Layout, STATIC_PODS};
 use crate::kubeadm::{baseline, control_plane_role, kubelet, ownership, root_kubeconfig, wait};
 use crate::state::markers;
-use quorate_proto::v1::{FinishMember, Problem};
+use quorate_proto::v1::{Code, FinishMember, Problem};
 use std::time::Duration;
 
 /// Other clients also write to a new Node, and an API server that has just started rejects some requests.
@@ -104,7 +104,7 @@ async fn mark_control_plane(context: &Context, config: &Config) -> Result<(), Pr
         };
         match api.merge(&path, &patch).await? {
             Some(_) => Ok(()),
-            None => Err(Problem::new("api-refused", "the Node update conflicted").at(&path)),
+            None => Err(Problem::new(Code::ApiRefused, "the Node update conflicted").at(&path)),
         }
     })
     .await

@@ -15,7 +15,7 @@ use crate::kubeadm::command;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::layout::Layout;
 use crate::orders::preflight::images;
-use quorate_proto::v1::{Finding, Problem, Severity};
+use quorate_proto::v1::{Code, Finding, Problem, Severity};
 
 const LIST: [&str; 3] = ["config", "images", "list"];
 
@@ -65,7 +65,7 @@ pub async fn pull_missing(context: &Context, wanted: &[String]) -> Result<(), Pr
             Ok(true) => context.say(format!("pulled {image}")),
             Ok(false) => {}
             Err(cause) => {
-                let problem = Problem::new("images-missing", format!("cannot pull {image}"))
+                let problem = Problem::new(Code::ImagesMissing, format!("cannot pull {image}"))
                     .because(cause)
                     .next("correct the image's name or the access to its registry, or add it with `quorate artifacts add`");
                 // The kubelet may have credentials that containerd lacks.
@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn a_failed_pull_can_be_ignored() {
-        let refused = || findings::fatal(images::NAME, Problem::new("kubeadm-failed", "401"));
+        let refused = || findings::fatal(images::NAME, Problem::new(Code::KubeadmFailed, "401"));
         let ignored = |names: &[&str]| {
             let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
             unless_ignored(refused(), &names).is_ok()

@@ -10,7 +10,7 @@ use crate::kubeadm::config::Config;
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::{crash_loop, etcd_data_guard, etcd_probe, kubelet, ownership, wait};
 use crate::state::markers;
-use quorate_proto::v1::{Problem, StartMember};
+use quorate_proto::v1::{Code, Problem, StartMember};
 use std::time::Duration;
 
 /// If its image is present, etcd follows the leader within a second.
@@ -28,7 +28,7 @@ pub async fn run(context: &Context, action: &StartMember) -> Done {
         .any(|member| member.name == *name)
     {
         return Err(Problem::new(
-            "member-list",
+            Code::MemberList,
             format!("the etcd member list does not include {name}"),
         )
         .because("the member has been removed, or was never added"));
@@ -52,7 +52,7 @@ pub async fn run(context: &Context, action: &StartMember) -> Done {
         LEADER_WAIT,
         async || match metrics::knows_leader().await {
             true => Ok(()),
-            false => Err(Problem::new("not-ready", "etcd has no leader")),
+            false => Err(Problem::new(Code::NotReady, "etcd has no leader")),
         },
     )
     .await;

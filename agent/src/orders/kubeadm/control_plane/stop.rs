@@ -15,7 +15,7 @@ use crate::kubeadm::{etcd_manifest, kubelet, ownership};
 use crate::net::http::Connection;
 use crate::paths::Paths;
 use crate::state::markers;
-use quorate_proto::v1::{Problem, StopServing};
+use quorate_proto::v1::{Code, Problem, StopServing};
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -147,7 +147,7 @@ async fn wait_api_server_stopped(context: &Context) -> Result<(), Problem> {
         async || match Connection::open(&target, CONNECT_TIMEOUT).await {
             Err(_) => Ok(()),
             Ok(_) => Err(
-                Problem::new("api-still-serves", "it still accepts connections").at(target.url()),
+                Problem::new(Code::ApiStillServes, "it still accepts connections").at(target.url()),
             ),
         },
     )
@@ -161,7 +161,7 @@ async fn wait_for_requests(context: &Context, limit: Duration) {
         "the kube-apiserver process to exit",
         limit,
         async || match is_running(&context.paths) {
-            true => Err(Problem::new("api-still-serves", "it is still running")),
+            true => Err(Problem::new(Code::ApiStillServes, "it is still running")),
             false => Ok(()),
         },
     );

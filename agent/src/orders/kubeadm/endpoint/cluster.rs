@@ -9,7 +9,7 @@ use crate::kube::objects::{cluster_info, kube_proxy, kubeadm_config};
 use crate::kube::types::ConfigMap;
 use crate::kubeadm::ownership;
 use crate::kubeadm::wait::until;
-use quorate_proto::v1::{Problem, SetClusterEndpoint};
+use quorate_proto::v1::{Code, Problem, SetClusterEndpoint};
 use std::time::Duration;
 
 /// The controller manager signs whenever the object or a token changes. A new leader takes over within 15 s.
@@ -27,7 +27,7 @@ pub async fn run(context: &Context, order: &SetClusterEndpoint) -> Done {
         .await?;
     if !found {
         return Err(Problem::new(
-            "cluster-object",
+            Code::ClusterObject,
             "the kubeadm-config ConfigMap does not exist",
         )
         .at(kubeadm_config::PATH)
@@ -57,7 +57,7 @@ async fn wait_until_signed(context: &Context, api: &mut Api) -> Result<(), Probl
             let list = api.list(TOKENS).await?;
             let info = api.get_or_empty(cluster_info::PATH).await?;
             match tokens::unsigned(&info, &list) { 0 => Ok(()), count => Err(Problem::new(
-                    "cluster-info-unsigned",
+                    Code::ClusterInfoUnsigned,
                     format!(
                         "{count} bootstrap tokens have no signature; kube-controller-manager may have no leader"
                     ),

@@ -11,7 +11,7 @@ use crate::kube::local_api_server;
 use crate::kubeadm::layout::{BOOTSTRAP_KUBELET, KUBELET_CONF, Layout};
 use crate::kubeadm::{ownership, pending_restarts, root_kubeconfig};
 use quorate_proto::kubeadm::API_PORT;
-use quorate_proto::v1::{Problem, SetNodeEndpoint};
+use quorate_proto::v1::{Code, Problem, SetNodeEndpoint};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
@@ -61,7 +61,7 @@ fn plan(
         let changed =
             rules::rewrite_kubeadm(name, &text, endpoint, own.as_ref()).map_err(|reason| {
                 Problem::new(
-                    "kubeconfig",
+                    Code::Kubeconfig,
                     format!("cannot update the kubeconfig: {reason}"),
                 )
                 .at(file.display().to_string())

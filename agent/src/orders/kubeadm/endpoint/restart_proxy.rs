@@ -9,7 +9,7 @@ use crate::kube::objects::kube_proxy::{self, DAEMON_SET, PODS, endpoint_of};
 use crate::kube::types::{Pod, WorkloadObject};
 use crate::kubeadm::ownership;
 use crate::kubeadm::wait::until;
-use quorate_proto::v1::{Problem, RestartKubeProxy};
+use quorate_proto::v1::{Code, Problem, RestartKubeProxy};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -79,7 +79,7 @@ async fn template_observed(context: &Context, api: &mut Api, wanted: &str) -> Re
             match endpoint_of(&present.spec.template) == wanted && present.is_observed() {
                 true => Ok(()),
                 false => Err(Problem::new(
-                    "daemon-set-unnoticed",
+                    Code::DaemonSetUnnoticed,
                     "its new pod template has not been observed; kube-controller-manager may have no leader",
                 )
                 .at(DAEMON_SET)),
@@ -118,7 +118,7 @@ async fn wait_until_replaced(
         match waiting.is_empty() {
             true => Ok(()),
             false => Err(Problem::new(
-                "kube-proxy-not-ready",
+                Code::KubeProxyNotReady,
                 format!(
                     "kube-proxy is not ready with the new configuration on {}",
                     waiting.join(", ")

@@ -10,7 +10,7 @@ use crate::kube::objects::{self, nodes};
 use crate::kube::types::{Budget, Node, Pod};
 use crate::kubeadm::command::report_line;
 use crate::kubeadm::ownership;
-use quorate_proto::v1::{DrainNode, Problem};
+use quorate_proto::v1::{Code, DrainNode, Problem};
 use std::time::Duration;
 
 /// Added to kubectl's own timeout, so that it can print its reasons before it is killed.
@@ -144,7 +144,7 @@ fn blocked(order: &DrainNode, said: &str) -> Problem {
         ),
         false => format!("node {} cannot be drained", order.name),
     };
-    Problem::new("drain-blocked", what)
+    Problem::new(Code::DrainBlocked, what)
         .at(&order.name)
         .because(said)
         .next(match order.temporary {

@@ -7,7 +7,7 @@ use crate::kube::objects::nodes;
 use crate::kube::types::Node;
 use crate::kubeadm::ownership;
 use crate::state::markers;
-use quorate_proto::v1::{ConfigureNode, DeleteNode, Problem};
+use quorate_proto::v1::{Code, ConfigureNode, DeleteNode, Problem};
 use serde_json::json;
 
 pub async fn configure(context: &Context, action: &ConfigureNode) -> Done {
@@ -21,7 +21,7 @@ pub async fn configure(context: &Context, action: &ConfigureNode) -> Done {
         .await?
     {
         return Err(
-            Problem::new("node-missing", format!("node {} not found", target.name))
+            Problem::new(Code::NodeMissing, format!("node {} not found", target.name))
                 .because("its kubelet has not registered it yet"),
         );
     }
@@ -43,7 +43,7 @@ async fn delete_unwritten(api: &mut Api, path: &str) -> Result<bool, Problem> {
     };
     if !node.status.node_info.kubelet_version.is_empty() {
         return Err(
-            Problem::new("node-written", "a kubelet has registered this Node")
+            Problem::new(Code::NodeWritten, "a kubelet has registered this Node")
                 .at(path)
                 .because("a machine has joined under this name")
                 .next("run `quorate status` to see the node and the next steps"),

@@ -6,7 +6,7 @@ use crate::kube::objects::{nodes, pods};
 use crate::kube::types::Pod;
 use crate::kubeadm::ownership;
 use jiff::Timestamp;
-use quorate_proto::v1::{Problem, TaintNode, UntaintNode};
+use quorate_proto::v1::{Code, Problem, TaintNode, UntaintNode};
 
 /// The force-deleted pods would run twice if the node were alive, so its lease is checked both before and after the taint is set. A kubelet
 /// that renews its lease after the second check sees the taint and admits none of these pods.
@@ -75,7 +75,7 @@ fn alive(name: &str, has_lease: bool) -> Problem {
         false => "its kubelet no longer has a lease",
     };
     Problem::new(
-        "node-alive",
+        Code::NodeAlive,
         format!("refusing to mark node {name} as out of service"),
     )
     .at(name)

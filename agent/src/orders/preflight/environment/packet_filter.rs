@@ -3,7 +3,7 @@
 use crate::findings::{ok, warning};
 use crate::host::tool::Tool;
 use crate::json::array;
-use quorate_proto::v1::{Finding, Problem};
+use quorate_proto::v1::{CheckName, Code, Finding, Problem};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ pub async fn rules() -> Option<Value> {
 }
 
 pub fn evaluate(rules: Option<&Value>) -> Finding {
-    const NAME: &str = "PacketFilter";
+    const NAME: CheckName = CheckName::PacketFilter;
     let default_deny_chains: Vec<String> = rules.map(default_deny_chains).unwrap_or_default();
     if default_deny_chains.is_empty() {
         return ok(NAME, "incoming packets are accepted by default");
@@ -27,7 +27,7 @@ pub fn evaluate(rules: Option<&Value>) -> Finding {
     warning(
         NAME,
         Problem::new(
-            "packet-filter",
+            Code::PacketFilter,
             format!("these input chains deny packets by default: {chains}"),
         )
         .at("nft list ruleset")

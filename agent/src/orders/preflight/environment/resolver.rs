@@ -3,11 +3,11 @@
 use crate::findings::{ok, warning};
 use crate::kubeadm::user_settings::Documents;
 use crate::paths::Paths;
-use quorate_proto::v1::{ClusterConfig, Finding, Problem};
+use quorate_proto::v1::{CheckName, ClusterConfig, Code, Finding, Problem};
 use serde_json::Value;
 use std::net::IpAddr;
 
-const NAME: &str = "Resolver";
+const NAME: CheckName = CheckName::Resolver;
 
 /// `resolved`: systemd-resolved is active. kubeadm then points the kubelet at the file with the upstream servers, not at the stub.
 pub fn check(paths: &Paths, cluster: &ClusterConfig, resolved: bool) -> Option<Finding> {
@@ -37,9 +37,9 @@ fn evaluate(file: &str, text: &str) -> Finding {
         address.is_ok_and(|it| it.is_loopback() || it.is_unspecified())
     };
     let problem = match servers.iter().find(is_loopback) {
-        Some(server) => Problem::new("resolver-loopback", format!("the name server {server} is a loopback address"))
+        Some(server) => Problem::new(Code::ResolverLoopback, format!("the name server {server} is a loopback address"))
             .because("inside its pod that address is CoreDNS itself, so it detects a forwarding loop and exits"),
-        None if servers.is_empty() => Problem::new("resolver-missing", "no name server is configured")
+        None if servers.is_empty() => Problem::new(Code::ResolverMissing, "no name server is configured")
             .because("CoreDNS exits when it has no server to forward to"),
         None => return ok(NAME, servers.join(", ")),
     };

@@ -4,7 +4,7 @@ use crate::containerd::CONFIG;
 use crate::findings::{fatal, warning};
 use crate::host::{flags, service};
 use crate::paths::Paths;
-use quorate_proto::v1::{Finding, Problem};
+use quorate_proto::v1::{CheckName, Code, Finding, Problem};
 
 /// Returns a finding only if the unit names another file. For a node that has joined already, it is a warning.
 pub async fn check(paths: &Paths, joined: bool) -> Option<Finding> {
@@ -13,7 +13,7 @@ pub async fn check(paths: &Paths, joined: bool) -> Option<Finding> {
 }
 
 fn evaluate(paths: &Paths, start: &str, joined: bool) -> Option<Finding> {
-    const NAME: &str = "ContainerdConfig";
+    const NAME: CheckName = CheckName::ContainerdConfig;
     // A shell that starts containerd has a `-c` of its own.
     let (_, arguments) = start.split_once("argv[]=")?.1.split_once("containerd")?;
     let file = flags::value(arguments, &["--config", "-config", "-c"])?;
@@ -23,7 +23,7 @@ fn evaluate(paths: &Paths, start: &str, joined: bool) -> Option<Finding> {
     }
     let what =
         format!("containerd's unit reads {file}, so quorate's settings in {CONFIG} have no effect");
-    let problem = Problem::new("containerd-other-config", what)
+    let problem = Problem::new(Code::ContainerdOtherConfig, what)
         .at("containerd.service")
         .because("its ExecStart passes --config with another path")
         .next(format!("move the settings to {CONFIG} and remove --config from the unit, or add {NAME} to ignorePreflightErrors to configure containerd yourself"));

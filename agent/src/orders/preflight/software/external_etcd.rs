@@ -4,9 +4,9 @@ use super::{apt_policy, artifact_version, upstream};
 use crate::findings::{fatal, ok, warning};
 use crate::orders::install::packages::origin::{Available, Origin, choose_origin};
 use quorate_proto::releases::{OLDEST_EXTERNAL_ETCD, RECOMMENDED_EXTERNAL_ETCD, Version, dotted};
-use quorate_proto::v1::{ClusterConfig, Finding, Problem};
+use quorate_proto::v1::{CheckName, ClusterConfig, Code, Finding, Problem};
 
-const NAME: &str = "ExternalEtcdVersion";
+const NAME: CheckName = CheckName::ExternalEtcdVersion;
 const PACKAGE: &str = "etcd-server";
 
 /// `first` is set on the node that bootstraps the cluster. A running cluster must be able to replace a member with the version that it has.
@@ -31,7 +31,7 @@ fn evaluate(version: Version, first: bool) -> Finding {
             "{seen} is too old for Kubernetes; kubeadm asks for {} or later",
             dotted(than)
         );
-        Problem::new("etcd-too-old", what).next(
+        Problem::new(Code::EtcdTooOld, what).next(
             "add newer etcd-server and etcd-client packages as artifacts, or leave out the etcd nodes, so that the control planes run kubeadm's etcd",
         )
     };

@@ -3,7 +3,7 @@
 use super::{NAME, read};
 use crate::findings::{fatal, ok};
 use crate::paths::Paths;
-use quorate_proto::v1::{Finding, Problem};
+use quorate_proto::v1::{Code, Finding, Problem};
 
 const OPTIONS: [&str; 12] = [
     "NAMESPACES",
@@ -53,7 +53,7 @@ fn evaluate(config: Config) -> Finding {
         Config::Absent => {
             return fatal(
                 NAME,
-                Problem::new("kernel-config", "cannot find the kernel's build configuration")
+                Problem::new(Code::KernelConfig, "cannot find the kernel's build configuration")
                     .at("/boot")
                     .because("this host shares another machine's kernel, or its kernel package is not installed")
                     .next("if the kernel is known to run containers, add SystemVerification to ignorePreflightErrors"),
@@ -79,7 +79,7 @@ fn evaluate(config: Config) -> Finding {
     fatal(
         NAME,
         Problem::new(
-            "kernel-config",
+            Code::KernelConfig,
             format!("the kernel lacks CONFIG_{}", missing.join(", CONFIG_")),
         )
         .next("use Debian's kernel"),

@@ -9,11 +9,10 @@ use crate::kubeadm::crash_loop::ETCD;
 use crate::kubeadm::etcd_manifest::MANIFEST;
 use crate::kubeadm::{baseline, ownership};
 use crate::orders::kubeadm::control_plane::images;
-use crate::orders::update::checks::ETCD_VERSION;
 use crate::orders::update::{attempt, manifests};
 use crate::state::rollback::Rollback;
 use quorate_proto::releases::{self, Minor, dotted, parse_version};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{CheckName, Code, Problem};
 
 pub async fn run(context: &Context, image: &str) -> Done {
     ownership::require(context)?;
@@ -52,7 +51,10 @@ async fn update(
         *text = manifests::raised_to(kept, image)?;
     }
     Box::pin(converge(context, config, &wanted, rollback)).await?;
-    if findings::is_ignored(&context.cluster()?.ignore_preflight_errors, ETCD_VERSION) {
+    if findings::is_ignored(
+        &context.cluster()?.ignore_preflight_errors,
+        CheckName::EtcdVersion,
+    ) {
         return Ok(());
     }
     verify(image, &health::client(context)?.status().await?.version)
@@ -67,7 +69,7 @@ fn verify(image: &str, reported: &str) -> Result<(), Problem> {
     };
     let (to, required) = (rule.to, dotted(rule.required));
     let what = format!("{image} runs etcd {reported}, and etcd {to} requires {required} or later");
-    Err(Problem::new("etcd-too-old", what)
+    Err(Problem::new(Code::EtcdTooOld, what)
         .next("replace that image in the registry or the artifacts, and on this node"))
 }
 

@@ -1,9 +1,22 @@
 //! The phase that is displayed for a node.
 
 use serde::{Deserialize, Serialize};
+use strum_macros::{EnumString, IntoStaticStr, VariantNames};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    Serialize,
+    Deserialize,
+    EnumString,
+    IntoStaticStr,
+    VariantNames,
+)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum Phase {
     Waiting,
     Preflight,
@@ -19,6 +32,7 @@ pub enum Phase {
     Stopped,
     Start,
     #[serde(rename = "leave")]
+    #[strum(serialize = "leave")]
     Removal,
     Drill,
     Ready,
@@ -27,24 +41,22 @@ pub enum Phase {
 
 impl Phase {
     pub fn as_str(self) -> &'static str {
-        match self {
-            Phase::Waiting => "waiting",
-            Phase::Preflight => "preflight",
-            Phase::Install => "install",
-            Phase::Prepare => "prepare",
-            Phase::Join => "join",
-            Phase::Finish => "finish",
-            Phase::Reset => "reset",
-            Phase::Endpoint => "endpoint",
-            Phase::Update => "update",
-            Phase::Renew => "renew",
-            Phase::Stop => "stop",
-            Phase::Stopped => "stopped",
-            Phase::Start => "start",
-            Phase::Removal => "leave",
-            Phase::Drill => "drill",
-            Phase::Ready => "ready",
-            Phase::Failed => "failed",
+        self.into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use strum::VariantNames;
+
+    #[test]
+    fn the_reference_page_names_every_phase() {
+        let page = include_str!("../../../../../docs/json.md");
+        let (_, table) = page.split_once("A node's `phase`").expect("a table");
+        let (table, _) = table.split_once("\n\n").expect("its end");
+        for phase in Phase::VARIANTS {
+            assert!(table.contains(&format!("`{phase}`")), "{phase}");
         }
     }
 }

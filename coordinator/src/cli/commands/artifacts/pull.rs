@@ -18,7 +18,7 @@ use crate::spec::{self, Spec, apt, file};
 use crate::text::units::bytes;
 use crate::text::{clean, clean_path};
 use quorate_proto::releases::{self, Minor, parse_version};
-use quorate_proto::v1::{ListNodesRequest, PlanRequest, Problem};
+use quorate_proto::v1::{Code, ListNodesRequest, PlanRequest, Problem};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -171,7 +171,7 @@ async fn platforms(
         let platform = host.map(Platform::of).filter(|it| !it.release.is_empty());
         platform.ok_or_else(|| {
             Problem::new(
-                "platform-unknown",
+                Code::PlatformUnknown,
                 format!("the release and the architecture of {name} are unknown"),
             )
             .next(format!("enroll it, or {NEXT}"))
@@ -256,7 +256,8 @@ async fn add_packages(
     });
     packages::kubeadm_images(
         cache,
-        kubeadm.ok_or_else(|| Problem::new("package-missing", "apt has not downloaded kubeadm"))?,
+        kubeadm
+            .ok_or_else(|| Problem::new(Code::PackageMissing, "apt has not downloaded kubeadm"))?,
         version,
     )
     .await

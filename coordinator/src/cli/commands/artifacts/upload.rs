@@ -14,7 +14,7 @@ use crate::text::units::bytes;
 use indicatif::ProgressBar;
 use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
 use quorate_proto::v1::add_artifact_request::Part;
-use quorate_proto::v1::{AddArtifactRequest, ArtifactRef, ListArtifactsRequest, Problem};
+use quorate_proto::v1::{AddArtifactRequest, ArtifactRef, Code, ListArtifactsRequest, Problem};
 use std::collections::BTreeSet;
 use std::io::SeekFrom;
 use std::path::Path;
@@ -102,7 +102,7 @@ async fn upload(
     let response = response.map_err(|failure| locate(failure, path))?;
     if response.digest != artifact.digest {
         let what = "the digest of the upload does not match the file";
-        return Err(Problem::new("artifact-changed", what)
+        return Err(Problem::new(Code::ArtifactChanged, what)
             .at(path.display().to_string())
             .because("the file changed during the upload")
             .next("add the file again")

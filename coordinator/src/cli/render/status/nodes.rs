@@ -3,6 +3,7 @@
 use crate::cli::render::{MAX_ROWS, counts, roles};
 use crate::text::units::relative;
 use crate::text::{Cell, Column, Style, Table, Tone, clean};
+use quorate_planner::model::Phase;
 use quorate_proto::v1::{ClusterNodeStatus, ClusterStatus};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -42,11 +43,11 @@ pub fn summary_and_table(status: &ClusterStatus, style: &Style) -> (String, Stri
 
 /// How urgently the node needs attention; 0 if it is healthy.
 fn urgency(node: &ClusterNodeStatus) -> u8 {
-    match (node.phase.as_str(), node.connected, node.ready) {
-        ("failed", _, _) => 4,
+    match (node.phase.parse(), node.connected, node.ready) {
+        (Ok(Phase::Failed), _, _) => 4,
         (_, false, _) => 3,
-        ("ready", true, true) => 0,
-        ("ready" | "waiting", true, _) => 1,
+        (Ok(Phase::Ready), true, true) => 0,
+        (Ok(Phase::Ready | Phase::Waiting), true, _) => 1,
         (_, true, _) => 2,
     }
 }

@@ -1,6 +1,7 @@
 //! `quorate endpoint` and `quorate certificates`.
 
 use super::*;
+use quorate_proto::v1::Code;
 
 #[test]
 fn rotation_plan() {
@@ -29,7 +30,7 @@ Plan to rotate the endpoint of prod (revision 3)
 #[test]
 fn refused_and_empty_rotation_plans() {
     let mut plan = PlanRotationResponse {
-        refusals: vec![Problem::new("not-found-cluster", "there is no cluster x")],
+        refusals: vec![Problem::new(Code::NotFoundCluster, "there is no cluster x")],
         ..PlanRotationResponse::default()
     };
     assert_eq!(

@@ -1,6 +1,6 @@
 //! Has each node connect to a Service and to pods of the other nodes, and names the nodes that cannot.
 
-use super::{CHECK_SECONDS, finding};
+use super::CHECK_SECONDS;
 use crate::engine::execute::orders;
 use crate::engine::observe::Observation;
 use crate::engine::shared::Shared;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-const NAME: &str = "PodNetwork";
+const NAME: CheckName = CheckName::PodNetwork;
 /// Each node connects to this many others, so the work in a larger cluster grows only with its size.
 const MAX_PEERS: usize = 64;
 /// A fault must show twice, this far apart. A pod may have ended, or a node's kube-proxy may have been starting.
@@ -34,8 +34,10 @@ pub async fn check(shared: Arc<Shared>, record: ClusterRecord) -> Vec<CheckLine>
         Ok((faults, answers)) if faults.is_empty() => (Severity::Ok, vec![summary(&answers)]),
         Ok((faults, _)) => (Severity::Fatal, faults),
         Err(problem) => {
-            let untested =
-                Problem::new("pod-network-unknown", "the pod network could not be tested");
+            let untested = Problem::new(
+                Code::PodNetworkUnknown,
+                "the pod network could not be tested",
+            );
             (
                 Severity::Warning,
                 vec![
@@ -52,9 +54,9 @@ pub async fn check(shared: Arc<Shared>, record: ClusterRecord) -> Vec<CheckLine>
         severity
     };
     let line = |problem| CheckLine {
-        category: "cluster".into(),
+        category: Category::Cluster.to_string(),
         node: record.name.clone(),
-        finding: Some(finding(NAME, severity, Some(problem))),
+        finding: Some(Finding::new(NAME, severity, Some(problem))),
     };
     problems.into_iter().map(line).collect()
 }
@@ -119,7 +121,7 @@ fn summary(answers: &Answers) -> Problem {
         answers.values().filter(|it| it.0.from_pod).count(),
     );
     Problem::new(
-        "ok",
+        Code::Ok,
         format!("no fault on {all} nodes, {pods} of them tested from a pod"),
     )
 }
@@ -129,7 +131,7 @@ fn faults(answers: &Answers) -> Vec<Problem> {
     for (node, (probed, _)) in answers.iter().filter(|it| !it.1.0.service_error.is_empty()) {
         let source = if probed.from_pod { "a pod" } else { "the host" };
         faults.push(
-            Problem::new("services-unreachable", format!("Services do not work on {node}"))
+            Problem::new(Code::ServicesUnreachable, format!("Services do not work on {node}"))
                 .at(node)
                 .because(format!("{source} cannot connect to the Service kubernetes at {}", probed.service_error))
                 .next(format!("read the log of kube-proxy, or of its replacement, on {node}: kubectl -n kube-system get pods --field-selector spec.nodeName={node}")),
@@ -147,7 +149,7 @@ fn faults(answers: &Answers) -> Vec<Problem> {
         }
     }
     let cut = |what: String| {
-        Problem::new("pods-unreachable", what)
+        Problem::new(Code::PodsUnreachable, what)
             .because("the pod network does not run or uses the wrong address, or a firewall drops its packets, such as VXLAN's")
             .next("read the logs of the pod network's pods, and open its ports between the nodes")
     };

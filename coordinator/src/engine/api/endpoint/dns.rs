@@ -2,7 +2,7 @@
 //! manage DNS.
 
 use crate::engine::agents::AgentState;
-use quorate_proto::v1::EndpointRefStatus;
+use quorate_proto::v1::{EndpointRefStatus, ReferenceState};
 use std::collections::BTreeMap;
 
 /// Empty for an IP address, or for a name that no node has looked up.
@@ -22,7 +22,7 @@ pub fn references(host: &str, agents: &BTreeMap<String, AgentState>) -> Vec<Endp
         node: (*node).to_owned(),
         location: format!("DNS: {host}"),
         value: value.clone(),
-        state: "outside".into(),
+        state: ReferenceState::Outside.to_string(),
         next: next(node, host, value, &most_common),
     };
     answers.iter().map(reference).collect()

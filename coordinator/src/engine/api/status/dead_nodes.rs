@@ -5,7 +5,7 @@ use crate::engine::agents::AgentState;
 use crate::engine::state::ClusterRecord;
 use quorate_planner::controllers::dead::{Dead, NodeLiveness};
 use quorate_planner::model::{Facts, NodeName, Time};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::collections::BTreeMap;
 
 /// The node's detail in `quorate status`.
@@ -38,7 +38,7 @@ pub fn detail(
 pub fn findings(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> Vec<Problem> {
     let out = record.out_of_service.iter().map(|(node, out)| {
         let what = format!("{node} is out of service{}", since(Some(out.since)));
-        Problem::new("node-dead", what)
+        Problem::new(Code::NodeDead, what)
             .at(node.clone())
             .because("its agent, kubelet and etcd stopped responding")
             .next(format!(
@@ -47,7 +47,7 @@ pub fn findings(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -
     });
     let stopped = agents.iter().filter(|(_, agent)| stopped(agent));
     let stopped = stopped.map(|(node, _)| {
-        Problem::new("node-isolated", format!("{node} has stopped its pods"))
+        Problem::new(Code::NodeIsolated, format!("{node} has stopped its pods"))
             .at(node.clone())
             .because("it could neither reach the coordinator nor renew its lease, so other nodes may run its pods (deadNodes.policy)")
             .next(format!(

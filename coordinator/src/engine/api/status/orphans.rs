@@ -5,7 +5,7 @@ use quorate_planner::controllers::orphaned_nodes;
 use quorate_planner::membership::orphans;
 use quorate_planner::membership::orphans::Disposition;
 use quorate_planner::model::{DesiredState, Facts, Member, NodeName, Time};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 
 /// Describes each orphan for `quorate status` and `quorate check`: what it is, what happens to it, and how to remove it.
 pub fn describe(
@@ -36,7 +36,7 @@ fn describe_member(record: &ClusterRecord, member: &Member, disposition: Disposi
         member.id, record.name
     );
     let problem = Problem::new(
-        "orphan-member",
+        Code::OrphanMember,
         format!(
             "the etcd member {:x} ({kind}, {state}) belongs to no node of the cluster file",
             member.id
@@ -63,7 +63,7 @@ fn describe_node(
     ready: bool,
 ) -> Problem {
     let problem = Problem::new(
-        "orphan-node",
+        Code::OrphanNode,
         format!("the Node {name} belongs to no node of the cluster file"),
     )
     .at(name.0.clone());

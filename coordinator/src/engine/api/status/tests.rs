@@ -46,7 +46,7 @@ async fn a_cluster_is_degraded_while_a_component_is_down() {
     let finding = |name: &str, severity: Severity| Finding {
         name: name.to_owned(),
         severity: severity as i32,
-        problem: Some(Problem::new("x", "it crashes").because("bad flag")),
+        problem: Some(Problem::unlisted("x", "it crashes").because("bad flag")),
     };
     let (up, down) = (Severity::Ok, Severity::Fatal);
     for (dns, scheduler_of_n2, expected) in [

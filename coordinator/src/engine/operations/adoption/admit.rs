@@ -8,7 +8,7 @@ use crate::engine::state::{ClusterRecord, OperationKind, images};
 use crate::spec::resolve::is_name;
 use crate::store::{Entry, Key, Transaction};
 use quorate_planner::model::{ActiveOperation, Adoption};
-use quorate_proto::v1::{AdoptRequest, ApplyResponse, PlanAdoptionResponse, Problem};
+use quorate_proto::v1::{AdoptRequest, ApplyResponse, Code, PlanAdoptionResponse, Problem};
 
 pub async fn plan(
     admission: &Admission<'_>,
@@ -33,7 +33,7 @@ pub async fn begin(
     let Proposal { plan, mut record } = evaluate(admission, request).await?.map_err(combine)?;
     if plan.file != request.file {
         return Err(Problem::new(
-            "refused-conflict",
+            Code::RefusedConflict,
             "the cluster has changed since the plan was made",
         )
         .at(&request.cluster)
@@ -80,7 +80,7 @@ fn replaced(
 ) -> Result<Option<Entry<ClusterRecord>>, Problem> {
     let (name, from) = (&request.cluster, &request.from);
     if !is_name(name) {
-        return Err(Problem::new("invalid-name", format!("{name:?} is not a valid name for a cluster"))
+        return Err(Problem::new(Code::InvalidName, format!("{name:?} is not a valid name for a cluster"))
             .next("use at most 63 lower-case letters, digits, '-' and '.', starting and ending with a letter or digit"));
     }
     let existing = admission.shared.cluster(name)?;
@@ -91,14 +91,14 @@ fn replaced(
     match admission.shared.cluster_of(from) {
         Some(owner) if owner == *name && is_partial => admission.idle(name).map(Some),
         Some(owner) => Err(Problem::new(
-            "refused-taken",
+            Code::RefusedTaken,
             format!("this coordinator already manages {from}, in the cluster {owner}"),
         )
         .next(format!(
             "to get its cluster file: quorate cluster export {owner}"
         ))),
         None if existing.is_some() => Err(Problem::new(
-            "refused-taken",
+            Code::RefusedTaken,
             format!("a cluster named {name} exists"),
         )
         .next("choose another name")),

@@ -9,7 +9,7 @@ use crate::engine::observe::facts::ADOPTION_PROTOCOL;
 use crate::engine::shared::Shared;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
-    AdoptRequest, ClusterConfig, Discover, NodeConfig, Order, OrderResult, Problem,
+    AdoptRequest, ClusterConfig, Code, Discover, NodeConfig, Order, OrderResult, Problem,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ pub async fn run(
         .filter(|it| !it.revoked && it.connected && it.report.is_some());
     let from = from.ok_or_else(|| {
         Problem::new(
-            "refused-unreachable",
+            Code::RefusedUnreachable,
             format!("{name} is not enrolled, or its agent is not connected"),
         )
         .next(format!(
@@ -128,7 +128,7 @@ async fn ask(
             "the agent of {} ({}) is too old to adopt a cluster",
             agent.name, agent.version
         );
-        return Err(Problem::new("refused-agent-too-old", what)
+        return Err(Problem::new(Code::RefusedAgentTooOld, what)
             .next("upgrade the quorate-agent package on the node"));
     }
     let action = Action::Discover(Discover {

@@ -2,13 +2,12 @@
 
 use super::found::Found;
 use crate::engine::observe::certificates;
-use crate::engine::observe::versions::{named, numbers};
+use crate::engine::observe::versions::named;
 use crate::engine::state::ClusterRecord;
 use crate::spec::{SpecNode, adopted};
+use quorate_proto::releases::parse_version;
 use quorate_proto::v1::*;
 use std::collections::BTreeMap;
-
-pub const REFUSED: &str = "refused-adoption";
 
 /// The refusals that follow from the cluster's own configuration.
 pub fn of_cluster(found: &Found) -> Vec<Problem> {
@@ -16,7 +15,7 @@ pub fn of_cluster(found: &Found) -> Vec<Problem> {
     let mut refusals = cluster.refusals.clone();
     if adopted::has_external_etcd(cluster) {
         refusals.push(
-            Problem::new(REFUSED, "etcd does not run in kubeadm's static pods")
+            Problem::new(Code::RefusedAdoption, "etcd does not run in kubeadm's static pods")
                 .because("quorate could not manage the members, certificates and data of an external etcd")
                 .next("form a new cluster and move the workloads; `quorate import` converts the installer's file"),
         );
@@ -27,7 +26,7 @@ pub fn of_cluster(found: &Found) -> Vec<Problem> {
     if let Some(problem) = cluster.api_problem.as_ref().filter(|_| !has_expired) {
         refusals.push(
             Problem::new(
-                REFUSED,
+                Code::RefusedAdoption,
                 format!(
                     "cannot read the cluster through the API server of {}",
                     from.name
@@ -62,7 +61,7 @@ pub fn of_nodes(request: &AdoptRequest, found: &Found, nodes: &[NodeConfig]) -> 
             .filter(|_| answer.ca_hash == found.cluster.ca_hash);
         match own {
             Some(own) if own.name != *name && found.may_list(&own.name) => refusals.push(
-                Problem::new(REFUSED, format!("the node {} is enrolled as {name}", own.name))
+                Problem::new(Code::RefusedAdoption, format!("the node {} is enrolled as {name}", own.name))
                     .next(format!("quorate node revoke {name}; then enroll it with a token from: quorate token create --node {}", own.name)),
             ),
             Some(own) if is_node => {
@@ -70,7 +69,7 @@ pub fn of_nodes(request: &AdoptRequest, found: &Found, nodes: &[NodeConfig]) -> 
                 refusals.extend(lacks_member(found, own).filter(|_| answer.refusals.is_empty()));
             }
             None if is_node => refusals.push(
-                Problem::new(REFUSED, format!("the machine that is enrolled as {name} is not this cluster's node"))
+                Problem::new(Code::RefusedAdoption, format!("the machine that is enrolled as {name} is not this cluster's node"))
                     .because("it has no kubelet, or one with another CA")
                     .next(format!("quorate node revoke {name}; if that node was reset, also: kubectl delete node {name}")),
             ),
@@ -81,7 +80,7 @@ pub fn of_nodes(request: &AdoptRequest, found: &Found, nodes: &[NodeConfig]) -> 
     if let Some(it) = answers.find(|it| !it.earlier_coordinator.is_empty() && !request.forgotten) {
         refusals.push(
             Problem::new(
-                REFUSED,
+                Code::RefusedAdoption,
                 "the coordinator that managed this cluster is still running",
             )
             .at(&it.earlier_coordinator)
@@ -106,7 +105,7 @@ fn lacks_member(found: &Found, node: &NodeConfig) -> Option<Problem> {
         .iter()
         .any(|it| it.peer_urls.contains(&url) && !it.learner && !it.name.is_empty());
     (node.member && !members.is_empty() && !is_voter).then(|| {
-        Problem::new(REFUSED, format!("the control plane {} does not vote in etcd", node.name))
+        Problem::new(Code::RefusedAdoption, format!("the control plane {} does not vote in etcd", node.name))
             .because("its join has not finished, or its member was removed")
             .next("let it finish, or reset it and delete its Node; quorate can join it after the adoption")
     })
@@ -184,7 +183,7 @@ fn expired(found: &Found, record: &ClusterRecord, now_ms: u64) -> Vec<Problem> {
         }
         problems.extend(by_next.into_iter().map(|(next, files)| {
             Problem::new(
-                "certificates-expired",
+                Code::CertificatesExpired,
                 format!("certificates of {name} have expired: {}", named(&files)),
             )
             .next(next)
@@ -209,7 +208,7 @@ fn leftovers(found: &Found, record: &ClusterRecord) -> Vec<Problem> {
             false => "its machine has left, and it still counts toward the quorum".to_owned(),
         };
         Problem::new(
-            "orphan-member",
+            Code::OrphanMember,
             format!("the etcd member {:x} belongs to no control plane", it.id),
         )
         .at(it.peer_urls.join(", "))
@@ -227,7 +226,7 @@ fn leftovers(found: &Found, record: &ClusterRecord) -> Vec<Problem> {
         .filter(|it| spec.node(it).is_none())
     {
         let problem = Problem::new(
-            "orphan-node",
+            Code::OrphanNode,
             format!("the control plane {name} has no etcd member, and is left out"),
         );
         problems.push(problem.next(format!(
@@ -237,7 +236,7 @@ fn leftovers(found: &Found, record: &ClusterRecord) -> Vec<Problem> {
     let names = spec.nodes.iter().map(|it| it.config.name.as_str());
     let without = Vec::from_iter(names.filter(|it| found.answer(it).is_none()));
     problems.extend((!without.is_empty()).then(|| {
-        Problem::new("no-agent", format!("no agent is connected on {}", named(&without)))
+        Problem::new(Code::NoAgent, format!("no agent is connected on {}", named(&without)))
             .because("operations wait for a control plane without one, and leave such a worker behind")
             .next("quorate token create --node NAME, then run the command that it prints; the node is then adopted by itself")
     }));
@@ -252,8 +251,9 @@ fn warnings(found: &Found, record: &ClusterRecord, now_ms: u64) -> Vec<String> {
             ("the kubelet", &it.kubelet_version),
         ]
         .into_iter();
-        let other =
-            running.filter(|it| numbers(it.1).is_some() && numbers(it.1) != numbers(version));
+        let other = running.filter(|it| {
+            parse_version(it.1).is_some() && parse_version(it.1) != parse_version(version)
+        });
         let other = other.map(|(program, runs)| format!("{program} runs {runs} and not {version}; no other change is rolled out before the next upgrade"));
         other.chain(it.warnings.clone()).collect()
     });

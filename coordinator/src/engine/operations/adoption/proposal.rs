@@ -38,7 +38,7 @@ pub fn cluster_config(name: &str, found: &Found) -> Result<ClusterConfig, Vec<Pr
 
 fn examine(file: &str) -> Result<Examined, Vec<Problem>> {
     let refusal = |problem: Problem| Problem {
-        code: findings::REFUSED.to_owned(),
+        code: Code::RefusedAdoption.into(),
         r#where: problem.r#where.replace("cluster file, ", "the cluster's "),
         next: "change that in the cluster, then adopt it".to_owned(),
         ..problem

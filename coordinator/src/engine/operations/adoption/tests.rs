@@ -186,7 +186,7 @@ fn what_cannot_be_kept_is_refused() {
     assert_refused(&found(json!({}), &[member("other", 7)]), "does not vote");
 
     let mut found = plain();
-    found.cluster.api_problem = Some(Problem::new("no-answer", "silence"));
+    found.cluster.api_problem = Some(Problem::new(Code::NoAnswer, "silence"));
     assert_refused(&found, "cannot read the cluster");
 
     let mut found = plain();

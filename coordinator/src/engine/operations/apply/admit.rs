@@ -9,7 +9,7 @@ use crate::spec::storage::{Check, Storage};
 use crate::store::{Key, Prefix, Transaction};
 use quorate_planner::model::{Balancing, Outcome};
 use quorate_planner::round;
-use quorate_proto::v1::{ApplyRequest, ApplyResponse, Problem};
+use quorate_proto::v1::{ApplyRequest, ApplyResponse, Code, Problem};
 
 pub async fn begin(
     admission: &Admission<'_>,
@@ -37,7 +37,7 @@ pub async fn begin(
     let stored = entry.as_ref().map_or(&[][..], |it| &it.value.spec.files);
     if files != stored && !admission.caller.starts_with("admin/") {
         return Err(
-            Problem::new("denied-files", "only an admin may change the files")
+            Problem::new(Code::DeniedFiles, "only an admin may change the files")
                 .at("cluster file, files")
                 .because("they are written as root on the nodes")
                 .next("ask an admin to apply the file once"),
@@ -116,7 +116,7 @@ pub fn check_storage_command(
     let admin = caller.starts_with("admin/");
     (wanted.is_some() && wanted != before && !admin).then(|| {
         Problem::new(
-            "denied-storage-command",
+            Code::DeniedStorageCommand,
             "only an admin may set the storage check command",
         )
         .at("cluster file, storage.check.command")

@@ -6,7 +6,7 @@ use crate::engine::state::adoption::{UNREAD_CHECK, gives_up_unread};
 use crate::engine::state::{ClusterRecord, updates};
 use crate::spec::Spec;
 use quorate_planner::model::{DesiredUpdate, NodeName};
-use quorate_proto::v1::{Problem, UnreadSetting};
+use quorate_proto::v1::{Code, Problem, UnreadSetting};
 use std::collections::BTreeMap;
 
 /// From this protocol on, an agent reports the files that it has written, and keeps copies of them in [`EARLIER_FILES`].
@@ -85,7 +85,7 @@ pub fn removed_files(
         && !gives_up_unread(&record.spec);
     (is_unknown && !too_old.is_empty()).then(|| {
         let what = format!("the agents on {} would delete the earlier `files` that this file lacks", named(&too_old));
-        Problem::new("refused-agent-too-old", what)
+        Problem::new(Code::RefusedAgentTooOld, what)
             .at("cluster file, files")
             .because("they are too old to name those files or to keep copies")
             .next(format!("quorate node upgrade-agent; or, if the list is complete, add {UNREAD_CHECK} to ignorePreflightErrors"))

@@ -5,11 +5,8 @@ use crate::engine::state::images;
 use crate::spec::Spec;
 use quorate_planner::model::NodeName;
 use quorate_proto::releases::{self, Minor, OLDEST_EXTERNAL_ETCD, Version, dotted};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{CheckName, Code, Problem};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// kubeadm's name for the check.
-const EXTERNAL_VERSION: &str = "ExternalEtcdVersion";
 
 type Agents = BTreeMap<String, AgentState>;
 
@@ -41,7 +38,7 @@ pub fn new_minor(spec: &Spec) -> Option<String> {
 
 /// Refuses a new minor release of Kubernetes on an external etcd that kubeadm would not accept.
 pub fn external_too_old(spec: &Spec, agents: &Agents) -> Option<Problem> {
-    if !spec.has_external_etcd() || spec.ignores(EXTERNAL_VERSION) {
+    if !spec.has_external_etcd() || spec.ignores(CheckName::ExternalEtcdVersion) {
         return None;
     }
     let members = spec.etcd_members().map(|it| &it.config.name);
@@ -54,9 +51,10 @@ pub fn external_too_old(spec: &Spec, agents: &Agents) -> Option<Problem> {
         dotted(OLDEST_EXTERNAL_ETCD)
     );
     let next = format!(
-        "upgrade etcd-server on the etcd nodes, one at a time, or add {EXTERNAL_VERSION} to ignorePreflightErrors"
+        "upgrade etcd-server on the etcd nodes, one at a time, or add {} to ignorePreflightErrors",
+        CheckName::ExternalEtcdVersion
     );
-    Some(Problem::new("refused-change", what).at(node).next(next))
+    Some(Problem::new(Code::RefusedChange, what).at(node).next(next))
 }
 
 fn default_etcd(kubernetes: &str) -> Option<Minor> {

@@ -243,7 +243,7 @@ fn unreachable(facts: &Facts, spec: &Spec, known: &BTreeSet<String>) -> Vec<Prob
             "it is not enrolled"
         };
         let mut problem = Problem::new(
-            "refused-unreachable",
+            Code::RefusedUnreachable,
             format!("{name} cannot be reached: {what}"),
         )
         .at(name.clone());
@@ -283,7 +283,7 @@ fn too_old(facts: &Facts, spec: &Spec) -> impl Iterator<Item = Problem> {
         let mut needed =
             desired::capabilities(spec, &node.config).filter(|_| facts.node(&name).connected);
         let reason = needed.find_map(|it| facts.missing_capability(&name, it))?;
-        let problem = Problem::new("refused-agent-too-old", reason.to_string());
+        let problem = Problem::new(Code::RefusedAgentTooOld, reason.to_string());
         Some(
             problem.at(name.0).next(
                 "upgrade the quorate-agent package on the node, or: quorate node upgrade-agent",
@@ -294,7 +294,6 @@ fn too_old(facts: &Facts, spec: &Spec) -> impl Iterator<Item = Problem> {
 
 /// Any control plane may have to install the charts.
 fn lacks_helm(shared: &Shared, spec: &Spec) -> Option<Problem> {
-    const CODE: &str = "refused-missing-helm";
     let agents = spec
         .members()
         .filter_map(|it| shared.agents.get(&it.config.name));
@@ -311,14 +310,14 @@ fn lacks_helm(shared: &Shared, spec: &Spec) -> Option<Problem> {
             .choose(&desired::needs_helm(platform))
             .pop()
         {
-            None => Some(Problem::new(CODE, what).next(next)),
+            None => Some(Problem::new(Code::RefusedMissingHelm, what).next(next)),
             // A binary that could not run where it was added is checked by the agent.
             Some(helm) if helm.version.is_empty() => None,
             Some(helm) => Helm::of(&helm.version).err(),
         }
     })?;
     Some(Problem {
-        code: CODE.to_owned(),
+        code: Code::RefusedMissingHelm.into(),
         ..problem.at("cluster file, kubernetes.addons")
     })
 }

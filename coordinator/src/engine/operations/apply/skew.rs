@@ -1,17 +1,14 @@
 //! Decides whether a cluster may go from the versions that it runs to the file's (pure).
 
-use crate::engine::observe::versions::{Running, Versions, named, numbers};
-use quorate_proto::v1::Problem;
+use crate::engine::observe::versions::{Running, Versions, named};
+use quorate_proto::releases::{Minor, parse_version};
+use quorate_proto::v1::{Code, Problem};
 
 /// A kubelet may be this many minor versions older than the API servers.
 const KUBELET_SKEW: u32 = 3;
 
-pub fn minor(version: &str) -> Option<(u32, u32)> {
-    numbers(version).map(|(major, minor, _)| (major, minor))
-}
-
 pub fn lowest(running: &[Running]) -> Option<&Running> {
-    running.iter().min_by_key(|it| numbers(&it.version))
+    running.iter().min_by_key(|it| parse_version(&it.version))
 }
 
 /// `snapshot` is the version and the ID of the snapshot from before the last update.
@@ -20,19 +17,19 @@ pub fn refusal(
     target: &str,
     snapshot: Option<&(String, String)>,
 ) -> Option<Problem> {
-    let wanted = minor(target)?;
+    let wanted = Minor::parse(target)?;
     let Running { node, version, .. } = lowest(&versions.servers)?;
-    let has = minor(version)?;
+    let has = Minor::parse(version)?;
     let refused = |cause: String, next: String| {
         let what = format!("the version cannot be changed from {version} to {target}");
-        let problem = Problem::new("refused-change", what).at("cluster file, version");
+        let problem = Problem::new(Code::RefusedChange, what).at("cluster file, version");
         Some(problem.because(cause).next(next))
     };
-    let kubelets = |is_wrong: &dyn Fn((u32, u32)) -> bool| {
+    let kubelets = |is_wrong: &dyn Fn(Minor) -> bool| {
         let wrong = versions
             .kubelets
             .iter()
-            .filter(|it| minor(&it.version).is_some_and(is_wrong));
+            .filter(|it| Minor::parse(&it.version).is_some_and(is_wrong));
         named(&Vec::from_iter(wrong.map(|it| it.node.as_str())))
     };
     if wanted.0 != has.0 {
@@ -50,10 +47,9 @@ pub fn refusal(
     }
     if wanted < has {
         let cause = format!(
-            "all servers run {}.{} or later and have written its data, so there is no way back by apply",
-            has.0, has.1
+            "all servers run {has} or later and have written its data, so there is no way back by apply"
         );
-        let earlier = match snapshot.filter(|(of, _)| minor(of) == Some(wanted)) {
+        let earlier = match snapshot.filter(|(of, _)| Minor::parse(of) == Some(wanted)) {
             Some((of, id)) => format!("the snapshot {id} has the data of {of}"),
             None => "quorate snapshot list shows the snapshots of earlier data".to_owned(),
         };

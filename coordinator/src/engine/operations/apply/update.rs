@@ -1,13 +1,14 @@
 //! Decides what a changed cluster file means for the running nodes: whether it can be rolled out, and how.
 
 use super::etcd;
-use super::skew::{self, minor};
-use crate::engine::observe::versions::{self, Running, Versions, numbers};
+use super::skew;
+use crate::engine::observe::versions::{self, Running, Versions};
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, UpdateRecord, desired, pending_settings, updates};
 use crate::spec::{Spec, SpecNode};
 use quorate_planner::model::{Capability, DesiredUpdate, Facts, NodeName};
-use quorate_proto::v1::Problem;
+use quorate_proto::releases::{Minor, parse_version};
+use quorate_proto::v1::{Code, Problem};
 use std::collections::BTreeSet;
 
 /// Sets up the rollout in `record`, whose settings in effect are up to date. Returns the refusals.
@@ -48,7 +49,7 @@ pub fn begin(
         let what = "the version cannot be changed before the first member has finished starting";
         let next = "apply the file with the earlier version first, or start over: quorate cluster forget NAME --reset";
         refusals.push(
-            Problem::new("refused-change", what)
+            Problem::new(Code::RefusedChange, what)
                 .at("cluster file, version")
                 .next(next),
         );
@@ -59,7 +60,7 @@ pub fn begin(
     // A node that does not report its version has the one of the earlier file.
     for node in record.spec.members().filter(|it| has_joined(it)) {
         let (node, version) = (node.config.name.clone(), old.spec.cluster.version.clone());
-        if numbers(&version).is_some() && running.servers.iter().all(|it| it.node != node) {
+        if parse_version(&version).is_some() && running.servers.iter().all(|it| it.node != node) {
             running.servers.push(Running {
                 node,
                 version,
@@ -82,7 +83,7 @@ pub fn begin(
         refusals.extend(too_old(facts, &work));
         refusals.extend(missing_artifacts(shared, &old.spec, &record.spec, &running));
     }
-    if minor(&from) < minor(&target) {
+    if Minor::parse(&from) < Minor::parse(&target) {
         refusals.extend(etcd::external_too_old(&record.spec, &agents));
     }
     let etcd_patch = etcd::patch(&record.spec, &agents, &work.servers, &from).unwrap_or_default();
@@ -128,7 +129,7 @@ fn keep_documents(old: &ClusterRecord, record: &mut ClusterRecord) {
 
 /// The nodes whose kubelet changes its minor version. The pods of the only node have nowhere to go.
 fn drains(old: &ClusterRecord, spec: &Spec, running: &Versions) -> BTreeSet<String> {
-    let wanted = minor(&spec.cluster.version);
+    let wanted = Minor::parse(&spec.cluster.version);
     let reported = running.kubelets.iter().map(|it| (&it.node, &it.version));
     let reported: std::collections::BTreeMap<_, _> = reported.collect();
     let nodes = old.spec.nodes.iter().map(|it| &it.config);
@@ -140,7 +141,7 @@ fn drains(old: &ClusterRecord, spec: &Spec, running: &Versions) -> BTreeSet<Stri
             .get(*name)
             .copied()
             .unwrap_or(&old.spec.cluster.version);
-        nodes.len() > 1 && (interrupted || minor(version) != wanted)
+        nodes.len() > 1 && (interrupted || Minor::parse(version) != wanted)
     };
     nodes
         .iter()
@@ -156,7 +157,7 @@ fn changed_by_hand(running: &Versions, target: &str) -> Option<Problem> {
     let Running { node, version, .. } = all.find(|it| it.by_hand)?;
     let what = format!("{node} runs {version}, and the cluster file says {target}");
     Some(
-        Problem::new("refused-change", what)
+        Problem::new(Code::RefusedChange, what)
             .at("cluster file, version")
             .because("the node was changed by hand, and rolling the file out would undo that")
             .next(format!("set the version to {version} in the file")),
@@ -177,7 +178,7 @@ fn new_balancers(old: &Spec, new: &Spec, work: &DesiredUpdate) -> Vec<Problem> {
     let refusal = |name: &String| {
         let what = format!("{name} cannot become a load balancer while it is being updated");
         let next = "apply the other changes first, and then add the role";
-        Problem::new("refused-change", what).at(name).next(next)
+        Problem::new(Code::RefusedChange, what).at(name).next(next)
     };
     added.map(|it| refusal(&it.name)).collect()
 }
@@ -208,7 +209,7 @@ pub fn unsupported_fields(spec: &Spec, facts: &Facts, work: &DesiredUpdate) -> V
 fn lacks(facts: &Facts, node: &NodeName, capability: Capability) -> Option<Problem> {
     let reason = facts.missing_capability(node, capability);
     let reason = reason.filter(|_| facts.node(node).connected)?;
-    let problem = Problem::new("refused-agent-too-old", reason.to_string());
+    let problem = Problem::new(Code::RefusedAgentTooOld, reason.to_string());
     Some(
         problem
             .at(&node.0)
@@ -230,7 +231,7 @@ fn missing_artifacts(
     };
     let outdated = running
         .iter()
-        .filter(|it| numbers(&it.version) != numbers(target));
+        .filter(|it| parse_version(&it.version) != parse_version(target));
     let mut seen = BTreeSet::new();
     for Running { node, .. } in outdated.filter(|_| new.apt.is_none()) {
         let agent = shared.agents.get(node);
@@ -255,7 +256,7 @@ fn missing_artifacts(
             let what = format!("the artifacts lack {target} of {missing} for {node}");
             let next = "add them with quorate artifacts add PATH, or set install.apt";
             return Some(
-                Problem::new("refused-change", what)
+                Problem::new(Code::RefusedChange, what)
                     .at("cluster file, version")
                     .next(next),
             );
@@ -268,7 +269,7 @@ fn missing_artifacts(
 fn consequences(spec: &Spec, work: &DesiredUpdate, from: &str) -> Vec<String> {
     let mut warnings = Vec::new();
     let target = &spec.cluster.version;
-    if minor(from).is_some() && minor(from) < minor(target) {
+    if Minor::parse(from).is_some() && Minor::parse(from) < Minor::parse(target) {
         warnings.push(format!(
             "once the last server runs {target}, applying the earlier file no longer leads back to {from}; only the snapshot that is taken first has the earlier data"
         ));

@@ -5,7 +5,7 @@
 
 use crate::spec::Spec;
 use crate::spec::resolve::Examined;
-use quorate_proto::v1::{CheckResponse, ClusterConfig, Problem};
+use quorate_proto::v1::{CheckName, CheckResponse, ClusterConfig, Problem};
 
 pub const NOT_COMPARED: &str = "a viewer's plan compares only the nodes, the version, the endpoint and the load balancers with the cluster; \
                                 an operator's plan also shows changes of the other settings";
@@ -45,7 +45,7 @@ pub fn without_remarks(
 ) -> Result<(Examined, String), Vec<Problem>> {
     let hide = |problem: Problem| match problem.r#where == "cluster file, version" {
         true => problem,
-        false => Problem::new(
+        false => Problem::unlisted(
             &problem.code,
             "a setting of the cluster does not work with this version",
         )
@@ -64,10 +64,10 @@ pub fn hide_local_edits(response: &mut CheckResponse) {
         .iter_mut()
         .filter_map(|it| it.finding.as_mut());
     for problem in findings
-        .filter(|it| it.name == "LocalEdits")
+        .filter(|it| it.name == CheckName::LocalEdits)
         .filter_map(|it| it.problem.as_mut())
     {
-        *problem = Problem::new(
+        *problem = Problem::unlisted(
             &problem.code,
             "files of kubeadm were edited on this node; an operator's check lists the edits",
         );

@@ -3,7 +3,7 @@
 use crate::engine::execute::{orders, query};
 use crate::engine::observe::Observation;
 use crate::engine::operations::admission::Admission;
-use crate::engine::operations::refusals::{QUORUM_LOSS, ensure_none};
+use crate::engine::operations::refusals::ensure_none;
 use crate::engine::state::{ClusterRecord, OperationKind};
 use crate::store::{Entry, Key, Transaction};
 use quorate_planner::model::{
@@ -180,7 +180,7 @@ fn subject(
     match desired.node(&named).filter(|it| has_role(it)) {
         Some(_) => Ok(Some(named)),
         None => Err(Problem::new(
-            "missing-node",
+            Code::MissingNode,
             format!("{cluster} has no node {named} that this drill applies to"),
         )
         .because("it is not in the cluster file, or has another role there")
@@ -204,14 +204,14 @@ fn validate_pod(request: &DrillRequest, desired: &DesiredState) -> Result<(), Pr
 }
 
 fn invalid(what: impl Into<String>) -> Problem {
-    Problem::new("invalid-drill", what).next("man 7 quorate-drill")
+    Problem::new(Code::InvalidDrill, what).next("man 7 quorate-drill")
 }
 
 fn refusal(record: &ClusterRecord, blocker: &WaitReason) -> Problem {
     let name = &record.name;
-    let problem = |code: &str| Problem::new(code, blocker.to_string()).at(name.clone());
+    let problem = |code: Code| Problem::new(code, blocker.to_string()).at(name.clone());
     if matches!(blocker, WaitReason::DownCostsQuorum { .. }) {
-        return problem(QUORUM_LOSS).next(format!(
+        return problem(Code::RefusedQuorumLoss).next(format!(
             "bring the other members up first: quorate status {name}"
         ));
     }
@@ -221,11 +221,11 @@ fn refusal(record: &ClusterRecord, blocker: &WaitReason) -> Problem {
             | WaitReason::LastBalancer(_)
             | WaitReason::LastControlPlane(_)
     ) {
-        return problem("refused-downtime")
+        return problem(Code::RefusedDowntime)
             .because("clients could not reach the cluster during the drill")
             .next("make the endpoint redundant first, or use --accept-downtime to run the drill anyway");
     }
-    problem("refused-unwell")
+    problem(Code::RefusedUnwell)
         .because("a drill requires a healthy cluster")
         .next(format!("quorate status {name}; quorate check {name}"))
 }

@@ -5,7 +5,7 @@ use crate::engine::observe::View;
 use crate::engine::operations::operation::Effect;
 use crate::engine::state::OperationState;
 use quorate_planner::model::{Decision, Drill, StepKind};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 
 pub async fn advance(
     cx: &mut LoopState,
@@ -37,7 +37,7 @@ fn failure(cx: &LoopState, view: &View, drill: &Drill, decision: &Decision) -> O
     let failure = failure_of(StepKind::TakeDown).or_else(|| failure_of(StepKind::Measure));
     if let Some(failure) = failure {
         return Some(
-            Problem::new("drill-failed", failure.last_error.clone())
+            Problem::new(Code::DrillFailed, failure.last_error.clone())
                 .at(drill.node.0.clone())
                 .next(format!("quorate status {name}; quorate check {name}")),
         );
@@ -46,7 +46,7 @@ fn failure(cx: &LoopState, view: &View, drill: &Drill, decision: &Decision) -> O
         let waits: Vec<String> = decision.waits.iter().map(ToString::to_string).collect();
         return Some(
             Problem::new(
-                "refused-unwell",
+                Code::RefusedUnwell,
                 "the drill did not start, and nothing was taken down",
             )
             .at(name.clone())
@@ -57,7 +57,7 @@ fn failure(cx: &LoopState, view: &View, drill: &Drill, decision: &Decision) -> O
     let measured = view.operation.as_ref()?.measured.as_ref()?;
     (measured.lost > 0).then(|| {
         Problem::new(
-            "drill-lost",
+            Code::DrillLost,
             format!(
                 "{} of {} acknowledged writes were lost",
                 measured.lost, measured.writes

@@ -41,7 +41,7 @@ pub fn requested_rotation(
     let record = &entry.value;
     if request.soak_seconds > MAX_SOAK_SECONDS {
         return Err(Problem::new(
-            "invalid-soak",
+            Code::InvalidSoak,
             format!("a soak of {} s is longer than a week", request.soak_seconds),
         )
         .next("use --soak 7d or less"));
@@ -109,7 +109,7 @@ pub async fn roll_back(admission: &Admission<'_>, cluster: &str) -> Result<Apply
     let entry = admission.shared.cluster_entry(cluster)?;
     let Some(rotation) = entry.value.active.endpoint_rotation() else {
         return Err(Problem::new(
-            "refused-no-rotation",
+            Code::RefusedNoRotation,
             "there is no endpoint rotation to roll back",
         )
         .at(cluster)
@@ -126,7 +126,7 @@ pub async fn roll_back(admission: &Admission<'_>, cluster: &str) -> Result<Apply
     }
     let rollback = rotation.rollback().ok_or_else(|| {
         Problem::new(
-            "refused-dropped",
+            Code::RefusedDropped,
             format!(
                 "the old address is already being removed from the certificates (stage {})",
                 rotation.stage.as_str()
@@ -173,7 +173,7 @@ pub async fn drop_old_address(
         });
     if !ready {
         return Err(
-            Problem::new("refused-no-rotation", "there is no old address to drop")
+            Problem::new(Code::RefusedNoRotation, "there is no old address to drop")
                 .at(request.cluster.clone())
                 .because(
                     "no rotation is in progress, or it has not switched to the new address yet",
@@ -246,10 +246,11 @@ pub async fn set_names(
     let (add, drop) = (normalize_all(&request.add)?, normalize_all(&request.drop)?);
     let endpoint = desired::address(entry.value.spec.cluster.endpoint.as_ref());
     if let Some(name) = drop.iter().find(|name| **name == endpoint.host) {
-        return Err(
-            Problem::new("refused-name", format!("{name} is the cluster's endpoint"))
-                .next("move the endpoint first: quorate endpoint rotate HOST:PORT"),
-        );
+        return Err(Problem::new(
+            Code::RefusedName,
+            format!("{name} is the cluster's endpoint"),
+        )
+        .next("move the endpoint first: quorate endpoint rotate HOST:PORT"));
     }
     if let Some(problem) = validate::required_san(&entry.value, &drop) {
         return Err(problem);
@@ -293,7 +294,7 @@ fn normalized(name: &str) -> Result<String, Problem> {
     match Name::parse(name) {
         Ok(Name::Ip(ip)) => Ok(ip.to_string()),
         Ok(Name::Dns(host)) => Ok(host),
-        Err(error) => Err(Problem::new("invalid-name", error.to_string())
+        Err(error) => Err(Problem::new(Code::InvalidName, error.to_string())
             .at(name)
             .next("use an IPv4 address, an IPv6 address or a DNS name")),
     }

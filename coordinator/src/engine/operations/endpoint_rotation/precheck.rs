@@ -11,7 +11,7 @@ use quorate_planner::model::{
 use quorate_planner::safety;
 use quorate_planner::safety::quorum;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{ProbeEndpoint, Problem};
+use quorate_proto::v1::{Code, ProbeEndpoint, Problem};
 use std::sync::Arc;
 
 /// How many nodes probe an external load balancer before the rotation starts. The others probe it in the first stage.
@@ -45,7 +45,7 @@ fn unhealthy(record: &ClusterRecord, facts: &Facts, desired: &DesiredState) -> V
         MemberList::Unknown | MemberList::Conflict(_) => {
             return vec![
                 Problem::new(
-                    "refused-unhealthy",
+                    Code::RefusedUnhealthy,
                     "no etcd member returns a linearizable member list",
                 )
                 .at(record.name.clone())
@@ -59,7 +59,7 @@ fn unhealthy(record: &ClusterRecord, facts: &Facts, desired: &DesiredState) -> V
     if healthy < quorum::quorum(count) {
         problems.push(
             Problem::new(
-                "refused-unhealthy",
+                Code::RefusedUnhealthy,
                 format!(
                     "{healthy} of {count} etcd voters are healthy, and the quorum is {}",
                     quorum::quorum(count)
@@ -73,7 +73,7 @@ fn unhealthy(record: &ClusterRecord, facts: &Facts, desired: &DesiredState) -> V
         if facts.node(&node.name).endpoint.known().is_none() {
             problems.push(
                 Problem::new(
-                    "refused-unknown",
+                    Code::RefusedUnknown,
                     format!("the serving certificate of {} is unknown", node.name),
                 )
                 .at(node.name.0.clone())
@@ -113,7 +113,7 @@ fn no_running_balancer(
         .collect();
     serving.is_empty().then(|| {
         Problem::new(
-            "refused-load-balancer",
+            Code::RefusedLoadBalancer,
             format!("no load balancer is running that could serve {}", rotation.target),
         )
         .at(record.name.clone())

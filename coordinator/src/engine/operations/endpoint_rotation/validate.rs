@@ -7,7 +7,7 @@ use quorate_pki::Name;
 use quorate_planner::health::sans;
 use quorate_planner::model::Address;
 use quorate_proto::kubeadm::LOCAL_PROXY;
-use quorate_proto::v1::{Endpoint, Problem};
+use quorate_proto::v1::{Code, Endpoint, Problem};
 use std::collections::BTreeSet;
 
 /// Refuses to drop a SAN that control planes always keep, unless it is in `certificateNames`: it then only leaves that list.
@@ -21,7 +21,7 @@ pub fn required_san(record: &ClusterRecord, drop: &BTreeSet<String>) -> Option<P
         .filter(|name| sans::is_always_kept(&desired, name));
     let name = kept.find(|name| !configured.contains(name))?;
     let what = format!("{name} is required in the certificate of every control plane");
-    let problem = Problem::new("refused-name", what).at(record.name.clone());
+    let problem = Problem::new(Code::RefusedName, what).at(record.name.clone());
     let cause = "pods or programs on the control plane connect to it by that name";
     Some(problem.because(cause).next("leave it out of --drop"))
 }
@@ -30,7 +30,7 @@ pub fn required_san(record: &ClusterRecord, drop: &BTreeSet<String>) -> Option<P
 pub fn target(record: &ClusterRecord, requested: Option<&Endpoint>) -> Result<Address, Problem> {
     let requested = requested.cloned().unwrap_or_default();
     let invalid = |what: String| {
-        Problem::new("invalid-endpoint", what)
+        Problem::new(Code::InvalidEndpoint, what)
             .at(host_port(&requested))
             .next("use HOST or HOST:PORT, where HOST is an IPv4 or IPv6 address or a DNS name")
     };
@@ -71,7 +71,7 @@ pub fn port_taken(record: &ClusterRecord, target: &Address) -> Option<Problem> {
     }
     let taken = |what: String| {
         Problem::new(
-            "refused-port",
+            Code::RefusedPort,
             format!(
                 "port {} on the load balancers is already used by {what}",
                 target.port

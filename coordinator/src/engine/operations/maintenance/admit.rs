@@ -12,7 +12,7 @@ use quorate_planner::model::{
     NodeMaintenance, NodeName, WaitReason,
 };
 use quorate_planner::safety::outage::downtime;
-use quorate_proto::v1::{ApplyResponse, MaintenanceAction, MaintenanceRequest, Problem};
+use quorate_proto::v1::{ApplyResponse, Code, MaintenanceAction, MaintenanceRequest, Problem};
 
 pub struct Proposal {
     pub entry: Entry<ClusterRecord>,
@@ -59,7 +59,7 @@ pub fn evaluate(
         MaintenanceAction::UpgradeAgent => Maintenance::UpgradeAgent,
         MaintenanceAction::Unspecified => {
             return Err(
-                Problem::new("invalid-action", "the request has no known action")
+                Problem::new(Code::InvalidAction, "the request has no known action")
                     .next("use the same release of quorate as the coordinator"),
             );
         }
@@ -185,7 +185,7 @@ fn refusal(seen: &Observation, action: Maintenance, node: &DesiredNode) -> Optio
     let is_kubernetes = desired.has_kubernetes() && reachable::belongs(facts, node);
     if action != Maintenance::Reboot && !is_kubernetes {
         return refused(
-            "refused-role",
+            Code::RefusedRole,
             format!("{name} is not a Kubernetes node, so it has no pods"),
             "leave it out".to_owned(),
         );
@@ -193,14 +193,14 @@ fn refusal(seen: &Observation, action: Maintenance, node: &DesiredNode) -> Optio
     if action == Maintenance::Reboot && known.boot_id.known().is_none() {
         let what = format!("{name} cannot be rebooted: its agent is not connected");
         return refused(
-            "refused-unreachable",
+            Code::RefusedUnreachable,
             what,
             "name the other nodes, or retry when it is back".to_owned(),
         );
     }
     let too_old = facts.missing_capability(&runs_on, Capability::Update)?;
     refused(
-        "refused-agent-too-old",
+        Code::RefusedAgentTooOld,
         too_old.to_string(),
         format!("upgrade the quorate-agent package on {runs_on}"),
     )
@@ -208,8 +208,8 @@ fn refusal(seen: &Observation, action: Maintenance, node: &DesiredNode) -> Optio
 
 fn downtime_refusal(node: &NodeName, reason: &WaitReason) -> Problem {
     let code = match matches!(reason, WaitReason::DownCostsQuorum { .. }) {
-        true => "refused-quorum",
-        false => "refused-downtime",
+        true => Code::RefusedQuorum,
+        false => Code::RefusedDowntime,
     };
     Problem::new(code, format!("clients would lose access while {node} reboots"))
         .at(node.0.clone())
@@ -219,7 +219,7 @@ fn downtime_refusal(node: &NodeName, reason: &WaitReason) -> Problem {
 
 fn unknown_node(node: &str, cluster: &str) -> Problem {
     Problem::new(
-        "not-found-node",
+        Code::NotFoundNode,
         format!("{node:?} is not a node of {cluster}"),
     )
     .next("list the nodes: quorate nodes")

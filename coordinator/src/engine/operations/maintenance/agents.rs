@@ -7,7 +7,7 @@ use quorate_planner::model::{
     DesiredNode, MaintainedNode, Maintenance, MaintenanceStage, NodeMaintenance,
 };
 use quorate_proto::limits::AGENT_PACKAGE;
-use quorate_proto::v1::{MaintenanceRequest, Problem};
+use quorate_proto::v1::{Code, MaintenanceRequest, Problem};
 use std::collections::BTreeSet;
 
 pub struct Selection {
@@ -73,7 +73,7 @@ pub fn select(
         .chain(others.chunks(1));
     let refusal = |architecture| {
         Problem::new(
-            "refused-missing-package",
+            Code::RefusedMissingPackage,
             format!("the artifacts have no {AGENT_PACKAGE} package for {architecture}"),
         )
         .next(format!("quorate artifacts add {AGENT_PACKAGE}_*.deb"))

@@ -2,13 +2,13 @@
 
 use crate::engine::observe::Observation;
 use crate::engine::operations::admission::Admission;
-use crate::engine::operations::refusals::{QUORUM_LOSS, ensure_none};
+use crate::engine::operations::refusals::ensure_none;
 use crate::engine::state::{ClusterRecord, OperationKind, desired};
 use crate::store::{Entry, Transaction};
 use quorate_planner::model::{ActiveOperation, DesiredState, Member, MemberList, OrphanRemoval};
 use quorate_planner::safety;
 use quorate_planner::safety::quorum;
-use quorate_proto::v1::{ApplyResponse, Problem, RemovalRequest};
+use quorate_proto::v1::{ApplyResponse, Code, Problem, RemovalRequest};
 
 pub struct Proposal {
     pub entry: Entry<ClusterRecord>,
@@ -59,7 +59,7 @@ pub fn evaluate(admission: &Admission<'_>, request: &RemovalRequest) -> Result<P
 
 fn no_quorum(record: &ClusterRecord) -> Problem {
     Problem::new(
-        QUORUM_LOSS,
+        Code::RefusedQuorumLoss,
         "no etcd member returns a member list that a majority agrees on",
     )
     .at(record.name.clone())
@@ -72,7 +72,7 @@ fn no_quorum(record: &ClusterRecord) -> Problem {
 
 fn unknown_member(record: &ClusterRecord, member: u64) -> Problem {
     Problem::new(
-        "not-found-member",
+        Code::NotFoundMember,
         format!("{} has no etcd member {member:x}", record.name),
     )
     .next(format!(
@@ -93,7 +93,7 @@ fn refusals(
             member.id, node.name
         );
         return vec![
-            Problem::new("refused-of-node", what)
+            Problem::new(Code::RefusedOfNode, what)
                 .at(node.name.0.clone())
                 .next(format!("quorate node remove {}", node.name)),
         ];
@@ -106,7 +106,7 @@ fn refusals(
     let remaining = voters.saturating_sub(1);
     vec![
         Problem::new(
-            QUORUM_LOSS,
+            Code::RefusedQuorumLoss,
             format!(
                 "without this member, {healthy} of {remaining} voters would be healthy; {} are needed",
                 quorum::quorum(remaining)

@@ -77,7 +77,7 @@ pub async fn begin(
 
 fn not_a_member(cluster: &str, node: &NodeName) -> Problem {
     Problem::new(
-        "not-found-node",
+        Code::NotFoundNode,
         format!("{node} is not an etcd member of {cluster}"),
     )
     .next(format!("list the members: quorate status {cluster}"))

@@ -4,7 +4,7 @@ use crate::engine::shared::Shared;
 use crate::engine::state::ClusterRecord;
 use quorate_planner::model::{ChangeKind, Facts, MemberList, NodeName, Observed};
 use quorate_planner::safety::quorum;
-use quorate_proto::v1::{EtcdView, Problem, SnapshotInfo};
+use quorate_proto::v1::{Code, EtcdView, Problem, SnapshotInfo};
 use std::collections::BTreeSet;
 
 /// One etcd member, as its agent reports it.
@@ -111,15 +111,15 @@ impl Survey<'_> {
         if names().all(|it| self.without.contains(&it)) {
             let what = "--without lists every control plane".to_owned();
             return vec![
-                self.refused("refused-no-survivor", what)
+                self.refused(Code::RefusedNoSurvivor, what)
                     .because("only the control planes have the Kubernetes CAs")
                     .next("bring up one control plane, and leave it out of --without"),
             ];
         }
         let refusal = |name: NodeName| {
             let problem = match (self.without.contains(&name), self.facts.node(&name).connected) {
-            (true, true) => Problem::new("refused-alive", format!("{name} is connected")).next("leave it out of --without"),
-            (false, false) => Problem::new("refused-away", format!("{name} cannot be reached"))
+            (true, true) => Problem::new(Code::RefusedAlive, format!("{name} is connected")).next("leave it out of --without"),
+            (false, false) => Problem::new(Code::RefusedAway, format!("{name} cannot be reached"))
                 .because("its API server must be stopped, or it would keep serving data that the recovery discards")
                 .next(format!("bring it up and wait for its agent; if it is permanently lost, add --without {name}")),
             (true, false) | (false, true) => return None,
@@ -205,7 +205,7 @@ impl Survey<'_> {
             member => format!("{member} does not hold this snapshot, or is not a surviving member"),
         };
         Some(
-            Problem::new("missing-snapshot", what)
+            Problem::new(Code::MissingSnapshot, what)
                 .at(requested.snapshot)
                 .because(because)
                 .next(format!(
@@ -215,7 +215,7 @@ impl Survey<'_> {
         )
     }
 
-    fn refused(&self, code: &str, what: String) -> Problem {
+    fn refused(&self, code: Code, what: String) -> Problem {
         Problem::new(code, what).at(self.record.name.clone())
     }
 
@@ -226,14 +226,14 @@ impl Survey<'_> {
             MemberList::Known(_) => {
                 let what = "etcd has quorum: its members agree on the member list".to_owned();
                 return Some(
-                    self.refused("refused-quorum", what)
+                    self.refused(Code::RefusedQuorum, what)
                         .next("remove dead members instead: quorate node remove NODE --dead"),
                 );
             }
             MemberList::Conflict(detail) => {
                 let what = format!("etcd members disagree, and some have a quorum: {detail}");
                 return Some(
-                    self.refused("refused-quorum", what)
+                    self.refused(Code::RefusedQuorum, what)
                         .next(format!("quorate check {name}")),
                 );
             }
@@ -244,7 +244,7 @@ impl Survey<'_> {
         let needed = quorum::quorum(self.voters);
         (running >= needed).then(|| {
             self.refused(
-                "refused-quorum",
+                Code::RefusedQuorum,
                 format!(
                     "{running} of {} etcd voters are running, and the quorum is {needed}",
                     self.voters
@@ -269,7 +269,7 @@ impl Survey<'_> {
             {
                 let what = format!("{named} is not an etcd member of {}", self.record.name);
                 let next = format!("list the members: quorate status {}", self.record.name);
-                let problem = Problem::new("not-found-node", what).at(named.to_string());
+                let problem = Problem::new(Code::NotFoundNode, what).at(named.to_string());
                 problems.push(problem.next(next));
             }
         }
@@ -279,7 +279,7 @@ impl Survey<'_> {
             let if_lost = format!("if it is permanently lost, add --without {name}");
             match (self.is_excluded(member), member.connected, member.running) {
                 (true, true, Some(true) | None) => problems.push(
-                    Problem::new("refused-alive", format!("{name} is connected, and its etcd may be running"))
+                    Problem::new(Code::RefusedAlive, format!("{name} is connected, and its etcd may be running"))
                         .at(name.clone())
                         .because(because)
                         .next(format!(
@@ -287,13 +287,13 @@ impl Survey<'_> {
                         )),
                 ),
                 (false, false, _) => problems.push(
-                    Problem::new("refused-away", format!("{name} cannot be reached"))
+                    Problem::new(Code::RefusedAway, format!("{name} cannot be reached"))
                         .at(name.clone())
                         .because(because)
                         .next(format!("bring it up and wait for its agent; {if_lost}")),
                 ),
                 (false, true, None) => problems.push(
-                    Problem::new("refused-unknown", format!("{name} has not reported whether its etcd is running"))
+                    Problem::new(Code::RefusedUnknown, format!("{name} has not reported whether its etcd is running"))
                         .at(name.clone())
                         .next("retry in a moment"),
                 ),
@@ -323,7 +323,7 @@ impl Survey<'_> {
                 (_, Some(first)) => format!("choose another member: --from-member {}", first.name),
                 (_, None) => from_snapshot,
             };
-            return vec![self.refused("refused-no-survivor", what).next(next)];
+            return vec![self.refused(Code::RefusedNoSurvivor, what).next(next)];
         };
         let mut problems = Vec::new();
         for other in self.candidates().filter(|it| it.name != source.name) {
@@ -331,7 +331,7 @@ impl Survey<'_> {
             match (source.applied, other.applied) {
                 (Some(own), Some(newer)) if newer > own => problems.push(
                     self.refused(
-                        "refused-better-copy",
+                        Code::RefusedBetterCopy,
                         format!(
                             "{name} has newer data: its applied index is {newer}, and that of {} is {own}",
                             source.name
@@ -341,14 +341,14 @@ impl Survey<'_> {
                 ),
                 (None, Some(_)) => problems.push(
                     self.refused(
-                        "refused-better-copy",
+                        Code::RefusedBetterCopy,
                         format!("{} does not report its applied index, but {name} does", source.name),
                     )
                     .next(format!("recover from it: --from-member {name}")),
                 ),
                 (_, None) => problems.push(
                     self.refused(
-                        "refused-better-copy",
+                        Code::RefusedBetterCopy,
                         format!("{name} may have newer data: its etcd does not report its applied index"),
                     )
                     .next(format!(

@@ -114,9 +114,14 @@ pub fn evaluate(admission: &Admission<'_>, request: &RemovalRequest) -> Result<P
 }
 
 fn unknown_node(node: &str) -> Problem {
-    Problem::new("not-found-node", format!("no cluster has a node {node:?}"))
-        .because("it never joined a cluster, or has already been removed")
-        .next("list the nodes: quorate nodes; to revoke an agent's certificate: quorate node revoke NAME")
+    Problem::new(
+        Code::NotFoundNode,
+        format!("no cluster has a node {node:?}"),
+    )
+    .because("it never joined a cluster, or has already been removed")
+    .next(
+        "list the nodes: quorate nodes; to revoke an agent's certificate: quorate node revoke NAME",
+    )
 }
 
 /// The active removal, if the request matches it. The request may add `--dead` or skip the storage check.

@@ -1,7 +1,6 @@
 //! The reasons to refuse a removal before anything changes.
 
 use super::command;
-use crate::engine::operations::refusals::QUORUM_LOSS;
 use crate::engine::state::ClusterRecord;
 use crate::spec::SpecNode;
 use crate::spec::file::Mode;
@@ -10,7 +9,7 @@ use quorate_planner::model::{DesiredState, Facts, MemberList, NodeName, Removal}
 use quorate_planner::safety;
 use quorate_planner::safety::quorum;
 use quorate_planner::safety::quorum::Replacement;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 
 pub struct Case<'a> {
     pub record: &'a ClusterRecord,
@@ -39,7 +38,7 @@ pub fn name<'a>(case: &'a Case<'_>) -> &'a str {
 fn halted_rollout(case: &Case<'_>) -> Option<Problem> {
     (case.removal.replacement.is_some() && case.desired.update.is_halted()).then(|| {
         let what = "no node can be replaced while the cluster file has not reached the control planes";
-        Problem::new("refused-change", what)
+        Problem::new(Code::RefusedChange, what)
             .because("the last apply ended early, and the new node would join with its version and settings")
             .next(format!(
                 "apply that file again or apply the earlier one; if this node blocks that, remove it first: quorate node remove {}",
@@ -54,12 +53,12 @@ fn reachability(case: &Case<'_>) -> Option<Problem> {
     let node = case.desired.node(&case.removal.node)?;
     match (presence(case.facts, node), case.removal.dead) {
         (Presence::Present | Presence::Unknown, true) => Some(
-            Problem::new("refused-alive", format!("{name} is not dead: its agent is responding"))
+            Problem::new(Code::RefusedAlive, format!("{name} is not dead: its agent is responding"))
                 .at(name)
                 .next(format!("remove it gracefully, without --dead: {}", command::resume(case.removal))),
         ),
         (Presence::Unreachable, false) => Some(
-            Problem::new("refused-away", format!("{name} cannot be reached"))
+            Problem::new(Code::RefusedAway, format!("{name} cannot be reached"))
                 .at(name)
                 .because("its agent is not connected, so it can be neither drained nor reset")
                 .next(format!(
@@ -82,7 +81,7 @@ fn endpoint(case: &Case<'_>) -> Option<Problem> {
         .then(|| {
             let cluster = &case.record.name;
             Problem::new(
-                "refused-endpoint",
+                Code::RefusedEndpoint,
                 format!("the cluster's endpoint is {}'s own address", config.name),
             )
             .at(endpoint.host.clone())
@@ -98,7 +97,7 @@ fn balancer(case: &Case<'_>) -> Option<Problem> {
     let last = case.node.config.load_balancer && spec.balancers().count() == 1;
     (spec.mode == Mode::Managed && last && case.removal.replacement.is_none()).then(|| {
         Problem::new(
-            "refused-load-balancer",
+            Code::RefusedLoadBalancer,
             format!("{} is the last load balancer", name(case)),
         )
         .at(name(case))
@@ -145,7 +144,7 @@ fn quorum_loss(case: &Case<'_>, voters: usize, healthy: usize) -> Problem {
             quorum::quorum(remaining)
         ),
     };
-    Problem::new(QUORUM_LOSS, what)
+    Problem::new(Code::RefusedQuorumLoss, what)
         .at(name(case))
         .next(match remaining {
             0 => format!(
@@ -168,7 +167,7 @@ fn no_quorum(case: &Case<'_>) -> Problem {
     };
     let answering = members.iter().filter(answers).count();
     Problem::new(
-        QUORUM_LOSS,
+        Code::RefusedQuorumLoss,
         format!(
             "{answering} of {} voters respond; {} are needed to remove a member",
             members.len(),
@@ -193,7 +192,7 @@ fn last_control_plane(case: &Case<'_>) -> Option<Problem> {
     (spec.has_external_etcd() && case.node.config.member && last).then(|| {
         let name = name(case);
         Problem::new(
-            "refused-last-control-plane",
+            Code::RefusedLastControlPlane,
             format!("{name} is the last control plane"),
         )
         .at(name)

@@ -10,7 +10,9 @@ use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, OperationKind};
 use crate::spec::{SpecNode, resolve};
 use crate::store::{Entry, Kind, Prefix, Transaction};
-use quorate_proto::v1::{ApplyResponse, NodeConfig, PlanRemovalResponse, Problem, RemovalRequest};
+use quorate_proto::v1::{
+    ApplyResponse, Code, NodeConfig, PlanRemovalResponse, Problem, RemovalRequest,
+};
 use std::net::IpAddr;
 
 pub struct PendingReplacement {
@@ -46,7 +48,7 @@ pub fn pending_replacement(
             "omit --address, or remove it first: quorate node remove {}",
             new.name
         );
-        return Err(Problem::new("invalid-address", what)
+        return Err(Problem::new(Code::InvalidAddress, what)
             .at(&request.address)
             .next(next));
     }
@@ -110,7 +112,7 @@ pub fn add_replacement(
     if !request.replace || request.successor.is_empty() || request.successor == request.node {
         if !request.address.is_empty() && request.address != old.config.address {
             return Err(Problem::new(
-                "invalid-address",
+                Code::InvalidAddress,
                 "a replacement with the same name must use the same address",
             )
             .at(request.address.clone())
@@ -141,7 +143,7 @@ fn validated_name(name: &str) -> Result<String, Problem> {
         return Ok(name.to_owned());
     }
     let what = "invalid node name: use lower-case letters, digits, '-' and '.'";
-    Err(Problem::new("invalid-name", what).at(name))
+    Err(Problem::new(Code::InvalidName, what).at(name))
 }
 
 /// Whether an earlier attempt added the replacement to the desired state, and it has not joined yet.
@@ -160,7 +162,7 @@ fn is_already_pending(
     let moved = !request.address.is_empty() && request.address != new.address;
     if joined || moved || roles(new) != roles(old) {
         return Err(Problem::new(
-            "invalid-name",
+            Code::InvalidName,
             format!("{} is already in the cluster", new.name),
         )
         .at(new.name.clone())
@@ -178,7 +180,7 @@ fn address(
     request: &RemovalRequest,
 ) -> Result<String, Problem> {
     let invalid = |what: String, next: &str| {
-        let problem = Problem::new("invalid-address", what).at(request.successor.clone());
+        let problem = Problem::new(Code::InvalidAddress, what).at(request.successor.clone());
         Err(problem.next(next))
     };
     let reported = || {

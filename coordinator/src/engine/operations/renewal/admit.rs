@@ -4,7 +4,7 @@ use crate::engine::operations::admission::Admission;
 use crate::engine::state::OperationKind;
 use crate::store::Transaction;
 use quorate_planner::model::{ActiveOperation, NodeName, Renewal};
-use quorate_proto::v1::{ApplyResponse, Problem, RenewClusterCertificatesRequest};
+use quorate_proto::v1::{ApplyResponse, Code, Problem, RenewClusterCertificatesRequest};
 use std::collections::BTreeSet;
 
 pub async fn begin(
@@ -24,7 +24,7 @@ pub async fn begin(
         .find(|name| !control_planes.contains(*name))
     {
         return Err(Problem::new(
-            "invalid-node",
+            Code::InvalidNode,
             format!("{node} is not a control plane of {}", request.cluster),
         )
         .because(

@@ -61,7 +61,7 @@ pub async fn begin(
 
 fn snapshot_failed(problem: Problem) -> Problem {
     Problem::new(
-        "refused-no-snapshot",
+        Code::RefusedNoSnapshot,
         "the etcd snapshot failed, so the cluster was not stopped",
     )
     .at(problem.r#where)

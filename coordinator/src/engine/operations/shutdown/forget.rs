@@ -54,7 +54,7 @@ pub async fn begin(
 ) -> Result<ApplyResponse, Problem> {
     if !admission.caller.starts_with("admin/") {
         return Err(
-            Problem::new("denied-forget", "only an admin may forget a cluster")
+            Problem::new(Code::DeniedForget, "only an admin may forget a cluster")
                 .at(request.forget.clone())
                 .because("the cluster's data may be lost")
                 .next("ask an admin; to list the admins: quorate certificates issued 'admin/*'"),
@@ -104,7 +104,7 @@ fn evaluate(shared: &Shared, request: &PowerRequest) -> Result<Proposal, Problem
 fn fencing_refusal(record: &ClusterRecord) -> Option<Problem> {
     (record.isolation.fence_ms > 0 && !record.isolation.armed.is_empty()).then(|| {
         Problem::new(
-            "refused-fenced",
+            Code::RefusedFenced,
             "fencing is enabled: the cluster's nodes stop their pods when they are isolated",
         )
         .at(record.name.clone())

@@ -6,8 +6,8 @@ use std::sync::Arc;
 const FILE: &str =
     "name: c\ndistribution: etcd\nnodes: [{name: n1, address: 10.0.0.1, roles: [etcd]}]\n";
 
-fn step(node: &str, outcome: Outcome, at_ms: u64) -> StepEntry {
-    let problem = Problem::new("failed", "it failed");
+fn step(node: &str, outcome: StepOutcome, at_ms: u64) -> StepEntry {
+    let problem = Problem::unlisted("failed", "it failed");
     StepEntry {
         outcome,
         ..StepEntry::failed(None, StepKind::Install, node, problem, Time(at_ms))
@@ -69,8 +69,8 @@ fn a_full_history_keeps_its_first_and_last_failures() {
     let mut history = History::default();
     for number in 0..1_000 {
         let outcome = match number < 100 {
-            true => Outcome::Failed,
-            false => Outcome::Succeeded,
+            true => StepOutcome::Failed,
+            false => StepOutcome::Succeeded,
         };
         history.push(step(&format!("w{number}"), outcome, number));
     }
@@ -85,9 +85,9 @@ fn a_full_history_keeps_its_first_and_last_failures() {
 fn repeated_not_ready_attempts_are_one_step() {
     let mut history = History::default();
     for at_ms in 1..=50 {
-        history.push(step("n2", Outcome::NotReady, at_ms));
+        history.push(step("n2", StepOutcome::NotReady, at_ms));
     }
-    history.push(step("n2", Outcome::Succeeded, 51));
+    history.push(step("n2", StepOutcome::Succeeded, 51));
     let [only] = &history.steps[..] else {
         panic!("{history:?}");
     };
@@ -101,7 +101,7 @@ fn repeated_not_ready_attempts_are_one_step() {
 fn a_long_cause_keeps_its_last_lines() {
     let result = OrderResult {
         status: OrderStatus::Failed.into(),
-        problem: Some(Problem::new("failed", "it failed").because("ü".repeat(50_000))),
+        problem: Some(Problem::unlisted("failed", "it failed").because("ü".repeat(50_000))),
         log_tail: vec!["unknown flag".to_owned()],
         ..OrderResult::default()
     };

@@ -2,7 +2,9 @@
 
 use crate::clock::rfc3339;
 use crate::text::{causes, one_line, readiness};
-use quorate_proto::v1::{CheckLine, NodeInfo, OperationInfo, Problem, StatusResponse};
+use quorate_proto::v1::{
+    CheckLine, NodeInfo, OperationInfo, OperationState, Problem, StatusResponse,
+};
 use std::collections::BTreeMap;
 
 const MAX_WAITS: usize = 30;
@@ -113,7 +115,10 @@ fn failed_operations(evidence: &Evidence) -> impl Iterator<Item = Problem> {
             .operations
             .iter()
             .find(|it| it.cluster == cluster.name)?;
-        let problem = last.problem.clone().filter(|_| last.state == "failed")?;
+        let problem = last
+            .problem
+            .clone()
+            .filter(|_| last.state() == Some(OperationState::Failed))?;
         let what = format!(
             "the last operation ({} {}) failed: {}",
             last.kind, last.id, problem.what

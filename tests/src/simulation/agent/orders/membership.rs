@@ -45,11 +45,11 @@ struct Client<'a> {
 }
 
 fn refused(code: &str, what: &str) -> Abort {
-    Abort::Refused(Problem::new(code, what))
+    Abort::Refused(Problem::unlisted(code, what))
 }
 
 fn failed(code: &str, what: &str) -> Abort {
-    Abort::Failed(Problem::new(code, what))
+    Abort::Failed(Problem::unlisted(code, what))
 }
 
 impl Client<'_> {

@@ -11,7 +11,7 @@ use crate::kubeadm::static_pod::Component;
 use crate::kubeadm::user_settings::Documents;
 use crate::kubeadm::{crash_loop, wait};
 use crate::net::tls_probe;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
@@ -37,8 +37,9 @@ pub async fn wait_started(context: &Context) -> Result<(), Problem> {
     let mut api = Api::new(&context.paths)?;
     let works = wait::until(context, "the controllers", START_TIMEOUT, async || {
         let account = api.get::<Object>(DEFAULT_ACCOUNT).await?;
-        account
-            .ok_or_else(|| Problem::new("not-ready", "the default ServiceAccount does not exist"))
+        account.ok_or_else(|| {
+            Problem::new(Code::NotReady, "the default ServiceAccount does not exist")
+        })
     });
     match crash_loop::guard(context, &pods, works).await {
         Err(problem) if problem.is_permanent() => Err(problem),

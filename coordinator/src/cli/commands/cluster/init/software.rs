@@ -11,7 +11,7 @@ use crate::spec::apt::key_expiry;
 use crate::text::clean;
 use quorate_pki::Keyring;
 use quorate_proto::releases::{self, Date, Minor, Version};
-use quorate_proto::v1::{ArtifactRef, Problem, Severity};
+use quorate_proto::v1::{ArtifactRef, Code, Problem, Severity};
 use std::path::Path;
 
 const KEY: &str = "kubernetes-apt-key.asc";
@@ -29,12 +29,11 @@ impl Wanted {
         let Some(text) = text else {
             return Ok(Wanted::Newest);
         };
-        let parts = text.trim_start_matches('v').split('.');
-        match Vec::from_iter(parts.map(|it| it.parse().ok()))[..] {
-            [Some(major), Some(minor)] => Ok(Wanted::NewestOf(Minor(major, minor))),
-            [Some(major), Some(minor), Some(patch)] => Ok(Wanted::Exactly((major, minor, patch))),
-            _ => Err(
-                Problem::new("file-invalid", format!("{text:?} is not a version"))
+        match releases::parse_exact(text) {
+            Some((minor, None)) => Ok(Wanted::NewestOf(minor)),
+            Some((Minor(major, minor), Some(patch))) => Ok(Wanted::Exactly((major, minor, patch))),
+            None => Err(
+                Problem::new(Code::FileInvalid, format!("{text:?} is not a version"))
                     .at("--kubernetes-version")
                     .next("name a minor release such as 1.37, or a full version such as v1.37.1"),
             ),
@@ -100,12 +99,12 @@ pub async fn from_repository(
     let version = match (wanted, newest) {
         (Wanted::Exactly(version), _) | (_, Some(version)) => version,
         (Wanted::Newest, None) => {
-            let problem = Problem::new("not-found-version", "the repository has no Kubernetes");
+            let problem = Problem::new(Code::NotFoundVersion, "the repository has no Kubernetes");
             return air_gap(guess, problem.because("no index there lists kubeadm"));
         }
         (Wanted::NewestOf(minor), None) => {
             let what = format!("the repository has no Kubernetes {minor}");
-            return Err(Problem::new("not-found-version", what)
+            return Err(Problem::new(Code::NotFoundVersion, what)
                 .at("--kubernetes-version")
                 .next("omit the option to get the newest release, or name a full version"));
         }
@@ -144,7 +143,7 @@ fn save_key(path: &Path, published: String) -> Result<String, Problem> {
     let Some((mut key, new)) = both.filter(|(key, new)| key.shares_a_key_with(new)) else {
         let fingerprints = new.map(|it| it.fingerprints()).unwrap_or_default();
         return Err(Problem::new(
-            "file-exists",
+            Code::FileExists,
             "the file holds another key than the repository",
         )
         .at(path.display().to_string())

@@ -1,6 +1,7 @@
 //! Tests settings that cannot be applied to joined nodes, and that stay pending until those nodes are replaced.
 
 use super::*;
+use quorate_proto::v1::Code;
 
 const CERT_SAN: &str = "config: {apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, \
                         etcd: {local: {peerCertSANs: [a.example]}}}";
@@ -109,7 +110,7 @@ async fn a_disabled_kube_proxy_is_no_longer_pending_once_it_is_deleted() {
             report.kube.as_mut().expect("a view").cluster_components = vec![Finding {
                 name: name.to_owned(),
                 severity: Severity::Ok as i32,
-                problem: Some(Problem::new("ok", seen)),
+                problem: Some(Problem::new(Code::Ok, seen)),
             }];
         }
         let plan = plan_file(&engine, cluster_file(&THREE, NO_PROXY)).await;

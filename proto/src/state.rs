@@ -1,0 +1,162 @@
+//! The states that messages hold as text. `docs/json.md` says what each one means.
+//!
+//! A state from another release stays in its message, and is shown as it is. The accessors return `None` for it, which never counts as good.
+
+use crate::v1::{ClusterStatus, EndpointRefStatus, NodeCertificate, OperationInfo};
+use serde::{Deserialize, Serialize};
+use strum_macros::{Display, EnumString, IntoStaticStr, VariantNames};
+
+/// The health of a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, VariantNames)]
+#[strum(serialize_all = "kebab-case")]
+pub enum Health {
+    Healthy,
+    Degraded,
+    Unavailable,
+    Unknown,
+    Forming,
+    Stopping,
+    Stopped,
+    Starting,
+    #[strum(serialize = "being forgotten")]
+    BeingForgotten,
+}
+
+impl ClusterStatus {
+    pub fn health(&self) -> Option<Health> {
+        self.health.parse().ok()
+    }
+}
+
+/// The state of an operation.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    Display,
+    EnumString,
+    VariantNames,
+    IntoStaticStr,
+    Serialize,
+    Deserialize,
+)]
+#[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
+pub enum OperationState {
+    Running,
+    Done,
+    Failed,
+    /// A later apply of the same cluster took over.
+    Superseded,
+    /// An operator cancelled it.
+    Cancelled,
+}
+
+impl OperationState {
+    pub fn as_str(self) -> &'static str {
+        self.into()
+    }
+}
+
+impl OperationInfo {
+    pub fn state(&self) -> Option<OperationState> {
+        self.state.parse().ok()
+    }
+}
+
+/// The outcome of one attempt of a step.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, VariantNames, Serialize, Deserialize,
+)]
+#[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
+pub enum StepOutcome {
+    Running,
+    Succeeded,
+    /// The step asked whether something is ready, and is repeated until it is.
+    NotReady,
+    Failed,
+    Refused,
+    Interrupted,
+    /// No result arrived.
+    Lost,
+}
+
+impl StepOutcome {
+    pub fn is_failure(self) -> bool {
+        !matches!(self, Self::Running | Self::Succeeded | Self::NotReady)
+    }
+}
+
+/// The state of a node's agent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, VariantNames)]
+#[strum(serialize_all = "kebab-case")]
+pub enum AgentConnection {
+    Connected,
+    Lost,
+    Revoked,
+}
+
+/// The state of a join token, or of a certificate that the coordinator has issued.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, VariantNames)]
+#[strum(serialize_all = "kebab-case")]
+pub enum CredentialState {
+    Live,
+    Used,
+    Expired,
+    Revoked,
+}
+
+impl CredentialState {
+    pub fn of(revoked: bool, expired: bool) -> Self {
+        match (revoked, expired) {
+            (true, _) => Self::Revoked,
+            (false, true) => Self::Expired,
+            (false, false) => Self::Live,
+        }
+    }
+}
+
+/// The state of a certificate on a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, VariantNames)]
+#[strum(serialize_all = "kebab-case")]
+pub enum CertificateState {
+    Ok,
+    EndsSoon,
+    Ended,
+    Unreadable,
+}
+
+impl NodeCertificate {
+    pub fn state(&self) -> Option<CertificateState> {
+        self.state.parse().ok()
+    }
+}
+
+/// How a reference on a node or in the cluster relates to the cluster's endpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, VariantNames)]
+#[strum(serialize_all = "kebab-case")]
+pub enum ReferenceState {
+    InLine,
+    Local,
+    Earlier,
+    Stray,
+    Outside,
+    Unknown,
+}
+
+impl EndpointRefStatus {
+    pub fn state(&self) -> Option<ReferenceState> {
+        self.state.parse().ok()
+    }
+}
+
+/// What a line of `quorate check` is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString)]
+#[strum(serialize_all = "kebab-case")]
+pub enum Category {
+    Cluster,
+    Node,
+}
