@@ -122,8 +122,9 @@ fn newest_objects<'a>(sources: &Sources<'a>) -> Option<&'a ClusterObjects> {
 }
 
 /// The connected control planes, with the fingerprints of their serving certificates.
-pub fn servers(facts: &Facts) -> Vec<ServingMember> {
-    let answering = facts.nodes.iter().filter_map(|(name, node)| {
+pub fn servers(facts: &Facts, desired: &DesiredState) -> Vec<ServingMember> {
+    let answering = desired.control_planes().filter_map(|it| {
+        let (name, node) = (&it.name, facts.node(&it.name));
         let serving = node.endpoint.known()?.serving.as_ref()?;
         (node.connected && !facts.missed_endpoint_rotation.contains(name)).then(|| ServingMember {
             name: name.0.clone(),
@@ -138,7 +139,7 @@ pub fn servers_behind_target(facts: &Facts, desired: &DesiredState) -> Vec<Servi
     let rotation = desired.endpoint_rotation();
     let target = rotation.filter(|it| !it.external).map(|it| &it.target);
     let alone = target.and_then(|address| desired.control_plane_at(address));
-    let mut servers = servers(facts);
+    let mut servers = servers(facts, desired);
     servers.retain(|it| alone.is_none_or(|node| node.name.0 == it.name));
     servers
 }

@@ -109,6 +109,23 @@ async fn api_servers_follow_behind_local_proxies_and_their_own_load_balancers() 
     assert!(!recipients(&world, "configure-local-proxy").contains(&"n1".to_owned()));
 }
 
+/// The etcd nodes serve certificates too, but a probe must not expect them behind the endpoint.
+#[tokio::test(start_paused = true)]
+async fn the_endpoint_is_rotated() {
+    let file = file_with(&THREE, &CONTROL_PLANES) + "endpoint: 10.0.0.4:6443\n";
+    let (world, _, engine) = bootstrap(World::new(&HOSTS), file).await;
+    let host = "10.0.0.99".to_owned();
+    let request = quorate_proto::v1::RotateEndpointRequest {
+        cluster: "c".into(),
+        to: Some(quorate_proto::v1::Endpoint { host, port: 0 }),
+        soak_seconds: 1,
+        ..Default::default()
+    };
+    let answer = engine.rotate_endpoint(WHO, request).await;
+    done(&engine, &answer.expect("admitted").operation).await;
+    assert_eq!(world.state().nodes["n5"].kubeadm.endpoint, "10.0.0.99:6443");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_dead_etcd_node_is_replaced() {
     let (world, _, engine) = formed().await;

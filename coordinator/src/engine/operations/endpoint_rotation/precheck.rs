@@ -138,7 +138,7 @@ async fn probe_from_nodes(
             let action = Action::ProbeEndpoint(ProbeEndpoint {
                 endpoint: Some(desired::endpoint(&rotation.target)),
                 servers: if is_control_plane {
-                    endpoint::servers(facts)
+                    endpoint::servers(facts, desired)
                 } else {
                     Vec::new()
                 },
