@@ -7,6 +7,7 @@ use crate::controllers::external_etcd::{is_outdated, is_settled, leaving, server
 use crate::health;
 use crate::model::{Decision, DesiredNode, Formation, Inputs, Step, StepKind, WaitReason};
 use crate::rollout::{self, Batch, NodeState, Rollout};
+use crate::safety::outage::Outage;
 
 pub fn next(cx: Inputs<'_>) -> Decision {
     // A rotation and a renewal restart control planes themselves.
@@ -89,6 +90,10 @@ impl Rollout for Follow {
             Some(_) => NodeState::Skipped(WaitReason::EtcdServersOutdated(node.name.clone())),
             None => NodeState::Pending,
         }
+    }
+
+    fn outage(&self, _: Inputs<'_>, _: &DesiredNode) -> Option<Outage> {
+        Some(Outage::ApiRestart)
     }
 
     fn is_broken(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {

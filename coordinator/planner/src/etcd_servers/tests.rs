@@ -115,6 +115,15 @@ fn api_servers_follow_one_at_a_time_and_out_of_the_balancers() {
 }
 
 #[test]
+fn the_last_api_server_waits_for_an_unreachable_one() {
+    let (mut facts, desired) = using(&[1, 2]);
+    disconnect(&mut facts, "n5");
+    node_mut(&mut facts, "n5").api_ready = Observed::Unknown;
+    let decision = next(inputs(&facts, &desired, NOW));
+    assert_blocked(decision, WaitReason::ApiNotReady(name("n5")));
+}
+
+#[test]
 fn an_api_server_that_is_down_goes_first() {
     let (mut facts, desired) = using(&[1, 2]);
     node_mut(&mut facts, "n5").api_ready = Observed::Known(false);

@@ -20,14 +20,18 @@ use crate::model::{
 };
 use crate::progress::{self, Progress};
 use crate::rollout::{self, Batch, NodeState, Rollout, attempt};
-use crate::safety::{self, outage::Outage};
+use crate::safety;
+use crate::safety::outage::{self, Outage};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Operation for Removal {
     fn next(&self, cx: Inputs<'_>) -> Decision {
         let mut decision = rollout::next(self, cx);
-        // The node also stays out of the load balancers while it is not admitted, for example because it is unreachable.
-        if removal::awaited_replacement(cx.facts, cx.desired, self, cx.now).is_none() {
+        // The node also stays out of the load balancers while it is not admitted, for example because it is unreachable, unless
+        // clients have no other API server.
+        let stays_out =
+            |it| self.leaves_balancers(cx, it) && outage::last_api_server(cx, it).is_none();
+        if cx.desired.node(&self.node).is_none_or(stays_out) {
             decision.out_of_balancers.insert(self.node.clone());
         }
         decision

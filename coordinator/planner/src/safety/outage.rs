@@ -12,13 +12,15 @@ use crate::model::{
 pub enum Outage {
     /// Its components restart as they are, with new certificates or addresses. The other servers that can be reached must serve.
     Restart,
+    /// Like [`Outage::Restart`], but its API server restarts too, so another one must serve.
+    ApiRestart,
     /// Its kubelet is updated, and its static pods keep running. All other control planes must serve.
     Kubelet,
     /// Its server is updated, and may not come back. All others must be in service, and all other voters must be able to vote.
     Update,
     /// The machine reboots. The other servers that can be reached must serve, and clients must keep their access.
     Reboot { accept_downtime: bool },
-    /// Its server stops for good. etcd must be able to do without its member.
+    /// Its server stops for good. etcd must be able to do without its member, and another API server must serve.
     Removal,
 }
 
@@ -33,8 +35,24 @@ pub fn blockers(
     if let Some(other) = other_disrupted(cx, node) {
         return vec![WaitReason::OneAtATime(other.clone())];
     }
-    let peers = peer_blocker(cx, node, outage).filter(|_| !is_broken);
+    let accept_downtime = true;
+    let may_be_last = outage == Outage::Restart || outage == Outage::Reboot { accept_downtime };
+    let last = || last_api_server(cx, node).filter(|_| !may_be_last);
+    let peers = peer_blocker(cx, node, outage).or_else(last);
+    let peers = peers.filter(|_| !is_broken);
     Vec::from_iter(peers.into_iter().chain(member_blockers(cx, node, outage)))
+}
+
+/// The reason to wait, if the node's API server may serve and no other is known to. The only control plane has nothing to wait for.
+pub fn last_api_server(cx: Inputs<'_>, node: &DesiredNode) -> Option<WaitReason> {
+    let serves = |it: &DesiredNode| health::serves(cx.facts, cx.desired, it);
+    let mut peers = reachable::joined_control_planes(cx.facts, cx.desired);
+    peers.retain(|it| it.name != node.name);
+    let is_last = cx.desired.has_kubernetes()
+        && node.control_plane
+        && serves(node) != Some(false)
+        && peers.iter().all(|it| serves(it) != Some(true));
+    not_serving(cx, peers.first().filter(|_| is_last)?)
 }
 
 /// Whether the other control planes can take the clients of one that has left the load balancers, as far as is known.
@@ -61,7 +79,7 @@ fn peer_blocker(cx: Inputs<'_>, node: &DesiredNode, outage: Outage) -> Option<Wa
         Outage::Removal => return None,
         Outage::Reboot { .. } if !node.is_server() => return None,
         Outage::Kubelet | Outage::Update => reachable::joined_control_planes(facts, desired),
-        Outage::Restart | Outage::Reboot { .. } => match node.etcd {
+        Outage::Restart | Outage::ApiRestart | Outage::Reboot { .. } => match node.etcd {
             EtcdPlacement::Dedicated => reachable::etcd_members(facts, desired),
             EtcdPlacement::Stacked | EtcdPlacement::Remote => {
                 reachable::control_planes(facts, desired)
@@ -123,7 +141,7 @@ fn member_blockers(cx: Inputs<'_>, node: &DesiredNode, outage: Outage) -> Vec<Wa
     let facts = cx.facts;
     let unknown = facts.member_list().err().filter(|_| node.holds_etcd());
     match outage {
-        Outage::Restart | Outage::Kubelet => Vec::new(),
+        Outage::Restart | Outage::ApiRestart | Outage::Kubelet => Vec::new(),
         Outage::Update if !node.holds_etcd() => Vec::new(),
         Outage::Update if facts.node(&node.name).etcd_running.is(&false) => Vec::new(),
         _ if unknown.is_some() => Vec::from_iter(unknown),

@@ -65,6 +65,18 @@ fn removes(facts: &Facts, desired: &DesiredState) -> bool {
 }
 
 #[test]
+fn the_last_api_server_stays_in_the_load_balancer_and_is_not_stopped() {
+    let (mut facts, mut desired) = cluster(Distribution::Kubeadm, &["n1", "n2", "n3"]);
+    removal_mut(&mut desired).drained = true;
+    for other in ["n1", "n2"] {
+        node_mut(&mut facts, other).api_ready = Observed::Known(false);
+    }
+    let decision = decide(&facts, &desired, NOW);
+    assert_eq!(decision.out_of_balancers, names(&[]));
+    assert_blocked(decision, WaitReason::ApiNotReady(name("n1")));
+}
+
+#[test]
 fn first_out_of_the_load_balancer_then_drained_then_stopped_then_removed() {
     let (mut facts, mut desired) = cluster(Distribution::Kubeadm, &["n1", "n2", "n3"]);
     let round = round::next(&facts, &desired, NOW);
