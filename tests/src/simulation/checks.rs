@@ -426,6 +426,11 @@ pub fn decided_ms(order: &Order) -> u64 {
     Ulid::from_string(&order.id).map_or(0, |id| id.timestamp_ms())
 }
 
+/// Whether a fault has held the order back for so long that the coordinator has gone on without its node.
+pub fn is_overdue(order: &Order, now_ms: u64) -> bool {
+    now_ms > decided_ms(order) + NOT_YET_KNOWN_MS
+}
+
 fn others_alive(voters: &[Voter], member: u64) -> usize {
     let alive = |it: &&Voter| it.member != member && it.down_for_ms < NOT_YET_KNOWN_MS;
     voters.iter().filter(alive).count()

@@ -2,7 +2,7 @@
 
 mod membership;
 
-use crate::simulation::checks::{RunningChange, decided_ms, membership_subject};
+use crate::simulation::checks::{RunningChange, decided_ms, is_overdue, membership_subject};
 use crate::simulation::storage::Answer;
 use crate::simulation::{State, World};
 use quorate_agent::etcd::standalone::data::Decision;
@@ -315,6 +315,7 @@ impl State {
         }
         if let Effect::ConfigureBalancer(new) | Effect::ConfigureLocalProxy(new) = effect
             && !new.frontends.is_empty()
+            && !is_overdue(order, self.model.now_ms)
         {
             let servers = self.api_servers();
             let machine = &self.model.nodes[name];
