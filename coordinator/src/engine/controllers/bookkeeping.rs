@@ -9,7 +9,7 @@ use quorate_planner::health::sans;
 use quorate_planner::membership::bootstrap;
 use quorate_planner::model::{
     ActiveOperation, Adoption, DesiredState, EndpointRotation, EndpointRotationStage, Formation,
-    NodeName, ShutdownTarget,
+    NodeName, ShutdownTarget, StepKind,
 };
 use quorate_planner::operations::endpoint_rotation;
 use quorate_proto::v1::Problem;
@@ -62,17 +62,30 @@ pub async fn record_nodes(cx: &LoopState, view: &View) -> Result<bool, Problem> 
     Ok(true)
 }
 
-/// Marks the cluster as formed once a control plane has joined.
+/// Marks the cluster as formed once a control plane has joined, even if no result has said so: it may have been lost, or have gone to the
+/// coordinator whose backup this one was restored from.
 pub async fn record_formed(cx: &LoopState, view: &View) -> Result<bool, Problem> {
-    if view.record.formation.is_formed() {
+    let (facts, desired) = (&view.facts, &view.desired);
+    let has_finished = |name: &NodeName| {
+        facts.node(name).is_marked(|it| it.finished) && !facts.is_running(StepKind::Finish, name)
+    };
+    let mut control_planes = desired.control_planes().map(|it| &it.name);
+    let has_api = desired.has_external_etcd() && control_planes.any(has_finished);
+    let stage = if has_api {
+        Formation::ApiFormed
+    } else {
+        Formation::Formed
+    };
+    if view.record.formation >= stage {
         return Ok(false);
     }
-    let Some(joiner) = bootstrap::joined_control_plane(&view.facts, &view.desired) else {
+    let joiner = bootstrap::joined_control_plane(facts, desired);
+    if joiner.is_none() && !(has_api && view.record.bootstrap_node.is_some()) {
         return Ok(false);
-    };
+    }
     let mut record = ClusterRecord::clone(&view.record);
-    record.formation.reach(Formation::Formed);
-    record.bootstrap_node.get_or_insert(joiner.0);
+    record.formation.reach(stage);
+    record.bootstrap_node = record.bootstrap_node.or(joiner.map(|it| it.0));
     cx.write(view, &record, "formed").await?;
     Ok(true)
 }

@@ -1,6 +1,7 @@
 //! A kubeadm cluster whose etcd runs on nodes of its own.
 
 use super::*;
+use quorate_planner::model::Formation;
 use quorate_proto::v1::{CreateSnapshotRequest, RecoveryRequest};
 
 const HOSTS: [&str; 8] = ["n1", "n2", "n3", "n4", "n5", "n6", "n7", "lb"];
@@ -124,6 +125,19 @@ async fn the_endpoint_is_rotated() {
     let answer = engine.rotate_endpoint(WHO, request).await;
     done(&engine, &answer.expect("admitted").operation).await;
     assert_eq!(world.state().nodes["n5"].kubeadm.endpoint, "10.0.0.99:6443");
+}
+
+/// Otherwise it would take the cluster for one that is still forming, and roll nothing out.
+#[tokio::test(start_paused = true)]
+async fn a_restored_coordinator_sees_that_control_planes_have_joined() {
+    let (world, store, engine) = formed().await;
+    let mut backup = cluster_record(&engine);
+    backup.formation = Formation::Bootstrapped;
+    engine.stop();
+    restore(&world, &store, &backup).await;
+    let restored = start(&world, &store);
+    sleep_secs(60).await;
+    assert_eq!(cluster_record(&restored).formation, Formation::ApiFormed);
 }
 
 #[tokio::test(start_paused = true)]
