@@ -10,7 +10,7 @@ use crate::health::{self, serves};
 use crate::model::MaintenanceStage::{AgentInstalled, Drained, Pending, Rebooting, Uncordoned};
 use crate::model::{
     Advance, Decision, DesiredNode, DesiredState, Distribution, Facts, Inputs, MaintainedNode,
-    Maintenance, MaintenanceStage, NodeMaintenance, NodeName, Outcome, Step, WaitReason,
+    Maintenance, MaintenanceStage, NodeMaintenance, NodeName, Outcome, Step, StepKind, WaitReason,
 };
 use crate::progress::Progress;
 use crate::rollout::{self, Backend, Batch, NodeState, Rollout, attempt};
@@ -183,6 +183,10 @@ impl Rollout for NodeMaintenance {
         let listed = || {
             rollout::wait_for_balancers(cx, node, Backend::Listed).filter(|_| node.control_plane)
         };
+        // A node that has crashed may report its new boot while it is still being drained.
+        if cx.facts.is_running(StepKind::Drain, &node.name) {
+            return Some(Decision::wait([WaitReason::StepRunning(node.name.clone())]));
+        }
         let stage = self.node(&node.name)?.stage;
         let is_cordoned =
             is_drained_for_reboot(cx.desired, node) && (Drained..Uncordoned).contains(&stage);

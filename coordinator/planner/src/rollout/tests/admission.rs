@@ -102,3 +102,18 @@ fn each_operation_that_stops_the_leader_hands_the_leadership_over_first() {
     let transfers = leads.map(|(decision, _)| transfers(&decision));
     assert_eq!(transfers, [true, true, false, true, false, true]);
 }
+
+#[test]
+fn a_node_that_reboots_by_itself_during_its_drain_is_not_left_cordoned() {
+    let (mut facts, mut desired) = (healthy(3), kubeadm(3));
+    desired.operation = Some(reboot("n3"));
+    if let Some(ActiveOperation::Maintenance(it)) = &mut desired.operation {
+        it.batches[0][0].stage = MaintenanceStage::Pending;
+    }
+    let third = node_mut(&mut facts, "n3");
+    third.boot_id = Observed::Known("next".into());
+    (third.kubelet_healthy, third.node_ready) = (Observed::Known(true), Observed::Known(true));
+    facts.running.push(running_via("n1", StepKind::Drain, "n3"));
+    let waits = WaitReason::StepRunning(name("n3"));
+    assert_blocked(decide(&facts, &desired, NOW), waits);
+}
