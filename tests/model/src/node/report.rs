@@ -10,7 +10,7 @@ impl<X> Node<X> {
         CertificateInfo {
             not_before_unix: self.issued_unix - quorate_pki::SKEW.as_secs().cast_signed(),
             not_after_unix: self.expires_unix(),
-            renewable: self.etcd.runs() || !self.kubeadm.etcd_servers.is_empty(),
+            renewable: self.etcd.data.is_some() || !self.kubeadm.etcd_servers.is_empty(),
             ..CertificateInfo::default()
         }
     }
