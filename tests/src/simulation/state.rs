@@ -162,16 +162,13 @@ impl State {
         cluster.voters().map(voter).collect()
     }
 
-    /// The true state of the API servers on the control planes that still exist.
+    /// The true state of the API servers that serve, and of those on the other control planes that have joined and still exist.
     pub fn api_servers(&mut self) -> Vec<ApiServer> {
         let (model, mut servers) = (&self.model, Vec::new());
         for machine in model.nodes.values() {
-            let has_pod = machine
-                .kubeadm
-                .static_pods
-                .contains_key(&StaticPod::ApiServer);
-            if has_pod && !machine.gone {
-                let serves = model.api_ready(&machine.name);
+            let has_pod = (machine.kubeadm.static_pods).contains_key(&StaticPod::ApiServer);
+            let serves = has_pod && model.api_ready(&machine.name);
+            if serves || (has_pod && !machine.markers.finished.is_empty() && !machine.gone) {
                 servers.push(ApiServer {
                     name: machine.name.clone(),
                     serves,
