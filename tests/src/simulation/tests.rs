@@ -18,6 +18,8 @@ use ulid::Ulid;
 const SCHEDULES: u64 = 10;
 /// A broken coordinator must be caught within this many seeds.
 const SEEDS: u64 = 200;
+/// These are tried first, because they have caught the planners whose mistakes rarely show.
+const LIKELY: [u64; 2] = [55, 61];
 const THREE: [&str; 3] = ["n1", "n2", "n3"];
 
 #[test]
@@ -64,7 +66,7 @@ fn assert_caught(
         scenario: Some(scenario),
         ..Options::default()
     };
-    let found = (1..=SEEDS).find(|seed| {
+    let found = LIKELY.into_iter().chain(1..=SEEDS).find(|seed| {
         let report = run(*seed, &scratch(), options.clone()).expect("run");
         report.violations.iter().any(|it| it.contains(expected))
     });
