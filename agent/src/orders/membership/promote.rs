@@ -61,7 +61,12 @@ pub(super) async fn promote(
         };
         match failure.refusal() {
             // This only means that the learner has not caught up, so it does not count as a rejection.
-            Some(EtcdRefusal::LearnerNotReady) => via.pause(POLL, &failure.problem()).await?,
+            Some(EtcdRefusal::LearnerNotReady) => {
+                let mut problem = failure.problem();
+                // By this code, the coordinator repeats the step for as long as the joining node is alive.
+                problem.code = Code::LearnerNotReady.to_string();
+                via.pause(POLL, &problem).await?;
+            }
             Some(EtcdRefusal::Unhealthy | EtcdRefusal::NotEnoughStarted) => {
                 tries.rejected(via, &failure).await?;
             }

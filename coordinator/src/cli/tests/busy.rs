@@ -6,11 +6,6 @@ use crate::cli::commands::change::Change;
 use crate::cli::connect::connect;
 use clap::Parser;
 use quorate_proto::v1::{Code, Problem};
-use std::future::poll_fn;
-use std::pin::pin;
-use std::task::{Context, Poll, Waker};
-use std::time::Duration;
-use tokio::task::unconstrained;
 
 const DRILL: &str = "drill control-plane n3 --for 10s --accept-downtime";
 const APPLY: &str = "apply -f @c.yaml";
@@ -43,35 +38,21 @@ async fn waits_for_the_running_operation() {
     }
 }
 
+/// Both commands make the same calls, so both have their plans before either starts.
 #[tokio::test]
 async fn replans_after_losing_a_race() {
     let cli = formed().await;
-    for line in [APPLY, ROTATE] {
-        let line = format!("{line} --yes");
-        let raced = cli.run_during(&line, async |[_, err]| {
-            // The command is polled first, so this is polled between its plan and the arrival of its request.
-            let plans = || err.text().matches("Plan ").count();
-            let planned = |count| {
-                poll_fn(move |_| {
-                    if plans() < count {
-                        Poll::Pending
-                    } else {
-                        Poll::Ready(())
-                    }
-                })
-            };
-            planned(1).await;
-            // Begin a renewal without letting any other task run.
-            let mut renewal = pin!(unconstrained(renew(&cli.engine)));
-            let mut context = Context::from_waker(Waker::noop());
-            while renewal.as_mut().poll(&mut context).is_pending() {
-                std::thread::sleep(Duration::from_millis(1));
-            }
-            planned(2).await;
-        });
-        raced.await.err_has("waiting for operation");
-        sleep_secs(2).await;
-    }
+    let (one, two) = tokio::join!(
+        cli.run(0, "endpoint rotate 10.0.0.98 --soak 5s --yes"),
+        cli.run(0, "endpoint rotate 10.0.0.99 --soak 5s --yes")
+    );
+    let printed = one.err + &two.err;
+    assert_eq!(
+        printed.matches("waiting for operation").count(),
+        1,
+        "{printed}"
+    );
+    assert_eq!(printed.matches("Plan to rotate").count(), 3, "{printed}");
 }
 
 #[tokio::test]

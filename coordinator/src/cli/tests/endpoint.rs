@@ -30,7 +30,7 @@ async fn confirms_rotates_and_watches() {
     output
         .err_has("10.0.0.1:2379 → 10.0.0.99:2379")
         .err_has("Rotate the endpoint? [y/N]")
-        .err_has("✓ c: rotate-endpoint completed")
+        .err_has("✓ c: endpoint-rotate completed")
         .err_has("the cluster file:    endpoint: 10.0.0.99:2379");
     cli.run(0, "endpoint repair --yes")
         .await
