@@ -1,39 +1,7 @@
-//! The names of checks, and their findings. `docs/json.md` says what each check verifies.
-//!
-//! A finding holds its name as text, so that a check of another release survives. Such a name equals no [`CheckName`].
+//! The findings of checks.
 
-use crate::v1::{Code, Finding, Problem, Severity};
-use std::fmt;
-use strum_macros::{AsRefStr, Display, VariantNames};
-
-/// The name of a finding: that of its check, followed by the subject if the check has several.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FindingName(String);
-
-impl CheckName {
-    /// Names the check of one subject as kubeadm does: `Port-6443`, `FileAvailable--etc-kubernetes-kubelet.conf`.
-    pub fn of(self, subject: impl fmt::Display) -> FindingName {
-        FindingName(format!("{self}-{subject}").replace('/', "-"))
-    }
-}
-
-impl From<CheckName> for FindingName {
-    fn from(check: CheckName) -> Self {
-        FindingName(check.to_string())
-    }
-}
-
-impl AsRef<str> for FindingName {
-    fn as_ref(&self) -> &str {
-        &self.0
-    }
-}
-
-impl PartialEq<CheckName> for String {
-    fn eq(&self, check: &CheckName) -> bool {
-        self == check.as_ref()
-    }
-}
+pub use crate::check_name::FindingName;
+use crate::v1::{CheckName, Code, Finding, Problem, Severity};
 
 impl Finding {
     pub fn new(name: impl Into<FindingName>, severity: Severity, problem: Option<Problem>) -> Self {
@@ -68,105 +36,6 @@ pub fn is_ignored(ignored: &[String], name: impl AsRef<str>) -> bool {
     ignored
         .iter()
         .any(|it| it.eq_ignore_ascii_case("all") || it.eq_ignore_ascii_case(name.as_ref()))
-}
-
-/// Spelled as users write it in `ignorePreflightErrors`. A check that kubeadm also has uses kubeadm's name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, AsRefStr, Display, VariantNames)]
-pub enum CheckName {
-    Addons,
-    Agent,
-    ApiServer,
-    AptKey,
-    Backends,
-    Certificate,
-    Certificates,
-    Check,
-    ClockOffset,
-    ClockSync,
-    CNIConfig,
-    Components,
-    ContainerdConfig,
-    ContainerRuntimeVersion,
-    ControllerManager,
-    ControlPlaneEndpoint,
-    ControlPlaneFlags,
-    CRISocket,
-    DeadNodes,
-    DirAvailable,
-    DiskSpace,
-    DisruptionBudgets,
-    DNS,
-    Endpoint,
-    EtcdAlarms,
-    EtcdContainer,
-    EtcdData,
-    EtcdDatabase,
-    EtcdDiskLatency,
-    EtcdMember,
-    EtcdQuorum,
-    EtcdVersion,
-    ExternalEtcdVersion,
-    FileAvailable,
-    FileContent,
-    FileExisting,
-    Firewalld,
-    Flannel,
-    HAProxyConfig,
-    Hostname,
-    HTTPProxy,
-    ImagePull,
-    Images,
-    IsPrivilegedUser,
-    Join,
-    KernelModule,
-    KernelSettings,
-    Kubelet,
-    KubeletFlags,
-    KubeletServing,
-    KubeletVersion,
-    KubeProxy,
-    Leftovers,
-    LoadBalancer,
-    LocalEdits,
-    LocalProxy,
-    Mem,
-    NodeAddress,
-    NodeReady,
-    NumCPU,
-    OperatingSystem,
-    Orphans,
-    OtherCluster,
-    Package,
-    Packages,
-    PacketFilter,
-    PodNetwork,
-    PodSubnet,
-    Port,
-    Reach,
-    ReachedFrom,
-    ReleaseSupport,
-    RemovedAPIs,
-    Resolver,
-    Role,
-    RunningKubelet,
-    Scheduler,
-    Service,
-    ServiceRoute,
-    ServiceSubnet,
-    Snapshots,
-    Stopped,
-    Store,
-    Subnets,
-    Swap,
-    SystemVerification,
-    Ufw,
-    UniqueHostname,
-    UniqueMac,
-    UniqueMachineId,
-    UniqueProductUuid,
-    UnmanagedPods,
-    UnreadSettings,
-    VirtualIP,
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ pub mod v1 {
     tonic::include_proto!("quorate.v1");
 
     // The values of the fields that hold a name as text.
-    pub use crate::check::CheckName;
+    pub use crate::check_name::CheckName;
     pub use crate::code::{Class, Code};
     pub use crate::state::*;
 }
@@ -28,6 +28,7 @@ pub mod action;
 #[cfg(test)]
 mod boundary;
 pub mod check;
+mod check_name;
 pub mod cidr;
 mod code;
 pub mod codec;
@@ -47,6 +48,7 @@ pub mod redacted;
 mod reference;
 pub mod releases;
 mod state;
+mod state_fields;
 pub mod token;
 pub mod withheld;
 

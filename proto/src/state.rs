@@ -1,8 +1,7 @@
 //! The states that messages hold as text. `docs/json.md` says what each one means.
 //!
-//! A state from another release stays in its message, and is shown as it is. The accessors return `None` for it, which never counts as good.
+//! A state from another release stays in its message, and is shown as it is.
 
-use crate::v1::{ClusterStatus, EndpointRefStatus, NodeCertificate, OperationInfo};
 use serde::{Deserialize, Serialize};
 use strum_macros::{Display, EnumString, IntoStaticStr, VariantNames};
 
@@ -20,12 +19,6 @@ pub enum Health {
     Starting,
     #[strum(serialize = "being forgotten")]
     BeingForgotten,
-}
-
-impl ClusterStatus {
-    pub fn health(&self) -> Option<Health> {
-        self.health.parse().ok()
-    }
 }
 
 /// The state of an operation.
@@ -57,12 +50,6 @@ pub enum OperationState {
 impl OperationState {
     pub fn as_str(self) -> &'static str {
         self.into()
-    }
-}
-
-impl OperationInfo {
-    pub fn state(&self) -> Option<OperationState> {
-        self.state.parse().ok()
     }
 }
 
@@ -129,12 +116,6 @@ pub enum CertificateState {
     Unreadable,
 }
 
-impl NodeCertificate {
-    pub fn state(&self) -> Option<CertificateState> {
-        self.state.parse().ok()
-    }
-}
-
 /// How a reference on a node or in the cluster relates to the cluster's endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, VariantNames)]
 #[strum(serialize_all = "kebab-case")]
@@ -145,12 +126,6 @@ pub enum ReferenceState {
     Stray,
     Outside,
     Unknown,
-}
-
-impl EndpointRefStatus {
-    pub fn state(&self) -> Option<ReferenceState> {
-        self.state.parse().ok()
-    }
 }
 
 /// What a line of `quorate check` is about.

@@ -1,0 +1,30 @@
+//! Reads the states that messages hold as text. One from another release is `None`, which never counts as good.
+
+use crate::v1::{
+    CertificateState, ClusterStatus, EndpointRefStatus, Health, NodeCertificate, OperationInfo,
+    OperationState, ReferenceState,
+};
+
+impl ClusterStatus {
+    pub fn health(&self) -> Option<Health> {
+        self.health.parse().ok()
+    }
+}
+
+impl OperationInfo {
+    pub fn state(&self) -> Option<OperationState> {
+        self.state.parse().ok()
+    }
+}
+
+impl NodeCertificate {
+    pub fn state(&self) -> Option<CertificateState> {
+        self.state.parse().ok()
+    }
+}
+
+impl EndpointRefStatus {
+    pub fn state(&self) -> Option<ReferenceState> {
+        self.state.parse().ok()
+    }
+}
