@@ -64,7 +64,7 @@ pub(super) async fn promote(
             Some(EtcdRefusal::LearnerNotReady) => {
                 let mut problem = failure.problem();
                 // By this code, the coordinator repeats the step for as long as the joining node is alive.
-                problem.code = Code::LearnerNotReady.to_string();
+                problem.code = Code::LearnerNotReady.into();
                 via.pause(POLL, &problem).await?;
             }
             Some(EtcdRefusal::Unhealthy | EtcdRefusal::NotEnoughStarted) => {
