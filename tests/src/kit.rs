@@ -49,7 +49,7 @@ const REVISION: &str = "2";
 pub const BUSYBOX: &str = "lab.example/busybox:1";
 
 /// The folder that `QUORATE_KUBERNETES` names, if it is set.
-pub fn given() -> Result<Option<PathBuf>> {
+fn given() -> Result<Option<PathBuf>> {
     named_by(GIVEN)
 }
 

@@ -14,13 +14,13 @@ use quorate_tests::product::{Fleet, kubernetes};
 #[ignore = "runs in tests/run full"]
 fn forms_is_upgraded_and_loses_a_worker() -> Result<()> {
     let (first, next) = (kit::before_upgrade()?, kit::next()?);
-    let fleet = Fleet::new(Lab::open_on(Debian::Trixie)?, &["n1", "w1"])?;
+    let fleet = Fleet::new(Lab::open_on(Debian::Trixie)?, &["n1", "w1", "lb"])?;
     kubernetes::add_parts(&fleet, &first, &["bin", "images"])?;
-    let mut packages = vec!["runc"];
+    let mut packages = vec!["haproxy", "runc"];
     packages.extend(kit::NODE_PACKAGES.iter().filter(|it| **it != "containerd"));
     fleet.add_artifacts(&fleet.lab.debs(&packages)?)?;
     fleet.add_artifacts(&apt::alone(&[Debian::Forky], &["containerd=2.*"])?)?;
-    let text = kubernetes::file(&fleet, CLUSTER, &["n1"], &["w1"], None)?;
+    let text = kubernetes::file(&fleet, CLUSTER, &["n1"], &["w1"], Some("lb"))?;
     fleet.apply(&kubernetes::with_version(&text, &first)?, FORM)?;
     let version = fleet.node("w1")?.ok(["containerd", "--version"])?;
     ensure!(version.contains(" 2."), "{version}");
