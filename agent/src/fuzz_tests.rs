@@ -19,6 +19,7 @@ use crate::orders::install::packages::installed::Installed;
 use crate::runner::admission::{Decision, decide};
 use crate::state::fence::Fence;
 use crate::state::journal::{Entry, State};
+use crate::testing::fixtures::node_at;
 use proptest::prelude::*;
 use prost::Message;
 use quorate_proto::v1::order::Action;
@@ -57,11 +58,7 @@ fn cluster() -> ClusterConfig {
 }
 
 fn node(name: &str) -> NodeConfig {
-    NodeConfig {
-        name: name.into(),
-        address: "10.0.0.1".into(),
-        ..NodeConfig::default()
-    }
+    node_at(name, "10.0.0.1")
 }
 
 /// An order with a sample of everything that an agent writes to disk.

@@ -393,11 +393,7 @@ mod tests {
             let mut watchdog = Watchdog::new(isolation.clone(), "n1".into());
             watchdog.restored_ms = None; // A boot deletes the record of the last contact.
             let tasks = Output::fake(0, format!("TASK PID STATUS\n{tasks}"));
-            let programs = fault_injection::Programs {
-                is_read_only: |_| true,
-                play: Box::new(move |_, _| Some(tasks.clone())),
-            };
-            fault_injection::begin(programs, None);
+            fault_injection::begin(|_| true, move |_, _| Some(tasks.clone()), None);
             watchdog.tick().await.expect_err("there is no API server");
             fault_injection::end();
             let known = watchdog.current_state(Some(&terms), true).await;

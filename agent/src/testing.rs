@@ -2,4 +2,5 @@
 
 pub mod context;
 pub mod fake_coordinator;
+pub mod fixtures;
 pub mod temp_root;

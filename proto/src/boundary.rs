@@ -1,7 +1,8 @@
 //! Fuzzes untrusted input (join tokens and messages), and tests that no message prints its secrets.
 
 use crate::fuzz;
-use crate::token::{Address, JoinToken, is_dns_name, is_pin, parse_endpoint};
+use crate::token::tests::{SECRET, token};
+use crate::token::{JoinToken, is_dns_name, is_pin, parse_endpoint};
 use crate::v1::*;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -10,24 +11,6 @@ use prost::Message;
 use prost_types::FileDescriptorSet;
 use prost_types::field_descriptor_proto::Type;
 use std::fmt::Debug;
-use zeroize::Zeroizing;
-
-const SECRET: &str = "c2VjcmV0LXNlY3JldC1zZWNyZXQ";
-
-fn token() -> JoinToken {
-    JoinToken {
-        id: "01jd".to_owned(),
-        secret: Zeroizing::new(SECRET.to_owned()),
-        pin: format!("sha256:{}", "0a".repeat(32)),
-        enroll: "coordinator.example:7444".to_owned(),
-        session: "[fd00::1]:7443".to_owned(),
-        further: vec![Address {
-            enroll: "10.0.0.1:7444".to_owned(),
-            session: "10.0.0.1:7443".to_owned(),
-        }],
-        node: "cp-1".to_owned(),
-    }
-}
 
 fn json() -> Vec<u8> {
     let text = token().encode().expect("valid");

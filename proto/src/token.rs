@@ -221,12 +221,12 @@ fn malformed(cause: &str) -> Problem {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    const SECRET: &str = "c2VjcmV0LXNlY3JldC1zZWNyZXQ";
+    pub const SECRET: &str = "c2VjcmV0LXNlY3JldC1zZWNyZXQ";
 
-    fn token() -> JoinToken {
+    pub fn token() -> JoinToken {
         JoinToken {
             id: "01jd".to_owned(),
             secret: Zeroizing::new(SECRET.to_owned()),

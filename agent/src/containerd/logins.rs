@@ -194,7 +194,8 @@ fn record_file(paths: &Paths) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::containerd::config::{Generation, Settings, render};
+    use crate::containerd::config::{Generation, render};
+    use crate::testing::fixtures::containerd_settings;
     use crate::testing::temp_root::{temp_paths, write_private};
     use std::collections::BTreeMap;
 
@@ -213,12 +214,7 @@ mod tests {
             BACKUP,
             &format!("version = 2\n{}", login("own", "kept")),
         );
-        let settings = Settings {
-            generation: Generation::One,
-            systemd_cgroup: true,
-            sandbox_image: String::new(),
-            restrict_oom_score_adj: false,
-        };
+        let settings = containerd_settings(Generation::One);
         let host = host_config::load(paths).unwrap();
         let drop_ins = BTreeMap::from([(String::new(), login("registry-1.docker.io", "hunter2"))]);
         let text = render(&settings, &host, &drop_ins).unwrap();

@@ -175,6 +175,7 @@ fn authority_of(client_url: &str) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::fixtures::leaf;
     use crate::testing::temp_root::temp_paths;
     use std::time::{Duration, SystemTime};
 
@@ -199,14 +200,7 @@ mod tests {
     fn finds_the_credentials_of_either_distribution() {
         let year = Duration::from_secs(365 * 24 * 3600);
         let ca = quorate_pki::Ca::create("ca", year, SystemTime::now()).unwrap();
-        let leaf = quorate_pki::Leaf {
-            common_name: "client".into(),
-            organization: vec![],
-            names: vec![],
-            uri: None,
-            usage: quorate_pki::Usage::Client,
-            validity: year,
-        };
+        let leaf = leaf("client", &[], quorate_pki::Usage::Client, year);
         let pair = ca.issue(&leaf, SystemTime::now()).unwrap();
         for (ca_file, stem) in [
             (

@@ -164,11 +164,7 @@ mod tests {
             }
             Some(output)
         };
-        let programs = fault_injection::Programs {
-            is_read_only: |_| false,
-            play: Box::new(play),
-        };
-        fault_injection::begin(programs, None);
+        fault_injection::begin(|_| false, play, None);
         let found = EtcdTool::find(&paths, "etcd:3.6.4-0", Purpose::Recovery).await;
         let asked = fault_injection::end().effects;
         found.map(drop)?;
@@ -223,11 +219,7 @@ mod tests {
             };
             Some(Output::fake(0, stdout))
         };
-        let programs = fault_injection::Programs {
-            is_read_only: |_| true,
-            play: Box::new(play),
-        };
-        fault_injection::begin(programs, None);
+        fault_injection::begin(|_| true, play, None);
         let read = revision(&paths, Path::new("snapshot.db")).await;
         fault_injection::end();
         assert_eq!(read, Ok(42));

@@ -1,7 +1,8 @@
 //! Runs real etcd processes for tests. The members share a CA, and each has its own 127.x.y.z address.
 
 use super::EtcdAccess;
-use quorate_pki::{Ca, Leaf, Name, Usage};
+use crate::testing::fixtures::leaf;
+use quorate_pki::{Ca, Usage};
 use quorate_proto::v1::MemberAddress;
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -72,17 +73,8 @@ impl TestCluster {
         let address = host(&peer_url);
         let home = self.folder.path().join(&name);
         fs::create_dir_all(&home).unwrap();
-        let leaf = Leaf {
-            common_name: name.clone(),
-            organization: vec![],
-            // Members check each other's source address, which on loopback is the first one.
-            names: [&address, "127.0.0.1"]
-                .map(|n| Name::parse(n).unwrap())
-                .to_vec(),
-            uri: None,
-            usage: Usage::Both,
-            validity: HOUR,
-        };
+        // Members check each other's source address, which on loopback is the first one.
+        let leaf = leaf(&name, &[address.as_str(), "127.0.0.1"], Usage::Both, HOUR);
         let pair = self.signer.issue(&leaf, SystemTime::now()).unwrap();
         let file = |name: &str, text: &str| {
             let path = home.join(name);
@@ -157,14 +149,7 @@ impl TestCluster {
 
     /// Access to a member, with a client certificate like the agent's.
     pub fn access(&self, number: u8) -> EtcdAccess {
-        let leaf = Leaf {
-            common_name: "quorate-agent".into(),
-            organization: vec![],
-            names: vec![],
-            uri: None,
-            usage: Usage::Client,
-            validity: HOUR,
-        };
+        let leaf = leaf("quorate-agent", &[], Usage::Client, HOUR);
         let pair = self.signer.issue(&leaf, SystemTime::now()).unwrap();
         let address = host(&self.address(number).peer_url);
         EtcdAccess::with_pem(

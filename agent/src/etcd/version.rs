@@ -55,11 +55,7 @@ mod tests {
                 0,
                 format!("etcd Version: {version}\nGit SHA: Not provided\n"),
             );
-            let programs = fault_injection::Programs {
-                is_read_only: |_| true,
-                play: Box::new(move |_, _| Some(output.clone())),
-            };
-            fault_injection::begin(programs, None);
+            fault_injection::begin(|_| true, move |_, _| Some(output.clone()), None);
             let code = require_installed().await.err().map(|problem| problem.code);
             fault_injection::end();
             assert_eq!(

@@ -13,12 +13,6 @@ pub type FakeProgram = Box<dyn FnMut(&[&str], &str) -> Option<Output>>;
 /// Answers a request to a TCP port of the machine. `None` means that nothing listens there.
 pub type FakeServer = Box<dyn Fn(u16, &str) -> Option<String>>;
 
-pub struct Programs {
-    /// Whether a command line is read-only and therefore does not count as an effect.
-    pub is_read_only: fn(&[&str]) -> bool,
-    pub play: FakeProgram,
-}
-
 #[derive(Debug, Default)]
 pub struct EffectLog {
     /// The effects in order. If the order was killed, the last one did not happen.
@@ -27,7 +21,8 @@ pub struct EffectLog {
 }
 
 struct Injection {
-    programs: Programs,
+    is_read_only: fn(&[&str]) -> bool,
+    play: FakeProgram,
     servers: Option<FakeServer>,
     killed_at: Option<usize>,
     seen: EffectLog,
@@ -38,10 +33,16 @@ thread_local! {
 }
 
 /// Starts injection. The order is killed just before the effect with the zero-based index `killed_at`.
-pub fn begin(programs: Programs, killed_at: Option<usize>) {
+/// A command line for which `is_read_only` holds does not count as an effect.
+pub fn begin(
+    is_read_only: fn(&[&str]) -> bool,
+    play: impl FnMut(&[&str], &str) -> Option<Output> + 'static,
+    killed_at: Option<usize>,
+) {
     let seen = EffectLog::default();
     INJECTION.set(Some(Injection {
-        programs,
+        is_read_only,
+        play: Box::new(play),
         servers: None,
         killed_at,
         seen,
@@ -106,16 +107,14 @@ pub fn program(
 ) -> Option<Result<Output, Problem>> {
     let mut words = vec![name];
     words.extend(arguments.iter().map(String::as_str));
-    let only_reads = INJECTION.with_borrow(|injection| {
-        let programs = &injection.as_ref()?.programs;
-        Some((programs.is_read_only)(&words))
-    })?;
+    let only_reads =
+        INJECTION.with_borrow(|injection| Some((injection.as_ref()?.is_read_only)(&words)))?;
     if !only_reads && let Err(killed) = effect(words.join(" ")) {
         return Some(Err(killed));
     }
     let input = String::from_utf8_lossy(input.unwrap_or_default());
     INJECTION.with_borrow_mut(|injection| {
-        let output = (injection.as_mut()?.programs.play)(&words, &input);
+        let output = (injection.as_mut()?.play)(&words, &input);
         let missing = || Problem::new(Code::ToolMissing, format!("cannot start {name}"));
         Some(output.ok_or_else(missing))
     })

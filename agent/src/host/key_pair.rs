@@ -173,8 +173,9 @@ pub fn first_certificate(pem: &str) -> Option<CertificateInfo> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::fixtures::leaf;
     use crate::testing::temp_root::{mode, temp_paths};
-    use quorate_pki::{Ca, IssuedWithKey, Leaf, Usage};
+    use quorate_pki::{Ca, IssuedWithKey, Usage};
     use quorate_proto::v1::Code;
     use std::os::unix::fs::PermissionsExt;
     use std::time::{Duration, SystemTime};
@@ -189,14 +190,7 @@ mod tests {
 
     fn issue() -> IssuedWithKey {
         let ca = Ca::create("ca", DAY, SystemTime::now()).unwrap();
-        let leaf = Leaf {
-            common_name: "n1".into(),
-            organization: vec![],
-            names: vec![],
-            uri: None,
-            usage: Usage::Server,
-            validity: DAY,
-        };
+        let leaf = leaf("n1", &[], Usage::Server, DAY);
         ca.issue(&leaf, SystemTime::now()).unwrap()
     }
 

@@ -152,11 +152,11 @@ mod tests {
             files::write_atomic(&paths.kubernetes().join("kubelet.conf"), b"", 0o600).unwrap();
             markers::update(&paths, |markers| markers.stopped = stopped.into()).unwrap();
             let said = Output::fake(0, unit);
-            let programs = fault_injection::Programs {
-                is_read_only: |words| !words.contains(&"start"),
-                play: Box::new(move |_, _| Some(said.clone())),
-            };
-            fault_injection::begin(programs, None);
+            fault_injection::begin(
+                |words| !words.contains(&"start"),
+                move |_, _| Some(said.clone()),
+                None,
+            );
             start(&paths).await.unwrap();
             let effects = fault_injection::end().effects;
             assert_eq!(
@@ -195,11 +195,7 @@ mod tests {
                 };
                 Some(Output::fake(code, stdout))
             };
-            let programs = fault_injection::Programs {
-                is_read_only: |_| false,
-                play: Box::new(play),
-            };
-            fault_injection::begin(programs, None);
+            fault_injection::begin(|_| false, play, None);
             let stopped = stop(&Paths::under(root.path()), "w1").await;
             let effects = fault_injection::end().effects;
             assert_eq!(stopped.is_ok(), kill_works);

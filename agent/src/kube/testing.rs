@@ -2,6 +2,7 @@
 
 use crate::host::files;
 use crate::paths::Paths;
+use crate::testing::fixtures::leaf;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http_body_util::{BodyExt, Full};
@@ -10,7 +11,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
-use quorate_pki::{Ca, Leaf, Name, TlsMaterial, Usage};
+use quorate_pki::{Ca, TlsMaterial, Usage};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -37,17 +38,7 @@ impl FakeApi {
         let paths = Paths::under(root.path());
         let ca = Ca::create("kubernetes", DAY, SystemTime::now()).expect("CA");
         let issue = |usage, names: &[&str]| {
-            let leaf = Leaf {
-                common_name: "test".into(),
-                organization: vec![],
-                names: names
-                    .iter()
-                    .map(|it| Name::parse(it).expect("name"))
-                    .collect(),
-                uri: None,
-                usage,
-                validity: DAY,
-            };
+            let leaf = leaf("test", names, usage, DAY);
             ca.issue(&leaf, SystemTime::now()).expect("issued")
         };
         let (server, client) = (

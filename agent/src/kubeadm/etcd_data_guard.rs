@@ -75,19 +75,8 @@ fn patch(data: &str) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::fixtures::kubeadm_config;
     use crate::testing::temp_root::{temp_context, temp_paths};
-    use quorate_proto::v1::{ClusterConfig, NodeConfig};
-
-    const DOCUMENT_HEADER: &str = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ";
-
-    fn config(document: &str) -> Config {
-        let cluster = ClusterConfig {
-            version: "v1.33.13".into(),
-            kubeadm_documents: vec![format!("{DOCUMENT_HEADER}{document}\n")],
-            ..ClusterConfig::default()
-        };
-        Config::build(&cluster, &NodeConfig::default()).unwrap()
-    }
 
     #[test]
     fn a_volume_removed_by_an_upgrade_is_restored_once() {
@@ -112,7 +101,7 @@ mod tests {
     /// Returns the patch or patch directory that kubeadm is given, and whether the member directory was created.
     fn kept(document: &str) -> (Value, bool) {
         let (root, context) = temp_context();
-        let config = prepare(&context, &config(document)).unwrap();
+        let config = prepare(&context, &kubeadm_config(document)).unwrap();
         let documents: Vec<Value> = serde_saphyr::from_multiple(&config.for_init()).unwrap();
         let folder = documents[0]["patches"]["directory"].clone();
         let patch = folder

@@ -3,6 +3,8 @@
 #[path = "../../src/fuzz.rs"]
 mod fuzz;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use proptest::prelude::*;
 use quorate_pki::*;
 use rustls_pki_types::pem::PemObject;
@@ -119,26 +121,6 @@ proptest! {
 }
 
 fn pem(label: &str, bytes: &[u8]) -> String {
-    use std::fmt::Write;
-    const TABLE: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = format!("-----BEGIN {label}-----\n");
-    for chunk in bytes.chunks(3) {
-        let word = chunk
-            .iter()
-            .fold(0_u32, |word, byte| word << 8 | u32::from(*byte))
-            << (8 * (3 - chunk.len()));
-        for at in 0..4 {
-            let digit = TABLE[(word >> (18 - 6 * at)) as usize & 63];
-            let _ = write!(
-                text,
-                "{}",
-                if at <= chunk.len() {
-                    char::from(digit)
-                } else {
-                    '='
-                }
-            );
-        }
-    }
-    text + &format!("\n-----END {label}-----\n")
+    let body = STANDARD.encode(bytes);
+    format!("-----BEGIN {label}-----\n{body}\n-----END {label}-----\n")
 }

@@ -1,4 +1,5 @@
 use super::*;
+use crate::testing::fixtures::containerd_settings;
 
 /// Renders for a host that has no configuration of its own.
 fn render(settings: &Settings, drop_ins: &BTreeMap<String, String>) -> Result<String, Problem> {
@@ -6,15 +7,8 @@ fn render(settings: &Settings, drop_ins: &BTreeMap<String, String>) -> Result<St
 }
 
 fn settings(version: &str) -> Settings {
-    Settings {
-        generation: Generation::parse(&format!(
-            "containerd github.com/containerd/containerd {version} x"
-        ))
-        .expect("a version"),
-        systemd_cgroup: true,
-        sandbox_image: "registry.k8s.io/pause:3.10".into(),
-        restrict_oom_score_adj: false,
-    }
+    let text = format!("containerd github.com/containerd/containerd {version} x");
+    containerd_settings(Generation::parse(&text).expect("a version"))
 }
 
 fn drop_ins(files: &[(&str, &str)]) -> BTreeMap<String, String> {
@@ -172,12 +166,7 @@ fn only_the_clusters_passwords_are_removed() {
         main: main.parse::<DocumentMut>().unwrap().into_table(),
         ..HostConfig::default()
     };
-    let settings = Settings {
-        generation: Generation::One,
-        systemd_cgroup: true,
-        sandbox_image: String::new(),
-        restrict_oom_score_adj: false,
-    };
+    let settings = containerd_settings(Generation::One);
     let drop_ins = BTreeMap::from([(String::new(), auth("clusters", "secret"))]);
     let before = super::render(&settings, &host, &drop_ins).unwrap();
     let after = without_passwords(before.as_bytes(), &host).unwrap();

@@ -1,6 +1,7 @@
 use super::*;
-use crate::containerd::config::{Generation, Settings, render};
+use crate::containerd::config::{Generation, render};
 use crate::containerd::toml_tables::leaves;
+use crate::testing::fixtures::containerd_settings;
 use crate::testing::temp_root::temp_paths;
 use std::collections::BTreeMap;
 
@@ -49,12 +50,7 @@ fn host(files: &[(&str, &str)]) -> (tempfile::TempDir, Paths) {
 }
 
 fn generate(paths: &Paths, generation: Generation, drop_in: &str) -> Result<String, Problem> {
-    let settings = Settings {
-        generation,
-        systemd_cgroup: true,
-        sandbox_image: "mirror/pause:3.10".into(),
-        restrict_oom_score_adj: false,
-    };
+    let settings = containerd_settings(generation);
     let drop_ins = BTreeMap::from([("own".to_owned(), drop_in.to_owned())]);
     render(&settings, &load(paths)?, &drop_ins)
 }

@@ -205,7 +205,6 @@ mod tests {
                 member: member.into(),
             })
         };
-        let refused = |decision: &Decision| matches!(decision, Decision::Refuse(_));
         for (has_data, owner, start, expected) in [
             (false, None, StartMode::New, "use"),
             (false, of("other", "first"), StartMode::Join(7), "use"),
@@ -226,7 +225,6 @@ mod tests {
                 Decision::Refuse(_) => "refuse",
             };
             assert_eq!(got, expected, "{has_data} {owner:?} {start:?}");
-            assert_eq!(refused(&decision), expected == "refuse");
         }
     }
 

@@ -219,6 +219,7 @@ fn validated<'a>(field: &str, value: &'a str) -> Result<&'a str, Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::fixtures::{member_at, node_named};
 
     fn cluster() -> ClusterConfig {
         ClusterConfig {
@@ -227,31 +228,17 @@ mod tests {
         }
     }
 
-    fn node(name: &str) -> NodeConfig {
-        NodeConfig {
-            name: name.into(),
-            ..NodeConfig::default()
-        }
-    }
-
-    fn member(name: &str, peer_url: &str) -> MemberAddress {
-        MemberAddress {
-            name: name.into(),
-            peer_url: peer_url.into(),
-        }
-    }
-
     /// Renders the environment of n2, which joins with the member ID `id`.
     fn render_n2(address: &str, id: u64, initial: &[MemberAddress]) -> String {
         let (address, start) = (address.parse().unwrap(), StartMode::Join(id));
-        render(&cluster(), &node("n2"), address, start, initial).unwrap()
+        render(&cluster(), &node_named("n2"), address, start, initial).unwrap()
     }
 
     #[test]
     fn renders_a_joining_member_with_ipv6() {
         let initial = [
-            member("n1", "https://10.0.0.1:2380"),
-            member("n2", "https://[2001:db8::2]:2380"),
+            member_at("n1", "https://10.0.0.1:2380"),
+            member_at("n2", "https://[2001:db8::2]:2380"),
         ];
         let text = render_n2("2001:db8::2", 0xab, &initial);
         for line in [
@@ -277,8 +264,15 @@ mod tests {
     #[test]
     fn renders_the_bootstrap_member() {
         let address = "10.0.0.1".parse().unwrap();
-        let initial = [member("n1", &peer_url(address))];
-        let text = render(&cluster(), &node("n1"), address, StartMode::New, &initial).unwrap();
+        let initial = [member_at("n1", &peer_url(address))];
+        let text = render(
+            &cluster(),
+            &node_named("n1"),
+            address,
+            StartMode::New,
+            &initial,
+        )
+        .unwrap();
         assert!(text.contains("\nETCD_INITIAL_CLUSTER_STATE=new\n"));
         assert_eq!(identity(&text).unwrap().member, "first");
         assert_eq!(identity("ETCD_NAME=n1\n"), None);
@@ -287,8 +281,8 @@ mod tests {
     #[test]
     fn a_member_with_data_does_not_bootstrap_or_join_again() {
         let initial = [
-            member("n1", "https://10.0.0.1:2380"),
-            member("n2", "https://10.0.0.2:2380"),
+            member_at("n1", "https://10.0.0.1:2380"),
+            member_at("n2", "https://10.0.0.2:2380"),
         ];
         let text = render_n2("10.0.0.2", 7, &initial);
         let after = without_initial_peers(&text);
@@ -305,7 +299,7 @@ mod tests {
 
     #[test]
     fn a_recovery_is_forced_once() {
-        let initial = [member("n2", "https://10.0.0.2:2380")];
+        let initial = [member_at("n2", "https://10.0.0.2:2380")];
         let text = render_n2("10.0.0.2", 7, &initial);
         assert_eq!(recovery_state(&text, "r1"), RecoveryState::No);
         let first = with_force_flag(&text, "r1");
@@ -339,15 +333,16 @@ mod tests {
             "n1;",
             "n\u{e9}",
         ] {
-            let assert_refused =
-                |cluster: &ClusterConfig, name: &str, initial: &[MemberAddress]| {
-                    let refused = render(cluster, &node(name), address, StartMode::New, initial);
-                    assert_eq!(refused.unwrap_err().code, "option-invalid", "{hostile:?}");
-                };
+            let assert_refused = |cluster: &ClusterConfig,
+                                  name: &str,
+                                  initial: &[MemberAddress]| {
+                let refused = render(cluster, &node_named(name), address, StartMode::New, initial);
+                assert_eq!(refused.unwrap_err().code, "option-invalid", "{hostile:?}");
+            };
             let url = "https://10.0.0.1:2380";
-            assert_refused(&cluster(), hostile, &[member("n1", url)]);
+            assert_refused(&cluster(), hostile, &[member_at("n1", url)]);
             if !hostile.is_empty() {
-                assert_refused(&cluster(), "n1", &[member(hostile, url)]);
+                assert_refused(&cluster(), "n1", &[member_at(hostile, url)]);
             }
             let cluster = ClusterConfig {
                 id: hostile.into(),

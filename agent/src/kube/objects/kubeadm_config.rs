@@ -175,26 +175,17 @@ networking:
 
     /// Unquoted, some IPv6 addresses would parse as a YAML list or map.
     #[test]
-    fn ipv6_addresses_stay_strings() {
-        let (endpoint, names) = ("[fd00::50]:6443", strings(&["fd00::50", "::5"]));
+    fn a_cluster_without_endpoint_or_names_gets_them_as_strings() {
         let bare = object("kind: ClusterConfiguration\n");
-        let patch = endpoint_patch(&bare, Some(endpoint), &names, &[])
-            .unwrap()
-            .unwrap();
-        let view = read(&object(patch["data"][KEY].as_str().unwrap())).unwrap();
-        assert_eq!((view.endpoint.as_str(), &view.names), (endpoint, &names));
-    }
-
-    #[test]
-    fn a_cluster_without_endpoint_or_names_gets_them() {
-        let bare = object("kind: ClusterConfiguration\n");
-        let patch = endpoint_patch(&bare, Some("lb:1"), &strings(&["lb"]), &[]).unwrap();
-        let view = read(&object(patch.unwrap()["data"][KEY].as_str().unwrap())).unwrap();
-        assert_eq!((view.endpoint.as_str(), view.names.len()), ("lb:1", 1));
-        assert_eq!(
-            endpoint_patch(&bare, None, &[], &strings(&["lb"])).unwrap(),
-            None
-        );
+        for (endpoint, names) in [
+            ("lb:1", strings(&["lb"])),
+            ("[fd00::50]:6443", strings(&["fd00::50", "::5"])),
+        ] {
+            let patch = endpoint_patch(&bare, Some(endpoint), &names, &[]).unwrap();
+            let view = read(&object(patch.unwrap()["data"][KEY].as_str().unwrap())).unwrap();
+            assert_eq!((view.endpoint.as_str(), &view.names), (endpoint, &names));
+            assert_eq!(endpoint_patch(&bare, None, &[], &names).unwrap(), None);
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Golden and table tests of kubeadm's configuration.
 
 use super::*;
+use crate::testing::fixtures::member_at;
 use quorate_proto::kubeadm::CRI_SOCKET;
 use quorate_proto::kubeadm::ours::CERTIFICATES;
 use quorate_proto::v1::Endpoint;
@@ -160,10 +161,7 @@ fn ipv6_is_bracketed_where_a_port_follows() {
         address: "fd00::11".to_owned(),
         ..node()
     };
-    let member = MemberAddress {
-        name: "cp1".to_owned(),
-        peer_url: "https://[fd00::11]:2380".to_owned(),
-    };
+    let member = member_at("cp1", "https://[fd00::11]:2380");
     let config = Config::build(&cluster, &node).unwrap();
     let init = parsed(&config.for_init());
     let joining = parsed(&config.for_existing_etcd(&[member]));
@@ -211,11 +209,8 @@ fn a_joining_etcd_gets_its_members_and_keeps_the_users_arguments() {
          etcd: {local: {extraArgs: [{name: quota-backend-bytes, value: '8'}]}}\n",
     )
     .unwrap();
-    let members =
-        [("cp1", "10.0.0.11"), ("cp2", "10.0.0.12")].map(|(name, address)| MemberAddress {
-            name: name.to_owned(),
-            peer_url: format!("https://{address}:2380"),
-        });
+    let members = [("cp1", "10.0.0.11"), ("cp2", "10.0.0.12")]
+        .map(|(name, address)| member_at(name, &format!("https://{address}:2380")));
     let documents = parsed(&config.for_existing_etcd(&members));
     assert_eq!(
         documents[1]["etcd"]["local"]["extraArgs"],

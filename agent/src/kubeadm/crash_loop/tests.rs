@@ -1,7 +1,7 @@
 //! Tests that a crash loop is distinguished from a slow start.
 
 use super::*;
-use crate::host::fault_injection::{self, Programs};
+use crate::host::fault_injection;
 use crate::host::tool::Output;
 use crate::testing::temp_root::temp_context;
 use quorate_proto::v1::Code;
@@ -123,11 +123,7 @@ async fn a_wait_ends_with_the_last_lines_of_the_crashing_container() {
     };
     write("/etc/kubernetes/manifests/kube-apiserver.yaml", "kind: Pod");
     // Neither containerd nor the journal lists anything.
-    let programs = Programs {
-        is_read_only: |_| true,
-        play: Box::new(|_, _| Some(Output::default())),
-    };
-    fault_injection::begin(programs, None);
+    fault_injection::begin(|_| true, |_, _| Some(Output::default()), None);
     let kubelet = async {
         for restarts in 0..20 {
             let log = format!(

@@ -2,8 +2,9 @@
 
 use super::*;
 use crate::host::files;
+use crate::testing::fixtures::leaf;
 use crate::testing::temp_root::{temp_paths, write_private};
-use quorate_pki::{Ca, Leaf, Name, Usage};
+use quorate_pki::{Ca, Usage};
 use std::time::{Duration, SystemTime};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -13,14 +14,7 @@ fn ca() -> Ca {
 }
 
 fn issue(ca: &Ca) -> (String, String) {
-    let leaf = Leaf {
-        common_name: "n1".into(),
-        organization: vec![],
-        names: vec![Name::parse("10.0.0.1").unwrap()],
-        uri: None,
-        usage: Usage::Both,
-        validity: DAY,
-    };
+    let leaf = leaf("n1", &["10.0.0.1"], Usage::Both, DAY);
     let pair = ca.issue(&leaf, SystemTime::now()).unwrap();
     (pair.issued.cert_pem, pair.key_pem.as_str().to_owned())
 }

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn each_control_plane_state_has_the_expected_severities() {
+    fn each_control_plane_state_has_the_expected_severities_and_advice() {
         let api_down = KubeView {
             nodes_known: false,
             api_ready: false,
@@ -156,25 +156,14 @@ mod tests {
         for (view, expected) in table {
             let findings = evaluate(&view, "n1", true);
             assert_eq!(severities(&findings), expected, "{view:?}");
+            for finding in findings.iter().filter(|it| it.severity() != Good) {
+                assert_explained(finding.problem.as_ref().expect("problem"));
+            }
         }
         let worker = KubeView {
             kubelet_healthy: true,
             ..KubeView::default()
         };
         assert_eq!(evaluate(&worker, "n1", false).len(), 1);
-    }
-
-    #[test]
-    fn every_problem_has_a_cause_and_says_what_to_do_next() {
-        let cordoned = view(node(true, true));
-        let down = KubeView::default();
-        let absent = view(KubeNode::default());
-        for finding in [cordoned, down, absent]
-            .iter()
-            .flat_map(|view| evaluate(view, "n1", true))
-            .filter(|finding| finding.severity() != Good)
-        {
-            assert_explained(&finding.problem.expect("problem"));
-        }
     }
 }

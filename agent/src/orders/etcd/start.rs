@@ -43,20 +43,17 @@ fn check_members(members: &[MemberAddress], name: &str, own_url: &str) -> Result
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::fixtures::member_at;
 
     #[test]
     fn the_initial_cluster_must_list_this_node_and_another() {
-        let member = |name: &str, url: &str| MemberAddress {
-            name: name.into(),
-            peer_url: url.into(),
-        };
-        let (first, own) = (member("n1", "u1"), member("n2", "u2"));
+        let (first, own) = (member_at("n1", "u1"), member_at("n2", "u2"));
         for (members, good) in [
             (vec![first.clone(), own.clone()], true),
             (vec![own.clone()], false),
             (vec![first.clone()], false),
-            (vec![first.clone(), member("n2", "u3")], false),
-            (vec![first, member("n3", "u2")], false),
+            (vec![first.clone(), member_at("n2", "u3")], false),
+            (vec![first, member_at("n3", "u2")], false),
             (vec![], false),
         ] {
             let found = check_members(&members, "n2", "u2").is_ok();

@@ -10,6 +10,7 @@ use crate::host::files;
 use crate::net::http::plain_get;
 use crate::orders::testing::{Process, write_file};
 use crate::paths::Paths;
+use crate::testing::fixtures::node_named;
 use quorate_proto::v1::{ClusterConfig, MemberAddress, NodeConfig};
 use std::net::IpAddr;
 use std::process::Command;
@@ -28,10 +29,7 @@ impl Node {
     fn new(name: &str, address: IpAddr) -> Self {
         Node {
             root: tempfile::tempdir().unwrap(),
-            config: NodeConfig {
-                name: name.into(),
-                ..NodeConfig::default()
-            },
+            config: node_named(name),
             address,
         }
     }

@@ -3,7 +3,7 @@
 use super::fake_machine::{self, Machine, below};
 use crate::context::Done;
 use crate::haproxy::Instance;
-use crate::host::fault_injection::{self, EffectLog, Programs};
+use crate::host::fault_injection::{self, EffectLog};
 use crate::host::files;
 use crate::host::key_pair::first_certificate;
 use crate::kube::testing::FakeApi;
@@ -186,11 +186,7 @@ impl<'a> TestEnv<'a> {
             let mut machine = machine.lock().expect("lock");
             machine.play(words, input)
         };
-        let programs = Programs {
-            is_read_only: fake_machine::only_reads,
-            play: Box::new(play),
-        };
-        fault_injection::begin(programs, killed_at);
+        fault_injection::begin(fake_machine::only_reads, play, killed_at);
         let machine = self.machine.clone();
         fault_injection::fake_servers(Box::new(move |port, request| {
             machine.lock().expect("lock").serve(port, request)

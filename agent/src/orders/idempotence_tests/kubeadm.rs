@@ -7,13 +7,14 @@ use crate::kube::objects::{kubeadm_config, nodes};
 use crate::kube::testing::kubeconfig_for;
 use crate::kubeadm::layout::SHARED_KEYS;
 use crate::orders::testing::{binary_artifact, endpoint_at};
+use crate::testing::fixtures::member_at;
 use quorate_pki::Ca;
 use quorate_proto::v1::Distribution::Kubeadm;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
     ArtifactKind, ArtifactRef, ContainerdConfig, CreateCa, FinishMember, Init, Install,
-    JoinMaterial, JoinWorker, MemberAddress, PrepareMember, Reset, SetEtcdServers, SetNodeEndpoint,
-    StartMember, StopNode, StopServing,
+    JoinMaterial, JoinWorker, PrepareMember, Reset, SetEtcdServers, SetNodeEndpoint, StartMember,
+    StopNode, StopServing,
 };
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -131,10 +132,7 @@ pub fn init() -> Case {
 pub fn start_member() -> Case {
     let order = StartMember {
         member_id: 7,
-        initial_cluster: vec![MemberAddress {
-            name: "n1".into(),
-            peer_url: "https://10.0.0.1:2380".into(),
-        }],
+        initial_cluster: vec![member_at("n1", "https://10.0.0.1:2380")],
     };
     case(Kubeadm, Action::StartMember(order), is_prepared)
 }

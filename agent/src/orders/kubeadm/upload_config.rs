@@ -142,7 +142,7 @@ fn running_version(config_map: &ConfigMap) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::fault_injection::{self, Programs};
+    use crate::host::fault_injection;
     use crate::host::tool::Output;
     use crate::kube::testing::FakeApi;
     use crate::orders::testing::context_at;
@@ -197,11 +197,7 @@ mod tests {
                 "a.example/kube-proxy:v1\na.example/coredns:v2\n",
             ))
         };
-        let programs = Programs {
-            is_read_only: |_| true,
-            play: Box::new(play),
-        };
-        fault_injection::begin(programs, None);
+        fault_injection::begin(|_| true, play, None);
         let result = update_coredns(&context, "").await;
         fault_injection::end();
         assert_eq!(result, Ok(()));

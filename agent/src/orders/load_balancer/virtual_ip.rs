@@ -90,7 +90,7 @@ pub async fn remove(context: &Context) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::fault_injection::{self, Programs};
+    use crate::host::fault_injection;
     use crate::host::tool::Output;
     use nix::time::{ClockId, clock_gettime};
 
@@ -110,11 +110,7 @@ mod tests {
                     ..Output::default()
                 })
             };
-            let programs = Programs {
-                is_read_only: |it| it.contains(&"show"),
-                play: Box::new(play),
-            };
-            fault_injection::begin(programs, None);
+            fault_injection::begin(|it| it.contains(&"show"), play, None);
             activate().await.unwrap();
             let effects = fault_injection::end().effects;
             assert!(

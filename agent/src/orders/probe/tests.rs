@@ -4,19 +4,13 @@ use super::client::{Requests, with_pair};
 use super::*;
 use crate::etcd::testing::TestCluster;
 use crate::paths::Paths;
-use quorate_pki::{Leaf, Usage, inspect_pem};
+use crate::testing::fixtures::leaf;
+use quorate_pki::{Usage, inspect_pem};
 use std::time::SystemTime;
 
 /// Returns a caller with the credentials of a member of `cluster`.
 fn caller(cluster: &TestCluster, host: &str) -> ProbeClient {
-    let leaf = Leaf {
-        common_name: "agent".into(),
-        organization: vec![],
-        names: vec![],
-        uri: None,
-        usage: Usage::Client,
-        validity: Duration::from_secs(3600),
-    };
+    let leaf = leaf("agent", &[], Usage::Client, Duration::from_secs(3600));
     let ca = cluster.ca();
     let pair = ca.issue(&leaf, SystemTime::now()).unwrap();
     let pem = Some((pair.issued.cert_pem.as_str(), pair.key_pem.as_str()));

@@ -3,8 +3,7 @@
 use super::*;
 use crate::etcd::testing::TestCluster;
 use crate::state::snapshot_store;
-use crate::testing::temp_root::temp_paths;
-use std::os::unix::fs::PermissionsExt;
+use crate::testing::temp_root::{mode, temp_paths};
 
 /// A cluster ID in the coordinator's format.
 const CLUSTER: &str = "01jd0000000000000000000000";
@@ -27,8 +26,7 @@ pub async fn a_snapshot_is_verified_and_saved_once() {
     assert!(first.revision >= 1 && first.bytes > 1024);
     let file = Path::new(&first.location);
     assert_eq!(std::fs::metadata(file).unwrap().len(), first.bytes);
-    let mode = std::fs::metadata(file).unwrap().permissions().mode();
-    assert_eq!(mode & 0o777, 0o600);
+    assert_eq!(mode(file), 0o600);
     assert_eq!(
         snapshot_store::list(&paths, CLUSTER),
         std::slice::from_ref(&first)

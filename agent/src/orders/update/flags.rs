@@ -230,7 +230,7 @@ fn words(text: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::fault_injection::{self, Programs};
+    use crate::host::fault_injection;
     use quorate_proto::v1::Severity;
 
     #[test]
@@ -272,11 +272,7 @@ mod tests {
                 ..Output::fake(1, "")
             })
         };
-        let programs = Programs {
-            is_read_only: |_| true,
-            play: Box::new(play),
-        };
-        fault_injection::begin(programs, None);
+        fault_injection::begin(|_| true, play, None);
         let ask = async |gate: &str, flag: &str| {
             let own = Vec::from_iter(gates(&serde_json::json!({gate: true})));
             let sources = vec![("file".to_owned(), own), (DEFAULTS.to_owned(), words(flag))];

@@ -34,7 +34,7 @@ async fn a_redelivery_returns_the_record_and_runs_nothing() {
 
 #[tokio::test]
 async fn a_result_is_resent_until_it_is_acknowledged() {
-    let (node, mut coordinator, agent, mut session) = connected().await;
+    let (node, mut coordinator, _agent, mut session) = connected().await;
     session.deliver(&short(1), &[]).await;
     let first = session.done().await;
     // The result is resent in the same session, because the coordinator may have failed to store it.
@@ -53,8 +53,6 @@ async fn a_result_is_resent_until_it_is_acknowledged() {
     let session = welcomed(&mut coordinator, 1).await;
     assert!(session.hello.finished_unacknowledged.is_empty());
     assert_eq!(node.script.runs(), 2);
-    drop(session);
-    agent.kill().await;
 }
 
 #[tokio::test]
@@ -78,8 +76,6 @@ async fn a_stale_coordinator_is_refused() {
     expect_result(&mut session, OrderStatus::Refused, "stale-coordinator").await;
     assert_eq!(node.script.runs(), 0);
     assert_eq!(agent.problems()[0], "stale-coordinator");
-    drop(session);
-    agent.kill().await;
 }
 
 #[tokio::test]
@@ -88,20 +84,18 @@ async fn an_older_generation_is_refused() {
         generation,
         ..short(number)
     };
-    let (node, _coordinator, agent, mut session) = connected().await;
+    let (node, _coordinator, _agent, mut session) = connected().await;
     session.deliver(&at_generation(1, 3), &[]).await;
     assert_eq!(status(&session.done().await), OrderStatus::Succeeded);
     session.acknowledge(&id(1)).await;
     session.deliver(&at_generation(2, 2), &[]).await;
     expect_result(&mut session, OrderStatus::Refused, "stale-generation").await;
     assert_eq!(node.script.runs(), 1);
-    drop(session);
-    agent.kill().await;
 }
 
 #[tokio::test]
 async fn a_sealed_result_is_recomputed_and_never_stored() {
-    let (node, _coordinator, agent, mut session) = connected().await;
+    let (node, _coordinator, _agent, mut session) = connected().await;
     for run in 1..=2 {
         session.deliver(&export(1), &[]).await;
         let done = session.done().await;
@@ -110,13 +104,11 @@ async fn a_sealed_result_is_recomputed_and_never_stored() {
     }
     let record = std::fs::read(journal::path_of(&node.paths().journal(), &id(1))).expect("record");
     assert!(!String::from_utf8_lossy(&record).contains("secret"));
-    drop(session);
-    agent.kill().await;
 }
 
 #[tokio::test]
 async fn secrets_reach_the_order_without_being_stored() {
-    let (node, _coordinator, agent, mut session) = connected().await;
+    let (node, _coordinator, _agent, mut session) = connected().await;
     let material = JoinMaterial {
         token: "very-secret".to_owned(),
         ..JoinMaterial::default()
@@ -136,6 +128,4 @@ async fn secrets_reach_the_order_without_being_stored() {
             .expect("text")
             .contains("very-secret")
     );
-    drop(session);
-    agent.kill().await;
 }

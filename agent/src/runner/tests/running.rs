@@ -5,7 +5,7 @@ use quorate_proto::v1::Code;
 
 #[tokio::test]
 async fn a_panic_or_timeout_fails_only_that_order() {
-    let (_node, _coordinator, agent, mut session) = connected().await;
+    let (_node, _coordinator, _agent, mut session) = connected().await;
     session.deliver(&install(1, "panic"), &[]).await;
     expect_result(&mut session, OrderStatus::Failed, "agent-bug").await;
     session.acknowledge(&id(1)).await;
@@ -14,13 +14,11 @@ async fn a_panic_or_timeout_fails_only_that_order() {
     session.acknowledge(&id(2)).await;
     session.deliver(&install(3, "now"), &[]).await;
     assert_eq!(status(&session.done().await), OrderStatus::Succeeded);
-    drop(session);
-    agent.kill().await;
 }
 
 #[tokio::test]
 async fn unit_orders_run_in_sequence_and_short_orders_concurrently() {
-    let (node, _coordinator, agent, mut session) = connected().await;
+    let (node, _coordinator, _agent, mut session) = connected().await;
     session.deliver(&install(1, "wait"), &[]).await;
     session.deliver(&install(2, "now"), &[]).await;
     session.deliver(&short(3), &[]).await;
@@ -41,13 +39,11 @@ async fn unit_orders_run_in_sequence_and_short_orders_concurrently() {
     assert_eq!(code(&refused), "node-busy");
     node.script.go.notify_one();
     wait_for_result(&mut session, 2).await;
-    drop(session);
-    agent.kill().await;
 }
 
 #[tokio::test]
 async fn members_are_added_one_at_a_time() {
-    let (node, _coordinator, agent, mut session) = connected().await;
+    let (node, _coordinator, _agent, mut session) = connected().await;
     for number in [1, 2] {
         let add = order(number, Action::AddMember(Default::default()));
         session.deliver(&add, &[]).await;
@@ -58,8 +54,6 @@ async fn members_are_added_one_at_a_time() {
     node.script.go.notify_one();
     node.script.go.notify_one();
     wait_for_result(&mut session, 2).await;
-    drop(session);
-    agent.kill().await;
 }
 
 #[tokio::test]
@@ -76,7 +70,7 @@ async fn orders_are_rerun_or_reported_as_interrupted_after_a_crash() {
     }
     records.accept(export(4), false).expect("accepted");
     drop(records);
-    let agent = node.start().await;
+    let _agent = node.start().await;
     let mut session = welcomed(&mut coordinator, 1).await;
     let mut ends = std::collections::BTreeMap::new();
     while ends.len() < 3 {
@@ -89,25 +83,21 @@ async fn orders_are_rerun_or_reported_as_interrupted_after_a_crash() {
     assert_eq!(ends[&id(3)], OrderStatus::Interrupted);
     assert_eq!(node.script.runs(), 1);
     assert!(journal::read(&paths, &id(4)).expect("read").is_none());
-    drop(session);
-    agent.kill().await;
 }
 
 #[tokio::test]
 async fn a_check_is_answered_while_another_order_waits() {
-    let (node, _coordinator, agent, mut session) = connected().await;
+    let (node, _coordinator, _agent, mut session) = connected().await;
     session.deliver(&install(1, "wait"), &[]).await;
     let check = order(2, Action::Check(v1::Check::default()));
     session.deliver(&check, &[]).await;
     assert_eq!(session.done().await.result.expect("result").id, id(2));
     node.script.go.notify_one();
-    drop(session);
-    agent.kill().await;
 }
 
 #[tokio::test]
 async fn a_waiting_order_is_cancelled_and_an_installation_is_not() {
-    let (node, _coordinator, agent, mut session) = connected().await;
+    let (node, _coordinator, _agent, mut session) = connected().await;
     let cancel = |number| {
         let id = id(number);
         v1::coordinator_message::Message::Cancel(v1::CancelOrder { id })
@@ -124,6 +114,4 @@ async fn a_waiting_order_is_cancelled_and_an_installation_is_not() {
     session.deliver(&hanging(2), &[]).await;
     session.send(cancel(2)).await;
     assert_eq!(code(&session.done().await), "order-timeout");
-    drop(session);
-    agent.kill().await;
 }

@@ -138,8 +138,6 @@ async fn reconnects_after_a_goodbye() {
     session.deliver(&short(1), &[]).await;
     assert_eq!(status(&session.done().await), OrderStatus::Succeeded);
     assert_eq!(agent.problems(), ["coordinator-goodbye"]);
-    drop(session);
-    agent.kill().await;
 }
 
 #[tokio::test]
@@ -158,7 +156,7 @@ async fn waits_as_long_as_a_busy_coordinator_requests() {
     let mut coordinator = Coordinator::start(node.ca.clone(), busy).await;
     node.endpoints = vec![coordinator.endpoint.clone()];
     let agent = node.start().await;
-    let session = coordinator.session().await;
+    let _session = coordinator.session().await;
     let waits: Vec<Duration> = agent
         .states
         .lock()
@@ -171,8 +169,6 @@ async fn waits_as_long_as_a_busy_coordinator_requests() {
         .collect();
     assert_eq!(agent.problems(), ["coordinator-busy"]);
     assert!(waits[0] >= Duration::from_millis(300));
-    drop(session);
-    agent.kill().await;
 }
 
 #[tokio::test]
@@ -180,9 +176,7 @@ async fn falls_back_to_the_next_endpoint() {
     let (mut node, mut coordinator) = Node::new().await;
     node.endpoints.insert(0, "127.0.0.1:1".to_owned());
     let agent = node.start().await;
-    let session = welcomed(&mut coordinator, 1).await;
+    let _session = welcomed(&mut coordinator, 1).await;
     assert_eq!(agent.problems(), ["coordinator-unreachable"]);
     assert!(agent.runner.hello().running_orders.is_empty());
-    drop(session);
-    agent.kill().await;
 }

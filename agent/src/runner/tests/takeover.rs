@@ -25,7 +25,7 @@ async fn welcome(session: &Session, epoch: u64, endpoints: &[&str]) {
 async fn an_announced_address_is_dialled_when_the_first_is_gone() {
     let (node, mut first) = Node::new().await;
     let mut other = second(&node).await;
-    let agent = node.start().await;
+    let _agent = node.start().await;
     let mut session = first.session().await;
     let announced = [other.endpoint.clone(), first.endpoint.clone()];
     welcome(&session, OLD, &announced.each_ref().map(String::as_str)).await;
@@ -38,8 +38,6 @@ async fn an_announced_address_is_dialled_when_the_first_is_gone() {
     assert!(!session.hello.epoch_only);
     welcome(&session, OLD + 1, &[]).await;
     assert_eq!(status(&session.done().await), OrderStatus::Succeeded);
-    drop(session);
-    agent.kill().await;
 }
 
 #[tokio::test]
@@ -80,9 +78,7 @@ async fn the_old_coordinator_is_notified_and_refused() {
     assert_eq!(node.script.runs(), 2);
     agent.kill().await;
     // The proof survives a restart of the agent.
-    let agent = node.start().await;
+    let _agent = node.start().await;
     let stale = old.session().await;
     assert_eq!(stale.hello.epoch_proof, NEW.to_be_bytes());
-    drop(stale);
-    agent.kill().await;
 }

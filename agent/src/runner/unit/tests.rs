@@ -9,10 +9,11 @@ use crate::state::journal::{Entry, Journal, path_of};
 use crate::state::order_id::is_order_id;
 use crate::testing::context::FakeArtifacts;
 use crate::testing::fake_coordinator::soon;
+use crate::testing::fixtures::node_named;
 use crate::testing::temp_root::temp_paths;
 use quorate_proto::v1::agent_message::Message;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{Code, Install, JoinMaterial, NodeConfig, Order, OrderStatus};
+use quorate_proto::v1::{Code, Install, JoinMaterial, Order, OrderStatus};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 const ID: &str = "01JD0000000000000000000001";
@@ -176,10 +177,7 @@ async fn secrets_are_read_once_and_never_stored() {
 #[tokio::test]
 async fn a_unit_that_dies_is_noticed_with_its_cause() {
     let mut fixture = fixture();
-    fixture.job.order.node = Some(NodeConfig {
-        name: "cp1".to_owned(),
-        ..NodeConfig::default()
-    });
+    fixture.job.order.node = Some(node_named("cp1"));
     let ending = fixture.run(Behavior::Dies).await;
     let JobOutcome::Lost(problem) = ending else {
         panic!("not lost");

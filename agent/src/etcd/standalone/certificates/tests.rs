@@ -1,6 +1,7 @@
 //! Tests issuing one member's certificates in a temporary directory.
 
 use super::*;
+use crate::testing::fixtures::{leaf, node_named};
 use crate::testing::temp_root::{mode, temp_paths};
 use quorate_pki::inspect_pem;
 use quorate_proto::v1::Endpoint;
@@ -14,13 +15,6 @@ fn cluster(id: &str) -> ClusterConfig {
         }),
         extra_names: vec!["2001:db8::9".into()],
         ..ClusterConfig::default()
-    }
-}
-
-fn node() -> NodeConfig {
-    NodeConfig {
-        name: "n1".into(),
-        ..NodeConfig::default()
     }
 }
 
@@ -38,7 +32,7 @@ fn issues_and_reissues_a_members_certificates() {
     let other = load(&paths, &cluster("two")).unwrap_err();
     assert_eq!(other.code, "authority-of-another-cluster");
 
-    ensure(&paths, &ca, &one, &node(), address).unwrap();
+    ensure(&paths, &ca, &one, &node_named("n1"), address).unwrap();
     let folder = paths.etcd_pki();
     let read = |file: &str| files::read_text(&folder.join(file)).unwrap();
     for file in ["server", "peer"] {
@@ -65,10 +59,10 @@ fn issues_and_reissues_a_members_certificates() {
 
     // Valid certificates are kept. A changed address or a mismatched key causes a reissue.
     let before = read("server.crt");
-    ensure(&paths, &ca, &one, &node(), address).unwrap();
+    ensure(&paths, &ca, &one, &node_named("n1"), address).unwrap();
     assert_eq!(read("server.crt"), before);
     let new_address = IpAddr::from([10, 0, 0, 9]);
-    ensure(&paths, &ca, &one, &node(), new_address).unwrap();
+    ensure(&paths, &ca, &one, &node_named("n1"), new_address).unwrap();
     let moved = read("server.crt");
     assert_ne!(moved, before);
     files::write_atomic(
@@ -77,7 +71,7 @@ fn issues_and_reissues_a_members_certificates() {
         0o640,
     )
     .unwrap();
-    ensure(&paths, &ca, &one, &node(), new_address).unwrap();
+    ensure(&paths, &ca, &one, &node_named("n1"), new_address).unwrap();
     assert_ne!(read("server.crt"), moved);
 }
 
@@ -85,14 +79,7 @@ fn issues_and_reissues_a_members_certificates() {
 fn a_certificate_close_to_expiry_is_reissued() {
     let begin = SystemTime::now();
     let ca = Ca::create("ca", 10 * YEAR, begin).unwrap();
-    let leaf = Leaf {
-        common_name: "n1".into(),
-        organization: vec![],
-        names: vec![],
-        uri: None,
-        usage: Usage::Client,
-        validity: LEAF_VALIDITY,
-    };
+    let leaf = leaf("n1", &[], Usage::Client, LEAF_VALIDITY);
     let pair = ca.issue(&leaf, begin).unwrap();
     let good = |now| is_current(&pair.issued.cert_pem, &pair.key_pem, &ca, &leaf, now);
     assert!(good(begin));

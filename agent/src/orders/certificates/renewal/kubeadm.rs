@@ -158,6 +158,7 @@ fn pair(layout: &Layout<'_>, stem: &str) -> Pair {
 mod tests {
     use super::*;
     use crate::orders::testing::{context_at, write_file};
+    use crate::testing::fixtures;
     use crate::testing::temp_root::temp_paths;
     use base64::Engine;
     use base64::engine::general_purpose::STANDARD;
@@ -168,12 +169,8 @@ mod tests {
 
     fn leaf(name: &str, usage: Usage) -> Leaf {
         Leaf {
-            common_name: name.into(),
             organization: vec!["o".into()],
-            names: vec![],
-            uri: None,
-            usage,
-            validity: 300 * DAY,
+            ..fixtures::leaf(name, &[], usage, 300 * DAY)
         }
     }
 

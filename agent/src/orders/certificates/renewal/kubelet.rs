@@ -45,6 +45,7 @@ pub fn renew_if_expired(
 mod tests {
     use super::*;
     use crate::orders::testing::write_file;
+    use crate::testing::fixtures::leaf;
     use crate::testing::temp_root::temp_paths;
     use quorate_pki::{Ca, Leaf, Usage, pair_matches};
     use std::os::unix::fs::symlink;
@@ -69,12 +70,8 @@ mod tests {
         let folder = layout.kubelet("pki");
         let file = folder.join("kubelet-client-1.pem");
         let leaf = Leaf {
-            common_name: "system:node:n1".into(),
             organization: vec!["system:nodes".into()],
-            names: vec![],
-            uri: None,
-            usage: Usage::Client,
-            validity: 365 * DAY,
+            ..leaf("system:node:n1", &[], Usage::Client, 365 * DAY)
         };
         for (age, expired) in [(364, false), (366, true)] {
             let pair = ca.issue(&leaf, now - age * DAY).unwrap();

@@ -4,8 +4,8 @@ use super::names::NodeSans;
 use super::*;
 use crate::etcd::testing::TestCluster;
 use crate::host::key_pair::Pair;
-use crate::paths::Paths;
-use crate::testing::context::{FakeArtifacts, RecordedProgress, context_under};
+use crate::testing::context::{FakeArtifacts, context_under};
+use crate::testing::temp_root::{temp_context, temp_paths};
 use std::time::Duration;
 
 fn subject(cluster: &TestCluster) -> ServerSpec {
@@ -23,18 +23,13 @@ fn subject(cluster: &TestCluster) -> ServerSpec {
     )
 }
 
-fn context() -> (Context, RecordedProgress, tempfile::TempDir) {
-    let root = tempfile::tempdir().unwrap();
-    let (context, said) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
-    (context, said, root)
-}
-
 #[tokio::test]
 async fn etcd_serves_the_new_names_without_a_restart() {
     let cluster = TestCluster::start().await;
     let subject = subject(&cluster);
     let serving = &subject.serving[0];
-    let (context, said, _root) = context();
+    let (_root, paths) = temp_paths();
+    let (context, said) = context_under(paths, FakeArtifacts::of(&[]));
     let names =
         |texts: &[&str]| -> Vec<Name> { texts.iter().map(|it| Name::parse(it).unwrap()).collect() };
     let look = async || {
@@ -62,7 +57,6 @@ async fn etcd_serves_the_new_names_without_a_restart() {
     assert!(!pruned.covers(&all[0]) && pruned.covers(&all[1]) && pruned.covers(&all[2]));
     assert!(pruned.covers(&Name::parse("10.9.9.9").unwrap()));
     assert_eq!(said.lines().len(), 2);
-    assert!(cluster.access(1).authority().len() > 1);
 }
 
 #[tokio::test]
@@ -74,7 +68,7 @@ async fn verification_fails_if_the_old_certificate_is_served() {
         std::fs::copy(cluster.home(1).join(file), elsewhere.path().join(file)).unwrap();
     }
     subject.serving[0].pair = Pair::new(elsewhere.path(), "both");
-    let (mut context, _said, _root) = context();
+    let (_root, mut context) = temp_context();
     context.deadline = std::time::Instant::now() + Duration::from_millis(300);
     let name = [Name::parse("lb.example").unwrap()];
     update_sans(&context, &subject, &subject.serving[0], &name, &[]).unwrap();

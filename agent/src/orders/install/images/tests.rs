@@ -82,17 +82,17 @@ async fn a_compressed_archive_is_decompressed_and_stays_in_the_cache() {
 
 #[tokio::test]
 async fn a_failed_import_leaves_only_the_archive() {
-    use crate::host::fault_injection::{self, Programs};
+    use crate::host::fault_injection;
     use crate::host::tool::Output;
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("archive");
     std::fs::write(&file, [0x1f_u8, 0x8b]).unwrap();
     std::fs::write(file.with_extension("plain"), "layers").unwrap();
-    let programs = Programs {
-        is_read_only: |_| true,
-        play: Box::new(|words: &[&str], _: &str| words.contains(&"gzip").then(Output::default)),
-    };
-    fault_injection::begin(programs, None);
+    fault_injection::begin(
+        |_| true,
+        |words: &[&str], _: &str| words.contains(&"gzip").then(Output::default),
+        None,
+    );
     let imported = import("pause".into(), file, None).await;
     fault_injection::end();
     assert_eq!(imported.unwrap_err().code, "image-import");

@@ -48,7 +48,7 @@ fn renewed(key: &str, candidate: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::fault_injection::{self, Programs};
+    use crate::host::fault_injection;
     use crate::host::tool::Output;
     use crate::orders::install::packages::{apt, apt_source};
     use crate::orders::testing::context_at;
@@ -71,7 +71,7 @@ mod tests {
         std::fs::create_dir_all(paths.at(DOWNLOAD).parent().unwrap()).unwrap();
         apt_source::configure(&context, &source).unwrap();
         let trusted = key.clone();
-        let play = Box::new(move |words: &[&str], _: &str| {
+        let play = move |words: &[&str], _: &str| {
             if let [_, "download-file", url, path] = words {
                 let text = match *url {
                     "http://a.example/v1.33/deb/Release.key" => EXPIRED,
@@ -83,9 +83,8 @@ mod tests {
                 return Some(Output::fake(100, "W: GPG error: EXPKEYSIG 0A"));
             }
             Some(Output::fake(0, ""))
-        });
-        let is_read_only = |_: &[&str]| true;
-        fault_injection::begin(Programs { is_read_only, play }, None);
+        };
+        fault_injection::begin(|_| true, play, None);
         let request = apt::Request::default();
         let done = apt::install_from_sources(&context, &request, Some(&source)).await;
         fault_injection::end();

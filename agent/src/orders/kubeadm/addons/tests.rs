@@ -1,7 +1,7 @@
 //! Tests applying add-ons against a fake API server and a fake kubectl.
 
 use super::*;
-use crate::host::fault_injection::{self, Programs};
+use crate::host::fault_injection;
 use crate::host::tool::Output;
 use crate::kube::health::fixtures::{crashing, put_workload, running, waiting};
 use crate::kube::testing::FakeApi;
@@ -42,11 +42,7 @@ async fn installed(
             ..Output::default()
         })
     };
-    let programs = Programs {
-        is_read_only: |_| true,
-        play: Box::new(play),
-    };
-    fault_injection::begin(programs, None);
+    fault_injection::begin(|_| true, play, None);
     let action = ApplyManifests {
         manifests: files.iter().map(|it| file(it)).collect(),
         wait_seconds,

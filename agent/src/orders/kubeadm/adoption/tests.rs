@@ -1,4 +1,5 @@
 use super::*;
+use crate::testing::fixtures::node_named;
 use crate::testing::temp_root::{temp_context, temp_paths, write_private};
 use quorate_pki::Ca;
 use quorate_proto::v1::{ClusterConfig, NodeConfig};
@@ -46,11 +47,7 @@ fn control_plane(paths: &Paths) -> NodeConfig {
             ca.key_pem(),
         );
     }
-    let assumed = NodeConfig {
-        name: "n1".into(),
-        ..NodeConfig::default()
-    };
-    node::identify(paths, &assumed)
+    node::identify(paths, &node_named("n1"))
 }
 
 #[tokio::test]

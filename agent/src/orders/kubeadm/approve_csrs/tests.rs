@@ -3,6 +3,7 @@
 use super::*;
 use crate::orders::testing::{api_in_cluster, endpoint_at};
 use crate::testing::context::on_control_plane;
+use crate::testing::fixtures::node_at;
 use quorate_proto::v1::ClusterConfig;
 use std::process::Command;
 
@@ -32,18 +33,10 @@ pub fn request(subject: &str, names: &str) -> Value {
 pub const SUBJECT: &str = "/O=system:nodes/CN=system:node:n1";
 pub const NAMES: &str = "DNS:n1,IP:10.0.0.1";
 
-fn config(name: &str, address: &str) -> NodeConfig {
-    NodeConfig {
-        name: name.into(),
-        address: address.into(),
-        ..NodeConfig::default()
-    }
-}
-
 #[test]
 fn allows_only_the_nodes_own_names() {
     let order = ApproveServing {
-        nodes: vec![config("n1", "10.0.0.1"), config("n2", "10.0.0.2")],
+        nodes: vec![node_at("n1", "10.0.0.1"), node_at("n2", "10.0.0.2")],
         further_names: vec!["fd00::/64".into(), "*.example".into()],
         ..ApproveServing::default()
     };
@@ -117,7 +110,7 @@ async fn approves_valid_requests_and_warns_about_invalid_ones() {
         api.put(&path(name), object.clone());
     }
     let order = ApproveServing {
-        nodes: vec![config("n1", "10.0.0.1")],
+        nodes: vec![node_at("n1", "10.0.0.1")],
         ..ApproveServing::default()
     };
     let checked = check(&context, &order).await;

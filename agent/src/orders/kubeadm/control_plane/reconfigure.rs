@@ -128,27 +128,20 @@ fn digest(config: &Config) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::fault_injection::{self, Programs};
+    use crate::host::fault_injection;
     use crate::host::tool::Output;
-    use crate::orders::testing::{context_at, write_file};
-    use crate::testing::temp_root::temp_paths;
-    use quorate_proto::v1::{ClusterConfig, NodeConfig};
+    use crate::orders::testing::write_file;
+    use crate::testing::fixtures::kubeadm_config;
+    use crate::testing::temp_root::temp_context;
     use std::time::SystemTime;
 
     fn config(body: &str) -> Config {
-        let header = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration";
-        let cluster = ClusterConfig {
-            version: "v1.33.13".into(),
-            kubeadm_documents: vec![format!("{header}\n{body}\n")],
-            ..ClusterConfig::default()
-        };
-        Config::build(&cluster, &NodeConfig::default()).unwrap()
+        kubeadm_config(&format!("ClusterConfiguration\n{body}"))
     }
 
     /// A control plane that was set up with an empty configuration.
     fn node() -> (tempfile::TempDir, Context) {
-        let (root, paths) = temp_paths();
-        let context = context_at(&paths);
+        let (root, context) = temp_context();
         let layout = Layout::of(&context.paths);
         let data = context.paths.at("/var/lib/etcd/member/db");
         for file in [
@@ -164,11 +157,11 @@ mod tests {
 
     /// The kubeadm phases and service restarts that it ran.
     async fn commands(context: &Context, config: &Config, role: Role) -> Vec<String> {
-        let programs = Programs {
-            is_read_only: |words| words[0] == "ctr" || words[1] == "show",
-            play: Box::new(|_, _| Some(Output::default())),
-        };
-        fault_injection::begin(programs, None);
+        fault_injection::begin(
+            |words| words[0] == "ctr" || words[1] == "show",
+            |_, _| Some(Output::default()),
+            None,
+        );
         run(context, config, role).await.unwrap();
         let effects = fault_injection::end().effects;
         let commands = effects.iter().filter_map(|it| {

@@ -89,14 +89,12 @@ fn read(file: &Path) -> Result<Option<Zeroizing<String>>, Problem> {
 mod tests {
     use super::*;
     use crate::kube::testing::kubeconfig_for;
-    use crate::orders::testing::{context_at, write_file};
-    use crate::testing::temp_root::temp_paths;
-    use std::os::unix::fs::PermissionsExt;
+    use crate::orders::testing::write_file;
+    use crate::testing::temp_root::{mode, temp_context};
 
     #[test]
     fn updates_kubeconfigs_and_keeps_their_modes() {
-        let (_root, paths) = temp_paths();
-        let mut context = context_at(&paths);
+        let (_root, mut context) = temp_context();
         context.order = std::sync::Arc::new(quorate_proto::v1::Order {
             node: Some(quorate_proto::v1::NodeConfig {
                 member: true,
@@ -120,7 +118,6 @@ mod tests {
         for (file, text) in &changes {
             files::write_like(file, file, text.as_ref().unwrap().as_bytes()).unwrap();
         }
-        let mode = |file: &Path| std::fs::metadata(file).unwrap().permissions().mode() & 0o777;
         assert_eq!(
             (mode(&layout.kubernetes("admin.conf")), mode(&user)),
             (0o600, 0o640)

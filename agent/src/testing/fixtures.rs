@@ -1,0 +1,57 @@
+//! Values that tests of several modules need, with defaults for the fields that those tests do not read.
+
+use crate::containerd::config::{Generation, Settings};
+use crate::kubeadm::config::Config;
+use quorate_pki::{Leaf, Name, Usage};
+use quorate_proto::v1::{ClusterConfig, MemberAddress, NodeConfig};
+use std::time::Duration;
+
+pub fn leaf(common_name: &str, names: &[&str], usage: Usage, validity: Duration) -> Leaf {
+    Leaf {
+        common_name: common_name.to_owned(),
+        organization: Vec::new(),
+        names: names.iter().map(|it| Name::parse(it).unwrap()).collect(),
+        uri: None,
+        usage,
+        validity,
+    }
+}
+
+pub fn node_at(name: &str, address: &str) -> NodeConfig {
+    NodeConfig {
+        name: name.into(),
+        address: address.into(),
+        ..NodeConfig::default()
+    }
+}
+
+pub fn node_named(name: &str) -> NodeConfig {
+    node_at(name, "")
+}
+
+pub fn member_at(name: &str, peer_url: &str) -> MemberAddress {
+    MemberAddress {
+        name: name.into(),
+        peer_url: peer_url.into(),
+    }
+}
+
+/// kubeadm's configuration with one user document, given from the value of its `kind` on.
+pub fn kubeadm_config(document: &str) -> Config {
+    let document = format!("apiVersion: kubeadm.k8s.io/v1beta4\nkind: {document}\n");
+    let cluster = ClusterConfig {
+        version: "v1.33.13".into(),
+        kubeadm_documents: vec![document],
+        ..ClusterConfig::default()
+    };
+    Config::build(&cluster, &NodeConfig::default()).unwrap()
+}
+
+pub fn containerd_settings(generation: Generation) -> Settings {
+    Settings {
+        generation,
+        systemd_cgroup: true,
+        sandbox_image: "registry.k8s.io/pause:3.10".into(),
+        restrict_oom_score_adj: false,
+    }
+}
