@@ -98,14 +98,10 @@ async fn a_briefly_unreachable_peer_does_not_fail_an_operation() {
 /// The operator must act anyway, so all problems are reported before the third attempt.
 #[tokio::test(start_paused = true)]
 async fn a_permanent_preflight_failure_does_not_wait_for_retries() {
-    let world = World::new(&THREE);
-    for (node, unfit, peer_away) in [("n1", true, 0), ("n2", false, 3)] {
-        edit_node(&world, node, |it| it.unfit = unfit);
-        edit_node(&world, node, |it| it.peer_away = peer_away);
-    }
-    let engine = start_empty(&world);
-    let operation = begin_apply(&engine, file(3, false)).await;
-    let cause = ends(&engine, &operation, "failed").await.cause;
+    let (world, _, engine) = unformed(&THREE);
+    edit_node(&world, "n1", |it| it.unfit = true);
+    edit_node(&world, "n2", |it| it.peer_away = 3);
+    let cause = fail_to_converge(&engine, file(3, false)).await.cause;
     for part in ["port 2380 is in use", "n9 is not reachable"] {
         assert!(cause.contains(part), "no {part:?} in: {cause}");
     }

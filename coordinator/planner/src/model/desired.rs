@@ -297,37 +297,13 @@ mod tests {
 
     #[test]
     fn the_old_name_is_wanted_until_the_drop_stage() {
+        use EndpointRotationStage::{Accept, Drop, Retire, Soak, Switch};
         for (stage, current, wanted, unwanted) in [
-            (
-                EndpointRotationStage::Accept,
-                "a",
-                vec!["a", "b", "x"],
-                vec![],
-            ),
-            (
-                EndpointRotationStage::Switch,
-                "b",
-                vec!["a", "b", "x"],
-                vec![],
-            ),
-            (
-                EndpointRotationStage::Soak,
-                "b",
-                vec!["a", "b", "x"],
-                vec![],
-            ),
-            (
-                EndpointRotationStage::Drop,
-                "b",
-                vec!["b", "x"],
-                vec!["a", "y"],
-            ),
-            (
-                EndpointRotationStage::Retire,
-                "b",
-                vec!["b", "x"],
-                vec!["a", "y"],
-            ),
+            (Accept, "a", vec!["a", "b", "x"], vec![]),
+            (Switch, "b", vec!["a", "b", "x"], vec![]),
+            (Soak, "b", vec!["a", "b", "x"], vec![]),
+            (Drop, "b", vec!["b", "x"], vec!["a", "y"]),
+            (Retire, "b", vec!["b", "x"], vec!["a", "y"]),
         ] {
             let mut active = desired(1);
             active.endpoint.address = address(current, 1);

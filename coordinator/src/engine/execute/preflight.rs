@@ -151,11 +151,14 @@ mod tests {
     use std::sync::Arc;
 
     fn agent(machine_id: &str, hostname: &str) -> AgentState {
-        let host = HostFacts {
+        agent_on(HostFacts {
             machine_id: machine_id.to_owned(),
             hostname: hostname.to_owned(),
             ..HostFacts::default()
-        };
+        })
+    }
+
+    fn agent_on(host: HostFacts) -> AgentState {
         AgentState {
             report: Some(Arc::new(NodeReport {
                 host: Some(host),
@@ -201,17 +204,7 @@ mod tests {
                 mac_addresses: vec![name.into(), "shared".into()],
                 ..HostFacts::default()
             };
-            let report = Some(Arc::new(NodeReport {
-                host: Some(host),
-                ..NodeReport::default()
-            }));
-            (
-                name.to_owned(),
-                AgentState {
-                    report,
-                    ..AgentState::default()
-                },
-            )
+            (name.to_owned(), agent_on(host))
         };
         let found = DuplicateMachines::among(&["n1", "n2"].map(clone).into()).of("n1");
         let names: Vec<&str> = found.iter().map(|it| &*it.name).collect();

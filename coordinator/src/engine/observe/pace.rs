@@ -82,7 +82,8 @@ pub fn disconnect_silent(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::tests::{begin_apply, end, sleep_secs, unformed};
+    use crate::engine::tests::large_clusters::{file, machines};
+    use crate::engine::tests::{begin_apply, end, sleep_secs};
 
     #[test]
     fn a_report_stays_valid_for_several_intervals() {
@@ -95,34 +96,16 @@ mod tests {
         }
     }
 
-    /// A load balancer's report interval during an operation and after it.
-    async fn report_intervals(balancers: usize) -> (u32, u32) {
-        let names: Vec<String> = (0..balancers).map(|n| format!("b{n}")).collect();
-        let all: Vec<&str> = names.iter().map(String::as_str).chain(["n1"]).collect();
-        let (world, _, engine) = unformed(&all);
-        let mut file = "name: c\ndistribution: etcd\nloadBalancer: {mode: managed}\nnodes:\n\
-            \x20 - {name: n1, address: 10.0.0.1, roles: [etcd]}\n"
-            .to_owned();
-        for (at, name) in names.iter().enumerate() {
-            file.push_str(&format!(
-                "  - {{name: {name}, address: 10.1.0.{at}, roles: [load-balancer]}}\n"
-            ));
-        }
-        let operation = begin_apply(&engine, file).await;
-        sleep_secs(1).await;
-        let paced = |name: &str| world.state().nodes[name].paced_ms;
-        let at_work = paced("b1");
-        end(&engine, &operation).await;
-        sleep_secs(30).await;
-        (at_work, paced("b1"))
-    }
-
     #[tokio::test(start_paused = true)]
     async fn nodes_report_often_only_during_an_operation() {
-        assert_eq!(
-            report_intervals(3).await,
-            (ACTIVE_REPORT_MS, WATCHED_IDLE_REPORT_MS)
-        );
+        let (world, _, engine) = machines(3);
+        let paced = || world.state().nodes["lb1"].paced_ms;
+        let operation = begin_apply(&engine, file(3)).await;
+        sleep_secs(1).await;
+        assert_eq!(paced(), ACTIVE_REPORT_MS);
+        end(&engine, &operation).await;
+        sleep_secs(30).await;
+        assert_eq!(paced(), WATCHED_IDLE_REPORT_MS);
     }
 
     /// A desired state with one member, n0, and `workers` workers.

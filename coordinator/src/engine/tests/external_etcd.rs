@@ -2,7 +2,7 @@
 
 use super::*;
 use quorate_planner::model::Formation;
-use quorate_proto::v1::{CreateSnapshotRequest, RecoveryRequest};
+use quorate_proto::v1::{CreateSnapshotRequest, RecoveryRequest, RotateEndpointRequest};
 
 const HOSTS: [&str; 8] = ["n1", "n2", "n3", "n4", "n5", "n6", "n7", "lb"];
 const CONTROL_PLANES: [&str; 2] = ["n4", "n5"];
@@ -115,12 +115,9 @@ async fn api_servers_follow_behind_local_proxies_and_their_own_load_balancers() 
 async fn the_endpoint_is_rotated() {
     let file = file_with(&THREE, &CONTROL_PLANES) + "endpoint: 10.0.0.4:6443\n";
     let (world, _, engine) = bootstrap(World::new(&HOSTS), file).await;
-    let host = "10.0.0.99".to_owned();
-    let request = quorate_proto::v1::RotateEndpointRequest {
-        cluster: "c".into(),
-        to: Some(quorate_proto::v1::Endpoint { host, port: 0 }),
+    let request = RotateEndpointRequest {
         soak_seconds: 1,
-        ..Default::default()
+        ..rotation_to("10.0.0.99", 0)
     };
     let answer = engine.rotate_endpoint(WHO, request).await;
     done(&engine, &answer.expect("admitted").operation).await;

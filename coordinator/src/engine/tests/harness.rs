@@ -218,6 +218,11 @@ pub async fn converge(engine: &Engine, file: String) {
     done(engine, &begin_apply(engine, file).await).await;
 }
 
+/// Applies the file, waits until that has failed, and returns the problem.
+pub async fn fail_to_converge(engine: &Engine, file: String) -> Problem {
+    ends(engine, &begin_apply(engine, file).await, "failed").await
+}
+
 /// Starts an engine with an empty store, and bootstraps the file's cluster.
 pub async fn bootstrap(world: Arc<World>, file: String) -> Cluster {
     let store = Arc::new(Store::in_memory());

@@ -178,7 +178,7 @@ async fn two_holders_fail_an_apply_and_a_check() {
     edit_node(&world, "lb2", |it| it.partition = 1);
     let since = world.state().done.len();
     let file = file + "  - {name: lb2, address: 10.0.0.98, roles: [load-balancer]}\n";
-    let problem = ends(&engine, &begin_apply(&engine, file).await, "failed").await;
+    let problem = fail_to_converge(&engine, file).await;
     assert_contains(&problem.to_string(), "hold the virtual IP");
     let mut configured = orders_since(&world, since);
     configured.retain(|it| it.starts_with("configure-load-balancer"));

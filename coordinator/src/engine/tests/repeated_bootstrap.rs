@@ -12,14 +12,10 @@ fn prepared(world: &World, node: &str) -> bool {
     !world.state().nodes[node].markers.prepared.is_empty()
 }
 
-fn orders(world: &World, since: usize) -> Vec<(String, String)> {
-    world.state().done[since..].to_vec()
-}
-
 #[track_caller]
 fn assert_not_bootstrapped(world: &World, since: usize) {
-    let done = orders(world, since);
-    let bootstraps = |(_, kind): &(String, String)| kind == "create-authority" || kind == "init";
+    let done = orders_since(world, since);
+    let bootstraps = |it: &String| it.starts_with("create-authority ") || it.starts_with("init ");
     assert!(!done.iter().any(bootstraps), "{done:?}");
 }
 
@@ -58,16 +54,15 @@ async fn a_wiped_bootstrap_node_repeats_an_unfinished_bootstrap() {
     world.state().refused.clear();
     done(&engine, &operation).await;
     assert_eq!(voters(&world), THREE);
-    let done = orders(&world, before);
-    for (node, kind) in [
-        ("n1", "create-authority"),
-        ("n2", "reset"),
-        ("n2", "prepare-member"),
-        ("n3", "reset"),
-        ("n3", "prepare-member"),
+    let done = orders_since(&world, before);
+    for order in [
+        "create-authority n1",
+        "reset n2",
+        "prepare-member n2",
+        "reset n3",
+        "prepare-member n3",
     ] {
-        let order = (node.to_owned(), kind.to_owned());
-        assert!(done.contains(&order), "{kind} to {node}: {done:?}");
+        assert!(done.iter().any(|it| it == order), "{order}: {done:?}");
     }
 }
 
@@ -93,9 +88,8 @@ async fn a_returning_node_is_reset_only_if_it_holds_this_clusters_data() {
         reconnect(&world, &["n3"]).await;
         done(&engine, &operation).await;
         assert_eq!(voters(&world), THREE);
-        let reset = ("n3".to_owned(), "reset".to_owned());
-        let done = orders(&world, 0);
-        assert_eq!(done.contains(&reset), held, "{done:?}");
+        let done = orders_since(&world, 0);
+        assert_eq!(done.iter().any(|it| it == "reset n3"), held, "{done:?}");
     }
 }
 
@@ -201,15 +195,9 @@ async fn a_restored_new_cluster_is_bootstrapped_once_all_members_have_reported()
 async fn a_restored_coordinator_recovers_without_the_bootstrap_node() {
     let (world, store, mut before) = formed().await;
     before.formation = Formation::Bootstrapped;
-    let lock = MembershipLockRecord {
-        change: MembershipChange {
-            kind: ChangeKind::Bootstrap,
-            node: NodeName("n1".to_owned()),
-            peer_url: "https://10.0.0.1:2380".to_owned(),
-            since: Time(world.now_ms()),
-            started: false,
-        },
-    };
+    let (node, now) = (NodeName("n1".to_owned()), Time(world.now_ms()));
+    let change = MembershipChange::new(ChangeKind::Bootstrap, &node, "https://10.0.0.1:2380", now);
+    let lock = MembershipLockRecord { change };
     let put = Transaction::new().put(Key::membership_lock("c"), &lock);
     store.commit(put).await.expect("written");
     restore(&world, &store, &before).await;

@@ -35,8 +35,7 @@ async fn the_oldest_operations_are_pruned() {
     });
     store.commit(old).await.expect("written");
     let engine = start(&world, &store);
-    let operation = begin_apply(&engine, file(1, false)).await;
-    done(&engine, &operation).await;
+    converge(&engine, file(1, false)).await;
     let left = store.revisions(&Prefix::all(Kind::Operation)).len();
     assert_eq!(left, FINISHED_OPERATIONS_KEPT + 1, "including the new one");
     let oldest = engine.shared.operation(&ended(0).id).expect("store");

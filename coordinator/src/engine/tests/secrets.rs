@@ -79,12 +79,7 @@ async fn an_agent_of_an_earlier_release_gets_whole_orders() {
 async fn failed_join(kind: &'static str) -> Cluster {
     let (world, store, engine) = bootstrap(World::new(&NODES), kubeadm_file(0, "")).await;
     edit_node(&world, "n2", |it| it.refuses = Some(kind));
-    ends(
-        &engine,
-        &begin_apply(&engine, kubeadm_file(1, "")).await,
-        "failed",
-    )
-    .await;
+    fail_to_converge(&engine, kubeadm_file(1, "")).await;
     (world, store, engine)
 }
 

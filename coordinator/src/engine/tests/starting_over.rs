@@ -5,11 +5,9 @@ use quorate_proto::v1::{ApplyResponse, PowerRequest};
 
 /// Applies a file whose preflight check fails on n2 three times.
 async fn failed_preflight() -> (Arc<World>, Arc<Engine>) {
-    let world = World::new(&THREE);
+    let (world, _, engine) = unformed(&THREE);
     edit_node(&world, "n2", |it| it.peer_away = 3);
-    let engine = start_empty(&world);
-    let operation = begin_apply(&engine, file(3, false)).await;
-    ends(&engine, &operation, "failed").await;
+    fail_to_converge(&engine, file(3, false)).await;
     (world, engine)
 }
 
@@ -99,8 +97,7 @@ async fn forgetting_without_a_reset_leaves_the_machines_running() {
 /// A failed reset fails the operation. Other requests are refused until the forget is repeated, with or without a reset.
 #[tokio::test(start_paused = true)]
 async fn a_failed_reset_is_reported() {
-    let (world, _, engine) = unformed(&THREE);
-    converge(&engine, file(3, false)).await;
+    let (world, _, engine) = three_members().await;
     edit_node(&world, "n2", |it| it.refuses = Some("reset"));
     for _ in 0..2 {
         let answer = forget(&engine, true).await.expect("taken");

@@ -5,7 +5,7 @@ mod releases;
 use super::*;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
-    CancelOperationRequest, MaintenanceAction, MaintenanceRequest, PlanResponse, RemovalRequest,
+    CancelOperationRequest, MaintenanceAction, MaintenanceRequest, PlanResponse,
 };
 
 const NODES: [&str; 7] = ["n1", "n2", "n3", "n4", "n5", "n6", "lb"];
@@ -171,11 +171,8 @@ async fn a_failure_stops_the_rollout_and_the_earlier_file_undoes_what_changed() 
         edit_node(&world, failing, |it| {
             it.crashes_at = Some("update-control-plane")
         });
-        let operation = begin_apply(&engine, cluster(OLD, 1, &flag("broken"))).await;
-        assert_contains(
-            &ends(&engine, &operation, "failed").await.to_string(),
-            World::LAST_LINE,
-        );
+        let problem = fail_to_converge(&engine, cluster(OLD, 1, &flag("broken"))).await;
+        assert_contains(&problem.to_string(), World::LAST_LINE);
         sleep_secs(60).await;
         assert_eq!(recipients(&world, "update-control-plane"), changed);
         assert!(THREE.iter().all(|it| in_pool(&world, it)));
@@ -200,18 +197,8 @@ async fn a_failure_stops_the_rollout_and_the_earlier_file_undoes_what_changed() 
 async fn no_node_joins_with_a_file_that_has_failed_on_the_control_planes() {
     let (world, _, engine) = formed(1).await;
     edit_node(&world, "n1", |it| it.refuses = Some("update-control-plane"));
-    ends(
-        &engine,
-        &begin_apply(&engine, cluster(NEW, 2, "")).await,
-        "failed",
-    )
-    .await;
-    let replace = || RemovalRequest {
-        replace: true,
-        successor: "n6".into(),
-        address: "10.0.0.6".into(),
-        ..removal("n4")
-    };
+    fail_to_converge(&engine, cluster(NEW, 2, "")).await;
+    let replace = || replace_with("n4", "n6");
     assert_code(engine.remove_node(WHO, replace()).await, "refused-change");
     let reboot = MaintenanceRequest {
         action: MaintenanceAction::Reboot.into(),
@@ -232,18 +219,9 @@ async fn no_node_joins_with_a_file_that_has_failed_on_the_control_planes() {
 #[tokio::test(start_paused = true)]
 async fn the_earlier_file_resets_the_images_after_a_failed_update_of_the_clusters_objects() {
     let (world, _, engine) = formed(1).await;
-    THREE
-        .iter()
-        .for_each(|node| edit_node(&world, node, |it| it.refuses = Some("update-cluster")));
-    ends(
-        &engine,
-        &begin_apply(&engine, cluster("v1.32.4", 1, "")).await,
-        "failed",
-    )
-    .await;
-    THREE
-        .iter()
-        .for_each(|node| edit_node(&world, node, |it| it.refuses = None));
+    world.state().refused.insert("update-cluster");
+    fail_to_converge(&engine, cluster("v1.32.4", 1, "")).await;
+    world.state().refused.clear();
     let actions = actions_of(&engine, cluster(OLD, 1, "")).await;
     let sets_images =
         |it: &Action| matches!(it, Action::UpdateCluster(it) if it.from_version != OLD);
@@ -281,12 +259,7 @@ async fn a_version_of_containerd_touches_no_static_pod() {
 async fn a_node_is_uncordoned_after_its_update_has_failed() {
     let (world, _, engine) = formed(1).await;
     edit_node(&world, "n4", |it| it.refuses = Some("update-node"));
-    ends(
-        &engine,
-        &begin_apply(&engine, cluster(NEW, 1, "")).await,
-        "failed",
-    )
-    .await;
+    fail_to_converge(&engine, cluster(NEW, 1, "")).await;
     sleep_secs(30).await;
     assert!(!is_any_cordoned(&world));
     assert_eq!(count_orders(&world, "uncordon-node"), 4);

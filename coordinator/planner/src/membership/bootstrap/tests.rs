@@ -27,11 +27,6 @@ fn first(node: NodeFacts, bootstrap_node: Option<&str>, may_hold: &[&str]) -> Fa
     }
 }
 
-/// The membership lock while the first node bootstraps.
-fn bootstrap_lock() -> MembershipChange {
-    lock(ChangeKind::Bootstrap, 1)
-}
-
 fn creates_cas(facts: &Facts) -> bool {
     let step = Step::CreateCa { node: name("n1") };
     controller_steps(facts, &desired(3), NOW).contains(&step)
@@ -120,7 +115,7 @@ fn only_a_report_shows_that_a_node_holds_no_data() {
 #[test]
 fn a_lost_bootstrap_node_holds_the_lock_until_others_are_seen_to_have_joined() {
     let mut facts = first(away(), Some("n1"), &[]);
-    facts.membership_lock = Some(bootstrap_lock());
+    facts.membership_lock = Some(lock(ChangeKind::Bootstrap, 1));
     let waits = MembershipDecision::Wait(vec![WaitReason::MayHoldData(name("n1"))]);
     assert_eq!(next(&facts), waits);
     facts.formation = Formation::Formed;
@@ -131,7 +126,7 @@ fn a_lost_bootstrap_node_holds_the_lock_until_others_are_seen_to_have_joined() {
 #[test]
 fn an_interrupted_bootstrap_is_repeated_although_etcd_serves() {
     let mut facts = healthy(1);
-    facts.membership_lock = Some(bootstrap_lock());
+    facts.membership_lock = Some(lock(ChangeKind::Bootstrap, 1));
     let next = |facts: &Facts| membership::next(facts, &desired(1), NOW);
     assert_eq!(next(&facts), MembershipDecision::Complete(name("n1")));
     let node = node_mut(&mut facts, "n1");

@@ -119,12 +119,7 @@ fn a_virtual_ip_needs_a_load_balancer_that_stands_by() {
         desired.virtual_ip = Some("10.0.0.100".into());
         desired.endpoint.address.host = "10.0.0.100".into();
         for (node, virtual_ip) in [("n7", other), ("n8", Holder)] {
-            node_mut(&mut facts, node).balancer = Observed::Known(BalancerFacts {
-                running: true,
-                up: [name("n1")].into(),
-                virtual_ip,
-                ..BalancerFacts::default()
-            });
+            known_mut(&mut node_mut(&mut facts, node).balancer).virtual_ip = virtual_ip;
         }
         assert_eq!(virtual_ip_holder(&facts, &desired), Some(name("n8")));
         for part in [DrillTarget::LoadBalancer, DrillTarget::Network] {

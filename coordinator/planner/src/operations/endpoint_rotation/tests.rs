@@ -11,11 +11,6 @@ use crate::model::*;
 use crate::testing::*;
 use crate::{predict, round};
 
-/// From the first control plane's address to an external load balancer.
-fn rotation(stage: EndpointRotationStage) -> EndpointRotation {
-    crate::testing::rotation(address("10.0.0.1"), address("lb"), stage)
-}
-
 fn address(host: &str) -> Address {
     crate::testing::address(host, 6443)
 }
@@ -61,9 +56,9 @@ fn cluster(workers: usize) -> (Facts, DesiredState) {
     let (mut facts, mut desired) = (healthy(3), kubeadm(3));
     desired.nodes.extend((4..4 + workers).map(worker));
     desired.endpoint.address = address("10.0.0.1");
-    desired.operation = Some(ActiveOperation::EndpointRotation(rotation(
-        EndpointRotationStage::Accept,
-    )));
+    let (from, to) = (address("10.0.0.1"), address("lb"));
+    let rotation = rotation(from, to, EndpointRotationStage::Accept);
+    desired.operation = Some(ActiveOperation::EndpointRotation(rotation));
     for n in 4..4 + workers {
         let mut node = fresh_node();
         markers_mut(&mut node).worker = true;
@@ -176,9 +171,7 @@ fn unknown_facts_block_the_rotation() {
     assert!(!decision.steps.contains(&Step::SetSans { node: name("n2") }));
     let (mut facts, _) = cluster(1);
     desired.endpoint.address = address("lb");
-    desired.operation = Some(ActiveOperation::EndpointRotation(rotation(
-        EndpointRotationStage::Switch,
-    )));
+    rotation_mut(&mut desired).stage = EndpointRotationStage::Switch;
     add_to_certificates(&mut facts, &["lb"]);
     facts.objects = Observed::Unknown;
     let decision = next(&facts, &desired, NOW);
@@ -203,9 +196,7 @@ fn soaking() -> (Facts, DesiredState) {
     let (mut facts, mut desired) = cluster(2);
     let new = address("lb").to_string();
     desired.endpoint.address = address("lb");
-    desired.operation = Some(ActiveOperation::EndpointRotation(rotation(
-        EndpointRotationStage::Soak,
-    )));
+    rotation_mut(&mut desired).stage = EndpointRotationStage::Soak;
     for node in facts.nodes.values_mut() {
         known_mut(&mut node.endpoint).references[0].value = new.clone();
     }
@@ -223,9 +214,7 @@ fn soaking() -> (Facts, DesiredState) {
 /// A rotation in the switch stage, with only kube-proxy left to update.
 fn switching() -> (Facts, DesiredState) {
     let (mut facts, mut desired) = soaking();
-    desired.operation = Some(ActiveOperation::EndpointRotation(rotation(
-        EndpointRotationStage::Switch,
-    )));
+    rotation_mut(&mut desired).stage = EndpointRotationStage::Switch;
     known_mut(&mut facts.objects)
         .proxies
         .values_mut()

@@ -48,17 +48,13 @@ fn steps(facts: &Facts, desired: &DesiredState) -> Vec<StepKind> {
     kinds(&decision.steps)
 }
 
-fn membership(facts: &Facts, desired: &DesiredState) -> MembershipDecision {
-    next_membership(facts, desired, NOW)
-}
-
 /// The kinds of the steps in all stages of the plan.
 fn planned(stages: &[predict::Stage]) -> Vec<StepKind> {
     stages.iter().flat_map(|it| kinds(&it.steps)).collect()
 }
 
 fn removes(facts: &Facts, desired: &DesiredState) -> bool {
-    matches!(membership(facts, desired),
+    matches!(next_membership(facts, desired, NOW),
         MembershipDecision::Begin(change, MembershipStep::Remove { member: 3, voter: Some(_), .. })
             if change.kind == ChangeKind::Remove
     )
@@ -140,11 +136,11 @@ fn a_join_completes_when_its_node_is_being_removed() {
     facts.membership_lock = Some(started_join(3, Time(0)));
 
     assert_eq!(
-        membership(&facts, &desired),
+        next_membership(&facts, &desired, NOW),
         MembershipDecision::Complete(name("n3"))
     );
     let request_removal = desired.operation.take();
-    assert_waits(membership(&facts, &desired));
+    assert_waits(next_membership(&facts, &desired, NOW));
     (facts.membership_lock, desired.operation) = (None, request_removal);
     assert!(removes(&facts, &desired));
 }
@@ -259,17 +255,17 @@ fn the_lock_is_released_when_the_removal_is_cancelled_or_fails() {
 
     let release = MembershipDecision::Release(name("n3"));
     // The member is running again.
-    assert_eq!(membership(&facts, &desired), release);
+    assert_eq!(next_membership(&facts, &desired, NOW), release);
     node_mut(&mut facts, "n3").etcd_running = Observed::Known(false);
-    let step = continued(membership(&facts, &desired));
+    let step = continued(next_membership(&facts, &desired, NOW));
     assert!(matches!(step, MembershipStep::Remove { member: 3, .. }));
     // The rules are checked before each attempt.
     let mut unhealthy = facts.clone();
     members_mut(&mut unhealthy)[1].health = Observed::Unknown;
-    assert_waits(membership(&unhealthy, &desired));
+    assert_waits(next_membership(&unhealthy, &desired, NOW));
     let mut refused = facts.clone();
     fail(&mut refused, "n3", StepKind::RemoveMember, MAX_ATTEMPTS);
-    assert_eq!(membership(&refused, &desired), release);
+    assert_eq!(next_membership(&refused, &desired, NOW), release);
     refused.membership_lock = None;
     assert_eq!(
         round::next(&refused, &desired, NOW).outcome,
@@ -277,13 +273,13 @@ fn the_lock_is_released_when_the_removal_is_cancelled_or_fails() {
     );
     members_mut(&mut facts).pop();
     assert_eq!(
-        membership(&facts, &desired),
+        next_membership(&facts, &desired, NOW),
         MembershipDecision::Complete(name("n3"))
     );
     let (mut facts, _) = cluster(Distribution::Etcd, &["n1", "n2"]);
     facts.membership_lock = Some(lock(ChangeKind::Remove, 3));
     desired.operation = None;
-    assert_eq!(membership(&facts, &desired), release);
+    assert_eq!(next_membership(&facts, &desired, NOW), release);
 }
 
 /// A reinstalled bootstrap node has no markers, and joins like any other node.

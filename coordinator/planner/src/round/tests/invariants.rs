@@ -48,13 +48,7 @@ prop_compose! {
             node.last_seen = if node.connected { NOW } else { Time(NOW.0 - silent_ms) };
             facts.nodes.insert(name(&format!("n{n}")), node);
         }
-        facts.membership_lock = lock.map(|(n, started)| MembershipChange {
-            kind: ChangeKind::Join,
-            node: name(&format!("n{n}")),
-            peer_url: peer_url(n),
-            since: Time(NOW.0 - 2_000),
-            started,
-        });
+        facts.membership_lock = lock.map(|(n, started)| MembershipChange { started, ..started_join(n, ago(2_000)) });
         if membership_order {
             facts.running.push(running_via("n1", StepKind::AddMember, "n4"));
         }

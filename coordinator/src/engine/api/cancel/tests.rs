@@ -21,10 +21,7 @@ const TICK: Duration = Duration::from_millis(20);
 const QUIET: Duration = Duration::from_secs(60);
 
 fn file(members: usize) -> String {
-    let nodes = etcd_nodes((1..=members).map(|n| format!("n{n}")));
-    format!(
-        "name: c\ndistribution: etcd\nstorage: {{check: {{command: [/usr/bin/may-go]}}}}\nnodes:\n{nodes}"
-    )
+    crate::engine::tests::file(members, false) + "storage: {check: {command: [/usr/bin/may-go]}}\n"
 }
 
 /// Bootstraps a cluster on the first `members` of four machines.

@@ -3,15 +3,10 @@
 use super::voters;
 use crate::engine::agents::AgentState;
 use crate::engine::testing::World;
-use crate::engine::tests::{WHO, apply, edit_node, sleep_ms, sleep_secs, start_empty};
+use crate::engine::tests::{WHO, apply, edit_node, file, sleep_ms, sleep_secs, start_empty};
 use quorate_proto::v1::{CheckRequest, EtcdMember, EtcdView, NodeReport};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-const FILE: &str = "name: c\ndistribution: etcd\nloadBalancer: {mode: managed}\nnodes:\n\
-    - {name: n1, address: 10.0.0.1, roles: [etcd]}\n\
-    - {name: n2, address: 10.0.0.2, roles: [etcd]}\n\
-    - {name: lb, address: 10.0.0.99, roles: [load-balancer]}\n";
 
 fn member(url: &str, learner: bool) -> EtcdMember {
     EtcdMember {
@@ -85,7 +80,7 @@ async fn a_voter_with_an_unfinished_join_is_checked_as_a_voter() {
     let world = World::new(&["n1", "n2", "lb"]);
     edit_node(&world, "n2", |it| it.refuses = Some("finish-member"));
     let engine = start_empty(&world);
-    apply(&engine, FILE.to_owned()).await.expect("applied");
+    apply(&engine, file(2, true)).await.expect("applied");
     while crate::engine::tests::voters(&world) != ["n1", "n2"] {
         sleep_ms(100).await;
     }

@@ -1,6 +1,6 @@
 use super::*;
 use crate::engine::testing::World;
-use crate::engine::tests::{THREE, WHO, bootstrap, cluster_record, edit_node};
+use crate::engine::tests::{THREE, WHO, bootstrap, cluster_record, edit_node, file};
 
 #[test]
 fn one_copy_is_too_few() {
@@ -120,11 +120,8 @@ fn two_members_keep_a_recent_snapshot() {
 /// The failure is reported, and the third member takes the snapshot instead.
 #[tokio::test(start_paused = true)]
 async fn another_member_replaces_one_that_fails() {
-    const FILE: &str = "name: c\ndistribution: etcd\nsnapshots: {every: never}\nnodes:\n\
-        - {name: n1, address: 10.0.0.1, roles: [etcd]}\n\
-        - {name: n2, address: 10.0.0.2, roles: [etcd]}\n\
-        - {name: n3, address: 10.0.0.3, roles: [etcd]}\n";
-    let (world, _, engine) = bootstrap(World::new(&THREE), FILE.to_owned()).await;
+    let text = file(3, false) + "snapshots: {every: never}\n";
+    let (world, _, engine) = bootstrap(World::new(&THREE), text).await;
     let refuses = |node: &str, kind| edit_node(&world, node, |it| it.refuses = kind);
     let request = || CreateSnapshotRequest {
         cluster: "c".into(),

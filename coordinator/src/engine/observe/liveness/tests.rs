@@ -126,23 +126,17 @@ async fn a_node_is_not_dead_if_only_its_agent_is_silent() {
 
 /// The coordinator cannot distinguish its own network partition from the death of many nodes.
 #[tokio::test(start_paused = true)]
-async fn the_policy_pauses_if_most_nodes_are_silent() {
-    let (world, _store, engine) = running_cluster("{policy: taint}").await;
-    set_alive(&world, &["n3", "n4", "n5"], false);
-    assert_eq!(until_tainted(&world).await, None);
-    assert_contains(&wait_reasons(&engine).await, "3 of 5 nodes are silent");
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_policy_pauses_if_too_few_workers_are_healthy() {
-    let policy = "{policy: taint, minHealthyWorkers: 2}";
-    let (world, _store, engine) = running_cluster(policy).await;
-    set_alive(&world, &["n4"], false);
-    assert_eq!(until_tainted(&world).await, None);
-    assert_contains(
-        &wait_reasons(&engine).await,
-        "1 healthy workers, 2 are needed",
-    );
+async fn the_policy_pauses_if_most_nodes_are_silent_or_too_few_workers_are_healthy() {
+    let two_workers = "{policy: taint, minHealthyWorkers: 2}";
+    for (policy, silent, reason) in [
+        ("{policy: taint}", &NODES[2..], "3 of 5 nodes are silent"),
+        (two_workers, &NODES[3..4], "1 healthy workers, 2 are needed"),
+    ] {
+        let (world, _store, engine) = running_cluster(policy).await;
+        set_alive(&world, silent, false);
+        assert_eq!(until_tainted(&world).await, None, "{reason}");
+        assert_contains(&wait_reasons(&engine).await, reason);
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -203,11 +197,7 @@ async fn a_dead_node_is_removed_after_purge_after() {
     let there = || is_in_cluster(&engine, "n4");
     sleep_secs(270).await;
     assert!(there(), "before its time");
-    let end = tokio::time::Instant::now() + LONG;
-    while there() {
-        assert!(tokio::time::Instant::now() < end, "it is still there");
-        tokio::time::sleep(TICK).await;
-    }
+    assert!(time_until(|| !there()).await.is_some(), "it is still there");
     assert!(out_of_service(&engine).is_empty());
     drop(store);
 }

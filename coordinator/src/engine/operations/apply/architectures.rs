@@ -82,8 +82,9 @@ mod tests {
     use crate::engine::operations::apply::describe::plan;
     use crate::engine::shared::Shared;
     use crate::engine::testing::World;
+    use crate::engine::tests::{file, plan_request};
     use crate::store::Store;
-    use quorate_proto::v1::{HostFacts, Markers, NodeReport, PlanRequest};
+    use quorate_proto::v1::{HostFacts, Markers, NodeReport};
     use std::sync::Arc;
 
     /// Has etcd-server for amd64 only, and etcd-client for every architecture.
@@ -106,7 +107,6 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn plan_warns_about_artifacts_missing_for_an_architecture() {
-        const FILE: &str = "name: c\ndistribution: etcd\nnodes:\n  - {name: n1, address: 10.0.0.1, roles: [etcd]}\n";
         for (architecture, source, expected) in [
             ("amd64", "", false),
             ("arm64", "", true),
@@ -133,10 +133,7 @@ mod tests {
                 "test",
                 Arc::new(move || clock.now_ms()),
             );
-            let request = PlanRequest {
-                file: format!("{FILE}{source}"),
-                ..PlanRequest::default()
-            };
+            let request = plan_request(file(1, false) + source);
             let result =
                 plan(&admission(&Arc::new(shared), "test", |_, _| {}), &request).expect("a plan");
             let message = "missing for arm64 (n1): etcd-server; add";

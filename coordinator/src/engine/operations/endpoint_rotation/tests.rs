@@ -160,21 +160,6 @@ async fn moves_to_the_load_balancer_and_drops_the_old_name_last() {
     assert!(sets[2] < probes[0] && probes[2] < sets[3], "{orders:?}");
 }
 
-/// Kills the engine after each order in turn, and restarts it on the same store.
-#[tokio::test(start_paused = true)]
-async fn the_rotation_finishes_after_an_engine_restart() {
-    for kill_after in 1..10 {
-        let (world, store, engine) = formed().await;
-        let before = world.state().done.len();
-        let operation = rotate(&engine, 1).await;
-        until_orders(&world, &engine, before + kill_after).await;
-        let engine = restart(&world, &store, &engine, &["n1", "n2", "n3", "lb"]).await;
-        done_in_case(&engine, &operation, &format!("killed after {kill_after}")).await;
-        assert_at(&world, &engine, NEW, OLD).await;
-        engine.stop();
-    }
-}
-
 fn pools_changed(world: &World) -> usize {
     count_orders(world, "configure-load-balancer")
 }
@@ -212,18 +197,7 @@ async fn rolls_back_from_every_stage_before_the_drop() {
         until_stage(&engine, stage).await;
         let rollback = roll_back(&engine).await;
         done_in_case(&engine, &rollback, stage).await;
-        let status = show(&engine).await;
-        assert_eq!(
-            status.endpoint.as_ref().map(|it| it.host.as_str()),
-            Some(OLD)
-        );
-        for node in THREE {
-            let names = serving(&world, node);
-            assert!(
-                names.contains(&OLD.to_owned()) && !names.contains(&NEW.to_owned()),
-                "{stage} {node}: {names:?}"
-            );
-        }
+        assert_at(&world, &engine, OLD, NEW).await;
         let operations = list_operations(&engine).await;
         let running = operations.iter().find(|it| it.state == "running");
         assert!(running.is_none(), "{running:?}");

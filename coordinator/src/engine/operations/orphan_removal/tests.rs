@@ -13,25 +13,16 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 
 /// Differs from the bootstrapped cluster's file, so applying it starts an operation.
-const FILE: &str = "name: c\ndistribution: etcd\nsnapshots: {every: never}\nnodes:\n\
-    - {name: n1, address: 10.0.0.1, roles: [etcd]}\n\
-    - {name: n2, address: 10.0.0.2, roles: [etcd]}\n\
-    - {name: n3, address: 10.0.0.3, roles: [etcd]}\n";
+fn changed_file(members: usize) -> String {
+    file(members, false) + "snapshots: {every: never}\n"
+}
+
 const ORPHAN_ID: u64 = 0x99;
 const URL: &str = "https://10.0.0.77:2380";
 
 /// Long enough for an orphan to be detected and removed.
 fn cleanup_time() -> Duration {
     Duration::from_millis(DEFAULT_DELAY_MS) + Duration::from_millis(u64::from(3 * IDLE_REPORT_MS))
-}
-
-async fn formed(distribution: &str, role: &str) -> Cluster {
-    let world = World::new(&THREE);
-    let mut text = format!("name: c\ndistribution: {distribution}\nnodes:\n");
-    for n in 1..=3 {
-        text += &format!("  - {{name: n{n}, address: 10.0.0.{n}, roles: [{role}]}}\n");
-    }
-    bootstrap(world, text).await
 }
 
 fn add(world: &World, name: &str, learner: bool) {
@@ -63,7 +54,7 @@ fn orphan_removal() -> RemovalRequest {
 #[tokio::test(start_paused = true)]
 async fn an_unstarted_orphan_is_removed_automatically() {
     for learner in [true, false] {
-        let (world, _store, engine) = formed("etcd", "etcd").await;
+        let (world, _store, engine) = three_members().await;
         add(&world, "", learner);
         sleep_ms(DEFAULT_DELAY_MS / 2).await;
         assert!(listed(&world), "it may be about to start");
@@ -86,7 +77,7 @@ async fn an_unstarted_orphan_is_removed_automatically() {
 #[tokio::test(start_paused = true)]
 async fn a_started_orphan_is_reported_and_removed_on_request() {
     for learner in [true, false] {
-        let (world, _store, engine) = formed("etcd", "etcd").await;
+        let (world, _store, engine) = three_members().await;
         add(&world, "stranger", learner);
         tokio::time::sleep(cleanup_time()).await;
         assert!(listed(&world), "it has data");
@@ -112,11 +103,10 @@ async fn a_started_orphan_is_reported_and_removed_on_request() {
 /// The orphan appears after a joining node has taken the membership lock, but before that node is added to etcd.
 #[tokio::test(start_paused = true)]
 async fn a_joining_node_releases_the_lock_for_an_orphan_removal() {
-    let (world, _store, engine) = formed("etcd", "etcd").await;
+    let (world, _store, engine) = three_members().await;
     world.enroll("n4", "n4");
     world.state().refused.insert("add-member");
-    let text = format!("{FILE}- {{name: n4, address: 10.0.0.4, roles: [etcd]}}\n");
-    let operation = begin_apply(&engine, text).await;
+    let operation = begin_apply(&engine, changed_file(4)).await;
     let (to, mut events) = mpsc::channel(1);
     let watch = engine.shared.operation_events.watch(&operation, false);
     tokio::spawn(watch.stream_to(OperationInfo::default(), to));
@@ -145,7 +135,7 @@ async fn a_joining_node_releases_the_lock_for_an_orphan_removal() {
 /// An operator can start another operation while the removal is blocked.
 #[tokio::test(start_paused = true)]
 async fn apply_supersedes_a_blocked_orphan_removal() {
-    let (world, _store, engine) = formed("etcd", "etcd").await;
+    let (world, _store, engine) = three_members().await;
     add(&world, "stranger", false);
     sleep_secs(30).await;
     world.state().refused.insert("remove-member");
@@ -154,14 +144,14 @@ async fn apply_supersedes_a_blocked_orphan_removal() {
     let record = engine.shared.operation(&started).expect("store");
     assert_eq!(record.expect("operation").state.as_str(), "running");
     world.state().refused.clear();
-    converge(&engine, FILE.to_owned()).await;
+    converge(&engine, changed_file(3)).await;
     assert_eq!(cluster_record(&engine).active.orphan_removal(), None);
     assert!(listed(&world), "the removal was superseded");
 }
 
 #[tokio::test(start_paused = true)]
 async fn removal_is_refused_for_a_non_orphan_or_without_quorum() {
-    let (world, _store, engine) = formed("etcd", "etcd").await;
+    let (world, _store, engine) = three_members().await;
     add(&world, "stranger", false);
     let refused = async |request: RemovalRequest| {
         let plan = engine.plan_removal(WHO, request.clone()).await;
@@ -187,7 +177,8 @@ async fn removal_is_refused_for_a_non_orphan_or_without_quorum() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_object_without_kubelet_status_is_deleted_automatically() {
-    let (world, _store, engine) = formed("kubeadm\nversion: v1.33.13", "control-plane").await;
+    let head = "name: c\ndistribution: kubeadm\nversion: v1.33.13\nnodes:\n".to_owned();
+    let (world, _store, engine) = bootstrap(World::new(&THREE), head + &kubeadm_nodes(3, 0)).await;
     let object = |name: &str, version: &str, ready| KubeNode {
         name: name.to_owned(),
         kubelet_version: version.to_owned(),

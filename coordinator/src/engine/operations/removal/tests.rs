@@ -16,7 +16,6 @@ mod replacement;
 mod restart;
 mod revocation;
 mod settings;
-mod wait_reasons;
 
 const TICK: Duration = Duration::from_millis(20);
 
@@ -111,11 +110,17 @@ async fn a_healthy_member_is_removed_gracefully_and_can_rejoin() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn connections_drain_before_the_member_stops() {
+async fn connections_drain_with_a_countdown_before_the_member_stops() {
     let (world, _store, engine) = formed(&THREE).await;
     begin_removal(&engine, removal("n3")).await;
     until("out of the pool", || !in_pool(&world, "n3")).await;
     let out = world.now_ms();
+    sleep_secs(3).await;
+    let waits = wait_reasons(&engine).await;
+    assert!(
+        waits.contains("another 2 s") || waits.contains("another 3 s"),
+        "{waits}"
+    );
     until("stopped", || !world.state().nodes["n3"].etcd.runs()).await;
     let elapsed = world.now_ms() - out;
     let least = quorate_planner::rollout::CONNECTIONS_END_MS;

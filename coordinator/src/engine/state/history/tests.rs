@@ -1,10 +1,7 @@
 use super::*;
 use crate::engine::testing::World;
-use crate::engine::tests::{begin_apply, done, edit_node, start};
+use crate::engine::tests::{begin_apply, done, edit_node, file, start};
 use std::sync::Arc;
-
-const FILE: &str =
-    "name: c\ndistribution: etcd\nnodes: [{name: n1, address: 10.0.0.1, roles: [etcd]}]\n";
 
 fn step(node: &str, outcome: StepOutcome, at_ms: u64) -> StepEntry {
     let problem = Problem::unlisted("failed", "it failed");
@@ -20,7 +17,7 @@ async fn failed_attempts_of_a_successful_operation_survive_a_restart() {
     edit_node(&world, "n1", |it| it.peer_away = 2);
     let store = Arc::new(Store::in_memory());
     let engine = start(&world, &store);
-    let id = begin_apply(&engine, FILE.to_owned()).await;
+    let id = begin_apply(&engine, file(1, false)).await;
     done(&engine, &id).await;
     engine.stop();
 

@@ -64,7 +64,7 @@ async fn a_failed_patch_upgrades_no_server_and_the_next_apply_continues_it() {
     let (world, store, engine) = with_etcd(NEW, ["3.5.21"; 3]).await;
     edit_node(&world, "n2", |it| it.refuses = Some("update-control-plane"));
     let file = cluster("v1.34.3", 1, "");
-    ends(&engine, &begin_apply(&engine, file.clone()).await, "failed").await;
+    fail_to_converge(&engine, file.clone()).await;
     assert_eq!(etcd_versions(&world), ["3.5.32-0", "3.5.21", "3.5.21"]);
     assert_eq!(recipients(&world, "update-control-plane"), ["n1"]);
     edit_node(&world, "n2", |it| it.refuses = None);

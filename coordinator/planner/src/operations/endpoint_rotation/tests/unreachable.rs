@@ -93,9 +93,7 @@ fn a_briefly_silent_control_plane_is_not_unreachable() {
     );
     // The plan proceeds without the node, as the rotation would.
     let mut accept = desired.clone();
-    accept.operation = Some(ActiveOperation::EndpointRotation(rotation(
-        EndpointRotationStage::Accept,
-    )));
+    rotation_mut(&mut accept).stage = EndpointRotationStage::Accept;
     facts.probed.clear();
     assert!(!predict::unroll_endpoint_rotation(&facts, &accept, NOW).is_empty());
 }

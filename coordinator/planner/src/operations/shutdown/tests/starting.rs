@@ -110,16 +110,10 @@ fn a_start_waits_until_every_load_balancer_forwards() {
     desired.nodes[4] = balancer(5);
     let waits = |facts: &Facts| done(facts, &desired, ShutdownTarget::Running, NOW);
     assert_eq!(waits(&facts), "BalancerNotReady");
+    let mut empty = facts.clone();
+    node_mut(&mut empty, "n5").markers = Observed::Known(Markers::default());
+    assert_eq!(waits(&empty), "complete", "it was reinstalled");
     let first = facts.node(&name("n4")).balancer.clone();
     node_mut(&mut facts, "n5").balancer = first;
     assert_eq!(waits(&facts), "complete");
-}
-
-#[test]
-fn a_start_does_not_wait_for_a_reinstalled_load_balancer() {
-    let (mut facts, mut desired) = cluster();
-    desired.nodes[4] = balancer(5);
-    node_mut(&mut facts, "n5").markers = Observed::Known(Default::default());
-    let actual = done(&facts, &desired, ShutdownTarget::Running, NOW);
-    assert_eq!(actual, "complete");
 }

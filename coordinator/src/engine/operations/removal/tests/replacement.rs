@@ -126,17 +126,9 @@ async fn the_same_command_resumes_a_failed_replacement() {
 #[tokio::test(start_paused = true)]
 async fn a_worker_that_failed_preflight_is_replaced() {
     let (world, _, engine) = unformed(&THREE);
-    let node = |name: &str, role: &str| {
-        let number = &name[1..];
-        format!("- {{name: {name}, address: 10.0.0.{number}, roles: [{role}]}}\n")
-    };
-    let first = "name: c\ndistribution: kubeadm\nversion: v1.33.13\nnodes:\n".to_owned()
-        + &node("n1", "control-plane");
-    converge(&engine, first.clone()).await;
+    converge(&engine, kubeadm_file(0, "")).await;
     edit_node(&world, "n2", |it| it.unfit = true);
-    let both = first + &node("n2", "worker");
-    let operation = begin_apply(&engine, both).await;
-    ends(&engine, &operation, "failed").await;
+    fail_to_converge(&engine, kubeadm_file(1, "")).await;
 
     edit_node(&world, "n3", |it| it.peer_away = 1);
     remove(&engine, replacement("n2", "n3", "10.0.0.3")).await;
