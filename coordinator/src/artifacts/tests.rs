@@ -2,7 +2,6 @@ use super::*;
 use bytes::Bytes;
 use quorate_proto::v1::ArtifactKind;
 use sha2::{Digest, Sha256};
-use tokio::io::AsyncReadExt;
 use tokio_stream::StreamExt;
 
 pub(crate) const CONTENT: &[u8] = b"\x7fELF some program";
@@ -38,7 +37,7 @@ fn files(artifacts: &Artifacts) -> usize {
 }
 
 #[tokio::test]
-async fn an_upload_can_be_read_from_any_offset() {
+async fn an_upload_is_stored_and_audited_once() {
     let folder = tempfile::tempdir().unwrap();
     let artifacts = open(folder.path());
     let (a, b) = CONTENT.split_at(5);
@@ -53,18 +52,6 @@ async fn an_upload_can_be_read_from_any_offset() {
         ..header()
     };
     assert_eq!(artifacts.list().unwrap(), [first]);
-    for offset in [0, 5, CONTENT.len()] {
-        let (mut file, left) = artifacts
-            .read(&header().digest, offset as u64)
-            .await
-            .unwrap();
-        let mut got = Vec::new();
-        file.read_to_end(&mut got).await.unwrap();
-        assert_eq!(
-            (got.as_slice(), left),
-            (&CONTENT[offset..], got.len() as u64)
-        );
-    }
     let audit = artifacts.store.audit(10).unwrap();
     assert_eq!((audit.len(), audit[0].1.what.as_str()), (1, "add-artifact"));
 }

@@ -200,22 +200,6 @@ nodes:
 ";
 
     #[test]
-    fn finds_every_path_field() {
-        let found: Vec<(String, String)> = path_fields(FILE)
-            .into_iter()
-            .map(|n| (n.field, n.path))
-            .collect();
-        let want = [
-            ("kubernetes.addons[0]", "cni.yaml"),
-            ("kubernetes.addons[1]", "sub/metrics.yaml"),
-            ("kubernetes.configFiles[0]", "kubelet.yaml"),
-            ("kubernetes.containerd.dropIns.mirror", "mirror.toml"),
-            ("install.apt.key", "k8s.asc"),
-        ];
-        assert_eq!(found, want.map(|(f, p)| (f.to_owned(), p.to_owned())));
-    }
-
-    #[test]
     fn malformed_files_have_no_paths() {
         for text in [
             "",

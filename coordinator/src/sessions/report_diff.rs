@@ -143,6 +143,10 @@ mod tests {
         }
     }
 
+    fn objects(report: &mut NodeReport) -> &mut ClusterObjects {
+        report.endpoint.as_mut().unwrap().objects.as_mut().unwrap()
+    }
+
     fn changed(change: impl FnOnce(&mut NodeReport)) -> NodeReport {
         let mut changed = report();
         change(&mut changed);
@@ -157,20 +161,8 @@ mod tests {
             let etcd = it.etcd.as_mut().unwrap();
             (etcd.raft_index, etcd.applied_index) = (9, 8);
             (etcd.revision, etcd.db_size, etcd.db_size_in_use) = (7, 6, 5);
-            it.load_balancer
-                .as_mut()
-                .unwrap()
-                .frontends
-                .first_mut()
-                .unwrap()
-                .total = 4;
-            it.endpoint
-                .as_mut()
-                .unwrap()
-                .objects
-                .as_mut()
-                .unwrap()
-                .age_ms = 15_000;
+            it.load_balancer.as_mut().unwrap().frontends[0].total = 4;
+            objects(it).age_ms = 15_000;
         });
         assert!(is_same(&report(), &later));
     }
@@ -184,15 +176,7 @@ mod tests {
             changed(|it| it.etcd.as_mut().unwrap().leader = 8),
             changed(|it| it.etcd = None),
             changed(|it| it.load_balancer.as_mut().unwrap().running = true),
-            changed(|it| {
-                it.endpoint
-                    .as_mut()
-                    .unwrap()
-                    .objects
-                    .as_mut()
-                    .unwrap()
-                    .join_tokens = tokens
-            }),
+            changed(|it| objects(it).join_tokens = tokens),
         ] {
             assert!(!is_same(&report(), &other), "{other:?}");
             assert!(!is_same(&other, &report()), "{other:?}");

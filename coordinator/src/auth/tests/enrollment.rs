@@ -7,17 +7,9 @@ async fn a_lost_reply_is_repeated_and_a_replay_is_refused() {
     let env = setup();
     let token = env.token("").await;
     let key = KeyRequest::generate().unwrap();
-    let first = env
-        .enroll(&request(&token, "n1", "m1", &key))
-        .await
-        .unwrap()
-        .response;
-    let again = env
-        .enroll(&request(&token, "n1", "m1", &key))
-        .await
-        .unwrap()
-        .response;
-    assert_eq!(first, again);
+    let asked = request(&token, "n1", "m1", &key);
+    let first = env.enroll(&asked).await.unwrap().response;
+    assert_eq!(env.enroll(&asked).await.unwrap().response, first);
     let info = &inspect_pem(&first.certificate_pem).unwrap()[0];
     assert_eq!(
         info.uris,
@@ -49,18 +41,13 @@ async fn only_one_of_many_machines_can_use_a_token() {
         // Use different addresses, so that the rate limit does not apply.
         let peer = IpAddr::V4(Ipv4Addr::from(at));
         tasks.spawn(async move {
-            auth.enroll(peer, &request, false, &|_, _| Ok(()))
-                .await
-                .is_ok()
+            let answer = auth.enroll(peer, &request, false, &|_, _| Ok(())).await;
+            answer.err().map(|problem| problem.code)
         });
     }
-    let won = tasks
-        .join_all()
-        .await
-        .into_iter()
-        .filter(|won| *won)
-        .count();
-    assert_eq!((won, env.auth.nodes().unwrap().len()), (1, 1));
+    let refusals: Vec<String> = tasks.join_all().await.into_iter().flatten().collect();
+    assert_eq!(refusals, ["denied-token-used"; 19]);
+    assert_eq!(env.auth.nodes().unwrap().len(), 1);
 }
 
 #[tokio::test]
@@ -142,11 +129,7 @@ async fn a_revoked_node_is_denied_until_it_enrolls_again() {
     let missing = env.auth.revoke_node("admin/root", "n1").await.unwrap_err();
     assert_eq!(missing.code, "missing-node");
     // The name is free again, for any machine.
-    assert!(
-        env.enroll(&request(&env.token("").await, "n1", "m2", &key))
-            .await
-            .is_ok()
-    );
+    env.node("n1", "m2", &key).await;
 }
 
 #[tokio::test]
@@ -165,18 +148,11 @@ async fn tokens_can_be_revoked_and_do_not_store_their_secret() {
     let missing = env.auth.revoke_token("a", "nothing").await.unwrap_err();
     assert_eq!(missing.code, "missing-token");
     let long = Some(Duration::from_secs(8 * 24 * 3600));
-    assert!(
-        env.auth
-            .create_token("a", only_for(""), long, &addresses("c:1", "c:2"))
-            .await
-            .is_err()
-    );
-    assert!(
-        env.auth
-            .create_token("a", only_for("Not/A/Name"), None, &addresses("c:1", "c:2"))
-            .await
-            .is_err()
-    );
+    let at = addresses("c:1", "c:2");
+    for (node, ttl) in [("", long), ("Not/A/Name", None)] {
+        let made = env.auth.create_token("a", only_for(node), ttl, &at).await;
+        assert!(made.is_err(), "{node:?} {ttl:?}");
+    }
 }
 
 #[tokio::test]

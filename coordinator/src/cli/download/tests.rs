@@ -45,16 +45,18 @@ async fn server(limit: usize) -> (String, Arc<Mutex<Vec<usize>>>) {
     (url, offsets)
 }
 
+fn setup() -> (Streams, tempfile::TempDir) {
+    let streams = Streams::of_process(true, true, false);
+    (streams, tempfile::tempdir().unwrap())
+}
+
 fn digest(text: &str) -> String {
     format!("sha256:{}", hex::encode(Sha256::digest(text)))
 }
 
 #[tokio::test]
 async fn a_download_resumes_and_a_damaged_file_is_replaced() {
-    let (streams, folder) = (
-        Streams::of_process(true, true, false),
-        tempfile::tempdir().unwrap(),
-    );
+    let (streams, folder) = setup();
     let cache = Cache::open(&streams, folder.path().to_owned()).unwrap();
     let (url, offsets) = server(2).await;
 
@@ -72,10 +74,7 @@ async fn a_download_resumes_and_a_damaged_file_is_replaced() {
 
 #[tokio::test]
 async fn other_content_and_a_server_that_sends_nothing_are_errors() {
-    let (streams, folder) = (
-        Streams::of_process(true, true, false),
-        tempfile::tempdir().unwrap(),
-    );
+    let (streams, folder) = setup();
     let cache = Cache::open(&streams, folder.path().to_owned()).unwrap();
     for limit in [3, 10] {
         let problem = cache
@@ -98,10 +97,7 @@ async fn other_content_and_a_server_that_sends_nothing_are_errors() {
 
 #[tokio::test]
 async fn an_index_may_point_to_a_registry() {
-    let (streams, folder) = (
-        Streams::of_process(true, true, false),
-        tempfile::tempdir().unwrap(),
-    );
+    let (streams, folder) = setup();
     let cache = Cache::open(&streams, folder.path().to_owned()).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let host = listener.local_addr().unwrap().to_string();

@@ -4,7 +4,8 @@ use super::harness::*;
 use crate::server::problem;
 use quorate_pki::TlsMaterial;
 use quorate_proto::v1::*;
-use reqwest::{Client, RequestBuilder, StatusCode};
+use reqwest::{Client, RequestBuilder};
+use tonic::Status;
 
 const FILE: &str =
     "{name: a, distribution: etcd, nodes: [{name: n1, address: 10.0.0.1, roles: [etcd]}]}";
@@ -48,13 +49,7 @@ struct Tab {
 impl Tab {
     /// With a link that has not been used.
     async fn new(env: &TestEnv, user: &TlsMaterial) -> Self {
-        let opened = env
-            .operator(user)
-            .await
-            .open_console(OpenConsoleRequest {})
-            .await
-            .unwrap()
-            .into_inner();
+        let opened = open(env, user).await.unwrap();
         let (origin, link) = opened.link.split_once("/sign-in#").unwrap();
         let mut tls = quorate_pki::anonymous_client_config(&user.ca_bundle_pem).unwrap();
         tls.alpn_protocols.clear();
@@ -82,7 +77,7 @@ impl Tab {
         tab
     }
 
-    async fn get(&self, path: &str) -> (StatusCode, String) {
+    async fn get(&self, path: &str) -> (u16, String) {
         let response = self
             .client
             .get(format!("{}{path}", self.origin))
@@ -96,7 +91,7 @@ impl Tab {
                 .unwrap()
                 .starts_with("default-src 'none'")
         );
-        (response.status(), response.text().await.unwrap())
+        (response.status().as_u16(), response.text().await.unwrap())
     }
 
     fn post(&self, path: &str, form: &str) -> RequestBuilder {
@@ -110,8 +105,14 @@ impl Tab {
     }
 }
 
-async fn status(request: RequestBuilder) -> StatusCode {
-    request.send().await.unwrap().status()
+async fn open(env: &TestEnv, user: &TlsMaterial) -> Result<OpenConsoleResponse, Status> {
+    let mut client = env.operator(user).await;
+    let opened = client.open_console(OpenConsoleRequest {}).await?;
+    Ok(opened.into_inner())
+}
+
+async fn status(request: RequestBuilder) -> u16 {
+    request.send().await.unwrap().status().as_u16()
 }
 
 async fn with_cluster() -> TestEnv {
@@ -125,42 +126,23 @@ async fn a_link_works_once_and_nothing_is_shown_without_a_session() {
     let env = with_cluster().await;
     let stranger = Tab::new(&env, &env.admin).await;
     for path in PAGES.iter().chain(&["/no-such-page"]) {
-        assert_eq!(
-            stranger.get(path).await.0,
-            StatusCode::UNAUTHORIZED,
-            "{path}"
-        );
+        assert_eq!(stranger.get(path).await.0, 401, "{path}");
     }
     for path in WRITES {
-        assert_eq!(
-            status(stranger.post(path, FORM)).await,
-            StatusCode::UNAUTHORIZED,
-            "{path}"
-        );
+        assert_eq!(status(stranger.post(path, FORM)).await, 401, "{path}");
     }
     let tab = Tab::signed_in(&env, &env.admin).await;
-    assert_eq!(
-        status(stranger.post("/sign-in", &tab.link)).await,
-        StatusCode::UNAUTHORIZED
-    );
+    assert_eq!(status(stranger.post("/sign-in", &tab.link)).await, 401);
     assert_eq!(env.audit().await[0].what, "console-sign-in");
-    assert_eq!(
-        status(tab.post("/sign-out", "")).await,
-        StatusCode::SEE_OTHER
-    );
-    assert_eq!(tab.get("/").await.0, StatusCode::UNAUTHORIZED);
+    assert_eq!(status(tab.post("/sign-out", "")).await, 303);
+    assert_eq!(tab.get("/").await.0, 401);
 }
 
 #[tokio::test]
 async fn a_session_has_its_users_role_and_ends_with_its_revocation() {
     let env = with_cluster().await;
     let vera = env.user("vera", "viewer").await;
-    let off = env
-        .operator(&vera)
-        .await
-        .open_console(OpenConsoleRequest {})
-        .await
-        .unwrap_err();
+    let off = open(&env, &vera).await.unwrap_err();
     assert_eq!(problem(&off).code, "denied-console");
     Tab::new(&env, &env.admin).await;
     let (tab, unused) = (
@@ -168,31 +150,14 @@ async fn a_session_has_its_users_role_and_ends_with_its_revocation() {
         Tab::new(&env, &vera).await,
     );
     for path in WRITES {
-        assert_eq!(
-            status(tab.post(path, FORM)).await,
-            StatusCode::FORBIDDEN,
-            "{path}"
-        );
+        assert_eq!(status(tab.post(path, FORM)).await, 403, "{path}");
     }
-    for (path, expected) in [
-        ("/nodes", StatusCode::OK),
-        ("/audit", StatusCode::FORBIDDEN),
-        ("/nodes/n1/logs", StatusCode::FORBIDDEN),
-    ] {
+    for (path, expected) in [("/nodes", 200), ("/audit", 403), ("/nodes/n1/logs", 403)] {
         assert_eq!(tab.get(path).await.0, expected, "{path}");
     }
-    env.operator(&env.admin)
-        .await
-        .revoke_user(RevokeUserRequest {
-            name: "vera".to_owned(),
-        })
-        .await
-        .unwrap();
-    assert_eq!(tab.get("/nodes").await.0, StatusCode::UNAUTHORIZED);
-    assert_eq!(
-        status(unused.post("/sign-in", &unused.link)).await,
-        StatusCode::UNAUTHORIZED
-    );
+    env.revoke_user("vera").await;
+    assert_eq!(tab.get("/nodes").await.0, 401);
+    assert_eq!(status(unused.post("/sign-in", &unused.link)).await, 401);
 }
 
 #[tokio::test]
@@ -203,23 +168,12 @@ async fn a_write_needs_its_sessions_token_and_is_audited() {
         csrf: Tab::signed_in(&env, &env.admin).await.csrf,
         ..tab.clone()
     };
-    assert_eq!(
-        status(forged.post("/support-bundle", "")).await,
-        StatusCode::FORBIDDEN
-    );
-    assert_eq!(
-        status(
-            tab.post("/support-bundle", "")
-                .header("sec-fetch-site", "same-site")
-        )
-        .await,
-        StatusCode::FORBIDDEN
-    );
+    assert_eq!(status(forged.post("/support-bundle", "")).await, 403);
+    let request = tab.post("/support-bundle", "");
+    let from_another_origin = request.header("sec-fetch-site", "same-site");
+    assert_eq!(status(from_another_origin).await, 403);
     assert_eq!(env.audit().await[0].what, "console-sign-in");
-    assert_eq!(
-        status(tab.post("/support-bundle", "")).await,
-        StatusCode::OK
-    );
+    assert_eq!(status(tab.post("/support-bundle", "")).await, 200);
     let entry = env.audit().await.remove(0);
     assert_eq!(
         (&*entry.who, &*entry.what),
@@ -241,7 +195,7 @@ async fn text_from_machines_and_addresses_stays_text() {
     env.apply(FILE).await;
     let tab = Tab::signed_in(&env, &env.admin).await;
     for path in PAGES {
-        assert_eq!(tab.get(path).await.0, StatusCode::OK, "{path}");
+        assert_eq!(tab.get(path).await.0, 200, "{path}");
     }
     for path in [
         "/nodes/n1?",
@@ -262,17 +216,9 @@ async fn text_from_machines_and_addresses_stays_text() {
 #[tokio::test]
 async fn the_console_stays_on_across_a_restart_until_it_is_turned_off() {
     let env = TestEnv::new().await;
-    let turns_on = async |env: &TestEnv| {
-        let opened = env
-            .operator(&env.admin)
-            .await
-            .open_console(OpenConsoleRequest {})
-            .await;
-        opened.unwrap().into_inner().turned_on
-    };
-    assert!(turns_on(&env).await);
+    assert!(open(&env, &env.admin).await.unwrap().turned_on);
     let env = env.restart().await;
-    assert!(!turns_on(&env).await);
+    assert!(!open(&env, &env.admin).await.unwrap().turned_on);
     let tab = Tab::signed_in(&env, &env.admin).await;
     env.operator(&env.admin)
         .await
@@ -284,5 +230,5 @@ async fn the_console_stays_on_across_a_restart_until_it_is_turned_off() {
         cookie: tab.cookie,
         ..Tab::new(&env, &env.admin).await
     };
-    assert_eq!(again.get("/").await.0, StatusCode::UNAUTHORIZED);
+    assert_eq!(again.get("/").await.0, 401);
 }

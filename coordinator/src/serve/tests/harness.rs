@@ -210,6 +210,12 @@ impl TestEnv {
         admin.revoke_node(request).await.unwrap();
     }
 
+    pub async fn revoke_user(&self, name: &str) {
+        let mut admin = self.operator(&self.admin).await;
+        let request = RevokeUserRequest { name: name.into() };
+        admin.revoke_user(request).await.unwrap();
+    }
+
     /// Whether a new connection with this configuration can list nodes.
     pub async fn accepts(&self, config: ClientConfig) -> bool {
         match dial(self.daemon.session_address, config).await {

@@ -66,13 +66,11 @@ async fn a_log_is_followed_across_sessions_until_the_reader_is_revoked() {
     assert_eq!(reply(&mut session, "two").await.cursor, "one");
     assert_eq!(pages.message().await.unwrap().unwrap().lines[0].text, "two");
 
-    let mut admin = env.operator(&env.admin).await;
     let mut audit = env.audit().await;
     audit.retain(|entry| entry.what == "logs");
     let audit: Vec<_> = audit.iter().map(|it| (&*it.who, &*it.detail)).collect();
     assert_eq!(audit, [("operator/otto", "kube-apiserver of n1, followed")]);
-    let name = "otto".to_owned();
-    admin.revoke_user(RevokeUserRequest { name }).await.unwrap();
+    env.revoke_user("otto").await;
     let ended = problem(&pages.message().await.unwrap_err());
     assert_eq!(ended.code, "unauthenticated-certificate");
 }

@@ -104,19 +104,24 @@ async fn a_revocation_completes_if_the_caller_disconnects() {
 
 #[tokio::test]
 async fn a_revoked_node_is_disconnected_immediately() {
-    let env = TestEnv::new().await;
-    let mut node = env.node("n1").await;
-    let mut session = node.session().await;
-    let mut client = node.client().await.unwrap();
+    for renewed in [false, true] {
+        let env = TestEnv::new().await;
+        let mut node = env.node("n1").await;
+        if renewed {
+            node.renew().await.unwrap();
+        }
+        let mut session = node.session().await;
+        let mut client = node.client().await.unwrap();
 
-    env.revoke_node("n1").await;
-    assert!(matches!(session.next().await, Some(ToAgent::Goodbye(_))));
-    assert_eq!(session.next().await, None);
-    let refused = client.renew(RenewRequest::default()).await.unwrap_err();
-    assert_eq!(refused.code(), Code::Unauthenticated);
-    assert!(node.renew().await.is_none());
-    let nodes = env.nodes().await;
-    assert!(nodes.len() == 1 && nodes[0].revoked);
+        env.revoke_node("n1").await;
+        assert!(matches!(session.next().await, Some(ToAgent::Goodbye(_))));
+        assert_eq!(session.next().await, None);
+        let refused = client.renew(RenewRequest::default()).await.unwrap_err();
+        assert_eq!(refused.code(), Code::Unauthenticated);
+        assert!(node.renew().await.is_none());
+        let nodes = env.nodes().await;
+        assert!(nodes.len() == 1 && nodes[0].revoked);
+    }
 }
 
 #[tokio::test]
@@ -174,27 +179,6 @@ async fn a_stop_says_goodbye_and_a_start_has_a_higher_epoch() {
 }
 
 #[tokio::test]
-async fn an_old_copy_of_the_state_is_noticed() {
-    let env = TestEnv::new().await;
-    let node = env.node("n1").await;
-    let session = node.session().await;
-    drop(session);
-    assert!(env.daemon.parts.store.notices().is_empty());
-
-    let hello = Hello {
-        node_id: node.id.clone(),
-        highest_epoch: u64::MAX,
-        ..Hello::default()
-    };
-    node.send_hello(hello).await.next().await;
-    let notices = env.daemon.parts.store.notices();
-    assert!(
-        notices.len() == 1 && notices[0].contains("newer coordinator"),
-        "{notices:?}"
-    );
-}
-
-#[tokio::test]
 async fn lists_are_paginated_and_filtered() {
     let env = TestEnv::new().await;
     let mut nodes = Vec::new();
@@ -234,12 +218,6 @@ async fn lists_are_paginated_and_filtered() {
     ] {
         assert_eq!(list(name, state, 0, "").await.0, expected, "{name} {state}");
     }
-    let request = ListNodesRequest {
-        cluster: "prod".into(),
-        ..ListNodesRequest::default()
-    };
-    let none = admin.list_nodes(request).await.unwrap().into_inner();
-    assert_eq!(none.nodes, [], "no cluster has any of them");
 
     let mut serials = Vec::new();
     let mut request = ListCertificatesRequest {

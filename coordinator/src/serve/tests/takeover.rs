@@ -146,16 +146,20 @@ async fn a_restored_coordinator_supersedes_the_old_one() {
 }
 
 #[tokio::test]
-async fn an_epoch_without_proof_does_not_supersede() {
+async fn an_epoch_without_proof_is_noticed_and_does_not_supersede() {
     let env = TestEnv::new().await;
     let node = env.node("n1").await;
     let heard = welcome(&node).await;
+    assert!(env.daemon.parts.store.notices().is_empty());
     let forged = Welcome {
         epoch: u64::MAX,
         ..heard
     };
     let mut session = node.send_hello(hello(&node, &forged, false)).await;
     assert!(matches!(session.next().await, Some(ToAgent::Welcome(_))));
+    let notices = env.daemon.parts.store.notices();
+    assert_eq!(notices.len(), 1, "{notices:?}");
+    assert!(notices[0].contains("newer coordinator"), "{notices:?}");
     env.token("n2").await;
 }
 
@@ -194,13 +198,8 @@ async fn a_restore_raises_cluster_revisions() {
     old.daemon.parts.store.commit(put).await.unwrap();
     let (new, report) = TestEnv::restored(&old.backup().await).await;
     assert_eq!(report.clusters, ["db"]);
-    let cluster: ClusterRecord = new
-        .daemon
-        .parts
-        .store
-        .read(&Key::cluster("db"))
-        .unwrap()
-        .unwrap();
+    let store = &new.daemon.parts.store;
+    let cluster: ClusterRecord = store.read(&Key::cluster("db")).unwrap().unwrap();
     assert!(cluster.revision > 3 + 100_000);
 }
 

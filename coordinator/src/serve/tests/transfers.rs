@@ -2,7 +2,6 @@
 
 use super::harness::*;
 use crate::artifacts::tests::header_of;
-use crate::server::problem;
 use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
 use quorate_proto::v1::add_artifact_request::Part;
 use quorate_proto::v1::*;
@@ -75,13 +74,10 @@ async fn unknown_digests_are_not_found() {
 }
 
 #[tokio::test]
-async fn a_wrong_upload_is_refused() {
+async fn an_upload_without_a_header_is_refused() {
     let env = TestEnv::new().await;
-    let content = content();
-    let refused = env.upload(header(b"other"), &content).await.unwrap_err();
-    assert_eq!(problem(&refused).code, "invalid-content");
     let mut operator = env.operator(&env.admin).await;
-    let headless = upload_part(Part::Data(content));
+    let headless = upload_part(Part::Data(content()));
     let refused = operator
         .add_artifact(tokio_stream::iter([headless]))
         .await

@@ -57,23 +57,12 @@ fn corrupt_each_file(
 }
 
 #[test]
-fn flipped_bytes() {
+fn flipped_bytes_and_truncated_files() {
     let folder = tempfile::tempdir().unwrap();
     let expected = filled(folder.path());
     let restored = corrupt_each_file(folder.path(), &expected, &|bytes, at| bytes[at] ^= 0x55, 24);
     assert!(restored > 0);
-}
-
-#[test]
-fn truncated_files() {
-    let folder = tempfile::tempdir().unwrap();
-    let expected = filled(folder.path());
-    let restored = corrupt_each_file(
-        folder.path(),
-        &expected,
-        &|bytes, at| bytes.truncate(at),
-        10,
-    );
+    let restored = corrupt_each_file(folder.path(), &expected, &Vec::<u8>::truncate, 10);
     assert!(restored > 0);
 }
 

@@ -2,13 +2,16 @@
 
 use super::super::harness::*;
 use crate::server::problem;
-use quorate_pki::{Ca, Identity, Leaf, Role, TlsMaterial, Usage, client_config};
+use quorate_pki::{
+    Ca, Identity, Leaf, Role, TlsMaterial, Usage, anonymous_client_config, client_config,
+};
 use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::coordinator_message::Message as ToAgent;
-
 use quorate_proto::v1::*;
 use std::time::{Duration, SystemTime};
 use tokio::net::TcpStream;
+
+const DAY: Duration = Duration::from_secs(86_400);
 
 /// Loads the coordinator's CA with its private key.
 fn load_ca(env: &TestEnv) -> Ca {
@@ -16,17 +19,19 @@ fn load_ca(env: &TestEnv) -> Ca {
     Ca::load(env.daemon.parts.auth.ca_pem(), &key).unwrap()
 }
 
-fn issue(env: &TestEnv, role: Role, id: &str, usage: Usage, validity: Duration) -> TlsMaterial {
-    let identity = Identity::new(role, id).unwrap();
-    let leaf = Leaf {
+fn leaf(role: Role, id: &str, usage: Usage) -> Leaf {
+    Leaf {
         common_name: id.to_owned(),
         organization: Vec::new(),
         names: Vec::new(),
-        uri: Some(identity.to_uri()),
+        uri: Some(Identity::new(role, id).unwrap().to_uri()),
         usage,
-        validity,
-    };
-    let made = load_ca(env).issue(&leaf, SystemTime::now()).unwrap();
+        validity: DAY,
+    }
+}
+
+fn issue(env: &TestEnv, ca: &Ca, leaf: &Leaf) -> TlsMaterial {
+    let made = ca.issue(leaf, SystemTime::now()).unwrap();
     TlsMaterial {
         cert_chain_pem: made.issued.cert_pem,
         key_pem: made.key_pem,
@@ -37,8 +42,9 @@ fn issue(env: &TestEnv, role: Role, id: &str, usage: Usage, validity: Duration) 
 #[tokio::test]
 async fn a_connection_does_not_outlive_its_certificate() {
     let env = TestEnv::new().await;
-    let short = Duration::from_secs(3);
-    let brief = issue(&env, Role::Admin, "brief", Usage::Client, short);
+    let mut brief = leaf(Role::Admin, "brief", Usage::Client);
+    brief.validity = Duration::from_secs(3);
+    let brief = issue(&env, &load_ca(&env), &brief);
     let mut client = env.operator(&brief).await;
     list_nodes(&mut client).await.unwrap();
     let refused = tokio::time::timeout(TIMEOUT, async {
@@ -58,18 +64,13 @@ async fn a_connection_does_not_outlive_its_certificate() {
 #[tokio::test]
 async fn a_node_without_a_record_is_denied() {
     let env = TestEnv::new().await;
-    let day = Duration::from_secs(86_400);
     // The certificate is valid, but the node has no record, as if it had been deleted.
+    let id = "01jd0000000000000000000001";
+    let agent = leaf(Role::Agent, id, Usage::Client);
     let unknown = TestNode {
         address: env.daemon.session_address,
-        id: "01jd0000000000000000000001".to_owned(),
-        material: issue(
-            &env,
-            Role::Agent,
-            "01jd0000000000000000000001",
-            Usage::Client,
-            day,
-        ),
+        id: id.to_owned(),
+        material: issue(&env, &load_ca(&env), &agent),
     };
     let mut client = unknown.client().await.unwrap();
     let digest = format!("sha256:{}", "0".repeat(64));
@@ -86,18 +87,28 @@ async fn a_node_without_a_record_is_denied() {
 }
 
 #[tokio::test]
-async fn server_and_coordinator_certificates_are_not_accepted_from_clients() {
+async fn only_client_certificates_of_this_ca_with_an_identity_are_accepted() {
     let env = TestEnv::new().await;
-    let day = Duration::from_secs(86_400);
-    for (role, usage, good) in [
-        (Role::Admin, Usage::Client, true),
-        (Role::Admin, Usage::Server, false),
-        (Role::Coordinator, Usage::Server, false),
-        (Role::Coordinator, Usage::Client, false),
+    let anonymous = anonymous_client_config(env.daemon.parts.auth.ca_pem());
+    assert!(!env.accepts(anonymous.unwrap()).await);
+
+    let now = SystemTime::now();
+    let (ours, foreign) = (load_ca(&env), Ca::create("other", DAY * 2, now).unwrap());
+    let of = |role, usage| leaf(role, "x", usage);
+    let admin = of(Role::Admin, Usage::Client);
+    let mut nameless = admin.clone();
+    nameless.uri = None;
+    for (ca, leaf, expected) in [
+        (&ours, admin.clone(), true),
+        (&foreign, admin.clone(), false),
+        (&ours, nameless, false),
+        (&ours, of(Role::Admin, Usage::Server), false),
+        (&ours, of(Role::Coordinator, Usage::Server), false),
+        (&ours, of(Role::Coordinator, Usage::Client), false),
     ] {
-        let material = issue(&env, role, "x", usage, day);
+        let material = issue(&env, ca, &leaf);
         let accepted = env.accepts(client_config(&material).unwrap()).await;
-        assert_eq!(accepted, good, "{role:?} {usage:?}");
+        assert_eq!(accepted, expected, "{leaf:?}");
     }
 }
 
@@ -136,18 +147,6 @@ async fn an_agent_cannot_impersonate_another() {
         listed.connected && listed.agent_version == "1.2.3",
         "{listed:?}"
     );
-}
-
-#[tokio::test]
-async fn revocation_covers_renewed_certificates() {
-    let env = TestEnv::new().await;
-    let mut node = env.node("n1").await;
-    node.renew().await.unwrap();
-    let mut session = node.session().await;
-    env.revoke_node("n1").await;
-    assert!(matches!(session.next().await, Some(ToAgent::Goodbye(_))));
-    assert_eq!(session.next().await, None);
-    assert!(node.renew().await.is_none());
 }
 
 #[tokio::test]

@@ -44,9 +44,7 @@ async fn idle_and_trickling_connections_block_nobody() {
         }
     }
     assert!(is_served(&env).await);
-    let token = env.token("n1").await;
     env.node("n2").await;
-    assert!(!token.secret.is_empty());
     // Trickling bytes does not extend the handshake timeout.
     let mut dripping = slow.swap_remove(0);
     let drip = async {

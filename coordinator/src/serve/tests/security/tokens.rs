@@ -5,14 +5,9 @@ use crate::server::problem;
 use quorate_pki::{KeyRequest, TlsMaterial, pinned_client_config};
 use quorate_proto::token::JoinToken;
 use quorate_proto::v1::*;
-use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Barrier;
 use tonic::Code;
 use zeroize::Zeroizing;
-
-/// The number of racing machines, which is below the limit of failed enrollments.
-const AT_ONCE: usize = 9;
 
 async fn code(env: &TestEnv, token: &JoinToken, name: &str) -> String {
     let key = KeyRequest::generate().unwrap();
@@ -20,27 +15,6 @@ async fn code(env: &TestEnv, token: &JoinToken, name: &str) -> String {
     answer
         .err()
         .map_or("let in".to_owned(), |status| problem(&status).code)
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn of_machines_that_race_for_one_token_one_wins() {
-    let env = Arc::new(TestEnv::new().await);
-    let token = env.token("").await;
-    let start = Arc::new(Barrier::new(AT_ONCE));
-    let mut machines = tokio::task::JoinSet::new();
-    for at in 0..AT_ONCE {
-        let (env, token, start) = (Arc::clone(&env), token.clone(), Arc::clone(&start));
-        machines.spawn(async move {
-            start.wait().await;
-            code(&env, &token, &format!("n{at}")).await
-        });
-    }
-    let mut codes = machines.join_all().await;
-    codes.sort();
-    let mut expected = vec!["denied-token-used"; AT_ONCE - 1];
-    expected.push("let in");
-    assert_eq!(codes, expected);
-    assert_eq!(env.daemon.parts.auth.nodes().unwrap().len(), 1);
 }
 
 #[tokio::test]
@@ -234,10 +208,7 @@ async fn tokens_and_waiting_joins_end_with_their_creator() {
     }
     assert_eq!(code(&env, &tokens[0], "early").await, "let in");
     env.user("ann", "admin").await;
-    admin
-        .revoke_user(RevokeUserRequest { name: "ann".into() })
-        .await
-        .unwrap();
+    env.revoke_user("ann").await;
     env.user("bob", "viewer").await;
     for (token, expected) in
         tokens
