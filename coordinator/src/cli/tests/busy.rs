@@ -38,26 +38,10 @@ async fn waits_for_the_running_operation() {
     }
 }
 
-/// Both commands make the same calls, so both have their plans before either starts.
 #[tokio::test]
-async fn replans_after_losing_a_race() {
+async fn after_losing_a_race_it_replans_only_with_yes() {
     let cli = formed().await;
-    let (one, two) = tokio::join!(
-        cli.run(0, "endpoint rotate 10.0.0.98 --soak 5s --yes"),
-        cli.run(0, "endpoint rotate 10.0.0.99 --soak 5s --yes")
-    );
-    let printed = one.err + &two.err;
-    assert_eq!(
-        printed.matches("waiting for operation").count(),
-        1,
-        "{printed}"
-    );
-    assert_eq!(printed.matches("Plan to rotate").count(), 3, "{printed}");
-}
-
-#[tokio::test]
-async fn replans_only_with_yes_and_once_if_no_operation_is_running() {
-    let cli = Harness::new().await;
+    cli.start(DRILL).await;
     let (client, (streams, _)) = (connect(&cli.context).await.unwrap(), cli.streams(""));
     let busy = Err(Problem::new(Code::RefusedBusy, "busy").at("c").into());
     for (flags, replans) in [(&[][..], false), (&["--yes"], true)] {
@@ -66,6 +50,8 @@ async fn replans_only_with_yes_and_once_if_no_operation_is_running() {
             panic!("not an apply");
         };
         let mut change = Change::new(&streams, &cli.context, &client, &args.change);
+        // It waits for the drill. Then no operation is running, and it tries only once more.
+        assert_eq!(change.should_replan(&busy).await.unwrap(), replans);
         assert_eq!(change.should_replan(&busy).await.unwrap(), replans);
         assert!(!change.should_replan(&busy).await.unwrap());
     }

@@ -35,7 +35,6 @@ async fn confirms_rotates_and_watches() {
     cli.run(0, "endpoint repair --yes")
         .await
         .err_has("No known drift");
-    cli.run(0, "endpoint show -o name").await.out_has("n1:");
     cli.run(0, "endpoint show -o wide")
         .await
         .out_has("10.0.0.99, ");

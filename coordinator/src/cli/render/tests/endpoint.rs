@@ -43,6 +43,13 @@ fn refused_and_empty_rotation_plans() {
 
 #[test]
 fn endpoint_while_it_rotates() {
+    assert_eq!(
+        crate::cli::render::Show::names(&crate::cli::fixtures::endpoint())[..2],
+        [
+            "(cluster):kube-system/kubeadm-config",
+            "cp1:/etc/kubernetes/kubelet.conf"
+        ]
+    );
     let text = fixtures::endpoint().table(&STYLE);
     assert!(
         text.starts_with(
