@@ -97,5 +97,6 @@ pub fn change_under_load(fleet: &Fleet) -> Result<()> {
         Ok((endpoint::is_converged(&shown, one).is_err()).then_some(()))
     })?;
     endpoint::change(fleet, CLUSTER, &["repair"])?;
-    ensure_san(fleet, access, NAME, true)
+    ensure_san(fleet, access, NAME, true)?;
+    change_certificates(fleet, &["set-names", "--drop", NAME])
 }
