@@ -8,10 +8,10 @@ use crate::support::expect::ensure_says;
 use crate::support::fleets::{CLUSTER, kubernetes_fleet};
 use crate::support::recovery::snapshot_on;
 use crate::support::steps::steps;
-use crate::support::traffic::{SOME, start_load};
+use crate::support::traffic::{ensure_undisturbed, start_load};
 use anyhow::{Result, ensure};
 use quorate_tests::kit;
-use quorate_tests::product::load::{Target, ensure_no_failures};
+use quorate_tests::product::load::Target;
 use quorate_tests::product::{Fleet, workload};
 
 const NODES: [&str; 2] = ["n1", "w1"];
@@ -45,7 +45,7 @@ fn adopt_under_load(fleet: &Fleet) -> Result<()> {
         adopt_and_apply(fleet, "n1", &[&edits[0], &edits[1]])?;
         workload::answer(n1).map(drop)
     })?;
-    ensure_no_failures(&load.finish()?, SOME)
+    ensure_undisturbed(load)
 }
 
 fn a_new_coordinator_takes_over(fleet: &mut Fleet) -> Result<()> {

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use quorate_tests::product::Fleet;
-use quorate_tests::product::load::{Access, Counts, Load, Target};
+use quorate_tests::product::load::{Access, Counts, Load, Target, ensure_no_failures};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -47,4 +47,12 @@ pub fn ensure_none_failed(counts: &Counts) -> Result<()> {
     ensure!(counts.failed == 0, "requests failed: {counts}");
     ensure!(counts.ok >= SOME, "too few requests: {counts}");
     Ok(())
+}
+
+/// Stops the load once [`SOME`] more requests have succeeded, and checks that none failed and that no watch ended.
+pub fn ensure_undisturbed(load: Load) -> Result<()> {
+    load.answered(SOME, ANSWERED)?;
+    let counts = load.finish()?;
+    println!("{counts}");
+    ensure_no_failures(&counts, SOME)
 }

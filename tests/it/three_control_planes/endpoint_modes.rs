@@ -6,11 +6,11 @@ use crate::support::fleets::{
 };
 use crate::support::rotation::rotate;
 use crate::support::steps::steps;
-use crate::support::traffic::{SOME, start_load};
+use crate::support::traffic::{ensure_undisturbed, start_load};
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::kubernetes::kubectl;
-use quorate_tests::product::load::{Access, Load, Target, ensure_no_failures};
+use quorate_tests::product::load::{Access, Load, Target};
 use quorate_tests::product::{Fleet, endpoint, kubernetes, virtual_ip};
 use serde_json::Value;
 use std::time::Duration;
@@ -43,7 +43,7 @@ fn a_cluster_moves_through_every_kind_of_endpoint_and_back() -> Result<()> {
     let ready = kubernetes::readiness(&n1)?;
     steps!(&mut cluster => node_local, to_virtual_ip, dns_placement_returns, back_to_load_balancer, to_first_address)?;
     kubernetes::ensure_stayed_ready(&n1, &ready)?;
-    ensure_no_failures(&cluster.load.finish()?, SOME)
+    ensure_undisturbed(cluster.load)
 }
 
 fn node_local(cluster: &mut Cluster) -> Result<()> {

@@ -9,9 +9,9 @@ use crate::support::nodes::{ensure_leadership_transfer, make_etcd_leader, node_c
 use crate::support::recovery::restore_new_snapshot;
 use crate::support::rotation::move_clients;
 use crate::support::steps::steps;
-use crate::support::traffic::{SOME, start_load, without_failed_requests_at};
+use crate::support::traffic::{ensure_undisturbed, start_load, without_failed_requests_at};
 use anyhow::{Context, Result};
-use quorate_tests::product::load::{Target, ensure_no_failures};
+use quorate_tests::product::load::Target;
 use quorate_tests::product::{Fleet, endpoint, etcd, kubernetes, virtual_ip};
 
 #[test]
@@ -37,7 +37,7 @@ fn rotate_to_a_name(fleet: &Fleet) -> Result<()> {
     endpoint::finish(fleet, &operation)?;
     endpoint::wait_converged(fleet, CLUSTER, &to)?;
     ensure_san(fleet, &access, &to.host, true)?;
-    ensure_no_failures(&load.finish()?, SOME)
+    ensure_undisturbed(load)
 }
 
 fn under_load(fleet: &Fleet, change: impl FnOnce() -> Result<()>) -> Result<()> {

@@ -6,12 +6,12 @@ use crate::support::certificates::{change_certificates, ensure_san};
 use crate::support::expect::all_ready;
 use crate::support::fleets::{CLUSTER, FIVE_NODES, api_on, behind_load_balancers};
 use crate::support::rotation::{ensure_rotated, move_clients, rotate};
-use crate::support::traffic::{SOME, start_load};
+use crate::support::traffic::{ensure_undisturbed, start_load};
 use anyhow::{Context, Result, bail, ensure};
 use quorate_tests::kit;
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::kubernetes::kubectl;
-use quorate_tests::product::load::{Target, ensure_no_failures};
+use quorate_tests::product::load::Target;
 use quorate_tests::product::{Fleet, by_hand, endpoint, kubernetes};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -69,7 +69,7 @@ fn an_endpoint_moves_and_nodes_join_at_the_new_one() -> Result<()> {
         change_certificates(&fleet, &["set-names", change, "more.lab"])?;
         ensure_san(&fleet, &access, "more.lab", served)?;
     }
-    ensure_no_failures(&load.finish()?, SOME)
+    ensure_undisturbed(load)
 }
 
 fn stale_reference_is_repaired(fleet: &Fleet, old: &Target, now: &Target) -> Result<()> {

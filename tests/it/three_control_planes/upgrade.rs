@@ -11,13 +11,13 @@ use crate::support::fleets::{CLUSTER, FIVE_NODES, FORM, MEMBERS, SOON, edit, hos
 use crate::support::nodes::node_command;
 use crate::support::rotation::rotate;
 use crate::support::steps::steps;
-use crate::support::traffic::{SOME, start_load, without_failed_requests};
+use crate::support::traffic::{ensure_undisturbed, start_load, without_failed_requests};
 use crate::support::updates::{PROGRAMS, Processes, UPGRADED, ensure_release};
 use anyhow::{Result, ensure};
 use quorate_tests::kit;
 use quorate_tests::lab::{Host, Lab, eventually};
 use quorate_tests::product::kubernetes::kubectl;
-use quorate_tests::product::load::{Target, ensure_no_failures};
+use quorate_tests::product::load::Target;
 use quorate_tests::product::{Fleet, budget, kubernetes, virtual_ip};
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -61,7 +61,7 @@ fn grow(fleet: &Fleet) -> Result<()> {
     let (from, to) = (Target::ip(n1, 6443), virtual_ip::api());
     let (access, load) = start_load(fleet, "n1", &from)?;
     rotate(fleet, &access, &load, &from, &to)?;
-    ensure_no_failures(&load.finish()?, SOME)?;
+    ensure_undisturbed(load)?;
     fleet
         .write_file("cluster.yaml", &fleet.quorate(&["cluster", "export"])?)
         .map(drop)

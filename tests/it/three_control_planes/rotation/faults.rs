@@ -5,7 +5,7 @@ use crate::support::fleets::{CLUSTER, MEMBERS, api_on, behind_load_balancers};
 use crate::support::nodes::{kill, kill_agents};
 use crate::support::rotation::{ensure_names, leave_address, move_clients};
 use crate::support::steps::steps;
-use crate::support::traffic::{ANSWERED, SOME, start_load};
+use crate::support::traffic::{ANSWERED, SOME, ensure_undisturbed, start_load};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::load::{Access, Load, Target, ensure_no_failures};
@@ -167,7 +167,7 @@ fn members_are_off(fixture: &Fixture) -> Result<()> {
     n3.boot()?;
     fleet.wait_health(CLUSTER, "healthy", BACK)?;
     fixture.settled(two, one).context("after n3 came back")?;
-    ensure_no_failures(&load.finish()?, SOME)?;
+    ensure_undisturbed(load)?;
 
     // Without the flag, the drop continues automatically once the member returns.
     power_off(fleet, n2)?;
