@@ -27,10 +27,8 @@ use std::collections::{BTreeMap, BTreeSet};
 impl Operation for Removal {
     fn next(&self, cx: Inputs<'_>) -> Decision {
         let mut decision = rollout::next(self, cx);
-        // The node also stays out of the load balancers while it is not admitted, for example because it is unreachable, unless
-        // clients have no other API server.
-        let stays_out =
-            |it| self.leaves_balancers(cx, it) && outage::last_api_server(cx, it).is_none();
+        // The node also stays out of the load balancers while it is not admitted, for example because it is unreachable.
+        let stays_out = |it| self.leaves_balancers(cx, it);
         if cx.desired.node(&self.node).is_none_or(stays_out) {
             decision.out_of_balancers.insert(self.node.clone());
         }
@@ -104,9 +102,10 @@ impl Rollout for Removal {
         has_clients(self, cx, node).then_some(Outage::Removal)
     }
 
-    /// The node stays in the load balancers for as long as its replacement is awaited.
-    fn leaves_balancers(&self, cx: Inputs<'_>, _: &DesiredNode) -> bool {
+    /// The node stays in the load balancers for as long as its replacement is awaited, or clients have no other API server.
+    fn leaves_balancers(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
         removal::awaited_replacement(cx.facts, cx.desired, self, cx.now).is_none()
+            && outage::last_api_server(cx, node).is_none()
     }
 
     fn needs_drain(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {

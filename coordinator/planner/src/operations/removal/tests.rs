@@ -70,6 +70,8 @@ fn the_last_api_server_stays_in_the_load_balancer_and_is_not_stopped() {
     let decision = decide(&facts, &desired, NOW);
     assert_eq!(decision.out_of_balancers, names(&[]));
     assert_blocked(decision, WaitReason::ApiNotReady(name("n1")));
+    facts.etcd.list = MemberList::Unknown;
+    assert_eq!(decide(&facts, &desired, NOW).out_of_balancers, names(&[]));
 }
 
 #[test]
