@@ -74,12 +74,14 @@ fn debian_13_builds_for_older_releases_with_the_sysroot() -> Result<()> {
 #[test]
 #[ignore = "runs in tests/run full"]
 fn an_arm64_agent_enrolls_and_forms_an_etcd_member() -> Result<()> {
+    // The build takes every core for minutes, so no other test may run meanwhile.
+    let lab = Lab::open()?;
     let mixed = Packages {
         coordinator: packages()?.coordinator.clone(),
         agent: arm64::packages()?.agent,
     };
     let emulation = arm64::Emulation::start()?;
-    let mut fleet = Fleet::of_release(Lab::open_beside()?, &[], mixed)?;
+    let mut fleet = Fleet::of_release(lab, &[], mixed)?;
     let host = emulation.host(&fleet.lab, "n1")?;
     fleet.nodes.push(host.clone());
     fleet.enroll(&host)?;
