@@ -116,7 +116,7 @@ fn image_is_replaced(fleet: &Fleet) -> Result<()> {
         std::fs::write(root.path().join("content"), content)?;
         kit::image::pack(IMAGE, &[root.path()], &["app"], &out.path().join("app.tar"))?;
         fleet.add_artifacts(out.path())?;
-        fleet.apply(&files::file(fleet)?, FORM)?;
+        fleet.apply(&fleet.applied()?, FORM)?;
         let list = [
             "ctr",
             "-n",

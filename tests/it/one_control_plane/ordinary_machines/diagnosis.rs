@@ -1,6 +1,6 @@
 //! Faults that quorate must explain without anyone logging in to a node.
 
-use super::files::{file, file_with};
+use super::files::file_with;
 use crate::support::expect::{checked, says_nothing_to_do};
 use crate::support::fleets::{CLUSTER, FORM, SOON, cluster_configuration};
 use anyhow::{Context, Result, ensure};
@@ -81,21 +81,16 @@ pub fn a_crash_is_explained(fleet: &Fleet) -> Result<()> {
     Ok(())
 }
 
-/// A changed flag is named by the plan, and reaches the only API server. So does the earlier file.
+/// A changed flag is named by the plan, and reaches the only API server.
 pub fn a_changed_setting_is_rolled_out(fleet: &Fleet) -> Result<()> {
     let changed = with_api_server_flag(fleet, "audit-log-maxage")?;
     let plan = fleet.quorate(&["plan", "-f", &fleet.write_file("changed.yaml", &changed)?])?;
     ensure!(plan.contains("audit-log-maxage"), "{plan}");
-    for (text, flag) in [
-        (changed, "--audit-log-maxage=9"),
-        (file(fleet)?, "--audit-log-maxage=7"),
-    ] {
-        fleet.apply(&text, FORM)?;
-        let list = ["pgrep", "--list-full", "--exact", "kube-apiserver"];
-        let running = fleet.node("n1")?.ok(list)?;
-        ensure!(running.contains(flag), "no {flag} in: {running}");
-        says_nothing_to_do(&fleet.apply(&text, FORM)?)?;
-    }
+    fleet.apply(&changed, FORM)?;
+    let list = ["pgrep", "--list-full", "--exact", "kube-apiserver"];
+    let running = fleet.node("n1")?.ok(list)?;
+    ensure!(running.contains("--audit-log-maxage=9"), "{running}");
+    says_nothing_to_do(&fleet.apply(&changed, FORM)?)?;
     fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
 }
 

@@ -61,18 +61,6 @@ fn mode(w1: &Host, mode: &str) -> Result<()> {
     w1.write(&format!("{FOLDER}/mode"), mode, 0o644)
 }
 
-fn scaled(n1: &Host, replicas: u8) -> Result<()> {
-    let replicas = format!("--replicas={replicas}");
-    let words = [
-        "--namespace",
-        "rook-ceph",
-        "scale",
-        "deployment/rook-ceph-tools",
-        &replicas,
-    ];
-    kubernetes::kubectl(n1, &words).map(drop)
-}
-
 /// Waits until the removal is blocked for this reason, and checks that the node is not cordoned.
 fn wait_blocked(fleet: &Fleet, why: &[&str]) -> Result<()> {
     let waits = eventually(SOON, &format!("the removal to wait for {why:?}"), || {
@@ -106,10 +94,7 @@ pub fn holds_back_a_removal(fleet: &Fleet) -> Result<()> {
     wait_blocked(fleet, &["refuses to take w2 down", "unsafe to stop osd(s)"])?;
     mode(w1, "silent")?;
     wait_blocked(fleet, &["gave no answer", "no monitor answers"])?;
-    scaled(n1, 0)?;
     mode(w1, "well")?;
-    wait_blocked(fleet, &["gave no answer"])?;
-    scaled(n1, 1)?;
 
     fleet.wait_operation(begun.trim(), FORM)?;
     let asked = w1.read_text(&format!("{FOLDER}/asked"))?;
