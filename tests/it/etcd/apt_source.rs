@@ -3,7 +3,7 @@
 mod load;
 mod uninstall;
 
-use crate::support::expect::ensure_voters;
+use crate::support::expect::{ensure_apply_fails, ensure_voters};
 use crate::support::fleets::FORM;
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, Lab};
@@ -36,16 +36,7 @@ fn packages_come_from_the_source_that_the_file_names() -> Result<()> {
 
     // A source signed with another key is rejected, and the error quotes apt.
     fleet.write_file(KEY, &another_key()?)?;
-    let output = fleet.try_apply(&text, FORM)?;
-    let printed = format!("{}{}", output.stdout, output.stderr);
-    ensure!(
-        output.status == 1,
-        "ended with {}: {printed}",
-        output.status
-    );
-    for part in ["n1", "NO_PUBKEY", "install.apt.key"] {
-        ensure!(printed.contains(part), "no {part:?} in: {printed}");
-    }
+    ensure_apply_fails(&fleet, &text, &["n1", "NO_PUBKEY", "install.apt.key"])?;
     let installed = n1.run(["dpkg-query", "--show", "etcd-server"])?;
     ensure!(!installed.success(), "installed: {}", installed.stdout);
 
@@ -81,12 +72,7 @@ fn an_expired_key_is_renewed_from_a_later_release() -> Result<()> {
     fleet.write_file(KEY, &source.expired_key)?;
     source.publish("v1.33/Release.key", source.expired_key.as_bytes())?;
     source.publish("v1.34/Release.key", another_key()?.as_bytes())?;
-    let output = fleet.try_apply(&text, FORM)?;
-    let printed = format!("{}{}", output.stdout, output.stderr);
-    ensure!(output.status == 1, "{printed}");
-    for part in ["install.apt.key expired on", "EXPKEYSIG"] {
-        ensure!(printed.contains(part), "no {part:?} in: {printed}");
-    }
+    ensure_apply_fails(&fleet, &text, &["install.apt.key expired on", "EXPKEYSIG"])?;
 
     source.publish("v1.35/Release.key", source.key.as_bytes())?;
     fleet.apply(&text, FORM)?;

@@ -1,5 +1,6 @@
 //! External load balancers. quorate uses one only after verifying that it reaches every member of this cluster.
 
+use crate::support::expect::ensure_apply_fails;
 use crate::support::fleets::{CLUSTER, FORM, MEMBERS, etcd_fleet_alone, hosts};
 use crate::support::rotation::rotate_to_external;
 use anyhow::{Context, Result, ensure};
@@ -132,13 +133,8 @@ fn forms_only_once_all_backends_are_listed(fixture: &Fixture) -> Result<()> {
     let (fleet, text) = (&fixture.fleet, fixture.file()?);
     let members = hosts(fleet, &MEMBERS)?;
     haproxy::serve(&fixture.balancer, &[Listener::right(RIGHT, &members[..2])])?;
-    let output = fleet.try_apply(&text, FORM)?;
-    let printed = format!("{}{}", output.stdout, output.stderr);
-    ensure!(
-        output.status == 1 && printed.contains("never leads to n3"),
-        "apply ended with {}: {printed}",
-        output.status
-    );
+    ensure_apply_fails(fleet, &text, &["never leads to n3"])?;
+
     haproxy::serve(&fixture.balancer, &[Listener::right(RIGHT, &members)])?;
     fleet.apply(&text, FORM)?;
     endpoint::wait_converged(fleet, CLUSTER, &fixture.at(RIGHT))?;

@@ -1,30 +1,16 @@
 //! Preflight reports the problems of all machines at once, and changes nothing until they are fixed.
 
-use crate::support::expect::ensure_voters;
-use crate::support::fleets::FORM;
+use crate::support::expect::{ensure_apply_fails, ensure_voters};
+use crate::support::fleets::{FORM, SOON};
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::Fleet;
-use std::time::Duration;
 
-const SOON: Duration = Duration::from_secs(60);
 /// Occupies a port.
 const LISTEN: &str =
     "my $port = IO::Socket::INET->new(LocalPort => shift, Listen => 5) or die; sleep";
 
-/// Runs an `apply` that must fail, and returns its output.
-pub fn refused(fleet: &Fleet, text: &str) -> Result<String> {
-    let output = fleet.try_apply(text, FORM)?;
-    let printed = format!("{}{}", output.stdout, output.stderr);
-    ensure!(
-        output.status == 1,
-        "ended with {}: {printed}",
-        output.status
-    );
-    Ok(printed)
-}
-
-pub fn ensure_contains(printed: &str, all: &[&str]) -> Result<()> {
+fn ensure_contains(printed: &str, all: &[&str]) -> Result<()> {
     for words in all {
         ensure!(printed.contains(words), "no {words:?} in: {printed}");
     }
@@ -41,9 +27,9 @@ pub fn reports_all_and_changes_nothing(fleet: &Fleet, text: &str) -> Result<()> 
     }
     // Wait until the ports are taken, because a machine that has passed preflight is not checked again.
     wait_listening(&taken, true)?;
-    let printed = refused(fleet, text)?;
-    ensure_contains(
-        &printed,
+    ensure_apply_fails(
+        fleet,
+        text,
         &[
             "port 2380 (etcd peers) is in use by perl",
             "port 8080 (load balancer, statistics) is in use by perl",

@@ -1,6 +1,6 @@
 //! The virtual IP on unsuitable networks, and through the changes of a cluster.
 
-use super::preflight::{ensure_contains, refused};
+use crate::support::expect::ensure_apply_fails;
 use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, etcd_fleet_alone, hosts};
 use crate::support::nodes::node_command;
 use crate::support::steps::steps;
@@ -69,8 +69,8 @@ fn cluster(fleet: &Fleet, words: &[&str]) -> Result<()> {
 
 fn address_in_use(fleet: &Fleet) -> Result<()> {
     let other = fleet.lab.host_at("other", ADDRESS)?;
-    let printed = refused(fleet, &text(fleet, &TWO)?)?;
-    ensure_contains(&printed, &["VirtualIP", &ADDRESS.to_string()])?;
+    let named = ["VirtualIP", &ADDRESS.to_string()];
+    ensure_apply_fails(fleet, &text(fleet, &TWO)?, &named)?;
     for host in &fleet.nodes {
         for program in ["/usr/bin/etcd", "/usr/sbin/haproxy", "/usr/sbin/keepalived"] {
             let installed = host.run(["test", "-e", program])?.success();
@@ -83,10 +83,9 @@ fn address_in_use(fleet: &Fleet) -> Result<()> {
 /// A cloud network delivers only the addresses that it has assigned to a machine.
 fn not_carried(fleet: &Fleet) -> Result<()> {
     let text = text(fleet, &TWO)?;
-    let printed = dropping(fleet, &format!("ip daddr {ADDRESS}"), || {
-        refused(fleet, &text)
+    dropping(fleet, &format!("ip daddr {ADDRESS}"), || {
+        ensure_apply_fails(fleet, &text, &["does not carry the virtual IP"])
     })?;
-    ensure_contains(&printed, &["does not carry the virtual IP"])?;
     fleet.apply(&text, FORM)?;
     serves(fleet)
 }

@@ -1,7 +1,7 @@
 //! From machines that have nothing to an air-gapped cluster with an application: pasted lines, a starter file and a bundle.
 
 use crate::support::expect::{all_ready, says_nothing_to_do};
-use crate::support::fleets::FORM;
+use crate::support::fleets::{CLUSTER, FORM, SOON};
 use crate::support::nodes::node_command;
 use crate::support::steps::steps;
 use anyhow::{Context, Result, ensure};
@@ -15,9 +15,7 @@ use quorate_tests::product::{Fleet, kubernetes, kubernetes_debs, registry};
 use sha2::{Digest, Sha256};
 use std::time::Duration;
 
-const CLUSTER: &str = "prod";
 const FILE: &str = "/root/cluster.yaml";
-const SOON: Duration = Duration::from_secs(60);
 const CHART: &str = "apiVersion: v2\nname: app\nversion: 1.0.0\n";
 const TEMPLATE: &str = r#"apiVersion: apps/v1
 kind: Deployment

@@ -1,7 +1,7 @@
 //! Ten machines join at once by a pasted line, with packages from behind a proxy. Then their agents are upgraded.
 
 use crate::support::expect::{all_ready, says_nothing_to_do};
-use crate::support::fleets::FORM;
+use crate::support::fleets::{CLUSTER, FORM};
 use anyhow::{Result, ensure};
 use quorate_tests::kit;
 use quorate_tests::lab::{Host, Lab};
@@ -10,7 +10,6 @@ use quorate_tests::product::packages::packages;
 use quorate_tests::product::registry::Registry;
 use quorate_tests::product::{Fleet, kubernetes};
 
-const CLUSTER: &str = "prod";
 const CONTROL_PLANES: [&str; 2] = ["n2", "n3"];
 const WORKERS: [&str; 6] = ["w1", "w2", "w3", "w4", "w5", "w6"];
 /// A worker that gets the line as user data.

@@ -1,7 +1,7 @@
 //! A worker with its own kernel joins by cloud-init and reboots. The control plane is a container, because emulation is too slow for it.
 
 use crate::support::expect::all_ready;
-use crate::support::fleets::FORM;
+use crate::support::fleets::{CLUSTER, FORM};
 use crate::support::nodes::node_command;
 use anyhow::{Result, ensure};
 use quorate_proto::v1::{Finding, Severity};
@@ -12,7 +12,6 @@ use quorate_tests::product::{Fleet, kubernetes, workload};
 use serde_json::Value;
 use std::time::Duration;
 
-const CLUSTER: &str = "prod";
 const NODES: [&str; 2] = ["n1", "vm"];
 /// Installing packages and importing images under emulation, with a debug build of the agent.
 const JOIN: Duration = Duration::from_secs(900);

@@ -1,6 +1,6 @@
 //! What tests expect of a cluster and of a command's output.
 
-use crate::support::fleets::{CLUSTER, SOON};
+use crate::support::fleets::{CLUSTER, FORM, SOON};
 use anyhow::{Result, bail, ensure};
 use quorate_tests::lab::{Host, Output, eventually};
 use quorate_tests::product::browser::Browser;
@@ -31,6 +31,11 @@ pub fn ensure_says(output: &Output, status: i32, texts: &[&str]) -> Result<()> {
         output.status
     );
     Ok(())
+}
+
+/// Applies a file that has to fail with each of the texts.
+pub fn ensure_apply_fails(fleet: &Fleet, file: &str, texts: &[&str]) -> Result<()> {
+    ensure_says(&fleet.try_apply(file, FORM)?, 1, texts)
 }
 
 pub fn all_ready(fleet: &Fleet, names: &[&str]) -> Result<()> {
