@@ -29,6 +29,8 @@ fn an_adopted_cluster_grows_is_upgraded_and_rolls_back() -> Result<()> {
     let fleet = kubernetes::fleet_of(Lab::open()?, &FIVE_NODES, &folder)?;
     virtual_ip::add_artifacts(&fleet)?;
     plain_cluster_in_use(&fleet, &folder)?;
+    // A pod without a controller would have the upgrade refused.
+    kubectl(fleet.node("n1")?, &["delete", "pod", "client"])?;
     adopt_and_apply(&fleet, "n1", &[])?;
     steps!(&fleet => grow, upgrade_under_load, edits_are_kept, bad_flag_is_rolled_back, remove_what_kubeadm_has_made)
 }

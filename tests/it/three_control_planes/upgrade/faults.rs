@@ -48,7 +48,10 @@ fn checks_refuse(fleet: &Fleet) -> Result<()> {
     budget::deploy(n1, "w1", budget::REPLICAS)?;
     let image = format!("--image={}", kit::BUSYBOX);
     kubectl(n1, &["run", "bare", &image, "--", "sleep", "1d"])?;
-    ask_api_server(n1, &format!("/apis/{REMOVED}/flowschemas"))?;
+    // Each API server knows only its own requests, and the first one that is checked ends the upgrade.
+    for host in hosts(fleet, &MEMBERS)? {
+        ask_api_server(host, &format!("/apis/{REMOVED}/flowschemas"))?;
+    }
     let text = kubernetes::with_version(&fleet.applied()?, &kit::release(kit::PREVIOUS)?)?;
     let output = fleet.try_apply(&text, FORM)?;
     let printed = format!("{}{}", output.stdout, output.stderr);
