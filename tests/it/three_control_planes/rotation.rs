@@ -4,7 +4,7 @@ mod faults;
 
 use crate::support::certificates::{change_certificates, ensure_san};
 use crate::support::expect::all_ready;
-use crate::support::fleets::{CLUSTER, FIVE_NODES, api_on, behind_load_balancers};
+use crate::support::fleets::{CLUSTER, FIVE_NODES, api_on, behind_load_balancers, hosts};
 use crate::support::rotation::{ensure_rotated, move_clients, rotate};
 use crate::support::traffic::{ensure_undisturbed, start_load};
 use anyhow::{Context, Result, bail, ensure};
@@ -12,9 +12,7 @@ use quorate_tests::kit;
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::kubernetes::kubectl;
 use quorate_tests::product::load::Target;
-use quorate_tests::product::{Fleet, by_hand, endpoint, kubernetes};
-use serde_json::Value;
-use std::collections::BTreeSet;
+use quorate_tests::product::{Fleet, by_hand, endpoint};
 use std::time::Duration;
 
 /// Time for a kubelet and kube-proxy to reconnect after being reconfigured.
@@ -50,7 +48,9 @@ fn an_endpoint_moves_and_nodes_join_at_the_new_one() -> Result<()> {
         &handed_out.replace(&from.to_string(), &to.to_string()),
     )?;
     all_ready(&fleet, &[&FIVE_NODES[..], &["w3"]].concat())?;
-    approved(n1, &FIVE_NODES)?;
+    eventually(RECONNECT, "w3 to request a serving certificate", || {
+        only_listed_nodes_are_approved(&fleet).map(Some)
+    })?;
     // quorate does not manage w3, so later rotations would not update it.
     fleet
         .lab
@@ -69,7 +69,9 @@ fn an_endpoint_moves_and_nodes_join_at_the_new_one() -> Result<()> {
         change_certificates(&fleet, &["set-names", change, "more.lab"])?;
         ensure_san(&fleet, &access, "more.lab", served)?;
     }
-    ensure_undisturbed(load)
+    ensure_undisturbed(load)?;
+    // By now the coordinator has had the request reviewed.
+    only_listed_nodes_are_approved(&fleet)
 }
 
 fn stale_reference_is_repaired(fleet: &Fleet, old: &Target, now: &Target) -> Result<()> {
@@ -89,28 +91,28 @@ fn stale_reference_is_repaired(fleet: &Fleet, old: &Target, now: &Target) -> Res
     Ok(())
 }
 
-/// Kubelet serving CSRs are approved for the nodes in the cluster file, and for no others.
-fn approved(n1: &Host, nodes: &[&str]) -> Result<()> {
-    eventually(RECONNECT, "serving certificates", || {
-        let text = kubernetes::kubectl(n1, &["get", "csr", "-o", "json"])?;
-        let list: Value = serde_json::from_str(&text)?;
-        let items = list["items"].as_array().context("no items")?;
-        let issued: BTreeSet<&str> = items
-            .iter()
-            .filter(|one| one["spec"]["signerName"] == "kubernetes.io/kubelet-serving")
-            .filter(|one| one["status"]["certificate"].is_string())
-            .filter_map(|one| {
-                one["spec"]["username"]
-                    .as_str()?
-                    .strip_prefix("system:node:")
-            })
-            .collect();
-        ensure!(
-            issued.iter().copied().eq(nodes.iter().copied()),
-            "{issued:?}"
-        );
-        Ok(Some(()))
-    })
+/// The nodes in the cluster file have serving certificates, and the request of w3 is not approved. Their own requests prove
+/// nothing, because Kubernetes deletes them after an hour, and the saved cluster may be older.
+fn only_listed_nodes_are_approved(fleet: &Fleet) -> Result<()> {
+    for host in hosts(fleet, &FIVE_NODES)? {
+        host.ok([
+            "test",
+            "-s",
+            "/var/lib/kubelet/pki/kubelet-server-current.pem",
+        ])?;
+    }
+    let get = [
+        "get",
+        "csr",
+        "--field-selector=spec.signerName=kubernetes.io/kubelet-serving",
+        r#"--output=jsonpath={range .items[?(@.spec.username=="system:node:w3")]}{.metadata.name} {.status}{end}"#,
+    ];
+    let requests = kubectl(fleet.node("n1")?, &get)?;
+    ensure!(
+        requests.contains("csr-") && !requests.contains("Approved"),
+        "the requests of w3 are {requests:?}"
+    );
+    Ok(())
 }
 
 /// Waits until the node's components connect only to the new address. A control plane's kubelet uses its own API
