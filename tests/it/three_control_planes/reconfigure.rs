@@ -184,7 +184,7 @@ fn guarded_node(host: &Host) -> Result<String> {
 
 fn blocked_drain(fleet: &Fleet) -> Result<()> {
     let (n1, text) = (fleet.node("n1")?, fleet.applied()?);
-    fleet.apply(&format!("{text}rollout: {{drainTimeout: 30s}}\n"), FORM)?;
+    fleet.apply(&format!("{text}rollout: {{drainTimeout: 10s}}\n"), FORM)?;
     budget::deploy(n1, "n2", budget::REPLICAS)?;
     let (pods, node) = (budget::pods(n1)?, guarded_node(n1)?);
     let output = fleet.quorate_output(&["node", "drain", &node, "--yes"], FORM)?;
@@ -232,7 +232,11 @@ fn reboot_required(fleet: &Fleet) -> Result<()> {
     )?;
     // The coordinator learns of the file from a later report of the agent.
     n3.ok(["systemctl", "restart", "quorate-agent"])?;
-    fleet.wait_connected("n3")?;
+    eventually(SOON, "n3 to need a reboot", || {
+        let plan = fleet.json(&["node", "reboot", "--required", "--dry-run"])?;
+        ensure!(plan["nodes"] == serde_json::json!(["n3"]), "{plan}");
+        Ok(Some(()))
+    })?;
     in_service(fleet)?;
     reboot(fleet, "--required", &["n3"])
 }
