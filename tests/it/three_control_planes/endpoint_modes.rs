@@ -148,25 +148,15 @@ impl Cluster {
     }
 
     fn file(&self) -> Result<String> {
-        let mut settings = format!(
-            "loadBalancer:
-  nodeLocal: {}
-",
-            self.modes.node_local
-        );
+        let mut settings = format!("loadBalancer:\n  nodeLocal: {}\n", self.modes.node_local);
         if self.modes.virtual_ip {
-            settings.push_str(&format!(
-                "  virtualIP: {}
-",
-                virtual_ip::ADDRESS
-            ));
+            settings.push_str(&format!("  virtualIP: {}\n", virtual_ip::ADDRESS));
         }
         let [first, now] =
             [&api_on(&self.fleet, "lb1")?, &self.modes.endpoint].map(Target::to_string);
         edit(
             &edit(&self.text, &first, &now)?,
-            "loadBalancer:
-",
+            "loadBalancer:\n",
             &settings,
         )
     }

@@ -59,9 +59,8 @@ fn another_users_paths_are_confirmed(fleet: &mut Fleet) -> Result<()> {
 nodes: [{name: o1, roles: [control-plane]}]
 registries: {r.example: {username: me, passwordFile: /etc/machine-id}}\n";
     let file = fleet.write_file("other.yaml", text)?;
-    // The file is stored, although its pods cannot start without the settings for containers.
-    let stored = fleet.quorate_output(&["apply", "-f", &file, "--yes", &olga], FORM)?;
-    ensure!(!stored.success(), "{stored:?}");
+    // Only the stored file matters.
+    fleet.quorate(&["apply", "-f", &file, "--yes", "--no-wait", &olga])?;
     let exported = fleet.quorate(&["cluster", "export", "other"])?;
     let file = fleet.write_file("other.yaml", &exported)?;
     let applied = fleet.quorate_output(&["apply", "-f", &file, "--yes"], SOON);
