@@ -81,8 +81,10 @@ impl<'a, U: Units> Follower<'a, U> {
                 () = self.watch.changed() => false,
                 _ = check.tick() => self.is_gone().await,
             };
+            // The unit writes its last lines just before its result, so they are read after it.
+            let result = self.result();
             self.follow();
-            if let Some(result) = self.result() {
+            if let Some(result) = result {
                 return JobOutcome::Finished(Box::new(result), None);
             }
             if gone {
