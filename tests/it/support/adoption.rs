@@ -21,9 +21,10 @@ const MAX_PODS: &str = "maxPods: 77";
 pub const IGNORED: &str =
     "ignorePreflightErrors: [SystemVerification, KernelModules, EtcdDiskLatency, UniqueMac]\n";
 /// The processes, and the files that they were started from. A child with its parent's name is left out, because it is about to
-/// run another program or is a draining HAProxy worker. A reload shows in the newest worker.
+/// run another program or is a draining HAProxy worker. So is a child of the agent, which asks programs for their versions. A reload shows
+/// in the newest worker.
 const STATE: &str = r"ps -eo pid,ppid,comm | awk '{name[$1] = $3; parent[$1] = $2}
-        END {for (id in parent) if (name[parent[id]] != name[id]) print id, name[id]}' |
+        END {for (id in parent) if (name[parent[id]] != name[id] && name[parent[id]] !~ /^quorate/) print id, name[id]}' |
         grep -E ' (containerd|coredns|etcd|haproxy|httpd|keepalived|kubelet|kube-[a-z]+)$' | sort
     pgrep --newest --list-name --exact haproxy
     find /etc/kubernetes /etc/containerd /etc/haproxy /var/lib/kubelet/*.yaml /var/lib/kubelet/*.env -type f -printf '%T@ %p\n' 2>/dev/null | sort";
