@@ -46,30 +46,14 @@ pub fn problem(status: &Status) -> Problem {
 }
 
 fn without_details(status: &Status) -> Problem {
-    let mut causes = Vec::new();
-    let mut next: Option<&(dyn Error + 'static)> = status.source();
-    while let Some(error) = next {
-        causes.push(error.to_string());
-        next = error.source();
-    }
-    // A TLS alert is the root cause, at the end of the error chain.
-    let alert = causes.iter().find_map(|cause| known_alert(cause));
-    if let Some((code, what, hint)) = alert {
-        return Problem::new(code, what)
-            .because(causes.pop().unwrap_or_default())
-            .next(hint);
-    }
-    let cause = causes.pop().unwrap_or_default();
+    let root = std::iter::successors(status.source(), |&it| it.source()).last();
+    let cause = root.map_or(status.message().to_owned(), ToString::to_string);
     match status.code() {
         tonic::Code::Unavailable | tonic::Code::Unknown | tonic::Code::Cancelled => Problem::new(
             Code::UnavailableCoordinator,
             "the coordinator cannot be reached",
         )
-        .because(if cause.is_empty() {
-            status.message().to_owned()
-        } else {
-            cause
-        })
+        .because(cause)
         .next("systemctl status quorate-coordinator on the coordinator; check its address and the network"),
         tonic::Code::DeadlineExceeded => Problem::new(
             Code::TimeoutCoordinator,
@@ -96,46 +80,6 @@ fn without_details(status: &Status) -> Problem {
             format!("{:?}: {}", status.code(), status.message()),
         ),
     }
-}
-
-/// Returns the problem code, message and next step for a TLS alert.
-fn known_alert(cause: &str) -> Option<(Code, &'static str, &'static str)> {
-    let known = [
-        (
-            "CertificateRevoked",
-            Code::UnauthenticatedRevoked,
-            "your certificate was revoked",
-            "ask an admin for a new one: quorate user create",
-        ),
-        (
-            "CertificateExpired",
-            Code::UnauthenticatedExpired,
-            "your certificate has expired",
-            "ask an admin for a new one: quorate user create",
-        ),
-        (
-            "CertificateRequired",
-            Code::UnauthenticatedCertificate,
-            "the coordinator requires a client certificate",
-            "check the context file",
-        ),
-        (
-            "UnknownCA",
-            Code::UnauthenticatedAuthority,
-            "the coordinator does not trust the CA of your certificate",
-            "check that the context file belongs to this coordinator",
-        ),
-        (
-            "UnknownIssuer",
-            Code::UnauthenticatedCoordinator,
-            "the coordinator's certificate was issued by another CA",
-            "check that the context file belongs to this coordinator",
-        ),
-    ];
-    known
-        .into_iter()
-        .find(|(alert, ..)| cause.contains(alert))
-        .map(|(_, code, what, next)| (code, what, next))
 }
 
 fn shorten(mut problem: Problem) -> Problem {
