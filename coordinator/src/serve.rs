@@ -11,21 +11,19 @@ use crate::engine::agents::bridge;
 use crate::engine::state::artifacts::ArtifactChooser;
 use crate::epoch::Epoch;
 use crate::files::hostname;
-use crate::server::console_access::{ConsoleAccess, Opened};
+use crate::server::console_access::ConsoleAccess;
 use crate::server::{self, AgentRuntime, Components};
 use crate::sessions::{SUPERSEDED, Sessions};
 use crate::store::Store;
 use crate::{VERSION, console, metrics};
 use anyhow::Context;
 use quorate_proto::v1::{Code, Problem};
-use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -43,13 +41,6 @@ pub struct Daemon {
     shutdown: CancellationToken,
     tasks: TaskTracker,
     _agents: AgentRuntime,
-}
-
-struct Listeners {
-    sessions: TcpListener,
-    enrollment: TcpListener,
-    console: mpsc::Receiver<Opened>,
-    metrics: Option<TcpListener>,
 }
 
 /// Runs until SIGTERM or SIGINT.
@@ -136,54 +127,37 @@ impl Daemon {
             auth,
             sessions,
             artifacts,
-            engine: Arc::clone(&engine) as _,
+            engine,
             epoch,
             transfers: Arc::default(),
             console: Arc::new(console),
             installation: Arc::new(Installation::of(config)?),
             addresses: config.addresses()?,
         };
-        let listeners = Listeners {
-            sessions: session_listener,
-            enrollment: enroll_listener,
-            console: opened,
-            metrics,
-        };
-        Daemon::serve(parts, &engine, listeners, agents)
-    }
 
-    fn serve(
-        parts: Components,
-        engine: &Arc<Engine>,
-        listeners: Listeners,
-        agents: AgentRuntime,
-    ) -> Result<Self, Problem> {
-        let Listeners {
-            sessions,
-            enrollment,
-            console,
-            metrics,
-        } = listeners;
         let shutdown = CancellationToken::new();
         let tasks = TaskTracker::new();
-        let session_address = local(&sessions)?;
-        let enroll_address = local(&enrollment)?;
+        let session_address = local(&session_listener)?;
+        let enroll_address = local(&enroll_listener)?;
         let metrics_address = metrics.as_ref().map(local).transpose()?;
-        let mutual =
-            server::serve_mutual(parts.clone(), sessions, Handle::current(), shutdown.clone());
-        let enroll = server::serve_enrollment(parts.clone(), enrollment, shutdown.clone());
+        let mutual = server::serve_mutual(
+            parts.clone(),
+            session_listener,
+            Handle::current(),
+            shutdown.clone(),
+        );
+        let enroll = server::serve_enrollment(parts.clone(), enroll_listener, shutdown.clone());
         tasks.spawn_on(stop_on_exit(mutual, shutdown.clone()), &agents.runtime);
         tasks.spawn(stop_on_exit(enroll, shutdown.clone()));
-        tasks.spawn(console::serve(parts.clone(), console, shutdown.clone()));
+        tasks.spawn(console::serve(parts.clone(), opened, shutdown.clone()));
         if let Some(listener) = metrics {
             tasks.spawn(metrics::serve(parts.clone(), listener, shutdown.clone()));
         }
         let auth = Arc::clone(&parts.auth);
         let stop = shutdown.clone();
         tasks.spawn(async move { auth.housekeeping(stop).await });
-        let stepping_down = step_down(parts.clone(), Arc::clone(engine));
-        let stop = shutdown.clone();
-        tasks.spawn(async move { stop.run_until_cancelled(stepping_down).await.unwrap_or(()) });
+        let stepping_down = step_down(parts.clone());
+        tasks.spawn(shutdown.clone().run_until_cancelled_owned(stepping_down));
         tasks.close();
         Ok(Daemon {
             parts,
@@ -223,9 +197,9 @@ fn metrics_listener(address: SocketAddr, store: &Store) -> Option<TcpListener> {
 }
 
 /// Once agents follow a newer coordinator, stops the engine and disconnects the remaining agents so that they move too.
-async fn step_down(parts: Components, engine: Arc<Engine>) {
+async fn step_down(parts: Components) {
     parts.epoch.superseded().await;
-    engine.stop();
+    parts.engine.stop();
     parts.sessions.end_all(SUPERSEDED);
 }
 

@@ -30,7 +30,7 @@ use crate::epoch::Epoch;
 use crate::sessions::Sessions;
 use crate::store::Store;
 use agent::AgentService;
-use authorize::{Authorize, Authorized};
+use authorize::Authorized;
 use console_access::ConsoleAccess;
 use enrollment::EnrollmentService;
 use http2::ConnectionSettings;
@@ -48,7 +48,6 @@ use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
-use tower::Layer;
 pub use transfers::Transfers;
 
 /// The maximum age of a connection, which bounds how stale its certificate check can be.
@@ -117,14 +116,14 @@ pub async fn serve_mutual(
 
 /// The services for agents and operators, behind the table of roles. The console calls them in the same way as the command line.
 pub fn api(parts: Components, shutdown: &CancellationToken) -> Authorized<Routes> {
-    let authorize = Authorize::new(Arc::clone(&parts.auth), Arc::clone(&parts.epoch));
     let agent = AgentServer::new(AgentService::new(parts.clone(), shutdown.clone()))
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES);
-    let operator = OperatorServer::new(OperatorService::new(parts, shutdown.clone()))
+    let operator = OperatorServer::new(OperatorService::new(parts.clone(), shutdown.clone()))
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_ANSWER_BYTES);
-    authorize.layer(Routes::new(agent).add_service(operator).prepare())
+    let routes = Routes::new(agent).add_service(operator).prepare();
+    Authorized::new(parts.auth, parts.epoch, routes)
 }
 
 /// Serves machines that have no certificate yet.
@@ -142,15 +141,11 @@ pub async fn serve_enrollment(
         Handle::current(),
         shutdown.clone(),
     );
+    let service = EnrollmentService(parts.clone());
     let incoming = agent_package::serve_downloads(incoming, parts.artifacts, shutdown.clone());
-    let authorize = Authorize::new(Arc::clone(&parts.auth), Arc::clone(&parts.epoch));
-    let enrollment = EnrollmentServer::new(EnrollmentService::new(
-        parts.auth,
-        parts.sessions,
-        parts.engine,
-    ))
-    .max_decoding_message_size(MAX_ENROLL_BYTES)
-    .max_encoding_message_size(MAX_MESSAGE_BYTES);
-    let routes = Routes::new(enrollment).prepare();
-    http2::serve(incoming, authorize.layer(routes), ENROLLMENT, shutdown).await;
+    let enrollment = EnrollmentServer::new(service)
+        .max_decoding_message_size(MAX_ENROLL_BYTES)
+        .max_encoding_message_size(MAX_MESSAGE_BYTES);
+    let routes = Authorized::new(parts.auth, parts.epoch, Routes::new(enrollment).prepare());
+    http2::serve(incoming, routes, ENROLLMENT, shutdown).await;
 }

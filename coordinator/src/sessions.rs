@@ -321,18 +321,12 @@ impl Sessions {
     pub fn end_all(&self, reason: &str) {
         let mut nodes = self.lock();
         let live = nodes.values().filter(|entry| entry.live.is_some()).count();
-        let goodbye = Goodbye {
-            reason: reason.to_owned(),
-            return_within_ms: u32::try_from(live).unwrap_or(u32::MAX) / RETURN_PER_MS,
-        };
+        let within_ms = u32::try_from(live).unwrap_or(u32::MAX) / RETURN_PER_MS;
+        let goodbye = goodbye_within(reason, within_ms);
         for entry in nodes.values_mut() {
             entry.view.connected = false;
             if let Some(live) = entry.live.take() {
-                let goodbye = coordinator_message::Message::Goodbye(goodbye.clone());
-                let goodbye = CoordinatorMessage {
-                    message: Some(goodbye),
-                };
-                let _ = live.outbox.try_send(Box::new(goodbye));
+                let _ = live.outbox.try_send(Box::new(goodbye.clone()));
                 live.ended.cancel();
             }
         }
@@ -367,9 +361,13 @@ pub const SUPERSEDED: &str = "there is a newer coordinator";
 
 /// The last message of a session.
 pub fn goodbye(reason: &str) -> CoordinatorMessage {
+    goodbye_within(reason, 0)
+}
+
+fn goodbye_within(reason: &str, return_within_ms: u32) -> CoordinatorMessage {
     let goodbye = Goodbye {
         reason: reason.to_owned(),
-        return_within_ms: 0,
+        return_within_ms,
     };
     CoordinatorMessage {
         message: Some(coordinator_message::Message::Goodbye(goodbye)),

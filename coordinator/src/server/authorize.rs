@@ -12,7 +12,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use tonic::body::Body;
-use tower::{Layer, Service};
+use tower::Service;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Allowed {
@@ -145,16 +145,17 @@ fn stale_certificate(caller: &Caller, code: Code, what: &str) -> Problem {
     Problem::new(code, what).next(next)
 }
 
-/// The layer in front of all services of a listener.
+/// The services of a listener, behind the table of roles.
 #[derive(Clone)]
-pub struct Authorize {
+pub struct Authorized<S> {
     auth: Arc<Auth>,
     epoch: Arc<Epoch>,
+    inner: S,
 }
 
-impl Authorize {
-    pub fn new(auth: Arc<Auth>, epoch: Arc<Epoch>) -> Self {
-        Authorize { auth, epoch }
+impl<S> Authorized<S> {
+    pub fn new(auth: Arc<Auth>, epoch: Arc<Epoch>, inner: S) -> Self {
+        Authorized { auth, epoch, inner }
     }
 
     fn check(&self, request: &http::Request<Body>) -> Result<(), Problem> {
@@ -206,23 +207,6 @@ impl Authorize {
     }
 }
 
-impl<S> Layer<S> for Authorize {
-    type Service = Authorized<S>;
-
-    fn layer(&self, inner: S) -> Authorized<S> {
-        Authorized {
-            rules: self.clone(),
-            inner,
-        }
-    }
-}
-
-#[derive(Clone)]
-pub struct Authorized<S> {
-    rules: Authorize,
-    inner: S,
-}
-
 impl<S> Service<http::Request<Body>> for Authorized<S>
 where
     S: Service<http::Request<Body>, Response = http::Response<Body>>,
@@ -237,7 +221,7 @@ where
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        match self.rules.check(&request) {
+        match self.check(&request) {
             Ok(()) if request.uri().path().starts_with(OPERATOR) => {
                 let call = self.inner.call(request);
                 Box::pin(async move {

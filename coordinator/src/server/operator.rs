@@ -3,12 +3,12 @@
 mod artifacts;
 mod audit;
 mod backup;
+mod certificates;
 mod logs;
 mod nodes;
 mod snapshots;
 mod support_bundle;
 mod tokens;
-mod users;
 
 use super::agent::caller;
 use super::status::to_status;
@@ -115,7 +115,8 @@ impl Operator for OperatorService {
         request: Request<RevokeTokenRequest>,
     ) -> Answer<RevokeTokenResponse> {
         let (who, request) = open(request)?;
-        answer(tokens::revoke(&self.parts, &who, &request).await)
+        let revoked = self.parts.auth.revoke_token(&who, &request.id).await;
+        answer(revoked.map(|()| RevokeTokenResponse {}))
     }
 
     async fn list_nodes(&self, request: Request<ListNodesRequest>) -> Answer<ListNodesResponse> {
@@ -184,7 +185,8 @@ impl Operator for OperatorService {
         request: Request<RemoveArtifactRequest>,
     ) -> Answer<RemoveArtifactResponse> {
         let (who, request) = open(request)?;
-        answer(artifacts::remove(&self.parts, &who, &request).await)
+        let removed = self.parts.artifacts.remove(&who, &request.digest).await;
+        answer(removed.map(|()| RemoveArtifactResponse {}))
     }
 
     async fn list_artifacts(
@@ -192,7 +194,8 @@ impl Operator for OperatorService {
         request: Request<ListArtifactsRequest>,
     ) -> Answer<ListArtifactsResponse> {
         open(request)?;
-        answer(artifacts::list(&self.parts))
+        let listed = self.parts.artifacts.list().map_err(Problem::from);
+        answer(listed.map(|artifacts| ListArtifactsResponse { artifacts }))
     }
 
     async fn create_user(&self, request: Request<CreateUserRequest>) -> Answer<CreateUserResponse> {
@@ -202,8 +205,9 @@ impl Operator for OperatorService {
 
     async fn revoke_user(&self, request: Request<RevokeUserRequest>) -> Answer<RevokeUserResponse> {
         let (who, request) = open(request)?;
-        let parts = self.parts.clone();
-        answer(run_to_completion(async move { users::revoke(&parts, &who, &request).await }).await)
+        let auth = self.parts.auth.clone();
+        let revoked = run_to_completion(async move { auth.revoke_user(&who, &request.name).await });
+        answer(revoked.await.map(|()| RevokeUserResponse {}))
     }
 
     async fn list_certificates(
@@ -211,7 +215,7 @@ impl Operator for OperatorService {
         request: Request<ListCertificatesRequest>,
     ) -> Answer<ListCertificatesResponse> {
         let (_, request) = open(request)?;
-        answer(users::certificates(&self.parts, &request))
+        answer(certificates::issued(&self.parts, &request))
     }
 
     async fn list_audit(&self, request: Request<ListAuditRequest>) -> Answer<ListAuditResponse> {
@@ -259,13 +263,8 @@ impl Operator for OperatorService {
         request: Request<CloseConsoleRequest>,
     ) -> Answer<CloseConsoleResponse> {
         let (who, _) = open(request)?;
-        answer(
-            self.parts
-                .console
-                .close(&who)
-                .await
-                .map(|()| CloseConsoleResponse {}),
-        )
+        let closed = self.parts.console.close(&who).await;
+        answer(closed.map(|()| CloseConsoleResponse {}))
     }
 
     async fn show_certificates(
@@ -273,6 +272,6 @@ impl Operator for OperatorService {
         request: Request<ShowCertificatesRequest>,
     ) -> Answer<ShowCertificatesResponse> {
         let (who, request) = open(request)?;
-        answer(users::show_certificates(&self.parts, &who, request).await)
+        answer(certificates::show(&self.parts, &who, request).await)
     }
 }

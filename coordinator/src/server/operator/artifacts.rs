@@ -1,4 +1,4 @@
-//! Uploads, lists and removes artifacts.
+//! Receives the upload of an artifact.
 
 use crate::artifacts::{Chunks, Upload};
 use crate::server::Components;
@@ -32,21 +32,6 @@ pub async fn add(
         digest,
         already_there: upload == Upload::AlreadyThere,
     })
-}
-
-pub fn list(parts: &Components) -> Result<ListArtifactsResponse, Problem> {
-    Ok(ListArtifactsResponse {
-        artifacts: parts.artifacts.list()?,
-    })
-}
-
-pub async fn remove(
-    parts: &Components,
-    who: &str,
-    request: &RemoveArtifactRequest,
-) -> Result<RemoveArtifactResponse, Problem> {
-    parts.artifacts.remove(who, &request.digest).await?;
-    Ok(RemoveArtifactResponse {})
 }
 
 fn invalid_upload() -> Problem {

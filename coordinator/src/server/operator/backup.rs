@@ -7,7 +7,6 @@ use crate::store::Transaction;
 use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
 use quorate_proto::v1::{Code, FileChunk, Problem};
 use std::io::{BufWriter, Write};
-use std::sync::Arc;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -30,10 +29,9 @@ pub async fn start(parts: &Components, who: &str) -> Result<Chunks, Problem> {
     let copy = parts.store.copy();
     let installation = backup::Installation::clone(&parts.installation);
     let (sender, chunks) = mpsc::channel(AHEAD);
-    let sender = Arc::new(sender);
     tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        let to = BufWriter::with_capacity(ARTIFACT_CHUNK_BYTES, Sending(Arc::clone(&sender)));
+        let to = BufWriter::with_capacity(ARTIFACT_CHUNK_BYTES, Sending(sender.clone()));
         if let Err(problem) = backup::write(installation, &copy, to) {
             // The client may have disconnected.
             let _ = sender.blocking_send(Err(to_status(problem)));
@@ -42,7 +40,7 @@ pub async fn start(parts: &Components, who: &str) -> Result<Chunks, Problem> {
     Ok(ReceiverStream::new(chunks))
 }
 
-struct Sending(Arc<mpsc::Sender<Result<FileChunk, Status>>>);
+struct Sending(mpsc::Sender<Result<FileChunk, Status>>);
 
 impl Write for Sending {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {

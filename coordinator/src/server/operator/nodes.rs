@@ -60,12 +60,11 @@ pub fn list(parts: &Components, request: &ListNodesRequest) -> Result<ListNodesR
 }
 
 fn matches_filter(request: &ListNodesRequest, home: Option<&NodePlacement>) -> bool {
-    let of = |home: &NodePlacement| {
-        (request.cluster.is_empty() || request.cluster == home.cluster)
-            && (request.role.is_empty() || home.roles.split(',').any(|it| it == request.role))
-    };
     match home {
-        Some(home) => of(home),
+        Some(home) => {
+            (request.cluster.is_empty() || request.cluster == home.cluster)
+                && (request.role.is_empty() || home.roles.split(',').any(|it| it == request.role))
+        }
         None => request.cluster.is_empty() && request.role.is_empty(),
     }
 }

@@ -3,7 +3,7 @@
 mod archive;
 mod summary;
 
-use super::{logs, nodes, users};
+use super::{certificates, logs, nodes};
 use crate::clock;
 use crate::server::Components;
 use crate::store::Transaction;
@@ -89,31 +89,21 @@ async fn of_coordinator(
 ) -> Result<(Evidence, Files), Problem> {
     let (engine, named) = (&parts.engine, || cluster.to_owned());
     let checks = engine.check(who, CheckRequest { cluster: named() }).await?;
-    let status = engine
-        .status(
-            who,
-            StatusRequest {
-                cluster: named(),
-                ..Default::default()
-            },
-        )
-        .await?;
-    let nodes = nodes::list(
-        parts,
-        &ListNodesRequest {
-            cluster: named(),
-            ..Default::default()
-        },
-    )?;
-    let certificates = users::show_certificates(
-        parts,
-        who,
-        ShowCertificatesRequest {
-            cluster: named(),
-            ..Default::default()
-        },
-    )
-    .await?;
+    let request = StatusRequest {
+        cluster: named(),
+        ..Default::default()
+    };
+    let status = engine.status(who, request).await?;
+    let request = ListNodesRequest {
+        cluster: named(),
+        ..Default::default()
+    };
+    let nodes = nodes::list(parts, &request)?;
+    let request = ShowCertificatesRequest {
+        cluster: named(),
+        ..Default::default()
+    };
+    let certificates = certificates::show(parts, who, request).await?;
     let mut operations = engine
         .list_operations(who, ListOperationsRequest {})
         .await?;

@@ -88,12 +88,3 @@ pub fn list(
         tokens,
     })
 }
-
-pub async fn revoke(
-    parts: &Components,
-    who: &str,
-    request: &RevokeTokenRequest,
-) -> Result<RevokeTokenResponse, Problem> {
-    parts.auth.revoke_token(who, &request.id).await?;
-    Ok(RevokeTokenResponse {})
-}

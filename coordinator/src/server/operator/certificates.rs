@@ -1,4 +1,4 @@
-//! Revokes users and lists certificates.
+//! Lists certificates.
 
 use crate::auth::CertificateRecord;
 use crate::engine::{COORDINATOR, coordinator_certificate, in_state};
@@ -6,17 +6,8 @@ use crate::server::Components;
 use crate::{clock, pagination};
 use quorate_proto::v1::*;
 
-pub async fn revoke(
-    parts: &Components,
-    who: &str,
-    request: &RevokeUserRequest,
-) -> Result<RevokeUserResponse, Problem> {
-    parts.auth.revoke_user(who, &request.name).await?;
-    Ok(RevokeUserResponse {})
-}
-
 /// Lists the certificates on the nodes. If no cluster is named, the coordinator's own certificates come first.
-pub async fn show_certificates(
+pub async fn show(
     parts: &Components,
     who: &str,
     request: ShowCertificatesRequest,
@@ -34,7 +25,7 @@ pub async fn show_certificates(
 }
 
 /// Lists the issued certificates by expiry, earliest first.
-pub fn certificates(
+pub fn issued(
     parts: &Components,
     request: &ListCertificatesRequest,
 ) -> Result<ListCertificatesResponse, Problem> {
