@@ -33,7 +33,7 @@ pub use key::{Key, Kind, Prefix, number};
 pub use record::Revision;
 pub(crate) use recovery::GAP;
 pub use simulated::{SimulatedDisk, WritePhase, Written};
-pub use transaction::{AuditRecord, Condition, Transaction};
+pub use transaction::{AuditRecord, Transaction};
 
 use crate::instruments::INSTRUMENTS;
 use durable::Durable;
@@ -56,7 +56,7 @@ pub const AUDIT_KEPT: usize = 20_000;
 /// Finished operations that are kept, for `quorate operations`.
 pub const FINISHED_OPERATIONS_KEPT: usize = 500;
 
-/// A value and the revision that wrote it, for [`Condition::Unchanged`].
+/// A value and the revision that wrote it, for [`Transaction::unchanged`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry<T> {
     pub value: T,

@@ -54,36 +54,25 @@ impl StoreError {
 
 impl From<StoreError> for Problem {
     fn from(error: StoreError) -> Self {
-        let problem = Problem::new(error.code(), error.to_string());
+        let what = error.to_string();
+        let problem = |code| Problem::new(code, what);
+        let restart =
+            "restart the coordinator: it restores its newest export and reports the result";
         match error {
-            StoreError::Locked(_) => problem
+            StoreError::Locked(_) => problem(Code::StoreLocked)
                 .because("the coordinator service is running")
                 .next("systemctl status quorate-coordinator"),
-            StoreError::Conflict(_) => problem
+            StoreError::Conflict(_) => problem(Code::ConflictChanged)
                 .because("two requests changed the same record at the same time")
                 .next("check the current state and try again"),
-            StoreError::NoSpace(path) => problem
+            StoreError::NoSpace(path) => problem(Code::ExhaustedDisk)
                 .at(path.display().to_string())
                 .next("free up disk space; the coordinator resumes automatically"),
-            StoreError::Corrupt(_) | StoreError::Decode { .. } => problem.next(
-                "restart the coordinator: it restores its newest export and reports the result",
-            ),
-            StoreError::Io { .. } | StoreError::Encode { .. } | StoreError::Closed => problem,
-        }
-    }
-}
-
-impl StoreError {
-    fn code(&self) -> Code {
-        match self {
-            StoreError::Locked(_) => Code::StoreLocked,
-            StoreError::Io { .. } => Code::StoreIo,
-            StoreError::Corrupt(_) => Code::StoreCorrupt,
-            StoreError::Conflict(_) => Code::ConflictChanged,
-            StoreError::Encode { .. } => Code::StoreEncode,
-            StoreError::Decode { .. } => Code::StoreDecode,
-            StoreError::NoSpace(_) => Code::ExhaustedDisk,
-            StoreError::Closed => Code::UnavailableStore,
+            StoreError::Corrupt(_) => problem(Code::StoreCorrupt).next(restart),
+            StoreError::Decode { .. } => problem(Code::StoreDecode).next(restart),
+            StoreError::Io { .. } => problem(Code::StoreIo),
+            StoreError::Encode { .. } => problem(Code::StoreEncode),
+            StoreError::Closed => problem(Code::UnavailableStore),
         }
     }
 }

@@ -58,7 +58,7 @@ pub(crate) fn open(paths: &Paths) -> Result<Opened, StoreError> {
     }
     let lock = Lock::take(&paths.folder)?;
     export::remove_unfinished(&paths.exports())?;
-    remove_import(paths)?;
+    remove_folder(&paths.import())?;
     let (disk, records) = match attempt(paths)? {
         Attempt::Whole(disk, records) => (compacted(paths, disk, &records)?, records),
         Attempt::Damaged(reason, salvaged) => {
@@ -88,7 +88,7 @@ fn attempt(paths: &Paths) -> Result<Attempt, StoreError> {
         if exported.is_some() || !wal::list(&exports)?.is_empty() {
             return Ok(Attempt::Damaged("the database is missing".to_owned(), None));
         }
-        import(paths, &Records::default())?;
+        Disk::create(&paths.import(), &Records::default())?;
         rename(&paths.import(), &paths.database())?;
         sync_folder(&paths.folder)?;
     }
@@ -125,14 +125,14 @@ pub(super) fn compacted(paths: &Paths, disk: Disk, records: &Records) -> Result<
     }
     disk.close()?;
     let (new, old) = (paths.import(), paths.database());
-    let exchanged = import(paths, records).and_then(|()| {
+    let exchanged = Disk::create(&new, records).and_then(|()| {
         wait_for_release(&old)?;
         wait_for_release(&new)?;
         renameat2(AT_FDCWD, &new, AT_FDCWD, &old, RenameFlags::RENAME_EXCHANGE)
             .map_err(|errno| StoreError::io("exchange", &old, &errno.into()))
     });
     sync_folder(&paths.folder)?;
-    if let Err(error) = exchanged.and(remove_import(paths)) {
+    if let Err(error) = exchanged.and(remove_folder(&new)) {
         tracing::warn!(%error, "the database was not compacted");
     }
     Disk::open_known(&old)
@@ -162,7 +162,7 @@ fn restore(paths: &Paths, reason: &str, salvaged: Option<Records>) -> Result<(),
     records.revision = Revision(highest.0.saturating_add(GAP));
     // No WAL segment spans the revision gap, so an export is needed.
     export::write(&paths.exports(), &records)?;
-    import(paths, &records)?;
+    Disk::create(&paths.import(), &records)?;
     let database = paths.database();
     let aside = paths
         .folder
@@ -185,10 +185,7 @@ fn restore(paths: &Paths, reason: &str, salvaged: Option<Records>) -> Result<(),
 pub(crate) fn create(paths: &Paths, mut records: Records) -> Result<(), StoreError> {
     let parent = paths.folder.parent().unwrap_or(Path::new("/"));
     let making = Paths::new(&paths.folder.with_extension("new"));
-    if making.folder.exists() {
-        fs::remove_dir_all(&making.folder)
-            .map_err(|error| StoreError::io("remove", &making.folder, &error))?;
-    }
+    remove_folder(&making.folder)?;
     fs::DirBuilder::new()
         .mode(0o700)
         .create(&making.folder)
@@ -200,15 +197,9 @@ pub(crate) fn create(paths: &Paths, mut records: Records) -> Result<(), StoreErr
     sync_folder(parent)
 }
 
-/// Creates a database at the temporary import path.
-fn import(paths: &Paths, records: &Records) -> Result<(), StoreError> {
-    Disk::create(&paths.import(), records)
-}
-
-fn remove_import(paths: &Paths) -> Result<(), StoreError> {
-    let folder = paths.import();
+fn remove_folder(folder: &Path) -> Result<(), StoreError> {
     if folder.exists() {
-        fs::remove_dir_all(&folder).map_err(|error| StoreError::io("remove", &folder, &error))?;
+        fs::remove_dir_all(folder).map_err(|error| StoreError::io("remove", folder, &error))?;
     }
     Ok(())
 }

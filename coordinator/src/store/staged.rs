@@ -1,7 +1,7 @@
 //! Stages a group of transactions. The conditions of each are checked against the writes of those before it.
 
 use super::record::{Record, Records, Revision, Writes};
-use super::transaction::{Change, Condition};
+use super::transaction::Change;
 use super::{AUDIT_KEPT, AuditRecord, Key, Kind, Prefix, StoreError, Transaction};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,8 +35,10 @@ impl<'a> Staged<'a> {
         if let Some(broken) = transaction.broken {
             return Err(broken);
         }
-        for condition in &transaction.conditions {
-            self.check(condition)?;
+        for (key, expected) in &transaction.conditions {
+            if self.get(key.as_str()).map(|record| record.revision) != *expected {
+                return Err(StoreError::Conflict(key.to_string()));
+            }
         }
         let revision = Revision(self.revision.0 + 1);
         for change in transaction.changes {
@@ -59,19 +61,6 @@ impl<'a> Staged<'a> {
         }
         self.revision = revision;
         Ok(revision)
-    }
-
-    fn check(&self, condition: &Condition) -> Result<(), StoreError> {
-        let (key, expected) = match condition {
-            Condition::Absent(key) => (key, None),
-            Condition::Unchanged(key, revision) => (key, Some(*revision)),
-        };
-        let present = self.get(key.as_str()).map(|record| record.revision);
-        if present == expected {
-            Ok(())
-        } else {
-            Err(StoreError::Conflict(key.to_string()))
-        }
     }
 
     fn get(&self, key: &str) -> Option<Arc<Record>> {

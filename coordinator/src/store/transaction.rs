@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Default)]
 pub struct Transaction {
     pub(crate) changes: Vec<Change>,
-    pub(crate) conditions: Vec<Condition>,
+    /// The revision that each key must have at commit time, or `None` if it must be absent. A mismatch causes [`StoreError::Conflict`].
+    pub(crate) conditions: Vec<(Key, Option<Revision>)>,
     pub(crate) audit: Vec<AuditRecord>,
     pub(crate) broken: Option<StoreError>,
 }
@@ -17,13 +18,6 @@ pub(crate) enum Change {
     Put(Key, Vec<u8>),
     Delete(Key),
     DeleteAll(Prefix),
-}
-
-/// Checked at commit time. A failed condition causes [`StoreError::Conflict`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Condition {
-    Absent(Key),
-    Unchanged(Key, Revision),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,17 +57,14 @@ impl Transaction {
         self
     }
 
-    pub fn require(mut self, condition: Condition) -> Self {
-        self.conditions.push(condition);
+    pub fn absent(mut self, key: Key) -> Self {
+        self.conditions.push((key, None));
         self
     }
 
-    pub fn absent(self, key: Key) -> Self {
-        self.require(Condition::Absent(key))
-    }
-
-    pub fn unchanged(self, key: Key, revision: Revision) -> Self {
-        self.require(Condition::Unchanged(key, revision))
+    pub fn unchanged(mut self, key: Key, revision: Revision) -> Self {
+        self.conditions.push((key, Some(revision)));
+        self
     }
 
     /// `who` is an identity such as "admin/root". `detail` must not contain secrets.
