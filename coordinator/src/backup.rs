@@ -7,7 +7,9 @@ mod file;
 mod restore;
 
 pub use file::{Backup, read, write};
-pub use restore::{Discarded, RestoreOptions, RestoreReport, discard_work_in_progress, restore};
+pub use restore::{
+    Discarded, Invalidated, RestoreOptions, RestoreReport, discard_work_in_progress, restore,
+};
 
 use crate::auth::Files;
 use crate::config::Config;

@@ -58,14 +58,25 @@ pub async fn initialize(
     make_folder(state_dir, 0o700)?;
     make_folder(config_dir, 0o755)?;
     let (context, pin) = as_owner(state_dir, make_state(&config)).await?;
+    write_configuration(&config, config_dir, &context, pin)
+}
+
+/// The last step of an init or a restore: writes root's context, gives the state to the daemon, and writes the configuration.
+pub(crate) fn write_configuration(
+    config: &Config,
+    config_dir: &Path,
+    context: &ContextFile,
+    pin: String,
+) -> Result<InitReport, Problem> {
+    let config_path = config_dir.join("coordinator.yaml");
     let context_path = config_dir.join("context.yaml");
     write_atomic(&context_path, context.to_file_text().as_bytes(), 0o600)?;
-    let owner = chown_to_daemon(state_dir)?;
-    write_atomic(&config_path, config_text(&config)?.as_bytes(), 0o644)?;
+    let owner = chown_to_daemon(&config.state_dir)?;
+    write_atomic(&config_path, config_text(config)?.as_bytes(), 0o644)?;
     Ok(InitReport {
         config: config_path,
         context: context_path,
-        state_dir: state_dir.to_owned(),
+        state_dir: config.state_dir.clone(),
         owner,
         pin,
     })
@@ -151,7 +162,7 @@ pub(crate) fn config_text(config: &Config) -> Result<String, Problem> {
 
 /// Makes the daemon's user the owner of the state, if running as root. Unit tests skip this: that user cannot reach their directories, and
 /// they share sled's threads, some of which would keep its privileges.
-pub(crate) fn chown_to_daemon(state_dir: &Path) -> Result<Option<String>, Problem> {
+fn chown_to_daemon(state_dir: &Path) -> Result<Option<String>, Problem> {
     if cfg!(test) || !geteuid().is_root() {
         return Ok(None);
     }

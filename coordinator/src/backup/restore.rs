@@ -9,8 +9,10 @@ use crate::engine::state::records::{
     ClusterRecord, IsolationRecord, MembershipLockRecord, OperationRecord,
 };
 use crate::epoch::{machine, restored_key, superseded_key};
-use crate::files::{make_folder, problem, write_atomic};
-use crate::init::{as_owner, chown_to_daemon, config_for, config_text, first_admin};
+use crate::files::{make_folder, problem};
+use crate::init::{
+    InitReport, as_owner, config_for, config_text, first_admin, write_configuration,
+};
 use crate::store::{GAP, Key, Kind, Prefix, Store, StoreError, Transaction};
 use quorate_planner::model::{ActiveOperation, ChangeKind, ShutdownTarget};
 use quorate_proto::v1::{ArtifactRef, Code, CredentialState, OperationState, Problem};
@@ -35,15 +37,17 @@ pub struct RestoreReport {
     pub made_unix_ms: i64,
     /// The host on which the backup was taken.
     pub host: String,
-    pub config: PathBuf,
-    pub context: PathBuf,
-    pub state_dir: PathBuf,
-    pub owner: Option<String>,
+    pub init: InitReport,
     pub addresses: Vec<String>,
-    pub pin: String,
-    pub clusters: Vec<String>,
     /// The new paths of the state that was moved aside.
     pub moved: Vec<PathBuf>,
+    pub invalidated: Invalidated,
+}
+
+/// The records that may have become stale since the backup.
+#[derive(Debug, Default)]
+pub struct Invalidated {
+    pub clusters: Vec<String>,
     /// The names of the artifacts that must be added again.
     pub missing: Vec<String>,
     /// The number of join tokens that were unused at the time of the backup, and are now revoked.
@@ -64,26 +68,13 @@ pub async fn restore(wanted: RestoreOptions<'_>) -> Result<RestoreReport, Proble
     let moved = move_existing_aside(wanted.state_dir, present).await?;
     let state = put_state(&config, &backup);
     let (invalidated, context, pin) = as_owner(wanted.state_dir, state).await?;
-    let context_path = wanted.config_dir.join("context.yaml");
-    write_atomic(&context_path, context.to_file_text().as_bytes(), 0o600)?;
-    let owner = chown_to_daemon(wanted.state_dir)?;
-    let config_path = wanted.config_dir.join("coordinator.yaml");
-    write_atomic(&config_path, config_text(&config)?.as_bytes(), 0o644)?;
     Ok(RestoreReport {
         made_unix_ms: backup.made_unix_ms,
         host: backup.host.clone(),
-        config: config_path,
-        context: context_path,
-        state_dir: wanted.state_dir.to_owned(),
-        owner,
+        init: write_configuration(&config, wanted.config_dir, &context, pin)?,
         addresses: config.advertised().cloned().collect(),
-        pin,
-        clusters: invalidated.clusters,
         moved,
-        missing: invalidated.missing,
-        tokens: invalidated.tokens,
-        operations: invalidated.operations,
-        stopped: invalidated.stopped,
+        invalidated,
     })
 }
 
@@ -181,14 +172,6 @@ async fn put_state(
     Ok((invalidated, context, pin))
 }
 
-struct Invalidated {
-    clusters: Vec<String>,
-    missing: Vec<String>,
-    tokens: usize,
-    operations: usize,
-    stopped: Vec<String>,
-}
-
 /// Invalidates the records that may have become stale since the backup.
 async fn invalidate_stale(
     store: &Store,
@@ -203,60 +186,51 @@ async fn invalidate_stale(
         clock::rfc3339(backup.made_unix_ms),
         backup.host
     );
-    let discarded = discard_work_in_progress(store, now.saturating_mul(1_000))?;
-    let mut change = discarded
-        .change
+    let Discarded {
+        change,
+        mut summary,
+    } = discard_work_in_progress(store, now.saturating_mul(1_000))?;
+    let mut change = change
         .put(restored_key(), &restored)
         .delete(superseded_key())
         .delete(machine::key())
         .audit(WHO, "restore", detail);
-    let mut tokens = 0;
     for (id, mut token) in store.scan::<TokenRecord>(&Prefix::all(Kind::Token))? {
         // The token may have been used since the backup.
         if token.state(clock::unix()) == CredentialState::Live {
             token.revoked_unix = Some(clock::unix());
-            tokens += 1;
+            summary.tokens += 1;
             change = change.put(Key::token(&id), &token);
         }
     }
-    let mut missing = Vec::new();
     for (digest, artifact) in store.scan::<ArtifactRef>(&Prefix::all(Kind::Artifact))? {
         if !file_exists(state_dir, &artifact) {
             change = change.delete(Key::artifact(&digest));
-            missing.push(artifact.name);
+            summary.missing.push(artifact.name);
         }
     }
     store.commit(change).await?;
-    Ok(Invalidated {
-        clusters: discarded.clusters,
-        missing,
-        tokens,
-        operations: discarded.operations,
-        stopped: discarded.stopped,
-    })
+    Ok(summary)
 }
 
 /// The transaction that discards the work in progress at the time of the backup, and a summary of it.
 pub struct Discarded {
     pub change: Transaction,
-    clusters: Vec<String>,
-    operations: usize,
-    stopped: Vec<String>,
+    summary: Invalidated,
 }
 
 /// Discards all work in progress. Running operations are marked as failed, so that waiting clients start them again.
 pub fn discard_work_in_progress(store: &Store, now_ms: u64) -> Result<Discarded, StoreError> {
     // Agents may have executed these orders long ago and no longer remember them.
     let mut change = Transaction::new().delete_all(Prefix::all(Kind::Order));
-    let mut clusters = Vec::new();
-    let mut stopped = Vec::new();
+    let mut summary = Invalidated::default();
     for (_, cluster) in store.scan::<ClusterRecord>(&Prefix::all(Kind::Cluster))? {
         let desired = cluster.active.shutdown().map(|it| it.wanted);
         if desired == Some(ShutdownTarget::Stopped) {
-            stopped.push(cluster.name.clone());
+            summary.stopped.push(cluster.name.clone());
         }
         let cluster = reset_cluster(cluster);
-        clusters.push(cluster.name.clone());
+        summary.clusters.push(cluster.name.clone());
         change = change.put(Key::cluster(&cluster.name), &cluster);
     }
     // The other membership locks are reconciled against etcd's member list.
@@ -265,21 +239,15 @@ pub fn discard_work_in_progress(store: &Store, now_ms: u64) -> Result<Discarded,
             change = change.delete(Key::membership_lock(&cluster));
         }
     }
-    let mut operations = 0;
     for (id, mut operation) in store.scan::<OperationRecord>(&Prefix::all(Kind::Operation))? {
         if operation.finished_ms == 0 {
             operation.problem = Some(aborted_by_restore(&operation.cluster));
             let ended = operation.into_finished(OperationState::Failed, now_ms);
-            operations += 1;
+            summary.operations += 1;
             change = change.put(Key::operation(&id), &ended);
         }
     }
-    Ok(Discarded {
-        change,
-        clusters,
-        operations,
-        stopped,
-    })
+    Ok(Discarded { change, summary })
 }
 
 /// Resets a cluster record so that it takes precedence over anything another coordinator has done since the backup. Pending requests and

@@ -80,6 +80,7 @@ pub async fn restore(streams: &Streams, args: &RestoreArgs) -> Outcome<Exit> {
 }
 
 fn restore_summary(report: &RestoreReport) -> String {
+    let (init, stale) = (&report.init, &report.invalidated);
     let addresses = report.addresses.join(", ");
     let mut lines = vec![
         "Coordinator restored.".to_owned(),
@@ -89,43 +90,43 @@ fn restore_summary(report: &RestoreReport) -> String {
             clean(&report.host)
         ),
         format!("  Addresses:      {}", clean(&addresses)),
-        format!("  Configuration:  {}", report.config.display()),
-        format!("  Context:        {}", report.context.display()),
-        format!("  CA pin:         {}", report.pin),
-        format!("  Clusters:       {}", list(&report.clusters)),
+        format!("  Configuration:  {}", init.config.display()),
+        format!("  Context:        {}", init.context.display()),
+        format!("  CA pin:         {}", init.pin),
+        format!("  Clusters:       {}", list(&stale.clusters)),
     ];
-    if let Some(owner) = &report.owner {
+    if let Some(owner) = &init.owner {
         lines.push(format!(
             "  State:          {} (owned by {owner})",
-            report.state_dir.display()
+            init.state_dir.display()
         ));
     }
     for path in &report.moved {
         lines.push(format!("  Moved aside:    {}", path.display()));
     }
     lines.push(MISSING_CHANGES.to_owned());
-    if report.tokens > 0 {
+    if stale.tokens > 0 {
         lines.push(format!(
             "  {} no longer valid",
-            count(report.tokens, "open join token is", "open join tokens are")
+            count(stale.tokens, "open join token is", "open join tokens are")
         ));
     }
-    if report.operations > 0 {
+    if stale.operations > 0 {
         lines.push(format!(
             "  {} abandoned; run the commands again if needed",
-            count(report.operations, "operation was", "operations were")
+            count(stale.operations, "operation was", "operations were")
         ));
     }
-    if !report.stopped.is_empty() {
+    if !stale.stopped.is_empty() {
         lines.push(format!(
             "  these clusters were stopped and will start unless you run `quorate cluster stop NAME` again: {}",
-            list(&report.stopped)
+            list(&stale.stopped)
         ));
     }
-    if !report.missing.is_empty() {
+    if !stale.missing.is_empty() {
         lines.push(format!(
             "  {} missing; upload with: quorate artifacts add",
-            count(report.missing.len(), "artifact is", "artifacts are")
+            count(stale.missing.len(), "artifact is", "artifacts are")
         ));
     }
     lines.push(format!(

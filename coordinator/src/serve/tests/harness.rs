@@ -99,7 +99,7 @@ impl TestEnv {
             force: false,
         });
         let report = restored.await.unwrap();
-        (TestEnv::start(folder, &report.context).await, report)
+        (TestEnv::start(folder, &report.init.context).await, report)
     }
 
     pub async fn operator(&self, who: &TlsMaterial) -> OperatorClient<Channel> {

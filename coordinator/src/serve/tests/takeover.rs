@@ -75,7 +75,7 @@ async fn a_backup_under_load_contains_all_acknowledged_commits() {
     }
     let (new, report) = TestEnv::restored(&file).await;
     let there = new.daemon.parts.auth.tokens().unwrap();
-    assert_eq!(report.tokens, there.len());
+    assert_eq!(report.invalidated.tokens, there.len());
     assert!(there.iter().all(|token| token.revoked_unix.is_some()));
     let there: BTreeSet<String> = there.into_iter().map(|token| token.id).collect();
     assert!(
@@ -97,7 +97,7 @@ async fn a_restored_coordinator_supersedes_the_old_one() {
     let file = old.backup().await;
     let mut still_there = two.session().await;
     let (new, report) = TestEnv::restored(&file).await;
-    assert_eq!(report.pin, old.daemon.parts.auth.pin());
+    assert_eq!(report.init.pin, old.daemon.parts.auth.pin());
 
     // The new coordinator accepts the existing certificate.
     let heard = welcome(&at(&one, &new)).await;
@@ -197,7 +197,7 @@ async fn a_restore_raises_cluster_revisions() {
     let put = Transaction::new().put(Key::cluster("db"), &cluster());
     old.daemon.parts.store.commit(put).await.unwrap();
     let (new, report) = TestEnv::restored(&old.backup().await).await;
-    assert_eq!(report.clusters, ["db"]);
+    assert_eq!(report.invalidated.clusters, ["db"]);
     let store = &new.daemon.parts.store;
     let cluster: ClusterRecord = store.read(&Key::cluster("db")).unwrap().unwrap();
     assert!(cluster.revision > 3 + 100_000);
