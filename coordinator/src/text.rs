@@ -11,6 +11,22 @@ pub mod table;
 pub mod units;
 pub mod yaml;
 
-pub use escape::{clean, clean_path, one_line};
+pub use escape::{clean, clean_lines, clean_path, one_line};
 pub use style::{Style, Tone};
 pub use table::{Cell, Column, Table};
+
+/// Groups the items that have the same key, in order of first appearance.
+pub fn group_by<T, K: PartialEq>(
+    items: impl IntoIterator<Item = T>,
+    key: impl Fn(&T) -> K,
+) -> Vec<(K, Vec<T>)> {
+    let mut groups: Vec<(K, Vec<T>)> = Vec::new();
+    for item in items {
+        let key = key(&item);
+        match groups.iter_mut().find(|group| group.0 == key) {
+            Some(group) => group.1.push(item),
+            None => groups.push((key, vec![item])),
+        }
+    }
+    groups
+}

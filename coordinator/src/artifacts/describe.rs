@@ -7,7 +7,7 @@ use quorate_proto::v1::{ArtifactKind, ArtifactRef, Code, Problem};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::Read;
+use std::io::{BufReader, Read};
 use std::path::Path;
 use std::process::Command;
 
@@ -109,21 +109,12 @@ fn with_kind(artifact: ArtifactRef, kind: ArtifactKind) -> ArtifactRef {
 /// Returns the digest, the size, and the first bytes, which identify an ELF binary.
 fn digest(path: &Path) -> Result<(String, u64, Vec<u8>), Problem> {
     let fail = |error: std::io::Error| crate::files::problem("read", path, &error);
-    let mut file = File::open(path).map_err(fail)?;
+    let mut file = BufReader::with_capacity(BLOCK_BYTES, File::open(path).map_err(fail)?);
+    let mut start = Vec::new();
+    let mut header = file.by_ref().take(HEADER as u64);
+    header.read_to_end(&mut start).map_err(fail)?;
     let mut hash = Sha256::new();
-    let mut block = vec![0; BLOCK_BYTES];
-    let mut start = Vec::with_capacity(HEADER);
-    let mut size = 0_u64;
-    loop {
-        let read = file.read(&mut block).map_err(fail)?;
-        if read == 0 {
-            break;
-        }
-        let wanted = HEADER - start.len();
-        start.extend_from_slice(&block[..read.min(wanted)]);
-        hash.update(&block[..read]);
-        size += read as u64;
-    }
+    let size = std::io::copy(&mut start.as_slice().chain(file), &mut hash).map_err(fail)?;
     let digest = format!("sha256:{}", hex::encode(hash.finalize()));
     Ok((digest, size, start))
 }

@@ -51,12 +51,8 @@ pub fn write(mut file: PrivateFile, all: &[LocalArtifact]) -> Result<(), Problem
         let index = serde_json::to_vec_pretty(&index)?;
         append(&mut archive, INDEX, index.len() as u64, &index[..])?;
         for (at, LocalArtifact { artifact, path, .. }) in all.iter().enumerate() {
-            append(
-                &mut archive,
-                &format!("{at}/{}", artifact.name),
-                artifact.size,
-                File::open(path)?,
-            )?;
+            let name = format!("{at}/{}", artifact.name);
+            append(&mut archive, &name, artifact.size, File::open(path)?)?;
         }
         archive.into_inner()?.flush()
     };

@@ -25,7 +25,7 @@ pub mod support_bundle;
 pub mod token;
 pub mod user;
 
-use super::connect::{self, Client};
+use super::connect::{self, Client, SHORT, call};
 use super::context::{self, ContextPaths};
 use super::exit::Exit;
 use super::failure::{Failure, Outcome};
@@ -33,7 +33,7 @@ use super::files::PrivateFile;
 use super::streams::Streams;
 use crate::clock;
 use crate::context_file::ContextFile;
-use quorate_proto::v1::{Code, FileChunk, Problem};
+use quorate_proto::v1::{ArtifactRef, Code, FileChunk, ListArtifactsRequest, Problem};
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::Streaming;
@@ -81,6 +81,11 @@ async fn resolve_cluster(
             .next("create one: quorate apply -f FILE")
             .into()),
     }
+}
+
+async fn list_artifacts(context: &ContextFile, client: &mut Client) -> Outcome<Vec<ArtifactRef>> {
+    let list = client.list_artifacts(ListArtifactsRequest {});
+    Ok(call(context, SHORT, list).await?.artifacts)
 }
 
 /// Writes a stream to `file` and passes each chunk to `inspect`.

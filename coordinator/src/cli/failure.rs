@@ -56,11 +56,7 @@ impl From<Problem> for Failure {
 }
 
 fn decode(status: &Status) -> Option<Problem> {
-    let bytes = status.details();
-    if bytes.is_empty() {
-        return None;
-    }
-    let problem = Problem::decode(bytes).ok()?;
+    let problem = Problem::decode(status.details()).ok()?;
     (!problem.what.is_empty()).then_some(problem)
 }
 

@@ -4,7 +4,7 @@ use super::args::Format;
 use super::failure::Outcome;
 use super::render::Show;
 use super::streams::Streams;
-use crate::text::{clean, json, yaml};
+use crate::text::{clean_lines, json, yaml};
 
 pub fn show(streams: &Streams, format: Format, response: &impl Show) -> Outcome<()> {
     streams.print(&text(streams, format, response)?)
@@ -16,11 +16,7 @@ pub fn text(streams: &Streams, format: Format, response: &impl Show) -> Outcome<
         Format::Wide => response.table(&streams.out_style(true)),
         Format::Json => json::pretty(&json::document(response)?),
         Format::Yaml => yaml::to_yaml(&json::document(response)?),
-        Format::Name => response
-            .names()
-            .iter()
-            .map(|name| clean(name).into_owned() + "\n")
-            .collect(),
+        Format::Name => clean_lines(response.names()),
     })
 }
 

@@ -19,7 +19,7 @@ mod steps;
 #[cfg(test)]
 mod tests;
 
-use crate::text::{Style, Tone, clean};
+use crate::text::{Style, Tone, clean, group_by};
 use quorate_proto::v1::Distribution;
 use serde::Serialize;
 
@@ -88,15 +88,13 @@ fn collapse<'a, T, K: PartialEq>(
     key: impl Fn(&'a T) -> K,
     style: &Style,
 ) -> Vec<Vec<&'a T>> {
-    let mut groups: Vec<Vec<&T>> = Vec::new();
-    for item in items {
-        match groups.iter_mut().find(|group| key(group[0]) == key(item)) {
-            Some(group) => group.push(item),
-            None => groups.push(vec![item]),
-        }
-    }
-    if style.wide || groups.iter().all(|group| group.len() <= COLLAPSE_ABOVE) {
+    let groups = group_by(items, |&item| key(item));
+    if style.wide
+        || groups
+            .iter()
+            .all(|(_, group)| group.len() <= COLLAPSE_ABOVE)
+    {
         return items.iter().map(|item| vec![item]).collect();
     }
-    groups
+    groups.into_iter().map(|(_, group)| group).collect()
 }

@@ -159,14 +159,7 @@ impl AsSize for u64 {
 
 /// The time from `start_ms` until `end_ms`, or until now if that is 0.
 pub fn took(start_ms: i64, end_ms: i64) -> String {
-    units::elapsed(
-        start_ms,
-        if end_ms == 0 {
-            clock::unix_ms()
-        } else {
-            end_ms
-        },
-    )
+    units::took(start_ms, end_ms, clock::unix_ms())
 }
 
 pub trait OperationView {

@@ -42,6 +42,12 @@ pub fn one_line(text: &str) -> String {
     lines.join("; ")
 }
 
+/// Escapes each line, and ends it with a line break.
+pub fn clean_lines(lines: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let line = |text: &str| format!("{}\n", clean(text));
+    lines.into_iter().map(|it| line(it.as_ref())).collect()
+}
+
 pub fn clean_path(path: &Path) -> String {
     clean(&path.display().to_string()).into_owned()
 }

@@ -69,6 +69,11 @@ pub fn elapsed(start_ms: i64, end_ms: i64) -> String {
     duration(Duration::from_millis(ms))
 }
 
+/// How long something took, or has taken until `now_ms` if it has no end yet, which the API gives as 0.
+pub fn took(start_ms: i64, end_ms: i64, now_ms: i64) -> String {
+    elapsed(start_ms, if end_ms == 0 { now_ms } else { end_ms })
+}
+
 /// The duration in the API's unit.
 pub fn seconds(length: Duration) -> u32 {
     u32::try_from(length.as_secs()).unwrap_or(u32::MAX)

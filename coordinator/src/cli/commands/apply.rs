@@ -1,11 +1,11 @@
 //! `quorate plan` and `quorate apply`.
 
-use super::Session;
 use super::change::{self, Change};
+use super::{Session, list_artifacts};
 use crate::artifacts::find_addon;
 use crate::cli::args::{ApplyArgs, Format, PlanArgs};
 use crate::cli::attachments::{self, MAX_FILE_BYTES};
-use crate::cli::connect::{Client, LONG, SHORT, call};
+use crate::cli::connect::{Client, LONG, call};
 use crate::cli::download::{self, cache::Cache};
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
@@ -18,7 +18,7 @@ use crate::context_file::ContextFile;
 use crate::spec::addons::{self, Location};
 use crate::spec::import;
 use crate::text::clean_path;
-use quorate_proto::v1::{ApplyRequest, Code, ListArtifactsRequest, PlanRequest, Problem};
+use quorate_proto::v1::{ApplyRequest, Code, PlanRequest, Problem};
 use std::path::Path;
 
 pub async fn plan(session: &Session<'_>, args: PlanArgs) -> Outcome<Exit> {
@@ -85,13 +85,7 @@ async fn download_addons(
     let mut sources = addons::sources(&request.file);
     sources.retain(|it| !matches!(it.location, Location::Path(_)));
     if !sources.is_empty() {
-        let artifacts = call(
-            context,
-            SHORT,
-            client.list_artifacts(ListArtifactsRequest {}),
-        )
-        .await?
-        .artifacts;
+        let artifacts = list_artifacts(context, client).await?;
         sources.retain(|it| find_addon(&artifacts, it).is_none());
     }
     if !sources.is_empty() {

@@ -3,7 +3,7 @@
 mod pull;
 mod upload;
 
-use super::Session;
+use super::{Session, list_artifacts};
 use crate::artifacts::describe;
 use crate::cli::args::ArtifactsCommand;
 use crate::cli::bundle::{self, LocalArtifact};
@@ -35,9 +35,7 @@ pub async fn run(session: &Session<'_>, command: ArtifactsCommand) -> Outcome<Ex
 
 async fn remove(session: &Session<'_>, wanted: &str) -> Outcome<Exit> {
     let (context, mut client) = session.open().await?;
-    let request = ListArtifactsRequest {};
-    let list = call(&context, SHORT, client.list_artifacts(request)).await?;
-    let artifact = find_one(wanted, list.artifacts)?;
+    let artifact = find_one(wanted, list_artifacts(&context, &mut client).await?)?;
     let request = RemoveArtifactRequest {
         digest: artifact.digest,
     };

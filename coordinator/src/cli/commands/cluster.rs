@@ -10,7 +10,7 @@ use crate::cli::connect::{LONG, SHORT, call};
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::outside_files;
-use crate::text::clean;
+use crate::text::{clean, clean_lines};
 use quorate_proto::v1::{ExportClusterRequest, PowerRequest};
 use std::path::Path;
 
@@ -48,21 +48,17 @@ pub async fn run(session: &Session<'_>, command: ClusterCommand) -> Outcome<Exit
 async fn export(session: &Session<'_>, cluster: Option<String>) -> Outcome<Exit> {
     let (context, mut client) = session.open().await?;
     let cluster = resolve_cluster(&context, &client, cluster).await?;
-    let response = call(
-        &context,
-        SHORT,
-        client.export_cluster(ExportClusterRequest { cluster }),
-    )
-    .await;
+    let request = ExportClusterRequest { cluster };
+    let response = call(&context, SHORT, client.export_cluster(request)).await;
     let response = response.map_err(|it| explain_version(it, "cluster export"))?;
     let file = outside_files::with_note(&response.file, &response.other_author, Path::new("."));
     // A file must get the exact text, and a terminal no control characters.
-    session
-        .streams
-        .print(&match session.streams.out_style(false).is_terminal() {
-            true => file.lines().map(|it| format!("{}\n", clean(it))).collect(),
-            false => file,
-        })?;
+    let is_terminal = session.streams.out_style(false).is_terminal();
+    let text = match is_terminal {
+        true => clean_lines(file.lines()),
+        false => file,
+    };
+    session.streams.print(&text)?;
     Ok(Exit::Ok)
 }
 

@@ -9,17 +9,11 @@ use quorate_proto::v1::{CloseConsoleRequest, OpenConsoleRequest};
 
 pub async fn run(session: &Session<'_>, off: bool) -> Outcome<Exit> {
     let (context, mut client) = session.open().await?;
-    let (streams, explain) = (session.streams, |failure| {
-        explain_version(failure, "console")
-    });
+    let streams = session.streams;
+    let explain = |failure| explain_version(failure, "console");
     if off {
-        call(
-            &context,
-            SHORT,
-            client.close_console(CloseConsoleRequest {}),
-        )
-        .await
-        .map_err(explain)?;
+        let close = client.close_console(CloseConsoleRequest {});
+        call(&context, SHORT, close).await.map_err(explain)?;
         streams.note("The console is off.");
         return Ok(Exit::Ok);
     }

@@ -5,7 +5,7 @@ use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::streams::Streams;
 use crate::spec::import;
-use crate::text::{clean, one_line};
+use crate::text::{clean_lines, one_line};
 use std::path::PathBuf;
 
 pub fn run(streams: &Streams, paths: &[PathBuf]) -> Outcome<Exit> {
@@ -16,8 +16,7 @@ pub fn run(streams: &Streams, paths: &[PathBuf]) -> Outcome<Exit> {
         labels.push(label);
     }
     let imported = import::convert(inputs).map_err(|problem| problem.at(labels.join(", ")))?;
-    let lines = imported.text.lines().map(|it| format!("{}\n", clean(it)));
-    streams.print(&String::from_iter(lines))?;
+    streams.print(&clean_lines(imported.text.lines()))?;
     for (title, items) in [
         (
             "These have no counterpart, and were left out:",

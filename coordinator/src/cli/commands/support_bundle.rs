@@ -9,7 +9,7 @@ use crate::cli::files::PrivateFile;
 use crate::clock;
 use crate::files::problem;
 use crate::text::units::bytes;
-use crate::text::{clean, clean_path};
+use crate::text::{clean_lines, clean_path};
 use flate2::read::GzDecoder;
 use quorate_proto::v1::SupportBundleRequest;
 use std::fs::File;
@@ -37,9 +37,7 @@ pub async fn run(session: &Session<'_>, args: SupportBundleArgs) -> Outcome<Exit
     download(chunks, &mut file, |data| size += data.len() as u64).await?;
     file.commit()?;
     let summary = summary(&path).map_err(|error| problem("read", &path, &error))?;
-    session.streams.print(&String::from_iter(
-        summary.lines().map(|it| format!("{}\n", clean(it))),
-    ))?;
+    session.streams.print(&clean_lines(summary.lines()))?;
     session.streams.note(format!(
         "\nWrote {} ({}). Secrets are redacted, but names and addresses are not, so review it before you share it.",
         clean_path(&path),

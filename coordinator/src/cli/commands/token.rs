@@ -6,8 +6,8 @@ use crate::cli::connect::{SHORT, call};
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::paging;
-use crate::text::clean;
 use crate::text::units::{duration, ms, rfc3339, seconds};
+use crate::text::{clean, clean_lines};
 use quorate_proto::v1::{
     Code, CreateTokenRequest, CreateTokenResponse, ListTokensRequest, Problem, RevokeTokenRequest,
 };
@@ -59,12 +59,8 @@ async fn create(session: &Session<'_>, args: CreateTokenArgs) -> Outcome<Exit> {
     };
     let response = call(&context, SHORT, client.create_token(request)).await?;
     if let Some(failure) = unmet(&args, &response) {
-        call(
-            &context,
-            SHORT,
-            client.revoke_token(RevokeTokenRequest { id: response.id }),
-        )
-        .await?;
+        let request = RevokeTokenRequest { id: response.id };
+        call(&context, SHORT, client.revoke_token(request)).await?;
         return Err(failure);
     }
     let streams = session.streams;
@@ -75,12 +71,7 @@ async fn create(session: &Session<'_>, args: CreateTokenArgs) -> Outcome<Exit> {
     };
     let install = clean(&response.install_command);
     if args.cloud_init {
-        streams.print(&String::from_iter(
-            response
-                .cloud_init
-                .lines()
-                .map(|it| format!("{}\n", clean(it))),
-        ))?;
+        streams.print(&clean_lines(response.cloud_init.lines()))?;
     } else if args.install {
         streams.print(&format!("{install}\n"))?;
     } else {

@@ -28,17 +28,9 @@ pub enum Cause {
 
 /// Returns the first specific cause in the chain.
 pub fn classify(error: &(dyn Error + 'static)) -> Cause {
-    let mut last = error.to_string();
-    let mut next = Some(error);
-    for _ in 0..MAX_DEPTH {
-        let Some(link) = next else { break };
-        if let Some(cause) = of_link(link) {
-            return cause;
-        }
-        last = link.to_string();
-        next = link.source();
-    }
-    Cause::Other(last)
+    let chain = || std::iter::successors(Some(error), |&link| link.source()).take(MAX_DEPTH);
+    let other = || Cause::Other(chain().last().unwrap_or(error).to_string());
+    chain().find_map(of_link).unwrap_or_else(other)
 }
 
 fn of_link(link: &(dyn Error + 'static)) -> Option<Cause> {
@@ -154,6 +146,7 @@ pub fn problem(cause: &Cause, server: &str) -> Problem {
     let server = clean(server);
     let unreachable =
         |what: String| Problem::new(Code::CoordinatorUnreachable, what).at(server.to_string());
+    let untrusted = |what: &str| Problem::new(Code::CoordinatorUntrusted, what).at(&*server);
     match cause {
         Cause::Refused => unreachable("the connection to the coordinator was refused".into())
             .because("the coordinator is not running, or listens on another address")
@@ -166,23 +159,19 @@ pub fn problem(cause: &Cause, server: &str) -> Problem {
             .next("check DNS and the `server` field in the context file"),
         Cause::Network(text) => unreachable(format!("cannot connect to the coordinator: {text}"))
             .next("check the network and the `server` field in the context file"),
-        Cause::UnknownCa => untrusted(
-            "the coordinator's certificate is signed by an unknown CA",
-            &server,
-        )
-        .because("the context belongs to another coordinator, or the coordinator was reinitialized")
-        .next(NEW_CONTEXT),
-        Cause::ServerExpired => untrusted("the coordinator's certificate has expired", &server)
+        Cause::UnknownCa => untrusted("the coordinator's certificate is signed by an unknown CA")
+            .because(
+                "the context belongs to another coordinator, or the coordinator was reinitialized",
+            )
+            .next(NEW_CONTEXT),
+        Cause::ServerExpired => untrusted("the coordinator's certificate has expired")
             .because("the coordinator was down for a long time, or this machine's clock is ahead")
             .next(format!("compare the clocks (date); then {CHECK_SERVICE}")),
-        Cause::ServerNotYetValid => {
-            untrusted("the coordinator's certificate is not valid yet", &server)
-                .because("this machine's clock is behind")
-                .next("set the clock (timedatectl)")
-        }
+        Cause::ServerNotYetValid => untrusted("the coordinator's certificate is not valid yet")
+            .because("this machine's clock is behind")
+            .next("set the clock (timedatectl)"),
         Cause::WrongName => untrusted(
             "the coordinator's certificate is not valid for this address",
-            &server,
         )
         .because(
             "`server` in the context file is not one of the coordinator's advertised addresses",
@@ -204,10 +193,6 @@ pub fn problem(cause: &Cause, server: &str) -> Problem {
         ))
         .next(CHECK_SERVICE),
     }
-}
-
-fn untrusted(what: &str, server: &str) -> Problem {
-    Problem::new(Code::CoordinatorUntrusted, what).at(server)
 }
 
 #[cfg(test)]

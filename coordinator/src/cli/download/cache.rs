@@ -82,8 +82,8 @@ impl<'a> Cache<'a> {
 
     /// Reads a small document whose digest is not known.
     pub async fn document(&self, url: &str) -> Result<Vec<u8>, Problem> {
-        let body = self.request(url, 0).await;
-        Self::content(url, body.map_err(|cause| failed(url, cause))?).await
+        let body = self.send(url, 0).await;
+        Self::content(url, body.map_err(|error| failed(url, causes(&error)))?).await
     }
 
     /// Like [`Self::document`], with `None` if the server does not have it. Servers in front of an object store say so with 403.
@@ -108,12 +108,8 @@ impl<'a> Cache<'a> {
     }
 
     pub async fn url(&self, url: &str, digest: &str) -> Result<PathBuf, Problem> {
-        self.file(url, digest, async |offset| self.request(url, offset).await)
-            .await
-    }
-
-    async fn request(&self, url: &str, offset: u64) -> Result<Body, String> {
-        self.send(url, offset).await.map_err(|it| causes(&it))
+        let open = async |offset| self.send(url, offset).await.map_err(|it| causes(&it));
+        self.file(url, digest, open).await
     }
 
     async fn send(&self, url: &str, offset: u64) -> reqwest::Result<Body> {

@@ -102,20 +102,12 @@ fn write(
     }
     let entry = |digest: &str| format!("blobs/{}", digest.replace(':', "/"));
     for it in documents {
-        append(
-            &mut archive,
-            &entry(&it.digest),
-            it.bytes.len() as u64,
-            &it.bytes[..],
-        )?;
+        let size = it.bytes.len() as u64;
+        append(&mut archive, &entry(&it.digest), size, &it.bytes[..])?;
     }
     for (digest, blob) in blobs {
-        append(
-            &mut archive,
-            &entry(digest),
-            blob.metadata()?.len(),
-            File::open(blob)?,
-        )?;
+        let size = blob.metadata()?.len();
+        append(&mut archive, &entry(digest), size, File::open(blob)?)?;
     }
     archive.into_inner()?.flush()
 }

@@ -4,7 +4,7 @@ use super::plan::Outline;
 use super::{Show, section, short_list};
 use crate::cli::failure::problem_lines;
 use crate::spec::address::host_port;
-use crate::text::{Cell, Column, Style, Table, Tone, clean};
+use crate::text::{Cell, Column, Style, Table, Tone, clean, clean_lines, group_by};
 use quorate_proto::v1::{AdoptedNode, EtcdMember, PlanAdoptionResponse};
 
 const COLUMNS: &[Column] = &[
@@ -42,7 +42,6 @@ impl Show for PlanAdoptionResponse {
             }
         }
         let mut effects = String::new();
-        let others = self.others.iter().map(|it| format!("{}\n", clean(it)));
         let problems = self
             .problems
             .iter()
@@ -57,19 +56,13 @@ impl Show for PlanAdoptionResponse {
             (
                 "Others that change the cluster",
                 "Switch off those that do quorate's work.",
-                others.collect(),
+                clean_lines(&self.others),
             ),
             ("To do afterwards", "", problems.collect()),
         ] {
             if !body.is_empty() {
-                section(
-                    &mut effects,
-                    "",
-                    title,
-                    &style.paint(Tone::Dim, note),
-                    &body,
-                    style,
-                );
+                let note = style.paint(Tone::Dim, note);
+                section(&mut effects, "", title, &note, &body, style);
             }
         }
         Outline {
@@ -118,29 +111,19 @@ fn nodes(nodes: &[AdoptedNode], style: &Style) -> String {
             },
         ]);
     }
-    if nodes.is_empty() {
-        String::new()
-    } else {
-        table.render(style)
-    }
+    table.render(style)
 }
 
 /// Nodes with the same edits are listed together.
 fn edits(nodes: &[AdoptedNode]) -> String {
-    let mut groups: Vec<(&[String], Vec<&str>)> = Vec::new();
-    for adopted in nodes.iter().filter(|it| !it.edits.is_empty()) {
-        let name = adopted.node.as_ref().map_or("", |it| &it.name);
-        match groups.iter_mut().find(|it| it.0 == adopted.edits) {
-            Some(group) => group.1.push(name),
-            None => groups.push((&adopted.edits, vec![name])),
-        }
+    let mut out = String::new();
+    let edited = nodes.iter().filter(|it| !it.edits.is_empty());
+    for (edits, group) in group_by(edited, |&it| &it.edits) {
+        let names = group
+            .iter()
+            .map(|it| it.node.as_ref().map_or("", |it| &it.name));
+        out += &format!("{}:\n", short_list(&Vec::from_iter(names)));
+        out.extend(edits.iter().map(|it| format!("  {}\n", clean(it))));
     }
-    let group = |(edits, names): &(&[String], Vec<&str>)| {
-        format!(
-            "{}:\n{}",
-            short_list(names),
-            String::from_iter(edits.iter().map(|it| format!("  {}\n", clean(it))))
-        )
-    };
-    groups.iter().map(group).collect()
+    out
 }

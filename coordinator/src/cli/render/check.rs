@@ -2,7 +2,7 @@
 
 use super::{MAX_ROWS, Show};
 use crate::cli::failure::problem_lines;
-use crate::text::{Style, Tone, clean};
+use crate::text::{Style, Tone, clean, group_by};
 use quorate_proto::v1::{CheckLine, CheckResponse, Finding, Severity};
 use std::collections::BTreeSet;
 
@@ -12,11 +12,10 @@ impl Show for CheckResponse {
             return "No clusters to check.\n".to_owned();
         }
         let mut out = String::new();
-        for category in categories(&self.lines) {
+        for (category, lines) in group_by(&self.lines, |&line| &line.category) {
             out.push_str(&style.paint(Tone::Strong, clean(category)));
             out.push('\n');
-            let lines = self.lines.iter().filter(|line| line.category == category);
-            out.push_str(&section(&lines.collect::<Vec<_>>(), style));
+            out.push_str(&section(&lines, style));
             out.push('\n');
         }
         out.push_str(&summary(&self.lines));
@@ -42,17 +41,6 @@ fn severity(line: &CheckLine) -> Severity {
     line.finding
         .as_ref()
         .map_or(Severity::Unspecified, Finding::severity)
-}
-
-/// The categories in order of first appearance.
-fn categories(lines: &[CheckLine]) -> Vec<&str> {
-    let mut found: Vec<&str> = Vec::new();
-    for line in lines {
-        if !found.contains(&line.category.as_str()) {
-            found.push(&line.category);
-        }
-    }
-    found
 }
 
 /// On a terminal, the passed checks of a large cluster are only counted, so that they do not hide the failures.
@@ -94,23 +82,15 @@ fn check_line(line: &CheckLine, style: &Style) -> String {
 
 fn summary(lines: &[CheckLine]) -> String {
     let number = |wanted| lines.iter().filter(|line| severity(line) == wanted).count();
-    let mut parts = vec![format!("{} passed", number(Severity::Ok))];
-    for (severity, word) in [
-        (Severity::Warning, "with warnings"),
-        (Severity::Fatal, "failed"),
-        (Severity::Ignored, "ignored"),
-        (Severity::Unspecified, "unknown"),
-    ] {
-        match number(severity) {
-            0 => {}
-            some => parts.push(format!("{some} {word}")),
-        }
-    }
-    format!(
-        "{}: {}\n",
-        super::count(lines.len(), "check", "checks"),
-        parts.join(", ")
-    )
+    let others = super::counts([
+        (number(Severity::Warning), "with warnings"),
+        (number(Severity::Fatal), "failed"),
+        (number(Severity::Ignored), "ignored"),
+        (number(Severity::Unspecified), "unknown"),
+    ]);
+    let all = super::count(lines.len(), "check", "checks");
+    let comma = if others.is_empty() { "" } else { ", " };
+    format!("{all}: {} passed{comma}{others}\n", number(Severity::Ok))
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use super::endpoint_rotation::{address, from_to};
 use super::{Show, collapse, count, section, short_list};
 use crate::text::units::{relative, rfc3339};
-use crate::text::{Cell, Column, Style, Table, Tone, clean, one_line};
+use crate::text::{Cell, Column, Style, Table, Tone, clean, group_by, one_line};
 use quorate_proto::v1::{
     EndpointRefStatus, MemberNames, ReferenceState, RotationInfo, ShowEndpointResponse,
 };
@@ -220,16 +220,10 @@ fn manual_steps(all: &[EndpointRefStatus], style: &Style) -> String {
 }
 
 fn summary(response: &ShowEndpointResponse, style: &Style) -> String {
-    let mut states: Vec<(&str, usize)> = Vec::new();
-    for one in &response.references {
-        match states.iter_mut().find(|(state, _)| *state == one.state) {
-            Some((_, number)) => *number += 1,
-            None => states.push((&one.state, 1)),
-        }
-    }
+    let states = group_by(&response.references, |&one| &one.state);
     let mut parts: Vec<String> = states
         .iter()
-        .map(|(state, number)| format!("{number} {}", clean(state)))
+        .map(|(state, all)| format!("{} {}", all.len(), clean(state)))
         .collect();
     let incomplete = response
         .members

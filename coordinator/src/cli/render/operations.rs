@@ -2,7 +2,7 @@
 
 use super::Show;
 use crate::cli::failure::problem_lines;
-use crate::text::units::{duration, elapsed, relative, rfc3339};
+use crate::text::units::{self, duration, relative, rfc3339};
 use crate::text::{Cell, Column, Style, Table, Tone, clean};
 use quorate_proto::v1::{ListOperationsResponse, OperationInfo, OperationState};
 use std::time::Duration;
@@ -50,11 +50,11 @@ impl Show for ListOperationsResponse {
 
 /// The duration of the operation, up to now if it is still running.
 pub fn duration_of(operation: &OperationInfo, now_ms: i64) -> String {
-    let end = match operation.finished_unix_ms {
-        0 => now_ms,
-        end => end,
-    };
-    elapsed(operation.started_unix_ms, end)
+    units::took(
+        operation.started_unix_ms,
+        operation.finished_unix_ms,
+        now_ms,
+    )
 }
 
 pub fn is_finished(operation: &OperationInfo) -> bool {

@@ -4,7 +4,7 @@ pub(super) mod availability;
 
 use super::{Show, collapse, count, section, short_list};
 use crate::cli::failure::problem_lines;
-use crate::text::{Column, Style, Table, Tone, clean};
+use crate::text::{Column, Style, Table, Tone, clean, clean_lines, group_by};
 use quorate_proto::v1::{Availability, PlanResponse, PlanStage, PlanStep, Problem, QuorumEffect};
 
 impl Show for PlanResponse {
@@ -47,10 +47,7 @@ impl Show for PlanResponse {
 }
 
 fn changes_section(changes: &[String], style: &Style) -> String {
-    let lines: String = changes
-        .iter()
-        .map(|it| format!("{}\n", clean(it)))
-        .collect();
+    let lines = clean_lines(changes);
     let mut out = String::new();
     section(&mut out, "", "Changes", "", &lines, style);
     out
@@ -97,13 +94,9 @@ impl Outline<'_> {
 
 /// The nodes that have steps, in the order of their first step.
 pub(super) fn nodes(stages: &[PlanStage]) -> Vec<String> {
-    let mut names: Vec<String> = Vec::new();
-    for step in stages.iter().flat_map(|stage| &stage.steps) {
-        if !names.contains(&step.node) {
-            names.push(step.node.clone());
-        }
-    }
-    names
+    let steps = stages.iter().flat_map(|stage| &stage.steps);
+    let groups = group_by(steps, |step| step.node.clone());
+    groups.into_iter().map(|(node, _)| node).collect()
 }
 
 fn heading(plan: &PlanResponse, style: &Style) -> String {

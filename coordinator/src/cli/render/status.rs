@@ -59,51 +59,24 @@ pub fn all_healthy(status: &StatusResponse) -> bool {
 fn cluster(status: &ClusterStatus, style: &Style) -> String {
     let etcd = status.etcd.clone().unwrap_or_default();
     let mut out = heading(status, &etcd, style);
+    let mut add =
+        |title: &str, note: &str, body: &str| section(&mut out, "  ", title, note, body, style);
     let (line, table) = nodes::summary_and_table(status, style);
-    section(&mut out, "  ", "Nodes", &line, &table, style);
-    section(
-        &mut out,
-        "  ",
-        "Joining",
-        "",
-        &with_next_steps(&status.joins),
-        style,
-    );
-    let members = etcd_table(&etcd.members, style);
-    section(&mut out, "  ", "etcd", &etcd_line(&etcd), &members, style);
+    add("Nodes", &line, &table);
+    add("Joining", "", &with_next_steps(&status.joins));
+    add("etcd", &etcd_line(&etcd), &etcd_table(&etcd.members, style));
     let balancers = load_balancers(&status.load_balancers, style);
-    let holders = virtual_ip(status);
-    section(
-        &mut out,
-        "  ",
-        "Load balancers",
-        &holders,
-        &balancers,
-        style,
-    );
+    add("Load balancers", &virtual_ip(status), &balancers);
     if status.shutdown_unix == 0 {
-        section(
-            &mut out,
-            "  ",
-            "Add-ons",
-            "",
-            &addons::table(&status.addons, style),
-            style,
-        );
+        add("Add-ons", "", &addons::table(&status.addons, style));
     }
     // Nothing can be said of a cluster that is stopped, or whose members are unknown.
     let runs = etcd.known && status.shutdown_unix == 0;
     if let Some(it) = status.availability.as_ref().filter(|_| runs) {
         availability::append(&mut out, "  ", "", it, style);
     }
-    section(
-        &mut out,
-        "  ",
-        "Orphans",
-        "",
-        &with_next_steps(&status.orphans),
-        style,
-    );
+    let orphans = with_next_steps(&status.orphans);
+    section(&mut out, "  ", "Orphans", "", &orphans, style);
     let (line, table) = certificates(&status.certificates, style);
     section(&mut out, "  ", "Certificates", &line, &table, style);
     out

@@ -3,7 +3,7 @@
 use super::operations::duration_of;
 use super::{Show, count};
 use crate::cli::failure::problem_lines;
-use crate::text::units::{elapsed, rfc3339};
+use crate::text::units::{rfc3339, took};
 use crate::text::{Cell, Column, Style, Table, Tone, clean};
 use quorate_proto::v1::{OperationStep, ShowOperationResponse};
 
@@ -51,20 +51,15 @@ impl Show for ShowOperationResponse {
 }
 
 fn steps(steps: &[OperationStep], style: &Style) -> String {
-    if steps.is_empty() {
-        return "No steps are recorded.\n".to_owned();
-    }
     let mut table = Table::new(COLUMNS);
     for step in steps {
-        let end = match step.finished_unix_ms {
-            0 => style.now_ms,
-            end => end,
-        };
-
         // Earlier releases did not record times.
         let (started, duration) = match step.started_unix_ms {
             0 => (String::new(), String::new()),
-            start => (rfc3339(start), elapsed(start, end)),
+            start => (
+                rfc3339(start),
+                took(start, step.finished_unix_ms, style.now_ms),
+            ),
         };
         table.row([
             started.into(),
@@ -78,7 +73,7 @@ fn steps(steps: &[OperationStep], style: &Style) -> String {
             (&step.order).into(),
         ]);
     }
-    table.render(style)
+    table.render_or("No steps are recorded.", style)
 }
 
 fn failures(steps: &[OperationStep], style: &Style) -> String {

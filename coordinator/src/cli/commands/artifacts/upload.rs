@@ -2,7 +2,8 @@
 
 use crate::artifacts::merged_releases;
 use crate::cli::bundle::LocalArtifact;
-use crate::cli::connect::{Client, SHORT, call};
+use crate::cli::commands::list_artifacts;
+use crate::cli::connect::{Client, call};
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::progress;
 use crate::cli::render::count;
@@ -14,7 +15,7 @@ use crate::text::units::bytes;
 use indicatif::ProgressBar;
 use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
 use quorate_proto::v1::add_artifact_request::Part;
-use quorate_proto::v1::{AddArtifactRequest, ArtifactRef, Code, ListArtifactsRequest, Problem};
+use quorate_proto::v1::{AddArtifactRequest, ArtifactRef, Code, Problem};
 use std::collections::BTreeSet;
 use std::io::SeekFrom;
 use std::path::Path;
@@ -35,13 +36,7 @@ pub async fn all(
     client: &mut Client,
     all: &[LocalArtifact],
 ) -> Outcome<String> {
-    let mut stored = call(
-        context,
-        SHORT,
-        client.list_artifacts(ListArtifactsRequest {}),
-    )
-    .await?
-    .artifacts;
+    let mut stored = list_artifacts(context, client).await?;
     // A package is added again if it is for another release too.
     stored.retain(|known| {
         let mut same = all.iter().filter(|it| it.artifact.digest == known.digest);

@@ -3,8 +3,7 @@
 mod software;
 
 use crate::cli::args::StarterArgs;
-use crate::cli::commands::{Session, node};
-use crate::cli::connect::{SHORT, call};
+use crate::cli::commands::{Session, list_artifacts, node};
 use crate::cli::download::cache::Cache;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
@@ -14,7 +13,7 @@ use crate::clock;
 use crate::files::problem;
 use crate::text::{clean, clean_path};
 use quorate_proto::releases::{Date, Minor, support_ends, support_has_ended};
-use quorate_proto::v1::{ListArtifactsRequest, ListNodesRequest};
+use quorate_proto::v1::ListNodesRequest;
 use software::Wanted;
 use std::path::Path;
 
@@ -34,13 +33,7 @@ pub async fn run(session: &Session<'_>, args: &StarterArgs) -> Outcome<Exit> {
             clean(&machine.name)
         ));
     }
-    let artifacts = call(
-        &context,
-        SHORT,
-        client.list_artifacts(ListArtifactsRequest {}),
-    )
-    .await?
-    .artifacts;
+    let artifacts = list_artifacts(&context, &mut client).await?;
     let now = clock::unix().unsigned_abs();
     let available = wanted.among(&artifacts);
     let mut version = available.unwrap_or(wanted.guess(now));

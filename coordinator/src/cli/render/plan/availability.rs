@@ -1,7 +1,7 @@
 //! The section of `plan` and `status` that says what the loss of a machine or a zone takes down.
 
 use crate::cli::render::{section, short_list};
-use crate::text::{Cell, Column, Style, Table, Tone, one_line};
+use crate::text::{Cell, Column, Style, Table, Tone, group_by, one_line};
 use quorate_proto::v1::{Availability, Loss};
 
 /// Appends the section at `indent`, with `note` after its title.
@@ -40,26 +40,21 @@ fn losses(of: &Availability, style: &Style) -> String {
     };
     let mut table = Table::new(COLUMNS);
     for (is_zone, others) in [(false, of.other_machines), (true, of.other_zones)] {
-        let mut rows: Vec<(String, Vec<&str>)> = Vec::new();
-        for loss in of
+        let losses = of
             .losses
             .iter()
-            .filter(|it| it.machine.is_empty() == is_zone)
-        {
-            let name = if is_zone { &loss.zone } else { &loss.machine };
-            let effect = effect(loss);
-            match rows.iter_mut().find(|row| row.0 == effect) {
-                Some(row) => row.1.push(name.as_str()),
-                None => rows.push((effect, vec![name.as_str()])),
-            }
-        }
+            .filter(|it| it.machine.is_empty() == is_zone);
+        let rows = group_by(losses, |loss| effect(loss));
         let (kind, prefix) = if is_zone {
             ("zone", "zone ")
         } else {
             ("machine", "")
         };
-        for (effect, names) in &rows {
-            let names = format!("{prefix}{}", short_list(names));
+        for (effect, losses) in &rows {
+            let names = losses
+                .iter()
+                .map(|it| if is_zone { &*it.zone } else { &*it.machine });
+            let names = format!("{prefix}{}", short_list(&Vec::from_iter(names)));
             table.row([names.into(), Cell::new(Tone::Bad, effect)]);
         }
         if others > 0 {
