@@ -2,7 +2,7 @@
 
 use super::charts;
 use super::file::Addon;
-use super::syntax::is_word;
+use super::syntax::{is_dns_label, is_word};
 use data_encoding::BASE64;
 use quorate_proto::v1::{Chart, Manifest};
 use sha2::{Digest, Sha256};
@@ -271,10 +271,6 @@ fn release_name(file: &str) -> &str {
         .match_indices('-')
         .find(|(at, _)| is_version(&stem[at + 1..]));
     version.map_or(stem, |(at, _)| &stem[..at])
-}
-
-fn is_dns_label(text: &str) -> bool {
-    text.len() <= 63 && !text.contains('.') && quorate_proto::token::is_dns_name(text)
 }
 
 #[cfg(test)]

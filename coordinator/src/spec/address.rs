@@ -2,7 +2,7 @@
 
 use quorate_pki::Name;
 use quorate_proto::v1::Endpoint;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// Parses `host:port`, `[v6]:port`, a host with the default port, or a URL as in a kubeconfig.
 pub fn parse_endpoint(text: &str, default_port: u16) -> Result<Endpoint, String> {
@@ -89,6 +89,12 @@ pub fn nearest(control_plane: &str, addresses: &[String]) -> String {
         .max_by_key(shared_bits)
         .cloned()
         .unwrap_or_default()
+}
+
+/// Stands in for the address that the agent of the node at this position will report, so that a file can be validated without it.
+pub fn placeholder(at: usize) -> Option<String> {
+    let bits = Ipv4Addr::new(198, 18, 0, 1).to_bits() + u32::try_from(at).ok()?;
+    Some(Ipv4Addr::from_bits(bits).to_string())
 }
 
 /// Formats a host for use in a URL or in host:port.

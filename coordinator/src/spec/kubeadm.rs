@@ -59,7 +59,7 @@ pub fn take(document: &mut Value, pointer: &str) -> Option<Value> {
 }
 
 /// Formats a scalar as a command-line value.
-fn text(value: &Value) -> String {
+pub fn text(value: &Value) -> String {
     value
         .as_str()
         .map_or_else(|| value.to_string(), str::to_owned)

@@ -48,9 +48,7 @@ pub fn resolve(section: &file::Rollout) -> Result<Rollout, FieldError> {
         ..Rollout::default()
     };
     if let Some(value) = &section.max_unavailable {
-        let text = value
-            .as_str()
-            .map_or_else(|| value.to_string(), str::to_owned);
+        let text = super::kubeadm::text(value);
         let number = |text: &str| text.parse::<usize>().ok().filter(|it| *it > 0);
         let share = match text.strip_suffix('%') {
             Some(percent) => number(percent).filter(|it| *it <= 100).map(Share::Percent),

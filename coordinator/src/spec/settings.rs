@@ -107,9 +107,7 @@ fn shown(value: &Value) -> String {
         Some([only]) => only.get("value").unwrap_or(value),
         Some(_) | None => value,
     };
-    let text = value
-        .as_str()
-        .map_or_else(|| value.to_string(), str::to_owned);
+    let text = super::kubeadm::text(value);
     match text.char_indices().nth(MAX_SHOWN_CHARS) {
         Some((at, _)) => format!("{}...", &text[..at]),
         None => text,

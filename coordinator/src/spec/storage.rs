@@ -71,9 +71,7 @@ fn command(words: &[String]) -> Result<Vec<String>, FieldError> {
 }
 
 fn namespace(name: &str) -> Result<String, FieldError> {
-    let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    let ends = !name.starts_with('-') && !name.ends_with('-');
-    if (1..=63).contains(&name.len()) && name.bytes().all(plain) && ends {
+    if super::syntax::is_dns_label(name) {
         return Ok(name.to_owned());
     }
     Err((

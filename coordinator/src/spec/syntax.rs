@@ -24,6 +24,10 @@ pub fn is_word(text: &str, further: &[u8]) -> bool {
             .all(|b| b.is_ascii_alphanumeric() || further.contains(&b))
 }
 
+pub fn is_dns_label(text: &str) -> bool {
+    !text.contains('.') && is_dns_name(text)
+}
+
 /// Kubernetes' syntax: `[DOMAIN/]NAME`.
 pub fn is_label_key(text: &str) -> bool {
     let (domain, name) = match text.split_once('/') {

@@ -1,7 +1,7 @@
 //! The cluster file that an import builds.
 
 use super::{Format, secrets, source};
-use crate::spec::address::bracketed;
+use crate::spec::address::{bracketed, placeholder};
 use crate::spec::export::field;
 use crate::spec::file::Role;
 use serde_json::{Value, json};
@@ -24,8 +24,6 @@ const FIELDS: [&str; 11] = [
 pub const CLUSTER: (&str, &str) = ("kubeadm.k8s.io/v1beta4", "ClusterConfiguration");
 pub const KUBELET: (&str, &str) = ("kubelet.config.k8s.io/v1beta1", "KubeletConfiguration");
 pub const KUBE_PROXY: (&str, &str) = ("kubeproxy.config.k8s.io/v1alpha1", "KubeProxyConfiguration");
-/// Stands in for the addresses that agents will report, while the file is validated.
-const UNKNOWN_ADDRESSES: std::net::Ipv4Addr = std::net::Ipv4Addr::new(198, 18, 0, 1);
 
 #[derive(Default)]
 pub struct Draft {
@@ -239,11 +237,8 @@ fn set(document: &mut Value, path: &[&str], value: Option<impl Into<Value>>) {
 /// What `quorate plan` would say about the file itself.
 fn problems(text: &str, nodes: &[Node]) -> Vec<String> {
     let address = |name: &str| {
-        let at = nodes
-            .iter()
-            .position(|it| it.name.eq_ignore_ascii_case(name))?;
-        let bits = UNKNOWN_ADDRESSES.to_bits() + u32::try_from(at).ok()?;
-        Some(std::net::Ipv4Addr::from_bits(bits).to_string())
+        let mut nodes = nodes.iter();
+        placeholder(nodes.position(|it| it.name.eq_ignore_ascii_case(name))?)
     };
     let problems = crate::spec::resolve::resolve(text, &BTreeMap::new(), &address).err();
     let line = |it: quorate_proto::v1::Problem| {

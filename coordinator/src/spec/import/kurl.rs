@@ -40,21 +40,14 @@ pub fn convert(source: &mut Source, draft: &mut Draft) {
         );
         draft.set(&["kubernetes", "podSubnet"], pods);
     }
-    draft.configure(
-        KUBELET,
-        &["maxPods"],
-        source.take("/spec/kubernetes/maxPodsPerNode"),
-    );
-    draft.configure(
-        KUBELET,
-        &["containerLogMaxSize"],
-        source.take("/spec/kubernetes/containerLogMaxSize"),
-    );
-    draft.configure(
-        KUBELET,
-        &["containerLogMaxFiles"],
-        source.take("/spec/kubernetes/containerLogMaxFiles"),
-    );
+    for (name, field) in [
+        ("maxPodsPerNode", "maxPods"),
+        ("containerLogMaxSize", "containerLogMaxSize"),
+        ("containerLogMaxFiles", "containerLogMaxFiles"),
+    ] {
+        let value = source.take(&format!("/spec/kubernetes/{name}"));
+        draft.configure(KUBELET, &[field], value);
+    }
     draft.set(&["proxy", "http"], source.text("/spec/kurl/proxyAddress"));
     draft.set_list(
         &["proxy", "noProxy"],

@@ -26,9 +26,8 @@ impl Resolver<'_> {
         let subnets = self.subnets(kubernetes, nodes, texts);
         self.place_networking_problems(documents);
 
-        let extra_names = self.file.certificate_names.clone();
         let mut names = Vec::new();
-        for name in &extra_names {
+        for name in &self.file.certificate_names {
             match address::parse_host(name) {
                 Ok(name) => names.push(name),
                 Err(error) => self.report("certificateNames", error),

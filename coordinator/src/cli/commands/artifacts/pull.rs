@@ -14,13 +14,13 @@ use crate::cli::failure::{Failure, Outcome};
 use crate::cli::render::count;
 use crate::clock;
 use crate::engine::state::{self, desired};
+use crate::spec::address::placeholder;
 use crate::spec::{self, Spec, apt, file};
 use crate::text::units::bytes;
 use crate::text::{clean, clean_path};
 use quorate_proto::releases::{self, Minor, parse_version};
 use quorate_proto::v1::{Code, ListNodesRequest, PlanRequest, Problem};
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
 pub async fn run(session: &Session<'_>, args: &PullArgs) -> Outcome<Exit> {
@@ -50,12 +50,8 @@ pub async fn run(session: &Session<'_>, args: &PullArgs) -> Outcome<Exit> {
     if spec.has_charts() {
         wanted.extend(images_of_charts(&cache, args, &spec).await?);
         for architecture in &architectures {
-            found
-                .add(
-                    helm::binary(&cache, &args.helm_downloads, architecture).await?,
-                    None,
-                )
-                .await?;
+            let helm = helm::binary(&cache, &args.helm_downloads, architecture).await?;
+            found.add(helm, None).await?;
         }
     }
     let patch = etcd_patch(&spec).filter(|it| !wanted.contains(it));
@@ -133,13 +129,7 @@ fn resolve(request: &PlanRequest) -> Outcome<Spec> {
     let nodes = file::parse(&request.file)
         .map(|it| it.nodes)
         .unwrap_or_default();
-    let address = |name: &str| {
-        let at = nodes.iter().position(|it| it.name == name)?;
-        Some(
-            Ipv4Addr::from_bits(Ipv4Addr::new(198, 18, 0, 1).to_bits() + u32::try_from(at).ok()?)
-                .to_string(),
-        )
-    };
+    let address = |name: &str| placeholder(nodes.iter().position(|it| it.name == name)?);
     let examined = spec::resolve::examine(&request.file, &request.attachments, &address);
     Ok(examined
         .map_err(|problems| Failure::all(Exit::Failure, problems))?
@@ -291,12 +281,8 @@ async fn images_of_charts(
     args: &PullArgs,
     spec: &Spec,
 ) -> Result<Vec<String>, Problem> {
-    let helm = helm::binary(
-        cache,
-        &args.helm_downloads,
-        &packages::own_platform().architecture,
-    )
-    .await?;
+    let architecture = packages::own_platform().architecture;
+    let helm = helm::binary(cache, &args.helm_downloads, &architecture).await?;
     let rendered = render::addons(cache, &helm, &spec.manifests, &spec.cluster.version).await?;
     let nodes = Vec::from_iter(spec.nodes.iter().map(|it| &it.config));
     for warning in spec::addon_subnets::warnings(&rendered, &spec.cluster.pod_subnet, &nodes) {
