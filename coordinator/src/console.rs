@@ -35,6 +35,9 @@ use tower::ServiceExt;
 /// Also ends a connection that is idle.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 
+const CSS: &str = include_str!("console/assets/console.css");
+const JS: &str = include_str!("console/assets/console.js");
+const ICON: &str = include_str!("console/assets/icon.svg");
 const HEADERS: [(header::HeaderName, &str); 4] = [
     (
         header::CONTENT_SECURITY_POLICY,
@@ -118,24 +121,9 @@ fn router(gate: Gate) -> Router {
             "/sign-in",
             get(session::sign_in_page).post(session::sign_in),
         )
-        .route(
-            "/console.css",
-            asset(
-                "text/css; charset=utf-8",
-                include_str!("console/assets/console.css"),
-            ),
-        )
-        .route(
-            "/console.js",
-            asset(
-                "text/javascript; charset=utf-8",
-                include_str!("console/assets/console.js"),
-            ),
-        )
-        .route(
-            "/icon.svg",
-            asset("image/svg+xml", include_str!("console/assets/icon.svg")),
-        )
+        .route("/console.css", asset("text/css; charset=utf-8", CSS))
+        .route("/console.js", asset("text/javascript; charset=utf-8", JS))
+        .route("/icon.svg", asset("image/svg+xml", ICON))
         .layer(middleware::from_fn(session::same_origin))
         .layer(middleware::map_response(finish))
         .with_state(gate)

@@ -5,6 +5,7 @@ mod request;
 use super::page::{Page, PageError, Shown};
 use super::session::Session;
 use super::view::*;
+use crate::text::group_by;
 use askama::Template;
 use axum::Extension;
 use axum::extract::{Form, Path, Query};
@@ -40,17 +41,9 @@ struct Confirmation {
 impl Confirmation {
     /// The steps of a stage, with the nodes of equal steps together.
     fn grouped(stage: &PlanStage) -> Vec<(&PlanStep, Vec<&str>)> {
-        let mut groups: Vec<(&PlanStep, Vec<&str>)> = Vec::new();
-        for step in &stage.steps {
-            match groups
-                .iter_mut()
-                .find(|(it, _)| (&it.action, &it.detail) == (&step.action, &step.detail))
-            {
-                Some((_, nodes)) => nodes.push(&step.node),
-                None => groups.push((step, vec![&step.node])),
-            }
-        }
-        groups
+        let groups = group_by(&stage.steps, |&it| (&it.action, &it.detail)).into_iter();
+        let rows = groups.map(|(_, all)| (all[0], all.iter().map(|it| it.node.as_str()).collect()));
+        rows.collect()
     }
 }
 
@@ -74,16 +67,14 @@ pub async fn plan(
             ..Plan::default()
         })
     });
-    Page::new(
-        &action.title(&fields),
-        &Confirmation {
-            action,
-            fields,
-            plan,
-            current,
-            session,
-        },
-    )
+    let page = Confirmation {
+        action,
+        fields,
+        plan,
+        current,
+        session,
+    };
+    Page::new(&action.title(&page.fields), &page)
 }
 
 async fn describe(session: &Session, call: Call) -> Result<Plan, PageError> {

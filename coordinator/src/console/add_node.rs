@@ -79,13 +79,11 @@ impl Choose {
 }
 
 pub async fn form(Extension(session): Extension<Session>, Path(name): Path<String>) -> Shown {
-    Page::new(
-        "Add node",
-        &Choose {
-            cluster: session.cluster(&name).await?.0,
-            session,
-        },
-    )
+    let page = Choose {
+        cluster: session.cluster(&name).await?.0,
+        session,
+    };
+    Page::new("Add node", &page)
 }
 
 #[derive(Deserialize)]
@@ -121,14 +119,12 @@ pub async fn create(
     let mut command = format!("quorate token create --cluster {cluster} --role {roles}");
     command.extend((!zone.is_empty()).then(|| format!(" --zone {zone}")));
     command.extend((*count > 1).then(|| format!(" --count {count}")));
-    Page::new(
-        "Add node",
-        &Line {
-            cluster,
-            token,
-            command,
-        },
-    )
+    let page = Line {
+        cluster,
+        token,
+        command,
+    };
+    Page::new("Add node", &page)
 }
 
 #[derive(Template)]
@@ -162,12 +158,10 @@ pub async fn progress(Extension(session): Extension<Session>, Path(id): Path<Str
         (name.to_owned(), state, detail)
     };
     let machines = token.used_by.split_terminator(',').map(machine).collect();
-    Page::live(
-        "Joining",
-        &Joins {
-            machines,
-            operation: cluster.operation.clone(),
-            token,
-        },
-    )
+    let page = Joins {
+        machines,
+        operation: cluster.operation.clone(),
+        token,
+    };
+    Page::live("Joining", &page)
 }

@@ -30,15 +30,10 @@ pub async fn kubeconfig(
         user: user.clone(),
         validity_seconds: KUBECONFIG_SECONDS,
     };
-    let credentials = Credentials::new(
-        user,
-        key,
-        session.api().sign_user(request).await?.into_inner(),
-    )?;
-    Ok(attachment(
-        &format!("{}.kubeconfig", credentials.cluster),
-        kubeconfig::text(&credentials).into(),
-    ))
+    let signed = session.api().sign_user(request).await?.into_inner();
+    let credentials = Credentials::new(user, key, signed)?;
+    let name = format!("{}.kubeconfig", credentials.cluster);
+    Ok(attachment(&name, kubeconfig::text(&credentials).into()))
 }
 
 #[derive(Deserialize)]
@@ -51,29 +46,21 @@ pub async fn support_bundle(
     Extension(session): Extension<Session>,
     Form(Scope { cluster }): Form<Scope>,
 ) -> Result<Response, PageError> {
-    let chunks = session
-        .api()
-        .support_bundle(SupportBundleRequest {
-            cluster,
-            nodes: Vec::new(),
-        })
-        .await?
-        .into_inner();
+    let request = SupportBundleRequest {
+        cluster,
+        nodes: Vec::new(),
+    };
+    let chunks = session.api().support_bundle(request).await?.into_inner();
     let name = format!("support-bundle-{}.tar.gz", clock::compact(clock::unix_ms()));
-    Ok(attachment(
-        &name,
-        Body::from_stream(chunks.map(|it| it.map(|it| it.data))),
-    ))
+    let body = Body::from_stream(chunks.map(|it| it.map(|it| it.data)));
+    Ok(attachment(&name, body))
 }
 
 fn attachment(name: &str, body: Body) -> Response {
     let disposition = format!("attachment; filename=\"{name}\"");
-    (
-        [
-            (header::CONTENT_TYPE, "application/octet-stream"),
-            (header::CONTENT_DISPOSITION, &disposition),
-        ],
-        body,
-    )
-        .into_response()
+    let headers = [
+        (header::CONTENT_TYPE, "application/octet-stream"),
+        (header::CONTENT_DISPOSITION, &disposition),
+    ];
+    (headers, body).into_response()
 }

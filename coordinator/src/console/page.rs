@@ -90,15 +90,12 @@ impl IntoResponse for PageError {
             r#"<div class="failure"><h1>{title}</h1>{}</div>"#,
             self.0.note(tone)
         );
-        (
-            status,
-            Page {
-                title: title.to_owned(),
-                html,
-                live: false,
-            },
-        )
-            .into_response()
+        let page = Page {
+            title: title.to_owned(),
+            html,
+            live: false,
+        };
+        (status, page).into_response()
     }
 }
 
@@ -148,9 +145,6 @@ pub fn lay_out(mut response: Response, user: Option<&User>) -> Response {
         return response;
     };
     response.headers_mut().remove(header::CONTENT_LENGTH);
-    (
-        response.into_parts().0,
-        Html(Layout { page, user }.to_string()),
-    )
-        .into_response()
+    let html = Html(Layout { page, user }.to_string());
+    (response.into_parts().0, html).into_response()
 }

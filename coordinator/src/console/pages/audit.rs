@@ -48,12 +48,10 @@ pub async fn all(
     });
     let more = entries.len() > SHOWN;
     entries.truncate(SHOWN);
-    Page::live(
-        "Audit log",
-        &Audit {
-            text,
-            entries,
-            more,
-        },
-    )
+    let page = Audit {
+        text,
+        entries,
+        more,
+    };
+    Page::live("Audit log", &page)
 }

@@ -123,14 +123,12 @@ pub async fn checks(Extension(session): Extension<Session>, Path(cluster): Path<
         .iter()
         .map(|it| it.problem.note(if it.fatal { "bad" } else { "warn" }))
         .collect();
-    Page::new(
-        "Checks",
-        &Checks {
-            cluster,
-            passing,
-            more,
-            notes,
-            now: crate::clock::unix_ms(),
-        },
-    )
+    let page = Checks {
+        cluster,
+        passing,
+        more,
+        notes,
+        now: crate::clock::unix_ms(),
+    };
+    Page::new("Checks", &page)
 }

@@ -200,14 +200,12 @@ pub async fn one(
             .into_iter()
             .find(|it| it.name == name),
     };
-    Page::live(
-        &name,
-        &NodePage {
-            node: Node::new(info, status),
-            log,
-            session,
-        },
-    )
+    let page = NodePage {
+        node: Node::new(info, status),
+        log,
+        session,
+    };
+    Page::live(&name, &page)
 }
 
 #[derive(Template)]
@@ -235,10 +233,6 @@ pub async fn logs(
         .into_inner()
         .message()
         .await?;
-    Page::new(
-        "Logs",
-        &Logs {
-            lines: page.unwrap_or_default().lines,
-        },
-    )
+    let lines = page.unwrap_or_default().lines;
+    Page::new("Logs", &Logs { lines })
 }

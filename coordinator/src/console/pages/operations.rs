@@ -62,16 +62,14 @@ pub async fn one(Extension(session): Extension<Session>, Path(id): Path<String>)
     }
     let timeline = timeline::of(&operation, &shown.steps, &progress, clock::unix_ms());
     let title = format!("{} of {}", operation.kind, operation.cluster);
-    Page::live(
-        &title,
-        &Operation {
-            operation,
-            shown,
-            timeline,
-            waits,
-            session,
-        },
-    )
+    let page = Operation {
+        operation,
+        shown,
+        timeline,
+        waits,
+        session,
+    };
+    Page::live(&title, &page)
 }
 
 impl Operation {
