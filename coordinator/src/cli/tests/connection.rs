@@ -1,8 +1,8 @@
 //! Connection errors.
 
 use super::harness::*;
-use crate::auth::Files;
-use quorate_pki::{Ca, Identity, Leaf, Role, Usage};
+use crate::auth::{Files, leaf};
+use quorate_pki::{Ca, Identity, Role};
 use std::net::TcpListener;
 use std::time::{Duration, SystemTime};
 
@@ -14,14 +14,11 @@ fn other_ca() -> Ca {
 
 /// Gives the user a certificate that lasts for `validity` from `issued`.
 fn issue(cli: &mut Harness, ca: &Ca, issued: SystemTime, validity: Duration) {
-    let leaf = Leaf {
-        common_name: "root".to_owned(),
-        organization: Vec::new(),
-        names: Vec::new(),
-        uri: Some(Identity::new(Role::Admin, "root").unwrap().to_uri()),
-        usage: Usage::Client,
+    let leaf = leaf(
+        &Identity::new(Role::Admin, "root").unwrap(),
+        "root",
         validity,
-    };
+    );
     let pair = ca.issue(&leaf, issued).unwrap();
     (cli.context.cert_pem, cli.context.key_pem) = (pair.issued.cert_pem, pair.key_pem);
 }

@@ -42,18 +42,11 @@ async fn a_revoked_user_is_rejected_immediately_and_after_a_restart() {
 async fn a_denied_enrollment_gives_the_reason_and_is_audited() {
     let env = TestEnv::new().await;
     let token = env.token("n1").await;
-    let key = KeyRequest::generate().unwrap();
-    env.enroll(&token, enroll_request(&token, "n1", &key))
-        .await
-        .unwrap();
-    let other = KeyRequest::generate().unwrap();
-    let refused = env
-        .enroll(&token, enroll_request(&token, "n1", &other))
-        .await
-        .unwrap_err();
+    env.enroll_as(&token, "n1").await.unwrap();
+    let refused = env.enroll_as(&token, "n1").await.unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied);
     assert_eq!(problem(&refused).code, "denied-token-used");
-    let mut large = enroll_request(&token, "n1", &key);
+    let mut large = enroll_request(&token, "n1", &KeyRequest::generate().unwrap());
     large.csr_pem = "x".repeat(20_000);
     let refused = env.enroll(&token, large).await.unwrap_err();
     assert_eq!(refused.code(), Code::OutOfRange);

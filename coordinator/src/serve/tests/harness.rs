@@ -142,6 +142,12 @@ impl TestEnv {
         answer.map(tonic::Response::into_inner)
     }
 
+    /// Enrolls with a new key.
+    pub async fn enroll_as(&self, token: &JoinToken, name: &str) -> Result<EnrollResponse, Status> {
+        let key = KeyRequest::generate().unwrap();
+        self.enroll(token, enroll_request(token, name, &key)).await
+    }
+
     /// Enrolls a node.
     pub async fn node(&self, name: &str) -> TestNode {
         let token = self.token("").await;

@@ -15,18 +15,13 @@ const DAY: Duration = Duration::from_secs(86_400);
 
 /// Loads the coordinator's CA with its private key.
 fn load_ca(env: &TestEnv) -> Ca {
-    let key = std::fs::read_to_string(env.state().join("ca/ca.key")).unwrap();
-    Ca::load(env.daemon.parts.auth.ca_pem(), &key).unwrap()
+    crate::auth::Files::new(&env.state()).load_ca().unwrap()
 }
 
 fn leaf(role: Role, id: &str, usage: Usage) -> Leaf {
     Leaf {
-        common_name: id.to_owned(),
-        organization: Vec::new(),
-        names: Vec::new(),
-        uri: Some(Identity::new(role, id).unwrap().to_uri()),
         usage,
-        validity: DAY,
+        ..crate::auth::leaf(&Identity::new(role, id).unwrap(), id, DAY)
     }
 }
 

@@ -1,9 +1,8 @@
 //! Tests that oversized, slow and endless requests are limited and do not block other clients.
 
 use super::super::harness::*;
-use quorate_pki::{client_config, pinned_client_config};
+use quorate_pki::pinned_client_config;
 use quorate_proto::limits::{MAX_ENROLL_BYTES, MAX_MESSAGE_BYTES};
-use quorate_proto::v1::operator_client::OperatorClient;
 use quorate_proto::v1::*;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -137,17 +136,13 @@ async fn oversized_messages_are_rejected() {
         env.enroll(&token, request).await.unwrap_err().code(),
         Code::OutOfRange
     );
-    env.enroll(&token, enroll_request(&token, "n2", &key))
-        .await
-        .unwrap();
+    env.enroll_as(&token, "n2").await.unwrap();
 }
 
 #[tokio::test]
 async fn headers_are_bounded() {
     let env = TestEnv::new().await;
-    let config = client_config(&env.admin).unwrap();
-    let channel = dial(env.daemon.session_address, config).await.unwrap();
-    let mut client = OperatorClient::new(channel);
+    let mut client = env.operator(&env.admin).await;
     let mut request = tonic::Request::new(ListNodesRequest::default());
     let long = MetadataValue::try_from("x".repeat(64 * 1024)).unwrap();
     request.metadata_mut().insert("x-long", long);

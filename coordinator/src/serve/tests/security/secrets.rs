@@ -84,9 +84,7 @@ async fn secrets_are_in_no_file_no_answer_and_no_log() {
     let enrolled = env.enroll(&token, request).await.unwrap();
     // Replays and guesses are audited, but without the secret.
     let other = KeyRequest::generate().unwrap();
-    env.enroll(&token, enroll_request(&token, "n1", &other))
-        .await
-        .unwrap_err();
+    env.enroll_as(&token, "n1").await.unwrap_err();
     let mut guess = enroll_request(&unused, "n9", &other);
     guess.token_secret.push('x');
     env.enroll(&unused, guess).await.unwrap_err();

@@ -2,7 +2,7 @@
 
 use super::super::harness::*;
 use crate::server::problem;
-use quorate_pki::{KeyRequest, TlsMaterial, pinned_client_config};
+use quorate_pki::{TlsMaterial, pinned_client_config};
 use quorate_proto::token::JoinToken;
 use quorate_proto::v1::*;
 use std::time::Duration;
@@ -10,8 +10,7 @@ use tonic::Code;
 use zeroize::Zeroizing;
 
 async fn code(env: &TestEnv, token: &JoinToken, name: &str) -> String {
-    let key = KeyRequest::generate().unwrap();
-    let answer = env.enroll(token, enroll_request(token, name, &key)).await;
+    let answer = env.enroll_as(token, name).await;
     answer
         .err()
         .map_or("let in".to_owned(), |status| problem(&status).code)
@@ -29,13 +28,9 @@ async fn guessing_is_rate_limited_and_reveals_nothing() {
         id: "01jd0000000000000000000000".to_owned(),
         ..token.clone()
     };
-    let key = KeyRequest::generate().unwrap();
     let mut answers = Vec::new();
     for guess in [&wrong_secret, &wrong_id] {
-        let refused = env
-            .enroll(guess, enroll_request(guess, "n1", &key))
-            .await
-            .unwrap_err();
+        let refused = env.enroll_as(guess, "n1").await.unwrap_err();
         answers.push((
             refused.code(),
             refused.message().to_owned(),
@@ -49,10 +44,7 @@ async fn guessing_is_rate_limited_and_reveals_nothing() {
     for _ in 2..10 {
         assert_eq!(code(&env, &wrong_secret, "n1").await, "denied-token");
     }
-    let refused = env
-        .enroll(&token, enroll_request(&token, "n1", &key))
-        .await
-        .unwrap_err();
+    let refused = env.enroll_as(&token, "n1").await.unwrap_err();
     assert_eq!(refused.code(), Code::ResourceExhausted);
     // Clients with a certificate are not rate-limited from the same address.
     let audit = env.audit().await;
