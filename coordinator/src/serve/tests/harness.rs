@@ -99,7 +99,7 @@ impl TestEnv {
             force: false,
         });
         let report = restored.await.unwrap();
-        (TestEnv::start(folder, &report.context).await, report)
+        (TestEnv::start(folder, &report.init.context).await, report)
     }
 
     pub async fn operator(&self, who: &TlsMaterial) -> OperatorClient<Channel> {
@@ -140,6 +140,12 @@ impl TestEnv {
         let channel = dial(self.daemon.enroll_address, config).await.unwrap();
         let answer = EnrollmentClient::new(channel).enroll(request).await;
         answer.map(tonic::Response::into_inner)
+    }
+
+    /// Enrolls with a new key.
+    pub async fn enroll_as(&self, token: &JoinToken, name: &str) -> Result<EnrollResponse, Status> {
+        let key = KeyRequest::generate().unwrap();
+        self.enroll(token, enroll_request(token, name, &key)).await
     }
 
     /// Enrolls a node.
