@@ -24,7 +24,7 @@ use crate::engine::state::{
     ArtifactChoice, OperationRecord, history, store_error, unknown_operation,
 };
 use crate::engine::{clock, controllers};
-use crate::store::{Kind, Prefix, Store};
+use crate::store::{Kind, Store};
 use quorate_proto::v1::*;
 use status::cache::StatusCache;
 use std::collections::{BTreeMap, BTreeSet};
@@ -147,16 +147,9 @@ impl Engine {
         _caller: &str,
         _request: ListOperationsRequest,
     ) -> Result<ListOperationsResponse, Problem> {
-        let found = self
-            .shared
-            .store
-            .scan::<OperationRecord>(&Prefix::all(Kind::Operation))
-            .map_err(store_error)?;
-        let operations = found
-            .iter()
-            .rev()
-            .map(|(_, operation)| operation.info())
-            .collect();
+        let found = self.shared.store.all::<OperationRecord>(Kind::Operation);
+        let found = found.map_err(store_error)?;
+        let operations = found.iter().rev().map(OperationRecord::info).collect();
         Ok(ListOperationsResponse { operations })
     }
 
@@ -166,13 +159,11 @@ impl Engine {
         request: WatchOperationRequest,
     ) -> Result<EventStream, Problem> {
         // Subscribe before reading the record, so that an operation that ends in between is not missed.
-        let watch = self
-            .shared
-            .operation_events
-            .watch(&request.id, !request.changes);
+        let events = &self.shared.operation_events;
+        let watch = events.watch(&request.id, !request.changes);
         let operation = self.shared.operation(&request.id)?;
         if operation.as_ref().is_none_or(|it| it.finished_ms != 0) {
-            self.shared.operation_events.end(&request.id);
+            events.end(&request.id);
         }
         let operation = operation.ok_or_else(|| unknown_operation(&request.id))?;
         let (sender, receiver) = mpsc::channel(EVENT_BUFFER);
@@ -361,13 +352,10 @@ impl Engine {
         caller: &str,
         request: RemovalRequest,
     ) -> Result<PlanRemovalResponse, Problem> {
-        match request.member {
+        Ok(match request.member {
             0 => removal::describe::plan(&self.admission(caller), &request),
-            _ => Ok(orphan_removal::describe::plan(
-                &self.admission(caller),
-                &request,
-            )),
-        }
+            _ => orphan_removal::describe::plan(&self.admission(caller), &request),
+        })
     }
 
     pub async fn remove_node(

@@ -4,7 +4,6 @@ use crate::engine::observe::{View, certificates};
 use crate::engine::operations::Admission;
 use crate::engine::operations::endpoint_rotation::admit;
 use crate::engine::state::{AdoptionRecord, ClusterRecord, OperationKind};
-use crate::store::Transaction;
 use quorate_planner::model::{ActiveOperation, NodeName, Time};
 use quorate_planner::operations::{endpoint_rotation, update};
 use quorate_proto::v1::Problem;
@@ -32,44 +31,34 @@ impl DueOperations {
         let adoption = view.record.adoption.as_ref();
         let is_new = adoption
             .is_some_and(|it| view.now.since(Time(it.at_ms)) < AdoptionRecord::RENEWAL_DELAY_MS);
-        let (kind, operation) = if endpoint_rotation::needs_repair(&view.facts, &view.desired) {
-            let repair = admit::repair_rotation(&view.record);
-            (
-                OperationKind::EndpointRepair,
-                ActiveOperation::EndpointRotation(repair),
-            )
+        let (kind, record) = if endpoint_rotation::needs_repair(&view.facts, &view.desired) {
+            let repair = ActiveOperation::EndpointRotation(admit::repair_rotation(&view.record));
+            (OperationKind::EndpointRepair, view.record.with(repair))
         } else if let Some(renewal) =
             certificates::due(&view.record, &view.agents, view.now.0).filter(|_| !is_new)
         {
-            (
-                OperationKind::CertificatesRenew,
-                ActiveOperation::Renewal(renewal),
-            )
+            let renewal = ActiveOperation::Renewal(renewal);
+            (OperationKind::CertificatesRenew, view.record.with(renewal))
+        } else if let Some(record) = update_returned(view) {
+            (OperationKind::NodeUpdate, record)
         } else {
-            return update_returned(admission, view).await;
+            return Ok(false);
         };
-        let record = view.record.with(operation);
-        admission
-            .begin(kind, record, Some(view.stored), Transaction::new())
-            .await?;
+        admission.start(kind, record, view.stored).await?;
         Ok(true)
     }
 }
 
-/// Starts the update of the workers that have returned. Each gets one operation: if that fails, the next apply takes over.
-async fn update_returned(admission: &Admission<'_>, view: &View) -> Result<bool, Problem> {
+/// The record that updates the workers that have returned. Each gets one operation: if that fails, the next apply takes over.
+fn update_returned(view: &View) -> Option<ClusterRecord> {
     let mut returned = view.record.update.behind.clone();
     returned.retain(|it| update::has_returned(&view.facts, &view.desired, &NodeName(it.clone())));
     if returned.is_empty() {
-        return Ok(false);
+        return None;
     }
     let mut record = ClusterRecord::clone(&view.record);
     record.update = record.update.restarted();
     record.update.behind.retain(|it| !returned.contains(it));
     (record.update.active, record.update.only) = (true, returned);
-    let kind = OperationKind::NodeUpdate;
-    admission
-        .begin(kind, record, Some(view.stored), Transaction::new())
-        .await?;
-    Ok(true)
+    Some(record)
 }

@@ -11,7 +11,7 @@ use crate::engine::observe::View;
 use crate::engine::observe::dual_stack;
 use crate::engine::operations::Admission;
 use crate::engine::shared::Shared;
-use crate::engine::state::{ClusterRecord, OperationKind, OperationState};
+use crate::engine::state::{ClusterRecord, OperationKind};
 use crate::spec::file::Role;
 use crate::spec::{SpecNode, address, export};
 use crate::store::{Key, Transaction};
@@ -31,11 +31,8 @@ pub async fn run(
     round: &Round,
 ) -> Result<bool, Problem> {
     let joins = cx.shared.joins(&cx.cluster)?;
-    let finished = Vec::from_iter(
-        joins
-            .iter()
-            .filter(|(name, it)| is_over(&cx.shared, round, name, it)),
-    );
+    let mut finished = joins.clone();
+    finished.retain(|(name, it)| is_over(&cx.shared, round, name, it));
     if !finished.is_empty() {
         let keys = finished.iter().map(|(name, _)| Key::join(name));
         // The machine may have enrolled again since.
@@ -46,11 +43,8 @@ pub async fn run(
         cx.commit(keys.fold(Transaction::new(), unchanged)).await?;
         return Ok(true);
     }
-    let is_joining = view
-        .operation
-        .as_ref()
-        .is_some_and(|it| it.kind == OperationKind::NodeJoin)
-        && view.may_start_steps();
+    let kind = view.operation.as_ref().map(|it| &it.kind);
+    let is_joining = kind == Some(&OperationKind::NodeJoin) && view.may_start_steps();
     if is_joining && withdraw_unfit(cx, view, &joins).await? {
         return Ok(true);
     }
@@ -160,25 +154,15 @@ async fn admit(
     if view.operation.is_some() || record.spec == view.record.spec {
         record.revision += u64::from(record.spec != view.record.spec);
         let key = Key::cluster(&record.name);
-        cx.commit(
-            transaction
-                .unchanged(key.clone(), view.stored)
-                .put(key, &record),
-        )
-        .await?;
+        let transaction = transaction.unchanged(key.clone(), view.stored);
+        cx.commit(transaction.put(key, &record)).await?;
     } else {
         let admission = Admission {
             caller: &first.requested_by,
             ..*admission
         };
-        admission
-            .begin(
-                OperationKind::NodeJoin,
-                record,
-                Some(view.stored),
-                transaction,
-            )
-            .await?;
+        let (kind, known) = (OperationKind::NodeJoin, Some(view.stored));
+        admission.begin(kind, record, known, transaction).await?;
     }
     Ok(true)
 }
@@ -195,23 +179,15 @@ fn with_state(
             "join-refused",
             format!("{cluster}: {name}: {}", problem.what),
         ),
-        JoinState::Waiting | JoinState::Admitted => (
-            "join-admitted",
-            format!(
-                "{cluster}: {name} as {}",
-                join.placement.role_names().join(",")
-            ),
-        ),
+        JoinState::Waiting | JoinState::Admitted => {
+            let roles = join.placement.role_names().join(",");
+            ("join-admitted", format!("{cluster}: {name} as {roles}"))
+        }
     };
-    transaction
-        .put(
-            Key::join(name),
-            &JoinRecord {
-                state,
-                ..join.clone()
-            },
-        )
-        .audit(&join.requested_by, event, detail)
+    let mut join = join.clone();
+    join.state = state;
+    let transaction = transaction.put(Key::join(name), &join);
+    transaction.audit(&join.requested_by, event, detail)
 }
 
 fn new_node(
@@ -233,21 +209,17 @@ fn new_node(
         ..NodeConfig::default()
     };
     node.secondary_address = dual_stack::detect(&spec.cluster, &node, Some(agent));
-    let mut causes = Vec::from_iter(
-        export::problems_with(spec, &node)
-            .into_iter()
-            .map(|it| it.what),
-    );
-    causes.extend(
-        (placement.cluster_id != record.id)
-            .then(|| "its token is for an earlier cluster with this name".to_owned()),
-    );
-    causes.extend((agent.protocol < PROTOCOL).then(|| {
-        format!(
-            "its agent ({}) is older than the coordinator",
-            agent.version
-        )
-    }));
+    let problems = export::problems_with(spec, &node).into_iter();
+    let mut causes = Vec::from_iter(problems.map(|it| it.what));
+    if placement.cluster_id != record.id {
+        causes.push("its token is for an earlier cluster with this name".to_owned());
+    }
+    if agent.protocol < PROTOCOL {
+        let version = &agent.version;
+        causes.push(format!(
+            "its agent ({version}) is older than the coordinator"
+        ));
+    }
     match causes.is_empty() {
         true => Ok(node),
         false => Err(join_refusal(&node.name, &record.name, &causes)),
@@ -274,26 +246,16 @@ async fn withdraw_unfit(cx: &mut LoopState, view: &View, joins: &Joins) -> Resul
     let mut record = ClusterRecord::clone(&view.record);
     record.spec.nodes.retain(|it| it.config.name != *name);
     record.revision += 1;
-    let transaction = with_state(
-        view.update(&record),
-        name,
-        join,
-        JoinState::Refused(problem.clone()),
-    );
+    let refused = JoinState::Refused(problem.clone());
+    let transaction = with_state(view.update(&record), name, join, refused);
     cx.commit(transaction.delete(Key::finding(&record.name, name)))
         .await?;
     cx.failures.retain(|it| it.subject.0 != *name);
     if admitted(joins).count() == 1
         && let Some(view) = cx.observe()?
     {
-        completion::end(
-            cx,
-            &view,
-            ClusterRecord::clone(&view.record),
-            OperationState::Failed,
-            Some(problem),
-        )
-        .await?;
+        let record = ClusterRecord::clone(&view.record);
+        completion::end(cx, &view, record, Some(problem)).await?;
     }
     Ok(true)
 }

@@ -5,8 +5,7 @@ use crate::engine::events::progress::ProgressReporter;
 use crate::engine::observe::View;
 use crate::engine::state::{ClusterRecord, OperationRecord, OperationState, history};
 use crate::store::Key;
-use quorate_planner::model::NodeName;
-use quorate_planner::model::StepKind;
+use quorate_planner::model::{NodeName, StepKind};
 use quorate_planner::round;
 use quorate_proto::v1::Problem;
 use std::sync::Arc;
@@ -17,32 +16,25 @@ pub async fn succeed(
     view: &View,
     record: ClusterRecord,
 ) -> Result<(), Problem> {
-    end(cx, view, record, OperationState::Done, None).await
+    end(cx, view, record, None).await
 }
 
-/// Ends the running operation, and stores `record` in the same transaction.
+/// Like [`succeed`], but the operation has failed if there is a problem.
 pub async fn end(
     cx: &mut LoopState,
     view: &View,
     record: ClusterRecord,
-    state: OperationState,
     problem: Option<Problem>,
 ) -> Result<(), Problem> {
-    match ended(cx, view, state) {
-        Some(operation) => {
-            store(
-                cx,
-                view,
-                record,
-                OperationRecord {
-                    problem,
-                    ..operation
-                },
-            )
-            .await
-        }
-        None => Ok(()),
-    }
+    let state = match problem {
+        None => OperationState::Done,
+        Some(_) => OperationState::Failed,
+    };
+    let Some(mut operation) = ended(cx, view, state) else {
+        return Ok(());
+    };
+    operation.problem = problem;
+    store(cx, view, record, operation).await
 }
 
 /// The final record of the running operation, if there is one.
@@ -78,9 +70,8 @@ pub async fn store(
     end_rollout(&mut record, view, operation.state);
     let detail = format!("{}: {}", operation.id, operation.state);
     let transaction = view
-        .if_unchanged()
+        .update(&record)
         .put(Key::operation(&operation.id), &operation)
-        .put(Key::cluster(&record.name), &record)
         .audit(&operation.ordered_by, "operation-end", detail);
     cx.commit(history::prune_operations(&cx.shared.store, transaction)?)
         .await?;

@@ -54,20 +54,26 @@ impl Admission<'_> {
         let joins = |it: &MembershipLockRecord| {
             it.change.kind == ChangeKind::Join && it.change.node.0 == joiner
         };
-        if self
-            .shared
-            .membership_lock(name)?
-            .is_some_and(|lock| !joins(&lock))
-        {
-            return Err(
-                busy(&entry.value, "an etcd membership change is in progress")
-                    .next(format!("retry when it has finished: quorate status {name}")),
-            );
+        let lock = self.shared.membership_lock(name)?;
+        if lock.is_some_and(|lock| !joins(&lock)) {
+            let problem = busy(&entry.value, "an etcd membership change is in progress");
+            return Err(problem.next(format!("retry when it has finished: quorate status {name}")));
         }
         if entry.value.bootstrap_node.is_none() {
             return Err(refusals::not_bootstrapped(name));
         }
         Ok(entry)
+    }
+
+    /// Like [`Self::begin`], for an existing cluster and with nothing else to write.
+    pub async fn start(
+        &self,
+        kind: OperationKind,
+        record: ClusterRecord,
+        expected: Revision,
+    ) -> Result<ApplyResponse, Problem> {
+        let nothing = Transaction::new();
+        self.begin(kind, record, Some(expected), nothing).await
     }
 
     /// Stores a new operation, which supersedes the cluster's previous one. `expected` is the record's store revision, or `None` for a new
@@ -114,11 +120,8 @@ impl Admission<'_> {
             .audit(self.caller, &operation.kind.to_string(), detail);
         // Prune here too, because an operation can end by being superseded.
         let transaction = history::prune_operations(&shared.store, transaction)?;
-        let written = shared
-            .store
-            .submit(transaction)
-            .await
-            .map_err(store_error)?;
+        let written = shared.store.submit(transaction).await;
+        let written = written.map_err(store_error)?;
         let (sender, receiver) = oneshot::channel();
         let committed = after_commit(Arc::clone(shared), written, record, previous, self.notify);
         // Use a separate task: the commit stands even if the caller disconnects, so the loop must still be notified.

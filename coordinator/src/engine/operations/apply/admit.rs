@@ -1,12 +1,11 @@
 //! Stores a cluster file as the desired state, unless the cluster has changed since the plan was made.
 
-use super::resolve::{self, Proposal};
-use crate::engine::observe::Observation;
+use super::resolve;
 use crate::engine::operations::admission::{self, Admission};
 use crate::engine::operations::refusals::{combine_for_file, outdated_plan};
 use crate::engine::state::{ClusterRecord, OperationKind, store_error};
 use crate::spec::storage::{Check, Storage};
-use crate::store::{Key, Prefix, Transaction};
+use crate::store::{Key, Kind, Prefix, Transaction};
 use quorate_planner::model::{Balancing, Outcome};
 use quorate_planner::round;
 use quorate_proto::v1::{ApplyRequest, ApplyResponse, Code, Problem};
@@ -16,18 +15,14 @@ pub async fn begin(
     request: ApplyRequest,
 ) -> Result<ApplyResponse, Problem> {
     let plan = request.plan.unwrap_or_default();
-    let proposal = match resolve::evaluate(admission, &plan)? {
-        Ok(proposal) => proposal,
-        Err(problems) => return Err(combine_for_file(problems)),
-    };
+    let shared = admission.shared;
+    let proposal = resolve::evaluate(admission, &plan)?.map_err(combine_for_file)?;
     if !proposal.refusals.is_empty() {
         return Err(combine_for_file(proposal.refusals));
     }
-    let entry = admission
-        .shared
-        .store
-        .entry::<ClusterRecord>(&Key::cluster(&proposal.record.name))
-        .map_err(store_error)?;
+    let name = &proposal.record.name;
+    let entry = shared.store.entry::<ClusterRecord>(&Key::cluster(name));
+    let entry = entry.map_err(store_error)?;
     let wanted = proposal.record.spec.storage.as_ref();
     let before = entry.as_ref().and_then(|it| it.value.spec.storage.as_ref());
     if let Some(problem) = check_storage_command(admission.caller, before, wanted) {
@@ -43,27 +38,20 @@ pub async fn begin(
                 .next("ask an admin to apply the file once"),
         );
     }
-    let mut source = Transaction::new().put(Key::source(&proposal.record.name), &proposal.text);
+    let mut source = Transaction::new().put(Key::source(name), &proposal.text);
     // A change of only the version keeps a text that the caller has not seen.
     if plan.cluster.is_empty() {
-        source = source.put(Key::source_author(&proposal.record.name), admission.caller);
+        source = source.put(Key::source_author(name), admission.caller);
     }
     let revision = entry.as_ref().map_or(0, |e| e.value.revision);
     if proposal.unchanged {
-        let running = entry
-            .as_ref()
-            .map(|e| admission.shared.running_operation(&e.value));
+        let running = entry.as_ref().map(|e| shared.running_operation(&e.value));
         if let Some(operation) = running.transpose()?.flatten() {
             return Ok(admission::running(operation));
         }
-        let Observation {
-            desired,
-            facts,
-            now,
-        } = &proposal.observation;
-        let outcome = round::next(facts, desired, *now).outcome;
+        let seen = &proposal.observation;
+        let outcome = round::next(&seen.facts, &seen.desired, seen.now).outcome;
         if outcome == Outcome::Settled && !proposal.record.endpoint.balancer_unverified {
-            let (shared, name) = (admission.shared, &proposal.record.name);
             let stored = |key| shared.store.read::<String>(&key).map_err(store_error);
             // The comments or the author may be new, or an earlier release has applied the file.
             if stored(Key::source(name))?.as_ref() != Some(&proposal.text)
@@ -75,24 +63,12 @@ pub async fn begin(
         }
     }
     if request.expected_revision != revision {
-        return Err(
-            outdated_plan(&proposal.record.name, revision, request.expected_revision)
-                .next("review quorate plan -f FILE, then apply again"),
-        );
+        let problem = outdated_plan(name, revision, request.expected_revision);
+        return Err(problem.next("review quorate plan -f FILE, then apply again"));
     }
-    start(admission, proposal, entry.map(|e| e.revision), source).await
-}
-
-async fn start(
-    admission: &Admission<'_>,
-    proposal: Proposal,
-    expected: Option<crate::store::Revision>,
-    source: Transaction,
-) -> Result<ApplyResponse, Problem> {
     // Discard the findings of earlier attempts, so that the preflight checks run again.
-    let findings = Prefix::under(crate::store::Kind::Finding, &[&proposal.record.name]);
-    let kind = OperationKind::Apply;
-    let transaction = source.delete_all(findings);
+    let transaction = source.delete_all(Prefix::under(Kind::Finding, &[name]));
+    let (kind, expected) = (OperationKind::Apply, entry.map(|e| e.revision));
     let mut record = proposal.record;
     // An operation without a conflict is superseded.
     record.active.clear();

@@ -3,7 +3,6 @@
 use crate::engine::execute::{LoopState, completion};
 use crate::engine::observe::View;
 use crate::engine::operations::operation::Effect;
-use crate::engine::state::OperationState;
 use quorate_planner::model::{Decision, Drill, StepKind};
 use quorate_proto::v1::{Code, Problem};
 
@@ -22,11 +21,7 @@ pub async fn advance(
         return Ok(Effect::Changed);
     }
     let problem = failure(cx, view, drill, decision);
-    let state = match problem {
-        None => OperationState::Done,
-        Some(_) => OperationState::Failed,
-    };
-    completion::end(cx, view, record, state, problem).await?;
+    completion::end(cx, view, record, problem).await?;
     Ok(Effect::Changed)
 }
 

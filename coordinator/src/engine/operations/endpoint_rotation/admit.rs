@@ -46,13 +46,9 @@ pub fn requested_rotation(
         )
         .next("use --soak 7d or less"));
     }
-    let control_planes = || record.spec.members();
-    let to_control_plane = control_planes().any(|node| node.config.address == target.host);
-    let has_balancers = record
-        .spec
-        .nodes
-        .iter()
-        .any(|node| node.config.load_balancer);
+    let spec = &record.spec;
+    let to_control_plane = spec.members().any(|it| it.config.address == target.host);
+    let has_balancers = spec.balancers().next().is_some();
     let external = request.external || !(to_control_plane || has_balancers);
     if !external && let Some(problem) = validate::port_taken(record, &target) {
         return Err(problem);
@@ -88,12 +84,7 @@ pub async fn rotate(
     }
     check_revision(&entry.value, request.expected_revision)?;
     ensure_none(precheck::refusals(admission.shared, &entry.value, &rotation).await?)?;
-    begin(admission, OperationKind::EndpointRotate, entry, |record| {
-        record
-            .active
-            .set(ActiveOperation::EndpointRotation(rotation));
-    })
-    .await
+    start(admission, OperationKind::EndpointRotate, entry, rotation).await
 }
 
 /// Refuses the request if the cluster has changed since the operator confirmed the plan.
@@ -106,8 +97,8 @@ fn check_revision(record: &ClusterRecord, expected: u64) -> Result<(), Problem> 
 }
 
 pub async fn roll_back(admission: &Admission<'_>, cluster: &str) -> Result<ApplyResponse, Problem> {
-    let entry = admission.shared.cluster_entry(cluster)?;
-    let Some(rotation) = entry.value.active.endpoint_rotation() else {
+    let mut entry = admission.shared.cluster_entry(cluster)?;
+    let Some(rotation) = entry.value.active.endpoint_rotation().cloned() else {
         return Err(Problem::new(
             Code::RefusedNoRotation,
             "there is no endpoint rotation to roll back",
@@ -122,7 +113,7 @@ pub async fn roll_back(admission: &Admission<'_>, cluster: &str) -> Result<Apply
             return Ok(admission::running(operation.clone()));
         }
         // Resume the failed rollback. Reversing it again would move the endpoint forward.
-        return begin(admission, OperationKind::EndpointRollback, entry, |_| {}).await;
+        return start(admission, OperationKind::EndpointRollback, entry, rotation).await;
     }
     let rollback = rotation.rollback().ok_or_else(|| {
         Problem::new(
@@ -135,26 +126,15 @@ pub async fn roll_back(admission: &Admission<'_>, cluster: &str) -> Result<Apply
         .at(cluster)
         .next("wait until the rotation has finished, then run quorate endpoint rotate with the old address")
     })?;
-    let valid_tokens = join_tokens::valid_tokens(&admission.shared.agents_of(&entry.value));
-    begin(
-        admission,
-        OperationKind::EndpointRollback,
-        entry,
-        |record| {
-            if rollback.stage >= EndpointRotationStage::Switch
-                && rollback.stage < EndpointRotationStage::Drop
-            {
-                record.spec.cluster.endpoint = Some(desired::endpoint(&rollback.target));
-                record.endpoint.external = rollback.external;
-                // Join commands from before the switch are valid again. Later ones name the address that is now dropped.
-                record.endpoint.join_tokens = &valid_tokens - &record.endpoint.join_tokens;
-            }
-            record
-                .active
-                .set(ActiveOperation::EndpointRotation(rollback));
-        },
-    )
-    .await
+    if (EndpointRotationStage::Switch..EndpointRotationStage::Drop).contains(&rollback.stage) {
+        let record = &mut entry.value;
+        let valid_tokens = join_tokens::valid_tokens(&admission.shared.agents_of(record));
+        record.spec.cluster.endpoint = Some(desired::endpoint(&rollback.target));
+        record.endpoint.external = rollback.external;
+        // Join commands from before the switch are valid again. Later ones name the address that is now dropped.
+        record.endpoint.join_tokens = &valid_tokens - &record.endpoint.join_tokens;
+    }
+    start(admission, OperationKind::EndpointRollback, entry, rollback).await
 }
 
 /// Skips the rest of the soak. With `--without-absent`, the rotation also stops waiting for unreachable nodes.
@@ -164,41 +144,24 @@ pub async fn drop_old_address(
 ) -> Result<ApplyResponse, Problem> {
     let shared = admission.shared;
     let entry = shared.cluster_entry(&request.cluster)?;
-    let ready = entry
-        .value
-        .active
-        .endpoint_rotation()
-        .is_some_and(|rotation| {
-            rotation.previous.is_some() && rotation.stage >= EndpointRotationStage::Switch
-        });
-    if !ready {
-        return Err(
-            Problem::new(Code::RefusedNoRotation, "there is no old address to drop")
-                .at(request.cluster.clone())
-                .because(
-                    "no rotation is in progress, or it has not switched to the new address yet",
-                )
-                .next(format!(
-                    "quorate endpoint show --cluster {}",
-                    request.cluster
-                )),
-        );
-    }
-    let skip_soak = |record: &mut ClusterRecord| {
-        if let Some(mut rotation) = record.active.endpoint_rotation().cloned() {
-            rotation.skip_soak = true;
-            rotation.without_absent |= request.without_absent;
-            record
-                .active
-                .set(ActiveOperation::EndpointRotation(rotation));
-        }
+    let rotation = entry.value.active.endpoint_rotation().cloned();
+    let switched = rotation.filter(|it| it.stage >= EndpointRotationStage::Switch);
+    let Some(mut rotation) = switched.filter(|it| it.previous.is_some()) else {
+        let cluster = &request.cluster;
+        let problem = Problem::new(Code::RefusedNoRotation, "there is no old address to drop")
+            .at(cluster)
+            .because("no rotation is in progress, or it has not switched to the new address yet");
+        return Err(problem.next(format!("quorate endpoint show --cluster {cluster}")));
     };
+    rotation.skip_soak = true;
+    rotation.without_absent |= request.without_absent;
     let Some(operation) = entry.value.operation.clone() else {
-        return begin(admission, OperationKind::EndpointDrop, entry, skip_soak).await;
+        return start(admission, OperationKind::EndpointDrop, entry, rotation).await;
     };
     // The running operation picks up the change.
     let mut record = entry.value;
-    skip_soak(&mut record);
+    let rotation = ActiveOperation::EndpointRotation(rotation);
+    record.active.set(rotation);
     let key = Key::cluster(&record.name);
     let transaction = Transaction::new()
         .unchanged(key.clone(), entry.revision)
@@ -227,19 +190,15 @@ pub fn repair_rotation(record: &ClusterRecord) -> EndpointRotation {
 
 pub async fn repair(admission: &Admission<'_>, cluster: &str) -> Result<ApplyResponse, Problem> {
     let entry = admission.idle(cluster)?;
-    begin(admission, OperationKind::EndpointRepair, entry, |record| {
-        record
-            .active
-            .set(ActiveOperation::EndpointRotation(repair_rotation(record)));
-    })
-    .await
+    let rotation = repair_rotation(&entry.value);
+    start(admission, OperationKind::EndpointRepair, entry, rotation).await
 }
 
 pub async fn set_names(
     admission: &Admission<'_>,
     request: &SetNamesRequest,
 ) -> Result<ApplyResponse, Problem> {
-    let entry = admission.idle(&request.cluster)?;
+    let mut entry = admission.idle(&request.cluster)?;
     let normalize_all = |names: &[String]| -> Result<BTreeSet<String>, Problem> {
         names.iter().map(|name| normalized(name)).collect()
     };
@@ -255,39 +214,16 @@ pub async fn set_names(
     if let Some(problem) = validate::required_san(&entry.value, &drop) {
         return Err(problem);
     }
-    let current: BTreeSet<String> = entry
-        .value
-        .spec
-        .cluster
-        .extra_names
-        .iter()
-        .cloned()
-        .collect();
-    let updated: BTreeSet<String> = current
-        .union(&add)
-        .filter(|it| !drop.contains(*it))
-        .cloned()
-        .collect();
+    let current = BTreeSet::from_iter(entry.value.spec.cluster.extra_names.clone());
+    let updated = &(&current | &add) - &drop;
     if updated == current && drop.is_empty() {
         return Ok(admission::nothing_to_do());
     }
-    begin(
-        admission,
-        OperationKind::CertificatesSetNames,
-        entry,
-        |record| {
-            record.spec.cluster.extra_names = updated.into_iter().collect();
-            let rotation = repair_rotation(record);
-            let drop = drop.union(&rotation.drop).cloned().collect();
-            record
-                .active
-                .set(ActiveOperation::EndpointRotation(EndpointRotation {
-                    drop,
-                    ..rotation
-                }));
-        },
-    )
-    .await
+    entry.value.spec.cluster.extra_names = updated.into_iter().collect();
+    let mut rotation = repair_rotation(&entry.value);
+    rotation.drop.extend(drop);
+    let kind = OperationKind::CertificatesSetNames;
+    start(admission, kind, entry, rotation).await
 }
 
 fn normalized(name: &str) -> Result<String, Problem> {
@@ -300,17 +236,13 @@ fn normalized(name: &str) -> Result<String, Problem> {
     }
 }
 
-async fn begin(
+async fn start(
     admission: &Admission<'_>,
     kind: OperationKind,
-    entry: Entry<ClusterRecord>,
-    change: impl FnOnce(&mut ClusterRecord),
+    mut entry: Entry<ClusterRecord>,
+    rotation: EndpointRotation,
 ) -> Result<ApplyResponse, Problem> {
-    let mut record = entry.value;
-    change(&mut record);
-
-    let revision = Some(entry.revision);
-    admission
-        .begin(kind, record, revision, Transaction::new())
-        .await
+    let rotation = ActiveOperation::EndpointRotation(rotation);
+    entry.value.active.set(rotation);
+    admission.start(kind, entry.value, entry.revision).await
 }

@@ -5,7 +5,7 @@ use crate::engine::observe::Observation;
 use crate::engine::operations::admission::{self, Admission};
 use crate::engine::operations::refusals::ensure_none;
 use crate::engine::state::{ClusterRecord, OperationKind};
-use crate::store::{Entry, Transaction};
+use crate::store::Entry;
 use quorate_planner::health::{self, reachable};
 use quorate_planner::model::{
     ActiveOperation, Capability, DesiredNode, MaintainedNode, Maintenance, MaintenanceStage,
@@ -26,13 +26,9 @@ pub async fn begin(
     admission: &Admission<'_>,
     request: &MaintenanceRequest,
 ) -> Result<ApplyResponse, Problem> {
-    let Proposal {
-        entry,
-        maintenance,
-        refusals,
-        ..
-    } = evaluate(admission, request)?;
-    ensure_none(refusals)?;
+    let proposal = evaluate(admission, request)?;
+    ensure_none(proposal.refusals)?;
+    let (entry, maintenance) = (proposal.entry, proposal.maintenance);
     if maintenance.batches.is_empty() {
         return Ok(admission::nothing_to_do());
     }
@@ -43,9 +39,7 @@ pub async fn begin(
         Maintenance::UpgradeAgent => OperationKind::NodeUpgradeAgent,
     };
     let record = entry.value.with(ActiveOperation::Maintenance(maintenance));
-    admission
-        .begin(kind, record, Some(entry.revision), Transaction::new())
-        .await
+    admission.start(kind, record, entry.revision).await
 }
 
 pub fn evaluate(
@@ -64,84 +58,53 @@ pub fn evaluate(
             );
         }
     };
+    let shared = admission.shared;
     let cluster = match request.nodes.first().filter(|_| request.cluster.is_empty()) {
-        Some(node) => admission
-            .shared
+        Some(node) => shared
             .cluster_of(node)
             .ok_or_else(|| unknown_node(node, "any cluster"))?,
         None => request.cluster.clone(),
     };
     let entry = admission.idle(&cluster)?;
-    let seen = Observation::of(admission.shared, &entry.value)?;
-    if let Some(node) = request
-        .nodes
-        .iter()
-        .find(|it| entry.value.spec.node(it).is_none())
-    {
+    let seen = Observation::of(shared, &entry.value)?;
+    let spec = &entry.value.spec;
+    if let Some(node) = request.nodes.iter().find(|it| spec.node(it).is_none()) {
         return Err(unknown_node(node, &cluster));
     }
     let needs_reboot = |node: &DesiredNode| {
-        let report = admission
-            .shared
-            .agents
-            .get(&node.name.0)
-            .and_then(|it| it.report);
-        report.is_some_and(|it| it.host.as_ref().is_some_and(|it| it.reboot_required))
+        let agent = shared.agents.get(&node.name.0);
+        agent.is_some_and(|it| it.host().is_some_and(|it| it.reboot_required))
     };
     let nodes = seen.desired.nodes.iter();
     let nodes = nodes.filter(|it| request.nodes.is_empty() || request.nodes.contains(&it.name.0));
     let nodes: Vec<&DesiredNode> = nodes
         .filter(|it| !request.only_required || needs_reboot(it))
         .collect();
-    if action == Maintenance::UpgradeAgent {
-        let agents::Selection {
-            maintenance,
-            refusals,
-            warnings,
-        } = agents::select(admission.shared, request, nodes);
-        return Ok(Proposal {
-            entry,
-            seen,
-            maintenance,
-            refusals,
-            warnings,
-        });
-    }
-    let mut refusals: Vec<Problem> = nodes
-        .iter()
-        .filter_map(|it| refusal(&seen, action, it))
-        .collect();
-    let mut warnings = Vec::new();
-    for node in nodes.iter().filter(|_| action == Maintenance::Reboot) {
-        match downtime(&seen.facts, &seen.desired, node) {
-            Some(reason) if request.accept_downtime => warnings.push(format!(
-                "clients lose access while {} reboots: {reason}",
-                node.name
-            )),
-            Some(reason) => refusals.push(downtime_refusal(&node.name, &reason)),
-            None => {}
+    let (mut refusals, mut warnings) = (Vec::new(), Vec::new());
+    let batches = match action == Maintenance::UpgradeAgent {
+        true => agents::select(shared, request, nodes, &mut refusals, &mut warnings),
+        false => {
+            refusals.extend(nodes.iter().filter_map(|it| refusal(&seen, action, it)));
+            for node in nodes.iter().filter(|_| action == Maintenance::Reboot) {
+                match downtime(&seen.facts, &seen.desired, node) {
+                    Some(reason) if request.accept_downtime => warnings.push(format!(
+                        "clients lose access while {} reboots: {reason}",
+                        node.name
+                    )),
+                    Some(reason) => refusals.push(downtime_refusal(&node.name, &reason)),
+                    None => {}
+                }
+            }
+            batches(&seen, nodes)
         }
-    }
-    let maintained = |node: &DesiredNode| MaintainedNode {
-        name: node.name.clone(),
-        boot_id: seen
-            .facts
-            .node(&node.name)
-            .boot_id
-            .known()
-            .cloned()
-            .unwrap_or_default(),
-        agent_package: String::new(),
-        stage: MaintenanceStage::Pending,
     };
-    let batches = batches(&seen, nodes).into_iter();
+    // An upgrade of agents takes no node down.
+    let has_overrides = action != Maintenance::UpgradeAgent;
     let maintenance = NodeMaintenance {
         action,
-        batches: batches
-            .map(|it| it.into_iter().map(maintained).collect())
-            .collect(),
-        accept_downtime: request.accept_downtime,
-        without_storage: request.without_storage,
+        batches,
+        accept_downtime: has_overrides && request.accept_downtime,
+        without_storage: has_overrides && request.without_storage,
     };
     Ok(Proposal {
         entry,
@@ -153,7 +116,7 @@ pub fn evaluate(
 }
 
 /// Servers and load balancers go one at a time, and the workers follow as they do in an upgrade.
-fn batches<'a>(seen: &Observation, nodes: Vec<&'a DesiredNode>) -> Vec<Vec<&'a DesiredNode>> {
+fn batches(seen: &Observation, nodes: Vec<&DesiredNode>) -> Vec<Vec<MaintainedNode>> {
     let (single, mut workers): (Vec<_>, Vec<_>) = nodes
         .into_iter()
         .partition(|it| it.is_server() || it.balancer);
@@ -166,7 +129,19 @@ fn batches<'a>(seen: &Observation, nodes: Vec<&'a DesiredNode>) -> Vec<Vec<&'a D
     let zones = workers.chunk_by(|one, other| one.zone == other.zone);
     let mut batches = quorate_planner::rollout::one_at_a_time(single);
     batches.extend(zones.flat_map(|it| it.chunks(size)).map(<[_]>::to_vec));
+    let maintained = |node: &DesiredNode| {
+        let boot_id = seen.facts.node(&node.name).boot_id.known();
+        MaintainedNode {
+            name: node.name.clone(),
+            boot_id: boot_id.cloned().unwrap_or_default(),
+            agent_package: String::new(),
+            stage: MaintenanceStage::Pending,
+        }
+    };
+    let batches = batches.into_iter();
     batches
+        .map(|it| it.into_iter().map(maintained).collect())
+        .collect()
 }
 
 fn refusal(seen: &Observation, action: Maintenance, node: &DesiredNode) -> Option<Problem> {

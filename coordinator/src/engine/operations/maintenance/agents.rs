@@ -3,18 +3,10 @@
 use crate::artifacts::compare_versions;
 use crate::engine::shared::Shared;
 use crate::engine::state::desired;
-use quorate_planner::model::{
-    DesiredNode, MaintainedNode, Maintenance, MaintenanceStage, NodeMaintenance,
-};
+use quorate_planner::model::{DesiredNode, MaintainedNode, MaintenanceStage};
 use quorate_proto::limits::AGENT_PACKAGE;
 use quorate_proto::v1::{Code, MaintenanceRequest, Problem};
 use std::collections::BTreeSet;
-
-pub struct Selection {
-    pub maintenance: NodeMaintenance,
-    pub refusals: Vec<Problem>,
-    pub warnings: Vec<String>,
-}
 
 /// One worker goes first, so that a broken package costs one agent that the cluster can do without. The other workers follow in batches,
 /// and then the servers and load balancers one at a time.
@@ -22,9 +14,11 @@ pub fn select(
     shared: &Shared,
     request: &MaintenanceRequest,
     nodes: Vec<&DesiredNode>,
-) -> Selection {
+    refusals: &mut Vec<Problem>,
+    warnings: &mut Vec<String>,
+) -> Vec<Vec<MaintainedNode>> {
     let (mut workers, mut others) = (Vec::new(), Vec::new());
-    let (mut lacking, mut warnings) = (BTreeSet::new(), Vec::new());
+    let mut lacking = BTreeSet::new();
     for node in nodes {
         let agent = shared.agents.get(&node.name.0);
         let Some(agent) = agent.filter(|it| it.connected && it.host().is_some()) else {
@@ -34,10 +28,8 @@ pub fn select(
             ));
             continue;
         };
-        let chosen = shared.artifacts.choose(&desired::needs_package(
-            agent.platform(),
-            AGENT_PACKAGE.to_owned(),
-        ));
+        let needs = desired::needs_package(agent.platform(), AGENT_PACKAGE.to_owned());
+        let chosen = shared.artifacts.choose(&needs);
         let Some(package) = chosen.into_iter().find(|it| it.package == AGENT_PACKAGE) else {
             lacking.insert(agent.platform().architecture);
             continue;
@@ -78,14 +70,6 @@ pub fn select(
         )
         .next(format!("quorate artifacts add {AGENT_PACKAGE}_*.deb"))
     };
-    Selection {
-        maintenance: NodeMaintenance {
-            action: Maintenance::UpgradeAgent,
-            batches: batches.map(<[_]>::to_vec).collect(),
-            accept_downtime: false,
-            without_storage: false,
-        },
-        refusals: lacking.into_iter().map(refusal).collect(),
-        warnings,
-    }
+    refusals.extend(lacking.into_iter().map(refusal));
+    batches.map(<[_]>::to_vec).collect()
 }

@@ -4,8 +4,8 @@ use crate::engine::observe::Observation;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::refusals::ensure_none;
 use crate::engine::state::{ClusterRecord, OperationKind, desired};
-use crate::store::{Entry, Transaction};
-use quorate_planner::model::{ActiveOperation, DesiredState, Member, MemberList, OrphanRemoval};
+use crate::store::Entry;
+use quorate_planner::model::{ActiveOperation, DesiredState, Member, OrphanRemoval};
 use quorate_planner::safety;
 use quorate_planner::safety::quorum;
 use quorate_proto::v1::{ApplyResponse, Code, Problem, RemovalRequest};
@@ -24,29 +24,22 @@ pub async fn begin(
     let proposal = evaluate(admission, request)?;
     ensure_none(proposal.refusals)?;
     let kind = OperationKind::MemberRemove;
-    let known = Some(proposal.entry.revision);
-    admission
-        .begin(kind, proposal.updated, known, Transaction::new())
-        .await
+    let known = proposal.entry.revision;
+    admission.start(kind, proposal.updated, known).await
 }
 
 pub fn evaluate(admission: &Admission<'_>, request: &RemovalRequest) -> Result<Proposal, Problem> {
     let entry = admission.idle(&request.cluster)?;
 
-    let mut updated = entry.value.clone();
-    let mut seen = Observation::of(admission.shared, &updated)?;
-    let members = match &seen.facts.etcd.list {
-        MemberList::Known(members) => members,
-        MemberList::Unknown | MemberList::Conflict(_) => return Err(no_quorum(&updated)),
-    };
+    let record = &entry.value;
+    let mut seen = Observation::of(admission.shared, record)?;
+    let members = seen.facts.member_list().map_err(|_| no_quorum(record))?;
     let member = members.iter().find(|it| it.id == request.member);
-    let member = member.ok_or_else(|| unknown_member(&updated, request.member))?;
-    updated
-        .active
-        .set(ActiveOperation::OrphanRemoval(OrphanRemoval {
-            member: member.id,
-            peer_url: member.peer_url.clone(),
-        }));
+    let member = member.ok_or_else(|| unknown_member(record, request.member))?;
+    let updated = record.with(ActiveOperation::OrphanRemoval(OrphanRemoval {
+        member: member.id,
+        peer_url: member.peer_url.clone(),
+    }));
     seen.desired = desired::desired_state(&updated);
     let refusals = refusals(&updated, &seen.desired, members, member);
     Ok(Proposal {

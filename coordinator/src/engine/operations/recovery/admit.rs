@@ -40,31 +40,23 @@ pub async fn begin(
     {
         return Ok(admission::running(operation.clone()));
     }
-    let node = recovery.node.clone();
+    let node = &recovery.node;
     let source = record.spec.node(&node.0);
-    let source = source.ok_or_else(|| not_a_member(&record.name, &node))?;
-    let lock = MembershipLockRecord {
-        change: MembershipChange {
-            kind: ChangeKind::Recover,
-            peer_url: source.peer_url(),
-            node,
-            since: admission.shared.now(),
-            started: false,
-        },
-    };
+    let source = source.ok_or_else(|| not_a_member(&record.name, node))?;
+    let now = admission.shared.now();
+    let change = MembershipChange::new(ChangeKind::Recover, node, &source.peer_url(), now);
+    let lock = MembershipLockRecord { change };
     let key = Key::membership_lock(&record.name);
     let transaction = match proposal.lock_revision {
         None => Transaction::new().absent(key.clone()),
         Some(revision) => Transaction::new().unchanged(key.clone(), revision),
     };
     let detail = format!(
-        "{}: from {}, without {:?}",
-        record.name, recovery.node, request.without
+        "{}: from {node}, without {:?}",
+        record.name, request.without
     );
-    let transaction =
-        transaction
-            .put(key, &lock)
-            .audit(admission.caller, "quorum-given-up", detail);
+    let transaction = transaction.audit(admission.caller, "quorum-given-up", detail);
+    let transaction = transaction.put(key, &lock);
     let mut updated = record;
     // This replaces a removal, whose node is now either a survivor or lost.
     updated.active.set(ActiveOperation::Recovery(recovery));

@@ -7,7 +7,7 @@ use crate::engine::operations::admission::{self, Admission};
 use crate::engine::operations::refusals::ensure_none;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, OperationKind, desired};
-use crate::store::{Entry, Transaction};
+use crate::store::Entry;
 use quorate_planner::health::{Presence, presence};
 use quorate_planner::model::{ActiveOperation, DesiredState, Facts, Formation, NodeName, Removal};
 use quorate_proto::v1::*;
@@ -41,10 +41,8 @@ pub async fn begin(
         None => OperationKind::NodeRemove,
         Some(_) => OperationKind::NodeReplace,
     };
-    let known = Some(proposal.entry.revision);
-    admission
-        .begin(kind, proposal.updated, known, Transaction::new())
-        .await
+    let known = proposal.entry.revision;
+    admission.start(kind, proposal.updated, known).await
 }
 
 pub fn evaluate(admission: &Admission<'_>, request: &RemovalRequest) -> Result<Proposal, Problem> {
@@ -53,20 +51,16 @@ pub fn evaluate(admission: &Admission<'_>, request: &RemovalRequest) -> Result<P
         .cluster_of(&request.node)
         .ok_or_else(|| unknown_node(&request.node))?;
     let entry = shared.cluster_entry(&cluster)?;
-    let resumed = resumed(&entry.value, request);
-    let (entry, removal) = match resumed {
+    let (entry, removal) = match resumed(&entry.value, request) {
         Some(removal) => (entry, removal),
         None => {
             let entry = admission.idle_except(&cluster, &request.node)?;
             (entry, new_removal(shared, request))
         }
     };
-    let mut updated = entry.value.clone();
+    let mut updated = entry.value.with(ActiveOperation::Removal(removal.clone()));
     // From now on, only joined control planes may pass on the cluster's CAs.
     updated.formation.reach(Formation::Formed);
-    updated
-        .active
-        .set(ActiveOperation::Removal(removal.clone()));
     let node = updated.spec.node(&request.node).cloned();
     let node = node.ok_or_else(|| unknown_node(&request.node))?;
     if entry.value.active.removal().is_none() {

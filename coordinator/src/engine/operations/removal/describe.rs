@@ -10,19 +10,13 @@ use crate::spec::file::Mode;
 use quorate_planner::model::{NodeName, Removal};
 use quorate_planner::safety::quorum;
 use quorate_proto::v1::{PlanRemovalResponse, Problem, QuorumEffect, RemovalRequest};
-use std::collections::BTreeSet;
 
-pub fn plan(
-    admission: &Admission<'_>,
-    request: &RemovalRequest,
-) -> Result<PlanRemovalResponse, Problem> {
-    Ok(
-        try_plan(admission, request).unwrap_or_else(|problem| PlanRemovalResponse {
-            node: request.node.clone(),
-            refusals: vec![problem],
-            ..PlanRemovalResponse::default()
-        }),
-    )
+pub fn plan(admission: &Admission<'_>, request: &RemovalRequest) -> PlanRemovalResponse {
+    try_plan(admission, request).unwrap_or_else(|problem| PlanRemovalResponse {
+        node: request.node.clone(),
+        refusals: vec![problem],
+        ..PlanRemovalResponse::default()
+    })
 }
 
 fn try_plan(
@@ -116,13 +110,10 @@ fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> V
 }
 
 fn even_voters_warning(updated: &ClusterRecord, removal: &Removal) -> Option<String> {
-    let names: BTreeSet<&str> = updated
-        .spec
-        .etcd_members()
-        .map(|it| it.config.name.as_str())
-        .collect();
-    let left = names.len() - usize::from(names.contains(removal.node.0.as_str()));
-    let shrinks = removal.replacement.is_none() && names.contains(removal.node.0.as_str());
+    let members = || updated.spec.etcd_members();
+    let left = members().count().saturating_sub(1);
+    let is_member = members().any(|it| it.config.name == removal.node.0);
+    let shrinks = removal.replacement.is_none() && is_member;
     (shrinks && left > 0 && left.is_multiple_of(2)).then(|| {
         format!(
             "an even number of voters remains: {left} tolerate {}, the same as {}",

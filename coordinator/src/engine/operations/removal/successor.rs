@@ -31,11 +31,8 @@ pub fn pending_replacement(
         return Ok(None);
     };
     let entry = admission.idle_except(&cluster, &request.successor)?;
-    let new = entry
-        .value
-        .spec
-        .node(&request.successor)
-        .map(|it| &it.config);
+    let spec = &entry.value.spec;
+    let new = spec.node(&request.successor).map(|it| &it.config);
     let Some(new) = new.filter(|it| !has_joined(shared, &entry.value, &it.name)) else {
         return Ok(None);
     };
@@ -52,11 +49,8 @@ pub fn pending_replacement(
             .at(&request.address)
             .next(next));
     }
-    let seen = Observation::of(shared, &entry.value)?;
-    Ok(Some(PendingReplacement {
-        entry,
-        observation: seen,
-    }))
+    let observation = Observation::of(shared, &entry.value)?;
+    Ok(Some(PendingReplacement { entry, observation }))
 }
 
 /// Decides from the node's last report, however old it is.
@@ -91,14 +85,8 @@ impl PendingReplacement {
         // Discard the findings of earlier attempts, so that the preflight checks run again.
         let transaction =
             Transaction::new().delete_all(Prefix::under(Kind::Finding, &[&value.name]));
-        admission
-            .begin(
-                OperationKind::NodeReplace,
-                value,
-                Some(revision),
-                transaction,
-            )
-            .await
+        let (kind, known) = (OperationKind::NodeReplace, Some(revision));
+        admission.begin(kind, value, known, transaction).await
     }
 }
 
@@ -131,11 +119,8 @@ pub fn add_replacement(
         dual_stack::detect(&updated.spec.cluster, &new.config, agent.as_ref());
     let at = updated.spec.nodes.iter().position(|it| it == old);
     updated.spec.nodes.insert(at.map_or(0, |at| at + 1), new);
-    let mut taken = ineligible_nodes(shared, &updated.spec);
-    match taken.is_empty() {
-        true => Ok(()),
-        false => Err(taken.remove(0)),
-    }
+    let taken = ineligible_nodes(shared, &updated.spec);
+    taken.into_iter().next().map_or(Ok(()), Err)
 }
 
 fn validated_name(name: &str) -> Result<String, Problem> {
@@ -183,12 +168,9 @@ fn address(
         let problem = Problem::new(Code::InvalidAddress, what).at(request.successor.clone());
         Err(problem.next(next))
     };
-    let reported = || {
-        let report = shared.agents.get(&request.successor)?.report?;
-        report.host.as_ref()?.addresses.first().cloned()
-    };
+    let agent = shared.agents.get(&request.successor);
     let text = match request.address.as_str() {
-        "" => reported(),
+        "" => agent.and_then(|it| it.host()?.addresses.first().cloned()),
         given => Some(given.to_owned()),
     };
     let Some(text) = text else {

@@ -2,7 +2,6 @@
 
 use crate::engine::operations::admission::Admission;
 use crate::engine::state::OperationKind;
-use crate::store::Transaction;
 use quorate_planner::model::{ActiveOperation, NodeName, Renewal};
 use quorate_proto::v1::{ApplyResponse, Code, Problem, RenewClusterCertificatesRequest};
 use std::collections::BTreeSet;
@@ -12,17 +11,11 @@ pub async fn begin(
     request: &RenewClusterCertificatesRequest,
 ) -> Result<ApplyResponse, Problem> {
     let entry = admission.idle(&request.cluster)?;
-    let control_planes: BTreeSet<String> = entry
-        .value
-        .spec
-        .servers()
-        .map(|it| it.config.name.clone())
-        .collect();
-    if let Some(node) = request
-        .nodes
-        .iter()
-        .find(|name| !control_planes.contains(*name))
-    {
+    let servers = entry.value.spec.servers();
+    let control_planes = BTreeSet::from_iter(servers.map(|it| it.config.name.clone()));
+    let mut nodes = BTreeSet::from_iter(request.nodes.iter().cloned());
+    let mut requested = request.nodes.iter();
+    if let Some(node) = requested.find(|it| !control_planes.contains(*it)) {
         return Err(Problem::new(
             Code::InvalidNode,
             format!("{node} is not a control plane of {}", request.cluster),
@@ -32,18 +25,14 @@ pub async fn begin(
         )
         .next(format!("quorate certificates {}", request.cluster)));
     }
-    let nodes = if request.nodes.is_empty() {
-        control_planes
-    } else {
-        request.nodes.iter().cloned().collect()
-    };
+    if nodes.is_empty() {
+        nodes = control_planes;
+    }
     let renewal = Renewal {
         since_unix: i64::try_from(admission.shared.now_ms() / 1_000).unwrap_or(i64::MAX),
         nodes: nodes.into_iter().map(NodeName).collect(),
     };
     let record = entry.value.with(ActiveOperation::Renewal(renewal));
     let kind = OperationKind::CertificatesRenew;
-    admission
-        .begin(kind, record, Some(entry.revision), Transaction::new())
-        .await
+    admission.start(kind, record, entry.revision).await
 }
