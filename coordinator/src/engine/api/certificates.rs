@@ -23,12 +23,7 @@ pub fn show(
     let mut certificates = Vec::new();
     let mut last = String::new();
     for record in &records {
-        let mut names: Vec<&str> = record
-            .spec
-            .nodes
-            .iter()
-            .map(|it| &*it.config.name)
-            .collect();
+        let mut names = Vec::from_iter(record.spec.nodes.iter().map(|it| &*it.config.name));
         names.sort_unstable();
         names.retain(|name| {
             (&*record.name, *name) > after && pagination::matches_pattern(&request.node, name)
@@ -44,12 +39,8 @@ pub fn show(
             let Some(agent) = shared.agents.get(name) else {
                 continue;
             };
-            let found = node_certificates(shared, record, &agent, now);
-            certificates.extend(
-                found
-                    .into_iter()
-                    .filter(|certificate| in_state(&request.state, certificate)),
-            );
+            let found = node_certificates(shared, record, &agent, now).into_iter();
+            certificates.extend(found.filter(|it| in_state(&request.state, it)));
             last = pagination::token(&record.name, name);
         }
     }
@@ -76,34 +67,26 @@ fn node_certificates(
     now: i64,
 ) -> Vec<NodeCertificate> {
     let reported = agent.report.iter().flat_map(|report| &report.certificates);
-    let reported = reported.map(|it| classify(&record.name, &agent.name, it.clone(), now));
-    let found: Vec<NodeCertificate> = reported.collect();
-    match found.is_empty() {
-        true => issued_to_agent(shared, record, agent, now)
-            .into_iter()
-            .collect(),
-        false => found,
+    let mut found = Vec::from_iter(reported.cloned());
+    if found.is_empty() {
+        found.extend(issued_to_agent(shared, agent));
     }
+    let classified = |it| classify(&record.name, &agent.name, it, now);
+    found.into_iter().map(classified).collect()
 }
 
 /// The agent's certificate as the coordinator issued it, for a node that reports no certificates.
-fn issued_to_agent(
-    shared: &Shared,
-    record: &ClusterRecord,
-    agent: &AgentState,
-    now: i64,
-) -> Option<NodeCertificate> {
+fn issued_to_agent(shared: &Shared, agent: &AgentState) -> Option<CertificateInfo> {
     let node: Option<NodeRecord> = shared.store.read(&Key::node(&agent.node_id)).ok().flatten();
     let expires = node?.certificate_expires_unix;
-    let certificate = CertificateInfo {
+    Some(CertificateInfo {
         location: "as issued by the coordinator".into(),
         kind: AGENT.into(),
         subject: agent.name.clone(),
         issued_unix: expires - i64::try_from(AGENT_VALIDITY.as_secs()).unwrap_or_default(),
         not_after_unix: expires,
         ..CertificateInfo::default()
-    };
-    Some(classify(&record.name, &agent.name, certificate, now))
+    })
 }
 
 /// Classifies one of the coordinator's own certificates.

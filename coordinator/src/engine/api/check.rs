@@ -17,6 +17,7 @@ use crate::spec::{apt, kubelet_names};
 use quorate_planner::controllers::virtual_ip;
 use quorate_planner::model::{DesiredState, Facts};
 use quorate_planner::operations::renewal;
+use quorate_proto::check::{fatal, ok, warning};
 use quorate_proto::kubeadm::node_endpoint;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
@@ -35,20 +36,14 @@ pub async fn check(shared: &Arc<Shared>, name: &str) -> Result<CheckResponse, Pr
     let mut tasks = JoinSet::new();
     let mut answers = Vec::new();
     for record in &shared.clusters_named(name)? {
+        let line = |finding| components::line(Category::Cluster, &record.name, finding);
         // A cluster that is stopped or still starting is not expected to be healthy.
         if let Some(problem) = record.active.shutdown().and_then(|it| it.conflict(record)) {
-            parts.push(vec![CheckLine {
-                category: Category::Cluster.to_string(),
-                node: record.name.clone(),
-                finding: Some(Finding::new(
-                    CheckName::Stopped,
-                    Severity::Warning,
-                    Some(problem),
-                )),
-            }]);
+            parts.push(vec![line(warning(CheckName::Stopped, problem))]);
             continue;
         }
-        parts.push(cluster_lines(shared, record)?);
+        let findings = cluster_findings(shared, record)?;
+        parts.push(findings.into_iter().map(line).collect());
         let agents = shared.agents_of(record);
         let voters = voters(&agents);
         let components = components::lines(record, &agents, shared.now());
@@ -57,10 +52,8 @@ pub async fn check(shared: &Arc<Shared>, name: &str) -> Result<CheckResponse, Pr
             .partition(|it| it.category.parse() == Ok(Category::Cluster));
         parts.push(cluster_components);
         let reviewer = serving_control_plane(record, &agents);
-        let (location, lines) = (
-            parts.len(),
-            pod_network::check(Arc::clone(shared), ClusterRecord::clone(record)),
-        );
+        let location = parts.len();
+        let lines = pod_network::check(Arc::clone(shared), ClusterRecord::clone(record));
         tasks.spawn(async move { (location, lines.await) });
         parts.push(Vec::new());
         for node in &record.spec.nodes {
@@ -76,15 +69,10 @@ pub async fn check(shared: &Arc<Shared>, name: &str) -> Result<CheckResponse, Pr
                 ..Check::default()
             });
             let order = orders::standalone(shared, record, name, CHECK_SECONDS, check);
-            let (location, lines) = (
-                parts.len(),
-                check_node(Arc::clone(shared), name.clone(), order),
-            );
-            let reported = node_components
-                .iter()
-                .filter(|it| it.node == *name)
-                .cloned()
-                .collect();
+            let location = parts.len();
+            let lines = check_node(Arc::clone(shared), name.clone(), order);
+            let reported = node_components.iter().filter(|it| it.node == *name);
+            let reported = reported.cloned().collect();
             tasks.spawn(async move { (location, with_reported(lines.await, reported)) });
             parts.push(Vec::new());
         }
@@ -137,129 +125,39 @@ pub fn voters(agents: &BTreeMap<String, AgentState>) -> BTreeSet<String> {
 }
 
 async fn check_node(shared: Arc<Shared>, node: String, order: Order) -> Vec<CheckLine> {
-    let answer = shared.query(&node, order).await;
-    let line = |finding| CheckLine {
-        category: Category::Node.to_string(),
-        node: node.clone(),
-        finding: Some(finding),
-    };
-    match answer {
-        Err(problem) => vec![line(Finding::new(
-            CheckName::Agent,
-            Severity::Fatal,
-            Some(problem),
-        ))],
+    let findings = match shared.query(&node, order).await {
+        Err(problem) => vec![fatal(CheckName::Agent, problem)],
         Ok(done) => {
             let result = done.result.unwrap_or_default();
-            let mut lines = vec![line(Finding::new(CheckName::Agent, Severity::Ok, None))];
-            lines.extend(result.findings.into_iter().map(line));
-            if let Some(problem) = result.problem {
-                lines.push(line(Finding::new(
-                    CheckName::Check,
-                    Severity::Fatal,
-                    Some(problem),
-                )));
-            }
-            lines
+            let mut findings = vec![passed(CheckName::Agent)];
+            findings.extend(result.findings);
+            findings.extend(result.problem.map(|it| fatal(CheckName::Check, it)));
+            findings
         }
-    }
+    };
+    let line = |finding| components::line(Category::Node, &node, finding);
+    findings.into_iter().map(line).collect()
 }
 
-fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLine>, Problem> {
+fn passed(name: CheckName) -> Finding {
+    Finding::new(name, Severity::Ok, None)
+}
+
+fn cluster_findings(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Finding>, Problem> {
     let status = status::cluster_status(shared, record, &desired::desired_state(record))?;
-    let etcd = status.etcd.unwrap_or_default();
-    let line = |finding| CheckLine {
-        category: Category::Cluster.to_string(),
-        node: record.name.clone(),
-        finding: Some(finding),
-    };
-    let mut lines = Vec::new();
-    let members = if !etcd.known {
-        let member = record.spec.etcd_members().next();
-        let member = member.map_or("NODE", |node| &node.config.name);
-        Some(
-            Problem::new(
-                Code::EtcdUnknown,
-                "no etcd member returns a linearizable member list",
-            )
-            .because("quorum is lost, or no etcd member has a connected agent")
-            .next(format!("quorate nodes; quorate logs {member} etcd")),
-        )
-    } else if etcd.healthy_voters < etcd.voters {
-        Some(
-            Problem::new(
-                Code::EtcdDegraded,
-                format!(
-                    "{} of {} voters are healthy; {} more may fail",
-                    etcd.healthy_voters,
-                    etcd.voters,
-                    etcd.failure_tolerance.max(0)
-                ),
-            )
-            .because("an etcd member is down, unreachable or still starting")
-            .next(format!(
-                "find the unhealthy member: quorate status {}",
-                record.name
-            )),
-        )
-    } else {
-        None
-    };
-    let severity = match (&members, etcd.known && etcd.failure_tolerance >= 0) {
-        (None, _) => Severity::Ok,
-        (Some(_), true) => Severity::Warning,
-        (Some(_), false) => Severity::Fatal,
-    };
-    lines.push(line(Finding::new(CheckName::EtcdQuorum, severity, members)));
-    for balancer in &status.load_balancers {
-        let problem = (!balancer.running).then(|| {
-            Problem::new(
-                Code::LoadBalancerDown,
-                format!("the load balancer on {} is not running", balancer.node),
-            )
-            .at(balancer.node.clone())
-            .because(balancer.detail.clone())
-            .next(format!("quorate logs {} haproxy", balancer.node))
-        });
-        let severity = if problem.is_some() {
-            Severity::Fatal
-        } else {
-            Severity::Ok
-        };
-        lines.push(line(Finding::new(
-            CheckName::LoadBalancer,
-            severity,
-            problem,
-        )));
-    }
+    let mut findings = vec![quorum_finding(record, &status.etcd.unwrap_or_default())];
+    findings.extend(status.load_balancers.iter().map(balancer_finding));
     let Observation { desired, facts, .. } = Observation::of(shared, record)?;
-    lines.extend(virtual_ip_finding(&facts, &desired).map(line));
-    lines.extend(
-        expiry_findings(record, &facts, &desired)
-            .into_iter()
-            .map(line),
-    );
-    let agents = shared.agents_of(record);
-    for problem in dead_nodes::findings(record, &agents) {
-        lines.push(line(Finding::new(
-            CheckName::DeadNodes,
-            Severity::Warning,
-            Some(problem),
-        )));
+    findings.extend(virtual_ip_finding(&facts, &desired));
+    findings.extend(expiry_findings(record, &facts, &desired));
+    for problem in dead_nodes::findings(record, &shared.agents_of(record)) {
+        findings.push(warning(CheckName::DeadNodes, problem));
     }
-    let severity = match status.orphans.is_empty() {
-        true => Severity::Ok,
-        false => Severity::Warning,
-    };
     if status.orphans.is_empty() {
-        lines.push(line(Finding::new(CheckName::Orphans, severity, None)));
+        findings.push(passed(CheckName::Orphans));
     }
     for orphan in status.orphans {
-        lines.push(line(Finding::new(
-            CheckName::Orphans,
-            severity,
-            Some(orphan),
-        )));
+        findings.push(warning(CheckName::Orphans, orphan));
     }
     if let Some(problem) = versions::support_ended(&record.spec, shared.now()) {
         const NAME: CheckName = CheckName::ReleaseSupport;
@@ -267,25 +165,57 @@ fn cluster_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<CheckLin
             true => Severity::Ignored,
             false => Severity::Warning,
         };
-        lines.push(line(Finding::new(NAME, severity, Some(problem))));
+        findings.push(Finding::new(NAME, severity, Some(problem)));
     }
     let (severity, overdue) = snapshots::overdue(shared, record).unzip();
     let severity = severity.unwrap_or(Severity::Ok);
-    lines.push(line(Finding::new(CheckName::Snapshots, severity, overdue)));
+    findings.push(Finding::new(CheckName::Snapshots, severity, overdue));
     let key = apt::key_expiry(record.spec.apt.as_ref(), clock::unix().unsigned_abs());
-    lines.extend(
-        key.map(|(severity, it)| line(Finding::new(CheckName::AptKey, severity, Some(it)))),
-    );
-    lines.extend(endpoint_lines(shared, record)?.into_iter().map(line));
+    findings.extend(key.map(|(severity, it)| Finding::new(CheckName::AptKey, severity, Some(it))));
+    findings.extend(endpoint_findings(shared, record)?);
     for notice in shared.store.notices() {
         let problem = Problem::new(Code::StoreNotice, notice).at("the coordinator's state");
-        lines.push(line(Finding::new(
-            CheckName::Store,
-            Severity::Warning,
-            Some(problem),
-        )));
+        findings.push(warning(CheckName::Store, problem));
     }
-    Ok(lines)
+    Ok(findings)
+}
+
+fn quorum_finding(record: &ClusterRecord, etcd: &EtcdStatus) -> Finding {
+    if !etcd.known {
+        let member = record.spec.etcd_members().next();
+        let member = member.map_or("NODE", |node| &node.config.name);
+        let what = "no etcd member returns a linearizable member list";
+        let problem = Problem::new(Code::EtcdUnknown, what)
+            .because("quorum is lost, or no etcd member has a connected agent")
+            .next(format!("quorate nodes; quorate logs {member} etcd"));
+        return fatal(CheckName::EtcdQuorum, problem);
+    }
+    let (name, healthy, voters) = (&record.name, etcd.healthy_voters, etcd.voters);
+    if healthy >= voters {
+        return passed(CheckName::EtcdQuorum);
+    }
+    let spare = etcd.failure_tolerance.max(0);
+    let what = format!("{healthy} of {voters} voters are healthy; {spare} more may fail");
+    let problem = Problem::new(Code::EtcdDegraded, what)
+        .because("an etcd member is down, unreachable or still starting")
+        .next(format!("find the unhealthy member: quorate status {name}"));
+    match etcd.failure_tolerance >= 0 {
+        true => warning(CheckName::EtcdQuorum, problem),
+        false => fatal(CheckName::EtcdQuorum, problem),
+    }
+}
+
+fn balancer_finding(balancer: &LoadBalancerStatus) -> Finding {
+    if balancer.running {
+        return passed(CheckName::LoadBalancer);
+    }
+    let node = &balancer.node;
+    let what = format!("the load balancer on {node} is not running");
+    let problem = Problem::new(Code::LoadBalancerDown, what)
+        .at(node)
+        .because(&balancer.detail)
+        .next(format!("quorate logs {node} haproxy"));
+    fatal(CheckName::LoadBalancer, problem)
 }
 
 /// Control planes with expired certificates. These can cause other findings, such as an unknown etcd state.
@@ -302,7 +232,7 @@ fn expiry_findings(record: &ClusterRecord, facts: &Facts, desired: &DesiredState
                 "quorate certificates renew --cluster {}",
                 record.name
             ));
-        Finding::new(CheckName::Certificates, Severity::Fatal, Some(problem))
+        fatal(CheckName::Certificates, problem)
     });
     found.collect()
 }
@@ -311,66 +241,41 @@ fn virtual_ip_finding(facts: &Facts, desired: &DesiredState) -> Option<Finding> 
     let address = desired.virtual_ip.as_ref()?;
     let holders = virtual_ip::holders(facts, desired).into_iter();
     let holders: Vec<String> = holders.map(|it| it.name.0.clone()).collect();
-    let (severity, problem) = match &holders[..] {
-        [] => (Severity::Fatal, Problem::unheld_virtual_ip(address)),
-        [one] => (
-            Severity::Ok,
-            Problem::new(Code::Ok, format!("{one} holds {address}")),
-        ),
-        [_, _, ..] => (
-            Severity::Fatal,
-            Problem::split_virtual_ip(address, &holders),
-        ),
-    };
-    Some(Finding::new(CheckName::VirtualIP, severity, Some(problem)))
+    let name = CheckName::VirtualIP;
+    Some(match &holders[..] {
+        [] => fatal(name, Problem::unheld_virtual_ip(address)),
+        [one] => ok(name, format!("{one} holds {address}")),
+        [_, _, ..] => fatal(name, Problem::split_virtual_ip(address, &holders)),
+    })
 }
 
 /// Counts the current endpoint references, and reports the other references and any certificate that lacks a SAN.
-fn endpoint_lines(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Finding>, Problem> {
+fn endpoint_findings(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Finding>, Problem> {
     let response = endpoint::show(shared, &record.name)?;
     let repair = format!("quorate endpoint repair --cluster {}", record.name);
     let mut findings = Vec::new();
-    let current = response
-        .references
-        .iter()
-        .filter(|it| it.state() == Some(ReferenceState::InLine));
-    let current = current.count();
+    let states = response.references.iter().filter_map(|it| it.state());
+    let current = states.filter(|it| *it == ReferenceState::InLine).count();
     if current > 0 {
         let endpoint = desired::address(node_endpoint(&record.spec.cluster).as_ref());
         let what = format!("{current} endpoint references point to {endpoint}");
-        let inventory = Problem::new(Code::EndpointInLine, what);
-        findings.push(Finding::new(
-            CheckName::Endpoint,
-            Severity::Ok,
-            Some(inventory),
-        ));
+        let inventory = Some(Problem::new(Code::EndpointInLine, what));
+        findings.push(Finding::new(CheckName::Endpoint, Severity::Ok, inventory));
     }
     let found = |it| reference_finding(it, &record.name, &repair);
     findings.extend(response.references.iter().filter_map(found));
-    for member in response
-        .members
-        .iter()
-        .filter(|it| it.known && !it.missing.is_empty())
-    {
-        let problem = Problem::new(
-            Code::EndpointNameMissing,
-            format!(
-                "the serving certificate lacks these SANs: {}",
-                member.missing.join(", ")
-            ),
-        );
-        let problem = problem
+    let known = response.members.iter().filter(|it| it.known);
+    for member in known.filter(|it| !it.missing.is_empty()) {
+        let missing = member.missing.join(", ");
+        let what = format!("the serving certificate lacks these SANs: {missing}");
+        let problem = Problem::new(Code::EndpointNameMissing, what)
             .at(member.node.clone())
             .because("it was changed by hand, or restored from an older copy")
             .next(repair.clone());
-        findings.push(Finding::new(
-            CheckName::Endpoint,
-            Severity::Warning,
-            Some(problem),
-        ));
+        findings.push(warning(CheckName::Endpoint, problem));
     }
     if findings.is_empty() {
-        findings.push(Finding::new(CheckName::Endpoint, Severity::Ok, None));
+        findings.push(passed(CheckName::Endpoint));
     }
     Ok(findings)
 }
@@ -408,9 +313,6 @@ fn reference_finding(
         "" => cluster,
         node => node,
     };
-    Some(Finding::new(
-        CheckName::Endpoint,
-        severity,
-        Some(problem.at(at)),
-    ))
+    let problem = problem.at(at);
+    Some(Finding::new(CheckName::Endpoint, severity, Some(problem)))
 }

@@ -14,10 +14,8 @@ pub fn export(
     cluster: &str,
 ) -> Result<ExportClusterResponse, Problem> {
     let record = shared.cluster_entry(cluster)?.value;
-    let applied: Option<String> = shared
-        .store
-        .read(&Key::source(cluster))
-        .map_err(store_error)?;
+    let applied = shared.store.read::<String>(&Key::source(cluster));
+    let applied = applied.map_err(store_error)?;
     let file = export::file(&record.spec, applied.as_deref());
     if !caller.starts_with("admin/") && file::parse(&file).is_ok_and(|it| it.has_inline_secrets()) {
         return Err(Problem::new(
@@ -65,10 +63,8 @@ pub fn placement(
         .roles
         .iter()
         .map(|name| known.iter().find(|it| it.as_str() == name).copied());
-    let Some(roles) = roles
-        .collect::<Option<Vec<_>>>()
-        .filter(|it| !it.is_empty())
-    else {
+    let roles: Option<Vec<_>> = roles.collect();
+    let Some(roles) = roles.filter(|it| !it.is_empty()) else {
         let known = Role::list(&known);
         return Err(Problem::new(
             Code::InvalidRole,

@@ -6,10 +6,9 @@ use crate::engine::agents::AgentState;
 use crate::engine::observe::{facts_from, join_tokens, pace};
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired};
-use crate::spec::file::Mode;
 use quorate_planner::health::{reachable, sans};
 use quorate_planner::model::{
-    DesiredNode, DesiredState, EndpointRotationStage, Facts, NodeName, Observed,
+    Balancing, DesiredNode, DesiredState, EndpointRotationStage, Facts, NodeName, Observed,
 };
 use quorate_planner::operations::endpoint_rotation;
 use quorate_planner::operations::endpoint_rotation::references;
@@ -48,25 +47,20 @@ pub fn show(shared: &Shared, cluster: &str) -> Result<ShowEndpointResponse, Prob
     Ok(ShowEndpointResponse {
         cluster: record.name.clone(),
         endpoint: record.spec.cluster.endpoint.clone(),
-        served_by: served_by(&record, &desired).to_owned(),
+        served_by: served_by(&desired).to_owned(),
         rotation,
         references: references(&record, &desired, &facts, &agents),
         members: members(&desired, &facts),
     })
 }
 
-fn served_by(record: &ClusterRecord, desired: &DesiredState) -> &'static str {
-    if desired
-        .control_plane_at(&desired.endpoint.address)
-        .is_some()
-    {
-        return "first-member";
-    }
-    match record.spec.mode {
-        Mode::None | Mode::External | Mode::Managed if record.endpoint.external => "external",
-        Mode::None => "first-member",
-        Mode::External => "external",
-        Mode::Managed => "managed",
+fn served_by(desired: &DesiredState) -> &'static str {
+    let address = &desired.endpoint.address;
+    match desired.balancing {
+        _ if desired.control_plane_at(address).is_some() => "first-member",
+        Balancing::None => "first-member",
+        Balancing::External => "external",
+        Balancing::Managed => "managed",
     }
 }
 
@@ -160,17 +154,10 @@ fn references(
         other,
     };
     let mut references = objects(&classifier, facts, agents);
-    for node in desired
-        .nodes
-        .iter()
-        .filter(|node| node.control_plane || node.worker)
-    {
-        let reported = facts.node(&node.name).connected;
-        let report = agents.get(&node.name.0).and_then(|it| it.report.as_ref());
-        match report
-            .and_then(|it| it.endpoint.as_ref())
-            .filter(|_| reported)
-        {
+    for node in desired.nodes.iter().filter(|it| it.runs_workloads()) {
+        let agent = agents.get(&node.name.0);
+        let view = agent.and_then(|it| it.report.as_ref()?.endpoint.as_ref());
+        match view.filter(|_| facts.node(&node.name).connected) {
             None => references.push(EndpointRefStatus {
                 node: node.name.0.clone(),
                 state: ReferenceState::Unknown.to_string(),
@@ -185,13 +172,7 @@ fn references(
         }
     }
     let mut hosts = vec![&desired.endpoint.address.host];
-    hosts.extend(
-        record
-            .active
-            .endpoint_rotation()
-            .into_iter()
-            .map(|it| &it.target.host),
-    );
+    hosts.extend(record.active.endpoint_rotation().map(|it| &it.target.host));
     hosts.dedup();
     for host in hosts {
         references.extend(dns::references(host, agents));
@@ -210,20 +191,17 @@ fn objects(
         return Vec::new();
     };
     let follows = EndpointRefKind::Follows;
+    let config_map = |name: &str, value: &str| {
+        classifier.reference("", &format!("ConfigMap {name}"), value, follows)
+    };
+    let mut references = Vec::new();
     // A cluster that kubeadm has made without a controlPlaneEndpoint gets one with its first rotation.
-    let kubeadm = Some(&objects.kubeadm).filter(|it| !it.is_empty());
-    let mut references =
-        Vec::from_iter(kubeadm.map(|it| {
-            classifier.reference("", "ConfigMap kube-system/kubeadm-config", it, follows)
-        }));
+    if !objects.kubeadm.is_empty() {
+        references.push(config_map("kube-system/kubeadm-config", &objects.kubeadm));
+    }
     let has_info = references::has_cluster_info(objects);
     if has_info {
-        references.push(classifier.reference(
-            "",
-            "ConfigMap kube-public/cluster-info",
-            &objects.info,
-            follows,
-        ));
+        references.push(config_map("kube-public/cluster-info", &objects.info));
     }
     if has_info && !objects.info_signed {
         references.push(EndpointRefStatus {
@@ -236,12 +214,7 @@ fn objects(
         });
     }
     if !objects.proxy.is_empty() {
-        references.push(classifier.reference(
-            "",
-            "ConfigMap kube-system/kube-proxy",
-            &objects.proxy,
-            follows,
-        ));
+        references.push(config_map("kube-system/kube-proxy", &objects.proxy));
     }
     for (NodeName(node), value) in &objects.proxies {
         // A pod that predates the first rotation does not record its endpoint, so assume the one in the ConfigMap.
@@ -257,15 +230,9 @@ fn objects(
         .filter_map(|agent| agent.report.as_ref()?.endpoint.as_ref()?.objects.as_ref())
         .flat_map(|objects| &objects.outside);
     let mut seen = std::collections::BTreeSet::new();
-    for reference in outside {
-        if seen.insert(&reference.location) {
-            references.push(classifier.reference(
-                "",
-                &reference.location,
-                &reference.value,
-                EndpointRefKind::Outside,
-            ));
-        }
+    for it in outside.filter(|it| seen.insert(it.location.clone())) {
+        let kind = EndpointRefKind::Outside;
+        references.push(classifier.reference("", &it.location, &it.value, kind));
     }
     references
 }

@@ -303,12 +303,8 @@ fn etcd(facts: &Facts, agents: &BTreeMap<String, AgentState>) -> EtcdStatus {
     };
     let voters = members.iter().filter(|m| !m.learner).count();
     let healthy = safety::healthy_voters(members);
-    let newest = members
-        .iter()
-        .filter_map(|m| m.health.known())
-        .map(|h| h.applied)
-        .max()
-        .unwrap_or(0);
+    let known = members.iter().filter_map(|m| m.health.known());
+    let newest = known.map(|h| h.applied).max().unwrap_or(0);
     EtcdStatus {
         known: true,
         voters: voters as u32,
@@ -367,11 +363,9 @@ fn load_balancers(
                 .filter(|a| a.connected && now.0.saturating_sub(a.reported_ms) <= FRESH_AT_REST_MS);
             let view = fresh.and_then(|a| a.report.as_ref()?.load_balancer.clone());
             let detail = match (&view, fresh) {
-                (Some(view), _) if view.running || view.problem.is_some() => view
-                    .problem
-                    .as_ref()
-                    .map(|p| p.what.clone())
-                    .unwrap_or_default(),
+                (Some(view), _) if view.running || view.problem.is_some() => {
+                    view.problem.clone().unwrap_or_default().what
+                }
                 (Some(_), _) | (None, Some(_)) => "not configured yet".into(),
                 (None, None) => "its agent is not reporting".into(),
             };

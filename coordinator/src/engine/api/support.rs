@@ -13,16 +13,11 @@ const MIN_PASSWORD_BYTES: usize = 5;
 const MIN_KEY_BYTES: usize = 16;
 
 pub async fn collect(shared: &Shared, node: &str) -> Result<BTreeMap<String, String>, Problem> {
-    if shared
-        .agents
-        .get(node)
-        .is_some_and(|it| it.protocol < COLLECT_PROTOCOL)
-    {
-        return Err(Problem::new(
-            Code::AgentTooOld,
-            "its agent is too old to send more than logs",
-        )
-        .next(format!("quorate node upgrade-agent {node}")));
+    let agent = shared.agents.get(node);
+    if agent.is_some_and(|it| it.protocol < COLLECT_PROTOCOL) {
+        let what = "its agent is too old to send more than logs";
+        let next = format!("quorate node upgrade-agent {node}");
+        return Err(Problem::new(Code::AgentTooOld, what).next(next));
     }
     let order = Order {
         id: shared.new_id().to_string(),
@@ -38,31 +33,18 @@ pub async fn collect(shared: &Shared, node: &str) -> Result<BTreeMap<String, Str
 /// The passwords of all cluster files, and whatever looks like a key in their `files` and their charts' values.
 pub fn secrets(shared: &Shared) -> Result<BTreeSet<String>, Problem> {
     let mut secrets = BTreeSet::new();
-    for record in shared.clusters_named("")? {
+    for record in shared.clusters()? {
         let spec = &record.spec;
-        let urls = spec
-            .access
-            .proxy
-            .iter()
-            .flat_map(|it| [&it.http, &it.https]);
-        let urls = urls.chain(spec.access.registries.values().flat_map(|it| &it.mirrors));
+        let (proxy, registries) = (&spec.access.proxy, &spec.access.registries);
+        let urls = proxy.iter().flat_map(|it| [&it.http, &it.https]);
+        let urls = urls.chain(registries.values().flat_map(|it| &it.mirrors));
         let urls = urls.chain(spec.apt.iter().map(|it| &it.line));
-        let passwords = urls.filter_map(|it| url_password(it)).chain(
-            spec.access
-                .registries
-                .values()
-                .map(|it| it.password.as_str()),
-        );
-        secrets.extend(
-            passwords
-                .filter(|it| it.len() >= MIN_PASSWORD_BYTES)
-                .map(str::to_owned),
-        );
-        let values = spec
-            .manifests
-            .iter()
-            .flat_map(|it| &it.chart)
-            .flat_map(|it| &it.values);
+        let passwords = registries.values().map(|it| it.password.as_str());
+        let passwords = passwords.chain(urls.filter_map(|it| url_password(it)));
+        let passwords = passwords.filter(|it| it.len() >= MIN_PASSWORD_BYTES);
+        secrets.extend(passwords.map(str::to_owned));
+        let charts = spec.manifests.iter().flat_map(|it| &it.chart);
+        let values = charts.flat_map(|it| &it.values);
         let texts = spec.files.iter().map(|it| &it.content.0).chain(values);
         secrets.extend(texts.flat_map(|it| keys(it)).map(str::to_owned));
     }

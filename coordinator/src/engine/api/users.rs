@@ -41,14 +41,9 @@ pub async fn sign_user(
         },
         validity_seconds: request.validity_seconds.min(MAX_USER_SECONDS),
     });
-    let audit = Transaction::new().audit(
-        caller,
-        "sign-user",
-        format!(
-            "{}: {} for {} s",
-            record.name, request.user, request.validity_seconds
-        ),
-    );
+    let (user, seconds) = (&request.user, request.validity_seconds);
+    let detail = format!("{}: {user} for {seconds} s", record.name);
+    let audit = Transaction::new().audit(caller, "sign-user", detail);
     shared.commit(audit).await?;
     let result =
         query::succeeded(query::run(shared, &record, &signer.0, SIGN_SECONDS, action).await?)?;

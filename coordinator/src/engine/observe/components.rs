@@ -8,22 +8,25 @@ use quorate_planner::model::Time;
 use quorate_proto::v1::{Category, CheckLine, CheckName, Finding, KubeView, Manifest, Severity};
 use std::collections::BTreeMap;
 
+pub fn line(category: Category, node: &str, finding: Finding) -> CheckLine {
+    CheckLine {
+        category: category.to_string(),
+        node: node.to_owned(),
+        finding: Some(finding),
+    }
+}
+
 /// Empty if the agents are older and do not report components.
 pub fn lines(
     record: &ClusterRecord,
     agents: &BTreeMap<String, AgentState>,
     now: Time,
 ) -> Vec<CheckLine> {
-    let line = |category: Category, node: &str, finding: &Finding| CheckLine {
-        category: category.to_string(),
-        node: node.to_owned(),
-        finding: Some(finding.clone()),
-    };
     let mut of_cluster: Vec<&Finding> = Vec::new();
     let mut of_nodes = Vec::new();
     for (node, view) in views(record, agents, now) {
         let own = view.own_components.iter();
-        of_nodes.extend(own.map(|it| line(Category::Node, node, it)));
+        of_nodes.extend(own.map(|it| line(Category::Node, node, it.clone())));
         // The best view counts: a control plane that has just joined cannot reach DNS yet, and a recovery is seen by one of them first.
         for finding in &view.cluster_components {
             match of_cluster.iter_mut().find(|it| it.name == finding.name) {
@@ -37,7 +40,7 @@ pub fn lines(
     of_cluster.retain(|it| it.name != CheckName::Addons || !record.spec.manifests.is_empty());
     let of_cluster = of_cluster
         .into_iter()
-        .map(|it| line(Category::Cluster, &record.name, it));
+        .map(|it| line(Category::Cluster, &record.name, it.clone()));
     of_cluster.chain(of_nodes).collect()
 }
 

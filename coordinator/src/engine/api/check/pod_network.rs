@@ -2,7 +2,7 @@
 
 use super::CHECK_SECONDS;
 use crate::engine::execute::orders;
-use crate::engine::observe::Observation;
+use crate::engine::observe::{Observation, components};
 use crate::engine::shared::Shared;
 use crate::engine::state::ClusterRecord;
 use quorate_planner::health::api_control_plane;
@@ -34,18 +34,10 @@ pub async fn check(shared: Arc<Shared>, record: ClusterRecord) -> Vec<CheckLine>
         Ok((faults, answers)) if faults.is_empty() => (Severity::Ok, vec![summary(&answers)]),
         Ok((faults, _)) => (Severity::Fatal, faults),
         Err(problem) => {
-            let untested = Problem::new(
-                Code::PodNetworkUnknown,
-                "the pod network could not be tested",
-            );
-            (
-                Severity::Warning,
-                vec![
-                    untested
-                        .because(problem.to_string())
-                        .next("run the check again"),
-                ],
-            )
+            let what = "the pod network could not be tested";
+            let untested = Problem::new(Code::PodNetworkUnknown, what).because(problem.to_string());
+            let untested = untested.next("run the check again");
+            (Severity::Warning, vec![untested])
         }
     };
     let severity = if record.spec.ignores(NAME) && severity != Severity::Ok {
@@ -53,11 +45,8 @@ pub async fn check(shared: Arc<Shared>, record: ClusterRecord) -> Vec<CheckLine>
     } else {
         severity
     };
-    let line = |problem| CheckLine {
-        category: Category::Cluster.to_string(),
-        node: record.name.clone(),
-        finding: Some(Finding::new(NAME, severity, Some(problem))),
-    };
+    let finding = |problem| Finding::new(NAME, severity, Some(problem));
+    let line = |problem| components::line(Category::Cluster, &record.name, finding(problem));
     problems.into_iter().map(line).collect()
 }
 
@@ -90,23 +79,11 @@ async fn probe(shared: &Arc<Shared>, record: &ClusterRecord) -> Result<Answers, 
     let mut tasks = JoinSet::new();
     for (at, own) in nodes.iter().enumerate() {
         let others = nodes[at + 1..].iter().chain(&nodes[..at]);
-        let peers = Vec::from_iter(
-            others
-                .filter(|it| !it.pod_address.is_empty())
-                .take(MAX_PEERS)
-                .cloned(),
-        );
-        let (name, tried) = (
-            own.name.clone(),
-            peers.iter().map(|it| it.name.clone()).collect(),
-        );
-        let answer = ask(
-            &name,
-            Action::ProbeNetwork(ProbeNetwork {
-                own: Some(own.clone()),
-                peers,
-            }),
-        );
+        let others = others.filter(|it| !it.pod_address.is_empty());
+        let peers = Vec::from_iter(others.take(MAX_PEERS).cloned());
+        let tried = peers.iter().map(|it| it.name.clone()).collect();
+        let (name, own) = (own.name.clone(), Some(own.clone()));
+        let answer = ask(&name, Action::ProbeNetwork(ProbeNetwork { own, peers }));
         tasks.spawn(async move {
             let probed = answer.await.map_err(|it| it.at(&name))?.network_probed;
             Ok((name, (probed.unwrap_or_default(), tried)))
@@ -116,14 +93,10 @@ async fn probe(shared: &Arc<Shared>, record: &ClusterRecord) -> Result<Answers, 
 }
 
 fn summary(answers: &Answers) -> Problem {
-    let (all, pods) = (
-        answers.len(),
-        answers.values().filter(|it| it.0.from_pod).count(),
-    );
-    Problem::new(
-        Code::Ok,
-        format!("no fault on {all} nodes, {pods} of them tested from a pod"),
-    )
+    let all = answers.len();
+    let pods = answers.values().filter(|it| it.0.from_pod).count();
+    let what = format!("no fault on {all} nodes, {pods} of them tested from a pod");
+    Problem::new(Code::Ok, what)
 }
 
 fn faults(answers: &Answers) -> Vec<Problem> {
@@ -174,12 +147,8 @@ fn faults(answers: &Answers) -> Vec<Problem> {
             break;
         }
         let others = Vec::from_iter(others).join(", ");
-        faults.push(
-            cut(format!(
-                "pod traffic does not pass between {node} and {others}"
-            ))
-            .at(node),
-        );
+        let what = format!("pod traffic does not pass between {node} and {others}");
+        faults.push(cut(what).at(node));
     }
     faults
 }

@@ -40,10 +40,8 @@ pub fn node_statuses(
             } else {
                 "etcd"
             };
-            let version = agents.get(&name.0).and_then(|agent| {
-                let host = agent.report.as_ref()?.host.as_ref()?;
-                host.versions.get(component).cloned()
-            });
+            let host = agents.get(&name.0).and_then(AgentState::host);
+            let version = host.and_then(|it| it.versions.get(component).cloned());
             let joined = progress.is_some_and(|p| p.phase == Phase::Ready);
 
             ClusterNodeStatus {
@@ -88,19 +86,13 @@ pub fn note_proxies(nodes: &mut [ClusterNodeStatus], faults: &[Fault]) {
 }
 
 /// The newest list of Node objects that any control plane reported.
-fn kube_nodes(agents: &BTreeMap<String, AgentState>) -> BTreeMap<String, KubeNode> {
+fn kube_nodes(agents: &BTreeMap<String, AgentState>) -> BTreeMap<&String, &KubeNode> {
     let newest = agents
         .values()
         .filter(|agent| agent.connected)
         .filter_map(|agent| Some((agent.reported_ms, agent.report.as_ref()?.kube.as_ref()?)))
         .filter(|(_, kube)| kube.nodes_known)
         .max_by_key(|(at, _)| *at);
-    newest
-        .map(|(_, kube)| {
-            kube.nodes
-                .iter()
-                .map(|n| (n.name.clone(), n.clone()))
-                .collect()
-        })
-        .unwrap_or_default()
+    let nodes = newest.into_iter().flat_map(|(_, kube)| &kube.nodes);
+    nodes.map(|it| (&it.name, it)).collect()
 }
