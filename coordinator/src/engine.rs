@@ -26,6 +26,7 @@ mod controllers;
 mod events;
 mod execute;
 mod mutex;
+mod names;
 pub mod observe;
 mod operations;
 mod reconcile;

@@ -1,6 +1,7 @@
 //! Puts the planner's assessment of what a cluster survives into words, for `plan` and `status`.
 
 use crate::engine::agents::AgentState;
+use crate::engine::names::at_most;
 use crate::spec::Spec;
 use quorate_planner::model::{Address, DesiredState, Facts};
 use quorate_planner::safety::availability::faults::{self, Fault};
@@ -95,19 +96,10 @@ fn describe(
         down: keys(parts),
         outside_clients_only: outside_only(parts),
     };
-    let machines = found
-        .machines
-        .iter()
-        .map(|(name, parts)| loss(&name.0, "", parts));
-    let zones = found
-        .zones
-        .iter()
-        .map(|(zone, parts)| loss("", zone, parts));
-    let all_zones: BTreeSet<&String> = desired
-        .nodes
-        .iter()
-        .filter_map(|it| it.zone.as_ref())
-        .collect();
+    let (machines, zones) = (found.machines.iter(), found.zones.iter());
+    let machines = machines.map(|(name, parts)| loss(&name.0, "", parts));
+    let zones = zones.map(|(zone, parts)| loss("", zone, parts));
+    let all_zones = BTreeSet::from_iter(desired.nodes.iter().filter_map(|it| it.zone.as_ref()));
     let lacking = |part: &Part| format!("too few machines are known to work for {}", noun(*part));
     let mut notes: Vec<String> = found.down.iter().map(lacking).collect();
     notes.extend(host_note(&layout.host, desired, around));
@@ -270,10 +262,5 @@ fn noun(part: Part) -> &'static str {
 }
 
 fn list(names: &[impl ToString]) -> String {
-    let first = names.iter().take(MAX_NAMES).map(ToString::to_string);
-    let first = first.collect::<Vec<_>>().join(", ");
-    match names.len().saturating_sub(MAX_NAMES) {
-        0 => first,
-        more => format!("{first} and {more} more"),
-    }
+    at_most(MAX_NAMES, names)
 }

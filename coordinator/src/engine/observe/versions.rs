@@ -1,6 +1,7 @@
 //! The versions that a cluster's nodes really run.
 
 use crate::engine::agents::AgentState;
+use crate::engine::names::named;
 use crate::engine::state::{ClusterRecord, updates};
 use crate::spec::Spec;
 use crate::spec::settings::{KUBELET_VERSION, VERSION};
@@ -8,9 +9,6 @@ use quorate_planner::model::Time;
 use quorate_proto::releases::{self, Date, Minor, parse_version};
 use quorate_proto::v1::{Code, Problem};
 use std::collections::BTreeMap;
-
-/// The most nodes that a message names.
-const MAX_NAMED: usize = 8;
 
 /// The version of one component on one node.
 pub struct Running {
@@ -31,11 +29,8 @@ pub struct Versions {
 pub fn of(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> Versions {
     let (spec, update) = (&record.spec, &record.update);
     let report = |name: &str| {
-        agents
-            .get(name)
-            .filter(|it| it.connected)?
-            .report
-            .as_deref()
+        let agent = agents.get(name).filter(|it| it.connected)?;
+        agent.report.as_deref()
     };
     let views = spec
         .members()
@@ -46,11 +41,8 @@ pub fn of(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> Vers
         .flat_map(|it| &it.nodes);
     let listed: BTreeMap<_, _> = listed.map(|it| (&it.name, &it.kubelet_version)).collect();
     let running = |node: &String, setting: &str, reported: Option<&String>| {
-        let earlier = record
-            .in_effect
-            .release
-            .of(node)
-            .and_then(|it| it.get(setting));
+        let release = record.in_effect.release.of(node);
+        let earlier = release.and_then(|it| it.get(setting));
         let installed = earlier.unwrap_or(&spec.cluster.version);
         let reported = reported.filter(|it| parse_version(it).is_some());
         let version = reported.or(earlier)?;
@@ -120,18 +112,11 @@ pub fn notes(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> V
         })
     };
     let runs_pods = |it: &&AgentState| {
-        record
-            .spec
-            .node(&it.name)
-            .is_some_and(|it| it.config.member || it.config.worker)
+        let node = record.spec.node(&it.name);
+        node.is_some_and(|it| it.config.member || it.config.worker)
     };
-    let lacking = Vec::from_iter(
-        agents
-            .values()
-            .filter(runs_pods)
-            .filter(lacks_images)
-            .map(|it| it.name.as_str()),
-    );
+    let lacking = agents.values().filter(runs_pods).filter(lacks_images);
+    let lacking = Vec::from_iter(lacking.map(|it| it.name.as_str()));
     if !lacking.is_empty() && !record.images.is_empty() && record.operation.is_none() {
         notes.push(format!(
             "the image archives have not reached {} yet; if that lasts, apply the file to see why",
@@ -178,13 +163,4 @@ pub fn support_ended(spec: &Spec, now: Time) -> Option<Problem> {
             .at("cluster file, version")
             .next(next),
     )
-}
-
-pub fn named(nodes: &[&str]) -> String {
-    match nodes.split_at_checked(MAX_NAMED) {
-        Some((first, rest)) if !rest.is_empty() => {
-            format!("{} and {} more", first.join(", "), rest.len())
-        }
-        Some(_) | None => nodes.join(", "),
-    }
 }

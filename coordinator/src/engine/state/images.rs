@@ -43,16 +43,11 @@ pub fn missing(spec: &Spec, node: &NodeConfig, artifacts: &[ArtifactRef]) -> Vec
 
 /// Whether the cluster file configures registries or a proxy for containerd, which may then pull images that the node cannot reach directly.
 pub fn has_registries(spec: &Spec) -> bool {
-    let containerd = spec.containerd.iter();
+    let mut registries = spec.access.registries.values();
+    let mut drop_ins = spec.containerd.iter().flat_map(|it| it.drop_ins.values());
     spec.access.proxy.is_some()
-        || spec
-            .access
-            .registries
-            .values()
-            .any(|it| !it.mirrors.is_empty())
-        || containerd
-            .flat_map(|it| it.drop_ins.values())
-            .any(|settings| configures_registries(settings))
+        || registries.any(|it| !it.mirrors.is_empty())
+        || drop_ins.any(|settings| configures_registries(settings))
 }
 
 /// The images that `node` needs. Those whose version kubeadm chooses have no tag, because kubeadm is not installed yet.
@@ -288,10 +283,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_changed_archive_is_planned_and_reaches_running_nodes() {
         use crate::engine::api::Engine;
-        use crate::engine::shared::Shared;
         use crate::engine::testing::World;
         use crate::engine::tests::{
-            apply, apply_and_wait, converge, count_orders, edit_node, plan_file,
+            apply, apply_and_wait, converge, count_orders, edit_node, plan_file, shared_with,
         };
         use std::sync::{Arc, Mutex};
         const FILE: &str = "name: c\ndistribution: kubeadm\nversion: v1.33.13\nnodes:\n\
@@ -310,10 +304,9 @@ mod tests {
         let world = World::new(&["n1", "n2"]);
         let (sender, events) = tokio::sync::mpsc::channel(1_024);
         world.state().events = Some(sender);
-        let (archive, clock) = (Arc::new(Archive(Mutex::new("old"))), world.clone());
+        let archive = Arc::new(Archive(Mutex::new("old")));
         let store = Arc::new(crate::store::Store::in_memory());
-        let now = Arc::new(move || clock.now_ms());
-        let shared = Shared::new(store, world.clone(), archive.clone(), 1, "test", now);
+        let shared = shared_with(&world, &store, archive.clone());
         let engine = Engine::start_with(shared, events).unwrap();
         for (content, imports, installs) in [("old", 0, 2), ("new", 2, 4)] {
             *archive.0.lock().unwrap() = content;

@@ -3,9 +3,10 @@
 //! When `apply` changes a setting, the cluster's record keeps what each joined node still has. The rollout works the difference off. What
 //! it cannot carry to a node is reported until the file changes back or the node joins again.
 
-use super::in_effect::InEffect;
+use super::in_effect::{Groups, InEffect};
 use super::records::{ClusterRecord, OrderRecord};
 use super::updates;
+use crate::engine::names::at_most;
 use crate::spec::Spec;
 use crate::spec::reach::{self, Reach};
 use crate::spec::settings::{self, Settings};
@@ -40,27 +41,19 @@ pub fn after_apply(old: &ClusterRecord, new: &Spec, images: &str, facts: &Facts)
     let joined: Vec<&str> = joined.map(|node| node.name.as_str()).collect();
     let documents = |spec: &Spec| settings::of_documents(&spec.cluster.kubeadm_documents);
     let (old_documents, new_documents) = (documents(&old.spec), documents(new));
-    let markers = facts
-        .node(&NodeName(bootstrap_node.clone()))
-        .markers
-        .known();
-    let bootstrapping = markers.is_some_and(|it| {
+    let known = facts.node(&NodeName(bootstrap_node.clone()));
+    let bootstrapping = known.is_marked(|it| {
         !it.finished && !it.prepared && (!old.formation.is_formed() || it.bootstrapped)
     });
     let bootstrap = before.bootstrap.as_ref().unwrap_or(&old_documents);
     let differs = *bootstrap != new_documents;
+    let changed = |groups: &Groups, of: fn(&Spec) -> Settings| {
+        groups.changed(&joined, &of(&old.spec), &of(new))
+    };
     InEffect {
         images: after_new_images(old, images, facts).images,
-        install: before.install.changed(
-            &joined,
-            &settings::of_install(&old.spec),
-            &settings::of_install(new),
-        ),
-        release: before.release.changed(
-            &joined,
-            &settings::of_release(&old.spec),
-            &settings::of_release(new),
-        ),
+        install: changed(&before.install, settings::of_install),
+        release: changed(&before.release, settings::of_release),
         kubeadm: (before.kubeadm).changed(&joined, &old_documents, &new_documents),
         bootstrap: (differs && !bootstrapping).then(|| bootstrap.clone()),
         bootstrapping: bootstrapping && (differs || before.bootstrapping),
@@ -83,10 +76,8 @@ pub fn after_new_images(old: &ClusterRecord, images: &str, facts: &Facts) -> InE
 /// Whether a node runs containers and its agent is too old to replace their images.
 fn keeps_images(spec: &Spec, facts: &Facts, node: &str) -> bool {
     let too_old = facts.missing_capability(&NodeName(node.to_owned()), Capability::Images);
-    too_old.is_some()
-        && spec
-            .node(node)
-            .is_some_and(|it| it.config.member || it.config.worker)
+    let node = spec.node(node);
+    too_old.is_some() && node.is_some_and(|it| it.config.member || it.config.worker)
 }
 
 /// A node that has not reported counts as joined. If it joins later, [`after_step`] corrects that.
@@ -244,13 +235,9 @@ pub fn of(record: &ClusterRecord, facts: &Facts, components: &[CheckLine]) -> Ve
 fn is_deleted(setting: &str, components: &[CheckLine]) -> bool {
     let mut findings = components.iter().filter_map(|line| line.finding.as_ref());
     findings.any(|finding| {
-        ADDONS_DISABLED
-            .iter()
-            .any(|it| it.0 == setting && finding.name == it.1)
-            && finding
-                .problem
-                .as_ref()
-                .is_some_and(|it| it.what == NOT_INSTALLED)
+        let (mut addons, problem) = (ADDONS_DISABLED.iter(), finding.problem.as_ref());
+        addons.any(|it| it.0 == setting && finding.name == it.1)
+            && problem.is_some_and(|it| it.what == NOT_INSTALLED)
     })
 }
 
@@ -268,43 +255,31 @@ pub fn abridged(
 }
 
 fn entry(remedy: Remedy, settings: &[&str], nodes: &[&str]) -> PendingSettings {
-    let (location, next) = match remedy {
-        Remedy::ReplaceNodes => (
-            listed(nodes),
-            "A node takes these settings only when it joins. Replace these nodes one at a time (quorate node replace NODE), or change the \
-             file back",
-        ),
-        Remedy::ClusterObjects => (
-            "any node".to_owned(),
-            "quorate never deletes kube-proxy or CoreDNS, and creates bootstrap tokens only at bootstrap. Change them with kubectl",
-        ),
-        Remedy::UpgradeAgents => (
-            if nodes.is_empty() {
-                "any node".to_owned()
-            } else {
-                listed(nodes)
-            },
-            "The agents of these nodes or of the control planes are too old to roll this out. Upgrade quorate-agent on them, then \
-             apply the cluster file again",
-        ),
-        Remedy::AwaitNodes => (
-            listed(nodes),
-            "These workers are unreachable. The coordinator updates them when they return",
-        ),
+    let location = match nodes {
+        [] => "any node".to_owned(),
+        _ => at_most(MAX_NAMES, nodes),
     };
+    let next = match remedy {
+        Remedy::ReplaceNodes => {
+            "A node takes these settings only when it joins. Replace these nodes one at a time (quorate node replace NODE), or change the \
+             file back"
+        }
+        Remedy::ClusterObjects => {
+            "quorate never deletes kube-proxy or CoreDNS, and creates bootstrap tokens only at bootstrap. Change them with kubectl"
+        }
+        Remedy::UpgradeAgents => {
+            "The agents of these nodes or of the control planes are too old to roll this out. Upgrade quorate-agent on them, then \
+             apply the cluster file again"
+        }
+        Remedy::AwaitNodes => {
+            "These workers are unreachable. The coordinator updates them when they return"
+        }
+    };
+    let listed = at_most(MAX_NAMES, settings);
     let owned = |names: &[&str]| names.iter().map(|it| (*it).to_owned()).collect();
     PendingSettings {
-        message: format!("not in effect on {location}: {}. {next}", listed(settings)),
+        message: format!("not in effect on {location}: {listed}. {next}"),
         settings: owned(settings),
         nodes: owned(nodes),
-    }
-}
-
-fn listed(names: &[&str]) -> String {
-    match names.split_at_checked(MAX_NAMES) {
-        Some((first, rest)) if !rest.is_empty() => {
-            format!("{} and {} more", first.join(", "), rest.len())
-        }
-        Some(_) | None => names.join(", "),
     }
 }

@@ -63,16 +63,18 @@ pub async fn restart(
 pub fn start_with(world: &Arc<World>, store: &Arc<Store>, decide: Decide) -> Arc<Engine> {
     let (sender, events) = mpsc::channel::<AgentEvent>(1_024);
     world.state().events = Some(sender);
-    let clock_of = Arc::clone(world);
-    let shared = Shared::new(
-        Arc::clone(store),
-        world.clone(),
-        Arc::new(NoArtifacts),
-        1,
-        "test",
-        Arc::new(move || clock_of.now_ms()),
-    );
+    let shared = shared_with(world, store, Arc::new(NoArtifacts));
     Engine::start_with(shared.with_decide(decide), events).expect("an engine")
+}
+
+pub fn shared_with(
+    world: &Arc<World>,
+    store: &Arc<Store>,
+    artifacts: Arc<dyn ArtifactChoice>,
+) -> Shared {
+    let clock_of = Arc::clone(world);
+    let clock = Arc::new(move || clock_of.now_ms());
+    Shared::new(store.clone(), world.clone(), artifacts, 1, "test", clock)
 }
 
 /// The lines of a cluster file for these etcd members. The node `nN` has the address 10.0.0.N.

@@ -1,8 +1,8 @@
 //! What the operator is told about a discovered cluster: why it is refused, or what is kept and what needs attention (pure).
 
 use super::found::Found;
+use crate::engine::names::named;
 use crate::engine::observe::certificates;
-use crate::engine::observe::versions::named;
 use crate::engine::state::ClusterRecord;
 use crate::spec::{SpecNode, adopted};
 use quorate_proto::releases::parse_version;

@@ -1,7 +1,7 @@
 //! What a changed cluster file means for a cluster that was adopted (pure).
 
 use crate::engine::agents::AgentState;
-use crate::engine::observe::versions::named;
+use crate::engine::names::named;
 use crate::engine::state::adoption::{UNREAD_CHECK, gives_up_unread};
 use crate::engine::state::{ClusterRecord, updates};
 use crate::spec::Spec;

@@ -1,14 +1,12 @@
 //! Warns when an artifact exists for some platforms, but not for that of a joining machine.
 
 use crate::artifacts::Platform;
+use crate::engine::names::named;
 use crate::engine::state::ArtifactChoice;
 use crate::engine::state::desired::{self, ArtifactNeeds};
 use crate::spec::{Spec, SpecNode};
 use quorate_proto::v1::ArtifactRef;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The most nodes or artifacts that one warning names.
-const MAX_NAMED: usize = 8;
 
 /// Returns one warning for each group of nodes with the same needs. `new_platform` returns `None` if a node needs no installation.
 pub fn warnings(
@@ -34,8 +32,8 @@ pub fn warnings(
             format!(
                 "artifacts are missing for {} ({}): {}; add them: quorate artifacts add PATH",
                 needs.platform,
-                list(nodes),
-                list(&missing)
+                named(&Vec::from_iter(nodes.iter().copied())),
+                named(&Vec::from_iter(missing.iter().copied()))
             )
         })
     };
@@ -66,23 +64,13 @@ fn missing<'a>(
         .collect()
 }
 
-fn list(names: &BTreeSet<&str>) -> String {
-    let named: Vec<&str> = names.iter().copied().take(MAX_NAMED).collect();
-    let named = named.join(", ");
-    match names.len().saturating_sub(MAX_NAMED) {
-        0 => named,
-        more => format!("{named} and {more} more"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::engine::operations::admission;
     use crate::engine::operations::apply::describe::plan;
-    use crate::engine::shared::Shared;
     use crate::engine::testing::World;
-    use crate::engine::tests::{file, plan_request};
+    use crate::engine::tests::{file, plan_request, shared_with};
     use crate::store::Store;
     use quorate_proto::v1::{HostFacts, Markers, NodeReport};
     use std::sync::Arc;
@@ -124,15 +112,7 @@ mod tests {
                 ..NodeReport::default()
             };
             world.state().nodes.get_mut("n1").expect("n1").report = Some(Arc::new(report));
-            let clock = Arc::clone(&world);
-            let shared = Shared::new(
-                Arc::new(Store::in_memory()),
-                world.clone(),
-                Arc::new(Amd64),
-                1,
-                "test",
-                Arc::new(move || clock.now_ms()),
-            );
+            let shared = shared_with(&world, &Arc::new(Store::in_memory()), Arc::new(Amd64));
             let request = plan_request(file(1, false) + source);
             let result =
                 plan(&admission(&Arc::new(shared), "test", |_, _| {}), &request).expect("a plan");

@@ -1,6 +1,6 @@
 //! The part of a plan that says which settings change, and what restarts where (pure).
 
-use crate::engine::observe::versions::named;
+use crate::engine::names::named;
 use crate::engine::state::{ClusterRecord, updates};
 use crate::spec::{reach, settings};
 use quorate_planner::model::DesiredUpdate;

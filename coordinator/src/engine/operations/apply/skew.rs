@@ -1,6 +1,7 @@
 //! Decides whether a cluster may go from the versions that it runs to the file's (pure).
 
-use crate::engine::observe::versions::{Running, Versions, named};
+use crate::engine::names::named;
+use crate::engine::observe::versions::{Running, Versions};
 use quorate_proto::releases::{Minor, parse_version};
 use quorate_proto::v1::{Code, Problem};
 
