@@ -19,11 +19,7 @@ use std::collections::BTreeSet;
 
 /// The steps that bring nodes, load balancers and API objects to their desired state, as far as the concurrency limits allow.
 pub fn steps(cx: Inputs<'_>, out_of_balancers: &BTreeSet<NodeName>) -> Vec<Step> {
-    let Inputs {
-        facts,
-        desired,
-        now,
-    } = cx;
+    let Inputs { facts, desired, .. } = cx;
     let mut steps = nodes::steps(cx, out_of_balancers);
     steps.extend(objects::steps(facts, desired));
     steps.extend(balancer::verification(facts, desired));
@@ -33,7 +29,7 @@ pub fn steps(cx: Inputs<'_>, out_of_balancers: &BTreeSet<NodeName>) -> Vec<Step>
         // These are due at any time, and do not depend on the step that the node has given up.
         let is_upkeep = images::is_import(step) || matches!(step, Step::ApproveServing { .. });
         !facts.is_running(step.kind(), subject)
-            && facts.backoff(step.kind(), subject, now).is_none()
+            && facts.backoff(step.kind(), subject, cx.now).is_none()
             && (facts.failed(subject).is_none() || is_upkeep)
     });
     limits::apply(facts, steps)

@@ -21,7 +21,6 @@ pub struct AgentState {
     pub report: Option<Arc<NodeReport>>,
     /// The node's clock minus ours, measured when a message arrived. Latency can make a clock seem behind, but never ahead.
     pub clock_offset_ms: i64,
-    pub revoked: bool,
     /// The agent's version. Empty until it has connected.
     pub version: String,
     /// The protocol version that the agent announced ([`quorate_proto::limits::PROTOCOL`]).
@@ -46,7 +45,7 @@ impl AgentState {
 
 #[tonic::async_trait]
 pub trait Agents: Send + Sync + 'static {
-    /// Every enrolled node.
+    /// Every enrolled node that is not revoked.
     fn all(&self) -> Vec<AgentState>;
     fn get(&self, name: &str) -> Option<AgentState>;
     /// Never blocks. Fails if the agent is disconnected or its queue is full, and the caller then retries later.

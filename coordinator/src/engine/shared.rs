@@ -169,13 +169,9 @@ impl Shared {
 
     /// The cached records of all readable clusters.
     pub fn cached_clusters(&self) -> Vec<CachedCluster> {
-        let names = self
-            .store
-            .revisions(&Prefix::all(Kind::Cluster))
-            .into_iter();
-        names
-            .filter_map(|(name, _)| self.cached_cluster(&name).ok()?)
-            .collect()
+        let names = self.store.revisions(&Prefix::all(Kind::Cluster));
+        let cached = |(name, _): (String, Revision)| self.cached_cluster(&name).ok()?;
+        names.into_iter().filter_map(cached).collect()
     }
 
     /// The record with its revision in the store. It is an error if the cluster does not exist.
@@ -189,11 +185,7 @@ impl Shared {
     }
 
     pub fn clusters(&self) -> Result<Vec<ClusterRecord>, Problem> {
-        let found = self
-            .store
-            .scan(&Prefix::all(Kind::Cluster))
-            .map_err(store_error)?;
-        Ok(found.into_iter().map(|(_, record)| record).collect())
+        self.store.all(Kind::Cluster).map_err(store_error)
     }
 
     /// The named cluster, which must exist, or all clusters if `name` is empty.
@@ -225,19 +217,15 @@ impl Shared {
     }
 
     pub fn pending_orders(&self, cluster: &str) -> Result<Vec<OrderRecord>, Problem> {
-        let found = self
-            .store
-            .scan(&Prefix::under(Kind::Order, &[cluster]))
-            .map_err(store_error)?;
+        let orders = Prefix::under(Kind::Order, &[cluster]);
+        let found = self.store.scan(&orders).map_err(store_error)?;
         Ok(found.into_iter().map(|(_, record)| record).collect())
     }
 
     /// The machines that have enrolled to join the cluster, by name.
     pub fn joins(&self, cluster: &str) -> Result<Vec<(String, JoinRecord)>, Problem> {
-        let mut all: Vec<(String, JoinRecord)> = self
-            .store
-            .scan(&Prefix::all(Kind::Join))
-            .map_err(store_error)?;
+        let all = self.store.scan::<JoinRecord>(&Prefix::all(Kind::Join));
+        let mut all = all.map_err(store_error)?;
         all.retain(|(_, it)| it.placement.cluster == cluster);
         Ok(all)
     }
@@ -263,13 +251,9 @@ impl Shared {
     }
 
     pub fn agents_of(&self, record: &ClusterRecord) -> BTreeMap<String, AgentState> {
-        record
-            .spec
-            .nodes
-            .iter()
-            .filter_map(|node| self.agents.get(&node.config.name))
-            .map(|agent| (agent.name.clone(), agent))
-            .collect()
+        let nodes = record.spec.nodes.iter();
+        let agents = nodes.filter_map(|node| self.agents.get(&node.config.name));
+        agents.map(|agent| (agent.name.clone(), agent)).collect()
     }
 
     // ---- loops
@@ -374,10 +358,7 @@ impl Shared {
     pub async fn query(&self, node: &str, order: Order) -> Result<OrderDone, Problem> {
         let timeout = Duration::from_secs(order.timeout_seconds.into()) + ANSWER_MARGIN;
         let id = order.id.clone();
-        let kind = order
-            .action
-            .as_ref()
-            .map_or("order", |action| action.kind());
+        let kind = order.action.as_ref().map_or("order", |it| it.kind());
         let (answer, result) = oneshot::channel();
         let ask = PendingQuery {
             node: node.to_owned(),
@@ -421,11 +402,7 @@ impl Shared {
     /// Passes the result to the query that waits for it, and acknowledges it. Returns the result if no query waits for it from this node: a
     /// result from another node is not accepted, whatever its ID.
     pub fn answer(&self, node: &str, done: Box<OrderDone>) -> Option<Box<OrderDone>> {
-        let id = done
-            .result
-            .as_ref()
-            .map(|result| result.id.clone())
-            .unwrap_or_default();
+        let id = done.result.as_ref().map_or("", |it| &it.id).to_owned();
         let mut queries = lock(&self.queries);
         if queries.get(&id).is_none_or(|ask| ask.node != node) {
             return Some(done);

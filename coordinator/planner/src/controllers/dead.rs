@@ -51,6 +51,11 @@ pub struct Dead {
 }
 
 pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Dead {
+    let cx = Inputs {
+        facts,
+        desired,
+        now,
+    };
     let mut dead = Dead::default();
     let mut to_taint = Vec::new();
     let mut tainted = Vec::new();
@@ -71,14 +76,11 @@ pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Dead {
                     }
                 }
                 Comeback::Pending(wait) => dead.waits.push(wait),
-                Comeback::Complete => dead.schedule(facts, desired, now, node, |node, via| {
-                    Step::UntaintNode { node, via }
-                }),
+                Comeback::Complete => {
+                    dead.schedule(cx, node, |node, via| Step::UntaintNode { node, via })
+                }
             }
-        } else if is_enabled(desired)
-            && is_silent(facts, node)
-            && !desired.is_being_removed(&node.name)
-        {
+        } else if is_suspect(facts, desired, node) {
             let doubts = doubts(facts, desired, node, now);
             let state = match doubts.is_empty() {
                 true => NodeLiveness::Dead,
@@ -103,15 +105,12 @@ pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Dead {
     let cluster_blockers = cluster_blockers(facts, desired);
     if cluster_blockers.is_empty() {
         if let Some(node) = to_purge {
-            dead.request_purge(facts, desired, &node.name, now);
+            dead.request_purge(cx, &node.name);
         }
         // Taint one node per round, so that the healthy nodes are counted again after each.
         for node in to_taint {
             if dead.steps.is_empty() {
-                dead.schedule(facts, desired, now, node, |node, via| Step::TaintNode {
-                    node,
-                    via,
-                });
+                dead.schedule(cx, node, |node, via| Step::TaintNode { node, via });
             }
         }
     }
@@ -130,15 +129,8 @@ fn is_due_for_purge(facts: &Facts, desired: &DesiredState, node: &DesiredNode, n
 }
 
 impl Dead {
-    fn request_purge(&mut self, facts: &Facts, desired: &DesiredState, node: &NodeName, now: Time) {
-        match storage::check(
-            Inputs {
-                facts,
-                desired,
-                now,
-            },
-            node,
-        ) {
+    fn request_purge(&mut self, cx: Inputs<'_>, node: &NodeName) {
+        match storage::check(cx, node) {
             None => self.purge = Some(node.clone()),
             Some(mut check) => {
                 self.storage_check = check.steps.pop();
@@ -149,20 +141,18 @@ impl Dead {
 
     fn schedule(
         &mut self,
-        facts: &Facts,
-        desired: &DesiredState,
-        now: Time,
+        cx: Inputs<'_>,
         node: &DesiredNode,
         step: impl FnOnce(NodeName, NodeName) -> Step,
     ) {
-        let Some(via) = via(facts, desired, node) else {
+        let Some(via) = via(cx.facts, cx.desired, node) else {
             self.waits.push(WaitReason::NoHealthyMember);
             return;
         };
         let step = step(node.name.clone(), via);
-        if let Some(wait) = facts.backoff(step.kind(), &node.name, now) {
+        if let Some(wait) = cx.facts.backoff(step.kind(), &node.name, cx.now) {
             self.waits.push(wait);
-        } else if !facts.is_running(step.kind(), &node.name) {
+        } else if !cx.facts.is_running(step.kind(), &node.name) {
             self.steps.push(step);
         }
     }
@@ -184,13 +174,9 @@ pub fn watched(facts: &Facts, desired: &DesiredState) -> Vec<NodeName> {
     if desired.shutdown().is_some() {
         return Vec::new();
     }
+    let is_out = |node: &DesiredNode| facts.out_of_service.contains_key(&node.name);
     kubernetes_nodes(desired)
-        .filter(|node| {
-            let out = facts.out_of_service.contains_key(&node.name);
-            out || (is_enabled(desired)
-                && is_silent(facts, node)
-                && !desired.is_being_removed(&node.name))
-        })
+        .filter(|node| is_out(node) || is_suspect(facts, desired, node))
         .map(|node| node.name.clone())
         .take(MAX_WATCHED)
         .collect()
@@ -225,10 +211,11 @@ fn is_unarmed(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> bool
         && !facts.fencing_armed.contains(&node.name)
 }
 
-/// A node that is not enrolled does not count as silent.
-fn is_silent(facts: &Facts, node: &DesiredNode) -> bool {
+/// Whether the policy applies to the node because it is silent. A node that is not enrolled does not count as silent.
+fn is_suspect(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> bool {
     let silent = facts.node(&node.name).liveness.silent_since.known();
-    silent.is_some_and(Option::is_some)
+    let is_silent = silent.is_some_and(Option::is_some);
+    is_enabled(desired) && is_silent && !desired.is_being_removed(&node.name)
 }
 
 /// The cluster-wide reasons not to act on any dead node.

@@ -31,13 +31,7 @@ pub(super) fn step(facts: &Facts, desired: &DesiredState, node: &DesiredNode) ->
 
 /// An import runs even if another step of the node has failed permanently, since a broken image may be the cause.
 pub fn is_import(step: &Step) -> bool {
-    matches!(
-        step,
-        Step::Install {
-            images_only: true,
-            ..
-        }
-    )
+    matches!(step, Step::Install { images_only, .. } if *images_only)
 }
 
 /// An import keeps the disk busy enough to slow etcd down. On several running members at once, that fails clients' requests. The

@@ -10,15 +10,11 @@ use crate::model::{
 use std::collections::BTreeSet;
 
 pub fn steps(cx: Inputs<'_>, out_of_balancers: &BTreeSet<NodeName>) -> Vec<Step> {
-    let Inputs {
-        facts,
-        desired,
-        now,
-    } = cx;
+    let Inputs { facts, desired, .. } = cx;
     let shared = Shared {
-        now,
+        now: cx.now,
         out_of_balancers,
-        gate: preflight_gate(facts, desired, now),
+        gate: preflight_gate(facts, desired, cx.now),
         bootstrap_node: bootstrap::candidate(facts, desired),
         via: joins_via(facts, desired),
     };
@@ -85,17 +81,12 @@ fn node_step(
         return None;
     }
     if facts.unadopted.contains(name) {
-        let able = facts
-            .missing_capability(name, Capability::Adoption)
-            .is_none();
+        let able = facts.is_able(name, Capability::Adoption);
         return (able && !desired.is_being_removed(name))
             .then(|| Step::Adopt { node: name.clone() });
     }
-    if facts
-        .membership_lock
-        .as_ref()
-        .is_some_and(|it| &it.node == name)
-    {
+    let lock = facts.membership_lock.as_ref();
+    if lock.is_some_and(|it| &it.node == name) {
         // Its membership change cannot complete while its etcd is down, so corrections must reach it in the meantime.
         let stalled = is_stalled(facts, desired, node, shared.now);
         let repairs = stalled || bootstrap::lock_holder(facts).as_ref() == Some(name);
@@ -135,9 +126,7 @@ fn node_step(
         return install_step(facts, node, shared);
     }
     if !has_packages {
-        let able = facts
-            .missing_capability(name, Capability::HighAvailability)
-            .is_none();
+        let able = facts.is_able(name, Capability::HighAvailability);
         return able.then(|| Step::AddPackages { node: name.clone() });
     }
     if let Some(step) = balancer_step().or_else(|| images::step(facts, desired, node)) {
@@ -295,14 +284,9 @@ fn joins_via(facts: &Facts, desired: &DesiredState) -> Option<NodeName> {
 
 fn endpoint_serves(facts: &Facts, desired: &DesiredState) -> bool {
     let is_virtual = desired.virtual_ip.as_ref() == Some(&desired.endpoint.address.host);
+    let direct = desired.control_plane_at(&desired.endpoint.address);
     match desired.balancing {
-        _ if desired.node_local
-            || desired
-                .control_plane_at(&desired.endpoint.address)
-                .is_some() =>
-        {
-            true
-        }
+        _ if desired.node_local || direct.is_some() => true,
         Balancing::Managed if is_virtual => virtual_ip::holders(facts, desired)
             .iter()
             .any(|it| health::forwards(facts, it)),

@@ -19,19 +19,14 @@ pub fn steps(facts: &Facts, desired: &DesiredState) -> Vec<Step> {
     }) {
         return steps;
     }
-    let pending = facts
-        .objects
-        .known()
-        .is_some_and(|it| !it.serving_requests.is_empty());
-    if pending {
+    let objects = facts.objects.known();
+    if objects.is_some_and(|it| !it.serving_requests.is_empty()) {
         steps.push(Step::ApproveServing { via: via.clone() });
     }
     // Only an apply introduces quorate's placement to a cluster.
     if let Some(dns) = facts.dns.known().filter(|it| !it.spread)
         && (dns.managed || !desired.as_adopted)
-        && facts
-            .missing_capability(&via, Capability::HighAvailability)
-            .is_none()
+        && facts.is_able(&via, Capability::HighAvailability)
     {
         let via = via.clone();
         steps.push(match dns.managed && !facts.verify_balancer {
@@ -109,8 +104,6 @@ pub fn uploads_config(facts: &Facts, desired: &DesiredState, via: &NodeName) -> 
             && !desired.is_being_removed(&node.name)
     };
     facts.config_changed
-        && facts
-            .missing_capability(via, Capability::UploadConfig)
-            .is_none()
+        && facts.is_able(via, Capability::UploadConfig)
         && (desired.manifests.is_some() || desired.nodes.iter().any(joins))
 }

@@ -47,11 +47,7 @@ pub fn steps(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<Step> {
         return Vec::new();
     }
     let via = health::api_control_plane(facts, desired);
-    let Some(via) = via.filter(|via| {
-        facts
-            .missing_capability(via, Capability::RemoveUnstarted)
-            .is_none()
-    }) else {
+    let Some(via) = via.filter(|it| facts.is_able(it, Capability::RemoveUnstarted)) else {
         return Vec::new();
     };
     let step = |name: &NodeName| Step::DeleteNode {

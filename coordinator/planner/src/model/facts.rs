@@ -319,17 +319,18 @@ impl Facts {
             .any(|run| run.kind == kind && &run.subject == subject)
     }
 
+    /// Whether the node's agent is not known to lack this capability.
+    pub fn is_able(&self, node: &NodeName, skill: Capability) -> bool {
+        !self.node(node).missing_capabilities.contains(&skill)
+    }
+
     /// The reason to wait, if the node's agent lacks this capability.
     pub fn missing_capability(&self, node: &NodeName, skill: Capability) -> Option<WaitReason> {
-        let known = self.node(node);
-        known
-            .missing_capabilities
-            .contains(&skill)
-            .then(|| WaitReason::AgentTooOld {
-                node: node.clone(),
-                version: known.agent_version.clone(),
-                skill,
-            })
+        (!self.is_able(node, skill)).then(|| WaitReason::AgentTooOld {
+            node: node.clone(),
+            version: self.node(node).agent_version.clone(),
+            skill,
+        })
     }
 
     /// Whether the node is in service although no agent is enrolled on it, as in an adopted cluster. Nothing waits for such a node.

@@ -271,20 +271,10 @@ impl Step {
             AtRest::Never => false,
             AtRest::Always => true,
             AtRest::WithKubernetes => distribution.has_kubernetes(),
-            AtRest::ForImports => matches!(
-                self,
-                Step::Install {
-                    images_only: true,
-                    ..
-                }
-            ),
-            AtRest::ForOrphans => matches!(
-                self,
-                Step::DeleteNode {
-                    only_if_unused: true,
-                    ..
-                }
-            ),
+            AtRest::ForImports => matches!(self, Step::Install { images_only, .. } if *images_only),
+            AtRest::ForOrphans => {
+                matches!(self, Step::DeleteNode { only_if_unused, .. } if *only_if_unused)
+            }
         }
     }
 

@@ -25,41 +25,27 @@ impl SessionAgents {
         }
     }
 
-    /// Names of enrolled nodes that are not revoked.
-    fn enrolled(&self) -> Vec<(String, String)> {
-        self.store
-            .scan::<String>(&Prefix::all(Kind::NodeName))
-            .unwrap_or_default()
-    }
-
-    fn state(&self, name: String, id: String) -> AgentState {
-        let known = |view: &NodeView| {
-            let same = view.id == id;
-            same.then(|| connected(name.clone(), id.clone(), view))
-        };
-        match self.sessions.with_view(&name, known).flatten() {
-            Some(state) => state,
-            None => AgentState {
-                node_id: id,
-                name,
-                ..AgentState::default()
-            },
+    fn state(&self, name: String, node_id: String) -> AgentState {
+        let known = |view: &NodeView| (view.id == node_id).then(|| of_session(view));
+        let session = self.sessions.with_view(&name, known).flatten();
+        AgentState {
+            node_id,
+            name,
+            ..session.unwrap_or_default()
         }
     }
 }
 
-fn connected(name: String, id: String, view: &NodeView) -> AgentState {
+fn of_session(view: &NodeView) -> AgentState {
     AgentState {
-        node_id: id,
-        name,
         connected: view.connected,
         last_seen_ms: ms_of(view.last_heard),
         reported_ms: view.reported.map(ms_of).unwrap_or_default(),
         report: view.report.clone(),
         clock_offset_ms: view.clock_offset_ms,
-        revoked: false,
         version: view.agent_version.clone(),
         protocol: view.protocol,
+        ..AgentState::default()
     }
 }
 
@@ -71,10 +57,9 @@ fn after(at: Instant) -> u64 {
 #[tonic::async_trait]
 impl Agents for SessionAgents {
     fn all(&self) -> Vec<AgentState> {
-        self.enrolled()
-            .into_iter()
-            .map(|(name, id)| self.state(name, id))
-            .collect()
+        let enrolled = self.store.scan::<String>(&Prefix::all(Kind::NodeName));
+        let enrolled = enrolled.unwrap_or_default().into_iter();
+        enrolled.map(|(name, id)| self.state(name, id)).collect()
     }
 
     fn get(&self, name: &str) -> Option<AgentState> {

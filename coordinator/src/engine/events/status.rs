@@ -44,14 +44,7 @@ impl Default for StatusEvents {
 impl StatusEvents {
     /// Notifies the watchers. Called after each round of a cluster.
     pub fn notify_changed(&self, cluster: &str) {
-        let mut counts = lock(&self.counts);
-        match counts.get_mut(cluster) {
-            Some(count) => *count += 1,
-            None => {
-                counts.insert(cluster.to_owned(), 1);
-            }
-        }
-        drop(counts);
+        *lock(&self.counts).entry(cluster.to_owned()).or_default() += 1;
         self.any.send_replace(());
     }
 
@@ -113,11 +106,8 @@ pub fn difference(
     before: &StatusSnapshot,
     now: &StatusSnapshot,
 ) -> Vec<StatusEvent> {
-    let known: HashMap<&str, &ClusterNodeStatus> = before
-        .nodes
-        .iter()
-        .map(|node| (node.name.as_str(), node))
-        .collect();
+    let known = before.nodes.iter().map(|node| (node.name.as_str(), node));
+    let known: HashMap<&str, &ClusterNodeStatus> = known.collect();
     let is_new = |node: &&ClusterNodeStatus| known.get(node.name.as_str()) != Some(node);
     let nodes: Vec<ClusterNodeStatus> = now.nodes.iter().filter(is_new).cloned().collect();
     let mut gone = known;

@@ -81,7 +81,7 @@ pub async fn store(
         let exhausted = it.kind == StepKind::Finish && it.is_exhausted();
         exhausted || (it.permanent && it.kind.properties().starts_control_plane)
     });
-    cx.observer.probed.clear();
+    cx.observer.past.probed.clear();
     Ok(())
 }
 

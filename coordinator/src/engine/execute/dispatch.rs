@@ -42,11 +42,7 @@ pub async fn start(cx: &mut LoopState, view: &View, steps: &[&Step]) -> Result<b
                 written |=
                     send_with(cx, view, step, out_of_service::record_tainted(view, node)).await?;
             }
-            _ => orders.extend(
-                OrderBuilder::new(&cx.shared, view)
-                    .for_step(step)
-                    .map(Arc::new),
-            ),
+            _ => orders.extend(order(cx, view, step)),
         }
     }
     // The record can be written only once in a round. The next round decides these steps again.
@@ -64,16 +60,17 @@ pub async fn start(cx: &mut LoopState, view: &View, steps: &[&Step]) -> Result<b
     Ok(written)
 }
 
+fn order(cx: &LoopState, view: &View, step: &Step) -> Option<Arc<OrderRecord>> {
+    let order = OrderBuilder::new(&cx.shared, view).for_step(step);
+    order.map(Arc::new)
+}
+
 /// Stores the orders of an update together with what they may leave behind, and sends them.
 async fn send_changes(cx: &mut LoopState, view: &View, steps: &[&Step]) -> Result<(), Problem> {
     let mut record = ClusterRecord::clone(&view.record);
     let mut orders = Vec::new();
     for step in steps.iter().take(ORDER_BATCH) {
-        orders.extend(
-            OrderBuilder::new(&cx.shared, view)
-                .for_step(step)
-                .map(Arc::new),
-        );
+        orders.extend(order(cx, view, step));
         updates::before_step(&mut record, step);
     }
     delivery::write_and_send(cx, view, &orders, view.update(&record)).await
@@ -97,10 +94,10 @@ async fn send_with(
     step: &Step,
     transaction: Transaction,
 ) -> Result<bool, Problem> {
-    let Some(order) = OrderBuilder::new(&cx.shared, view).for_step(step) else {
+    let Some(order) = order(cx, view, step) else {
         return Ok(false);
     };
-    delivery::write_and_send(cx, view, &[Arc::new(order)], transaction).await?;
+    delivery::write_and_send(cx, view, &[order], transaction).await?;
     Ok(true)
 }
 
@@ -123,8 +120,6 @@ fn choose_bootstrap_node(view: &View, node: &NodeName) -> Option<Transaction> {
         return None;
     }
     let detail = format!("{}: on {node}", record.name);
-    Some(
-        view.update(&record)
-            .audit(view.ordered_by(), "found", detail),
-    )
+    let transaction = view.update(&record);
+    Some(transaction.audit(view.ordered_by(), "found", detail))
 }

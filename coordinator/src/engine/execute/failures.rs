@@ -50,7 +50,11 @@ pub fn failed(cx: &mut LoopState, view: &StoredView, pending: &OrderRecord, resu
     failure.permanent = permanent;
     keep_importing(failure, pending, view.now);
     if pending.step == StepKind::Probe {
-        limit_probe_attempts(cx, view.record.spec.probes);
+        // The cluster file limits the attempts. Each node is counted separately.
+        let probes = cx.failures.iter_mut().filter(|it| it.kind == pending.step);
+        for failure in probes {
+            failure.permanent |= failure.attempts >= view.record.spec.probes;
+        }
     }
 }
 
@@ -59,17 +63,6 @@ fn keep_importing(failure: &mut StepFailure, pending: &OrderRecord, now: Time) {
     if pending.step == StepKind::Install && pending.order.operation.is_empty() {
         (failure.attempts, failure.permanent) = (1, false);
         failure.retry_at = now.plus(IMPORT_RETRY_MS);
-    }
-}
-
-/// Makes a probe failure permanent after the number of attempts in the cluster file. Each node is counted separately.
-fn limit_probe_attempts(cx: &mut LoopState, tries: u32) {
-    let probes = cx
-        .failures
-        .iter_mut()
-        .filter(|it| it.kind == StepKind::Probe);
-    for failure in probes {
-        failure.permanent |= failure.attempts >= tries;
     }
 }
 
@@ -91,12 +84,8 @@ pub fn join_failed(cx: &mut LoopState, view: &View, node: &NodeName, reason: &st
 /// Deletes the orders that will return no result, because they are long overdue or a membership change cannot wait for their node.
 pub async fn expire_lost_orders(cx: &mut LoopState, view: &mut View) -> Result<(), Problem> {
     let started_ms = cx.shared.started_ms;
-    let lost: Vec<_> = view
-        .pending
-        .values()
-        .filter(|p| is_lost(view, p, started_ms))
-        .cloned()
-        .collect();
+    let pending = view.pending.values();
+    let lost = Vec::from_iter(pending.filter(|it| is_lost(view, it, started_ms)).cloned());
     for pending in &lost {
         let delete = Transaction::new().delete(Key::order(&cx.cluster, &pending.order.id));
         let step = StepEntry::lost(pending, view.now);

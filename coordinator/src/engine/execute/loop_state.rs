@@ -64,7 +64,7 @@ impl LoopState {
             && operation.id != self.operation
         {
             self.operation.clone_from(&operation.id);
-            self.observer.restarted_proxies.clear();
+            self.observer.past.restarted_proxies.clear();
             self.failures = resumed(&operation.failures, durable.now);
         }
         if durable.cancelled_by().is_some() {
@@ -80,9 +80,8 @@ impl LoopState {
         let Some(durable) = self.read_records()? else {
             return Ok(None);
         };
-        let view = self
-            .observer
-            .observe(&self.shared, durable, &self.failures, &self.fetching)?;
+        let (shared, observer) = (&self.shared, &mut self.observer);
+        let view = observer.observe(shared, durable, &self.failures, &self.fetching)?;
         Ok(Some(view))
     }
 
@@ -120,11 +119,8 @@ impl LoopState {
         error: String,
         now: Time,
     ) -> &mut StepFailure {
-        let attempts = match self
-            .failures
-            .iter()
-            .position(|t| t.kind == kind && &t.subject == subject)
-        {
+        let same = |it: &StepFailure| it.kind == kind && &it.subject == subject;
+        let attempts = match self.failures.iter().position(same) {
             Some(at) => self.failures.remove(at).attempts + 1,
             None => 1,
         };

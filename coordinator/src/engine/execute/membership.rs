@@ -27,12 +27,8 @@ pub async fn carry_out(
         | MembershipDecision::Wait(_) => return Ok(false),
         MembershipDecision::Begin(change, step) => lock.acquire(change, step).await?,
         MembershipDecision::Continue(step) => {
-            lock.order(
-                view.facts.membership_lock.as_ref(),
-                step,
-                Transaction::new(),
-            )
-            .await?
+            let change = view.facts.membership_lock.as_ref();
+            lock.order(change, step, Transaction::new()).await?
         }
         MembershipDecision::Complete(node) => lock.complete(node).await?,
         MembershipDecision::Abandon(node) => lock.abandon(node).await?,
@@ -57,14 +53,11 @@ impl MembershipLock<'_> {
         let lock = MembershipLockRecord {
             change: change.clone(),
         };
+        let detail = format!("{cluster}: {} {}", change.kind.as_str(), change.node);
         let transaction = Transaction::new()
             .absent(Key::membership_lock(cluster))
             .put(Key::membership_lock(cluster), &lock)
-            .audit(
-                self.view.ordered_by(),
-                "membership-begin",
-                format!("{cluster}: {} {}", change.kind.as_str(), change.node),
-            );
+            .audit(self.view.ordered_by(), "membership-begin", detail);
         self.order(Some(change), step, transaction).await
     }
 
@@ -74,21 +67,17 @@ impl MembershipLock<'_> {
         step: &MembershipStep,
         transaction: Transaction,
     ) -> Result<(), Problem> {
-        if let Some(change) = change {
-            self.explain_removal(change, step);
-        }
-        let order = OrderBuilder::new(&self.cx.shared, self.view).membership(step);
-        delivery::write_and_send(self.cx, self.view, &[Arc::new(order)], transaction).await
-    }
-
-    fn explain_removal(&self, change: &MembershipChange, step: &MembershipStep) {
         let view = self.view;
-        if let MembershipStep::Remove { member, voter, .. } = step {
+        if let Some(change) = change
+            && let MembershipStep::Remove { member, voter, .. } = step
+        {
             let role = if voter.is_some() { "voter" } else { "learner" };
             let reason = reason::undone(&view.facts, &view.desired, change, view.now);
             let line = format!("removing etcd {role} {member:x}: {reason}");
             self.cx.log(view, &change.node.0, &line);
         }
+        let order = OrderBuilder::new(&self.cx.shared, view).membership(step);
+        delivery::write_and_send(self.cx, view, &[Arc::new(order)], transaction).await
     }
 
     fn reason(&self, of: fn(&Facts, &DesiredState, &MembershipChange, Time) -> String) -> String {
@@ -114,15 +103,9 @@ impl MembershipLock<'_> {
             transaction = transaction.put(Key::cluster(&record.name), &record);
         }
         self.cx.commit(transaction).await?;
-        let line = match kind {
-            Some(ChangeKind::Remove | ChangeKind::RemoveOrphan) => "is no longer a member",
-            Some(
-                ChangeKind::Bootstrap
-                | ChangeKind::Join
-                | ChangeKind::RemoveStale
-                | ChangeKind::Recover,
-            )
-            | None => "is a member",
+        let line = match matches!(kind, Some(ChangeKind::Remove | ChangeKind::RemoveOrphan)) {
+            true => "is no longer a member",
+            false => "is a member",
         };
         self.cx.log(self.view, &node.0, line);
         Ok(())

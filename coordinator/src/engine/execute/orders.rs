@@ -46,7 +46,7 @@ pub fn take_snapshot(record: &ClusterRecord, snapshot: String) -> Action {
     })
 }
 
-/// Builds an order that belongs to no operation and is not stored. Send it with [`Shared::ask`].
+/// Builds an order that belongs to no operation and is not stored. Send it with [`Shared::query`].
 pub fn standalone(
     shared: &Shared,
     record: &ClusterRecord,
@@ -123,11 +123,7 @@ impl<'a> OrderBuilder<'a> {
             seconds += waits.sum::<u32>() * addons.wait_seconds;
         }
         let mut order = self.order(&on.0, seconds, action);
-        if self
-            .facts
-            .missing_capability(on, Capability::WithheldParts)
-            .is_none()
-        {
+        if self.facts.is_able(on, Capability::WithheldParts) {
             sealed::withhold(&self.record.spec, &mut order);
         }
         OrderRecord {
@@ -155,10 +151,8 @@ impl<'a> OrderBuilder<'a> {
     }
 
     fn maintains(&self, action: Maintenance) -> bool {
-        self.record
-            .active
-            .maintenance()
-            .is_some_and(|it| it.action == action)
+        let maintenance = self.record.active.maintenance();
+        maintenance.is_some_and(|it| it.action == action)
     }
 
     fn step_action(&self, step: &Step) -> Option<Action> {
@@ -234,22 +228,19 @@ impl<'a> OrderBuilder<'a> {
                 nodes: desired
                     .nodes
                     .iter()
-                    .filter(|it| it.control_plane || it.worker)
+                    .filter(|it| it.runs_workloads())
                     .count() as u32,
             }),
             Step::UploadConfig { .. } => Action::UploadConfig(UploadConfig {
                 previous_documents: self.record.uploaded_documents.clone()?,
             }),
-            Step::ConfigureNode { node, .. } => Action::ConfigureNode(ConfigureNode {
-                digest: desired
-                    .node(node)?
-                    .markers
-                    .configure
-                    .clone()
-                    .unwrap_or_default()
-                    .0,
-                target: Some(spec.node(&node.0)?.config.clone()),
-            }),
+            Step::ConfigureNode { node, .. } => {
+                let digest = desired.node(node)?.markers.configure.clone();
+                Action::ConfigureNode(ConfigureNode {
+                    digest: digest.unwrap_or_default().0,
+                    target: Some(spec.node(&node.0)?.config.clone()),
+                })
+            }
             Step::DeleteNode {
                 node,
                 only_if_unused,
@@ -289,15 +280,11 @@ impl<'a> OrderBuilder<'a> {
                 name: name(node),
                 only_temporary: !self.maintains(Maintenance::Uncordon),
             }),
-            Step::Reboot { node } => Action::Reboot(Reboot {
-                boot_id: self
-                    .record
-                    .active
-                    .maintenance()?
-                    .node(node)?
-                    .boot_id
-                    .clone(),
-            }),
+            Step::Reboot { node } => {
+                let maintained = self.record.active.maintenance()?.node(node)?;
+                let boot_id = maintained.boot_id.clone();
+                Action::Reboot(Reboot { boot_id })
+            }
             Step::TransferLeadership {
                 leader, transferee, ..
             } => Action::TransferLeadership(TransferLeadership {

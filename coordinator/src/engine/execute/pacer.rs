@@ -4,9 +4,8 @@ use crate::engine::observe::pace::{heartbeat_ms, is_watched, watched_ms, worker_
 use crate::engine::observe::{StoredView, View, endpoint, isolation, liveness};
 use crate::engine::shared::Shared;
 use quorate_planner::controllers::dead;
-use quorate_planner::model::DesiredNode;
 use quorate_proto::v1::Pace;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 #[derive(Default)]
 pub struct Pacer {
@@ -21,19 +20,13 @@ pub struct Pacer {
 impl Pacer {
     /// Resets the selected nodes to the idle report interval, if they no longer belong to a cluster.
     pub fn release(&mut self, shared: &Shared, selected: impl Fn(&String) -> bool) {
-        let gone: Vec<String> = self
-            .paced
-            .keys()
-            .filter(|it| selected(it))
-            .cloned()
-            .collect();
-        for name in gone {
-            self.paced.remove(&name);
+        for name in self.paced.keys().filter(|it| selected(it)) {
             // If the node has joined another cluster, that cluster sets its interval.
-            if shared.cluster_of(&name).is_none() {
-                shared.send_pace(&name, crate::sessions::at_rest());
+            if shared.cluster_of(name).is_none() {
+                shared.send_pace(name, crate::sessions::at_rest());
             }
         }
+        self.paced.retain(|name, _| !selected(name));
     }
 
     /// Makes the members report now, because the next step waits for fresh reports. An agent reports whenever it is sent its pace.
@@ -63,11 +56,6 @@ impl Pacer {
             heartbeat_ms: heartbeat_ms(&view.desired, true),
             ..workers.clone()
         };
-        let names = |of: fn(&DesiredNode) -> bool| -> BTreeSet<&str> {
-            let nodes = view.desired.nodes.iter().filter(|node| of(node));
-            nodes.map(|node| node.name.0.as_str()).collect()
-        };
-        let (control, watched) = (names(|node| node.control_plane), names(is_watched));
         let members = Pace {
             report_ms: liveness::watch_interval_ms(&view.facts, &suspects, pace),
             suspects: suspects.into_iter().map(|node| node.0).collect(),
@@ -79,12 +67,10 @@ impl Pacer {
         self.paced
             .retain(|name, _| view.agents.get(name).is_some_and(|it| it.connected));
         for (name, agent) in &view.agents {
-            let wanted = if control.contains(name.as_str()) {
-                &members
-            } else if watched.contains(name.as_str()) {
-                &balancers
-            } else {
-                &workers
+            let wanted = match view.desired.nodes.first(name) {
+                Some(node) if node.control_plane => &members,
+                Some(node) if is_watched(node) => &balancers,
+                Some(_) | None => &workers,
             };
             if agent.connected
                 && self.paced.get(name) != Some(wanted)

@@ -5,7 +5,7 @@ use crate::engine::agents::AgentState;
 use quorate_planner::model::NodeName;
 use quorate_proto::check::{fatal, warning};
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{CheckName, Code, Finding, HostFacts, Order, Problem};
+use quorate_proto::v1::{CheckName, Code, Finding, Order, Problem};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::OnceLock;
 
@@ -80,21 +80,18 @@ impl<'a> DuplicateMachines<'a> {
 
 impl<'a> Identity<'a> {
     fn all(agent: &'a AgentState) -> impl Iterator<Item = Self> {
-        let id = host(agent).map(|it| it.machine_id.as_str());
+        let host = agent.host();
+        let id = host.map(|it| it.machine_id.as_str());
         let id = id.filter(|it| !NO_MACHINE_ID.contains(it));
-        let name = host(agent).map(|it| it.hostname.as_str());
+        let name = host.map(|it| it.hostname.as_str());
         let name = name.filter(|it| !it.is_empty());
-        let uuid = host(agent).map(|it| it.product_uuid.as_str());
+        let uuid = host.map(|it| it.product_uuid.as_str());
         let uuid = uuid.filter(|it| !it.is_empty());
-        let macs = host(agent).into_iter().flat_map(|it| &it.mac_addresses);
-        [
-            id.map(Self::MachineId),
-            name.map(Self::Hostname),
-            uuid.map(Self::ProductUuid),
-        ]
-        .into_iter()
-        .flatten()
-        .chain(macs.map(|it| Self::Mac(it)))
+        let macs = host.into_iter().flat_map(|it| &it.mac_addresses);
+        (id.map(Self::MachineId).into_iter())
+            .chain(name.map(Self::Hostname))
+            .chain(uuid.map(Self::ProductUuid))
+            .chain(macs.map(|it| Self::Mac(it)))
     }
 
     fn duplicate_finding(&self, node: &str, other: &str) -> Finding {
@@ -139,15 +136,10 @@ impl<'a> Identity<'a> {
     }
 }
 
-fn host(agent: &AgentState) -> Option<&HostFacts> {
-    agent.report.as_ref()?.host.as_ref()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_proto::v1::NodeReport;
-    use quorate_proto::v1::Severity;
+    use quorate_proto::v1::{HostFacts, NodeReport, Severity};
     use std::sync::Arc;
 
     fn agent(machine_id: &str, hostname: &str) -> AgentState {

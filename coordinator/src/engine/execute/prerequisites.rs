@@ -72,12 +72,8 @@ pub fn start_preflights(
         let checks = port_checks(&cx.shared, view, nodes);
         if !checks.is_empty() {
             let tried = check_ports(Arc::clone(&cx.shared), checks, nodes.to_vec());
-            fetch(
-                cx,
-                nodes.iter().map(step).collect(),
-                PORT_CHECK_PERMITS,
-                tried,
-            );
+            let steps = nodes.iter().map(step).collect();
+            fetch(cx, steps, PORT_CHECK_PERMITS, tried);
             continue;
         }
         for node in nodes {
@@ -217,20 +213,13 @@ async fn send_batch(
             None => continue,
             Some(Ok(given)) => std::mem::take(given),
             Some(Err(problem)) => {
-                cx.log(
-                    view,
-                    &subject.0,
-                    &format!("cannot fetch the join material: {problem}"),
-                );
-                cx.record_failure(step.kind(), subject, problem.to_string(), view.now);
-                let (operation, problem) = (view.operation.as_ref(), problem.clone());
-                failed.push(StepEntry::failed(
-                    operation,
-                    step.kind(),
-                    &subject.0,
-                    problem,
-                    view.now,
-                ));
+                let line = format!("cannot fetch the join material: {problem}");
+                cx.log(view, &subject.0, &line);
+                let (kind, operation) = (step.kind(), view.operation.as_ref());
+                cx.record_failure(kind, subject, problem.to_string(), view.now);
+                let entry =
+                    StepEntry::failed(operation, kind, &subject.0, problem.clone(), view.now);
+                failed.push(entry);
                 continue;
             }
         };

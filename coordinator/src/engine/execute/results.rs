@@ -175,11 +175,8 @@ async fn commit_batch(
                 changes.record_mut(view).active = active;
             }
         } else {
-            if result
-                .problem
-                .as_ref()
-                .is_some_and(|it| it.code == Code::UpdateRolledBack)
-            {
+            let problem = result.problem.as_ref();
+            if problem.is_some_and(|it| it.code == Code::UpdateRolledBack) {
                 updates::after_rollback(changes.record_mut(view), pending);
             }
             failures::failed(cx, view, pending, result);
@@ -241,15 +238,11 @@ fn succeeded(
             changes.transaction = changes.transaction.put(key, &findings);
         }
         (StepKind::StartMember, _) => {
-            if let Some(mut lock) = view
-                .membership_lock
-                .clone()
-                .filter(|it| it.change.node.0 == *subject)
-            {
+            let lock = view.membership_lock.clone();
+            if let Some(mut lock) = lock.filter(|it| it.change.node.0 == *subject) {
                 lock.change.started = true;
-                changes.transaction = changes
-                    .transaction
-                    .put(Key::membership_lock(&cx.cluster), &lock);
+                let key = Key::membership_lock(&cx.cluster);
+                changes.transaction = changes.transaction.put(key, &lock);
             }
         }
         (StepKind::Reset, _) if changes.record(view).dirty.contains(subject) => {
@@ -290,7 +283,7 @@ fn succeeded(
             }
         }
         (StepKind::Probe | StepKind::ProbeVirtualIp, _) => {
-            cx.observer.probed.insert(NodeName(subject.clone()));
+            cx.observer.past.probed.insert(NodeName(subject.clone()));
         }
         (_, Some(Action::TakeSnapshot(order))) => {
             let line = format!("saved the snapshot {} before the update", order.snapshot);
@@ -301,7 +294,7 @@ fn succeeded(
         }
         (_, Some(Action::RestartKubeProxy(order))) => {
             let nodes = order.nodes.iter().cloned().map(NodeName);
-            cx.observer.restarted_proxies.extend(nodes);
+            cx.observer.past.restarted_proxies.extend(nodes);
         }
         _ => {}
     }
@@ -312,10 +305,8 @@ fn succeeded(
     if let Some(in_effect) = pending_settings::after_step(record, &view.desired, pending) {
         changes.record_mut(view).in_effect = in_effect;
     }
-    let (step, seconds) = (
-        pending.step.properties().description,
-        result.duration_ms as f64 / 1000.0,
-    );
+    let step = pending.step.properties().description;
+    let seconds = result.duration_ms as f64 / 1000.0;
     cx.log(view, subject, &format!("{step} took {seconds:.1} s"));
     changes
 }

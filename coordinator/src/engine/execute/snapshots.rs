@@ -158,12 +158,9 @@ pub async fn create(
             }
         }
     }
-    match (answer.snapshots.as_slice(), answer.problems.pop()) {
-        ([], Some(problem)) => Err(problem),
-        (_, problem) => {
-            answer.problems.extend(problem);
-            Ok(answer)
-        }
+    match answer.problems.last() {
+        Some(problem) if answer.snapshots.is_empty() => Err(problem.clone()),
+        Some(_) | None => Ok(answer),
     }
 }
 

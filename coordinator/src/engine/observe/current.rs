@@ -2,7 +2,7 @@
 //! the cluster's loop knows.
 
 use super::pace::FRESH_AT_REST_MS;
-use super::sources::Sources;
+use super::sources::{PastOrders, Sources};
 use super::tracker::Tracker;
 use super::{facts, observer};
 use crate::engine::agents::AgentState;
@@ -10,7 +10,7 @@ use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired};
 use quorate_planner::model::{DesiredState, Facts, Time};
 use quorate_proto::v1::Problem;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A record's desired state, and the facts that were observed for it.
@@ -44,7 +44,6 @@ pub fn facts_from(
     let lock = shared.membership_lock(&record.name)?;
     let pending = shared.pending_orders(&record.name)?;
     let pending: Vec<_> = pending.into_iter().map(Arc::new).collect();
-    let findings = BTreeMap::new();
     let sources = Sources {
         record,
         desired,
@@ -52,15 +51,10 @@ pub fn facts_from(
         membership_lock: lock.map(|lock| lock.change),
         failures: &[],
         running: observer::running(&pending, &[]),
-        findings: &findings,
+        findings: &BTreeMap::new(),
         fresh_ms: FRESH_AT_REST_MS,
         workers_fresh_ms: FRESH_AT_REST_MS,
-        ended: &BTreeMap::new(),
-        membership_ended_ms: 0,
-        objects_ended_ms: 0,
-        approved_ms: 0,
-        probed: &BTreeSet::new(),
-        restarted_proxies: &BTreeSet::new(),
+        past: &PastOrders::default(),
         verify_balancer: false,
         started_ms: shared.started_ms,
         storage: shared.storage.get(&record.name),

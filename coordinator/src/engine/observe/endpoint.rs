@@ -82,10 +82,10 @@ pub fn objects(sources: &Sources<'_>) -> Observed<ObjectFacts> {
                 .collect(),
             serving_requests: (objects.serving_requests.iter())
                 .filter(|node| {
-                    let ended = sources.ended.get(*node).map(|it| it.at_ms);
+                    let ended = sources.past.ended.get(*node).map(|it| it.at_ms);
                     // On the approving node, the last order was the review itself.
-                    let ordered = ended.filter(|at| *at != sources.approved_ms).map(Time);
-                    is_due(Time(sources.approved_ms), ordered, sources.now)
+                    let ordered = ended.filter(|at| *at != sources.past.approved_ms).map(Time);
+                    is_due(Time(sources.past.approved_ms), ordered, sources.now)
                 })
                 .cloned()
                 .map(NodeName)
@@ -97,28 +97,21 @@ pub fn objects(sources: &Sources<'_>) -> Observed<ObjectFacts> {
 /// Whether to review a node's request. `reviewed` is the time of the last review, and `ordered` is when the node's last order ended.
 fn is_due(reviewed: Time, ordered: Option<Time>, now: Time) -> bool {
     let new = ordered.is_some_and(|it| now.since(it) < REVIEW_INTERVAL_MS);
-    now.since(reviewed)
-        >= if new {
-            FAST_REVIEW_INTERVAL_MS
-        } else {
-            REVIEW_INTERVAL_MS
-        }
+    match new {
+        true => now.since(reviewed) >= FAST_REVIEW_INTERVAL_MS,
+        false => now.since(reviewed) >= REVIEW_INTERVAL_MS,
+    }
 }
 
 fn newest_objects<'a>(sources: &Sources<'a>) -> Option<&'a ClusterObjects> {
     let reports = sources.desired.control_planes().filter_map(|node| {
         let agent = sources.agents.get(&node.name.0)?;
-        let objects = fresh_report(sources, agent)?
-            .endpoint
-            .as_ref()?
-            .objects
-            .as_ref()?;
+        let endpoint = fresh_report(sources, agent)?.endpoint.as_ref()?;
+        let objects = endpoint.objects.as_ref()?;
         let read_ms = agent.reported_ms.saturating_sub(objects.age_ms.into());
-        (read_ms >= sources.objects_ended_ms).then_some((read_ms, objects))
+        (read_ms >= sources.past.objects_ended_ms).then_some((read_ms, objects))
     });
-    reports
-        .max_by_key(|(at, _)| *at)
-        .map(|(_, objects)| objects)
+    Some(reports.max_by_key(|(at, _)| *at)?.1)
 }
 
 /// The connected control planes, with the fingerprints of their serving certificates.
@@ -168,18 +161,15 @@ pub struct OldEndpointClients {
 
 pub fn old_endpoint_clients(sources: &Sources<'_>) -> OldEndpointClients {
     let record = sources.record;
-    let other = record
-        .active
-        .endpoint_rotation()
-        .and_then(|it| it.previous.clone());
-    let Some(other) = other else {
+    let rotation = record.active.endpoint_rotation();
+    let Some(other) = rotation.and_then(|it| it.previous.as_ref()) else {
         return OldEndpointClients::default();
     };
     let mut dialers = OldEndpointClients {
         known: true,
         ..OldEndpointClients::default()
     };
-    let watched = desired::endpoint(&other);
+    let watched = desired::endpoint(other);
     for node in &sources.desired.nodes {
         let Some(agent) = sources.agents.get(&node.name.0).filter(|it| it.connected) else {
             continue; // The planner waits for disconnected nodes.
@@ -192,14 +182,11 @@ pub fn old_endpoint_clients(sources: &Sources<'_>) -> OldEndpointClients {
             count_clients(record, &node.name.0, report, &mut dialers);
         }
         // A control plane keeps connecting to its own address, regardless of the endpoint.
-        if !(node.control_plane || node.worker) || node.address == other.host {
+        if !node.runs_workloads() || node.address == other.host {
             continue;
         }
-        let dials = report.endpoint.iter().flat_map(|view| &view.dials);
-        match dials
-            .into_iter()
-            .find(|it| it.endpoint.as_ref() == Some(&watched))
-        {
+        let mut dials = report.endpoint.iter().flat_map(|view| &view.dials);
+        match dials.find(|it| it.endpoint.as_ref() == Some(&watched)) {
             None => dialers.known = false,
             Some(count) if count.established == 0 => {}
             Some(count) => dialers.by.push(format!(
@@ -224,7 +211,7 @@ pub fn stale_proxies(sources: &Sources<'_>) -> BTreeSet<NodeName> {
     let is_stale = |name: &&NodeName| {
         let agent = sources.agents.get(&name.0);
         let report = agent.and_then(|agent| fresh_report(sources, agent));
-        !sources.restarted_proxies.contains(*name)
+        !sources.past.restarted_proxies.contains(*name)
             && report.is_some_and(|it| proxy_dials(it, &old_address))
     };
     let nodes = sources.desired.nodes.iter().map(|node| &node.name);

@@ -44,7 +44,7 @@ impl Added {
 pub fn etcd_view<'a>(sources: &Sources<'_>, agent: &'a AgentState) -> Option<&'a EtcdView> {
     let fresh = agent.connected
         && is_fresh(sources, agent, agent.reported_ms)
-        && agent.reported_ms >= sources.membership_ended_ms;
+        && agent.reported_ms >= sources.past.membership_ended_ms;
     let report = agent.report.as_deref().filter(|_| fresh)?;
     report.etcd.as_ref()
 }

@@ -25,7 +25,7 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
         let mut known = node_facts(sources, &node.name, agent);
         let report = agent.and_then(|agent| fresh_report(sources, agent));
         let present = report.map(|it| is_present(it.etcd.as_ref()));
-        let ended = sources.ended.get(&node.name.0).copied().unwrap_or_default();
+        let ended = sources.past.end_of(&node.name.0);
         known.etcd_down_since =
             tracker.observe_etcd(&node.name, present.as_ref(), Time(ended.at_ms), sources.now);
         nodes.insert(node.name.clone(), known);
@@ -33,10 +33,9 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
     if let Some(added) = &tracker.added {
         added.discard_older(sources, &mut views);
     }
-    tracker.keep_nodes(|name| nodes.contains_key(name));
+    tracker.down.retain(|name, _| nodes.contains_key(name));
     let dialers = endpoint::old_endpoint_clients(sources);
     tracker.observe_old_endpoint_clients(&dialers, sources.now);
-    let dialers = dialers.by;
     let servers = sources.desired.control_planes().map(|it| &it.name);
     let out = servers.map(|it| (it, is_out_of_balancers(sources, &nodes, it)));
     tracker.observe_balancers(out, sources.now);
@@ -50,7 +49,7 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
         etcd: EtcdFacts {
             list,
             stable_since: tracker.stable_since(),
-            unknown_since: tracker.unknown_since(),
+            unknown_since: tracker.unknown,
         },
         bootstrap_node: sources.record.bootstrap_node.clone().map(NodeName),
         membership_lock: sources.membership_lock.clone(),
@@ -61,13 +60,13 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
         objects: endpoint::objects(sources),
         missed_endpoint_rotation: names(&sources.record.endpoint.missed_rotation),
         verify_balancer: sources.verify_balancer,
-        probed: sources.probed.clone(),
-        old_endpoint_unused_since: tracker.old_endpoint_unused_since(),
-        old_endpoint_clients: dialers,
+        probed: sources.past.probed.clone(),
+        old_endpoint_unused_since: tracker.quiet,
+        old_endpoint_clients: dialers.by,
         stale_proxies: endpoint::stale_proxies(sources),
         formation: sources.record.formation,
         may_hold_data: names(&sources.record.may_hold_data),
-        out_of_balancers_since: tracker.out_of_balancers_since(),
+        out_of_balancers_since: tracker.out.clone(),
         out_of_service: sources
             .record
             .out_of_service
@@ -124,7 +123,7 @@ fn is_out_of_balancers(
 }
 
 fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>) -> NodeFacts {
-    let Some(agent) = agent.filter(|agent| !agent.revoked) else {
+    let Some(agent) = agent else {
         return NodeFacts::default();
     };
     let mut facts = NodeFacts {
@@ -151,11 +150,8 @@ fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>
     }));
     facts.kubelet_healthy =
         Observed::Known(report.kube.as_ref().is_some_and(|it| it.kubelet_healthy));
-    let boot_id = report
-        .host
-        .as_ref()
-        .map(|it| &it.boot_id)
-        .filter(|it| !it.is_empty());
+    let boot_id = agent.host().map(|it| &it.boot_id);
+    let boot_id = boot_id.filter(|it| !it.is_empty());
     facts.boot_id = boot_id.cloned().map_or(Observed::Unknown, Observed::Known);
     facts.agent_package = agent
         .package_version()
@@ -194,14 +190,10 @@ fn missing_capabilities(agent: &AgentState) -> BTreeSet<Capability> {
 }
 
 fn preflight_fatal(sources: &Sources<'_>, name: &NodeName) -> Vec<String> {
-    let wanted = sources
-        .desired
-        .node(name)
-        .map(|node| node.markers.preflight.0.clone());
-    match sources.findings.get(&name.0) {
-        Some(record) if Some(&record.digest) == wanted.as_ref() => record.fatal(),
-        Some(_) | None => Vec::new(),
-    }
+    let wanted = sources.desired.node(name).map(|it| &it.markers.preflight.0);
+    let findings = sources.findings.get(&name.0);
+    let current = findings.filter(|it| Some(&it.digest) == wanted);
+    current.map(|it| it.fatal()).unwrap_or_default()
 }
 
 fn markers(sources: &Sources<'_>, name: &NodeName, report: &NodeReport) -> Markers {
@@ -209,6 +201,7 @@ fn markers(sources: &Sources<'_>, name: &NodeName, report: &NodeReport) -> Marke
     let wire = report.markers.as_ref().unwrap_or(&none);
     let ours = !wire.cluster_id.is_empty() && wire.cluster_id == sources.record.id;
     let set = |marker: &str| ours && !marker.is_empty();
+    let configured = wire.configured_nodes.iter().filter(|_| ours);
     Markers {
         preflight: Digest(wire.preflight.clone()),
         install: Digest(wire.install.clone()),
@@ -242,14 +235,9 @@ fn markers(sources: &Sources<'_>, name: &NodeName, report: &NodeReport) -> Marke
         }),
         // This marker holds the cluster's ID itself, because a dedicated load balancer has no cluster ID marker.
         stopped: !wire.stopped.is_empty() && wire.stopped == sources.record.id,
-        configured: if ours {
-            let configured = wire.configured_nodes.iter();
-            configured
-                .map(|(node, digest)| (NodeName(node.clone()), Digest(digest.clone())))
-                .collect()
-        } else {
-            BTreeMap::new()
-        },
+        configured: configured
+            .map(|(node, digest)| (NodeName(node.clone()), Digest(digest.clone())))
+            .collect(),
     }
 }
 

@@ -48,21 +48,14 @@ pub fn observe(
         .filter(|agent| is_current(agent, sources.now))
         .collect();
     let ready = ready(&views);
-    for node in sources
-        .desired
-        .nodes
-        .iter()
-        .filter(|it| it.control_plane || it.worker)
-    {
+    let all = sources.desired.nodes.iter();
+    for node in all.filter(|it| it.runs_workloads()) {
         let Some(facts) = nodes.get_mut(&node.name) else {
             continue;
         };
-        facts.node_ready = match (
-            &ready,
-            ready.as_ref().and_then(|it| it.get(node.name.0.as_str())),
-        ) {
-            (None, _) => Observed::Unknown,
-            (Some(_), known) => Observed::Known(known.copied().unwrap_or_default()),
+        facts.node_ready = match &ready {
+            None => Observed::Unknown,
+            Some(ready) => Observed::Known(ready.get(node.name.0.as_str()) == Some(&true)),
         };
         facts.liveness = Liveness {
             silent_since: silent_since(facts, sources.now),
@@ -142,24 +135,16 @@ impl SilenceTimers {
         let Some((reported, at)) = newest else {
             return Liveness::default();
         };
-        let lease = self.leases.entry(name.clone()).or_insert(Lease {
+        let seen = Lease {
             renewed_us: reported.lease_unix_us,
             unchanged_since: now,
-        });
-        if reported.lease_unix_us > lease.renewed_us {
-            *lease = Lease {
-                renewed_us: reported.lease_unix_us,
-                unchanged_since: now,
-            };
+        };
+        let lease = self.leases.entry(name.clone()).or_insert(seen);
+        if seen.renewed_us > lease.renewed_us {
+            *lease = seen;
         }
         // A Node object that was read before an order ended is outdated.
-        let ended = sources
-            .ended
-            .values()
-            .map(|it| it.at_ms)
-            .max()
-            .unwrap_or_default();
-        let object = match at >= ended {
+        let object = match sources.past.ended.values().all(|it| at >= it.at_ms) {
             true => Observed::Known(NodeObject {
                 ready: reported.ready,
                 tainted: reported.tainted,

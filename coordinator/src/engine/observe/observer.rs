@@ -4,7 +4,7 @@
 use super::etcd::Added;
 use super::facts;
 use super::pace::{self, FRESH_AT_REST_MS, FRESH_AT_WORK_MS};
-use super::sources::{OrderEnd, Sources};
+use super::sources::{OrderEnd, PastOrders, Sources};
 use super::tracker::Tracker;
 use super::view::{StoredView, View};
 use crate::engine::shared::Shared;
@@ -15,7 +15,7 @@ use crate::engine::state::{
 use crate::store::{Entry, Key, Kind, RecordCache};
 use quorate_planner::model::{NodeName, RunningStep, StepFailure, StepKind};
 use quorate_proto::v1::{OrderResult, Problem};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub struct Observer {
@@ -24,18 +24,7 @@ pub struct Observer {
     pub orders: RecordCache<OrderRecord>,
     findings: RecordCache<FindingsRecord>,
     tracker: Tracker,
-    /// When the last order of each node ended.
-    ended: BTreeMap<String, OrderEnd>,
-    /// When the last membership order of any node ended.
-    membership_ended_ms: u64,
-    /// When an order last wrote the cluster's Kubernetes objects.
-    objects_ended_ms: u64,
-    /// When the requests for serving certificates were last reviewed.
-    approved_ms: u64,
-    /// The nodes that have verified the rotation's target. They verify it again after a restart.
-    pub probed: BTreeSet<NodeName>,
-    /// The nodes on which this operation has restarted kube-proxy. A restart of the coordinator allows one more.
-    pub restarted_proxies: BTreeSet<NodeName>,
+    pub past: PastOrders,
 }
 
 impl Observer {
@@ -46,12 +35,7 @@ impl Observer {
             orders: RecordCache::new(Kind::Order, &[cluster]),
             findings: RecordCache::new(Kind::Finding, &[cluster]),
             tracker: Tracker::default(),
-            ended: BTreeMap::new(),
-            membership_ended_ms: 0,
-            objects_ended_ms: 0,
-            approved_ms: 0,
-            probed: BTreeSet::new(),
-            restarted_proxies: BTreeSet::new(),
+            past: PastOrders::default(),
         }
     }
 
@@ -104,17 +88,14 @@ impl Observer {
         let at_work = durable.is_busy();
         let agents = shared.agents_of(&durable.record);
         // A removed node that returns has a new session with new report numbers, and no cluster is notified of that session.
-        self.ended.retain(|name, _| agents.contains_key(name));
+        self.past.ended.retain(|name, _| agents.contains_key(name));
         let findings = self.findings(shared)?;
         let is_apply = |it: &OperationRecord| it.kind == OperationKind::Apply;
         let sources = Sources {
             record: &durable.record,
             desired: &durable.desired,
             agents: &agents,
-            membership_lock: durable
-                .membership_lock
-                .as_ref()
-                .map(|lock| lock.change.clone()),
+            membership_lock: durable.membership_lock.clone().map(|lock| lock.change),
             failures,
             running: running(durable.pending.values(), unordered),
             findings: &findings,
@@ -124,12 +105,7 @@ impl Observer {
                 FRESH_AT_REST_MS
             },
             workers_fresh_ms: pace::fresh_ms(pace::worker_ms(&durable.desired, at_work)),
-            ended: &self.ended,
-            objects_ended_ms: self.objects_ended_ms,
-            approved_ms: self.approved_ms,
-            membership_ended_ms: self.membership_ended_ms,
-            probed: &self.probed,
-            restarted_proxies: &self.restarted_proxies,
+            past: &self.past,
             verify_balancer: durable.operation.as_ref().is_some_and(is_apply),
             started_ms: shared.started_ms,
             storage: shared.storage.get(&self.cluster),
@@ -146,7 +122,7 @@ impl Observer {
 
     /// A new session numbers its reports from the start, and all of them are newer than the node's last order.
     pub fn session_started(&mut self, node: &str) {
-        if let Some(ended) = self.ended.get_mut(node) {
+        if let Some(ended) = self.past.ended.get_mut(node) {
             ended.report = 0;
         }
     }
@@ -154,15 +130,15 @@ impl Observer {
     /// Marks the reports from before the end of this order as outdated.
     pub fn order_ended(&mut self, order: &OrderRecord, result: &OrderResult, ended: OrderEnd) {
         let step = order.step;
-        self.ended.insert(order.on.clone(), ended);
+        self.past.ended.insert(order.on.clone(), ended);
         if step.properties().changes_membership {
-            self.membership_ended_ms = ended.at_ms;
+            self.past.membership_ended_ms = ended.at_ms;
         }
         if step == StepKind::ApproveServing {
-            self.approved_ms = ended.at_ms;
+            self.past.approved_ms = ended.at_ms;
         }
         if step.properties().writes_endpoint_objects {
-            self.objects_ended_ms = ended.at_ms;
+            self.past.objects_ended_ms = ended.at_ms;
         }
         if step == StepKind::AddMember && result.member_id != 0 {
             let (member, via) = (result.member_id, order.on.clone());
@@ -201,11 +177,11 @@ mod tests {
             report: 100,
         };
         for name in ["left", "n1"] {
-            own.ended.insert(name.to_owned(), ended);
+            own.past.ended.insert(name.to_owned(), ended);
         }
         let durable = own.read(&engine.shared).expect("store").expect("c");
         own.observe(&engine.shared, durable, &[], &[])
             .expect("store");
-        assert_eq!(own.ended.keys().collect::<Vec<_>>(), ["n1"]);
+        assert_eq!(own.past.ended.keys().collect::<Vec<_>>(), ["n1"]);
     }
 }

@@ -12,30 +12,24 @@ pub fn observe(sources: &Sources<'_>, tracker: &mut Tracker) -> BTreeMap<NodeNam
         return BTreeMap::new();
     };
     let is_orphan = |node: &&KubeNode| sources.desired.node(&NodeName(node.name.clone())).is_none();
-    let orphans: BTreeMap<NodeName, &KubeNode> = list
-        .iter()
-        .filter(is_orphan)
-        .map(|node| (NodeName(node.name.clone()), node))
-        .collect();
-    let names: BTreeSet<NodeName> = orphans.keys().cloned().collect();
-    tracker.observe_orphans(&names, sources.now);
-    let orphan = |name: &NodeName, node: &KubeNode| OrphanedNode {
-        ready: node.ready,
-        reported: !node.kubelet_version.is_empty(),
-        seen_since: tracker.orphan_since(name).unwrap_or(sources.now),
+    let orphan = |node: &KubeNode| {
+        let name = NodeName(node.name.clone());
+        let earlier = tracker.orphans.get(&name);
+        let orphan = OrphanedNode {
+            ready: node.ready,
+            reported: !node.kubelet_version.is_empty(),
+            seen_since: earlier.map_or(sources.now, |it| it.seen_since),
+        };
+        (name, orphan)
     };
-    orphans
-        .iter()
-        .map(|(name, node)| (name.clone(), orphan(name, node)))
-        .collect()
+    tracker.orphans = list.iter().filter(is_orphan).map(orphan).collect();
+    tracker.orphans.clone()
 }
 
 /// Nodes that are to be reset, and have a Node object.
 pub fn dirty_objects(sources: &Sources<'_>) -> BTreeSet<NodeName> {
-    let names = node_objects(sources)
-        .into_iter()
-        .flatten()
-        .map(|it| &it.name);
+    let list = node_objects(sources).unwrap_or_default();
+    let names = list.iter().map(|it| &it.name);
     let dirty = names.filter(|it| sources.record.dirty.contains(*it));
     dirty.cloned().map(NodeName).collect()
 }

@@ -21,17 +21,7 @@ pub struct Sources<'a> {
     pub fresh_ms: u64,
     /// Like `fresh_ms`, for nodes that are only workers. They report less often in large clusters.
     pub workers_fresh_ms: u64,
-    /// When each node's last order ended, and when the last membership order of any node ended. Earlier reports are outdated.
-    pub ended: &'a BTreeMap<String, OrderEnd>,
-    pub membership_ended_ms: u64,
-    /// When an order last wrote the cluster's API objects.
-    pub objects_ended_ms: u64,
-    /// When the requests for serving certificates were last reviewed. Those that were not approved are left to the operator.
-    pub approved_ms: u64,
-    /// The nodes that have verified the rotation's target since the coordinator started.
-    pub probed: &'a BTreeSet<NodeName>,
-    /// The nodes on which this operation has restarted kube-proxy.
-    pub restarted_proxies: &'a BTreeSet<NodeName>,
+    pub past: &'a PastOrders,
     /// Whether the running operation must verify an external load balancer.
     pub verify_balancer: bool,
     /// When this coordinator started listening to agents.
@@ -39,6 +29,29 @@ pub struct Sources<'a> {
     /// The last answer to a storage check.
     pub storage: Option<StorageCheck>,
     pub now: Time,
+}
+
+/// What a cluster's loop remembers of the orders that have ended. Reports from before their end are outdated.
+#[derive(Default)]
+pub struct PastOrders {
+    /// When the last order of each node ended.
+    pub ended: BTreeMap<String, OrderEnd>,
+    /// When the last membership order of any node ended.
+    pub membership_ended_ms: u64,
+    /// When an order last wrote the cluster's API objects.
+    pub objects_ended_ms: u64,
+    /// When the requests for serving certificates were last reviewed. Those that were not approved are left to the operator.
+    pub approved_ms: u64,
+    /// The nodes that have verified the rotation's target. They verify it again after a restart.
+    pub probed: BTreeSet<NodeName>,
+    /// The nodes on which this operation has restarted kube-proxy. A restart of the coordinator allows one more.
+    pub restarted_proxies: BTreeSet<NodeName>,
+}
+
+impl PastOrders {
+    pub fn end_of(&self, node: &str) -> OrderEnd {
+        self.ended.get(node).copied().unwrap_or_default()
+    }
 }
 
 /// When an order ended, which decides whether its node's reports are outdated.
@@ -68,7 +81,7 @@ pub fn is_fresh(sources: &Sources<'_>, agent: &AgentState, at_ms: u64) -> bool {
 }
 
 pub fn fresh_report<'a>(sources: &Sources<'_>, agent: &'a AgentState) -> Option<&'a NodeReport> {
-    let ended = sources.ended.get(&agent.name).copied().unwrap_or_default();
+    let ended = sources.past.end_of(&agent.name);
     let fresh =
         agent.connected && is_fresh(sources, agent, agent.reported_ms) && ended.is_before(agent);
     agent.report.as_deref().filter(|_| fresh)

@@ -4,9 +4,9 @@
 use super::endpoint::OldEndpointClients;
 use super::etcd::Added;
 use super::liveness::SilenceTimers;
-use quorate_planner::model::{Member, MemberList, NodeName, Time};
+use quorate_planner::model::{Member, MemberList, NodeName, OrphanedNode, Time};
 use quorate_planner::safety;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// The longest gap in reports that does not reset stability. Reports come twice a second, but may be late or discarded after an order. No
 /// change starts during a gap, because all facts must be known then, and etcd itself requires five seconds of connection.
@@ -21,19 +21,19 @@ pub struct Tracker {
     stable: Option<Stable>,
     voters: Vec<u64>,
     /// Since when the member list has been unknown.
-    unknown: Option<Time>,
+    pub unknown: Option<Time>,
     /// Since when each node's agent has seen no etcd.
-    down: BTreeMap<NodeName, Time>,
+    pub down: BTreeMap<NodeName, Time>,
     /// Since when no client has connected to the old address.
-    quiet: Option<Time>,
+    pub quiet: Option<Time>,
     dialed: Option<u64>,
     /// Since when each control plane has been out of all load balancers.
-    out: BTreeMap<NodeName, Time>,
+    pub out: BTreeMap<NodeName, Time>,
     /// The learner that was added last, unless a member has been removed since.
     pub added: Option<Added>,
     pub liveness: SilenceTimers,
-    /// Since when each orphaned Node object has been seen.
-    orphans: BTreeMap<NodeName, Time>,
+    /// The orphaned Node objects of the last list.
+    pub orphans: BTreeMap<NodeName, OrphanedNode>,
 }
 
 struct Stable {
@@ -79,11 +79,8 @@ impl Tracker {
         self.answering.retain(|id, (_, last)| {
             now.since(*last) <= GAP_MS && members.iter().any(|m| m.id == *id)
         });
-        self.voters = members
-            .iter()
-            .filter(|m| !m.learner)
-            .map(|m| m.id)
-            .collect();
+        let voters = members.iter().filter(|m| !m.learner);
+        self.voters = voters.map(|m| m.id).collect();
         self.follow(&agreement(&members), now);
         MemberList::Known(members)
     }
@@ -147,11 +144,6 @@ impl Tracker {
         since.map(|since| since.max(ended))
     }
 
-    /// Forgets the nodes that were removed.
-    pub fn keep_nodes(&mut self, stays: impl Fn(&NodeName) -> bool) {
-        self.down.retain(|name, _| stays(name));
-    }
-
     /// A short connection between two observations shows in the load balancers' total count.
     pub fn observe_old_endpoint_clients(&mut self, dialers: &OldEndpointClients, now: Time) {
         let more =
@@ -175,30 +167,6 @@ impl Tracker {
             Some((node.clone(), since?))
         };
         self.out = out.filter_map(since).collect();
-    }
-
-    /// Records since when each of the `listed` orphans has been seen.
-    pub fn observe_orphans(&mut self, listed: &BTreeSet<NodeName>, now: Time) {
-        self.orphans.retain(|name, _| listed.contains(name));
-        for name in listed {
-            self.orphans.entry(name.clone()).or_insert(now);
-        }
-    }
-
-    pub fn orphan_since(&self, name: &NodeName) -> Option<Time> {
-        self.orphans.get(name).copied()
-    }
-
-    pub fn unknown_since(&self) -> Option<Time> {
-        self.unknown
-    }
-
-    pub fn out_of_balancers_since(&self) -> BTreeMap<NodeName, Time> {
-        self.out.clone()
-    }
-
-    pub fn old_endpoint_unused_since(&self) -> Option<Time> {
-        self.quiet
     }
 }
 

@@ -62,11 +62,8 @@ pub fn start(shared: &Arc<Shared>, cluster: &str) {
         fetched: Vec::new(),
     };
     let run = Box::pin(cluster_loop.run(events));
-    shared.spawn(restart_on_panic(
-        Arc::clone(shared),
-        cluster.to_owned(),
-        run,
-    ));
+    let task = restart_on_panic(Arc::clone(shared), cluster.to_owned(), run);
+    shared.spawn(task);
 }
 
 /// After a panic, a new loop resumes from the stored state.
@@ -120,7 +117,8 @@ impl ClusterLoop {
         events: &mut mpsc::Receiver<LoopEvent>,
         from: Instant,
     ) -> Result<Option<LoopEvent>, Elapsed> {
-        let at_work = self.at_work();
+        let durable = self.reconciler.cx.read_records().ok().flatten();
+        let at_work = durable.is_some_and(|it| it.is_busy());
         let pause = if at_work {
             ACTIVE_REPORT_MS
         } else if self.reconciler.cx.pacer.handles_dead_nodes {
@@ -162,7 +160,7 @@ impl ClusterLoop {
         let mut until = next_round.reports;
         let mut next = Some(first);
         while let Some(event) = next {
-            if !event.may_wait() {
+            if matches!(event, LoopEvent::Done(..) | LoopEvent::Fetched(..)) {
                 until = next_round.results;
             }
             self.handle_event(event).await;
@@ -173,11 +171,6 @@ impl ClusterLoop {
                 .await
                 .unwrap_or_default();
         }
-    }
-
-    fn at_work(&mut self) -> bool {
-        let durable = self.reconciler.cx.read_records().ok().flatten();
-        durable.is_some_and(|it| it.is_busy())
     }
 
     async fn write_results(&mut self) {
@@ -197,7 +190,7 @@ impl ClusterLoop {
 
     /// Queues results for a batched write, and flushes them before any event that depends on them.
     async fn handle_event(&mut self, event: LoopEvent) {
-        if self.results.len() >= RESULT_BATCH || event.needs_recorded_results() {
+        if self.results.len() >= RESULT_BATCH || matches!(event, LoopEvent::Connected(..)) {
             self.write_results().await;
         }
         let cx = &mut self.reconciler.cx;

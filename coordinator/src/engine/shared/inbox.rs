@@ -16,26 +16,6 @@ pub enum LoopEvent {
     Fetched(Vec<Fetched>),
 }
 
-impl LoopEvent {
-    /// Whether the next round may be delayed briefly.
-    pub fn may_wait(&self) -> bool {
-        match self {
-            LoopEvent::Wake | LoopEvent::Progress(..) | LoopEvent::Connected(..) => true,
-            LoopEvent::Done(..) | LoopEvent::Fetched(..) => false,
-        }
-    }
-
-    pub fn needs_recorded_results(&self) -> bool {
-        match self {
-            LoopEvent::Connected(..) => true,
-            LoopEvent::Wake
-            | LoopEvent::Progress(..)
-            | LoopEvent::Fetched(..)
-            | LoopEvent::Done(..) => false,
-        }
-    }
-}
-
 /// What the members returned for a step.
 #[derive(Default)]
 pub struct Prerequisites {

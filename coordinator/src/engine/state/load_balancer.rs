@@ -118,13 +118,11 @@ fn api_ports(record: &ClusterRecord, node: &str) -> BTreeSet<u16> {
 /// The frontend name for each port. The frontend that clients used before a rotation keeps its name throughout, even in a rollback, because
 /// HAProxy restores the health of its servers by name after a reload.
 fn api_names(record: &ClusterRecord, node: &str) -> Vec<(u16, String)> {
-    let before = record
-        .active
-        .endpoint_rotation()
-        .and_then(|it| match it.rolling_back {
-            true => Some(it.target.port),
-            false => Some(it.previous.as_ref()?.port),
-        });
+    let rotation = record.active.endpoint_rotation();
+    let before = rotation.and_then(|it| match it.rolling_back {
+        true => Some(it.target.port),
+        false => Some(it.previous.as_ref()?.port),
+    });
     let mut ports: Vec<u16> = api_ports(record, node).into_iter().collect();
     ports.sort_by_key(|port| Some(*port) != before);
     let name = |at: usize, port: u16| match at {
@@ -137,11 +135,8 @@ fn api_names(record: &ClusterRecord, node: &str) -> Vec<(u16, String)> {
 
 /// The frontends that serve only the old address: all of them on a load balancer that is being retired, or else those on the old port.
 pub fn retiring_frontends(record: &ClusterRecord, node: &str) -> BTreeSet<String> {
-    let Some((rotation, other)) = record
-        .active
-        .endpoint_rotation()
-        .and_then(|it| Some((it, it.previous.as_ref()?)))
-    else {
+    let rotation = record.active.endpoint_rotation();
+    let Some((rotation, other)) = rotation.and_then(|it| Some((it, it.previous.as_ref()?))) else {
         return BTreeSet::new();
     };
     let retires = retired_after(record, rotation).contains(node);
@@ -204,10 +199,8 @@ pub fn retired_after(record: &ClusterRecord, rotation: &EndpointRotation) -> BTr
     let Some(other) = &rotation.previous else {
         return record.endpoint.retired.clone();
     };
-    let (old, new) = (
-        balancers_at(record, other),
-        balancers_at(record, &rotation.target),
-    );
+    let old = balancers_at(record, other);
+    let new = balancers_at(record, &rotation.target);
     if new.is_empty() {
         // A name that replaces the virtual IP usually resolves to it.
         let from_virtual = record.spec.virtual_ip.as_ref() == Some(&other.host);
@@ -217,6 +210,5 @@ pub fn retired_after(record: &ClusterRecord, rotation: &EndpointRotation) -> BTr
             false => old,
         };
     }
-    let retired: BTreeSet<String> = record.endpoint.retired.union(&old).cloned().collect();
-    retired.difference(&new).cloned().collect()
+    &(&record.endpoint.retired | &old) - &new
 }

@@ -97,18 +97,16 @@ fn of(cluster: &ClusterRecord) -> NodePlacements {
 }
 
 pub fn roles(node: &NodeConfig) -> String {
-    let mut roles = Vec::new();
-    for (has, role) in [
+    let all = [
         (node.member, "member"),
         (node.etcd, "etcd"),
         (node.worker, "worker"),
         (node.load_balancer, "load-balancer"),
-    ] {
-        if has {
-            roles.push(role);
-        }
-    }
-    roles.join(",")
+    ];
+    let roles = all
+        .into_iter()
+        .filter_map(|(has, role)| has.then_some(role));
+    Vec::from_iter(roles).join(",")
 }
 
 #[cfg(test)]

@@ -38,11 +38,8 @@ pub fn each_lacking<'a>(
         for (has, nodes) in &groups.0 {
             for setting in settings::differences(has, &wanted) {
                 for node in nodes.iter().filter_map(|name| spec.node(name)) {
-                    visit(
-                        setting,
-                        &node.config,
-                        reach::of(spec, setting, &node.config),
-                    );
+                    let reach = reach::of(spec, setting, &node.config);
+                    visit(setting, &node.config, reach);
                 }
             }
         }
@@ -219,11 +216,8 @@ pub fn after_step(record: &mut ClusterRecord, done: &OrderRecord) {
         (_, Some(Action::TakeSnapshot(order))) => {
             update.snapshot_due = false;
             // The first snapshot of a version is the one that no later version has touched.
-            if update
-                .snapshot
-                .as_ref()
-                .is_none_or(|it| it.0 != update.from_version)
-            {
+            let earlier = update.snapshot.as_ref();
+            if earlier.is_none_or(|it| it.0 != update.from_version) {
                 update.snapshot = Some((update.from_version.clone(), order.snapshot.clone()));
             }
         }
@@ -268,12 +262,8 @@ fn catch_up(record: &mut ClusterRecord, name: &str, reached: Reach) {
             continue;
         };
         has.retain(|setting, _| !is_reached(setting));
-        has.extend(
-            wanted
-                .clone()
-                .into_iter()
-                .filter(|(setting, _)| is_reached(setting)),
-        );
+        let all = wanted.clone().into_iter();
+        has.extend(all.filter(|(setting, _)| is_reached(setting)));
         groups.remove(name);
         if has != wanted {
             groups.add(name, &has);

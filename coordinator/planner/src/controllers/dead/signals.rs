@@ -2,7 +2,7 @@
 
 use super::fence_ms;
 use crate::model::{
-    DesiredNode, DesiredState, Facts, MemberList, Observed, Signal, Time, WaitReason,
+    DesiredNode, DesiredState, Facts, Liveness, Observed, Signal, Time, WaitReason,
 };
 
 /// Every reason not to consider the node dead. The rules are the same for control planes and workers.
@@ -15,31 +15,23 @@ pub fn doubts(
     let after = desired.dead_nodes.after_ms;
     let mut reasons = Vec::new();
     let mut remaining_ms = 0;
-    for (signal, since) in [
-        (Signal::Agent, agent(facts, node)),
-        (Signal::Kubelet, kubelet(facts, node)),
-        (Signal::Etcd, etcd(facts, node)),
-    ] {
+    let known = facts.node(&node.name);
+    let agent = (Signal::Agent, known.liveness.silent_since.clone());
+    let kubelet = (Signal::Kubelet, kubelet(&known.liveness));
+    let etcd = etcd(facts, node).map(|it| (Signal::Etcd, it));
+    for (signal, since) in [agent, kubelet].into_iter().chain(etcd) {
         let name = node.name.clone();
         match since {
             Observed::Unknown => reasons.push(WaitReason::SignalUnknown { node: name, signal }),
-            Observed::Known(Absence::Present) => {
-                reasons.push(WaitReason::SignalAlive { node: name, signal })
-            }
-            Observed::Known(Absence::NotApplicable) => {}
-            Observed::Known(Absence::Since(since)) => {
+            Observed::Known(None) => reasons.push(WaitReason::SignalAlive { node: name, signal }),
+            Observed::Known(Some(since)) => {
                 remaining_ms = after.saturating_sub(now.since(since)).max(remaining_ms);
             }
         }
     }
     match fence_ms(desired) {
         // Without fencing its pods may still run, so wait until its agent has had time to reconnect.
-        None => {
-            remaining_ms = facts
-                .node(&node.name)
-                .reconnect_grace_ms(now)
-                .max(remaining_ms)
-        }
+        None => remaining_ms = known.reconnect_grace_ms(now).max(remaining_ms),
         Some(_) if facts.fencing_armed.contains(&node.name) => {}
         Some(_) => reasons.push(WaitReason::NotFenced(node.name.clone())),
     }
@@ -52,44 +44,26 @@ pub fn doubts(
     reasons
 }
 
-/// Since when a signal has been absent.
-enum Absence {
-    Present,
-    Since(Time),
-    /// The signal does not apply to this node.
-    NotApplicable,
-}
+/// Since when a signal has been absent. `None` while it is present.
+type Absence = Observed<Option<Time>>;
 
-fn absence(observed: &Observed<Option<Time>>) -> Observed<Absence> {
-    match observed {
-        Observed::Unknown => Observed::Unknown,
-        Observed::Known(None) => Observed::Known(Absence::Present),
-        Observed::Known(Some(time)) => Observed::Known(Absence::Since(*time)),
-    }
-}
-
-fn agent(facts: &Facts, node: &DesiredNode) -> Observed<Absence> {
-    absence(&facts.node(&node.name).liveness.silent_since)
-}
-
-fn kubelet(facts: &Facts, node: &DesiredNode) -> Observed<Absence> {
-    let life = &facts.node(&node.name).liveness;
+fn kubelet(life: &Liveness) -> Absence {
     match life.lease.known().zip(life.object.known()) {
-        Some((lease, _)) => Observed::Known(Absence::Since(lease.unchanged_since)),
+        Some((lease, _)) => Observed::Known(Some(lease.unchanged_since)),
         // Without a lease or a Node object, the node has not joined yet or cannot be observed.
         None => Observed::Unknown,
     }
 }
 
-fn etcd(facts: &Facts, node: &DesiredNode) -> Observed<Absence> {
+/// `None` if the signal does not apply, because the node has no etcd member.
+fn etcd(facts: &Facts, node: &DesiredNode) -> Option<Absence> {
     if !node.holds_etcd() {
-        return Observed::Known(Absence::NotApplicable);
+        return None;
     }
-    match &facts.etcd.list {
-        MemberList::Unknown | MemberList::Conflict(_) => Observed::Unknown,
-        MemberList::Known(_) if facts.member(&node.peer_url).is_none() => {
-            Observed::Known(Absence::NotApplicable)
-        }
-        MemberList::Known(_) => absence(&facts.node(&node.name).liveness.peer_disconnected_since),
+    if facts.member_list().is_err() {
+        return Some(Observed::Unknown);
     }
+    facts.member(&node.peer_url)?;
+    let life = &facts.node(&node.name).liveness;
+    Some(life.peer_disconnected_since.clone())
 }

@@ -54,10 +54,7 @@ pub async fn check(shared: Arc<Shared>, record: ClusterRecord) -> Vec<CheckLine>
 async fn probe(shared: &Arc<Shared>, record: &ClusterRecord) -> Result<Answers, Problem> {
     let Observation { desired, facts, .. } = Observation::of(shared, record)?;
     let is_able = |name: &NodeName| {
-        facts.node(name).connected
-            && facts
-                .missing_capability(name, Capability::ProbeNetwork)
-                .is_none()
+        facts.node(name).connected && facts.is_able(name, Capability::ProbeNetwork)
     };
     let Some(via) = api_control_plane(&facts, &desired)
         .filter(|it| record.spec.has_kubernetes() && is_able(it))

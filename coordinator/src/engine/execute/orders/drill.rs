@@ -34,21 +34,12 @@ pub fn take_down(drill: &Drill) -> Action {
 fn watched(record: &ClusterRecord, drill: &Drill) -> Option<Endpoint> {
     let spec = &record.spec;
     let config = &spec.node(&drill.node.0)?.config;
-    let balancer = || spec.cluster.endpoint.as_ref().map(|it| it.port);
-    let port = match drill.part {
-        DrillTarget::LoadBalancer => balancer()?,
-        DrillTarget::ControlPlane | DrillTarget::Node | DrillTarget::Network if config.etcd => {
-            ETCD_CLIENT_PORT.into()
-        }
-        DrillTarget::ControlPlane | DrillTarget::Node | DrillTarget::Network if config.member => {
-            spec.api_port().into()
-        }
-        DrillTarget::ControlPlane | DrillTarget::Node | DrillTarget::Network if config.worker => {
-            KUBELET_PORT
-        }
-        DrillTarget::ControlPlane | DrillTarget::Node | DrillTarget::Network | DrillTarget::Pod => {
-            balancer()?
-        }
+    let has_own_port = ![DrillTarget::LoadBalancer, DrillTarget::Pod].contains(&drill.part);
+    let port = match has_own_port {
+        true if config.etcd => ETCD_CLIENT_PORT.into(),
+        true if config.member => spec.api_port().into(),
+        true if config.worker => KUBELET_PORT,
+        true | false => spec.cluster.endpoint.as_ref()?.port,
     };
     Some(Endpoint {
         host: config.address.clone(),

@@ -55,24 +55,20 @@ impl OrderBuilder<'_> {
     }
 
     pub fn adopt(&self, node: &NodeName) -> Option<Action> {
-        let (adoption, markers) = (
-            self.record.adoption.as_ref()?,
-            &self.desired.node(node)?.markers,
-        );
+        let adoption = self.record.adoption.as_ref()?;
+        let markers = &self.desired.node(node)?.markers;
         // The labels and taints of the written file are those that the nodes have.
         let nodes = self.desired.nodes.iter().filter(|_| !adoption.changed);
         let configured =
             nodes.filter_map(|it| Some((it.name.0.clone(), it.markers.configure.clone()?.0)));
-        let has_packages = !adoption.changed;
         Some(Action::Adopt(Adopt {
             found: Some(adoption.found.clone()),
             ca_hash: adoption.ca_hash.clone(),
             install: markers.install.0.clone(),
             images: markers.images.0.clone(),
-            packages: if has_packages {
-                markers.packages.0.clone()
-            } else {
-                String::new()
+            packages: match adoption.changed {
+                true => String::new(),
+                false => markers.packages.0.clone(),
             },
             joined: desired::once_marker(self.record, node),
             configured_nodes: configured.collect(),
@@ -91,21 +87,13 @@ impl OrderBuilder<'_> {
 
     /// The virtual IP, unless one of the cluster's own load balancers may hold it.
     fn unused_address(&self, node: &NodeConfig) -> String {
-        let Some(address) = self
-            .record
-            .spec
-            .virtual_ip
-            .as_ref()
-            .filter(|_| node.load_balancer)
-        else {
+        let address = self.record.spec.virtual_ip.as_ref();
+        let Some(address) = address.filter(|_| node.load_balancer) else {
             return String::new();
         };
         let may_hold = |other: &DesiredNode| {
-            let report = self
-                .view
-                .agents
-                .get(&other.name.0)
-                .and_then(|it| it.report.as_ref());
+            let agent = self.view.agents.get(&other.name.0);
+            let report = agent.and_then(|it| it.report.as_ref());
             let configured = report.map(|it| it.load_balancer.as_ref()?.virtual_ip.as_ref());
             self.facts
                 .is_running(StepKind::ConfigureBalancer, &other.name)
@@ -152,11 +140,8 @@ impl OrderBuilder<'_> {
 
     pub fn helm(&self, node: &SpecNode) -> Option<ArtifactRef> {
         let needs = desired::needs_helm(self.platform(node));
-        self.shared
-            .artifacts
-            .choose(&needs)
-            .pop()
-            .filter(|_| self.record.spec.has_charts())
+        let helm = self.shared.artifacts.choose(&needs).pop();
+        helm.filter(|_| self.record.spec.has_charts())
     }
 
     /// An order that every release of the agent understands. The oldest ones ignore `packages_only`, so the markers are the node's own.

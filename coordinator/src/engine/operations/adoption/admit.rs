@@ -61,16 +61,11 @@ async fn evaluate(
         Err(refusals) => return Ok(Err(refusals)),
     };
     let id = shared.new_id().to_string().to_ascii_lowercase();
-    Ok(
-        proposal::make(request, &found, id, shared.now_ms()).and_then(|proposal| {
-            let taken = ineligible_nodes(shared, &proposal.record.spec);
-            if taken.is_empty() {
-                Ok(proposal)
-            } else {
-                Err(taken)
-            }
-        }),
-    )
+    let proposal = proposal::make(request, &found, id, shared.now_ms());
+    Ok(proposal.and_then(|proposal| {
+        let taken = ineligible_nodes(shared, &proposal.record.spec);
+        taken.is_empty().then_some(proposal).ok_or(taken)
+    }))
 }
 
 /// The record that this adoption replaces: that of a cluster whose API server did not answer the first time.

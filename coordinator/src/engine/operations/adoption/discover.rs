@@ -28,10 +28,8 @@ pub async fn run(
 ) -> Result<Result<Found, Vec<Problem>>, Problem> {
     await_first_reports(shared).await;
     let name = &request.from;
-    let from = shared
-        .agents
-        .get(name)
-        .filter(|it| !it.revoked && it.connected && it.report.is_some());
+    let from = shared.agents.get(name);
+    let from = from.filter(|it| it.connected && it.report.is_some());
     let from = from.ok_or_else(|| {
         Problem::new(
             Code::RefusedUnreachable,
@@ -41,12 +39,9 @@ pub async fn run(
             "quorate token create --node {name}, then run the command that it prints on {name}"
         ))
     })?;
-    let cluster = ask(shared, &from, None)
-        .await?
-        .discovered_cluster
-        .unwrap_or_default();
+    let answer = ask(shared, &from, None).await?;
     let mut found = Found {
-        cluster: *cluster,
+        cluster: *answer.discovered_cluster.unwrap_or_default(),
         from,
         machines: BTreeMap::new(),
     };
@@ -56,14 +51,13 @@ pub async fn run(
     };
     let mut agents = shared.agents.all();
     agents.retain(|it| {
-        let is_free = shared
-            .cluster_of(&it.name)
-            .is_none_or(|it| it == request.cluster);
-        let is_allowed = shared
-            .token_placement(&it.name)
-            .is_ok_and(|it| it.is_none_or(|it| it.cluster == request.cluster));
+        let (owner, token) = (
+            shared.cluster_of(&it.name),
+            shared.token_placement(&it.name),
+        );
+        let is_free = owner.is_none_or(|it| it == request.cluster);
+        let is_allowed = token.is_ok_and(|it| it.is_none_or(|it| it.cluster == request.cluster));
         it.connected
-            && !it.revoked
             && is_free
             && is_allowed
             && (found.listed(&it.name).is_some() || may_belong(it))
@@ -144,11 +138,6 @@ async fn ask(
         action: Some(action),
         ..Order::default()
     };
-    query::succeeded(
-        shared
-            .query(&agent.name, order)
-            .await?
-            .result
-            .unwrap_or_default(),
-    )
+    let done = shared.query(&agent.name, order).await?;
+    query::succeeded(done.result.unwrap_or_default())
 }

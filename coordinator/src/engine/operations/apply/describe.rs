@@ -7,7 +7,7 @@ use crate::engine::observe::{Observation, availability, components, versions};
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan;
 use crate::engine::state::pending_settings;
-use crate::spec::{Spec, apt};
+use crate::spec::{Spec, SpecNode, apt};
 use quorate_planner::model::{DesiredState, Facts, NodeName, Outcome};
 use quorate_planner::safety::availability::layout;
 use quorate_planner::safety::quorum;
@@ -27,18 +27,15 @@ pub fn plan(admission: &Admission<'_>, request: &PlanRequest) -> Result<PlanResp
         }
     };
     let record = &proposal.record;
-    let Observation {
-        desired,
-        facts,
-        now,
-    } = &proposal.observation;
+    let Observation { desired, facts, .. } = &proposal.observation;
+    let now = proposal.observation.now;
     let mut warnings = warnings(&record.spec, desired, facts);
     warnings.extend_from_slice(&proposal.warnings);
-    let ended = versions::support_ended(&record.spec, *now);
+    let ended = versions::support_ended(&record.spec, now);
     warnings.extend(ended.map(|it| format!("{}; {}", it.what, it.next)));
     let agents = shared.agents_of(record);
     let around = availability::surroundings(&record.spec, desired, &agents);
-    let lines = components::lines(record, &agents, *now);
+    let lines = components::lines(record, &agents, now);
     let pending_settings = pending_settings::of(record, facts, &lines);
     warnings.extend(pending_settings.iter().map(|it| it.message.clone()));
     let down = components::down(&lines);
@@ -46,17 +43,15 @@ pub fn plan(admission: &Admission<'_>, request: &PlanRequest) -> Result<PlanResp
         down.iter()
             .map(|it| format!("the cluster is waiting for {it}")),
     );
-    warnings.extend(architectures::warnings(
-        &*shared.artifacts,
-        &record.spec,
-        |node| {
-            let name = &node.config.name;
-            let known = desired.node(&NodeName(name.clone()))?;
-            let agent = shared.agents.get(name)?;
-            (!health::joined(facts, known)).then(|| agent.platform())
-        },
-    ));
-    let outcome = round::next(facts, desired, *now).outcome;
+    let new_platform = |node: &SpecNode| {
+        let name = &node.config.name;
+        let known = desired.node(&NodeName(name.clone()))?;
+        let agent = agents.get(name)?;
+        (!health::joined(facts, known)).then(|| agent.platform())
+    };
+    let missing = architectures::warnings(&*shared.artifacts, &record.spec, new_platform);
+    warnings.extend(missing);
+    let outcome = round::next(facts, desired, now).outcome;
     // The prediction would wait forever for a step that is running, so that step is planned as if it had not started.
     let mut idle = proposal.observation.clone();
     idle.facts.running = Default::default();

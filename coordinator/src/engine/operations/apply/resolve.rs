@@ -37,18 +37,12 @@ pub fn evaluate(
     request: &PlanRequest,
 ) -> Result<Result<Proposal, Vec<Problem>>, Problem> {
     let (shared, is_viewer) = (admission.shared, viewers::is_viewer(admission.caller));
-    let (
-        Examined {
-            mut spec,
-            mistakes,
-            mut warnings,
-            documents_as_written,
-        },
-        text,
-    ) = match examine(shared, request, is_viewer)? {
+    let (examined, text) = match examine(shared, request, is_viewer)? {
         Ok(examined) => examined,
         Err(problems) => return Ok(Err(problems)),
     };
+    let (mut spec, mistakes, mut warnings) = (examined.spec, examined.mistakes, examined.warnings);
+    let documents_as_written = examined.documents_as_written;
     let existing = shared.cluster(&spec.cluster.name)?;
     let hidden = existing
         .as_ref()
@@ -124,13 +118,8 @@ pub fn evaluate(
     }
     let mut changes = Vec::new();
     if let Some(old) = formed {
-        refusals.extend(update::begin(
-            shared,
-            old,
-            &mut record,
-            &seen.facts,
-            &mut warnings,
-        ));
+        let begun = update::begin(shared, old, &mut record, &seen.facts, &mut warnings);
+        refusals.extend(begun);
         seen.desired.update = updates::desired(&record);
         // The nodes were prepared for the update that this one supersedes.
         for node in seen.facts.nodes.values_mut() {
@@ -140,19 +129,11 @@ pub fn evaluate(
         }
         changes = changes::lines(old, &record, &seen.desired.update);
         let (work, agents) = (&seen.desired.update, shared.agents_of(&record));
-        refusals.extend(adopted::removed_files(
-            old,
-            &record,
-            work,
-            &agents,
-            &mut changes,
-        ));
+        let removed = adopted::removed_files(old, &record, work, &agents, &mut changes);
+        refusals.extend(removed);
     }
-    refusals.extend(update::unsupported_fields(
-        &record.spec,
-        &seen.facts,
-        &seen.desired.update,
-    ));
+    let work = &seen.desired.update;
+    refusals.extend(update::unsupported_fields(&record.spec, &seen.facts, work));
     Ok(Ok(Proposal {
         text,
         changes,
@@ -204,8 +185,8 @@ fn default_address(
     stored: &BTreeMap<String, String>,
     node: &str,
 ) -> Option<String> {
-    let report = shared.agents.get(node).and_then(|agent| agent.report);
-    let host = report.as_ref().and_then(|report| report.host.as_ref());
+    let agent = shared.agents.get(node);
+    let host = agent.as_ref().and_then(|agent| agent.host());
     let reported = host.map_or(&[][..], |host| &host.addresses);
     let kept = stored.get(node);
     let kept = kept.filter(|it| reported.is_empty() || reported.contains(it));
@@ -227,39 +208,33 @@ fn stored_addresses(shared: &Shared, file: &str) -> BTreeMap<String, String> {
 fn unreachable(facts: &Facts, spec: &Spec, known: &BTreeSet<String>) -> Vec<Problem> {
     let voters = spec.etcd_members().count();
     let mut problems = Vec::new();
-    for node in spec
-        .nodes
-        .iter()
-        .filter(|node| !known.contains(&node.config.name))
-    {
+    for node in &spec.nodes {
         let name = &node.config.name;
         let seen = facts.node(&NodeName(name.clone()));
-        if seen.connected {
+        if seen.connected || known.contains(name) {
             continue;
         }
-        let what = if seen.enrolled {
-            "its agent is not connected"
-        } else {
-            "it is not enrolled"
+        let (cause, next) = match seen.enrolled {
+            true => (
+                "its agent is not connected",
+                format!("on {name}: systemctl status quorate-agent"),
+            ),
+            false => (
+                "it is not enrolled",
+                format!(
+                    "quorate token create --node {name}, then run the command that it prints on {name}"
+                ),
+            ),
         };
-        let mut problem = Problem::new(
-            Code::RefusedUnreachable,
-            format!("{name} cannot be reached: {what}"),
-        )
-        .at(name.clone());
+        let what = format!("{name} cannot be reached: {cause}");
+        let mut problem = Problem::new(Code::RefusedUnreachable, what).at(name);
         if spec.holds_etcd(&node.config) {
             problem = problem.because(format!(
                 "{voters} voters need {} healthy ones, and a voter that never starts lowers the failure tolerance",
                 quorum::quorum(voters)
             ));
         }
-        problems.push(problem.next(if seen.enrolled {
-            format!("on {name}: systemctl status quorate-agent")
-        } else {
-            format!(
-                "quorate token create --node {name}, then run the command that it prints on {name}"
-            )
-        }));
+        problems.push(problem.next(next));
     }
     problems
 }

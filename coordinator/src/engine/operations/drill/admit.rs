@@ -64,14 +64,8 @@ pub async fn evaluate_with_pod_check(
         ..replace
     });
     let observer = &proposal.drill.observer.0;
-    let result = query::run(
-        admission.shared,
-        record,
-        observer,
-        POD_CHECK_SECONDS,
-        action,
-    )
-    .await?;
+    let shared = admission.shared;
+    let result = query::run(shared, record, observer, POD_CHECK_SECONDS, action).await?;
     proposal.refusals.extend(result.problem);
     Ok(proposal)
 }
@@ -79,11 +73,7 @@ pub async fn evaluate_with_pod_check(
 fn evaluate(admission: &Admission<'_>, request: &DrillRequest) -> Result<Proposal, Problem> {
     let entry = admission.idle(&request.cluster)?;
     let record = &entry.value;
-    let Observation {
-        desired,
-        facts,
-        now,
-    } = Observation::of(admission.shared, record)?;
+    let Observation { desired, facts, .. } = Observation::of(admission.shared, record)?;
     let part = part(request)?;
     let node = subject(request, part, record, &desired, &facts)?;
     let observer = drill::observer(&facts, &desired, node.as_ref())
@@ -96,17 +86,14 @@ fn evaluate(admission: &Admission<'_>, request: &DrillRequest) -> Result<Proposa
     let drill = Drill {
         part,
         node: node.unwrap_or_else(|| observer.clone()),
-        pod: match part {
-            DrillTarget::Pod => request.subject.clone(),
-            DrillTarget::ControlPlane
-            | DrillTarget::LoadBalancer
-            | DrillTarget::Node
-            | DrillTarget::Network => String::new(),
+        pod: match part == DrillTarget::Pod {
+            true => request.subject.clone(),
+            false => String::new(),
         },
         observer,
         seconds: seconds(request, part)?,
         accept_downtime: request.accept_downtime,
-        since: now,
+        since: admission.shared.now(),
         answered: false,
         returned: false,
         measured: false,

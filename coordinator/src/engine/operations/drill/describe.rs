@@ -28,12 +28,9 @@ pub async fn plan(
 fn response(proposal: Proposal) -> PlanDrillResponse {
     let record = &proposal.entry.value;
     let drill = &proposal.drill;
-    let subject = match drill.part {
-        DrillTarget::Pod => drill.pod.clone(),
-        DrillTarget::ControlPlane
-        | DrillTarget::LoadBalancer
-        | DrillTarget::Node
-        | DrillTarget::Network => drill.node.0.clone(),
+    let subject = match drill.part == DrillTarget::Pod {
+        true => drill.pod.clone(),
+        false => drill.node.0.clone(),
     };
     let stages = match proposal.refusals.is_empty() {
         true => stages(&proposal),
@@ -75,22 +72,13 @@ fn stages(proposal: &Proposal) -> Vec<PlanStage> {
         true => " and queries the cluster DNS",
         false => "",
     };
+    let writes = format!("writes through {endpoint}{dns}, ten times a second");
+    let outage = format!("{what}; restored after {} s", drill.seconds);
+    let check = "verifies that no acknowledged write was lost".to_owned();
     vec![
-        step(
-            observer,
-            "measure",
-            format!("writes through {endpoint}{dns}, ten times a second"),
-        ),
-        step(
-            node,
-            action,
-            format!("{what}; restored after {} s", drill.seconds),
-        ),
-        step(
-            observer,
-            "check",
-            "verifies that no acknowledged write was lost".to_owned(),
-        ),
+        step(observer, "measure", writes),
+        step(node, action, outage),
+        step(observer, "check", check),
     ]
 }
 
@@ -122,12 +110,9 @@ fn warnings(proposal: &Proposal) -> Vec<String> {
         return Vec::new();
     }
     let mut warnings: Vec<String> = proposal.accepted.iter().map(ToString::to_string).collect();
-    match proposal.drill.part {
-        DrillTarget::Pod => {}
-        DrillTarget::ControlPlane | DrillTarget::LoadBalancer | DrillTarget::Node | DrillTarget::Network => warnings.push(
-            "requests in flight on the node fail, and the cluster tolerates one failure fewer until it is back"
-                .to_owned(),
-        ),
+    if proposal.drill.part != DrillTarget::Pod {
+        let warning = "requests in flight on the node fail, and the cluster tolerates one failure fewer until it is back";
+        warnings.push(warning.to_owned());
     }
     if proposal.drill.part == DrillTarget::Network {
         warnings.extend(isolation_warnings(proposal));

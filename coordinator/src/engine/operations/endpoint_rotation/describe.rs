@@ -41,14 +41,10 @@ pub async fn plan(
     };
     response.refusals = precheck::refusals(shared, &record, &rotation).await?;
     let planned = record.with(ActiveOperation::EndpointRotation(rotation));
-    let Observation {
-        desired,
-        facts,
-        now,
-    } = Observation::of(shared, &planned)?;
+    let seen = Observation::of(shared, &planned)?;
     let tokens = join_tokens::valid_tokens(&shared.agents_of(&planned));
-    response.warnings = warnings(&planned, &facts, &desired, &tokens);
-    let stages = predict::unroll_endpoint_rotation(&facts, &desired, now);
+    response.warnings = warnings(&planned, &seen.facts, &seen.desired, &tokens);
+    let stages = predict::unroll_endpoint_rotation(&seen.facts, &seen.desired, seen.now);
     response.stages = stages.iter().map(|it| wire_stage(it, &planned)).collect();
     Ok(response)
 }
@@ -84,11 +80,9 @@ pub fn warnings(
         ));
     }
     warnings.extend(unverified_health_check(record, facts, desired));
-    let previous = record
-        .active
-        .endpoint_rotation()
-        .and_then(|it| it.previous.as_ref());
-    if let Some(previous) = previous {
+    if let Some(rotation) = record.active.endpoint_rotation()
+        && let Some(previous) = &rotation.previous
+    {
         warnings.push(format!(
             "update the kubeconfigs of users, CI and other machines that use {previous} before it is dropped"
         ));
@@ -102,11 +96,7 @@ pub fn warnings(
                 "'kubeadm join' commands that were issued for {previous}{token_list} fail once it is dropped; print new ones after the switch: {PRINT_JOIN_COMMAND}"
             ));
         }
-        let retired = record
-            .active
-            .endpoint_rotation()
-            .map(|it| load_balancer::retired_after(record, it));
-        for node in retired.into_iter().flatten() {
+        for node in load_balancer::retired_after(record, rotation) {
             warnings.push(format!(
                 "{node} stops serving the API when the rotation finishes; its other frontends are kept"
             ));

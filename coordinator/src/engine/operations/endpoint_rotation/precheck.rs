@@ -5,9 +5,7 @@ use crate::engine::observe::{Observation, endpoint};
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired, load_balancer};
 use quorate_planner::health::reachable;
-use quorate_planner::model::{
-    DesiredState, EndpointRotation, Facts, MemberList, NodeName, StepKind,
-};
+use quorate_planner::model::{DesiredState, EndpointRotation, Facts, NodeName, StepKind};
 use quorate_planner::safety;
 use quorate_planner::safety::quorum;
 use quorate_proto::v1::order::Action;
@@ -40,34 +38,20 @@ pub async fn refusals(
 
 fn unhealthy(record: &ClusterRecord, facts: &Facts, desired: &DesiredState) -> Vec<Problem> {
     let status = format!("quorate status {}", record.name);
-    let voters = match &facts.etcd.list {
-        MemberList::Known(members) => members,
-        MemberList::Unknown | MemberList::Conflict(_) => {
-            return vec![
-                Problem::new(
-                    Code::RefusedUnhealthy,
-                    "no etcd member returns a linearizable member list",
-                )
-                .at(record.name.clone())
-                .next(status),
-            ];
-        }
+    let refusal = |what: &str| {
+        let problem = Problem::new(Code::RefusedUnhealthy, what);
+        problem.at(&record.name).next(&status)
     };
-    let count = voters.iter().filter(|member| !member.learner).count();
-    let healthy = safety::healthy_voters(voters);
+    let Ok(members) = facts.member_list() else {
+        return vec![refusal("no etcd member returns a linearizable member list")];
+    };
+    let (count, healthy) = (facts.voters(), safety::healthy_voters(members));
+    let needed = quorum::quorum(count);
     let mut problems = Vec::new();
-    if healthy < quorum::quorum(count) {
-        problems.push(
-            Problem::new(
-                Code::RefusedUnhealthy,
-                format!(
-                    "{healthy} of {count} etcd voters are healthy, and the quorum is {}",
-                    quorum::quorum(count)
-                ),
-            )
-            .at(record.name.clone())
-            .next(status.clone()),
-        );
+    if healthy < needed {
+        let what =
+            format!("{healthy} of {count} etcd voters are healthy, and the quorum is {needed}");
+        problems.push(refusal(&what));
     }
     for node in reachable::control_planes(facts, desired) {
         if facts.node(&node.name).endpoint.known().is_none() {
@@ -91,27 +75,17 @@ fn no_running_balancer(
     rotation: &EndpointRotation,
     facts: &Facts,
 ) -> Option<Problem> {
-    let to_control_plane = record
-        .spec
-        .members()
-        .any(|node| node.config.address == rotation.target.host);
-    if to_control_plane {
+    let mut members = record.spec.members();
+    if members.any(|node| node.config.address == rotation.target.host) {
         return None;
     }
-    let serving: Vec<&str> = record
-        .spec
-        .balancers()
-        .map(|node| node.config.name.as_str())
-        .filter(|name| {
-            !load_balancer::retired_after(record, rotation).contains(*name)
-                && facts
-                    .node(&NodeName((*name).to_owned()))
-                    .balancer
-                    .known()
-                    .is_some_and(|balancer| balancer.running)
-        })
-        .collect();
-    serving.is_empty().then(|| {
+    let retired = load_balancer::retired_after(record, rotation);
+    let serves = |name: &String| {
+        let balancer = facts.node(&NodeName(name.clone())).balancer.known();
+        !retired.contains(name) && balancer.is_some_and(|it| it.running)
+    };
+    let is_served = record.spec.balancers().any(|it| serves(&it.config.name));
+    (!is_served).then(|| {
         Problem::new(
             Code::RefusedLoadBalancer,
             format!("no load balancer is running that could serve {}", rotation.target),
@@ -167,11 +141,8 @@ async fn probe(
     action: Action,
 ) -> Option<Problem> {
     let seconds = StepKind::Probe.properties().timeout_seconds;
-    let failure = match query::run(&shared, &record, &node.0, seconds, action).await {
-        Err(problem) => Some(problem),
-        Ok(result) => query::succeeded(result).err(),
-    };
-    failure.map(|mut problem| {
+    let result = query::run(&shared, &record, &node.0, seconds, action).await;
+    result.and_then(query::succeeded).err().map(|mut problem| {
         problem.code = format!("refused-{}", problem.code);
         problem.r#where = format!("{} as seen from {node}", problem.r#where);
         problem

@@ -12,10 +12,8 @@ use std::collections::BTreeSet;
 
 /// Refuses to drop a SAN that control planes always keep, unless it is in `certificateNames`: it then only leaves that list.
 pub fn required_san(record: &ClusterRecord, drop: &BTreeSet<String>) -> Option<Problem> {
-    let (desired, configured) = (
-        desired::desired_state(record),
-        &record.spec.cluster.extra_names,
-    );
+    let desired = desired::desired_state(record);
+    let configured = &record.spec.cluster.extra_names;
     let mut kept = drop
         .iter()
         .filter(|name| sans::is_always_kept(&desired, name));
@@ -42,16 +40,10 @@ pub fn target(record: &ClusterRecord, requested: Option<&Endpoint>) -> Result<Ad
             "{ip} is not an address that other machines can reach"
         )));
     }
-    let current_port = record
-        .spec
-        .cluster
-        .endpoint
-        .as_ref()
-        .map_or(0, |it| it.port);
-    let port = if requested.port == 0 {
-        current_port
-    } else {
-        requested.port
+    let current = record.spec.cluster.endpoint.as_ref();
+    let port = match requested.port {
+        0 => current.map_or(0, |it| it.port),
+        port => port,
     };
     let port = u16::try_from(port).ok().filter(|port| *port != 0);
     Ok(Address {
@@ -70,15 +62,10 @@ pub fn port_taken(record: &ClusterRecord, target: &Address) -> Option<Problem> {
         return None;
     }
     let taken = |what: String| {
-        Problem::new(
-            Code::RefusedPort,
-            format!(
-                "port {} on the load balancers is already used by {what}",
-                target.port
-            ),
-        )
-        .at(record.name.clone())
-        .next("choose another port")
+        let port = target.port;
+        let what = format!("port {port} on the load balancers is already used by {what}");
+        let problem = Problem::new(Code::RefusedPort, what).at(&record.name);
+        problem.next("choose another port")
     };
     if let Some(frontend) = spec.frontends.iter().find(|it| it.port == target.port) {
         return Some(taken(format!("the frontend {}", frontend.name)));

@@ -1,6 +1,6 @@
 //! Validates a request for a recovery, and starts or resumes the recovery.
 
-use super::precheck::{self, RequestedSource, Survey};
+use super::precheck::{self, RequestedSource, Survey, not_a_member};
 use crate::engine::observe::{facts_from, pace};
 use crate::engine::operations::admission::{self, Admission};
 use crate::engine::operations::refusals;
@@ -65,14 +65,6 @@ pub async fn begin(
     let kind = OperationKind::Recover;
     let revision = Some(proposal.entry.revision);
     admission.begin(kind, updated, revision, transaction).await
-}
-
-fn not_a_member(cluster: &str, node: &NodeName) -> Problem {
-    Problem::new(
-        Code::NotFoundNode,
-        format!("{node} is not an etcd member of {cluster}"),
-    )
-    .next(format!("list the members: quorate status {cluster}"))
 }
 
 pub fn evaluate(admission: &Admission<'_>, request: &RecoveryRequest) -> Result<Proposal, Problem> {

@@ -40,19 +40,14 @@ pub async fn finish(
     let who = view.ordered_by();
     let agents = cx.shared.agents.clone();
     for node in &recovery.lost {
-        if let Some(agent) = agents.get(&node.0).filter(|agent| !agent.revoked) {
+        if let Some(agent) = agents.get(&node.0) {
             agents.revoke(who, &node.0, &agent.node_id).await?;
         }
     }
     let record = recovered_record(view.record.idle(), recovery);
-    let mut transaction = view
-        .update(&record)
-        .delete(Key::membership_lock(&cx.cluster))
-        .audit(
-            who,
-            "recovered",
-            format!("{}: from {}", record.name, recovery.node),
-        );
+    let detail = format!("{}: from {}", record.name, recovery.node);
+    let transaction = view.update(&record).audit(who, "recovered", detail);
+    let mut transaction = transaction.delete(Key::membership_lock(&cx.cluster));
     let is_lost = |name: &str| recovery.lost.contains(&NodeName(name.to_owned()));
     for pending in view.pending.values().filter(|it| is_lost(&it.on)) {
         transaction = transaction.delete(Key::order(&cx.cluster, &pending.order.id));
@@ -63,11 +58,8 @@ pub async fn finish(
     cx.commit(transaction).await?;
     // Earlier step failures belong to the old cluster.
     cx.failures.clear();
-    cx.log(
-        view,
-        &recovery.node.0,
-        "is now the only etcd member; the other survivors will join it",
-    );
+    let line = "is now the only etcd member; the other survivors will join it";
+    cx.log(view, &recovery.node.0, line);
     Ok(Effect::Changed)
 }
 

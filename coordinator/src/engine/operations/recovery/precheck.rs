@@ -2,7 +2,7 @@
 
 use crate::engine::shared::Shared;
 use crate::engine::state::ClusterRecord;
-use quorate_planner::model::{ChangeKind, Facts, MemberList, NodeName, Observed};
+use quorate_planner::model::{ChangeKind, Facts, MemberList, NodeName};
 use quorate_planner::safety::quorum;
 use quorate_proto::v1::{Code, EtcdView, Problem, SnapshotInfo};
 use std::collections::BTreeSet;
@@ -66,24 +66,16 @@ pub fn survey<'a>(
             let etcd = etcd.filter(|etcd| known.etcd_running.is(&true) && etcd.running);
             let voters = etcd.map_or(0, |it| it.members.iter().filter(|m| !m.learner).count());
             listed = listed.max(voters);
-            let clean = known.markers.known().is_some_and(|markers| {
-                !(markers.ca || markers.bootstrapped || markers.prepared || markers.finished)
-            });
+            let clean =
+                known.is_marked(|it| !(it.ca || it.bootstrapped || it.prepared || it.finished));
             let change = facts.membership_lock.as_ref();
             let joins = change.is_some_and(|it| it.kind == ChangeKind::Join && it.node.0 == name);
             Survivor {
                 connected: known.connected,
-                running: match known.etcd_running {
-                    Observed::Unknown => None,
-                    Observed::Known(running) => Some(running),
-                },
+                running: known.etcd_running.known().copied(),
                 applied: etcd.map(|etcd| etcd.applied_index),
                 holds_no_data: clean || joins || etcd.is_some_and(|etcd| etcd.learner),
-                has_etcd: etcd.is_some()
-                    || known
-                        .markers
-                        .known()
-                        .is_some_and(|it| it.bootstrapped || it.finished),
+                has_etcd: etcd.is_some() || known.is_marked(|it| it.bootstrapped || it.finished),
                 revision,
                 snapshots: snapshots.unwrap_or_default(),
                 name,
@@ -98,6 +90,12 @@ pub fn survey<'a>(
         members,
         without,
     }
+}
+
+pub fn not_a_member(cluster: &str, node: &NodeName) -> Problem {
+    let what = format!("{node} is not an etcd member of {cluster}");
+    let next = format!("list the members: quorate status {cluster}");
+    Problem::new(Code::NotFoundNode, what).next(next)
 }
 
 impl Survey<'_> {
@@ -222,38 +220,27 @@ impl Survey<'_> {
     /// Refuses unless the quorum is really lost.
     fn quorum_refusal(&self) -> Option<Problem> {
         let name = &self.record.name;
-        match &self.facts.etcd.list {
-            MemberList::Known(_) => {
-                let what = "etcd has quorum: its members agree on the member list".to_owned();
-                return Some(
-                    self.refused(Code::RefusedQuorum, what)
-                        .next("remove dead members instead: quorate node remove NODE --dead"),
-                );
-            }
-            MemberList::Conflict(detail) => {
-                let what = format!("etcd members disagree, and some have a quorum: {detail}");
-                return Some(
-                    self.refused(Code::RefusedQuorum, what)
-                        .next(format!("quorate check {name}")),
-                );
-            }
-            MemberList::Unknown => {}
-        }
         let running = |it: &&Survivor| it.running == Some(true) && !it.holds_no_data;
         let running = self.members.iter().filter(running).count();
-        let needed = quorum::quorum(self.voters);
-        (running >= needed).then(|| {
-            self.refused(
-                Code::RefusedQuorum,
-                format!(
-                    "{running} of {} etcd voters are running, and the quorum is {needed}",
-                    self.voters
-                ),
-            )
+        let (voters, needed) = (self.voters, quorum::quorum(self.voters));
+        let refused = |what: String| self.refused(Code::RefusedQuorum, what);
+        Some(match &self.facts.etcd.list {
+            MemberList::Known(_) => {
+                refused("etcd has quorum: its members agree on the member list".to_owned())
+                    .next("remove dead members instead: quorate node remove NODE --dead")
+            }
+            MemberList::Conflict(detail) => refused(format!(
+                "etcd members disagree, and some have a quorum: {detail}"
+            ))
+            .next(format!("quorate check {name}")),
+            MemberList::Unknown if running < needed => return None,
+            MemberList::Unknown => refused(format!(
+                "{running} of {voters} etcd voters are running, and the quorum is {needed}"
+            ))
             .because("they cannot reach each other, or are electing a leader")
             .next(format!(
                 "quorate check {name}; then repair the network between them"
-            ))
+            )),
         })
     }
 
@@ -261,16 +248,9 @@ impl Survey<'_> {
     fn reachability_refusals(&self) -> Vec<Problem> {
         let mut problems = Vec::new();
         for named in self.without {
-            if !self
-                .record
-                .spec
-                .servers()
-                .any(|it| it.config.name == named.0)
-            {
-                let what = format!("{named} is not an etcd member of {}", self.record.name);
-                let next = format!("list the members: quorate status {}", self.record.name);
-                let problem = Problem::new(Code::NotFoundNode, what).at(named.to_string());
-                problems.push(problem.next(next));
+            let mut servers = self.record.spec.servers();
+            if !servers.any(|it| it.config.name == named.0) {
+                problems.push(not_a_member(&self.record.name, named).at(&named.0));
             }
         }
         for member in &self.members {
@@ -328,35 +308,32 @@ impl Survey<'_> {
         let mut problems = Vec::new();
         for other in self.candidates().filter(|it| it.name != source.name) {
             let name = &other.name;
-            match (source.applied, other.applied) {
-                (Some(own), Some(newer)) if newer > own => problems.push(
-                    self.refused(
-                        Code::RefusedBetterCopy,
-                        format!(
-                            "{name} has newer data: its applied index is {newer}, and that of {} is {own}",
-                            source.name
-                        ),
-                    )
-                    .next(format!("recover from it: --from-member {name}")),
+            let (chosen, from_other) = (
+                &source.name,
+                format!("recover from it: --from-member {name}"),
+            );
+            let (what, next) = match (source.applied, other.applied) {
+                (Some(own), Some(newer)) if newer > own => (
+                    format!(
+                        "{name} has newer data: its applied index is {newer}, and that of {chosen} is {own}"
+                    ),
+                    from_other,
                 ),
-                (None, Some(_)) => problems.push(
-                    self.refused(
-                        Code::RefusedBetterCopy,
-                        format!("{} does not report its applied index, but {name} does", source.name),
-                    )
-                    .next(format!("recover from it: --from-member {name}")),
+                (None, Some(_)) => (
+                    format!("{chosen} does not report its applied index, but {name} does"),
+                    from_other,
                 ),
-                (_, None) => problems.push(
-                    self.refused(
-                        Code::RefusedBetterCopy,
-                        format!("{name} may have newer data: its etcd does not report its applied index"),
-                    )
-                    .next(format!(
+                (_, None) => (
+                    format!(
+                        "{name} may have newer data: its etcd does not report its applied index"
+                    ),
+                    format!(
                         "on {name}: systemctl restart etcd; if its data is lost, add --without {name}"
-                    )),
+                    ),
                 ),
-                (Some(_), Some(_)) => {}
-            }
+                (Some(_), Some(_)) => continue,
+            };
+            problems.push(self.refused(Code::RefusedBetterCopy, what).next(next));
         }
         problems
     }

@@ -5,7 +5,7 @@ use crate::engine::state::ClusterRecord;
 use crate::spec::SpecNode;
 use crate::spec::file::Mode;
 use quorate_planner::health::{Presence, presence};
-use quorate_planner::model::{DesiredState, Facts, MemberList, NodeName, Removal};
+use quorate_planner::model::{DesiredState, Facts, NodeName, Removal};
 use quorate_planner::safety;
 use quorate_planner::safety::quorum;
 use quorate_planner::safety::quorum::Replacement;
@@ -109,9 +109,8 @@ fn quorum(case: &Case<'_>) -> Option<Problem> {
     if !case.record.spec.holds_etcd(&case.node.config) {
         return None;
     }
-    let members = match &case.facts.etcd.list {
-        MemberList::Known(members) => members,
-        MemberList::Unknown | MemberList::Conflict(_) => return Some(no_quorum(case)),
+    let Ok(members) = case.facts.member_list() else {
+        return Some(no_quorum(case));
     };
     let peer_url = case.node.peer_url();
     let target = members.iter().find(|it| it.peer_url == peer_url)?;
@@ -132,30 +131,23 @@ fn quorum(case: &Case<'_>) -> Option<Problem> {
 }
 
 fn quorum_loss(case: &Case<'_>, voters: usize, healthy: usize) -> Problem {
-    let remaining = voters - 1;
-    let what = match remaining {
-        0 => format!(
-            "{} is the last voter, and removing it would destroy the cluster's data",
-            name(case)
+    let (name, cluster) = (name(case), &case.record.name);
+    let (remaining, needed) = (voters - 1, quorum::quorum(voters - 1));
+    let (what, next) = match remaining {
+        0 => (
+            format!("{name} is the last voter, and removing it would destroy the cluster's data"),
+            format!("replace it instead: quorate node replace {name} NEW"),
         ),
-        _ => format!(
-            "without {}, {healthy} of {remaining} voters would be healthy; {} are needed",
-            name(case),
-            quorum::quorum(remaining)
+        _ => (
+            format!(
+                "without {name}, {healthy} of {remaining} voters would be healthy; {needed} are needed"
+            ),
+            format!("restore the other members first: quorate status {cluster}"),
         ),
     };
     Problem::new(Code::RefusedQuorumLoss, what)
-        .at(name(case))
-        .next(match remaining {
-            0 => format!(
-                "replace it instead: quorate node replace {} NEW",
-                name(case)
-            ),
-            _ => format!(
-                "restore the other members first: quorate status {}",
-                case.record.name
-            ),
-        })
+        .at(name)
+        .next(next)
 }
 
 /// The refusal when no member returns a member list that a majority agrees on.

@@ -3,7 +3,6 @@
 use crate::engine::execute::{snapshots, storage};
 use crate::engine::observe::Observation;
 use crate::engine::operations::admission::{self, Admission};
-use crate::engine::operations::refusals::{self, ensure_none};
 use crate::engine::state::{ClusterRecord, OperationKind};
 use crate::store::{Entry, Key, Transaction};
 use quorate_planner::model::{ActiveOperation, DesiredState, Facts, Shutdown, ShutdownTarget};
@@ -16,7 +15,6 @@ pub struct Proposal {
     pub facts: Facts,
     pub wanted: ShutdownTarget,
     pub nothing_to_do: bool,
-    pub refusals: Vec<Problem>,
 }
 
 pub async fn begin(
@@ -25,7 +23,6 @@ pub async fn begin(
 ) -> Result<ApplyResponse, Problem> {
     let shared = admission.shared;
     let proposal = evaluate(admission, request)?;
-    ensure_none(proposal.refusals)?;
     let record = proposal.entry.value;
     let same = record.active.shutdown().map(|it| it.wanted) == Some(proposal.wanted);
     if let Some(operation) = record.operation.as_ref().filter(|_| same) {
@@ -77,27 +74,19 @@ pub fn evaluate(admission: &Admission<'_>, request: &PowerRequest) -> Result<Pro
         ShutdownTarget::Stopped
     };
     let entry = shared.cluster_entry(&request.cluster)?;
-    // A stop or a start can be reversed at any time. A stopped cluster accepts no other change.
+    // A stop or a start can be reversed at any time. A stopped cluster accepts no other change. `idle` also refuses a cluster that is not
+    // bootstrapped, which could not be started again.
     let current = entry.value.active.shutdown().map(|it| it.wanted);
-    let entry = match (current, wanted) {
-        (Some(ShutdownTarget::Stopped | ShutdownTarget::Running), _)
-        | (None, ShutdownTarget::Running) => entry,
-        (Some(ShutdownTarget::Forgotten), _)
-        | (None, ShutdownTarget::Stopped | ShutdownTarget::Forgotten) => {
-            admission.idle(&request.cluster)?
-        }
+    let is_first_stop = current.is_none() && !request.on;
+    let entry = match is_first_stop || current == Some(ShutdownTarget::Forgotten) {
+        true => admission.idle(&request.cluster)?,
+        false => entry,
     };
     let record = &entry.value;
     let Observation { desired, facts, .. } = Observation::of(shared, record)?;
-    let nothing_to_do = match (record.active.shutdown(), wanted) {
-        (None, ShutdownTarget::Running) => true,
-        (None, ShutdownTarget::Stopped | ShutdownTarget::Forgotten) => false,
-        (Some(shutdown), wanted) => shutdown.wanted == wanted && record.operation.is_none(),
-    };
-    let refusals = match (record.active.shutdown(), wanted) {
-        (None, ShutdownTarget::Stopped) => unformed(record).into_iter().collect(),
-        (_, ShutdownTarget::Running | ShutdownTarget::Forgotten)
-        | (Some(_), ShutdownTarget::Stopped) => Vec::new(),
+    let nothing_to_do = match record.active.shutdown() {
+        None => request.on,
+        Some(shutdown) => shutdown.wanted == wanted && record.operation.is_none(),
     };
     Ok(Proposal {
         entry,
@@ -105,12 +94,5 @@ pub fn evaluate(admission: &Admission<'_>, request: &PowerRequest) -> Result<Pro
         facts,
         wanted,
         nothing_to_do,
-        refusals,
     })
-}
-
-/// A cluster that is not bootstrapped could not be started again.
-fn unformed(record: &ClusterRecord) -> Option<Problem> {
-    let unformed = || refusals::not_bootstrapped(&record.name);
-    record.bootstrap_node.is_none().then(unformed)
 }

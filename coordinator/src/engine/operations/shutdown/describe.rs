@@ -26,7 +26,7 @@ pub fn plan(
             .filter(|stage| !stage.steps.is_empty())
             .collect(),
         warnings: warnings(admission.shared, &proposal, request),
-        refusals: proposal.refusals,
+        refusals: Vec::new(),
         nothing_to_do: proposal.nothing_to_do,
         forget: false,
     })
