@@ -98,21 +98,16 @@ impl ArtifactClient {
         download: &mut Download,
     ) -> Result<(), Problem> {
         let mut stalled = 0;
-        let mut connection = None;
         loop {
             let before = download.size;
             if artifact.size > 0 && before == artifact.size {
                 return Ok(());
             }
-            let broken = match self
-                .stream(artifact, entry, download, &mut connection)
-                .await
-            {
+            let broken = match self.stream(artifact, entry, download).await {
                 Ok(()) => return Ok(()),
                 Err(StreamError::Permanent(problem)) => return Err(problem),
                 Err(StreamError::Transient(problem)) => problem,
                 Err(StreamError::Busy) => {
-                    connection = None;
                     tracing::info!(
                         artifact = artifact.name,
                         "the coordinator has too many downloads; waiting"
@@ -121,7 +116,6 @@ impl ArtifactClient {
                     continue;
                 }
             };
-            connection = None;
             let progressed = download.size > before;
             stalled = if progressed { 0 } else { stalled + 1 };
             if stalled >= MAX_STALLED {
@@ -137,14 +131,8 @@ impl ArtifactClient {
         artifact: &ArtifactRef,
         entry: &CacheEntry,
         download: &mut Download,
-        connection: &mut Option<(String, Channel)>,
     ) -> Result<(), StreamError> {
-        if connection.is_none() {
-            *connection = Some(self.connect().await?);
-        }
-        let Some((endpoint, channel)) = connection.clone() else {
-            return Ok(());
-        };
+        let (endpoint, channel) = self.connect().await?;
         let request = FetchArtifactRequest {
             digest: artifact.digest.clone(),
             offset: download.size,

@@ -40,25 +40,21 @@ pub(super) async fn exchange_hello<H: Handler>(
         .max_encoding_message_size(MAX_MESSAGE_BYTES);
     let call = client.session(ReceiverStream::new(receiver));
     let mut incoming = call.await.map_err(failed)?.into_inner();
-    match incoming.message().await.map_err(failed)? {
-        Some(CoordinatorMessage {
-            message: Some(ToAgent::Welcome(welcome)),
-        }) => Ok(Established {
+    let first = incoming.message().await.map_err(failed)?;
+    match first.ok_or_else(|| ended(endpoint))?.message {
+        Some(ToAgent::Welcome(welcome)) => Ok(Established {
             sender,
             incoming,
             welcome,
         }),
-        Some(CoordinatorMessage {
-            message: Some(ToAgent::Goodbye(goodbye)),
-        }) => Err(ended(endpoint).because(goodbye.reason).into()),
-        Some(_) => Err(Problem::new(
+        Some(ToAgent::Goodbye(goodbye)) => Err(ended(endpoint).because(goodbye.reason).into()),
+        Some(_) | None => Err(Problem::new(
             Code::VersionMismatch,
             "the coordinator's first message is not a welcome",
         )
         .at(endpoint)
         .next("install the same version of quorate on the coordinator and on this node")
         .into()),
-        None => Err(ended(endpoint).into()),
     }
 }
 

@@ -17,8 +17,7 @@ use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
-use tokio::sync::mpsc::error::SendError;
-use tokio::sync::mpsc::{self, OwnedPermit, Sender};
+use tokio::sync::mpsc::{self, Sender};
 use tokio::sync::watch;
 use tokio::time::{Instant, Interval, MissedTickBehavior, timeout};
 use tokio_util::sync::CancellationToken;
@@ -45,19 +44,6 @@ const MAX_PENDING_HEARTBEATS: usize = 64;
 const MAX_WATCHED: usize = 8;
 /// The most nodes to probe for the coordinator at once. Each costs three calls.
 const MAX_SUSPECTS: usize = 16;
-
-/// What a session waits for.
-enum Event {
-    Stop,
-    Redial,
-    Received(Box<Result<Option<CoordinatorMessage>, tonic::Status>>),
-    /// The transport can accept a message.
-    Room(Result<OwnedPermit<AgentMessage>, SendError<()>>),
-    Outbox,
-    Heartbeat,
-    Report,
-    Observed(Option<Box<NodeReport>>),
-}
 
 type Observation = Pin<Box<dyn Future<Output = Option<NodeReport>> + Send>>;
 
@@ -168,67 +154,38 @@ pub(super) async fn run<H: Handler>(
 
 impl<H: Handler> Session<'_, H> {
     async fn serve(&mut self, endpoint: &str, signals: &mut Signals<'_>) -> SessionEnd {
-        loop {
-            let ended = match self.next(signals).await {
-                Event::Stop => {
-                    self.send_goodbye("the agent is stopping").await;
-                    Some(SessionEnd::Stopped)
-                }
-                Event::Redial => {
-                    self.send_goodbye("the certificate was renewed").await;
-                    Some(SessionEnd::Redial)
-                }
-                Event::Received(received) => match *received {
-                    Ok(Some(message)) => self.receive(message),
+        let (reason, end) = loop {
+            // A full queue means that the network is slow, so produce no more messages.
+            let room = self.free_capacity() > 0;
+            tokio::select! {
+                () = signals.stop.cancelled() => break ("the agent is stopping", SessionEnd::Stopped),
+                () = redial_requested(&mut signals.redial) => break ("the certificate was renewed", SessionEnd::Redial),
+                received = self.incoming.message() => match received {
+                    Ok(Some(message)) => {
+                        if let Some(end) = self.receive(message) {
+                            return end;
+                        }
+                    }
                     // A broken connection can look like a clean close. Only a goodbye counts as clean.
-                    Ok(None) => Some(SessionEnd::Failed(ended(endpoint).into())),
-                    Err(status) => Some(SessionEnd::Failed(LinkFailure::from_status(
-                        endpoint, &status,
-                    ))),
+                    Ok(None) => return SessionEnd::Failed(ended(endpoint).into()),
+                    Err(status) => return SessionEnd::Failed(LinkFailure::from_status(endpoint, &status)),
                 },
-                Event::Room(Err(_)) => Some(SessionEnd::Failed(ended(endpoint).into())),
-                Event::Room(Ok(permit)) => {
+                permit = self.sender.clone().reserve_owned(), if !self.ready.is_empty() => {
+                    let Ok(permit) = permit else {
+                        return SessionEnd::Failed(ended(endpoint).into());
+                    };
                     if let Some(message) = self.ready.pop_front() {
                         permit.send(wrap(message));
                     }
-                    None
                 }
-                Event::Outbox => {
-                    self.take_from_outbox();
-                    None
-                }
-                Event::Heartbeat => {
-                    self.send_heartbeat();
-                    None
-                }
-                Event::Report => {
-                    self.observe(false);
-                    None
-                }
-                Event::Observed(report) => {
-                    self.observed(report);
-                    None
-                }
-            };
-            if let Some(end) = ended {
-                return end;
+                () = self.link.outbox.changed(), if room => self.take_from_outbox(),
+                _ = self.heartbeat.tick(), if room => self.send_heartbeat(),
+                _ = self.report.tick(), if room => self.observe(false),
+                report = done(&mut self.observing) => self.observed(report.map(Box::new)),
             }
-        }
-    }
-
-    async fn next(&mut self, signals: &mut Signals<'_>) -> Event {
-        // A full queue means that the network is slow, so produce no more messages.
-        let room = self.free_capacity() > 0;
-        tokio::select! {
-            () = signals.stop.cancelled() => Event::Stop,
-            () = redial_requested(&mut signals.redial) => Event::Redial,
-            received = self.incoming.message() => Event::Received(Box::new(received)),
-            permit = self.sender.clone().reserve_owned(), if !self.ready.is_empty() => Event::Room(permit),
-            () = self.link.outbox.changed(), if room => Event::Outbox,
-            _ = self.heartbeat.tick(), if room => Event::Heartbeat,
-            _ = self.report.tick(), if room => Event::Report,
-            report = done(&mut self.observing) => Event::Observed(report.map(Box::new)),
-        }
+        };
+        self.send_goodbye(reason).await;
+        end
     }
 
     fn free_capacity(&self) -> usize {
@@ -266,31 +223,7 @@ impl<H: Handler> Session<'_, H> {
             Some(ToAgent::Delivery(delivery)) => self.link.handler.deliver(*delivery),
             Some(ToAgent::Acknowledge(done)) => self.link.handler.acknowledge(&done.id),
             Some(ToAgent::Cancel(order)) => self.link.handler.cancel(&order.id),
-            Some(ToAgent::Pace(pace)) => {
-                let report_ms = bounded(pace.report_ms, IDLE_REPORT_MS, REPORT_RANGE_MS);
-                let mut watch = pace.watch;
-                watch.truncate(MAX_WATCHED);
-                self.report = ticker(Duration::from_millis(u64::from(report_ms)));
-                let mut suspects = pace.suspects;
-                suspects.truncate(MAX_SUSPECTS);
-                let heartbeat_ms = match pace.heartbeat_ms {
-                    0 => self.welcomed_ms,
-                    requested => bounded(requested, requested, HEARTBEAT_RANGE_MS),
-                };
-                if heartbeat_ms != self.pace.heartbeat_ms {
-                    self.heartbeat = ticker(Duration::from_millis(heartbeat_ms.into()));
-                }
-                if let Some(isolation) = &pace.isolation {
-                    self.link.handler.isolation(isolation);
-                }
-                self.pace = Pace {
-                    report_ms,
-                    watch,
-                    suspects,
-                    heartbeat_ms,
-                    isolation: None,
-                };
-            }
+            Some(ToAgent::Pace(pace)) => self.set_pace(pace),
             Some(ToAgent::LogQuery(query)) => {
                 if let Some(paths) = &self.link.logs {
                     logs::respond(paths.clone(), self.link.outbox.clone(), query);
@@ -304,12 +237,26 @@ impl<H: Handler> Session<'_, H> {
         None
     }
 
+    fn set_pace(&mut self, mut pace: Pace) {
+        pace.report_ms = bounded(pace.report_ms, IDLE_REPORT_MS, REPORT_RANGE_MS);
+        pace.heartbeat_ms = bounded(pace.heartbeat_ms, self.welcomed_ms, HEARTBEAT_RANGE_MS);
+        pace.watch.truncate(MAX_WATCHED);
+        pace.suspects.truncate(MAX_SUSPECTS);
+        self.report = ticker(Duration::from_millis(pace.report_ms.into()));
+        if pace.heartbeat_ms != self.pace.heartbeat_ms {
+            self.heartbeat = ticker(Duration::from_millis(pace.heartbeat_ms.into()));
+        }
+        if let Some(isolation) = pace.isolation.take() {
+            self.link.handler.isolation(&isolation);
+        }
+        self.pace = pace;
+    }
+
     /// Acknowledges this heartbeat and all earlier ones, which were sent on the same stream.
     fn ack_heartbeat(&mut self, sequence: u64) {
-        while let Some((sent, at_ms)) = self.pending_heartbeats.front().copied() {
-            if sent > sequence {
-                return;
-            }
+        while let Some((sent, at_ms)) = self.pending_heartbeats.front().copied()
+            && sent <= sequence
+        {
             self.pending_heartbeats.pop_front();
             self.link.handler.heard(at_ms);
         }
