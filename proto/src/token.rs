@@ -4,7 +4,7 @@
 use crate::v1::{Code, Endpoint, Problem};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::net::Ipv6Addr;
 use zeroize::Zeroizing;
@@ -24,9 +24,11 @@ const MAX_NAME: usize = 253;
 /// Hex digits of a SHA-256.
 const SHA256_HEX: usize = 64;
 
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct JoinToken {
     pub id: String,
+    #[serde(serialize_with = "write_secret", deserialize_with = "read_secret")]
     pub secret: Zeroizing<String>,
     /// Pins the CA that signs the coordinator's serving certificate, as `sha256:<hex digest of its public key info>`.
     pub pin: String,
@@ -35,8 +37,10 @@ pub struct JoinToken {
     /// host:port of the agents' service.
     pub session: String,
     /// Other addresses of the same coordinator, in order of preference.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub further: Vec<Address>,
     /// The only node name that may use the token. Empty allows any name.
+    #[serde(default)]
     pub node: String,
 }
 
@@ -48,47 +52,21 @@ pub struct Address {
     pub session: String,
 }
 
-#[derive(Serialize)]
-struct Outgoing<'a> {
-    id: &'a str,
-    secret: &'a str,
-    pin: &'a str,
-    enroll: &'a str,
-    session: &'a str,
-    #[serde(skip_serializing_if = "<[Address]>::is_empty")]
-    further: &'a [Address],
-    node: &'a str,
+fn write_secret<S: Serializer>(secret: &str, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(secret)
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Incoming {
-    id: String,
-    secret: String,
-    pin: String,
-    enroll: String,
-    session: String,
-    #[serde(default)]
-    further: Vec<Address>,
-    #[serde(default)]
-    node: String,
+fn read_secret<'de, D: Deserializer<'de>>(field: D) -> Result<Zeroizing<String>, D::Error> {
+    String::deserialize(field).map(Zeroizing::new)
 }
 
 impl JoinToken {
     /// Encodes the token as a string. Rejects any token that [`JoinToken::decode`] would reject.
     pub fn encode(&self) -> Result<String, Problem> {
         self.check()?;
-        let json = serde_json::to_vec(&Outgoing {
-            id: &self.id,
-            secret: &self.secret,
-            pin: &self.pin,
-            enroll: &self.enroll,
-            session: &self.session,
-            further: &self.further,
-            node: &self.node,
-        })
-        .map(Zeroizing::new)
-        .map_err(|_| malformed("it cannot be serialized"))?;
+        let json = serde_json::to_vec(self)
+            .map(Zeroizing::new)
+            .map_err(|_| malformed("it cannot be serialized"))?;
         Ok(format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(&json)))
     }
 
@@ -105,17 +83,8 @@ impl JoinToken {
             .map(Zeroizing::new)
             .map_err(|_| malformed("it is truncated or corrupted"))?;
         // The parser's message is dropped, because it could quote the secret.
-        let incoming: Incoming = serde_json::from_slice(&json)
+        let token: JoinToken = serde_json::from_slice(&json)
             .map_err(|_| malformed("it has missing, unknown or invalid fields"))?;
-        let token = JoinToken {
-            id: incoming.id,
-            secret: Zeroizing::new(incoming.secret),
-            pin: incoming.pin,
-            enroll: incoming.enroll,
-            session: incoming.session,
-            further: incoming.further,
-            node: incoming.node,
-        };
         token.check()?;
         Ok(token)
     }

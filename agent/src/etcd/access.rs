@@ -22,10 +22,10 @@ pub(super) const LOOPBACKS: [&str; 2] = ["127.0.0.1", "::1"];
 pub struct EtcdAccess {
     authority: String,
     /// The address to try if the first one refuses the connection.
-    fallback: Option<String>,
+    pub(super) fallback: Option<String>,
     tls: Arc<ClientConfig>,
     /// The source address for each IP family. If unset, the kernel chooses.
-    from: Option<[SocketAddr; 2]>,
+    pub(super) from: Option<[SocketAddr; 2]>,
 }
 
 /// The files of one client certificate.
@@ -43,8 +43,9 @@ impl EtcdAccess {
             return Ok(None);
         };
         let [first, other] = LOOPBACKS.map(|host| authority(host, CLIENT_PORT));
-        let access = Self::with_files(first, files)?;
-        Ok(Some(access.with_fallback(other)))
+        let mut access = Self::with_files(first, files)?;
+        access.fallback = Some(other);
+        Ok(Some(access))
     }
 
     /// Like [`Self::locate`], but fails on a node that is not a member.
@@ -71,14 +72,6 @@ impl EtcdAccess {
         })
     }
 
-    /// Adds a fallback address for the same member.
-    pub(super) fn with_fallback(self, other: String) -> Self {
-        EtcdAccess {
-            fallback: Some(other),
-            ..self
-        }
-    }
-
     /// Makes connections originate from whichever of these local addresses has the member's IP family.
     pub fn from(&self, sources: [SocketAddr; 2]) -> Self {
         EtcdAccess {
@@ -90,14 +83,6 @@ impl EtcdAccess {
     /// Host and port, IPv6 in brackets.
     pub fn authority(&self) -> &str {
         &self.authority
-    }
-
-    pub(super) fn fallback(&self) -> Option<&str> {
-        self.fallback.as_deref()
-    }
-
-    pub(super) fn source(&self) -> Option<[SocketAddr; 2]> {
-        self.from
     }
 
     pub(crate) fn tls(&self) -> Arc<ClientConfig> {
@@ -230,7 +215,7 @@ mod tests {
             write(format!("{stem}.key"), &pair.key_pem);
             let access = EtcdAccess::required(&paths).unwrap();
             assert_eq!(access.authority(), "127.0.0.1:2379");
-            assert_eq!(access.fallback(), Some("[::1]:2379"));
+            assert_eq!(access.fallback.as_deref(), Some("[::1]:2379"));
             write(format!("{stem}.key"), "nonsense");
             assert_eq!(
                 EtcdAccess::locate(&paths).unwrap_err().code,

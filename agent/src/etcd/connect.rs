@@ -47,7 +47,7 @@ async fn connect_with_fallback(access: &EtcdAccess) -> Result<(TcpStream, &str),
         Err(error) => error,
     };
     let refused = first_error.kind() == ErrorKind::ConnectionRefused;
-    let Some(other) = access.fallback().filter(|_| refused) else {
+    let Some(other) = access.fallback.as_deref().filter(|_| refused) else {
         return Err(first_error);
     };
     match connect(access, other).await {
@@ -57,7 +57,7 @@ async fn connect_with_fallback(access: &EtcdAccess) -> Result<(TcpStream, &str),
 }
 
 async fn connect(access: &EtcdAccess, authority: &str) -> Result<TcpStream, Error> {
-    match access.source() {
+    match access.from {
         None => TcpStream::connect(authority).await,
         Some(sources) => connect_from(sources, authority).await,
     }
@@ -110,9 +110,9 @@ mod tests {
             client.status().await.is_ok()
         };
         // This address is not in the certificate. The name is verified against the address that accepts the connection.
-        let nobody = there.for_url("https://127.0.0.9:1").unwrap();
-        assert!(!answers(&nobody).await);
-        let access = nobody.with_fallback(there.authority().to_owned());
+        let mut access = there.for_url("https://127.0.0.9:1").unwrap();
+        assert!(!answers(&access).await);
+        access.fallback = Some(there.authority().to_owned());
         assert!(answers(&access).await);
         let sources: [SocketAddr; 2] = ["127.0.0.10:0", "[::1]:0"].map(|it| it.parse().unwrap());
         let (stream, _) = connect_with_fallback(&access.from(sources)).await.unwrap();

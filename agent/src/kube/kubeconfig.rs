@@ -7,6 +7,7 @@ use quorate_pki::plain_https_client_config;
 use quorate_proto::v1::{Code, Problem};
 use rustls::ClientConfig;
 use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use std::path::Path;
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -21,26 +22,16 @@ pub struct Kubeconfig {
     pub key_pem: Zeroizing<String>,
 }
 
+/// By default, the credentials are not read.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
-struct File {
+struct File<Users = IgnoredAny> {
     #[serde(default)]
     clusters: Vec<NamedCluster>,
     #[serde(default)]
     contexts: Vec<NamedContext>,
     #[serde(default)]
-    users: Vec<NamedUser>,
-    current_context: String,
-}
-
-/// The clusters and contexts of a kubeconfig, without its credentials.
-#[derive(Deserialize)]
-#[serde(rename_all = "kebab-case")]
-struct ClustersOnly {
-    #[serde(default)]
-    clusters: Vec<NamedCluster>,
-    #[serde(default)]
-    contexts: Vec<NamedContext>,
+    users: Users,
     current_context: String,
 }
 
@@ -119,9 +110,8 @@ pub fn read_server(path: &Path) -> Result<Option<(String, u16)>, Problem> {
 }
 
 fn parse(text: &str) -> Result<Kubeconfig, String> {
-    // The parser's error is dropped because it may quote a line that holds a private key.
-    let file: File = serde_saphyr::from_str(text).map_err(|_| "not a kubeconfig".to_owned())?;
-    let (context, cluster) = current(&file.contexts, &file.clusters, &file.current_context)?;
+    let file: File<Vec<NamedUser>> = parse_file(text)?;
+    let (context, cluster) = current(&file)?;
     let user = find(&file.users, |it| it.name == context.user, "user")?;
     let user = &user.user;
     let key = pem(&user.client_key_data, &user.client_key, "client key")?;
@@ -186,14 +176,11 @@ pub fn with_endpoint(text: &str, server: &str) -> Result<Option<String>, String>
     if present == server {
         return Ok(None);
     }
-    let lines: Vec<usize> = text
-        .lines()
-        .enumerate()
-        .filter(|(_, line)| parse_server_line(line) == Some(present.as_str()))
-        .map(|(number, _)| number)
-        .collect();
     // Several clusters may have the same server, so each line is tried until only the current context's server changes.
-    for number in lines {
+    for (number, line) in text.lines().enumerate() {
+        if parse_server_line(line) != Some(present.as_str()) {
+            continue;
+        }
         let changed = replace_line(text, number, server);
         if current_server(&changed).is_ok_and(|now| now == server)
             && other_clusters(text)? == other_clusters(&changed)?
@@ -206,50 +193,37 @@ pub fn with_endpoint(text: &str, server: &str) -> Result<Option<String>, String>
 
 /// The server of the current context.
 pub fn current_server(text: &str) -> Result<String, String> {
-    let file = parse_clusters(text)?;
-    Ok(current_cluster(&file)?.server.clone())
+    let file: File = parse_file(text)?;
+    Ok(current(&file)?.1.server.clone())
 }
 
 /// The server of the current context, if its cluster embeds this CA certificate.
 pub fn server_with_ca(text: &str, ca_pem: &str) -> Option<String> {
-    let file = parse_clusters(text).ok()?;
-    let cluster = current_cluster(&file).ok()?;
+    let file: File = parse_file(text).ok()?;
+    let (_, cluster) = current(&file).ok()?;
     let data = cluster.certificate_authority_data.as_ref()?;
     let authority = STANDARD.decode(data.trim()).ok()?;
     let same = authority.trim_ascii() == ca_pem.as_bytes().trim_ascii();
     same.then(|| cluster.server.clone())
 }
 
-fn current_cluster(file: &ClustersOnly) -> Result<&Cluster, String> {
-    Ok(current(&file.contexts, &file.clusters, &file.current_context)?.1)
-}
-
-fn current<'a>(
-    contexts: &'a [NamedContext],
-    clusters: &'a [NamedCluster],
-    name: &str,
-) -> Result<(&'a ContextEntry, &'a Cluster), String> {
-    let context = &find(contexts, |it| it.name == name, "context")?.context;
-    let cluster = find(clusters, |it| it.name == context.cluster, "cluster")?;
+fn current<Users>(file: &File<Users>) -> Result<(&ContextEntry, &Cluster), String> {
+    let name = &file.current_context;
+    let context = &find(&file.contexts, |it| it.name == *name, "context")?.context;
+    let cluster = find(&file.clusters, |it| it.name == context.cluster, "cluster")?;
     Ok((context, &cluster.cluster))
 }
 
 /// The names and servers of all clusters except the current context's.
 fn other_clusters(text: &str) -> Result<Vec<(String, String)>, String> {
-    let file = parse_clusters(text)?;
-    let current = file
-        .contexts
-        .iter()
-        .find(|it| it.name == file.current_context);
-    let current = current.map(|it| it.context.cluster.clone());
-    let others = file
-        .clusters
-        .into_iter()
-        .filter(|it| Some(&it.name) != current.as_ref());
-    Ok(others.map(|it| (it.name, it.cluster.server)).collect())
+    let file: File = parse_file(text)?;
+    let (context, _) = current(&file)?;
+    let others = file.clusters.iter().filter(|it| it.name != context.cluster);
+    let servers = others.map(|it| (it.name.clone(), it.cluster.server.clone()));
+    Ok(servers.collect())
 }
 
-fn parse_clusters(text: &str) -> Result<ClustersOnly, String> {
+fn parse_file<Users: DeserializeOwned + Default>(text: &str) -> Result<File<Users>, String> {
     // The parser's error is dropped because it may quote a line that holds a private key.
     serde_saphyr::from_str(text).map_err(|_| "not a kubeconfig".to_owned())
 }

@@ -174,14 +174,7 @@ fn issue_etcd_client(folder: &Path) -> Result<(), Problem> {
     };
     let key = Zeroizing::new(files::read_text(&folder.join("etcd/ca.key"))?);
     let ca = Ca::load(&files::read_text(&folder.join("etcd/ca.crt"))?, &key).map_err(failed)?;
-    let leaf = Leaf {
-        common_name: "kube-apiserver-etcd-client".to_owned(),
-        organization: Vec::new(),
-        names: Vec::new(),
-        uri: None,
-        usage: Usage::Client,
-        validity: LEAF_VALIDITY,
-    };
+    let leaf = Leaf::new("kube-apiserver-etcd-client", Usage::Client, LEAF_VALIDITY);
     let pair = ca
         .of_cluster()
         .issue(&leaf, SystemTime::now())

@@ -23,20 +23,13 @@ const MAX_ENTRIES: usize = 512;
 
 /// The part of an entry that is kept in memory. Whole orders can be large.
 struct Summary {
-    phase: Phase,
+    finished: bool,
     at: i64,
     acknowledged: Option<i64>,
     /// False for a sealed result, which cannot be resent. The coordinator must deliver that order again.
     resendable: bool,
     /// A result that could not be written to disk. It is sent from here instead.
     unsaved: Option<Box<OrderResult>>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Phase {
-    Accepted,
-    Running,
-    Finished,
 }
 
 pub struct Journal {
@@ -55,11 +48,7 @@ impl Summary {
     fn of(entry: &Entry) -> Self {
         let sealed_result = entry.order.action.as_ref().map(|a| a.result_is_sealed());
         Summary {
-            phase: match entry.state {
-                State::Accepted => Phase::Accepted,
-                State::Running { .. } => Phase::Running,
-                State::Finished { .. } => Phase::Finished,
-            },
+            finished: matches!(entry.state, State::Finished { .. }),
             at: entry.at,
             acknowledged: entry.acknowledged,
             resendable: sealed_result == Some(false),
@@ -165,21 +154,18 @@ impl Journal {
         entry.acknowledged = None;
         let written = self.put(&entry);
         if written.is_err() {
-            self.keep_in_memory(&entry, result);
+            let mut summary = Summary::of(&entry);
+            summary.unsaved = Some(Box::new(result));
+            self.index.insert(id, summary);
         }
         written
     }
 
-    fn keep_in_memory(&mut self, entry: &Entry, result: OrderResult) {
-        let mut summary = Summary::of(entry);
-        summary.unsaved = Some(Box::new(result));
-        self.index.insert(entry.order.id.clone(), summary);
-    }
-
     pub fn acknowledge(&mut self, id: &str) -> Result<(), Problem> {
-        let due = self.index.get(id).is_some_and(|summary| {
-            summary.phase == Phase::Finished && summary.acknowledged.is_none()
-        });
+        let due = self
+            .index
+            .get(id)
+            .is_some_and(|summary| summary.finished && summary.acknowledged.is_none());
         if !due {
             return Ok(());
         }
@@ -197,13 +183,13 @@ impl Journal {
 
     /// Returns the IDs of accepted and running orders, oldest first.
     pub fn unfinished(&self) -> Vec<String> {
-        self.select(|summary| summary.phase != Phase::Finished)
+        self.select(|summary| !summary.finished)
     }
 
     /// Returns the IDs of results that must be resent until the coordinator acknowledges them, oldest first.
     pub fn unacknowledged(&self) -> Vec<String> {
         self.select(|summary| {
-            summary.phase == Phase::Finished && summary.acknowledged.is_none() && summary.resendable
+            summary.finished && summary.acknowledged.is_none() && summary.resendable
         })
     }
 
@@ -228,7 +214,7 @@ impl Journal {
         let mut done: Vec<(i64, String)> = self
             .index
             .iter()
-            .filter(|(_, summary)| summary.phase == Phase::Finished)
+            .filter(|(_, summary)| summary.finished)
             // A sealed result ages from when its order was accepted. The coordinator never asks for one this old.
             .filter_map(|(id, summary)| {
                 let since = summary

@@ -33,15 +33,12 @@ pub fn ca() -> Ca {
 
 fn leaf(usage: Usage, role: Role, id: &str, validity: Duration) -> Leaf {
     Leaf {
-        common_name: id.to_owned(),
-        organization: Vec::new(),
         names: match usage {
             Usage::Client => Vec::new(),
             Usage::Server | Usage::Both => vec![Name::parse("127.0.0.1").expect("name")],
         },
         uri: Some(Identity::new(role, id).expect("identity").to_uri()),
-        usage,
-        validity,
+        ..Leaf::new(id, usage, validity)
     }
 }
 

@@ -8,12 +8,8 @@ use std::time::Duration;
 
 pub fn leaf(common_name: &str, names: &[&str], usage: Usage, validity: Duration) -> Leaf {
     Leaf {
-        common_name: common_name.to_owned(),
-        organization: Vec::new(),
         names: names.iter().map(|it| Name::parse(it).unwrap()).collect(),
-        uri: None,
-        usage,
-        validity,
+        ..Leaf::new(common_name, usage, validity)
     }
 }
 

@@ -138,14 +138,7 @@ impl Ca {
     /// one with two organizational units) yields certificates that no verifier accepts. This detects that at load time.
     fn check_signs(&self) -> Result<()> {
         let key = key::generate()?;
-        let leaf = Leaf {
-            common_name: "self test".to_owned(),
-            organization: Vec::new(),
-            names: Vec::new(),
-            uri: None,
-            usage: Usage::Client,
-            validity: Duration::from_secs(1),
-        };
+        let leaf = Leaf::new("self test", Usage::Client, Duration::from_secs(1));
         let mut params = leaf.params(&key)?;
         params.serial_number = Some(random_serial()?);
         let signed = params
@@ -191,20 +184,16 @@ impl Ca {
     /// names and extensions are ignored.
     pub fn sign_request(&self, csr_pem: &str, leaf: &Leaf, now: SystemTime) -> Result<Issued> {
         let key = csr::requested_key(csr_pem)?;
-        self.sign(&key, leaf, now)
+        self.sign_with(&key, leaf, &[], now)
     }
 
     /// Generates a P-256 key and issues a certificate for it.
     pub fn issue(&self, leaf: &Leaf, now: SystemTime) -> Result<IssuedWithKey> {
         let key = key::generate()?;
         Ok(IssuedWithKey {
-            issued: self.sign(&key, leaf, now)?,
+            issued: self.sign_with(&key, leaf, &[], now)?,
             key_pem: key::to_pem(&key),
         })
-    }
-
-    fn sign(&self, key: &impl PublicKeyData, leaf: &Leaf, now: SystemTime) -> Result<Issued> {
-        self.sign_with(key, leaf, &[], now)
     }
 
     /// Signs with additional key usages besides those that the leaf's key type needs.

@@ -61,6 +61,18 @@ impl fmt::Debug for IssuedWithKey {
 }
 
 impl Leaf {
+    /// A certificate without organizations and alternative names.
+    pub fn new(common_name: &str, usage: Usage, validity: Duration) -> Self {
+        Self {
+            common_name: common_name.to_owned(),
+            organization: Vec::new(),
+            names: Vec::new(),
+            uri: None,
+            usage,
+            validity,
+        }
+    }
+
     fn refuse(&self, reason: impl Into<String>) -> PkiError {
         PkiError::Leaf {
             name: self.common_name.chars().take(300).collect(),

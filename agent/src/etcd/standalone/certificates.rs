@@ -22,13 +22,6 @@ pub const LEAF_VALIDITY: Duration = YEAR;
 /// Preparing a node again reissues a certificate with less validity left than this, because it is due for renewal anyway.
 const MIN_REMAINING: Duration = Duration::from_secs(YEAR.as_secs() / 3);
 
-/// Who may read a key.
-#[derive(Clone, Copy)]
-enum KeyReaders {
-    Etcd,
-    Root,
-}
-
 /// The CA's common name, which identifies its cluster.
 fn common_name(cluster: &ClusterConfig) -> String {
     format!("quorate etcd {}", cluster.id)
@@ -105,33 +98,22 @@ pub fn ensure(
     address: IpAddr,
 ) -> Result<(), Problem> {
     let names = member_sans(cluster, node, address)?;
-    let leaf = |common_name: &str, names: &[Name], usage| Leaf {
-        common_name: common_name.to_owned(),
-        organization: Vec::new(),
-        names: names.to_vec(),
-        uri: None,
-        usage,
-        validity: LEAF_VALIDITY,
-    };
     // etcd's own HTTP gateway calls its gRPC side with the server certificate.
-    let server = leaf(&node.name, &names, Usage::Both);
-    let client = leaf("quorate-agent", &[], Usage::Client);
-    for (file, leaf, readers) in [
-        ("server", &server, KeyReaders::Etcd),
-        ("peer", &server, KeyReaders::Etcd),
-        ("client", &client, KeyReaders::Root),
-    ] {
-        ensure_pair(paths, ca, file, leaf, readers)?;
-    }
-    Ok(())
+    let mut server = Leaf::new(&node.name, Usage::Both, LEAF_VALIDITY);
+    server.names = names;
+    let client = Leaf::new("quorate-agent", Usage::Client, LEAF_VALIDITY);
+    ensure_pair(paths, ca, "server", &server, let_etcd_read_key)?;
+    ensure_pair(paths, ca, "peer", &server, let_etcd_read_key)?;
+    ensure_pair(paths, ca, "client", &client, |_| Ok(()))
 }
 
+/// `own` decides who besides root may read a new key.
 fn ensure_pair(
     paths: &Paths,
     ca: &Ca,
     file: &str,
     leaf: &Leaf,
-    readers: KeyReaders,
+    own: fn(&Path) -> Result<(), Problem>,
 ) -> Result<(), Problem> {
     let pair = Pair::new(make_folder(paths)?, file);
     let (certificate, key) = pair.read()?;
@@ -140,10 +122,7 @@ fn ensure_pair(
         return Ok(());
     }
     let IssuedWithKey { issued, key_pem } = ca.issue(leaf, now).map_err(unusable)?;
-    pair.install(paths, &issued.cert_pem, &key_pem, |key| match readers {
-        KeyReaders::Etcd => let_etcd_read_key(key),
-        KeyReaders::Root => Ok(()),
-    })
+    pair.install(paths, &issued.cert_pem, &key_pem, own)
 }
 
 fn is_current(certificate: &str, key: &str, ca: &Ca, leaf: &Leaf, now: SystemTime) -> bool {
