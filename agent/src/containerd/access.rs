@@ -100,10 +100,7 @@ fn is_foreign(file: &Path) -> bool {
 
 /// The files that earlier settings have left.
 pub fn existing_files(paths: &Paths) -> Vec<PathBuf> {
-    let folders = std::fs::read_dir(paths.at(REGISTRIES))
-        .into_iter()
-        .flatten()
-        .flatten();
+    let folders = files::readable_entries(&paths.at(REGISTRIES));
     let files = folders.flat_map(|it| [CA, SECOND_CA, HOSTS].map(|name| it.path().join(name)));
     files
         .filter(|it| is_ours(it))

@@ -13,8 +13,8 @@ use nix::fcntl::{Flock, FlockArg};
 use quorate_proto::v1::{Code, Problem};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
-use std::fs::{self, File, Metadata};
-use std::io::{BufReader, ErrorKind, Read, Write};
+use std::fs::{self, DirEntry, File, Metadata};
+use std::io::{BufReader, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown, symlink};
 use std::path::{Path, PathBuf};
 
@@ -35,6 +35,20 @@ pub fn read(path: &Path) -> Result<Vec<u8>, Problem> {
 
 pub fn read_text(path: &Path) -> Result<String, Problem> {
     fs::read_to_string(path).map_err(|error| io_problem("read", path, &error))
+}
+
+/// Reads at most `limit` bytes from the offset `start` on.
+pub fn read_at(path: &Path, start: u64, limit: u64) -> std::io::Result<Vec<u8>> {
+    let mut file = File::open(path)?;
+    file.seek(SeekFrom::Start(start))?;
+    let mut bytes = Vec::new();
+    file.take(limit).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+/// The entries of a directory, in no order. Unlike [`entries`], this skips what it cannot read.
+pub fn readable_entries(folder: &Path) -> impl Iterator<Item = DirEntry> + use<> {
+    fs::read_dir(folder).into_iter().flatten().flatten()
 }
 
 /// Replaces the file atomically. Creates missing directories with mode 0755, or 0700 for a private file.
@@ -126,9 +140,7 @@ pub fn rename(from: &Path, to: &Path) -> Result<(), Problem> {
 
 /// Writes only if the content or the mode differs. Returns whether it wrote.
 pub fn write_if_changed(path: &Path, content: &[u8], mode: u32) -> Result<bool, Problem> {
-    let same_mode = fs::metadata(path)
-        .map(|meta| meta.permissions().mode() & 0o7777 == mode)
-        .unwrap_or(false);
+    let same_mode = fs::metadata(path).is_ok_and(|meta| meta.mode() & 0o7777 == mode);
     if same_mode && read_optional(path)?.as_deref() == Some(content) {
         return Ok(false);
     }

@@ -9,7 +9,7 @@ use crate::paths::Paths;
 use nix::fcntl::Flock;
 use quorate_pki::{CertificateInfo, inspect_pem, pair_matches};
 use quorate_proto::v1::Problem;
-use std::fs::{self, File};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
@@ -143,10 +143,7 @@ pub fn complete_all(paths: &Paths) -> Result<(), Problem> {
 fn interrupted(paths: &Paths) -> Vec<Pair> {
     let mut pairs: Vec<Pair> = Vec::new();
     for folder in FOLDERS.map(|folder| paths.at(folder)) {
-        let Ok(entries) = fs::read_dir(&folder) else {
-            continue;
-        };
-        for entry in entries.flatten() {
+        for entry in files::readable_entries(&folder) {
             let name = entry.file_name();
             let stem = name.to_str().and_then(|name| name.strip_prefix(STAGED));
             let stem = stem.and_then(|it| it.strip_suffix(".crt").or(it.strip_suffix(".key")));
@@ -177,6 +174,7 @@ mod tests {
     use crate::testing::temp_root::{mode, temp_paths};
     use quorate_pki::{Ca, IssuedWithKey, Usage};
     use quorate_proto::v1::Code;
+    use std::fs;
     use std::os::unix::fs::PermissionsExt;
     use std::time::{Duration, SystemTime};
 

@@ -3,6 +3,7 @@
 
 use super::record;
 use crate::containerd::{self, live_tasks};
+use crate::host::files::readable_entries;
 use crate::host::service;
 use crate::host::tool::{Output, Tool};
 use crate::json::from_yaml;
@@ -120,9 +121,7 @@ fn ctr(arguments: &[&str]) -> Tool<'static> {
 
 /// The namespace and name of each pod in the kubelet's manifest directory.
 fn static_pods(paths: &Paths) -> Vec<(String, String)> {
-    let folder = std::fs::read_dir(paths.kubernetes().join("manifests"));
-    let files = folder.into_iter().flatten().flatten();
-    files
+    readable_entries(&paths.kubernetes().join("manifests"))
         .filter_map(|file| {
             let text = std::fs::read_to_string(file.path()).ok()?;
             let pod = from_yaml::<Pod>(&text).metadata;

@@ -95,10 +95,7 @@ pub async fn start(context: &Context, config: &Config) -> Result<(), Problem> {
     files::make_folder(&layout.manifests(), 0o700)?;
     phase(context, &["kubelet-start"], &config.for_init()).await?;
     flush(&layout)?;
-    if service::property(UNIT, "UnitFileState").await? != "enabled" {
-        service::enable(UNIT).await?;
-    }
-    Ok(())
+    service::enable(UNIT).await
 }
 
 /// Syncs the kubelet's configuration and certificates to disk.

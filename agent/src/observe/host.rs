@@ -1,6 +1,6 @@
 //! Reports the machine's name, addresses and resources, and the versions of the installed components.
 
-use crate::host::files::nearest_existing;
+use crate::host::files::{nearest_existing, readable_entries};
 use crate::host::machine::{boot_id, hostname, machine_id, read_trimmed};
 use crate::host::tool::Tool;
 use crate::keepalived;
@@ -191,11 +191,7 @@ fn preferred_first(found: &[(String, IpAddr)], local: Option<IpAddr>, routes: &s
 
 /// Lists only interfaces with a device, because those of a pod network may have the same address on every node.
 fn mac_addresses(paths: &Paths) -> Vec<String> {
-    let interfaces = fs::read_dir(paths.at("/sys/class/net"))
-        .into_iter()
-        .flatten();
-    let found: BTreeSet<String> = interfaces
-        .flatten()
+    let found: BTreeSet<String> = readable_entries(&paths.at("/sys/class/net"))
         .map(|it| it.path())
         .filter(|it| it.join("device").exists())
         .filter_map(|it| fs::read_to_string(it.join("address")).ok())

@@ -6,7 +6,7 @@ use crate::link::outbox::Outbox;
 use crate::paths::Paths;
 use quorate_proto::v1::{Activity, Code, OrderProgress, Problem};
 use std::fs::File;
-use std::io::{Read, Seek, SeekFrom, Write};
+use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,8 +16,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 const MAX_FILE: u64 = 1024 * 1024;
 /// The longest line, in bytes.
 const MAX_LINE: usize = 1024;
-/// Bytes read at once.
-const CHUNK: u64 = 64 * 1024;
 /// Precedes an activity in the file. No line contains a control character.
 const ACTIVITY: char = '\t';
 
@@ -139,39 +137,18 @@ impl Progress for FileProgress {
 #[derive(Default)]
 pub struct Tail {
     offset: u64,
-    rest: Vec<u8>,
 }
 
 impl Tail {
-    /// Returns the complete lines written since the last call. A partial line is kept for the next call.
+    /// Returns the complete lines written since the last call. A partial line is left for the next call.
     pub fn read(&mut self, paths: &Paths, id: &str) -> Vec<String> {
-        let mut lines = Vec::new();
-        let Ok(mut file) = File::open(file(paths, id)) else {
-            return lines;
-        };
-        if file.seek(SeekFrom::Start(self.offset)).is_err() {
-            return lines;
-        }
-        while self.offset <= MAX_FILE {
-            let before = self.rest.len();
-            let Ok(read) = (&mut file).take(CHUNK).read_to_end(&mut self.rest) else {
-                self.rest.truncate(before);
-                break;
-            };
-            self.offset += read as u64;
-            if read == 0 {
-                break;
-            }
-            self.split(&mut lines);
-        }
-        lines
-    }
-
-    fn split(&mut self, lines: &mut Vec<String>) {
-        while let Some(end) = self.rest.iter().position(|byte| *byte == b'\n') {
-            let line: Vec<u8> = self.rest.drain(..=end).collect();
-            lines.push(String::from_utf8_lossy(&line[..end]).into_owned());
-        }
+        let left = MAX_FILE.saturating_sub(self.offset);
+        let bytes = files::read_at(&file(paths, id), self.offset, left).unwrap_or_default();
+        let newline = bytes.iter().rposition(|byte| *byte == b'\n');
+        let complete = &bytes[..newline.map_or(0, |at| at + 1)];
+        self.offset += complete.len() as u64;
+        let text = String::from_utf8_lossy(complete);
+        text.lines().map(str::to_owned).collect()
     }
 }
 

@@ -130,10 +130,7 @@ impl Rollback {
 
 /// Forgets all interrupted updates.
 pub fn discard_all(paths: &Paths) -> Result<(), Problem> {
-    match root(paths).exists() {
-        true => files::remove_tree(&root(paths)),
-        false => Ok(()),
-    }
+    files::remove_tree(&root(paths))
 }
 
 fn root(paths: &Paths) -> PathBuf {

@@ -73,10 +73,7 @@ impl SnapshotStore {
 
     fn list(&self) -> Vec<SnapshotInfo> {
         // ULIDs sort by time.
-        let mut found: Vec<SnapshotInfo> =
-            self.ids().iter().filter_map(|id| self.get(id)).collect();
-        found.sort_by(|a, b| a.id.cmp(&b.id));
-        found
+        self.ids().iter().filter_map(|id| self.get(id)).collect()
     }
 
     /// Keeps the newest `kept` complete snapshots and the pinned one, and removes all others and any partial files.
@@ -98,8 +95,7 @@ impl SnapshotStore {
     }
 
     fn ids(&self) -> BTreeSet<String> {
-        let entries = fs::read_dir(&self.folder).into_iter().flatten().flatten();
-        entries
+        files::readable_entries(&self.folder)
             .filter_map(|entry| {
                 let name = entry.file_name();
                 let stem = Path::new(&name).file_stem()?.to_str()?;

@@ -3,10 +3,10 @@
 //! Each line has the CRI format `TIME STREAM TAG TEXT`. The tag `P` marks text that continues in the next line.
 
 use super::{MAX_BYTES, Page, PageBuilder, Range};
+use crate::host::files::{read_at, readable_entries};
 use crate::paths::Paths;
 use quorate_proto::v1::{Code, Problem};
-use std::fs::{self, File, Metadata};
-use std::io::{Read, Seek, SeekFrom};
+use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -134,14 +134,6 @@ fn resume<'a>(files: &'a [LogFile], cursor: &str) -> Option<(&'a LogFile, u64)> 
     }
 }
 
-fn read_at(path: &Path, start: u64, limit: u64) -> std::io::Result<Vec<u8>> {
-    let mut file = File::open(path)?;
-    file.seek(SeekFrom::Start(start))?;
-    let mut bytes = Vec::new();
-    file.take(limit).read_to_end(&mut bytes)?;
-    Ok(bytes)
-}
-
 /// A line without the CRI prefix is skipped: reading began in the middle of it.
 fn add_records(builder: &mut PageBuilder, text: &str) {
     let mut message = String::new();
@@ -205,7 +197,7 @@ fn log_file(name: &str, path: PathBuf) -> Option<LogFile> {
 }
 
 fn entries(folder: &Path) -> impl Iterator<Item = (String, PathBuf)> + use<> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let entries = readable_entries(folder);
     entries.filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry.path())))
 }
 

@@ -1,6 +1,7 @@
 //! Finds this machine's connections to watched endpoints. Connections in pod network namespaces are not visible.
 
 use super::sockets::{Socket, connected_to};
+use crate::host::files::readable_entries;
 use crate::kube::endpoint::HostPort;
 use crate::paths::Paths;
 use nix::unistd::User;
@@ -182,7 +183,7 @@ fn own_inodes(folder: &Path) -> BTreeSet<u64> {
 fn owners(processes: &Path, wanted: &BTreeSet<u64>) -> BTreeMap<u64, String> {
     let mut found = BTreeMap::new();
     let mut left = MAX_SCANNED_FILES;
-    for process in fs::read_dir(processes).into_iter().flatten().flatten() {
+    for process in readable_entries(processes) {
         let name = process.file_name();
         if !name.as_encoded_bytes().iter().all(u8::is_ascii_digit) {
             continue;
@@ -202,8 +203,7 @@ fn owners(processes: &Path, wanted: &BTreeSet<u64>) -> BTreeMap<u64, String> {
 }
 
 fn links(folder: &Path) -> impl Iterator<Item = PathBuf> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    entries.filter_map(|entry| fs::read_link(entry.path()).ok())
+    readable_entries(folder).filter_map(|entry| fs::read_link(entry.path()).ok())
 }
 
 /// Parses a link target such as `socket:[12345]`.

@@ -29,9 +29,7 @@ pub fn find(
     for file in kubeconfigs(paths) {
         match kubeconfig_reference(paths, &file, own) {
             Ok(reference) => found.extend(reference),
-            Err(unreadable) => {
-                problem.get_or_insert(unreadable);
-            }
+            Err(unreadable) => problem = problem.or(Some(unreadable)),
         }
     }
     let mut wanted: Vec<HostPort> = watched.to_vec();
@@ -46,9 +44,7 @@ pub fn find(
     found.extend(in_manifests(paths, &wanted));
     match pending_restarts::load(paths) {
         Ok(due) => found.extend(due.iter().map(|name| restart_pending(name))),
-        Err(unreadable) => {
-            problem.get_or_insert(unreadable);
-        }
+        Err(unreadable) => problem = problem.or(Some(unreadable)),
     }
     (found, problem)
 }
@@ -139,11 +135,7 @@ fn in_manifests(paths: &Paths, wanted: &[HostPort]) -> Vec<EndpointRef> {
 
 /// The sorted regular files with this extension, except hidden ones.
 fn list_files(folder: &Path, suffix: &str) -> Vec<PathBuf> {
-    let Ok(entries) = fs::read_dir(folder) else {
-        return Vec::new();
-    };
-    let mut files: Vec<PathBuf> = entries
-        .flatten()
+    let mut files: Vec<PathBuf> = files::readable_entries(folder)
         .filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."))
         .map(|entry| entry.path())
         .filter(|path| path.extension().is_some_and(|it| it == suffix))

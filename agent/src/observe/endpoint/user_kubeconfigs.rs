@@ -1,5 +1,6 @@
 //! Finds the kubeconfigs of this machine's users that point to this cluster. They are reported and never changed.
 
+use crate::host::files::readable_entries;
 use crate::kube::endpoint::format_host_port;
 use crate::kube::kubeconfig::{server_with_ca, split_url};
 use crate::paths::Paths;
@@ -59,9 +60,7 @@ fn find(paths: &Paths) -> Vec<EndpointRef> {
     let Ok(ca) = fs::read_to_string(paths.kubernetes().join("pki/ca.crt")) else {
         return Vec::new();
     };
-    let placements = fs::read_dir(paths.at("/home")).into_iter().flatten();
-    let mut found: Vec<EndpointRef> = placements
-        .flatten()
+    let mut found: Vec<EndpointRef> = readable_entries(&paths.at("/home"))
         .take(MAX_HOMES)
         .filter_map(|home| {
             let (host, port) = server(&home.path(), &ca)?;
