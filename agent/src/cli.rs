@@ -13,7 +13,6 @@ use clap::{CommandFactory, Parser, Subcommand, ValueEnum};
 use nix::unistd::geteuid;
 use quorate_proto::token::JoinToken;
 use quorate_proto::v1::{Code, Problem};
-use std::future::Future;
 use std::io::{IsTerminal, Read};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};

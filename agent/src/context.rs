@@ -2,10 +2,12 @@
 
 use crate::paths::Paths;
 use quorate_proto::v1::{
-    Activity, ClusterConfig, Code, Distribution, JoinMaterial, NetworkAccess, NodeConfig, Order,
-    OrderResult, OrderStatus, Problem,
+    Activity, ArtifactRef, ClusterConfig, Code, Distribution, JoinMaterial, NetworkAccess,
+    NodeConfig, Order, OrderResult, OrderStatus, Problem,
 };
 use std::net::IpAddr;
+use std::path::PathBuf;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -19,17 +21,14 @@ pub trait Progress: Send + Sync {
 
 /// Fetches artifacts from the coordinator over mTLS, or from a directory in tests. Returns the path of the verified file in the local
 /// cache.
-#[allow(async_fn_in_trait)]
 pub trait Artifacts: Send + Sync {
     fn fetch<'a>(
         &'a self,
-        artifact: &'a quorate_proto::v1::ArtifactRef,
-    ) -> std::pin::Pin<
-        Box<dyn std::future::Future<Output = Result<std::path::PathBuf, Problem>> + Send + 'a>,
-    >;
+        artifact: &'a ArtifactRef,
+    ) -> Pin<Box<dyn Future<Output = Result<PathBuf, Problem>> + Send + 'a>>;
 
     /// How many bytes of the artifact have arrived.
-    fn received(&self, _artifact: &quorate_proto::v1::ArtifactRef) -> u64 {
+    fn received(&self, _artifact: &ArtifactRef) -> u64 {
         0
     }
 }
@@ -123,7 +122,7 @@ pub fn malformed(what: impl Into<String>) -> Problem {
     version_skew(Code::OrderMalformed, what.into())
 }
 
-fn version_skew(code: Code, what: String) -> Problem {
+pub fn version_skew(code: Code, what: String) -> Problem {
     Problem::new(code, what)
         .because("the coordinator and the agent have different versions")
         .next("install the same version of quorate on the coordinator and on this node")

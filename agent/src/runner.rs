@@ -32,7 +32,6 @@ use quorate_proto::v1::{
     self, Code, Delivery, Hello, JoinMaterial, NodeReport, Order, OrderDone, OrderResult,
     OrderStatus, Pace, Problem, Welcome,
 };
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -2,13 +2,13 @@
 
 use super::config::{Generation, HostConfig};
 use super::config_versions::{CRI_V1, IMAGES_V2};
-use super::toml_tables::set;
+use super::toml_tables::{merge_at, set};
 use crate::host::files;
 use crate::paths::Paths;
 use quorate_proto::v1::{NetworkAccess, Problem, Proxy, Registry};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use toml_edit::{Array, DocumentMut, Table, Value};
+use toml_edit::{Array, DocumentMut, Item, Table, Value};
 
 /// It has a directory for each registry, and comes before the host's own.
 const REGISTRIES: &str = "/etc/containerd/quorate-certs.d";
@@ -183,7 +183,7 @@ pub fn drop_in(
     } else {
         IMAGES_V2
     };
-    let mut table = Table::new();
+    let mut settings = Table::new();
     if access
         .registries
         .values()
@@ -193,32 +193,19 @@ pub fn drop_in(
             .config_path()
             .filter(|it| !it.is_empty())
             .unwrap_or(HOSTS_REGISTRIES.to_owned());
-        set(
-            &mut table,
-            &["plugins", plugin, "registry", "config_path"],
-            format!("{REGISTRIES}:{own}"),
-        );
+        let folders = format!("{REGISTRIES}:{own}");
+        set(&mut settings, &["registry", "config_path"], folders);
     }
     for (name, registry) in access
         .registries
         .iter()
         .filter(|(_, it)| !it.username.is_empty())
     {
-        let server = server(name);
-        for (key, value) in [
-            ("username", &registry.username),
-            ("password", &registry.password),
-        ] {
-            set(
-                &mut table,
-                &[
-                    "plugins", plugin, "registry", "configs", server, "auth", key,
-                ],
-                value.as_str(),
-            );
-        }
+        let auth = |key| ["registry", "configs", server(name), "auth", key];
+        set(&mut settings, &auth("username"), registry.username.as_str());
+        set(&mut settings, &auth("password"), registry.password.as_str());
     }
-    if table.is_empty() {
+    if settings.is_empty() {
         return None;
     }
     // From 2.1 on, the default way to pull knows neither credentials nor a second directory.
@@ -227,12 +214,10 @@ pub fn drop_in(
             many_cni_folders: true,
         })
     {
-        set(
-            &mut table,
-            &["plugins", plugin, "use_local_image_pull"],
-            true,
-        );
+        set(&mut settings, &["use_local_image_pull"], true);
     }
+    let mut table = Table::new();
+    merge_at(&mut table, &["plugins", plugin], Item::Table(settings));
     Some(DocumentMut::from(table).to_string())
 }
 

@@ -65,18 +65,15 @@ impl Cri {
         if self.has(name, within).await? {
             return Ok(false);
         }
-        let request = with_image(name);
-        for _ in 1..PULL_ATTEMPTS {
-            if let Ok(()) = self
-                .call(PULL_IMAGE, request.clone(), within / PULL_ATTEMPTS)
-                .await
-            {
-                return Ok(true);
+        let mut attempt = 1;
+        loop {
+            let pull = self.call(PULL_IMAGE, with_image(name), within / PULL_ATTEMPTS);
+            match pull.await {
+                Err(_) if attempt < PULL_ATTEMPTS => tokio::time::sleep(PULL_RETRY).await,
+                last => return last.map(|()| true),
             }
-            tokio::time::sleep(PULL_RETRY).await;
+            attempt += 1;
         }
-        let last = self.call(PULL_IMAGE, request, within / PULL_ATTEMPTS);
-        last.await.map(|()| true)
     }
 
     pub async fn call<Q, R>(

@@ -100,13 +100,8 @@ pub async fn keep(
             hex::encode(&Sha256::digest(format!("{name} {digest}"))[..12])
         );
         let lease = leases.extract_if(.., |it| it.id == id).next();
-        match (
-            images
-                .iter()
-                .find(|it| it.name == *name)
-                .map(|it| it.target.as_ref()),
-            lease,
-        ) {
+        let image = images.iter().find(|it| it.name == *name);
+        match (image.map(|it| it.target.as_ref()), lease) {
             (Some(Some(target)), lease)
                 if target.digest == *digest && (lease.is_none() || verify) =>
             {
@@ -124,16 +119,9 @@ pub async fn keep(
         }
     }
     for Lease { id, .. } in leases {
-        client
-            .call::<_, ()>(
-                DELETE_LEASE,
-                Lease {
-                    id,
-                    ..Lease::default()
-                },
-                TIMEOUT,
-            )
-            .await?;
+        let labels = BTreeMap::new();
+        let request = Lease { id, labels };
+        client.call::<_, ()>(DELETE_LEASE, request, TIMEOUT).await?;
     }
     Ok(missing)
 }
@@ -159,16 +147,11 @@ async fn hold(
         id: target.digest.clone(),
         kind: "content".to_owned(),
     });
-    client
-        .call(
-            ADD_RESOURCE,
-            AddResource {
-                lease: id,
-                resource,
-            },
-            TIMEOUT,
-        )
-        .await
+    let request = AddResource {
+        lease: id,
+        resource,
+    };
+    client.call(ADD_RESOURCE, request, TIMEOUT).await
 }
 
 fn restored(name: &str, digest: &str, lease: &Lease) -> Option<Image> {

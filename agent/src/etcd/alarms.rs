@@ -1,7 +1,7 @@
 //! Clears the alarms that a recovered member inherits. They are stored in etcd's database, so they survive both a forced new cluster and
 //! a restore, and while one is active etcd refuses writes and fails its health check.
 
-use super::{EtcdAccess, EtcdClient, EtcdFailure};
+use super::{EtcdAccess, EtcdClient};
 use crate::context::Context;
 use quorate_proto::etcd::alarm_request::AlarmAction;
 use quorate_proto::etcd::{AlarmMember, AlarmType};
@@ -11,18 +11,12 @@ use quorate_proto::v1::{Code, Problem};
 pub async fn clear(context: &Context, access: &EtcdAccess) -> Result<(), Problem> {
     // Defragmenting a full database takes minutes.
     let client = EtcdClient::new(access, context.time_left());
-    let to_problem = |failure: EtcdFailure| failure.problem();
-    let alarms = client.alarms().await.map_err(to_problem)?;
-    let members = client.member_list(false).await.map_err(to_problem)?;
+    let alarms = client.alarms().await?;
+    let members = client.member_list(false).await?;
     if alarms.is_empty() || members.iter().filter(|it| !it.is_learner).count() > 1 {
         return Ok(());
     }
-    let own = client
-        .status()
-        .await
-        .map_err(to_problem)?
-        .header
-        .unwrap_or_default();
+    let own = client.status().await?.header.unwrap_or_default();
     let is_full = |it: &&AlarmMember| it.alarm() == AlarmType::Nospace;
     let (full, corrupt): (Vec<&AlarmMember>, Vec<&AlarmMember>) = alarms.iter().partition(is_full);
     if corrupt.iter().any(|it| it.member_id == own.member_id) {
@@ -36,8 +30,7 @@ pub async fn clear(context: &Context, access: &EtcdAccess) -> Result<(), Problem
             alarm.alarm().as_str_name(),
             alarm.member_id
         ));
-        let disarmed = client.set_alarm(alarm, AlarmAction::Deactivate).await;
-        disarmed.map_err(to_problem)
+        client.set_alarm(alarm, AlarmAction::Deactivate).await
     };
     // Disarm CORRUPT alarms first, because etcd does not compact while one is active.
     for alarm in corrupt {
@@ -52,7 +45,7 @@ pub async fn clear(context: &Context, access: &EtcdAccess) -> Result<(), Problem
                 failure.problem().what
             ));
         }
-        client.defragment().await.map_err(to_problem)?;
+        client.defragment().await?;
     }
     for alarm in full {
         disarm(alarm).await?;

@@ -12,7 +12,6 @@ use quorate_proto::etcd::{
     MemberPromoteRequest, MemberRemoveRequest, MoveLeaderRequest, PutRequest, RangeRequest,
     SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse,
 };
-use std::future::Future;
 use std::time::Duration;
 use tonic::transport::Channel;
 use tonic::{Response, Status, Streaming};

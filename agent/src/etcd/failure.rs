@@ -48,10 +48,7 @@ impl EtcdFailure {
 
     /// Whether the failure is transient, so that a retry may succeed without intervention.
     pub fn is_transient(&self) -> bool {
-        match self {
-            EtcdFailure::Refused { refusal, .. } => refusal.is_transient(),
-            EtcdFailure::Unreachable { .. } | EtcdFailure::TimedOut { .. } => true,
-        }
+        self.refusal().is_none_or(EtcdRefusal::is_transient)
     }
 
     pub fn problem(&self) -> Problem {

@@ -27,7 +27,7 @@ pub enum EtcdRefusal {
 }
 
 /// The first match wins, so a text must come before any shorter text that it contains.
-const TEXTS: [(&str, EtcdRefusal); 19] = [
+const TEXTS: [(&str, EtcdRefusal); 18] = [
     (
         "re-configuration failed due to not enough started members",
         EtcdRefusal::NotEnoughStarted,
@@ -58,7 +58,6 @@ const TEXTS: [(&str, EtcdRefusal); 19] = [
     ("no leader", EtcdRefusal::NoLeader),
     ("database space exceeded", EtcdRefusal::NoSpace),
     ("corrupt cluster", EtcdRefusal::Corrupt),
-    ("etcdserver: ", EtcdRefusal::Other),
 ];
 
 impl EtcdRefusal {
@@ -67,29 +66,16 @@ impl EtcdRefusal {
         if !text.contains("etcdserver: ") && !text.contains("membership: ") {
             return None;
         }
-        TEXTS
-            .iter()
-            .find(|(part, _)| text.contains(part))
-            .map_or(Some(EtcdRefusal::Other), |(_, refusal)| Some(*refusal))
+        let known = TEXTS.iter().find(|(part, _)| text.contains(part));
+        Some(known.map_or(EtcdRefusal::Other, |(_, refusal)| *refusal))
     }
 
     /// Whether the refusal is transient, so that a retry may succeed without intervention.
     pub fn is_transient(self) -> bool {
-        match self {
-            EtcdRefusal::NoLeader | EtcdRefusal::OutcomeUnknown | EtcdRefusal::NotLeader => true,
-            EtcdRefusal::NotEnoughStarted
-            | EtcdRefusal::Unhealthy
-            | EtcdRefusal::TooManyLearners
-            | EtcdRefusal::LearnerNotReady
-            | EtcdRefusal::NotALearner
-            | EtcdRefusal::LearnerCannotServe
-            | EtcdRefusal::PeerUrlExists
-            | EtcdRefusal::MemberExists
-            | EtcdRefusal::MemberNotFound
-            | EtcdRefusal::NoSpace
-            | EtcdRefusal::Corrupt
-            | EtcdRefusal::Other => false,
-        }
+        matches!(
+            self,
+            EtcdRefusal::NoLeader | EtcdRefusal::OutcomeUnknown | EtcdRefusal::NotLeader
+        )
     }
 }
 

@@ -5,7 +5,7 @@ use crate::host::files;
 use crate::host::tool::{Output, Tool};
 use crate::paths::Paths;
 use crate::state::order_id::is_order_id;
-use crate::state::snapshot_store::{SnapshotStore, is_cluster_id};
+use crate::state::snapshot_store::{SnapshotStore, is_cluster_id, unknown};
 use quorate_proto::v1::{Code, Problem, SnapshotInfo};
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -41,19 +41,12 @@ impl Restorer {
     /// The first of these programs that can restore a snapshot.
     pub async fn find(programs: &[PathBuf]) -> Result<Self, Problem> {
         for program in programs {
-            let asked = tool(program)
-                .arg("--help")
-                .timeout(HELP_TIMEOUT)
-                .run()
-                .await;
-            if let Ok(output) = asked
-                && let Some(bumps) = parse_help(&output)
+            let help = tool(program).arg("--help").timeout(HELP_TIMEOUT);
+            if let Ok(output) = help.run().await
+                && let Some(can_bump) = parse_help(&output)
             {
                 let program = program.clone();
-                return Ok(Restorer {
-                    program,
-                    can_bump: bumps,
-                });
+                return Ok(Restorer { program, can_bump });
             }
         }
         let names: Vec<_> = programs.iter().map(|it| it.display().to_string()).collect();
@@ -135,12 +128,10 @@ fn parse_help(output: &Output) -> Option<bool> {
 /// Looks up a snapshot in the cluster's snapshot store, and verifies its checksum.
 pub fn verified_snapshot(paths: &Paths, cluster: &str, id: &str) -> Result<SnapshotInfo, Problem> {
     if !is_order_id(id) || !is_cluster_id(cluster) {
-        return Err(crate::state::snapshot_store::unknown(id));
+        return Err(unknown(id));
     }
     let store = SnapshotStore::open(paths, cluster)?;
-    let info = store
-        .get(id)
-        .ok_or_else(|| crate::state::snapshot_store::unknown(id))?;
+    let info = store.get(id).ok_or_else(|| unknown(id))?;
     if digest(Path::new(&info.location))? == info.sha256 {
         return Ok(info);
     }

@@ -1,6 +1,7 @@
 //! Renders HAProxy's configuration for an order. Every value is validated, so none can inject a line.
 
 use super::instance::Instance;
+use crate::context::version_skew;
 use crate::paths::Paths;
 use quorate_pki::Name;
 use quorate_proto::kubeadm::LOCAL_PROXY;
@@ -172,17 +173,11 @@ fn proxy(frontend: &Frontend, bind: &str, timing: &str) -> Result<String, Proble
 
 /// Returns the health check's lines for the proxy section and its options for each server.
 fn health_check(frontend: &Frontend) -> Result<(&'static [&'static str], String), Problem> {
-    let unknown = || {
-        Problem::new(
-            Code::LoadBalancerInvalid,
-            format!("unknown health check type {}", frontend.check),
-        )
-        .at(&frontend.name)
-        .because("the coordinator and the agent have different versions")
-        .next("install the same version of quorate on the coordinator and on this node")
-    };
-    match HealthCheck::try_from(frontend.check).map_err(|_| unknown())? {
-        HealthCheck::Unspecified => Err(unknown()),
+    match frontend.check() {
+        HealthCheck::Unspecified => {
+            let what = format!("unknown health check type {}", frontend.check);
+            Err(version_skew(Code::LoadBalancerInvalid, what).at(&frontend.name))
+        }
         HealthCheck::Tcp => Ok((&[], format!(" {PLAIN_CHECK_TIMING}"))),
         HealthCheck::Readyz => Ok((
             &["option httpchk GET /readyz", "http-check expect status 200"],
@@ -257,10 +252,7 @@ fn valid_name<'a>(
     extra: &[u8],
     max_len: usize,
 ) -> Result<&'a str, Problem> {
-    let begins = text
-        .bytes()
-        .next()
-        .is_some_and(|b| b.is_ascii_alphanumeric());
+    let begins = text.starts_with(|first: char| first.is_ascii_alphanumeric());
     let plain = text
         .bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || extra.contains(&byte));

@@ -90,23 +90,21 @@ pub fn parse(table: &str) -> Option<Vec<Row>> {
 
 /// Splits a CSV line. A quoted field may contain commas and doubled quotes.
 fn fields(line: &str) -> Vec<String> {
-    let mut fields = vec![String::new()];
+    let (mut fields, mut field) = (Vec::new(), String::new());
     let mut quoted = false;
     let mut characters = line.chars().peekable();
     while let Some(character) = characters.next() {
-        let Some(field) = fields.last_mut() else {
-            break;
-        };
         match character {
             '"' if quoted && characters.peek() == Some(&'"') => {
                 characters.next();
                 field.push('"');
             }
             '"' => quoted = !quoted,
-            ',' if !quoted => fields.push(String::new()),
+            ',' if !quoted => fields.push(std::mem::take(&mut field)),
             other => field.push(other),
         }
     }
+    fields.push(field);
     fields
 }
 

@@ -112,10 +112,8 @@ impl<'a> Tool<'a> {
             })
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
+            .envs(self.environment)
             .kill_on_drop(true);
-        for (key, value) in &self.environment {
-            command.env(key, value);
-        }
         let mut child = command.spawn().map_err(|error| {
             Problem::new(
                 Code::ToolMissing,

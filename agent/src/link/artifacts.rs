@@ -14,7 +14,6 @@ use cache::{CacheEntry, Digest, Download};
 use quorate_proto::v1::agent_client::AgentClient;
 use quorate_proto::v1::{ArtifactRef, Code, FetchArtifactRequest, Problem};
 use std::error::Error;
-use std::future::Future;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::time::Duration;

@@ -74,24 +74,17 @@ impl LinkFailure {
 }
 
 fn code_problem(status: &Status) -> Problem {
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "gRPC has a fixed set of codes"
+    )]
     let code = match status.code() {
         tonic::Code::Unauthenticated => Code::NotAuthenticated,
         tonic::Code::PermissionDenied => Code::NotPermitted,
         tonic::Code::Unavailable => Code::CoordinatorUnavailable,
         tonic::Code::ResourceExhausted => Code::CoordinatorBusy,
         tonic::Code::Unimplemented => Code::VersionMismatch,
-        tonic::Code::Ok
-        | tonic::Code::Cancelled
-        | tonic::Code::Unknown
-        | tonic::Code::InvalidArgument
-        | tonic::Code::DeadlineExceeded
-        | tonic::Code::NotFound
-        | tonic::Code::AlreadyExists
-        | tonic::Code::FailedPrecondition
-        | tonic::Code::Aborted
-        | tonic::Code::OutOfRange
-        | tonic::Code::Internal
-        | tonic::Code::DataLoss => Code::CoordinatorError,
+        _ => Code::CoordinatorError,
     };
     let details = details(status);
     let next = match details.next.as_str() {

@@ -14,7 +14,6 @@ use quorate_proto::v1::{
     Pace, Problem, Welcome,
 };
 use std::collections::VecDeque;
-use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
 use tokio::sync::mpsc::{self, Sender};

@@ -8,7 +8,6 @@ use quorate_proto::limits::EPOCH_RESTORE_SHIFT;
 use quorate_proto::v1::Hello;
 use quorate_proto::v1::agent_client::AgentClient;
 use quorate_proto::v1::agent_message::Message as FromAgent;
-use std::future::Future;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 

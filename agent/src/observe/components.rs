@@ -1,6 +1,7 @@
 //! The health of DNS, kube-proxy, the add-ons and this node's controllers. It takes a dozen API calls and a DNS query, so it is read in
 //! the background, and a report carries the last result.
 
+use crate::findings::warning;
 use crate::kube::api::Api;
 use crate::kube::health::findings;
 use crate::kube::kubeconfig::Kubeconfig;
@@ -120,11 +121,7 @@ fn unknown(cause: Problem) -> Reading {
     .because(cause.what)
     .next("check the API server of this node");
     Reading {
-        own: vec![Finding {
-            name: CheckName::Components.to_string(),
-            severity: Severity::Warning as i32,
-            problem: Some(problem),
-        }],
+        own: vec![warning(CheckName::Components, problem)],
         ..Reading::default()
     }
 }

@@ -107,9 +107,7 @@ fn member(member: Member) -> EtcdMember {
 
 fn alarm(alarm: AlarmMember) -> EtcdAlarm {
     let kind = match AlarmType::try_from(alarm.alarm) {
-        Ok(AlarmType::Nospace) => "NOSPACE".to_owned(),
-        Ok(AlarmType::Corrupt) => "CORRUPT".to_owned(),
-        Ok(AlarmType::None) => "NONE".to_owned(),
+        Ok(known) => known.as_str_name().to_owned(),
         Err(_) => format!("alarm {}", alarm.alarm),
     };
     EtcdAlarm {

@@ -51,16 +51,13 @@ pub async fn view(
 
 async fn api_view(paths: &Paths) -> KubeView {
     let mut view = KubeView::default();
-    let result = timeout(TIMEOUT, query(paths, &mut view)).await;
-    let result = result.unwrap_or_else(|_| {
-        Err(Problem::new(
+    view.api_problem = match timeout(TIMEOUT, query(paths, &mut view)).await {
+        Ok(result) => result.err(),
+        Err(_) => Some(Problem::new(
             Code::NoAnswer,
             "kube-apiserver did not respond within 2 s",
-        ))
-    });
-    if let Err(problem) = result {
-        view.api_problem = Some(problem);
-    }
+        )),
+    };
     view
 }
 

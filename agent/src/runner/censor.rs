@@ -22,36 +22,23 @@ pub struct Censor {
 impl Censor {
     pub fn new(material: Option<&JoinMaterial>, progress: Arc<dyn Progress>) -> Self {
         let mut known = BTreeSet::new();
-        let access = material.and_then(|it| it.access.as_ref());
-        known.extend(
-            access
-                .iter()
-                .flat_map(|it| it.registries.values())
-                .map(|it| it.password.clone()),
-        );
+        if let Some(access) = material.and_then(|it| it.access.as_ref()) {
+            known.extend(access.registries.values().map(|it| it.password.clone()));
+        }
         if let Some(parts) = material.and_then(|it| it.withheld.as_ref()) {
             known.extend(parts.apt_login.rsplit(':').next().map(str::to_owned));
             let mut values = BTreeSet::new();
-            for text in parts
-                .manifests
-                .iter()
-                .flat_map(|it| &it.chart)
-                .flat_map(|it| &it.values)
-            {
-                strings(
-                    &serde_saphyr::from_str(text).unwrap_or_default(),
-                    &mut values,
-                );
+            let charts = || parts.manifests.iter().flat_map(|it| &it.chart);
+            for text in charts().flat_map(|it| &it.values) {
+                let document = serde_saphyr::from_str(text).unwrap_or_default();
+                strings(&document, &mut values);
             }
             // A release's name and namespace are shown anyway, and advice needs them.
             for addon in &parts.manifests {
                 values.remove(&addon.name);
-                values.retain(|it| {
-                    addon
-                        .chart
-                        .as_ref()
-                        .is_none_or(|chart| chart.namespace != *it)
-                });
+            }
+            for chart in charts() {
+                values.remove(&chart.namespace);
             }
             known.append(&mut values);
         }
@@ -73,12 +60,8 @@ impl Censor {
     }
 
     fn text(&self, text: &str) -> String {
-        redact(
-            &self
-                .known
-                .iter()
-                .fold(text.to_owned(), |text, it| without(&text, it)),
-        )
+        let known = self.known.iter();
+        redact(&known.fold(text.to_owned(), |text, it| without(&text, it)))
     }
 }
 

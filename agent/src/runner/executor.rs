@@ -5,7 +5,6 @@ use super::censor::Censor;
 use crate::context::{Artifacts, Context, Done, Progress};
 use crate::paths::Paths;
 use quorate_proto::v1::{Code, JoinMaterial, Order, OrderResult, OrderStatus, Problem};
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -28,13 +28,8 @@ pub struct HostState {
 }
 
 pub fn recover(entry: &Entry, timeout: Duration, found: HostState) -> Recovery {
-    let (in_unit, sealed_result) = entry
-        .order
-        .action
-        .as_ref()
-        .map_or((false, false), |action| {
-            (action.runs_in_unit(), action.result_is_sealed())
-        });
+    let action = entry.order.action.as_ref();
+    let in_unit = action.is_some_and(|it| it.runs_in_unit());
     let started = match &entry.state {
         State::Finished { .. } => return Recovery::Nothing,
         State::Accepted => false,
@@ -43,7 +38,7 @@ pub fn recover(entry: &Entry, timeout: Duration, found: HostState) -> Recovery {
     if started && in_unit && found.unit_active {
         return Recovery::Attach;
     }
-    if sealed_result {
+    if action.is_some_and(|it| it.result_is_sealed()) {
         return Recovery::Forget;
     }
     if started && !in_unit {

@@ -5,7 +5,6 @@ use crate::kube::testing::FakeApi;
 use crate::paths::Paths;
 use quorate_proto::v1::{Activity, ArtifactRef, ClusterConfig, Order, Problem};
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};

@@ -58,21 +58,14 @@ pub fn inspect_request(csr_pem: &str) -> Result<CsrContents> {
 
 impl CsrContents {
     fn add_name(&mut self, name: &GeneralName<'_>) {
-        let read = match name {
-            GeneralName::DNSName(host) => Some(Name::Dns(host.to_ascii_lowercase())),
-            GeneralName::IPAddress(octets) => der::ip_address(octets).map(Name::Ip),
-            GeneralName::URI(_)
-            | GeneralName::OtherName(..)
-            | GeneralName::RFC822Name(_)
-            | GeneralName::X400Address(_)
-            | GeneralName::DirectoryName(_)
-            | GeneralName::EDIPartyName(_)
-            | GeneralName::RegisteredID(_)
-            | GeneralName::Invalid(..) => None,
-        };
-        match read {
-            Some(name) => self.names.push(name),
-            None => self.other_names += 1,
+        if let GeneralName::DNSName(host) = name {
+            self.names.push(Name::Dns(host.to_ascii_lowercase()));
+        } else if let GeneralName::IPAddress(octets) = name
+            && let Some(ip) = der::ip_address(octets)
+        {
+            self.names.push(Name::Ip(ip));
+        } else {
+            self.other_names += 1;
         }
     }
 }

@@ -62,18 +62,13 @@ pub fn inspect_der(bytes: &[u8]) -> Result<CertificateInfo> {
     let mut names = Vec::new();
     let mut uris = Vec::new();
     for name in der::subject_names(&cert)? {
-        match name {
-            GeneralName::DNSName(host) => names.push(Name::Dns((*host).to_owned())),
-            GeneralName::URI(uri) => uris.push((*uri).to_owned()),
-            GeneralName::IPAddress(octets) => names.push(Name::Ip(address(&cert, octets)?)),
-            // quorate does not use these.
-            GeneralName::OtherName(..)
-            | GeneralName::RFC822Name(_)
-            | GeneralName::X400Address(_)
-            | GeneralName::DirectoryName(_)
-            | GeneralName::EDIPartyName(_)
-            | GeneralName::RegisteredID(_)
-            | GeneralName::Invalid(..) => {}
+        // quorate does not use the other kinds of names.
+        if let GeneralName::DNSName(host) = name {
+            names.push(Name::Dns((*host).to_owned()));
+        } else if let GeneralName::URI(uri) = name {
+            uris.push((*uri).to_owned());
+        } else if let GeneralName::IPAddress(octets) = name {
+            names.push(Name::Ip(address(&cert, octets)?));
         }
     }
     let subject = cert.subject();

@@ -117,25 +117,16 @@ pub fn render(
 
 /// Reads the identity from a file. `None` if quorate did not write the file.
 pub fn identity(text: &str) -> Option<Identity> {
-    let after = |prefix: &str| {
-        text.lines()
-            .find_map(|line| line.strip_prefix(prefix))
-            .map(str::to_owned)
-    };
     Some(Identity {
-        cluster: after("# cluster ")?,
-        member: after("# member ")?,
+        cluster: after(text, "# cluster ")?.to_owned(),
+        member: after(text, "# member ")?.to_owned(),
     })
 }
 
 /// Rewrites the file for a member that has its data, by removing the other initial members. If the data is lost, etcd then refuses
 /// to start. It would otherwise rejoin without the writes that it has acknowledged, and corrupt the cluster.
 pub fn without_initial_peers(text: &str) -> String {
-    let value = |name: &str| {
-        text.lines()
-            .find_map(|line| line.strip_prefix(name))
-            .unwrap_or_default()
-    };
+    let value = |name| after(text, name).unwrap_or_default();
     let name = value("ETCD_NAME=");
     let peer_url = value("ETCD_INITIAL_ADVERTISE_PEER_URLS=");
     let line = |line: &str| {
@@ -181,19 +172,21 @@ pub fn with_force_flag(text: &str, recovery: &str) -> String {
 
 /// Rewrites the file for a member whose data already is a single-member cluster, as after a snapshot restore.
 pub fn as_restored(text: &str, recovery: &str) -> String {
-    let kept = without_force_flag(text);
-    let kept: String = kept
-        .lines()
-        .filter(|line| !line.starts_with(RECOVERY))
-        .flat_map(|line| [line, "\n"])
-        .collect();
+    let kept = without(&without_force_flag(text), RECOVERY);
     format!("{}{RECOVERY}{recovery}\n", without_initial_peers(&kept))
 }
 
 pub fn without_force_flag(text: &str) -> String {
-    let kept = text
-        .lines()
-        .filter(|line| !line.starts_with("ETCD_FORCE_NEW_CLUSTER="));
+    without(text, "ETCD_FORCE_NEW_CLUSTER=")
+}
+
+/// The rest of the first line with this prefix.
+fn after<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
+    text.lines().find_map(|line| line.strip_prefix(prefix))
+}
+
+fn without(text: &str, prefix: &str) -> String {
+    let kept = text.lines().filter(|line| !line.starts_with(prefix));
     kept.flat_map(|line| [line, "\n"]).collect()
 }
 

@@ -6,7 +6,6 @@ use crate::context::Context;
 use crate::etcd::{EtcdAccess, EtcdClient, metrics};
 use crate::net::http::plain_get;
 use quorate_proto::v1::{Code, Problem};
-use std::future::Future;
 use std::time::{Duration, Instant};
 
 /// A member of a small cluster answers within 100 ms of its start.

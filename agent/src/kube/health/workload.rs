@@ -218,12 +218,8 @@ pub async fn read_pods(api: &mut Api, objects: &[Pod]) -> Result<Vec<PodHealth>,
         .iter()
         .filter_map(|it| PodHealth::read(it, now))
         .collect();
-    let mut explained = 0;
-    for pod in &mut pods {
-        if pod.state != State::Creating || explained == PODS_EXPLAINED {
-            continue;
-        }
-        explained += 1;
+    let creating = pods.iter_mut().filter(|it| it.state == State::Creating);
+    for pod in creating.take(PODS_EXPLAINED) {
         let (namespace, uid) = (&pod.namespace, &pod.uid);
         let path = format!(
             "/api/v1/namespaces/{namespace}/events?fieldSelector=involvedObject.uid%3D{uid}"
@@ -287,14 +283,10 @@ pub fn explain(pod: &PodHealth, failure: &PodFailure, lines: &[String]) -> Probl
             format!("the sandbox of {name} cannot be created"),
         ),
     };
-    let next = match failure.kind {
-        FailureKind::Image => {
-            "correct the image name, or add the image with `quorate artifacts add`, then apply the cluster file again"
-        }
-        FailureKind::Crash { .. }
-        | FailureKind::Create
-        | FailureKind::Mount
-        | FailureKind::Sandbox => "correct the cause, then apply the cluster file again",
+    let next = if failure.kind == FailureKind::Image {
+        "correct the image name, or add the image with `quorate artifacts add`, then apply the cluster file again"
+    } else {
+        "correct the cause, then apply the cluster file again"
     };
     let lines = [lines, &[redact(&failure.message)]].concat();
     Problem::new(code, what)

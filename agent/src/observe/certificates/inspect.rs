@@ -40,10 +40,9 @@ fn read(source: &Source) -> Result<Pems, Problem> {
     }
     let text = Zeroizing::new(files::read_text(&source.path)?);
     let key = match &source.key {
-        KeyLocation::Unchecked => None,
+        KeyLocation::Unchecked | KeyLocation::Kubeconfig => None,
         KeyLocation::SameFile => Some(text.clone()),
         KeyLocation::File(path) => Some(Zeroizing::new(files::read_text(path)?)),
-        KeyLocation::Kubeconfig => None,
     };
     Ok(Pems {
         certificate: text.as_str().to_owned(),

@@ -53,29 +53,19 @@ impl ObjectCache {
             return (Some(cache.reported()), None);
         }
         let began = Instant::now();
-        let read = match timeout(TIMEOUT, read(paths)).await {
-            Ok(read) => read,
-            Err(_) => Err(Problem::new(
-                Code::NoAnswer,
-                "kube-apiserver did not return the cluster's objects within 2 s",
-            )),
+        let answer = timeout(TIMEOUT, read(paths)).await;
+        self.cache = None;
+        let view = match answer {
+            Ok(Ok(view)) => view,
+            Ok(Err(problem)) => return (None, Some(problem)),
+            Err(_) => {
+                let what = "kube-apiserver did not return the cluster's objects within 2 s";
+                return (None, Some(Problem::new(Code::NoAnswer, what)));
+            }
         };
-        match read {
-            Ok(view) => {
-                let cache = Cached {
-                    began,
-                    took: began.elapsed(),
-                    view,
-                };
-                let reported = cache.reported();
-                self.cache = Some(cache);
-                (Some(reported), None)
-            }
-            Err(problem) => {
-                self.cache = None;
-                (None, Some(problem))
-            }
-        }
+        let took = began.elapsed();
+        let cache = self.cache.insert(Cached { began, took, view });
+        (Some(cache.reported()), None)
     }
 }
 
