@@ -4,6 +4,7 @@ use super::EtcdAccess;
 use crate::testing::fixtures::leaf;
 use quorate_pki::{Ca, Usage};
 use quorate_proto::v1::MemberAddress;
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -22,13 +23,11 @@ pub struct TestCluster {
     folder: tempfile::TempDir,
     signer: Ca,
     network: (u8, u8),
-    pub members: Vec<TestMember>,
+    members: BTreeMap<u8, Process>,
 }
 
-pub struct TestMember {
-    pub name: String,
-    process: Option<Child>,
-}
+/// It is killed on drop.
+struct Process(Child);
 
 pub fn require_etcd() {
     assert!(
@@ -51,7 +50,7 @@ impl TestCluster {
             folder: tempfile::tempdir().unwrap(),
             signer: Ca::create("test etcd", HOUR, SystemTime::now()).unwrap(),
             network: unique_network(),
-            members: Vec::new(),
+            members: BTreeMap::new(),
         };
         let first = cluster.address(1);
         cluster.launch(1, &[first]);
@@ -79,7 +78,7 @@ impl TestCluster {
         let file = |name: &str, text: &str| {
             let path = home.join(name);
             fs::write(&path, text).unwrap();
-            path
+            path.display().to_string()
         };
         let ca = file("ca.crt", self.signer.cert_pem());
         let certificate = file("both.crt", &pair.issued.cert_pem);
@@ -109,28 +108,15 @@ impl TestCluster {
             .args(["--initial-cluster", &initial.join(",")])
             .args(["--initial-cluster-state", state])
             .args(["--client-cert-auth", "--peer-client-cert-auth"])
-            .arg("--trusted-ca-file")
-            .arg(&ca)
-            .arg("--peer-trusted-ca-file")
-            .arg(&ca)
-            .arg("--cert-file")
-            .arg(&certificate)
-            .arg("--key-file")
-            .arg(&key)
-            .arg("--peer-cert-file")
-            .arg(&certificate)
-            .arg("--peer-key-file")
-            .arg(&key)
+            .args(["--trusted-ca-file", &ca, "--peer-trusted-ca-file", &ca])
+            .args(["--cert-file", &certificate, "--key-file", &key])
+            .args(["--peer-cert-file", &certificate, "--peer-key-file", &key])
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(log)
             .spawn()
             .unwrap();
-        self.members.retain(|member| member.name != name);
-        self.members.push(TestMember {
-            name,
-            process: Some(process),
-        });
+        self.members.insert(number, Process(process));
     }
 
     /// Waits until the member answers a status call.
@@ -173,25 +159,14 @@ impl TestCluster {
 
     /// Kills the member's process; its data stays.
     pub fn kill(&mut self, number: u8) {
-        let name = format!("n{number}");
-        for member in self.members.iter_mut().filter(|m| m.name == name) {
-            member.stop();
-        }
+        self.members.remove(&number);
     }
 }
 
-impl TestMember {
-    fn stop(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
-    }
-}
-
-impl Drop for TestMember {
+impl Drop for Process {
     fn drop(&mut self) {
-        self.stop();
+        let _ = self.0.kill();
+        let _ = self.0.wait();
     }
 }
 

@@ -3,6 +3,7 @@
 use crate::host::files;
 use crate::paths::Paths;
 use crate::testing::fixtures::leaf;
+use crate::testing::temp_root::temp_paths;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http_body_util::{BodyExt, Full};
@@ -34,8 +35,7 @@ pub struct FakeApi {
 impl FakeApi {
     /// Listens on the loopback address, and writes a control plane's kubeconfigs under `paths` that point to it.
     pub async fn start() -> Self {
-        let root = tempfile::tempdir().expect("folder");
-        let paths = Paths::under(root.path());
+        let (root, paths) = temp_paths();
         let ca = Ca::create("kubernetes", DAY, SystemTime::now()).expect("CA");
         let issue = |usage, names: &[&str]| {
             let leaf = leaf("test", names, usage, DAY);
@@ -136,12 +136,8 @@ async fn answer(
         before(&method, &path, &mut objects);
     }
     let whole = path.strip_suffix("/status").unwrap_or(&path);
-    if let Some(answered) = collection(&method, &path, &body, &mut objects) {
-        let mut response = Response::new(Full::new(answered.1.to_string().into()));
-        *response.status_mut() = hyper::StatusCode::from_u16(answered.0).expect("status");
-        return Ok(response);
-    }
-    let (status, value) = match (method, objects.get_mut(whole)) {
+    let answered = collection(&method, &path, &body, &mut objects);
+    let (status, value) = answered.unwrap_or_else(|| match (method, objects.get_mut(whole)) {
         (_, None) => (404, json!({"message": "not found"})),
         (Method::PATCH | Method::DELETE, Some(object)) if uid_differs(object, &body) => {
             (409, json!({"message": "another uid"}))
@@ -152,7 +148,7 @@ async fn answer(
             (200, json!({}))
         }
         (_, Some(object)) => (200, object.clone()),
-    };
+    });
     let mut response = Response::new(Full::new(value.to_string().into()));
     *response.status_mut() = hyper::StatusCode::from_u16(status).expect("status");
     Ok(response)
