@@ -154,11 +154,15 @@ impl Journal {
         entry.acknowledged = None;
         let written = self.put(&entry);
         if written.is_err() {
-            let mut summary = Summary::of(&entry);
-            summary.unsaved = Some(Box::new(result));
-            self.index.insert(id, summary);
+            self.keep_in_memory(&entry, result);
         }
         written
+    }
+
+    fn keep_in_memory(&mut self, entry: &Entry, result: OrderResult) {
+        let mut summary = Summary::of(entry);
+        summary.unsaved = Some(Box::new(result));
+        self.index.insert(entry.order.id.clone(), summary);
     }
 
     pub fn acknowledge(&mut self, id: &str) -> Result<(), Problem> {
