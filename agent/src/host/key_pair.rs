@@ -29,15 +29,6 @@ pub struct Pair {
     stem: String,
 }
 
-/// The changes on disk, in order. Tests interrupt the installation before each one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Effect {
-    StageKey,
-    StageCertificate,
-    InstallKey,
-    InstallCertificate,
-}
-
 impl Pair {
     pub fn new(folder: impl Into<PathBuf>, stem: &str) -> Self {
         Pair {
@@ -78,30 +69,16 @@ impl Pair {
     ) -> Result<(), Problem> {
         let _lock = lock(paths)?;
         self.complete()?;
-        self.install_until(certificate, key, own, |_| Ok(()))
-    }
-
-    fn install_until(
-        &self,
-        certificate: &str,
-        key: &str,
-        own: impl Fn(&Path) -> Result<(), Problem>,
-        before: impl Fn(Effect) -> Result<(), Problem>,
-    ) -> Result<(), Problem> {
         let staged = self.staged();
-        before(Effect::StageKey)?;
         stage(&staged.key(), &self.key(), key, 0o600)?;
         own(&staged.key())?;
-        before(Effect::StageCertificate)?;
         stage(
             &staged.certificate(),
             &self.certificate(),
             certificate,
             0o644,
         )?;
-        before(Effect::InstallKey)?;
         files::rename(&staged.key(), &self.key())?;
-        before(Effect::InstallCertificate)?;
         files::rename(&staged.certificate(), &self.certificate())
     }
 
@@ -170,21 +147,18 @@ pub fn first_certificate(pem: &str) -> Option<CertificateInfo> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::host::fault_injection;
     use crate::testing::fixtures::leaf;
     use crate::testing::temp_root::{mode, temp_paths};
     use quorate_pki::{Ca, IssuedWithKey, Usage};
-    use quorate_proto::v1::Code;
     use std::fs;
     use std::os::unix::fs::PermissionsExt;
+    use std::panic::{AssertUnwindSafe, catch_unwind};
     use std::time::{Duration, SystemTime};
 
     const DAY: Duration = Duration::from_secs(24 * 3600);
-    const EFFECTS: [Effect; 4] = [
-        Effect::StageKey,
-        Effect::StageCertificate,
-        Effect::InstallKey,
-        Effect::InstallCertificate,
-    ];
+    /// Two files are staged and then renamed.
+    const EFFECTS: usize = 4;
 
     fn issue() -> IssuedWithKey {
         let ca = Ca::create("ca", DAY, SystemTime::now()).unwrap();
@@ -198,15 +172,15 @@ mod tests {
     }
 
     /// Starts an installation that is killed before `effect`.
-    fn install_until(pair: &Pair, new: &IssuedWithKey, effect: Effect) -> Result<(), Problem> {
-        let killed = || Problem::new(Code::Killed, "killed");
-        let kill = |at| if at == effect { Err(killed()) } else { Ok(()) };
-        pair.install_until(&new.issued.cert_pem, &new.key_pem, |_| Ok(()), kill)
+    fn install_until(pair: &Pair, paths: &Paths, new: &IssuedWithKey, effect: usize) {
+        fault_injection::begin(|_| true, |_, _| None, Some(effect));
+        let stopped = catch_unwind(AssertUnwindSafe(|| install(pair, paths, new)));
+        assert!(fault_injection::end().killed && stopped.is_err());
     }
 
     #[test]
     fn the_pair_is_repaired_after_a_kill_before_any_effect() {
-        for (number, effect) in EFFECTS.into_iter().enumerate() {
+        for effect in 0..EFFECTS {
             let (_root, paths) = temp_paths();
             let folder = paths.at(FOLDERS[1]);
             files::make_folder(&folder, 0o755).unwrap();
@@ -215,16 +189,15 @@ mod tests {
             install(&pair, &paths, &old);
             assert_eq!(mode(&pair.key()), 0o600);
             fs::set_permissions(pair.key(), fs::Permissions::from_mode(0o640)).unwrap();
-            let stopped = install_until(&pair, &new, effect);
-            assert_eq!(stopped.unwrap_err().code, "killed");
-            assert_eq!(has_interrupted(&paths), number > 0, "{effect:?}");
+            install_until(&pair, &paths, &new, effect);
+            assert_eq!(has_interrupted(&paths), effect > 0, "{effect:?}");
 
             complete_all(&paths).unwrap();
             complete_all(&paths).unwrap();
             let (certificate, key) = pair.read().unwrap();
             assert!(pair_matches(&certificate, &key), "{effect:?}");
             let is_new = certificate == new.issued.cert_pem;
-            assert_eq!(is_new, effect == Effect::InstallCertificate);
+            assert_eq!(is_new, effect == EFFECTS - 1);
             assert_eq!(fs::read_dir(&folder).unwrap().count(), 2, "{effect:?}");
             assert_eq!(mode(&pair.key()), 0o640, "{effect:?}");
             assert_eq!(mode(&pair.certificate()), 0o644);
@@ -233,11 +206,11 @@ mod tests {
 
     #[test]
     fn a_pair_can_be_installed_after_a_kill() {
-        for effect in EFFECTS {
+        for effect in 0..EFFECTS {
             let (_root, paths) = temp_paths();
             let pair = Pair::new(paths.at(FOLDERS[0]), "apiserver");
             let (lost, new) = (issue(), issue());
-            let _ = install_until(&pair, &lost, effect);
+            install_until(&pair, &paths, &lost, effect);
             install(&pair, &paths, &new);
             let (certificate, key) = pair.read().unwrap();
             assert_eq!(certificate, new.issued.cert_pem);
