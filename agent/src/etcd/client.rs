@@ -194,10 +194,7 @@ impl EtcdClient {
         match tokio::time::timeout(self.timeout, future).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => Err(EtcdFailure::from_status(&status, &self.member)),
-            Err(_) => Err(EtcdFailure::TimedOut {
-                within: self.timeout,
-                member: self.member.clone(),
-            }),
+            Err(_) => Err(EtcdFailure::timed_out(self.timeout, &self.member)),
         }
     }
 }

@@ -10,70 +10,54 @@ const CHECK_QUORUM: &str =
 const CLIENT_REJECTED: &str = "etcd rejects the agent's client certificate";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum EtcdFailure {
-    /// etcd rejected the request.
-    Refused {
-        refusal: EtcdRefusal,
-        text: String,
-        member: String,
-    },
-    /// The connection failed or broke. A request in flight may have taken effect.
-    Unreachable { text: String, member: String },
-    /// The request timed out, and may have taken effect.
-    TimedOut { within: Duration, member: String },
+pub struct EtcdFailure {
+    /// `None` if the connection failed or broke, or the request timed out. The request may then have taken effect.
+    refusal: Option<EtcdRefusal>,
+    problem: Box<Problem>,
 }
 
 impl EtcdFailure {
     pub fn from_status(status: &tonic::Status, member: &str) -> Self {
-        let text = with_causes(status);
-        match EtcdRefusal::classify(status.message()) {
-            Some(refusal) => EtcdFailure::Refused {
-                refusal,
-                text: status.message().to_owned(),
-                member: member.to_owned(),
-            },
-            None => EtcdFailure::Unreachable {
-                text,
-                member: member.to_owned(),
-            },
+        let refusal = EtcdRefusal::classify(status.message());
+        let problem = match refusal {
+            Some(refusal) => refused(refusal, status.message()),
+            None => unreachable(&with_causes(status)),
+        };
+        let problem = Box::new(problem.at(member));
+        EtcdFailure { refusal, problem }
+    }
+
+    pub fn timed_out(within: Duration, member: &str) -> Self {
+        let what = format!("etcd did not respond within {} ms", within.as_millis());
+        let problem = Problem::new(Code::EtcdNoAnswer, what)
+            .at(member)
+            .because("the cluster has no quorum, or the disk is slow")
+            .next(CHECK_QUORUM);
+        EtcdFailure {
+            refusal: None,
+            problem: Box::new(problem),
         }
     }
 
     pub fn refusal(&self) -> Option<EtcdRefusal> {
-        match self {
-            EtcdFailure::Refused { refusal, .. } => Some(*refusal),
-            EtcdFailure::Unreachable { .. } | EtcdFailure::TimedOut { .. } => None,
-        }
+        self.refusal
     }
 
     /// Whether the failure is transient, so that a retry may succeed without intervention.
     pub fn is_transient(&self) -> bool {
-        self.refusal().is_none_or(EtcdRefusal::is_transient)
+        self.refusal.is_none_or(EtcdRefusal::is_transient)
     }
 
     pub fn problem(&self) -> Problem {
-        match self {
-            EtcdFailure::Refused {
-                refusal,
-                text,
-                member,
-            } => refused(*refusal, text).at(member),
-            EtcdFailure::Unreachable { text, member } => Problem::new(
-                Code::EtcdUnreachable,
-                format!("etcd is unreachable: {text}"),
-            )
-            .at(member)
-            .because(unreachable_cause(text))
-            .next("check etcd's log on that node: quorate logs NODE etcd"),
-            EtcdFailure::TimedOut { within, member } => Problem::new(
-                Code::EtcdNoAnswer,
-                format!("etcd did not respond within {} ms", within.as_millis()),
-            )
-            .at(member)
-            .because("the cluster has no quorum, or the disk is slow")
-            .next(CHECK_QUORUM),
-        }
+        (*self.problem).clone()
     }
+}
+
+fn unreachable(text: &str) -> Problem {
+    let what = format!("etcd is unreachable: {text}");
+    Problem::new(Code::EtcdUnreachable, what)
+        .because(unreachable_cause(text))
+        .next("check etcd's log on that node: quorate logs NODE etcd")
 }
 
 fn refused(refusal: EtcdRefusal, text: &str) -> Problem {
@@ -170,7 +154,7 @@ fn unreachable_cause(text: &str) -> &'static str {
 
 impl From<EtcdFailure> for Problem {
     fn from(failure: EtcdFailure) -> Self {
-        failure.problem()
+        *failure.problem
     }
 }
 
