@@ -365,7 +365,6 @@ mod tests {
         let paths = &isolation.paths;
         let aside =
             crate::orders::kubeadm::control_plane::stop::parked_path(paths, "kube-apiserver.yaml");
-        files::make_folder(aside.parent().unwrap(), 0o700).unwrap();
         files::write_atomic(&aside, b"kind: Pod", 0o600).unwrap();
         isolation.set_policy(&policy(12_000));
         isolation.acknowledged(boot_clock::now_ms());
@@ -385,7 +384,6 @@ mod tests {
             let (_root, isolation) = worker();
             let paths = &isolation.paths;
             let manifest = paths.kubernetes().join("manifests/kube-apiserver.yaml");
-            files::make_folder(manifest.parent().unwrap(), 0o700).unwrap();
             files::write_atomic(&manifest, b"kind: Pod", 0o600).unwrap();
             isolation.set_policy(&policy(12_000));
             let terms = record::load(paths).unwrap().unwrap();

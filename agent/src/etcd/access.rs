@@ -161,7 +161,7 @@ fn authority_of(client_url: &str) -> Option<&str> {
 mod tests {
     use super::*;
     use crate::testing::fixtures::leaf;
-    use crate::testing::temp_root::temp_paths;
+    use crate::testing::temp_root::{temp_paths, write_private};
     use std::time::{Duration, SystemTime};
 
     #[test]
@@ -202,9 +202,7 @@ mod tests {
             ),
         ] {
             let (_root, paths) = temp_paths();
-            let write = |name: String, text: &str| {
-                files::write_atomic(&paths.at(&name), text.as_bytes(), 0o600).unwrap();
-            };
+            let write = |name: String, text: &str| write_private(&paths, &name, text);
             assert!(EtcdAccess::locate(&paths).unwrap().is_none());
             write(ca_file.to_owned(), ca.cert_pem());
             write(format!("{stem}.crt"), &pair.issued.cert_pem);

@@ -100,11 +100,7 @@ mod tests {
         for change in 1..=9 {
             back_up(&file, format!("{EDITED}{change}").as_bytes()).unwrap();
         }
-        let mut names: Vec<String> = std::fs::read_dir(folder.path())
-            .unwrap()
-            .map(|entry| entry.unwrap().file_name().into_string().unwrap())
-            .collect();
-        names.sort();
+        let names = files::entries(folder.path()).unwrap();
         let expected =
             ["5", "6", "7", "8", "9", "draft"].map(|n| format!("haproxy.cfg.quorate-{n}"));
         assert_eq!(names, expected);

@@ -132,16 +132,13 @@ pub fn unavailable(module: Module) -> Problem {
 mod tests {
     use super::*;
     use crate::testing::context::{FakeArtifacts, context_under};
-    use std::fs;
+    use crate::testing::temp_root::{temp_paths, write_private};
 
     fn host(keys: &[(&str, &str)]) -> tempfile::TempDir {
-        let root = tempfile::tempdir().expect("folder");
-        fs::create_dir_all(root.path().join("proc")).expect("proc");
-        fs::write(root.path().join("proc/filesystems"), "nodev\toverlay\n").expect("write");
+        let (root, paths) = temp_paths();
+        write_private(&paths, "/proc/filesystems", "nodev\toverlay\n");
         for (key, value) in keys {
-            let file = root.path().join("proc/sys").join(key);
-            fs::create_dir_all(file.parent().expect("below")).expect("folder");
-            fs::write(file, value).expect("write");
+            write_private(&paths, &format!("/proc/sys/{key}"), value);
         }
         root
     }

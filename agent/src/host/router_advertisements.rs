@@ -35,7 +35,7 @@ pub fn keep_accepting(context: &Context) -> Result<(), Problem> {
 mod tests {
     use super::*;
     use crate::testing::context::{FakeArtifacts, context_under};
-    use crate::testing::temp_root::temp_paths;
+    use crate::testing::temp_root::{temp_paths, write_private};
 
     #[test]
     fn only_interfaces_with_kernel_learned_routes_are_changed() {
@@ -47,9 +47,7 @@ mod tests {
             )
         };
         let (_root, paths) = temp_paths();
-        let write = |path: &str, text: &str| {
-            files::write_atomic(&paths.at(path), text.as_bytes(), 0o644).expect("written");
-        };
+        let write = |path: &str, text: &str| write_private(&paths, path, text);
         // Two routes learned by the kernel, a static route, and one on an interface that a user-space program manages.
         let table = [
             route("00450003", "eth0.7"),

@@ -145,9 +145,6 @@ mod tests {
             ("", "disabled", true),
         ] {
             let (_root, paths) = temp_paths();
-            for folder in [paths.runtime(), paths.kubernetes()] {
-                files::make_folder(&folder, 0o700).unwrap();
-            }
             files::write_atomic(&paths.kubernetes().join("kubelet.conf"), b"", 0o600).unwrap();
             markers::update(&paths, |markers| markers.stopped = stopped.into()).unwrap();
             let said = Output::fake(0, unit);

@@ -276,7 +276,7 @@ fn version_cache() -> std::sync::MutexGuard<'static, BTreeMap<PathBuf, CachedVer
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::temp_root::temp_paths;
+    use crate::testing::temp_root::{temp_paths, write_private};
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
@@ -287,8 +287,7 @@ mod tests {
             ("eth0/device", ""),
             ("cali1/address", "ee:ee:ee:ee:ee:ee\n"),
         ] {
-            let file = paths.at("/sys/class/net").join(file);
-            crate::host::files::write_atomic(&file, text.as_bytes(), 0o644).unwrap();
+            write_private(&paths, &format!("/sys/class/net/{file}"), text);
         }
         assert_eq!(mac_addresses(&paths), ["52:54:00:00:00:01"]);
     }

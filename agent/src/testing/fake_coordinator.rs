@@ -105,7 +105,7 @@ pub struct Answers {
     /// How many enrollment responses to drop after the request was received.
     pub lost: usize,
     /// Reject sessions with these statuses, one per attempt.
-    pub busy: Arc<Mutex<Vec<Status>>>,
+    pub busy: Vec<Status>,
 }
 
 impl Coordinator {
@@ -261,14 +261,7 @@ impl Agent for Service {
         &self,
         request: Request<Streaming<AgentMessage>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
-        let busy = self
-            .answers
-            .lock()
-            .expect("lock")
-            .busy
-            .lock()
-            .expect("lock")
-            .pop();
+        let busy = self.answers.lock().expect("lock").busy.pop();
         if let Some(status) = busy {
             return Err(status);
         }

@@ -1,5 +1,6 @@
 use super::*;
 use crate::paths::Paths;
+use crate::testing::temp_root::{temp_paths, write_private};
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::PathBuf;
@@ -14,11 +15,8 @@ struct Host {
 
 impl Host {
     fn new() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        Host {
-            paths: Paths::under(folder.path()),
-            _folder: folder,
-        }
+        let (_folder, paths) = temp_paths();
+        Host { _folder, paths }
     }
 
     /// Appends records such as "F text" to a log file.
@@ -103,9 +101,8 @@ fn a_page_is_bounded_and_keeps_the_newest_lines() {
 fn the_log_folder_of_the_kubelet_is_used() {
     let host = Host::new();
     host.write(&format!("moved/{ETCD}"), "0.log", &["F found"]);
-    fs::create_dir_all(host.paths.at("/var/lib/kubelet")).unwrap();
     let configuration = "kind: KubeletConfiguration\npodLogsDir: /var/log/pods/moved\n";
-    fs::write(host.paths.at("/var/lib/kubelet/config.yaml"), configuration).unwrap();
+    write_private(&host.paths, "/var/lib/kubelet/config.yaml", configuration);
     let page = host.etcd(Attempt::Newest, Range::Last(1));
     assert_eq!(page.texts(), ["found"]);
 }

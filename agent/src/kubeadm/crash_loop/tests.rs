@@ -3,7 +3,7 @@
 use super::*;
 use crate::host::fault_injection;
 use crate::host::tool::Output;
-use crate::testing::temp_root::temp_context;
+use crate::testing::temp_root::{temp_context, write_private};
 use quorate_proto::v1::Code;
 
 const SINCE_MS: i64 = 1_000_000;
@@ -117,10 +117,7 @@ fn the_kubelet_loops_after_three_exits_during_the_watch() {
 #[tokio::test]
 async fn a_wait_ends_with_the_last_lines_of_the_crashing_container() {
     let (_root, context) = temp_context();
-    let write = |location: &str, text: &str| {
-        crate::host::files::write_atomic(&context.paths.at(location), text.as_bytes(), 0o600)
-            .unwrap();
-    };
+    let write = |location: &str, text: &str| write_private(&context.paths, location, text);
     write("/etc/kubernetes/manifests/kube-apiserver.yaml", "kind: Pod");
     // Neither containerd nor the journal lists anything.
     fault_injection::begin(|_| true, |_, _| Some(Output::default()), None);

@@ -150,7 +150,7 @@ async fn waits_as_long_as_a_busy_coordinator_requests() {
         .metadata_mut()
         .insert(crate::link::failure::RETRY_AFTER, wait);
     let busy = Answers {
-        busy: Arc::new(Mutex::new(vec![status])),
+        busy: vec![status],
         ..Answers::default()
     };
     let mut coordinator = Coordinator::start(node.ca.clone(), busy).await;

@@ -36,23 +36,16 @@ pub fn names(texts: &[&str]) -> Vec<Name> {
 
 pub fn server_leaf() -> Leaf {
     Leaf {
-        common_name: "coordinator".to_owned(),
-        organization: Vec::new(),
         names: names(&[HOST, "10.0.0.1"]),
         uri: Some(Identity::new(Role::Coordinator, "main").unwrap().to_uri()),
-        usage: Usage::Server,
-        validity: DAY,
+        ..Leaf::new("coordinator", Usage::Server, DAY)
     }
 }
 
 pub fn agent_leaf() -> Leaf {
     Leaf {
-        common_name: "node-1".to_owned(),
-        organization: Vec::new(),
-        names: Vec::new(),
         uri: Some(Identity::new(Role::Agent, "node-1").unwrap().to_uri()),
-        usage: Usage::Client,
-        validity: DAY,
+        ..Leaf::new("node-1", Usage::Client, DAY)
     }
 }
 
