@@ -12,7 +12,6 @@ use quorate_proto::etcd::{
     MemberPromoteRequest, MemberRemoveRequest, MoveLeaderRequest, PutRequest, RangeRequest,
     SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse,
 };
-use std::future::Future;
 use std::time::Duration;
 use tonic::transport::Channel;
 use tonic::{Response, Status, Streaming};
@@ -195,10 +194,7 @@ impl EtcdClient {
         match tokio::time::timeout(self.timeout, future).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => Err(EtcdFailure::from_status(&status, &self.member)),
-            Err(_) => Err(EtcdFailure::TimedOut {
-                within: self.timeout,
-                member: self.member.clone(),
-            }),
+            Err(_) => Err(EtcdFailure::timed_out(self.timeout, &self.member)),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Reports the machine's name, addresses and resources, and the versions of the installed components.
 
-use crate::host::files::nearest_existing;
+use crate::host::files::{nearest_existing, readable_entries};
 use crate::host::machine::{boot_id, hostname, machine_id, read_trimmed};
 use crate::host::tool::Tool;
 use crate::keepalived;
@@ -191,11 +191,7 @@ fn preferred_first(found: &[(String, IpAddr)], local: Option<IpAddr>, routes: &s
 
 /// Lists only interfaces with a device, because those of a pod network may have the same address on every node.
 fn mac_addresses(paths: &Paths) -> Vec<String> {
-    let interfaces = fs::read_dir(paths.at("/sys/class/net"))
-        .into_iter()
-        .flatten();
-    let found: BTreeSet<String> = interfaces
-        .flatten()
+    let found: BTreeSet<String> = readable_entries(&paths.at("/sys/class/net"))
         .map(|it| it.path())
         .filter(|it| it.join("device").exists())
         .filter_map(|it| fs::read_to_string(it.join("address")).ok())
@@ -280,7 +276,7 @@ fn version_cache() -> std::sync::MutexGuard<'static, BTreeMap<PathBuf, CachedVer
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::temp_root::temp_paths;
+    use crate::testing::temp_root::{temp_paths, write_private};
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
@@ -291,8 +287,7 @@ mod tests {
             ("eth0/device", ""),
             ("cali1/address", "ee:ee:ee:ee:ee:ee\n"),
         ] {
-            let file = paths.at("/sys/class/net").join(file);
-            crate::host::files::write_atomic(&file, text.as_bytes(), 0o644).unwrap();
+            write_private(&paths, &format!("/sys/class/net/{file}"), text);
         }
         assert_eq!(mac_addresses(&paths), ["52:54:00:00:00:01"]);
     }

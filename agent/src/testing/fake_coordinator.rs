@@ -33,15 +33,12 @@ pub fn ca() -> Ca {
 
 fn leaf(usage: Usage, role: Role, id: &str, validity: Duration) -> Leaf {
     Leaf {
-        common_name: id.to_owned(),
-        organization: Vec::new(),
         names: match usage {
             Usage::Client => Vec::new(),
             Usage::Server | Usage::Both => vec![Name::parse("127.0.0.1").expect("name")],
         },
         uri: Some(Identity::new(role, id).expect("identity").to_uri()),
-        usage,
-        validity,
+        ..Leaf::new(id, usage, validity)
     }
 }
 
@@ -108,7 +105,7 @@ pub struct Answers {
     /// How many enrollment responses to drop after the request was received.
     pub lost: usize,
     /// Reject sessions with these statuses, one per attempt.
-    pub busy: Arc<Mutex<Vec<Status>>>,
+    pub busy: Vec<Status>,
 }
 
 impl Coordinator {
@@ -264,14 +261,7 @@ impl Agent for Service {
         &self,
         request: Request<Streaming<AgentMessage>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
-        let busy = self
-            .answers
-            .lock()
-            .expect("lock")
-            .busy
-            .lock()
-            .expect("lock")
-            .pop();
+        let busy = self.answers.lock().expect("lock").busy.pop();
         if let Some(status) = busy {
             return Err(status);
         }
