@@ -268,7 +268,6 @@ impl Agents for World {
             } else {
                 node.protocol.unwrap_or(PROTOCOL)
             },
-            ..AgentState::default()
         })
     }
 
