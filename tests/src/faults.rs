@@ -29,6 +29,7 @@ mod trial;
 mod writer;
 
 use crate::lab::Lab;
+use crate::locked;
 use anyhow::{Result, bail, ensure};
 use case::Case;
 use distribution::Distribution;
@@ -37,7 +38,7 @@ use nix::unistd::Pid;
 use operation::Operation;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 use table::{Row, Table};
@@ -77,7 +78,7 @@ pub fn run(options: &Options) -> Result<()> {
         end: options.time.map(|time| Instant::now() + time),
     };
     run.in_labs(jobs)?;
-    let (table, left) = (lock(&run.table), lock(&run.due).len());
+    let (table, left) = (locked(&run.table), locked(&run.due).len());
     println!("\n{table}");
     ensure!(table.survived(), "some cases failed");
     ensure!(
@@ -137,7 +138,7 @@ impl Run {
                 None => Testbed::new(Lab::open_numbered(lab)?, self.distribution, rewinds)?,
             };
             let row = trial::row(&mut testbed, &case);
-            let mut table = lock(&self.table);
+            let mut table = locked(&self.table);
             match row {
                 Ok(row) => {
                     table.push(row)?;
@@ -155,7 +156,7 @@ impl Run {
 
     /// Prefers a case that needs no preparatory operations.
     fn next(&self, testbed: Option<&Testbed>) -> Option<Case> {
-        let mut due = lock(&self.due);
+        let mut due = locked(&self.due);
         if due.is_empty() || self.end.is_some_and(|end| Instant::now() >= end) {
             return None;
         }
@@ -177,8 +178,4 @@ fn pin_to_one_cpu(lab: usize) -> Result<()> {
     let mut one = CpuSet::new();
     one.set(all[lab % all.len()])?;
     Ok(sched_setaffinity(this, &one)?)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -2,11 +2,12 @@
 
 use super::client::Client;
 use crate::lab::Host;
+use crate::locked;
 use crate::product::etcd;
 use anyhow::Result;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -37,7 +38,7 @@ impl Writer {
                 number += 1;
                 let key = format!("{PREFIX}{number:08}");
                 if client.put(&key) {
-                    lock(&taken).insert(key);
+                    locked(&taken).insert(key);
                 }
                 std::thread::sleep(PAUSE);
             }
@@ -50,12 +51,12 @@ impl Writer {
     }
 
     pub fn so_far(&self) -> usize {
-        lock(&self.acknowledged).len()
+        locked(&self.acknowledged).len()
     }
 
     /// Checks that every acknowledged key exists.
     pub fn look(&self, host: &Host) -> Result<Writes> {
-        let acknowledged = lock(&self.acknowledged).clone();
+        let acknowledged = locked(&self.acknowledged).clone();
         let words = ["get", PREFIX, "--prefix", "--keys-only"];
         let there = etcd::etcdctl(host, None, &words)?;
         let there: BTreeSet<&str> = there.lines().collect();
@@ -67,10 +68,6 @@ impl Writer {
             lost: lost.collect(),
         })
     }
-}
-
-fn lock(keys: &Mutex<BTreeSet<String>>) -> MutexGuard<'_, BTreeSet<String>> {
-    keys.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Drop for Writer {

@@ -18,7 +18,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -256,13 +256,8 @@ impl Host {
         &self.0.shared
     }
 
-    /// Records whether the host is disconnected.
-    pub(super) fn note_cut(&self, cut: bool) {
-        self.state().cut = cut;
-    }
-
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        crate::locked(&self.0.state)
     }
 
     pub(super) fn layout(&self) -> &Layout {

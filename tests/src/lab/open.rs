@@ -12,9 +12,10 @@ use nix::fcntl::Flock;
 use super::apt::{self, Debian};
 use super::host::{Host, each, qemu};
 use super::layout::Layout;
-use super::shared::{Shared, lock as locked};
+use super::shared::Shared;
 use super::sweep::sweep;
 use super::{base, cgroups, cloud_image, journals, lock, network};
+use crate::locked;
 
 /// A lab. It holds a lock so that tests do not disturb each other, and removes its hosts on drop.
 pub struct Lab {

@@ -3,13 +3,14 @@
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use anyhow::Result;
 
 use super::layout::Layout;
 use super::names;
 use super::record::Record;
+use crate::locked;
 
 pub(super) struct Shared {
     pub layout: Layout,
@@ -33,12 +34,12 @@ impl Shared {
     }
 
     pub(super) fn hosts(&self) -> Vec<(String, Ipv4Addr)> {
-        lock(&self.record).hosts.clone().into_iter().collect()
+        locked(&self.record).hosts.clone().into_iter().collect()
     }
 
     /// Changes the lab's record, saves it and updates every host's /etc/hosts.
     pub(super) fn change(&self, change: impl FnOnce(&mut Record) -> Result<()>) -> Result<()> {
-        let mut record = lock(&self.record);
+        let mut record = locked(&self.record);
         // Save even after a partial failure, so that a later run can clean up.
         let changed = change(&mut record);
         record.save(&self.layout)?;
@@ -47,15 +48,10 @@ impl Shared {
     }
 
     pub(super) fn has(&self, name: &str) -> bool {
-        lock(&self.record).hosts.contains_key(name)
+        locked(&self.record).hosts.contains_key(name)
     }
 
     pub(super) fn shares(&self) -> MutexGuard<'_, Vec<(PathBuf, PathBuf)>> {
-        lock(&self.shares)
+        locked(&self.shares)
     }
-}
-
-/// Ignores poisoning: the values stay consistent, and hosts must still be removed after a panic.
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

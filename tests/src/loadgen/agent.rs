@@ -2,6 +2,7 @@
 
 use super::presence::Presence;
 use super::world::World;
+use crate::locked;
 use prost::Message;
 use quorate_agent::link::outbox::Outbox;
 use quorate_agent::link::{Handler, LinkState};
@@ -14,7 +15,7 @@ use quorate_proto::v1::{
 };
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The time to make a report. A real agent queries its kubelet and reads the socket table; on a control plane it also queries etcd and the
@@ -58,12 +59,8 @@ impl Agent {
         })
     }
 
-    fn journal(&self) -> MutexGuard<'_, Journal> {
-        self.journal.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn receive(&self, order: Order, sealed: &[u8]) -> Result<(), Problem> {
-        let mut journal = self.journal();
+        let mut journal = locked(&self.journal);
         match admission::decide(
             journal.entries.get(&order.id).map(Box::as_ref),
             &order,
@@ -93,7 +90,7 @@ impl Agent {
     }
 
     fn finish(&self, result: OrderResult, sealed: Vec<u8>) {
-        if let Some(entry) = self.journal().entries.get_mut(&result.id) {
+        if let Some(entry) = locked(&self.journal).entries.get_mut(&result.id) {
             entry.state = State::Finished {
                 result: Box::new(result.clone()),
             };
@@ -136,7 +133,7 @@ impl Journal {
 #[tonic::async_trait]
 impl Handler for Agent {
     fn hello(&self) -> Hello {
-        let journal = self.journal();
+        let journal = locked(&self.journal);
         let unfinished = journal
             .entries
             .iter()
@@ -156,7 +153,7 @@ impl Handler for Agent {
     }
 
     fn welcome(&self, welcome: &Welcome) -> Result<(), Problem> {
-        let mut journal = self.journal();
+        let mut journal = locked(&self.journal);
         journal.fence.admit_epoch(welcome.epoch)?;
         journal
             .fence
@@ -180,11 +177,11 @@ impl Handler for Agent {
 
     /// The coordinator has stored the result and never sends the order again.
     fn acknowledge(&self, id: &str) {
-        self.journal().entries.remove(id);
+        locked(&self.journal).entries.remove(id);
     }
 
     fn unacknowledged(&self) -> Vec<OrderResult> {
-        self.journal().finished().cloned().collect()
+        locked(&self.journal).finished().cloned().collect()
     }
 
     fn changed(&self, state: &LinkState) {

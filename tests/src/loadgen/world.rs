@@ -5,7 +5,7 @@ use super::report;
 use quorate_agent::host::clock::now_ms;
 use quorate_model::Model;
 use quorate_proto::v1::{JoinMaterial, NodeReport, Order, OrderResult, Pace};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 #[derive(Default)]
 pub struct World(Mutex<Model<Role>>);
@@ -37,7 +37,7 @@ impl World {
 
     /// Locks the model and advances its clock.
     fn model(&self) -> MutexGuard<'_, Model<Role>> {
-        let mut model = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut model = crate::locked(&self.0);
         model.now_ms = now_ms().unsigned_abs();
         model
     }

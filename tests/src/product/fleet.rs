@@ -2,10 +2,11 @@
 
 use super::packages::{Packages, packages};
 use crate::lab::{Host, Lab, Output, each, eventually, with_margin};
+use crate::locked;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 /// The coordinator's host; its address is what agents dial.
@@ -139,17 +140,13 @@ impl Fleet {
     fn new_token(&self, host: &Host) -> Result<String> {
         let printed = self.quorate(&["token", "create", "--node", host.name()])?;
         let token = token_in(&printed)?.to_owned();
-        self.kept_tokens().push(token.clone());
+        locked(&self.tokens).push(token.clone());
         Ok(token)
-    }
-
-    fn kept_tokens(&self) -> MutexGuard<'_, Vec<String>> {
-        self.tokens.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The join tokens that were used, so that a test can search for leaks.
     pub fn tokens(&self) -> Vec<String> {
-        self.kept_tokens().clone()
+        locked(&self.tokens).clone()
     }
 
     /// Enrolls a host whose certificate was revoked, such as after its removal.

@@ -17,12 +17,13 @@ pub use handshake::{certificate, serves_as};
 pub use writes::Writes;
 
 use crate::lab::Lab;
+use crate::locked;
 use anyhow::{Context, Result, anyhow, ensure};
 use call::Caller;
 use counts::Tally;
 use std::num::NonZeroUsize;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
@@ -126,42 +127,19 @@ impl Load {
                 .spawn(watch::hold(Arc::clone(&caller), watch));
             watches.push(task.abort_handle());
         }
-        self.shared.routes().push(Route { caller, watches });
+        locked(&self.shared.routes).push(Route { caller, watches });
         Ok(())
     }
 
     /// Stops using an address, like a client that was reconfigured.
     pub fn not_through(&self, target: &Target) -> Result<()> {
-        let mut routes = self.shared.routes();
+        let mut routes = locked(&self.shared.routes);
         let at = routes
             .iter()
             .position(|route| route.caller.target() == target);
         let route = routes.remove(at.with_context(|| format!("{target} is not in use"))?);
         route.watches.iter().for_each(AbortHandle::abort);
         Ok(())
-    }
-
-    /// While `meanwhile` runs, sends back-to-back requests through this address on extra connections, so that a server
-    /// that stops is likely to have one in flight.
-    pub fn without_pause<T>(
-        &self,
-        target: &Target,
-        meanwhile: impl FnOnce() -> Result<T>,
-    ) -> Result<T> {
-        let tally = Arc::clone(&self.shared.tally);
-        let caller = Arc::new(Caller::new(&self.shared.access, target, tally)?);
-        let running = Arc::new(());
-        for _ in 0..call::KEPT {
-            let (caller, running) = (Arc::clone(&caller), Arc::downgrade(&running));
-            let sent = Arc::clone(&self.shared.sent());
-            self.runtime()?.spawn(async move {
-                for turn in (0..).take_while(|_| running.strong_count() > 0) {
-                    caller.call(false, turn).await;
-                }
-                drop(sent);
-            });
-        }
-        meanwhile()
     }
 
     /// Sets the requests per second. The default is [`RATE`].
@@ -185,7 +163,7 @@ impl Load {
         crate::lab::eventually(timeout, &format!("{more} more answers"), || {
             Ok((self.counts().ok >= before + more).then_some(()))
         })?;
-        let sent = std::mem::take(&mut *self.shared.sent());
+        let sent = std::mem::take(&mut *locked(&self.shared.sent));
         crate::lab::eventually(timeout, "the answers to all requests", || {
             Ok((Arc::strong_count(&sent) == 1).then_some(()))
         })
@@ -197,7 +175,7 @@ impl Load {
         if let Some(driver) = self.driver.take() {
             driver.join().map_err(|_| anyhow!("the load panicked"))?;
         }
-        for route in self.shared.routes().drain(..) {
+        for route in locked(&self.shared.routes).drain(..) {
             route.watches.iter().for_each(AbortHandle::abort);
         }
         Ok(self.counts())
@@ -226,16 +204,6 @@ impl Drop for Load {
     }
 }
 
-impl Shared {
-    fn routes(&self) -> MutexGuard<'_, Vec<Route>> {
-        self.routes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn sent(&self) -> MutexGuard<'_, Arc<()>> {
-        self.sent.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// Sends requests to the addresses in turn, with and without a new handshake.
 async fn drive(shared: Arc<Shared>, mut stopped: oneshot::Receiver<()>) {
     let room = Arc::new(Semaphore::new(IN_FLIGHT));
@@ -256,8 +224,7 @@ async fn drive(shared: Arc<Shared>, mut stopped: oneshot::Receiver<()>) {
         let due = owed / TICKS;
         owed %= TICKS;
         for _ in 0..due {
-            let callers: Vec<_> = shared
-                .routes()
+            let callers: Vec<_> = locked(&shared.routes)
                 .iter()
                 .map(|route| Arc::clone(&route.caller))
                 .collect();
@@ -270,7 +237,7 @@ async fn drive(shared: Arc<Shared>, mut stopped: oneshot::Receiver<()>) {
             };
             let (caller, turn) = (Arc::clone(caller), number / callers.len());
             let fresh = turn.is_multiple_of(shared.fresh.load(Ordering::Relaxed));
-            let sent = Arc::clone(&shared.sent());
+            let sent = Arc::clone(&locked(&shared.sent));
             tokio::spawn(async move {
                 caller.call(fresh, turn / 2).await;
                 drop((permit, sent));

@@ -3,8 +3,7 @@
 use super::etcd;
 use crate::lab::Host;
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -16,10 +15,9 @@ const PAUSE: Duration = Duration::from_millis(150);
 const ONE_CHANGE: Duration = Duration::from_secs(1);
 
 pub struct Observer {
-    stop: Arc<AtomicBool>,
-    reads: Arc<AtomicUsize>,
-    violations: Arc<Mutex<Vec<String>>>,
-    thread: Option<JoinHandle<()>>,
+    /// Dropping it ends the thread.
+    stop: Sender<()>,
+    thread: JoinHandle<(usize, Vec<String>)>,
 }
 
 impl Observer {
@@ -29,59 +27,32 @@ impl Observer {
     }
 
     pub fn with(mut read: impl FnMut() -> Option<Vec<etcd::Member>> + Send + 'static) -> Self {
-        let (stop, reads, violations) = (Arc::default(), Arc::default(), Arc::default());
-        let mut observer = Observer {
-            stop,
-            reads,
-            violations,
-            thread: None,
-        };
-        let (stop, reads, violations) = (
-            observer.stop.clone(),
-            observer.reads.clone(),
-            observer.violations.clone(),
-        );
-        observer.thread = Some(std::thread::spawn(move || {
+        let (stop, stopped) = mpsc::channel();
+        let thread = std::thread::spawn(move || {
+            let (mut reads, mut violations) = (0, Vec::new());
             let mut before: Option<(Instant, Vec<etcd::Member>)> = None;
-            while !stop.load(Ordering::Relaxed) {
+            loop {
                 let asked = Instant::now();
                 if let Some(members) = read() {
-                    reads.fetch_add(1, Ordering::Relaxed);
-                    let close = |at: &Instant| at.elapsed() < ONE_CHANGE;
-                    let last = before.as_ref().filter(|(at, _)| close(at));
+                    reads += 1;
+                    let last = before.as_ref().filter(|(at, _)| at.elapsed() < ONE_CHANGE);
                     let concurrent = last.and_then(|(_, last)| two_at_once(last, &members));
-                    if let Some(what) = violation(&members).or(concurrent) {
-                        violations
-                            .lock()
-                            .unwrap_or_else(PoisonError::into_inner)
-                            .push(what);
-                    }
+                    violations.extend(violation(&members).or(concurrent));
                     before = Some((asked, members));
                 }
-                std::thread::sleep(PAUSE);
+                if stopped.recv_timeout(PAUSE) != Err(RecvTimeoutError::Timeout) {
+                    return (reads, violations);
+                }
             }
-        }));
-        observer
+        });
+        Observer { stop, thread }
     }
 
     /// Returns the number of lists that were read, and the violations.
-    pub fn finish(mut self) -> (usize, Vec<String>) {
-        self.stop.store(true, Ordering::Relaxed);
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
-        }
-        let violations = self
-            .violations
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
-        (self.reads.load(Ordering::Relaxed), violations)
-    }
-}
-
-impl Drop for Observer {
-    fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
+    pub fn finish(self) -> (usize, Vec<String>) {
+        drop(self.stop);
+        let ended = self.thread.join();
+        ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Proxies one node's session with the coordinator.
 
+use crate::locked;
 use anyhow::{Result, ensure};
 use quorate_agent::link::dial::Dialer;
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
@@ -12,7 +13,7 @@ use quorate_proto::v1::{
     RenewRequest, RenewResponse, SendSnapshotResponse, SnapshotPart,
 };
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::mpsc::{self, Sender};
 use tokio::time::timeout;
@@ -49,13 +50,9 @@ pub struct Counts {
 }
 
 impl Recorder {
-    fn seen(&self) -> MutexGuard<'_, Seen> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Checks that every order had the same result at each delivery.
     pub fn verify(&self) -> Result<Counts> {
-        let seen = self.seen();
+        let seen = locked(&self.0);
         for (id, results) in &seen.results {
             let first = results.first();
             let other = results.iter().find(|it| Some(*it) != first);
@@ -69,7 +66,7 @@ impl Recorder {
 
     /// Records the result, and returns whether to drop it.
     fn loses(&self, result: &OrderResult) -> bool {
-        let mut seen = self.seen();
+        let mut seen = locked(&self.0);
         let nth = seen.results.len();
         let results = seen.results.entry(result.id.clone()).or_default();
         results.push(result.clone());
@@ -82,7 +79,7 @@ impl Recorder {
         let Some(order) = &delivery.order else {
             return;
         };
-        let mut seen = self.seen();
+        let mut seen = locked(&self.0);
         seen.counts.orders += 1;
         if order
             .action
@@ -230,7 +227,7 @@ impl Downstream {
                             Some(())
                         }
                         (true, Some(earlier)) => {
-                            self.recorder.seen().counts.swapped += 1;
+                            locked(&self.recorder.0).counts.swapped += 1;
                             let later = self.deliver(Some(message)).await;
                             later.and(self.deliver(Some(earlier)).await)
                         }
@@ -260,7 +257,7 @@ impl Downstream {
         self.send(message.clone()).await?;
         if !self.before.is_empty() {
             let earlier = self.before[self.before.len() / 2].clone();
-            self.recorder.seen().counts.late += 1;
+            locked(&self.recorder.0).counts.late += 1;
             self.send(earlier).await?;
         }
         self.send(message.clone()).await?;

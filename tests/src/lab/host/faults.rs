@@ -64,7 +64,7 @@ impl Host {
     }
 
     fn set_cut(&self, cut: bool) -> Result<()> {
-        self.note_cut(cut);
+        self.state().cut = cut;
         if !self.running() {
             return Ok(());
         }

@@ -23,7 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// What API servers ask for in `Retry-After`.
 const BUSY: Duration = Duration::from_secs(1);
 /// Persistent connections per address.
-pub const KEPT: usize = 4;
+const KEPT: usize = 4;
 const KEY: &[u8] = b"load";
 /// One in this many API server requests is a write, because each costs as much as several reads.
 const WRITES: usize = 8;

@@ -2,13 +2,14 @@
 //! to. hyper writes them separately, and an etcd that stops in between always loses the request.
 
 use super::counts::CallFailure;
+use crate::locked;
 use bytes::Bytes;
 use h2::RecvStream;
 use h2::client::SendRequest;
 use http::{Request, Response};
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// The flow control window, far larger than any response here.
@@ -58,7 +59,7 @@ impl Connection {
         let turn = Arc::clone(&writing);
         // Connection errors surface in the requests.
         tokio::spawn(poll_fn(move |context| {
-            let _turn = turn.lock().unwrap_or_else(PoisonError::into_inner);
+            let _turn = locked(&turn);
             Pin::new(&mut connection).poll(context).map(drop)
         }));
         Ok(Connection { sender, writing })
@@ -74,7 +75,7 @@ impl Connection {
         let mut sender = self.sender.ready().await.map_err(never_sent)?;
         let (head, body) = request.into_parts();
         let response = {
-            let _turn = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+            let _turn = locked(&self.writing);
             let (response, mut body_stream) = sender
                 .send_request(Request::from_parts(head, ()), matches!(body, Body::None))
                 .map_err(never_sent)?;

@@ -1,7 +1,8 @@
 //! Counts the outcomes of requests.
 
+use crate::locked;
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 /// Only the first errors are kept, because a cluster that is down causes thousands.
@@ -74,27 +75,27 @@ pub struct Tally(Mutex<Counts>);
 
 impl Tally {
     pub fn counts(&self) -> Counts {
-        self.all().clone()
+        locked(&self.0).clone()
     }
 
     pub fn handshake(&self) {
-        self.all().handshakes += 1;
+        locked(&self.0).handshakes += 1;
     }
 
     pub fn lasted(&self, time: Duration) {
-        self.all().lasted = time;
+        locked(&self.0).lasted = time;
     }
 
     pub fn skipped(&self) {
-        self.all().skipped += 1;
+        locked(&self.0).skipped += 1;
     }
 
     pub fn retried(&self) {
-        self.all().retried += 1;
+        locked(&self.0).retried += 1;
     }
 
     pub fn answered(&self, through: &str, result: Result<(), CallFailure>) {
-        let mut all = self.all();
+        let mut all = locked(&self.0);
         all.sent += 1;
         match result {
             Ok(()) => all.ok += 1,
@@ -107,13 +108,9 @@ impl Tally {
     }
 
     pub fn watch_ended(&self, through: &str, why: &str) {
-        let mut all = self.all();
+        let mut all = locked(&self.0);
         all.watches_ended += 1;
         keep(&mut all, format!("watch through {through}: {why}"));
-    }
-
-    fn all(&self) -> MutexGuard<'_, Counts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,7 +1,8 @@
 //! Records acknowledged writes, to measure outages and to find lost writes.
 
+use crate::locked;
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 /// The name of each written object, in the order of acknowledgement.
@@ -10,22 +11,18 @@ pub struct Writes(Mutex<Vec<(Instant, String)>>);
 
 impl Writes {
     pub(super) fn acknowledge(&self, name: String) {
-        let mut all = self.all();
-        all.push((Instant::now(), name));
+        locked(&self.0).push((Instant::now(), name));
     }
 
     pub fn names(&self) -> BTreeSet<String> {
-        self.all().iter().map(|(_, name)| name.clone()).collect()
+        let all = locked(&self.0);
+        all.iter().map(|(_, name)| name.clone()).collect()
     }
 
     /// The longest time without an acknowledged write between `since` and now.
     pub fn longest_gap(&self, since: Instant) -> Duration {
-        let all = self.all();
+        let all = locked(&self.0);
         longest_gap(since, all.iter().map(|(at, _)| *at), Instant::now())
-    }
-
-    fn all(&self) -> MutexGuard<'_, Vec<(Instant, String)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
