@@ -47,35 +47,45 @@ use testbed::Testbed;
 /// A lab picks, among this many pending cases, one that its cluster is ready for.
 const LOOKAHEAD: usize = 4 * Operation::ALL.len();
 
-/// Selects the part of the fault matrix to run.
+#[derive(clap::Args)]
 pub struct Options {
-    pub distribution: Distribution,
-    /// Run only cases that match all of these filters: [`Case::is_named`].
-    pub only: Vec<String>,
-    /// The number of labs that run in parallel.
-    pub jobs: NonZeroUsize,
-    /// No case starts after this time.
-    pub time: Option<Duration>,
-    /// Keep the rows of an earlier run, and skip the cases that passed.
-    pub resume: bool,
-    /// The directory for table.md and table.json.
-    pub out: PathBuf,
+    /// The distribution to test
+    #[arg(long, default_value = "etcd")]
+    distribution: Distribution,
+    /// Run only cases whose "FAULT: OPERATION: STEP" contains WORDS, or one of "THIS|THAT"; if repeated, all must match
+    #[arg(long, value_name = "WORDS")]
+    only: Vec<String>,
+    /// Number of labs to run in parallel [default: 4 for etcd, 1 for kubeadm]
+    #[arg(long, value_name = "COUNT")]
+    jobs: Option<NonZeroUsize>,
+    /// Start no case after this many minutes; continue later with --resume
+    #[arg(long, value_name = "MINUTES")]
+    minutes: Option<u64>,
+    /// Keep the existing results, and run only cases that are missing or failed
+    #[arg(long)]
+    resume: bool,
+    /// Directory for table.md and table.json [default: target/faults/DISTRIBUTION]
+    #[arg(long, value_name = "FOLDER")]
+    out: Option<PathBuf>,
 }
 
 /// Prints each row as it finishes, and the table at the end. Fails if any case failed.
-pub fn run(options: &Options) -> Result<()> {
-    let table = Table::open(&options.out, options.resume)?;
+pub fn run(options: Options) -> Result<()> {
+    let default_out = PathBuf::from("target/faults").join(options.distribution.name());
+    let table = Table::open(&options.out.unwrap_or(default_out), options.resume)?;
     let mut due = Case::all(options.distribution);
     due.retain(|it| options.only.iter().all(|words| it.is_named(words)));
     ensure!(!due.is_empty(), "no case matches --only");
     due.retain(|case| !table.is_survived(case));
     println!("{} cases to run", due.len());
-    let jobs = options.jobs.get().min(due.len());
+    let jobs = options.jobs.unwrap_or(options.distribution.labs());
+    let jobs = jobs.get().min(due.len());
+    let time = options.minutes.map(|it| Duration::from_secs(60 * it));
     let run = Run {
         distribution: options.distribution,
         due: Mutex::new(due),
         table: Mutex::new(table),
-        end: options.time.map(|time| Instant::now() + time),
+        end: time.map(|time| Instant::now() + time),
     };
     run.in_labs(jobs)?;
     let (table, left) = (locked(&run.table), locked(&run.due).len());

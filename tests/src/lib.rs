@@ -7,7 +7,6 @@ pub mod faults;
 pub mod kit;
 pub mod lab;
 pub mod loadgen;
-mod preload;
 pub mod product;
 pub mod simulation;
 

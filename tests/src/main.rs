@@ -3,15 +3,13 @@
 use std::ops::RangeInclusive;
 use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
 use quorate_tests::bench;
 use quorate_tests::faults::{self, distribution::Distribution};
-use quorate_tests::lab::Lab;
+use quorate_tests::lab::{Host, Lab};
 use quorate_tests::simulation::command;
 use quorate_tests::{demo, kit};
 
@@ -60,7 +58,7 @@ enum Verb {
     /// Run the coordinator and its agents through simulated fault schedules; needs no hosts
     Simulate(Simulate),
     /// Inject faults at every step of every operation on real hosts, and print the results
-    Faults(Faults),
+    Faults(faults::Options),
     /// Run a benchmark, and write its results to target/bench
     #[command(subcommand)]
     Bench(Bench),
@@ -80,28 +78,6 @@ struct Simulate {
     /// Print every event of the schedule
     #[arg(long, requires = "seed")]
     trace: bool,
-}
-
-#[derive(clap::Args)]
-struct Faults {
-    /// The distribution to test
-    #[arg(long, default_value = "etcd")]
-    distribution: Distribution,
-    /// Run only cases whose "FAULT: OPERATION: STEP" contains WORDS, or one of "THIS|THAT"; if repeated, all must match
-    #[arg(long, value_name = "WORDS")]
-    only: Vec<String>,
-    /// Number of labs to run in parallel [default: 4 for etcd, 1 for kubeadm]
-    #[arg(long, value_name = "COUNT")]
-    jobs: Option<std::num::NonZeroUsize>,
-    /// Start no case after this many minutes; continue later with --resume
-    #[arg(long, value_name = "MINUTES")]
-    minutes: Option<u64>,
-    /// Keep the existing results, and run only cases that are missing or failed
-    #[arg(long)]
-    resume: bool,
-    /// Directory for table.md and table.json [default: target/faults/DISTRIBUTION]
-    #[arg(long, value_name = "FOLDER")]
-    out: Option<PathBuf>,
 }
 
 #[derive(Subcommand)]
@@ -142,10 +118,8 @@ fn main() -> Result<()> {
         Verb::Sh { name, command } => sh(&name, command),
         Verb::Down { names } => down(&names),
         Verb::Forward { name, port } => {
-            let host = Lab::inspect()?.into_iter().find(|it| it.name() == name);
             let listener = std::io::stdin().as_fd().try_clone_to_owned()?;
-            host.context("there is no such host")?
-                .forward(listener.into(), port);
+            named(Lab::inspect()?, &name)?.forward(listener.into(), port);
             Ok(())
         }
         Verb::List => list(),
@@ -154,18 +128,7 @@ fn main() -> Result<()> {
             Distribution::Etcd => demo::etcd(),
         },
         Verb::Kubernetes => kit::folder().map(|it| println!("{}", it.display())),
-        Verb::Faults(args) => faults::run(&faults::Options {
-            only: args.only,
-            distribution: args.distribution,
-            jobs: args.jobs.unwrap_or(args.distribution.labs()),
-            time: args
-                .minutes
-                .map(|minutes| Duration::from_secs(60 * minutes)),
-            resume: args.resume,
-            out: args
-                .out
-                .unwrap_or_else(|| PathBuf::from("target/faults").join(args.distribution.name())),
-        }),
+        Verb::Faults(options) => faults::run(options),
         Verb::Simulate(args) => simulate(args),
         Verb::Bench(what) => match what {
             Bench::Fresh { rounds } => bench::fresh::run(rounds),
@@ -198,6 +161,11 @@ fn seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
     }
 }
 
+fn named(hosts: Vec<Host>, name: &str) -> Result<Host> {
+    let host = hosts.into_iter().find(|host| host.name() == name);
+    host.with_context(|| format!("the lab has no host {name}"))
+}
+
 fn up(names: &[String]) -> Result<()> {
     let mut lab = Lab::attach()?;
     lab.keep();
@@ -209,9 +177,7 @@ fn up(names: &[String]) -> Result<()> {
 }
 
 fn sh(name: &str, mut command: Vec<String>) -> Result<()> {
-    let hosts = Lab::inspect()?;
-    let host = hosts.into_iter().find(|host| host.name() == name);
-    let host = host.with_context(|| format!("the lab has no host {name}"))?;
+    let host = named(Lab::inspect()?, name)?;
     if command.is_empty() {
         command = vec!["bash".to_owned(), "--login".to_owned()];
     }
@@ -229,9 +195,7 @@ fn down(names: &[String]) -> Result<()> {
     let mut lab = Lab::attach()?;
     lab.keep();
     for name in names {
-        let host = lab.all().into_iter().find(|host| host.name() == name);
-        host.with_context(|| format!("the lab has no host {name}"))?
-            .down()?;
+        named(lab.all(), name)?.down()?;
     }
     Ok(())
 }

@@ -1,10 +1,10 @@
 //! Shifts one host's time of day by hours or years, for all its services except Go programs.
 
 use super::outage::OUTAGE;
-use crate::lab::Host;
-use crate::preload;
+use crate::lab::{Host, machine};
 use anyhow::{Result, ensure};
 use std::fmt;
+use std::process::Command;
 use std::thread::sleep;
 
 const SOURCE: &str = include_str!("clock.c");
@@ -51,7 +51,7 @@ impl fmt::Display for Shift {
 pub fn install(host: &Host, unit: &str) -> Result<()> {
     if !is_preloaded(host, unit)? {
         host.write(SHIFT, 0_i64.to_le_bytes(), 0o644)?;
-        host.write(LIBRARY, preload::compile(SOURCE)?, 0o755)?;
+        host.write(LIBRARY, compile()?, 0o755)?;
         let preload = format!("LD_PRELOAD={LIBRARY}");
         host.ok(["systemctl", "set-environment", &preload])?;
         host.ok(["systemctl", "restart", unit])?;
@@ -63,9 +63,18 @@ pub fn install(host: &Host, unit: &str) -> Result<()> {
     Ok(())
 }
 
+fn compile() -> Result<Vec<u8>> {
+    let folder = tempfile::tempdir()?;
+    let library = folder.path().join("library.so");
+    let mut gcc = Command::new("gcc");
+    gcc.args(["-shared", "-fPIC", "-O2", "-x", "c", "-", "-o"]);
+    machine::finish(gcc.arg(&library), SOURCE.as_bytes())?;
+    Ok(std::fs::read(library)?)
+}
+
 fn is_preloaded(host: &Host, unit: &str) -> Result<bool> {
-    let pid = host.ok(["systemctl", "show", "--property=MainPID", "--value", unit])?;
-    let maps = host.run(["cat", &format!("/proc/{}/maps", pid.trim())])?;
+    let pid = host.unit_property(unit, "MainPID")?;
+    let maps = host.run(["cat", &format!("/proc/{pid}/maps")])?;
     Ok(maps.stdout.contains(LIBRARY))
 }
 

@@ -5,8 +5,7 @@
 //! at a different write.
 
 use super::outage::{Cleanup, kill};
-use super::testbed::Testbed;
-use crate::lab::{Host, eventually};
+use crate::lab::{Host, Lab, eventually};
 use anyhow::{Context, Result, ensure};
 use std::time::Duration;
 
@@ -28,57 +27,50 @@ exec strace -D -f -q -o /dev/null -e "trace=$call" -e "inject=$call:signal=KILL:
 "#;
 const BACK: Duration = Duration::from_secs(30);
 
-pub struct CrashLoop;
-
-impl CrashLoop {
-    pub fn install(testbed: &Testbed, host: &Host) -> Result<()> {
-        if !host.run(["test", "-e", TOOL])?.success() {
-            host.install_debs(&testbed.tools()?)?;
-        }
-        host.write(WRAPPER, SCRIPT, 0o755)
+/// Restarts the unit under strace. The first kill is at call number `first`.
+pub fn begin(
+    lab: &Lab,
+    host: &Host,
+    unit: &'static str,
+    call: &str,
+    first: usize,
+) -> Result<Cleanup> {
+    if !host.run(["test", "-e", TOOL])?.success() {
+        host.install_folder(&lab.debs(&["strace"])?)?;
     }
-
-    /// Restarts the unit under strace. The first kill is at call number `first`.
-    pub fn begin(host: &Host, unit: &'static str, call: &str, first: usize) -> Result<Cleanup> {
-        let file = format!("/run/systemd/system/{unit}.d/struck.conf");
-        let command = host.ok(["systemctl", "show", "--property=ExecStart", "--value", unit])?;
-        let folder = host.ok([
-            "systemctl",
-            "show",
-            "--property=StateDirectory",
-            "--value",
-            unit,
-        ])?;
-        let count = format!("/var/lib/{}/struck", folder.trim());
-        let command = argv(&command).with_context(|| format!("{unit}: {command}"))?;
-        // The unit's syscall filter blocks ptrace. strace exits by itself, so systemd need not wait for it. The last
-        // stop uses SIGKILL, because agents reconnect slowly after an orderly shutdown.
-        let text = format!(
-            "[Service]\nExecStart=\nExecStart={WRAPPER} {call} {first} {KILL_INTERVAL} {command}\nSystemCallFilter=\nKillMode=process\nKillSignal=SIGKILL\n"
-        );
-        host.ok(["rm", "-f", &count])?;
-        host.write(&file, text, 0o644)?;
+    host.write(WRAPPER, SCRIPT, 0o755)?;
+    let file = format!("/run/systemd/system/{unit}.d/struck.conf");
+    let command = host.unit_property(unit, "ExecStart")?;
+    let folder = host.unit_property(unit, "StateDirectory")?;
+    let count = format!("/var/lib/{folder}/struck");
+    let command = argv(&command).with_context(|| format!("{unit}: {command}"))?;
+    // The unit's syscall filter blocks ptrace. strace exits by itself, so systemd need not wait for it. The last
+    // stop uses SIGKILL, because agents reconnect slowly after an orderly shutdown.
+    let text = format!(
+        "[Service]\nExecStart=\nExecStart={WRAPPER} {call} {first} {KILL_INTERVAL} {command}\nSystemCallFilter=\nKillMode=process\nKillSignal=SIGKILL\n"
+    );
+    host.ok(["rm", "-f", &count])?;
+    host.write(&file, text, 0o644)?;
+    host.ok(["systemctl", "daemon-reload"])?;
+    kill(host, unit)?;
+    let host = host.clone();
+    Ok(Cleanup::lasting(move |testbed| {
+        let lives = host.ok(["cat", &count])?;
+        host.ok(["systemctl", "stop", unit])?;
+        host.ok(["rm", "-f", &file, &count])?;
         host.ok(["systemctl", "daemon-reload"])?;
-        kill(host, unit)?;
-        let host = host.clone();
-        Ok(Cleanup::lasting(move |testbed| {
-            let lives = host.ok(["cat", &count])?;
-            host.ok(["systemctl", "stop", unit])?;
-            host.ok(["rm", "-f", &file, &count])?;
-            host.ok(["systemctl", "daemon-reload"])?;
-            host.ok(["systemctl", "start", unit])?;
-            if host.name() == testbed.fleet.coordinator.name() {
-                eventually(BACK, "the coordinator to be back", || {
-                    testbed.fleet.quorate(&["nodes"]).map(Some)
-                })?;
-            } else {
-                testbed.fleet.wait_none_lost()?;
-            }
-            let deaths = lives.trim().parse::<usize>()?.saturating_sub(1);
-            ensure!(deaths > 0, "the daemon was never killed");
-            Ok(format!("deaths: {deaths}"))
-        }))
-    }
+        host.ok(["systemctl", "start", unit])?;
+        if host.name() == testbed.fleet.coordinator.name() {
+            eventually(BACK, "the coordinator to be back", || {
+                testbed.fleet.quorate(&["nodes"]).map(Some)
+            })?;
+        } else {
+            testbed.fleet.wait_none_lost()?;
+        }
+        let deaths = lives.trim().parse::<usize>()?.saturating_sub(1);
+        ensure!(deaths > 0, "the daemon was never killed");
+        Ok(format!("deaths: {deaths}"))
+    }))
 }
 
 /// Extracts the command from systemd's `{ path=/usr/bin/x ; argv[]=/usr/bin/x run ; ignore_errors=no ; ...`.

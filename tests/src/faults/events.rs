@@ -33,7 +33,7 @@ pub fn ended_well(fleet: &Fleet, id: &str, bound: Duration) -> Result<()> {
     let ended = eventually(bound, "the operation to succeed", || {
         let watch = ["operation", "watch", id, "--progress", "plain"];
         let output = fleet.quorate_output(&watch, bound)?;
-        let printed = format!("{}{}", output.stdout, output.stderr);
+        let printed = output.printed();
         if output.success() {
             return Ok(Some(Ok(())));
         }
@@ -60,8 +60,7 @@ pub fn records(fleet: &Fleet) -> String {
     let mut text = String::new();
     for words in [&["operation", "list"][..], &["status", CLUSTER], &["nodes"]] {
         let printed = fleet.quorate_output(words, ANSWER);
-        let printed =
-            printed.map_or_else(|error| format!("{error:#}"), |it| it.stdout + &it.stderr);
+        let printed = printed.map_or_else(|error| format!("{error:#}"), |it| it.printed());
         text.push_str(&format!("--- quorate {words:?}\n{printed}\n"));
     }
     text + &fleet.journals()

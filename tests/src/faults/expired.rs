@@ -42,8 +42,7 @@ pub fn inject(testbed: &Testbed, host: &Host) -> Result<Cleanup> {
 
 /// The output of `quorate-agent status`, which fails if the agent is disconnected.
 fn status(host: &Host) -> Result<String> {
-    let output = host.run(["quorate-agent", "status"])?;
-    Ok(output.stdout + &output.stderr)
+    Ok(host.run(["quorate-agent", "status"])?.printed())
 }
 
 /// Replaces the agent's certificate by one for the same identity that expires immediately.

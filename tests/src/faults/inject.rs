@@ -1,14 +1,13 @@
 //! The faults. Whatever a fault takes away returns after a while, and quorate is not notified of either.
 
 use super::clock::{self, Shift};
-use super::crash_loop::CrashLoop;
 use super::names::{AGENT, COORDINATOR, JOINER, MEMBERS, SUCCESSOR};
 use super::operation::Moment;
 use super::outage::{Cleanup, OUTAGE, kill};
 use super::relay::Relay;
 use super::stale_copy::StaleCopy;
 use super::testbed::Testbed;
-use super::{disks, expired};
+use super::{crash_loop, disks, expired};
 use crate::lab::{Host, eventually};
 use crate::product::etcd;
 use anyhow::{Result, bail};
@@ -160,111 +159,85 @@ impl Fault {
         }
     }
 
-    /// Sets up what the fault needs before the operation starts.
-    pub fn prepare(self, testbed: &Testbed, subject: &Host, moment: Moment) -> Result<Prepared> {
+    /// Sets up what the fault needs before the operation starts. `about` is the node that the operation is about.
+    pub fn prepare<'a>(
+        self,
+        testbed: &'a Testbed,
+        about: &Host,
+        moment: Moment,
+    ) -> Result<Injection<'a>> {
         let coordinator = &testbed.fleet.coordinator;
-        let dying = |host, unit, call| {
+        let dying = |host: &Host, unit: &'static str, call: &str| -> Result<Cleanup> {
             let Moment::Write(first) = moment else {
                 bail!("{} is injected at a write, not at {moment}", self.name());
             };
-            CrashLoop::install(testbed, host)?;
-            CrashLoop::begin(host, unit, call, first).map(Prepared::Begun)
+            crash_loop::begin(&testbed.fleet.lab, host, unit, call, first)
         };
-        match self {
-            Fault::CoordinatorKilledAtSyncs => {
-                return dying(coordinator, COORDINATOR, "fdatasync");
+        let injection: Injection<'a> = match self {
+            Fault::CoordinatorKilled => temporary(move |_| kill(coordinator, COORDINATOR)),
+            Fault::CoordinatorKilledAtSyncs => begun(dying(coordinator, COORDINATOR, "fdatasync")?),
+            Fault::CoordinatorKilledInWrites => begun(dying(coordinator, COORDINATOR, "pwrite64")?),
+            Fault::CoordinatorPoweredOff => temporary(move |_| power_cycle(coordinator)),
+            Fault::AgentKilled => temporary(kill_agent),
+            Fault::AgentKilledAtSyncs => begun(dying(about, AGENT, "fsync")?),
+            Fault::HostPoweredOff => temporary(power_cycle),
+            Fault::SubjectCutOff => temporary(disconnect),
+            Fault::SubjectIncomingDropped => temporary(move |it| drop_incoming(testbed, it)),
+            Fault::LeaderCutOff => temporary(move |_| disconnect(testbed.leader()?)),
+            Fault::LeaderIncomingDropped => {
+                temporary(move |_| drop_incoming(testbed, testbed.leader()?))
             }
-            Fault::CoordinatorKilledInWrites => {
-                return dying(coordinator, COORDINATOR, "pwrite64");
+            Fault::CoordinatorCutOff => temporary(move |_| disconnect(coordinator)),
+            Fault::CoordinatorOutgoingDropped => {
+                temporary(move |_| drop_outgoing(testbed, coordinator))
             }
-            Fault::AgentKilledAtSyncs => return dying(subject, AGENT, "fsync"),
-            Fault::CoordinatorClock(_) => clock::install(coordinator, COORDINATOR)?,
-            Fault::SubjectClock(_) => {
+            Fault::FollowerPaused => temporary(move |_| paused(testbed.follower()?)),
+            Fault::FollowerSlow => Box::new(move |_| slow(testbed.follower()?)),
+            Fault::CoordinatorDiskFull => {
+                temporary(move |_| disks::full_of_coordinator(coordinator))
+            }
+            Fault::AgentDiskFull => temporary(disks::full_of_agent),
+            Fault::StoreDamaged => Box::new(move |_| disks::damage_store(coordinator)),
+            Fault::StoreCutShort => Box::new(move |_| disks::cut_store_short(coordinator)),
+            Fault::LeaderWithoutPeers => {
+                temporary(move |_| without_peers(testbed, testbed.leader()?))
+            }
+            Fault::NoSpace => temporary(move |_| no_space(testbed)),
+            Fault::IdentityExpired => Box::new(move |it| expired::inject(testbed, it)),
+            Fault::CoordinatorClock(shift) => {
+                clock::install(coordinator, COORDINATOR)?;
+                temporary(move |_| clock::wrong(coordinator, shift))
+            }
+            Fault::SubjectClock(shift) => {
                 for node in &testbed.fleet.nodes {
                     clock::install(node, AGENT)?;
                 }
+                temporary(move |it| clock::wrong(it, shift))
             }
             Fault::StaleCopy => {
-                return Ok(Prepared::StaleCopy(Box::new(StaleCopy::boot(testbed)?)));
+                let copy = StaleCopy::boot(testbed)?;
+                Box::new(move |_| copy.start(testbed))
             }
             Fault::OrdersMangled => {
-                return Ok(Prepared::Relay(Box::new(Relay::between(testbed)?)));
+                let relay = Relay::between(testbed)?;
+                begun(Cleanup::lasting(move |testbed| relay.finish(testbed)))
             }
-            Fault::CoordinatorKilled
-            | Fault::CoordinatorPoweredOff
-            | Fault::AgentKilled
-            | Fault::HostPoweredOff
-            | Fault::SubjectCutOff
-            | Fault::SubjectIncomingDropped
-            | Fault::LeaderCutOff
-            | Fault::LeaderIncomingDropped
-            | Fault::CoordinatorCutOff
-            | Fault::CoordinatorOutgoingDropped
-            | Fault::FollowerPaused
-            | Fault::FollowerSlow
-            | Fault::CoordinatorDiskFull
-            | Fault::AgentDiskFull
-            | Fault::StoreDamaged
-            | Fault::StoreCutShort
-            | Fault::LeaderWithoutPeers
-            | Fault::NoSpace
-            | Fault::IdentityExpired => {}
-        }
-        Ok(Prepared::Nothing)
-    }
-
-    /// Injects the fault. Returns when a temporary fault is over, or immediately for a lasting one.
-    pub fn inject(self, testbed: &Testbed, subject: &Host, prepared: Prepared) -> Result<Cleanup> {
-        let coordinator = &testbed.fleet.coordinator;
-        let done = |result: Result<()>| result.map(|()| Cleanup::nothing());
-        match self {
-            Fault::CoordinatorKilled => done(kill(coordinator, COORDINATOR)),
-            Fault::CoordinatorPoweredOff => done(power_cycle(coordinator)),
-            Fault::AgentKilled => done(kill_agent(subject)),
-            Fault::HostPoweredOff => done(power_cycle(subject)),
-            Fault::SubjectCutOff => done(disconnect(subject)),
-            Fault::SubjectIncomingDropped => done(drop_incoming(testbed, subject)),
-            Fault::LeaderCutOff => done(disconnect(testbed.leader()?)),
-            Fault::LeaderIncomingDropped => done(drop_incoming(testbed, testbed.leader()?)),
-            Fault::CoordinatorCutOff => done(disconnect(coordinator)),
-            Fault::CoordinatorOutgoingDropped => done(drop_outgoing(testbed, coordinator)),
-            Fault::FollowerPaused => done(paused(testbed.follower()?)),
-            Fault::FollowerSlow => slow(testbed.follower()?),
-            Fault::CoordinatorDiskFull => done(disks::full_of_coordinator(coordinator)),
-            Fault::AgentDiskFull => done(disks::full_of_agent(subject)),
-            Fault::StoreDamaged => disks::damage_store(coordinator),
-            Fault::StoreCutShort => disks::cut_store_short(coordinator),
-            Fault::LeaderWithoutPeers => done(without_peers(testbed, testbed.leader()?)),
-            Fault::NoSpace => done(no_space(testbed)),
-            Fault::IdentityExpired => expired::inject(testbed, subject),
-            Fault::CoordinatorClock(shift) => done(clock::wrong(coordinator, shift)),
-            Fault::SubjectClock(shift) => done(clock::wrong(subject, shift)),
-            Fault::CoordinatorKilledAtSyncs
-            | Fault::CoordinatorKilledInWrites
-            | Fault::AgentKilledAtSyncs
-            | Fault::StaleCopy
-            | Fault::OrdersMangled => prepared.inject(testbed),
-        }
+        };
+        Ok(injection)
     }
 }
 
-/// The result of [`Fault::prepare`].
-pub enum Prepared {
-    Nothing,
-    Begun(Cleanup),
-    StaleCopy(Box<StaleCopy>),
-    Relay(Box<Relay>),
+/// Injects a fault, given the node that it targets. Returns when a temporary fault is over, or immediately for a lasting one.
+pub type Injection<'a> = Box<dyn FnOnce(&Host) -> Result<Cleanup> + 'a>;
+
+/// A fault that needs no cleanup.
+fn temporary<'a>(fault: impl FnOnce(&Host) -> Result<()> + 'a) -> Injection<'a> {
+    Box::new(move |subject| fault(subject).map(|()| Cleanup::nothing()))
 }
 
-impl Prepared {
-    fn inject(self, testbed: &Testbed) -> Result<Cleanup> {
-        match self {
-            Prepared::Nothing => Ok(Cleanup::nothing()),
-            Prepared::Begun(after) => Ok(after),
-            Prepared::StaleCopy(stale_copy) => stale_copy.start(testbed),
-            Prepared::Relay(relay) => Ok(Cleanup::lasting(move |testbed| relay.finish(testbed))),
-        }
-    }
+/// A fault that has begun before the operation.
+fn begun<'a>(cleanup: Cleanup) -> Injection<'a> {
+    Box::new(move |_| Ok(cleanup))
 }
 
 /// Also kills the agent's orders, which run in their own units.

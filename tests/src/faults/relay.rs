@@ -5,9 +5,9 @@
 mod proxy;
 
 use super::testbed::Testbed;
-use crate::lab::{Host, Lab};
+use crate::lab::{Host, Lab, each};
 use crate::product::Fleet;
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use proxy::{Proxy, Recorder};
 use quorate_agent::link::dial::Dialer;
 use quorate_agent::paths::Paths;
@@ -16,9 +16,9 @@ use quorate_pki::{Ca, Leaf, Name, Reloadable, TlsMaterial, Usage};
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
 use quorate_proto::v1::agent_server::AgentServer;
 use rustls::ServerConfig;
+use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
-use std::{io, thread};
 use tokio::io::{DuplexStream, copy_bidirectional, duplex};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
@@ -29,7 +29,6 @@ use tonic::transport::Server;
 
 const CA: &str = "/var/lib/quorate/ca/ca";
 const COORDINATORS: u16 = 7443;
-/// Each node gets its own port, starting here, so that the relay can forward with that node's identity.
 const FIRST_PORT: u16 = 7500;
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const BUFFER: usize = 64 * 1024;
@@ -50,28 +49,29 @@ impl Relay {
         let recorder = Arc::new(Recorder::default());
         let upstream = format!("{}:{COORDINATORS}", fleet.coordinator.ip());
         let mut proxies = Vec::new();
-        for (port, node) in (FIRST_PORT..).zip(&fleet.nodes) {
+        for node in &fleet.nodes {
             let identity = AgentIdentity::load(&Paths::under(node.disk()));
             let identity = identity.map_err(|problem| anyhow::anyhow!("{node}: {problem}"))?;
             let material = identity.context("the node has no identity")?.material;
-            let dialer = Dialer::new(Arc::new(Reloadable::new(material)));
-            proxies.push((
-                port,
-                Proxy::new(dialer, upstream.clone(), Arc::clone(&recorder)),
-            ));
+            let proxy = Proxy {
+                dialer: Dialer::new(Arc::new(Reloadable::new(material))),
+                upstream: upstream.clone(),
+                recorder: Arc::clone(&recorder),
+            };
+            proxies.push((port_of(node), proxy));
         }
         let runtime = fleet.lab.beside_hosts(|| open(proxies, &config))??;
         let relay = Relay {
             recorder,
             _runtime: runtime,
         };
-        redirect(fleet, |at| (Lab::GATEWAY.to_string(), FIRST_PORT + at))?;
+        redirect(fleet, |node| format!("{}:{}", Lab::GATEWAY, port_of(node)))?;
         Ok(relay)
     }
 
     pub fn finish(self, testbed: &Testbed) -> Result<String> {
-        let address = testbed.fleet.coordinator.ip().to_string();
-        redirect(&testbed.fleet, |_| (address.clone(), COORDINATORS))?;
+        let address = format!("{}:{COORDINATORS}", testbed.fleet.coordinator.ip());
+        redirect(&testbed.fleet, |_| address.clone())?;
         let counts = self.recorder.verify()?;
         ensure!(
             counts.orders > 0 && counts.late > 0 && counts.lost > 0,
@@ -154,23 +154,16 @@ fn accept(
     ReceiverStream::new(connections)
 }
 
-/// Redirects each node to the address for its index, and waits until all are connected.
-fn redirect(fleet: &Fleet, to: impl Fn(u16) -> (String, u16) + Sync) -> Result<()> {
-    let redirect_one = |(at, node): (u16, &Host)| {
-        let (host, port) = to(at);
-        let address = format!("{host}:{port}");
-        node.ok(["quorate-agent", "coordinator", &address])
+/// Each node gets its own port, so that the relay can forward with that node's identity.
+fn port_of(node: &Host) -> u16 {
+    FIRST_PORT + u16::from(node.ip().octets()[3])
+}
+
+/// Redirects each node to its address, and waits until all are connected.
+fn redirect(fleet: &Fleet, to: impl Fn(&Host) -> String + Sync) -> Result<()> {
+    each(&fleet.nodes, |node| {
+        node.ok(["quorate-agent", "coordinator", &to(node)])
             .map(drop)
-    };
-    thread::scope(|scope| {
-        let tasks: Vec<_> = (0..)
-            .zip(&fleet.nodes)
-            .map(|one| scope.spawn(move || redirect_one(one)))
-            .collect();
-        tasks.into_iter().try_for_each(|task| {
-            task.join()
-                .unwrap_or_else(|_| bail!("redirecting a node panicked"))
-        })
     })?;
     fleet.wait_none_lost()
 }

@@ -77,8 +77,7 @@ impl StaleCopy {
     /// Checks that the copy has stepped down and has no connected nodes.
     fn finish(self, testbed: &Testbed) -> Result<String> {
         let printed = eventually(SOON, "the copy to step down", || {
-            let status = self.quorate(&["status"])?;
-            let printed = format!("{}{}", status.stdout, status.stderr);
+            let printed = self.quorate(&["status"])?.printed();
             ensure!(printed.contains("SUPERSEDED"), "{printed}");
             Ok(Some(()))
         });

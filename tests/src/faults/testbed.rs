@@ -10,11 +10,8 @@ use crate::lab::{Host, Lab, each, eventually};
 use crate::product::load::Target;
 use crate::product::{Fleet, etcd};
 use anyhow::{Context, Result, ensure};
-use std::path::PathBuf;
 use std::time::Duration;
 
-/// Packages that faults need on a host.
-const TOOLS: [&str; 1] = ["strace"];
 const BALANCERS: [&str; 2] = ["lb1", "lb2"];
 const ANSWER: Duration = Duration::from_secs(90);
 /// The limit for an operation with a ten-second fault, on two cores.
@@ -27,7 +24,6 @@ const CONVERGE_UPDATE: Duration = Duration::from_secs(360);
 pub struct Testbed {
     pub fleet: Fleet,
     distribution: Distribution,
-    tools: PathBuf,
     /// The disks of the fresh hosts.
     saved: tempfile::TempDir,
     pub(super) writer: Option<Writer>,
@@ -51,14 +47,10 @@ enum Stage {
 impl Testbed {
     /// With `again`, the disks are saved so that [`Self::make_fresh`] can restore them.
     pub fn new(lab: Lab, distribution: Distribution, again: bool) -> Result<Self> {
-        let tools = lab.debs(&TOOLS)?;
-        let names: Vec<&str> = (MEMBERS.into_iter().chain([JOINER, SUCCESSOR]))
-            .chain(BALANCERS)
-            .collect();
+        let names = [&MEMBERS[..], &[JOINER, SUCCESSOR], &BALANCERS].concat();
         let testbed = Testbed {
             fleet: distribution.fleet(lab, &names)?,
             distribution,
-            tools,
             saved: tempfile::tempdir()?,
             writer: None,
             at: 0,
@@ -133,16 +125,6 @@ impl Testbed {
             Stage::Fresh => "fresh hosts".to_owned(),
             Stage::Formed => format!("{members} members, {} earlier faults", self.injected),
         }
-    }
-
-    /// The package files of [`TOOLS`].
-    pub fn tools(&self) -> Result<Vec<PathBuf>> {
-        let mut found = Vec::new();
-        for entry in std::fs::read_dir(&self.tools)? {
-            found.push(entry?.path());
-        }
-        found.retain(|path| path.extension().is_some_and(|it| it == "deb"));
-        Ok(found)
     }
 
     pub fn others(&self, host: &Host) -> Vec<Host> {
@@ -229,34 +211,25 @@ impl Testbed {
                 let updates = self.updates + usize::from(operation == Operation::Update);
                 let text = self.text(&operation.voters_after(), updates)?;
                 let path = fleet.write_file("faults.yaml", &text)?;
-                self.submit(&["apply", "-f", &path, "--yes", "--no-wait"])
+                self.submit(&["apply", "-f", &path])
             }
             Operation::Rotate => {
                 let to = self.balancer(1 - self.at)?.to_string();
-                self.submit(&[
-                    "endpoint",
-                    "rotate",
-                    "--cluster",
-                    CLUSTER,
-                    &to,
-                    "--soak",
-                    "1s",
-                    "--yes",
-                    "--no-wait",
-                ])
+                let words = ["endpoint", "rotate", "--cluster", CLUSTER, &to];
+                self.submit(&[&words[..], &["--soak", "1s"]].concat())
             }
             Operation::Replace => {
                 let address = fleet.node(SUCCESSOR)?.ip().to_string();
-                let words = ["node", "replace", JOINER, SUCCESSOR, "--address", &address];
-                self.submit(&[&words[..], &["--yes", "--no-wait"]].concat())
+                self.submit(&["node", "replace", JOINER, SUCCESSOR, "--address", &address])
             }
-            Operation::Remove => self.submit(&["node", "remove", SUCCESSOR, "--yes", "--no-wait"]),
+            Operation::Remove => self.submit(&["node", "remove", SUCCESSOR]),
         }
     }
 
     /// Runs the command and returns the operation's ID. A coordinator that is killed may have accepted it without
     /// replying.
     fn submit(&self, words: &[&str]) -> Result<String> {
+        let words = [words, &["--yes", "--no-wait"]].concat();
         let newest = || {
             let operations = self.fleet.json(&["operation", "list"])?;
             Ok(operations["operations"][0]["id"]
@@ -269,7 +242,7 @@ impl Testbed {
             if std::mem::replace(&mut asked, true) && newest()? != before {
                 return newest();
             }
-            Ok(Some(self.fleet.quorate(words)?.trim().to_owned()))
+            Ok(Some(self.fleet.quorate(&words)?.trim().to_owned()))
         })
     }
 

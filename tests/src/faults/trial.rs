@@ -61,7 +61,7 @@ fn run_with_fault(testbed: &Testbed, case: &Case) -> Result<(Host, Duration, Str
         moment,
     } = *case;
     let about = testbed.fleet.node(operation.subject())?;
-    let prepared = fault.prepare(testbed, about, moment)?;
+    let inject = fault.prepare(testbed, about, moment)?;
     let journals = Journals::from_now(&testbed.fleet.nodes);
     let id = testbed.begin(operation)?;
     let subject = match moment {
@@ -69,7 +69,7 @@ fn run_with_fault(testbed: &Testbed, case: &Case) -> Result<(Host, Duration, Str
         Moment::Write(_) | Moment::Throughout => about.clone(),
     };
     let since = Instant::now();
-    let after = fault.inject(testbed, &subject, prepared)?;
+    let after = inject(&subject)?;
     testbed.converged(&id, operation, after.lasts())?;
     let took = since.elapsed();
     let note = after.finish(testbed)?;

@@ -1,7 +1,8 @@
-//! Commands run on the machine itself, outside every host.
+//! Commands and folders of the machine itself, outside every host.
 
 use std::ffi::OsStr;
 use std::io::Write;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::thread;
 
@@ -63,6 +64,14 @@ fn start(command: &mut Command, stdin: Stdio) -> Result<Child> {
         .stderr(Stdio::piped())
         .spawn()
         .with_context(|| format!("cannot start `{}` on the machine", shown(command)))
+}
+
+/// The paths of a folder's entries.
+pub(crate) fn files(folder: &Path) -> Result<Vec<PathBuf>> {
+    std::fs::read_dir(folder)
+        .with_context(|| format!("cannot list {}", folder.display()))?
+        .map(|entry| Ok(entry?.path()))
+        .collect()
 }
 
 /// The command as one line for messages (never run).

@@ -73,30 +73,14 @@ pub(super) fn make_switch(layout: &Layout) -> Result<()> {
         return Ok(());
     }
     ip(["netns", "add", &switch])?;
-    let in_switch = |args: &[&str]| ip_in(&switch, args);
-    in_switch(&["link", "set", "lo", "up"])?;
+    let in_switch = |line: &str| ip_in(&switch, line);
+    in_switch("link set lo up")?;
     // Without a querier, snooping could drop the multicasts of IPv6 neighbour discovery.
-    in_switch(&[
-        "link",
-        "add",
-        BRIDGE,
-        "address",
-        GATEWAY_MAC,
-        "type",
-        "bridge",
-        "mcast_snooping",
-        "0",
-    ])?;
-    in_switch(&["addr", "add", &format!("{GATEWAY}/24"), "dev", BRIDGE])?;
-    in_switch(&[
-        "addr",
-        "add",
-        &format!("{GATEWAY6}/64"),
-        "dev",
-        BRIDGE,
-        "nodad",
-    ])?;
-    in_switch(&["link", "set", BRIDGE, "up"])?;
+    let bridge = format!("{BRIDGE} address {GATEWAY_MAC} type bridge mcast_snooping 0");
+    in_switch(&format!("link add {bridge}"))?;
+    in_switch(&format!("addr add {GATEWAY}/24 dev {BRIDGE}"))?;
+    in_switch(&format!("addr add {GATEWAY6}/64 dev {BRIDGE} nodad"))?;
+    in_switch(&format!("link set {BRIDGE} up"))?;
     nft(layout, CUTS).context("cannot install the switch's partition rules")
 }
 
@@ -105,32 +89,30 @@ pub(super) fn plug(layout: &Layout, name: &str, address: Ipv4Addr) -> Result<()>
     let (switch, netns, cable) = (layout.scoped(SWITCH), layout.scoped(name), cable(name));
     let mac = mac_of(address);
     ip(["netns", "add", &netns])?;
-    #[rustfmt::skip]
-    ip_in(&switch, &["link", "add", &cable, "type", "veth",
-        "peer", "name", "eth0", "address", &mac, "netns", &netns])?;
-    ip_in(&switch, &["link", "set", &cable, "master", BRIDGE])?;
-    let in_host = |args: &[&str]| ip_in(&netns, args);
-    in_host(&["link", "set", "lo", "up"])?;
-    in_host(&["addr", "add", &format!("{address}/24"), "dev", "eth0"])?;
-    let address6 = format!("{}/64", ipv6_of(address));
-    in_host(&["addr", "add", &address6, "dev", "eth0", "nodad"])?;
-    in_host(&["link", "set", "eth0", "up"])?;
-    in_host(&["route", "add", "default", "via", &GATEWAY.to_string()])?;
-    in_host(&["-6", "route", "add", "default", "via", GATEWAY6])
+    let peer = format!("name eth0 address {mac} netns {netns}");
+    ip_in(&switch, &format!("link add {cable} type veth peer {peer}"))?;
+    ip_in(&switch, &format!("link set {cable} master {BRIDGE}"))?;
+    let in_host = |line: &str| ip_in(&netns, line);
+    in_host("link set lo up")?;
+    in_host(&format!("addr add {address}/24 dev eth0"))?;
+    in_host(&format!("addr add {}/64 dev eth0 nodad", ipv6_of(address)))?;
+    in_host("link set eth0 up")?;
+    in_host(&format!("route add default via {GATEWAY}"))?;
+    in_host(&format!("-6 route add default via {GATEWAY6}"))
 }
 
 /// Gives a virtual machine a tap device on the switch as its cable, whose link is still down.
 pub(super) fn plug_tap(layout: &Layout, name: &str) -> Result<()> {
     let (switch, cable) = (layout.scoped(SWITCH), cable(name));
-    ip_in(&switch, &["tuntap", "add", &cable, "mode", "tap"])?;
-    ip_in(&switch, &["link", "set", &cable, "master", BRIDGE])
+    ip_in(&switch, &format!("tuntap add {cable} mode tap"))?;
+    ip_in(&switch, &format!("link set {cable} master {BRIDGE}"))
 }
 
 /// Deletes the cable and the namespace, with its connections, routes and firewall rules.
 pub(super) fn unplug(layout: &Layout, name: &str) -> Result<()> {
     let (switch, netns, cable) = (layout.scoped(SWITCH), layout.scoped(name), cable(name));
-    if exists(&switch)? && ip_in(&switch, &["link", "show", "dev", &cable]).is_ok() {
-        ip_in(&switch, &["link", "del", "dev", &cable])?;
+    if exists(&switch)? && ip_in(&switch, &format!("link show dev {cable}")).is_ok() {
+        ip_in(&switch, &format!("link del dev {cable}"))?;
     }
     if exists(&netns)? {
         ip(["netns", "del", &netns])?;
@@ -142,7 +124,7 @@ pub(super) fn unplug(layout: &Layout, name: &str) -> Result<()> {
 pub(super) fn set_link(layout: &Layout, name: &str, up: bool) -> Result<()> {
     let state = if up { "up" } else { "down" };
     let switch = layout.scoped(SWITCH);
-    ip_in(&switch, &["link", "set", "dev", &cable(name), state])
+    ip_in(&switch, &format!("link set dev {} {state}", cable(name)))
 }
 
 /// Blocks or unblocks traffic from one host to another.
@@ -232,8 +214,9 @@ fn ip<const N: usize>(args: [&str; N]) -> Result<String> {
     machine::run("ip", args)
 }
 
-fn ip_in(netns: &str, args: &[&str]) -> Result<()> {
-    machine::run("ip", ["-n", netns].iter().chain(args)).map(drop)
+/// No word of `line` can contain a space, because host names are checked.
+fn ip_in(netns: &str, line: &str) -> Result<()> {
+    machine::run("ip", ["-n", netns].into_iter().chain(line.split(' '))).map(drop)
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! A signed apt repository on the lab's network, like that of a site without access to Debian's mirrors.
 
-use crate::lab::{Host, Lab};
-use anyhow::{Context, Result, ensure};
+use crate::lab::{Host, Lab, machine};
+use anyhow::{Context, Result};
 use sha2::{Digest, Sha256};
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -57,14 +57,8 @@ impl AptSource {
 
     /// Like [`Self::serve`], under a path that names a minor release of Kubernetes.
     pub fn serve_for_1_33(lab: &Lab, debs: &Path) -> Result<Self> {
-        Self::laid_out(
-            lab,
-            debs,
-            &Layout {
-                at: "/v1.33",
-                ..SUITES
-            },
-        )
+        let at = "/v1.33";
+        Self::laid_out(lab, debs, &Layout { at, ..SUITES })
     }
 
     /// Serves a flat repository, whose suite is `/`.
@@ -91,12 +85,7 @@ impl AptSource {
         let root = base.path().join("root");
         fs::create_dir_all(root.join("DEBIAN"))?;
         fs::write(root.join("DEBIAN/control"), control)?;
-        output(
-            Command::new("dpkg-deb")
-                .arg("--build")
-                .arg(root)
-                .arg(debs.path()),
-        )?;
+        machine::run("dpkg-deb", [Path::new("--build"), &root, debs.path()])?;
         Self::serve(lab, debs.path())
     }
 
@@ -162,17 +151,17 @@ fn lay_out(root: &Path, debs: &Path, layout: &Layout) -> Result<PathBuf> {
     }
     let mut scan = Command::new("dpkg-scanpackages");
     scan.args(["--multiversion", "pool"]).current_dir(&base);
-    let lists = output(&mut scan)?;
+    let lists = machine::finish(&mut scan, &[])?;
     let release = base.join(layout.release);
     let file = release.join(layout.lists);
     fs::create_dir_all(file.parent().context("no folder")?)?;
     fs::write(&file, &lists)?;
     let (hash, size) = (hex::encode(Sha256::digest(&lists)), lists.len());
-    let date = output(Command::new("date").args(["--utc", "--rfc-email"]))?;
+    let date = machine::run("date", ["--utc", "--rfc-email"])?;
     let text = format!(
         "Suite: {SUITE}\nCodename: {SUITE}\n{}Architectures: amd64\nDate: {}\nSHA256:\n {hash} {size} {}\n",
         layout.components,
-        String::from_utf8_lossy(&date).trim(),
+        date.trim(),
         layout.lists
     );
     fs::write(release.join("Release"), text)?;
@@ -192,9 +181,7 @@ impl Signer {
     pub fn new() -> Result<Self> {
         let home = tempfile::tempdir()?;
         let name = "quorate lab <lab@localhost>";
-        let run = |args: &[&str]| -> Result<String> {
-            Ok(String::from_utf8(output(gpg(home.path()).args(args))?)?)
-        };
+        let run = |args: &[&str]| machine::finish(gpg(home.path()).args(args), &[]);
         let past = "--faked-system-time=20240101T000000";
         run(&[past, "--quick-generate-key", name, "rsa3072", "sign", "1y"])?;
         let expired_key = run(&["--armor", "--export"])?;
@@ -214,7 +201,7 @@ impl Signer {
     fn sign(&self, release: &Path) -> Result<()> {
         let mut sign = gpg(self.home.path());
         sign.arg("--output").arg(release.join("InRelease"));
-        output(sign.arg("--clearsign").arg(release.join("Release")))?;
+        machine::finish(sign.arg("--clearsign").arg(release.join("Release")), &[])?;
         Ok(fs::write(release.join("Release.key"), &self.key)?)
     }
 }
@@ -224,7 +211,7 @@ impl Drop for Signer {
     fn drop(&mut self) {
         let mut kill = Command::new("gpgconf");
         kill.arg("--homedir").arg(self.home.path());
-        drop(output(kill.args(["--kill", "all"])));
+        drop(machine::finish(kill.args(["--kill", "all"]), &[]));
     }
 }
 
@@ -233,18 +220,6 @@ fn gpg(home: &Path) -> Command {
     command.arg("--homedir").arg(home);
     command.args(["--batch", "--quiet", "--passphrase", ""]);
     command
-}
-
-pub(super) fn output(command: &mut Command) -> Result<Vec<u8>> {
-    let output = command
-        .output()
-        .with_context(|| format!("cannot run {command:?}"))?;
-    ensure!(
-        output.status.success(),
-        "{command:?}: {}",
-        String::from_utf8_lossy(&output.stderr)
-    );
-    Ok(output.stdout)
 }
 
 fn answer(mut stream: TcpStream, root: &Path) -> Result<()> {

@@ -71,10 +71,9 @@ impl Emulation {
     /// A host that can install and run the arm64 agent.
     pub fn host(&self, lab: &Lab, name: &str) -> Result<Host> {
         let libraries = lab.debs(&["libc6:arm64", "libgcc-s1:arm64"])?;
-        let libraries = std::fs::read_dir(libraries)?.map(|it| Ok(it?.path()));
         let host = lab.host(name)?;
         host.ok(["dpkg", "--add-architecture", "arm64"])?;
-        host.install_debs(&libraries.collect::<Result<Vec<_>>>()?)?;
+        host.install_folder(&libraries)?;
         let drop_in = "/etc/systemd/system/quorate-agent.service.d/qemu.conf";
         host.write(drop_in, ALLOW_TRANSLATION, 0o644)?;
         Ok(host)

@@ -3,10 +3,10 @@
 pub mod kubeadm;
 
 use crate::kit;
-use crate::lab::Host;
-use anyhow::{Context, Result, ensure};
+use crate::lab::{Host, machine};
+use anyhow::{Result, ensure};
 use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 const CONTAINERD: &str = r#"version = 2
 [plugins."io.containerd.grpc.v1.cri"]
@@ -49,7 +49,7 @@ pub enum Role {
 
 /// Installs everything that `kubeadm init` or `kubeadm join` needs, from a folder of [`crate::kit`].
 pub fn prepare(host: &Host, folder: &Path, role: Role) -> Result<()> {
-    host.install_debs(&files(&folder.join("debs"))?)?;
+    host.install_folder(&folder.join("debs"))?;
     for program in ["kubeadm", "kubelet", "kubectl"] {
         let local = folder.join("bin").join(program);
         host.push(&local, &format!("/usr/local/bin/{program}"), 0o755)?;
@@ -71,7 +71,7 @@ pub fn prepare(host: &Host, folder: &Path, role: Role) -> Result<()> {
 
 /// Streams the archives that the role needs into containerd.
 pub fn import_images(host: &Host, folder: &Path, role: Role) -> Result<()> {
-    for archive in files(folder)? {
+    for archive in machine::files(folder)? {
         let name = archive.file_name().unwrap_or_default().to_string_lossy();
         if role == Role::Worker && CONTROL_PLANE.iter().any(|it| name.starts_with(it)) {
             continue;
@@ -89,11 +89,4 @@ pub fn import_images(host: &Host, folder: &Path, role: Role) -> Result<()> {
         ensure!(output.status.success(), "{host}: {name}: {output:?}");
     }
     Ok(())
-}
-
-fn files(folder: &Path) -> Result<Vec<PathBuf>> {
-    std::fs::read_dir(folder)
-        .with_context(|| format!("cannot list {}", folder.display()))?
-        .map(|entry| Ok(entry?.path()))
-        .collect()
 }

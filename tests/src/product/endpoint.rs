@@ -37,16 +37,14 @@ pub fn begin(fleet: &Fleet, cluster: &str, to: &Target, soak: &str) -> Result<St
 
 /// Starts a rotation to an external load balancer.
 pub fn begin_external(fleet: &Fleet, cluster: &str, to: &Target, soak: &str) -> Result<String> {
-    begun(
-        fleet,
-        request_rotation(fleet, cluster, to, soak, &["--external"])?,
-    )
+    let output = request_rotation(fleet, cluster, to, soak, &["--external"])?;
+    begun(fleet, output)
 }
 
 /// Requests a rotation that a safety rule must refuse, and returns the output.
 pub fn refused_external(fleet: &Fleet, cluster: &str, to: &Target) -> Result<String> {
     let output = request_rotation(fleet, cluster, to, HELD, &["--external"])?;
-    let printed = format!("{}{}", output.stdout, output.stderr);
+    let printed = output.printed();
     ensure!(
         output.status == REFUSED,
         "endpoint rotate to {to} ended with {}, not {REFUSED}: {printed}",
@@ -70,13 +68,8 @@ fn request_rotation(
 }
 
 fn begun(fleet: &Fleet, output: Output) -> Result<String> {
-    ensure!(
-        output.success(),
-        "endpoint rotate ended with {}: {}{}",
-        output.status,
-        output.stdout,
-        output.stderr
-    );
+    let what = format!("endpoint rotate ended with {}", output.status);
+    output.or_fail(&what)?;
     fleet.newest_operation()
 }
 
@@ -89,10 +82,9 @@ pub fn change(fleet: &Fleet, cluster: &str, words: &[&str]) -> Result<()> {
     let output = fleet.quorate_output(&command, STAGE)?;
     ensure!(
         output.success(),
-        "{command:?} ended with {}: {}{}\n{}",
+        "{command:?} ended with {}: {}\n{}",
         output.status,
-        output.stdout,
-        output.stderr,
+        output.printed(),
         fleet.journals()
     );
     Ok(())

@@ -44,14 +44,7 @@ pub fn etcdctl(host: &Host, endpoint: Option<&str>, arguments: &[&str]) -> Resul
     ];
     command.extend(arguments);
     let output = host.run_within(TIMEOUT, command)?;
-    ensure!(
-        output.success(),
-        "etcdctl {arguments:?} on {}: {}{}",
-        host.name(),
-        output.stdout,
-        output.stderr
-    );
-    Ok(output.stdout)
+    output.or_fail(&format!("etcdctl {arguments:?} on {host}"))
 }
 
 /// Raises the NOSPACE alarm, so that etcd rejects writes until it is disarmed. Uses the HTTP API, because etcdctl can

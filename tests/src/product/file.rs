@@ -6,8 +6,7 @@ use std::net::IpAddr;
 /// An etcd cluster on these hosts, behind a managed load balancer if one is named.
 pub fn etcd(name: &str, members: &[&Host], balancer: Option<&Host>) -> String {
     let endpoint = balancer.map(|balancer| format!("{}:2379", balancer.ip()));
-    let balancers: Vec<&Host> = balancer.into_iter().collect();
-    etcd_at(name, endpoint.as_deref(), members, &balancers)
+    etcd_at(name, endpoint.as_deref(), members, balancer.as_slice())
 }
 
 /// An etcd cluster with any endpoint, which need not be one of the load balancers.

@@ -47,10 +47,7 @@ impl Fleet {
     }
 
     fn start(lab: Lab, nodes: &[&str], second: Option<&str>, packages: Packages) -> Result<Self> {
-        let names: Vec<&str> = std::iter::once(COORDINATOR)
-            .chain(nodes.iter().copied())
-            .collect();
-        let mut hosts = lab.hosts(&names)?;
+        let mut hosts = lab.hosts(&[&[COORDINATOR], nodes].concat())?;
         let coordinator = hosts.remove(0);
         Self::install(lab, coordinator, hosts, second, packages)
     }
@@ -231,16 +228,9 @@ impl Fleet {
     /// Uploads a folder of packages, binaries, images.
     pub fn add_artifacts(&self, folder: &Path) -> Result<()> {
         self.coordinator.push_dir(folder, "/var/tmp/artifacts")?;
-        let added = self.quorate_output(
-            &["artifacts", "add", "/var/tmp/artifacts"],
-            Duration::from_secs(300),
-        )?;
-        ensure!(
-            added.success(),
-            "artifacts add: {}{}",
-            added.stdout,
-            added.stderr
-        );
+        let add = ["artifacts", "add", "/var/tmp/artifacts"];
+        let added = self.quorate_output(&add, Duration::from_secs(300))?;
+        added.or_fail("artifacts add")?;
         self.coordinator.ok(["rm", "-rf", "/var/tmp/artifacts"])?;
         Ok(())
     }
@@ -270,15 +260,7 @@ impl Fleet {
     /// Applies a cluster file and waits until the operation succeeds.
     pub fn apply(&self, text: &str, timeout: Duration) -> Result<Output> {
         let output = self.try_apply(text, timeout)?;
-        if !output.success() {
-            bail!(
-                "apply ended with {}:\n{}{}\n{}",
-                output.status,
-                output.stdout,
-                output.stderr,
-                self.journals()
-            );
-        }
+        self.ensure_success("apply", &output)?;
         Ok(output)
     }
 
@@ -325,14 +307,14 @@ impl Fleet {
     /// Waits until the operation succeeds.
     pub fn wait_operation(&self, id: &str, timeout: Duration) -> Result<()> {
         let output = self.quorate_output(&["operation", "watch", id], timeout)?;
-        let Output {
-            status,
-            stdout,
-            stderr,
-        } = &output;
+        self.ensure_success(&format!("operation {id}"), &output)
+    }
+
+    fn ensure_success(&self, what: &str, output: &Output) -> Result<()> {
+        let (status, printed) = (output.status, output.printed());
         ensure!(
             output.success(),
-            "operation {id} ended with {status}:\n{stdout}{stderr}\n{}",
+            "{what} ended with {status}:\n{printed}\n{}",
             self.journals()
         );
         Ok(())
@@ -370,7 +352,5 @@ pub fn token_in(printed: &str) -> Result<&str> {
 }
 
 fn command<'a>(arguments: &[&'a str]) -> Vec<&'a str> {
-    std::iter::once("quorate")
-        .chain(arguments.iter().copied())
-        .collect()
+    [&["quorate"], arguments].concat()
 }

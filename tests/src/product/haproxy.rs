@@ -2,7 +2,6 @@
 
 use crate::lab::{Host, Lab};
 use anyhow::{Context, Result};
-use std::path::PathBuf;
 
 const CONFIG: &str = "/etc/haproxy/haproxy.cfg";
 const CERTIFICATE: &str = "/etc/haproxy/own.pem";
@@ -65,10 +64,7 @@ impl<'a> Listener<'a> {
 
 /// Installs HAProxy and a self-signed certificate.
 pub fn install(lab: &Lab, host: &Host) -> Result<()> {
-    let debs: Vec<PathBuf> = std::fs::read_dir(lab.debs(&["haproxy"])?)?
-        .map(|entry| Ok(entry?.path()))
-        .collect::<Result<_>>()?;
-    host.install_debs(&debs)?;
+    host.install_folder(&lab.debs(&["haproxy"])?)?;
     let (key, certificate) = ("/root/own.key", "/root/own.crt");
     let subject = format!("/CN={}", host.name());
     #[rustfmt::skip]

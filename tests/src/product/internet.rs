@@ -30,8 +30,7 @@ pub struct Internet {
 impl Internet {
     pub fn start(lab: &Lab, host: &Host) -> Result<Self> {
         let registry = Registry::start(lab, host)?;
-        let debs = std::fs::read_dir(lab.debs(&["nginx"])?)?.map(|it| Ok(it?.path()));
-        host.install_debs(&debs.collect::<Result<Vec<_>>>()?)?;
+        host.install_folder(&lab.debs(&["nginx"])?)?;
         let names = [APT, APT_CDN, DEBIAN, FILES].into_iter();
         let names = Vec::from_iter(names.chain(REGISTRIES.split(' ')));
         for name in &names {

@@ -71,9 +71,9 @@ pub fn fleet_of(lab: Lab, nodes: &[&str], folder: &Path) -> Result<Fleet> {
 
 /// Installs etcdctl, with which tests read the member list.
 pub fn install_etcdctl(fleet: &Fleet) -> Result<()> {
-    let debs = std::fs::read_dir(fleet.lab.debs(&["etcd-client"])?)?;
-    let debs: Vec<_> = debs.filter_map(|entry| Some(entry.ok()?.path())).collect();
-    fleet.nodes.iter().try_for_each(|it| it.install_debs(&debs))
+    let debs = fleet.lab.debs(&["etcd-client"])?;
+    let install = |node: &Host| node.install_folder(&debs);
+    fleet.nodes.iter().try_for_each(install)
 }
 
 pub fn add_artifacts(fleet: &Fleet) -> Result<()> {
@@ -121,19 +121,10 @@ pub fn file(
     workers: &[&str],
     balancer: Option<&str>,
 ) -> Result<String> {
-    let endpoint = match balancer {
-        Some(host) => Some(format!("{}:6443", fleet.node(host)?.ip())),
-        None => None,
-    };
-    let balancers: Vec<&str> = balancer.into_iter().collect();
-    file_at(
-        fleet,
-        name,
-        endpoint.as_deref(),
-        members,
-        workers,
-        &balancers,
-    )
+    let host = balancer.map(|it| fleet.node(it)).transpose()?;
+    let endpoint = host.map(|it| format!("{}:6443", it.ip()));
+    let (endpoint, balancers) = (endpoint.as_deref(), balancer.as_slice());
+    file_at(fleet, name, endpoint, members, workers, balancers)
 }
 
 /// A kubeadm cluster with any endpoint, which need not be one of the load balancers.
@@ -214,37 +205,23 @@ pub fn kubectl(host: &Host, arguments: &[&str]) -> Result<String> {
     ];
     command.extend(arguments);
     let output = host.run_within(Duration::from_secs(60), command)?;
-    ensure!(
-        output.success(),
-        "kubectl {arguments:?} on {}: {}{}",
-        host.name(),
-        output.stdout,
-        output.stderr
-    );
-    Ok(output.stdout)
+    output.or_fail(&format!("kubectl {arguments:?} on {host}"))
 }
 
 /// Node objects: name, Ready, labels.
 pub fn nodes(host: &Host) -> Result<Vec<(String, bool, Value)>> {
     let list: Value = serde_json::from_str(&kubectl(host, &["get", "nodes", "-o", "json"])?)?;
     let items = list["items"].as_array().context("no items")?;
-    Ok(items
-        .iter()
-        .map(|node| {
-            let conditions = node["status"]["conditions"]
-                .as_array()
-                .cloned()
-                .unwrap_or_default();
-            let ready = conditions
-                .iter()
-                .any(|c| c["type"] == "Ready" && c["status"] == "True");
-            let name = node["metadata"]["name"]
-                .as_str()
-                .unwrap_or_default()
-                .to_owned();
-            (name, ready, node["metadata"]["labels"].clone())
-        })
-        .collect())
+    let node = |item: &Value| {
+        let mut conditions = item["status"]["conditions"]
+            .as_array()
+            .into_iter()
+            .flatten();
+        let ready = conditions.any(|it| it["type"] == "Ready" && it["status"] == "True");
+        let name = item["metadata"]["name"].as_str().unwrap_or_default();
+        (name.to_owned(), ready, item["metadata"]["labels"].clone())
+    };
+    Ok(items.iter().map(node).collect())
 }
 
 /// Each node's Ready status with the time of its last change. It differs if the node was NotReady in between.

@@ -1,8 +1,8 @@
 //! Builds Debian packages of the kit's Kubernetes binaries, with the same files, dependencies and scripts as
 //! upstream's.
 
-use super::apt_source::output;
 use crate::kit;
+use crate::lab::machine;
 use anyhow::{Context, Result};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -120,13 +120,11 @@ fn cri_tools(version: &str, out: &Path) -> Result<()> {
 /// Packages Debian's CNI plugins at upstream's path.
 fn kubernetes_cni(folder: &Path, version: &str, out: &Path) -> Result<()> {
     const DEBIANS: &str = "containernetworking-plugins_";
-    let debs = fs::read_dir(folder.join("debs")).context("debs")?;
-    let mut debs = debs.filter_map(|entry| Some(entry.ok()?.path()));
+    let mut debs = machine::files(&folder.join("debs"))?.into_iter();
     let is_it = |path: &PathBuf| path.to_string_lossy().contains(DEBIANS);
     let deb = debs.find(is_it).context("no CNI plugins in debs")?;
     let unpacked = tempfile::tempdir()?;
-    let mut unpack = Command::new("dpkg-deb");
-    output(unpack.arg("--extract").arg(deb).arg(unpacked.path()))?;
+    machine::run("dpkg-deb", [Path::new("--extract"), &deb, unpacked.path()])?;
     let package = Package::new("kubernetes-cni")?;
     for plugin in fs::read_dir(unpacked.path().join("usr/lib/cni"))? {
         let plugin = plugin?;
@@ -187,6 +185,6 @@ impl Package {
         // Minimal compression, because the package never leaves this machine.
         build.args(["--root-owner-group", "-Zgzip", "-z1", "--build"]);
         let file = out.join(format!("{name}_{version}.deb"));
-        output(build.arg(self.root()).arg(file)).map(drop)
+        machine::finish(build.arg(self.root()).arg(file), &[]).map(drop)
     }
 }

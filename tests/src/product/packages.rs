@@ -1,5 +1,6 @@
 //! The .debs under test: built once a test run, or given by `QUORATE_DEBS`.
 
+use crate::lab::machine;
 use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -60,23 +61,14 @@ pub(super) fn build_into(mut build: Command, folder: &str) -> Result<Packages> {
 
 /// The two packages in a folder.
 pub fn find(folder: &Path) -> Result<Packages> {
+    let files = machine::files(folder)?;
     let one = |prefix: &str| {
-        let mut found: Vec<PathBuf> = std::fs::read_dir(folder)
-            .with_context(|| format!("cannot read {}", folder.display()))?
-            .filter_map(|entry| Some(entry.ok()?.path()))
-            .filter(|path| {
-                let name = path
-                    .file_name()
-                    .unwrap_or_default()
-                    .to_string_lossy()
-                    .into_owned();
-                name.starts_with(prefix) && name.ends_with(".deb") && !name.contains("dbgsym")
-            })
-            .collect();
-        found.sort();
-        found
-            .pop()
-            .with_context(|| format!("no {prefix}*.deb in {}", folder.display()))
+        let found = files.iter().filter(|path| {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            name.starts_with(prefix) && name.ends_with(".deb") && !name.contains("dbgsym")
+        });
+        let newest = found.max().cloned();
+        newest.with_context(|| format!("no {prefix}*.deb in {}", folder.display()))
     };
     Ok(Packages {
         agent: one("quorate-agent_")?,

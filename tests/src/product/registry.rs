@@ -39,8 +39,7 @@ pub struct Registry {
 impl Registry {
     pub fn start(lab: &Lab, host: &Host) -> Result<Self> {
         let debs = lab.debs(&["ca-certificates", "docker-registry", "skopeo", "tinyproxy"])?;
-        let debs = std::fs::read_dir(debs)?.map(|it| Ok(it?.path()));
-        host.install_debs(&debs.collect::<Result<Vec<_>>>()?)?;
+        host.install_folder(&debs)?;
         let ip = host.ip().to_string();
         host.ok(["sh", "-ec", MAKE_CERTIFICATES, "sh", &ip])?;
         let users = format!("{USER}:{PASSWORD_HASH}\n");

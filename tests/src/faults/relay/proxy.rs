@@ -92,20 +92,12 @@ impl Recorder {
 }
 
 pub struct Proxy {
-    dialer: Dialer,
-    upstream: String,
-    recorder: Arc<Recorder>,
+    pub dialer: Dialer,
+    pub upstream: String,
+    pub recorder: Arc<Recorder>,
 }
 
 impl Proxy {
-    pub fn new(dialer: Dialer, upstream: String, recorder: Arc<Recorder>) -> Self {
-        Proxy {
-            dialer,
-            upstream,
-            recorder,
-        }
-    }
-
     async fn client(&self) -> Result<AgentClient<Channel>, Status> {
         let channel = self.dialer.channel(&self.upstream).await;
         let channel =

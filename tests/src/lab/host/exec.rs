@@ -6,7 +6,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
 use super::Host;
 use super::qemu;
@@ -30,6 +30,17 @@ pub struct Output {
 impl Output {
     pub fn success(&self) -> bool {
         self.status == 0
+    }
+
+    /// Standard output, followed by standard error.
+    pub fn printed(&self) -> String {
+        format!("{}{}", self.stdout, self.stderr)
+    }
+
+    /// Standard output, or an error with `what` and all that was printed if the command has failed.
+    pub fn or_fail(self, what: &str) -> Result<String> {
+        ensure!(self.success(), "{what}: {}", self.printed());
+        Ok(self.stdout)
     }
 }
 
@@ -60,6 +71,12 @@ impl Host {
         input: &[u8],
     ) -> Result<String> {
         self.must(&words(args), Input::Bytes(input))
+    }
+
+    /// A property of a systemd unit, such as `MainPID`.
+    pub fn unit_property(&self, unit: &str, name: &str) -> Result<String> {
+        let shown = self.ok(["systemctl", "show", "--value", "--property", name, unit])?;
+        Ok(shown.trim().to_owned())
     }
 
     /// Builds a command that runs inside this host, for callers that need control over it, such as a terminal.

@@ -93,6 +93,11 @@ impl Host {
         installed.map(drop)
     }
 
+    /// Installs all Debian packages in a folder of the machine.
+    pub fn install_folder(&self, folder: &Path) -> Result<()> {
+        self.install_debs(&machine::files(folder)?)
+    }
+
     /// The PID, in the host's namespace, of the oldest process with this name.
     pub fn pid_of(&self, name: &str) -> Result<Option<i32>> {
         let found = self.run(["pgrep", "--oldest", "--exact", name])?;

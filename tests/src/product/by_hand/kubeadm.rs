@@ -4,7 +4,7 @@ use super::Role;
 use crate::kit;
 use crate::lab::{Background, Host};
 use crate::product::kubernetes;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
@@ -41,20 +41,10 @@ impl Kubeadm {
         );
         first.push(&folder.join("manifests/cni.yaml"), "/root/cni.yaml", 0o644)?;
         first.write(CONFIG, config, 0o600)?;
-        let output = first.run_within(
-            INIT,
-            ["kubeadm", "init", "--upload-certs", "--config", CONFIG],
-        )?;
-        ensure!(
-            output.success(),
-            "kubeadm init: {}{}",
-            output.stdout,
-            output.stderr
-        );
-        let hash = output
-            .stdout
-            .split_whitespace()
-            .find(|word| word.starts_with("sha256:"));
+        let init = ["kubeadm", "init", "--upload-certs", "--config", CONFIG];
+        let printed = first.run_within(INIT, init)?.or_fail("kubeadm init")?;
+        let mut words = printed.split_whitespace();
+        let hash = words.find(|word| word.starts_with("sha256:"));
         let ca_hash = hash.context("kubeadm init prints no hash")?.to_owned();
         kubernetes::kubectl(first, &["apply", "-f", "/root/cni.yaml"])?;
         Ok(Kubeadm { first: ip, ca_hash })

@@ -7,7 +7,7 @@ use super::writes::Writes;
 use anyhow::Result;
 use bytes::Bytes;
 use h2::RecvStream;
-use http::{HeaderMap, Request, Response, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use rustls::pki_types::ServerName;
 use std::io;
 use std::sync::Arc;
@@ -186,9 +186,7 @@ impl Caller {
     }
 
     fn get(&self, path: &str) -> Request<Body> {
-        let mut request = Request::new(Body::None);
-        self.address(&mut request, path);
-        request
+        self.build(Method::GET, path, Body::None)
     }
 
     /// A server-side apply, which creates or updates a ConfigMap.
@@ -199,13 +197,11 @@ impl Caller {
             "metadata": {"name": name},
             "data": {"turn": turn.to_string()},
         });
-        let body = Bytes::from(object.to_string());
-        let mut request = Request::new(Body::Whole(body));
-        *request.method_mut() = http::Method::PATCH;
+        let body = Body::Whole(object.to_string().into());
         let location = "/api/v1/namespaces/default/configmaps";
         let path = format!("{location}/{name}?fieldManager=load&force=true");
-        self.address(&mut request, &path);
-        let kind = http::HeaderValue::from_static("application/apply-patch+yaml");
+        let mut request = self.build(Method::PATCH, &path, body);
+        let kind = HeaderValue::from_static("application/apply-patch+yaml");
         request.headers_mut().insert("content-type", kind);
         request
     }
@@ -215,23 +211,20 @@ impl Caller {
     }
 
     fn grpc_request(&self, method: &str, body: Body) -> Request<Body> {
-        let mut request = Request::new(body);
-        *request.method_mut() = http::Method::POST;
-        self.address(&mut request, &format!("/etcdserverpb.{method}"));
+        let mut request = self.build(Method::POST, &format!("/etcdserverpb.{method}"), body);
         let headers = request.headers_mut();
-        headers.insert(
-            "content-type",
-            http::HeaderValue::from_static("application/grpc"),
-        );
-        headers.insert("te", http::HeaderValue::from_static("trailers"));
+        headers.insert("content-type", HeaderValue::from_static("application/grpc"));
+        headers.insert("te", HeaderValue::from_static("trailers"));
         request
     }
 
-    fn address(&self, request: &mut Request<Body>, path: &str) {
+    fn build(&self, method: Method, path: &str, body: Body) -> Request<Body> {
+        let mut request = Request::new(body);
+        *request.method_mut() = method;
         // An address and a fixed path always form a valid URI.
-        *request.uri_mut() = format!("https://{}{path}", self.shown)
-            .parse()
-            .unwrap_or_default();
+        let uri = format!("https://{}{path}", self.shown);
+        *request.uri_mut() = uri.parse().unwrap_or_default();
+        request
     }
 }
 
