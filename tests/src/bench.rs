@@ -12,13 +12,16 @@ pub mod upgrade;
 
 use crate::lab::Host;
 use crate::product::Fleet;
-use anyhow::{Context, Result, bail};
+use crate::product::by_hand::Role;
+use crate::product::kubernetes::kubectl;
+use anyhow::{Context, Result};
 use std::path::PathBuf;
-use std::thread;
 use std::time::Duration;
 
 /// The first node bootstraps the cluster.
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
+const WORKER: &str = "w1";
+const WITH_WORKER: [&str; 4] = [NODES[0], NODES[1], NODES[2], WORKER];
 const CLUSTER: &str = "bench";
 /// The limit for forming or upgrading a cluster on two cores.
 const LONG: Duration = Duration::from_secs(900);
@@ -50,17 +53,16 @@ fn stop_quorate(fleet: &Fleet) -> Result<()> {
         .try_for_each(|host| stop(host, "quorate-agent"))
 }
 
-/// Runs `work` on all hosts in parallel.
-fn on_each<T: Send>(hosts: &[Host], work: impl Fn(&Host) -> Result<T> + Sync) -> Result<Vec<T>> {
-    let work = &work;
-    thread::scope(|scope| {
-        let tasks: Vec<_> = hosts
-            .iter()
-            .map(|host| scope.spawn(move || work(host).with_context(|| host.to_string())))
-            .collect();
-        tasks
-            .into_iter()
-            .map(|task| task.join().unwrap_or_else(|_| bail!("a task panicked")))
-            .collect()
-    })
+fn role(host: &Host) -> Role {
+    match host.name() {
+        WORKER => Role::Worker,
+        _ => Role::ControlPlane,
+    }
+}
+
+/// Fails unless the rollout of this object in kube-system ends within a few seconds.
+fn rolled_out(host: &Host, object: &str) -> Result<()> {
+    let namespace = "--namespace=kube-system";
+    let status = [namespace, "rollout", "status", object, "--timeout=5s"];
+    kubectl(host, &status).map(drop)
 }

@@ -108,13 +108,6 @@ impl CpuTime {
 
 /// The agent's directory in /proc.
 fn process(host: &Host) -> Result<String> {
-    let printed = host.ok([
-        "systemctl",
-        "show",
-        "--value",
-        "-p",
-        "MainPID",
-        "quorate-agent",
-    ])?;
-    Ok(format!("/proc/{}", printed.trim()))
+    let pid = host.unit_property("quorate-agent", "MainPID")?;
+    Ok(format!("/proc/{pid}"))
 }

@@ -3,14 +3,15 @@
 
 mod manual;
 
-use super::{CLUSTER, LONG, NODES, on_each, seconds};
-use crate::lab::{Host, Lab, eventually};
+use super::{CLUSTER, LONG, NODES, seconds};
+use crate::lab::{Host, Lab, each, eventually};
 use crate::product::load::{Access, Counts, Load, Target, serves_as};
 use crate::product::{Fleet, endpoint, haproxy, kubernetes};
 use anyhow::{Context, Result};
+use quorate_agent::host::clock::now_ms;
 use serde::Serialize;
 use serde_json::Value;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 const PORT: u16 = 6443;
 const BALANCERS: [&str; 2] = ["lb1", "lb2"];
@@ -86,7 +87,8 @@ fn with_quorate(
     to: &Target,
 ) -> Result<Figure> {
     let load = begin_load(fleet, access, rate, from)?;
-    let begun_ms = now_ms()?;
+    // The hosts share this machine's clock.
+    let begun_ms = now_ms();
     let operation = endpoint::begin(fleet, CLUSTER, to, endpoint::HELD)?;
     endpoint::reached(fleet, CLUSTER, "switch")?;
     load.through(to)?;
@@ -94,18 +96,13 @@ fn with_quorate(
     // The soak gives clients time to move.
     enough(&load)?;
     load.not_through(from)?;
-    let asked_ms = now_ms()?;
+    let asked_ms = now_ms();
     endpoint::change(fleet, CLUSTER, &["drop"])?;
+    endpoint::finish(fleet, &operation)?;
     endpoint::wait_converged(fleet, CLUSTER, to)?;
     let (soak_ms, finished_ms) = soak_and_end(fleet, &operation)?;
     let wall = Duration::from_millis(((soak_ms - begun_ms) + (finished_ms - asked_ms)).try_into()?);
     Ok(Figure::report("quorate", wall, &end_load(load)?))
-}
-
-/// The hosts share this machine's clock.
-fn now_ms() -> Result<i64> {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH)?;
-    Ok(i64::try_from(since.as_millis())?)
 }
 
 /// When the rotation entered its soak and when it ended. The times are the coordinator's, so polling adds no error.
@@ -140,7 +137,7 @@ fn by_hand(fleet: &Fleet, access: &Access, rate: u32, from: &Target) -> Result<F
     let load = begin_load(fleet, access, rate, from)?;
     let begun = Instant::now();
     manual::rotate(&members, from, &to)?;
-    on_each(&members, |member| {
+    each(&members, |member| {
         eventually(BACK, &format!("{member} to serve {to}"), || {
             kubernetes::kubectl(member, &["get", "--raw", "/readyz"])?;
             let covered = serves_as(&fleet.lab, access, (member.ip(), PORT).into(), &to.host)?;

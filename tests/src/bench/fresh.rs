@@ -4,13 +4,11 @@
 //! The script reads its packages, programs and images from a local folder. quorate's coordinator has them among its artifacts, and its
 //! time includes installing and enrolling the agents.
 
-use super::{CLUSTER, LONG, NODES, on_each, seconds};
+use super::{CLUSTER, LONG, NODES, WITH_WORKER, WORKER, role, seconds};
 use crate::kit;
-use crate::lab::{Host, Lab, eventually};
+use crate::lab::{Host, Lab, each, eventually};
 use crate::product::by_hand::kubeadm::Kubeadm;
-use crate::product::by_hand::{self, Role};
-use crate::product::packages::packages;
-use crate::product::{Fleet, kubernetes};
+use crate::product::{Fleet, by_hand, kubernetes};
 use anyhow::{Context, Result, ensure};
 use serde::Serialize;
 use serde_json::Value;
@@ -19,8 +17,6 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Instant;
 
-const WORKER: &str = "w1";
-const HOSTS: [&str; 4] = [NODES[0], NODES[1], NODES[2], WORKER];
 const BUSYBOX: &str = "/root/busybox";
 /// The phases in which a node has not yet created anything of the cluster.
 const BEFORE: [&str; 3] = ["waiting", "preflight", "install"];
@@ -73,16 +69,12 @@ pub fn run(rounds: u32) -> Result<()> {
 
 fn with_script(folder: &Path) -> Result<Figure> {
     let lab = Lab::open_with_syncs()?;
-    let hosts = lab.hosts(&HOSTS)?;
-    let role = |host: &Host| match host.name() {
-        WORKER => Role::Worker,
-        _ => Role::ControlPlane,
-    };
+    let hosts = lab.hosts(&WITH_WORKER)?;
     measure("script", &hosts[0], || {
-        on_each(&hosts, |host| by_hand::prepare(host, folder, role(host)))?;
+        each(&hosts, |host| by_hand::prepare(host, folder, role(host)))?;
         let installed = Instant::now();
         let cluster = Kubeadm::init_shared(&hosts[0], folder)?;
-        on_each(&hosts[1..], |host| {
+        each(&hosts[1..], |host| {
             let mut join = cluster.begin_join(host, role(host))?;
             ensure!(join.wait(LONG)? == 0, "{}", join.printed()?);
             Ok(())
@@ -93,15 +85,12 @@ fn with_script(folder: &Path) -> Result<Figure> {
 
 fn with_quorate(folder: &Path) -> Result<Figure> {
     let mut fleet = Fleet::new(Lab::open_with_syncs()?, &[])?;
-    fleet.nodes = fleet.lab.hosts(&HOSTS)?;
+    fleet.nodes = fleet.lab.hosts(&WITH_WORKER)?;
     kubernetes::add_parts(&fleet, folder, &["bin", "images", "debs"])?;
-    fleet
-        .coordinator
-        .push(&packages()?.agent, "/var/tmp/agent.deb", 0o644)?;
-    fleet.quorate(&["artifacts", "add", "/var/tmp/agent.deb"])?;
+    fleet.add_agent_package()?;
     let text = kubernetes::file(&fleet, CLUSTER, &NODES, &[WORKER], None)?;
     measure("quorate", &fleet.nodes[0], || {
-        fleet.paste(&HOSTS, &[])?;
+        fleet.paste(&WITH_WORKER, &[])?;
         apply(&fleet, &text)
     })
 }
@@ -109,18 +98,9 @@ fn with_quorate(folder: &Path) -> Result<Figure> {
 /// Applies the cluster file, and returns the moment at which the first node was past preflight and installation.
 fn apply(fleet: &Fleet, text: &str) -> Result<Instant> {
     let path = fleet.write_file("bench.yaml", text)?;
-    let apply = [
-        "timeout",
-        "900",
-        "quorate",
-        "apply",
-        "-f",
-        &path,
-        "--yes",
-        "--progress=json",
-        "--quiet",
-    ];
+    let apply = ["timeout", "900", "quorate", "apply", "-f", &path];
     let mut command = fleet.coordinator.command(apply)?;
+    command.args(["--yes", "--progress=json", "--quiet"]);
     command.stdin(Stdio::null()).stdout(Stdio::piped());
     let mut child = command.spawn().context("cannot run quorate")?;
     let stdout = child.stdout.take().context("no standard output")?;
@@ -166,21 +146,12 @@ fn measure(
     eventually(LONG, "Ready nodes and DNS", || {
         let nodes = kubernetes::nodes(first)?;
         ensure!(
-            nodes.iter().filter(|it| it.1).count() == HOSTS.len(),
+            nodes.iter().filter(|it| it.1).count() == WITH_WORKER.len(),
             "{nodes:?}"
         );
         let name = "kubernetes.default.svc.cluster.local";
-        first
-            .ok([
-                "timeout",
-                "1",
-                BUSYBOX,
-                "nslookup",
-                "-type=a",
-                name,
-                "10.96.0.10",
-            ])
-            .map(Some)
+        let lookup = [BUSYBOX, "nslookup", "-type=a", name, "10.96.0.10"];
+        first.ok(["timeout", "1"].iter().chain(&lookup)).map(Some)
     })?;
     Ok(Figure {
         method,

@@ -3,21 +3,17 @@
 //!
 //! Each method gets a fresh cluster that quorate has formed. Both times include bringing the programs and images to the nodes.
 
-use super::LONG;
+use super::{CLUSTER, LONG, NODES, WITH_WORKER, WORKER, role, rolled_out};
 use crate::kit;
 use crate::lab::{Host, Lab, eventually};
-use crate::product::by_hand::{self, Role};
 use crate::product::kubernetes::{self, kubectl};
 use crate::product::load::{Access, Load, Target};
-use crate::product::{Fleet, budget};
+use crate::product::{Fleet, budget, by_hand};
 use anyhow::{Result, ensure};
 use serde::Serialize;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-const WORKER: &str = "w1";
-/// The control planes come first.
-const NODES: [&str; 4] = ["n1", "n2", "n3", WORKER];
 const SOON: Duration = Duration::from_secs(120);
 /// Two cores can serve this many requests per second while a control plane starts.
 const RATE: u32 = 30;
@@ -58,8 +54,8 @@ fn measure(
     upgrade: fn(&Fleet, &Path) -> Result<()>,
 ) -> Result<Figure> {
     println!("forming a cluster for {method} (not timed)");
-    let fleet = kubernetes::fleet_of(Lab::open()?, &[&NODES[..], &["lb"]].concat(), from)?;
-    let text = kubernetes::file(&fleet, super::CLUSTER, &super::NODES, &[WORKER], Some("lb"))?;
+    let fleet = kubernetes::fleet_of(Lab::open()?, &[&WITH_WORKER[..], &["lb"]].concat(), from)?;
+    let text = kubernetes::file(&fleet, CLUSTER, &NODES, &[WORKER], Some("lb"))?;
     fleet.apply(&kubernetes::with_version(&text, from)?, LONG)?;
     kubernetes::add_release(&fleet, to)?;
     let n1 = fleet.node("n1")?;
@@ -88,16 +84,8 @@ fn settled(host: &Host, version: &str) -> Result<()> {
         let nodes = kubectl(host, &["get", "nodes", "--no-headers"])?;
         let done = |line: &str| line.contains(" Ready ") && line.ends_with(version);
         ensure!(nodes.lines().all(done), "{nodes}");
-        for object in ["daemonset/kube-proxy", "deployment/coredns"] {
-            let status = [
-                "--namespace=kube-system",
-                "rollout",
-                "status",
-                object,
-                "--timeout=5s",
-            ];
-            kubectl(host, &status)?;
-        }
+        rolled_out(host, "daemonset/kube-proxy")?;
+        rolled_out(host, "deployment/coredns")?;
         Ok(Some(()))
     })
 }
@@ -113,15 +101,11 @@ fn with_kubeadm(fleet: &Fleet, to: &Path) -> Result<()> {
     super::stop_quorate(fleet)?;
     let (n1, version) = (fleet.node("n1")?, kit::version(to)?);
     // Once the last control plane is upgraded, kube-proxy's new image is needed on every node.
-    for name in NODES {
-        let role = if name == WORKER {
-            Role::Worker
-        } else {
-            Role::ControlPlane
-        };
-        by_hand::import_images(fleet.node(name)?, &to.join("images"), role)?;
+    for name in WITH_WORKER {
+        let host = fleet.node(name)?;
+        by_hand::import_images(host, &to.join("images"), role(host))?;
     }
-    for name in NODES {
+    for name in WITH_WORKER {
         let host = fleet.node(name)?;
         replace(host, to, "kubeadm")?;
         let mut upgrade = vec!["kubeadm", "upgrade"];

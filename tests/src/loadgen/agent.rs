@@ -4,11 +4,14 @@ use super::presence::Presence;
 use super::world::World;
 use crate::locked;
 use prost::Message;
+use quorate_agent::link::dial::Dialer;
 use quorate_agent::link::outbox::Outbox;
-use quorate_agent::link::{Handler, LinkState};
+use quorate_agent::link::{Handler, Link, LinkState};
 use quorate_agent::runner::admission::{self, Decision};
 use quorate_agent::state::fence::Fence;
+use quorate_agent::state::identity::AgentIdentity;
 use quorate_agent::state::journal::{Entry, State};
+use quorate_pki::Reloadable;
 use quorate_proto::v1::{
     Delivery, Hello, JoinMaterial, NodeReport, Order, OrderDone, OrderResult, OrderStatus, Pace,
     Problem, Welcome,
@@ -17,6 +20,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::sync::watch;
 
 /// The time to make a report. A real agent queries its kubelet and reads the socket table; on a control plane it also queries etcd and the
 /// API server.
@@ -41,22 +45,30 @@ struct Journal {
 }
 
 impl Agent {
-    pub fn new(
-        name: String,
-        node_id: String,
-        world: Arc<World>,
-        outbox: Arc<Outbox>,
-        presence: Arc<Presence>,
-    ) -> Arc<Self> {
-        Arc::new(Agent {
-            name,
-            node_id,
-            world,
-            outbox,
-            presence,
+    pub fn link(
+        identity: AgentIdentity,
+        world: &Arc<World>,
+        presence: &Arc<Presence>,
+        redial: watch::Receiver<()>,
+    ) -> Link<Self> {
+        let outbox = Arc::new(Outbox::default());
+        let handler = Arc::new(Agent {
+            name: identity.node_name,
+            node_id: identity.node_id,
+            world: Arc::clone(world),
+            outbox: Arc::clone(&outbox),
+            presence: Arc::clone(presence),
             connected: AtomicBool::new(false),
             journal: Mutex::default(),
-        })
+        });
+        Link {
+            dialer: Dialer::new(Arc::new(Reloadable::new(identity.material))),
+            endpoints: identity.endpoints,
+            handler,
+            outbox,
+            redial,
+            logs: None,
+        }
     }
 
     fn receive(&self, order: Order, sealed: &[u8]) -> Result<(), Problem> {

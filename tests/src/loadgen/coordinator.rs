@@ -1,13 +1,14 @@
 //! The packaged coordinator as a process on this machine, with its own state, configuration and ports.
 
 use super::usage::Usage;
+use crate::lab::machine;
 use crate::product::packages::packages;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use quorate::config::Config;
+use quorate::context_file::ContextFile;
 use quorate_pki::TlsMaterial;
-use serde::Deserialize;
 use std::fs::File;
 use std::net::{Ipv4Addr, TcpListener};
 use std::ops::Range;
@@ -28,22 +29,12 @@ pub struct Coordinator {
     process: Child,
 }
 
-/// The file that `quorate init` writes for root.
-#[derive(Deserialize)]
-struct Access {
-    ca_pem: String,
-    cert_pem: String,
-    key_pem: String,
-}
-
 impl Coordinator {
     /// Starts the process. It may take a moment to answer.
     pub fn start(folder: &Path) -> Result<Self> {
         let mut extract = Command::new("dpkg-deb");
-        run(extract
-            .arg("--extract")
-            .arg(&packages()?.coordinator)
-            .arg(folder.join("package")))?;
+        extract.arg("--extract").arg(&packages()?.coordinator);
+        machine::finish(extract.arg(folder.join("package")), &[])?;
         let program = folder.join("package/usr/bin/quorate");
         let address = format!("127.0.0.1:{}", free_port()?);
         let (state, config) = (folder.join("state"), folder.join("etc"));
@@ -51,7 +42,7 @@ impl Coordinator {
         init.args(["init", "--no-start", "--advertise", &address]);
         init.arg("--state-dir").arg(&state);
         init.arg("--config-dir").arg(&config);
-        run(&mut init)?;
+        machine::finish(&mut init, &[])?;
         let file = config.join("coordinator.yaml");
         let mut served = Config::load(&file)?;
         // Listen on loopback only.
@@ -78,15 +69,9 @@ impl Coordinator {
 
     /// The administrator's credentials, as `quorate init` has written them.
     pub fn access(&self) -> Result<TlsMaterial> {
-        let text = Zeroizing::new(std::fs::read_to_string(
-            self.folder.join("etc/context.yaml"),
-        )?);
-        let access: Access = serde_saphyr::from_str(&text)?;
-        Ok(TlsMaterial {
-            cert_chain_pem: access.cert_pem,
-            key_pem: Zeroizing::new(access.key_pem),
-            ca_bundle_pem: access.ca_pem,
-        })
+        let path = self.folder.join("etc/context.yaml");
+        let text = Zeroizing::new(std::fs::read_to_string(path)?);
+        Ok(serde_saphyr::from_str::<ContextFile>(&text)?.material())
     }
 
     pub fn usage(&self) -> Result<Usage> {
@@ -136,17 +121,4 @@ fn serve(program: &Path, folder: &Path) -> Result<Child> {
         .stderr(log)
         .spawn()
         .with_context(|| format!("cannot run {}", program.display()))
-}
-
-fn run(command: &mut Command) -> Result<()> {
-    let output = command.stdin(Stdio::null()).output();
-    let output = output.with_context(|| format!("cannot run {command:?}"))?;
-    ensure!(
-        output.status.success(),
-        "{command:?} ended with {}: {}{}",
-        output.status,
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr)
-    );
-    Ok(())
 }

@@ -7,13 +7,10 @@ use super::enrollment::enroll_all;
 use super::operator::Operator;
 use super::presence::Presence;
 use super::world::World;
+use crate::lab::eventually;
 use anyhow::{Context, Result, ensure};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use quorate_agent::link::Link;
-use quorate_agent::link::dial::Dialer;
-use quorate_agent::link::outbox::Outbox;
-use quorate_agent::state::identity::AgentIdentity;
-use quorate_pki::{KeyRequest, Reloadable};
+use quorate_pki::KeyRequest;
 use std::collections::BTreeMap;
 use std::process::{Command, ExitStatus};
 use std::sync::Arc;
@@ -28,7 +25,6 @@ use tokio_util::sync::CancellationToken;
 const ANSWERS: Duration = Duration::from_secs(20);
 /// The deadline for ten thousand sessions to connect, on two shared cores.
 const CONNECTED: Duration = Duration::from_secs(120);
-const POLL: Duration = Duration::from_millis(200);
 /// The deadline for thousands of joins.
 const APPLIED: Duration = Duration::from_secs(180);
 /// Open files other than sockets: the store, logs and libraries.
@@ -63,8 +59,10 @@ impl Fleet {
         let folder = TempDir::with_prefix_in("quorate-bench-", "/var/tmp")?;
         let coordinator = Coordinator::start(folder.path())?;
         let runtime = Runtime::new()?;
+        let connect = || runtime.block_on(Operator::connect(&coordinator)).map(Some);
+        let operator = eventually(ANSWERS, "the coordinator to answer", connect);
         let mut fleet = Fleet {
-            operator: runtime.block_on(first_answer(&coordinator))?,
+            operator: operator.with_context(|| coordinator.log_tail())?,
             runtime,
             crowd: crowd()?,
             coordinator,
@@ -92,7 +90,8 @@ impl Fleet {
         }
         for identity in self.runtime.block_on(enroll_all(&self.operator, nodes))? {
             let name = identity.node_name.clone();
-            let (link, redial) = link(identity, &self.world, &self.presence);
+            let (redial, asked) = watch::channel(());
+            let link = Agent::link(identity, &self.world, &self.presence, asked);
             let stop = CancellationToken::new();
             let runtime = match roles.get(&name) {
                 Some(Role::Member) => &self.runtime,
@@ -184,45 +183,6 @@ fn crowd() -> Result<Runtime> {
         .enable_all()
         .on_thread_start(lower_priority)
         .build()?)
-}
-
-async fn first_answer(coordinator: &Coordinator) -> Result<Operator> {
-    let begun = Instant::now();
-    loop {
-        let connected = Operator::connect(coordinator).await;
-        match connected {
-            Ok(operator) => return Ok(operator),
-            Err(error) if begun.elapsed() > ANSWERS => {
-                return Err(error.context(coordinator.log_tail()));
-            }
-            Err(_) => tokio::time::sleep(POLL).await,
-        }
-    }
-}
-
-fn link(
-    identity: AgentIdentity,
-    world: &Arc<World>,
-    presence: &Arc<Presence>,
-) -> (Link<Agent>, watch::Sender<()>) {
-    let outbox = Arc::new(Outbox::default());
-    let handler = Agent::new(
-        identity.node_name,
-        identity.node_id,
-        Arc::clone(world),
-        Arc::clone(&outbox),
-        Arc::clone(presence),
-    );
-    let (redial, asked) = watch::channel(());
-    let link = Link {
-        dialer: Dialer::new(Arc::new(Reloadable::new(identity.material))),
-        endpoints: identity.endpoints,
-        handler,
-        outbox,
-        redial: asked,
-        logs: None,
-    };
-    (link, redial)
 }
 
 /// Raises the open-file limit, which counts sockets and is usually 1,024. Children inherit it. Only root may raise the hard limit.

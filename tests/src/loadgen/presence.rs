@@ -34,10 +34,7 @@ impl Presence {
     /// Waits until `count` agents are connected by sessions opened after the first `before` ones. An agent whose session has ended may not
     /// have noticed yet.
     pub async fn returned(&self, before: usize, count: usize) {
-        loop {
-            if self.there() >= count && self.entered() >= before + count {
-                return;
-            }
+        while self.there() < count || self.entered() < before + count {
             tokio::time::sleep(POLL).await;
         }
     }

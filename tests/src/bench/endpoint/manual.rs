@@ -2,19 +2,18 @@
 //! restart. It runs on all machines at once, as a loop over ssh would.
 
 use super::BACK;
-use crate::bench::on_each;
-use crate::lab::{Host, eventually};
+use crate::bench::rolled_out;
+use crate::lab::{Host, each, eventually};
 use crate::product::kubernetes;
 use crate::product::load::Target;
 use anyhow::{Context, Result, ensure};
-use serde_json::Value;
 use std::time::Duration;
 
 const KUBERNETES: &str = "/etc/kubernetes";
 const ROLLOUT: Duration = Duration::from_secs(180);
 
 pub fn rotate(members: &[Host], from: &Target, to: &Target) -> Result<()> {
-    on_each(members, |member| control_plane(member, from, to))?;
+    each(members, |member| control_plane(member, from, to))?;
     let first = members.first().context("no member")?;
     eventually(BACK, "an API server to be back", || {
         kubernetes::kubectl(first, &["get", "--raw", "/readyz"]).map(Some)
@@ -26,29 +25,10 @@ pub fn rotate(members: &[Host], from: &Target, to: &Target) -> Result<()> {
     ] {
         replace_in_object(first, namespace, name, from, to)?;
     }
-    let rollout = ["--namespace", "kube-system", "rollout"];
-    let daemons = "daemonset/kube-proxy";
-    let words = |verb: &'static str| {
-        rollout
-            .into_iter()
-            .chain([verb, daemons])
-            .collect::<Vec<_>>()
-    };
-    kubernetes::kubectl(first, &words("restart"))?;
+    let (namespace, proxy) = ("--namespace=kube-system", "daemonset/kube-proxy");
+    kubernetes::kubectl(first, &[namespace, "rollout", "restart", proxy])?;
     eventually(ROLLOUT, "kube-proxy to be restarted", || {
-        let text = kubernetes::kubectl(
-            first,
-            &["--namespace", "kube-system", "get", daemons, "-o", "json"],
-        )?;
-        let seen: Value = serde_json::from_str(&text)?;
-        let number = |pointer: &str| seen.pointer(pointer).and_then(Value::as_u64);
-        let wanted = number("/status/desiredNumberScheduled");
-        let current = number("/metadata/generation") == number("/status/observedGeneration");
-        let done = wanted.is_some()
-            && current
-            && number("/status/updatedNumberScheduled") == wanted
-            && number("/status/numberReady") == wanted;
-        Ok(done.then_some(()))
+        rolled_out(first, proxy).map(Some)
     })
 }
 
@@ -91,15 +71,7 @@ fn replace_in_object(
     from: &Target,
     to: &Target,
 ) -> Result<()> {
-    let get = [
-        "--namespace",
-        namespace,
-        "get",
-        "configmap",
-        name,
-        "-o",
-        "json",
-    ];
+    let get = ["-n", namespace, "get", "configmap", name, "-o", "json"];
     let text = kubernetes::kubectl(member, &get)?;
     let (old, new) = (from.to_string(), to.to_string());
     ensure!(text.contains(&old), "{name} does not contain {old}: {text}");

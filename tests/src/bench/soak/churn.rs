@@ -88,13 +88,12 @@ impl Churn {
         new.name = format!("passing{}", self.turns);
         self.fleet.add(std::slice::from_ref(&new))?;
         self.passing.push_back(new.name);
-        if self.passing.len() <= TRANSIENT {
-            return Ok(());
+        if self.passing.len() > TRANSIENT
+            && let Some(old) = self.passing.pop_front()
+        {
+            self.fleet.revoke(&old)?;
         }
-        let Some(old) = self.passing.pop_front() else {
-            return Ok(());
-        };
-        self.fleet.revoke(&old)
+        Ok(())
     }
 }
 
