@@ -1,7 +1,7 @@
 //! The manual procedure from common guides: reissue the serving certificates, replace the address everywhere, and
 //! restart. It runs on all machines at once, as a loop over ssh would.
 
-use super::BACK;
+use super::{BACK, PORT};
 use crate::bench::rolled_out;
 use crate::lab::{Host, each, eventually};
 use crate::product::kubernetes;
@@ -14,10 +14,14 @@ const ROLLOUT: Duration = Duration::from_secs(180);
 
 pub fn rotate(members: &[Host], from: &Target, to: &Target) -> Result<()> {
     each(members, |member| control_plane(member, from, to))?;
-    let first = members.first().context("no member")?;
-    eventually(BACK, "an API server to be back", || {
-        kubernetes::kubectl(first, &["get", "--raw", "/readyz"]).map(Some)
+    // The load balancer only checks the port, so it would send the next requests to an API server that is still starting.
+    each(members, |member| {
+        let own = format!("--server=https://{}:{PORT}", member.ip());
+        eventually(BACK, &format!("{member}'s API server"), || {
+            kubernetes::kubectl(member, &[&own, "get", "--raw", "/readyz"]).map(|_| Some(()))
+        })
     })?;
+    let first = members.first().context("no member")?;
     for (namespace, name) in [
         ("kube-system", "kubeadm-config"),
         ("kube-public", "cluster-info"),
