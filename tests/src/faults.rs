@@ -29,6 +29,7 @@ mod trial;
 mod writer;
 
 use crate::lab::Lab;
+use crate::locked;
 use anyhow::{Result, bail, ensure};
 use case::Case;
 use distribution::Distribution;
@@ -37,7 +38,7 @@ use nix::unistd::Pid;
 use operation::Operation;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 use table::{Row, Table};
@@ -46,38 +47,48 @@ use testbed::Testbed;
 /// A lab picks, among this many pending cases, one that its cluster is ready for.
 const LOOKAHEAD: usize = 4 * Operation::ALL.len();
 
-/// Selects the part of the fault matrix to run.
+#[derive(clap::Args)]
 pub struct Options {
-    pub distribution: Distribution,
-    /// Run only cases that match all of these filters: [`Case::is_named`].
-    pub only: Vec<String>,
-    /// The number of labs that run in parallel.
-    pub jobs: NonZeroUsize,
-    /// No case starts after this time.
-    pub time: Option<Duration>,
-    /// Keep the rows of an earlier run, and skip the cases that passed.
-    pub resume: bool,
-    /// The directory for table.md and table.json.
-    pub out: PathBuf,
+    /// The distribution to test
+    #[arg(long, default_value = "etcd")]
+    distribution: Distribution,
+    /// Run only cases whose "FAULT: OPERATION: STEP" contains WORDS, or one of "THIS|THAT"; if repeated, all must match
+    #[arg(long, value_name = "WORDS")]
+    only: Vec<String>,
+    /// Number of labs to run in parallel [default: 4 for etcd, 1 for kubeadm]
+    #[arg(long, value_name = "COUNT")]
+    jobs: Option<NonZeroUsize>,
+    /// Start no case after this many minutes; continue later with --resume
+    #[arg(long, value_name = "MINUTES")]
+    minutes: Option<u64>,
+    /// Keep the existing results, and run only cases that are missing or failed
+    #[arg(long)]
+    resume: bool,
+    /// Directory for table.md and table.json [default: target/faults/DISTRIBUTION]
+    #[arg(long, value_name = "FOLDER")]
+    out: Option<PathBuf>,
 }
 
 /// Prints each row as it finishes, and the table at the end. Fails if any case failed.
-pub fn run(options: &Options) -> Result<()> {
-    let table = Table::open(&options.out, options.resume)?;
+pub fn run(options: Options) -> Result<()> {
+    let default_out = PathBuf::from("target/faults").join(options.distribution.name());
+    let table = Table::open(&options.out.unwrap_or(default_out), options.resume)?;
     let mut due = Case::all(options.distribution);
     due.retain(|it| options.only.iter().all(|words| it.is_named(words)));
     ensure!(!due.is_empty(), "no case matches --only");
     due.retain(|case| !table.is_survived(case));
     println!("{} cases to run", due.len());
-    let jobs = options.jobs.get().min(due.len());
+    let jobs = options.jobs.unwrap_or(options.distribution.labs());
+    let jobs = jobs.get().min(due.len());
+    let time = options.minutes.map(|it| Duration::from_secs(60 * it));
     let run = Run {
         distribution: options.distribution,
         due: Mutex::new(due),
         table: Mutex::new(table),
-        end: options.time.map(|time| Instant::now() + time),
+        end: time.map(|time| Instant::now() + time),
     };
     run.in_labs(jobs)?;
-    let (table, left) = (lock(&run.table), lock(&run.due).len());
+    let (table, left) = (locked(&run.table), locked(&run.due).len());
     println!("\n{table}");
     ensure!(table.survived(), "some cases failed");
     ensure!(
@@ -137,7 +148,7 @@ impl Run {
                 None => Testbed::new(Lab::open_numbered(lab)?, self.distribution, rewinds)?,
             };
             let row = trial::row(&mut testbed, &case);
-            let mut table = lock(&self.table);
+            let mut table = locked(&self.table);
             match row {
                 Ok(row) => {
                     table.push(row)?;
@@ -155,7 +166,7 @@ impl Run {
 
     /// Prefers a case that needs no preparatory operations.
     fn next(&self, testbed: Option<&Testbed>) -> Option<Case> {
-        let mut due = lock(&self.due);
+        let mut due = locked(&self.due);
         if due.is_empty() || self.end.is_some_and(|end| Instant::now() >= end) {
             return None;
         }
@@ -177,8 +188,4 @@ fn pin_to_one_cpu(lab: usize) -> Result<()> {
     let mut one = CpuSet::new();
     one.set(all[lab % all.len()])?;
     Ok(sched_setaffinity(this, &one)?)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -2,20 +2,25 @@
 
 use super::presence::Presence;
 use super::world::World;
+use crate::locked;
 use prost::Message;
+use quorate_agent::link::dial::Dialer;
 use quorate_agent::link::outbox::Outbox;
-use quorate_agent::link::{Handler, LinkState};
+use quorate_agent::link::{Handler, Link, LinkState};
 use quorate_agent::runner::admission::{self, Decision};
 use quorate_agent::state::fence::Fence;
+use quorate_agent::state::identity::AgentIdentity;
 use quorate_agent::state::journal::{Entry, State};
+use quorate_pki::Reloadable;
 use quorate_proto::v1::{
     Delivery, Hello, JoinMaterial, NodeReport, Order, OrderDone, OrderResult, OrderStatus, Pace,
     Problem, Welcome,
 };
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::sync::watch;
 
 /// The time to make a report. A real agent queries its kubelet and reads the socket table; on a control plane it also queries etcd and the
 /// API server.
@@ -40,30 +45,34 @@ struct Journal {
 }
 
 impl Agent {
-    pub fn new(
-        name: String,
-        node_id: String,
-        world: Arc<World>,
-        outbox: Arc<Outbox>,
-        presence: Arc<Presence>,
-    ) -> Arc<Self> {
-        Arc::new(Agent {
-            name,
-            node_id,
-            world,
-            outbox,
-            presence,
+    pub fn link(
+        identity: AgentIdentity,
+        world: &Arc<World>,
+        presence: &Arc<Presence>,
+        redial: watch::Receiver<()>,
+    ) -> Link<Self> {
+        let outbox = Arc::new(Outbox::default());
+        let handler = Arc::new(Agent {
+            name: identity.node_name,
+            node_id: identity.node_id,
+            world: Arc::clone(world),
+            outbox: Arc::clone(&outbox),
+            presence: Arc::clone(presence),
             connected: AtomicBool::new(false),
             journal: Mutex::default(),
-        })
-    }
-
-    fn journal(&self) -> MutexGuard<'_, Journal> {
-        self.journal.lock().unwrap_or_else(PoisonError::into_inner)
+        });
+        Link {
+            dialer: Dialer::new(Arc::new(Reloadable::new(identity.material))),
+            endpoints: identity.endpoints,
+            handler,
+            outbox,
+            redial,
+            logs: None,
+        }
     }
 
     fn receive(&self, order: Order, sealed: &[u8]) -> Result<(), Problem> {
-        let mut journal = self.journal();
+        let mut journal = locked(&self.journal);
         match admission::decide(
             journal.entries.get(&order.id).map(Box::as_ref),
             &order,
@@ -93,7 +102,7 @@ impl Agent {
     }
 
     fn finish(&self, result: OrderResult, sealed: Vec<u8>) {
-        if let Some(entry) = self.journal().entries.get_mut(&result.id) {
+        if let Some(entry) = locked(&self.journal).entries.get_mut(&result.id) {
             entry.state = State::Finished {
                 result: Box::new(result.clone()),
             };
@@ -136,7 +145,7 @@ impl Journal {
 #[tonic::async_trait]
 impl Handler for Agent {
     fn hello(&self) -> Hello {
-        let journal = self.journal();
+        let journal = locked(&self.journal);
         let unfinished = journal
             .entries
             .iter()
@@ -156,7 +165,7 @@ impl Handler for Agent {
     }
 
     fn welcome(&self, welcome: &Welcome) -> Result<(), Problem> {
-        let mut journal = self.journal();
+        let mut journal = locked(&self.journal);
         journal.fence.admit_epoch(welcome.epoch)?;
         journal
             .fence
@@ -180,11 +189,11 @@ impl Handler for Agent {
 
     /// The coordinator has stored the result and never sends the order again.
     fn acknowledge(&self, id: &str) {
-        self.journal().entries.remove(id);
+        locked(&self.journal).entries.remove(id);
     }
 
     fn unacknowledged(&self) -> Vec<OrderResult> {
-        self.journal().finished().cloned().collect()
+        locked(&self.journal).finished().cloned().collect()
     }
 
     fn changed(&self, state: &LinkState) {

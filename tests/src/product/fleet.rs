@@ -2,10 +2,11 @@
 
 use super::packages::{Packages, packages};
 use crate::lab::{Host, Lab, Output, each, eventually, with_margin};
+use crate::locked;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 /// The coordinator's host; its address is what agents dial.
@@ -46,10 +47,7 @@ impl Fleet {
     }
 
     fn start(lab: Lab, nodes: &[&str], second: Option<&str>, packages: Packages) -> Result<Self> {
-        let names: Vec<&str> = std::iter::once(COORDINATOR)
-            .chain(nodes.iter().copied())
-            .collect();
-        let mut hosts = lab.hosts(&names)?;
+        let mut hosts = lab.hosts(&[&[COORDINATOR], nodes].concat())?;
         let coordinator = hosts.remove(0);
         Self::install(lab, coordinator, hosts, second, packages)
     }
@@ -139,17 +137,13 @@ impl Fleet {
     fn new_token(&self, host: &Host) -> Result<String> {
         let printed = self.quorate(&["token", "create", "--node", host.name()])?;
         let token = token_in(&printed)?.to_owned();
-        self.kept_tokens().push(token.clone());
+        locked(&self.tokens).push(token.clone());
         Ok(token)
-    }
-
-    fn kept_tokens(&self) -> MutexGuard<'_, Vec<String>> {
-        self.tokens.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The join tokens that were used, so that a test can search for leaks.
     pub fn tokens(&self) -> Vec<String> {
-        self.kept_tokens().clone()
+        locked(&self.tokens).clone()
     }
 
     /// Enrolls a host whose certificate was revoked, such as after its removal.
@@ -234,16 +228,9 @@ impl Fleet {
     /// Uploads a folder of packages, binaries, images.
     pub fn add_artifacts(&self, folder: &Path) -> Result<()> {
         self.coordinator.push_dir(folder, "/var/tmp/artifacts")?;
-        let added = self.quorate_output(
-            &["artifacts", "add", "/var/tmp/artifacts"],
-            Duration::from_secs(300),
-        )?;
-        ensure!(
-            added.success(),
-            "artifacts add: {}{}",
-            added.stdout,
-            added.stderr
-        );
+        let add = ["artifacts", "add", "/var/tmp/artifacts"];
+        let added = self.quorate_output(&add, Duration::from_secs(300))?;
+        added.or_fail("artifacts add")?;
         self.coordinator.ok(["rm", "-rf", "/var/tmp/artifacts"])?;
         Ok(())
     }
@@ -273,15 +260,7 @@ impl Fleet {
     /// Applies a cluster file and waits until the operation succeeds.
     pub fn apply(&self, text: &str, timeout: Duration) -> Result<Output> {
         let output = self.try_apply(text, timeout)?;
-        if !output.success() {
-            bail!(
-                "apply ended with {}:\n{}{}\n{}",
-                output.status,
-                output.stdout,
-                output.stderr,
-                self.journals()
-            );
-        }
+        self.ensure_success("apply", &output)?;
         Ok(output)
     }
 
@@ -328,14 +307,14 @@ impl Fleet {
     /// Waits until the operation succeeds.
     pub fn wait_operation(&self, id: &str, timeout: Duration) -> Result<()> {
         let output = self.quorate_output(&["operation", "watch", id], timeout)?;
-        let Output {
-            status,
-            stdout,
-            stderr,
-        } = &output;
+        self.ensure_success(&format!("operation {id}"), &output)
+    }
+
+    fn ensure_success(&self, what: &str, output: &Output) -> Result<()> {
+        let (status, printed) = (output.status, output.printed());
         ensure!(
             output.success(),
-            "operation {id} ended with {status}:\n{stdout}{stderr}\n{}",
+            "{what} ended with {status}:\n{printed}\n{}",
             self.journals()
         );
         Ok(())
@@ -373,7 +352,5 @@ pub fn token_in(printed: &str) -> Result<&str> {
 }
 
 fn command<'a>(arguments: &[&'a str]) -> Vec<&'a str> {
-    std::iter::once("quorate")
-        .chain(arguments.iter().copied())
-        .collect()
+    [&["quorate"], arguments].concat()
 }
