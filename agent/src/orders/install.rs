@@ -71,10 +71,9 @@ async fn add_packages(context: &Context, action: &Install) -> Result<(), Problem
     if findings::any_fatal(&findings) {
         return Err(findings.remove(0).problem.unwrap_or_default());
     }
-    let inventory = Inventory::make(context, action, cluster, &[]).await?;
+    let inventory = Inventory::make(context, action, &[]).await?;
     let mut fetches = Downloads::start(context, inventory.artifacts());
-    let (plan, installed) = (&inventory.plan, &inventory.installed);
-    packages::ensure_installed(context, action, plan, installed, &mut fetches).await
+    packages::ensure_installed(context, &inventory, &mut fetches).await
 }
 
 async fn install_all(
@@ -84,21 +83,14 @@ async fn install_all(
 ) -> Result<(), Problem> {
     let cluster = context.cluster()?;
     let documents = Documents::of(cluster)?;
-    let inventory = Inventory::make(context, action, cluster, archives).await?;
+    let inventory = Inventory::make(context, action, archives).await?;
     let mut fetches = Downloads::start(context, inventory.artifacts());
     match (&action.containerd, documents.allow_swap()) {
         (Some(_), false) => swap::disable(context).await?,
         (Some(_), true) => swap::allow(context)?,
         (None, _) => {}
     }
-    packages::ensure_installed(
-        context,
-        action,
-        &inventory.plan,
-        &inventory.installed,
-        &mut fetches,
-    )
-    .await?;
+    packages::ensure_installed(context, &inventory, &mut fetches).await?;
     // Fail here: once this step is marked complete, a newer package would never be installed.
     if cluster.distribution() == Distribution::Etcd && context.node()?.member {
         crate::etcd::version::require_installed().await?;
@@ -138,6 +130,7 @@ async fn runtime(
 
 /// What is installed on the node, and what remains to be installed.
 struct Inventory<'a> {
+    action: &'a Install,
     installed: Installed,
     plan: packages::Plan,
     /// The binaries that this node installs as plain files, and those among them that have changed.
@@ -152,9 +145,9 @@ impl<'a> Inventory<'a> {
     async fn make(
         context: &Context,
         action: &'a Install,
-        cluster: &ClusterConfig,
         archives: &[&ArtifactRef],
     ) -> Result<Self, Problem> {
+        let cluster = context.cluster()?;
         if action.sealed_access && context.access().is_none() {
             return Err(malformed(
                 "the order lacks the settings of the proxy and the registries",
@@ -180,6 +173,7 @@ impl<'a> Inventory<'a> {
             images = images::needed(&context.paths, archives).await;
         }
         Ok(Inventory {
+            action,
             installed,
             plan,
             programs,

@@ -126,7 +126,9 @@ pub async fn install(
     fetches: &mut Downloads,
 ) -> Result<(), Problem> {
     let mut digests = Digests::load(&context.paths);
-    remove_partial_copies(&context.paths.at(FOLDER))?;
+    // An interrupted run may have left partial copies, which can be large.
+    let is_partial = |name: &str| name.starts_with(TEMP_PREFIX);
+    files::remove_entries(&context.paths.at(FOLDER), is_partial)?;
     for artifact in changed {
         let cached = fetches.wait_for(artifact).await?;
         let target = install_path(&context.paths, artifact);
@@ -177,17 +179,6 @@ pub fn keep(
         // A new link changes the file's ctime, after which it would be mistaken for the administrator's.
         if let (Some(digest), Ok(metadata)) = (digest, target.metadata()) {
             digests.remember(&target, &metadata, &digest, Origin::Installed)?;
-        }
-    }
-    Ok(())
-}
-
-/// Removes the partial copies that an interrupted run left, since they can be large.
-fn remove_partial_copies(folder: &Path) -> Result<(), Problem> {
-    for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
-        let name = entry.file_name();
-        if name.as_encoded_bytes().starts_with(TEMP_PREFIX.as_bytes()) {
-            files::remove(&entry.path())?;
         }
     }
     Ok(())
@@ -408,7 +399,7 @@ mod tests {
                 let packaged = paths.at(PACKAGED_DROPINS[0]);
                 files::write_if_changed(&packaged, b"[Service]", 0o644).expect("written");
             }
-            let (context, _) = context_under(paths, FakeArtifacts::of(&[]));
+            let context = context_at(&paths);
             assert_eq!(ensure_kubeadm_drop_in(&context), Ok(changes), "{name}");
             assert_eq!(fs::read_to_string(&file).ok().as_deref(), after, "{name}");
         }

@@ -35,16 +35,12 @@ impl Downloads {
             started: Vec::new(),
             meter: Meter::default(),
         };
-        fetches.add(context, artifacts);
+        fetches.add(artifacts);
         fetches
     }
 
     /// Starts the downloads that are not running yet.
-    pub fn add<'a>(
-        &mut self,
-        context: &Context,
-        artifacts: impl IntoIterator<Item = &'a ArtifactRef>,
-    ) {
+    pub fn add<'a>(&mut self, artifacts: impl IntoIterator<Item = &'a ArtifactRef>) {
         let semaphore = Arc::new(Semaphore::new(MAX_CONCURRENT));
         let (mut count, mut bytes) = (0, 0);
         for artifact in artifacts {
@@ -53,7 +49,7 @@ impl Downloads {
             }
             count += 1;
             bytes += artifact.size;
-            let (semaphore, source) = (semaphore.clone(), context.artifacts.clone());
+            let (semaphore, source) = (semaphore.clone(), self.context.artifacts.clone());
             let wanted = artifact.clone();
             let download = tokio::spawn(async move {
                 let _permit = semaphore.acquire_owned().await.map_err(stopped)?;
@@ -65,7 +61,8 @@ impl Downloads {
         }
         if count > 0 {
             let mebibytes = bytes.div_ceil(1024 * 1024);
-            context.say(format!("fetching {count} artifacts, {mebibytes} MiB"));
+            self.context
+                .say(format!("fetching {count} artifacts, {mebibytes} MiB"));
         }
     }
 

@@ -134,7 +134,7 @@ pub async fn ensure_imported(
         return record(paths, &kept);
     }
     let needed = outdated(archives, &recorded, &before);
-    fetches.add(context, &needed);
+    fetches.add(&needed);
     import_all(context, &needed, fetches).await?;
     let after = list().await?;
     let (mut imports, mut replaced) = (Imports::new(), Vec::new());

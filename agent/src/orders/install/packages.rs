@@ -13,6 +13,7 @@ pub mod origin;
 pub mod previous;
 pub mod required;
 
+use super::Inventory;
 use super::downloads::Downloads;
 use crate::context::Context;
 use crate::host::files;
@@ -115,11 +116,11 @@ impl Plan {
     }
 
     fn names(&self) -> Vec<String> {
-        self.origins
-            .values()
-            .filter_map(as_source)
-            .cloned()
-            .collect()
+        let sources = self.origins.values().filter_map(|origin| match origin {
+            Origin::Source(name) => Some(name.clone()),
+            Origin::Present | Origin::Artifact(_) | Origin::Binary | Origin::Missing(_) => None,
+        });
+        sources.collect()
     }
 }
 
@@ -127,57 +128,36 @@ fn without_version(name: &str) -> String {
     name.split('=').next().unwrap_or(name).to_owned()
 }
 
-fn as_source(way: &Origin) -> Option<&String> {
-    match way {
-        Origin::Source(name) => Some(name),
-        Origin::Present | Origin::Artifact(_) | Origin::Binary | Origin::Missing(_) => None,
-    }
-}
-
-/// Returns whether the cluster file names an apt source.
-fn configure_source(context: &Context, action: &Install) -> Result<bool, Problem> {
-    match action
-        .apt
-        .as_ref()
-        .filter(|apt| apt_source::is_specified(apt))
-    {
-        Some(apt) => apt_source::configure(context, apt),
-        None => Ok(false),
-    }
-}
-
 /// Fetches the planned packages and resolves their dependencies, without installing anything.
-pub async fn download(
+pub(super) async fn download(
     context: &Context,
-    action: &Install,
-    plan: &Plan,
-    installed: &Installed,
+    inventory: &Inventory<'_>,
     fetches: &mut Downloads,
 ) -> Result<(), Problem> {
-    run_apt(context, action, plan, installed, fetches, Mode::Download).await
+    run_apt(context, inventory, fetches, Mode::Download).await
 }
 
 /// Installs the planned packages. Does nothing if all are present.
-pub async fn ensure_installed(
+pub(super) async fn ensure_installed(
     context: &Context,
-    action: &Install,
-    plan: &Plan,
-    installed: &Installed,
+    inventory: &Inventory<'_>,
     fetches: &mut Downloads,
 ) -> Result<(), Problem> {
-    run_apt(context, action, plan, installed, fetches, Mode::Install).await?;
-    hold(context, action, plan).await
+    run_apt(context, inventory, fetches, Mode::Install).await?;
+    hold(context, inventory.action, &inventory.plan).await
 }
 
 async fn run_apt(
     context: &Context,
-    action: &Install,
-    plan: &Plan,
-    installed: &Installed,
+    inventory: &Inventory<'_>,
     fetches: &mut Downloads,
     mode: Mode,
 ) -> Result<(), Problem> {
-    let named = configure_source(context, action)?;
+    let (action, plan, installed) = (inventory.action, &inventory.plan, &inventory.installed);
+    let named = match &action.apt {
+        Some(source) => apt_source::configure(context, source)?.then_some(source),
+        None => None,
+    };
     let (names, wanted) = (plan.names(), plan.wanted_files());
     let is_complete = names.is_empty() && wanted.is_empty();
     // apt does not even download while dpkg is interrupted.
@@ -188,13 +168,21 @@ async fn run_apt(
         return Ok(());
     }
     let folder = StagingDir::new(context)?;
-    let debs = folder.fill(&plan.files, fetches).await?;
-    let controls: Vec<Control> = debs.iter().map(|deb| deb.control.clone()).collect();
+    let (paths, controls) = folder.fill(&plan.files, fetches).await?;
     let closure = closure(&wanted, &controls, installed);
+    let debs = paths.into_iter().zip(controls);
+    let chosen = debs.filter(|(_, control)| closure.packages.contains(&control.package));
+    let mut packages: Vec<String> = closure.packages.iter().cloned().collect();
+    packages.extend(names.iter().map(|it| without_version(it)));
     let mut request = Request {
+        files: chosen.map(|(path, _)| path).collect(),
+        held: packages.iter().any(|package| installed.held(package)),
+        download: false,
         mode,
-        ..request(action, &debs, &closure, names, installed)
+        names,
+        packages,
     };
+    let explained = |problem: Problem| explain(problem, &closure, action.apt.is_some());
     if mode == Mode::Install {
         if etcd_guard::needed(&request.packages) {
             etcd_guard::install(&context.paths).await?;
@@ -202,43 +190,15 @@ async fn run_apt(
         context.say(format!("installing {}", request.packages.join(", ")));
     }
     // In an air gap, each source takes many seconds to time out. The sources are therefore asked only if the artifacts do not suffice.
-    let mut done = None;
     if action.apt.is_none() || (request.names.is_empty() && closure.missing.is_empty()) {
-        request.download = false;
-        done = Some(apt::install(context, &request).await)
-            .filter(|it| it.is_ok() || action.apt.is_none());
-        request.download = true;
-    }
-    let done = match done {
-        Some(done) => done,
-        None => {
-            let named = action.apt.as_ref().filter(|_| named);
-            apt::install_from_sources(context, &request, named).await
+        let done = apt::install(context, &request).await;
+        if done.is_ok() || action.apt.is_none() {
+            return done.map_err(explained);
         }
-    };
-    done.map_err(|problem| explain(problem, &closure, action.apt.is_some()))
-}
-
-fn request(
-    action: &Install,
-    debs: &[Deb],
-    closure: &Closure,
-    names: Vec<String>,
-    installed: &Installed,
-) -> Request {
-    let chosen = debs
-        .iter()
-        .filter(|deb| closure.packages.contains(&deb.control.package));
-    let mut packages: Vec<String> = closure.packages.iter().cloned().collect();
-    packages.extend(names.iter().map(|it| without_version(it)));
-    Request {
-        files: chosen.map(|deb| deb.path.clone()).collect(),
-        held: packages.iter().any(|package| installed.held(package)),
-        download: action.apt.is_some(),
-        mode: Mode::Install,
-        names,
-        packages,
     }
+    request.download = true;
+    let done = apt::install_from_sources(context, &request, named).await;
+    done.map_err(explained)
 }
 
 fn explain(problem: Problem, closure: &Closure, apt: bool) -> Problem {
@@ -298,11 +258,6 @@ async fn hold(context: &Context, action: &Install, plan: &Plan) -> Result<(), Pr
     apt::hold(&unheld).await
 }
 
-struct Deb {
-    path: PathBuf,
-    control: Control,
-}
-
 /// A staging directory, because apt accepts only files named `*.deb`. It is removed on drop, and cleared on creation after a crash.
 struct StagingDir(PathBuf);
 
@@ -315,12 +270,13 @@ impl StagingDir {
         Ok(StagingDir(folder))
     }
 
+    /// Returns the path and the control fields of each artifact.
     async fn fill(
         &self,
         artifacts: &[ArtifactRef],
         fetches: &mut Downloads,
-    ) -> Result<Vec<Deb>, Problem> {
-        let mut debs = Vec::new();
+    ) -> Result<(Vec<PathBuf>, Vec<Control>), Problem> {
+        let (mut paths, mut controls) = (Vec::new(), Vec::new());
         for (number, artifact) in artifacts.iter().enumerate() {
             let cached = fetches.wait_for(artifact).await?;
             let path = self.0.join(format!("{number}.deb"));
@@ -331,9 +287,10 @@ impl StagingDir {
                     .because("the artifact is not a Debian package")
                     .next("add the right file with `quorate artifacts add`")
             })?;
-            debs.push(Deb { path, control });
+            paths.push(path);
+            controls.push(control);
         }
-        Ok(debs)
+        Ok((paths, controls))
     }
 }
 
@@ -355,15 +312,9 @@ async fn read_control(path: &Path) -> Result<Control, Problem> {
 
 /// Hard-links the cached file, or copies it if the file system has no hard links.
 fn link(from: &Path, to: &Path) -> Result<(), Problem> {
-    std::fs::hard_link(from, to)
-        .or_else(|_| std::fs::copy(from, to).map(|_| ()))
-        .map_err(|error| failed(to, &error))
-}
-
-fn failed(path: &Path, error: &std::io::Error) -> Problem {
-    Problem::new(
-        Code::File,
-        format!("cannot stage the package file: {error}"),
-    )
-    .at(path.display().to_string())
+    let linked = std::fs::hard_link(from, to).or_else(|_| std::fs::copy(from, to).map(drop));
+    linked.map_err(|error| {
+        let what = format!("cannot stage the package file: {error}");
+        Problem::new(Code::File, what).at(to.display().to_string())
+    })
 }

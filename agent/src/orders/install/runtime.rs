@@ -8,7 +8,7 @@ use crate::containerd::config::{
 use crate::containerd::{CONFIG, DRAFT, UNIT, access, logins};
 use crate::context::Context;
 use crate::host::backups::{self, BackupKind};
-use crate::host::tool::{Output, Tool};
+use crate::host::tool::Tool;
 use crate::host::{files, service};
 use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Code, ContainerdConfig, NetworkAccess, Problem};
@@ -177,14 +177,10 @@ async fn validate(draft: &Path) -> Result<(), Problem> {
     if output.success() {
         return Ok(());
     }
-    Err(Problem::new(Code::ContainerdConfig, format!("containerd rejected its configuration: {}", last_lines(&output)))
+    Err(Problem::new(Code::ContainerdConfig, format!("containerd rejected its configuration: {}", output.tail(3).join(" | ")))
         .at(CONFIG)
         .because("kubernetes.containerd.dropIns or the host's own configuration has a setting that this containerd does not support")
         .next("correct that setting; the previous configuration is still in place"))
-}
-
-fn last_lines(output: &Output) -> String {
-    output.tail(3).join(" | ")
 }
 
 /// Add-ons install their plugins in /opt/cni/bin. If containerd supports only one directory, Debian's plugins are copied there.
@@ -219,27 +215,8 @@ fn cni_plugins(context: &Context, generation: Generation) -> Result<(), Problem>
 
 /// Checks that containerd responds on its socket and that its CRI plugin is running.
 async fn check_ready() -> Result<(), Problem> {
-    let silent = |says: String| {
-        Problem::new(
-            Code::ContainerdSilent,
-            format!("containerd is not responding: {says}"),
-        )
-        .at("/run/containerd/containerd.sock")
-        .next("quorate logs NODE containerd")
-    };
-    Tool::new("ctr")
-        .arg("version")
-        .timeout(RESPONSE_TIMEOUT)
-        .ok()
-        .await
-        .map_err(|problem| silent(problem.what))?;
-    let plugins = Tool::new("ctr")
-        .args(["plugins", "ls"])
-        .timeout(RESPONSE_TIMEOUT)
-        .ok()
-        .await
-        .map_err(|problem| silent(problem.what))?;
-    match cri_state(&plugins.stdout) {
+    ask_containerd(&["version"]).await?;
+    match cri_state(&ask_containerd(&["plugins", "ls"]).await?) {
         Some("ok") => Ok(()),
         state => Err(Problem::new(
             Code::ContainerdCri,
@@ -249,6 +226,17 @@ async fn check_ready() -> Result<(), Problem> {
         .because("a drop-in disables it, or one of its settings is invalid")
         .next("quorate logs NODE containerd")),
     }
+}
+
+async fn ask_containerd(arguments: &[&str]) -> Result<String, Problem> {
+    let ctr = Tool::new("ctr").args(arguments.iter().copied());
+    let answer = ctr.timeout(RESPONSE_TIMEOUT).ok().await;
+    answer.map(|it| it.stdout).map_err(|problem| {
+        let what = format!("containerd is not responding: {}", problem.what);
+        Problem::new(Code::ContainerdSilent, what)
+            .at("/run/containerd/containerd.sock")
+            .next("quorate logs NODE containerd")
+    })
 }
 
 /// Returns the status of the CRI gRPC plugin from lines of `TYPE ID PLATFORMS STATUS`.

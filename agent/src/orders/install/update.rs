@@ -8,6 +8,8 @@ use crate::context::Context;
 use crate::state::rollback::Rollback;
 use quorate_proto::v1::{Install, Problem};
 
+pub use previous::restore;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
     /// kubeadm and kubectl, which no service runs.
@@ -20,11 +22,10 @@ const TOOLS: [&str; 2] = ["kubeadm", "kubectl"];
 /// Fills the artifact cache and apt's cache, and imports the images. Returns the new kubeadm and kubelet.
 pub async fn download(context: &Context, action: &Install) -> Result<NextPrograms, Problem> {
     let archives = images::for_role(&action.artifacts, context.node()?.member);
-    let inventory = Inventory::make(context, action, context.cluster()?, &archives).await?;
-    let (plan, installed) = (&inventory.plan, &inventory.installed);
-    binaries::refuse_packages(&context.paths, plan, installed)?;
+    let inventory = Inventory::make(context, action, &archives).await?;
+    binaries::refuse_packages(&context.paths, &inventory.plan, &inventory.installed)?;
     let mut fetches = Downloads::start(context, inventory.artifacts());
-    packages::download(context, action, plan, installed, &mut fetches).await?;
+    packages::download(context, &inventory, &mut fetches).await?;
     for artifact in &inventory.changed_programs {
         fetches.wait_for(artifact).await?;
     }
@@ -43,13 +44,8 @@ pub async fn keep(
 ) -> Result<(), Problem> {
     let inventory = inventory(context, action, scope).await?;
     binaries::keep(&context.paths, &inventory.changed_programs, rollback)?;
-    previous::keep(
-        context,
-        &inventory.plan.changes(),
-        &inventory.installed,
-        rollback,
-    )
-    .await
+    let changes = inventory.plan.changes();
+    previous::keep(context, &changes, &inventory.installed, rollback).await
 }
 
 pub async fn install(
@@ -65,15 +61,9 @@ pub async fn install(
     }
     let inventory = inventory(context, action, scope).await?;
     let mut fetches = Downloads::start(context, inventory.artifacts());
-    let (plan, installed) = (&inventory.plan, &inventory.installed);
-    packages::ensure_installed(context, action, plan, installed, &mut fetches).await?;
+    packages::ensure_installed(context, &inventory, &mut fetches).await?;
     binaries::install(context, &inventory.changed_programs, &mut fetches).await?;
     verify_kubeadm_version(context.cluster()?).await
-}
-
-/// Reinstalls the previous packages. The binaries return with the other files.
-pub async fn restore(context: &Context, rollback: &Rollback) -> Result<(), Problem> {
-    previous::restore(context, rollback).await
 }
 
 async fn inventory<'a>(
@@ -81,7 +71,7 @@ async fn inventory<'a>(
     action: &'a Install,
     scope: Scope,
 ) -> Result<Inventory<'a>, Problem> {
-    let mut inventory = Inventory::make(context, action, context.cluster()?, &[]).await?;
+    let mut inventory = Inventory::make(context, action, &[]).await?;
     if scope == Scope::Tools {
         let is_tool = |name: &str| TOOLS.contains(&name);
         inventory.changed_programs.retain(|it| is_tool(&it.name));

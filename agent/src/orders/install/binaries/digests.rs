@@ -30,7 +30,6 @@ pub enum Origin {
 }
 
 /// The cached digests, by path.
-#[derive(Default)]
 pub struct Digests {
     file: PathBuf,
     seen: BTreeMap<String, Entry>,
@@ -40,13 +39,9 @@ impl Digests {
     /// An unreadable cache is treated as empty, so the binaries are hashed again.
     pub fn load(paths: &Paths) -> Self {
         let file = paths.programs();
-        let seen = files::read_optional(&file).ok().flatten();
-        Digests {
-            seen: seen
-                .and_then(|bytes| serde_json::from_slice(&bytes).ok())
-                .unwrap_or_default(),
-            file,
-        }
+        let bytes = files::read(&file).unwrap_or_default();
+        let seen = serde_json::from_slice(&bytes).unwrap_or_default();
+        Digests { file, seen }
     }
 
     pub fn of(&self, path: &Path, metadata: &Metadata) -> Option<String> {

@@ -18,19 +18,19 @@ const HOST_SOURCES_DIR: &str = "/etc/apt/sources.list.d";
 /// The URI and suite, which identify a source for apt.
 type SourceId = (String, String);
 
-/// Whether the cluster file specifies a source. Otherwise the host's own sources are used.
-pub fn is_specified(source: &AptSource) -> bool {
-    !source.line.is_empty()
-}
-
 /// Adds the source to apt. Returns whether it is in quorate's own file.
 ///
 /// If the host already lists the source, for example after following the Kubernetes installation guide, that entry is used. apt reads
 /// no source at all if one is listed twice with different keys.
 pub fn configure(context: &Context, source: &AptSource) -> Result<bool, Problem> {
-    let mut source = source.clone();
-    source.line = apt_login::store(&context.paths, &source.line)?;
-    let source = &source;
+    // The cluster file specifies no source, so the host's own are used.
+    if source.line.is_empty() {
+        return Ok(false);
+    }
+    let source = &AptSource {
+        line: apt_login::store(&context.paths, &source.line)?,
+        key_pem: source.key_pem.clone(),
+    };
     let Some(file) = find_host_file(&context.paths, source) else {
         write(context, source)?;
         return Ok(true);

@@ -1,6 +1,7 @@
 //! Repairs a dpkg that was interrupted. dpkg itself does not wait for its lock, so the lock is taken here, as apt does.
 
 use crate::context::Context;
+use crate::host::files;
 use crate::host::tool::Tool;
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, fcntl};
@@ -22,9 +23,9 @@ const FRONTEND: &str = "/var/lib/dpkg/lock-frontend";
 const UPDATES: &str = "/var/lib/dpkg/updates";
 
 /// Finishes an interrupted dpkg run. `broken` lists the packages that dpkg records as partly installed.
-pub async fn repair(context: &Context, broken: &[String]) -> Result<bool, Problem> {
+pub async fn repair(context: &Context, broken: &[String]) -> Result<(), Problem> {
     if broken.is_empty() && !interrupted(&context.paths.at(UPDATES)) {
-        return Ok(false);
+        return Ok(());
     }
     context.say(match broken {
         [] => "dpkg: finishing an interrupted run".to_owned(),
@@ -50,18 +51,12 @@ pub async fn repair(context: &Context, broken: &[String]) -> Result<bool, Proble
             .because("dpkg was interrupted earlier and cannot finish")
             .next("run `dpkg --configure -a` on the node and fix the errors that it reports")
         })?;
-    Ok(true)
+    Ok(())
 }
 
 fn interrupted(updates: &Path) -> bool {
-    let Ok(entries) = std::fs::read_dir(updates) else {
-        return false;
-    };
-    entries.flatten().any(|entry| {
-        let name = entry.file_name();
-        let name = name.as_encoded_bytes();
-        !name.is_empty() && name.iter().all(u8::is_ascii_digit)
-    })
+    let is_number = |name: &String| name.bytes().all(|it| it.is_ascii_digit());
+    files::entries(updates).is_ok_and(|names| names.iter().any(is_number))
 }
 
 /// Holds the lock until the file is dropped.

@@ -43,6 +43,7 @@ pub async fn keep(
     Ok(())
 }
 
+/// Reinstalls the previous packages. The binaries return with the other files.
 pub async fn restore(context: &Context, rollback: &Rollback) -> Result<(), Problem> {
     if rollback.record.packages.is_empty() {
         return Ok(());
