@@ -15,10 +15,6 @@ pub struct Address {
 
 /// The addresses of the interfaces that are up, except loopback, in the kernel's order.
 pub fn addresses() -> Vec<Address> {
-    let ip = |it: SockaddrStorage| {
-        let four = it.as_sockaddr_in().map(|it| IpAddr::from(it.ip()));
-        four.or_else(|| it.as_sockaddr_in6().map(|it| it.ip().into()))
-    };
     let all = getifaddrs().into_iter().flatten();
     all.filter(|it| it.flags.contains(InterfaceFlags::IFF_UP))
         .filter(|it| !it.flags.contains(InterfaceFlags::IFF_LOOPBACK))
@@ -29,6 +25,17 @@ pub fn addresses() -> Vec<Address> {
             })
         })
         .collect()
+}
+
+/// The name of every interface, also of one that is down, once for each of its addresses.
+pub fn all() -> nix::Result<Vec<(String, Option<IpAddr>)>> {
+    let found = getifaddrs()?.map(|it| (it.interface_name, it.address.and_then(ip)));
+    Ok(found.collect())
+}
+
+fn ip(address: SockaddrStorage) -> Option<IpAddr> {
+    let four = address.as_sockaddr_in().map(|it| IpAddr::from(it.ip()));
+    four.or_else(|| address.as_sockaddr_in6().map(|it| it.ip().into()))
 }
 
 /// The own address in the smallest subnet that contains `other`.

@@ -17,7 +17,6 @@ mod subnets;
 mod system;
 mod tools;
 
-use crate::containerd::host_config;
 use crate::context::{Context, Done, Outcome};
 use crate::findings::{self, is_ignored};
 use crate::host::files;
@@ -28,7 +27,6 @@ use disk::DiskPurpose;
 use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Finding, Install, Preflight, Problem, Severity, TryPorts};
 use role::Role;
-use std::path::PathBuf;
 use std::time::SystemTime;
 
 pub async fn run(context: &Context, action: &Preflight) -> Done {
@@ -74,10 +72,7 @@ pub async fn check_update(context: &Context, install: &Install) -> Result<Vec<Fi
         &Documents::of(cluster)?,
     ));
     findings.push(match role.runs_containers() {
-        true => disk::check_space(
-            paths.at(&host_config::current(paths).root()),
-            DiskPurpose::Images,
-        ),
+        true => disk::check_image_space(paths),
         false => disk::check_space(paths.state(), DiskPurpose::Etcd),
     });
     Ok(findings)
@@ -114,10 +109,7 @@ async fn check_all(context: &Context, action: &Preflight) -> Result<Vec<Finding>
     if role.runs_containers() {
         findings.push(images);
         findings.extend(tools::check(&context.paths));
-        let folder = context
-            .paths
-            .at(&host_config::current(&context.paths).root());
-        findings.push(disk::check_space(folder, DiskPurpose::Images));
+        findings.push(disk::check_image_space(&context.paths));
     } else if role.member {
         let data = context.paths.at(documents.etcd_data());
         findings.push(disk::check_space(data, DiskPurpose::Etcd));
@@ -131,7 +123,7 @@ async fn check_latency(context: &Context, role: Role, documents: &Documents) -> 
     if !role.member || context.has_external_etcd() {
         return None;
     }
-    let folder: PathBuf = context.paths.at(documents.etcd_data());
+    let folder = context.paths.at(documents.etcd_data());
     Some(disk::check_latency(files::nearest_existing(folder)).await)
 }
 

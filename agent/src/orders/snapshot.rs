@@ -4,6 +4,7 @@ pub mod import;
 pub mod send;
 mod stream;
 
+use super::preflight::disk;
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::{EtcdAccess, EtcdClient};
 use crate::host::clock::now_ms;
@@ -11,7 +12,6 @@ use crate::host::files::nearest_existing;
 use crate::paths::Paths;
 use crate::state::order_id::is_order_id;
 use crate::state::snapshot_store::{SnapshotStore, is_cluster_id};
-use nix::sys::statvfs::statvfs;
 use quorate_proto::v1::{Code, Problem, SnapshotInfo, TakeSnapshot};
 use std::path::Path;
 use std::time::Duration;
@@ -84,16 +84,8 @@ async fn take(
 
 fn check_space(folder: &Path, size: u64) -> Result<(), Problem> {
     let folder = nearest_existing(folder.to_owned());
-    let location = folder.display().to_string();
-    let stat = statvfs(&folder).map_err(|error| {
-        Problem::new(
-            Code::DiskUnknown,
-            format!("cannot read the free space: {error}"),
-        )
-        .at(&location)
-    })?;
-    let free = stat.blocks_available().saturating_mul(stat.fragment_size());
-    evaluate_space(free, size).map_err(|problem| problem.at(location))
+    let (free, _) = disk::space(&folder)?;
+    evaluate_space(free, size).map_err(|problem| problem.at(folder.display().to_string()))
 }
 
 fn evaluate_space(free: u64, size: u64) -> Result<(), Problem> {

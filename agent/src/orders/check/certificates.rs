@@ -2,6 +2,7 @@
 
 use crate::findings::{fatal, ok, warning};
 use crate::host::files;
+use crate::kube::kubeconfig::Kubeconfig;
 use crate::paths::Paths;
 use quorate_pki::inspect_pem;
 use quorate_proto::v1::{CheckName, Code, Finding, Problem};
@@ -31,17 +32,18 @@ pub fn check(paths: &Paths, now: SystemTime) -> Vec<Finding> {
     let mut certificates = Vec::new();
     for folder in FOLDERS {
         for file in certificate_files(&paths.at(folder), DEPTH) {
-            certificates.push(read_certificate(&file));
+            certificates.push(certificate(&file, files::read_text(&file)));
         }
     }
     let kubelet = paths.at(KUBELET);
     if kubelet.exists() {
-        certificates.push(read_certificate(&kubelet));
+        certificates.push(certificate(&kubelet, files::read_text(&kubelet)));
     }
     for name in KUBECONFIGS {
         let file = paths.kubernetes().join(format!("{name}.conf"));
         if file.exists() {
-            certificates.push(read_kubeconfig(&file));
+            let pem = Kubeconfig::read(&file).map(|it| it.certificate_pem.clone());
+            certificates.push(certificate(&file, pem));
         }
     }
     evaluate(&certificates, now)
@@ -70,24 +72,16 @@ fn is_hidden(path: &Path) -> bool {
         .is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
 }
 
-fn read_certificate(path: &Path) -> Certificate {
-    let expiry = files::read_text(path)
-        .map_err(|problem| problem.what)
-        .and_then(|text| earliest_expiry(&text));
-    let location = path.display().to_string();
-    Certificate { location, expiry }
+fn certificate(path: &Path, pem: Result<String, Problem>) -> Certificate {
+    Certificate {
+        location: path.display().to_string(),
+        expiry: earliest_expiry(pem),
+    }
 }
 
-fn read_kubeconfig(path: &Path) -> Certificate {
-    let expiry = crate::kube::kubeconfig::Kubeconfig::read(path)
-        .map_err(|problem| problem.what)
-        .and_then(|kubeconfig| earliest_expiry(&kubeconfig.certificate_pem));
-    let location = path.display().to_string();
-    Certificate { location, expiry }
-}
-
-fn earliest_expiry(pem: &str) -> Result<SystemTime, String> {
-    let chain = inspect_pem(pem).map_err(|error| error.to_string())?;
+fn earliest_expiry(pem: Result<String, Problem>) -> Result<SystemTime, String> {
+    let pem = pem.map_err(|problem| problem.what)?;
+    let chain = inspect_pem(&pem).map_err(|error| error.to_string())?;
     let expiries = chain.iter().map(|certificate| certificate.not_after);
     expiries
         .min()

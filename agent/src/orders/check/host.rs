@@ -1,11 +1,10 @@
 //! Checks the host: clock, disks, and the settings made during installation.
 
-use crate::containerd::host_config;
 use crate::context::Context;
 use crate::findings::{fatal, is_ignored, ok, warning};
+use crate::host::files;
 use crate::host::kernel::{MODULES, SYSCTLS};
 use crate::host::tool::Tool;
-use crate::host::{files, swap};
 use crate::kubeadm::user_settings::Documents;
 use crate::orders::install::images;
 use crate::orders::preflight::disk::{self, DiskPurpose};
@@ -63,10 +62,7 @@ pub async fn disks(
         findings.push(disk::check_latency(data.clone()).await);
     }
     findings.push(match containers {
-        true => {
-            let root = host_config::current(&context.paths).root();
-            disk::check_space(context.paths.at(&root), DiskPurpose::Images)
-        }
+        true => disk::check_image_space(&context.paths),
         false => disk::check_space(data, DiskPurpose::Etcd),
     });
     findings
@@ -78,7 +74,7 @@ pub async fn installed(
     cluster: &ClusterConfig,
     documents: &Documents,
 ) -> Vec<Finding> {
-    let mut findings = vec![swap(context, documents)];
+    let mut findings = vec![machine::check_swap(&context.paths, documents, true)];
     findings.extend(kernel(&context.paths, cluster));
     findings.extend(imported_images(&context.paths).await);
     findings
@@ -153,13 +149,6 @@ async fn imported_images(paths: &Paths) -> Option<Finding> {
         )
         .next("they are imported again in the background; if this warning stays, apply the cluster file to see why");
     Some(warning(NAME, problem))
-}
-
-fn swap(context: &Context, documents: &Documents) -> Finding {
-    match swap::active_devices(&context.paths) {
-        Ok(devices) => machine::evaluate_swap(&devices, documents.allow_swap(), true),
-        Err(problem) => warning(CheckName::Swap, problem),
-    }
 }
 
 #[cfg(test)]

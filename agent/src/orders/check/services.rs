@@ -1,5 +1,6 @@
 //! Checks that the systemd units that this node's markers require are running.
 
+use super::Roles;
 use crate::findings::{fatal, ok, warning};
 use crate::host::service;
 use quorate_proto::v1::{CheckName, Code, Distribution, Finding, Markers, Problem};
@@ -28,22 +29,15 @@ pub async fn check(distribution: Distribution, markers: &Markers, voter: bool) -
 
 /// A kubelet is configured when the node joins, not when it is installed.
 fn expected(distribution: Distribution, markers: &Markers, voter: bool) -> Vec<&'static str> {
-    let set = |markers: &[&String]| markers.iter().any(|marker| !marker.is_empty());
-    let joined = voter
-        || set(&[
-            &markers.init,
-            &markers.prepared,
-            &markers.finished,
-            &markers.worker,
-        ]);
-    let runs_etcd = voter || set(&[&markers.init, &markers.finished]);
+    let roles = Roles::of(distribution, markers, voter);
+    let joined = roles.containers || !markers.prepared.is_empty();
     let mut units = Vec::new();
     match distribution {
         Distribution::Kubeadm if joined => units.extend(["containerd", "kubelet"]),
-        Distribution::Etcd if runs_etcd => units.push("etcd"),
+        Distribution::Etcd if roles.etcd => units.push("etcd"),
         Distribution::Kubeadm | Distribution::Etcd | Distribution::Unspecified => {}
     }
-    if set(&[&markers.load_balancer]) {
+    if roles.load_balancer {
         units.push("haproxy");
     }
     units

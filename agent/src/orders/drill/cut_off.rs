@@ -6,8 +6,8 @@
 
 use crate::context::Context;
 use crate::host::tool::Tool;
+use crate::net::interfaces;
 use crate::paths::Paths;
-use nix::ifaddrs::getifaddrs;
 use quorate_proto::v1::{Code, Problem};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -25,7 +25,7 @@ pub async fn begin(context: &Context, time: Duration) -> Result<(), Problem> {
             .because(cause)
             .next("this drill needs the package nftables and Linux 5.16 or later; otherwise use quorate drill node")
     };
-    let interfaces = interfaces().map_err(|error| failed(error.to_string()))?;
+    let interfaces = interfaces::all().map_err(|error| failed(error.to_string()))?;
     let uplinks = uplinks(&context.paths, &interfaces, node.address.parse().ok());
     let script = script(&uplinks, time).map_err(failed)?;
     let cut = nft(&script).await;
@@ -37,18 +37,6 @@ pub async fn end() {
     if let Err(problem) = nft(REMOVE).await {
         tracing::warn!(%problem, "cannot remove the drill's nftables table; it has no effect after the drill's time");
     }
-}
-
-/// Returns each interface's name, once for each of its addresses.
-fn interfaces() -> nix::Result<Vec<(String, Option<IpAddr>)>> {
-    let found = getifaddrs()?.map(|it| {
-        let ip = it.address.and_then(|address| {
-            let four = address.as_sockaddr_in().map(|it| IpAddr::from(it.ip()));
-            four.or_else(|| address.as_sockaddr_in6().map(|it| IpAddr::from(it.ip())))
-        });
-        (it.interface_name, ip)
-    });
-    Ok(found.collect())
 }
 
 /// The interfaces through which packets leave the machine: its network cards, and the interface that has the node's address. Pods still

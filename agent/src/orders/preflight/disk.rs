@@ -1,7 +1,9 @@
 //! Checks disk latency for etcd, and free space.
 
+use crate::containerd::host_config;
 use crate::findings::{fatal, ok, warning};
 use crate::host::files::nearest_existing;
+use crate::paths::Paths;
 use nix::sys::statvfs::statvfs;
 use quorate_proto::v1::{CheckName, Code, Finding, Problem};
 use std::io::{self, Write};
@@ -25,42 +27,6 @@ const EVICTION_PERCENT: u64 = 15;
 pub enum DiskPurpose {
     Images,
     Etcd,
-}
-
-impl DiskPurpose {
-    /// Enough for the unpacked control plane images plus a copy during import, or for a database and its snapshots.
-    fn minimum(self) -> u64 {
-        match self {
-            DiskPurpose::Images => 2 * GIB,
-            DiskPurpose::Etcd => GIB,
-        }
-    }
-
-    fn recommended(self) -> u64 {
-        match self {
-            DiskPurpose::Images => 10 * GIB,
-            DiskPurpose::Etcd => 4 * GIB,
-        }
-    }
-
-    fn recommended_percent(self) -> u64 {
-        match self {
-            DiskPurpose::Images => EVICTION_PERCENT,
-            DiskPurpose::Etcd => 0,
-        }
-    }
-
-    fn consequence(self) -> String {
-        let recommended = self.recommended() / GIB;
-        match self {
-            DiskPurpose::Images => format!(
-                "images and logs need {recommended} GiB; below {EVICTION_PERCENT} % the kubelet removes images and evicts pods"
-            ),
-            DiskPurpose::Etcd => {
-                format!("etcd stops on a full disk; {recommended} GiB leave time to act")
-            }
-        }
-    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -144,24 +110,30 @@ fn evaluate_latency(latency: Latency, location: &str) -> Finding {
     }
 }
 
+/// The free and the total bytes of the file system that holds an existing directory.
+pub fn space(folder: &Path) -> Result<(u64, u64), Problem> {
+    let stat = statvfs(folder).map_err(|error| {
+        let what = format!("cannot read the free space: {error}");
+        Problem::new(Code::DiskUnknown, what).at(folder.display().to_string())
+    })?;
+    let bytes = |blocks: u64| blocks.saturating_mul(stat.fragment_size());
+    Ok((bytes(stat.blocks_available()), bytes(stat.blocks())))
+}
+
+pub fn check_image_space(paths: &Paths) -> Finding {
+    let root = host_config::current(paths).root();
+    check_space(paths.at(&root), DiskPurpose::Images)
+}
+
 pub fn check_space(folder: PathBuf, holds: DiskPurpose) -> Finding {
     let folder = nearest_existing(folder);
-    let location = folder.display().to_string();
-    match statvfs(&folder) {
-        Ok(stat) => {
-            let free = stat.blocks_available().saturating_mul(stat.fragment_size());
-            let size = stat.blocks().saturating_mul(stat.fragment_size());
-            evaluate_space(holds, &location, free, size)
-        }
-        Err(error) => warning(
+    match space(&folder) {
+        Ok((free, size)) => evaluate_space(holds, &folder.display().to_string(), free, size),
+        Err(problem) => warning(
             SPACE,
-            Problem::new(
-                Code::DiskUnknown,
-                format!("cannot read the free space: {error}"),
-            )
-            .at(location)
-            .because("the file system is damaged, or its server is unreachable")
-            .next("check `df` and `dmesg` on the node"),
+            problem
+                .because("the file system is damaged, or its server is unreachable")
+                .next("check `df` and `dmesg` on the node"),
         ),
     }
 }
@@ -169,6 +141,11 @@ pub fn check_space(folder: PathBuf, holds: DiskPurpose) -> Finding {
 const SPACE: CheckName = CheckName::DiskSpace;
 
 fn evaluate_space(holds: DiskPurpose, location: &str, free: u64, size: u64) -> Finding {
+    // The minimum holds the unpacked control plane images plus a copy during import, or a database and its snapshots.
+    let (minimum_gib, recommended_gib, recommended_percent) = match holds {
+        DiskPurpose::Images => (2, 10, EVICTION_PERCENT),
+        DiskPurpose::Etcd => (1, 4, 0),
+    };
     let percent = free.saturating_mul(100).checked_div(size).unwrap_or(0);
     let tenths = free.saturating_mul(10) / GIB;
     let seen = format!(
@@ -176,14 +153,22 @@ fn evaluate_space(holds: DiskPurpose, location: &str, free: u64, size: u64) -> F
         tenths / 10,
         tenths % 10
     );
-    if free >= holds.recommended() && percent >= holds.recommended_percent() {
+    if free >= recommended_gib * GIB && percent >= recommended_percent {
         return ok(SPACE, seen);
     }
+    let consequence = match holds {
+        DiskPurpose::Images => format!(
+            "images and logs need {recommended_gib} GiB; below {EVICTION_PERCENT} % the kubelet removes images and evicts pods"
+        ),
+        DiskPurpose::Etcd => {
+            format!("etcd stops on a full disk; {recommended_gib} GiB leave time to act")
+        }
+    };
     let problem = Problem::new(Code::LittleSpace, seen)
         .at(location)
-        .because(holds.consequence())
+        .because(consequence)
         .next("free space or enlarge the disk");
-    if free < holds.minimum() {
+    if free < minimum_gib * GIB {
         fatal(SPACE, problem)
     } else {
         warning(SPACE, problem)

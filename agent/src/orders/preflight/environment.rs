@@ -46,7 +46,7 @@ pub async fn check(
     findings
 }
 
-async fn active(unit: &str) -> bool {
+pub(super) async fn active(unit: &str) -> bool {
     let state = service::active_state(unit).await;
     state.is_ok_and(|state| state == "active")
 }

@@ -1,12 +1,14 @@
 //! Checks for files and services that an earlier cluster left on this machine.
 
+use super::environment::active;
 use super::role::Role;
 use crate::context::Context;
 use crate::findings::{fatal, ok, warning};
 use crate::haproxy::{Instance::Balancer, config};
-use crate::host::{files, service};
+use crate::host::files;
 use crate::kubeadm::ownership::RESET_WARNING;
 use crate::kubeadm::user_settings::Documents;
+use crate::orders::kubeadm::cleanup::cni::{self, CONFIGURATION as CNI};
 use crate::paths::Paths;
 use quorate_proto::v1::{CheckName, ClusterConfig, Code, Distribution, Finding, Markers, Problem};
 use std::path::Path;
@@ -18,9 +20,6 @@ const ETCD_CONFIGURATION: &str = "/etc/quorate/etcd";
 /// etcd keeps all of its data in this entry of its data directory, and ignores others such as lost+found.
 const MEMBER: &[&str] = &["member"];
 const MEMBER_CONFIGURATION: &[&str] = &["etcd.env", "pki/ca.crt", "pki/ca.key"];
-const CNI: &str = "/etc/cni/net.d";
-/// The extensions of the files that containerd reads there. Packages add other files as placeholders.
-const CNI_EXTENSIONS: [&str; 3] = [".conf", ".conflist", ".json"];
 /// Where kubeadm looks for container runtimes.
 const SOCKETS: [&str; 3] = [
     "/run/containerd/containerd.sock",
@@ -51,9 +50,8 @@ pub async fn check(
     )];
     if role.load_balancer && markers.load_balancer.is_empty() {
         let config = files::read(&paths.at(Balancer.config_file())).unwrap_or_default();
-        let state = service::active_state(Balancer.unit()).await;
-        let active = state.is_ok_and(|state| state == "active");
-        findings.push(evaluate_haproxy(&String::from_utf8_lossy(&config), active));
+        let runs = active(Balancer.unit()).await;
+        findings.push(evaluate_haproxy(&String::from_utf8_lossy(&config), runs));
     }
     if role.managed {
         findings.push(ok(
@@ -67,11 +65,11 @@ pub async fn check(
         findings.push(evaluate_leftover(&location, &found));
     }
     if role.runs_containers() {
-        findings.push(evaluate_cni(&networks(paths)));
+        let networks = cni::networks(&paths.at(CNI)).unwrap_or_default();
+        findings.push(evaluate_cni(&networks));
         findings.push(evaluate_sockets(&existing(paths, &SOCKETS)));
-        let active = service::active_state("kubelet.service").await;
-        let active = active.is_ok_and(|state| state == "active");
-        findings.push(evaluate_kubelet(active, paths.at(KUBELET_CONF).exists()));
+        let runs = active("kubelet.service").await;
+        findings.push(evaluate_kubelet(runs, paths.at(KUBELET_CONF).exists()));
     }
     findings
 }
@@ -136,12 +134,6 @@ fn conflicts(paths: &Paths, location: &Leftover) -> Vec<String> {
 fn existing(paths: &Paths, places: &[&str]) -> Vec<String> {
     let there = places.iter().filter(|location| paths.at(location).exists());
     there.map(|location| (*location).to_owned()).collect()
-}
-
-fn networks(paths: &Paths) -> Vec<String> {
-    let mut names = files::entries(&paths.at(CNI)).unwrap_or_default();
-    names.retain(|name| CNI_EXTENSIONS.iter().any(|ending| name.ends_with(ending)));
-    names
 }
 
 fn evaluate_leftover(location: &Leftover, found: &[String]) -> Finding {
@@ -310,7 +302,8 @@ mod tests {
         for name in [".kubernetes-cni-keep", "README", "10-flannel.conflist"] {
             fs::write(paths.at(CNI).join(name), "").expect("written");
         }
-        assert_eq!(networks(&paths), ["10-flannel.conflist"]);
+        let networks = cni::networks(&paths.at(CNI)).expect("listed");
+        assert_eq!(networks, ["10-flannel.conflist"]);
     }
 
     #[test]

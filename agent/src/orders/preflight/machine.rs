@@ -1,10 +1,12 @@
 //! Checks the agent's user, CPUs, memory, swap and operating system.
 
+use super::environment;
 use super::role::Role;
 use crate::context::Context;
 use crate::findings::{fatal, ok, warning};
 use crate::host::swap;
 use crate::kubeadm::user_settings::Documents;
+use crate::paths::Paths;
 use quorate_proto::v1::{CheckName, Code, Finding, Problem};
 
 /// kubeadm's minimum for a control plane.
@@ -23,10 +25,7 @@ pub fn check(context: &Context, role: Role, documents: &Documents) -> Vec<Findin
         findings.push(evaluate_memory(memory_mb(&read("/proc/meminfo"))));
     }
     if role.runs_containers() {
-        findings.push(match swap::active_devices(&context.paths) {
-            Ok(devices) => evaluate_swap(&devices, documents.allow_swap(), role.installed),
-            Err(problem) => warning(CheckName::Swap, problem),
-        });
+        findings.push(check_swap(&context.paths, documents, role.installed));
     }
     findings
 }
@@ -87,8 +86,15 @@ fn evaluate_memory(megabytes: Option<u64>) -> Finding {
     }
 }
 
+pub fn check_swap(paths: &Paths, documents: &Documents, installed: bool) -> Finding {
+    match swap::active_devices(paths) {
+        Ok(devices) => evaluate_swap(&devices, documents.allow_swap(), installed),
+        Err(problem) => warning(CheckName::Swap, problem),
+    }
+}
+
 /// Swap is a warning before the installation, which turns it off. Afterwards it is fatal, because something turned it on again.
-pub fn evaluate_swap(devices: &[String], allowed: bool, installed: bool) -> Finding {
+fn evaluate_swap(devices: &[String], allowed: bool, installed: bool) -> Finding {
     const NAME: CheckName = CheckName::Swap;
     if devices.is_empty() {
         return ok(NAME, "no swap");
@@ -122,24 +128,14 @@ pub fn evaluate_swap(devices: &[String], allowed: bool, installed: bool) -> Find
 
 fn evaluate_os(release: &str) -> Finding {
     const NAME: CheckName = CheckName::OperatingSystem;
-    let field = |key: &str| {
-        release
-            .lines()
-            .filter_map(|line| line.split_once('='))
-            .find(|(name, _)| *name == key)
-            .map(|(_, value)| value.trim_matches('"').to_owned())
-            .unwrap_or_default()
-    };
-    let (id, like) = (field("ID"), field("ID_LIKE"));
-    let family = std::iter::once(id.as_str()).chain(like.split_whitespace());
+    let fields = environment::parse(release);
+    let field = |key: &str| fields.get(key).map_or("", String::as_str);
+    let mut family = std::iter::once(field("ID")).chain(field("ID_LIKE").split_whitespace());
     let name = match field("PRETTY_NAME") {
-        name if name.is_empty() => "unknown".to_owned(),
+        "" => "unknown",
         name => name,
     };
-    if family
-        .into_iter()
-        .any(|id| id == "debian" || id == "ubuntu")
-    {
+    if family.any(|id| id == "debian" || id == "ubuntu") {
         return ok(NAME, name);
     }
     warning(

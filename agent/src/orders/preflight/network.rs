@@ -1,7 +1,7 @@
 //! Checks the node's name and address, and that the cluster's endpoint resolves.
 
 use crate::findings::{fatal, ok, warning};
-use nix::ifaddrs::getifaddrs;
+use crate::net::interfaces;
 use quorate_proto::v1::{CheckName, ClusterConfig, Code, Finding, NodeConfig, Problem};
 use std::net::IpAddr;
 use std::time::Duration;
@@ -28,16 +28,8 @@ pub async fn check(cluster: &ClusterConfig, node: &NodeConfig) -> Vec<Finding> {
 }
 
 fn addresses() -> Vec<IpAddr> {
-    let Ok(interfaces) = getifaddrs() else {
-        return Vec::new();
-    };
-    interfaces
-        .filter_map(|interface| interface.address)
-        .filter_map(|address| {
-            let four = address.as_sockaddr_in().map(|four| IpAddr::from(four.ip()));
-            four.or_else(|| address.as_sockaddr_in6().map(|six| IpAddr::from(six.ip())))
-        })
-        .collect()
+    let all = interfaces::all().unwrap_or_default();
+    all.into_iter().filter_map(|(_, ip)| ip).collect()
 }
 
 /// Returns the name's addresses, or none if it does not resolve.

@@ -15,7 +15,7 @@ use crate::orders::install::packages::origin::{Available, Origin, choose_origin}
 use crate::orders::install::packages::required;
 use crate::paths::Paths;
 use quorate_proto::debian::version::compare;
-use quorate_proto::releases::{self, Minor, OLDEST_CONTAINERD, dotted};
+use quorate_proto::releases::{self, Minor, OLDEST_CONTAINERD, Version, dotted};
 use quorate_proto::v1::{CheckName, ClusterConfig, Code, Finding, Preflight, Problem};
 use std::cmp::Ordering;
 
@@ -48,21 +48,13 @@ pub async fn check(
         findings.extend(external_etcd::check(cluster, &offer, action.first_member).await);
     }
     if role.runs_containers() {
-        let (kubelet, containerd) = tokio::join!(
-            version_of("kubelet", &["--version"], 1),
-            future_containerd(cluster, &offer)
-        );
+        let (kubelet, containerd) =
+            tokio::join!(version_of("kubelet", 1), future_containerd(cluster, &offer));
         let stays = !replaces_kubelet(role, cluster, &offer);
-        findings.push(evaluate_kubelet(
-            kubelet.filter(|_| stays),
-            parse_version(&cluster.version),
-        ));
+        let wanted = parse_version(&cluster.version);
+        findings.push(evaluate_kubelet(kubelet.filter(|_| stays), wanted));
         let archives = !for_role(&action.artifacts, role.member).is_empty();
-        findings.push(evaluate_containerd(
-            containerd,
-            parse_version(&cluster.version),
-            archives,
-        ));
+        findings.push(evaluate_containerd(containerd, wanted, archives));
         let generation = containerd
             .and_then(Generation::of)
             .unwrap_or(Generation::One);
@@ -115,16 +107,13 @@ fn evaluate_package(package: &str, way: Origin) -> Finding {
 }
 
 /// Parses word number `word` of the tool's version output. Returns `None` if the tool is missing.
-async fn version_of(tool: &str, arguments: &[&str], word: usize) -> Option<(u32, u32, u32)> {
-    let run = Tool::new(tool).args(arguments.iter().copied()).ok().await;
+async fn version_of(tool: &str, word: usize) -> Option<Version> {
+    let run = Tool::new(tool).arg("--version").ok().await;
     parse_version(run.ok()?.stdout.split_whitespace().nth(word)?)
 }
 
 /// The version of containerd that the node will have after the installation, if that can be known.
-async fn future_containerd(
-    cluster: &ClusterConfig,
-    offer: &Available<'_>,
-) -> Option<(u32, u32, u32)> {
+async fn future_containerd(cluster: &ClusterConfig, offer: &Available<'_>) -> Option<Version> {
     const NAME: &str = "containerd";
     match choose_origin(NAME, cluster, offer) {
         Origin::Artifact(digest) => artifact_version(offer, &digest),
@@ -132,13 +121,11 @@ async fn future_containerd(
             upstream(&cluster.containerd_version)
         }
         Origin::Source(_) => candidate(&apt_policy(NAME).await?),
-        Origin::Present | Origin::Binary | Origin::Missing(_) => {
-            version_of(NAME, &["--version"], 2).await
-        }
+        Origin::Present | Origin::Binary | Origin::Missing(_) => version_of(NAME, 2).await,
     }
 }
 
-fn artifact_version(offer: &Available<'_>, digest: &str) -> Option<(u32, u32, u32)> {
+fn artifact_version(offer: &Available<'_>, digest: &str) -> Option<Version> {
     let mut artifacts = offer.artifacts.iter();
     upstream(&artifacts.find(|it| it.digest == digest)?.version)
 }
@@ -148,13 +135,13 @@ async fn apt_policy(package: &str) -> Option<String> {
     Some(policy.env("LC_ALL", "C").ok().await.ok()?.stdout)
 }
 
-fn upstream(version: &str) -> Option<(u32, u32, u32)> {
+fn upstream(version: &str) -> Option<Version> {
     parse_version(version.rsplit(':').next()?)
 }
 
 /// A candidate that is too old proves nothing, because the installation refreshes the package lists first. Ubuntu 22.04 was released
 /// with containerd 1.5, and has later versions among its updates.
-fn candidate(policy: &str) -> Option<(u32, u32, u32)> {
+fn candidate(policy: &str) -> Option<Version> {
     let line = policy.lines().find(|line| line.contains("Candidate:"))?;
     upstream(line).filter(|version| *version >= OLDEST_CONTAINERD)
 }
@@ -190,12 +177,12 @@ fn evaluate_host_config(host: Result<HostConfig, Problem>, generation: Generatio
     warning(NAME, problem)
 }
 
-fn evaluate_kubelet(kubelet: Option<(u32, u32, u32)>, cluster: Option<(u32, u32, u32)>) -> Finding {
+fn evaluate_kubelet(kubelet: Option<Version>, cluster: Option<Version>) -> Finding {
     const NAME: CheckName = CheckName::KubeletVersion;
     let (Some(kubelet), Some(cluster)) = (kubelet, cluster) else {
         return ok(NAME, "installed with the cluster's version");
     };
-    let shown = format!("v{}.{}.{}", kubelet.0, kubelet.1, kubelet.2);
+    let shown = format!("v{}", dotted(kubelet));
     let newer = kubelet > cluster;
     let older = kubelet.0 < cluster.0 || kubelet.1 + KUBELET_SKEW < cluster.1;
     if !newer && !older {
@@ -216,21 +203,20 @@ fn evaluate_kubelet(kubelet: Option<(u32, u32, u32)>, cluster: Option<(u32, u32,
 }
 
 fn evaluate_containerd(
-    containerd: Option<(u32, u32, u32)>,
-    cluster: Option<(u32, u32, u32)>,
+    containerd: Option<Version>,
+    cluster: Option<Version>,
     archives: bool,
 ) -> Finding {
     const NAME: CheckName = CheckName::ContainerRuntimeVersion;
-    let Some((major, minor, patch)) = containerd else {
+    let Some(version @ (_, minor, patch)) = containerd else {
         return ok(NAME, "no containerd yet");
     };
-    let shown = format!("containerd {major}.{minor}.{patch}");
+    let shown = format!("containerd {}", dotted(version));
     let too_old = |cause: &str| {
         let what = format!("{shown} is older than this Kubernetes calls for");
         let problem = Problem::new(Code::ContainerdVersion, what).because(cause);
         problem.next("provide a newer containerd as a package or an artifact")
     };
-    let version = (major, minor, patch);
     if version < OLDEST_CONTAINERD {
         return fatal(NAME, too_old("the kubelet needs containerd 1.6 or later"));
     }
@@ -250,8 +236,7 @@ fn evaluate_containerd(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::preflight::role::testing::control_plane;
-    use crate::orders::preflight::role::testing::etcd_member;
+    use crate::orders::preflight::role::testing::{control_plane, etcd_member};
     use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
     use quorate_proto::v1::{ArtifactKind, ArtifactRef, Distribution};
 

@@ -245,20 +245,13 @@ mod tests {
             interface: "eth0".into(),
             network: cidr::parse("10.96.0.5/12").expect("address"),
         }];
-        assert!(is_service_route(
-            &route(SERVICES, "eth0", true),
-            SERVICES,
-            &[]
-        ));
-        assert!(!is_service_route(
-            &route(SERVICES, "eth0", true),
-            SERVICES,
-            &attached
-        ));
-        assert!(!is_service_route(
-            &route("10.96.0.0/24", "eth0", true),
-            SERVICES,
-            &[]
-        ));
+        for (block, own, expected) in [
+            (SERVICES, &[][..], true),
+            (SERVICES, &attached[..], false),
+            ("10.96.0.0/24", &[], false),
+        ] {
+            let found = is_service_route(&route(block, "eth0", true), SERVICES, own);
+            assert_eq!(found, expected, "{block} {own:?}");
+        }
     }
 }

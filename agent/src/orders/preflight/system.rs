@@ -9,7 +9,7 @@ use crate::host::kernel::{MODULES, Module, unavailable};
 use crate::host::version::parse_version;
 use crate::kubeadm::user_settings::Documents;
 use crate::paths::Paths;
-use quorate_proto::releases::{CGROUP_V2_ONLY, Minor};
+use quorate_proto::releases::{CGROUP_V2_ONLY, Minor, Version};
 use quorate_proto::v1::{CheckName, ClusterConfig, Code, Finding, Problem};
 
 /// kubeadm's minimum.
@@ -113,11 +113,7 @@ fn read_cgroups(paths: &Paths) -> Cgroups {
     Cgroups::V1(table.lines().filter_map(enabled).collect())
 }
 
-fn evaluate_groups(
-    groups: &Cgroups,
-    version: Option<(u32, u32, u32)>,
-    v1_allowed: bool,
-) -> Finding {
+fn evaluate_groups(groups: &Cgroups, version: Option<Version>, v1_allowed: bool) -> Finding {
     let (number, needed, enabled_controllers) = match groups {
         Cgroups::V1(enabled_controllers) => (1, GROUPS_V1.as_slice(), enabled_controllers),
         Cgroups::V2(enabled_controllers) => (2, GROUPS_V2.as_slice(), enabled_controllers),

@@ -20,21 +20,11 @@ const OPTIONS: [&str; 12] = [
     "PROC_FS",
 ];
 
+/// Judges the first configuration that is found. A compressed one is accepted without being read.
 pub fn check(paths: &Paths, kernel: &str) -> Finding {
-    evaluate(config(paths, kernel))
-}
-
-/// The first configuration that is found. A compressed one is accepted without being read.
-enum Config {
-    Absent,
-    Compressed(&'static str),
-    Text(String),
-}
-
-fn config(paths: &Paths, kernel: &str) -> Config {
     const COMPRESSED: &str = "/proc/config.gz";
     if paths.at(COMPRESSED).exists() {
-        return Config::Compressed(COMPRESSED);
+        return ok(NAME, format!("kernel configuration in {COMPRESSED}"));
     }
     let places = [
         format!("/boot/config-{kernel}"),
@@ -43,36 +33,21 @@ fn config(paths: &Paths, kernel: &str) -> Config {
         format!("/usr/src/linux-headers-{kernel}/.config"),
         format!("/lib/modules/{kernel}/build/.config"),
     ];
-    let texts = places.iter().map(|location| read(paths, location));
-    let mut present = texts.filter(|text| !text.is_empty());
-    present.next().map_or(Config::Absent, Config::Text)
-}
-
-fn evaluate(config: Config) -> Finding {
-    let text = match config {
-        Config::Absent => {
-            return fatal(
-                NAME,
-                Problem::new(Code::KernelConfig, "cannot find the kernel's build configuration")
-                    .at("/boot")
-                    .because("this host shares another machine's kernel, or its kernel package is not installed")
-                    .next("if the kernel is known to run containers, add SystemVerification to ignorePreflightErrors"),
-            );
-        }
-        Config::Compressed(location) => {
-            return ok(NAME, format!("kernel configuration in {location}"));
-        }
-        Config::Text(text) => text,
+    let mut texts = places.iter().map(|location| read(paths, location));
+    let Some(text) = texts.find(|text| !text.is_empty()) else {
+        return fatal(
+            NAME,
+            Problem::new(Code::KernelConfig, "cannot find the kernel's build configuration")
+                .at("/boot")
+                .because("this host shares another machine's kernel, or its kernel package is not installed")
+                .next("if the kernel is known to run containers, add SystemVerification to ignorePreflightErrors"),
+        );
     };
-    let set = |option: &&&str| {
+    let is_set = |option: &str| {
         let (built_in, module) = (format!("CONFIG_{option}=y"), format!("CONFIG_{option}=m"));
         text.lines().any(|line| line == built_in || line == module)
     };
-    let missing: Vec<&str> = OPTIONS
-        .iter()
-        .filter(|option| !set(option))
-        .copied()
-        .collect();
+    let missing: Vec<&str> = OPTIONS.into_iter().filter(|it| !is_set(it)).collect();
     if missing.is_empty() {
         return ok(NAME, "the kernel's configuration has what containers need");
     }
@@ -89,6 +64,8 @@ fn evaluate(config: Config) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::orders::testing::write_at;
+    use crate::testing::temp_root::temp_paths;
     use quorate_proto::v1::Severity::{Fatal, Ok as Good};
 
     #[test]
@@ -98,14 +75,16 @@ mod tests {
             .concat();
         let module = all.replace("CONFIG_INET=y", "CONFIG_INET=m");
         let lacking = all.replace("CONFIG_MEMCG=y", "# CONFIG_MEMCG is not set");
-        for (config, expected) in [
-            (Config::Absent, Fatal),
-            (Config::Compressed("/proc/config.gz"), Good),
-            (Config::Text(all), Good),
-            (Config::Text(module), Good),
-            (Config::Text(lacking), Fatal),
+        let (_root, paths) = temp_paths();
+        assert_eq!(check(&paths, "6.1").severity(), Fatal);
+        for (file, text, expected) in [
+            ("/boot/config-6.1", all, Good),
+            ("/boot/config-6.1", module, Good),
+            ("/boot/config-6.1", lacking, Fatal),
+            ("/proc/config.gz", String::new(), Good),
         ] {
-            assert_eq!(evaluate(config).severity(), expected);
+            write_at(&paths, file, &text);
+            assert_eq!(check(&paths, "6.1").severity(), expected, "{file} {text}");
         }
     }
 }
