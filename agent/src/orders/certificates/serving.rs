@@ -42,7 +42,8 @@ fn update_sans(
     if valid && names::same(&present.names, &wanted) {
         return Ok(());
     }
-    context.say(format!("reissuing {location} for {}", listed(&wanted)));
+    let listed = Vec::from_iter(wanted.iter().map(ToString::to_string)).join(", ");
+    context.say(format!("reissuing {location} for {listed}"));
     let validity = subject.validity(&present);
     let issued = subject
         .ca
@@ -64,11 +65,6 @@ fn parse(names: &[String]) -> Result<Vec<Name>, Problem> {
         })
     };
     names.iter().map(parse).collect()
-}
-
-fn listed(names: &[Name]) -> String {
-    let texts: Vec<String> = names.iter().map(ToString::to_string).collect();
-    texts.join(", ")
 }
 
 pub fn issue_failed(error: &PkiError) -> Problem {

@@ -2,10 +2,8 @@
 
 use crate::context::{Context, Distro, Done, Outcome};
 use crate::host::files;
-use crate::paths::Paths;
 use quorate_pki::{Ca, Leaf, Usage};
 use quorate_proto::v1::{Code, Problem, SignClient};
-use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 use zeroize::Zeroizing;
 
@@ -13,7 +11,10 @@ use zeroize::Zeroizing;
 const MAX_VALIDITY: Duration = Duration::from_secs(365 * 24 * 3600);
 
 pub async fn run(context: &Context, order: &SignClient) -> Done {
-    let folder = ca_folder(&context.paths, context.distro()?);
+    let folder = match context.distro()? {
+        Distro::Etcd => context.paths.etcd_pki(),
+        Distro::Kubeadm => context.paths.kubernetes().join("pki"),
+    };
     let certificate = files::read_text(&folder.join("ca.crt"))?;
     let key = Zeroizing::new(files::read_text(&folder.join("ca.key"))?);
     let ca = Ca::load(&certificate, &key).map_err(|error| {
@@ -24,13 +25,6 @@ pub async fn run(context: &Context, order: &SignClient) -> Done {
         .at(folder.display().to_string())
     })?;
     sign(&ca.of_cluster(), order, SystemTime::now())
-}
-
-fn ca_folder(paths: &Paths, distribution: Distro) -> PathBuf {
-    match distribution {
-        Distro::Etcd => paths.etcd_pki(),
-        Distro::Kubeadm => paths.kubernetes().join("pki"),
-    }
 }
 
 fn sign(ca: &Ca, order: &SignClient, now: SystemTime) -> Done {

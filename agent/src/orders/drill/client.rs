@@ -78,44 +78,39 @@ impl Client {
 
     /// Reconnects after a failed write, as real clients do.
     pub async fn write(&mut self, number: u32) -> Result<(), Problem> {
-        let written = self.try_to_write(number).await;
-        if written.is_err() {
-            match self {
-                Client::Etcd {
-                    client, endpoint, ..
-                } => *client = EtcdClient::new(endpoint, WRITE_TIMEOUT),
-                Client::Kubernetes {
-                    api,
-                    paths,
-                    address,
-                    ..
-                } => *api = Api::via_endpoint(paths, &address.0, address.1)?,
-            }
-        }
-        written
-    }
-
-    async fn try_to_write(&mut self, number: u32) -> Result<(), Problem> {
         match self {
             Client::Etcd {
                 client,
+                endpoint,
                 prefix,
                 lease,
                 ..
             } => {
                 let written = client.put(format!("{prefix}{number}"), *lease).await;
-                written.map_err(|failure| failure.problem())
+                if written.is_err() {
+                    *client = EtcdClient::new(endpoint, WRITE_TIMEOUT);
+                }
+                written.map_err(Problem::from)
             }
-            Client::Kubernetes { api, id, .. } => {
+            Client::Kubernetes {
+                paths,
+                address,
+                api,
+                id,
+            } => {
                 let object = json!({
                     "apiVersion": "v1",
                     "kind": "ConfigMap",
                     "metadata": {"name": format!("{id}-{number}"), "labels": {LABEL: id}},
                 });
-                match timeout(WRITE_TIMEOUT, api.create(OBJECTS, &object)).await {
+                let written = match timeout(WRITE_TIMEOUT, api.create(OBJECTS, &object)).await {
                     Ok(written) => written.map(drop),
                     Err(_) => Err(Problem::new(Code::NoAnswer, "no response within 1 s")),
+                };
+                if written.is_err() {
+                    *api = Api::via_endpoint(paths, &address.0, address.1)?;
                 }
+                written
             }
         }
     }

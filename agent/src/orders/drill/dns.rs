@@ -1,5 +1,6 @@
 //! Queries the cluster DNS at its Service address during a drill, and computes for how long queries failed.
 
+use super::statistics::ms;
 use crate::kube::api::Api;
 use crate::kube::health::dns::{SERVICE, cluster_domain, query, service_address};
 use crate::paths::Paths;
@@ -58,7 +59,7 @@ impl DnsProbe {
     }
 
     pub fn longest_outage_ms(&self) -> u64 {
-        u64::try_from(longest_outage(&self.failures).as_millis()).unwrap_or(u64::MAX)
+        ms(longest_outage(&self.failures))
     }
 }
 

@@ -63,7 +63,7 @@ pub(super) async fn measure(
             Code::DrillUnanswered,
             "writes through the endpoint are failing",
         )
-        .because(stats.reason())
+        .because(&stats.reason)
         .next("run quorate check to find the cause"));
     }
     let downtime = downtime?;

@@ -1,5 +1,6 @@
 //! Evicts a pod, which respects its disruption budget, and waits until its replacement is ready with the same volumes.
 
+use super::statistics::{count, ms};
 use crate::context::{Context, Done, Outcome};
 use crate::kube::api::Api;
 use crate::kube::types::{Pod, VolumeClaim};
@@ -64,28 +65,17 @@ pub async fn run(context: &Context, order: &ReplacePod) -> Done {
     let away = begun.elapsed();
     let after = api.get_or_empty(&format!("{pods}/{successor}")).await?;
     let after = self::volumes(&mut api, order, &after).await?;
+    let lost = volumes.iter().filter(|it| after.get(it.0) != Some(it.1));
     let mut outcome = Outcome::done();
     outcome.result.measured = Some(Measured {
         longest_gap_ms: ms(longest_gap),
         away_ms: ms(away),
         volumes: count(volumes.len()),
-        lost: count(volumes.iter().filter(|it| !has(&after, it)).count()),
+        lost: count(lost.count()),
         detail: successor,
         ..Measured::default()
     });
     Ok(outcome)
-}
-
-fn count(it: usize) -> u32 {
-    u32::try_from(it).unwrap_or(u32::MAX)
-}
-
-fn ms(it: Duration) -> u64 {
-    u64::try_from(it.as_millis()).unwrap_or(u64::MAX)
-}
-
-fn has(volumes: &BTreeMap<String, String>, one: &(&String, &String)) -> bool {
-    volumes.get(one.0) == Some(one.1)
 }
 
 /// The controller that replaces the pod, identified by its UID.

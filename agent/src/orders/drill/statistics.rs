@@ -12,7 +12,7 @@ pub struct WriteStats {
     last: Duration,
     longest: Duration,
     /// The reason for the last failure.
-    reason: String,
+    pub reason: String,
 }
 
 impl WriteStats {
@@ -36,10 +36,6 @@ impl WriteStats {
         self.acknowledged.len()
     }
 
-    pub fn reason(&self) -> &str {
-        &self.reason
-    }
-
     /// Returns a progress line.
     pub fn line(&self) -> String {
         format!(
@@ -52,8 +48,6 @@ impl WriteStats {
 
     /// `stored`: the writes that were found after the drill.
     pub fn measured(&self, stored: &BTreeSet<u32>, downtime: Duration) -> Measured {
-        let count = |it: usize| u32::try_from(it).unwrap_or(u32::MAX);
-        let ms = |it: Duration| u64::try_from(it.as_millis()).unwrap_or(u64::MAX);
         Measured {
             writes: count(self.acknowledged.len()),
             failed: self.failed,
@@ -65,6 +59,14 @@ impl WriteStats {
             dns_outage_ms: None,
         }
     }
+}
+
+pub fn count(it: usize) -> u32 {
+    u32::try_from(it).unwrap_or(u32::MAX)
+}
+
+pub fn ms(it: Duration) -> u64 {
+    u64::try_from(it.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

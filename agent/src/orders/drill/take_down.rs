@@ -11,7 +11,6 @@ use crate::host::{files, service};
 use crate::kubeadm::{kubelet, wait};
 use crate::orders::power::{etcd, kubeadm, load_balancer};
 use quorate_proto::v1::{Code, DrillPart, NodeConfig, Problem, TakeDown};
-use std::path::PathBuf;
 use std::time::Duration;
 
 /// The name of the recovery timer and its service.
@@ -109,7 +108,7 @@ fn roles(part: DrillPart, node: &NodeConfig, distribution: Distro) -> Vec<Role> 
 
 /// Returns true once per order, even across reboots. The order's ID is recorded before anything is killed.
 fn record_first_run(context: &Context) -> Result<bool, Problem> {
-    let file: PathBuf = context.paths.state().join("drill");
+    let file = context.paths.state().join("drill");
     let id = context.order.id.as_bytes();
     if files::read_optional(&file)?.as_deref() == Some(id) {
         return Ok(false);
@@ -119,7 +118,9 @@ fn record_first_run(context: &Context) -> Result<bool, Problem> {
 }
 
 async fn kill_and_wait(context: &Context, roles: &[Role], time: Duration) -> Result<(), Problem> {
-    set_timer(roles, time + TIMER_DELAY).await?;
+    cancel_timer().await?;
+    let set_timer = Tool::new("systemd-run").args(timer(roles, time + TIMER_DELAY));
+    set_timer.ok().await?;
     for role in roles {
         match role {
             Role::Balancer => service::kill(Instance::Balancer.unit()).await?,
@@ -150,15 +151,6 @@ async fn restore(context: &Context, role: Role) -> Result<(), Problem> {
             }
         }
     }
-}
-
-async fn set_timer(roles: &[Role], after: Duration) -> Result<(), Problem> {
-    cancel_timer().await?;
-    Tool::new("systemd-run")
-        .args(timer(roles, after))
-        .ok()
-        .await
-        .map(|_| ())
 }
 
 fn timer(roles: &[Role], after: Duration) -> Vec<String> {

@@ -41,13 +41,8 @@ pub async fn wait_for_recovery(
         ));
     }
     let since = Instant::now();
-    if !wait_for_state(
-        address,
-        true,
-        context.time_left().saturating_sub(DEADLINE_MARGIN),
-    )
-    .await
-    {
+    let within = context.time_left().saturating_sub(DEADLINE_MARGIN);
+    if !wait_for_state(address, true, within).await {
         return Err(problem(
             Code::DrillNotBack,
             "the drill's target did not recover in time",

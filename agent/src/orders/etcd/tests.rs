@@ -10,7 +10,7 @@ use crate::host::files;
 use crate::net::http::plain_get;
 use crate::orders::testing::{Process, write_file};
 use crate::paths::Paths;
-use crate::testing::fixtures::node_named;
+use crate::testing::fixtures::{member_at, node_named};
 use quorate_proto::v1::{ClusterConfig, MemberAddress, NodeConfig};
 use std::net::IpAddr;
 use std::process::Command;
@@ -39,10 +39,7 @@ impl Node {
     }
 
     fn member(&self) -> MemberAddress {
-        MemberAddress {
-            name: self.config.name.clone(),
-            peer_url: environment::peer_url(self.address),
-        }
+        member_at(&self.config.name, &environment::peer_url(self.address))
     }
 
     /// Starts etcd as the unit would, but with paths below this node's root and without the listeners that all members would share.

@@ -191,7 +191,6 @@ fn runs(env: &TestEnv<'_>) {
 pub fn reset() -> Case {
     let order = Reset {
         reason: "node removal".into(),
-        load_balancer: false,
         ..Reset::default()
     };
     case(Kubeadm, Action::Reset(order), runs)

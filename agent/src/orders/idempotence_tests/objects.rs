@@ -1,9 +1,10 @@
 //! Cases for orders that change Kubernetes objects from a control plane.
 
 use super::harness::{Case, TestEnv, case, member};
-use crate::kube::objects::{cluster_info, kube_proxy, kubeadm_config, nodes, serving_csrs};
+use crate::kube::objects::{kube_proxy, nodes, serving_csrs};
 use crate::kube::types::Pod;
 use crate::orders::kubeadm::approve_csrs::tests::{NAMES, SUBJECT, request};
+use crate::orders::kubeadm::endpoint::tests::put_config_maps;
 use crate::orders::testing::{endpoint_at, kube_proxy_pod};
 use quorate_proto::v1::Distribution::Kubeadm;
 use quorate_proto::v1::order::Action;
@@ -42,7 +43,6 @@ pub fn apply_manifests() -> Case {
             ..Default::default()
         }],
         wait_seconds: 60,
-        nodes: 0,
         ..Default::default()
     };
     case(Kubeadm, Action::ApplyManifests(order), |env| {
@@ -174,20 +174,7 @@ pub fn set_cluster_endpoint() -> Case {
     };
     case(Kubeadm, Action::SetClusterEndpoint(order), |env| {
         is_control_plane(env);
-        let put = |path: &str, data: Value| {
-            let object = json!({"metadata": {"name": "x"}, "data": data});
-            env.api.put(path, object);
-        };
-        let configuration = format!("controlPlaneEndpoint: {OLD}\nkind: ClusterConfiguration\n");
-        let configuration = json!({"ClusterConfiguration": configuration});
-        put(kubeadm_config::PATH, configuration);
-        let clusters = format!("clusters:\n- cluster:\n    server: https://{OLD}\n  name: d\n");
-        let info = format!("{clusters}contexts: null\n");
-        put(cluster_info::PATH, json!({"kubeconfig": info}));
-        let context =
-            "contexts:\n- context: {cluster: d, user: d}\n  name: d\ncurrent-context: d\n";
-        let proxy = format!("{clusters}{context}");
-        put(kube_proxy::PATH, json!({"kubeconfig.conf": proxy}));
+        put_config_maps(env.api);
     })
 }
 

@@ -7,12 +7,11 @@ mod others;
 #[cfg(test)]
 pub mod tests;
 
+use super::join_material::ca_hash;
 use crate::context::{Context, Done, Outcome, malformed};
 use crate::host::files;
 use crate::json::from_yaml;
 use crate::kubeadm::baseline;
-use crate::kubeadm::layout::Layout;
-use crate::paths::Paths;
 use crate::state::{earlier_coordinator, markers};
 use quorate_proto::v1::{Adopt, Code, Discover, Problem};
 
@@ -76,13 +75,6 @@ pub async fn adopt(context: &Context, order: &Adopt) -> Done {
         }
     })?;
     Ok(Outcome::done())
-}
-
-/// The hash with which `kubeadm join` pins the cluster's CA.
-fn ca_hash(paths: &Paths) -> Result<String, Problem> {
-    let ca = files::read_text(&Layout::of(paths).pki().join("ca.crt"))?;
-    quorate_pki::spki_pin_of_cert_pem(&ca)
-        .map_err(|error| Problem::new(Code::Authority, error.to_string()).at("ca.crt"))
 }
 
 /// A file that is missing or invalid counts as empty.

@@ -6,7 +6,7 @@ mod kubeconfigs;
 pub mod node;
 pub mod restart_proxy;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use crate::context::malformed;
 use crate::kube::endpoint::{HostPort, format_host_port};

@@ -10,6 +10,7 @@ use crate::kubeadm::bootstrap_token::{self, SECRETS, Token};
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::wait::until;
 use crate::kubeadm::{ownership, pki};
+use crate::paths::Paths;
 use quorate_pki::spki_pin_of_cert_pem;
 use quorate_proto::v1::{Code, ExportJoinMaterial, JoinMaterial, Problem};
 use std::time::Duration;
@@ -20,11 +21,8 @@ const SIGNING_TIMEOUT: Duration = Duration::from_secs(10);
 pub async fn run(context: &Context, action: &ExportJoinMaterial) -> Done {
     ownership::require(context)?;
     let layout = Layout::of(&context.paths);
-    let ca = files::read_text(&layout.pki().join("ca.crt"))?;
-    let pin = spki_pin_of_cert_pem(&ca)
-        .map_err(|error| Problem::new(Code::Authority, error.to_string()).at("ca.crt"))?;
     let mut material = JoinMaterial {
-        ca_hashes: vec![pin],
+        ca_hashes: vec![ca_hash(&context.paths)?],
         ..JoinMaterial::default()
     };
     if action.member {
@@ -46,6 +44,13 @@ pub async fn run(context: &Context, action: &ExportJoinMaterial) -> Done {
         sealed: Some(material),
         ..Outcome::done()
     })
+}
+
+/// The hash with which `kubeadm join` pins the cluster's CA.
+pub fn ca_hash(paths: &Paths) -> Result<String, Problem> {
+    let ca = files::read_text(&Layout::of(paths).pki().join("ca.crt"))?;
+    spki_pin_of_cert_pem(&ca)
+        .map_err(|error| Problem::new(Code::Authority, error.to_string()).at("ca.crt"))
 }
 
 /// Creates a bootstrap token for the node, and revokes those of earlier attempts.

@@ -105,10 +105,7 @@ mod tests {
                     true => state.to_owned(),
                     false => started.as_micros().to_string(),
                 };
-                Some(Output {
-                    stdout,
-                    ..Output::default()
-                })
+                Some(Output::fake(0, stdout))
             };
             fault_injection::begin(|it| it.contains(&"show"), play, None);
             activate().await.unwrap();

@@ -134,12 +134,8 @@ async fn prepare_removal(
         return Err(Abort::Refused(removes_itself(target)));
     }
     let cluster = header.map(|header| header.cluster_id).unwrap_or_default();
-    let declared_dead = dead.then_some(target);
-    let declared_dead: Vec<Member> = declared_dead.into_iter().cloned().collect();
-    if !healthy_members(via, &declared_dead, cluster)
-        .await
-        .is_empty()
-    {
+    let only_target = std::slice::from_ref(target);
+    if dead && !healthy_members(via, only_target, cluster).await.is_empty() {
         return Err(Abort::Refused(alive(target)));
     }
     let healthy = healthy_members(via, rest, cluster).await;

@@ -108,17 +108,9 @@ fn failure(attempt: &Attempt) -> Option<String> {
 }
 
 fn was_reached(attempts: &[Attempt], server: &ServingMember) -> bool {
-    attempts.iter().any(|it| match it {
-        Attempt::Member(fingerprint) => fingerprint.eq_ignore_ascii_case(&server.fingerprint),
-        Attempt::Unreachable(_)
-        | Attempt::Connected
-        | Attempt::NoTls(_)
-        | Attempt::Untrusted(_)
-        | Attempt::Broken(_)
-        | Attempt::Anonymous(_)
-        | Attempt::OtherCluster
-        | Attempt::Unready(_) => false,
-    })
+    let is_its = |fingerprint: &str| fingerprint.eq_ignore_ascii_case(&server.fingerprint);
+    let mut attempts = attempts.iter();
+    attempts.any(|it| matches!(it, Attempt::Member(fingerprint) if is_its(fingerprint)))
 }
 
 fn found(attempts: &[Attempt], servers: &[ServingMember]) -> Vec<String> {

@@ -29,7 +29,7 @@ pub struct ServerSpec {
     /// Gives the server read access to a new key.
     pub grant_key_access: fn(&Path) -> Result<(), Problem>,
     /// `None` keeps the lifetime of the current certificate.
-    validity: Option<Duration>,
+    pub validity: Option<Duration>,
 }
 
 impl ServerSpec {
@@ -37,17 +37,6 @@ impl ServerSpec {
         match distribution {
             Distro::Kubeadm => kubeadm(context),
             Distro::Etcd => etcd(context),
-        }
-    }
-
-    #[cfg(test)]
-    pub fn test(ca: Ca, own: NodeSans, serving: ServingPair) -> Self {
-        ServerSpec {
-            ca,
-            own,
-            serving: vec![serving],
-            grant_key_access: |_| Ok(()),
-            validity: None,
         }
     }
 

@@ -10,17 +10,19 @@ use std::time::Duration;
 
 fn subject(cluster: &TestCluster) -> ServerSpec {
     let address: std::net::SocketAddr = cluster.access(1).authority().parse().unwrap();
-    ServerSpec::test(
-        cluster.ca(),
-        NodeSans {
+    ServerSpec {
+        ca: cluster.ca(),
+        own: NodeSans {
             required: vec![Name::Ip(address.ip())],
             kept: Vec::new(),
         },
-        ServingPair {
+        serving: vec![ServingPair {
             pair: Pair::new(cluster.home(1), "both"),
             address,
-        },
-    )
+        }],
+        grant_key_access: |_| Ok(()),
+        validity: None,
+    }
 }
 
 #[tokio::test]

@@ -1,4 +1,5 @@
 use super::*;
+use crate::paths::Paths;
 use crate::testing::fixtures::node_named;
 use crate::testing::temp_root::{temp_context, temp_paths, write_private};
 use quorate_pki::Ca;
@@ -7,107 +8,52 @@ use serde_json::json;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-fn write_pod(paths: &Paths, name: &str, flags: &[&str]) {
-    let pod = json!({"kind": "Pod", "spec": {"containers": [{"command": flags}]}});
-    write_private(
-        paths,
-        &format!("/etc/kubernetes/manifests/{name}.yaml"),
-        &pod.to_string(),
-    );
+const API_SERVER: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
+const ETCD: &str = "/etc/kubernetes/manifests/etcd.yaml";
+
+fn pod(flags: &str) -> String {
+    let flags = Vec::from_iter(flags.split(' '));
+    json!({"kind": "Pod", "spec": {"containers": [{"command": flags}]}}).to_string()
 }
 
 fn control_plane(paths: &Paths) -> NodeConfig {
-    write_pod(
-        paths,
-        "kube-apiserver",
-        &[
-            "--advertise-address=10.0.0.1",
-            "--secure-port=6443",
-            "--etcd-servers=https://127.0.0.1:2379",
-        ],
-    );
-    write_pod(
-        paths,
-        "etcd",
-        &[
-            "--name=n1",
-            "--initial-advertise-peer-urls=https://10.0.0.1:2380",
-        ],
-    );
+    let server =
+        "--advertise-address=10.0.0.1 --secure-port=6443 --etcd-servers=https://127.0.0.1:2379";
+    write_private(paths, API_SERVER, &pod(server));
+    let etcd = "--name=n1 --initial-advertise-peer-urls=https://10.0.0.1:2380";
+    write_private(paths, ETCD, &pod(etcd));
     for name in ["ca", "front-proxy-ca", "etcd/ca"] {
         let ca = Ca::create("ca", Duration::from_secs(3_600), SystemTime::now()).unwrap();
-        write_private(
-            paths,
-            &format!("/etc/kubernetes/pki/{name}.crt"),
-            ca.cert_pem(),
-        );
-        write_private(
-            paths,
-            &format!("/etc/kubernetes/pki/{name}.key"),
-            ca.key_pem(),
-        );
+        let stem = format!("/etc/kubernetes/pki/{name}");
+        write_private(paths, &format!("{stem}.crt"), ca.cert_pem());
+        write_private(paths, &format!("{stem}.key"), ca.key_pem());
     }
     node::identify(paths, &node_named("n1"))
 }
 
 #[tokio::test]
 async fn each_thing_that_cannot_be_kept_is_one_refusal() {
-    type Case = (fn(&Paths), &'static str);
-    let cases: [Case; 5] = [
-        (
-            |it| files::remove(&it.at("/etc/kubernetes/pki/ca.key")).unwrap(),
-            "ca.key is missing",
-        ),
-        (
-            |it| {
-                write_pod(
-                    it,
-                    "kube-apiserver",
-                    &["--etcd-servers=https://10.0.0.9:2379"],
-                )
-            },
-            "etcd does not run",
-        ),
-        (
-            |it| {
-                write_pod(
-                    it,
-                    "kube-apiserver",
-                    &["--etcd-servers=https://10.0.0.1:2379", "--secure-port=443"],
-                )
-            },
-            "port 443",
-        ),
-        (
-            |it| {
-                write_pod(
-                    it,
-                    "etcd",
-                    &[
-                        "--name=n1",
-                        "--initial-advertise-peer-urls=https://10.9.0.1:2380",
-                    ],
-                )
-            },
-            "10.9.0.1",
-        ),
-        (
-            |it| {
-                write_private(
-                    it,
-                    "/var/lib/kubelet/kubeadm-flags.env",
-                    "A=\"--container-runtime-endpoint=unix:///run/crio/crio.sock\"",
-                )
-            },
-            "crio.sock",
-        ),
-    ];
-    for (spoil, expected) in cases {
+    const FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
+    let external = pod("--etcd-servers=https://10.0.0.9:2379");
+    let other_port = pod("--etcd-servers=https://10.0.0.1:2379 --secure-port=443");
+    let other_url = pod("--name=n1 --initial-advertise-peer-urls=https://10.9.0.1:2380");
+    let crio = "A=\"--container-runtime-endpoint=unix:///run/crio/crio.sock\"".to_owned();
+    // A file without a text is removed.
+    for (file, text, expected) in [
+        ("/etc/kubernetes/pki/ca.key", None, "ca.key is missing"),
+        (API_SERVER, Some(external), "etcd does not run"),
+        (API_SERVER, Some(other_port), "port 443"),
+        (ETCD, Some(other_url), "10.9.0.1"),
+        (FLAGS, Some(crio), "crio.sock"),
+    ] {
         let (_root, paths) = temp_paths();
         let node = control_plane(&paths);
         assert_eq!((node.member, node.address.as_str()), (true, "10.0.0.1"));
         assert_eq!(node::refusals(&paths, &node).await, []);
-        spoil(&paths);
+        match text {
+            Some(text) => write_private(&paths, file, &text),
+            None => files::remove(&paths.at(file)).unwrap(),
+        }
         let found = node::refusals(&paths, &node).await;
         assert!(
             found.len() == 1 && found[0].what.contains(expected),

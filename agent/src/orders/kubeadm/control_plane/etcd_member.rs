@@ -26,14 +26,6 @@ struct Record {
     member_id: u64,
 }
 
-#[derive(Debug, PartialEq, Eq)]
-enum DataState {
-    /// There is no data, or it belongs to the member that is about to start.
-    Usable,
-    /// The data belongs to an earlier attempt with another ID, or to an unknown member.
-    Stale,
-}
-
 /// Ensures that the etcd data directory is empty or belongs to the given member. Any other member's data is removed.
 pub async fn prepare_data(
     context: &Context,
@@ -48,7 +40,7 @@ pub async fn prepare_data(
     let folder = context.paths.at(config.etcd_data()).join("member");
     let recorded = read(&layout.member_record())?;
     let running = running_member(config).await;
-    if classify(folder.exists(), recorded.as_ref(), running, &wanted) == DataState::Stale {
+    if is_stale(folder.exists(), recorded.as_ref(), running, &wanted) {
         context.say("removing the etcd data of an earlier join attempt");
         files::remove(&layout.etcd_manifest())?;
         wait_stopped(context, config).await?;
@@ -60,18 +52,11 @@ pub async fn prepare_data(
     Ok(())
 }
 
-fn classify(
-    data: bool,
-    recorded: Option<&Record>,
-    running: Option<u64>,
-    wanted: &Record,
-) -> DataState {
-    match (recorded, running) {
-        (_, Some(id)) if id == wanted.member_id => DataState::Usable,
-        (_, Some(_)) => DataState::Stale,
-        (Some(record), None) if record == wanted => DataState::Usable,
-        (_, None) if !data => DataState::Usable,
-        (_, None) => DataState::Stale,
+/// Whether the data belongs to an earlier attempt with another ID, or to an unknown member.
+fn is_stale(data: bool, recorded: Option<&Record>, running: Option<u64>, wanted: &Record) -> bool {
+    match running {
+        Some(id) => id != wanted.member_id,
+        None => data && recorded != Some(wanted),
     }
 }
 
@@ -131,21 +116,21 @@ mod tests {
             member_id: 1,
         };
         let wanted = record(1);
-        for (data, recorded, running, expected) in [
-            (false, None, None, DataState::Usable),
-            (true, None, None, DataState::Stale),
-            (true, Some(record(1)), None, DataState::Usable),
-            (false, Some(record(1)), None, DataState::Usable),
-            (true, Some(record(2)), None, DataState::Stale),
-            (false, Some(record(2)), None, DataState::Usable),
-            (true, Some(other_cluster), None, DataState::Stale),
-            (true, None, Some(1), DataState::Usable),
-            (true, Some(record(2)), Some(1), DataState::Usable),
-            (true, Some(record(1)), Some(2), DataState::Stale),
-            (true, None, Some(2), DataState::Stale),
+        for (data, recorded, running, stale) in [
+            (false, None, None, false),
+            (true, None, None, true),
+            (true, Some(record(1)), None, false),
+            (false, Some(record(1)), None, false),
+            (true, Some(record(2)), None, true),
+            (false, Some(record(2)), None, false),
+            (true, Some(other_cluster), None, true),
+            (true, None, Some(1), false),
+            (true, Some(record(2)), Some(1), false),
+            (true, Some(record(1)), Some(2), true),
+            (true, None, Some(2), true),
         ] {
-            let judged = classify(data, recorded.as_ref(), running, &wanted);
-            assert_eq!(judged, expected, "{data} {recorded:?} {running:?}");
+            let judged = is_stale(data, recorded.as_ref(), running, &wanted);
+            assert_eq!(judged, stale, "{data} {recorded:?} {running:?}");
         }
     }
 

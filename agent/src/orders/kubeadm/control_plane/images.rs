@@ -111,12 +111,9 @@ fn of_static_pods(layout: &Layout) -> Vec<String> {
 }
 
 fn unless_ignored(found: Finding, ignored: &[String]) -> Result<(), Problem> {
-    let mut findings = [found];
-    findings::ignore(&mut findings, ignored);
-    let [found] = findings;
-    match found.severity() {
-        Severity::Fatal => Err(found.problem.unwrap_or_default()),
-        Severity::Ok | Severity::Warning | Severity::Ignored | Severity::Unspecified => Ok(()),
+    match found.severity() == Severity::Fatal && !findings::is_ignored(ignored, &found.name) {
+        true => Err(found.problem.unwrap_or_default()),
+        false => Ok(()),
     }
 }
 

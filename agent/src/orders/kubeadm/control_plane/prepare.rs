@@ -5,7 +5,7 @@ use super::{images, reconfigure};
 use crate::context::{Context, Done, Outcome};
 use crate::host::files;
 use crate::kubeadm::config::Config;
-use crate::kubeadm::layout::{Layout, SUPER_ADMIN};
+use crate::kubeadm::layout::{KUBECONFIGS, Layout, SUPER_ADMIN};
 use crate::kubeadm::{kubelet, ownership, pki};
 use crate::state::markers;
 use quorate_proto::v1::PrepareMember;
@@ -26,10 +26,7 @@ pub async fn run(context: &Context, action: &PrepareMember) -> Done {
             None => pki::validate_shared(material)?,
         };
         // Kubeconfigs from an earlier attempt may be signed by other CAs.
-        for name in crate::kubeadm::layout::KUBECONFIGS
-            .iter()
-            .chain([&SUPER_ADMIN])
-        {
+        for name in KUBECONFIGS.iter().chain([&SUPER_ADMIN]) {
             files::remove(&layout.kubernetes(name))?;
         }
         tokio::try_join!(
@@ -40,13 +37,8 @@ pub async fn run(context: &Context, action: &PrepareMember) -> Done {
         kubelet::start(context, &config).await?;
         reconfigure::record(context, &config)?;
         if context.has_external_etcd() {
-            markers::update(&context.paths, |markers| {
-                markers.ca = if first {
-                    action.digest.clone()
-                } else {
-                    String::new()
-                };
-            })?;
+            let ca = if first { action.digest.as_str() } else { "" };
+            markers::update(&context.paths, |it| it.ca = ca.to_owned())?;
         }
     }
     markers::update(&context.paths, |markers| {

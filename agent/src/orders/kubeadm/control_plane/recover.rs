@@ -70,11 +70,7 @@ pub async fn run(context: &Context, order: &RecoverMember) -> Done {
         stop::restore_manifests(paths)?;
         context.say("starting the API server");
         // A voter whose join was interrupted has no API server manifest yet.
-        if !Layout::of(paths)
-            .manifests()
-            .join("kube-apiserver.yaml")
-            .exists()
-        {
+        if !Layout::of(paths).manifests().join(stop::MANIFEST).exists() {
             phase(context, &["control-plane", "apiserver"], &config.for_init()).await?;
         }
         wait::api_ready(context).await?;

@@ -52,15 +52,9 @@ pub async fn run(context: &Context, order: &StopServing) -> Done {
         return Ok(Outcome::done());
     }
     context.say(format!("stopping kube-apiserver: {}", order.reason));
-    api_server(context).await?;
-    Ok(Outcome::done())
-}
-
-/// Sets the API server's manifest aside, and lets its requests complete.
-pub async fn api_server(context: &Context) -> Result<(), Problem> {
     close_api_server(context).await?;
     wait_for_requests(context, DRAIN_TIMEOUT).await;
-    Ok(())
+    Ok(Outcome::done())
 }
 
 /// Sets the API server's manifest aside, and waits until it has closed its port.

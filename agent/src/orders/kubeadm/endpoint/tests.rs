@@ -26,8 +26,8 @@ fn put_config_map(api: &FakeApi, path: &str, data: Value) {
     api.put(path, json!({"metadata": {"name": "x"}, "data": data}));
 }
 
-async fn cluster() -> FakeApi {
-    let api = api_in_cluster().await;
+/// The ConfigMaps of a cluster at the old endpoint.
+pub fn put_config_maps(api: &FakeApi) {
     let server = format!("https://{OLD}");
     let configuration = format!(
         "controlPlaneEndpoint: {OLD}\nkind: ClusterConfiguration\napiServer:\n  certSANs:\n  - 10.77.0.50\n"
@@ -38,10 +38,15 @@ async fn cluster() -> FakeApi {
         "clusters:\n- cluster:\n    server: {server}\n  name: d\ncontexts:\n- context: {{cluster: d, user: d}}\n  name: d\ncurrent-context: d\n"
     );
     let data = json!({"ClusterConfiguration": configuration});
-    put_config_map(&api, kubeadm_config::PATH, data);
+    put_config_map(api, kubeadm_config::PATH, data);
     let data = json!({"kubeconfig": info, "jws-kubeconfig-aaaaaa": "old"});
-    put_config_map(&api, cluster_info::PATH, data);
-    put_config_map(&api, kube_proxy::PATH, json!({"kubeconfig.conf": proxy}));
+    put_config_map(api, cluster_info::PATH, data);
+    put_config_map(api, kube_proxy::PATH, json!({"kubeconfig.conf": proxy}));
+}
+
+async fn cluster() -> FakeApi {
+    let api = api_in_cluster().await;
+    put_config_maps(&api);
     let encode = |text: &str| STANDARD.encode(text);
     api.put(
         TOKENS,

@@ -167,7 +167,6 @@ mod tests {
             let order = DrainNode {
                 temporary,
                 force,
-                requested: false,
                 ..DrainNode::default()
             };
             assert_eq!(arguments(&order).contains(&"--force".to_owned()), deletes);

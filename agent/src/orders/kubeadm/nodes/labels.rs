@@ -12,11 +12,10 @@ pub const ZONE: &str = "topology.kubernetes.io/zone";
 pub const APPLIED: &str = "quorate.dev/applied";
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 struct Applied {
-    #[serde(default)]
     labels: BTreeSet<String>,
     /// `key:effect`.
-    #[serde(default)]
     taints: BTreeSet<String>,
 }
 
