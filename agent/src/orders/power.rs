@@ -22,9 +22,7 @@ pub async fn stop(context: &Context, order: &StopNode) -> Done {
         }
     }
     // Write the marker last, so that the node still counts as running after an interrupted stop.
-    markers::update(&context.paths, |markers| {
-        markers.stopped.clone_from(&cluster.id)
-    })?;
+    markers::update(&context.paths, |it| it.stopped.clone_from(&cluster.id))?;
     Ok(Outcome::done())
 }
 

@@ -38,9 +38,7 @@ pub async fn run(context: &Context, action: &Preflight) -> Done {
     findings::ignore(&mut findings, &cluster.ignore_preflight_errors);
     report_findings(context, &findings, &cluster.ignore_preflight_errors);
     if !findings::any_fatal(&findings) {
-        markers::update(&context.paths, |markers| {
-            markers.preflight = action.digest.clone();
-        })?;
+        markers::update(&context.paths, |it| it.preflight.clone_from(&action.digest))?;
     }
     let mut outcome = Outcome::done();
     outcome.result.findings = findings;

@@ -15,8 +15,6 @@ pub async fn run(context: &Context, order: &CreateCa) -> Done {
         context.say("creating the cluster CA");
         certificates::create(&context.paths, cluster)?;
     }
-    markers::update(&context.paths, |markers| {
-        markers.ca.clone_from(&order.digest);
-    })?;
+    markers::update(&context.paths, |it| it.ca.clone_from(&order.digest))?;
     Ok(Outcome::done())
 }

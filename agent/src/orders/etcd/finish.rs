@@ -9,8 +9,6 @@ pub async fn run(context: &Context, order: &FinishMember) -> Done {
     ownership::require(context)?;
     health::wait_serving(context, &health::client(context)?).await?;
     unit::remove_initial_peers(&context.paths)?;
-    markers::update(&context.paths, |markers| {
-        markers.finished.clone_from(&order.digest);
-    })?;
+    markers::update(&context.paths, |it| it.finished.clone_from(&order.digest))?;
     Ok(Outcome::done())
 }

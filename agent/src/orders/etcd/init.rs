@@ -22,8 +22,6 @@ pub async fn run(context: &Context, order: &Init) -> Done {
     unit::run(&context.paths, &options).await?;
     health::wait_serving(context, &health::client(context)?).await?;
     unit::remove_initial_peers(&context.paths)?;
-    markers::update(&context.paths, |markers| {
-        markers.init.clone_from(&order.digest)
-    })?;
+    markers::update(&context.paths, |it| it.init.clone_from(&order.digest))?;
     Ok(Outcome::done())
 }

@@ -26,9 +26,7 @@ pub async fn run(context: &Context, order: &PrepareMember) -> Done {
     context.say("signing this member's certificates");
     certificates::ensure(&context.paths, &ca, cluster, node, address)?;
     unit::write_drop_in(&context.paths).await?;
-    markers::update(&context.paths, |markers| {
-        markers.prepared.clone_from(&order.digest);
-    })?;
+    markers::update(&context.paths, |it| it.prepared.clone_from(&order.digest))?;
     Ok(Outcome::done())
 }
 

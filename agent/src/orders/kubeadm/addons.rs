@@ -59,9 +59,7 @@ pub async fn run(context: &Context, action: &ApplyManifests) -> Done {
     }
     let controllers = [crash_loop::CONTROLLER_MANAGER, crash_loop::SCHEDULER];
     crash_loop::guard(context, &controllers, install(context, action)).await?;
-    markers::update(&context.paths, |markers| {
-        markers.manifests = action.digest.clone();
-    })?;
+    markers::update(&context.paths, |it| it.manifests.clone_from(&action.digest))?;
     Ok(Outcome::done())
 }
 

@@ -52,9 +52,7 @@ pub async fn run(context: &Context, action: &JoinWorker) -> Done {
     if !done {
         baseline::store_written(&context.paths, &KUBELET_SETTINGS)?;
     }
-    markers::update(&context.paths, |markers| {
-        markers.worker = action.digest.clone();
-    })?;
+    markers::update(&context.paths, |it| it.worker.clone_from(&action.digest))?;
     Ok(Outcome::done())
 }
 

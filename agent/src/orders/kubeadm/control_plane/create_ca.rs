@@ -22,8 +22,6 @@ pub async fn run(context: &Context, action: &CreateCa) -> Done {
         )?;
         reconfigure::record(context, &config)?;
     }
-    markers::update(&context.paths, |markers| {
-        markers.ca = action.digest.clone();
-    })?;
+    markers::update(&context.paths, |it| it.ca.clone_from(&action.digest))?;
     Ok(Outcome::done())
 }

@@ -29,9 +29,7 @@ pub async fn run(context: &Context, action: &Init) -> Done {
     if !action.until_etcd {
         finish::bootstrap_cluster(context, &config).await?;
     }
-    markers::update(&context.paths, |markers| {
-        markers.init = action.digest.clone()
-    })?;
+    markers::update(&context.paths, |it| it.init.clone_from(&action.digest))?;
     Ok(Outcome::done())
 }
 

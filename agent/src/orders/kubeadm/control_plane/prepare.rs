@@ -41,8 +41,6 @@ pub async fn run(context: &Context, action: &PrepareMember) -> Done {
             markers::update(&context.paths, |it| it.ca = ca.to_owned())?;
         }
     }
-    markers::update(&context.paths, |markers| {
-        markers.prepared = action.digest.clone();
-    })?;
+    markers::update(&context.paths, |it| it.prepared.clone_from(&action.digest))?;
     Ok(Outcome::done())
 }
