@@ -42,7 +42,7 @@ pub fn check(paths: &Paths, now: SystemTime) -> Vec<Finding> {
     for name in KUBECONFIGS {
         let file = paths.kubernetes().join(format!("{name}.conf"));
         if file.exists() {
-            let pem = Kubeconfig::read(&file).map(|it| it.certificate_pem.clone());
+            let pem = Kubeconfig::read(&file).map(|it| it.certificate_pem);
             certificates.push(certificate(&file, pem));
         }
     }

@@ -194,6 +194,7 @@ mod tests {
         for (release, expected) in [
             ("PRETTY_NAME=\"Debian GNU/Linux 12\"\nID=debian\n", Good),
             ("ID=ubuntu\nID_LIKE=debian\n", Good),
+            ("ID='debian'\n", Good),
             ("ID=linuxmint\nID_LIKE=\"ubuntu debian\"\n", Good),
             ("ID=\"rocky\"\nID_LIKE=\"rhel centos fedora\"\n", Warning),
             ("", Warning),
