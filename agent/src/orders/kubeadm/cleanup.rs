@@ -3,7 +3,7 @@
 //! Only what quorate, kubeadm, the kubelet and etcd created is deleted, by name. `kubeadm reset` is not used: it empties whole
 //! directories, including the administrator's files and volumes that are still mounted.
 
-pub mod cni;
+mod cni;
 mod firewall;
 mod kubelet_data;
 

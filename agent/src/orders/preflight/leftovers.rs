@@ -8,7 +8,6 @@ use crate::haproxy::{Instance::Balancer, config};
 use crate::host::files;
 use crate::kubeadm::ownership::RESET_WARNING;
 use crate::kubeadm::user_settings::Documents;
-use crate::orders::kubeadm::cleanup::cni::{self, CONFIGURATION as CNI};
 use crate::paths::Paths;
 use quorate_proto::v1::{CheckName, ClusterConfig, Code, Distribution, Finding, Markers, Problem};
 use std::path::Path;
@@ -20,6 +19,9 @@ const ETCD_CONFIGURATION: &str = "/etc/quorate/etcd";
 /// etcd keeps all of its data in this entry of its data directory, and ignores others such as lost+found.
 const MEMBER: &[&str] = &["member"];
 const MEMBER_CONFIGURATION: &[&str] = &["etcd.env", "pki/ca.crt", "pki/ca.key"];
+const CNI: &str = "/etc/cni/net.d";
+/// The extensions of the files that containerd reads there. Packages add other files as placeholders.
+const CNI_EXTENSIONS: [&str; 3] = [".conf", ".conflist", ".json"];
 /// Where kubeadm looks for container runtimes.
 const SOCKETS: [&str; 3] = [
     "/run/containerd/containerd.sock",
@@ -65,8 +67,7 @@ pub async fn check(
         findings.push(evaluate_leftover(&location, &found));
     }
     if role.runs_containers() {
-        let networks = cni::networks(&paths.at(CNI)).unwrap_or_default();
-        findings.push(evaluate_cni(&networks));
+        findings.push(evaluate_cni(&networks(paths)));
         findings.push(evaluate_sockets(&existing(paths, &SOCKETS)));
         let runs = active("kubelet.service").await;
         findings.push(evaluate_kubelet(runs, paths.at(KUBELET_CONF).exists()));
@@ -134,6 +135,12 @@ fn conflicts(paths: &Paths, location: &Leftover) -> Vec<String> {
 fn existing(paths: &Paths, places: &[&str]) -> Vec<String> {
     let there = places.iter().filter(|location| paths.at(location).exists());
     there.map(|location| (*location).to_owned()).collect()
+}
+
+fn networks(paths: &Paths) -> Vec<String> {
+    let mut names = files::entries(&paths.at(CNI)).unwrap_or_default();
+    names.retain(|name| CNI_EXTENSIONS.iter().any(|ending| name.ends_with(ending)));
+    names
 }
 
 fn evaluate_leftover(location: &Leftover, found: &[String]) -> Finding {
@@ -302,8 +309,7 @@ mod tests {
         for name in [".kubernetes-cni-keep", "README", "10-flannel.conflist"] {
             fs::write(paths.at(CNI).join(name), "").expect("written");
         }
-        let networks = cni::networks(&paths.at(CNI)).expect("listed");
-        assert_eq!(networks, ["10-flannel.conflist"]);
+        assert_eq!(networks(&paths), ["10-flannel.conflist"]);
     }
 
     #[test]

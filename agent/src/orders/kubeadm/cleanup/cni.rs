@@ -11,7 +11,7 @@ use quorate_proto::v1::Problem;
 use serde_json::Value;
 use std::path::Path;
 
-pub const CONFIGURATION: &str = "/etc/cni/net.d";
+const CONFIGURATION: &str = "/etc/cni/net.d";
 const STATE: &str = "/var/lib/cni";
 /// The suffixes of the files that containerd reads. It uses the first by name.
 const SUFFIXES: [&str; 3] = [".conf", ".conflist", ".json"];
@@ -64,8 +64,7 @@ pub fn retire(context: &Context) -> Result<Vec<String>, Problem> {
     Ok(kept.collect())
 }
 
-/// The network configurations in the directory. Packages add other files as placeholders.
-pub fn networks(folder: &Path) -> Result<Vec<String>, Problem> {
+fn networks(folder: &Path) -> Result<Vec<String>, Problem> {
     let mut names = files::entries(folder)?;
     names.retain(|name| SUFFIXES.iter().any(|suffix| name.ends_with(suffix)));
     Ok(names)
