@@ -1,10 +1,11 @@
 //! Checks for files and services that an earlier cluster left on this machine.
 
+use super::environment::active;
 use super::role::Role;
 use crate::context::Context;
 use crate::findings::{fatal, ok, warning};
 use crate::haproxy::{Instance::Balancer, config};
-use crate::host::{files, service};
+use crate::host::files;
 use crate::kubeadm::ownership::RESET_WARNING;
 use crate::kubeadm::user_settings::Documents;
 use crate::paths::Paths;
@@ -51,9 +52,8 @@ pub async fn check(
     )];
     if role.load_balancer && markers.load_balancer.is_empty() {
         let config = files::read(&paths.at(Balancer.config_file())).unwrap_or_default();
-        let state = service::active_state(Balancer.unit()).await;
-        let active = state.is_ok_and(|state| state == "active");
-        findings.push(evaluate_haproxy(&String::from_utf8_lossy(&config), active));
+        let runs = active(Balancer.unit()).await;
+        findings.push(evaluate_haproxy(&String::from_utf8_lossy(&config), runs));
     }
     if role.managed {
         findings.push(ok(
@@ -69,9 +69,8 @@ pub async fn check(
     if role.runs_containers() {
         findings.push(evaluate_cni(&networks(paths)));
         findings.push(evaluate_sockets(&existing(paths, &SOCKETS)));
-        let active = service::active_state("kubelet.service").await;
-        let active = active.is_ok_and(|state| state == "active");
-        findings.push(evaluate_kubelet(active, paths.at(KUBELET_CONF).exists()));
+        let runs = active("kubelet.service").await;
+        findings.push(evaluate_kubelet(runs, paths.at(KUBELET_CONF).exists()));
     }
     findings
 }
