@@ -8,7 +8,7 @@ use crate::support::steps::steps;
 use crate::support::traffic::{ANSWERED, SOME, without_failed_requests};
 use crate::support::updates::{API_SERVER, ARGUMENT, Processes};
 use anyhow::{Context, Result, ensure};
-use quorate_tests::lab::{Host, each, eventually};
+use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::kubernetes::kubectl;
 use quorate_tests::product::load::{Access, Load, Writes};
 use quorate_tests::product::{Fleet, budget, virtual_ip};
@@ -22,8 +22,6 @@ const CONTAINERD: &str = r#"version = 2
 [plugins."io.containerd.grpc.v1.cri"]
 max_concurrent_downloads = 7
 "#;
-/// The lab's pods ignore SIGTERM, and systemd would wait 90 seconds for them at each shutdown.
-const QUICK_SHUTDOWN: &str = "[Manager]\nDefaultTimeoutStopSec=15s\n";
 /// The virtual IP moves when its holder reboots, which ends the connections to it.
 const API_GAP: Duration = Duration::from_secs(5);
 
@@ -31,10 +29,6 @@ const API_GAP: Duration = Duration::from_secs(5);
 #[ignore = "runs in tests/run full"]
 fn reconfigure_and_reboot() -> Result<()> {
     let fleet = three_machines()?;
-    each(&fleet.nodes, |host| {
-        host.write("/etc/systemd/system.conf.d/lab.conf", QUICK_SHUTDOWN, 0o644)?;
-        host.ok(["systemctl", "daemon-reload"]).map(drop)
-    })?;
     steps!(&fleet => audit_policy, kubelet_setting, kube_proxy_setting, containerd_setting, blocked_drain, drain_and_uncordon, reboot_required, reboot_all)
 }
 

@@ -112,7 +112,7 @@ impl Host {
         // No resolver listens there, so queries fail fast. The kubelet and CoreDNS do not start without the file.
         let resolver = format!("nameserver {}\n", network::GATEWAY);
         fs::write(etc.join("resolv.conf"), resolver)?;
-        // In a container with cgroup v1, systemd is not told when a pod's scope has emptied. A reboot would wait for 90 s, twice.
+        // The lab's pods ignore SIGTERM, and in a container systemd does not see a scope empty. A reboot would wait 90 s for each.
         let scopes = etc.join("systemd/system/cri-containerd-.scope.d");
         fs::create_dir_all(&scopes)?;
         fs::write(scopes.join("lab.conf"), "[Scope]\nTimeoutStopSec=10s\n")?;
