@@ -111,14 +111,23 @@ fn stages(cx: Inputs<'_>, work: &Work<'_>) -> Decision {
     let waits = away.map(|it| WaitReason::Offline(it.name.clone()));
     let joiner = cx.facts.membership_lock.iter();
     let waits = waits.chain(joiner.map(|it| WaitReason::StepRunning(it.node.clone())));
-    Decision::wait(waits)
-        .then(|| checks(cx, work))
-        .then(|| snapshot(cx, work))
-        .then(|| match (work.servers.is_empty(), work.cluster) {
+    Decision::wait(waits).then(|| {
+        let mut changes = match (work.servers.is_empty(), work.cluster) {
             (false, _) => servers::next(cx, work),
             (true, true) => cluster(cx, work),
             (true, false) => kubelets::next(cx, work),
-        })
+        };
+        let mut first = checks(cx, work).then(|| snapshot(cx, work));
+        if first.is_idle() {
+            return changes;
+        }
+        // Taking the first node out of the load balancers leaves their own nodes unknown, and so unchecked, for a moment. That must not
+        // put it back.
+        let out = &mut changes.out_of_balancers;
+        out.retain(|it| balancers::has_left(cx, it));
+        first.out_of_balancers.append(out);
+        first
+    })
 }
 
 /// One failure stops the whole rollout, because the next node would fail in the same way.

@@ -61,6 +61,21 @@ fn a_control_plane_leaves_as_the_previous_one_returns_and_restarts_once_that_is_
 }
 
 #[test]
+fn the_first_control_plane_stays_out_while_a_node_has_yet_to_report() {
+    assert_rounds(&[
+        ("out(n1) BalancerOutdated(n8)", |_, d| {
+            (d.update.servers, d.update.begun) = (names(&THREE), false)
+        }),
+        ("StateUnknown(n2)", |f, _| {
+            node_mut(f, "n2").markers = Observed::Unknown
+        }),
+        ("out(n1) StateUnknown(n2)", |f, _| {
+            set_backends(f, &["n2", "n3"], &["n2", "n3"])
+        }),
+    ]);
+}
+
+#[test]
 fn a_control_plane_is_drained_while_its_connections_end() {
     assert_rounds(&[
         ("out(n2) BalancerOutdated(n8)", |_, d| {
