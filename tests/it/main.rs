@@ -5,3 +5,4 @@ mod one_control_plane;
 mod smoke;
 mod support;
 mod three_control_planes;
+mod with_arm64;

@@ -3,12 +3,11 @@
 mod adoption;
 mod adoption_faults;
 mod bring_up;
+mod cloud_server;
 mod console;
-mod debian_13;
 mod fresh_machines;
 mod many_machines;
 mod ordinary_machines;
 mod purge;
 mod released;
 mod upgrade_packages;
-mod virtual_machine;

@@ -55,6 +55,9 @@ enum Verb {
     },
     /// Print the directory of Kubernetes artifacts that hosts install from, creating it if needed
     Kubernetes,
+    /// Build the arm64 packages that a test needs
+    #[command(hide = true)]
+    Arm64,
     /// Run the coordinator and its agents through simulated fault schedules; needs no hosts
     Simulate(Simulate),
     /// Inject faults at every step of every operation on real hosts, and print the results
@@ -128,6 +131,7 @@ fn main() -> Result<()> {
             Distribution::Etcd => demo::etcd(),
         },
         Verb::Kubernetes => kit::folder().map(|it| println!("{}", it.display())),
+        Verb::Arm64 => quorate_tests::product::arm64::packages().map(drop),
         Verb::Faults(options) => faults::run(options),
         Verb::Simulate(args) => simulate(args),
         Verb::Bench(what) => match what {

@@ -33,7 +33,7 @@ fn etcd_3_3_is_refused_until_it_is_replaced() -> Result<()> {
 #[test]
 #[ignore = "runs in tests/run full"]
 fn a_wrong_apt_key_is_explained_on_debian_13() -> Result<()> {
-    let lab = Lab::open_on(Debian::Trixie)?;
+    let lab = Lab::open_beside_on(Debian::Trixie)?;
     let source = AptSource::serve(&lab, &lab.debs(&["etcd-server", "etcd-client"])?)?;
     let fleet = Fleet::new(lab, &["n1"])?;
     let (uri, key) = (source.uri.as_str(), "site.asc");

@@ -1,12 +1,9 @@
-//! The packages run on every supported release and architecture, wherever they were built.
+//! The packages run on every supported release, wherever they were built.
 
-use crate::support::expect::ensure_voters;
-use crate::support::fleets::FORM;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use quorate_tests::lab::Lab;
 use quorate_tests::lab::apt::Debian;
-use quorate_tests::product::packages::{Packages, packages, root};
-use quorate_tests::product::{Fleet, arm64, etcd, file};
+use quorate_tests::product::packages::root;
 use std::process::Command;
 
 /// It needs a new glibc for the same reasons as quorate: the headers rename `strtol`, which mimalloc calls, and Rust's standard library
@@ -48,7 +45,7 @@ fn debian_13_builds_for_older_releases_with_the_sysroot() -> Result<()> {
     let mut download = Command::new(root().join("packaging/sysroot"));
     ensure!(download.arg("amd64").arg(&sysroot).status()?.success());
 
-    let lab = Lab::open_on(Debian::Trixie)?;
+    let lab = Lab::open_beside_on(Debian::Trixie)?;
     let host = lab.host("builder")?;
     host.push_dir(&lab.debs(&["gcc", "libc6-dev"])?, "/var/tmp/debs")?;
     host.ok(["sh", "-c", "apt-get install --yes /var/tmp/debs/*.deb"])?;
@@ -68,38 +65,5 @@ fn debian_13_builds_for_older_releases_with_the_sysroot() -> Result<()> {
     host.pull("/root/program", &program)?;
     let mut on_debian_12 = Command::new("/lib64/ld-linux-x86-64.so.2");
     ensure!(on_debian_12.arg(program).status()?.success());
-    Ok(())
-}
-
-#[test]
-#[ignore = "runs in tests/run full"]
-fn an_arm64_agent_enrolls_and_forms_an_etcd_member() -> Result<()> {
-    // The build takes every core for minutes, so no other test may run meanwhile.
-    let lab = Lab::open()?;
-    let mixed = Packages {
-        coordinator: packages()?.coordinator.clone(),
-        agent: arm64::packages()?.agent,
-    };
-    let emulation = arm64::Emulation::start()?;
-    let mut fleet = Fleet::of_release(lab, &[], mixed)?;
-    let host = emulation.host(&fleet.lab, "n1")?;
-    fleet.nodes.push(host.clone());
-    fleet.enroll(&host)?;
-    fleet.wait_connected("n1")?;
-
-    let debs = fleet
-        .lab
-        .debs(&["etcd-server:arm64", "etcd-client:arm64"])?;
-    fleet.add_artifacts(&debs)?;
-    let applied = fleet.apply(&file::etcd("arm", &[&host], None), FORM)?;
-    println!("{}", applied.stderr);
-    ensure_voters(&host, &["n1"])?;
-    etcd::put(&host, None, "key", "value")?;
-    ensure!(etcd::get(&host, None, "key")?.trim() == "value");
-    for unit in ["quorate-agent", "etcd"] {
-        let pid = host.pid_of(unit)?.context(unit)?;
-        let maps = host.read_text(&format!("/proc/{pid}/maps"))?;
-        ensure!(maps.contains("aarch64"), "{unit} is not emulated: {maps}");
-    }
     Ok(())
 }

@@ -1,23 +1,33 @@
-//! Every action of the web console, in a real browser.
+//! Every action of the web console, in a real browser. The cluster runs on Debian 13 with containerd 2.
 
-use crate::support::expect::{all_ready, says_nothing_to_do, sign_in};
+use crate::support::expect::{all_ready, ensure_serves, says_nothing_to_do, sign_in};
 use crate::support::fleets::{CLUSTER, FORM, SOON};
-use crate::support::updates::UPGRADED;
+use crate::support::updates::{UPGRADED, ensure_release};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::kit;
+use quorate_tests::lab::apt::{self, Debian};
 use quorate_tests::lab::{Lab, eventually};
+use quorate_tests::product::Fleet;
 use quorate_tests::product::browser::Browser;
 use quorate_tests::product::kubernetes::{self, kubectl};
+use std::path::Path;
+
+fn on_debian_13(folder: &Path) -> Result<Fleet> {
+    let nodes = ["n1", "w1", "w2", "w3", "lb1", "lb2"];
+    let fleet = Fleet::new(Lab::open_beside_on(Debian::Trixie)?, &nodes)?;
+    kubernetes::add_parts(&fleet, folder, &["bin", "images"])?;
+    let mut packages = vec!["haproxy", "runc"];
+    packages.extend(kit::NODE_PACKAGES.iter().filter(|it| **it != "containerd"));
+    fleet.add_artifacts(&fleet.lab.debs(&packages)?)?;
+    fleet.add_artifacts(&apt::alone(&[Debian::Forky], &["containerd=2.*"])?)?;
+    Ok(fleet)
+}
 
 #[test]
 #[ignore = "runs in tests/run full"]
 fn every_action_runs_from_the_browser() -> Result<()> {
     let folder = kit::before_upgrade()?;
-    let fleet = &kubernetes::fleet_of(
-        Lab::open_beside()?,
-        &["n1", "w1", "w2", "w3", "lb1", "lb2"],
-        &folder,
-    )?;
+    let fleet = &on_debian_13(&folder)?;
     let browser = &Browser::start(&fleet.lab)?;
     sign_in(fleet, browser, &[], "admin")?;
     browser.shows("main", "No clusters yet", SOON)?;
@@ -35,6 +45,8 @@ fn every_action_runs_from_the_browser() -> Result<()> {
     )?;
     fleet.apply(&kubernetes::with_version(&text, &folder)?, FORM)?;
     all_ready(fleet, &["n1", "w1", "w2"])?;
+    let runtime = n1.ok(["containerd", "--version"])?;
+    ensure!(runtime.contains(" 2."), "{runtime}");
 
     let plan = |page: &str, button: &str, fields: &[(&str, &str)], command: &str| {
         browser.open(page)?;
@@ -122,11 +134,8 @@ fn every_action_runs_from_the_browser() -> Result<()> {
     plan(cluster, "Upgrade", &[("version", &version)], &version)?;
     confirm("done")?;
     browser.screenshot("operation-upgrade")?;
-    ensure!(
-        kubectl(n1, &["get", "nodes", "--no-headers"])?
-            .lines()
-            .all(|it| it.ends_with(&version))
-    );
+    ensure_release(fleet, &next)?;
+    ensure_serves(fleet, "n1")?;
     let exported = fleet.quorate(&["cluster", "export"])?;
     ensure!(
         exported.contains(&version) && exported.contains(&endpoint("lb2")?),

@@ -1,4 +1,4 @@
-//! A cluster that plain kubeadm has made grows, is upgraded under load, and rolls back a change that breaks the API server.
+//! A cluster that plain kubeadm has made grows, is upgraded in spite of faults, and rolls back a change that breaks the API server.
 
 mod faults;
 
@@ -12,7 +12,7 @@ use crate::support::nodes::node_command;
 use crate::support::rotation::rotate;
 use crate::support::steps::steps;
 use crate::support::traffic::{ensure_undisturbed, start_load, without_failed_requests};
-use crate::support::updates::{PROGRAMS, Processes, UPGRADED, ensure_release};
+use crate::support::updates::{PROGRAMS, Processes, ensure_release};
 use anyhow::{Result, ensure};
 use quorate_tests::kit;
 use quorate_tests::lab::{Host, Lab, eventually};
@@ -20,19 +20,16 @@ use quorate_tests::product::kubernetes::kubectl;
 use quorate_tests::product::load::Target;
 use quorate_tests::product::{Fleet, budget, kubernetes, virtual_ip};
 use std::collections::BTreeSet;
-use std::time::Instant;
 
 #[test]
 #[ignore = "runs in tests/run full"]
 fn an_adopted_cluster_grows_is_upgraded_and_rolls_back() -> Result<()> {
-    let folder = kit::before_upgrade()?;
+    let folder = kit::release(kit::OLDEST)?;
     let fleet = kubernetes::fleet_of(Lab::open()?, &FIVE_NODES, &folder)?;
     virtual_ip::add_artifacts(&fleet)?;
     plain_cluster_in_use(&fleet, &folder)?;
-    // A pod without a controller would have the upgrade refused.
-    kubectl(fleet.node("n1")?, &["delete", "pod", "client"])?;
     adopt_and_apply(&fleet, "n1", &[])?;
-    steps!(&fleet => grow, upgrade_under_load, edits_are_kept, bad_flag_is_rolled_back, remove_what_kubeadm_has_made)
+    steps!(&fleet => grow, faults::jump_is_refused, faults::checks_refuse, upgrade, edits_are_kept, bad_flag_is_rolled_back, remove_what_kubeadm_has_made)
 }
 
 fn grow(fleet: &Fleet) -> Result<()> {
@@ -90,29 +87,13 @@ fn edits_are_kept(fleet: &Fleet) -> Result<()> {
     ensure_serves(fleet, "n1")
 }
 
-fn upgrade_under_load(fleet: &Fleet) -> Result<()> {
-    let folder = kit::next()?;
-    let n1 = fleet.node("n1")?;
-    // This is kinder than equal shares. A user's control plane has its own cores, whereas here the workers' imports would leave the pods
-    // of one a tenth of a core.
-    let mut others = fleet
-        .nodes
-        .iter()
-        .filter(|it| !MEMBERS.contains(&it.name()));
-    others.try_for_each(Host::lower_cpu_weight)?;
-    kubernetes::add_release(fleet, &folder)?;
+fn upgrade(fleet: &Fleet) -> Result<()> {
+    let (n1, folder) = (fleet.node("n1")?, kit::release(kit::PREVIOUS)?);
     let text = kubernetes::with_version(&fleet.applied()?, &folder)?;
     budget::deploy(n1, "w1", 1)?;
     let (settings, pods) = (own_settings(n1)?, budget::pods(n1)?);
     let watch = budget::Watch::start(n1)?;
-
-    without_failed_requests(fleet, || {
-        let start = Instant::now();
-        let output = fleet.apply(&text, UPGRADED)?;
-        let took = start.elapsed();
-        println!("{}{}upgraded in {took:.0?}", output.stdout, output.stderr);
-        Ok(())
-    })?;
+    faults::upgrade(fleet, &text, &folder)?;
 
     // A drain takes one pod away, so a watch that saw both all the time has missed it.
     let fewest = watch.fewest()?;

@@ -102,14 +102,6 @@ impl Cgroups {
         Ok(enter(&groups))
     }
 
-    /// Gives the host a quarter of another's claim to the machine's cores.
-    pub(super) fn lower_cpu_weight(&self) -> Result<()> {
-        match unified() {
-            true => self.set("cpu.weight", "25"),
-            false => self.set("cpu.shares", "256"),
-        }
-    }
-
     /// Freezes or thaws all of the host's processes.
     pub(super) fn freeze(&self, frozen: bool) -> Result<()> {
         let (file, value) = match (unified(), frozen) {

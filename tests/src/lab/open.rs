@@ -32,7 +32,7 @@ impl Lab {
 
     /// Opens an empty lab with exclusive use of the machine. Waits for other tests, and removes what crashed runs left.
     pub fn open() -> Result<Self> {
-        Self::open_on(Debian::Bookworm)
+        Self::open_alone(Debian::Bookworm)
     }
 
     /// Like [`Self::open`], for benchmarks of work that waits for the disk. Other labs ignore `fsync`: their hosts share one disk, so one
@@ -43,8 +43,7 @@ impl Lab {
         Ok(lab)
     }
 
-    /// Like [`Self::open`], with hosts of this release.
-    pub fn open_on(release: Debian) -> Result<Self> {
+    fn open_alone(release: Debian) -> Result<Self> {
         let layout = Layout::from_env()?;
         let mut locks = Vec::new();
         for layout in [&layout, &layout.beside()?] {
@@ -57,9 +56,14 @@ impl Lab {
     /// Like [`Self::open`], but another test may run at the same time. For tests that are mostly idle and have no tight
     /// time limits.
     pub fn open_beside() -> Result<Self> {
+        Self::open_beside_on(Debian::Bookworm)
+    }
+
+    /// Like [`Self::open_beside`], with hosts of this release.
+    pub fn open_beside_on(release: Debian) -> Result<Self> {
         // `lab sh` and `lab list` look for kept hosts only in the first lab.
         if Layout::keep() {
-            return Self::open();
+            return Self::open_alone(release);
         }
         let first = Layout::from_env()?;
         let second = first.beside()?;
@@ -72,7 +76,7 @@ impl Lab {
             (first, lock)
         };
         sweep(&layout).context("cannot remove what an earlier run left")?;
-        Self::with(layout, Debian::Bookworm, vec![lock])
+        Self::with(layout, release, vec![lock])
     }
 
     /// Opens one of several labs that a single command runs in parallel.

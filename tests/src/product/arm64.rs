@@ -22,11 +22,11 @@ pub fn packages() -> Result<Packages> {
     }
     let mut build = packages::build_command();
     build.args(["--arch", "arm64"]);
+    // It must not hold the lock of the tests' build, nor replace their build scripts with those of another compiler.
+    build.env("CARGO_TARGET_DIR", packages::root().join("target/arm64"));
     if machine::run("rustup", ["target", "add", TARGET]).is_err() {
         let path = std::env::var("PATH")?;
         build.env("PATH", format!("{}:{path}", conda_rust()?.display()));
-        // Another compiler would discard the build scripts that the tests' build has compiled.
-        build.env("CARGO_TARGET_DIR", packages::root().join("target/arm64"));
     }
     packages::build_into(build, "target/deb-test/arm64")
 }

@@ -1,29 +1,19 @@
 //! An upgrade that is refused at first, and then runs while processes are killed and machines are away.
 
-use crate::support::expect::{ask_api_server, ensure_serves, ensure_voters, says_nothing_to_do};
+use crate::support::expect::ask_api_server;
 use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, edit, hosts};
 use crate::support::nodes::kill;
-use crate::support::steps::steps;
+use crate::support::traffic::{ensure_none_failed, start_load};
 use crate::support::updates::{API_SERVER, Processes, UPGRADED, ensure_release, kubelets};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::kit;
-use quorate_tests::lab::{Host, Lab};
+use quorate_tests::lab::Host;
 use quorate_tests::product::kubernetes::kubectl;
-use quorate_tests::product::{Fleet, budget, kubernetes};
-
-#[test]
-#[ignore = "runs in tests/run full"]
-fn an_upgrade_survives_faults() -> Result<()> {
-    let folder = kit::release(kit::OLDEST)?;
-    let fleet = kubernetes::fleet_of(Lab::open()?, &["n1", "n2", "n3", "w1", "lb"], &folder)?;
-    let text = kubernetes::file(&fleet, CLUSTER, &MEMBERS, &["w1"], Some("lb"))?;
-    fleet.apply(&kubernetes::with_version(&text, &folder)?, FORM)?;
-    steps!(&fleet => jump_is_refused, checks_refuse, upgrade_with_faults)?;
-    ensure_serves(&fleet, "n1")
-}
+use quorate_tests::product::{Fleet, budget, kubernetes, virtual_ip};
+use std::path::Path;
 
 /// The coordinator has all three versions from here on, and must choose the right one.
-fn jump_is_refused(fleet: &Fleet) -> Result<()> {
+pub fn jump_is_refused(fleet: &Fleet) -> Result<()> {
     let newest = kit::release(kit::VERSION)?;
     kubernetes::add_release(fleet, &kit::release(kit::PREVIOUS)?)?;
     kubernetes::add_release(fleet, &newest)?;
@@ -41,13 +31,13 @@ fn jump_is_refused(fleet: &Fleet) -> Result<()> {
     ensure_release(fleet, &kit::release(kit::OLDEST)?)
 }
 
-/// A removed API is in use, a budget cannot be met, and a pod has no controller.
-fn checks_refuse(fleet: &Fleet) -> Result<()> {
+/// A removed API is in use, a budget cannot be met, and the pod `client` has no controller.
+pub fn checks_refuse(fleet: &Fleet) -> Result<()> {
     const REMOVED: &str = "flowcontrol.apiserver.k8s.io/v1beta3";
     let (n1, before) = (fleet.node("n1")?, Processes::of(fleet)?);
+    // The pods with the budget stay off the worker that will lose power.
+    kubectl(n1, &["taint", "node", "w2", "away:NoSchedule"])?;
     budget::deploy(n1, "w1", budget::REPLICAS)?;
-    let image = format!("--image={}", kit::BUSYBOX);
-    kubectl(n1, &["run", "bare", &image, "--", "sleep", "1d"])?;
     // Each API server knows only its own requests, and the first one that is checked ends the upgrade.
     for host in hosts(fleet, &MEMBERS)? {
         ask_api_server(host, &format!("/apis/{REMOVED}/flowschemas"))?;
@@ -56,36 +46,38 @@ fn checks_refuse(fleet: &Fleet) -> Result<()> {
     let output = fleet.try_apply(&text, FORM)?;
     let printed = format!("{}{}", output.stdout, output.stderr);
     println!("{printed}");
-    let named = [REMOVED, budget::BUDGET, "default/bare"];
+    let named = [REMOVED, budget::BUDGET, "default/client"];
     ensure!(output.status == 1 && named.iter().all(|it| printed.contains(it)));
     before.ensure_kept(fleet, &[API_SERVER, "etcd", "kubelet"])?;
 
-    kubectl(n1, &["delete", "pod", "bare", "--grace-period=1"])?;
+    kubectl(n1, &["delete", "pod", "client", "--grace-period=1"])?;
     let ignoring = "ignorePreflightErrors: [RemovedAPIs, ";
-    fleet.write_file(
-        "cluster.yaml",
-        &edit(&text, "ignorePreflightErrors: [", ignoring)?,
-    )?;
-    budget::remove(n1)
+    fleet
+        .write_file(
+            "cluster.yaml",
+            &edit(&text, "ignorePreflightErrors: [", ignoring)?,
+        )
+        .map(drop)
 }
 
-/// The worker is away. Each other fault comes when another control plane has just got the new API server's manifest.
-fn upgrade_with_faults(fleet: &Fleet) -> Result<()> {
-    let folder = kit::release(kit::PREVIOUS)?;
-    let image = kit::image_name(&folder, API_SERVER)?;
-    let text = kubernetes::with_version(&fleet.applied()?, &folder)?;
-    fleet.stop_agent_and_cut_power(fleet.node("w1")?)?;
-    let operation = fleet.begin_apply(&text)?;
+/// The worker w2 is away. Each other fault comes when another control plane has just got the new API server's manifest. No request
+/// fails before the last one, although all nodes import their images meanwhile.
+pub fn upgrade(fleet: &Fleet, text: &str, folder: &Path) -> Result<()> {
+    let image = kit::image_name(folder, API_SERVER)?;
+    fleet.stop_agent_and_cut_power(fleet.node("w2")?)?;
+    let (_, load) = start_load(fleet, "n1", &virtual_ip::api())?;
+    let operation = fleet.begin_apply(text)?;
     let mut left = hosts(fleet, &MEMBERS)?;
 
     next_with_image(fleet, &mut left, &image)?;
     kill(&fleet.coordinator, "quorate-coordinator")?;
     kill(next_with_image(fleet, &mut left, &image)?, "quorate-agent")?;
     let last = next_with_image(fleet, &mut left, &image)?;
+    let counts = load.finish()?;
     last.power_cut()?;
     last.boot()?;
 
-    let (n1, version) = (fleet.node("n1")?, kit::version(&folder)?);
+    let (n1, version) = (fleet.node("n1")?, kit::version(folder)?);
     fleet.during_operation(
         UPGRADED,
         "the control planes' kubelets to be upgraded",
@@ -97,16 +89,14 @@ fn upgrade_with_faults(fleet: &Fleet) -> Result<()> {
     let status = fleet.quorate_output(&["status", CLUSTER], SOON)?.stdout;
     let mixed = status.contains(kit::OLDEST) && status.contains(kit::PREVIOUS);
     ensure!(mixed, "the status does not show both versions: {status}");
-    fleet.node("w1")?.boot()?;
-    fleet.during_operation(FORM, "w1 to be brought along", || {
-        Ok(kubelets(n1)?.get("w1") == Some(&version))
+    fleet.node("w2")?.boot()?;
+    fleet.during_operation(FORM, "w2 to be brought along", || {
+        Ok(kubelets(n1)?.get("w2") == Some(&version))
     })?;
     fleet.wait_operation(&operation, UPGRADED)?;
     // The operation may have ended without the worker, which is then uncordoned a little later.
     fleet.wait_health(CLUSTER, "healthy", SOON)?;
-    ensure_release(fleet, &folder)?;
-    ensure_voters(fleet.node("n1")?, &MEMBERS)?;
-    says_nothing_to_do(&fleet.apply(&text, FORM)?)
+    ensure_none_failed(&counts)
 }
 
 /// Waits until one of these control planes has the image in its API server's manifest, and takes it from the list.

@@ -72,11 +72,6 @@ impl Host {
             .with_context(|| format!("{self}: cannot change its link state"))
     }
 
-    /// Until its next boot, the host gets less of the machine's cores when other hosts need them.
-    pub fn lower_cpu_weight(&self) -> Result<()> {
-        self.cgroups()?.lower_cpu_weight()
-    }
-
     /// Starts or stops dropping all of the host's packets on the switch. Its link stays up, so it is told nothing.
     pub fn set_silent(&self, silent: bool) -> Result<()> {
         network::set_silent(self.layout(), self.name(), silent)
