@@ -112,10 +112,13 @@ impl Host {
         // No resolver listens there, so queries fail fast. The kubelet and CoreDNS do not start without the file.
         let resolver = format!("nameserver {}\n", network::GATEWAY);
         fs::write(etc.join("resolv.conf"), resolver)?;
-        // The lab's pods ignore SIGTERM, and in a container systemd does not see a scope empty. A reboot would wait 90 s for each.
-        let scopes = etc.join("systemd/system/cri-containerd-.scope.d");
-        fs::create_dir_all(&scopes)?;
-        fs::write(scopes.join("lab.conf"), "[Scope]\nTimeoutStopSec=10s\n")?;
+        // The lab's pods and containerd's shims ignore SIGTERM, and a reboot would wait 90 s for each.
+        let manager = etc.join("systemd/system.conf.d");
+        fs::create_dir_all(&manager)?;
+        fs::write(
+            manager.join("lab.conf"),
+            "[Manager]\nDefaultTimeoutStopSec=15s\n",
+        )?;
         Ok(())
     }
 
