@@ -158,15 +158,13 @@ impl Dead {
     }
 }
 
-/// A control plane that can run API calls and is not a suspect itself.
+/// A control plane that can run API calls and is not a suspect. A node that has returned may be the only one, after a recovery.
 fn via(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> Option<NodeName> {
-    let usable = |it: &&DesiredNode| {
-        it.name != node.name && is_reporting(facts, it) && health::is_usable(facts, desired, it)
-    };
-    desired
-        .control_planes()
-        .find(usable)
-        .map(|it| it.name.clone())
+    let usable =
+        |it: &&DesiredNode| is_reporting(facts, it) && health::is_usable(facts, desired, it);
+    let usable = desired.control_planes().filter(usable);
+    let via = usable.min_by_key(|it| it.name == node.name);
+    via.map(|it| it.name.clone())
 }
 
 /// The nodes whose leases the control planes should watch: those that are silent or out of service.

@@ -240,6 +240,13 @@ fn the_taint_is_removed_when_every_signal_has_returned() {
     assert_eq!(back(|_, _| {}).steps, untaint);
     let off = back(|_, i| i.dead_nodes.policy = DeadNodePolicy::Off);
     assert_eq!(off.steps, untaint, "the policy was turned off meanwhile");
+    let alone = back(|f, i| {
+        f.out_of_service = [(name("n1"), out())].into();
+        *life(f, "n1") = life(f, "n5").clone();
+        i.nodes.truncate(1);
+    });
+    let (node, via) = (name("n1"), name("n1"));
+    assert_eq!(alone.steps, [Step::UntaintNode { node, via }]);
     let rows: [(&str, Edit); 6] = [
         ("its pods are still being freed", |f, _| {
             f.running.push(running_via("n1", StepKind::TaintNode, "n5"));
