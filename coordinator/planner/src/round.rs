@@ -6,14 +6,14 @@ mod tests;
 use crate::controllers::{
     self,
     dead::{self, Dead},
-    images, orphaned_nodes,
+    external_etcd, images, orphaned_nodes,
 };
 use crate::etcd_servers;
 use crate::health;
 use crate::membership::{self, bootstrap};
 use crate::model::{
-    ChangeKind, Decision, DesiredState, Facts, Inputs, MembershipDecision, NodeName, Outcome,
-    Phase, Step, StepFailure, StepKind, Time, WaitReason,
+    ChangeKind, Decision, DesiredNode, DesiredState, Facts, Inputs, MembershipDecision, NodeName,
+    Outcome, Phase, Step, StepFailure, StepKind, Time, WaitReason,
 };
 use crate::operations::{self, Operation, Planned, update};
 use crate::progress::{self, Progress};
@@ -160,6 +160,13 @@ fn convergence(
         .filter(|(_, p)| p.phase == Phase::Failed)
         .map(|(name, _)| name.clone())
         .collect();
+    // Without the first API server, or without any load balancer, the others would wait for the endpoint forever.
+    let has_failed = |it: &DesiredNode| failed.contains(&it.name);
+    if external_etcd::unfinished_bootstrap(facts, desired).is_some_and(has_failed)
+        || (desired.balancers().next().is_some() && desired.balancers().all(has_failed))
+    {
+        return Outcome::Stuck(failed);
+    }
     // Once a node has failed, some others wait for the operator, and not for time to pass.
     let blocked = |it: &Progress| it.phase == Phase::Waiting && !failed.is_empty() && !it.transient;
     let left_behind = |name| {

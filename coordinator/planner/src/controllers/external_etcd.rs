@@ -93,6 +93,15 @@ pub fn join_step(
     Ok(Some(Step::Prepare { node: name, from }))
 }
 
+/// The control plane that all other Kubernetes nodes wait for, until it has bootstrapped the cluster.
+pub fn unfinished_bootstrap<'a>(
+    facts: &Facts,
+    desired: &'a DesiredState,
+) -> Option<&'a DesiredNode> {
+    let is_forming = desired.has_external_etcd() && facts.formation < Formation::ApiFormed;
+    first(facts, desired).filter(|_| is_forming)
+}
+
 /// The control plane that bootstraps Kubernetes: the one that has created CAs, or else the first in the cluster file.
 fn first<'a>(facts: &Facts, desired: &'a DesiredState) -> Option<&'a DesiredNode> {
     let staying = desired

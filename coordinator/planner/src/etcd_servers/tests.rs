@@ -1,7 +1,7 @@
 use super::*;
 use crate::controllers::external_etcd::{client_url, join_step, removal_blockers};
 use crate::model::{
-    ActiveOperation, Capability, DesiredState, EtcdPlacement, Facts, Formation, Observed,
+    ActiveOperation, Capability, DesiredState, EtcdPlacement, Facts, Formation, Observed, Outcome,
 };
 use crate::testing::*;
 
@@ -46,6 +46,14 @@ fn prepare(node: &str, from: &str) -> Result<Option<Step>, WaitReason> {
 
 fn follow(node: &str) -> Vec<Step> {
     vec![Step::SetEtcdServers { node: name(node) }]
+}
+
+#[test]
+fn an_apply_ends_when_the_first_control_plane_has_failed() {
+    let ((mut facts, desired), kind) = (installed(), StepKind::Prepare);
+    fail(&mut facts, "n4", kind, kind.properties().max_attempts);
+    let outcome = crate::round::next(&facts, &desired, NOW).outcome;
+    assert_eq!(outcome, Outcome::Stuck(vec![name("n4")]));
 }
 
 #[test]

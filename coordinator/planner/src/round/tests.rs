@@ -102,6 +102,20 @@ fn a_bootstrap_node_that_fails_before_the_bootstrap_ends_the_apply() {
 }
 
 #[test]
+fn a_failed_load_balancer_ends_the_apply_that_a_worker_waits_in() {
+    let (mut facts, mut desired) = (healthy(3), kubeadm(3));
+    desired.balancing = Balancing::Managed;
+    desired.nodes.extend([worker(4), balancer(8)]);
+    facts
+        .nodes
+        .extend(["n4", "n8"].map(|it| (name(it), installed_node())));
+    let kind = StepKind::ConfigureBalancer;
+    fail(&mut facts, "n8", kind, kind.properties().max_attempts);
+    let outcome = round::next(&facts, &desired, NOW).outcome;
+    assert_eq!(outcome, Outcome::Stuck(vec![name("n8")]));
+}
+
+#[test]
 fn a_join_goes_step_by_step() {
     let next = |member, started| {
         let (facts, desired) = joining(member, started);
