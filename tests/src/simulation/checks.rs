@@ -42,6 +42,8 @@ pub struct ApiServer {
     pub serves: bool,
     /// When it last served.
     pub served_ms: u64,
+    /// When a fault last kept it from serving.
+    pub failed_ms: u64,
     /// An order keeps it down, not a fault.
     pub taken_down: bool,
 }
@@ -335,11 +337,14 @@ impl Checks {
         }
     }
 
-    /// An order stops an API server that serves only if another one takes over. The only control plane has no choice.
+    /// An order stops an API server that serves only if another one takes over. The only control plane has no choice, and one that has
+    /// just recovered may still be known as down.
     pub fn api_server_stops(&mut self, order: &Order, node: &str, servers: &[ApiServer]) {
         let (own, others): (Vec<_>, Vec<_>) = servers.iter().partition(|it| it.name == node);
         let is_last = !others.is_empty() && !others.iter().any(|it| it.could_take_over(order));
-        if is_last && own.iter().any(|it| it.serves) {
+        let serves =
+            |it: &&ApiServer| it.serves && it.failed_ms + NOT_YET_KNOWN_MS < decided_ms(order);
+        if is_last && own.iter().any(serves) {
             self.violated(format!("the last API server, on {node}, is taken down"));
         }
     }

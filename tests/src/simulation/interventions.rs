@@ -17,6 +17,9 @@ pub async fn prepare(world: &Arc<World>, goal: &Goal) {
     {
         gone.iter().for_each(|it| lose(world, it));
         scatter_log(world);
+    } else if *goal == Goal::Renewal {
+        // A certificate from the second of the request counts as renewed.
+        tokio::time::sleep(2 * POLL).await;
     }
     for machine in world.lock().model.nodes.values_mut() {
         let crashes = *goal == Goal::Misconfigure(machine.name.clone());

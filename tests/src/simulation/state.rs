@@ -169,21 +169,21 @@ impl State {
             let has_pod = (machine.kubeadm.static_pods).contains_key(&StaticPod::ApiServer);
             let serves = has_pod && model.api_ready(&machine.name);
             if serves || (has_pod && !machine.markers.finished.is_empty() && !machine.gone) {
+                let taken_down = !machine.kubeadm.runs(StaticPod::ApiServer);
+                let last = |holds, before| if holds { model.now_ms } else { before };
+                let has_failed = !serves && !taken_down;
                 servers.push(ApiServer {
                     name: machine.name.clone(),
                     serves,
-                    served_ms: if serves {
-                        model.now_ms
-                    } else {
-                        machine.served_ms
-                    },
-                    taken_down: !machine.kubeadm.runs(StaticPod::ApiServer),
+                    served_ms: last(serves, machine.served_ms),
+                    failed_ms: last(has_failed, machine.failed_ms),
+                    taken_down,
                 });
             }
         }
         for server in &servers {
             if let Some(machine) = self.model.nodes.get_mut(&server.name) {
-                machine.served_ms = server.served_ms;
+                (machine.served_ms, machine.failed_ms) = (server.served_ms, server.failed_ms);
             }
         }
         servers
