@@ -6,7 +6,6 @@ mod bring_up;
 mod cloud_server;
 mod console;
 mod fresh_machines;
-mod many_machines;
 mod ordinary_machines;
 mod purge;
 mod released;

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 
 const DEFAULT_DIR: &str = "/var/lib/quorate-lab";
-/// The second lab's directory, inside the first one's.
-const BESIDE: &str = "beside";
+/// The most tests that run at a time.
+const LABS: usize = 3;
 /// A host's interface is named `v-NAME`, and Linux allows 15 bytes.
 const LONGEST_NAME: usize = 12;
 
@@ -40,20 +40,17 @@ impl Layout {
         })
     }
 
-    /// The layout of a second lab, with the same caches.
-    pub(super) fn beside(&self) -> Result<Self> {
-        self.below(BESIDE)
+    /// This lab, and those of the tests that may run beside it.
+    pub(super) fn with_neighbors(&self) -> Result<Vec<Self>> {
+        let neighbors = (1..LABS).map(|it| self.numbered(it));
+        [Ok(self.clone())].into_iter().chain(neighbors).collect()
     }
 
     /// The layout of one of several parallel labs, with the same caches.
     pub(super) fn numbered(&self, number: usize) -> Result<Self> {
-        self.below(&format!("{BESIDE}-{number}"))
-    }
-
-    fn below(&self, name: &str) -> Result<Self> {
         Ok(Self {
             home: self.home.clone(),
-            ..Self::at(&self.dir.join(name))?
+            ..Self::at(&self.dir.join(format!("beside-{number}")))?
         })
     }
 
@@ -152,7 +149,7 @@ mod tests {
     #[test]
     fn parallel_labs_share_only_caches_and_journals() {
         let one = Layout::at(Path::new("/var/lib/one")).unwrap();
-        let two = one.beside().unwrap();
+        let two = one.numbered(1).unwrap();
         assert_ne!(one.scoped("n1"), two.scoped("n1"));
         assert!(!two.hosts_dir().starts_with(one.hosts_dir()));
         assert_ne!(one.lock_file(), two.lock_file());

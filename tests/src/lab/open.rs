@@ -46,14 +46,14 @@ impl Lab {
     fn open_alone(release: Debian) -> Result<Self> {
         let layout = Layout::from_env()?;
         let mut locks = Vec::new();
-        for layout in [&layout, &layout.beside()?] {
+        for layout in &layout.with_neighbors()? {
             locks.push(lock::prepare(layout)?);
             sweep(layout).context("cannot remove what an earlier run left")?;
         }
         Self::with(layout, release, locks)
     }
 
-    /// Like [`Self::open`], but another test may run at the same time. For tests that are mostly idle and have no tight
+    /// Like [`Self::open`], but other tests may run at the same time. For tests that are mostly idle and have no tight
     /// time limits.
     pub fn open_beside() -> Result<Self> {
         Self::open_beside_on(Debian::Bookworm)
@@ -66,14 +66,15 @@ impl Lab {
             return Self::open_alone(release);
         }
         let first = Layout::from_env()?;
-        let second = first.beside()?;
-        let (layout, lock) = if let Some(lock) = lock::prepare_if_free(&first)? {
-            (first, lock)
-        } else if let Some(lock) = lock::prepare_if_free(&second)? {
-            (second, lock)
-        } else {
-            let lock = lock::prepare(&first)?;
-            (first, lock)
+        let mut free = None;
+        for layout in first.with_neighbors()? {
+            if free.is_none() {
+                free = lock::prepare_if_free(&layout)?.map(|lock| (lock, layout));
+            }
+        }
+        let (lock, layout) = match free {
+            Some(free) => free,
+            None => (lock::prepare(&first)?, first),
         };
         sweep(&layout).context("cannot remove what an earlier run left")?;
         Self::with(layout, release, vec![lock])
@@ -99,10 +100,7 @@ impl Lab {
         let layout = Layout::from_env()?;
         let numbered =
             (1..).map_while(|it| layout.numbered(it).ok().filter(|it| it.dir().exists()));
-        for layout in [layout.clone(), layout.beside()?]
-            .into_iter()
-            .chain(numbered)
-        {
+        for layout in [layout.clone()].into_iter().chain(numbered) {
             let _lock = lock::prepare(&layout)?;
             sweep(&layout)?;
         }
