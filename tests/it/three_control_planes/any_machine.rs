@@ -59,9 +59,17 @@ fn three_machines_survive_the_loss_of_each() -> Result<()> {
     let second = if first == "n1" { "n2" } else { "n1" };
     let third = if first == "n3" { "n2" } else { "n3" };
     cluster.lose(cluster.fleet.node(first)?, Cut::Power, Until::Recovered)?;
-    cluster.lose(cluster.fleet.node(second)?, Cut::Packets, Until::NotReady)?;
+    cluster.lose(cluster.fleet.node(second)?, Cut::Packets, Until::Recovered)?;
     cluster.stopping_haproxy_hands_over()?;
     console::follows_a_cluster(&cluster.drill(third)?)
+}
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn only_the_lost_machine_becomes_not_ready() -> Result<()> {
+    let cluster = Cluster::watch(three_machines()?)?;
+    cluster.lose(cluster.fleet.node("n1")?, Cut::Power, Until::Recovered)?;
+    cluster.lose(cluster.holder()?, Cut::Packets, Until::NotReady)
 }
 
 /// Every node's connection is still in an HAProxy process that a reload has replaced.
