@@ -33,4 +33,6 @@ spec:
                 "type": "bridge", "bridge": "cni0", "isDefaultGateway": true, "hairpinMode": true,
                 "ipam": {"type": "host-local", "ranges": [[{"subnet": "10.244.$own.0/24"}]]}}]}
               END
-              exec sleep 2147483647
+              # The first process of a container ignores SIGTERM by default, which would delay each reboot.
+              trap 'exit 0' TERM
+              sleep 2147483647 & wait
