@@ -54,7 +54,8 @@ fn measure(
     upgrade: fn(&Fleet, &Path) -> Result<()>,
 ) -> Result<Figure> {
     println!("forming a cluster for {method} (not timed)");
-    let fleet = kubernetes::fleet_of(Lab::open()?, &[&WITH_WORKER[..], &["lb"]].concat(), from)?;
+    let hosts = [&WITH_WORKER[..], &["lb"]].concat();
+    let fleet = kubernetes::fleet_of(Lab::open_with_syncs()?, &hosts, from)?;
     let text = kubernetes::file(&fleet, CLUSTER, &NODES, &[WORKER], Some("lb"))?;
     fleet.apply(&kubernetes::with_version(&text, from)?, LONG)?;
     kubernetes::add_release(&fleet, to)?;
@@ -92,7 +93,9 @@ fn settled(host: &Host, version: &str) -> Result<()> {
 
 fn with_quorate(fleet: &Fleet, to: &Path) -> Result<()> {
     let text = kubernetes::with_version(&fleet.applied()?, to)?;
-    fleet.apply(&text, LONG).map(drop)
+    // Its progress lines show where the time goes.
+    println!("{}", fleet.apply(&text, LONG)?.stderr);
+    Ok(())
 }
 
 /// Node by node: upgrade kubeadm, run it, drain, upgrade the kubelet, restart it, and uncordon. The optional early stop of the
