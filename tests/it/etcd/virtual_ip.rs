@@ -1,7 +1,7 @@
 //! The virtual IP on unsuitable networks, and through the changes of a cluster.
 
 use crate::support::expect::ensure_apply_fails;
-use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, etcd_fleet_alone, hosts};
+use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, etcd_fleet, hosts};
 use crate::support::nodes::node_command;
 use crate::support::steps::steps;
 use anyhow::{Context, Result, ensure};
@@ -12,12 +12,20 @@ use serde_json::Value;
 
 const TWO: [&str; 2] = ["lb1", "lb2"];
 const USERS_FILE: &str = "/etc/keepalived/keepalived.conf";
-const USERS_CONFIG: &str = "global_defs {\n    router_id the_users_own\n}\n";
+/// The package starts the user's keepalived, which then runs beside quorate's.
+const USERS_CONFIG: &str = "vrrp_instance own {
+    interface eth0
+    virtual_router_id 7
+    virtual_ipaddress {
+        10.77.0.207/32
+    }
+}
+";
 
 #[test]
 #[ignore = "runs in tests/run full"]
 fn a_virtual_ip_has_one_holder_or_the_cause_is_named() -> Result<()> {
-    let fleet = etcd_fleet_alone(&["n1", "n2", "n3", "lb1", "lb2", "lb3"])?;
+    let fleet = etcd_fleet(&["n1", "n2", "n3", "lb1", "lb2", "lb3"])?;
     virtual_ip::add_artifacts(&fleet)?;
     let lb1 = fleet.node("lb1")?;
     lb1.write(USERS_FILE, USERS_CONFIG, 0o644)?;
@@ -26,6 +34,8 @@ fn a_virtual_ip_has_one_holder_or_the_cause_is_named() -> Result<()> {
         lb1.read_text(USERS_FILE)? == USERS_CONFIG,
         "{USERS_FILE} was changed"
     );
+    let addresses = lb1.ok(["ip", "-brief", "address"])?;
+    ensure!(addresses.contains("10.77.0.207"), "{addresses}");
     Ok(())
 }
 
