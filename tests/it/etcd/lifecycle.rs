@@ -106,7 +106,9 @@ fn stop_and_start(fleet: &Fleet) -> Result<()> {
     stop_cluster(fleet)?;
     members[0].reboot()?;
     for member in &members {
-        ensure!(member.pid_of("etcd")?.is_none(), "etcd runs on {member}");
+        // An etcd process would prove nothing, because a starting agent asks the program for its version.
+        let state = member.run(["systemctl", "is-active", "etcd"])?.stdout;
+        ensure!(state.trim() == "inactive", "etcd on {member} is {state}");
     }
     members[2].power_cut()?;
     let begun = fleet.quorate(&["cluster", "start", CLUSTER, "--yes", "--no-wait"])?;
