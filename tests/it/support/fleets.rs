@@ -18,18 +18,14 @@ pub const SOON: Duration = Duration::from_secs(60);
 /// n1 to n3 with every role, a virtual IP and node-local proxies, as in the quick start. The coordinator runs on n1.
 pub fn three_machines() -> Result<Fleet> {
     saved_cluster("three-machines", |lab| {
-        form_three_machines(lab, |text| text)
+        let fleet = Fleet::on_first_node(lab, &MEMBERS)?;
+        kubernetes::add_artifacts(&fleet)?;
+        kubernetes::install_etcdctl(&fleet)?;
+        virtual_ip::add_artifacts(&fleet)?;
+        let text = virtual_ip::file_all_roles(&fleet, CLUSTER, &MEMBERS)?;
+        fleet.apply(&text, FORM)?;
+        Ok(fleet)
     })
-}
-
-pub fn form_three_machines(lab: Lab, change: fn(String) -> String) -> Result<Fleet> {
-    let fleet = Fleet::on_first_node(lab, &MEMBERS)?;
-    kubernetes::add_artifacts(&fleet)?;
-    kubernetes::install_etcdctl(&fleet)?;
-    virtual_ip::add_artifacts(&fleet)?;
-    let text = virtual_ip::file_all_roles(&fleet, CLUSTER, &MEMBERS)?;
-    fleet.apply(&change(text), FORM)?;
-    Ok(fleet)
 }
 
 /// The Kubernetes nodes of [`behind_load_balancers`].

@@ -5,11 +5,11 @@ mod console;
 mod support_bundle;
 
 use crate::support::expect::all_ready;
-use crate::support::fleets::{CLUSTER, MEMBERS, form_three_machines, three_machines};
+use crate::support::fleets::{CLUSTER, FORM, MEMBERS, edit, three_machines};
 use crate::support::nodes::run_drill;
 use crate::support::traffic::ANSWERED;
 use anyhow::{Context, Result, ensure};
-use quorate_tests::lab::{Host, Lab, eventually};
+use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::kubernetes::kubectl;
 use quorate_tests::product::load::{Access, Load, Writes};
 use quorate_tests::product::{Fleet, kubernetes, probe, virtual_ip};
@@ -69,20 +69,24 @@ fn three_machines_survive_the_loss_of_each() -> Result<()> {
 fn only_the_lost_machine_becomes_not_ready() -> Result<()> {
     let cluster = Cluster::watch(three_machines()?)?;
     cluster.lose(cluster.fleet.node("n1")?, Cut::Power, Until::Recovered)?;
-    cluster.lose(cluster.holder()?, Cut::Packets, Until::NotReady)
+    cluster.lose(cluster.holder()?, Cut::Packets, Until::NotReady)?;
+    dns_recovers_without_local_proxies(&cluster)
 }
 
-/// Every node's connection is still in an HAProxy process that a reload has replaced.
-#[test]
-#[ignore = "runs in tests/run full"]
-fn without_local_proxies_dns_recovers_right_after_forming() -> Result<()> {
-    let cluster = Cluster::watch(form_three_machines(Lab::open()?, |text| {
-        text.replace(", nodeLocal: true", "")
-    })?)?;
-    let (n1, since) = (cluster.fleet.node("n1")?, probe::now()?);
-    n1.power_cut()?;
-    names_resolve(&cluster.others(n1), since)?;
-    let gap = dns_gap(&cluster.others(n1), since)?;
+/// Every node's connection is still in an HAProxy process that a reload has replaced, as it is right after forming.
+fn dns_recovers_without_local_proxies(cluster: &Cluster) -> Result<()> {
+    let fleet = &cluster.fleet;
+    fleet.apply(&edit(&fleet.applied()?, ", nodeLocal: true", "")?, FORM)?;
+    whole(fleet)?;
+    let holder = cluster.holder()?;
+    holder.ok(["systemctl", "reload", "haproxy"])?;
+    let with_dns = kubernetes::dns_nodes(holder)?;
+    let mut others = cluster.others(holder).into_iter();
+    let victim = others.find(|it| with_dns.contains(it.name()));
+    let (victim, since) = (victim.context("only the holder has DNS")?, probe::now()?);
+    victim.power_cut()?;
+    names_resolve(&cluster.others(&victim), since)?;
+    let gap = dns_gap(&cluster.others(&victim), since)?;
     println!("DNS gap {gap:.1} s");
     ensure!(gap <= 10.0, "a lookup failed {gap:.1} s after the cut");
     Ok(())

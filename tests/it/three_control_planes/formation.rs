@@ -1,4 +1,4 @@
-//! Forming in ways that no saved cluster can show.
+//! Forming in ways that no saved cluster can show: on IPv6 alone, behind an external load balancer, and through a power cut.
 
 use crate::support::expect::{all_ready, ensure_voters};
 use crate::support::fleets::{CLUSTER, FORM, MEMBERS, hosts};
@@ -17,7 +17,7 @@ const SECOND: u16 = 7006;
 
 #[test]
 #[ignore = "runs in tests/run full"]
-fn an_external_load_balancer_serves_control_planes() -> Result<()> {
+fn control_planes_form_on_ipv6_behind_an_external_load_balancer() -> Result<()> {
     let fleet = kubernetes::fleet(Lab::open()?, &MEMBERS)?;
     let balancer = fleet.lab.host("balancer")?;
     haproxy::install(&fleet.lab, &balancer)?;
@@ -34,10 +34,11 @@ fn an_external_load_balancer_serves_control_planes() -> Result<()> {
             api_listener(SECOND, &members),
         ],
     )?;
-    let at = |port| Target::ip(&balancer, port);
+    let at = |port| Target::ip6(&balancer, port);
     let right = at(RIGHT).to_string();
     let file = kubernetes::file_external(&fleet, CLUSTER, &right, &MEMBERS, &[])?;
-    form_despite_a_power_cut(&fleet, &file)?;
+    form_despite_a_power_cut(&fleet, &with_ipv6(&fleet, &file)?)?;
+    ensure_ipv6(&fleet)?;
 
     for (port, why) in [
         (WITHOUT_N3, "never leads to n3"),
@@ -56,6 +57,7 @@ fn an_external_load_balancer_serves_control_planes() -> Result<()> {
 fn api_listener<'a>(port: u16, members: &[&'a Host]) -> Listener<'a> {
     Listener {
         member_port: 6443,
+        ipv6: true,
         ..Listener::right(port, members)
     }
 }
@@ -86,21 +88,18 @@ fn form_despite_a_power_cut(fleet: &Fleet, text: &str) -> Result<()> {
 }
 
 /// quorate picks the pod and service subnets.
-#[test]
-#[ignore = "runs in tests/run full"]
-fn control_planes_form_on_ipv6_alone() -> Result<()> {
-    let fleet = kubernetes::fleet(Lab::open()?, &MEMBERS)?;
-    let mut text = kubernetes::file(&fleet, CLUSTER, &MEMBERS, &[], None)?;
+fn with_ipv6(fleet: &Fleet, text: &str) -> Result<String> {
     // The kit's pod network supports only IPv4.
-    text = text.replace("addons: [cni.yaml]", "addons: []");
+    let mut text = text.replace("addons: [cni.yaml]", "addons: []");
     for (at, node) in fleet.nodes.iter().enumerate() {
         let [four, six] = [node.ip().to_string(), format!("\"{}\"", node.ip6())];
         text = text.replace(&format!("address: {four},"), &format!("address: {six},"));
         node.write("/etc/cni/net.d/10-lab.conflist", pod_network(at), 0o644)?;
     }
-    fleet.apply(&text, FORM)?;
-    ensure_voters(fleet.node("n1")?, &MEMBERS)?;
-    all_ready(&fleet, &MEMBERS)?;
+    Ok(text)
+}
+
+fn ensure_ipv6(fleet: &Fleet) -> Result<()> {
     let printed = |what: &[&str]| kubernetes::kubectl(fleet.node("n2")?, what);
     let service = [
         "get",

@@ -20,7 +20,7 @@ use std::net::SocketAddr;
 #[ignore = "runs in tests/run full"]
 fn a_formed_cluster_is_as_its_file_says_and_stops_and_starts() -> Result<()> {
     let fleet = behind_load_balancers()?;
-    steps!(&fleet => nodes_are_as_the_file_says, ensure_no_leaks, kubeconfig_works, orphaned_node_object_is_deleted, drill_control_plane, drill_a_node_and_a_pod, stop_and_start)
+    steps!(&fleet => nodes_are_as_the_file_says, ensure_no_leaks, kubeconfig_works, a_node_object_is_orphaned, drill_control_plane, drill_a_node_and_a_pod, the_orphan_is_deleted, stop_and_start)
 }
 
 fn nodes_are_as_the_file_says(fleet: &Fleet) -> Result<()> {
@@ -95,22 +95,25 @@ fn kubeconfig_works(fleet: &Fleet) -> Result<()> {
         .map(drop)
 }
 
-/// A Node object that no kubelet ever updated is deleted automatically. Nodes in the file are kept.
-fn orphaned_node_object_is_deleted(fleet: &Fleet) -> Result<()> {
+/// No kubelet ever updates it. Its minute passes during the drills.
+fn a_node_object_is_orphaned(fleet: &Fleet) -> Result<()> {
     fleet.apply(&(fleet.applied()? + "orphans: {after: 60s}\n"), FORM)?;
     let n1 = fleet.node("n1")?;
     let object = "{apiVersion: v1, kind: Node, metadata: {name: nobody}}";
     n1.write("/root/nobody.yaml", object, 0o644)?;
     kubernetes::kubectl(n1, &["create", "-f", "/root/nobody.yaml"])?;
-    let mut shown = false;
+    eventually(FORM, "the Node to be listed as an orphan", || {
+        let orphans = fleet.status(CLUSTER)?["orphans"].to_string();
+        Ok(orphans.contains("the Node nobody").then_some(()))
+    })
+}
+
+/// Nodes in the file are kept.
+fn the_orphan_is_deleted(fleet: &Fleet) -> Result<()> {
     eventually(FORM, "the orphaned Node to be deleted", || {
-        let orphans = fleet.status("prod")?["orphans"].to_string();
-        shown |= orphans.contains("the Node nobody");
-        let nodes = kubernetes::kubectl(n1, &["get", "nodes", "-o", "name"])?;
-        ensure!(!nodes.contains("nobody"), "{nodes} {orphans}");
-        Ok(Some(()))
+        let nodes = kubectl(fleet.node("n1")?, &["get", "nodes", "-o", "name"])?;
+        Ok((!nodes.contains("nobody")).then_some(()))
     })?;
-    ensure!(shown, "it was not listed as an orphan first");
     all_ready(fleet, &FIVE_NODES)
 }
 

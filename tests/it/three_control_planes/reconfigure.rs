@@ -3,7 +3,7 @@
 use crate::support::expect::{
     all_ready, ask_api_server, ensure_cordoned, says_nothing_to_do, system_field,
 };
-use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, edit, three_machines};
+use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, edit, hosts, three_machines};
 use crate::support::steps::steps;
 use crate::support::traffic::{ANSWERED, SOME, without_failed_requests};
 use crate::support::updates::{API_SERVER, ARGUMENT, Processes};
@@ -12,6 +12,7 @@ use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::kubernetes::kubectl;
 use quorate_tests::product::load::{Access, Load, Writes};
 use quorate_tests::product::{Fleet, budget, virtual_ip};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -29,7 +30,7 @@ const API_GAP: Duration = Duration::from_secs(5);
 #[ignore = "runs in tests/run full"]
 fn reconfigure_and_reboot() -> Result<()> {
     let fleet = three_machines()?;
-    steps!(&fleet => audit_policy, kubelet_setting, kube_proxy_setting, containerd_setting, blocked_drain, drain_and_uncordon, reboot_required, reboot_all)
+    steps!(&fleet => audit_policy, kubelet_setting, kube_proxy_setting, containerd_setting, blocked_drain, drain_and_uncordon, reboot_required)
 }
 
 fn in_service(fleet: &Fleet) -> Result<()> {
@@ -217,26 +218,25 @@ fn drain_and_uncordon(fleet: &Fleet) -> Result<()> {
     in_service(fleet)
 }
 
+/// One of the two has the coordinator.
 fn reboot_required(fleet: &Fleet) -> Result<()> {
-    let n3 = fleet.node("n3")?;
-    n3.write(
-        "/run/reboot-required",
-        "*** System restart required ***\n",
-        0o644,
-    )?;
-    // The coordinator learns of the file from a later report of the agent.
-    n3.ok(["systemctl", "restart", "quorate-agent"])?;
-    eventually(SOON, "n3 to need a reboot", || {
-        let plan = fleet.json(&["node", "reboot", "--required", "--dry-run"])?;
-        ensure!(plan["nodes"] == serde_json::json!(["n3"]), "{plan}");
-        Ok(Some(()))
-    })?;
+    const REQUIRED: [&str; 2] = ["n1", "n3"];
+    for host in hosts(fleet, &REQUIRED)? {
+        let text = "*** System restart required ***\n";
+        host.write("/run/reboot-required", text, 0o644)?;
+        // The coordinator learns of the file from a later report of the agent.
+        host.ok(["systemctl", "restart", "quorate-agent"])?;
+    }
+    for (selection, expected) in [("--required", &REQUIRED[..]), ("--all", &MEMBERS)] {
+        eventually(SOON, &format!("{selection} to select {expected:?}"), || {
+            let plan = fleet.json(&["node", "reboot", selection, "--dry-run"])?;
+            let nodes: BTreeSet<String> = serde_json::from_value(plan["nodes"].clone())?;
+            ensure!(nodes.iter().eq(expected), "{plan}");
+            Ok(Some(()))
+        })?;
+    }
     in_service(fleet)?;
-    reboot(fleet, "--required", &["n3"])
-}
-
-fn reboot_all(fleet: &Fleet) -> Result<()> {
-    reboot(fleet, "--all", &MEMBERS)
+    reboot(fleet, &REQUIRED)
 }
 
 fn boot_ids(fleet: &Fleet) -> Result<Vec<String>> {
@@ -245,14 +245,14 @@ fn boot_ids(fleet: &Fleet) -> Result<Vec<String>> {
 }
 
 /// A lab host powers off when it reboots itself, so this boots it again, as its firmware would.
-fn reboot(fleet: &Fleet, selection: &str, expected: &[&str]) -> Result<()> {
+fn reboot(fleet: &Fleet, expected: &[&str]) -> Result<()> {
     let before = boot_ids(fleet)?;
     let writes = Arc::new(Writes::default());
     let access = Access::kubernetes(fleet.node("n1")?)?.recording(&writes);
     let load = Load::start(&fleet.lab, access, &[virtual_ip::api()])?;
     load.at_rate(10);
     let start = Instant::now();
-    fleet.quorate(&["node", "reboot", selection, "--yes", "--no-wait"])?;
+    fleet.quorate(&["node", "reboot", "--required", "--yes", "--no-wait"])?;
     let operation = fleet.newest_operation()?;
     for _ in expected {
         let off = || fleet.nodes.iter().find(|it| !it.running());

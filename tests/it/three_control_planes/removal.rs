@@ -13,7 +13,7 @@ use crate::support::nodes::{
 use crate::support::steps::steps;
 use crate::support::traffic::{ANSWERED, SOME, ensure_none_failed, start_load};
 use anyhow::{Result, ensure};
-use quorate_tests::lab::{each, eventually};
+use quorate_tests::lab::{Host, each, eventually};
 use quorate_tests::product::load::{DENSE, Load};
 use quorate_tests::product::{Fleet, etcd, kubernetes};
 use serde_json::json;
@@ -26,7 +26,7 @@ const STORAGE_OK: &str = "/run/storage-ok";
 #[ignore = "runs in tests/run full"]
 fn control_planes_and_workers_are_removed_and_replaced() -> Result<()> {
     let mut fleet = behind_load_balancers()?;
-    steps!(&mut fleet => remove_workers, remove_the_leader_and_join_it_again, replace_a_dead_control_plane, reinstall_in_place, replace_with_a_dead_join)
+    steps!(&mut fleet => remove_workers, remove_the_leader_and_join_it_again, replace_a_dead_control_plane, reinstall_in_place)
 }
 
 fn load(fleet: &Fleet) -> Result<Load> {
@@ -140,45 +140,38 @@ fn reinstall_in_place(fleet: &mut Fleet) -> Result<()> {
     wait_removed(fleet, "n1")?;
     reinstall(fleet, &["n1"])?;
     ensure!(fleet.node("n1")?.ip() == address, "it has another address");
+    dies_as_a_learner(fleet, fleet.node("n1")?)?;
     fleet.wait_operation(begun.trim(), FORM)?;
     finish(load)?;
     ensure_voters(fleet.node("n2")?, &["n1", "n2", "n4"])?;
     all_ready(fleet, &["n1", "n2", "n4"])
 }
 
-/// The new machine loses power while it is an etcd learner. With plain kubeadm, that learner would block every later join.
-fn replace_with_a_dead_join(fleet: &mut Fleet) -> Result<()> {
-    fleet.add(&["n5"])?;
-    let (n2, n5) = (fleet.node("n2")?, fleet.node("n5")?);
-    let address = n5.ip().to_string();
-    let replace = ["node", "replace", "n4", "n5", "--address", &address];
-    let operation = fleet.quorate(&[&replace[..], &["--yes", "--no-wait"]].concat())?;
-    let manifest = n5.disk().join("etc/kubernetes/manifests/etcd.yaml");
+/// The joining machine loses power and boots again. With plain kubeadm, its learner would block every later join.
+fn dies_as_a_learner(fleet: &Fleet, host: &Host) -> Result<()> {
+    let n2 = fleet.node("n2")?;
+    let manifest = host.disk().join("etc/kubernetes/manifests/etcd.yaml");
     let deadline = Instant::now() + FORM;
     // The kubelet starts etcd about a second after this file appears, and only a started learner can be promoted.
     while !manifest.exists() {
         ensure!(
             Instant::now() < deadline,
-            "n5 did not begin to join:\n{}",
+            "{host} did not begin to join:\n{}",
             fleet.journals()
         );
         std::thread::sleep(Duration::from_millis(10));
     }
-    n5.power_cut()?;
+    host.power_cut()?;
     let died = Instant::now();
     let learners = || anyhow::Ok(etcd::members(n2)?.iter().filter(|it| it.learner).count());
     ensure!(
         learners()? == 1,
-        "n5 is no learner: {:?}",
+        "{host} is no learner: {:?}",
         etcd::members(n2)
     );
     eventually(SOON, "the dead learner to be removed", || {
         Ok((learners()? == 0).then_some(()))
     })?;
     println!("the dead learner was removed after {:.0?}", died.elapsed());
-
-    n5.boot()?;
-    fleet.wait_operation(operation.trim(), FORM)?;
-    ensure_voters(n2, &["n1", "n2", "n5"])?;
-    all_ready(fleet, &["n1", "n2", "n5"])
+    host.boot()
 }

@@ -29,7 +29,7 @@ fn an_adopted_cluster_grows_is_upgraded_and_rolls_back() -> Result<()> {
     virtual_ip::add_artifacts(&fleet)?;
     plain_cluster_in_use(&fleet, &folder)?;
     adopt_and_apply(&fleet, "n1", &[])?;
-    steps!(&fleet => grow, faults::jump_is_refused, faults::checks_refuse, upgrade, edits_are_kept, bad_flag_is_rolled_back, remove_what_kubeadm_has_made)
+    steps!(&fleet => grow, faults::jump_is_refused, faults::checks_refuse, faults::flags_that_the_target_lacks, upgrade, edits_are_kept, bad_flag_is_rolled_back, remove_what_kubeadm_has_made)
 }
 
 fn grow(fleet: &Fleet) -> Result<()> {

@@ -2,6 +2,7 @@
 
 use crate::lab::{Host, Lab};
 use anyhow::{Context, Result};
+use std::net::SocketAddr;
 
 const CONFIG: &str = "/etc/haproxy/haproxy.cfg";
 const CERTIFICATE: &str = "/etc/haproxy/own.pem";
@@ -25,6 +26,8 @@ pub struct Listener<'a> {
     pub checks: bool,
     /// Whether HAProxy terminates TLS with its own certificate.
     pub terminates: bool,
+    /// Whether it listens and connects on IPv6 instead of IPv4.
+    pub ipv6: bool,
 }
 
 impl<'a> Listener<'a> {
@@ -36,6 +39,7 @@ impl<'a> Listener<'a> {
             members: members.to_vec(),
             checks: true,
             terminates: false,
+            ipv6: false,
         }
     }
 
@@ -44,7 +48,8 @@ impl<'a> Listener<'a> {
             true => format!(" ssl crt {CERTIFICATE} alpn h2,http/1.1"),
             false => String::new(),
         };
-        let mut text = format!("listen port-{0}\n    bind :{0}{tls}\n", self.port);
+        let any = if self.ipv6 { "[::]" } else { "" };
+        let mut text = format!("listen port-{0}\n    bind {any}:{0}{tls}\n", self.port);
         text.push_str("    balance roundrobin\n");
         let check = match self.checks {
             true => " check inter 500ms fall 2 rise 1",
@@ -55,8 +60,11 @@ impl<'a> Listener<'a> {
             false => "",
         };
         for member in &self.members {
-            let (name, ip, port) = (member.name(), member.ip(), self.member_port);
-            text.push_str(&format!("    server {name} {ip}:{port}{check}{again}\n"));
+            let at = match self.ipv6 {
+                true => SocketAddr::from((member.ip6(), self.member_port)),
+                false => SocketAddr::from((member.ip(), self.member_port)),
+            };
+            text.push_str(&format!("    server {member} {at}{check}{again}\n"));
         }
         text
     }

@@ -1,10 +1,12 @@
 //! An upgrade that is refused at first, and then runs while processes are killed and machines are away.
 
-use crate::support::expect::ask_api_server;
+use crate::support::expect::{ask_api_server, ensure_says};
 use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, edit, hosts};
 use crate::support::nodes::kill;
-use crate::support::traffic::{ensure_none_failed, start_load};
-use crate::support::updates::{API_SERVER, Processes, UPGRADED, ensure_release, kubelets};
+use crate::support::traffic::{ensure_none_failed, start_load, without_failed_requests};
+use crate::support::updates::{
+    API_SERVER, PROGRAMS, Processes, UPGRADED, ensure_release, kubelets,
+};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::kit;
 use quorate_tests::lab::Host;
@@ -60,8 +62,27 @@ pub fn checks_refuse(fleet: &Fleet) -> Result<()> {
         .map(drop)
 }
 
+/// Only the new programs know their feature gates. No request fails while the nodes import the images.
+pub fn flags_that_the_target_lacks(fleet: &Fleet) -> Result<()> {
+    const DEFAULTS: &str = "/etc/default/kubelet";
+    /// Kubernetes 1.31 has this feature gate, and 1.32 does not.
+    const GATE: &str = "PodHostIPs";
+    let (text, w1, before) = (fleet.applied()?, fleet.node("w1")?, Processes::of(fleet)?);
+    let first = "- name: audit-log-maxage";
+    let flag = format!("- {{name: feature-gates, value: {GATE}=true}}\n      {first}");
+    without_failed_requests(fleet, || {
+        let server = fleet.try_apply(&edit(&text, first, &flag)?, FORM)?;
+        ensure_says(&server, 1, &[GATE, "apiServer.extraArgs"])?;
+        let defaults = format!("KUBELET_EXTRA_ARGS=--feature-gates={GATE}=true\n");
+        w1.write(DEFAULTS, defaults, 0o644)?;
+        ensure_says(&fleet.try_apply(&text, FORM)?, 1, &[GATE, DEFAULTS])
+    })?;
+    w1.ok(["rm", DEFAULTS])?;
+    before.ensure_kept(fleet, &PROGRAMS)
+}
+
 /// The worker w2 is away. Each other fault comes when another control plane has just got the new API server's manifest. No request
-/// fails before the last one, although all nodes import their images meanwhile.
+/// fails before the last one.
 pub fn upgrade(fleet: &Fleet, text: &str, folder: &Path) -> Result<()> {
     let image = kit::image_name(folder, API_SERVER)?;
     fleet.stop_agent_and_cut_power(fleet.node("w2")?)?;
