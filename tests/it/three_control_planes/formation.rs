@@ -35,7 +35,7 @@ fn control_planes_form_on_ipv6_behind_an_external_load_balancer() -> Result<()> 
         ],
     )?;
     let at = |port| Target::ip6(&balancer, port);
-    let right = at(RIGHT).to_string();
+    let right = format!("'{}'", at(RIGHT));
     let file = kubernetes::file_external(&fleet, CLUSTER, &right, &MEMBERS, &[])?;
     form_despite_a_power_cut(&fleet, &with_ipv6(&fleet, &file)?)?;
     ensure_ipv6(&fleet)?;
