@@ -9,6 +9,9 @@ use std::time::{Duration, Instant};
 
 /// The default grace period of a pod. The actual value is unknown, because the kubelet is stopped.
 const GRACE: Duration = Duration::from_secs(30);
+/// How long an API server gets to finish its requests before a restart. The node serves nothing meanwhile, and the load balancers stopped
+/// sending it clients earlier.
+pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait after SIGKILL.
 const KILL_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(500);
@@ -71,6 +74,10 @@ pub async fn stop(context: &Context, stage: Stage) -> Result<(), Problem> {
         containers.len()
     ));
     signal(&containers, "SIGTERM").await;
+    if stage == Stage::ApiServer {
+        // A second signal ends the open watches, which would keep it running until it is killed.
+        signal(&wait(stage, DRAIN_TIMEOUT).await?, "SIGTERM").await;
+    }
     let left = wait(stage, GRACE.min(context.time_left())).await?;
     if left.is_empty() {
         return Ok(());

@@ -35,9 +35,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const PROCESS: &str = "kube-apiserver";
 /// The API server closes its port and then finishes the requests in flight. With open watches, it runs until the kubelet kills it after 30
 /// s, long after all other clients have left.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// A restart waits less, because the node serves nothing meanwhile and the load balancers stopped sending it clients earlier.
-const RESTART_DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+const REMOVAL_DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub async fn run(context: &Context, order: &StopServing) -> Done {
     ownership::require(context)?;
@@ -53,7 +51,7 @@ pub async fn run(context: &Context, order: &StopServing) -> Done {
     }
     context.say(format!("stopping kube-apiserver: {}", order.reason));
     close_api_server(context).await?;
-    wait_for_requests(context, DRAIN_TIMEOUT).await;
+    wait_for_requests(context, REMOVAL_DRAIN_TIMEOUT).await;
     Ok(Outcome::done())
 }
 
@@ -65,7 +63,7 @@ pub async fn close_api_server(context: &Context) -> Result<(), Problem> {
 
 /// Lets the requests of a closed API server complete, and waits until its container has exited.
 pub async fn end_api_server(context: &Context) -> Result<(), Problem> {
-    wait_for_requests(context, RESTART_DRAIN_TIMEOUT).await;
+    wait_for_requests(context, containers::DRAIN_TIMEOUT).await;
     // A second signal ends the open watches. They would delay the restart by 30 s, and the kubelet could lose its Lease meanwhile.
     containers::stop(context, Stage::ApiServer).await
 }
@@ -73,12 +71,7 @@ pub async fn end_api_server(context: &Context) -> Result<(), Problem> {
 /// The manifest stays and the kubelet stays enabled, so the API server returns when the kubelet starts.
 pub async fn kubelet_and_api_server(context: &Context) -> Result<(), Problem> {
     kubelet::stop().await?;
-    let stopping = containers::stop(context, Stage::ApiServer);
-    match tokio::time::timeout(RESTART_DRAIN_TIMEOUT, stopping).await {
-        Ok(stopped) => stopped,
-        // A second signal ends the open watches.
-        Err(_) => containers::stop(context, Stage::ApiServer).await,
-    }
+    containers::stop(context, Stage::ApiServer).await
 }
 
 /// Whether a recovery has set the controllers' manifests aside.
