@@ -227,11 +227,18 @@ pub fn examine(
     known: KnownAddress<'_>,
 ) -> Result<Examined, Vec<Problem>> {
     let parsed = file::parse(text).map_err(|error| {
+        // An IPv6 address with a port is a list to YAML.
+        let next = match error.contains("expected string scalar") {
+            true => "write a single value, in quotes if it begins with [ or {",
+            false => "correct the file",
+        };
         vec![
             Problem::new(Code::FileSyntax, "cannot parse the cluster file")
                 .at("cluster file")
                 .because(error)
-                .next("correct the file; the fields are described in `man quorate-cluster-file`"),
+                .next(format!(
+                    "{next}; the fields are described in `man quorate-cluster-file`"
+                )),
         ]
     })?;
     let mut resolver = Resolver {

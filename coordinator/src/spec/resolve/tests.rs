@@ -246,6 +246,12 @@ fn yaml_bombs_are_rejected() {
     }
 }
 
+#[test]
+fn an_ipv6_endpoint_is_told_to_use_quotes() {
+    let refused = resolve("endpoint: [fd00::1]:6443\n", &BTreeMap::new(), &|_| None);
+    assert!(refused.expect_err("refused")[0].next.contains("in quotes"));
+}
+
 /// Whether the text is safe in any configuration line or argument.
 fn is_plain(text: &str) -> bool {
     text.bytes()
