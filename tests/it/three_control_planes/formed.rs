@@ -20,7 +20,7 @@ use std::net::SocketAddr;
 #[ignore = "runs in tests/run full"]
 fn a_formed_cluster_is_as_its_file_says_and_stops_and_starts() -> Result<()> {
     let fleet = behind_load_balancers()?;
-    steps!(&fleet => nodes_are_as_the_file_says, ensure_no_leaks, kubeconfig_works, a_node_object_is_orphaned, drill_control_plane, drill_a_node_and_a_pod, the_orphan_is_deleted, stop_and_start)
+    steps!(&fleet => nodes_are_as_the_file_says, ensure_no_leaks, kubeconfig_works, drill_a_pod, a_node_object_is_orphaned, drill_control_plane, drill_a_node, the_orphan_is_deleted, stop_and_start)
 }
 
 fn nodes_are_as_the_file_says(fleet: &Fleet) -> Result<()> {
@@ -117,9 +117,13 @@ fn the_orphan_is_deleted(fleet: &Fleet) -> Result<()> {
     all_ready(fleet, &FIVE_NODES)
 }
 
-fn drill_a_node_and_a_pod(fleet: &Fleet) -> Result<()> {
+fn drill_a_node(fleet: &Fleet) -> Result<()> {
     let shown = run_drill(fleet, &["node", "w1", "--for", "20s"])?;
     ensure!(shown["away_ms"].as_u64() >= Some(16_000), "{shown}");
+    Ok(())
+}
+
+fn drill_a_pod(fleet: &Fleet) -> Result<()> {
     let n1 = fleet.node("n1")?;
     pods_settled(n1)?;
     let dns = system_field(
