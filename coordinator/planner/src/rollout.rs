@@ -15,7 +15,7 @@
 #[cfg(test)]
 mod tests;
 
-use crate::health::{self, balancers, reachable};
+use crate::health::{self, reachable};
 use crate::model::{
     Advance, BalancerFacts, Balancing, Capability, Decision, DesiredNode, Inputs, NodeName, Step,
     StepKind, WaitReason,
@@ -187,8 +187,7 @@ fn next_stage(
     stage.or_else(|| rollout.act(cx, node))
 }
 
-/// Makes the node wait. If it has left the load balancers, it stays out until it is needed: a node's state is unknown for a moment after
-/// each of its steps, so each change of the backends could otherwise undo the one before.
+/// Makes the node wait. If it has left the load balancers, it stays out until it is needed.
 fn hold(
     rollout: &impl Rollout,
     cx: Inputs<'_>,
@@ -196,11 +195,7 @@ fn hold(
     waits: Vec<WaitReason>,
 ) -> Decision {
     let mut decision = Decision::wait(waits);
-    if node.control_plane
-        && rollout.leaves_balancers(cx, node)
-        && balancers::has_left(cx, &node.name)
-        && outage::is_spared(cx, node)
-    {
+    if node.control_plane && rollout.leaves_balancers(cx, node) && outage::stays_out(cx, node) {
         decision.out_of_balancers.insert(node.name.clone());
         // Its connections end meanwhile.
         if cx.facts.out_of_balancers_since.contains_key(&node.name) {
@@ -230,7 +225,11 @@ pub fn wait_for_balancers(cx: Inputs<'_>, node: &DesiredNode, wanted: Backend) -
     };
     let outdated = |balancer: &&DesiredNode| {
         let known = cx.facts.node(&balancer.name);
-        (known.connected && known.balancer.known().is_none_or(differs))
+        // A change that is under way may undo what was reported.
+        let changes = cx
+            .facts
+            .is_running(StepKind::ConfigureBalancer, &balancer.name);
+        (known.connected && (changes || known.balancer.known().is_none_or(differs)))
             || known.may_reconnect(cx.now)
     };
     let others = cx
@@ -240,8 +239,11 @@ pub fn wait_for_balancers(cx: Inputs<'_>, node: &DesiredNode, wanted: Backend) -
     let proxy_differs = |other: &&DesiredNode| {
         let known = cx.facts.node(&other.name);
         let proxy = known.local_proxy.known();
-        known.connected
-            && proxy.is_none_or(|it| it.as_ref().is_some_and(|it| it.running && differs(it)))
+        let changes = cx
+            .facts
+            .is_running(StepKind::ConfigureLocalProxy, &other.name);
+        let differs = |it: &BalancerFacts| it.running && (changes || differs(it));
+        known.connected && proxy.is_none_or(|it| it.as_ref().is_some_and(differs))
     };
     let with_proxy = cx.desired.nodes.iter().filter(|it| it.name != node.name);
     let with_proxy = with_proxy.take_while(|_| cx.desired.node_local && node.control_plane);

@@ -105,7 +105,7 @@ impl Rollout for Removal {
     /// The node stays in the load balancers for as long as its replacement is awaited, or clients have no other API server.
     fn leaves_balancers(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
         removal::awaited_replacement(cx.facts, cx.desired, self, cx.now).is_none()
-            && outage::last_api_server(cx, node).is_none()
+            && (outage::last_api_server(cx, node).is_none() || outage::stays_out(cx, node))
     }
 
     fn needs_drain(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {

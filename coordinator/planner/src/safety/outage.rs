@@ -55,12 +55,16 @@ pub fn last_api_server(cx: Inputs<'_>, node: &DesiredNode) -> Option<WaitReason>
     not_serving(cx, peers.first().filter(|_| is_last)?)
 }
 
-/// Whether the other control planes can take the clients of one that has left the load balancers, as far as is known.
-pub fn is_spared(cx: Inputs<'_>, node: &DesiredNode) -> bool {
+/// Whether a control plane has left the load balancers and is not known to be needed there. A node's state is unknown for a moment after
+/// each of its steps, so each change of the backends could otherwise undo the one before.
+pub fn stays_out(cx: Inputs<'_>, node: &DesiredNode) -> bool {
     let mut peers = reachable::control_planes(cx.facts, cx.desired);
     peers.retain(|it| it.name != node.name);
     let is_down = |it: &&DesiredNode| health::serves(cx.facts, cx.desired, it) == Some(false);
-    !peers.is_empty() && !peers.iter().any(is_down) && other_disrupted(cx, node).is_none()
+    balancers::has_left(cx, &node.name)
+        && !peers.is_empty()
+        && !peers.iter().any(is_down)
+        && other_disrupted(cx, node).is_none()
 }
 
 fn other_disrupted<'a>(cx: Inputs<'a>, node: &DesiredNode) -> Option<&'a NodeName> {

@@ -75,6 +75,29 @@ fn the_last_api_server_stays_in_the_load_balancer_and_is_not_stopped() {
 }
 
 #[test]
+fn a_node_returns_to_the_load_balancer_only_if_the_others_are_known_to_be_down() {
+    let (mut facts, desired) = cluster(Distribution::Kubeadm, &["n1", "n2"]);
+    for (ready, out) in [
+        (Observed::Unknown, &["n3"][..]),
+        (Observed::Known(false), &[]),
+    ] {
+        for other in ["n1", "n2"] {
+            node_mut(&mut facts, other).api_ready = ready.clone();
+        }
+        assert_eq!(decide(&facts, &desired, NOW).out_of_balancers, names(out));
+    }
+}
+
+#[test]
+fn a_node_is_not_stopped_while_a_load_balancer_changes() {
+    let (mut facts, mut desired) = cluster(Distribution::Kubeadm, &["n1", "n2"]);
+    removal_mut(&mut desired).drained = true;
+    assert_eq!(steps(&facts, &desired), [StepKind::StopServing]);
+    facts.running = vec![running("n8", StepKind::ConfigureBalancer)].into();
+    assert_eq!(steps(&facts, &desired), []);
+}
+
+#[test]
 fn first_out_of_the_load_balancer_then_drained_then_stopped_then_removed() {
     let (mut facts, mut desired) = cluster(Distribution::Kubeadm, &["n1", "n2", "n3"]);
     let round = round::next(&facts, &desired, NOW);
