@@ -20,6 +20,19 @@ pub fn next(cx: Inputs<'_>) -> Decision {
     rollout::next(&Follow, cx)
 }
 
+/// Like [`next`], but an API server that serves keeps running while the operation has taken another control plane out of the load balancers.
+pub fn next_beside(cx: Inputs<'_>, operation: &Decision) -> Decision {
+    let is_out = |it: &&DesiredNode| operation.out_of_balancers.contains(&it.name);
+    let yields = |node: &&DesiredNode| {
+        let mut out = cx.desired.control_planes().filter(is_out);
+        !Follow.is_broken(cx, node) && out.any(|it| it.name != node.name)
+    };
+    match due(cx).first().is_some_and(yields) {
+        true => Decision::default(),
+        false => next(cx),
+    }
+}
+
 /// The control planes that are to be restarted now. Those that are restarting or down come first.
 pub fn due(cx: Inputs<'_>) -> Vec<&DesiredNode> {
     let Inputs {

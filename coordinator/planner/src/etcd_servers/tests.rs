@@ -132,6 +132,19 @@ fn the_last_api_server_waits_for_an_unreachable_one() {
 }
 
 #[test]
+fn a_restart_waits_while_the_operation_has_another_control_plane_out() {
+    let (facts, desired) = using(&[1, 2]);
+    for (out, waits) in [("n5", true), ("n4", false), ("n3", false)] {
+        let operation = Decision {
+            out_of_balancers: names(&[out]),
+            ..Decision::default()
+        };
+        let decision = next_beside(inputs(&facts, &desired, NOW), &operation);
+        assert_eq!(decision.out_of_balancers.is_empty(), waits, "{out}");
+    }
+}
+
+#[test]
 fn an_api_server_that_is_down_goes_first() {
     let (mut facts, desired) = using(&[1, 2]);
     node_mut(&mut facts, "n5").api_ready = Observed::Known(false);
