@@ -20,7 +20,7 @@ use std::net::SocketAddr;
 #[ignore = "runs in tests/run full"]
 fn a_formed_cluster_is_as_its_file_says_and_stops_and_starts() -> Result<()> {
     let fleet = behind_load_balancers()?;
-    steps!(&fleet => nodes_are_as_the_file_says, ensure_no_leaks, kubeconfig_works, drill_a_pod, a_node_object_is_orphaned, drill_control_plane, drill_a_node, the_orphan_is_deleted, stop_and_start)
+    steps!(&fleet => nodes_are_as_the_file_says, ensure_no_leaks, kubeconfig_works, drill_control_plane, drill_a_pod, a_node_object_is_orphaned, drill_a_node, the_orphan_is_deleted, stop_and_start)
 }
 
 fn nodes_are_as_the_file_says(fleet: &Fleet) -> Result<()> {
@@ -95,7 +95,7 @@ fn kubeconfig_works(fleet: &Fleet) -> Result<()> {
         .map(drop)
 }
 
-/// No kubelet ever updates it. Its minute passes during the drills.
+/// No kubelet ever updates it. Its minute passes during the next drill.
 fn a_node_object_is_orphaned(fleet: &Fleet) -> Result<()> {
     fleet.apply(&(fleet.applied()? + "orphans: {after: 60s}\n"), FORM)?;
     let n1 = fleet.node("n1")?;
