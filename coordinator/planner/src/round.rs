@@ -80,7 +80,7 @@ fn with_controllers(
         desired,
         now,
     } = cx;
-    let following = etcd_servers::next_beside(cx, &decision);
+    let following = etcd_servers::next_beside(cx, decision);
     let mut steps = controllers::steps(
         cx,
         &(&decision.out_of_balancers | &following.out_of_balancers),
