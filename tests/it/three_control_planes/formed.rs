@@ -146,7 +146,10 @@ fn stop_and_start(fleet: &Fleet) -> Result<()> {
     fleet.wait_none_lost()?;
     fleet.wait_health(CLUSTER, "stopped", SOON)?;
     for node in hosts(fleet, &FIVE_NODES)? {
-        let runs = node.run(["pidof", "kubelet", "etcd", "kube-apiserver", "kube-proxy"])?;
+        // A kubelet process would prove nothing, because a starting agent asks the program for its version.
+        let kubelet = node.run(["systemctl", "is-active", "kubelet"])?.stdout;
+        ensure!(kubelet.trim() == "inactive", "{node}: {kubelet}");
+        let runs = node.run(["pidof", "etcd", "kube-apiserver", "kube-proxy"])?;
         ensure!(!runs.success(), "{node}: {runs:?}");
     }
     ensure_says(
