@@ -28,7 +28,11 @@ pub fn evidence(goal: &Goal, cluster: &Cluster, world: &World) -> BTreeSet<Strin
         nodes.iter().map(line).collect()
     };
     if let Goal::Reboot(nodes) = goal {
-        of(nodes, |it| format!("boot {}", it.boots))
+        // The coordinator may not know yet that a node has just booted, and then takes that boot for the reboot.
+        let now = world.now_ms();
+        let mut nodes = nodes.clone();
+        nodes.retain(|name| world.machine(name, |it| now >= it.excused_until));
+        of(&nodes, |it| format!("boot {}", it.boots))
     } else if let Goal::Drill(_, node) = goal {
         of(std::slice::from_ref(node), |it| {
             format!("drill {:?}", it.drill)
@@ -132,10 +136,13 @@ fn api_is_whole(cluster: &Cluster, state: &State) -> Verdict {
             state.model.api_ready(name),
             "the API server of {name} does not serve"
         );
-        let used = &state.model.nodes[name].kubeadm.etcd_servers;
-        let follows =
-            cluster.topology == Topology::Stacked || urls == BTreeSet::from_iter(used.clone());
-        require!(follows, "the API server of {name} uses {used:?}");
+        // An order that has failed between the manifest and the marker is repeated.
+        let machine = &state.model.nodes[name];
+        for used in [&machine.kubeadm.etcd_servers, &machine.markers.etcd_servers] {
+            let follows =
+                cluster.topology == Topology::Stacked || urls == BTreeSet::from_iter(used.clone());
+            require!(follows, "the API server of {name} uses {used:?}");
+        }
     }
     for name in &cluster.nodes {
         let machine = &state.model.nodes[name];
