@@ -3,8 +3,8 @@
 use crate::controllers::external_etcd;
 use crate::controllers::nodes::{Gate, preflight_gate};
 use crate::model::{
-    Capability, ChangeKind, DesiredNode, DesiredState, Facts, Inputs, MembershipDecision, NodeName,
-    Phase, StepKind, Time, WaitReason,
+    BalancerFacts, Capability, ChangeKind, DesiredNode, DesiredState, Facts, Inputs,
+    MembershipDecision, NodeName, Phase, StepKind, Time, WaitReason,
 };
 use crate::{etcd_servers, health};
 use serde::{Deserialize, Serialize};
@@ -98,6 +98,12 @@ fn of_node(
         return Progress::new(Phase::Stopped, "");
     }
     if health::joined(facts, node) && !facts.dirty.contains(name) {
+        let is_empty = |it: &BalancerFacts| it.members.is_empty() && !it.retired;
+        if facts.verify_balancer && node.balancer && known.balancer.known().is_some_and(is_empty) {
+            let mut blocked = Progress::waiting("waiting for a backend");
+            blocked.transient = false;
+            return blocked;
+        }
         return Progress::new(Phase::Ready, "");
     }
     if gate == Gate::Closed {

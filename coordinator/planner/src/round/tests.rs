@@ -116,6 +116,19 @@ fn a_failed_load_balancer_ends_the_apply_that_a_worker_waits_in() {
 }
 
 #[test]
+fn an_apply_waits_for_the_first_backend() {
+    let (mut facts, mut desired) = (healthy(1), kubeadm(1));
+    desired.balancing = Balancing::Managed;
+    desired.nodes.push(balancer(8));
+    facts.verify_balancer = true;
+    node_mut(&mut facts, "n1").api_ready = Observed::Known(false);
+    for (backends, outcome) in [(&[][..], Outcome::Working), (&["n1"], Outcome::Settled)] {
+        facts.nodes.insert(name("n8"), balancer_node(backends));
+        assert_eq!(round::next(&facts, &desired, NOW).outcome, outcome);
+    }
+}
+
+#[test]
 fn a_join_goes_step_by_step() {
     let next = |member, started| {
         let (facts, desired) = joining(member, started);
