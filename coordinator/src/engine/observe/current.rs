@@ -54,6 +54,7 @@ pub fn facts_from(
         findings: &BTreeMap::new(),
         fresh_ms: FRESH_AT_REST_MS,
         workers_fresh_ms: FRESH_AT_REST_MS,
+        silent_ms: FRESH_AT_REST_MS,
         past: &PastOrders::default(),
         verify_balancer: false,
         started_ms: shared.started_ms,

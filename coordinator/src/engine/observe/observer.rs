@@ -105,6 +105,8 @@ impl Observer {
                 FRESH_AT_REST_MS
             },
             workers_fresh_ms: pace::fresh_ms(pace::worker_ms(&durable.desired, at_work)),
+            // Controllers take nodes down at rest too, and must not count on a peer that has died since its last report.
+            silent_ms: FRESH_AT_WORK_MS,
             past: &self.past,
             verify_balancer: durable.operation.as_ref().is_some_and(is_apply),
             started_ms: shared.started_ms,

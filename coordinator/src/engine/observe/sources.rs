@@ -21,6 +21,8 @@ pub struct Sources<'a> {
     pub fresh_ms: u64,
     /// Like `fresh_ms`, for nodes that are only workers. They report less often in large clusters.
     pub workers_fresh_ms: u64,
+    /// Nothing is known of a member or load balancer that has been silent for longer, however recent its report is.
+    pub silent_ms: u64,
     pub past: &'a PastOrders,
     /// Whether the running operation must verify an external load balancer.
     pub verify_balancer: bool,
@@ -73,11 +75,11 @@ impl OrderEnd {
 
 pub fn is_fresh(sources: &Sources<'_>, agent: &AgentState, at_ms: u64) -> bool {
     let node = sources.desired.nodes.first(&agent.name);
-    let fresh_ms = match node.is_none_or(pace::is_watched) {
-        true => sources.fresh_ms,
-        false => sources.workers_fresh_ms,
-    };
-    sources.now.0.saturating_sub(at_ms) <= fresh_ms
+    let age = |ms: u64| sources.now.0.saturating_sub(ms);
+    match node.is_none_or(pace::is_watched) {
+        true => age(at_ms) <= sources.fresh_ms && age(agent.last_seen_ms) <= sources.silent_ms,
+        false => age(at_ms) <= sources.workers_fresh_ms,
+    }
 }
 
 pub fn fresh_report<'a>(sources: &Sources<'_>, agent: &'a AgentState) -> Option<&'a NodeReport> {
