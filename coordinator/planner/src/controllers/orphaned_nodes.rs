@@ -26,7 +26,7 @@ pub fn objects<'a>(
         .collect()
 }
 
-/// Deletes the orphaned Node objects that are due, and those left by a failed join.
+/// Deletes the orphaned Node objects that are due.
 pub fn steps(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<Step> {
     let due = objects(facts, desired, now)
         .into_iter()
@@ -35,11 +35,8 @@ pub fn steps(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<Step> {
         !facts.is_running(StepKind::DeleteNode, name)
             && facts.backoff(StepKind::DeleteNode, name, now).is_none()
     };
-    // Up to Kubernetes 1.32 a joiner's kubelet uses the endpoint, and so registers before its etcd member is added.
-    let failed_join = |name: &&NodeName| facts.failure(StepKind::AddMember, name).is_some();
     let names: Vec<&NodeName> = due
         .map(|(name, _)| name)
-        .chain(facts.dirty_objects.iter().filter(failed_join))
         .filter(|name| startable(name))
         .take(MAX_ORDERS_PER_NODE)
         .collect();
@@ -53,7 +50,7 @@ pub fn steps(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<Step> {
     let step = |name: &NodeName| Step::DeleteNode {
         node: name.clone(),
         via: via.clone(),
-        only_if_unused: !facts.dirty_objects.contains(name),
+        only_if_unused: true,
     };
     names.into_iter().map(step).collect()
 }

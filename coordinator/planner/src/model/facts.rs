@@ -24,8 +24,6 @@ pub struct Facts {
     pub membership_lock: Option<MembershipChange>,
     /// Nodes that may hold stale state of this cluster. If they do, they are reset before any other step.
     pub dirty: BTreeSet<NodeName>,
-    /// The dirty nodes that have a Node object.
-    pub dirty_objects: BTreeSet<NodeName>,
     /// The nodes of an adopted cluster whose agents have yet to record that. They are in service, whatever their markers say.
     pub unadopted: BTreeSet<NodeName>,
     pub running: IndexedVec<RunningStep>,

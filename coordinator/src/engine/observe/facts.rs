@@ -75,7 +75,6 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
             .collect(),
         storage: sources.storage.clone(),
         fencing_armed: isolation::armed(sources.record, sources.desired),
-        dirty_objects: orphans::dirty_objects(sources),
         orphaned_nodes: orphans::observe(sources, tracker),
         dns: dns(sources),
         config_changed: (sources.record.uploaded_documents.as_ref())

@@ -1,10 +1,10 @@
-//! Finds Node objects that belong to no node of the cluster file, or to a node that must be reset.
+//! Finds Node objects that belong to no node of the cluster file.
 
 use super::sources::{Sources, fresh_report};
 use super::tracker::Tracker;
 use quorate_planner::model::{NodeName, OrphanedNode};
 use quorate_proto::v1::KubeNode;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// Uses the newest list of Node objects. Returns nothing while no control plane lists them.
 pub fn observe(sources: &Sources<'_>, tracker: &mut Tracker) -> BTreeMap<NodeName, OrphanedNode> {
@@ -24,14 +24,6 @@ pub fn observe(sources: &Sources<'_>, tracker: &mut Tracker) -> BTreeMap<NodeNam
     };
     tracker.orphans = list.iter().filter(is_orphan).map(orphan).collect();
     tracker.orphans.clone()
-}
-
-/// Nodes that are to be reset, and have a Node object.
-pub fn dirty_objects(sources: &Sources<'_>) -> BTreeSet<NodeName> {
-    let list = node_objects(sources).unwrap_or_default();
-    let names = list.iter().map(|it| &it.name);
-    let dirty = names.filter(|it| sources.record.dirty.contains(*it));
-    dirty.cloned().map(NodeName).collect()
 }
 
 /// The newest list of Node objects that a control plane has reported.

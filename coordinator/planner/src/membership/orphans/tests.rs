@@ -299,17 +299,3 @@ fn only_an_old_unused_node_object_is_deleted() {
         assert_eq!(steps(&facts, &desired, NOW), [], "no API server answers");
     }
 }
-
-#[test]
-fn a_dead_join_leaves_no_node_object() {
-    let (mut facts, desired) = (healthy(2), kubeadm(3));
-    facts.dirty_objects.insert(name("n3"));
-    assert_eq!(steps(&facts, &desired, NOW), [], "reset for another reason");
-    fail(&mut facts, "n3", StepKind::AddMember, 1);
-    let deletion = Step::DeleteNode {
-        node: name("n3"),
-        via: name("n1"),
-        only_if_unused: false,
-    };
-    assert_eq!(steps(&facts, &desired, NOW), [deletion]);
-}
