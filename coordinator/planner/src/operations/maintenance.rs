@@ -188,8 +188,8 @@ impl Rollout for NodeMaintenance {
             return Some(Decision::wait([WaitReason::StepRunning(node.name.clone())]));
         }
         let stage = self.node(&node.name)?.stage;
-        let is_cordoned =
-            is_drained_for_reboot(cx.desired, node) && (Drained..Uncordoned).contains(&stage);
+        // A drain that has failed may have left its cordon, and no other is lifted.
+        let is_cordoned = is_drained_for_reboot(cx.desired, node) && stage < Uncordoned;
         listed().or_else(|| {
             let uncordon = |via| {
                 attempt(
