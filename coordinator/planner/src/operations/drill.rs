@@ -11,10 +11,10 @@
 mod tests;
 
 use super::{Operation, Planned};
-use crate::health;
+use crate::health::{self, balancers, reachable};
 use crate::model::{
-    Advance, Balancing, Capability, Decision, DesiredNode, DesiredState, Drill, DrillTarget, Facts,
-    Inputs, NodeName, Outcome, Step, StepKind, VirtualIpState, WaitReason,
+    Advance, BalancerFacts, Balancing, Capability, Decision, DesiredNode, DesiredState, Drill,
+    DrillTarget, Facts, Inputs, NodeName, Outcome, Step, StepKind, VirtualIpState, WaitReason,
 };
 use crate::safety::{self, storage};
 
@@ -111,6 +111,11 @@ pub fn blockers(facts: &Facts, desired: &DesiredState, drill: &Drill) -> Vec<Wai
     }
     blockers.extend(safety::problems(members));
     blockers.extend(unready_api_servers(facts, desired));
+    blockers.extend(outdated_balancer(Inputs {
+        facts,
+        desired,
+        now: drill.since,
+    }));
     if !drill.accept_downtime {
         blockers.extend(downtime(facts, desired, drill, node));
     }
@@ -140,6 +145,18 @@ fn unready_api_servers(facts: &Facts, desired: &DesiredState) -> Vec<WaitReason>
     silent
         .map(|it| WaitReason::ApiNotReady(it.name.clone()))
         .collect()
+}
+
+/// The first load balancer or local proxy that lacks a control plane, or is being changed. Controllers take one out between operations
+/// too, to restart it for its external etcd.
+fn outdated_balancer(cx: Inputs<'_>) -> Option<WaitReason> {
+    let kinds = [StepKind::ConfigureBalancer, StepKind::ConfigureLocalProxy];
+    let changing = cx.facts.running.iter().find(|it| kinds.contains(&it.kind));
+    let serving = reachable::control_planes(cx.facts, cx.desired);
+    let lacks = |it: &BalancerFacts| serving.iter().any(|node| !it.members.contains(&node.name));
+    let lacking = balancers::forwarding(cx).find(|(_, it)| lacks(it));
+    let node = changing.map(|it| &it.subject).or(lacking.map(|it| it.0))?;
+    Some(WaitReason::BalancerOutdated(node.clone()))
 }
 
 /// Whether clients would have no way to reach the cluster during the drill.

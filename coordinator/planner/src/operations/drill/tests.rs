@@ -28,6 +28,7 @@ fn cluster() -> (Facts, DesiredState) {
         let mut known = prepared_node();
         known.balancer = Observed::Known(BalancerFacts {
             running: true,
+            members: names(&["n1", "n2", "n3"]),
             up: [name("n1")].into(),
             ..BalancerFacts::default()
         });
@@ -67,6 +68,9 @@ fn each_rule_blocks_a_drill() {
         alarm: "NOSPACE on n3".into(),
     };
     let dropped: Edit = |_, i| i.nodes.retain(|it| it.name != name("n1"));
+    let lacking: Edit = |f, _| known_mut(&mut node_mut(f, "n8").balancer).members = names(&["n1"]);
+    let changing: Edit = |f, _| f.running = vec![running("n8", StepKind::ConfigureBalancer)].into();
+    let outdated = || WaitReason::BalancerOutdated(name("n8"));
     let table: Vec<(Edit, DrillTarget, &str, Vec<WaitReason>)> = vec![
         (|_, _| {}, ControlPlane, "n1", vec![]),
         (|_, _| {}, LoadBalancer, "n7", vec![]),
@@ -82,6 +86,8 @@ fn each_rule_blocks_a_drill() {
         (unlisted, ControlPlane, "n1", vec![MemberListUnknown]),
         (away, ControlPlane, "n1", vec![Offline(name("n1"))]),
         (full, ControlPlane, "n1", vec![alarm]),
+        (lacking, ControlPlane, "n1", vec![outdated()]),
+        (changing, ControlPlane, "n1", vec![outdated()]),
         (own, LoadBalancer, "n7", vec![endpoint("n7")]),
         (own, Node, "n7", vec![endpoint("n7")]),
         (own, Network, "n7", vec![endpoint("n7")]),
