@@ -46,9 +46,16 @@ pub struct ApiServer {
     pub failed_ms: u64,
     /// An order keeps it down, not a fault.
     pub taken_down: bool,
+    /// Its machine is lost permanently.
+    pub gone: bool,
 }
 
 impl ApiServer {
+    /// One that has just recovered may still be known as down.
+    fn is_known_to_serve(&self, order: &Order) -> bool {
+        self.serves && self.failed_ms + NOT_YET_KNOWN_MS < decided_ms(order)
+    }
+
     /// Whether the coordinator could count on this server when it decided on the order.
     fn could_take_over(&self, order: &Order) -> bool {
         !self.taken_down && self.served_ms + NOT_YET_KNOWN_MS >= decided_ms(order)
@@ -337,14 +344,12 @@ impl Checks {
         }
     }
 
-    /// An order stops an API server that serves only if another one takes over. The only control plane has no choice, and one that has
-    /// just recovered may still be known as down.
+    /// An order stops an API server that serves only if another one takes over. The only control plane has no choice.
     pub fn api_server_stops(&mut self, order: &Order, node: &str, servers: &[ApiServer]) {
         let (own, others): (Vec<_>, Vec<_>) = servers.iter().partition(|it| it.name == node);
-        let is_last = !others.is_empty() && !others.iter().any(|it| it.could_take_over(order));
-        let serves =
-            |it: &&ApiServer| it.serves && it.failed_ms + NOT_YET_KNOWN_MS < decided_ms(order);
-        if is_last && own.iter().any(serves) {
+        let is_last =
+            others.iter().any(|it| !it.gone) && !others.iter().any(|it| it.could_take_over(order));
+        if is_last && own.iter().any(|it| it.is_known_to_serve(order)) {
             self.violated(format!("the last API server, on {node}, is taken down"));
         }
     }
@@ -358,8 +363,8 @@ impl Checks {
         servers: &[ApiServer],
     ) {
         let is_in = |list: &[&str], it: &ApiServer| list.contains(&it.name.as_str());
-        let dropped =
-            (servers.iter()).find(|it| it.serves && is_in(before, it) && !is_in(after, it));
+        let dropped = (servers.iter())
+            .find(|it| it.is_known_to_serve(order) && is_in(before, it) && !is_in(after, it));
         let keeps_one = (servers.iter()).any(|it| is_in(after, it) && it.could_take_over(order));
         if let Some(ApiServer { name, .. }) = dropped.filter(|_| !keeps_one) {
             self.violated(format!(

@@ -162,13 +162,13 @@ impl State {
         cluster.voters().map(voter).collect()
     }
 
-    /// The true state of the API servers that serve, and of those on the other control planes that have joined and still exist.
+    /// The true state of the API servers that serve, and of those on the other control planes that have joined.
     pub fn api_servers(&mut self) -> Vec<ApiServer> {
         let (model, mut servers) = (&self.model, Vec::new());
         for machine in model.nodes.values() {
             let has_pod = (machine.kubeadm.static_pods).contains_key(&StaticPod::ApiServer);
             let serves = has_pod && model.api_ready(&machine.name);
-            if serves || (has_pod && !machine.markers.finished.is_empty() && !machine.gone) {
+            if serves || (has_pod && !machine.markers.finished.is_empty()) {
                 let taken_down = !machine.kubeadm.runs(StaticPod::ApiServer);
                 let last = |holds, before| if holds { model.now_ms } else { before };
                 let has_failed = !serves && !taken_down;
@@ -178,6 +178,7 @@ impl State {
                     served_ms: last(serves, machine.served_ms),
                     failed_ms: last(has_failed, machine.failed_ms),
                     taken_down,
+                    gone: machine.gone,
                 });
             }
         }
