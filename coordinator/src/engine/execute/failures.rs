@@ -14,8 +14,8 @@ use quorate_proto::v1::{Code, OrderResult, Problem};
 const LOST_AFTER_DEADLINE_MS: u64 = 60_000;
 /// A node that is being updated blocks the others. This is longer than a busy agent's silence, and shorter than an order's timeout.
 const LONG_SILENCE_MS: u64 = 30_000;
-/// The usual cause, a full disk or a broken archive, does not go away quickly.
-const IMPORT_RETRY_MS: u64 = 300_000;
+/// The pause before work between operations is tried again. The usual causes, such as a full disk, do not go away quickly.
+const RETRY_AT_REST_MS: u64 = 300_000;
 
 pub fn failed(cx: &mut LoopState, view: &StoredView, pending: &OrderRecord, result: &OrderResult) {
     let problem = result
@@ -62,7 +62,17 @@ pub fn failed(cx: &mut LoopState, view: &StoredView, pending: &OrderRecord, resu
 fn keep_importing(failure: &mut StepFailure, pending: &OrderRecord, now: Time) {
     if pending.step == StepKind::Install && pending.order.operation.is_empty() {
         (failure.attempts, failure.permanent) = (1, false);
-        failure.retry_at = now.plus(IMPORT_RETRY_MS);
+        failure.retry_at = now.plus(RETRY_AT_REST_MS);
+    }
+}
+
+/// An API server that could not be pointed to its external etcd is tried again after a pause, because no operation may follow.
+pub fn retry_at_rest(cx: &mut LoopState, view: &StoredView) {
+    let is_due = |it: &StepFailure| {
+        it.kind == StepKind::SetEtcdServers && view.now.since(it.retry_at) >= RETRY_AT_REST_MS
+    };
+    if view.operation.is_none() {
+        cx.failures.retain(|it| !is_due(it));
     }
 }
 

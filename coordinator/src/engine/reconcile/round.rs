@@ -68,6 +68,7 @@ impl Reconciler {
                 continue;
             }
             cx.pacer.set_pace(&cx.shared, &view);
+            failures::retry_at_rest(cx, &view);
             failures::expire_lost_orders(cx, &mut view).await?;
             let started = Instant::now();
             let round = (cx.shared.decide)(&view.facts, &view.desired, view.now);
