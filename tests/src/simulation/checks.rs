@@ -44,6 +44,8 @@ pub struct ApiServer {
     pub served_ms: u64,
     /// When a fault last kept it from serving.
     pub failed_ms: u64,
+    /// When it last did not serve, for any reason.
+    pub down_ms: u64,
     /// An order keeps it down, not a fault.
     pub taken_down: bool,
     /// Its machine is lost permanently.
@@ -51,9 +53,10 @@ pub struct ApiServer {
 }
 
 impl ApiServer {
-    /// One that has just recovered may still be known as down.
+    /// Whether it has served since the order was decided on. One that had just recovered from a fault may have been known as down.
     fn is_known_to_serve(&self, order: &Order) -> bool {
-        self.serves && self.failed_ms + NOT_YET_KNOWN_MS < decided_ms(order)
+        let decided_ms = decided_ms(order);
+        self.serves && self.down_ms < decided_ms && self.failed_ms + NOT_YET_KNOWN_MS < decided_ms
     }
 
     /// Whether the coordinator could count on this server when it decided on the order.

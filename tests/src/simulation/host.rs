@@ -54,6 +54,8 @@ pub struct Host {
     pub served_ms: u64,
     /// When a fault last kept its API server from serving.
     pub failed_ms: u64,
+    /// When its API server last did not serve, for any reason.
+    pub down_ms: u64,
     /// The end of the grace period after the last fault.
     pub excused_until: u64,
     /// The node was a voter and has lost its disk, so it does not come back by itself.

@@ -177,6 +177,7 @@ impl State {
                     serves,
                     served_ms: last(serves, machine.served_ms),
                     failed_ms: last(has_failed, machine.failed_ms),
+                    down_ms: last(!serves, machine.down_ms),
                     taken_down,
                     gone: machine.gone,
                 });
@@ -185,6 +186,7 @@ impl State {
         for server in &servers {
             if let Some(machine) = self.model.nodes.get_mut(&server.name) {
                 (machine.served_ms, machine.failed_ms) = (server.served_ms, server.failed_ms);
+                machine.down_ms = server.down_ms;
             }
         }
         servers
