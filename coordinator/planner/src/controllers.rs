@@ -21,7 +21,7 @@ use std::collections::BTreeSet;
 pub fn steps(cx: Inputs<'_>, out_of_balancers: &BTreeSet<NodeName>) -> Vec<Step> {
     let Inputs { facts, desired, .. } = cx;
     let mut steps = nodes::steps(cx, out_of_balancers);
-    steps.extend(objects::steps(facts, desired));
+    steps.extend(objects::steps(cx));
     steps.extend(balancer::verification(facts, desired));
     steps.extend(virtual_ip::verification(facts, desired));
     steps.retain(|step| {

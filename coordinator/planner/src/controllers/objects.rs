@@ -2,9 +2,13 @@
 
 use super::images;
 use crate::health::{api_control_plane, joined, serves};
-use crate::model::{Capability, DesiredNode, DesiredState, Facts, Markers, NodeName, Step};
+use crate::model::{
+    Capability, DesiredNode, DesiredState, Facts, Inputs, Markers, NodeName, Step, StepKind,
+    UNREACHABLE_AFTER_MS,
+};
 
-pub fn steps(facts: &Facts, desired: &DesiredState) -> Vec<Step> {
+pub fn steps(cx: Inputs<'_>) -> Vec<Step> {
+    let Inputs { facts, desired, .. } = cx;
     let mut steps = Vec::new();
     if !desired.has_kubernetes() {
         return steps;
@@ -42,6 +46,7 @@ pub fn steps(facts: &Facts, desired: &DesiredState) -> Vec<Step> {
             .values()
             .any(|it| it.is_marked(|markers| &markers.manifests == wanted))
         && !images::are_pending(facts, desired)
+        && !is_applying_manifests(cx)
     {
         steps.push(Step::ApplyManifests { via: via.clone() });
     }
@@ -59,6 +64,17 @@ pub fn steps(facts: &Facts, desired: &DesiredState) -> Vec<Step> {
         steps.extend(configure_node(facts, desired, node, &markers, &via));
     }
     steps
+}
+
+/// A busy API server may be unready for a moment, and Helm fails when a second control plane begins the same release.
+fn is_applying_manifests(cx: Inputs<'_>) -> bool {
+    cx.facts.running.iter().any(|run| {
+        run.kind == StepKind::ApplyManifests
+            && !cx
+                .facts
+                .node(&run.on)
+                .is_silent(UNREACHABLE_AFTER_MS, cx.now)
+    })
 }
 
 /// The step also runs on every control plane with an outdated marker, which would otherwise count as done if that value were desired

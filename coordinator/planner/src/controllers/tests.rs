@@ -240,3 +240,20 @@ fn nothing_is_installed_while_a_node_may_reconnect() {
     found.push("Port-2379: in use".into());
     assert_eq!(gate(&facts, 0), Gate::Closed);
 }
+
+#[test]
+fn add_ons_move_to_another_control_plane_only_once_the_first_is_unreachable() {
+    let (mut facts, mut desired) = (healthy(3), kubeadm(3));
+    desired.manifests = Some(Digest("add-ons".into()));
+    facts.running = vec![running("n1", StepKind::ApplyManifests)].into();
+    node_mut(&mut facts, "n1").api_ready = Observed::Known(false);
+    assert_eq!(controller_steps(&facts, &desired, NOW), []);
+
+    let n1 = node_mut(&mut facts, "n1");
+    (n1.connected, n1.last_seen) = (false, ago(UNREACHABLE_AFTER_MS + 1));
+    let via = name("n2");
+    assert_eq!(
+        controller_steps(&facts, &desired, NOW),
+        [Step::ApplyManifests { via }]
+    );
+}
