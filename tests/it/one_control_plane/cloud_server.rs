@@ -23,7 +23,8 @@ const HIDE_SWAP: &str = "head -n1 /proc/swaps >/run/no-swap; mount --bind /run/n
 #[test]
 #[ignore = "runs in tests/run full"]
 fn joins_by_cloud_init_and_reboots_with_swap_in_fstab() -> Result<()> {
-    let fleet = Fleet::on_first_node(Lab::open_beside()?, &["n1"])?;
+    // Emulation needs a whole core.
+    let fleet = Fleet::on_first_node(Lab::open()?, &["n1"])?;
     let n1 = fleet.node("n1")?;
     form(&fleet, n1)?;
 
