@@ -2,13 +2,12 @@
 
 use crate::support::certificates::change_certificates;
 use crate::support::expect::{all_ready, ensure_says, ensure_voters, says_nothing_to_do};
-use crate::support::fleets::{CLUSTER, FORM, SOON};
+use crate::support::fleets::{CLUSTER, FORM, SOON, api_on};
 use crate::support::recovery::{kubectl_retried, restore_new_snapshot};
 use crate::support::steps::steps;
-use crate::support::traffic::{ANSWERED, SOME};
+use crate::support::traffic::{ANSWERED, SOME, ensure_none_failed, start_load};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::Lab;
-use quorate_tests::product::load::{Access, Load, Target};
 use quorate_tests::product::{Fleet, kubernetes};
 
 const HOSTS: [&str; 8] = ["e1", "e2", "e3", "e4", "n1", "n2", "n3", "lb"];
@@ -86,10 +85,7 @@ fn form(fleet: &Fleet) -> Result<()> {
 
 /// Replaces a node while a client writes through the load balancer.
 fn replace(fleet: &Fleet, old: &str, new: &str) -> Result<()> {
-    let access = Access::kubernetes(fleet.node("n2")?)?.writing();
-    let load = Load::start(&fleet.lab, access, &[Target::ip(fleet.node("lb")?, 6443)])?;
-    load.handshake_every(10.try_into()?);
-    load.answered(SOME, ANSWERED)?;
+    let (_, load) = start_load(fleet, "n2", &api_on(fleet, "lb")?)?;
     let address = fleet.node(new)?.ip().to_string();
     let words = [
         "node",
@@ -103,10 +99,7 @@ fn replace(fleet: &Fleet, old: &str, new: &str) -> Result<()> {
     ];
     fleet.wait_operation(fleet.quorate(&words)?.trim(), FORM)?;
     load.answered(SOME, ANSWERED)?;
-    // A watch ends when its API server restarts, and clients open it again.
-    let counts = load.finish()?;
-    ensure!(counts.failed == 0, "clients saw failures: {counts}");
-    Ok(())
+    ensure_none_failed(&load.finish()?)
 }
 
 fn replace_etcd_node(fleet: &Fleet) -> Result<()> {
