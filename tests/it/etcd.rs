@@ -9,6 +9,5 @@ mod joins;
 mod lifecycle;
 mod other_versions;
 mod portability;
-mod preflight;
 mod released;
 mod virtual_ip;

@@ -2,8 +2,8 @@
 
 mod drill;
 mod orphans;
+mod preflight;
 
-use super::preflight;
 use crate::support::expect::{ensure_voters, says_nothing_to_do};
 use crate::support::fleets::{FORM, etcd_fleet, hosts};
 use crate::support::secrets::ensure_no_leaks;
