@@ -13,7 +13,7 @@ use serde_json::Value;
 use std::time::Duration;
 
 const NODES: [&str; 2] = ["n1", "vm"];
-/// Installing packages and importing images under emulation, with a debug build of the agent.
+/// Installing packages and importing images under emulation.
 const JOIN: Duration = Duration::from_secs(900);
 const POD: Duration = Duration::from_secs(180);
 const TOLERATE_SWAP: &str = "    failSwapOn: false\n";
