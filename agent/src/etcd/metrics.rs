@@ -30,7 +30,11 @@ pub async fn requests() -> Result<Requests, Problem> {
 }
 
 pub async fn read() -> Result<Gauges, Problem> {
-    parse(&fetch_text(REQUEST_TIMEOUT).await?).ok_or_else(|| missing("leader"))
+    read_within(REQUEST_TIMEOUT).await
+}
+
+pub async fn read_within(within: Duration) -> Result<Gauges, Problem> {
+    parse(&fetch_text(within).await?).ok_or_else(|| missing("leader"))
 }
 
 fn missing(subject: &str) -> Problem {

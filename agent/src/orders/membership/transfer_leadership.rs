@@ -20,7 +20,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
-/// A busy machine may miss a call, or have a write that outlasts a pause.
+/// A busy machine may miss a call, serve its metrics too late, or have a write that outlasts a pause.
 const ROUNDS: u32 = 3;
 /// The interval between calls. Half of it is left for the paused clients, which retransmit within a second and must get through.
 const ROUND_INTERVAL: Duration = Duration::from_secs(2);
@@ -69,7 +69,7 @@ async fn follow(context: &Context, leader: &[Vec<SocketAddr>]) {
 
 /// Returns how long clients were paused until the leader changed, or `None` if it did not change.
 async fn answer_calls(leader: &[Vec<SocketAddr>]) -> Result<Option<Duration>, Problem> {
-    let before = metrics::read().await?.leaders;
+    let before = metrics::read_within(RENDEZVOUS_TIMEOUT).await?.leaders;
     let gate = Gate::open(CLIENT_PORT, ServiceMode::Pauses).await?;
     let held = pause_in_rounds(&gate, leader, before).await;
     gate.close().await?;
@@ -83,7 +83,7 @@ async fn pause_in_rounds(
 ) -> Result<Option<Duration>, Problem> {
     gate.raise(PeerSignal::Ready, RENDEZVOUS_TIMEOUT).await?;
     for _ in 0..ROUNDS {
-        if !wait_for_call(leader, before).await? {
+        if !wait_for_call(leader, before).await {
             break;
         }
         if let Some(held) = pause_once(gate, before).await? {
@@ -94,18 +94,18 @@ async fn pause_in_rounds(
 }
 
 /// Waits for the leader's call. Returns false on timeout or once the leader has changed.
-async fn wait_for_call(leader: &[Vec<SocketAddr>], before: u64) -> Result<bool, Problem> {
+async fn wait_for_call(leader: &[Vec<SocketAddr>], before: u64) -> bool {
     let since = Instant::now();
     while since.elapsed() < RENDEZVOUS_TIMEOUT {
         if all_signal(PeerSignal::Call, leader).await {
-            return Ok(true);
+            return true;
         }
-        if metrics::read().await?.leaders > before {
-            return Ok(false);
+        if metrics::read().await.is_ok_and(|it| it.leaders > before) {
+            return false;
         }
         tokio::time::sleep(POLL).await;
     }
-    Ok(false)
+    false
 }
 
 async fn pause_once(gate: &Gate, before: u64) -> Result<Option<Duration>, Problem> {
@@ -119,11 +119,11 @@ async fn pause_once(gate: &Gate, before: u64) -> Result<Option<Duration>, Proble
 async fn wait_for_new_leader(gate: &Gate, hold: &Hold, before: u64) -> Result<bool, Problem> {
     let mut idle = 0;
     while !hold.is_expired() {
-        let now = metrics::read().await?;
-        if now.has_leader && now.leaders > before {
+        let now = metrics::read().await.ok();
+        if now.is_some_and(|it| it.has_leader && it.leaders > before) {
             return Ok(true);
         }
-        idle = if now.pending == 0 { idle + 1 } else { 0 };
+        idle = idle_reads(idle, now);
         if idle == IDLE_READS && hold.can_start() {
             gate.raise(PeerSignal::Holds, hold.remaining()).await?;
         }
@@ -175,7 +175,7 @@ async fn call_until_all_hold(
         let next = tokio::time::Instant::now() + ROUND_INTERVAL;
         gate.raise(PeerSignal::Call, CALL_DURATION).await?;
         let hold = gate.hold().await?;
-        let all = all_hold(&hold, others).await?;
+        let all = all_hold(&hold, others).await;
         left -= 1;
         if all || left == 0 {
             return Ok((hold, all));
@@ -196,17 +196,24 @@ async fn all_are_ready(others: &[Vec<SocketAddr>]) -> bool {
     true
 }
 
-async fn all_hold(hold: &Hold, others: &[Vec<SocketAddr>]) -> Result<bool, Problem> {
+async fn all_hold(hold: &Hold, others: &[Vec<SocketAddr>]) -> bool {
     let mut idle = 0;
     while hold.can_start() {
-        let pending = metrics::read().await?.pending;
-        idle = if pending == 0 { idle + 1 } else { 0 };
+        idle = idle_reads(idle, metrics::read().await.ok());
         if idle >= IDLE_READS && all_signal(PeerSignal::Holds, others).await {
-            return Ok(true);
+            return true;
         }
         tokio::time::sleep(POLL).await;
     }
-    Ok(false)
+    false
+}
+
+/// Counts the consecutive reads without a pending proposal. After a failed read, a proposal may be pending.
+fn idle_reads(before: u32, read: Option<metrics::Gauges>) -> u32 {
+    match read {
+        Some(gauges) if gauges.pending == 0 => before + 1,
+        Some(_) | None => 0,
+    }
 }
 
 /// Whether every member shows the signal on at least one of its addresses.
