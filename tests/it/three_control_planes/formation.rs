@@ -67,6 +67,8 @@ fn form_despite_a_power_cut(fleet: &Fleet, text: &str) -> Result<()> {
     let operation = fleet.begin_apply(text)?;
     let n1 = fleet.node("n1")?;
     eventually(FORM, "a learner", || {
+        // Until the manifest exists, etcdctl would dial the IPv4 loopback address, and hang for longer than the learner lasts.
+        n1.read("/etc/kubernetes/manifests/etcd.yaml")?;
         Ok(etcd::members(n1)?.into_iter().find(|m| m.learner))
     })?;
     let markers: serde_json::Value =
