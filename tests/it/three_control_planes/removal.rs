@@ -14,7 +14,7 @@ use crate::support::steps::steps;
 use crate::support::traffic::{ANSWERED, SOME, ensure_none_failed, start_load};
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, each, eventually};
-use quorate_tests::product::load::{DENSE, Load};
+use quorate_tests::product::load::{Load, RATE};
 use quorate_tests::product::{Fleet, etcd, kubernetes};
 use serde_json::json;
 use std::time::{Duration, Instant};
@@ -82,8 +82,8 @@ fn remove_the_leader_and_join_it_again(fleet: &Fleet) -> Result<()> {
             .then_some(()))
     })?;
     ensure_voters(n1, &MEMBERS)?;
-    // The leadership transfer takes only milliseconds.
-    load.at_rate(DENSE);
+    // The leadership transfer takes only milliseconds. A still higher rate would starve all hosts, which share two cores.
+    load.at_rate(RATE);
     each(&fleet.nodes, |it| it.write(STORAGE_OK, "", 0o644))?;
     let watched = fleet.quorate_output(&["operation", "watch", begun.trim(), "--verbose"], FORM)?;
     load.at_rate(20);

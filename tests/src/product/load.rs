@@ -34,8 +34,6 @@ use tokio::time::MissedTickBehavior;
 /// Requests per second across all addresses. Half of them start with a handshake. A few times more would saturate a
 /// small machine and slow down the operation under test.
 pub const RATE: u32 = 100;
-/// A higher rate, for tests that must hit a short window.
-pub const DENSE: u32 = 500;
 /// Ticks per second: enough to spread the requests, and few enough that timers are cheap.
 const TICKS: u32 = 50;
 /// The limit on requests in flight, far above what two cores need at this rate. An overloaded machine skips requests,
