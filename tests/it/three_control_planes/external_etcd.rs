@@ -83,7 +83,7 @@ fn form(fleet: &Fleet) -> Result<()> {
     says_nothing_to_do(&fleet.apply(&text, FORM)?)
 }
 
-/// Replaces a node while a client writes through the load balancer.
+/// Replaces a node while a client writes through the load balancer. The load is light, because eight hosts share two cores.
 fn replace(fleet: &Fleet, old: &str, new: &str) -> Result<()> {
     let (_, load) = start_load(fleet, "n2", &api_on(fleet, "lb")?)?;
     let address = fleet.node(new)?.ip().to_string();
