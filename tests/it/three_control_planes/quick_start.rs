@@ -109,7 +109,9 @@ fn follow(host: &Host, section: u32) -> Result<String> {
 
 /// Runs a command in a terminal without colors, and answers yes if it asks.
 fn type_in(host: &Host, command: &str) -> Result<String> {
-    const TERMINAL: &str = r#"cd /root; echo y | HOME=/root TERM=dumb NO_COLOR=1 script --quiet --return --echo never --command "$1" /dev/null"#;
+    // The input has no end, at which `script` would wait two seconds for a command that does not ask.
+    const TERMINAL: &str = r#"cd /root; mkfifo /run/keys; exec 3<>/run/keys; rm /run/keys; echo y >&3
+HOME=/root TERM=dumb NO_COLOR=1 script --quiet --return --echo never --command "$1" /dev/null <&3"#;
     let began = Instant::now();
     let output = host.run_within(2 * FORM, ["sh", "-c", TERMINAL, "sh", command])?;
     let printed = output.stdout.replace('\r', "");
