@@ -1,5 +1,6 @@
-//! Where and when pods run after Kubernetes nodes die and return.
+//! Where and when pods run after Kubernetes nodes die and return, and recovery once too many have died.
 
+mod quorum_lost;
 mod volume;
 
 use crate::support::expect::all_ready;
@@ -24,9 +25,9 @@ const POLL: Duration = Duration::from_secs(2);
 
 #[test]
 #[ignore = "runs in tests/run full"]
-fn pods_of_a_dead_node_run_elsewhere_within_thirty_seconds() -> Result<()> {
-    let fleet = behind_load_balancers()?;
-    steps!(&fleet => a_worker_loses_power, partitioned_node_fences_itself, volume::is_attached_elsewhere, coordinator_and_load_balancer_die, the_etcd_leader_loses_power)
+fn pods_of_a_dead_node_run_elsewhere_and_a_lost_quorum_is_recovered() -> Result<()> {
+    let mut fleet = behind_load_balancers()?;
+    steps!(&mut fleet => a_worker_loses_power, partitioned_node_fences_itself, volume::is_attached_elsewhere, coordinator_and_load_balancer_die, the_etcd_leader_loses_power, quorum_lost::all)
 }
 
 fn a_worker_loses_power(fleet: &Fleet) -> Result<()> {

@@ -1,9 +1,11 @@
-//! What a cluster has once it has formed, its drills, and stopping and starting it.
+//! What a cluster has once it has formed, its drills, stopping and starting it, and ordinary inputs.
+
+mod ordinary_inputs;
 
 use crate::support::adoption::pods_settled;
 use crate::support::expect::{all_ready, ensure_says, says_nothing_to_do, system_field};
 use crate::support::fleets::{
-    CLUSTER, FIVE_NODES, FORM, MEMBERS, SOON, api_on, behind_load_balancers, hosts,
+    CLUSTER, FIVE_NODES, FORM, MEMBERS, SOON, api_on, behind_load_balancers, edit, hosts,
 };
 use crate::support::nodes::{drill_control_plane, run_drill, stop_cluster};
 use crate::support::recovery::has_config_map;
@@ -16,11 +18,13 @@ use quorate_tests::product::load::{Access, serves_as};
 use quorate_tests::product::{Fleet, kubernetes};
 use std::net::SocketAddr;
 
+const DELETE_ORPHANS: &str = "orphans: {after: 60s}\n";
+
 #[test]
 #[ignore = "runs in tests/run full"]
-fn a_formed_cluster_is_as_its_file_says_and_stops_and_starts() -> Result<()> {
-    let fleet = behind_load_balancers()?;
-    steps!(&fleet => nodes_are_as_the_file_says, ensure_no_leaks, kubeconfig_works, drill_control_plane, drill_a_pod, a_node_object_is_orphaned, drill_a_node, the_orphan_is_deleted, stop_and_start)
+fn a_formed_cluster_is_as_its_file_says_and_takes_ordinary_inputs() -> Result<()> {
+    let mut fleet = behind_load_balancers()?;
+    steps!(&mut fleet => nodes_are_as_the_file_says, ensure_no_leaks, kubeconfig_works, drill_control_plane, drill_a_pod, a_node_object_is_orphaned, drill_a_node, the_orphan_is_deleted, stop_and_start, ordinary_inputs::all)
 }
 
 fn nodes_are_as_the_file_says(fleet: &Fleet) -> Result<()> {
@@ -97,7 +101,7 @@ fn kubeconfig_works(fleet: &Fleet) -> Result<()> {
 
 /// No kubelet ever updates it. Its minute passes during the next drill.
 fn a_node_object_is_orphaned(fleet: &Fleet) -> Result<()> {
-    fleet.apply(&(fleet.applied()? + "orphans: {after: 60s}\n"), FORM)?;
+    fleet.apply(&(fleet.applied()? + DELETE_ORPHANS), FORM)?;
     let n1 = fleet.node("n1")?;
     let object = "{apiVersion: v1, kind: Node, metadata: {name: nobody}}";
     n1.write("/root/nobody.yaml", object, 0o644)?;
@@ -114,6 +118,7 @@ fn the_orphan_is_deleted(fleet: &Fleet) -> Result<()> {
         let nodes = kubectl(fleet.node("n1")?, &["get", "nodes", "-o", "name"])?;
         Ok((!nodes.contains("nobody")).then_some(()))
     })?;
+    fleet.apply(&edit(&fleet.applied()?, DELETE_ORPHANS, "")?, FORM)?;
     all_ready(fleet, &FIVE_NODES)
 }
 

@@ -6,6 +6,7 @@ use crate::support::certificates::{change_certificates, ensure_san};
 use crate::support::expect::all_ready;
 use crate::support::fleets::{CLUSTER, FIVE_NODES, api_on, behind_load_balancers, hosts};
 use crate::support::rotation::{ensure_rotated, move_clients, rotate};
+use crate::support::steps::steps;
 use crate::support::traffic::{ensure_undisturbed, start_load};
 use anyhow::{Context, Result, bail, ensure};
 use quorate_tests::kit;
@@ -22,34 +23,38 @@ const JOIN_LINE: [&str; 4] = ["kubeadm", "token", "create", "--print-join-comman
 
 #[test]
 #[ignore = "runs in tests/run full"]
-fn an_endpoint_moves_and_nodes_join_at_the_new_one() -> Result<()> {
+fn an_endpoint_moves_despite_faults_and_nodes_join_at_the_new_one() -> Result<()> {
     let fleet = behind_load_balancers()?;
+    steps!(&fleet => faults::all, move_and_join)
+}
+
+fn move_and_join(fleet: &Fleet) -> Result<()> {
     let (n1, from, to) = (
         fleet.node("n1")?,
-        api_on(&fleet, "lb1")?,
-        api_on(&fleet, "lb2")?,
+        api_on(fleet, "lb1")?,
+        api_on(fleet, "lb2")?,
     );
     let handed_out = n1.ok(JOIN_LINE)?;
-    let (access, load) = start_load(&fleet, "n1", &from)?;
+    let (access, load) = start_load(fleet, "n1", &from)?;
     // The soak ends by itself once nothing has connected to the old address for a while.
-    let operation = endpoint::begin(&fleet, CLUSTER, &to, "20s")?;
-    move_clients(&fleet, &load, &from, &to)?;
+    let operation = endpoint::begin(fleet, CLUSTER, &to, "20s")?;
+    move_clients(fleet, &load, &from, &to)?;
     for node in ["w1", "n2", "n3"] {
         moved(fleet.node(node)?, &from, &to, node == "w1")?;
     }
-    endpoint::finish(&fleet, &operation)?;
-    ensure_rotated(&fleet, &access, &load, &from, &to)?;
-    ensure_san(&fleet, &access, "kubernetes.default", true)?;
+    endpoint::finish(fleet, &operation)?;
+    ensure_rotated(fleet, &access, &load, &from, &to)?;
+    ensure_san(fleet, &access, "kubernetes.default", true)?;
     load.finish()?;
 
     join_by_hand(
-        &fleet,
+        fleet,
         &to,
         &handed_out.replace(&from.to_string(), &to.to_string()),
     )?;
-    all_ready(&fleet, &[&FIVE_NODES[..], &["w3"]].concat())?;
+    all_ready(fleet, &[&FIVE_NODES[..], &["w3"]].concat())?;
     eventually(RECONNECT, "w3 to request a serving certificate", || {
-        only_listed_nodes_are_approved(&fleet).map(Some)
+        only_listed_nodes_are_approved(fleet).map(Some)
     })?;
     // quorate does not manage w3, so later rotations would not update it.
     fleet
@@ -59,19 +64,19 @@ fn an_endpoint_moves_and_nodes_join_at_the_new_one() -> Result<()> {
         .filter(|it| it.name() == "w3")
         .try_for_each(Host::down)?;
     kubectl(n1, &["delete", "node", "w3"])?;
-    stale_reference_is_repaired(&fleet, &from, &to)?;
+    stale_reference_is_repaired(fleet, &from, &to)?;
 
     let name = Target::name("api.lab", 7443, fleet.node("lb1")?);
     fleet.lab.alias(&name.host, &[name.at])?;
-    let (_, load) = start_load(&fleet, "n1", &to)?;
-    rotate(&fleet, &access, &load, &to, &name)?;
+    let (_, load) = start_load(fleet, "n1", &to)?;
+    rotate(fleet, &access, &load, &to, &name)?;
     for (change, served) in [("--add", true), ("--drop", false)] {
-        change_certificates(&fleet, &["set-names", change, "more.lab"])?;
-        ensure_san(&fleet, &access, "more.lab", served)?;
+        change_certificates(fleet, &["set-names", change, "more.lab"])?;
+        ensure_san(fleet, &access, "more.lab", served)?;
     }
     ensure_undisturbed(load)?;
     // By now the coordinator has had the request reviewed.
-    only_listed_nodes_are_approved(&fleet)
+    only_listed_nodes_are_approved(fleet)
 }
 
 fn stale_reference_is_repaired(fleet: &Fleet, old: &Target, now: &Target) -> Result<()> {

@@ -1,7 +1,7 @@
 //! Rotations that are rolled back, that run while a member is down, and during which the coordinator and agents are
 //! killed.
 
-use crate::support::fleets::{CLUSTER, MEMBERS, api_on, behind_load_balancers};
+use crate::support::fleets::{CLUSTER, MEMBERS, api_on};
 use crate::support::nodes::{kill, kill_agents};
 use crate::support::rotation::{ensure_names, leave_address, move_clients};
 use crate::support::steps::steps;
@@ -18,41 +18,38 @@ const BACK: Duration = Duration::from_secs(90);
 /// Longer than a load balancer takes to mark a backend down, so that an election has no delayed effect.
 const STEADY: Duration = Duration::from_secs(5);
 
-struct Fixture {
-    fleet: Fleet,
+struct Fixture<'a> {
+    fleet: &'a Fleet,
     access: Access,
     one: Target,
     two: Target,
 }
 
-impl Fixture {
+impl Fixture<'_> {
     fn load(&self, through: &Target) -> Result<Load> {
-        Ok(start_load(&self.fleet, "n1", through)?.1)
+        Ok(start_load(self.fleet, "n1", through)?.1)
     }
 
     /// Waits until all endpoint references point to `now`, and checks that no certificate keeps `gone`.
     fn settled(&self, now: &Target, gone: &Target) -> Result<()> {
-        endpoint::wait_converged(&self.fleet, CLUSTER, now)?;
-        ensure_names(&self.fleet, &self.access, now, gone)
+        endpoint::wait_converged(self.fleet, CLUSTER, now)?;
+        ensure_names(self.fleet, &self.access, now, gone)
     }
 }
 
 /// Each case starts and ends with the endpoint on the first load balancer.
-#[test]
-#[ignore = "runs in tests/run full"]
-fn a_rotation_survives_faults() -> Result<()> {
-    let fleet = behind_load_balancers()?;
+pub fn all(fleet: &Fleet) -> Result<()> {
     let fixture = Fixture {
         access: Access::kubernetes(fleet.node("n1")?)?,
-        one: api_on(&fleet, "lb1")?,
-        two: api_on(&fleet, "lb2")?,
+        one: api_on(fleet, "lb1")?,
+        two: api_on(fleet, "lb2")?,
         fleet,
     };
     steps!(&fixture => rolled_back_from_every_stage, both_die_in_every_stage, members_are_off)
 }
 
 fn rolled_back_from_every_stage(fixture: &Fixture) -> Result<()> {
-    let (fleet, one, two) = (&fixture.fleet, &fixture.one, &fixture.two);
+    let (fleet, one, two) = (fixture.fleet, &fixture.one, &fixture.two);
     let load = fixture.load(one)?;
     for stage in ["accept", "switch", "soak"] {
         endpoint::begin(fleet, CLUSTER, two, endpoint::HELD)?;
@@ -153,7 +150,7 @@ fn held_up_by(fleet: &Fleet, host: &Host) -> Result<()> {
 
 /// A member that is down blocks only the drop stage.
 fn members_are_off(fixture: &Fixture) -> Result<()> {
-    let (fleet, one, two) = (&fixture.fleet, &fixture.one, &fixture.two);
+    let (fleet, one, two) = (fixture.fleet, &fixture.one, &fixture.two);
     let (n2, n3) = (fleet.node("n2")?, fleet.node("n3")?);
 
     // With --without-absent the rotation finishes, and the member is updated when it returns.
@@ -187,7 +184,7 @@ fn members_are_off(fixture: &Fixture) -> Result<()> {
 /// The coordinator and all agents are killed in turn, so that after two rotations each was killed in every stage.
 /// Agents back off for up to ten seconds when the coordinator dies repeatedly.
 fn both_die_in_every_stage(fixture: &Fixture) -> Result<()> {
-    let fleet = &fixture.fleet;
+    let fleet = fixture.fleet;
     let victims: [(&str, &dyn Fn() -> Result<()>); 2] = [
         ("coordinator", &|| {
             kill(&fleet.coordinator, "quorate-coordinator.service")

@@ -1,9 +1,7 @@
 //! Recovery from the loss of two of three control planes.
 
 use crate::support::expect::{all_ready, ensure_voters, system_field};
-use crate::support::fleets::{
-    CLUSTER, FORM, SOON, behind_load_balancers, hosts, sh, with_policy, without_node,
-};
+use crate::support::fleets::{CLUSTER, FIVE_NODES, FORM, SOON, hosts, sh, without_node};
 use crate::support::nodes::{NOTICED, reinstall};
 use crate::support::recovery::{
     has_config_map, kubectl_retried, recover, recover_with_answer, recovery_plan,
@@ -17,13 +15,11 @@ use quorate_tests::product::Fleet;
 /// The exit code of a command that would cost the cluster its quorum.
 const QUORUM: i32 = 7;
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn a_cluster_is_recovered_from_a_survivor_and_from_a_snapshot() -> Result<()> {
-    let mut fleet = behind_load_balancers()?;
-    // Self-fencing must not interfere with the recovery.
-    fleet.apply(&with_policy(&fleet.applied()?, "{policy: fence}"), FORM)?;
-    steps!(&mut fleet => from_the_survivor, the_lost_members_stay_out, grow_again, restore_without_a_kubelet)
+/// The policy for dead nodes is `fence`, which must not interfere with the recovery.
+pub fn all(fleet: &mut Fleet) -> Result<()> {
+    all_ready(fleet, &FIVE_NODES)?;
+    fleet.wait_health(CLUSTER, "healthy", SOON)?;
+    steps!(fleet => from_the_survivor, the_lost_members_stay_out, grow_again, restore_without_a_kubelet)
 }
 
 fn from_the_survivor(fleet: &Fleet) -> Result<()> {
