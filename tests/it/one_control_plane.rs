@@ -1,9 +1,8 @@
-//! Kubernetes clusters with one control plane. Most of these tests run two at a time.
+//! Kubernetes clusters with one control plane. Most of these tests run three at a time.
 
 mod adoption;
 mod adoption_faults;
 mod bring_up;
-mod cloud_server;
 mod console;
 mod fresh_machines;
 mod ordinary_machines;

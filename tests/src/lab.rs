@@ -13,7 +13,7 @@
 //! Each host is a systemd-nspawn container with a network namespace, a disk and cgroups of its own, or else a virtual machine
 //! from [`Lab::virtual_machine`]. All traffic stays inside the lab: hosts reach each other and nothing else. Needs root.
 //!
-//! Tests are idle most of the time, so two can run at once in separate labs if they use [`Lab::open_beside`].
+//! Small clusters are often idle, so three tests can run at once in separate labs if they use [`Lab::open_beside`].
 
 pub mod apt;
 mod base;

@@ -5,20 +5,22 @@ use crate::support::adoption::{
     untouched,
 };
 use crate::support::expect::ensure_says;
-use crate::support::fleets::{CLUSTER, kubernetes_fleet};
+use crate::support::fleets::CLUSTER;
 use crate::support::recovery::snapshot_on;
 use crate::support::steps::steps;
 use crate::support::traffic::{ensure_undisturbed, start_load};
 use anyhow::{Result, ensure};
 use quorate_tests::kit;
+use quorate_tests::lab::Lab;
 use quorate_tests::product::load::Target;
-use quorate_tests::product::{Fleet, workload};
+use quorate_tests::product::{Fleet, kubernetes, workload};
 
 const NODES: [&str; 2] = ["n1", "w1"];
 
 #[test]
 fn a_plain_cluster_is_adopted_and_outlives_its_coordinator() -> Result<()> {
-    let mut fleet = kubernetes_fleet(&NODES)?;
+    // No request may fail, so the machine must not be overloaded.
+    let mut fleet = kubernetes::fleet(Lab::open_beside_one()?, &NODES)?;
     plain_cluster_in_use(&fleet, &kit::folder()?)?;
     steps!(&mut fleet => adopt_under_load, a_new_coordinator_takes_over)
 }

@@ -76,12 +76,12 @@ fn saved_cluster(name: &str, form: impl FnOnce(Lab) -> Result<Fleet>) -> Result<
     Ok(fleet)
 }
 
-/// Enrolled hosts and Kubernetes' artifacts. Another test may run at the same time, so the cluster should have one control plane.
+/// Enrolled hosts and Kubernetes' artifacts. Other tests may run at the same time, so the cluster should have one control plane.
 pub fn kubernetes_fleet(nodes: &[&str]) -> Result<Fleet> {
     kubernetes::fleet(Lab::open_beside()?, nodes)
 }
 
-/// Enrolled hosts and the packages of the etcd distribution. Another test may run at the same time.
+/// Enrolled hosts and the packages of the etcd distribution. Other tests may run at the same time.
 pub fn etcd_fleet(nodes: &[&str]) -> Result<Fleet> {
     etcd_fleet_on(Lab::open_beside()?, nodes, None)
 }

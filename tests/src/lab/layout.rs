@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 
 const DEFAULT_DIR: &str = "/var/lib/quorate-lab";
-/// The most tests that run at a time. With a third, two cores are busy all the time, and each test takes nearly three times as long.
-const LABS: usize = 2;
+/// The most tests that run at a time. Three keep two cores busy.
+pub(super) const LABS: usize = 3;
 /// A host's interface is named `v-NAME`, and Linux allows 15 bytes.
 const LONGEST_NAME: usize = 12;
 

@@ -4,8 +4,11 @@ use std::env;
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
+use std::thread;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 
 use super::layout::Layout;
@@ -36,9 +39,29 @@ pub(super) fn prepare(layout: &Layout) -> Result<Flock<File>> {
     }
 }
 
-/// Like [`prepare`], but returns None if the lab is in use.
-pub(super) fn prepare_if_free(layout: &Layout) -> Result<Option<Flock<File>>> {
-    Ok(Flock::lock(file(layout)?, FlockArg::LockExclusiveNonblock).ok())
+/// Locks `count` of the labs that may run at the same time. Only one user at a time collects locks, so that two never wait for
+/// each other's.
+pub(super) fn several(first: &Layout, count: usize) -> Result<Vec<(Layout, Flock<File>)>> {
+    let _turn = shared_resource(first, &first.home().join("turn"))?;
+    let (mut wanted, mut held) = (first.with_neighbors()?, Vec::new());
+    let mut waiting = false;
+    loop {
+        for layout in std::mem::take(&mut wanted) {
+            match Flock::lock(file(&layout)?, FlockArg::LockExclusiveNonblock) {
+                Ok(lock) => held.push((layout, lock)),
+                Err((_, Errno::EWOULDBLOCK)) => wanted.push(layout),
+                Err((_, error)) => return Err(error).context("cannot lock the lab"),
+            }
+            if held.len() == count {
+                held.sort_by(|a, b| a.0.dir().cmp(b.0.dir()));
+                return Ok(held);
+            }
+        }
+        if !std::mem::replace(&mut waiting, true) {
+            eprintln!("lab: waiting for another user of {}", first.dir().display());
+        }
+        thread::sleep(Duration::from_millis(200));
+    }
 }
 
 /// Locks something in the lab's home that labs share, such as a cached folder.

@@ -11,7 +11,7 @@ use nix::fcntl::Flock;
 
 use super::apt::{self, Debian};
 use super::host::{Host, each, qemu};
-use super::layout::Layout;
+use super::layout::{LABS, Layout};
 use super::shared::Shared;
 use super::sweep::sweep;
 use super::{base, cgroups, cloud_image, journals, lock, network};
@@ -32,7 +32,7 @@ impl Lab {
 
     /// Opens an empty lab with exclusive use of the machine. Waits for other tests, and removes what crashed runs left.
     pub fn open() -> Result<Self> {
-        Self::open_alone(Debian::Bookworm)
+        Self::open_taking(LABS, Debian::Bookworm)
     }
 
     /// Like [`Self::open`], for benchmarks of work that waits for the disk. Other labs ignore `fsync`: their hosts share one disk, so one
@@ -43,17 +43,7 @@ impl Lab {
         Ok(lab)
     }
 
-    fn open_alone(release: Debian) -> Result<Self> {
-        let layout = Layout::from_env()?;
-        let mut locks = Vec::new();
-        for layout in &layout.with_neighbors()? {
-            locks.push(lock::prepare(layout)?);
-            sweep(layout).context("cannot remove what an earlier run left")?;
-        }
-        Self::with(layout, release, locks)
-    }
-
-    /// Like [`Self::open`], but other tests may run at the same time. For tests that are mostly idle and have no tight
+    /// Like [`Self::open`], but two other tests may run at the same time. For tests that are often idle and have no tight
     /// time limits.
     pub fn open_beside() -> Result<Self> {
         Self::open_beside_on(Debian::Bookworm)
@@ -61,23 +51,25 @@ impl Lab {
 
     /// Like [`Self::open_beside`], with hosts of this release.
     pub fn open_beside_on(release: Debian) -> Result<Self> {
+        Self::open_taking(1, release)
+    }
+
+    /// Like [`Self::open_beside`], for work that leaves room for only one other test.
+    pub fn open_beside_one() -> Result<Self> {
+        Self::open_taking(LABS - 1, Debian::Bookworm)
+    }
+
+    /// Takes `count` labs away from other tests, and uses the first.
+    fn open_taking(count: usize, release: Debian) -> Result<Self> {
         // `lab sh` and `lab list` look for kept hosts only in the first lab.
-        if Layout::keep() {
-            return Self::open_alone(release);
+        let count = if Layout::keep() { LABS } else { count };
+        let taken = lock::several(&Layout::from_env()?, count)?;
+        let (layouts, locks): (Vec<_>, _) = taken.into_iter().unzip();
+        for layout in &layouts {
+            sweep(layout).context("cannot remove what an earlier run left")?;
         }
-        let first = Layout::from_env()?;
-        let mut free = None;
-        for layout in first.with_neighbors()? {
-            if free.is_none() {
-                free = lock::prepare_if_free(&layout)?.map(|lock| (lock, layout));
-            }
-        }
-        let (lock, layout) = match free {
-            Some(free) => free,
-            None => (lock::prepare(&first)?, first),
-        };
-        sweep(&layout).context("cannot remove what an earlier run left")?;
-        Self::with(layout, release, vec![lock])
+        let first = layouts.into_iter().next().context("no lab was taken")?;
+        Self::with(first, release, locks)
     }
 
     /// Opens one of several labs that a single command runs in parallel.

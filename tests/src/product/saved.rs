@@ -29,7 +29,9 @@ pub fn fleet(name: &str, key: &[&str], form: impl FnOnce(Lab) -> Result<Fleet>) 
     }
     let digest = hex::encode(digest.finalize());
     let key = [key, &[digest.as_str()]].concat();
-    let folder = cache::only_folder(name, &key, |folder| save(&form(Lab::open()?)?, folder))?;
+    let folder = cache::only_folder(name, &key, |folder| {
+        save(&form(Lab::open_beside_one()?)?, folder)
+    })?;
 
     let record: Record = serde_json::from_slice(&fs::read(folder.join(RECORD))?)?;
     let lab = Lab::open()?;

@@ -23,8 +23,8 @@ const HIDE_SWAP: &str = "head -n1 /proc/swaps >/run/no-swap; mount --bind /run/n
 #[test]
 #[ignore = "runs in tests/run full"]
 fn joins_by_cloud_init_and_reboots_with_swap_in_fstab() -> Result<()> {
-    // Emulation needs a whole core.
-    let fleet = Fleet::on_first_node(Lab::open()?, &["n1"])?;
+    // Emulation needs more than a core. The light tests of etcd run meanwhile.
+    let fleet = Fleet::on_first_node(Lab::open_beside_one()?, &["n1"])?;
     let n1 = fleet.node("n1")?;
     form(&fleet, n1)?;
 
