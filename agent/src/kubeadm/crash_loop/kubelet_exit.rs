@@ -4,12 +4,19 @@ use crate::host::logs;
 use crate::kube::health::{QUOTED_LINES, quote};
 use crate::kubeadm::kubelet::UNIT;
 
-/// Enough for the start of another run after the one that failed.
-const JOURNAL_LINES: usize = 200;
+/// Enough for the start of another run after the one that failed. With `--v=1`, each run lists 150 flags.
+const JOURNAL_LINES: usize = 600;
 const EXITED: &str = "kubelet.service: Main process exited";
+/// What systemd logs before the next run.
+const RESTARTS: [&str; 3] = [
+    "kubelet.service: Scheduled restart",
+    "Starting ",
+    "Started ",
+];
 /// Lines of systemd, and notices of deprecated flags.
-const NOISE: [&str; 5] = [
+const NOISE: [&str; 6] = [
     "kubelet.service: ",
+    "Starting ",
     "Started ",
     "Stopped ",
     "Stopping ",
@@ -41,11 +48,16 @@ pub fn advice(cause: &str, node: &str) -> String {
 
 /// The last error of the last run that ended, with the lines that continue it. Without one, all of the kubelet's own lines.
 fn fatal_lines(mut lines: Vec<String>) -> Vec<String> {
-    if let Some(end) = lines.iter().rposition(|it| it.starts_with(EXITED)) {
-        lines.truncate(end);
-    }
-    if let Some(start) = lines.iter().rposition(|it| it.starts_with(EXITED)) {
-        lines.drain(..start);
+    // The journal may have the exit before the run's last lines, so only the restarts separate the runs.
+    if let Some(exit) = lines.iter().rposition(|it| it.starts_with(EXITED)) {
+        let restarts = |line: &String| RESTARTS.iter().any(|it| line.starts_with(it));
+        if let Some(next) = lines[exit..].iter().position(restarts) {
+            lines.truncate(exit + next);
+        }
+        if let Some(previous) = lines[..exit].iter().rposition(|it| it.starts_with(EXITED)) {
+            let start = lines[previous..exit].iter().position(restarts);
+            lines.drain(..previous + start.unwrap_or(0));
+        }
     }
     lines.retain(|line| !NOISE.iter().any(|start| line.starts_with(start)));
     let is_fatal = |line: &String| {
@@ -95,11 +107,17 @@ mod tests {
             ),
             ("panic: no cpuset\ngoroutine 1 [running]:", false),
         ] {
-            let journal = format!(
-                "{info}{harmless}{fatal}\n{info}{EXITED}, code=exited\nStarted kubelet.service\n{info}{harmless}"
-            );
-            let lines = fatal_lines(journal.lines().map(str::to_owned).collect());
-            assert_eq!(lines.join("\n"), fatal);
+            let (exited, started) = (format!("{EXITED}, code=exited"), "Started kubelet.service");
+            for end in [
+                format!("{fatal}\n{info}{exited}"),
+                format!("{exited}\n{info}{fatal}"),
+            ] {
+                let journal = format!(
+                    "{exited}\nError: earlier\n{started}\n{info}{harmless}{end}\n{started}\n{info}{harmless}"
+                );
+                let lines = fatal_lines(journal.lines().map(str::to_owned).collect());
+                assert_eq!(lines.join("\n"), fatal);
+            }
             assert_eq!(
                 advice(fatal, "n1").starts_with("correct the setting"),
                 is_setting,
