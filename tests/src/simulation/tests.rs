@@ -19,7 +19,7 @@ const SCHEDULES: u64 = 10;
 /// A broken coordinator must be caught within this many seeds.
 const SEEDS: u64 = 200;
 /// These are tried first, because they have caught the planners whose mistakes rarely show.
-const LIKELY: [u64; 2] = [55, 61];
+const LIKELY: [u64; 3] = [55, 61, 156];
 const THREE: [&str; 3] = ["n1", "n2", "n3"];
 
 #[test]
