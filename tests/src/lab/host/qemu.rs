@@ -17,8 +17,9 @@ use crate::lab::network;
 use crate::lab::processes::QEMU;
 
 const SWAP_BYTES: u64 = 256 << 20;
-/// Emulation needs nothing of the machine, whereas KVM is missing or broken on many that are virtual themselves.
-const HARDWARE: &str = "-accel tcg,tb-size=1024 -cpu Nehalem -smp 2 -m 3072 -nodefaults -display none -serial stdio \
+/// Emulation needs nothing of the machine, whereas KVM is missing or broken on many that are virtual themselves. Westmere is
+/// the first model with AES instructions, without which TLS takes much of the time.
+const HARDWARE: &str = "-accel tcg,tb-size=1024 -cpu Westmere -smp 2 -m 3072 -nodefaults -display none -serial stdio \
                         -device virtio-rng-pci";
 const KERNEL_ARGUMENTS: &str = "root=/dev/vda rw console=ttyS0 mitigations=off";
 /// The host's key is not verified, because only the lab's hosts are on its network.
