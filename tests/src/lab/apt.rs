@@ -16,15 +16,41 @@ const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 /// A folder with the named packages and the dependencies that a fresh host of this release lacks.
 pub fn with_dependencies(release: Debian, names: &[&str]) -> Result<PathBuf> {
     let status = base::prepare(release)?.join("var/lib/dpkg/status");
-    download(&[release], &status, &["--download-only", "install"], names)
+    let verb = ["--download-only", "install"];
+    download(&[release], &status, &verb, names, recompress)
+}
+
+/// Repacks large packages with zstd, as Ubuntu's are. Every host unpacks them, and Debian's xz takes seconds of CPU time for each.
+fn recompress(deb: &Path) -> Result<()> {
+    if fs::metadata(deb)?.len() > 1 << 20 {
+        let scratch = tempfile::tempdir()?;
+        let tree = scratch.path().join("tree");
+        let mut extract = Command::new("dpkg-deb");
+        machine::finish(extract.arg("--raw-extract").args([deb, &tree]), &[])?;
+        let mut build = Command::new("dpkg-deb");
+        machine::finish(build.args(["-Zzstd", "--build"]).args([&tree, deb]), &[])?;
+    }
+    Ok(())
 }
 
 /// A folder with only the named packages (`NAME` or `NAME=VERSION*`), in the newest version that these releases have.
 pub fn alone(releases: &[Debian], names: &[&str]) -> Result<PathBuf> {
-    download(releases, Path::new("/dev/null"), &["download"], names)
+    download(
+        releases,
+        Path::new("/dev/null"),
+        &["download"],
+        names,
+        |_| Ok(()),
+    )
 }
 
-fn download(releases: &[Debian], status: &Path, verb: &[&str], names: &[&str]) -> Result<PathBuf> {
+fn download(
+    releases: &[Debian],
+    status: &Path,
+    verb: &[&str],
+    names: &[&str],
+    finish: fn(&Path) -> Result<()>,
+) -> Result<PathBuf> {
     let codenames: Vec<_> = releases.iter().map(|it| it.codename()).collect();
     let mut names = names.to_vec();
     names.sort_unstable();
@@ -58,7 +84,7 @@ fn download(releases: &[Debian], status: &Path, verb: &[&str], names: &[&str]) -
         if out.join("lock").exists() {
             fs::remove_file(out.join("lock"))?;
         }
-        Ok(())
+        machine::files(out)?.iter().try_for_each(|it| finish(it))
     })
 }
 
