@@ -2,13 +2,11 @@
 
 mod any_machine;
 mod dead_nodes;
-mod endpoint_modes;
 mod external_etcd;
 mod formation;
 mod formed;
 mod lifecycle;
 mod quick_start;
-mod reconfigure;
 mod removal;
 mod rotation;
 mod upgrade;

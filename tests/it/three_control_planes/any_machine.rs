@@ -1,7 +1,8 @@
-//! Three machines with every role survive the loss of any one of them, including the coordinator's. The console is tested on
-//! the same cluster.
+//! Three machines with every role survive the loss of any one of them, including the coordinator's. The console and planned
+//! restarts are tested on the same cluster.
 
 mod console;
+mod reconfigure;
 mod support_bundle;
 
 use crate::support::expect::all_ready;
@@ -66,8 +67,10 @@ fn three_machines_survive_the_loss_of_each() -> Result<()> {
 
 #[test]
 #[ignore = "runs in tests/run full"]
-fn only_the_lost_machine_becomes_not_ready() -> Result<()> {
-    let cluster = Cluster::watch(three_machines()?)?;
+fn settings_roll_out_and_only_a_lost_machine_becomes_not_ready() -> Result<()> {
+    let fleet = three_machines()?;
+    reconfigure::all(&fleet)?;
+    let cluster = Cluster::watch(fleet)?;
     cluster.lose(cluster.fleet.node("n1")?, Cut::Power, Until::Recovered)?;
     cluster.lose(cluster.holder()?, Cut::Packets, Until::NotReady)?;
     dns_recovers_without_local_proxies(&cluster)

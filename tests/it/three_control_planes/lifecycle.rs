@@ -87,11 +87,15 @@ fn remove_the_etcd_leader(fleet: &Fleet) -> Result<()> {
     ensure_nodes(fleet, &voters)
 }
 
+/// The recovery must stop the other member even without a kubelet.
 fn restore(fleet: &Fleet) -> Result<()> {
     let n1 = fleet.node("n1")?;
     let voters = etcd::voters(n1)?;
     let voters = Vec::from_iter(voters.iter().map(String::as_str));
-    restore_new_snapshot(fleet, "n1", &voters)?;
+    fleet
+        .node(voters[1])?
+        .ok(["systemctl", "stop", "kubelet"])?;
+    restore_new_snapshot(fleet, "n1", &["n1"])?;
     ensure_voters(n1, &voters)?;
     all_ready(fleet, &voters)?;
     ensure_serves(fleet, "n1")

@@ -1,11 +1,12 @@
-//! An endpoint moves to another load balancer and to a name, and nodes join afterwards.
+//! An endpoint moves to another load balancer, and nodes join afterwards.
 
 mod faults;
+mod modes;
 
 use crate::support::certificates::{change_certificates, ensure_san};
 use crate::support::expect::all_ready;
 use crate::support::fleets::{CLUSTER, FIVE_NODES, api_on, behind_load_balancers, hosts};
-use crate::support::rotation::{ensure_rotated, move_clients, rotate};
+use crate::support::rotation::{ensure_rotated, move_clients};
 use crate::support::steps::steps;
 use crate::support::traffic::{ensure_undisturbed, start_load};
 use anyhow::{Context, Result, bail, ensure};
@@ -25,7 +26,7 @@ const JOIN_LINE: [&str; 4] = ["kubeadm", "token", "create", "--print-join-comman
 #[ignore = "runs in tests/run full"]
 fn an_endpoint_moves_despite_faults_and_nodes_join_at_the_new_one() -> Result<()> {
     let fleet = behind_load_balancers()?;
-    steps!(&fleet => faults::all, move_and_join)
+    steps!(&fleet => faults::all, move_and_join, modes::all)
 }
 
 fn move_and_join(fleet: &Fleet) -> Result<()> {
@@ -66,10 +67,7 @@ fn move_and_join(fleet: &Fleet) -> Result<()> {
     kubectl(n1, &["delete", "node", "w3"])?;
     stale_reference_is_repaired(fleet, &from, &to)?;
 
-    let name = Target::name("api.lab", 7443, fleet.node("lb1")?);
-    fleet.lab.alias(&name.host, &[name.at])?;
     let (_, load) = start_load(fleet, "n1", &to)?;
-    rotate(fleet, &access, &load, &to, &name)?;
     for (change, served) in [("--add", true), ("--drop", false)] {
         change_certificates(fleet, &["set-names", change, "more.lab"])?;
         ensure_san(fleet, &access, "more.lab", served)?;

@@ -5,7 +5,6 @@ use crate::support::fleets::{CLUSTER, FIVE_NODES, FORM, SOON, hosts, sh, without
 use crate::support::nodes::{NOTICED, reinstall};
 use crate::support::recovery::{
     has_config_map, kubectl_retried, recover, recover_with_answer, recovery_plan,
-    restore_new_snapshot,
 };
 use crate::support::steps::steps;
 use anyhow::{Result, ensure};
@@ -19,7 +18,7 @@ const QUORUM: i32 = 7;
 pub fn all(fleet: &mut Fleet) -> Result<()> {
     all_ready(fleet, &FIVE_NODES)?;
     fleet.wait_health(CLUSTER, "healthy", SOON)?;
-    steps!(fleet => from_the_survivor, the_lost_members_stay_out, grow_again, restore_without_a_kubelet)
+    steps!(fleet => from_the_survivor, the_lost_members_stay_out, grow_again)
 }
 
 fn from_the_survivor(fleet: &Fleet) -> Result<()> {
@@ -100,13 +99,5 @@ fn grow_again(fleet: &mut Fleet) -> Result<()> {
         r".metadata.labels.topology\.kubernetes\.io/zone",
     )?;
     ensure!(zone == "b", "the zone of n2 is {zone:?}");
-    all_ready(fleet, &["n1", "n2", "w1", "w2"])
-}
-
-/// The recovery must stop n2's etcd even without a kubelet.
-fn restore_without_a_kubelet(fleet: &Fleet) -> Result<()> {
-    fleet.node("n2")?.ok(["systemctl", "stop", "kubelet"])?;
-    restore_new_snapshot(fleet, "n1", &["n1"])?;
-    ensure_voters(fleet.node("n1")?, &["n1", "n2"])?;
     all_ready(fleet, &["n1", "n2", "w1", "w2"])
 }

@@ -3,7 +3,7 @@
 use crate::support::expect::{
     all_ready, ask_api_server, ensure_cordoned, says_nothing_to_do, system_field,
 };
-use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, edit, hosts, three_machines};
+use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, edit, hosts};
 use crate::support::steps::steps;
 use crate::support::traffic::{ANSWERED, SOME, without_failed_requests};
 use crate::support::updates::{API_SERVER, ARGUMENT, Processes};
@@ -26,11 +26,8 @@ max_concurrent_downloads = 7
 /// The virtual IP moves when its holder reboots, which ends the connections to it.
 const API_GAP: Duration = Duration::from_secs(5);
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn reconfigure_and_reboot() -> Result<()> {
-    let fleet = three_machines()?;
-    steps!(&fleet => audit_policy, kubelet_setting, kube_proxy_setting, containerd_setting, blocked_drain, drain_and_uncordon, reboot_required)
+pub fn all(fleet: &Fleet) -> Result<()> {
+    steps!(fleet => audit_policy, kubelet_setting, kube_proxy_setting, containerd_setting, blocked_drain, drain_and_uncordon, reboot_required)
 }
 
 fn in_service(fleet: &Fleet) -> Result<()> {

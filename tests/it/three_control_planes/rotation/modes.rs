@@ -1,9 +1,7 @@
 //! A running cluster moves from a load balancer to node-local proxies, a virtual IP, another load balancer and its first control
 //! plane's address. No request fails and no node becomes NotReady.
 
-use crate::support::fleets::{
-    CLUSTER, FIVE_NODES, FORM, MEMBERS, api_on, behind_load_balancers, edit, hosts,
-};
+use crate::support::fleets::{CLUSTER, FIVE_NODES, FORM, MEMBERS, api_on, edit, hosts};
 use crate::support::rotation::rotate;
 use crate::support::steps::steps;
 use crate::support::traffic::{ensure_undisturbed, start_load};
@@ -26,19 +24,18 @@ struct Modes {
     virtual_ip: bool,
 }
 
-struct Cluster {
+struct Cluster<'a> {
     load: Load,
     access: Access,
     modes: Modes,
-    /// The saved cluster's file.
+    /// The saved cluster's file, whose endpoint is lb1.
     text: String,
-    fleet: Fleet,
+    fleet: &'a Fleet,
 }
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn a_cluster_moves_through_every_kind_of_endpoint_and_back() -> Result<()> {
-    let mut cluster = Cluster::start()?;
+/// Starts with the endpoint on lb2.
+pub fn all(fleet: &Fleet) -> Result<()> {
+    let mut cluster = Cluster::start(fleet)?;
     let n1 = cluster.fleet.node("n1")?.clone();
     let ready = kubernetes::readiness(&n1)?;
     steps!(&mut cluster => node_local, to_virtual_ip, dns_placement_returns, back_to_load_balancer, to_first_address)?;
@@ -101,7 +98,7 @@ fn dns_placement_returns(cluster: &mut Cluster) -> Result<()> {
 }
 
 fn back_to_load_balancer(cluster: &mut Cluster) -> Result<()> {
-    cluster.rotate_to_node("lb2")?;
+    cluster.rotate_to_node("lb1")?;
     cluster.modes.virtual_ip = false;
     cluster.apply()?;
     virtual_ip::wait_down(&cluster.fleet.nodes)?;
@@ -127,12 +124,11 @@ fn ensure_no_unit(host: &Host, unit: &str) -> Result<()> {
     Ok(())
 }
 
-impl Cluster {
-    fn start() -> Result<Self> {
-        let fleet = behind_load_balancers()?;
-        virtual_ip::add_artifacts(&fleet)?;
-        let endpoint = api_on(&fleet, "lb1")?;
-        let (access, load) = start_load(&fleet, "n1", &endpoint)?;
+impl<'a> Cluster<'a> {
+    fn start(fleet: &'a Fleet) -> Result<Self> {
+        virtual_ip::add_artifacts(fleet)?;
+        let endpoint = api_on(fleet, "lb2")?;
+        let (access, load) = start_load(fleet, "n1", &endpoint)?;
         let modes = Modes {
             endpoint,
             node_local: false,
@@ -153,7 +149,7 @@ impl Cluster {
             settings.push_str(&format!("  virtualIP: {}\n", virtual_ip::ADDRESS));
         }
         let [first, now] =
-            [&api_on(&self.fleet, "lb1")?, &self.modes.endpoint].map(Target::to_string);
+            [&api_on(self.fleet, "lb1")?, &self.modes.endpoint].map(Target::to_string);
         edit(
             &edit(&self.text, &first, &now)?,
             "loadBalancer:\n",
@@ -163,17 +159,17 @@ impl Cluster {
 
     fn apply(&self) -> Result<()> {
         self.fleet.apply(&self.file()?, FORM)?;
-        endpoint::wait_converged(&self.fleet, CLUSTER, &self.modes.endpoint)?;
+        endpoint::wait_converged(self.fleet, CLUSTER, &self.modes.endpoint)?;
         self.ensure_references()
     }
 
     fn rotate_to_node(&mut self, name: &str) -> Result<()> {
-        self.rotate(api_on(&self.fleet, name)?)
+        self.rotate(api_on(self.fleet, name)?)
     }
 
     fn rotate(&mut self, to: Target) -> Result<()> {
         rotate(
-            &self.fleet,
+            self.fleet,
             &self.access,
             &self.load,
             &self.modes.endpoint,
@@ -190,7 +186,7 @@ impl Cluster {
             true => LOCAL.to_owned(),
             false => self.modes.endpoint.to_string(),
         };
-        for host in hosts(&self.fleet, &FIVE_NODES)? {
+        for host in hosts(self.fleet, &FIVE_NODES)? {
             match local {
                 true => host.ok(["systemctl", "is-active", PROXY]).map(drop)?,
                 false => ensure_no_unit(host, PROXY)?,
