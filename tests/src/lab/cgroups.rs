@@ -14,6 +14,7 @@ use super::machine;
 use super::wait::eventually;
 
 const ROOT: &str = "/sys/fs/cgroup";
+const FREEZER: &str = "freezer.state";
 /// systemd-nspawn refuses to set up v1 hierarchies without these.
 const WANTED_V1: &[&str] = &["net_cls", "net_prio", "perf_event", "hugetlb"];
 
@@ -107,10 +108,17 @@ impl Cgroups {
         let (file, value) = match (unified(), frozen) {
             (true, true) => ("cgroup.freeze", "1"),
             (true, false) => ("cgroup.freeze", "0"),
-            (false, true) => ("freezer.state", "FROZEN"),
-            (false, false) => ("freezer.state", "THAWED"),
+            (false, true) => (FREEZER, "FROZEN"),
+            (false, false) => (FREEZER, "THAWED"),
         };
         self.set(file, value)
+    }
+
+    /// Thaws the host and its containers, which runc freezes for a moment when it changes them. In cgroup v1, a frozen process
+    /// does not die.
+    pub(super) fn thaw_all(&self) {
+        let freezers = self.groups.iter().filter(|it| it.join(FREEZER).exists());
+        freezers.for_each(|it| thaw_tree(it));
     }
 
     fn set(&self, name: &str, value: &str) -> Result<()> {
@@ -182,6 +190,14 @@ fn collect_processes(group: &Path, pids: &mut Vec<i32>) {
             collect_processes(&entry.path(), pids);
         }
     }
+}
+
+/// An error means that the cgroup is gone.
+fn thaw_tree(group: &Path) {
+    drop(fs::write(group.join(FREEZER), "THAWED"));
+    let entries = fs::read_dir(group).into_iter().flatten().flatten();
+    let children = entries.map(|it| it.path()).filter(|it| it.is_dir());
+    children.for_each(|it| thaw_tree(&it));
 }
 
 /// Removes cgroups with rmdir, leaves first. Their files cannot be deleted.

@@ -18,13 +18,10 @@ pub(super) fn sweep(layout: &Layout) -> Result<()> {
     let hosts = layout.hosts_dir();
     let mut cgroups = Vec::new();
     for entry in fs::read_dir(&hosts).into_iter().flatten() {
-        let listed = Cgroups::listed(&entry?.path().join("cgroups"))?;
-        // Frozen processes cannot be killed. An error means that these cgroups are gone.
-        drop(listed.freeze(false));
-        cgroups.push(listed);
+        cgroups.push(Cgroups::listed(&entry?.path().join("cgroups"))?);
     }
     for supervisor in supervisors_below(&hosts) {
-        stop(supervisor)?;
+        stop(supervisor, &cgroups)?;
     }
     network::remove_all(layout)?;
     for host in cgroups {
@@ -39,7 +36,7 @@ pub(super) fn sweep(layout: &Layout) -> Result<()> {
 }
 
 /// Kills a host and waits until its supervisor is gone too.
-pub(super) fn stop(supervisor: Process) -> Result<()> {
+pub(super) fn stop(supervisor: Process, cgroups: &[Cgroups]) -> Result<()> {
     let init = init_of(supervisor);
     if let Some(init) = init {
         // Killing PID 1 makes the kernel kill every process in its namespace.
@@ -47,7 +44,10 @@ pub(super) fn stop(supervisor: Process) -> Result<()> {
     } else {
         supervisor.kill()?;
     }
-    let gone = || Ok((!supervisor.alive() && init.is_none_or(|init| !init.alive())).then_some(()));
+    let gone = || {
+        cgroups.iter().for_each(Cgroups::thaw_all);
+        Ok((!supervisor.alive() && init.is_none_or(|init| !init.alive())).then_some(()))
+    };
     let what = "the killed host's supervisor to end";
     if eventually(Duration::from_secs(5), what, gone).is_err() {
         supervisor.kill()?;
@@ -63,6 +63,7 @@ pub(super) fn kill_leftovers(cgroups: &Cgroups) -> Result<()> {
             process.kill()?;
         }
     }
+    cgroups.thaw_all();
     Ok(())
 }
 

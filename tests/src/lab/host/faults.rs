@@ -20,9 +20,7 @@ impl Host {
             // Disconnect first, because the kernel would close the killed processes' connections, which a power cut
             // does not.
             network::set_link(self.layout(), self.name(), false)?;
-            // Frozen processes cannot be killed.
-            self.resume()?;
-            sweep::stop(supervisor)?;
+            sweep::stop(supervisor, &[self.cgroups()?])?;
             self.power_off()
         };
         cut().with_context(|| format!("{self}: cannot cut its power"))
