@@ -178,5 +178,11 @@ fn with_a_dead_member(fixture: &Fixture, access: &Access, dead: &Host) -> Result
     ];
     fixture.refused(access, &MEMBERS[..2], UNCHECKED, &failing)?;
     dead.boot()?;
-    fleet.wait_health(CLUSTER, "healthy", NOTICED).map(drop)
+    fleet.wait_health(CLUSTER, "healthy", NOTICED)?;
+    // The load balancer has its own health check, which may notice the return later.
+    let second = SocketAddr::from((fixture.balancer.ip(), SECOND));
+    eventually(NOTICED, &format!("{second} to lead to {dead}"), || {
+        certificate(&fleet.lab, access, second, dead.name()).map(Some)
+    })
+    .map(drop)
 }
