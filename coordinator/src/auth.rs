@@ -20,6 +20,7 @@ pub use records::{
     CertificateRecord, JoinRecord, JoinState, NodeRecord, Placement, TokenRecord, TokenUse,
     UserRecord, join_refusal,
 };
+pub use renew::Requester;
 pub use tokens::{NewToken, TokenScope};
 
 use crate::clock;

@@ -16,8 +16,7 @@ use std::time::{Duration, Instant};
 use subtle::ConstantTimeEq;
 use ulid::Ulid;
 
-/// Agents renew after about two thirds of this time. The rest, at least a week, is how long the coordinator or the machine can be down
-/// before the machine must be enrolled again by hand. A revoked node is rejected by identity, even if its certificate is valid.
+/// Agents renew after about two thirds of this time. A revoked node is rejected by identity, even if its certificate is valid.
 pub const AGENT_VALIDITY: Duration = Duration::from_secs(30 * 24 * 3600);
 const MAX_MACHINE_ID: usize = 64;
 
@@ -127,6 +126,7 @@ impl Auth {
                     certificate_expires_unix: certificate.expires_unix,
                     renewal_day: 0,
                     renewals: 0,
+                    renewed_with_unix: None,
                     revoked_unix: None,
                     placement,
                 };

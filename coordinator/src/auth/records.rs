@@ -32,6 +32,9 @@ pub struct NodeRecord {
     pub renewal_day: i64,
     #[serde(default)]
     pub renewals: u32,
+    /// The expiry of the certificate that requested the last renewal. No older one can be renewed once it has expired.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub renewed_with_unix: Option<i64>,
     pub revoked_unix: Option<i64>,
     /// That of its token. The node never gets another cluster or further roles.
     #[serde(default, skip_serializing_if = "Option::is_none")]

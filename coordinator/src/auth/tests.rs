@@ -30,6 +30,13 @@ pub(crate) fn setup() -> TestEnv {
     }
 }
 
+/// A requester whose certificate has not expired.
+const VALID: Requester = Requester {
+    address: PEER,
+    expires_unix: i64::MAX,
+    node_is_connected: true,
+};
+
 fn only_for(node: &str) -> TokenScope {
     TokenScope {
         node: node.to_owned(),

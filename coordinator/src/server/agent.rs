@@ -6,8 +6,9 @@ mod session;
 use super::Components;
 use super::connection::{Caller, Peer};
 use super::status::to_status;
-use crate::auth::not_enrolled;
-use crate::sessions::{Node, Outbox};
+use crate::auth::{Requester, not_enrolled};
+use crate::clock;
+use crate::sessions::{Node, NodeView, Outbox};
 use fetch::Fetches;
 use quorate_proto::v1::agent_server::Agent;
 use quorate_proto::v1::snapshot_part::Part;
@@ -19,6 +20,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Instant;
 use tokio::time::timeout;
 use tokio_stream::Stream;
 use tokio_util::sync::CancellationToken;
@@ -144,11 +146,15 @@ impl Agent for AgentService {
         request: Request<RenewRequest>,
     ) -> Result<Response<RenewResponse>, Status> {
         let (node, _) = self.node(&request).map_err(to_status)?;
-        let renewed = self
-            .parts
-            .auth
-            .renew(&node.id, &request.get_ref().csr_pem)
-            .await;
+        let (caller, address) = caller(&request).map_err(to_status)?;
+        let is_alive = |node: &NodeView| node.is_alive(Instant::now());
+        let requester = Requester {
+            address: address.ip(),
+            expires_unix: clock::to_unix(caller.expires),
+            node_is_connected: self.parts.sessions.with_view(&node.name, is_alive) == Some(true),
+        };
+        let csr_pem = &request.get_ref().csr_pem;
+        let renewed = self.parts.auth.renew(&node.id, csr_pem, requester).await;
         renewed.map(Response::new).map_err(to_status)
     }
 }

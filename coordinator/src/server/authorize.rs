@@ -3,7 +3,6 @@
 use super::connection::{Caller, Peer};
 use super::status::to_status;
 use crate::auth::Auth;
-use crate::clock;
 use crate::epoch::Epoch;
 use crate::instruments;
 use quorate_pki::Role;
@@ -34,13 +33,15 @@ const ALLOWED_WHEN_SUPERSEDED: [&str; 4] = [
     "/quorate.v1.Operator/Backup",
 ];
 
+/// The only method that an expired certificate may call.
+const RENEW: &str = "/quorate.v1.Agent/Renew";
 const OPERATOR: &str = "/quorate.v1.Operator/";
 
 pub const METHODS: [(&str, Allowed); 57] = [
     ("/quorate.v1.Enrollment/Enroll", Allowed::Anybody),
     ("/quorate.v1.Agent/Session", Allowed::Agents),
     ("/quorate.v1.Agent/FetchArtifact", Allowed::Agents),
-    ("/quorate.v1.Agent/Renew", Allowed::Agents),
+    (RENEW, Allowed::Agents),
     ("/quorate.v1.Agent/SendSnapshot", Allowed::Agents),
     ("/quorate.v1.Operator/ListNodes", Allowed::Readers),
     ("/quorate.v1.Operator/Status", Allowed::Readers),
@@ -137,6 +138,9 @@ pub fn may_call(role: Role, method: &str) -> bool {
 /// The error for a certificate that expired or was revoked after the connection was opened.
 fn stale_certificate(caller: &Caller, code: Code, what: &str) -> Problem {
     let next = match caller.identity.role {
+        Role::Agent if code == Code::UnauthenticatedExpired => {
+            "the agent renews it by itself; if that fails: journalctl -u quorate-agent"
+        }
         Role::Agent => "enroll again with a new token: quorate-agent enroll --force TOKEN",
         Role::Admin | Role::Operator | Role::Viewer | Role::Coordinator => {
             "ask an admin for a new certificate: quorate user create NAME --role ROLE -o context.yaml"
@@ -174,7 +178,7 @@ impl<S> Authorized<S> {
         let allowed = rule(path).ok_or_else(unknown)?;
         if let Some(caller) = caller {
             // A connection may live on after its certificate has expired or was revoked.
-            if caller.expires <= clock::now() {
+            if caller.has_expired() && path != RENEW {
                 return Err(stale_certificate(
                     caller,
                     Code::UnauthenticatedExpired,

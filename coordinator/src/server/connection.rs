@@ -42,7 +42,11 @@ pub struct Caller {
 impl Caller {
     /// Whether its certificate has neither expired nor been revoked since the handshake.
     pub fn is_valid(&self, auth: &Auth) -> bool {
-        self.expires > clock::now() && !auth.is_denied(&self.identity, &self.serial)
+        !self.has_expired() && !auth.is_denied(&self.identity, &self.serial)
+    }
+
+    pub fn has_expired(&self) -> bool {
+        self.expires <= clock::now()
     }
 
     fn of(stream: &TlsStream<TcpStream>) -> Result<Option<Arc<Self>>, Problem> {
@@ -88,9 +92,10 @@ impl Connection {
                     format!("{} has too many connections", it.identity),
                 )
             };
-            nodes
-                .try_acquire(it.identity.id.clone())
-                .ok_or_else(problem)
+            // The holder of an expired certificate must not use up the node's connections.
+            let suffix = if it.has_expired() { " expired" } else { "" };
+            let key = format!("{}{suffix}", it.identity.id);
+            nodes.try_acquire(key).ok_or_else(problem)
         });
         let permit = (permit, own.transpose()?);
         Ok(Connection {

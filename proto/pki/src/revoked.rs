@@ -1,8 +1,11 @@
 //! Rejects clients whose certificates are revoked. rustls would verify the CRL's signature at each handshake, which is
 //! a third of its signature checks. This verifier checks each CRL once and keeps the serials in a set.
+//!
+//! It also lets in an agent whose certificate has expired, so that it can ask for a new one. The server must restrict that caller.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -12,7 +15,10 @@ use x509_parser::num_bigint::BigUint;
 use x509_parser::prelude::FromDer;
 use x509_parser::revocation_list::CertificateRevocationList;
 
-use crate::{PkiError, der};
+use crate::{Identity, PkiError, Role, der};
+
+/// How long after its expiry an agent's certificate can be renewed. The disk of a forgotten machine is no credential after that.
+const RENEWABLE_FOR: Duration = Duration::from_secs(2 * 365 * 24 * 3600);
 
 /// Adds a revocation check to `inner`.
 #[derive(Debug)]
@@ -58,6 +64,21 @@ impl RevocationVerifier {
     }
 }
 
+/// When the certificate expired, if it is an agent's and can still be renewed.
+fn renewable_expiry(leaf: &CertificateDer<'_>, now: UnixTime) -> Option<UnixTime> {
+    Identity::from_cert_der(leaf)
+        .ok()
+        .filter(|it| it.role == Role::Agent)?;
+    let expiry = der::certificate(leaf)
+        .ok()?
+        .validity()
+        .not_after
+        .timestamp();
+    let expiry = Duration::from_secs(expiry.try_into().ok()?);
+    let age = Duration::from_secs(now.as_secs()).checked_sub(expiry)?;
+    (age <= RENEWABLE_FOR).then(|| UnixTime::since_unix_epoch(expiry))
+}
+
 impl ClientCertVerifier for RevocationVerifier {
     fn verify_client_cert(
         &self,
@@ -65,7 +86,9 @@ impl ClientCertVerifier for RevocationVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let verified = self.inner.verify_client_cert(leaf, intermediates, now)?;
+        let verify = |at| self.inner.verify_client_cert(leaf, intermediates, at);
+        let verified =
+            verify(now).or_else(|error| verify(renewable_expiry(leaf, now).ok_or(error)?))?;
         let leaf = der::certificate(leaf).map_err(|_| CertificateError::BadEncoding)?;
         let lists = self
             .revoked

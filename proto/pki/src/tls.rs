@@ -60,6 +60,9 @@ impl fmt::Debug for TlsMaterial {
 /// the verifier would otherwise refuse all of its clients, one obscure handshake at a time. The
 /// lists' next update is not enforced: the same process signs them, and a stalled refresh must
 /// not lock every agent out.
+///
+/// With lists, the handshake also succeeds for an agent whose certificate has expired, so the
+/// server must check the expiry at each call.
 pub fn mutual_server_config(material: &TlsMaterial, crl_pem: Option<&str>) -> Result<ServerConfig> {
     let cas = pem::certificates("CA bundle", &material.ca_bundle_pem)?;
     let roots = Arc::new(root_store(&cas)?);

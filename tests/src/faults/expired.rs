@@ -1,4 +1,4 @@
-//! An agent whose certificate has expired. Its owner follows the fix that the agent suggests.
+//! An agent whose certificate has expired. It renews it by itself.
 
 use super::names::AGENT;
 use super::outage::Cleanup;
@@ -15,7 +15,6 @@ use std::time::{Duration, SystemTime};
 /// The shortest possible validity, which ends before the agent has started.
 const VALIDITY: Duration = Duration::from_secs(1);
 const REPORTED: Duration = Duration::from_secs(60);
-const SUGGESTED_FIX: &str = "quorate-agent enroll --force";
 
 pub fn inject(testbed: &Testbed, host: &Host) -> Result<Cleanup> {
     host.ok(["systemctl", "stop", AGENT])?;
@@ -25,19 +24,12 @@ pub fn inject(testbed: &Testbed, host: &Host) -> Result<Cleanup> {
         Ok(status.contains("EXPIRED").then_some(()))
     })?;
     host.ok(["systemctl", "start", AGENT])?;
-    eventually(
-        REPORTED,
-        &format!("{host} to suggest enrolling again"),
-        || {
-            let status = status(host)?;
-            ensure!(status.contains(SUGGESTED_FIX), "{status}");
-            Ok(Some(()))
-        },
-    )?;
-    testbed.fleet.enroll_again(host)?;
-    Ok(Cleanup::new(|_| {
-        Ok("refused, then enrolled again".to_owned())
-    }))
+    eventually(REPORTED, &format!("{host} to renew it"), || {
+        let status = status(host)?;
+        ensure!(!status.contains("EXPIRED"), "{status}");
+        Ok(Some(()))
+    })?;
+    Ok(Cleanup::new(|_| Ok("renewed".to_owned())))
 }
 
 /// The output of `quorate-agent status`, which fails if the agent is disconnected.

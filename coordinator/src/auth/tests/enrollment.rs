@@ -97,7 +97,12 @@ async fn a_reenrolled_machine_replaces_its_old_identity() {
     assert_ne!(second.response.node_id, first.node_id);
     assert!(env.auth.is_denied(&old, &serial));
     assert!(env.auth.node(&first.node_id).unwrap().is_none());
-    assert!(env.auth.renew(&first.node_id, &key.csr_pem).await.is_err());
+    assert!(
+        env.auth
+            .renew(&first.node_id, &key.csr_pem, VALID)
+            .await
+            .is_err()
+    );
 
     let named = env
         .enroll(&request(&env.token("n1").await, "", "m3", &key))
@@ -113,7 +118,11 @@ async fn a_revoked_node_is_denied_until_it_enrolls_again() {
     let env = setup();
     let key = KeyRequest::generate().unwrap();
     let node = env.node("n1", "m1", &key).await.response;
-    let renewed = env.auth.renew(&node.node_id, &key.csr_pem).await.unwrap();
+    let renewed = env
+        .auth
+        .renew(&node.node_id, &key.csr_pem, VALID)
+        .await
+        .unwrap();
     assert_eq!(env.auth.certificates().unwrap().len(), 2);
 
     let before = env.auth.mutual_config();

@@ -83,7 +83,7 @@ async fn renewals_are_limited_per_day() {
     let key = KeyRequest::generate().unwrap();
     let asked = request(&env.token("n1").await, "n1", "m1", &key);
     let id = env.enroll(&asked).await.unwrap().response.node_id;
-    let renew = async || env.auth.renew(&id, &key.csr_pem).await;
+    let renew = async || env.auth.renew(&id, &key.csr_pem, VALID).await;
     for _ in 0..crate::auth::renew::RENEWALS_PER_DAY {
         renew().await.unwrap();
     }

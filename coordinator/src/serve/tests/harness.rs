@@ -40,8 +40,17 @@ pub struct TestEnv {
 
 impl TestEnv {
     pub async fn new() -> Self {
+        TestEnv::with_ca_age(Duration::ZERO).await
+    }
+
+    pub async fn with_ca_age(age: Duration) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let (state, etc) = (folder.path().join("state"), folder.path().join("etc"));
+        if !age.is_zero() {
+            crate::auth::Files::new(&state)
+                .create_ca(crate::clock::now() - age)
+                .unwrap();
+        }
         let report = initialize(&state, &etc, &["localhost:7443".to_owned()])
             .await
             .unwrap();

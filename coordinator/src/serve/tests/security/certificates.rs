@@ -2,6 +2,7 @@
 
 use super::super::harness::*;
 use crate::server::problem;
+use crate::store::{Key, Transaction};
 use quorate_pki::{
     Ca, Identity, Leaf, Role, TlsMaterial, Usage, anonymous_client_config, client_config,
 };
@@ -54,6 +55,85 @@ async fn a_connection_does_not_outlive_its_certificate() {
     assert_eq!(problem(&refused).code, "unauthenticated-expired");
     // A new connection fails too.
     assert!(!env.accepts(client_config(&brief).unwrap()).await);
+}
+
+/// The node with a certificate that was valid for a day, so many days ago.
+fn expired(env: &TestEnv, node: &TestNode, days: u32) -> TestNode {
+    let leaf = leaf(Role::Agent, &node.id, Usage::Client);
+    let made = load_ca(env)
+        .issue(&leaf, SystemTime::now() - DAY * days)
+        .unwrap();
+    let material = TlsMaterial {
+        cert_chain_pem: made.issued.cert_pem,
+        key_pem: made.key_pem,
+        ..node.material.clone()
+    };
+    TestNode {
+        address: node.address,
+        id: node.id.clone(),
+        material,
+    }
+}
+
+/// Makes the node's record as old as if it had enrolled so many days ago.
+async fn age_record(env: &TestEnv, node: &TestNode, days: i64) {
+    let parts = &env.daemon.parts;
+    let mut record = parts.auth.node(&node.id).unwrap().unwrap();
+    record.certificate_expires_unix -= days * 86_400;
+    let write = Transaction::new().put(Key::node(&node.id), &record);
+    parts.store.commit(write).await.unwrap();
+}
+
+#[tokio::test]
+async fn an_expired_agent_can_only_renew_and_only_its_last_certificate() {
+    let env = TestEnv::with_ca_age(DAY * 1_000).await;
+    let node = env.node("n1").await;
+    age_record(&env, &node, 400).await;
+    assert_eq!(expired(&env, &node, 450).renew().await, None, "superseded");
+
+    let mut last = expired(&env, &node, 400);
+    let mut client = last.client().await.unwrap();
+    let session = client.session(tokio_stream::iter([AgentMessage::default()]));
+    assert_eq!(
+        problem(&session.await.unwrap_err()).code,
+        "unauthenticated-expired"
+    );
+    assert!(!env.accepts(client_config(&last.material).unwrap()).await);
+
+    // The first response is lost.
+    let old = last.material.clone();
+    last.renew().await.unwrap();
+    last.material = old.clone();
+    last.renew().await.unwrap();
+    assert_eq!(env.audit().await[0].action, "renew-expired");
+    assert_eq!(expired(&env, &node, 450).renew().await, None, "superseded");
+
+    let _session = last.session().await;
+    last.material = old;
+    assert_eq!(last.renew().await, None, "the node is connected");
+}
+
+#[tokio::test]
+async fn an_expired_certificate_does_not_readmit_a_revoked_or_forgotten_node() {
+    let env = TestEnv::with_ca_age(DAY * 1_000).await;
+    let (revoked, forgotten) = (env.node("n1").await, env.node("n2").await);
+    age_record(&env, &revoked, 400).await;
+    env.revoke_node("n1").await;
+    assert_eq!(expired(&env, &revoked, 400).renew().await, None);
+    // Housekeeping deletes the record of a revoked node after a month.
+    let prune = Transaction::new().delete(Key::node(&revoked.id));
+    env.daemon.parts.store.commit(prune).await.unwrap();
+    let env = env.restart().await;
+    let at_new_address = |node| TestNode {
+        address: env.daemon.session_address,
+        ..node
+    };
+    let (revoked, forgotten) = (at_new_address(revoked), at_new_address(forgotten));
+    assert_eq!(expired(&env, &revoked, 400).renew().await, None);
+
+    age_record(&env, &forgotten, 800).await;
+    assert_eq!(expired(&env, &forgotten, 740).renew().await, None);
+    assert_eq!(expired(&env, &forgotten, 720).renew().await, Some(()));
 }
 
 #[tokio::test]
