@@ -3,8 +3,9 @@
 use super::{MAX_ROWS, Show};
 use crate::cli::failure::problem_lines;
 use crate::text::{Style, Tone, clean, group_by};
+use prost::Message;
 use quorate_proto::v1::{CheckLine, CheckResponse, Finding, Severity};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl Show for CheckResponse {
     fn table(&self, style: &Style) -> String {
@@ -50,14 +51,40 @@ fn section(lines: &[&CheckLine], style: &Style) -> String {
     let visible = lines
         .iter()
         .filter(|it| !short || severity(it) != Severity::Ok);
-    let mut visible: Vec<String> = visible.map(|line| check_line(line, style)).collect();
-    let (symbol, passed) = (style.symbol(Tone::Good), lines.len() - visible.len());
+    let (symbol, passed) = (
+        style.symbol(Tone::Good),
+        lines.len() - visible.clone().count(),
+    );
+    let mut visible = Vec::from_iter(
+        merged(visible.copied())
+            .iter()
+            .map(|it| check_line(it, style)),
+    );
     if passed > 0 {
         visible.push(format!(
             "  {symbol} {passed} passed (use -o wide to list all)\n"
         ));
     }
     visible.concat()
+}
+
+/// A failure that several nodes share becomes one line that lists them, in the place of the first.
+fn merged<'a>(lines: impl Iterator<Item = &'a CheckLine>) -> Vec<CheckLine> {
+    let (mut merged, mut failures) = (Vec::<CheckLine>::new(), BTreeMap::new());
+    for line in lines {
+        let mut at = merged.len();
+        if severity(line) != Severity::Ok {
+            at = *failures
+                .entry(line.finding.as_ref().map(Message::encode_to_vec))
+                .or_insert(at);
+        }
+        match merged.get_mut(at) {
+            Some(first) if first.node != line.node => first.node += &format!(", {}", line.node),
+            Some(_) => {}
+            None => merged.push(line.clone()),
+        }
+    }
+    merged
 }
 
 fn check_line(line: &CheckLine, style: &Style) -> String {
@@ -96,6 +123,32 @@ fn summary(lines: &[CheckLine]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quorate_proto::check::{ok, warning};
+    use quorate_proto::v1::{CheckName, Problem};
+
+    #[test]
+    fn nodes_with_the_same_failure_share_a_line() {
+        let unsynchronized = |what| warning(CheckName::ClockSync, Problem::unlisted("x", what));
+        let nodes = [
+            ("n1", "no service"),
+            ("n2", "no server"),
+            ("n3", "no service"),
+        ];
+        let lines = nodes.into_iter().flat_map(|(node, what)| {
+            [ok(CheckName::Agent, "up"), unsynchronized(what)].map(|it| CheckLine {
+                category: "node".into(),
+                node: node.into(),
+                finding: Some(it),
+            })
+        });
+        let lines = lines.collect();
+        let table = CheckResponse { lines }.table(&Style::default());
+        assert_eq!(table.matches("Agent: up").count(), 3, "{table}");
+        assert_eq!(table.matches("no service").count(), 1, "{table}");
+        assert!(table.contains(" n1, n3  ClockSync: no service"), "{table}");
+        assert!(table.contains(" n2  ClockSync: no server"), "{table}");
+        assert!(table.ends_with("3 passed, 3 with warnings\n"), "{table}");
+    }
 
     #[test]
     fn terminal_shows_only_failures_of_many_nodes() {
