@@ -176,14 +176,25 @@ pub fn address(paths: &Paths) -> Option<IpAddr> {
         .ok()
 }
 
+/// The configured interface, if it was renamed, is down or has no address. keepalived then stays in its FAULT state.
+pub fn lost_interface(paths: &Paths, own: &[interfaces::Address]) -> Option<String> {
+    let config = fs::read_to_string(paths.at(CONFIG_FILE)).ok()?;
+    let name = config
+        .lines()
+        .find_map(|it| it.trim().strip_prefix("interface "))?;
+    own.iter()
+        .all(|it| it.interface != name)
+        .then(|| name.to_owned())
+}
+
 pub fn view(paths: &Paths) -> Option<VirtualIpView> {
     let address = address(paths)?;
-    let mut own = interfaces::addresses().into_iter();
+    let own = interfaces::addresses();
     Some(VirtualIpView {
         address: address.to_string(),
         // systemd deletes the file with the unit's runtime directory.
-        running: paths.at(PID_FILE).exists(),
-        held: own.any(|it| it.network.addr() == address),
+        running: paths.at(PID_FILE).exists() && lost_interface(paths, &own).is_none(),
+        held: own.iter().any(|it| it.network.addr() == address),
     })
 }
 
@@ -234,7 +245,19 @@ mod tests {
         };
         assert_eq!(view(&paths), Some(stopped));
         write_private(&paths, PID_FILE, "1\n");
-        assert!(view(&paths).unwrap().running);
+        let on = |interface: &str| {
+            let interface = interface.to_owned();
+            let settings = Settings {
+                interface,
+                ..settings("192.0.2.77", &[])
+            };
+            write_private(&paths, CONFIG_FILE, &settings.config());
+            view(&paths).unwrap().running
+        };
+        assert!(!on("renamed0"), "it cannot take the address");
+        for own in interfaces::addresses() {
+            assert!(on(&own.interface));
+        }
     }
 
     #[test]

@@ -18,8 +18,10 @@ pub async fn apply(context: &Context, order: &ConfigureLoadBalancer) -> Result<(
     };
     let paths = &context.paths;
     let settings = settings(context, wanted, order.stats_port)?;
-    // The old process must release the old address.
-    if keepalived::address(paths).is_some_and(|it| it != settings.address) {
+    // The old process must release the old address. One in the FAULT state holds none.
+    if keepalived::address(paths).is_some_and(|it| it != settings.address)
+        || keepalived::lost_interface(paths, &interfaces::addresses()).is_some()
+    {
         service::stop(UNIT).await?;
     }
     files::write_config(context, HEALTH_SCRIPT_FILE, HEALTH_SCRIPT)?;

@@ -15,7 +15,7 @@ use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired};
 use crate::spec::{apt, kubelet_names};
 use quorate_planner::controllers::virtual_ip;
-use quorate_planner::model::{DesiredState, Facts};
+use quorate_planner::model::{DesiredNode, DesiredState, Facts, VirtualIpState};
 use quorate_planner::operations::renewal;
 use quorate_proto::check::{fatal, ok, warning};
 use quorate_proto::kubeadm::node_endpoint;
@@ -149,6 +149,7 @@ fn cluster_findings(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Findi
     findings.extend(status.load_balancers.iter().map(balancer_finding));
     let Observation { desired, facts, .. } = Observation::of(shared, record)?;
     findings.extend(virtual_ip_finding(&facts, &desired));
+    findings.extend(standby_findings(&facts, &desired));
     findings.extend(expiry_findings(record, &facts, &desired));
     for problem in dead_nodes::findings(record, &shared.agents_of(record)) {
         findings.push(warning(CheckName::DeadNodes, problem));
@@ -247,6 +248,20 @@ fn virtual_ip_finding(facts: &Facts, desired: &DesiredState) -> Option<Finding> 
         [one] => ok(name, format!("{one} holds {address}")),
         [_, _, ..] => fatal(name, Problem::split_virtual_ip(address, &holders)),
     })
+}
+
+/// The load balancers that could not take over the virtual IP.
+fn standby_findings(facts: &Facts, desired: &DesiredState) -> Vec<Finding> {
+    let finding = |node: &DesiredNode| {
+        let (address, name) = (desired.virtual_ip.as_ref()?, &node.name);
+        let balancer = facts.node(name).balancer.known().filter(|it| it.running)?;
+        let problem = Problem::new(Code::KeepalivedFailed, format!("{name} cannot take over {address}"))
+            .at(&name.0)
+            .because("keepalived is not running, or its interface is down or was renamed")
+            .next(format!("it is configured again in the background; if this warning stays: quorate logs {name} keepalived"));
+        (balancer.virtual_ip == VirtualIpState::Off).then(|| warning(CheckName::VirtualIP, problem))
+    };
+    desired.balancers().filter_map(finding).collect()
 }
 
 /// Counts the current endpoint references, and reports the other references and any certificate that lacks a SAN.
