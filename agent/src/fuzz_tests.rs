@@ -193,7 +193,7 @@ proptest! {
             for text in texts {
                 prop_assert!(documents::parse(std::slice::from_ref(&text)).is_ok(), "{}", text);
             }
-            let _ = (config.etcd_data(), config.version(), config.loopback(), config.control_plane_taints());
+            let _ = (config.etcd_data(), config.version(), config.control_plane_taints());
         }
     }
 
@@ -218,7 +218,7 @@ proptest! {
             let member = MemberAddress { name: "n1".into(), peer_url: "https://10.0.0.1:2380".into() };
             let _ = (config.for_init(), config.for_certificates("/tmp/x"), config.for_existing_etcd(&[member]));
             let _ = (config.for_cluster_objects("abcdef.0123456789abcdef"), config.for_join("abcdef.0123456789abcdef", &[]));
-            let _ = (config.etcd_data(), config.loopback(), config.control_plane_taints());
+            let _ = (config.etcd_data(), config.control_plane_taints());
         }
     }
 

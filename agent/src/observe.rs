@@ -140,7 +140,7 @@ async fn probe_suspects(
     }
     let (lives, ()) = tokio::join!(
         silent_nodes::liveness(paths, suspects),
-        silent_nodes::fill_peers(etcd, peer_traffic)
+        silent_nodes::fill_peers(paths, etcd, peer_traffic)
     );
     kube.lives = lives;
 }

@@ -1,9 +1,13 @@
-//! Reads the etcd metrics that a leadership transfer and a graceful stop depend on. Both distributions serve them on a separate
-//! loopback port, which stays reachable while client traffic is paused.
+//! Reads the etcd metrics that a leadership transfer and a graceful stop depend on. etcd serves them on a separate
+//! port, which stays reachable while client traffic is paused.
 
-use super::access::LOOPBACKS;
-use crate::net::http::plain_get;
+use super::access::{CLIENT_PORT, EtcdAccess, LOOPBACKS};
+use crate::host::{files, flags};
+use crate::net::http::{Call, Connection, Response, Target, plain_get};
+use crate::paths::Paths;
 use quorate_proto::v1::{Code, Problem};
+use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 pub const METRICS_PORT: u16 = 2381;
@@ -25,42 +29,127 @@ pub struct Requests {
     pub handled: u64,
 }
 
-pub async fn requests() -> Result<Requests, Problem> {
-    parse_requests(&fetch_text(REQUEST_TIMEOUT).await?).ok_or_else(|| missing("request"))
+/// Where the local member serves `/metrics` and `/health`.
+#[derive(Clone)]
+pub struct Metrics {
+    paths: Paths,
+    listener: Listener,
 }
 
-pub async fn read() -> Result<Gauges, Problem> {
-    read_within(REQUEST_TIMEOUT).await
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Listener {
+    /// `None` stands for the loopback address of either IP family.
+    host: Option<String>,
+    port: u16,
+    tls: bool,
 }
 
-pub async fn read_within(within: Duration) -> Result<Gauges, Problem> {
-    parse(&fetch_text(within).await?).ok_or_else(|| missing("leader"))
+impl Listener {
+    /// Prefers a URL without TLS. Without the flag, etcd serves the same pages on its client port.
+    fn of_manifest(manifest: &str) -> Self {
+        let urls = flags::value(manifest, &["--listen-metrics-urls"]).unwrap_or_default();
+        let parse = |url: &str| {
+            let url: http::Uri = url.parse().ok()?;
+            let host = url.host()?.trim_matches(['[', ']']);
+            let is_any = host.parse().is_ok_and(|it: IpAddr| it.is_unspecified());
+            Some(Listener {
+                host: (!is_any).then(|| host.to_owned()),
+                port: url.port_u16()?,
+                tls: url.scheme_str() == Some("https"),
+            })
+        };
+        let best = urls.split(',').filter_map(parse).min_by_key(|it| it.tls);
+        best.unwrap_or(Listener {
+            host: None,
+            port: CLIENT_PORT,
+            tls: true,
+        })
+    }
 }
 
-fn missing(subject: &str) -> Problem {
-    let what = format!("etcd does not report its {subject} metrics");
-    Problem::new(Code::EtcdMetrics, what)
-        .at(format!("port {METRICS_PORT}, /metrics"))
-        .because(
-            "another program listens on that port, or the agent does not support this etcd version",
-        )
-}
+impl Metrics {
+    /// Follows the static pod's manifest, which an update may change.
+    pub fn of(paths: &Paths) -> Self {
+        let listener = match files::read_text(&paths.kubernetes().join("manifests/etcd.yaml")) {
+            Ok(manifest) => Listener::of_manifest(&manifest),
+            Err(_) => Listener {
+                host: None,
+                port: METRICS_PORT,
+                tls: false,
+            },
+        };
+        Metrics {
+            paths: paths.clone(),
+            listener,
+        }
+    }
 
-/// The raw text of `/metrics`.
-pub async fn fetch_text(within: Duration) -> Result<String, Problem> {
-    let [first, other] = LOOPBACKS;
-    let answer = match plain_get(first, METRICS_PORT, "/metrics", within).await {
-        Ok(answer) => answer,
-        Err(first_error) => plain_get(other, METRICS_PORT, "/metrics", within)
+    pub async fn get(&self, path: &str, within: Duration) -> Result<Response, Problem> {
+        if let Some(host) = &self.listener.host {
+            return self.get_from(host, path, within).await;
+        }
+        let [first, other] = LOOPBACKS;
+        match self.get_from(first, path, within).await {
+            Ok(answer) => Ok(answer),
+            Err(problem) => self
+                .get_from(other, path, within)
+                .await
+                .map_err(|_| problem),
+        }
+    }
+
+    async fn get_from(
+        &self,
+        host: &str,
+        path: &str,
+        within: Duration,
+    ) -> Result<Response, Problem> {
+        let Listener { port, tls, .. } = self.listener;
+        if !tls {
+            return plain_get(host, port, path, within).await;
+        }
+        let mut tls = Arc::unwrap_or_clone(EtcdAccess::required(&self.paths)?.tls());
+        tls.alpn_protocols.clear();
+        let target = Target {
+            host: host.to_owned(),
+            port,
+            tls: Arc::new(tls),
+        };
+        Connection::open(&target, within)
+            .await?
+            .call(Call::get(path), within)
             .await
-            .map_err(|_| first_error)?,
-    };
-    Ok(String::from_utf8_lossy(&answer.body).into_owned())
-}
+    }
 
-/// Whether the member has a leader. A new member has one before it serves clients, which wait until it has caught up.
-pub async fn knows_leader() -> bool {
-    read().await.is_ok_and(|it| it.has_leader)
+    /// The raw text of `/metrics`.
+    pub async fn text(&self, within: Duration) -> Result<String, Problem> {
+        let answer = self.get("/metrics", within).await?;
+        Ok(String::from_utf8_lossy(&answer.body).into_owned())
+    }
+
+    pub async fn requests(&self) -> Result<Requests, Problem> {
+        parse_requests(&self.text(REQUEST_TIMEOUT).await?).ok_or_else(|| self.missing("request"))
+    }
+
+    pub async fn read(&self) -> Result<Gauges, Problem> {
+        self.read_within(REQUEST_TIMEOUT).await
+    }
+
+    pub async fn read_within(&self, within: Duration) -> Result<Gauges, Problem> {
+        parse(&self.text(within).await?).ok_or_else(|| self.missing("leader"))
+    }
+
+    /// Whether the member has a leader. A new member has one before it serves clients, which wait until it has caught up.
+    pub async fn knows_leader(&self) -> bool {
+        self.read().await.is_ok_and(|it| it.has_leader)
+    }
+
+    fn missing(&self, subject: &str) -> Problem {
+        let what = format!("etcd does not report its {subject} metrics");
+        Problem::new(Code::EtcdMetrics, what)
+            .at(format!("port {}, /metrics", self.listener.port))
+            .because("another program listens on that port, or the agent does not support this etcd version")
+    }
 }
 
 pub(crate) fn parse(text: &str) -> Option<Gauges> {
@@ -94,6 +183,33 @@ pub(crate) fn parse_requests(text: &str) -> Option<Requests> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_listener_follows_the_manifest() {
+        for (urls, host, port, tls) in [
+            ("http://127.0.0.1:2381", Some("127.0.0.1"), 2381, false),
+            ("http://10.0.0.1:9379", Some("10.0.0.1"), 9379, false),
+            ("http://0.0.0.0:2382", None, 2382, false),
+            ("http://[::]:2381", None, 2381, false),
+            (
+                "https://10.0.0.1:1,http://[fd00::1]:2",
+                Some("fd00::1"),
+                2,
+                false,
+            ),
+            ("https://10.0.0.1:2381", Some("10.0.0.1"), 2381, true),
+            ("", None, CLIENT_PORT, true),
+        ] {
+            let manifest =
+                format!("    - etcd\n    - --listen-metrics-urls={urls}\n    - --name=n1\n");
+            let host = host.map(str::to_owned);
+            assert_eq!(
+                Listener::of_manifest(&manifest),
+                Listener { host, port, tls },
+                "{urls}"
+            );
+        }
+    }
 
     #[test]
     fn counts_only_unary_etcd_requests() {

@@ -191,16 +191,6 @@ impl Config {
             .unwrap_or_default()
     }
 
-    /// The loopback address that etcd listens on. It has the same IP family as the node's address.
-    pub fn loopback(&self) -> &'static str {
-        let address = self.init["localAPIEndpoint"]["advertiseAddress"].as_str();
-        if address.is_some_and(|it| it.contains(':')) {
-            "::1"
-        } else {
-            "127.0.0.1"
-        }
-    }
-
     /// The taints that a control plane gets: the user's, or else kubeadm's default. One that is also a worker never gets the default.
     pub fn control_plane_taints(&self) -> Vec<Value> {
         let given = self.init["nodeRegistration"]["taints"].as_array().cloned();

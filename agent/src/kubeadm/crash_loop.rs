@@ -3,7 +3,6 @@
 
 mod kubelet_exit;
 
-use super::config::Config;
 use super::layout::Layout;
 use super::{etcd_probe, kubelet};
 use crate::containerd::{self, containers};
@@ -126,8 +125,7 @@ async fn etcd_health(context: &Context) -> Option<()> {
     if !Layout::of(&context.paths).etcd_manifest().exists() {
         return None;
     }
-    let config = Config::build(context.cluster().ok()?, context.node().ok()?).ok()?;
-    etcd_probe::health(&config).await.ok()
+    etcd_probe::health(&context.paths).await.ok()
 }
 
 /// Why a static pod that has a manifest is not running. `None` if it runs, or if that cannot be determined.

@@ -1,19 +1,15 @@
-//! Probes the etcd static pod of this node through its metrics port on the loopback.
+//! Probes the etcd static pod of this node through its metrics port.
 
-use super::config::Config;
-use crate::etcd::metrics::METRICS_PORT;
-use crate::net::http::plain_get;
+use crate::etcd::metrics::Metrics;
+use crate::paths::Paths;
 use quorate_proto::v1::{Code, Problem};
 use std::time::Duration;
 
-pub const TIMEOUT: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The member ID of the etcd on this node, or `None` if it does not respond.
-pub async fn running_member(config: &Config) -> Option<u64> {
-    let answer = plain_get(config.loopback(), METRICS_PORT, "/metrics", TIMEOUT)
-        .await
-        .ok()?;
-    server_id(&String::from_utf8_lossy(&answer.body))
+pub async fn running_member(paths: &Paths) -> Option<u64> {
+    server_id(&Metrics::of(paths).text(TIMEOUT).await.ok()?)
 }
 
 /// Parses `etcd_server_id{server_id="8e9e05c52164694d"} 1`.
@@ -25,21 +21,20 @@ fn server_id(metrics: &str) -> Option<u64> {
     u64::from_str_radix(id, 16).ok()
 }
 
-/// Probes etcd's `/health` once.
-pub async fn health(config: &Config) -> Result<(), Problem> {
-    let answer = plain_get(config.loopback(), METRICS_PORT, "/health", TIMEOUT).await?;
+/// Probes etcd's `/health` once. A full database does not count, because the member still votes and serves reads.
+pub async fn health(paths: &Paths) -> Result<(), Problem> {
+    let answer = Metrics::of(paths)
+        .get("/health?exclude=NOSPACE", TIMEOUT)
+        .await?;
     match answer.success() {
         true => Ok(()),
-        false => Err(Problem::new(Code::EtcdUnhealthy, "etcd is not healthy yet")
-            .at(format!("port {METRICS_PORT}"))),
+        false => Err(Problem::new(Code::EtcdUnhealthy, "etcd is not healthy yet").at("/health")),
     }
 }
 
 /// Succeeds if this node's etcd responds, even if it is unhealthy.
-pub async fn check_responds(config: &Config) -> Result<(), Problem> {
-    plain_get(config.loopback(), METRICS_PORT, "/metrics", TIMEOUT)
-        .await
-        .map(drop)
+pub async fn check_responds(paths: &Paths) -> Result<(), Problem> {
+    Metrics::of(paths).text(TIMEOUT).await.map(drop)
 }
 
 #[cfg(test)]

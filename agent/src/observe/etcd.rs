@@ -2,7 +2,8 @@
 
 mod quota;
 
-use crate::etcd::{EtcdAccess, EtcdClient, EtcdFailure, metrics};
+use crate::etcd::metrics::Metrics;
+use crate::etcd::{EtcdAccess, EtcdClient, EtcdFailure};
 use crate::paths::Paths;
 use quorate_proto::etcd::{AlarmMember, AlarmType, Member, StatusResponse};
 use quorate_proto::v1::{Code, EtcdAlarm, EtcdMember, EtcdView, Markers, Problem};
@@ -17,10 +18,14 @@ pub async fn view(paths: &Paths, markers: &Markers) -> Option<EtcdView> {
         return Some(EtcdView::default());
     }
     let view = match EtcdAccess::locate(paths) {
-        Ok(Some(access)) => EtcdView {
-            db_quota: quota::local_quota(paths),
-            ..view_of(&access).await
-        },
+        Ok(Some(access)) => {
+            let view = view_of(&access).await;
+            EtcdView {
+                db_quota: quota::local_quota(paths),
+                receives: !view.running && Metrics::of(paths).knows_leader().await,
+                ..view
+            }
+        }
         Ok(None) => EtcdView {
             problem: expects_member(markers).then(credentials_missing),
             ..EtcdView::default()
@@ -41,11 +46,7 @@ async fn view_of(access: &EtcdAccess) -> EtcdView {
         client.member_list(false),
         client.alarms(),
     );
-    let view = assemble(status, read.is_ok(), members.ok(), alarms.ok());
-    EtcdView {
-        receives: !view.running && metrics::knows_leader().await,
-        ..view
-    }
+    assemble(status, read.is_ok(), members.ok(), alarms.ok())
 }
 
 /// A learner serves only its status. The other values are then unknown, which is not an error.

@@ -1,7 +1,7 @@
 //! Reports the Leases and Node objects of nodes that the coordinator suspects to be dead. On the etcd leader, it also reports whether
 //! their members still respond.
 
-use crate::etcd::metrics;
+use crate::etcd::metrics::Metrics;
 use crate::kube::api::Api;
 use crate::kube::objects::nodes;
 use crate::paths::Paths;
@@ -40,12 +40,12 @@ async fn read(paths: &Paths, names: &[String], lives: &mut Vec<NodeLife>) -> Res
 
 /// On the leader, fills in the members that do not respond. The leader's connections would show this only after 20 s, and the idle
 /// connections between followers only after minutes.
-pub async fn fill_peers(view: &mut EtcdView, traffic: &mut PeerTraffic) {
+pub async fn fill_peers(paths: &Paths, view: &mut EtcdView, traffic: &mut PeerTraffic) {
     if !view.running || view.members.is_empty() || view.leader != view.member_id {
         *traffic = PeerTraffic::default();
         return;
     }
-    if let Ok(page) = metrics::fetch_text(TIMEOUT).await {
+    if let Ok(page) = Metrics::of(paths).text(TIMEOUT).await {
         let silent = traffic.silent(&received(&page), Instant::now());
         let others = view.members.iter().map(|it| it.id);
         view.peers_away = others

@@ -3,7 +3,8 @@
 use super::environment::METRICS_PORT;
 use super::unit;
 use crate::context::Context;
-use crate::etcd::{EtcdAccess, EtcdClient, metrics};
+use crate::etcd::metrics::Metrics;
+use crate::etcd::{EtcdAccess, EtcdClient};
 use crate::net::http::plain_get;
 use quorate_proto::v1::{Code, Problem};
 use std::time::{Duration, Instant};
@@ -27,7 +28,7 @@ pub async fn wait_started(context: &Context, client: &EtcdClient) -> Result<(), 
         let Err(failure) = client.status().await else {
             return Ok(());
         };
-        match metrics::knows_leader().await {
+        match Metrics::of(&context.paths).knows_leader().await {
             true => Ok(()),
             false => Err(failure.problem()),
         }

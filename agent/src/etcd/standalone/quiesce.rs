@@ -10,7 +10,8 @@
 
 use super::unit;
 use crate::context::Context;
-use crate::etcd::{CLIENT_PORT, metrics};
+use crate::etcd::CLIENT_PORT;
+use crate::etcd::metrics::Metrics;
 use crate::host::service;
 use crate::net::traffic_pause::{Gate, ServiceMode};
 use quorate_proto::v1::{Code, Problem};
@@ -31,7 +32,7 @@ pub async fn stop(context: &Context) -> Result<(), Problem> {
         }
     };
     let stopping = async {
-        context.say(match wait_until_idle().await {
+        context.say(match wait_until_idle(&Metrics::of(&context.paths)).await {
             Ok(after) => format!("all requests were answered after {} ms", after.as_millis()),
             Err(problem) => format!("requests in flight may be lost: {problem}"),
         });
@@ -54,12 +55,12 @@ async fn pause_clients() -> Result<Gate, Problem> {
 }
 
 /// Waits until no request is in flight and none has started since the previous poll. Returns how long that took.
-async fn wait_until_idle() -> Result<Duration, Problem> {
+async fn wait_until_idle(metrics: &Metrics) -> Result<Duration, Problem> {
     let since = Instant::now();
     let mut before = None;
     loop {
         // A busy member may miss one poll.
-        let now = metrics::requests().await;
+        let now = metrics.requests().await;
         let idle = now.as_ref().ok().filter(|it| it.handled >= it.started);
         if idle.is_some() && idle == before.as_ref() {
             return Ok(since.elapsed());

@@ -198,8 +198,6 @@ fn ipv6_is_bracketed_where_a_port_follows() {
     ] {
         assert_eq!(document.pointer(field), Some(&expected), "{field}");
     }
-    // kubeadm makes etcd serve its health endpoint on this address.
-    assert_eq!(config.loopback(), "::1");
 }
 
 #[test]

@@ -337,7 +337,9 @@ impl Machine {
         let kubelet = runs("kubelet.service");
         match (port, request) {
             (10248, "/healthz") if kubelet => Some("ok".to_owned()),
-            (2381, "/health" | "/metrics") if kubelet && self.manifest("etcd").exists() => {
+            (2381, "/health?exclude=NOSPACE" | "/metrics")
+                if kubelet && self.manifest("etcd").exists() =>
+            {
                 Some(ETCD_METRICS.to_owned())
             }
             (2379, "handshake") if runs("etcd.service") => Some(certificate("server")),

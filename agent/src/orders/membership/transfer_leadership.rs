@@ -12,7 +12,8 @@
 
 use super::LocalMember;
 use crate::context::{Context, Done, Outcome};
-use crate::etcd::{CLIENT_PORT, EtcdAccess, metrics};
+use crate::etcd::metrics::Metrics;
+use crate::etcd::{CLIENT_PORT, EtcdAccess};
 use crate::net::traffic_pause::{self, Gate, Hold, PeerSignal, ServiceMode};
 use quorate_proto::etcd::Member;
 use quorate_proto::v1::{Problem, TransferLeadership};
@@ -58,35 +59,41 @@ pub async fn run(context: &Context, order: &TransferLeadership) -> Done {
 
 /// Runs on a follower. A failure to pause its clients does not fail the removal.
 async fn follow(context: &Context, leader: &[Vec<SocketAddr>]) {
-    context.say(match answer_calls(leader).await {
-        Ok(Some(held)) => format!("paused etcd clients for {} ms", held.as_millis()),
-        Ok(None) => "the etcd leader did not change while clients were paused".to_owned(),
-        Err(problem) => {
-            format!("cannot pause etcd clients, so a write may be lost: {problem}")
-        }
-    });
+    context.say(
+        match answer_calls(&Metrics::of(&context.paths), leader).await {
+            Ok(Some(held)) => format!("paused etcd clients for {} ms", held.as_millis()),
+            Ok(None) => "the etcd leader did not change while clients were paused".to_owned(),
+            Err(problem) => {
+                format!("cannot pause etcd clients, so a write may be lost: {problem}")
+            }
+        },
+    );
 }
 
 /// Returns how long clients were paused until the leader changed, or `None` if it did not change.
-async fn answer_calls(leader: &[Vec<SocketAddr>]) -> Result<Option<Duration>, Problem> {
-    let before = metrics::read_within(RENDEZVOUS_TIMEOUT).await?.leaders;
+async fn answer_calls(
+    metrics: &Metrics,
+    leader: &[Vec<SocketAddr>],
+) -> Result<Option<Duration>, Problem> {
+    let before = metrics.read_within(RENDEZVOUS_TIMEOUT).await?.leaders;
     let gate = Gate::open(CLIENT_PORT, ServiceMode::Pauses).await?;
-    let held = pause_in_rounds(&gate, leader, before).await;
+    let held = pause_in_rounds(metrics, &gate, leader, before).await;
     gate.close().await?;
     held
 }
 
 async fn pause_in_rounds(
+    metrics: &Metrics,
     gate: &Gate,
     leader: &[Vec<SocketAddr>],
     before: u64,
 ) -> Result<Option<Duration>, Problem> {
     gate.raise(PeerSignal::Ready, RENDEZVOUS_TIMEOUT).await?;
     for _ in 0..ROUNDS {
-        if !wait_for_call(leader, before).await {
+        if !wait_for_call(metrics, leader, before).await {
             break;
         }
-        if let Some(held) = pause_once(gate, before).await? {
+        if let Some(held) = pause_once(metrics, gate, before).await? {
             return Ok(Some(held));
         }
     }
@@ -94,13 +101,13 @@ async fn pause_in_rounds(
 }
 
 /// Waits for the leader's call. Returns false on timeout or once the leader has changed.
-async fn wait_for_call(leader: &[Vec<SocketAddr>], before: u64) -> bool {
+async fn wait_for_call(metrics: &Metrics, leader: &[Vec<SocketAddr>], before: u64) -> bool {
     let since = Instant::now();
     while since.elapsed() < RENDEZVOUS_TIMEOUT {
         if all_signal(PeerSignal::Call, leader).await {
             return true;
         }
-        if metrics::read().await.is_ok_and(|it| it.leaders > before) {
+        if metrics.read().await.is_ok_and(|it| it.leaders > before) {
             return false;
         }
         tokio::time::sleep(POLL).await;
@@ -108,18 +115,27 @@ async fn wait_for_call(leader: &[Vec<SocketAddr>], before: u64) -> bool {
     false
 }
 
-async fn pause_once(gate: &Gate, before: u64) -> Result<Option<Duration>, Problem> {
+async fn pause_once(
+    metrics: &Metrics,
+    gate: &Gate,
+    before: u64,
+) -> Result<Option<Duration>, Problem> {
     let hold = gate.hold().await?;
-    let led = wait_for_new_leader(gate, &hold, before).await;
+    let led = wait_for_new_leader(metrics, gate, &hold, before).await;
     gate.release().await?;
     Ok(led?.then(|| hold.elapsed()))
 }
 
 /// Signals when no request is in flight. Returns whether the leader changed before the pause expired.
-async fn wait_for_new_leader(gate: &Gate, hold: &Hold, before: u64) -> Result<bool, Problem> {
+async fn wait_for_new_leader(
+    metrics: &Metrics,
+    gate: &Gate,
+    hold: &Hold,
+    before: u64,
+) -> Result<bool, Problem> {
     let mut idle = 0;
     while !hold.is_expired() {
-        let now = metrics::read().await.ok();
+        let now = metrics.read().await.ok();
         if now.is_some_and(|it| it.has_leader && it.leaders > before) {
             return Ok(true);
         }
@@ -141,7 +157,7 @@ async fn transfer(
 ) -> Result<(), Problem> {
     let gate = Gate::open(CLIENT_PORT, ServiceMode::Pauses).await;
     let held = match &gate {
-        Ok(gate) => call_until_all_hold(gate, others).await,
+        Ok(gate) => call_until_all_hold(&Metrics::of(&context.paths), gate, others).await,
         Err(problem) => Err(problem.clone()),
     };
     let moved = via.client.move_leader(transferee).await;
@@ -162,6 +178,7 @@ async fn transfer(
 
 /// Pauses the local clients, and returns the active pause and whether all other voters have paused theirs.
 async fn call_until_all_hold(
+    metrics: &Metrics,
     gate: &Gate,
     others: &[Vec<SocketAddr>],
 ) -> Result<(Hold, bool), Problem> {
@@ -175,7 +192,7 @@ async fn call_until_all_hold(
         let next = tokio::time::Instant::now() + ROUND_INTERVAL;
         gate.raise(PeerSignal::Call, CALL_DURATION).await?;
         let hold = gate.hold().await?;
-        let all = all_hold(&hold, others).await;
+        let all = all_hold(metrics, &hold, others).await;
         left -= 1;
         if all || left == 0 {
             return Ok((hold, all));
@@ -196,10 +213,10 @@ async fn all_are_ready(others: &[Vec<SocketAddr>]) -> bool {
     true
 }
 
-async fn all_hold(hold: &Hold, others: &[Vec<SocketAddr>]) -> bool {
+async fn all_hold(metrics: &Metrics, hold: &Hold, others: &[Vec<SocketAddr>]) -> bool {
     let mut idle = 0;
     while hold.can_start() {
-        idle = idle_reads(idle, metrics::read().await.ok());
+        idle = idle_reads(idle, metrics.read().await.ok());
         if idle >= IDLE_READS && all_signal(PeerSignal::Holds, others).await {
             return true;
         }

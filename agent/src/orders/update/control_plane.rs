@@ -37,7 +37,7 @@ pub async fn run(context: &Context, order: &UpdateControlPlane, install: &Instal
         context,
         rollback,
         async |context, rollback| update(context, order, install, &config, rollback).await,
-        async |rollback| undo(context, &config, rollback).await,
+        async |rollback| undo(context, rollback).await,
     )
     .await?;
     baseline::store(&context.paths, generated)?;
@@ -75,7 +75,7 @@ async fn update(
     node_files::update(context, order.files.as_ref(), rollback)?;
     let generated = generate(context, config, rollback).await?;
     let wanted = adapt(context, config, &generated, rollback)?;
-    Box::pin(converge(context, config, &wanted, rollback)).await?;
+    Box::pin(converge(context, &wanted, rollback)).await?;
     let names = serving_names(
         &order.previous_documents,
         &context.cluster()?.kubeadm_documents,
@@ -90,21 +90,21 @@ async fn update(
     Ok(generated)
 }
 
-async fn undo(context: &Context, config: &Config, rollback: &mut Rollback) -> Result<(), Problem> {
+async fn undo(context: &Context, rollback: &mut Rollback) -> Result<(), Problem> {
     rollback.restore_files()?;
     let mut wanted = rollback.record.manifests.clone();
     if let Some(previous) = wanted.get_mut(ETCD) {
         // A newer minor version that serves may have migrated the data.
         let running = current(context, ETCD)?;
         let serves = wait::until(context, ETCD, super::ETCD_START, async || {
-            etcd_probe::health(config).await
+            etcd_probe::health(&context.paths).await
         });
         if manifests::lowers_etcd(&running, previous) && serves.await.is_ok() {
             context.say("etcd keeps its new version, because it is never downgraded");
             *previous = running;
         }
     }
-    Box::pin(converge(context, config, &wanted, rollback)).await?;
+    Box::pin(converge(context, &wanted, rollback)).await?;
     software::restore(context, rollback).await
 }
 
@@ -172,7 +172,6 @@ fn changed_files(
 /// Replaces the manifests that differ, and waits until every component serves.
 async fn converge(
     context: &Context,
-    config: &Config,
     wanted: &Manifests,
     rollback: &mut Rollback,
 ) -> Result<(), Problem> {
@@ -202,7 +201,7 @@ async fn converge(
         replace(context, wanted, ETCD, rollback).await?;
         wait_replaced(context, ETCD, rollback).await?;
         wait::until_started(context, ETCD, &[ETCD], async || {
-            etcd_probe::health(config).await
+            etcd_probe::health(&context.paths).await
         })
         .await?;
     }

@@ -2,14 +2,12 @@
 //! member's data would corrupt it, so the ID is recorded before the first start.
 
 use crate::context::Context;
-use crate::etcd::metrics::METRICS_PORT;
 use crate::host::files;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::crash_loop::ETCD;
-use crate::kubeadm::etcd_probe::{TIMEOUT, health, running_member};
+use crate::kubeadm::etcd_probe::{check_responds, health, running_member};
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::wait::{until, until_started};
-use crate::net::http::plain_get;
 use nix::fcntl::{Flock, FlockArg};
 use quorate_proto::v1::{Code, Problem};
 use serde::{Deserialize, Serialize};
@@ -39,7 +37,7 @@ pub async fn prepare_data(
     };
     let folder = context.paths.at(config.etcd_data()).join("member");
     let recorded = read(&layout.member_record())?;
-    let running = running_member(config).await;
+    let running = running_member(&context.paths).await;
     if is_stale(folder.exists(), recorded.as_ref(), running, &wanted) {
         context.say("removing the etcd data of an earlier join attempt");
         files::remove(&layout.etcd_manifest())?;
@@ -66,9 +64,9 @@ fn read(file: &Path) -> Result<Option<Record>, Problem> {
 }
 
 /// Waits until this node's etcd is healthy.
-pub async fn wait_healthy(context: &Context, config: &Config) -> Result<(), Problem> {
+pub async fn wait_healthy(context: &Context) -> Result<(), Problem> {
     until_started(context, "etcd on this node", &[ETCD], async || {
-        health(config).await
+        health(&context.paths).await
     })
     .await
 }
@@ -80,10 +78,9 @@ pub async fn wait_stopped(context: &Context, config: &Config) -> Result<(), Prob
         context,
         "etcd on this node to stop",
         STOP_TIMEOUT,
-        async || match plain_get(config.loopback(), METRICS_PORT, "/health", TIMEOUT).await {
+        async || match check_responds(&context.paths).await {
             Err(_) => released(&database),
-            Ok(_) => Err(Problem::new(Code::EtcdRunning, "etcd is still responding")
-                .at(format!("port {METRICS_PORT}"))),
+            Ok(()) => Err(Problem::new(Code::EtcdRunning, "etcd is still responding")),
         },
     )
     .await

@@ -25,7 +25,7 @@ pub async fn run(context: &Context, action: &Init) -> Done {
     }
     start(context, &config).await?;
     reconfigure::record(context, &config)?;
-    images::report_pulls_during(context, etcd_member::wait_healthy(context, &config)).await?;
+    images::report_pulls_during(context, etcd_member::wait_healthy(context)).await?;
     if !action.until_etcd {
         finish::bootstrap_cluster(context, &config).await?;
     }

@@ -59,14 +59,14 @@ pub async fn run(context: &Context, order: &RecoverMember) -> Done {
             false => StartMode::Normal,
         };
         write_manifest(paths, start)?;
-        wait_serving(context, &config).await?;
+        wait_serving(context).await?;
         let client = EtcdClient::new(&EtcdAccess::required(paths)?, CALL_TIMEOUT);
         ensure_sole_member(&client, &own.peer_url).await?;
         record(paths, recovery, Stage::Alone)?;
     }
     if stage(paths, recovery)? == Some(Stage::Alone) {
         stop_forcing(context, &config).await?;
-        wait_serving(context, &config).await?;
+        wait_serving(context).await?;
         stop::restore_manifests(paths)?;
         context.say("starting the API server");
         // A voter whose join was interrupted has no API server manifest yet.
@@ -80,14 +80,14 @@ pub async fn run(context: &Context, order: &RecoverMember) -> Done {
 }
 
 /// Waits for etcd, and clears the alarms that would fail its health check.
-async fn wait_serving(context: &Context, config: &Config) -> Result<(), Problem> {
+async fn wait_serving(context: &Context) -> Result<(), Problem> {
     let access = EtcdAccess::required(&context.paths)?;
     let client = EtcdClient::new(&access, CALL_TIMEOUT);
     let has_leader = async || client.alarms().await.map_err(|failure| failure.problem());
     let pods = [crash_loop::ETCD];
     wait::until_started(context, "an etcd leader", &pods, has_leader).await?;
     alarms::clear(context, &access).await?;
-    etcd_member::wait_healthy(context, config).await
+    etcd_member::wait_healthy(context).await
 }
 
 /// Stops the control plane, backs up the data and restores the snapshot, if any. Every step is safe to repeat.

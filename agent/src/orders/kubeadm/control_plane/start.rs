@@ -3,7 +3,7 @@
 
 use super::etcd_member;
 use crate::context::{Context, Done, Outcome};
-use crate::etcd::metrics;
+use crate::etcd::metrics::Metrics;
 use crate::host::files;
 use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
@@ -46,19 +46,16 @@ pub async fn run(context: &Context, action: &StartMember) -> Done {
     files::flush(&Layout::of(&context.paths).manifests())?;
     // etcd accepts no further member until this one has been connected for five seconds, so the report sent with this result should show it
     // as connected. If it takes longer, the promotion waits for it.
-    let _ = wait::until(
-        context,
-        "etcd",
-        LEADER_WAIT,
-        async || match metrics::knows_leader().await {
+    let _ = wait::until(context, "etcd", LEADER_WAIT, async || {
+        match Metrics::of(&context.paths).knows_leader().await {
             true => Ok(()),
             false => Err(Problem::new(Code::NotReady, "etcd has no leader")),
-        },
-    )
+        }
+    })
     .await;
     // An etcd that is only slow is left to the promotion, but one that cannot start is reported with its cause.
     let runs = wait::until(context, "etcd", START_TIMEOUT, async || {
-        etcd_probe::check_responds(&config).await
+        etcd_probe::check_responds(&context.paths).await
     });
     if let Err(problem) = crash_loop::guard(context, &[crash_loop::ETCD], runs).await {
         if problem.is_permanent() {

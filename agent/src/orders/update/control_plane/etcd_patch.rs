@@ -4,7 +4,6 @@ use super::{converge, current, open_rollback, undo};
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::standalone::health;
 use crate::findings;
-use crate::kubeadm::config::Config;
 use crate::kubeadm::crash_loop::ETCD;
 use crate::kubeadm::etcd_manifest::MANIFEST;
 use crate::kubeadm::{baseline, ownership};
@@ -16,12 +15,11 @@ use quorate_proto::v1::{CheckName, Code, Problem};
 
 pub async fn run(context: &Context, image: &str) -> Done {
     ownership::require(context)?;
-    let config = Config::build(context.cluster()?, context.node()?)?;
     attempt::run(
         context,
         open_rollback(context)?,
-        async |context, rollback| update(context, image, &config, rollback).await,
-        async |rollback| undo(context, &config, rollback).await,
+        async |context, rollback| update(context, image, rollback).await,
+        async |rollback| undo(context, rollback).await,
     )
     .await?;
     // Otherwise the next update would take the image for a local edit.
@@ -32,12 +30,7 @@ pub async fn run(context: &Context, image: &str) -> Done {
     Ok(Outcome::done())
 }
 
-async fn update(
-    context: &Context,
-    image: &str,
-    config: &Config,
-    rollback: &mut Rollback,
-) -> Result<(), Problem> {
+async fn update(context: &Context, image: &str, rollback: &mut Rollback) -> Result<(), Problem> {
     images::pull_missing(context, &[image.to_owned()]).await?;
     // An earlier update may have been left half done.
     rollback.restore_files()?;
@@ -50,7 +43,7 @@ async fn update(
         };
         *text = manifests::raised_to(kept, image)?;
     }
-    Box::pin(converge(context, config, &wanted, rollback)).await?;
+    Box::pin(converge(context, &wanted, rollback)).await?;
     if findings::is_ignored(
         &context.cluster()?.ignore_preflight_errors,
         CheckName::EtcdVersion,
