@@ -49,6 +49,50 @@ pub fn mode_patch(object: &ConfigMap) -> Option<Value> {
     Some(data_patch(object, SETTINGS, &changed))
 }
 
+/// A patch that takes from `generated` the settings in which the cluster file's documents `before` and `after` differ. All others stay,
+/// because an administrator may have edited them.
+pub fn settings_patch(
+    object: &ConfigMap,
+    generated: &ConfigMap,
+    [before, after]: [&Value; 2],
+) -> Result<Option<Value>, Problem> {
+    let settings = |object| {
+        let parsed = serde_saphyr::from_str(required(object, PATH, SETTINGS)?).ok();
+        parsed
+            .filter(Value::is_object)
+            .ok_or_else(|| unusable(PATH, format!("{SETTINGS} is not valid YAML")))
+    };
+    let current = settings(object)?;
+    let mut wanted = current.clone();
+    take_changes(&mut wanted, &settings(generated)?, before, after);
+    let text = crate::json::to_yaml(&wanted).map_err(|reason| unusable(PATH, reason))?;
+    Ok((wanted != current).then(|| data_patch(object, SETTINGS, &text)))
+}
+
+fn take_changes(current: &mut Value, generated: &Value, before: &Value, after: &Value) {
+    let is_map = |it: &Value| it.is_object() || it.is_null();
+    if before == after {
+        return;
+    }
+    let Some(fields) = current
+        .as_object_mut()
+        .filter(|_| is_map(before) && is_map(after))
+    else {
+        return current.clone_from(generated);
+    };
+    for key in [before, after]
+        .into_iter()
+        .filter_map(Value::as_object)
+        .flat_map(|it| it.keys())
+    {
+        let field = fields.entry(key).or_insert(Value::Null);
+        take_changes(field, &generated[key], &before[key], &after[key]);
+        if field.is_null() {
+            fields.remove(key);
+        }
+    }
+}
+
 /// kubeadm's hash is updated only if it matched, because a mismatch records a manual edit.
 fn data_patch(object: &ConfigMap, key: &str, changed: &str) -> Value {
     let mut patch = json!({"data": {key: changed}});
@@ -107,6 +151,30 @@ pub fn ready_by_node<'a>(pods: impl IntoIterator<Item = &'a Pod>) -> BTreeMap<St
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_changed_setting_keeps_the_edits_of_the_others() {
+        let map =
+            |settings: Value| ConfigMap::from(json!({"data": {SETTINGS: settings.to_string()}}));
+        let live = map(
+            json!({"mode": "ipvs", "ipvs": {"scheduler": "lc", "strictARP": true}, "featureGates": {"A": true, "Own": true}}),
+        );
+        let before = json!({"ipvs": {"scheduler": "lc"}, "featureGates": {"A": true}});
+        let after = json!({"iptables": {"syncPeriod": "47s"}});
+        let generated = map(
+            json!({"mode": "", "ipvs": {"scheduler": "", "strictARP": false}, "iptables": {"syncPeriod": "47s"}}),
+        );
+        let patch = settings_patch(&live, &generated, [&before, &after])
+            .unwrap()
+            .unwrap();
+        let text = patch["data"][SETTINGS].as_str().unwrap();
+        let expected = json!({"mode": "ipvs", "ipvs": {"scheduler": "", "strictARP": true}, "featureGates": {"Own": true}, "iptables": {"syncPeriod": "47s"}});
+        assert_eq!(serde_saphyr::from_str::<Value>(text).unwrap(), expected);
+        assert_eq!(
+            settings_patch(&map(expected), &generated, [&before, &after]),
+            Ok(None)
+        );
+    }
 
     const CONF: &str = "apiVersion: v1
 kind: Config

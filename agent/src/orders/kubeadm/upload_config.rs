@@ -6,11 +6,12 @@ use crate::context::{Context, Done, Outcome};
 use crate::kube::api::Api;
 use crate::kube::health::workload::Workload;
 use crate::kube::objects::{kube_proxy, kubeadm_config};
-use crate::kube::types::{ConfigMap, WorkloadObject};
-use crate::kubeadm::command::{capture_stdout, phase};
+use crate::kube::types::ConfigMap;
+use crate::kubeadm::command::{capture_stdout, kubeadm, phase};
 use crate::kubeadm::config::Config;
 use crate::kubeadm::documents::{self, Kind};
 use crate::kubeadm::ownership;
+use quorate_proto::kubeadm::documents::read;
 use quorate_proto::v1::{Code, Problem, UploadConfig};
 use serde_json::{Value, json};
 
@@ -37,7 +38,7 @@ pub async fn run(context: &Context, action: &UploadConfig) -> Done {
         update_coredns(context, &config.for_init()).await?;
     }
     if changes.proxy {
-        update_kube_proxy(context, &config.for_init()).await?;
+        update_kube_proxy(context, &config.for_init(), &action.previous_documents).await?;
     }
     Ok(Outcome::done())
 }
@@ -77,24 +78,44 @@ pub async fn set_image(
     api.merge(&path, &patch).await.map(drop)
 }
 
-/// kube-proxy reads its ConfigMap only when it starts. A changed pod template replaces its pods one at a time.
-async fn update_kube_proxy(context: &Context, config: &str) -> Result<(), Problem> {
+/// Installs kube-proxy, or changes what the documents have changed. kubeadm's phase would replace the whole ConfigMap and DaemonSet.
+async fn update_kube_proxy(
+    context: &Context,
+    config: &str,
+    previous: &[String],
+) -> Result<(), Problem> {
+    const PHASE: [&str; 4] = ["init", "phase", "addon", "kube-proxy"];
     let mut api = Api::new(&context.paths)?;
-    let before: WorkloadObject = api.get_or_empty(kube_proxy::DAEMON_SET).await?;
-    let revision = context.order.generation.to_string();
-    // kubeadm replaces the DaemonSet, and with it the annotations.
-    let mut annotations = before.spec.template.metadata.annotations.0;
-    if annotations.get(REVISION) == Some(&revision) {
-        return Ok(());
+    if !api.exists(kube_proxy::DAEMON_SET).await? || !api.exists(kube_proxy::PATH).await? {
+        kubeadm(context, &PHASE, config).await?;
+        return bootstrap::request_cpu_for_kube_proxy(context).await;
     }
-    annotations.insert(REVISION.to_owned(), revision);
-    phase(context, &["addon", "kube-proxy"], config).await?;
-    bootstrap::request_cpu_for_kube_proxy(context).await?;
-    if api.exists(kube_proxy::DAEMON_SET).await? {
-        let patch = json!({"spec": {"template": {"metadata": {"annotations": annotations}}}});
-        api.merge(kube_proxy::DAEMON_SET, &patch).await?;
+    let printed = capture_stdout(
+        context,
+        &[&PHASE[..], &["--print-manifest"]].concat(),
+        config,
+    )
+    .await?;
+    let generated = read(&printed)?
+        .into_iter()
+        .find(|it| it["kind"] == "ConfigMap");
+    let generated = ConfigMap::from(generated.unwrap_or_default());
+    let [before, after] = [previous, &context.cluster()?.kubeadm_documents]
+        .map(|it| documents::parse(it).unwrap_or_default());
+    let settings = [&before, &after].map(|it| merged(it, Kind::KubeProxy));
+    api.update(kube_proxy::PATH, |it| {
+        kube_proxy::settings_patch(it, &generated, settings.each_ref())
+    })
+    .await?;
+    if merged(&before, Kind::Cluster)["imageRepository"]
+        != merged(&after, Kind::Cluster)["imageRepository"]
+    {
+        set_image(context, &Workload::kube_proxy(), config).await?;
     }
-    Ok(())
+    // kube-proxy reads its ConfigMap only when it starts. A changed pod template replaces its pods one at a time.
+    let annotations = json!({REVISION: context.order.generation.to_string()});
+    let patch = json!({"spec": {"template": {"metadata": {"annotations": annotations}}}});
+    api.merge(kube_proxy::DAEMON_SET, &patch).await.map(drop)
 }
 
 #[derive(Debug, PartialEq, Eq)]

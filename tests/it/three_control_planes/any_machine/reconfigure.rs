@@ -133,6 +133,19 @@ fn kube_proxy_setting(fleet: &Fleet) -> Result<()> {
     let n1 = fleet.node("n1")?;
     let field = |path: &str| system_field(n1, "configmap/kube-proxy", path);
     let kubeconfig = field(r".data.kubeconfig\.conf")?;
+    let edited = field(r".data.config\.conf")?.replace("strictARP: false", "strictARP: true");
+    let patch = serde_json::json!({"data": {"config.conf": edited}}).to_string();
+    kubectl(
+        n1,
+        &[
+            "-n",
+            "kube-system",
+            "patch",
+            "configmap/kube-proxy",
+            "-p",
+            &patch,
+        ],
+    )?;
     let text = with_setting(
         fleet,
         "KubeProxyConfiguration",
@@ -146,6 +159,10 @@ fn kube_proxy_setting(fleet: &Fleet) -> Result<()> {
     )?;
     let config = field(r".data.config\.conf")?;
     ensure!(config.contains("syncPeriod: 47s"), "{config}");
+    ensure!(
+        config.contains("strictARP: true"),
+        "the edit is lost: {config}"
+    );
     let now = field(r".data.kubeconfig\.conf")?;
     ensure!(
         now == kubeconfig,
