@@ -1,7 +1,7 @@
 //! Exports what another node needs to join, in the sealed part of the result only.
 
 use crate::context::{Context, Done, Outcome};
-use crate::host::files;
+use crate::host::{files, flags};
 use crate::kube::api::Api;
 use crate::kube::objects::cluster_info;
 use crate::kube::objects::tokens::TOKENS;
@@ -9,7 +9,7 @@ use crate::kube::types::ConfigMap;
 use crate::kubeadm::bootstrap_token::{self, SECRETS, Token};
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::wait::until;
-use crate::kubeadm::{ownership, pki};
+use crate::kubeadm::{baseline, ownership, pki};
 use crate::paths::Paths;
 use quorate_pki::spki_pin_of_cert_pem;
 use quorate_proto::v1::{Code, ExportJoinMaterial, JoinMaterial, Problem};
@@ -26,6 +26,7 @@ pub async fn run(context: &Context, action: &ExportJoinMaterial) -> Done {
         ..JoinMaterial::default()
     };
     if action.member {
+        refuse_own_encryption(context, &action.for_node)?;
         let shared = pki::read_shared(&layout)?.ok_or_else(|| {
             Problem::new(
                 Code::NoAuthority,
@@ -44,6 +45,28 @@ pub async fn run(context: &Context, action: &ExportJoinMaterial) -> Done {
         sealed: Some(material),
         ..Outcome::done()
     })
+}
+
+/// A new API server gets only the flags of the cluster file. Without this one, it could not read the Secrets that the others encrypt.
+fn refuse_own_encryption(context: &Context, joiner: &str) -> Result<(), Problem> {
+    const FLAG: &str = "encryption-provider-config";
+    let file = Layout::of(&context.paths)
+        .manifests()
+        .join("kube-apiserver.yaml");
+    let manifest = files::read_text(&file).unwrap_or_default();
+    let Some(path) = flags::value(&manifest, &[&format!("--{FLAG}")]) else {
+        return Ok(());
+    };
+    // kubeadm's patches may add it too.
+    let baseline = baseline::load(&context.paths)?.remove("kube-apiserver.yaml");
+    let mut generated = context.cluster()?.kubeadm_documents.iter().chain(&baseline);
+    if generated.any(|it| it.contains(FLAG)) {
+        return Ok(());
+    }
+    Err(Problem::new(Code::RefusedJoin, format!("{joiner} could not read the cluster's Secrets"))
+        .at(context.paths.on_host(&file))
+        .because(format!("--{FLAG} was added on {} by hand, and is not in the cluster file", context.node()?.name))
+        .next(format!("add the flag and its volume to apiServer in kubernetes.config, and {path} to files, then apply the file")))
 }
 
 /// The hash with which `kubeadm join` pins the cluster's CA.
@@ -89,4 +112,37 @@ async fn create_token(context: &Context, node: &str) -> Result<String, Problem> 
             .say("cluster-info is not signed for the token yet; the joining node will wait for it");
     }
     Ok(token.full().to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn encryption_that_only_the_manifest_has_stops_a_join() {
+        let (_root, paths) = crate::testing::temp_root::temp_paths();
+        let mut context = crate::orders::testing::context_at(&paths);
+        assert_eq!(refuse_own_encryption(&context, "n4"), Ok(()));
+        let manifest = "    - --encryption-provider-config=/etc/enc.yaml\n";
+        crate::orders::testing::write_at(
+            &paths,
+            "/etc/kubernetes/manifests/kube-apiserver.yaml",
+            manifest,
+        );
+        let problem = refuse_own_encryption(&context, "n4")
+            .unwrap_err()
+            .to_string();
+        assert!(
+            problem.contains("--encryption-provider-config") && problem.contains("/etc/enc.yaml"),
+            "{problem}"
+        );
+
+        let cluster = std::sync::Arc::make_mut(&mut context.order)
+            .cluster
+            .get_or_insert_default();
+        cluster
+            .kubeadm_documents
+            .push("apiServer: {extraArgs: [{name: encryption-provider-config}]}".into());
+        assert_eq!(refuse_own_encryption(&context, "n4"), Ok(()));
+    }
 }
