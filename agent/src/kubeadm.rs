@@ -8,6 +8,7 @@ pub mod config;
 pub mod control_plane_role;
 pub mod crash_loop;
 pub mod documents;
+pub mod duplicate_pods;
 pub mod early_connections;
 pub mod etcd_data_guard;
 pub mod etcd_manifest;

@@ -118,6 +118,7 @@ pub enum CheckName {
     ServiceRoute,
     ServiceSubnet,
     Snapshots,
+    StaticPods,
     Stopped,
     Store,
     Subnets,

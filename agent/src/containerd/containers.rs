@@ -3,7 +3,9 @@
 
 use super::{CONTROL_PLANE, live_tasks};
 use crate::context::Context;
+use crate::json::array;
 use quorate_proto::v1::{Code, Problem};
+use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -121,6 +123,14 @@ pub async fn is_running(component: &str) -> Result<bool, Problem> {
 /// The running containers of this control plane component.
 pub async fn ids(component: &str) -> Result<BTreeSet<String>, Problem> {
     running(&[control_plane_filter(component)]).await
+}
+
+/// The command line with which a container was started.
+pub async fn arguments(id: &str) -> Result<Vec<String>, Problem> {
+    let info: Value =
+        serde_json::from_str(&ctr(&["containers", "info", id]).await?).unwrap_or_default();
+    let words = array(&info["Spec"]["process"]["args"]).iter();
+    Ok(words.filter_map(Value::as_str).map(str::to_owned).collect())
 }
 
 /// Waits for the stage's containers to exit, and returns those that are still running at the timeout.

@@ -245,11 +245,18 @@ async fn wait_replaced(
 ) -> Result<(), Problem> {
     wait::until_started(context, pod, &[pod], async || {
         let running = containers::ids(pod).await?;
-        match !running.is_empty() && running.is_disjoint(&rollback.record.replaced) {
+        let is_new = running.is_disjoint(&rollback.record.replaced);
+        let Some(id) = running.first().filter(|_| is_new) else {
+            return Err(Problem::new(
+                Code::NotReady,
+                "its new container is not running",
+            ));
+        };
+        match manifests::is_run_by(&current(context, pod)?, &containers::arguments(id).await?) {
             true => Ok(()),
             false => Err(Problem::new(
                 Code::NotReady,
-                "its new container is not running",
+                "its container has other flags than its manifest",
             )),
         }
     })

@@ -1,6 +1,7 @@
 //! Adapts the static pod manifests that kubeadm generates to a running control plane, and compares them. Pure.
 
 use crate::host::version::parse_version;
+use crate::json::array;
 use crate::kube::types::Pod;
 use crate::kubeadm::etcd_data_guard;
 use crate::kubeadm::etcd_manifest::{self, arguments_mut, parse, to_yaml};
@@ -90,6 +91,20 @@ pub fn mounts(manifest: &str, file: &str) -> bool {
         .any(|path| Path::new(file).starts_with(path))
 }
 
+/// Whether a container with this command line was made from the manifest. The kubelet expands variables, so those words are not compared.
+pub fn is_run_by(manifest: &str, arguments: &[String]) -> bool {
+    let pod = parse(manifest).unwrap_or_default();
+    let words = |key: &str| {
+        array(&pod["spec"]["containers"][0][key])
+            .iter()
+            .filter_map(Value::as_str)
+    };
+    let wanted = Vec::from_iter(words("command").chain(words("args")));
+    let mut pairs = wanted.iter().rev().zip(arguments.iter().rev());
+    wanted.len() <= arguments.len()
+        && pairs.all(|(wanted, it)| wanted == it || wanted.contains('$'))
+}
+
 /// Whether two manifests differ only in formatting, empty fields, and the order of flags and volumes.
 pub fn same(one: &str, other: &str) -> bool {
     let normal = |text: &str| parse(text).ok().map(|pod| normalized("", pod));
@@ -132,6 +147,19 @@ mod tests {
     fn generated() -> String {
         let alone = SAMPLE.replace("n1=https://10.77.0.11:2380,", "");
         alone.replace("    - --initial-cluster-state=existing\n", "")
+    }
+
+    #[test]
+    fn a_container_has_the_flags_of_its_manifest() {
+        let manifest = |flags: &str| {
+            format!("kind: Pod\nspec:\n  containers:\n  - command: [etcd, {flags}]\n")
+        };
+        let running = ["etcd", "--a=1", "--b=n1"].map(str::to_owned);
+        assert!(is_run_by(&manifest("--a=1, --b=n1"), &running));
+        assert!(is_run_by(&manifest("--a=1, --b=$(NAME)"), &running));
+        for other in ["--a=2, --b=n1", "--a=1", "--a=1, --b=n1, --c"] {
+            assert!(!is_run_by(&manifest(other), &running), "{other}");
+        }
     }
 
     #[test]

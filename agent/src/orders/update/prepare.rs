@@ -12,6 +12,7 @@ use crate::kube::objects::nodes::NODES;
 use crate::kube::types::Object;
 use crate::kubeadm::command::KUBEADM;
 use crate::kubeadm::config::Config;
+use crate::kubeadm::duplicate_pods;
 use crate::kubeadm::layout::Layout;
 use crate::orders::install::next_programs::NextPrograms;
 use crate::orders::install::packages::installed::Installed;
@@ -40,6 +41,9 @@ pub async fn run(context: &Context, order: &PrepareUpdate) -> Done {
         found.extend(versions.map(|(running, target)| checks::etcd(running, target)));
     }
     if control_plane {
+        found.extend(duplicate_pods::problem(&context.paths).map(|it| {
+            findings::fatal(CheckName::StaticPods, it.next("quorate repair StaticPods"))
+        }));
         found.extend(check_cluster(context, order).await?);
     }
     refuse_if_fatal(context, found)?;

@@ -11,7 +11,7 @@ use crate::kubeadm::config::Config;
 use crate::kubeadm::etcd_manifest::value as flag;
 use crate::kubeadm::kubelet::node_name;
 use crate::kubeadm::layout::{KUBELET, KUBELET_CONF, KUBELET_FLAGS, Layout};
-use crate::kubeadm::{baseline, kubelet, pki};
+use crate::kubeadm::{baseline, duplicate_pods, kubelet, pki};
 use crate::net::http::authority;
 use crate::orders::install::packages::installed::Installed;
 use crate::orders::install::packages::required;
@@ -59,6 +59,10 @@ pub async fn discover(context: &Context) -> Result<Option<DiscoveredNode>, Probl
     if own.iter().any(|it| it.starts_with("--config=")) {
         found.warnings.push(format!("the kubelet does not read {KUBELET}/config.yaml, so changes of the KubeletConfiguration do not reach it"));
     }
+    found.warnings.extend(
+        duplicate_pods::problem(paths)
+            .map(|it| format!("{}; after the adoption: quorate repair StaticPods", it.what)),
+    );
     let containerd = host_config::current(paths);
     if let Ok(generation) = runtime::generation().await {
         let lost = containerd.overridden_settings(generation).into_iter();
