@@ -10,6 +10,7 @@ mod connect;
 mod failure;
 pub mod image_tool;
 pub mod metrics;
+pub mod quota;
 pub mod recovery;
 mod refusal;
 pub mod restore;

@@ -78,6 +78,10 @@ impl Paths {
         self.at("/etc/kubernetes")
     }
 
+    pub fn etcd_manifest(&self) -> PathBuf {
+        self.kubernetes().join("manifests/etcd.yaml")
+    }
+
     /// The certificates of a standalone etcd cluster. kubeadm keeps its certificates in /etc/kubernetes/pki.
     pub fn etcd_pki(&self) -> PathBuf {
         self.at("/etc/quorate/etcd/pki")

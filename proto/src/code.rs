@@ -192,6 +192,7 @@ pub enum Code {
     EtcdDegraded,
     EtcdDoesNotStart,
     EtcdDown,
+    EtcdFull,
     EtcdMetrics,
     EtcdNoAnswer,
     EtcdNoLeader,

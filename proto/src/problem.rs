@@ -39,6 +39,13 @@ impl Problem {
             .next("allow IP protocol 112 between the load balancers in firewalls and security groups")
     }
 
+    pub fn etcd_full(bytes: u64, quota: u64) -> Self {
+        let what = format!("etcd's data takes {} of {} MiB", bytes >> 20, quota >> 20);
+        Problem::new(Code::EtcdFull, what)
+            .because("a client stores more than the quota allows, and defragmenting frees too little")
+            .next("delete objects or keys, then run quorate repair; with kubeadm, you can also apply a larger quota-backend-bytes in etcd.local.extraArgs")
+    }
+
     pub fn unheld_virtual_ip(address: &str) -> Self {
         Problem::new(
             Code::VirtualIpUnheld,

@@ -1,13 +1,86 @@
-//! Clears the alarms that a recovered member inherits. They are stored in etcd's database, so they survive both a forced new cluster and
-//! a restore, and while one is active etcd refuses writes and fails its health check.
+//! Disarms etcd's alarms. While one is active, every member refuses writes. They are stored in etcd's database, so they outlast their
+//! cause, their member, a forced new cluster and a restore.
 
+use super::quota::local_quota;
 use super::{EtcdAccess, EtcdClient};
 use crate::context::Context;
 use quorate_proto::etcd::alarm_request::AlarmAction;
 use quorate_proto::etcd::{AlarmMember, AlarmType};
 use quorate_proto::v1::{Code, Problem};
+use std::time::Duration;
 
-/// The member must have a leader. If there is a second voter, the alarms belong to a running cluster and are left alone.
+/// With less than this share of the quota free, the alarm would be back within minutes.
+const MIN_FREE_PERCENT: u64 = 5;
+/// An alarm is changed through Raft, like any write.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Disarms the local member's NOSPACE alarm, if it has one. Fails if its database is still full.
+pub async fn disarm_if_room(context: &Context) -> Result<(), Problem> {
+    let client = EtcdClient::new(&EtcdAccess::required(&context.paths)?, CALL_TIMEOUT);
+    disarm_below(context, &client, local_quota(&context.paths)).await
+}
+
+pub async fn disarm_below(
+    context: &Context,
+    client: &EtcdClient,
+    quota: u64,
+) -> Result<(), Problem> {
+    let (status, alarms) = (client.status().await?, client.alarms().await?);
+    let own = status.header.unwrap_or_default().member_id;
+    let Some(alarm) = alarms
+        .iter()
+        .find(|it| it.member_id == own && it.alarm() == AlarmType::Nospace)
+    else {
+        return Ok(());
+    };
+    let size = status.db_size.unsigned_abs();
+    if size > quota - quota / 100 * MIN_FREE_PERCENT {
+        return Err(Problem::etcd_full(size, quota));
+    }
+    disarm(context, client, alarm).await
+}
+
+/// Disarms the alarms of a member that has been removed.
+pub async fn disarm_member(
+    context: &Context,
+    client: &EtcdClient,
+    member: u64,
+) -> Result<(), Problem> {
+    for alarm in client
+        .alarms()
+        .await?
+        .iter()
+        .filter(|it| it.member_id == member)
+    {
+        disarm(context, client, alarm).await?;
+    }
+    Ok(())
+}
+
+async fn disarm(
+    context: &Context,
+    client: &EtcdClient,
+    alarm: &AlarmMember,
+) -> Result<(), Problem> {
+    let (kind, member) = (alarm.alarm().as_str_name(), alarm.member_id);
+    context.say(format!(
+        "disarming etcd's {kind} alarm of member {member:x}"
+    ));
+    Ok(client.set_alarm(alarm, AlarmAction::Deactivate).await?)
+}
+
+/// Discards the history of all keys, and returns once the local member has done so.
+pub async fn compact(context: &Context, client: &EtcdClient) -> Result<(), Problem> {
+    context.say("etcd's database is full; compacting it");
+    let revision = client.status().await?.header.unwrap_or_default().revision;
+    // etcd refuses a revision that is already compacted.
+    if let Err(failure) = client.compact(revision).await {
+        context.say(format!("etcd did not compact: {}", failure.problem().what));
+    }
+    Ok(())
+}
+
+/// Clears the alarms that a recovered member inherits. It must have a leader. If there is a second voter, the alarms belong to a running cluster and are left alone.
 pub async fn clear(context: &Context, access: &EtcdAccess) -> Result<(), Problem> {
     // Defragmenting a full database takes minutes.
     let client = EtcdClient::new(access, context.time_left());
@@ -20,35 +93,25 @@ pub async fn clear(context: &Context, access: &EtcdAccess) -> Result<(), Problem
     let is_full = |it: &&AlarmMember| it.alarm() == AlarmType::Nospace;
     let (full, corrupt): (Vec<&AlarmMember>, Vec<&AlarmMember>) = alarms.iter().partition(is_full);
     if corrupt.iter().any(|it| it.member_id == own.member_id) {
-        return Err(Problem::new(Code::EtcdCorrupt, "etcd has marked this member's data as corrupt")
-            .because("the member that the cluster is being recovered from has a CORRUPT alarm")
-            .next("recover from a snapshot; or accept this data with `etcdctl alarm disarm`, and run the command again"));
-    }
-    let disarm = async |alarm: &AlarmMember| {
-        context.say(format!(
-            "disarming etcd's {} alarm of member {:x}",
-            alarm.alarm().as_str_name(),
-            alarm.member_id
+        return Err(Problem::new(
+            Code::EtcdCorrupt,
+            "etcd has marked this member's data as corrupt",
+        )
+        .because("the member that the cluster is being recovered from has a CORRUPT alarm")
+        .next(
+            "recover from another member with --from-member, or from a snapshot with --snapshot",
         ));
-        client.set_alarm(alarm, AlarmAction::Deactivate).await
-    };
+    }
     // Disarm CORRUPT alarms first, because etcd does not compact while one is active.
     for alarm in corrupt {
-        disarm(alarm).await?;
+        disarm(context, &client, alarm).await?;
     }
     if !full.is_empty() {
-        context.say("etcd's database was full; compacting and defragmenting it");
-        // etcd refuses a revision that is already compacted, as it is after a restore.
-        if let Err(failure) = client.compact(own.revision).await {
-            context.say(format!(
-                "etcd compaction failed: {}",
-                failure.problem().what
-            ));
-        }
+        compact(context, &client).await?;
         client.defragment().await?;
     }
     for alarm in full {
-        disarm(alarm).await?;
+        disarm(context, &client, alarm).await?;
     }
     Ok(())
 }
@@ -58,7 +121,6 @@ mod tests {
     use super::*;
     use crate::etcd::testing::TestCluster;
     use crate::testing::context::{FakeArtifacts, context};
-    use std::time::Duration;
 
     #[tokio::test]
     async fn inherited_alarms_are_cleared_but_not_the_members_own_corruption() {

@@ -70,7 +70,7 @@ impl Listener {
 impl Metrics {
     /// Follows the static pod's manifest, which an update may change.
     pub fn of(paths: &Paths) -> Self {
-        let listener = match files::read_text(&paths.kubernetes().join("manifests/etcd.yaml")) {
+        let listener = match files::read_text(&paths.etcd_manifest()) {
             Ok(manifest) => Listener::of_manifest(&manifest),
             Err(_) => Listener {
                 host: None,

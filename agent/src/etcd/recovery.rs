@@ -32,5 +32,5 @@ pub async fn ensure_sole_member(client: &EtcdClient, own_url: &str) -> Result<()
     )
     .at(own_url)
     .because("another member has joined, or the old quorum is back")
-    .next("run `quorate status`, and `etcdctl member list` on this node"))
+    .next("list the members: quorate status -o wide"))
 }

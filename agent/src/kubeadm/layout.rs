@@ -71,7 +71,7 @@ impl<'a> Layout<'a> {
     }
 
     pub fn etcd_manifest(&self) -> PathBuf {
-        self.manifests().join("etcd.yaml")
+        self.paths.etcd_manifest()
     }
 
     pub fn kubelet(&self, file: &str) -> PathBuf {

@@ -1,9 +1,7 @@
 //! Reports the status of the local etcd member and its cluster, for both distributions. All calls are read-only and have a timeout.
 
-mod quota;
-
 use crate::etcd::metrics::Metrics;
-use crate::etcd::{EtcdAccess, EtcdClient, EtcdFailure};
+use crate::etcd::{EtcdAccess, EtcdClient, EtcdFailure, quota};
 use crate::paths::Paths;
 use quorate_proto::etcd::{AlarmMember, AlarmType, Member, StatusResponse};
 use quorate_proto::v1::{Code, EtcdAlarm, EtcdMember, EtcdView, Markers, Problem};

@@ -2,7 +2,7 @@
 
 use super::{Abort, LocalMember, Retries, describe, has_peer_url, outcome};
 use crate::context::{Context, Done};
-use crate::etcd::{EtcdClient, EtcdRefusal};
+use crate::etcd::{EtcdClient, EtcdRefusal, alarms};
 use quorate_proto::etcd::{Member, StatusResponse};
 use quorate_proto::v1::{Code, OrderResult, Problem, RemoveMember};
 use std::time::{Duration, Instant};
@@ -20,6 +20,14 @@ pub async fn run(context: &Context, order: &RemoveMember) -> Done {
     }
     let mut tries = Retries::default();
     let ending = remove(&via, order, &mut tries).await;
+    // The order is repeated only while the member is listed, so this must not fail it.
+    if ending.is_ok()
+        && let Err(problem) = alarms::disarm_member(context, &via.client, order.member_id).await
+    {
+        context.say(format!(
+            "cannot disarm the alarms of the removed member: {problem}"
+        ));
+    }
     Ok(outcome(ending, &tries))
 }
 

@@ -7,6 +7,7 @@ pub mod etcd_patch;
 use super::{attempt, manifests, node_files};
 use crate::containerd::{CONTROL_PLANE, containers};
 use crate::context::{Context, Done, Outcome};
+use crate::etcd::alarms;
 use crate::host::files;
 use crate::json::array;
 use crate::kubeadm::config::Config;
@@ -21,10 +22,15 @@ use crate::orders::kubeadm::control_plane::finish::controllers;
 use crate::orders::kubeadm::control_plane::{images, reconfigure, stop};
 use crate::orders::membership::before_stop;
 use crate::state::rollback::{Part, Rollback};
+use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Code, Install, Problem, SetServingNames, UpdateControlPlane};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::time::Duration;
+
+/// The time that a rollback keeps for writing one file.
+const LAST_RESORT: Duration = Duration::from_secs(2);
 
 /// Manifests by component.
 type Manifests = BTreeMap<String, String>;
@@ -90,7 +96,26 @@ async fn update(
     Ok(generated)
 }
 
+/// Even if the rollback fails, the API server's manifest is back in place, so the kubelet starts it as soon as etcd serves.
 async fn undo(context: &Context, rollback: &mut Rollback) -> Result<(), Problem> {
+    // The order must not be cut off before the manifest is back.
+    let limit = context.time_left().saturating_sub(LAST_RESORT);
+    let undone = tokio::time::timeout(limit, Box::pin(restore(context, rollback))).await;
+    let undone = undone.unwrap_or_else(|_| {
+        Err(Problem::new(
+            Code::OrderTimeout,
+            "it did not finish in time",
+        ))
+    });
+    if let Some(text) = rollback.record.manifests.get(API_SERVER)
+        && !manifest(context, API_SERVER).exists()
+    {
+        files::write_atomic(&manifest(context, API_SERVER), text.as_bytes(), 0o600)?;
+    }
+    undone
+}
+
+async fn restore(context: &Context, rollback: &mut Rollback) -> Result<(), Problem> {
     rollback.restore_files()?;
     let mut wanted = rollback.record.manifests.clone();
     if let Some(previous) = wanted.get_mut(ETCD) {
@@ -204,6 +229,10 @@ async fn converge(
             etcd_probe::health(&context.paths).await
         })
         .await?;
+        // A larger quota ends the alarm, and the update of the cluster's objects needs to write.
+        if restarts_etcd && let Err(problem) = alarms::disarm_if_room(context).await {
+            context.say(format!("{WARNING}{problem}"));
+        }
     }
     replace(context, wanted, API_SERVER, rollback).await?;
     wait_replaced(context, API_SERVER, rollback).await?;

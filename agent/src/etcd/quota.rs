@@ -1,8 +1,7 @@
 //! Reads the local member's backend quota from its options.
 
-use crate::etcd::standalone::environment_file;
+use super::standalone::environment_file;
 use crate::host::files;
-use crate::kubeadm::layout::Layout;
 use crate::paths::Paths;
 
 /// etcd's default quota.
@@ -11,7 +10,7 @@ const DEFAULT: u64 = 2 * 1024 * 1024 * 1024;
 const OPTIONS: [&str; 2] = ["ETCD_QUOTA_BACKEND_BYTES=", "--quota-backend-bytes="];
 
 pub fn local_quota(paths: &Paths) -> u64 {
-    let files = [environment_file(paths), Layout::of(paths).etcd_manifest()];
+    let files = [environment_file(paths), paths.etcd_manifest()];
     let texts = files.iter().filter_map(|file| files::read_text(file).ok());
     texts
         .into_iter()
@@ -42,7 +41,7 @@ mod tests {
         let (_root, paths) = temp_paths();
         assert_eq!(local_quota(&paths), DEFAULT);
         let pod = "    - etcd\n    - --quota-backend-bytes=4294967296\n    - --name=n1\n";
-        files::write_atomic(&Layout::of(&paths).etcd_manifest(), pod.as_bytes(), 0o600).unwrap();
+        files::write_atomic(&paths.etcd_manifest(), pod.as_bytes(), 0o600).unwrap();
         assert_eq!(local_quota(&paths), 4 << 30);
         let unit = b"ETCD_NAME=n1\nETCD_QUOTA_BACKEND_BYTES=8589934592\nETCD_PRE_VOTE=true\n";
         files::write_atomic(&environment_file(&paths), unit, 0o600).unwrap();
