@@ -3,10 +3,10 @@
 
 use super::reissue;
 use crate::host::files;
-use crate::host::key_pair::first_certificate;
 use crate::kubeadm::kubelet::CURRENT;
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::pki::load_ca;
+use quorate_pki::inspect_pem;
 use quorate_proto::v1::{Code, Problem};
 use std::fs;
 use std::path::PathBuf;
@@ -24,8 +24,8 @@ pub fn renew_if_expired(
     };
     let both = Zeroizing::new(String::from_utf8_lossy(&bytes).into_owned());
     // A certificate that cannot be parsed is left to the kubelet.
-    let expired = first_certificate(&both).is_some_and(|it| it.not_after <= SystemTime::now());
-    if !expired {
+    let all = inspect_pem(&both).unwrap_or_default();
+    if all.iter().all(|it| it.not_after > SystemTime::now()) {
         return Ok(None);
     }
     // Keep the symbolic link, because the kubelet does not renew a regular file.
@@ -37,7 +37,10 @@ pub fn renew_if_expired(
         .at(link.display().to_string())
     })?;
     let new = reissue(&load_ca(layout, "ca")?, &both, &both, None, since)?;
-    let text = format!("{}{}", new.issued.cert_pem, new.key_pem.as_str());
+    // The kubelet exits if any certificate in the file has expired, so only the key stays.
+    let blocks = both.split_inclusive("-----END CERTIFICATE-----\n");
+    let key = blocks.filter_map(|it| it.split("-----BEGIN CERTIFICATE-----").next());
+    let text = key.fold(new.issued.cert_pem, |text, it| text + it);
     Ok(Some((file, Zeroizing::new(text))))
 }
 
@@ -87,7 +90,7 @@ mod tests {
             };
             assert_eq!(location, fs::canonicalize(&file).unwrap(), "not the link");
             assert!(pair_matches(&text, &text));
-            let info = first_certificate(&text).unwrap();
+            let [info] = <[_; 1]>::try_from(inspect_pem(&text).unwrap()).expect("no old certificate");
             assert!(info.not_after > now + 300 * DAY);
             assert_eq!(info.common_name, "system:node:n1");
         }
