@@ -8,7 +8,7 @@ use crate::model::{
 };
 use crate::{etcd_servers, health};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const NO_ENDPOINT: &str = "waiting for the cluster's endpoint";
 
@@ -159,11 +159,9 @@ fn between_steps(kind: ChangeKind) -> &'static str {
 
 /// The reasons for waiting, on one line.
 pub fn join(reasons: &[WaitReason]) -> String {
-    reasons
-        .iter()
-        .map(ToString::to_string)
-        .collect::<Vec<_>>()
-        .join("; ")
+    let mut seen = BTreeSet::new();
+    let texts = reasons.iter().map(ToString::to_string);
+    Vec::from_iter(texts.filter(|it| seen.insert(it.clone()))).join("; ")
 }
 
 impl Progress {
