@@ -9,8 +9,10 @@ const OMITTED_BY_DEFAULT: &[&str] = &[
     "ClusterConfig.etcd_servers",
     "ClusterConfig.node_local",
     "ConfigureLoadBalancer.virtual_ip",
+    "Finding.cure",
     "Manifest.chart",
     "Manifest.wait",
+    "Markers.patch",
     "NodeConfig.etcd",
     "NodeConfig.secondary_address",
 ];

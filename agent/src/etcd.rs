@@ -8,6 +8,7 @@ pub mod alarms;
 mod client;
 mod connect;
 mod failure;
+pub mod hashes;
 pub mod image_tool;
 pub mod metrics;
 pub mod quota;
@@ -26,3 +27,5 @@ pub use failure::EtcdFailure;
 pub use refusal::EtcdRefusal;
 
 pub const PEER_PORT: u16 = 2380;
+/// The directory beside `member` that holds a member's data from before its rebuild, until the next rebuild or a reset.
+pub const DISCARDED_DATA: &str = "quorate-discarded";

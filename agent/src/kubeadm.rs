@@ -11,6 +11,7 @@ pub mod documents;
 pub mod duplicate_pods;
 pub mod early_connections;
 pub mod etcd_data_guard;
+pub mod etcd_hash_check;
 pub mod etcd_manifest;
 pub mod etcd_probe;
 pub mod flannel;

@@ -13,11 +13,13 @@ pub mod install;
 pub mod kubeadm;
 pub mod load_balancer;
 pub mod membership;
+mod owned_files;
 mod pod_network;
 pub mod power;
 pub mod preflight;
 pub mod probe;
 mod reboot;
+mod repair;
 mod reset;
 pub mod snapshot;
 pub mod storage;
@@ -28,7 +30,7 @@ mod update;
 use crate::context::{Context, Distro, Done, malformed};
 use crate::haproxy::Instance;
 use crate::host::key_pair;
-use certificates::{renewal, serving, sign_client};
+use certificates::{kubelet, renewal, serving, sign_client};
 use kubeadm::{adoption, control_plane, endpoint, nodes};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{Code, Problem};
@@ -41,6 +43,20 @@ pub async fn execute(context: &Context) -> Done {
     if action.properties().needs_kubernetes && context.distro()? != Distro::Kubeadm {
         return Err(misdirected(action));
     }
+    // What the packages of a patch change is drift like any other.
+    let it = action.properties();
+    if !it.queued || it.read_only || matches!(action, Action::PatchNode(_)) {
+        return Box::pin(dispatch(context, action)).await;
+    }
+    // A full disk must not stop the order that would free it.
+    let warn = |problem: Problem| tracing::warn!(%problem, "cannot record the files that the order writes");
+    owned_files::begin(&context.paths).unwrap_or_else(warn);
+    let done = Box::pin(dispatch(context, action)).await;
+    owned_files::end(&context.paths).unwrap_or_else(warn);
+    done
+}
+
+async fn dispatch(context: &Context, action: &Action) -> Done {
     match action {
         Action::Preflight(order) => preflight::run(context, order).await,
         Action::TryPorts(order) => Ok(preflight::probe_ports(order).await),
@@ -76,6 +92,10 @@ pub async fn execute(context: &Context) -> Done {
         Action::TakeDown(order) => drill::take_down::run(context, order).await,
         Action::Measure(order) => drill::measure::run(context, order).await,
         Action::Reboot(order) => reboot::run(context, order).await,
+        Action::Repair(order) => Box::pin(repair::run(context, order)).await,
+        Action::RequestKubeletCertificate(_) => kubelet::request(context),
+        Action::DiscardMember(order) => Box::pin(repair::discard_member::run(context, order)).await,
+        Action::PatchNode(order) => install::packages::patch::run(context, order).await,
         Action::WriteFiles(order) => update::node_files::run(context, order),
         Action::PrepareUpdate(order) => Box::pin(update::prepare::run(context, order)).await,
         Action::UpdateControlPlane(order) => update::member(context, order).await,

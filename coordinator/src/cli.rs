@@ -32,7 +32,7 @@ use args::{Cli, Command};
 use clap::Parser;
 use commands::{
     Session, adopt, apply, artifacts, backup, certificates, cluster, console, credentials, drill,
-    endpoint, import, local, logs, node, operation, recover, removal, snapshot, status,
+    endpoint, import, local, logs, node, operation, recover, removal, repair, snapshot, status,
     support_bundle, token, user,
 };
 use context::ContextPaths;
@@ -100,6 +100,7 @@ async fn run(command: Command, streams: &Streams, paths: &ContextPaths) -> Outco
         Command::Operation(command) => operation::run(session, command).await,
         Command::Status(args) => status::status(session, args).await,
         Command::Check(args) => status::check(session, args).await,
+        Command::Repair(args) => repair::run(session, args).await,
         Command::Logs(args) => logs::run(session, args).await,
         Command::SupportBundle(args) => support_bundle::run(session, args).await,
         Command::Console { off } => console::run(session, off).await,

@@ -27,6 +27,7 @@ pub struct Instruments {
     handshakes: Gauge,
     refused: Family<ReasonLabel, Counter>,
     calls: Gauge,
+    cures: Family<[(&'static str, &'static str); 2], Counter>,
 }
 
 /// Decrements a gauge when dropped.
@@ -68,6 +69,7 @@ impl Instruments {
             handshakes: Gauge::default(),
             refused,
             calls: Gauge::default(),
+            cures: Family::default(),
         }
     }
 
@@ -110,6 +112,11 @@ impl Instruments {
             "quorate_operator_calls",
             "Operator API calls in progress",
             self.calls.clone(),
+        );
+        registry.register(
+            "quorate_cures",
+            "Cures that were started, once for each node",
+            self.cures.clone(),
         );
     }
 
@@ -154,6 +161,13 @@ impl Instruments {
     /// `why` is one of [`REASONS`].
     pub fn refused(&self, why: &'static str) {
         self.refused.get_or_create(&[("reason", why)]).inc();
+    }
+
+    pub fn cure_started(&self, cure: &'static str, automatic: bool) {
+        let trigger = if automatic { "automatic" } else { "manual" };
+        self.cures
+            .get_or_create(&[("cure", cure), ("trigger", trigger)])
+            .inc();
     }
 
     fn sent(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {

@@ -19,6 +19,7 @@ pub mod files;
 pub mod images;
 pub mod import;
 mod kubeadm;
+pub mod maintenance;
 pub mod orphans;
 pub mod probes;
 pub mod reach;

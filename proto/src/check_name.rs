@@ -1,15 +1,23 @@
-//! The names of checks. `docs/json.md` says what each check verifies.
+//! The names of checks and cures. `docs/json.md` says what each check verifies.
 //!
 //! A finding holds its name as text, so that a check of another release survives. Such a name equals no [`CheckName`].
 
 use std::fmt;
-use strum_macros::{AsRefStr, Display, VariantNames};
+use strum_macros::{AsRefStr, Display, EnumString, IntoStaticStr, VariantNames};
 
 /// The name of a finding: that of its check, followed by the subject if the check has several.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FindingName(pub(crate) String);
 
 impl CheckName {
+    /// Whether a finding can have this name, in any case.
+    pub fn exists(name: &str) -> bool {
+        let check = name.split('-').next().unwrap_or_default();
+        <Self as strum::VariantNames>::VARIANTS
+            .iter()
+            .any(|it| it.eq_ignore_ascii_case(check))
+    }
+
     /// Names the check of one subject as kubeadm does: `Port-6443`, `FileAvailable--etc-kubernetes-kubelet.conf`.
     pub fn of(self, subject: impl fmt::Display) -> FindingName {
         FindingName(format!("{self}-{subject}").replace('/', "-"))
@@ -66,6 +74,7 @@ pub enum CheckName {
     EtcdData,
     EtcdDatabase,
     EtcdDiskLatency,
+    EtcdHashCheck,
     EtcdMember,
     EtcdQuorum,
     EtcdVersion,
@@ -100,6 +109,8 @@ pub enum CheckName {
     OperatingSystem,
     Orphans,
     OtherCluster,
+    OwnedFile,
+    OwnedFiles,
     Package,
     Packages,
     PacketFilter,
@@ -132,4 +143,34 @@ pub enum CheckName {
     UnmanagedPods,
     UnreadSettings,
     VirtualIP,
+}
+
+/// What `quorate repair` does about a finding. It runs the cures in this order, because the later ones need an etcd that takes writes.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Display,
+    EnumString,
+    IntoStaticStr,
+    VariantNames,
+)]
+#[strum(serialize_all = "kebab-case")]
+pub enum Cure {
+    RestoreFiles,
+    PrepareHost,
+    RenewCertificates,
+    RenewKubeletCertificates,
+    StartServices,
+    DisarmAlarms,
+    Defragment,
+    RebuildMember,
+    RestoreStaticPods,
+    RestartKubelet,
+    GuardEtcd,
+    RepairEndpoint,
 }

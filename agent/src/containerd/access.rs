@@ -109,6 +109,11 @@ pub fn existing_files(paths: &Paths) -> Vec<PathBuf> {
         .collect()
 }
 
+/// Whether quorate writes files at this path on the host.
+pub fn manages(path: &str) -> bool {
+    Path::new(path).starts_with(REGISTRIES) || [DROP_IN, ENVIRONMENT].contains(&path)
+}
+
 pub fn has_proxy(paths: &Paths) -> bool {
     paths.at(DROP_IN).exists()
 }

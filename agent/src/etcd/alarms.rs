@@ -1,9 +1,11 @@
 //! Disarms etcd's alarms. While one is active, every member refuses writes. They are stored in etcd's database, so they outlast their
 //! cause, their member, a forced new cluster and a restore.
 
+use super::hashes::{self, Comparison};
 use super::quota::local_quota;
 use super::{EtcdAccess, EtcdClient};
 use crate::context::Context;
+use quorate_proto::cure::NO_MEMBER;
 use quorate_proto::etcd::alarm_request::AlarmAction;
 use quorate_proto::etcd::{AlarmMember, AlarmType};
 use quorate_proto::v1::{Code, Problem};
@@ -20,39 +22,51 @@ pub async fn disarm_if_room(context: &Context) -> Result<(), Problem> {
     disarm_below(context, &client, local_quota(&context.paths)).await
 }
 
+/// A member that joins replays the log, and may fill its database with history that the others have already dropped. It has no clients
+/// yet, so it is defragmented at once.
+pub async fn shrink_new_member(context: &Context) -> Result<(), Problem> {
+    let client = EtcdClient::new(&EtcdAccess::required(&context.paths)?, context.time_left());
+    if own_nospace(&client).await?.is_none() {
+        return Ok(());
+    }
+    compact(context, &client).await?;
+    client.defragment().await?;
+    disarm_if_room(context).await
+}
+
+async fn own_nospace(client: &EtcdClient) -> Result<Option<AlarmMember>, Problem> {
+    let own = client.status().await?.header.unwrap_or_default().member_id;
+    let mut alarms = client.alarms().await?.into_iter();
+    Ok(alarms.find(|it| it.member_id == own && it.alarm() == AlarmType::Nospace))
+}
+
 pub async fn disarm_below(
     context: &Context,
     client: &EtcdClient,
     quota: u64,
 ) -> Result<(), Problem> {
-    let (status, alarms) = (client.status().await?, client.alarms().await?);
-    let own = status.header.unwrap_or_default().member_id;
-    let Some(alarm) = alarms
-        .iter()
-        .find(|it| it.member_id == own && it.alarm() == AlarmType::Nospace)
-    else {
+    let Some(alarm) = own_nospace(client).await? else {
         return Ok(());
     };
-    let size = status.db_size.unsigned_abs();
+    let size = client.status().await?.db_size.unsigned_abs();
     if size > quota - quota / 100 * MIN_FREE_PERCENT {
         return Err(Problem::etcd_full(size, quota));
     }
-    disarm(context, client, alarm).await
+    disarm(context, client, &alarm).await
 }
 
-/// Disarms the alarms of a member that has been removed.
-pub async fn disarm_member(
-    context: &Context,
-    client: &EtcdClient,
-    member: u64,
-) -> Result<(), Problem> {
-    for alarm in client
-        .alarms()
-        .await?
-        .iter()
-        .filter(|it| it.member_id == member)
-    {
-        disarm(context, client, alarm).await?;
+/// Disarms the alarms of members that have been removed, and one that names no member if all have the same data.
+pub async fn disarm_stale(context: &Context) -> Result<(), Problem> {
+    let access = EtcdAccess::required(&context.paths)?;
+    let client = EtcdClient::new(&access, CALL_TIMEOUT);
+    for alarm in client.alarms().await? {
+        let is_stale = match alarm.member_id {
+            NO_MEMBER => hashes::compare(&access).await == Comparison::Same,
+            id => client.member_list(true).await?.iter().all(|it| it.id != id),
+        };
+        if is_stale {
+            disarm(context, &client, &alarm).await?;
+        }
     }
     Ok(())
 }
@@ -80,7 +94,8 @@ pub async fn compact(context: &Context, client: &EtcdClient) -> Result<(), Probl
     Ok(())
 }
 
-/// Clears the alarms that a recovered member inherits. It must have a leader. If there is a second voter, the alarms belong to a running cluster and are left alone.
+/// Clears the alarms that a recovered member inherits. It must have a leader. If there is a second voter, the alarms belong to a running
+/// cluster and are left alone.
 pub async fn clear(context: &Context, access: &EtcdAccess) -> Result<(), Problem> {
     // Defragmenting a full database takes minutes.
     let client = EtcdClient::new(access, context.time_left());

@@ -7,10 +7,10 @@ use quorate_proto::etcd::kv_client::KvClient;
 use quorate_proto::etcd::lease_client::LeaseClient;
 use quorate_proto::etcd::maintenance_client::MaintenanceClient;
 use quorate_proto::etcd::{
-    AlarmMember, AlarmRequest, CompactionRequest, DefragmentRequest, LeaseGrantRequest,
-    LeaseRevokeRequest, Member, MemberAddRequest, MemberAddResponse, MemberListRequest,
-    MemberPromoteRequest, MemberRemoveRequest, MoveLeaderRequest, PutRequest, RangeRequest,
-    SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse,
+    AlarmMember, AlarmRequest, CompactionRequest, DefragmentRequest, HashKvRequest, HashKvResponse,
+    LeaseGrantRequest, LeaseRevokeRequest, Member, MemberAddRequest, MemberAddResponse,
+    MemberListRequest, MemberPromoteRequest, MemberRemoveRequest, MoveLeaderRequest, PutRequest,
+    RangeRequest, SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse,
 };
 use std::time::Duration;
 use tonic::transport::Channel;
@@ -89,6 +89,12 @@ impl EtcdClient {
         self.call(client.defragment(DefragmentRequest {}))
             .await
             .map(drop)
+    }
+
+    /// The hash of this member's keys at its latest revision.
+    pub async fn hash(&self) -> Result<HashKvResponse, EtcdFailure> {
+        let mut client = MaintenanceClient::new(self.channel.clone());
+        self.call(client.hash_kv(HashKvRequest {})).await
     }
 
     /// Succeeds only if a quorum follows a leader and this member has applied all earlier commits.

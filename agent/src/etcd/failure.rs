@@ -88,17 +88,17 @@ fn refused(refusal: EtcdRefusal, text: &str) -> Problem {
         ),
         EtcdRefusal::NoSpace => (
             "the database reached its quota",
-            "compact, defragment and disarm the alarm",
+            "quorate repair EtcdAlarms",
         ),
         EtcdRefusal::Corrupt => (
             "the members' data is inconsistent",
-            "replace the member that the alarm names",
+            "quorate repair EtcdAlarms",
         ),
         EtcdRefusal::NotALearner
         | EtcdRefusal::PeerUrlExists
         | EtcdRefusal::MemberExists
         | EtcdRefusal::MemberNotFound
-        | EtcdRefusal::Other => ("", "check the current members with `etcdctl member list`"),
+        | EtcdRefusal::Other => ("", "list the current members: quorate status -o wide"),
     };
     Problem::new(
         Code::EtcdRefused,

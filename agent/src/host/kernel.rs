@@ -9,9 +9,9 @@ use crate::findings::{FindingName, is_ignored};
 use crate::paths::Paths;
 use quorate_proto::v1::{CheckName, Code, Problem};
 
-const MODULES_FILE: &str = "/etc/modules-load.d/quorate.conf";
+pub const MODULES_FILE: &str = "/etc/modules-load.d/quorate.conf";
 /// Files are applied in the order of their names, and /etc/sysctl.conf is linked as 99-sysctl.conf.
-const SYSCTL_FILE: &str = "/etc/sysctl.d/zz-quorate.conf";
+pub const SYSCTL_FILE: &str = "/etc/sysctl.d/zz-quorate.conf";
 /// Where earlier releases wrote it.
 const OLD_SYSCTL_FILE: &str = "/etc/sysctl.d/99-quorate.conf";
 
@@ -64,6 +64,50 @@ pub const SYSCTLS: [(&str, &str); 4] = [
 /// Whether quorate has prepared this host for a kubelet.
 pub fn was_prepared(paths: &Paths) -> bool {
     paths.at(MODULES_FILE).exists()
+}
+
+/// The settings that are in effect, but that no file sets at boot.
+pub fn not_persistent(paths: &Paths) -> Vec<String> {
+    let is_configured = |file: &str, folder: &str, wanted: &[&str]| {
+        let folders = ["/etc", "/usr/local/lib", "/usr/lib"].map(|it| paths.at(it).join(folder));
+        let all = folders
+            .iter()
+            .flat_map(|it| files::readable_entries(it))
+            .map(|it| it.path());
+        let all = all
+            .filter(|it| it.extension().is_some_and(|it| it == "conf"))
+            .chain([paths.at(file)]);
+        let is_wanted = |line: &str| {
+            wanted.contains(
+                &line
+                    .replace([' ', '\t'], "")
+                    .replace('/', ".")
+                    .trim_start_matches('-'),
+            )
+        };
+        all.filter_map(|it| files::read_text(&it).ok())
+            .any(|text| text.lines().any(is_wanted))
+    };
+    let mut lost = Vec::new();
+    let forwards = files::read_text(&paths.at("/proc/sys/net/ipv4/ip_forward"))
+        .is_ok_and(|it| it.trim() == "1");
+    if forwards
+        && !is_configured(
+            "/etc/sysctl.conf",
+            "sysctl.d",
+            &["net.ipv4.ip_forward=1", "net.ipv4.conf.all.forwarding=1"],
+        )
+    {
+        lost.push("no file sets net.ipv4.ip_forward".to_owned());
+    }
+    // A module that is built in has no such file. containerd's unit loads overlay.
+    let name = Module::BridgeNetfilter.name();
+    if paths.at(&format!("/sys/module/{name}/initstate")).exists()
+        && !is_configured("/etc/modules", "modules-load.d", &[name])
+    {
+        lost.push(format!("no file loads {name}"));
+    }
+    lost
 }
 
 pub async fn prepare(context: &Context, ignored: &[String]) -> Result<(), Problem> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 const FSTAB: &str = "/etc/fstab";
 /// systemd applies it to every swap unit: the administrator's own, and those generated for zram, GPT partitions and fstab.
-const UNITS_DROPIN: &str = "/etc/systemd/system/swap.d/quorate.conf";
+pub const UNITS_DROPIN: &str = "/etc/systemd/system/swap.d/quorate.conf";
 const UNITS_DROPIN_TEXT: &str = "\
 # Written by quorate. Swap units are skipped while this file exists, because the kubelet does not start with swap.
 [Unit]
@@ -55,6 +55,12 @@ pub async fn disable(context: &Context) -> Result<(), Problem> {
 /// Whether swap is off and no unit will turn it on.
 pub fn is_disabled(paths: &Paths) -> bool {
     paths.at(UNITS_DROPIN).exists() && active_devices(paths).is_ok_and(|devices| devices.is_empty())
+}
+
+/// Whether fstab has an entry that turns swap on.
+pub fn starts_at_boot(paths: &Paths) -> bool {
+    let fstab = files::read(&paths.at(FSTAB)).unwrap_or_default();
+    without_swap(&String::from_utf8_lossy(&fstab), &[]).is_some()
 }
 
 /// Lets swap units start again, for a kubelet that tolerates swap.

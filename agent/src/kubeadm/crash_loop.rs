@@ -137,6 +137,12 @@ pub async fn pod_failure(context: &Context, pod: &str) -> Option<Problem> {
     Some(problem.next(format!("quorate logs {} {pod}", node(context))))
 }
 
+/// The end of the log of a static pod that is not running.
+pub async fn last_lines(context: &Context, pod: &str) -> Vec<String> {
+    let run = stopped(context, pod).await.and_then(|it| it.run);
+    run.unwrap_or_default().lines
+}
+
 /// Why the kubelet is not running. `None` if it runs, or if that cannot be determined.
 pub async fn kubelet_failure(context: &Context) -> Option<Problem> {
     let state = service::active_state(kubelet::UNIT).await.ok()?;

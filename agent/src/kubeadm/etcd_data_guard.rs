@@ -3,14 +3,15 @@
 //!
 //! The etcd pod therefore mounts one more volume: a directory inside the data directory that is created only once. The kubelet does not
 //! start the pod without it, whether the disk was replaced or is not mounted yet. `kubeadm upgrade` removes the volume. `quorate check`
-//! reports that, and an administrator restores it, because doing so restarts etcd.
+//! reports that, and `quorate repair` restores it, which restarts etcd.
 
 use super::config::Config;
-use super::etcd_manifest;
 use super::layout::Layout;
+use super::{etcd_hash_check, etcd_manifest};
 use crate::context::Context;
 use crate::host::files;
 use crate::paths::Paths;
+use quorate_proto::releases::{self, Minor, parse_version};
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -22,8 +23,9 @@ const VOLUME: &str = "etcd-member";
 const MOUNT_PATH: &str = "/var/lib/quorate/etcd-member";
 /// kubeadm requires the file name to consist of the target and the patch type.
 const PATCH: &str = "etcd+strategic.json";
+const HASH_CHECK_PATCH: &str = "etcd+json.json";
 
-/// Creates the directory, and returns a configuration with which kubeadm writes a manifest that requires it.
+/// Creates the directory, and returns a configuration with which kubeadm writes a manifest that requires it, and that has the hash check.
 pub fn prepare(context: &Context, config: &Config) -> Result<Config, Problem> {
     // A non-root etcd could not write to the directory.
     if config.is_rootless() {
@@ -35,6 +37,22 @@ pub fn prepare(context: &Context, config: &Config) -> Result<Config, Problem> {
     let patches = context.paths.runtime().join("kubeadm/patches");
     let text = patch(config.etcd_data()).to_string();
     files::write_atomic(&patches.join(PATCH), text.as_bytes(), 0o600)?;
+    // Only the table of releases says which etcd kubeadm is about to choose. Its default patch releases all have the check.
+    let minor =
+        parse_version(config.version()).and_then(|it| releases::default_etcd(Minor::of(it)));
+    let flag = minor.and_then(|it| etcd_hash_check::flag((it.0, it.1, 5)));
+    match flag.filter(|_| !config.has_etcd_tag() && !etcd_hash_check::is_set(&config.for_init())) {
+        Some(flag) => {
+            let patch =
+                json!([{"op": "add", "path": "/spec/containers/0/command/-", "value": flag}]);
+            files::write_atomic(
+                &patches.join(HASH_CHECK_PATCH),
+                patch.to_string().as_bytes(),
+                0o600,
+            )?;
+        }
+        None => files::remove(&patches.join(HASH_CHECK_PATCH))?,
+    }
     Ok(config.with_patches(&patches.display().to_string()))
 }
 

@@ -3,7 +3,7 @@
 
 use crate::json::array;
 use crate::kube::types::Pod;
-use quorate_proto::v1::{Code, Problem};
+use quorate_proto::v1::{Code, MemberAddress, Problem};
 use serde_json::{Value, json};
 use std::path::Path;
 
@@ -64,6 +64,19 @@ pub fn wal_dir(manifest: &str) -> Option<String> {
 /// Rewrites the manifest for a single-member cluster.
 pub fn with_start_mode(manifest: &str, start: StartMode) -> Result<String, Problem> {
     let own = local_member(manifest)?;
+    let own = MemberAddress {
+        name: own.name,
+        peer_url: own.peer_url,
+    };
+    let mut pod = parse(&with_members(manifest, &[own])?)?;
+    if start == StartMode::Forced {
+        arguments_mut(&mut pod)?.push(json!(FORCE));
+    }
+    to_yaml(&pod)
+}
+
+/// Rewrites the manifest for an existing cluster of these members.
+pub fn with_members(manifest: &str, members: &[MemberAddress]) -> Result<String, Problem> {
     let mut pod = parse(manifest)?;
     let command = arguments_mut(&mut pod)?;
     command.retain(|it| {
@@ -72,14 +85,13 @@ pub fn with_start_mode(manifest: &str, start: StartMode) -> Result<String, Probl
             .iter()
             .any(|prefix| text.starts_with(prefix))
     });
-    command.push(json!(format!(
-        "--initial-cluster={}={}",
-        own.name, own.peer_url
-    )));
+    let members = Vec::from_iter(
+        members
+            .iter()
+            .map(|it| format!("{}={}", it.name, it.peer_url)),
+    );
+    command.push(json!(format!("--initial-cluster={}", members.join(","))));
     command.push(json!("--initial-cluster-state=existing"));
-    if start == StartMode::Forced {
-        command.push(json!(FORCE));
-    }
     to_yaml(&pod)
 }
 

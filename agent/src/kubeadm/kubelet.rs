@@ -59,21 +59,40 @@ pub async fn write_kubeconfigs(
 /// Moves the certificate and key embedded in kubelet.conf to the file that the kubelet rotates. Idempotent.
 fn extract_client_pair(layout: &Layout<'_>) -> Result<(), Problem> {
     let file = layout.kubernetes("kubelet.conf");
-    let text = files::read_text(&file)?;
-    if !text.contains("client-key-data:") {
+    if !embeds_pair(&file) {
         return Ok(());
     }
     let pair = Kubeconfig::read(&file)?;
+    install_client_pair(layout, &pair.certificate_pem, &pair.key_pem)?;
+    use_rotated_pair(layout)
+}
+
+pub fn embeds_pair(kubeconfig: &Path) -> bool {
+    files::read_text(kubeconfig)
+        .is_ok_and(|text| zeroize::Zeroizing::new(text).contains("client-key-data:"))
+}
+
+/// Makes this pair the kubelet's current one, as the kubelet does when it rotates.
+pub fn install_client_pair(
+    layout: &Layout<'_>,
+    certificate: &str,
+    key: &str,
+) -> Result<(), Problem> {
     let folder = layout.kubelet("pki");
     files::make_folder(&folder, 0o755)?;
     let stamp = jiff::Zoned::now().strftime("%Y-%m-%d-%H-%M-%S");
     let pem = folder.join(format!("kubelet-client-{stamp}.pem"));
-    let both =
-        zeroize::Zeroizing::new(format!("{}{}", pair.certificate_pem, pair.key_pem.as_str()));
+    let both = zeroize::Zeroizing::new(format!("{certificate}{key}"));
     files::write_atomic(&pem, both.as_bytes(), 0o600)?;
-    replace_symlink(&folder.join(CURRENT), &pem)?;
-    let final_path = format!("{KUBELET}/pki/{CURRENT}");
-    files::write_atomic(&file, with_pair_file(&text, &final_path).as_bytes(), 0o600)
+    replace_symlink(&folder.join(CURRENT), &pem)
+}
+
+/// Points a kubelet.conf that embeds its certificate to the file that the kubelet rotates.
+pub fn use_rotated_pair(layout: &Layout<'_>) -> Result<(), Problem> {
+    let file = layout.kubernetes("kubelet.conf");
+    let text = zeroize::Zeroizing::new(files::read_text(&file)?);
+    let text = with_pair_file(&text, &format!("{KUBELET}/pki/{CURRENT}"));
+    files::write_if_changed(&file, text.as_bytes(), 0o600).map(drop)
 }
 
 /// Creates or replaces a symlink atomically.

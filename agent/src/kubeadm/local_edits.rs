@@ -3,6 +3,7 @@
 //! This is a three-way merge of the baseline, which kubeadm generated last, the file on the node, and what kubeadm generates now. Flags,
 //! volumes and other lists of named items are compared by name.
 
+use super::etcd_hash_check;
 use super::etcd_manifest::to_yaml;
 use crate::host::logs::redact_value;
 use quorate_proto::v1::{Code, Problem};
@@ -176,7 +177,8 @@ fn unmanaged(name: &str, text: &str) -> Result<Value, Problem> {
         };
         let kept = all
             .iter()
-            .filter(|it| !MANAGED.iter().any(|prefix| it.0.starts_with(prefix)));
+            .filter(|it| !MANAGED.iter().any(|prefix| it.0.starts_with(prefix)))
+            .filter(|it| !etcd_hash_check::FLAGS.iter().any(|flag| it.1 == flag));
         let kept = kept.filter_map(|(key, it)| Some((key.as_str(), strip(key, it)?)));
         // `emptyDir: {}` has a meaning.
         let is_void = |it: &Value| *it == json!({}) && ["annotations", "status"].contains(&key);

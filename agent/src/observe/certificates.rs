@@ -17,7 +17,7 @@ type Stamp = (u64, i64, i64, u64);
 /// For each certificate file, the stamps of the file, its key and its CA, and the cached result.
 #[derive(Debug, Default)]
 pub struct CertificateCache {
-    cached: BTreeMap<PathBuf, (Vec<Option<Stamp>>, CertificateInfo)>,
+    cached: BTreeMap<PathBuf, (Vec<Option<Stamp>>, Option<CertificateInfo>)>,
 }
 
 impl CertificateCache {
@@ -31,7 +31,7 @@ impl CertificateCache {
             .collect()
     }
 
-    /// Returns `None` if the file does not exist.
+    /// Returns `None` if the file does not exist or has no certificate of its own.
     fn info_of(&mut self, source: &Source) -> Option<CertificateInfo> {
         let stamps: Vec<Option<Stamp>> = source.inputs().into_iter().map(stamp).collect();
         if stamps.first().copied().flatten().is_none() {
@@ -39,12 +39,12 @@ impl CertificateCache {
             return None;
         }
         match self.cached.get(&source.path) {
-            Some((cached, info)) if *cached == stamps => Some(info.clone()),
+            Some((cached, info)) if *cached == stamps => info.clone(),
             Some(_) | None => {
-                let info = inspect::inspect(source);
+                let info = source.holds_certificate().then(|| inspect::inspect(source));
                 self.cached
                     .insert(source.path.clone(), (stamps, info.clone()));
-                Some(info)
+                info
             }
         }
     }

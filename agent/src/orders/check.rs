@@ -2,6 +2,7 @@
 
 mod certificates;
 mod crashes;
+mod drift;
 mod etcd;
 mod host;
 mod kube;
@@ -46,6 +47,7 @@ pub async fn run(context: &Context, action: &Check) -> Done {
         .filter(named)
         .cloned()
         .collect();
+    findings.extend(drift::owned_files(&context.paths, &ignored));
     ignore(&mut findings, &ignored);
     let mut outcome = Outcome::done();
     outcome.result.findings = findings;
@@ -80,12 +82,19 @@ async fn check_all(
             "no cluster component runs on this node yet",
         ));
     }
+    findings.extend(host::address(node));
     if local_etcd {
         findings.extend(unfinished(&cluster.name, markers));
-        findings.extend(etcd::evaluate(&etcd.unwrap_or_default()));
+        let view = etcd.unwrap_or_default();
+        findings.extend(etcd::evaluate(&view));
+        etcd::explain_corruption(paths, &view, &mut findings).await;
     }
     if roles.containers && local_etcd {
         findings.extend(etcd::evaluate_pod(paths));
+        findings.extend(etcd::evaluate_hash_check(paths));
+    }
+    if roles.containers && roles.etcd && !markers.finished.is_empty() {
+        findings.push(drift::static_pods(paths));
     }
     if roles.containers {
         findings.extend(kube::evaluate(
@@ -97,6 +106,9 @@ async fn check_all(
         findings.extend(kube::local_edits(paths));
         findings.extend(kube::flannel_address(paths).await);
         crashes::add(&mut findings, causes);
+    }
+    if local_etcd {
+        etcd::offer_rebuild(context, &mut findings).await;
     }
     if roles.load_balancer {
         findings.extend(load_balancer::evaluate(balancer.as_ref()));

@@ -7,6 +7,7 @@ mod fake_machine;
 mod harness;
 mod kubeadm;
 mod objects;
+mod repair;
 mod update;
 
 use super::{membership, snapshot};
@@ -88,6 +89,10 @@ tests! {
     drain_node: DrainNode => Run(vec![objects::drain_node()]),
     uncordon_node: UncordonNode => Run(vec![objects::uncordon_node()]),
     write_files: WriteFiles => Run(vec![update::write_files()]),
+    repair: Repair => Run(vec![repair::start_services(), repair::prepare_host()]),
+    request_kubelet_certificate: RequestKubeletCertificate => Test(super::certificates::kubelet::tests::expired_certificates_are_replaced_once),
+    discard_member: DiscardMember => Run(vec![repair::discard_member()]),
+    patch_node: PatchNode => Run(vec![repair::patch_node()]),
     reboot: Reboot => Run(vec![update::reboot()]),
     // The fake machine has no dry run of kubeadm and does not replace containers, so only the host tests interrupt these orders.
     updates: PrepareUpdate | UpdateControlPlane | UpdateCluster | UpdateNode => Test(crate::state::rollback::tests::a_resumed_update_goes_back_to_the_original_files),

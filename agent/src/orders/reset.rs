@@ -1,7 +1,7 @@
 //! Resets a node's roles, and removes the files and passwords that it was given before it joined.
 
 use super::install::packages::apt_login;
-use super::{etcd, kubeadm, load_balancer, update};
+use super::{etcd, kubeadm, load_balancer, owned_files, update};
 use crate::containerd::{self, logins};
 use crate::context::{Context, Distro, Done, Outcome};
 use crate::host::service;
@@ -49,6 +49,7 @@ async fn remove_provisions(context: &Context, order: &Reset) -> Result<bool, Pro
     load_balancer::local_proxy::remove(context).await?;
     update::node_files::remove_all(context)?;
     rollback::discard_all(paths)?;
+    owned_files::forget(paths)?;
     // Only an installation brings the passwords back, so a node that joins again needs another one.
     let needs_install = || markers::update(paths, |it| it.install.clear());
     apt_login::remove(paths, needs_install)?;

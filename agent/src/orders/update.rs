@@ -12,6 +12,8 @@ pub mod node;
 pub mod node_files;
 pub mod prepare;
 
+pub use control_plane::cures::{guard_etcd, restore_static_pods};
+
 use crate::context::{Context, Distro, Done, malformed};
 use quorate_proto::v1::UpdateControlPlane;
 use std::time::Duration;

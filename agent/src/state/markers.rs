@@ -107,6 +107,7 @@ mod tests {
             images: "a".to_owned(),
             files: "f".to_owned(),
             prepared_update: "u".to_owned(),
+            patch: 1,
             etcd_servers: vec!["e".to_owned()],
             local_proxy: "x".to_owned(),
             packages: "k".to_owned(),

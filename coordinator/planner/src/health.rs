@@ -7,6 +7,7 @@ pub mod sans;
 
 use crate::model::{
     DesiredNode, DesiredState, EtcdPlacement, Facts, Member, MemberList, NodeName, Observed,
+    WaitReason,
 };
 
 /// Whether this control plane or etcd member answers clients, or `None` if that is unknown.
@@ -61,15 +62,33 @@ pub fn api_member_where(
 /// A healthy voter with a connected agent. The leader is preferred, because its view is the most recent. A node that is being removed is
 /// the last resort.
 pub fn etcd_member(facts: &Facts, desired: &DesiredState) -> Option<NodeName> {
-    healthy_member(facts, |name| !desired.is_being_removed(name))
-        .or_else(|| healthy_member(facts, |_| true))
+    member_that(facts, Member::is_healthy, |name| {
+        !desired.is_being_removed(name)
+    })
+    .or_else(|| member_that(facts, Member::is_healthy, |_| true))
 }
 
-fn healthy_member(facts: &Facts, eligible: impl Fn(&NodeName) -> bool) -> Option<NodeName> {
+/// Another member that can remove this node's. An alarm does not keep it from that.
+pub fn remover(facts: &Facts, desired: &DesiredState, node: &NodeName) -> Option<NodeName> {
+    let works = |member: &Member| {
+        member
+            .problems()
+            .iter()
+            .all(|it| matches!(it, WaitReason::Alarm { .. }))
+    };
+    let healthy = etcd_member(facts, desired).filter(|it| it != node);
+    healthy.or_else(|| member_that(facts, works, |it| it != node))
+}
+
+fn member_that(
+    facts: &Facts,
+    works: impl Fn(&Member) -> bool,
+    eligible: impl Fn(&NodeName) -> bool,
+) -> Option<NodeName> {
     let candidates: Vec<(&Member, NodeName)> = facts
         .members()
         .iter()
-        .filter(|member| member.is_healthy())
+        .filter(|member| works(member))
         .filter_map(|member| {
             let name = NodeName(member.name.clone()?);
             (facts.node(&name).connected && eligible(&name)).then_some((member, name))

@@ -12,6 +12,7 @@ pub mod orphan_removal;
 mod recovery;
 mod removal;
 pub mod renewal;
+pub mod repair;
 pub mod shutdown;
 pub mod update;
 
@@ -79,6 +80,7 @@ pub(crate) fn active(cx: Inputs<'_>) -> &dyn Operation {
         Some(ActiveOperation::EndpointRotation(it)) => it,
         Some(ActiveOperation::Renewal(it)) => it,
         Some(ActiveOperation::Removal(it)) => it,
+        Some(ActiveOperation::Repair(it)) => it,
         Some(ActiveOperation::OrphanRemoval(it)) => it,
     }
 }

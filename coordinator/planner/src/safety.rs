@@ -74,6 +74,8 @@ pub fn removal_blockers(facts: &Facts, target: &Member, now: Time) -> Vec<WaitRe
         .iter()
         .filter(|m| m.learner || can_vote(target))
         .flat_map(Member::problems)
+        // An alarm of all members may end only once the target has left.
+        .filter(|it| target.is_healthy() || !matches!(it, WaitReason::Alarm { .. }))
         .collect();
     let healthy = other_live_voters(members, target.id);
     if !quorum::can_remove(voters, healthy) {
@@ -89,7 +91,8 @@ pub fn removal_blockers(facts: &Facts, target: &Member, now: Time) -> Vec<WaitRe
         let follows_it = |h: &MemberHealth| h.leader == target.id;
         let gone = able.iter().filter_map(|m| m.health.known()).any(follows_it);
         blockers.extend(gone.then_some(WaitReason::LeaderGone));
-    } else if blockers.is_empty() {
+    } else if blockers.is_empty() && target.is_healthy() {
+        // While a member has an alarm, the cluster never counts as stable.
         blockers.extend(not_stable(facts, now));
     }
     blockers

@@ -232,6 +232,7 @@ pub fn removal(node: &str) -> Removal {
         identity: "id".into(),
         dead: false,
         replacement: None,
+        rejoin: None,
         without_storage: false,
         drained: false,
         removed: false,

@@ -12,6 +12,7 @@ mod endpoint;
 mod logs;
 mod node;
 mod recovery;
+mod repair;
 
 use super::exit;
 use clap::{ArgAction, Args, Parser, Subcommand};
@@ -20,7 +21,7 @@ use std::path::PathBuf;
 pub use {
     access::*, apply::*, artifacts::*, certificates::*, cluster::*, common::*, coordinator::*,
 };
-pub use {drill::*, endpoint::*, logs::*, node::*, recovery::*};
+pub use {drill::*, endpoint::*, logs::*, node::*, recovery::*, repair::*};
 
 #[derive(Debug, Parser)]
 #[command(
@@ -191,6 +192,18 @@ pub enum Command {
     /// Exits with 3 if a check fails or reports a warning.
     #[command(verbatim_doc_comment)]
     Check(CheckArgs),
+    /// Cure what `quorate check` finds
+    ///
+    /// Shows a plan, and runs the cures node by node. See quorate-repair(7).
+    ///
+    /// Examples:
+    ///   # Show what would be done
+    ///   quorate repair --dry-run
+    ///
+    ///   # Defragment etcd, and nothing else
+    ///   quorate repair EtcdDatabase
+    #[command(verbatim_doc_comment)]
+    Repair(RepairArgs),
     /// Print the logs of the agent or a cluster component on a node
     ///
     /// Examples:
@@ -452,7 +465,7 @@ mod tests {
             ("node remove cp3 -o json", false),
             ("node replace cp3", true),
             ("node replace cp3 cp4 --address 10.0.0.14 --no-wait", true),
-            ("node replace cp3 --address 10.0.0.14", false),
+            ("node replace cp3 --address 10.0.0.14", true),
             ("node replace cp3 cp4 --address cp4.example", false),
         ] {
             let words = std::iter::once("quorate").chain(line.split_whitespace());

@@ -19,6 +19,7 @@ pub mod node;
 pub mod operation;
 pub mod recover;
 pub mod removal;
+pub mod repair;
 pub mod snapshot;
 pub mod status;
 pub mod support_bundle;

@@ -217,6 +217,7 @@ pub fn check() -> CheckResponse {
                     name: name.into(),
                     severity: severity as i32,
                     problem,
+                    cure: String::new(),
                 }),
             }
         };

@@ -14,6 +14,7 @@ pub mod operations;
 pub mod plan;
 pub mod recovery;
 pub mod removal;
+mod repair;
 pub mod status;
 mod steps;
 #[cfg(test)]

@@ -112,6 +112,13 @@ async fn describe(session: &Session, call: Call) -> Result<Plan, PageError> {
                 ..plan!(it, { cluster, revision, stages, quorum, warnings, refusals, nothing_to_do })
             }
         }
+        Call::Repair(request) => {
+            let it = api.plan_repair(request).await?.into_inner();
+            Plan {
+                nothing_to_do: it.cures.is_empty(),
+                ..plan!(it, { cluster, stages, warnings, refusals })
+            }
+        }
         Call::Renewal(request) => said(
             request.cluster,
             &[
@@ -166,6 +173,10 @@ pub async fn run(
             })
             .await?
         }
+        Call::Repair(request) => api.repair(request).await?.map(|it| ApplyResponse {
+            operation: it.operation,
+            ..Default::default()
+        }),
         Call::Renewal(request) => api.renew_cluster_certificates(request).await?,
         Call::Snapshot(request) => {
             let problem = api

@@ -15,7 +15,7 @@ use crate::engine::agents::{AgentEvent, Agents};
 use crate::engine::execute::snapshots;
 use crate::engine::operations::{
     self, Admission, adoption, apply, drill, endpoint_rotation, maintenance, orphan_removal,
-    recovery, removal, renewal, shutdown,
+    recovery, removal, renewal, repair, shutdown,
 };
 use crate::engine::reconcile::{cluster, router};
 use crate::engine::shared::{Clock, Shared};
@@ -405,6 +405,34 @@ impl Engine {
         request: MaintenanceRequest,
     ) -> Result<ApplyResponse, Problem> {
         maintenance::admit::begin(&self.admission(caller), &request).await
+    }
+
+    pub async fn plan_repair(
+        &self,
+        caller: &str,
+        request: RepairRequest,
+    ) -> Result<PlanRepairResponse, Problem> {
+        let lines = self.checks_of(caller, &request.cluster).await?;
+        Ok(repair::describe::plan(
+            &self.admission(caller),
+            &request,
+            &lines,
+        ))
+    }
+
+    pub async fn repair(
+        &self,
+        caller: &str,
+        request: RepairRequest,
+    ) -> Result<RepairResponse, Problem> {
+        let lines = self.checks_of(caller, &request.cluster).await?;
+        repair::admit::begin(&self.admission(caller), &request, &lines).await
+    }
+
+    /// Without a name, `check` would ask every cluster.
+    async fn checks_of(&self, caller: &str, cluster: &str) -> Result<Vec<CheckLine>, Problem> {
+        let cluster = self.shared.cluster_entry(cluster)?.value.name;
+        Ok(self.check(caller, CheckRequest { cluster }).await?.lines)
     }
 
     pub async fn plan_drill(

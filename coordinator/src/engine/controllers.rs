@@ -6,3 +6,4 @@ pub mod due_operations;
 pub mod joins;
 pub mod purge;
 pub mod snapshots;
+pub mod upkeep;

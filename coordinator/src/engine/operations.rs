@@ -22,6 +22,7 @@ pub mod recovery;
 mod refusals;
 pub mod removal;
 pub mod renewal;
+pub mod repair;
 pub mod shutdown;
 mod update;
 
@@ -45,6 +46,7 @@ pub fn of(operation: &ActiveOperation) -> &dyn Operation {
         ActiveOperation::Recovery(recovery) => recovery,
         ActiveOperation::Removal(removal) => removal,
         ActiveOperation::Renewal(renewal) => renewal,
+        ActiveOperation::Repair(repair) => repair,
         ActiveOperation::EndpointRotation(rotation) => rotation,
         ActiveOperation::Shutdown(shutdown) => shutdown,
     }

@@ -4,6 +4,7 @@ mod active;
 pub mod adoption;
 pub mod artifacts;
 pub mod cache;
+pub mod cures;
 pub mod desired;
 pub mod errors;
 pub mod history;

@@ -37,7 +37,7 @@ const ALLOWED_WHEN_SUPERSEDED: [&str; 4] = [
 const RENEW: &str = "/quorate.v1.Agent/Renew";
 const OPERATOR: &str = "/quorate.v1.Operator/";
 
-pub const METHODS: [(&str, Allowed); 57] = [
+pub const METHODS: [(&str, Allowed); 59] = [
     ("/quorate.v1.Enrollment/Enroll", Allowed::Anybody),
     ("/quorate.v1.Agent/Session", Allowed::Agents),
     ("/quorate.v1.Agent/FetchArtifact", Allowed::Agents),
@@ -62,6 +62,7 @@ pub const METHODS: [(&str, Allowed); 57] = [
     ("/quorate.v1.Operator/PlanPower", Allowed::Readers),
     ("/quorate.v1.Operator/PlanDrill", Allowed::Readers),
     ("/quorate.v1.Operator/PlanMaintenance", Allowed::Readers),
+    ("/quorate.v1.Operator/PlanRepair", Allowed::Readers),
     ("/quorate.v1.Operator/ListSnapshots", Allowed::Readers),
     ("/quorate.v1.Operator/OpenConsole", Allowed::Readers),
     ("/quorate.v1.Operator/CloseConsole", Allowed::Operators),
@@ -72,6 +73,7 @@ pub const METHODS: [(&str, Allowed); 57] = [
     ("/quorate.v1.Operator/SetPower", Allowed::Operators),
     ("/quorate.v1.Operator/RunDrill", Allowed::Operators),
     ("/quorate.v1.Operator/MaintainNodes", Allowed::Operators),
+    ("/quorate.v1.Operator/Repair", Allowed::Operators),
     ("/quorate.v1.Operator/CreateSnapshot", Allowed::Operators),
     ("/quorate.v1.Operator/RotateEndpoint", Allowed::Operators),
     ("/quorate.v1.Operator/RollBackEndpoint", Allowed::Operators),
@@ -344,6 +346,7 @@ pub(crate) mod tests {
             "PlanPower",
             "PlanDrill",
             "PlanMaintenance",
+            "PlanRepair",
             "ListSnapshots",
             "OpenConsole",
         ];
@@ -367,6 +370,7 @@ pub(crate) mod tests {
             "SetPower",
             "RunDrill",
             "MaintainNodes",
+            "Repair",
             "CreateSnapshot",
             "CloseConsole",
             "SupportBundle",

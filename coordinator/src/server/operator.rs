@@ -89,6 +89,8 @@ impl Operator for OperatorService {
         set_power(PowerRequest) -> ApplyResponse;
         plan_maintenance(MaintenanceRequest) -> PlanMaintenanceResponse;
         maintain_nodes(MaintenanceRequest) -> ApplyResponse;
+        plan_repair(RepairRequest) -> PlanRepairResponse;
+        repair(RepairRequest) -> RepairResponse;
         plan_drill(DrillRequest) -> PlanDrillResponse;
         run_drill(DrillRequest) -> ApplyResponse;
         plan_recovery(RecoveryRequest) -> PlanRecoveryResponse;

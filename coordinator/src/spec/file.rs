@@ -40,6 +40,8 @@ pub struct ClusterFile {
     #[serde(default)]
     pub rollout: Rollout,
     #[serde(default)]
+    pub maintenance: Maintenance,
+    #[serde(default)]
     pub files: Vec<NodeFile>,
     pub proxy: Option<Proxy>,
     /// By host.
@@ -103,6 +105,16 @@ pub struct Rollout {
     pub max_unavailable: Option<serde_json::Value>,
     pub drain_timeout: Option<String>,
     pub force_drain: bool,
+}
+
+/// What the coordinator repairs and patches by itself.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct Maintenance {
+    pub auto_repair: Option<bool>,
+    /// Such as "Sat 02:00-06:00".
+    pub window: Option<String>,
+    pub time_zone: Option<String>,
 }
 
 /// A file on the nodes of some roles.

@@ -14,6 +14,7 @@ mod tests;
 use super::file::{self, ClusterFile, Mode, Role};
 use super::files::{self, SpecFile};
 use super::kubeadm::Findings;
+use super::maintenance::{self, Maintenance};
 use super::rollout::{self, Rollout};
 use super::snapshots::{self, Snapshots};
 use super::storage::{self, Storage};
@@ -68,6 +69,8 @@ pub struct Spec {
     pub kubelet_names: Vec<String>,
     #[serde(default)]
     pub rollout: Rollout,
+    #[serde(default, skip_serializing_if = "quorate_proto::is_default")]
+    pub maintenance: Maintenance,
     #[serde(default)]
     pub files: Vec<SpecFile>,
     #[serde(default)]
@@ -330,6 +333,7 @@ impl Resolver<'_> {
                 &self.file.kubernetes.kubelet_certificate_names,
             )),
             rollout: self.or_report(rollout::resolve(&self.file.rollout)),
+            maintenance: self.or_report(maintenance::resolve(&self.file.maintenance)),
             files: self.or_report(files::resolve(
                 &self.file.files,
                 self.attachments,

@@ -20,6 +20,8 @@ pub struct Cause {
     pub fatal: bool,
     /// Its `where` names the nodes that have it.
     pub problem: Problem,
+    /// The name of the finding, if it has a cure.
+    pub curable: Option<String>,
 }
 
 /// Returns the most likely causes, and whether there are more.
@@ -42,7 +44,13 @@ pub fn ranked(lines: &[CheckLine]) -> (Vec<Cause>, bool) {
             other.problem.as_ref().map(|it| &it.what) == finding.problem.as_ref().map(|it| &it.what)
         };
         match groups.iter().position(|it| same(it.0)) {
-            Some(at) => groups[at].1.push(&line.node),
+            Some(at) => {
+                // All members report an alarm, but its cure is on one of them.
+                if finding.cure().is_some() && groups[at].0.cure().is_none() {
+                    groups[at].0 = finding;
+                }
+                groups[at].1.push(&line.node);
+            }
             None if groups.len() < MAX_CAUSES => groups.push((finding, vec![&line.node])),
             None => more = true,
         }
@@ -57,6 +65,7 @@ pub fn ranked(lines: &[CheckLine]) -> (Vec<Cause>, bool) {
         Cause {
             fatal: finding.severity() == Severity::Fatal,
             problem,
+            curable: finding.cure().map(|_| finding.name.clone()),
         }
     };
     (groups.into_iter().map(cause).collect(), more)
@@ -87,6 +96,7 @@ mod tests {
                 name: name.to_owned(),
                 severity: severity.into(),
                 problem: Some(Problem::unlisted("code", name)),
+                cure: String::new(),
             }),
         };
         let (causes, _) = ranked(&[

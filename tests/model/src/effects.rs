@@ -3,6 +3,7 @@
 use crate::kubernetes::{Api, Component, StaticPod, cluster_names, host_port};
 use crate::node::{EtcdConfig, Start};
 use crate::{Execution, Model, Node, Randomness};
+use quorate_proto::cure::KUBELET_CERTIFICATE;
 use quorate_proto::kubeadm::node_endpoint;
 use quorate_proto::v1::*;
 
@@ -99,6 +100,14 @@ pub enum Effect<'a> {
     Taint(&'a TaintNode),
     ForceDeletePods(&'a str),
     Untaint(&'a str),
+    Check,
+    MendFindings(&'a Repair),
+    Defragment,
+    RequestKubeletCertificate,
+    RenewKubeletCertificate,
+    /// Deletes the data and the configuration of a member that has been removed.
+    DiscardData,
+    Patch(&'a PatchNode),
 }
 
 pub(crate) fn require(condition: bool, code: &str, what: &str) -> Result<(), Problem> {
@@ -341,6 +350,27 @@ impl<X> Model<X> {
                 let is_pending = |name: &String| order.nodes.iter().all(|it| it.name != *name);
                 api.objects.serving_requests.retain(is_pending);
             }
+            Effect::Check => run.result.findings = node.wear.findings(),
+            Effect::MendFindings(order) => node.wear.findings.retain(|it| it.cure != order.cure),
+            Effect::Defragment => (node.wear.fragmented, node.wear.full) = (false, false),
+            Effect::RequestKubeletCertificate => run.result.csr_pem = "simulated".to_owned(),
+            Effect::RenewKubeletCertificate => {
+                let is_signed = (run.material.as_ref())
+                    .is_some_and(|it| it.files.contains_key(KUBELET_CERTIFICATE));
+                require(
+                    is_signed || !node.wear.kubelet_expired,
+                    "not-signed",
+                    "the certificate is missing",
+                )?;
+                node.wear.kubelet_expired = false;
+            }
+            Effect::DiscardData => {
+                (node.etcd.data, node.etcd.config, node.etcd.disabled) = (None, None, false);
+                node.wear
+                    .findings
+                    .retain(|it| it.cure() != Some(Cure::RebuildMember));
+            }
+            Effect::Patch(order) => node.markers.set_patch(node.wear.patch(order, node.boots)),
             Effect::RegisterNode => api.register(node),
             Effect::ConfigureNode(order) => {
                 let target = order.target.iter();

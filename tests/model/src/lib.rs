@@ -17,12 +17,14 @@ mod report;
 mod steps;
 #[cfg(test)]
 mod tests;
+mod wear;
 
 pub use effects::{Effect, JOIN_SECRET};
 pub use membership::{Change, REMOVAL_REFUSED};
 pub use node::{Node, RESTART_MS};
 pub use processes::{Event, Randomness};
 pub use steps::{Condition, Step};
+pub use wear::Wear;
 
 use quorate_proto::v1::{ClusterConfig, JoinMaterial, Order, OrderResult};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -4,6 +4,7 @@ mod effects;
 mod report;
 
 use crate::kubeadm::Kubeadm;
+use crate::wear::Wear;
 use quorate_proto::v1::{ConfigureLoadBalancer, LoadBalancerView, Markers, SnapshotInfo};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
@@ -45,6 +46,7 @@ pub struct Node<X = ()> {
     pub snapshots: Vec<SnapshotInfo>,
     /// The cluster file's `files`, by path.
     pub files: BTreeMap<String, Vec<u8>>,
+    pub wear: Wear,
     pub extra: X,
 }
 
@@ -142,6 +144,7 @@ impl<X> Node<X> {
         (self.balancer, self.local_proxy) = (None, None);
         self.snapshots.clear();
         self.files.clear();
+        self.wear = Wear::default();
     }
 
     /// Powers the node on, and starts the services that are enabled.

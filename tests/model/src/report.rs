@@ -1,7 +1,9 @@
 //! The report that a node's agent sends. Only a ready control plane lists the Nodes; no other report grows with the number of workers.
 
 use crate::kubernetes::StaticPod;
+use crate::node::Data;
 use crate::{Model, Node};
+use quorate_proto::cure::NOSPACE;
 use quorate_proto::v1::*;
 
 impl<X> Model<X> {
@@ -29,7 +31,11 @@ impl<X> Model<X> {
                 objects: api_ready.then(|| self.kubernetes.objects.clone()),
                 ..EndpointView::default()
             }),
-            certificates: vec![node.certificate()],
+            certificates: Vec::from_iter(
+                [node.certificate()]
+                    .into_iter()
+                    .chain(node.wear.kubelet_certificate()),
+            ),
             snapshots: node.snapshots.clone(),
             ..NodeReport::default()
         }
@@ -72,6 +78,10 @@ impl<X> Model<X> {
             client_urls: Vec::new(),
             learner: member.learner,
         });
+        let alarm = |data: Data| EtcdAlarm {
+            member_id: data.member,
+            kind: NOSPACE.to_owned(),
+        };
         let peers_known = !pace.suspects.is_empty();
         let ids = cluster.members.iter().map(|it| it.id);
         Some(EtcdView {
@@ -87,7 +97,19 @@ impl<X> Model<X> {
             term: cluster.term,
             raft_index: applied,
             applied_index: applied,
-            db_size: 1 << 20,
+            db_size: if node.wear.fragmented {
+                1 << 30
+            } else {
+                1 << 20
+            },
+            db_size_in_use: 1 << 20,
+            db_quota: 2 << 30,
+            alarms: self
+                .etcd_nodes()
+                .filter(|it| it.wear.full)
+                .filter_map(|it| it.etcd.data)
+                .map(alarm)
+                .collect(),
             learner: own.is_some_and(|it| it.learner),
             linearizable: serves,
             members: members.filter(|_| serves).collect(),

@@ -7,7 +7,7 @@ use crate::node::Start;
 use Condition::*;
 use Step::*;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{self, Code, Distribution, MemberAddress, Order};
+use quorate_proto::v1::{self, Code, Cure, Distribution, MemberAddress, Order};
 
 const CONTROL_PLANE: &[StaticPod] = &[ApiServer, ControllerManager, Scheduler];
 const ALL_PODS: &[StaticPod] = &[Etcd, ApiServer, ControllerManager, Scheduler];
@@ -88,7 +88,8 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         // Any node
         Action::Preflight(it) => steps![Work(100, 800), Mark(|m| &mut m.preflight, &it.digest)],
         Action::SurveyNetwork(_) | Action::ProbeNetwork(_) => steps![Work(1, 50)],
-        Action::TryPorts(_) | Action::Check(_) | Action::Collect(_) => steps![Work(1, 50)],
+        Action::TryPorts(_) | Action::Collect(_) => steps![Work(1, 50)],
+        Action::Check(_) => steps![Work(1, 50), Check],
         Action::Discover(it) => steps![Work(100, 3_000), when(it.cluster, steps![RequireApi]), Discover(it)],
         Action::Adopt(it) => steps![Work(100, 3_000), Adopt(it)],
         Action::Install(it) if it.packages_only => steps![Work(300, 3_000), Mark(|m| &mut m.packages, &it.packages_digest)],
@@ -210,6 +211,25 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         ],
         Action::UncordonNode(it) => api(steps![Uncordon(&it.name)]),
         Action::Reboot(it) => steps![Work(10, 100), Reboot(&it.boot_id)],
+
+        // Repairs and patches
+        Action::Repair(it) => match it.cure.parse() {
+            Ok(Cure::Defragment) => steps![Await(EtcdServes), Work(100, 5_000), Defragment],
+            Ok(Cure::RenewKubeletCertificates) => steps![RequireClaim, Work(10, 200), RenewKubeletCertificate, Work(100, 2_000)],
+            Ok(Cure::GuardEtcd) => steps![
+                RequireClaim, Await(MayRestartEtcd), MoveManifestsAside(&[ApiServer]), restart_etcd(),
+                RestoreManifests(&[ApiServer]), Await(ApiReady), MendFindings(it),
+            ],
+            _ => steps![Work(10, 500), MendFindings(it)],
+        },
+        Action::RequestKubeletCertificate(_) => steps![Work(1, 30), RequestKubeletCertificate],
+        Action::DiscardMember(it) => steps![
+            RequireClaim, Work(1, 100), MoveManifestsAside(ALL_PODS), StopEtcd, Settle, DisableEtcd,
+            Work(5, 50), DiscardData,
+            Work(1, 20), Mark(|m| &mut m.prepared, &it.digest),
+            Mark(|m| &mut m.ca, ""), Mark(|m| &mut m.init, ""), Mark(|m| &mut m.finished, ""),
+        ],
+        Action::PatchNode(it) => steps![Work(300, 5_000), Patch(it)],
 
         // Snapshots and recovery
         Action::TakeSnapshot(it) => steps![Work(50, 2_000), Await(EtcdServes), SaveSnapshot(&it.snapshot)],

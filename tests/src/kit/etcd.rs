@@ -20,6 +20,7 @@ for flag; do
     shift
     case $flag in
     --feature-gates=InitialCorruptCheck=true) flag=--experimental-initial-corrupt-check=true ;;
+    --feature-gates=CompactHashCheck=true) flag=--experimental-compact-hash-check-enabled=true ;;
     --watch-progress-notify-interval=*) flag=--experimental-${flag#--} ;;
     esac
     set -- "$@" "$flag"

@@ -32,7 +32,10 @@ impl Operations {
                 .get(it)
                 .is_some_and(|[_, stacked, external]| stacked + external > 0)
         };
-        let missed = Operation::LATER.into_iter().filter(|it| !ran(it));
+        let missed = Operation::LATER
+            .into_iter()
+            .chain(Operation::UPKEEP)
+            .filter(|it| !ran(it));
         missed.filter(|_| schedules >= ENOUGH_SCHEDULES).collect()
     }
 }

@@ -29,6 +29,14 @@ pub enum Goal {
     Renewal,
     Drill(DrillPart, String),
     Reboot(Vec<String>),
+    /// These nodes have updates, of which those of the first need no reboot.
+    Patch(Vec<String>),
+    /// etcd is fragmented, or even full, and the kubelets' certificates have expired. The coordinator may be faster than the operator.
+    Repair {
+        full: bool,
+    },
+    /// This node's etcd member differs from the others.
+    Rebuild(String),
     Drain(String),
     Uncordon(String),
     /// Take a snapshot of etcd.
@@ -83,6 +91,9 @@ pub enum Operation {
     Shutdown,
     Adopt,
     Outage,
+    Patch,
+    Repair,
+    Rebuild,
 }
 
 impl Operation {
@@ -92,6 +103,8 @@ impl Operation {
         use Operation::*;
         [Grow, Remove, Replace, Rotate, Renew, Drill, Reboot, Drain, Upgrade, Reconfigure, RollBack, Recover, Restore, Shutdown, Adopt, Outage]
     };
+    /// Those that end some scenarios.
+    pub const UPKEEP: [Operation; 3] = [Operation::Patch, Operation::Repair, Operation::Rebuild];
 }
 
 impl Goal {
@@ -119,6 +132,9 @@ impl Goal {
             | Goal::Renewal
             | Goal::Drill(..)
             | Goal::Reboot(_)
+            | Goal::Patch(_)
+            | Goal::Repair { .. }
+            | Goal::Rebuild(_)
             | Goal::Snapshot
             | Goal::Forget
             | Goal::Adoption

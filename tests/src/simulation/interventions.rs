@@ -3,7 +3,7 @@
 use super::cluster::BROKEN;
 use super::goals::{Goal, NodeState};
 use super::{POLL, World, agent};
-use quorate_proto::v1::Markers;
+use quorate_proto::v1::{CheckName, Cure, Markers};
 use std::sync::Arc;
 
 /// The number of log entries that have not reached all members when a quorum is lost.
@@ -34,6 +34,19 @@ pub async fn prepare(world: &Arc<World>, goal: &Goal) {
                 local_proxy: old.local_proxy,
                 ..Markers::default()
             };
+        } else if let Goal::Patch(nodes) = goal {
+            machine.wear.updates = nodes
+                .iter()
+                .position(|it| *it == machine.name)
+                .map(|at| at > 0);
+        } else if let Goal::Repair { full } = goal {
+            let has_data = machine.etcd.data.is_some();
+            (machine.wear.fragmented, machine.wear.full) = (has_data, has_data && *full);
+            machine.wear.kubelet_expired = machine.kubeadm.kubelet.is_some();
+        } else if *goal == Goal::Rebuild(machine.name.clone()) {
+            machine
+                .wear
+                .add_finding(CheckName::EtcdAlarms, Cure::RebuildMember);
         }
     }
     let Goal::Leave {

@@ -128,7 +128,12 @@ impl Operator {
                 node.clone(),
             ));
         }
-        if let Goal::Leave { .. } | Goal::Reboot(_) | Goal::Drain(_) | Goal::Upgrade(_) = goal {
+        if let Goal::Leave { .. }
+        | Goal::Reboot(_)
+        | Goal::Patch(_)
+        | Goal::Drain(_)
+        | Goal::Upgrade(_) = goal
+        {
             tokio::spawn(storage::disturb(Arc::clone(&world)));
         }
         // A restored coordinator may still be starting the cluster, so the shutdown does not count from its request there.

@@ -64,6 +64,11 @@ pub fn is_met(cluster: &Cluster, world: &World) -> Verdict {
         let is_clean = machine.etcd.data.is_none() && machine.markers.cluster_id.is_empty();
         require!(machine.gone || is_clean, "{name} was not reset");
     }
+    for name in &cluster.nodes {
+        let (machine, wear) = (&state.model.nodes[name], &state.model.nodes[name].wear);
+        let is_patched = wear.updates.is_none() && wear.outdated_boot != Some(machine.boots);
+        require!(is_patched && !wear.needs_repair(), "{name} has {wear:?}");
+    }
     if let Some(name) = &cluster.drained {
         let object = state.model.kubernetes.nodes.get(name);
         let is_drained = object.is_some_and(|it| it.node.unschedulable && it.pods == 0);

@@ -76,6 +76,8 @@ impl Task<'_> {
                 engine.run_drill(WHO, request).await?
             }
             Goal::Reboot(nodes) => maintain(MaintenanceAction::Reboot, nodes.clone()).await?,
+            Goal::Patch(nodes) => maintain(MaintenanceAction::Patch, nodes.clone()).await?,
+            Goal::Repair { .. } | Goal::Rebuild(_) => return self.repair(engine, world).await,
             Goal::Drain(node) => maintain(MaintenanceAction::Drain, vec![node.clone()]).await?,
             Goal::Uncordon(it) => maintain(MaintenanceAction::Uncordon, vec![it.clone()]).await?,
             Goal::Snapshot => {
@@ -110,6 +112,30 @@ impl Task<'_> {
             Goal::Outage { .. } => return Ok(Reply::NothingToDo),
         };
         Ok(answer.into())
+    }
+
+    async fn repair(&self, engine: &Engine, world: &World) -> Result<Reply, Problem> {
+        if let Some(operation) = running_operation(engine).await? {
+            return Ok(Reply::Part(operation));
+        }
+        let request = RepairRequest {
+            cluster: NAME.to_owned(),
+            ..RepairRequest::default()
+        };
+        let is_worn = |name: &String| world.machine(name, |it| it.wear.needs_repair());
+        match (engine.repair(WHO, request).await, self.goal) {
+            // A rebuild that has failed says how to continue.
+            (Err(problem), Goal::Rebuild(node))
+                if problem.next.contains("to continue: quorate node replace") =>
+            {
+                remove(engine, removal(world, node, NodeState::Living, Some(node))).await
+            }
+            (Err(problem), _) => Err(problem),
+            (Ok(started), _) if !started.operation.is_empty() => Ok(Reply::Part(started.operation)),
+            // A node that is away has not answered the check.
+            (Ok(_), _) if self.after.nodes.iter().any(is_worn) => Ok(Reply::Again),
+            (Ok(_), _) => apply(engine, &self.after).await.map(Reply::from),
+        }
     }
 
     async fn rotate(&self, engine: &Engine) -> Result<Reply, Problem> {

@@ -50,7 +50,14 @@ impl Scenario {
                 scenario = scenario.then(operation, goals);
             }
         }
-        scenario
+        let upkeep = *random.pick(&Operation::UPKEEP);
+        let goals = scenario
+            .goals(upkeep, random)
+            .filter(|_| random.chance(200) && !scenario.last.stopped);
+        match goals {
+            Some(goals) => scenario.then(upkeep, goals),
+            None => scenario,
+        }
     }
 
     pub fn has(&self, goal: &Goal) -> bool {
@@ -62,7 +69,7 @@ impl Scenario {
         use Operation::*;
         let allows = |it: &Operation| match it {
             Recover | Restore => !self.first.has_kubernetes(),
-            Drill | Reboot | Drain | RollBack | Adopt | Outage => false,
+            Drill | Reboot | Drain | RollBack | Adopt | Outage | Patch | Repair | Rebuild => false,
             Form | Grow | Remove | Replace | Rotate | Renew | Upgrade | Reconfigure | Shutdown => {
                 true
             }
@@ -102,12 +109,25 @@ impl Scenario {
                 };
                 vec![Goal::Drill(part, node)]
             }
-            Operation::Reboot => {
+            Operation::Reboot | Operation::Patch => {
                 let mut nodes = dispensable(now);
                 nodes.retain(|_| random.chance(600));
                 nodes.first()?;
-                vec![Goal::Reboot(nodes)]
+                vec![if operation == Operation::Patch {
+                    Goal::Patch(nodes)
+                } else {
+                    Goal::Reboot(nodes)
+                }]
             }
+            Operation::Repair => vec![Goal::Repair {
+                full: random.chance(300),
+            }],
+            Operation::Rebuild => vec![Goal::Rebuild(
+                random
+                    .pick_any(&members)
+                    .filter(|_| members.len() >= 3)?
+                    .clone(),
+            )],
             Operation::Drain => {
                 let node = random.pick_any(&now.kubernetes_nodes())?.clone();
                 vec![Goal::Drain(node.clone()), Goal::Uncordon(node)]

@@ -95,6 +95,11 @@ pub fn render(
         ("ETCD_QUOTA_BACKEND_BYTES", QUOTA_BYTES.to_string()),
         // Without pre-vote, which is off by default up to etcd 3.4, a returning member forces an election that stalls all clients.
         ("ETCD_PRE_VOTE", "true".to_owned()),
+        // Since etcd 3.5.5 the leader can compare the members' data after each compaction. Earlier releases ignore the variable.
+        (
+            "ETCD_EXPERIMENTAL_COMPACT_HASH_CHECK_ENABLED",
+            "true".to_owned(),
+        ),
         ("ETCD_HEARTBEAT_INTERVAL", "100".to_owned()),
         ("ETCD_ELECTION_TIMEOUT", "1000".to_owned()),
         ("ETCD_LOGGER", "zap".to_owned()),

@@ -7,6 +7,7 @@ use crate::paths::Paths;
 use quorate_proto::v1::{Code, Problem};
 
 pub const NAME: &str = "etcd.service";
+pub const DROP_IN_FILE: &str = "/etc/systemd/system/etcd.service.d/quorate.conf";
 /// Log lines quoted when the unit fails. etcd logs the reason in its last lines.
 const LOG_LINES: usize = 8;
 
@@ -31,7 +32,7 @@ RestartSec=1s
 ";
 
 pub async fn write_drop_in(paths: &Paths) -> Result<(), Problem> {
-    let file = paths.at("/etc/systemd/system/etcd.service.d/quorate.conf");
+    let file = paths.at(DROP_IN_FILE);
     let changed = files::write_if_changed(&file, DROP_IN.as_bytes(), 0o644)?;
     // Also reload if an earlier run was interrupted after it wrote the file.
     if changed || service::property(NAME, "NeedDaemonReload").await? == "yes" {

@@ -1,5 +1,6 @@
 //! Lists where the cluster's certificates are stored on a node.
 
+use crate::kubeadm::kubelet;
 use crate::paths::Paths;
 use std::path::{Path, PathBuf};
 
@@ -29,6 +30,11 @@ pub struct Source {
 }
 
 impl Source {
+    /// kubelet.conf normally only refers to the kubelet's certificate file.
+    pub fn holds_certificate(&self) -> bool {
+        !self.path.ends_with("kubelet.conf") || kubelet::embeds_pair(&self.path)
+    }
+
     /// The files that the result depends on, starting with the certificate.
     pub fn inputs(&self) -> Vec<&Path> {
         let key = match &self.key {
@@ -70,7 +76,6 @@ const KUBEADM: [(&str, &str, &str); 7] = [
     ),
 ];
 const CAS: [&str; 3] = ["ca.crt", "front-proxy-ca.crt", "etcd/ca.crt"];
-/// kubelet.conf is not listed, because it only refers to the kubelet's certificate file.
 const KUBECONFIGS: [&str; 4] = [
     "admin.conf",
     "super-admin.conf",
@@ -140,7 +145,16 @@ fn kubelet_sources(paths: &Paths) -> Vec<Source> {
             ..source(paths, folder.join("kubelet.crt"), "kubelet-serving")
         },
     };
-    vec![client, serving]
+    let embedded = Source {
+        key: KeyLocation::Kubeconfig,
+        ca: client.ca.clone(),
+        ..source(
+            paths,
+            paths.kubernetes().join("kubelet.conf"),
+            "kubelet-client",
+        )
+    };
+    vec![client, embedded, serving]
 }
 
 fn etcd_sources(paths: &Paths) -> Vec<Source> {

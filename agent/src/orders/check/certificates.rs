@@ -3,9 +3,11 @@
 use crate::findings::{fatal, ok, warning};
 use crate::host::files;
 use crate::kube::kubeconfig::Kubeconfig;
+use crate::net::tls_probe::unix;
+use crate::observe::certificates::CertificateCache;
 use crate::paths::Paths;
 use quorate_pki::inspect_pem;
-use quorate_proto::v1::{CheckName, Code, Finding, Problem};
+use quorate_proto::v1::{CertificateInfo, CheckName, Code, Cure, Finding, Problem, Severity};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -46,7 +48,57 @@ pub fn check(paths: &Paths, now: SystemTime) -> Vec<Finding> {
             certificates.push(certificate(&file, pem));
         }
     }
-    evaluate(&certificates, now)
+    let known = CertificateCache::default().view(paths);
+    let overdue = Vec::from_iter(
+        known
+            .iter()
+            .filter(|it| it.is_overdue_for_kubelet(unix(now))),
+    );
+    let is_at =
+        |info: &CertificateInfo, location: &str| paths.at(&info.location) == Path::new(location);
+    certificates.retain(|it| !overdue.iter().any(|info| is_at(info, &it.location)));
+    let with_cure = |mut finding: Finding| {
+        let is_renewable = |problem: &&mut Problem| {
+            known
+                .iter()
+                .any(|it| it.renewable && it.problem.is_none() && is_at(it, &problem.r#where))
+        };
+        match finding.problem.as_mut().filter(is_renewable) {
+            Some(problem) => problem.next.clear(),
+            None => return finding,
+        }
+        finding.with_cure(Cure::RenewCertificates)
+    };
+    let findings = evaluate(&certificates, now).into_iter().map(with_cure);
+    findings
+        .chain(
+            overdue
+                .into_iter()
+                .map(|it| evaluate_kubelet(it, unix(now))),
+        )
+        .collect()
+}
+
+/// An API server does not verify a self-signed serving certificate, so only other clients notice its expiry.
+fn evaluate_kubelet(certificate: &CertificateInfo, now: i64) -> Finding {
+    let file = certificate.location.rsplit('/').next().unwrap_or_default();
+    let left = certificate.not_after_unix - now;
+    let what = match left > 0 {
+        true => format!(
+            "{file} expires in {} days",
+            left.unsigned_abs() / DAY.as_secs()
+        ),
+        false => format!("{file} has expired"),
+    };
+    let problem = Problem::new(Code::Certificate, what)
+        .at(&certificate.location)
+        .because("the kubelet never renews this certificate, or was not running when it was due");
+    let severity = match left <= 0 && certificate.kind == "kubelet-client" {
+        true => Severity::Fatal,
+        false => Severity::Warning,
+    };
+    Finding::new(CheckName::Certificate.of(file), severity, Some(problem))
+        .with_cure(Cure::RenewKubeletCertificates)
 }
 
 /// Returns the sorted paths of the `.crt` files below `folder`.

@@ -1,18 +1,33 @@
 //! Checks the local etcd member's health, alarms and database size.
 
+use crate::context::Context;
+use crate::etcd::EtcdAccess;
+use crate::etcd::hashes::{self, Comparison};
+use crate::etcd::standalone::unit;
 use crate::findings::{fatal, ok, warning};
-use crate::host::files;
-use crate::kubeadm::etcd_data_guard;
+use crate::host::{files, logs};
+use crate::kube::health::quote;
 use crate::kubeadm::layout::Layout;
+use crate::kubeadm::{crash_loop, etcd_data_guard, etcd_hash_check, etcd_manifest};
 use crate::paths::Paths;
-use quorate_proto::v1::{CheckName, Code, EtcdView, Finding, Problem};
+use quorate_proto::cure::{CORRUPT, NO_MEMBER};
+use quorate_proto::v1::{CheckName, Code, Cure, EtcdView, Finding, Problem, Severity};
 
-/// Warn at this share of the quota. etcd rejects writes once it reaches the quota.
-const FULL_PERCENT: u64 = 80;
-/// Smaller databases are not worth defragmenting, even if more than half of the file is unused.
-const WORTH_DEFRAGMENTING: u64 = 512 * 1024 * 1024;
 /// A healthy member applies committed entries within milliseconds.
 const MAX_APPLY_LAG: u64 = 5000;
+/// What etcd logs when it exits because of its data.
+const DAMAGE: [&str; 8] = [
+    "Was the raft log corrupted, truncated, or lost?",
+    "found data inconsistency with peers",
+    "failed to recover v3 backend from snapshot",
+    "walpb: crc mismatch",
+    "wal: crc mismatch",
+    "wal: file not found",
+    "freepages: failed to get all reachable pages",
+    "invalid database",
+];
+/// Enough to see past a stack trace.
+const LOG_LINES: usize = 60;
 
 pub fn evaluate(view: &EtcdView) -> Vec<Finding> {
     let mut findings = vec![evaluate_member(view)];
@@ -38,9 +53,56 @@ pub fn evaluate_pod(paths: &Paths) -> Option<Finding> {
             .at(file.display().to_string())
             .because(
                 "`kubeadm upgrade` rewrote the manifest, or the cluster file has its own patches",
-            )
-            .next("on this node, while all other members are healthy: quorate-agent guard-etcd"),
-    ))
+            ),
+    ).with_cure(Cure::GuardEtcd))
+}
+
+/// A member without the check passes, because earlier releases did not turn it on, and doing so restarts etcd.
+pub fn evaluate_hash_check(paths: &Paths) -> Option<Finding> {
+    const NAME: CheckName = CheckName::EtcdHashCheck;
+    let manifest = files::read_text(&paths.etcd_manifest()).ok()?;
+    match etcd_hash_check::added(&manifest).ok()? {
+        Some(_) => Some(
+            ok(NAME, "etcd compares its members' data only when it starts")
+                .with_cure(Cure::GuardEtcd),
+        ),
+        None => etcd_hash_check::is_set(&manifest).then(|| ok(NAME, "set in etcd's manifest")),
+    }
+}
+
+/// Gives the cure to the findings of a member whose data is damaged, or older than what it has acknowledged.
+pub async fn offer_rebuild(context: &Context, findings: &mut [Finding]) {
+    let manifest = files::read_text(&context.paths.etcd_manifest());
+    let is_down =
+        |it: &Finding| it.name == CheckName::EtcdMember && it.severity() == Severity::Fatal;
+    if !findings.iter().any(is_down)
+        || manifest
+            .as_ref()
+            .is_ok_and(|it| etcd_manifest::wal_dir(it).is_some())
+    {
+        return;
+    }
+    let lines = match manifest {
+        Ok(_) => crash_loop::last_lines(context, crash_loop::ETCD).await,
+        Err(_) => logs::unit_tail(unit::NAME, LOG_LINES).await,
+    };
+    let Some(line) = lines
+        .iter()
+        .rfind(|line| DAMAGE.iter().any(|it| line.contains(it)))
+    else {
+        return;
+    };
+    let problem = Problem::new(
+        Code::EtcdCorrupt,
+        "etcd does not start, because its data is damaged or out of date",
+    )
+    .because(format!(
+        "the machine was restored from an older copy, or its disk has lost writes: {}",
+        quote(std::slice::from_ref(line))
+    ));
+    for finding in findings.iter_mut().filter(|it| is_down(it)) {
+        *finding = fatal(CheckName::EtcdMember, problem.clone()).with_cure(Cure::RebuildMember);
+    }
 }
 
 fn evaluate_member(view: &EtcdView) -> Finding {
@@ -119,53 +181,82 @@ fn evaluate_alarms(view: &EtcdView) -> Finding {
     let listed: Vec<String> = view
         .alarms
         .iter()
-        .map(|alarm| format!("{} of member {:x}", alarm.kind, alarm.member_id))
+        .map(|alarm| match alarm.member_id {
+            NO_MEMBER => alarm.kind.clone(),
+            member => format!("{} of member {member:x}", alarm.kind),
+        })
         .collect();
-    let next = match view.alarms.iter().any(|alarm| alarm.kind == "CORRUPT") {
-        true => "remove the corrupt member and join it again",
-        false => "compact and defragment, then `etcdctl alarm disarm`",
-    };
+    let problem = Problem::new(
+        Code::EtcdAlarm,
+        format!("etcd has raised {}", listed.join(", ")),
+    );
+    if !view.has_alarm(CORRUPT) {
+        let problem = problem.because("the database reached its quota, so etcd refuses writes");
+        return fatal(NAME, problem).with_cure(Cure::Defragment);
+    }
     fatal(
         NAME,
-        Problem::new(Code::EtcdAlarm, format!("etcd has raised {}", listed.join(", ")))
-            .because("NOSPACE: the database reached its quota; CORRUPT: a member's data differs from the others'")
-            .next(next),
+        problem.because("a member's data differs from the others', so etcd refuses writes"),
     )
+}
+
+/// Gives the finding of a CORRUPT alarm its cure or its next step.
+pub async fn explain_corruption(paths: &Paths, view: &EtcdView, findings: &mut [Finding]) {
+    let Some(finding) = findings
+        .iter_mut()
+        .find(|it| it.name == CheckName::EtcdAlarms && view.has_alarm(CORRUPT))
+    else {
+        return;
+    };
+    let named = view.alarms.iter().filter(|it| it.kind == CORRUPT);
+    let mut named = Vec::from_iter(named.map(|it| it.member_id));
+    named.retain(|id| *id == NO_MEMBER || view.members.iter().any(|it| it.id == *id));
+    let comparison = match EtcdAccess::required(paths) {
+        Ok(access) if named.contains(&NO_MEMBER) => hashes::compare(&access).await,
+        Ok(_) if !named.is_empty() => Comparison::Differ(named),
+        Ok(_) if !view.members.is_empty() => Comparison::Same,
+        Ok(_) | Err(_) => Comparison::Unknown,
+    };
+    *finding = with_comparison(finding.clone(), view.member_id, comparison);
+}
+
+fn with_comparison(mut finding: Finding, own: u64, comparison: Comparison) -> Finding {
+    let next = match comparison {
+        Comparison::Same => return finding.with_cure(Cure::DisarmAlarms),
+        Comparison::Differ(members) if members.contains(&own) => {
+            return finding.with_cure(Cure::RebuildMember);
+        }
+        Comparison::Differ(_) => "quorate repair EtcdAlarms",
+        Comparison::Unknown => {
+            "no majority is known to agree; bring all members up, or restore a snapshot: man quorate-recovery"
+        }
+    };
+    finding.problem = finding.problem.map(|it| it.next(next));
+    finding
 }
 
 fn evaluate_size(view: &EtcdView) -> Finding {
     const NAME: CheckName = CheckName::EtcdDatabase;
     let mebibytes = |bytes: u64| bytes / (1024 * 1024);
-    let percent = view
-        .db_size
-        .saturating_mul(100)
-        .checked_div(view.db_quota)
-        .unwrap_or(100);
     let seen = format!(
         "{} MiB of {} MiB, {} MiB in use",
         mebibytes(view.db_size),
         mebibytes(view.db_quota),
         mebibytes(view.db_size_in_use)
     );
-    let fragmented = view.db_size >= WORTH_DEFRAGMENTING && view.db_size_in_use < view.db_size / 2;
-    if percent < FULL_PERCENT && !fragmented {
-        return ok(NAME, seen);
-    }
     let problem = Problem::new(
         Code::EtcdDatabase,
         format!("etcd's database is large: {seen}"),
     );
-    warning(
-        NAME,
-        match fragmented {
-            true => problem
-                .because("more than half of the file is unused space left by deleted data")
-                .next("run `etcdctl defrag` on one member at a time"),
-            false => problem
-                .because("etcd rejects writes once the database reaches its quota")
-                .next("find the client that writes this much data, or raise quota-backend-bytes"),
-        },
-    )
+    if view.is_fragmented() {
+        let problem = problem.because("much of the file is unused space left by deleted data");
+        warning(NAME, problem).with_cure(Cure::Defragment)
+    } else if view.is_nearly_full() {
+        let problem = problem.because("etcd rejects writes once the database reaches its quota");
+        warning(NAME, problem.next("delete the data that a client has piled up; with kubeadm, you can also apply a larger quota-backend-bytes in etcd.local.extraArgs"))
+    } else {
+        ok(NAME, seen)
+    }
 }
 
 #[cfg(test)]
@@ -175,7 +266,7 @@ mod tests {
     use crate::orders::testing::{severities, write_file};
     use crate::testing::temp_root::temp_paths;
     use quorate_proto::v1::EtcdAlarm;
-    use quorate_proto::v1::Severity::{self, Fatal, Ok as Good, Warning};
+    use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
 
     #[test]
     fn a_manifest_without_the_data_guard_is_a_warning() {
@@ -210,6 +301,19 @@ mod tests {
         let mut view = healthy();
         change(&mut view);
         severities(&evaluate(&view))
+    }
+
+    #[test]
+    fn only_the_member_that_differs_is_rebuilt() {
+        for (comparison, expected) in [
+            (Comparison::Differ(vec![1]), Some(Cure::RebuildMember)),
+            (Comparison::Differ(vec![2]), None),
+            (Comparison::Same, Some(Cure::DisarmAlarms)),
+            (Comparison::Unknown, None),
+        ] {
+            let alarm = fatal(CheckName::EtcdAlarms, Problem::new(Code::EtcdAlarm, ""));
+            assert_eq!(with_comparison(alarm, 1, comparison).cure(), expected);
+        }
     }
 
     #[test]

@@ -6,12 +6,14 @@ use crate::host::files;
 use crate::host::kernel::{MODULES, SYSCTLS};
 use crate::host::tool::Tool;
 use crate::kubeadm::user_settings::Documents;
-use crate::orders::install::images;
+use crate::net::interfaces;
+use crate::orders::install::{images, prepare_host};
 use crate::orders::preflight::disk::{self, DiskPurpose};
 use crate::orders::preflight::machine;
 use crate::paths::Paths;
 use crate::state::markers;
-use quorate_proto::v1::{CheckName, ClusterConfig, Code, Finding, Problem};
+use quorate_proto::v1::{CheckName, ClusterConfig, Code, Cure, Finding, NodeConfig, Problem};
+use std::net::IpAddr;
 use std::time::Duration;
 
 /// Leaves time for D-Bus to start systemd-timedated.
@@ -28,7 +30,7 @@ pub async fn clock() -> Finding {
 
 fn evaluate_clock(answer: Result<String, Problem>) -> Finding {
     const NAME: CheckName = CheckName::ClockSync;
-    let next = "install and start chrony or systemd-timesyncd";
+    let next = "on the node, install chrony or systemd-timesyncd and point it to a time server that it can reach";
     match answer.as_deref() {
         Ok("yes") => ok(NAME, "the clock is synchronized"),
         Ok(_) => warning(
@@ -47,6 +49,28 @@ fn evaluate_clock(answer: Result<String, Problem>) -> Finding {
             .next(next),
         ),
     }
+}
+
+/// Certificates, etcd's members and the Node object all name the address, so the node cannot follow a change by itself.
+pub fn address(node: &NodeConfig) -> Option<Finding> {
+    const NAME: CheckName = CheckName::NodeAddress;
+    let NodeConfig { name, address, .. } = node;
+    let wanted: IpAddr = address.parse().ok()?;
+    if interfaces::all()
+        .ok()?
+        .iter()
+        .any(|it| it.1 == Some(wanted))
+    {
+        return Some(ok(NAME, address));
+    }
+    let own = interfaces::addresses();
+    let new = interfaces::on_segment(&own, wanted)
+        .map_or("NEW".to_owned(), |it| it.network.addr().to_string());
+    let problem = Problem::new(Code::AddressLost, format!("{name} no longer has {address}"))
+        .at(name)
+        .because("DHCP gave the machine another address, or its network configuration was changed")
+        .next(format!("give it {address} back, or join it again with its new address: quorate node replace {name} --address {new}"));
+    Some(fatal(NAME, problem))
 }
 
 /// Measures the write latency of etcd's disk, and the free space for images or, without containerd, for etcd's data.
@@ -82,7 +106,6 @@ pub async fn installed(
 
 /// Returns a finding for each module or sysctl that has drifted, under the name of its preflight check.
 fn kernel(paths: &Paths, cluster: &ClusterConfig) -> Vec<Finding> {
-    const NEXT: &str = "on the node: quorate-agent prepare-host";
     let mut findings = Vec::new();
     for module in MODULES {
         if !module.is_active(paths)
@@ -91,7 +114,7 @@ fn kernel(paths: &Paths, cluster: &ClusterConfig) -> Vec<Finding> {
             let what = format!("the kernel module {} is not loaded", module.name());
             findings.push(fatal(
                 module.check_name(),
-                Problem::new(Code::KernelModule, what).next(NEXT),
+                Problem::new(Code::KernelModule, what),
             ));
         }
     }
@@ -109,8 +132,7 @@ fn kernel(paths: &Paths, cluster: &ClusterConfig) -> Vec<Finding> {
         );
         let problem = Problem::new(Code::SysctlDrift, what)
             .at(&path)
-            .because("something changed it after the kubelet started, such as `sysctl -p` with another value in /etc/sysctl.conf")
-            .next(NEXT);
+            .because("something changed it after the kubelet started, such as `sysctl -p` with another value in /etc/sysctl.conf");
         let name = CheckName::FileContent.of(&path);
         let unused = key.contains('6') && !cluster.pod_subnet.contains(':');
         findings.push(match unused || key.contains("bridge") {
@@ -118,6 +140,13 @@ fn kernel(paths: &Paths, cluster: &ClusterConfig) -> Vec<Finding> {
             false => fatal(name, problem),
         });
     }
+    findings.extend(
+        prepare_host::lost_at_reboot(paths).map(|it| warning(CheckName::KernelSettings, it)),
+    );
+    findings = findings
+        .into_iter()
+        .map(|it| it.with_cure(Cure::PrepareHost))
+        .collect();
     if findings.is_empty() {
         findings.push(ok(
             CheckName::KernelSettings,
@@ -185,6 +214,8 @@ mod tests {
         };
         write("/proc/filesystems", "nodev\toverlay\n");
         write("/proc/sys/net/ipv4/ip_forward", "1\n");
+        assert_eq!(found(&["all"])[0].0, Warning, "a reboot would undo it");
+        write("/etc/sysctl.conf", "net.ipv4.ip_forward=1\n");
         assert_eq!(found(&["all"])[0].0, Good);
         assert_eq!(
             found(&[]),

@@ -4,7 +4,7 @@ use crate::findings::{fatal, ok, warning};
 use crate::keepalived;
 use crate::kubeadm::{baseline, flannel};
 use crate::paths::Paths;
-use quorate_proto::v1::{CheckName, Code, Finding, KubeView, Problem};
+use quorate_proto::v1::{CheckName, Code, Cure, Finding, KubeView, Problem};
 
 /// `control_plane`: whether this node runs an API server.
 pub fn evaluate(view: &KubeView, node: &str, control_plane: bool) -> Vec<Finding> {
@@ -84,9 +84,9 @@ fn evaluate_node(view: &KubeView, name: &str) -> Option<Finding> {
         None => fatal(
             NAME,
             problem(format!("the Node object {name} does not exist"))
-                .because("it was deleted, or the kubelet registered under another name")
-                .next("restart the kubelet so that it registers again"),
-        ),
+                .because("it was deleted, or the kubelet registered under another name"),
+        )
+        .with_cure(Cure::RestartKubelet),
         Some(node) if !node.ready => fatal(
             NAME,
             problem(format!(
@@ -101,7 +101,7 @@ fn evaluate_node(view: &KubeView, name: &str) -> Option<Finding> {
             problem("this node is cordoned and accepts no new pods".into())
                 .because("it was drained or cordoned, and has not been uncordoned")
                 .next(format!(
-                    "kubectl uncordon {name}, once its maintenance is finished"
+                    "once its maintenance is finished: quorate node uncordon {name}"
                 )),
         ),
         Some(node) => ok(NAME, format!("ready, kubelet {}", node.kubelet_version)),

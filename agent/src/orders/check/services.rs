@@ -3,7 +3,7 @@
 use super::Roles;
 use crate::findings::{fatal, ok, warning};
 use crate::host::service;
-use quorate_proto::v1::{CheckName, Code, Distribution, Finding, Markers, Problem};
+use quorate_proto::v1::{CheckName, Code, Cure, Distribution, Finding, Markers, Problem};
 
 /// A unit's state as reported by systemd.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -57,25 +57,30 @@ async fn read(name: &str) -> Result<Unit, Problem> {
 
 fn evaluate(name: &str, unit: &Unit) -> Finding {
     let check = CheckName::Service.of(name);
-    let problem = |what: String| {
-        Problem::new(Code::Service, what)
-            .at(format!("{name}.service"))
-            .next(format!("quorate logs NODE {name}"))
-    };
+    let problem = |what: String| Problem::new(Code::Service, what).at(format!("{name}.service"));
     if unit.active != "active" {
         let what = format!("{name} is {} ({})", unit.active, unit.sub);
-        let cause = match unit.result.as_str() {
-            "success" | "" => "it was stopped".to_owned(),
-            result => format!("it failed with {result} after {} restarts", unit.restarts),
+        return match unit.result.as_str() {
+            "success" | "" => {
+                fatal(check, problem(what).because("it was stopped")).with_cure(Cure::StartServices)
+            }
+            // Starting it again would not remove the cause.
+            result => {
+                let cause = format!("it failed with {result} after {} restarts", unit.restarts);
+                fatal(
+                    check,
+                    problem(what)
+                        .because(cause)
+                        .next(format!("quorate logs NODE {name}")),
+                )
+            }
         };
-        return fatal(check, problem(what).because(cause));
     }
     if !unit.enabled {
         let what =
             format!("{name} is running but not enabled, so it will not start after a reboot");
-        let next = format!("systemctl enable {name}");
-        let cause = "the unit was disabled";
-        return warning(check, problem(what).because(cause).next(next));
+        return warning(check, problem(what).because("the unit was disabled"))
+            .with_cure(Cure::StartServices);
     }
     match unit.restarts {
         0 => ok(check, "running"),

@@ -2,6 +2,7 @@
 //! environment file the unit does nothing, so the package cannot start its default etcd.
 
 use crate::context::{Context, Done, Outcome};
+use crate::etcd::DISCARDED_DATA;
 use crate::etcd::standalone::{data_folder, environment_file, unit};
 use crate::host::{files, service};
 use crate::paths::Paths;
@@ -31,6 +32,7 @@ fn remove_files(paths: &Paths) -> Result<(), Problem> {
     // The environment file goes first, because etcd does not start without it.
     files::remove(&environment_file(paths))?;
     files::remove_tree(&data_folder(paths).join("member"))?;
+    files::remove_tree(&data_folder(paths).join(DISCARDED_DATA))?;
     files::remove_if_empty(&data_folder(paths));
     files::remove_entries(&paths.etcd_pki(), |name| {
         let parts = name.split_once('.');

@@ -56,6 +56,7 @@ pub fn only_reads(words: &[&str]) -> bool {
         ["ctr", rest @ ..] => rest.contains(&"ls") || *rest == ["version"],
         ["dpkg-query" | "containerd" | "/usr/sbin/haproxy", ..] => true,
         ["ipset" | "nft" | "ip" | "journalctl", ..] => true,
+        ["apt-get", rest @ ..] => rest.contains(&"--simulate"),
         [program] => program.ends_with("-save"),
         _ => false,
     }
@@ -76,6 +77,10 @@ impl Machine {
             ["systemd-run", rest @ ..] => self.set_timer(rest),
             ["swapoff", ..] => self.write(SWAPS, NO_SWAP),
             ["dpkg-query", ..] => self.packages.to_owned(),
+            ["apt-get", rest @ ..] if rest.contains(&"--simulate") => {
+                "Inst libc6 [1] (2)\n".to_owned()
+            }
+            ["apt-get", rest @ ..] if !rest.contains(&"install") => String::new(),
             ["containerd", "--version"] => "containerd containerd.io 1.7.24 x\n".to_owned(),
             ["containerd" | "/usr/sbin/haproxy" | STORAGE_CHECK, ..] => String::new(),
             ["ctr", "--namespace", "k8s.io", rest @ ..] | ["ctr", rest @ ..] => self.ctr(rest),
@@ -268,7 +273,11 @@ impl Machine {
                 make(&pair.with_extension("key"));
                 make(&pair.with_extension("crt"));
             }
-            ["init", "phase", "etcd", "local", ..] => make(&self.manifest("etcd")),
+            ["init", "phase", "etcd", "local", ..] => {
+                make(&self.manifest("etcd"));
+                let flags = "    - --listen-metrics-urls=http://127.0.0.1:2381\n";
+                fs::write(self.manifest("etcd"), flags).expect("written");
+            }
             ["init", "phase", "control-plane", name, ..] => {
                 make(&self.manifest(&format!("kube-{name}")))
             }

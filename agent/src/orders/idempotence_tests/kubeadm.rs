@@ -52,7 +52,7 @@ fn install(artifacts: Vec<ArtifactRef>, setup: fn(&TestEnv<'_>)) -> Case {
     worker(case(Kubeadm, Action::Install(order), setup))
 }
 
-fn has_kernel(env: &TestEnv<'_>) {
+pub fn has_kernel(env: &TestEnv<'_>) {
     env.write("/proc/filesystems", "nodev\toverlay\n");
     env.write("/proc/sys/net/bridge/bridge-nf-call-iptables", "0\n");
     env.write("/proc/sys/net/ipv4/ip_forward", "0\n");

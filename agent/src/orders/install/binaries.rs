@@ -25,6 +25,7 @@ const UNIT: &str = "/etc/systemd/system/kubelet.service";
 const UNIT_DROPIN: &str = "/etc/systemd/system/kubelet.service.d/10-kubeadm.conf";
 /// Used instead when the administrator has a drop-in of that name. It sorts later, so that the delivered kubelet runs.
 const SECOND_DROPIN: &str = "/etc/systemd/system/kubelet.service.d/11-quorate.conf";
+pub const UNIT_FILES: [&str; 3] = [UNIT, UNIT_DROPIN, SECOND_DROPIN];
 /// The locations of the packaged drop-in, which `UNIT_DROPIN` overrides.
 const PACKAGED_DROPINS: [&str; 2] = [
     "/usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf",

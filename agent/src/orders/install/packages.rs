@@ -10,6 +10,7 @@ mod dpkg_repair;
 mod etcd_guard;
 pub mod installed;
 pub mod origin;
+pub mod patch;
 pub mod previous;
 pub mod required;
 

@@ -29,11 +29,32 @@ pub async fn prepare_host(paths: Paths) -> Result<(), Problem> {
         deadline: Instant::now() + LIMIT,
     };
     // A module that cannot be loaded must not keep the sysctls from being set. `quorate check` reports it.
-    let kernel = kernel::prepare(&context, &["all".to_owned()]).await;
+    prepare(&context, &["all".to_owned()]).await
+}
+
+/// From then on, this also runs before each start of the kubelet.
+pub async fn prepare(context: &Context, ignored: &[String]) -> Result<(), Problem> {
+    let kernel = kernel::prepare(context, ignored).await;
     match !swap::is_disabled(&context.paths) && refuses_swap(&context.paths) {
-        true => kernel.and(swap::disable(&context).await),
+        true => kernel.and(swap::disable(context).await),
         false => kernel,
     }
+}
+
+/// What the kubelet has now but would lack after a reboot, on a host that quorate has not prepared.
+pub fn lost_at_reboot(paths: &Paths) -> Option<Problem> {
+    let mut lost = kernel::not_persistent(paths);
+    if swap::starts_at_boot(paths) && refuses_swap(paths) {
+        lost.push("/etc/fstab turns swap on".to_owned());
+    }
+    (!lost.is_empty() && !kernel::was_prepared(paths)).then(|| {
+        let what = format!(
+            "the node would not work after a reboot: {}",
+            lost.join("; ")
+        );
+        Problem::new(Code::HostNotPersistent, what)
+            .because("the setting was changed on the running system only")
+    })
 }
 
 /// Whether the kubelet is certain not to start with swap.
@@ -104,6 +125,40 @@ mod tests {
             "{names:?}"
         );
         assert!(paths.at("/etc/systemd/system/swap.d/quorate.conf").exists());
+    }
+
+    #[tokio::test]
+    async fn settings_that_a_reboot_would_undo_are_named_until_the_host_is_prepared() {
+        let (_root, paths) = temp_paths();
+        let lost = || lost_at_reboot(&paths).unwrap_or_default().what;
+        write_at(&paths, KUBELET_CONFIG, "kind: KubeletConfiguration\n");
+        write_at(&paths, "/proc/sys/net/ipv4/ip_forward", "1\n");
+        write_at(&paths, "/etc/sysctl.conf", "#net.ipv4.ip_forward=1\n");
+        write_at(&paths, "/etc/fstab", "/swap.img none swap sw 0 0\n");
+        assert!(
+            lost().contains("ip_forward") && lost().contains("swap"),
+            "{}",
+            lost()
+        );
+
+        write_at(
+            &paths,
+            "/etc/sysctl.d/k8s.conf",
+            "net.ipv4.ip_forward   = 1\n",
+        );
+        assert!(
+            !lost().contains("ip_forward") && lost().contains("swap"),
+            "{}",
+            lost()
+        );
+        prepare(
+            &crate::orders::testing::context_at(&paths),
+            &["all".to_owned()],
+        )
+        .await
+        .unwrap();
+        assert_eq!(lost(), "");
+        assert!(!swap::starts_at_boot(&paths));
     }
 
     #[test]

@@ -101,7 +101,7 @@ async fn write_access_files(context: &Context, wanted: &NetworkAccess) -> Result
     }
 }
 
-async fn restart() -> Result<(), Problem> {
+pub async fn restart() -> Result<(), Problem> {
     service::restart(UNIT).await?;
     check_ready().await
 }

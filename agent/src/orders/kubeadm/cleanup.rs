@@ -8,8 +8,10 @@ mod firewall;
 mod kubelet_data;
 
 use super::control_plane::recover;
+use super::control_plane::rejoin::KEPT_MANIFEST;
 use crate::containerd::sandboxes;
 use crate::context::Context;
+use crate::etcd::DISCARDED_DATA;
 use crate::host::files;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::layout::{
@@ -64,14 +66,17 @@ fn remove_control_plane(context: &Context) -> Result<(), Problem> {
     let layout = Layout::of(paths);
     // The data goes before the manifest that says where it is.
     files::remove_entries(&paths.at(&etcd_data(context)), |name| {
-        !context.has_external_etcd() && (name == "member" || recover::is_backup(name))
+        !context.has_external_etcd()
+            && (["member", DISCARDED_DATA].contains(&name) || recover::is_backup(name))
     })?;
     if let Some(wal) = etcd_manifest::wal_dir(&recover::manifest(paths).unwrap_or_default()) {
         files::remove_entries(&paths.at(&wal), is_wal)?;
     }
     files::remove(&layout.member_record())?;
     for folder in [layout.manifests(), layout.kubernetes("tmp")] {
-        files::remove_entries(&folder, |name| STATIC_PODS.contains(&name))?;
+        files::remove_entries(&folder, |name| {
+            STATIC_PODS.contains(&name) || name == KEPT_MANIFEST
+        })?;
     }
     root_kubeconfig::remove(paths)?;
     for name in KUBECONFIGS.iter().chain([&SUPER_ADMIN]) {

@@ -14,5 +14,6 @@ pub mod init;
 pub mod prepare;
 pub mod reconfigure;
 pub mod recover;
+pub mod rejoin;
 pub mod start;
 pub mod stop;

@@ -117,14 +117,19 @@ async fn create_token(context: &Context, node: &str) -> Result<String, Problem> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::orders::testing::{context_at, write_at};
+    use crate::testing::temp_root::temp_paths;
+    use std::sync::Arc;
 
     #[test]
     fn encryption_that_only_the_manifest_has_stops_a_join() {
-        let (_root, paths) = crate::testing::temp_root::temp_paths();
-        let mut context = crate::orders::testing::context_at(&paths);
+        let (_root, paths) = temp_paths();
+        let mut context = context_at(&paths);
+        let order = Arc::make_mut(&mut context.order);
+        (order.cluster, order.node) = (Some(Default::default()), Some(Default::default()));
         assert_eq!(refuse_own_encryption(&context, "n4"), Ok(()));
         let manifest = "    - --encryption-provider-config=/etc/enc.yaml\n";
-        crate::orders::testing::write_at(
+        write_at(
             &paths,
             "/etc/kubernetes/manifests/kube-apiserver.yaml",
             manifest,
@@ -137,7 +142,7 @@ mod tests {
             "{problem}"
         );
 
-        let cluster = std::sync::Arc::make_mut(&mut context.order)
+        let cluster = Arc::make_mut(&mut context.order)
             .cluster
             .get_or_insert_default();
         cluster

@@ -111,7 +111,7 @@ fn learner_of(response: &MemberAddResponse, order: &AddMember) -> Result<OrderRe
     }
     let what = format!("etcd added {} as a voter, not as a learner", order.name);
     Err(version::too_old(what).at(&order.peer_url).next(format!(
-        "remove it with `etcdctl member remove {:x}`, and upgrade etcd to 3.4 or later",
+        "remove it with `quorate member remove {:x}`, and upgrade etcd to 3.4 or later",
         member.id
     )))
 }

@@ -22,7 +22,7 @@ pub async fn run(context: &Context, order: &RemoveMember) -> Done {
     let ending = remove(&via, order, &mut tries).await;
     // The order is repeated only while the member is listed, so this must not fail it.
     if ending.is_ok()
-        && let Err(problem) = alarms::disarm_member(context, &via.client, order.member_id).await
+        && let Err(problem) = alarms::disarm_stale(context).await
     {
         context.say(format!(
             "cannot disarm the alarms of the removed member: {problem}"

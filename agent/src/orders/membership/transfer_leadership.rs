@@ -12,7 +12,7 @@
 
 use super::LocalMember;
 use crate::context::{Context, Done, Outcome};
-use crate::etcd::metrics::Metrics;
+use crate::etcd::metrics::{Gauges, Metrics};
 use crate::etcd::{CLIENT_PORT, EtcdAccess};
 use crate::net::traffic_pause::{self, Gate, Hold, PeerSignal, ServiceMode};
 use quorate_proto::etcd::Member;
@@ -226,7 +226,7 @@ async fn all_hold(metrics: &Metrics, hold: &Hold, others: &[Vec<SocketAddr>]) ->
 }
 
 /// Counts the consecutive reads without a pending proposal. After a failed read, a proposal may be pending.
-fn idle_reads(before: u32, read: Option<metrics::Gauges>) -> u32 {
+fn idle_reads(before: u32, read: Option<Gauges>) -> u32 {
     match read {
         Some(gauges) if gauges.pending == 0 => before + 1,
         Some(_) | None => 0,

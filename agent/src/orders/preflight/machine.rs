@@ -7,7 +7,7 @@ use crate::findings::{fatal, ok, warning};
 use crate::host::swap;
 use crate::kubeadm::user_settings::Documents;
 use crate::paths::Paths;
-use quorate_proto::v1::{CheckName, Code, Finding, Problem};
+use quorate_proto::v1::{CheckName, Code, Cure, Finding, Problem};
 
 /// kubeadm's minimum for a control plane.
 const MIN_CPUS: usize = 2;
@@ -110,12 +110,9 @@ fn evaluate_swap(devices: &[String], allowed: bool, installed: bool) -> Finding 
     if installed {
         fatal(
             NAME,
-            problem
-                .because("something turned it on again after the installation")
-                .next(
-                    "on the node: swapoff -a; then disable the service or script that turns it on",
-                ),
+            problem.because("something turned it on again after the installation"),
         )
+        .with_cure(Cure::PrepareHost)
     } else {
         warning(
             NAME,

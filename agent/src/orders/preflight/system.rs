@@ -171,7 +171,7 @@ fn evaluate_forwarding(key: &str, value: &str, installed: bool) -> Finding {
             Problem::new(Code::NoForwarding, "the kernel does not forward packets")
                 .at(key)
                 .because("something set it to 0 after the installation")
-                .next("on the node: quorate-agent prepare-host"),
+                .next(format!("on the node: echo 1 >{key}")),
         ),
     }
 }

@@ -2,6 +2,7 @@
 //! They keep the edits that were made on the node.
 //! The rollback replaces them in the same way, with the previous manifests.
 
+pub mod cures;
 pub mod etcd_patch;
 
 use super::{attempt, manifests, node_files};
@@ -15,7 +16,9 @@ use crate::kubeadm::crash_loop::{API_SERVER, ETCD};
 use crate::kubeadm::documents::{self, Kind};
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::static_pod::Component;
-use crate::kubeadm::{baseline, etcd_data_guard, etcd_manifest, etcd_probe, ownership, wait};
+use crate::kubeadm::{
+    baseline, etcd_data_guard, etcd_hash_check, etcd_manifest, etcd_probe, ownership, wait,
+};
 use crate::orders::certificates::serving;
 use crate::orders::install::update::{self as software, Scope};
 use crate::orders::kubeadm::control_plane::finish::controllers;
@@ -165,13 +168,23 @@ fn adapt(
         let text = baseline::with_edits(context, &file_name(pod), previous, text)?;
         let checksum = changed_files(context, &text, rollback)?;
         let mut text = manifests::annotated(&text, previous, checksum.as_deref())?;
-        // An adopted member gets the guard when it restarts anyway.
-        if pod == ETCD && !config.is_rootless() && !manifests::same(&text, previous) {
-            text = etcd_data_guard::kept(&text)?.unwrap_or(text);
+        if pod == ETCD && etcd_hash_check::is_set(previous) {
+            text = etcd_hash_check::added(&text)?.unwrap_or(text);
+        }
+        // A member that lacks the guards gets them when it restarts anyway.
+        if pod == ETCD && !manifests::same(&text, previous) {
+            text = with_guards(config, text)?;
         }
         wanted.insert(pod.clone(), text);
     }
     Ok(wanted)
+}
+
+/// etcd's manifest with the hash check and the data guard.
+fn with_guards(config: &Config, manifest: String) -> Result<String, Problem> {
+    let manifest = etcd_hash_check::added(&manifest)?.unwrap_or(manifest);
+    let guarded = etcd_data_guard::kept(&manifest)?.filter(|_| !config.is_rootless());
+    Ok(guarded.unwrap_or(manifest))
 }
 
 /// A checksum of the mounted files that this update has changed. It is salted, because the files may be secret and pods are not.

@@ -202,7 +202,8 @@ fn resume_with_voter(
     change: &MembershipChange,
     member: &Member,
 ) -> MembershipDecision {
-    if member.is_healthy() || desired.is_being_removed(&change.node) {
+    // An alarm still stops the next join, and its cure needs this one to end.
+    if safety::can_vote(member) || desired.is_being_removed(&change.node) {
         return MembershipDecision::Complete(change.node.clone());
     }
     MembershipDecision::Wait(vec![WaitReason::VoterUnhealthy {

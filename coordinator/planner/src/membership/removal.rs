@@ -94,7 +94,7 @@ fn removal_step(
     if !blockers.is_empty() {
         return Err(blockers);
     }
-    let via = health::etcd_member(facts, desired).filter(|via| via != node);
+    let via = health::remover(facts, desired, node);
     let via = via.ok_or_else(|| vec![WaitReason::NoHealthyMember])?;
     let dead = desired.removal().is_some_and(|it| it.dead) && !facts.node(node).connected;
     Ok(MembershipStep::Remove {

@@ -20,7 +20,12 @@ pub fn step(facts: &Facts, desired: &DesiredState, now: Time) -> Option<Step> {
     let mut others = desired.etcd_members().filter(|it| it.name != *name);
     let quorum_lost = now.since(facts.etcd.unknown_since?) >= AFTER_MS
         && others.any(|it| facts.node(&it.name).connected);
-    let kinds = [StepKind::StopServing, StepKind::StartNode, StepKind::Reset];
+    let kinds = [
+        StepKind::StopServing,
+        StepKind::StartNode,
+        StepKind::Reset,
+        StepKind::DiscardMember,
+    ];
     let startable = !kinds.into_iter().any(|kind| facts.is_running(kind, name))
         && facts.backoff(StepKind::StartNode, name, now).is_none();
     (stopped && quorum_lost && startable).then(|| Step::StartNode { node: name.clone() })

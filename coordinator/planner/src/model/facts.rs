@@ -8,7 +8,7 @@ pub use silence::*;
 
 use super::{
     Capability, Digest, EtcdFacts, Formation, IndexedVec, Keyed, Member, MemberList,
-    MembershipChange, NodeName, Observed, StepKind, Time, WaitReason,
+    MembershipChange, NodeName, Observed, PendingPatch, StepKind, Time, WaitReason,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -206,6 +206,7 @@ pub struct Markers {
     pub outdated: bool,
     /// It has passed the checks of the running update, and has downloaded what that needs.
     pub update_prepared: bool,
+    pub patch: PendingPatch,
     pub finished: bool,
     pub worker: bool,
     pub manifests: Digest,

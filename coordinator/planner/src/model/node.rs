@@ -47,6 +47,8 @@ pub enum Capability {
     Adoption,
     /// Changes only the image of a control plane's etcd.
     UpdateEtcd,
+    /// Runs cures, and patches the operating system.
+    Repair,
 }
 
 /// What a cluster runs. Decisions do not compare it, but ask what they mean, such as [`has_kubelet`](super::DesiredState::has_kubelet).

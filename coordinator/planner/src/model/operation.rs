@@ -4,9 +4,11 @@
 
 mod endpoint_rotation;
 mod maintenance;
+mod repair;
 
 pub use endpoint_rotation::*;
 pub use maintenance::*;
+pub use repair::*;
 
 use super::{Facts, NodeName, Time, UNREACHABLE_AFTER_MS};
 use serde::{Deserialize, Serialize};
@@ -24,6 +26,7 @@ pub enum ActiveOperation {
     Removal(Removal),
     OrphanRemoval(OrphanRemoval),
     Maintenance(NodeMaintenance),
+    Repair(Repair),
 }
 
 /// The adoption of a running cluster. The nodes that remain are in [`Facts::unadopted`], because some may outlast the operation.
@@ -130,6 +133,9 @@ pub struct Removal {
     /// The replacement. It has the same name if it is a new or reinstalled machine that takes over that name.
     #[serde(rename = "successor")]
     pub replacement: Option<NodeName>,
+    /// The same machine joins again, so it is not drained and keeps its identity.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rejoin: Option<Rejoin>,
     /// The operator has overridden the storage check.
     #[serde(default)]
     pub without_storage: bool,
@@ -146,7 +152,19 @@ pub struct Removal {
     pub deleted: bool,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Rejoin {
+    /// Only its etcd member is rebuilt. Its kubelet, its pods and its Node object stay.
+    Member,
+    /// It is reset, and joins with the address that it has now.
+    AtAddress(String),
+}
+
 impl Removal {
+    pub fn rebuilds_member(&self) -> bool {
+        self.rejoin == Some(Rejoin::Member)
+    }
+
     /// Whether the removal has passed the point where it can be cancelled.
     pub fn is_irreversible(&self) -> bool {
         self.stopped || self.removed || self.reset || self.deleted

@@ -154,6 +154,22 @@ pub enum Step {
     UpgradeAgent {
         node: NodeName,
     },
+    DownloadPatches {
+        node: NodeName,
+    },
+    InstallPatches {
+        node: NodeName,
+    },
+    /// Runs the repair's current cure.
+    Repair {
+        node: NodeName,
+        /// The control plane that signs the kubelet's new certificate, if the cure needs one.
+        signer: Option<NodeName>,
+    },
+    /// Sets aside the data of a member that has been removed.
+    DiscardMember {
+        node: NodeName,
+    },
     /// Makes a drained node schedulable again.
     Uncordon {
         node: NodeName,
@@ -247,6 +263,10 @@ impl Step {
             Step::Uncordon { .. } => StepKind::Uncordon,
             Step::Reboot { .. } => StepKind::Reboot,
             Step::UpgradeAgent { .. } => StepKind::UpgradeAgent,
+            Step::DownloadPatches { .. } => StepKind::DownloadPatches,
+            Step::InstallPatches { .. } => StepKind::InstallPatches,
+            Step::Repair { .. } => StepKind::Repair,
+            Step::DiscardMember { .. } => StepKind::DiscardMember,
             Step::TransferLeadership { .. } => StepKind::TransferLeadership,
             Step::StopServing { .. } => StepKind::StopServing,
             Step::TaintNode { .. } => StepKind::TaintNode,
@@ -310,6 +330,10 @@ impl Step {
             | Step::TakeDown { node }
             | Step::Reboot { node }
             | Step::UpgradeAgent { node }
+            | Step::DownloadPatches { node }
+            | Step::InstallPatches { node }
+            | Step::Repair { node, .. }
+            | Step::DiscardMember { node }
             | Step::SetEtcdServers { node }
             | Step::Renew { node } => (node, node),
             Step::ConfigureNode { node, via }

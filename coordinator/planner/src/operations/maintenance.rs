@@ -1,16 +1,22 @@
-//! Reboots, drains or uncordons nodes, or upgrades their agents, one batch after the other.
+//! Reboots, patches, drains or uncordons nodes, or upgrades their agents, one batch after the other.
 //!
 //! ```text
 //!   out of the load balancers ─> drain ─> connections end ─> transfer etcd leadership ─> reboot ─> healthy
 //!     ─> back in the load balancers ─> uncordon
 //! ```
+//!
+//! A patch first downloads the updates, and leaves a node in service that needs none. It installs them before the reboot, which follows
+//! only if they need one.
 
 use super::{Operation, Planned};
 use crate::health::{self, serves};
-use crate::model::MaintenanceStage::{AgentInstalled, Drained, Pending, Rebooting, Uncordoned};
+use crate::model::MaintenanceStage::{
+    AgentInstalled, Drained, Patched, Pending, Rebooting, Uncordoned,
+};
 use crate::model::{
     Advance, Decision, DesiredNode, DesiredState, Distribution, Facts, Inputs, MaintainedNode,
-    Maintenance, MaintenanceStage, NodeMaintenance, NodeName, Outcome, Step, StepKind, WaitReason,
+    Maintenance, MaintenanceStage, NodeMaintenance, NodeName, Outcome, PendingPatch, Step,
+    StepKind, WaitReason,
 };
 use crate::progress::Progress;
 use crate::rollout::{self, Backend, Batch, NodeState, Rollout, attempt};
@@ -20,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 impl Operation for NodeMaintenance {
     fn next(&self, cx: Inputs<'_>) -> Decision {
         let mut decision = match self.action {
-            Maintenance::Reboot => return rollout::next(self, cx),
+            Maintenance::Reboot | Maintenance::Patch => return rollout::next(self, cx),
             Maintenance::UpgradeAgent => upgrade_agents(self, cx),
             Maintenance::Drain => each(self, cx, Drained, |node, via| Step::Drain { node, via }),
             Maintenance::Uncordon => each(self, cx, Uncordoned, |node, via| Step::Uncordon {
@@ -89,10 +95,41 @@ fn upgrade_agents(maintenance: &NodeMaintenance, cx: Inputs<'_>) -> Decision {
     decision.advance_if_idle(Advance::Complete)
 }
 
-/// A report from the new boot is the proof. An uncordon has followed one.
-fn has_rebooted(facts: &Facts, node: &MaintainedNode) -> bool {
-    let boot_id = facts.node(&node.name).boot_id.known();
-    node.stage == Uncordoned || boot_id.is_some_and(|it| *it != node.boot_id)
+/// What a node of a reboot or a patch needs next. `None` if it is done.
+fn next_step(maintenance: &NodeMaintenance, cx: Inputs<'_>, node: &MaintainedNode) -> Option<Step> {
+    let (name, known) = (node.name.clone(), cx.facts.node(&node.name));
+    if maintenance.action == Maintenance::Patch && node.stage < Rebooting {
+        let is_up = node.stage < Drained && !is_going_down(cx.facts, &name);
+        match known.markers.known().map(|it| it.patch) {
+            _ if is_up && maintenance.is_window_over(cx.now) => return None,
+            _ if node.stage == Pending => return Some(Step::DownloadPatches { node: name }),
+            Some(PendingPatch::Nothing)
+                if !cx.facts.is_running(StepKind::InstallPatches, &name) =>
+            {
+                return None;
+            }
+            _ if node.stage < Patched => return Some(Step::InstallPatches { node: name }),
+            Some(_) | None => {}
+        }
+    }
+    // A report from the new boot is the proof. An uncordon has followed one.
+    let has_rebooted =
+        node.stage == Uncordoned || known.boot_id.known().is_some_and(|it| *it != node.boot_id);
+    (!has_rebooted).then_some(Step::Reboot { node: name })
+}
+
+fn is_going_down(facts: &Facts, node: &NodeName) -> bool {
+    [StepKind::Drain, StepKind::InstallPatches]
+        .iter()
+        .any(|it| facts.is_running(*it, node) || facts.failure(*it, node).is_some())
+}
+
+/// Whether the node stays in service for now, because it is not known to need a patch.
+fn is_downloading(maintenance: &NodeMaintenance, node: &DesiredNode) -> bool {
+    maintenance.action == Maintenance::Patch
+        && maintenance
+            .node(&node.name)
+            .is_some_and(|it| it.stage == Pending)
 }
 
 /// Whether the node has pods to move, and a control plane besides itself to move them.
@@ -112,27 +149,31 @@ impl Rollout for NodeMaintenance {
         let name = node.name.clone();
         match self.node(&name) {
             None => NodeState::Done,
-            Some(it) if has_rebooted(cx.facts, it) => NodeState::Done,
+            Some(it) if next_step(self, cx, it).is_none() => NodeState::Done,
             Some(it) if it.stage == Rebooting => NodeState::Blocked(WaitReason::Rebooting(name)),
             Some(_) if cx.facts.node(&name).boot_id.known().is_none() => {
                 NodeState::Blocked(WaitReason::StateUnknown(name))
+            }
+            Some(_) if cx.facts.is_running(StepKind::InstallPatches, &name) => {
+                NodeState::Blocked(WaitReason::StepRunning(name))
             }
             Some(_) => NodeState::Pending,
         }
     }
 
-    fn outage(&self, _: Inputs<'_>, _: &DesiredNode) -> Option<Outage> {
+    fn outage(&self, _: Inputs<'_>, node: &DesiredNode) -> Option<Outage> {
         let accept_downtime = self.accept_downtime;
-        Some(Outage::Reboot { accept_downtime })
+        (!is_downloading(self, node)).then_some(Outage::Reboot { accept_downtime })
     }
 
     fn leaves_balancers(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
-        node.control_plane && cx.desired.control_planes().count() > 1
+        node.control_plane && cx.desired.control_planes().count() > 1 && !is_downloading(self, node)
     }
 
     fn needs_drain(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
         is_drained_for_reboot(cx.desired, node)
-            && self.node(&node.name).is_some_and(|it| it.stage == Pending)
+            && self.node(&node.name).is_some_and(|it| it.stage < Drained)
+            && !is_downloading(self, node)
     }
 
     fn checks_storage(&self, _: Inputs<'_>, _: &DesiredNode) -> bool {
@@ -145,9 +186,11 @@ impl Rollout for NodeMaintenance {
     }
 
     fn act(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<Decision> {
-        let name = node.name.clone();
-        let reboot = attempt(cx, vec![Step::Reboot { node: name }]);
-        Some(rollout::after_storage_check(self, cx, node, reboot))
+        let step = attempt(cx, vec![next_step(self, cx, self.node(&node.name)?)?]);
+        Some(match is_downloading(self, node) {
+            true => step,
+            false => rollout::after_storage_check(self, cx, node, step),
+        })
     }
 
     fn health_blockers(&self, cx: Inputs<'_>, batch: &[&DesiredNode]) -> Vec<WaitReason> {
@@ -189,7 +232,11 @@ impl Rollout for NodeMaintenance {
         }
         let stage = self.node(&node.name)?.stage;
         // A drain that has failed may have left its cordon, and no other is lifted.
-        let is_cordoned = is_drained_for_reboot(cx.desired, node) && stage < Uncordoned;
+        let is_cordoned = is_drained_for_reboot(cx.desired, node)
+            && stage < Uncordoned
+            && (self.action == Maintenance::Reboot
+                || stage >= Drained
+                || is_going_down(cx.facts, &node.name));
         listed().or_else(|| {
             let uncordon = |via| {
                 attempt(

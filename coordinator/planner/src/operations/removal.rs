@@ -109,11 +109,14 @@ impl Rollout for Removal {
     }
 
     fn needs_drain(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
-        !self.drained && has_node_object(cx.desired, node) && is_live(self, cx.facts, node)
+        !self.drained
+            && self.rejoin.is_none()
+            && has_node_object(cx.desired, node)
+            && is_live(self, cx.facts, node)
     }
 
     fn checks_storage(&self, _: Inputs<'_>, _: &DesiredNode) -> bool {
-        !self.without_storage
+        !self.without_storage && !self.rebuilds_member()
     }
 
     fn etcd_restarts(&self, _: Inputs<'_>, node: &DesiredNode) -> BTreeSet<NodeName> {
@@ -223,15 +226,18 @@ impl Teardown<'_> {
         let has_remains = !self.removal.reset
             && presence(facts, self.node) == Presence::Clean
             && !facts.is_untouched(&node);
-        (has_remains || is_live(self.removal, facts, self.node))
-            .then(|| self.disrupt(vec![Step::Reset { node }]))
+        let step = match self.removal.rebuilds_member() {
+            true => Step::DiscardMember { node },
+            false => Step::Reset { node },
+        };
+        (has_remains || is_live(self.removal, facts, self.node)).then(|| self.disrupt(vec![step]))
     }
 
     /// The step also runs on every serving control plane that has a marker for the node's labels, since that marker must not apply to a
     /// later node of the same name.
     fn delete_node_object(&self) -> Option<Decision> {
         let Teardown { removal, cx, node } = *self;
-        if !has_node_object(cx.desired, node) {
+        if !has_node_object(cx.desired, node) || removal.rebuilds_member() {
             return None;
         }
         // For a dead worker this is the only step, so the storage check has not run yet.

@@ -250,6 +250,10 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
         | Step::Uncordon { .. }
         | Step::Reboot { .. }
         | Step::UpgradeAgent { .. }
+        | Step::DownloadPatches { .. }
+        | Step::InstallPatches { .. }
+        | Step::Repair { .. }
+        | Step::DiscardMember { .. }
         | Step::TaintNode { .. }
         | Step::UntaintNode { .. }
         | Step::StopNode { .. }

@@ -72,6 +72,15 @@ pub enum NodeCommand {
     ///   quorate node reboot --required
     #[command(verbatim_doc_comment)]
     Reboot(RebootArgs),
+    /// Install the updates of the operating system, and reboot where needed
+    ///
+    /// A node that has updates is taken out of service as for a reboot. Held packages
+    /// and those of Kubernetes, containerd, etcd and quorate stay. See quorate-maintenance(7).
+    ///
+    /// Examples:
+    ///   quorate node patch --all
+    #[command(verbatim_doc_comment)]
+    Patch(PatchArgs),
     /// Make nodes unschedulable and evict their pods, respecting disruption budgets
     Drain(DrainArgs),
     /// Make nodes schedulable again
@@ -109,6 +118,26 @@ pub struct RebootArgs {
     /// Reboot the nodes on which a package update needs it
     #[arg(long, group = "selection")]
     pub required: bool,
+    #[command(flatten)]
+    pub outage: OutageArgs,
+}
+
+#[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("selection").required(true))]
+pub struct PatchArgs {
+    /// Nodes to patch
+    #[arg(group = "selection", value_name = "NAME")]
+    pub names: Vec<String>,
+    /// Patch every node of the cluster
+    #[arg(long, group = "selection")]
+    pub all: bool,
+    #[command(flatten)]
+    pub outage: OutageArgs,
+}
+
+/// Flags shared by `node reboot` and `node patch`.
+#[derive(Debug, Args)]
+pub struct OutageArgs {
     /// Also reboot a node whose loss takes down the endpoint or the quorum
     #[arg(long)]
     pub accept_downtime: bool,
@@ -170,8 +199,8 @@ pub struct ReplaceArgs {
     pub old: String,
     /// Replacement node, which takes over its roles [default: a machine that enrolls again under the same name]
     pub new: Option<String>,
-    /// IP address of the replacement [default: the address that its agent reports]
-    #[arg(long, value_name = "IP", requires = "new")]
+    /// IP address of the replacement, or the new address of the same machine [default: the address that its agent reports]
+    #[arg(long, value_name = "IP")]
     pub address: Option<IpAddr>,
     #[command(flatten)]
     pub removal: RemovalArgs,

@@ -1,8 +1,10 @@
-//! `quorate node reboot`, `node drain`, `node uncordon` and `node upgrade-agent`.
+//! `quorate node reboot`, `node patch`, `node drain`, `node uncordon` and `node upgrade-agent`.
 
 use super::change::Change;
 use super::{Session, resolve_cluster};
-use crate::cli::args::{DrainArgs, DryRunArgs, RebootArgs, UncordonArgs, UpgradeAgentArgs};
+use crate::cli::args::{
+    DrainArgs, DryRunArgs, OutageArgs, PatchArgs, RebootArgs, UncordonArgs, UpgradeAgentArgs,
+};
 use crate::cli::connect::{LONG, call};
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
@@ -11,15 +13,30 @@ use quorate_proto::v1::{MaintenanceAction, MaintenanceRequest};
 
 pub async fn reboot(session: &Session<'_>, args: RebootArgs) -> Outcome<Exit> {
     let request = MaintenanceRequest {
-        action: MaintenanceAction::Reboot.into(),
-        nodes: args.names,
-        cluster: args.cluster.cluster.unwrap_or_default(),
         only_required: args.required,
+        ..with_outage(MaintenanceAction::Reboot, args.names, &args.outage)
+    };
+    run(session, request, &args.outage.plan, Some("Reboot")).await
+}
+
+pub async fn patch(session: &Session<'_>, args: PatchArgs) -> Outcome<Exit> {
+    let request = with_outage(MaintenanceAction::Patch, args.names, &args.outage);
+    run(session, request, &args.outage.plan, Some("Patch")).await
+}
+
+fn with_outage(
+    action: MaintenanceAction,
+    nodes: Vec<String>,
+    args: &OutageArgs,
+) -> MaintenanceRequest {
+    MaintenanceRequest {
+        action: action.into(),
+        nodes,
+        cluster: args.cluster.cluster.clone().unwrap_or_default(),
         accept_downtime: args.accept_downtime,
         without_storage: args.without_storage_check,
         ..MaintenanceRequest::default()
-    };
-    run(session, request, &args.plan, Some("Reboot")).await
+    }
 }
 
 pub async fn drain(session: &Session<'_>, args: DrainArgs) -> Outcome<Exit> {

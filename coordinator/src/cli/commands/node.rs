@@ -72,6 +72,7 @@ pub async fn run(session: &Session<'_>, command: NodeCommand) -> Outcome<Exit> {
     match command {
         NodeCommand::Remove(args) => removal::remove(session, args).await,
         NodeCommand::Replace(args) => removal::replace(session, args).await,
+        NodeCommand::Patch(args) => maintenance::patch(session, args).await,
         NodeCommand::Reboot(args) => maintenance::reboot(session, args).await,
         NodeCommand::Drain(args) => maintenance::drain(session, args).await,
         NodeCommand::Uncordon(args) => maintenance::uncordon(session, args).await,

@@ -45,7 +45,7 @@ fn severity(line: &CheckLine) -> Severity {
 }
 
 /// On a terminal, the passed checks of a large cluster are only counted, so that they do not hide the failures.
-fn section(lines: &[&CheckLine], style: &Style) -> String {
+pub(super) fn section(lines: &[&CheckLine], style: &Style) -> String {
     let nodes: BTreeSet<&str> = lines.iter().map(|line| line.node.as_str()).collect();
     let short = nodes.len() > MAX_ROWS && style.is_terminal() && !style.wide;
     let visible = lines
@@ -162,6 +162,7 @@ mod tests {
                     _ => Severity::Ok.into(),
                 },
                 problem: None,
+                cure: String::new(),
             }),
         };
         let response = CheckResponse {

@@ -15,6 +15,7 @@ pub enum Action {
     Replace,
     Rotate,
     Renew,
+    Repair,
     Upgrade,
     Snapshot,
     Cancel,
@@ -27,6 +28,8 @@ pub struct Fields {
     pub cluster: String,
     pub node: String,
     pub operation: String,
+    /// The name of the finding to repair.
+    pub check: String,
     pub accept_downtime: bool,
     pub dead: bool,
     /// The node's name, typed to confirm that it is dead.
@@ -48,6 +51,7 @@ impl Fields {
             ("cluster", self.cluster.as_str()),
             ("node", &self.node),
             ("operation", &self.operation),
+            ("check", &self.check),
             ("accept_downtime", flag(self.accept_downtime)),
             ("dead", flag(self.dead)),
             ("successor", &self.successor),
@@ -71,6 +75,7 @@ pub enum Call {
     Removal(RemovalRequest),
     EndpointRotation(RotateEndpointRequest),
     Renewal(RenewClusterCertificatesRequest),
+    Repair(RepairRequest),
     Upgrade(PlanRequest),
     Snapshot(CreateSnapshotRequest),
     Cancellation(CancelOperationRequest),
@@ -90,6 +95,7 @@ impl Action {
                 "Renew the certificates of {}",
                 if node.is_empty() { cluster } else { node }
             ),
+            Action::Repair => format!("Repair {cluster}"),
             Action::Upgrade => format!("Upgrade {cluster}"),
             Action::Snapshot => format!("Take a snapshot of {cluster}"),
             Action::Cancel => "Cancel the operation".to_owned(),
@@ -103,6 +109,7 @@ impl Action {
             Action::Remove | Action::Replace => "RemoveNode",
             Action::Rotate => "RotateEndpoint",
             Action::Renew => "RenewClusterCertificates",
+            Action::Repair => "Repair",
             Action::Upgrade => "Apply",
             Action::Snapshot => "CreateSnapshot",
             Action::Cancel => "CancelOperation",
@@ -154,6 +161,11 @@ impl Action {
             Action::Renew => Call::Renewal(RenewClusterCertificatesRequest {
                 cluster,
                 nodes: Vec::from_iter((!node.is_empty()).then_some(node)),
+            }),
+            Action::Repair => Call::Repair(RepairRequest {
+                cluster,
+                checks: vec![fields.check.clone()],
+                ..Default::default()
             }),
             Action::Upgrade => Call::Upgrade(PlanRequest {
                 cluster,
@@ -215,6 +227,7 @@ impl Action {
                 fields.version.trim(),
                 line(&["apply", "-f", "cluster.yaml"])
             ),
+            Action::Repair => line(&["repair", "--cluster", cluster, &fields.check]),
             Action::Snapshot => line(&["snapshot", "create", "--cluster", cluster]),
             Action::Cancel => line(&["operation", "cancel", &fields.operation]),
         }

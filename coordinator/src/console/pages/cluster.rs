@@ -100,7 +100,8 @@ struct Checks {
     cluster: String,
     passing: usize,
     more: bool,
-    notes: Vec<Note>,
+    /// Each with the name of its finding, if that has a cure.
+    notes: Vec<(Note, Option<String>)>,
     now: i64,
 }
 
@@ -121,7 +122,12 @@ pub async fn checks(Extension(session): Extension<Session>, Path(cluster): Path<
     let (causes, more) = causes::ranked(&lines);
     let notes = causes
         .iter()
-        .map(|it| it.problem.note(if it.fatal { "bad" } else { "warn" }))
+        .map(|it| {
+            (
+                it.problem.note(if it.fatal { "bad" } else { "warn" }),
+                it.curable.clone(),
+            )
+        })
         .collect();
     let page = Checks {
         cluster,

@@ -233,7 +233,7 @@ fn expiry_findings(record: &ClusterRecord, facts: &Facts, desired: &DesiredState
                 "quorate certificates renew --cluster {}",
                 record.name
             ));
-        fatal(CheckName::Certificates, problem)
+        fatal(CheckName::Certificates, problem).with_cure(Cure::RenewCertificates)
     });
     found.collect()
 }
@@ -287,7 +287,7 @@ fn endpoint_findings(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Find
             .at(member.node.clone())
             .because("it was changed by hand, or restored from an older copy")
             .next(repair.clone());
-        findings.push(warning(CheckName::Endpoint, problem));
+        findings.push(warning(CheckName::Endpoint, problem).with_cure(Cure::RepairEndpoint));
     }
     if findings.is_empty() {
         findings.push(passed(CheckName::Endpoint));
@@ -329,5 +329,9 @@ fn reference_finding(
         node => node,
     };
     let problem = problem.at(at);
-    Some(Finding::new(CheckName::Endpoint, severity, Some(problem)))
+    let finding = Finding::new(CheckName::Endpoint, severity, Some(problem));
+    Some(match reference.state() == Some(ReferenceState::Stray) {
+        true => finding.with_cure(Cure::RepairEndpoint),
+        false => finding,
+    })
 }

@@ -3,7 +3,7 @@
 use crate::engine::observe::{View, certificates};
 use crate::engine::operations::Admission;
 use crate::engine::operations::endpoint_rotation::admit;
-use crate::engine::state::{AdoptionRecord, ClusterRecord, OperationKind};
+use crate::engine::state::{ClusterRecord, OperationKind};
 use quorate_planner::model::{ActiveOperation, NodeName, Time};
 use quorate_planner::operations::{endpoint_rotation, update};
 use quorate_proto::v1::Problem;
@@ -29,8 +29,7 @@ impl DueOperations {
             return Ok(false);
         }
         let adoption = view.record.adoption.as_ref();
-        let is_new = adoption
-            .is_some_and(|it| view.now.since(Time(it.at_ms)) < AdoptionRecord::RENEWAL_DELAY_MS);
+        let is_new = adoption.is_some_and(|it| it.is_new(view.now));
         let (kind, record) = if endpoint_rotation::needs_repair(&view.facts, &view.desired) {
             let repair = ActiveOperation::EndpointRotation(admit::repair_rotation(&view.record));
             (OperationKind::EndpointRepair, view.record.with(repair))

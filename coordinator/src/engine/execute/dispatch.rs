@@ -32,6 +32,10 @@ pub async fn start(cx: &mut LoopState, view: &View, steps: &[&Step]) -> Result<b
             Step::JoinWorker { via, .. } => {
                 prerequisites::fetch_join_material(cx, view, step, via, false)
             }
+            Step::Repair {
+                signer: Some(signer),
+                ..
+            } => prerequisites::fetch_kubelet_certificate(cx, view, step, signer),
             Step::Preflight { node } => new_nodes.push(node.clone()),
             Step::CreateCa { node } => {
                 if let Some(transaction) = choose_bootstrap_node(view, node) {

@@ -12,7 +12,7 @@ pub mod update;
 use crate::engine::observe::View;
 use crate::engine::observe::endpoint::servers_behind_target;
 use crate::engine::shared::Shared;
-use crate::engine::state::{ClusterRecord, OrderRecord, desired, load_balancer};
+use crate::engine::state::{ClusterRecord, OrderRecord, cures, desired, load_balancer};
 use crate::spec::kubelet_names;
 
 use quorate_planner::controllers::virtual_ip;
@@ -285,6 +285,22 @@ impl<'a> OrderBuilder<'a> {
                 let boot_id = maintained.boot_id.clone();
                 Action::Reboot(Reboot { boot_id })
             }
+            Step::DownloadPatches { .. } => Action::PatchNode(PatchNode {
+                download_only: true,
+            }),
+            Step::InstallPatches { .. } => Action::PatchNode(PatchNode {
+                download_only: false,
+            }),
+            Step::Repair { node, .. } => {
+                let part = self.record.active.repair()?.parts.first()?;
+                Action::Repair(Repair {
+                    cure: cures::wire(part.cure).to_string(),
+                    checks: part.nodes.get(node)?.clone(),
+                })
+            }
+            Step::DiscardMember { node } => Action::DiscardMember(DiscardMember {
+                digest: desired::prepare_marker(self.record, node),
+            }),
             Step::TransferLeadership {
                 leader, transferee, ..
             } => Action::TransferLeadership(TransferLeadership {

@@ -213,6 +213,7 @@ mod tests {
                 Code::PeerUnreachable,
                 "10.0.0.4:2380 is not reachable",
             )),
+            cure: String::new(),
         };
         let seen = findings_from("n1", "n-4", &["n", "n-4", "n-4-1"].map(finding));
         assert_eq!(seen.len(), 1);

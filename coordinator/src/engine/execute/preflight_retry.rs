@@ -64,6 +64,7 @@ mod tests {
             name: "F".to_owned(),
             severity: Severity::Fatal as i32,
             problem: Some(Problem::unlisted(code, code)),
+            cure: String::new(),
         }
     }
 

@@ -1,5 +1,5 @@
-//! Fetches what a step needs from the members before its order can be built: join material, or a check of a new node's
-//! ports. Meanwhile the step counts as running, in memory only. All steps of a round queue here, because a round is too
+//! Fetches what a step needs from the members before its order can be built: join material, a kubelet's certificate, or a
+//! check of a new node's ports. Meanwhile the step counts as running, in memory only. All steps of a round queue here, because a round is too
 //! expensive to run just to admit the next few.
 
 use super::delivery::{self, ORDER_BATCH};
@@ -14,11 +14,14 @@ use crate::engine::shared::inbox::{Fetched, LoopEvent, Prerequisites};
 use crate::engine::state::OrderRecord;
 use crate::engine::state::history::{self, StepEntry};
 use crate::store::Transaction;
+use prost::Message;
 use quorate_planner::health;
 use quorate_planner::model::{DesiredNode, NodeName, RunningStep, Step};
+use quorate_proto::cure::KUBELET_CERTIFICATE;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
-    ExportJoinMaterial, Finding, Order, OrderDone, Problem, Severity, TryPorts,
+    ExportJoinMaterial, Finding, JoinMaterial, Order, OrderDone, Problem,
+    RequestKubeletCertificate, Severity, SignClient, TryPorts,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,6 +38,8 @@ const PORT_CHECK_PERMITS: u32 = MAX_CONCURRENT_QUERIES / 2;
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Creating join material takes a file read or one API call.
 const EXPORT_SECONDS: u32 = 30;
+/// The default of the controller manager, which signs the next one.
+const KUBELET_CERTIFICATE_SECONDS: u32 = 365 * 24 * 3_600;
 
 /// Asks the member `from` for the material with which the step's node joins.
 pub fn fetch_join_material(
@@ -51,6 +56,41 @@ pub fn fetch_join_material(
     fetch(cx, vec![step.clone()], 1, async move {
         vec![shared.query(&from, order).await.and_then(join_material)]
     });
+}
+
+/// Has `signer` sign a request of the step's node. The name comes from the step, so a node gets no other kubelet's certificate.
+pub fn fetch_kubelet_certificate(cx: &mut LoopState, view: &View, step: &Step, signer: &NodeName) {
+    let (shared, record) = (Arc::clone(&cx.shared), Arc::clone(&view.record));
+    let (node, signer) = (step.subject().0.clone(), signer.0.clone());
+    let signed = async move {
+        let run = async |on: &str, action| {
+            query::succeeded(query::run(&shared, &record, on, EXPORT_SECONDS, action).await?)
+        };
+        let csr_pem = run(
+            &node,
+            Action::RequestKubeletCertificate(RequestKubeletCertificate {}),
+        )
+        .await?
+        .csr_pem;
+        let mut material = JoinMaterial::default();
+        if !csr_pem.is_empty() {
+            let sign = Action::SignClient(SignClient {
+                csr_pem,
+                common_name: format!("system:node:{node}"),
+                organization: vec!["system:nodes".to_owned()],
+                validity_seconds: KUBELET_CERTIFICATE_SECONDS,
+            });
+            let certificate = run(&signer, sign).await?.client_certificate_pem;
+            material
+                .files
+                .insert(KUBELET_CERTIFICATE.to_owned(), certificate.into_bytes());
+        }
+        Ok(Prerequisites {
+            sealed: material.encode_to_vec(),
+            findings: Vec::new(),
+        })
+    };
+    fetch(cx, vec![step.clone()], 1, async move { vec![signed.await] });
 }
 
 fn join_material(done: OrderDone) -> Result<Prerequisites, Problem> {
@@ -213,7 +253,7 @@ async fn send_batch(
             None => continue,
             Some(Ok(given)) => std::mem::take(given),
             Some(Err(problem)) => {
-                let line = format!("cannot fetch the join material: {problem}");
+                let line = format!("{}: {problem}", step.kind().properties().description);
                 cx.log(view, &subject.0, &line);
                 let (kind, operation) = (step.kind(), view.operation.as_ref());
                 cx.record_failure(kind, subject, problem.to_string(), view.now);

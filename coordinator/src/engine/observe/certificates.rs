@@ -98,6 +98,8 @@ fn next_step(cluster: &str, node: &str, certificate: &CertificateInfo) -> String
     } else if node == COORDINATOR {
         "it is renewed automatically; to see why that failed: journalctl -u quorate-coordinator"
             .to_owned()
+    } else if certificate.is_overdue_for_kubelet(certificate.not_after_unix) {
+        format!("quorate repair --cluster {cluster} --node {node} Certificate")
     } else {
         format!(
             "it is renewed automatically; if that fails: quorate logs {node} kubelet; quorate logs {node} agent"

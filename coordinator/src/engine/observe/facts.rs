@@ -11,7 +11,7 @@ use crate::engine::agents::AgentState;
 use crate::engine::state::desired;
 use crate::engine::state::load_balancer::{self, API};
 use quorate_planner::model::*;
-use quorate_proto::v1::{BackendState, EtcdView, LoadBalancerView, NodeReport};
+use quorate_proto::v1::{BackendState, EtcdView, LoadBalancerView, NodeReport, PatchState};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
@@ -181,6 +181,7 @@ const SINCE: &[(Capability, u32)] = &[
     (Capability::ProbeNetwork, 8),
     (Capability::WithheldParts, 8),
     (Capability::UpdateEtcd, 8),
+    (Capability::Repair, 9),
 ];
 
 fn missing_capabilities(agent: &AgentState) -> BTreeSet<Capability> {
@@ -224,6 +225,11 @@ fn markers(sources: &Sources<'_>, name: &NodeName, report: &NodeReport) -> Marke
             && desired::is_outdated(sources.record, name, &wire.prepared),
         update_prepared: sources.record.update.active
             && wire.prepared_update == desired::update_digest(sources.record),
+        patch: match wire.patch() {
+            PatchState::Unspecified => PendingPatch::Nothing,
+            PatchState::UpdatesPending => PendingPatch::Updates,
+            PatchState::RebootPending => PendingPatch::Reboot,
+        },
         finished: set(&wire.finished),
         worker: set(&wire.worker),
         etcd_servers: wire.etcd_servers.iter().cloned().collect(),

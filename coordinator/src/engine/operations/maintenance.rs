@@ -1,4 +1,4 @@
-//! `quorate node reboot`, `node drain`, `node uncordon` and `node upgrade-agent`.
+//! `quorate node reboot`, `node patch`, `node drain`, `node uncordon` and `node upgrade-agent`.
 
 pub mod admit;
 mod agents;
@@ -8,11 +8,12 @@ mod tests;
 
 use super::operation::{Effect, OnFailure, Operation, finish_if_complete};
 use super::refusals::busy;
-use crate::engine::execute::LoopState;
+use crate::engine::execute::{LoopState, completion};
 use crate::engine::observe::View;
 use crate::engine::state::{ClusterRecord, OrderRecord};
 use quorate_planner::model::{
-    ActiveOperation, Decision, Maintenance, MaintenanceStage, NodeMaintenance, StepKind,
+    ActiveOperation, Decision, MaintainedNode, Maintenance, MaintenanceStage, NodeMaintenance,
+    StepKind,
 };
 use quorate_proto::v1::Problem;
 
@@ -21,6 +22,7 @@ impl Operation for NodeMaintenance {
     fn conflict(&self, record: &ClusterRecord) -> Option<Problem> {
         let what = match self.action {
             Maintenance::Reboot => "nodes are being rebooted",
+            Maintenance::Patch => "nodes are being patched",
             Maintenance::Drain => "nodes are being drained",
             Maintenance::Uncordon => "nodes are being uncordoned",
             Maintenance::UpgradeAgent => "agents are being upgraded",
@@ -39,7 +41,7 @@ impl Operation for NodeMaintenance {
             .iter()
             .filter(|it| cordoned.contains(&it.stage));
         let names: Vec<&str> = nodes.map(|it| it.name.0.as_str()).collect();
-        match self.action == Maintenance::Reboot && !names.is_empty() {
+        match self.action.may_reboot() && !names.is_empty() {
             true => OnFailure::DiscardWithHint(format!(
                 "when they are healthy again: quorate node uncordon {}",
                 names.join(" ")
@@ -59,6 +61,17 @@ impl Operation for NodeMaintenance {
         view: &View,
         decision: &Decision,
     ) -> Result<Effect, Problem> {
+        if decision.is_complete() && view.operation.is_some() && self.is_window_over(view.now) {
+            let mut record = view.record.idle();
+            let left = self
+                .batches
+                .iter()
+                .flatten()
+                .filter(|it| it.stage < MaintenanceStage::Patched);
+            record.upkeep.unpatched = left.map(|it| it.name.0.clone()).collect();
+            completion::succeed(cx, view, record).await?;
+            return Ok(Effect::Changed);
+        }
         if self.batches.len() <= 1 {
             return finish_if_complete(cx, view, decision).await;
         }
@@ -72,9 +85,39 @@ impl Operation for NodeMaintenance {
         Ok(Effect::Changed)
     }
 
+    /// A boot from before the updates does not count as their reboot.
+    async fn before_round(&self, cx: &mut LoopState, view: &View) -> Result<bool, Problem> {
+        let boot_id = |node: &MaintainedNode| view.facts.node(&node.name).boot_id.known();
+        let has_booted = |node: &MaintainedNode| {
+            node.stage < MaintenanceStage::Patched
+                && boot_id(node).is_some_and(|it| *it != node.boot_id)
+        };
+        if self.action != Maintenance::Patch || !self.current().iter().any(has_booted) {
+            return Ok(false);
+        }
+        let mut updated = self.clone();
+        for node in updated
+            .batches
+            .iter_mut()
+            .flatten()
+            .filter(|it| has_booted(it))
+        {
+            node.boot_id = boot_id(node).cloned().unwrap_or_default();
+        }
+        cx.write(
+            view,
+            &view.record.with(ActiveOperation::Maintenance(updated)),
+            "maintenance-node-booted",
+        )
+        .await?;
+        Ok(true)
+    }
+
     fn after_step(&self, order: &OrderRecord) -> Option<ActiveOperation> {
         let stages = [
             (StepKind::Drain, MaintenanceStage::Drained),
+            (StepKind::DownloadPatches, MaintenanceStage::Downloaded),
+            (StepKind::InstallPatches, MaintenanceStage::Patched),
             (StepKind::Reboot, MaintenanceStage::Rebooting),
             (StepKind::Uncordon, MaintenanceStage::Uncordoned),
             (StepKind::UpgradeAgent, MaintenanceStage::AgentInstalled),

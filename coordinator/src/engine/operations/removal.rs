@@ -52,7 +52,7 @@ impl Operation for Removal {
         let node = &self.node;
         let drain = view.facts.failure(StepKind::Drain, node);
         if self.drained || drain.is_some_and(|it| it.permanent) {
-            let hint = format!("{node} is still cordoned: kubectl uncordon {node}");
+            let hint = format!("{node} is still cordoned: quorate node uncordon {node}");
             return OnFailure::DiscardWithHint(hint);
         }
         OnFailure::Discard
@@ -76,7 +76,7 @@ impl Operation for Removal {
         removal.drained |= order.step == StepKind::Drain;
         removal.stopped |= order.step == StepKind::StopServing;
         removal.removed |= order.step == StepKind::RemoveMember;
-        removal.reset |= order.step == StepKind::Reset;
+        removal.reset |= [StepKind::Reset, StepKind::DiscardMember].contains(&order.step);
         removal.deleted |= order.step == StepKind::DeleteNode;
         Some(ActiveOperation::Removal(removal))
     }

@@ -4,7 +4,7 @@ use super::deadline::ProgressDeadline;
 use super::failure::{self, FailureCause};
 use crate::engine::controllers::due_operations::DueOperations;
 use crate::engine::controllers::purge::Purge;
-use crate::engine::controllers::{bookkeeping, joins};
+use crate::engine::controllers::{bookkeeping, joins, upkeep};
 use crate::engine::events::progress::ProgressReporter;
 use crate::engine::execute::interrupt::Interrupts;
 use crate::engine::execute::{LoopState, delivery, dispatch, failures, membership};
@@ -123,7 +123,8 @@ impl Reconciler {
             return Ok(true);
         }
         let Some(operation) = operations::current(&view.record) else {
-            return self.due_operations.start_due(&admission, view).await;
+            return Ok(self.due_operations.start_due(&admission, view).await?
+                || upkeep::run(&self.cx, &admission, view).await?);
         };
         let effect = operation
             .advance(&mut self.cx, view, &round.operation)
@@ -146,7 +147,10 @@ impl Reconciler {
             (Outcome::Working, None) if overdue => FailureCause::DeadlineExceeded(round),
             (Outcome::Stuck(_), Some(_)) | (Outcome::Working, _) => return Ok(()),
         };
-        if view.ordered_by() == COORDINATOR {
+        // Repairs and patches limit their own attempts.
+        let is_upkeep =
+            view.record.active.repair().is_some() || view.record.active.maintenance().is_some();
+        if view.ordered_by() == COORDINATOR && !is_upkeep {
             self.due_operations.back_off(view.now);
             if view.record.active.removal().is_some() {
                 self.purge.back_off();

@@ -7,7 +7,7 @@ use std::mem::discriminant;
 
 use quorate_planner::model::{
     ActiveOperation, Adoption, Drill, EndpointRotation, NodeMaintenance, OrphanRemoval, Recovery,
-    Removal, Renewal, Shutdown,
+    Removal, Renewal, Repair, Shutdown,
 };
 use serde::{Deserialize, Serialize};
 
@@ -113,4 +113,5 @@ stored_operations! {
     "adopting" => adoption: Adoption(Adoption),
     "stray" => orphan_removal: OrphanRemoval(OrphanRemoval),
     "maintenance" => maintenance: Maintenance(NodeMaintenance),
+    "repair" => repair: Repair(Repair),
 }

@@ -26,6 +26,11 @@ pub struct AdoptionRecord {
 }
 
 impl AdoptionRecord {
+    /// Whether the coordinator still restarts nothing by itself.
+    pub fn is_new(&self, now: quorate_planner::model::Time) -> bool {
+        now.0.saturating_sub(self.at_ms) < Self::RENEWAL_DELAY_MS
+    }
+
     /// Certificates are not renewed automatically for this long, because an adoption restarts nothing.
     pub const RENEWAL_DELAY_MS: u64 = 24 * 60 * 60 * 1_000;
 

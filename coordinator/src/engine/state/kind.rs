@@ -23,6 +23,7 @@ pub enum OperationKind {
     NodeDrain,
     /// Machines that have enrolled with a token for the cluster join it.
     NodeJoin,
+    NodePatch,
     NodeReboot,
     NodeRemove,
     NodeReplace,
@@ -31,6 +32,7 @@ pub enum OperationKind {
     NodeUpdate,
     NodeUpgradeAgent,
     Recover,
+    Repair,
     /// A kind that a newer release stored. Such operations can still be listed after a downgrade.
     #[serde(untagged)]
     Unknown(String),

@@ -68,6 +68,8 @@ pub struct ClusterRecord {
     pub uploaded_documents: Option<Vec<String>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adoption: Option<AdoptionRecord>,
+    #[serde(default, skip_serializing_if = "quorate_proto::is_default")]
+    pub upkeep: UpkeepRecord,
 }
 
 impl ClusterRecord {
@@ -94,6 +96,7 @@ impl ClusterRecord {
             update: UpdateRecord::default(),
             uploaded_documents: None,
             adoption: None,
+            upkeep: UpkeepRecord::default(),
         }
     }
 
@@ -167,6 +170,18 @@ pub struct EndpointRecord {
     /// The addresses of load balancers that were removed without a reset, oldest first. They stay peers of the virtual IP: if one starts
     /// again and hears no holder, it takes the address too.
     pub lost_balancers: Vec<String>,
+}
+
+/// What the coordinator has repaired and patched without a request.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct UpkeepRecord {
+    /// The start times of the automatic cures whose symptom remains, by node and cure.
+    pub attempts: BTreeMap<String, BTreeMap<String, Vec<u64>>>,
+    /// The end of the last maintenance window that was used.
+    pub window_end_ms: u64,
+    /// The nodes that the last window ended before. They go first in the next one.
+    pub unpatched: BTreeSet<String>,
 }
 
 /// The fencing settings, under which nodes stop their own pods when they are isolated.

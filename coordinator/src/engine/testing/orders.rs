@@ -214,6 +214,7 @@ impl State {
                 name: CheckName::UnmanagedPods.to_string(),
                 severity: quorate_proto::v1::Severity::Fatal.into(),
                 problem: Some(Problem::new(Code::DrainBlocked, what)),
+                cure: String::new(),
             });
         } else if let Action::Check(Check { voter: true, .. }) = action {
             result.findings.push(Finding {
@@ -247,6 +248,7 @@ fn findings(agent: &mut super::Agent, action: &Action) -> Vec<Finding> {
         name: name.to_owned(),
         severity: Severity::Fatal.into(),
         problem: Some(Problem::unlisted(code, what)),
+        cure: String::new(),
     };
     let mut findings = Vec::new();
     if matches!(action, Action::Preflight(_) | Action::TryPorts(_)) && agent.peer_away > 0 {

@@ -87,6 +87,12 @@ fn fields(spec: &Spec, attachments: &mut Attachments) -> Vec<(&'static str, Valu
         "drainTimeout": duration(spec.rollout.drain_seconds.into()),
         "forceDrain": spec.rollout.force_drain,
     });
+    let window = spec.maintenance.window.as_ref();
+    let maintenance = json!({
+        "autoRepair": spec.maintenance.auto_repair,
+        "window": window.map(|it| &it.text),
+        "timeZone": window.map(|it| &it.time_zone),
+    });
     vec![
         ("certificateNames", json!(spec.cluster.extra_names)),
         ("loadBalancer", balancer),
@@ -107,6 +113,7 @@ fn fields(spec: &Spec, attachments: &mut Attachments) -> Vec<(&'static str, Valu
             json!({"after": duration(spec.orphans_after_ms / 1_000)}),
         ),
         ("rollout", rollout),
+        ("maintenance", maintenance),
         ("files", files(spec, attachments)),
     ]
 }

@@ -101,6 +101,7 @@ snapshots: {every: never}
 deadNodes: {policy: purge, after: 3m, purgeAfter: 2d}
 storage: {check: {command: [/bin/true]}}
 rollout: {maxUnavailable: 25%}
+maintenance: {autoRepair: false, window: Sat 02:00-06:00, timeZone: UTC}
 files: [{path: /etc/x, content: hunter2, mode: '0640', roles: [worker]}]
 ";
     let etcd = "{name: e, distribution: etcd, install: {hostSources: true}, nodes: [{name: e1, address: 'fd00::1', roles: [etcd]}]}";

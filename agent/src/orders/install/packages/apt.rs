@@ -113,7 +113,7 @@ impl Lists {
 }
 
 /// Returns what apt said about sources that it could not use. It may say so in a warning and still succeed.
-async fn update(context: &Context, lists: Lists) -> Result<Option<String>, Problem> {
+pub async fn update(context: &Context, lists: Lists) -> Result<Option<String>, Problem> {
     context.say(match lists {
         Lists::Named => "apt: refreshing the package lists of the cluster file's source",
         Lists::All => "apt: refreshing all package lists",
@@ -151,7 +151,7 @@ async fn update_named(context: &Context, source: &AptSource) -> Result<Option<St
 }
 
 /// Explains a failure by what apt said about its sources.
-fn source_problem(says: &str) -> Problem {
+pub fn source_problem(says: &str) -> Problem {
     let has = |markers: &[&str]| markers.iter().any(|mark| says.contains(mark));
     let replace_key = "put the source's current key into install.apt.key, or, if the host's own apt sources name the source, into their keyring";
     let (cause, next) = if has(&EXPIRED_KEY) {
@@ -211,9 +211,14 @@ pub async fn install_from_sources(
 
 /// Runs until the order's deadline at most.
 pub async fn install(context: &Context, request: &Request) -> Result<(), Problem> {
-    let output = run(context, request.arguments(), context.time_left()).await?;
+    succeed(context, request.arguments()).await.map(drop)
+}
+
+/// Returns what apt-get printed.
+pub async fn succeed(context: &Context, arguments: Vec<String>) -> Result<String, Problem> {
+    let output = run(context, arguments, context.time_left()).await?;
     match output.success() {
-        true => Ok(()),
+        true => Ok(output.stdout),
         false => Err(failed(&error_summary(&output.stdout, &output.stderr))),
     }
 }

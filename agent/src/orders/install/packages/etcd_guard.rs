@@ -1,11 +1,11 @@
 //! Keeps Debian's etcd-server from starting a cluster when it is installed. A condition on its unit blocks it until this node has a
 //! member's configuration.
 
+use crate::etcd::standalone::unit::DROP_IN_FILE;
 use crate::host::{files, service};
 use crate::paths::Paths;
 use quorate_proto::v1::Problem;
 
-const UNIT_DROPIN: &str = "/etc/systemd/system/etcd.service.d/quorate.conf";
 const CONDITION: &str = "[Unit]\nConditionPathExists=/etc/quorate/etcd/etcd.env\n";
 
 pub fn needed(packages: &[String]) -> bool {
@@ -16,7 +16,7 @@ pub fn needed(packages: &[String]) -> bool {
 
 /// An existing drop-in is left alone: it belongs to the member's configuration, which has the condition too.
 pub async fn install(paths: &Paths) -> Result<(), Problem> {
-    let file = paths.at(UNIT_DROPIN);
+    let file = paths.at(DROP_IN_FILE);
     if files::read_optional(&file)?.is_none() {
         files::write_atomic(&file, CONDITION.as_bytes(), 0o644)?;
     }

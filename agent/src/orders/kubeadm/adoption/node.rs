@@ -15,7 +15,7 @@ use crate::kubeadm::{baseline, duplicate_pods, kubelet, pki};
 use crate::net::http::authority;
 use crate::orders::install::packages::installed::Installed;
 use crate::orders::install::packages::required;
-use crate::orders::install::runtime;
+use crate::orders::install::{prepare_host, runtime};
 use crate::paths::Paths;
 use quorate_proto::kubeadm::API_PORT;
 use quorate_proto::v1::{ClusterConfig, DiscoveredNode, NodeConfig, Problem};
@@ -63,6 +63,14 @@ pub async fn discover(context: &Context) -> Result<Option<DiscoveredNode>, Probl
         duplicate_pods::problem(paths)
             .map(|it| format!("{}; after the adoption: quorate repair StaticPods", it.what)),
     );
+    found
+        .warnings
+        .extend(prepare_host::lost_at_reboot(paths).map(|it| {
+            format!(
+                "{}; after the adoption: quorate repair KernelSettings",
+                it.what
+            )
+        }));
     let containerd = host_config::current(paths);
     if let Ok(generation) = runtime::generation().await {
         let lost = containerd.overridden_settings(generation).into_iter();

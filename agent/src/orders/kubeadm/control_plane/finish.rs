@@ -4,8 +4,9 @@
 pub mod controllers;
 
 use super::reconfigure::{self, Role};
-use super::{bootstrap, images, stop};
+use super::{bootstrap, images, rejoin, stop};
 use crate::context::{Context, Done, Outcome};
+use crate::etcd::alarms;
 use crate::host::files;
 use crate::kube::api::Api;
 use crate::kube::objects::nodes;
@@ -32,7 +33,9 @@ pub async fn run(context: &Context, action: &FinishMember) -> Done {
         false => !markers.init.is_empty() && markers.prepared.is_empty(),
     };
     let bootstraps = first && markers.finished.is_empty();
-    if markers.finished.is_empty() {
+    let rejoins = rejoin::is_rejoining(&context.paths);
+    let is_new = markers.finished.is_empty() && !rejoins;
+    if is_new {
         let role = if bootstraps && !external {
             Role::Bootstrap
         } else {
@@ -42,19 +45,25 @@ pub async fn run(context: &Context, action: &FinishMember) -> Done {
     }
     if external {
         stop::discard_parked(&context.paths)?;
+    } else if !first && let Err(problem) = alarms::shrink_new_member(context).await {
+        context.say(format!("cannot check etcd's alarms: {problem}"));
     }
     if external && bootstraps {
         phase(context, &["control-plane", "apiserver"], &config.for_init()).await?;
     }
     match bootstraps {
         true => bootstrap_cluster(context, &config).await?,
+        false if rejoins => {
+            stop::restore_manifests(&context.paths)?;
+            wait_api_server(context).await?;
+        }
         false => join_cluster(context, &config).await?,
     }
     images::report_pulls_during(context, controllers::wait_started(context)).await?;
     wait::kubelet(context).await?;
     kubelet::flush(&Layout::of(&context.paths))?;
     root_kubeconfig::refresh(context);
-    if markers.finished.is_empty() {
+    if is_new {
         baseline::store_written(
             &context.paths,
             &[&STATIC_PODS[..], &KUBELET_SETTINGS].concat(),
@@ -81,14 +90,19 @@ pub async fn bootstrap_cluster(context: &Context, config: &Config) -> Result<(),
 
 async fn join_cluster(context: &Context, config: &Config) -> Result<(), Problem> {
     phase(context, &["control-plane", "apiserver"], &config.for_init()).await?;
+    wait_api_server(context).await?;
+    wait::registered(context).await?;
+    mark_control_plane(context, config).await?;
+    start_controllers(context, config).await
+}
+
+async fn wait_api_server(context: &Context) -> Result<(), Problem> {
     // The API server responds some seconds before it is ready, so restarting the kubelet now costs no time.
     wait::api_responding(context).await?;
     kubelet::restart_if_backed_off(context).await?;
     wait::api_ready(context).await?;
     context.say("the API server on this node is ready");
-    wait::registered(context).await?;
-    mark_control_plane(context, config).await?;
-    start_controllers(context, config).await
+    Ok(())
 }
 
 /// Sets the labels, taints and annotation of a control plane, as kubeadm does.

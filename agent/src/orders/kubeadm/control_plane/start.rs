@@ -1,7 +1,7 @@
 //! Starts the etcd member that was just added. The API server starts only after the promotion: a learner cannot serve it, so it would
 //! exit after 20 s and go into restart backoff.
 
-use super::etcd_member;
+use super::{etcd_member, rejoin};
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::metrics::Metrics;
 use crate::host::files;
@@ -39,9 +39,13 @@ pub async fn run(context: &Context, action: &StartMember) -> Done {
     if crash_loop::kubelet_failure(context).await.is_some() {
         kubelet::start(context, &config).await?;
     }
-    let of_etcd =
-        etcd_data_guard::prepare(context, &config)?.for_existing_etcd(&action.initial_cluster);
-    phase(context, &["etcd", "local"], &of_etcd).await?;
+    if rejoin::is_rejoining(&context.paths) {
+        rejoin::start_etcd(&context.paths, &action.initial_cluster)?;
+    } else {
+        let of_etcd =
+            etcd_data_guard::prepare(context, &config)?.for_existing_etcd(&action.initial_cluster);
+        phase(context, &["etcd", "local"], &of_etcd).await?;
+    }
     // Flush to disk, because the quorum depends on this member once it is promoted.
     files::flush(&Layout::of(&context.paths).manifests())?;
     // etcd accepts no further member until this one has been connected for five seconds, so the report sent with this result should show it

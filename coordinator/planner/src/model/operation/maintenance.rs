@@ -1,6 +1,6 @@
-//! The state of a reboot, a drain, an uncordon or an upgrade of agents.
+//! The state of a reboot, a patch, a drain, an uncordon or an upgrade of agents.
 
-use crate::model::NodeName;
+use crate::model::{NodeName, Time};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -12,6 +12,9 @@ pub struct NodeMaintenance {
     pub accept_downtime: bool,
     /// The operator has overridden the storage check.
     pub without_storage: bool,
+    /// The end of the maintenance window. No further node goes down after it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until: Option<Time>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,12 +23,13 @@ pub enum Maintenance {
     Drain,
     Uncordon,
     UpgradeAgent,
+    Patch,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MaintainedNode {
     pub name: NodeName,
-    /// The boot at the time of the request. The node has rebooted once it reports another.
+    /// The boot at the time of the request, or of the patch. The node has rebooted once it reports another.
     pub boot_id: String,
     /// The version of the package that its agent is upgraded to.
     #[serde(default)]
@@ -37,13 +41,34 @@ pub struct MaintainedNode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum MaintenanceStage {
     Pending,
+    Downloaded,
     Drained,
+    Patched,
     Rebooting,
     Uncordoned,
     AgentInstalled,
 }
 
+impl Maintenance {
+    pub fn may_reboot(self) -> bool {
+        matches!(self, Maintenance::Reboot | Maintenance::Patch)
+    }
+}
+
+/// What the last step of a patch has left to do on its node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum PendingPatch {
+    #[default]
+    Nothing,
+    Updates,
+    Reboot,
+}
+
 impl NodeMaintenance {
+    pub fn is_window_over(&self, now: Time) -> bool {
+        self.until.is_some_and(|it| now >= it)
+    }
+
     pub fn current(&self) -> &[MaintainedNode] {
         self.batches.first().map_or(&[], Vec::as_slice)
     }

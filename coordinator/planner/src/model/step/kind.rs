@@ -72,6 +72,10 @@ pub enum StepKind {
     SpreadDns,
     UpgradeAgent,
     Adopt,
+    DownloadPatches,
+    InstallPatches,
+    Repair,
+    DiscardMember,
 }
 
 /// How the planner and the engine treat one kind of step.
@@ -458,6 +462,33 @@ impl StepKind {
                 lost_when: LostWhen::SilentForLong,
                 occupies_node: true,
                 ..row("upgrade-agent", Phase::Install, 600)
+            },
+            StepKind::DownloadPatches => Properties {
+                description: "downloading the updates of its operating system",
+                lost_when: LostWhen::SilentForLong,
+                occupies_node: true,
+                ..row("download-patches", Phase::Update, 1_800)
+            },
+            // A package may restart the network, and the agent with it.
+            StepKind::InstallPatches => Properties {
+                description: "installing the updates of its operating system",
+                lost_when: LostWhen::SilentPastTimeout,
+                occupies_node: true,
+                disrupts_control_plane: true,
+                ..row("install-patches", Phase::Update, 1_800)
+            },
+            // The timeout allows for defragmenting the largest database, 8 GiB, at 20 MiB/s, or for restarting static pods twice.
+            StepKind::Repair => Properties {
+                description: "repairing it",
+                lost_when: LostWhen::SilentForLong,
+                occupies_node: true,
+                disrupts_control_plane: true,
+                ..row("repair", Phase::Update, 900)
+            },
+            StepKind::DiscardMember => Properties {
+                description: "setting its etcd data aside",
+                occupies_node: true,
+                ..row("discard-member", Phase::Reset, 300)
             },
             StepKind::Uncordon => Properties {
                 description: "making the node schedulable again",

@@ -34,6 +34,7 @@ pub(super) fn ability(skill: Capability) -> &'static str {
         Capability::Adoption => "adopt a running node",
         Capability::DualStack => "give a node an address of each IP family",
         Capability::ProbeNetwork => "test the pod network",
+        Capability::Repair => "repair or patch a node",
         Capability::UpdateEtcd => "update etcd ahead of the control plane",
     }
 }

@@ -14,6 +14,7 @@ fn reboot(node: &str) -> ActiveOperation {
         batches: vec![vec![node]],
         accept_downtime: false,
         without_storage: false,
+        until: None,
     })
 }
 

@@ -200,6 +200,7 @@ fn removal_state(stopped: bool) -> Removal {
         identity: String::new(),
         dead: false,
         replacement: None,
+        rejoin: None,
         without_storage: false,
         drained: true,
         stopped,

@@ -47,6 +47,7 @@ async fn a_cluster_is_degraded_while_a_component_is_down() {
         name: name.to_owned(),
         severity: severity as i32,
         problem: Some(Problem::unlisted("x", "it crashes").because("bad flag")),
+        cure: String::new(),
     };
     let (up, down) = (Severity::Ok, Severity::Fatal);
     for (dns, scheduler_of_n2, expected) in [

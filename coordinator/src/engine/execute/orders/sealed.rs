@@ -54,10 +54,9 @@ pub fn of(record: &ClusterRecord, order: &Order) -> Vec<u8> {
     let parts = action
         .withheld()
         .and_then(|digest| withheld(&record.spec, order).filter(|it| it.0 == digest));
-    let access = action
-        .install()
-        .filter(|it| it.sealed_access)
-        .map(|_| access::for_node(&record.spec, node));
+    let needs_access = action.install().is_some_and(|it| it.sealed_access)
+        || matches!(action, Action::PatchNode(_));
+    let access = needs_access.then(|| access::for_node(&record.spec, node));
     let material = JoinMaterial {
         files: files
             .map(|it| (it.path.clone(), it.content.0.clone().into_bytes()))

@@ -9,10 +9,11 @@ use crate::store::Entry;
 use quorate_planner::health::{self, reachable};
 use quorate_planner::model::{
     ActiveOperation, Capability, DesiredNode, MaintainedNode, Maintenance, MaintenanceStage,
-    NodeMaintenance, NodeName, WaitReason,
+    NodeMaintenance, NodeName, Time, WaitReason,
 };
 use quorate_planner::safety::outage::downtime;
 use quorate_proto::v1::{ApplyResponse, Code, MaintenanceAction, MaintenanceRequest, Problem};
+use std::collections::BTreeSet;
 
 pub struct Proposal {
     pub entry: Entry<ClusterRecord>,
@@ -34,6 +35,7 @@ pub async fn begin(
     }
     let kind = match maintenance.action {
         Maintenance::Reboot => OperationKind::NodeReboot,
+        Maintenance::Patch => OperationKind::NodePatch,
         Maintenance::Drain => OperationKind::NodeDrain,
         Maintenance::Uncordon => OperationKind::NodeUncordon,
         Maintenance::UpgradeAgent => OperationKind::NodeUpgradeAgent,
@@ -48,6 +50,7 @@ pub fn evaluate(
 ) -> Result<Proposal, Problem> {
     let action = match request.action() {
         MaintenanceAction::Reboot => Maintenance::Reboot,
+        MaintenanceAction::Patch => Maintenance::Patch,
         MaintenanceAction::Drain => Maintenance::Drain,
         MaintenanceAction::Uncordon => Maintenance::Uncordon,
         MaintenanceAction::UpgradeAgent => Maintenance::UpgradeAgent,
@@ -85,7 +88,7 @@ pub fn evaluate(
         true => agents::select(shared, request, nodes, &mut refusals, &mut warnings),
         false => {
             refusals.extend(nodes.iter().filter_map(|it| refusal(&seen, action, it)));
-            for node in nodes.iter().filter(|_| action == Maintenance::Reboot) {
+            for node in nodes.iter().filter(|_| action.may_reboot()) {
                 match downtime(&seen.facts, &seen.desired, node) {
                     Some(reason) if request.accept_downtime => warnings.push(format!(
                         "clients lose access while {} reboots: {reason}",
@@ -105,6 +108,7 @@ pub fn evaluate(
         batches,
         accept_downtime: has_overrides && request.accept_downtime,
         without_storage: has_overrides && request.without_storage,
+        until: None,
     };
     Ok(Proposal {
         entry,
@@ -113,6 +117,23 @@ pub fn evaluate(
         refusals,
         warnings,
     })
+}
+
+/// The patch of a maintenance window. It leaves out the nodes that `quorate node patch` would refuse, and begins with those in `first`.
+pub fn scheduled(seen: &Observation, first: &BTreeSet<String>, until: Time) -> NodeMaintenance {
+    let Observation { facts, desired, .. } = seen;
+    let is_safe = |it: &&DesiredNode| {
+        refusal(seen, Maintenance::Patch, it).is_none() && downtime(facts, desired, it).is_none()
+    };
+    let mut batches = batches(seen, desired.nodes.iter().filter(is_safe).collect());
+    batches.sort_by_key(|batch| !batch.iter().any(|it| first.contains(&it.name.0)));
+    NodeMaintenance {
+        action: Maintenance::Patch,
+        batches,
+        accept_downtime: false,
+        without_storage: false,
+        until: Some(until),
+    }
 }
 
 /// Servers and load balancers go one at a time, and the workers follow as they do in an upgrade.
@@ -152,20 +173,20 @@ fn refusal(seen: &Observation, action: Maintenance, node: &DesiredNode) -> Optio
     };
     // A control plane drains and uncordons on the node's behalf.
     let runs_on = match action {
-        Maintenance::Reboot | Maintenance::UpgradeAgent => name.clone(),
+        Maintenance::Reboot | Maintenance::Patch | Maintenance::UpgradeAgent => name.clone(),
         Maintenance::Drain | Maintenance::Uncordon => {
             health::api_control_plane(facts, desired).unwrap_or_else(|| name.clone())
         }
     };
     let is_kubernetes = desired.has_kubernetes() && reachable::belongs(facts, node);
-    if action != Maintenance::Reboot && !is_kubernetes {
+    if !action.may_reboot() && !is_kubernetes {
         return refused(
             Code::RefusedRole,
             format!("{name} is not a Kubernetes node, so it has no pods"),
             "leave it out".to_owned(),
         );
     }
-    if action == Maintenance::Reboot && known.boot_id.known().is_none() {
+    if action.may_reboot() && known.boot_id.known().is_none() {
         let what = format!("{name} cannot be rebooted: its agent is not connected");
         return refused(
             Code::RefusedUnreachable,
@@ -173,7 +194,12 @@ fn refusal(seen: &Observation, action: Maintenance, node: &DesiredNode) -> Optio
             "name the other nodes, or retry when it is back".to_owned(),
         );
     }
-    let too_old = facts.missing_capability(&runs_on, Capability::Update)?;
+    let needed = if action == Maintenance::Patch {
+        Capability::Repair
+    } else {
+        Capability::Update
+    };
+    let too_old = facts.missing_capability(&runs_on, needed)?;
     refused(
         Code::RefusedAgentTooOld,
         too_old.to_string(),

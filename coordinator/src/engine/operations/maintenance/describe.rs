@@ -87,12 +87,19 @@ fn stages(proposal: &Proposal, batch: &[MaintainedNode]) -> Vec<PlanStage> {
     let (action, desired) = (proposal.maintenance.action, &proposal.seen.desired);
     let kinds: &[StepKind] = match action {
         Maintenance::Reboot => &[StepKind::Drain, StepKind::Reboot, StepKind::Uncordon],
+        Maintenance::Patch => &[
+            StepKind::DownloadPatches,
+            StepKind::Drain,
+            StepKind::InstallPatches,
+            StepKind::Reboot,
+            StepKind::Uncordon,
+        ],
         Maintenance::Drain => &[StepKind::Drain],
         Maintenance::Uncordon => &[StepKind::Uncordon],
         Maintenance::UpgradeAgent => &[StepKind::UpgradeAgent],
     };
     let stage = |kind: &StepKind| {
-        let always = action != Maintenance::Reboot || *kind == StepKind::Reboot;
+        let always = !action.may_reboot() || ![StepKind::Drain, StepKind::Uncordon].contains(kind);
         let is_drained = |it: &MaintainedNode| {
             desired
                 .node(&it.name)
@@ -101,6 +108,9 @@ fn stages(proposal: &Proposal, batch: &[MaintainedNode]) -> Vec<PlanStage> {
         let nodes = batch.iter().filter(|it| always || is_drained(it));
         let row = kind.properties();
         let detail = |node: &MaintainedNode| match node.agent_package.as_str() {
+            "" if action == Maintenance::Patch && *kind != StepKind::DownloadPatches => {
+                format!("{}, if needed", row.description)
+            }
             "" => row.description.to_owned(),
             version => format!("{} to {version}", row.description),
         };

@@ -117,3 +117,60 @@ async fn the_plan_of_a_drain_names_the_pods_that_would_stop_it() {
     assert_contains(&plan(MaintenanceAction::Reboot).await, "default/bare on n4");
     assert_eq!(plan(MaintenanceAction::Uncordon).await, "");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_patch_drains_only_nodes_with_updates_and_reboots_only_where_needed() {
+    let (world, _, engine) = bootstrap(World::new(&FOUR), three_machines()).await;
+    edit_node(&world, "n2", |it| it.wear.updates = Some(false));
+    edit_node(&world, "n4", |it| it.wear.updates = Some(true));
+    let started = engine
+        .maintain_nodes(WHO, request(MaintenanceAction::Patch, &[]))
+        .await;
+    // This boot precedes the updates, so it is not their reboot.
+    edit_node(&world, "n4", |it| it.boots += 1);
+    done(&engine, &started.expect("admitted").operation).await;
+    assert_eq!(
+        recipients(&world, "patch-node"),
+        ["n1", "n2", "n2", "n3", "n4", "n4"]
+    );
+    assert_eq!(
+        (
+            count_orders(&world, "drain-node"),
+            recipients(&world, "reboot")
+        ),
+        (2, owned(&["n4"]))
+    );
+    assert!(FOUR.iter().all(|it| !is_cordoned(&world, it)));
+    let state = world.state();
+    assert_ne!(
+        state.nodes["n4"].wear.outdated_boot,
+        Some(state.nodes["n4"].boots)
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_node_goes_down_outside_the_window() {
+    let world = World::new(&FOUR);
+    let at = |minutes: u64| format!("{:02}:{:02}", minutes / 60 % 24, minutes % 60);
+    let opens = world.now_ms() / 60_000 + 15;
+    let file = format!(
+        "{}maintenance: {{window: {}-{}}}\n",
+        three_machines(),
+        at(opens),
+        at(opens + 2)
+    );
+    let (world, _, engine) = bootstrap(world, file).await;
+    FOUR.iter()
+        .for_each(|it| edit_node(&world, it, |it| it.wear.updates = Some(true)));
+    edit_node(&world, "n2", |it| it.hangs_at = Some("patch-node"));
+    sleep_ms(opens * 60_000 - world.now_ms() - 1_000).await;
+    assert_eq!(count_orders(&world, "patch-node"), 0);
+
+    sleep_secs(600).await;
+    assert_eq!(recipients(&world, "reboot"), ["n1"]);
+    assert_eq!(list_operations(&engine).await[0].state, "done");
+    assert_eq!(
+        Vec::from_iter(cluster_record(&engine).upkeep.unpatched),
+        ["n2", "n3", "n4"]
+    );
+}

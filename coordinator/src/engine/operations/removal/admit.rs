@@ -9,7 +9,9 @@ use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, OperationKind, desired};
 use crate::store::Entry;
 use quorate_planner::health::{Presence, presence};
-use quorate_planner::model::{ActiveOperation, DesiredState, Facts, Formation, NodeName, Removal};
+use quorate_planner::model::{
+    ActiveOperation, DesiredState, Facts, Formation, NodeName, Rejoin, Removal,
+};
 use quorate_proto::v1::*;
 
 /// A validated removal request.
@@ -29,7 +31,28 @@ pub async fn begin(
     if let Some(awaited) = successor::pending_replacement(admission, request)? {
         return awaited.begin(admission).await;
     }
-    let proposal = evaluate(admission, request)?;
+    start(admission, evaluate(admission, request)?).await
+}
+
+/// Removes the node's etcd member, and joins it again with empty data.
+pub async fn rebuild(admission: &Admission<'_>, node: &str) -> Result<ApplyResponse, Problem> {
+    start(admission, evaluate_rebuild(admission, node)?).await
+}
+
+pub fn rebuild_refusals(admission: &Admission<'_>, node: &str) -> Vec<Problem> {
+    evaluate_rebuild(admission, node).map_or_else(|problem| vec![problem], |it| it.refusals)
+}
+
+fn evaluate_rebuild(admission: &Admission<'_>, node: &str) -> Result<Proposal, Problem> {
+    let request = RemovalRequest {
+        node: node.to_owned(),
+        replace: true,
+        ..RemovalRequest::default()
+    };
+    evaluate_with(admission, &request, Some(Rejoin::Member))
+}
+
+async fn start(admission: &Admission<'_>, proposal: Proposal) -> Result<ApplyResponse, Problem> {
     ensure_none(proposal.refusals)?;
     let current = &proposal.entry.value;
     if let Some(operation) = admission.shared.running_operation(current)?
@@ -39,6 +62,7 @@ pub async fn begin(
     }
     let kind = match proposal.removal.replacement {
         None => OperationKind::NodeRemove,
+        Some(_) if proposal.removal.rebuilds_member() => OperationKind::Repair,
         Some(_) => OperationKind::NodeReplace,
     };
     let known = proposal.entry.revision;
@@ -46,16 +70,40 @@ pub async fn begin(
 }
 
 pub fn evaluate(admission: &Admission<'_>, request: &RemovalRequest) -> Result<Proposal, Problem> {
+    evaluate_with(
+        admission,
+        request,
+        successor::new_address(admission.shared, request)?.map(Rejoin::AtAddress),
+    )
+}
+
+fn evaluate_with(
+    admission: &Admission<'_>,
+    request: &RemovalRequest,
+    rejoin: Option<Rejoin>,
+) -> Result<Proposal, Problem> {
     let shared = admission.shared;
     let cluster = shared
         .cluster_of(&request.node)
         .ok_or_else(|| unknown_node(&request.node))?;
     let entry = shared.cluster_entry(&cluster)?;
     let (entry, removal) = match resumed(&entry.value, request) {
+        // A machine that has died meanwhile does not join again, and loses its certificate.
+        Some(removal) if removal.dead && removal.rejoin.is_some() => {
+            let identity = new_removal(shared, request, None).identity;
+            (
+                entry,
+                Removal {
+                    rejoin: None,
+                    identity,
+                    ..removal
+                },
+            )
+        }
         Some(removal) => (entry, removal),
         None => {
             let entry = admission.idle_except(&cluster, &request.node)?;
-            (entry, new_removal(shared, request))
+            (entry, new_removal(shared, request, rejoin))
         }
     };
     let mut updated = entry.value.with(ActiveOperation::Removal(removal.clone()));
@@ -63,7 +111,7 @@ pub fn evaluate(admission: &Admission<'_>, request: &RemovalRequest) -> Result<P
     updated.formation.reach(Formation::Formed);
     let node = updated.spec.node(&request.node).cloned();
     let node = node.ok_or_else(|| unknown_node(&request.node))?;
-    if entry.value.active.removal().is_none() {
+    if entry.value.active.removal().is_none() && removal.rejoin.is_none() {
         add_replacement(shared, &mut updated, &node, request)?;
     }
     let desired = desired::desired_state(&updated);
@@ -138,13 +186,17 @@ fn requested_replacement(request: &RemovalRequest) -> Option<NodeName> {
     request.replace.then(|| NodeName(name.to_owned()))
 }
 
-fn new_removal(shared: &Shared, request: &RemovalRequest) -> Removal {
-    let agent = shared.agents.get(&request.node);
+fn new_removal(shared: &Shared, request: &RemovalRequest, rejoin: Option<Rejoin>) -> Removal {
+    let agent = shared
+        .agents
+        .get(&request.node)
+        .filter(|_| rejoin.is_none());
     Removal {
         node: NodeName(request.node.clone()),
         identity: agent.map(|it| it.node_id).unwrap_or_default(),
         dead: request.dead,
         replacement: requested_replacement(request),
+        rejoin,
         without_storage: request.without_storage,
         drained: false,
         removed: false,

@@ -7,7 +7,7 @@ use crate::engine::operations::operation::Effect;
 use crate::engine::state::ClusterRecord;
 use crate::store::{Key, Transaction};
 use quorate_planner::membership::restart;
-use quorate_planner::model::{ActiveOperation, Decision, Removal};
+use quorate_planner::model::{ActiveOperation, Decision, Rejoin, Removal};
 use quorate_proto::v1::Problem;
 
 /// Completes the removal once every step is done, or skipped because of `--dead`. Each part is idempotent, because a crash leaves the
@@ -51,7 +51,15 @@ pub async fn advance(
             .insert(node.to_owned(), record.revision),
         false => record.removed_at_revision.remove(node),
     };
-    cx.log(view, node, "was removed from the cluster");
+    cx.log(
+        view,
+        node,
+        if removal.rejoin.is_some() {
+            "joins again"
+        } else {
+            "was removed from the cluster"
+        },
+    );
     if removal.replacement.is_some() {
         // The operation continues until the replacement has joined.
         cx.write(view, &record, "node-left").await?;
@@ -89,6 +97,14 @@ fn without_node(mut record: ClusterRecord, removal: &Removal) -> ClusterRecord {
             record.bootstrap_node = first.map(|it| it.config.name.clone());
         }
         record.endpoint.retired.remove(node);
+    }
+    if let Some(Rejoin::AtAddress(address)) = &removal.rejoin {
+        let nodes = record
+            .spec
+            .nodes
+            .iter_mut()
+            .filter(|it| &it.config.name == node);
+        nodes.for_each(|it| it.config.address.clone_from(address));
     }
     record.endpoint.missed_rotation.remove(node);
     record.end_adoption_of(node);

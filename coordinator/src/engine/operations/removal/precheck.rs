@@ -4,7 +4,7 @@ use super::command;
 use crate::engine::state::ClusterRecord;
 use crate::spec::SpecNode;
 use crate::spec::file::Mode;
-use quorate_planner::health::{Presence, presence};
+use quorate_planner::health::{self, Presence, presence};
 use quorate_planner::model::{DesiredState, Facts, NodeName, Removal};
 use quorate_planner::safety;
 use quorate_planner::safety::quorum;
@@ -22,7 +22,10 @@ pub struct Case<'a> {
 pub fn refusals(case: &Case<'_>) -> Vec<Problem> {
     let mut problems = Vec::new();
     problems.extend(reachability(case));
-    problems.extend(endpoint(case));
+    match case.removal.rebuilds_member() {
+        true => problems.extend(not_installed(case)),
+        false => problems.extend(endpoint(case)),
+    }
     problems.extend(balancer(case));
     problems.extend(quorum(case));
     problems.extend(last_control_plane(case));
@@ -44,6 +47,20 @@ fn halted_rollout(case: &Case<'_>) -> Option<Problem> {
                 "apply that file again or apply the earlier one; if this node blocks that, remove it first: quorate node remove {}",
                 name(case)
             ))
+    })
+}
+
+/// A node that joins again is first brought to the cluster file's installation, which its preflight checks refuse while it runs.
+fn not_installed(case: &Case<'_>) -> Option<Problem> {
+    let (name, node) = (name(case), case.desired.node(&case.removal.node)?);
+    (!health::installed(case.facts, node)).then(|| {
+        Problem::new(
+            Code::RefusedRepair,
+            format!("the etcd member of {name} cannot be rebuilt in place"),
+        )
+        .at(name)
+        .because("the node lacks a change of the cluster file, or has not reported")
+        .next(format!("quorate node replace {name}"))
     })
 }
 

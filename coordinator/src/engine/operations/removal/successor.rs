@@ -90,6 +90,35 @@ impl PendingReplacement {
     }
 }
 
+/// The address that the request gives a node whose machine has lost its old one.
+pub fn new_address(shared: &Shared, request: &RemovalRequest) -> Result<Option<String>, Problem> {
+    let is_same = request.replace
+        && !request.dead
+        && ["", &request.node].contains(&request.successor.as_str());
+    let Some(cluster) = shared
+        .cluster_of(&request.node)
+        .filter(|_| is_same && !request.address.is_empty())
+    else {
+        return Ok(None);
+    };
+    let record = shared.cluster_entry(&cluster)?.value;
+    let agent = shared.agents.get(&request.node).filter(|it| it.connected);
+    let has = |address: &String| {
+        agent
+            .as_ref()
+            .and_then(|it| it.host())
+            .is_some_and(|it| it.addresses.contains(address))
+    };
+    let has_moved = has(&request.address)
+        && record
+            .spec
+            .node(&request.node)
+            .is_some_and(|it| !has(&it.config.address));
+    has_moved
+        .then(|| address(shared, &record, request))
+        .transpose()
+}
+
 /// Adds the replacement to the desired state, with the old node's roles and its position in the cluster file.
 pub fn add_replacement(
     shared: &Shared,
@@ -101,7 +130,7 @@ pub fn add_replacement(
         if !request.address.is_empty() && request.address != old.config.address {
             return Err(Problem::new(
                 Code::InvalidAddress,
-                "a replacement with the same name must use the same address",
+                "a replacement with the same name must use the same address, unless its agent is connected and reports only the new one",
             )
             .at(request.address.clone())
             .next("give the new machine a different name, or omit --address"));

@@ -105,7 +105,7 @@ async fn an_expired_agent_can_only_renew_and_only_its_last_certificate() {
     last.renew().await.unwrap();
     last.material = old.clone();
     last.renew().await.unwrap();
-    assert_eq!(env.audit().await[0].action, "renew-expired");
+    assert_eq!(env.audit().await[0].what, "renew-expired");
     assert_eq!(expired(&env, &node, 450).renew().await, None, "superseded");
 
     let _session = last.session().await;

@@ -59,5 +59,5 @@ async fn a_failed_removal_says_that_the_node_is_still_cordoned() {
     world.state().refused.insert("stop-serving");
     let ended = end(&engine, &begin_removal(&engine, removal("n3")).await).await;
     let next = ended.problem.expect("failed").next;
-    assert_contains(&next, "kubectl uncordon n3");
+    assert_contains(&next, "quorate node uncordon n3");
 }

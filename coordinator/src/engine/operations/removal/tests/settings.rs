@@ -111,6 +111,7 @@ async fn a_disabled_kube_proxy_is_no_longer_pending_once_it_is_deleted() {
                 name: name.to_owned(),
                 severity: Severity::Ok as i32,
                 problem: Some(Problem::new(Code::Ok, seen)),
+                cure: String::new(),
             }];
         }
         let plan = plan_file(&engine, cluster_file(&THREE, NO_PROXY)).await;

@@ -1,0 +1,272 @@
+//! Records the configuration files that orders have written, so that a later change by anyone else can be reported and undone.
+//!
+//! A file counts as quorate's with the content that it has after an order has changed it. The digests from before the order are stored
+//! first, so an order that is killed and repeated records the same.
+
+use super::install::binaries;
+use crate::containerd::{self, access, config::is_generated};
+use crate::context::Context;
+use crate::etcd::standalone::{environment_file, unit};
+use crate::haproxy::Instance;
+use crate::host::{files, kernel, service, swap};
+use crate::keepalived;
+use crate::paths::Paths;
+use crate::state::written_files;
+use quorate_proto::v1::Problem;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+
+/// By path on the host.
+type Versions = BTreeMap<String, Version>;
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Version {
+    text: String,
+    mode: u32,
+}
+
+/// Secret, because the files may hold passwords.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+struct Record {
+    files: Versions,
+    /// The digests of the files before the order that is running, or that was killed.
+    before: Option<BTreeMap<String, String>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Drift {
+    Changed,
+    Deleted,
+}
+
+/// Call this before an order that may write files.
+pub fn begin(paths: &Paths) -> Result<(), Problem> {
+    update(paths, |record| {
+        let present = read_all(paths, record);
+        let digests = present.iter().map(|(path, it)| (path.clone(), digest(it)));
+        record.before.get_or_insert(digests.collect());
+    })
+}
+
+/// Records what the order has written and removed, whether or not it has succeeded.
+pub fn end(paths: &Paths) -> Result<(), Problem> {
+    update(paths, |record| {
+        let Some(before) = record.before.take() else {
+            return;
+        };
+        let (present, managed) = (
+            read_all(paths, record),
+            written_files::load(paths).unwrap_or_default(),
+        );
+        let fixed = fixed_paths(paths);
+        // A file that has left the cluster file is the administrator's again.
+        let is_ours = |path: &String| fixed.contains(path) || managed.contains_key(path);
+        let was_removed = |path: &String| before.contains_key(path) && !present.contains_key(path);
+        // The files of a registry are listed only while they exist, so a deleted one stays recorded.
+        record
+            .files
+            .retain(|path, _| !was_removed(path) && (is_ours(path) || access::manages(path)));
+        let written = present
+            .iter()
+            .filter(|(path, it)| is_ours(path) && before.get(*path) != Some(&digest(it)));
+        record
+            .files
+            .extend(written.map(|(path, it)| (path.clone(), it.clone())));
+    })
+}
+
+/// The state of each recorded file. It is empty while an order may be changing them.
+pub fn drift(paths: &Paths) -> Result<BTreeMap<String, Option<Drift>>, Problem> {
+    update(paths, |record| {
+        if record.before.is_some() {
+            return BTreeMap::new();
+        }
+        let present = read_all(paths, record);
+        // An earlier release kept no record, but containerd's file shows whether it is unchanged.
+        if let Some(it) = present
+            .get(containerd::CONFIG)
+            .filter(|it| is_generated(it.text.as_bytes()))
+        {
+            record
+                .files
+                .entry(containerd::CONFIG.to_owned())
+                .or_insert_with(|| it.clone());
+        }
+        let state = |(path, written): (&String, &Version)| {
+            let drift = match present.get(path) {
+                Some(it) => (it != written).then_some(Drift::Changed),
+                None if paths.at(path).exists() => Some(Drift::Changed),
+                None => Some(Drift::Deleted),
+            };
+            (path.clone(), drift)
+        };
+        record.files.iter().map(state).collect()
+    })
+}
+
+/// Restores the recorded files that are `wanted`, and returns their paths, also those that need no change any more.
+pub fn restore(context: &Context, wanted: impl Fn(&str) -> bool) -> Result<Vec<String>, Problem> {
+    let mut recorded = update(&context.paths, |record| record.files.clone())?;
+    recorded.retain(|path, _| wanted(path));
+    for (path, written) in &recorded {
+        if read(&context.paths, path).as_ref() != Some(written) {
+            keep_copy(context, path)?;
+            files::write_atomic(
+                &context.paths.at(path),
+                written.text.as_bytes(),
+                written.mode,
+            )?;
+            context.say(format!("restored {path}"));
+        }
+    }
+    Ok(recorded.into_keys().collect())
+}
+
+/// Keeps a copy of a file that a repair replaces or removes. Each different content gets its own copy.
+pub fn keep_copy(context: &Context, path: &str) -> Result<(), Problem> {
+    let Some(content) = files::read_optional(&context.paths.at(path))? else {
+        return Ok(());
+    };
+    let digest = files::sha256(content.as_slice()).unwrap_or_default();
+    let name = format!("{}.{digest:.8}", path.trim_start_matches('/'));
+    let copy = copies(&context.paths).join(name);
+    files::write_atomic(&copy, &content, 0o600)?;
+    context.say(format!("kept {path} as {}", context.paths.on_host(&copy)));
+    Ok(())
+}
+
+/// Removes the record and the copies from a node that leaves its cluster, because they may hold its passwords.
+pub fn forget(paths: &Paths) -> Result<(), Problem> {
+    files::remove_tree(&copies(paths))?;
+    files::remove(&record_file(paths))
+}
+
+/// The files that orders write, apart from the cluster file's `files`. HAProxy's configuration is left out: each report has its digest,
+/// so it is restored at once. So are kubeadm's files, whose edits are kept.
+fn fixed_paths(paths: &Paths) -> BTreeSet<String> {
+    let named = [
+        containerd::CONFIG,
+        kernel::MODULES_FILE,
+        kernel::SYSCTL_FILE,
+        swap::UNITS_DROPIN,
+        keepalived::CONFIG_FILE,
+        keepalived::HEALTH_SCRIPT_FILE,
+        unit::DROP_IN_FILE,
+    ];
+    let units =
+        [keepalived::UNIT, Instance::LocalProxy.unit()].map(|it| service::unit_file(paths, it));
+    let located = access::existing_files(paths)
+        .into_iter()
+        .chain(units)
+        .chain([environment_file(paths)]);
+    let named = named
+        .into_iter()
+        .chain(binaries::UNIT_FILES)
+        .map(str::to_owned);
+    named.chain(located.map(|it| paths.on_host(&it))).collect()
+}
+
+fn read_all(paths: &Paths, record: &Record) -> Versions {
+    let mut all = fixed_paths(paths);
+    all.extend(written_files::load(paths).unwrap_or_default().into_keys());
+    all.extend(record.files.keys().cloned());
+    all.into_iter()
+        .filter_map(|path| Some((path.clone(), read(paths, &path)?)))
+        .collect()
+}
+
+fn read(paths: &Paths, path: &str) -> Option<Version> {
+    let file = paths.at(path);
+    Some(Version {
+        text: files::read_text(&file).ok()?,
+        mode: file.metadata().ok()?.mode() & 0o7777,
+    })
+}
+
+fn digest(version: &Version) -> String {
+    format!(
+        "{:o} {}",
+        version.mode,
+        files::sha256(version.text.as_bytes()).unwrap_or_default()
+    )
+}
+
+/// A check runs beside other orders, so the record is locked. One that cannot be parsed starts over.
+fn update<T>(paths: &Paths, change: impl FnOnce(&mut Record) -> T) -> Result<T, Problem> {
+    let _lock = files::lock(&paths.runtime().join("owned-files.lock"))?;
+    let bytes = files::read_optional(&record_file(paths))?.unwrap_or_default();
+    let stored: Record = serde_json::from_slice(&bytes).unwrap_or_default();
+    let mut record = stored.clone();
+    let result = change(&mut record);
+    if record == Record::default() {
+        files::remove(&record_file(paths))?;
+    } else if record != stored {
+        files::write_json(&record_file(paths), &record)?;
+    }
+    Ok(result)
+}
+
+fn record_file(paths: &Paths) -> PathBuf {
+    paths.state().join("owned-files.json")
+}
+
+fn copies(paths: &Paths) -> PathBuf {
+    paths.state().join("set-aside")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::orders::testing::{context_at, write_at};
+
+    const FILE: &str = containerd::CONFIG;
+
+    fn order(paths: &Paths, work: impl FnOnce()) {
+        begin(paths).unwrap();
+        work();
+        end(paths).unwrap();
+    }
+
+    #[test]
+    fn a_change_by_anyone_else_is_found_and_undone_without_being_lost() {
+        let root = tempfile::tempdir().unwrap();
+        let paths = &Paths::under(root.path());
+        write_at(paths, kernel::SYSCTL_FILE, "not written by an order");
+        order(paths, || write_at(paths, FILE, "ours"));
+        assert_eq!(drift(paths).unwrap(), [(FILE.to_owned(), None)].into());
+
+        write_at(paths, FILE, "disabled_plugins = [\"cri\"]");
+        order(paths, || {});
+        assert_eq!(drift(paths).unwrap()[FILE], Some(Drift::Changed));
+
+        order(paths, || {
+            drop(restore(&context_at(paths), |_| true).unwrap())
+        });
+        assert_eq!(files::read_text(&paths.at(FILE)).unwrap(), "ours");
+        let folder = copies(paths).join("etc/containerd");
+        let kept = folder.join(&files::entries(&folder).unwrap()[0]);
+        assert!(files::read_text(&kept).unwrap().contains("cri"));
+
+        files::remove(&paths.at(FILE)).unwrap();
+        assert_eq!(drift(paths).unwrap()[FILE], Some(Drift::Deleted));
+    }
+
+    #[test]
+    fn what_a_killed_order_wrote_or_removed_is_no_drift() {
+        let root = tempfile::tempdir().unwrap();
+        let paths = &Paths::under(root.path());
+        order(paths, || {
+            [FILE, swap::UNITS_DROPIN]
+                .iter()
+                .for_each(|it| write_at(paths, it, "first"))
+        });
+        begin(paths).unwrap();
+        write_at(paths, FILE, "second");
+        files::remove(&paths.at(swap::UNITS_DROPIN)).unwrap();
+        assert!(drift(paths).unwrap().is_empty());
+        order(paths, || {});
+        assert_eq!(drift(paths).unwrap(), [(FILE.to_owned(), None)].into());
+    }
+}

@@ -1,0 +1,73 @@
+//! Runs the cures of this node's findings. Each looks at the node again, and so is safe to repeat.
+
+mod defragment;
+pub mod discard_member;
+
+use super::certificates::kubelet;
+use super::install::{prepare_host, runtime};
+use super::{owned_files, update};
+use crate::context::{Context, Done, Outcome, malformed};
+use crate::etcd::alarms;
+use crate::etcd::standalone::unit;
+use crate::host::service;
+use crate::kubeadm::pending_restarts;
+use quorate_proto::v1::{CheckName, Cure, Problem, Repair};
+
+/// In the order of their dependencies.
+const SERVICES: [&str; 4] = ["containerd", "kubelet", "etcd", "haproxy"];
+
+pub async fn run(context: &Context, order: &Repair) -> Done {
+    let is_named = |check: CheckName, subject: &str| {
+        let name = check.of(subject);
+        order.checks.iter().any(|it| it == name.as_ref())
+    };
+    match order.cure.parse() {
+        Ok(Cure::DisarmAlarms) => alarms::disarm_stale(context).await,
+        Ok(Cure::Defragment) => defragment::run(context).await,
+        Ok(Cure::RenewKubeletCertificates) => kubelet::renew(context).await,
+        Ok(Cure::RestoreFiles) => {
+            restore_files(context, |path| is_named(CheckName::OwnedFile, path)).await
+        }
+        Ok(Cure::PrepareHost) => {
+            prepare_host::prepare(context, &context.cluster()?.ignore_preflight_errors).await
+        }
+        Ok(Cure::StartServices) => {
+            start_services(context, |name| is_named(CheckName::Service, name)).await
+        }
+        Ok(Cure::RestartKubelet) => pending_restarts::restart_kubelet(context).await,
+        Ok(Cure::RestoreStaticPods) => Box::pin(update::restore_static_pods(context)).await,
+        Ok(Cure::GuardEtcd) => Box::pin(update::guard_etcd(context)).await,
+        // These are operations of their own.
+        Ok(Cure::RenewCertificates | Cure::RebuildMember | Cure::RepairEndpoint) | Err(_) => Err(
+            malformed(format!("this agent has no cure {:?}", order.cure)),
+        ),
+    }?;
+    Ok(Outcome::done())
+}
+
+/// Only containerd is restarted, which its containers survive. The other programs read their files when they next start.
+async fn restore_files(context: &Context, wanted: impl Fn(&str) -> bool) -> Result<(), Problem> {
+    let restored = owned_files::restore(context, wanted)?;
+    service::daemon_reload().await?;
+    if restored.iter().any(|it| it.contains("/containerd")) {
+        context.say("restarting containerd");
+        runtime::restart().await?;
+    }
+    Ok(())
+}
+
+async fn start_services(context: &Context, wanted: impl Fn(&str) -> bool) -> Result<(), Problem> {
+    for name in SERVICES.into_iter().filter(|it| wanted(it)) {
+        context.say(format!("starting {name}"));
+        let service = format!("{name}.service");
+        // etcd reports that it has started only once it has a quorum.
+        if service == unit::NAME {
+            unit::start(&context.paths).await?;
+            continue;
+        }
+        service::enable(&service).await?;
+        service::reset_failed(&service).await?;
+        service::start(&service).await?;
+    }
+    Ok(())
+}

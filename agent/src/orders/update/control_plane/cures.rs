@@ -1,0 +1,59 @@
+//! The cures that restart static pods. They do so as an update does, and are undone in the same way if the pods do not serve.
+
+use super::{Manifests, converge, open_rollback, undo, with_guards};
+use crate::context::Context;
+use crate::host::{files, service};
+use crate::kubeadm::config::Config;
+use crate::kubeadm::crash_loop::ETCD;
+use crate::kubeadm::{duplicate_pods, kubelet, ownership};
+use crate::orders::owned_files;
+use crate::orders::update::attempt;
+use quorate_proto::v1::Problem;
+
+pub async fn guard_etcd(context: &Context) -> Result<(), Problem> {
+    ownership::require(context)?;
+    let config = Config::build(context.cluster()?, context.node()?)?;
+    restart_with(context, |wanted| {
+        if let Some(text) = wanted.get_mut(ETCD) {
+            *text = with_guards(&config, text.clone())?;
+        }
+        Ok(())
+    })
+    .await
+}
+
+/// Leaves only the original manifests, including one that an earlier release has left aside, and waits until their pods serve.
+pub async fn restore_static_pods(context: &Context) -> Result<(), Problem> {
+    ownership::require(context)?;
+    let copies = duplicate_pods::find(&context.paths);
+    if !copies.is_empty() {
+        // A running kubelet would stop the pod when the copy disappears, even if it runs the original.
+        kubelet::stop().await?;
+    }
+    let removed = copies.iter().try_for_each(|copy| {
+        owned_files::keep_copy(context, &context.paths.on_host(copy))?;
+        files::remove(copy)
+    });
+    service::start(kubelet::UNIT).await?;
+    removed?;
+    restart_with(context, |_| Ok(())).await
+}
+
+async fn restart_with(
+    context: &Context,
+    change: impl Fn(&mut Manifests) -> Result<(), Problem>,
+) -> Result<(), Problem> {
+    attempt::run(
+        context,
+        open_rollback(context)?,
+        async |context, rollback| {
+            // An earlier update may have been left half done.
+            rollback.restore_files()?;
+            let mut wanted = rollback.record.manifests.clone();
+            change(&mut wanted)?;
+            Box::pin(converge(context, &wanted, rollback)).await
+        },
+        async |rollback| undo(context, rollback).await,
+    )
+    .await
+}

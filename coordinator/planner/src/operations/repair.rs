@@ -1,0 +1,144 @@
+//! Runs the cures of a repair, one after the other. A cure that interrupts a server treats it as an update does.
+
+use super::{Operation, Planned};
+use crate::health::{self, reachable};
+use crate::model::{
+    Advance, Decision, DesiredNode, Inputs, NodeCure, NodeName, Outcome, Repair, RepairPart, Step,
+    StepKind, WaitReason,
+};
+use crate::progress::Progress;
+use crate::rollout::{self, Backend, Batch, NodeState, Rollout};
+use crate::safety::{self, outage::Outage};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Restarting a kubelet disturbs no pod, and after a long outage every worker needs it.
+const KUBELETS_AT_ONCE: usize = 10;
+
+impl Operation for Repair {
+    fn next(&self, cx: Inputs<'_>) -> Decision {
+        match self.parts.first() {
+            Some(part) => rollout::next(part, cx),
+            None => Decision::default().advance_if_idle(Advance::Complete),
+        }
+    }
+
+    fn is_exclusive(&self) -> bool {
+        false
+    }
+
+    fn report(
+        &self,
+        _: Inputs<'_>,
+        planned: Planned<'_>,
+        progress: &mut BTreeMap<NodeName, Progress>,
+    ) {
+        planned.report_as_update(progress);
+    }
+
+    fn outcome(&self, cx: Inputs<'_>, planned: Planned<'_>) -> Option<Outcome> {
+        Some(planned.certificate_outcome(cx))
+    }
+}
+
+impl Rollout for RepairPart {
+    fn batches<'a>(&self, cx: Inputs<'a>) -> Vec<Batch<'a>> {
+        let nodes = self.nodes.keys().filter_map(|it| cx.desired.node(it));
+        let (single, workers): (Vec<_>, Vec<_>) =
+            nodes.partition(|it| it.is_server() || it.balancer);
+        [rollout::one_at_a_time(single), vec![workers]].concat()
+    }
+
+    fn max_unavailable(&self, cx: Inputs<'_>) -> usize {
+        match self.cure == NodeCure::RenewKubeletCertificates {
+            true => KUBELETS_AT_ONCE,
+            false => cx.desired.update.max_unavailable,
+        }
+    }
+
+    fn state(&self, cx: Inputs<'_>, node: &DesiredNode) -> NodeState {
+        let name = node.name.clone();
+        if self.cured.contains(&name) {
+            NodeState::Done
+        } else if cx.facts.is_running(StepKind::Repair, &name) {
+            NodeState::Blocked(WaitReason::StepRunning(name))
+        } else if let Some(wait) = cx
+            .facts
+            .failed(&name)
+            .and_then(|it| cx.facts.backoff(it.kind, &name, cx.now))
+        {
+            NodeState::Skipped(wait)
+        } else if !cx.facts.node(&name).connected {
+            NodeState::Skipped(WaitReason::Offline(name))
+        } else {
+            NodeState::Pending
+        }
+    }
+
+    fn outage(&self, _: Inputs<'_>, _: &DesiredNode) -> Option<Outage> {
+        self.has_clients().then_some(Outage::Update)
+    }
+
+    fn is_broken(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
+        self.cure == NodeCure::RestoreStaticPods
+            && health::serves(cx.facts, cx.desired, node) == Some(false)
+    }
+
+    fn leaves_balancers(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
+        self.has_clients() && node.control_plane && cx.desired.control_planes().count() > 1
+    }
+
+    /// No pod of a workload stops.
+    fn checks_storage(&self, _: Inputs<'_>, _: &DesiredNode) -> bool {
+        false
+    }
+
+    fn etcd_restarts(&self, _: Inputs<'_>, node: &DesiredNode) -> BTreeSet<NodeName> {
+        BTreeSet::from_iter(self.cure.interrupts_etcd().then(|| node.name.clone()))
+    }
+
+    fn act(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<Decision> {
+        let needs_signer = self.cure == NodeCure::RenewKubeletCertificates;
+        let signer = signer(cx, node).filter(|_| needs_signer);
+        if needs_signer && signer.is_none() {
+            return Some(Decision::wait([WaitReason::NoCaSource]));
+        }
+        let node = node.name.clone();
+        Some(rollout::attempt(cx, vec![Step::Repair { node, signer }]))
+    }
+
+    fn health_blockers(&self, cx: Inputs<'_>, batch: &[&DesiredNode]) -> Vec<WaitReason> {
+        let blocker = |node: &&DesiredNode| {
+            if node.holds_etcd()
+                && !cx
+                    .facts
+                    .member(&node.peer_url)
+                    .is_some_and(safety::can_vote)
+            {
+                return Some(WaitReason::MemberNotServing {
+                    name: node.name.0.clone(),
+                });
+            }
+            let is_down = self.has_clients()
+                && cx.desired.runs_static_pods(node)
+                && health::serves(cx.facts, cx.desired, node) != Some(true);
+            is_down.then(|| WaitReason::ApiNotReady(node.name.clone()))
+        };
+        batch
+            .iter()
+            .filter(|_| self.cure.interrupts_server())
+            .filter_map(blocker)
+            .collect()
+    }
+
+    fn put_back(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<Decision> {
+        rollout::wait_for_balancers(cx, node, Backend::Listed)
+            .filter(|_| self.leaves_balancers(cx, node))
+    }
+}
+
+/// A control plane that can sign the node's certificate. It needs only its CA, and may not serve until the kubelets run again.
+pub fn signer(cx: Inputs<'_>, node: &DesiredNode) -> Option<NodeName> {
+    let all = reachable::control_planes(cx.facts, cx.desired);
+    let own = all.iter().find(|it| it.name == node.name);
+    own.or(all.first()).map(|it| it.name.clone())
+}

@@ -1,0 +1,18 @@
+//! Arguments of `repair`.
+
+use super::{ClusterArgs, DryRunArgs};
+use clap::Args;
+
+#[derive(Debug, Args)]
+pub struct RepairArgs {
+    /// Checks to cure, as `quorate check` names them [default: all that fail]
+    #[arg(value_name = "CHECK")]
+    pub checks: Vec<String>,
+    /// Repair only this node; repeat for several
+    #[arg(long, value_name = "NAME")]
+    pub node: Vec<String>,
+    #[command(flatten)]
+    pub cluster: ClusterArgs,
+    #[command(flatten)]
+    pub plan: DryRunArgs,
+}

@@ -1,0 +1,66 @@
+//! `quorate repair`, and the repairs that the coordinator starts by itself.
+
+pub mod admit;
+pub mod describe;
+mod select;
+#[cfg(test)]
+mod tests;
+
+use super::operation::{Effect, OnFailure, Operation, finish_if_complete};
+use super::refusals::busy;
+use crate::engine::execute::LoopState;
+use crate::engine::observe::View;
+use crate::engine::state::{ClusterRecord, OrderRecord, cures};
+use quorate_planner::model::{ActiveOperation, Decision, NodeName, Repair};
+use quorate_proto::v1::Problem;
+use quorate_proto::v1::order::Action;
+
+#[tonic::async_trait]
+impl Operation for Repair {
+    fn conflict(&self, record: &ClusterRecord) -> Option<Problem> {
+        Some(
+            busy(record, "nodes are being repaired")
+                .next(format!("quorate status {}, then retry", record.name)),
+        )
+    }
+
+    fn on_failure(&self, _view: &View) -> OnFailure {
+        OnFailure::Discard
+    }
+
+    fn retry_advice(&self) -> Option<&'static str> {
+        Some("fix the cause, then run quorate repair")
+    }
+
+    async fn advance(
+        &self,
+        cx: &mut LoopState,
+        view: &View,
+        decision: &Decision,
+    ) -> Result<Effect, Problem> {
+        if self.parts.len() <= 1 {
+            return finish_if_complete(cx, view, decision).await;
+        }
+        if !decision.is_complete() || !view.may_start_steps() {
+            return Ok(Effect::Unchanged);
+        }
+        let rest = Repair {
+            parts: self.parts[1..].to_vec(),
+        };
+        cx.write(
+            view,
+            &view.record.with(ActiveOperation::Repair(rest)),
+            "cure-done",
+        )
+        .await?;
+        Ok(Effect::Changed)
+    }
+
+    fn after_step(&self, order: &OrderRecord) -> Option<ActiveOperation> {
+        let mut updated = self.clone();
+        let part = updated.parts.first_mut()?;
+        let is_ours = matches!(&order.order.action, Some(Action::Repair(it)) if it.cure.parse() == Ok(cures::wire(part.cure)));
+        is_ours.then(|| part.cured.insert(NodeName(order.subject.clone())))?;
+        Some(ActiveOperation::Repair(updated))
+    }
+}

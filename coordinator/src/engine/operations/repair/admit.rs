@@ -1,0 +1,115 @@
+//! Starts the first operation of a repair. Three cures are operations that also exist by themselves.
+
+pub use super::select::{Cures, is_full, suits};
+
+use super::select;
+use crate::engine::observe::Observation;
+use crate::engine::operations::admission::Admission;
+use crate::engine::operations::{endpoint_rotation, removal, renewal};
+use crate::engine::state::{COORDINATOR, ClusterRecord, OperationKind, cures};
+use crate::instruments::INSTRUMENTS;
+use crate::store::{Revision, Transaction};
+use quorate_planner::model::{ActiveOperation, DesiredState, Facts};
+use quorate_proto::v1::{
+    ApplyResponse, CheckLine, Cure, Problem, RenewClusterCertificatesRequest, RepairRequest,
+    RepairResponse,
+};
+
+/// `lines` are the cluster's checks.
+pub async fn begin(
+    admission: &Admission<'_>,
+    request: &RepairRequest,
+    lines: &[CheckLine],
+) -> Result<RepairResponse, Problem> {
+    let entry = admission.idle(&request.cluster)?;
+    let seen = Observation::of(admission.shared, &entry.value)?;
+    let (mut first, _) = select::select(lines, request, &seen.desired)?;
+    let Some((cure, node)) = first.keys().next().cloned() else {
+        return Ok(RepairResponse::default());
+    };
+    let is_on_node = |cure| cures::on_node(cure, false).is_some();
+    let belongs = |(other, on): &&(Cure, String)| match is_on_node(cure) {
+        true => is_on_node(*other),
+        false => *other == cure && (cure != Cure::RebuildMember || *on == node),
+    };
+    let later = first.keys().find(|it| !belongs(it)).cloned();
+    let remaining = later.map(|it| first.split_off(&it)).unwrap_or_default();
+
+    let started = if is_on_node(cure) {
+        start(
+            admission,
+            entry.value,
+            entry.revision,
+            &first,
+            (&seen.facts, &seen.desired),
+        )
+        .await?
+    } else {
+        let started = start_operation(admission, &request.cluster, cure, &first).await?;
+        count(admission, &first);
+        started
+    };
+    Ok(RepairResponse {
+        operation: started.operation,
+        remaining: select::planned(remaining),
+    })
+}
+
+/// Starts cures that each take one order, and audits them in the same transaction.
+pub async fn start(
+    admission: &Admission<'_>,
+    record: ClusterRecord,
+    expected: Revision,
+    cures: &Cures,
+    (facts, desired): (&Facts, &DesiredState),
+) -> Result<ApplyResponse, Problem> {
+    let audit = cures.keys().fold(Transaction::new(), |all, (cure, node)| {
+        all.audit(
+            admission.caller,
+            "cure",
+            format!("{}: {cure} on {node}", record.name),
+        )
+    });
+    let record = record.with(ActiveOperation::Repair(select::repair(
+        cures, facts, desired,
+    )));
+    let started = admission
+        .begin(OperationKind::Repair, record, Some(expected), audit)
+        .await?;
+    count(admission, cures);
+    Ok(started)
+}
+
+async fn start_operation(
+    admission: &Admission<'_>,
+    cluster: &str,
+    cure: Cure,
+    cures: &Cures,
+) -> Result<ApplyResponse, Problem> {
+    let nodes = Vec::from_iter(
+        cures
+            .keys()
+            .map(|it| it.1.clone())
+            .filter(|it| !it.is_empty()),
+    );
+    match nodes.first() {
+        Some(node) if cure == Cure::RebuildMember => removal::admit::rebuild(admission, node).await,
+        _ if cure == Cure::RenewCertificates => {
+            renewal::admit::begin(
+                admission,
+                &RenewClusterCertificatesRequest {
+                    cluster: cluster.to_owned(),
+                    nodes,
+                },
+            )
+            .await
+        }
+        _ => endpoint_rotation::admit::repair(admission, cluster).await,
+    }
+}
+
+fn count(admission: &Admission<'_>, cures: &Cures) {
+    for (cure, _) in cures.keys() {
+        INSTRUMENTS.cure_started(cure.into(), admission.caller == COORDINATOR);
+    }
+}
