@@ -6,6 +6,7 @@ mod bring_up;
 mod console;
 mod fresh_machines;
 mod ordinary_machines;
+mod own_encryption;
 mod purge;
 mod released;
 mod upgrade_packages;

@@ -7,6 +7,7 @@ pub mod failover;
 pub mod fleets;
 pub mod nodes;
 pub mod recovery;
+pub mod repair;
 pub mod rotation;
 pub mod secrets;
 pub mod steps;

@@ -8,5 +8,6 @@ mod formed;
 mod lifecycle;
 mod quick_start;
 mod removal;
+mod repair;
 mod rotation;
 mod upgrade;

@@ -1,16 +1,19 @@
 //! Adopts clusters that have been neglected, and one that quorate had formed with most of its features.
 
 use crate::support::adoption::{
-    FLAG, IGNORED, MANIFEST, adopt, plain_cluster, pods_settled, untouched,
+    FLAG, IGNORED, KUBELET_CONFIG, MANIFEST, adopt, plain_cluster, pods_settled, untouched,
 };
 use crate::support::certificates::change_certificates;
 use crate::support::expect::{all_ready, ensure_says, ensure_voters, says_nothing_to_do};
-use crate::support::fleets::{CLUSTER, FORM, SOON, edit, hosts, kubernetes_fleet};
+use crate::support::fleets::{CLUSTER, FORM, SOON, edit, hosts, kubernetes_fleet, sh};
 use crate::support::recovery::{
     has_config_map, kubectl_retried, recover, recovery_plan, snapshot_on,
 };
+use crate::support::repair::named_and_repaired;
 use anyhow::{Context, Result, ensure};
-use quorate_pki::{Ca, inspect_pem};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use quorate_pki::{Ca, Leaf, Usage, inspect_pem};
 use quorate_tests::kit;
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::{Fleet, etcd, kubernetes, virtual_ip};
@@ -33,6 +36,7 @@ fn a_neglected_cluster_is_adopted_and_mended() -> Result<()> {
         fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
     })
     .context("a late agent")?;
+    left_by_hand(&fleet).context("a repair")?;
     conflicting_edit(&fleet, &n1).context("a conflict")?;
     restore(&fleet, &n1).context("a restore")?;
     untouched(&fleet, &["n1", "w1"], || {
@@ -127,7 +131,10 @@ fn ghost_and_missing_agent(fleet: &Fleet, n1: &Host) -> Result<()> {
         "0 3 1 * * root kubeadm certs renew all\n",
         0o644,
     )?;
+    n1.ok(["cp", MANIFEST, &format!("{MANIFEST}.bak")])?;
     let shown = [
+        "kube-apiserver.yaml.bak; after the adoption: quorate repair StaticPods",
+        "no file sets net.ipv4.ip_forward",
         "quorate member remove",
         "no agent is connected on w1",
         "a cron job in /etc/cron.d/renew",
@@ -154,6 +161,56 @@ fn ghost_and_missing_agent(fleet: &Fleet, n1: &Host) -> Result<()> {
     eventually(SOON, "the file to apply", || {
         says_nothing_to_do(&fleet.try_apply(&fleet.applied()?, FORM)?).map(Some)
     })
+}
+
+/// Besides what the adoption has warned of, the worker's kubelet has two expired certificates that it never renews.
+fn left_by_hand(fleet: &Fleet) -> Result<()> {
+    const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
+    let (n1, w1, now) = (fleet.node("n1")?, fleet.node("w1")?, SystemTime::now());
+    let own = Ca::create("w1-ca@1700000000", YEAR, now - YEAR)?;
+    let serving = own.issue(&Leaf::new("w1", Usage::Client, YEAR / 2), now - YEAR)?;
+    let ca = Ca::load(
+        &n1.read_text(&format!("{PKI}/ca.crt"))?,
+        &n1.read_text(&format!("{PKI}/ca.key"))?,
+    )?
+    .of_cluster();
+    let client = ca.issue(
+        &Leaf::new("system:node:w1", Usage::Client, Duration::from_secs(1)),
+        now,
+    )?;
+    sh(
+        w1,
+        &format!(
+            "systemctl stop kubelet; rm /var/lib/kubelet/pki/*; sed -i /^serverTLSBootstrap/d {KUBELET_CONFIG}"
+        ),
+    )?;
+    w1.write(
+        "/var/lib/kubelet/pki/kubelet.crt",
+        serving.issued.cert_pem,
+        0o644,
+    )?;
+    w1.write(
+        "/var/lib/kubelet/pki/kubelet.key",
+        serving.key_pem.as_bytes(),
+        0o600,
+    )?;
+    let [certificate, key] =
+        [&client.issued.cert_pem, &*client.key_pem].map(|it| STANDARD.encode(it));
+    let embed = format!(
+        "s|client-certificate: .*|client-certificate-data: {certificate}|; s|client-key: .*|client-key-data: {key}|"
+    );
+    w1.ok(["sed", "-i", &embed, "/etc/kubernetes/kubelet.conf"])?;
+    w1.ok(["systemctl", "start", "kubelet"])?;
+
+    let faults = [
+        "kubelet.crt has expired",
+        "kubelet.conf has expired",
+        "kube-apiserver.yaml.bak",
+        "would not work after a reboot",
+    ];
+    named_and_repaired(fleet, &faults)?;
+    all_ready(fleet, &["n1", "w1"])?;
+    sh(w1, "grep -q ip_forward /etc/sysctl.d/*; openssl x509 -checkend 86400 -in /var/lib/kubelet/pki/kubelet.crt").map(drop)
 }
 
 /// The cluster file sets the flag that was edited by hand to another value.

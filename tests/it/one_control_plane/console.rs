@@ -115,6 +115,11 @@ fn every_action_runs_from_the_browser() -> Result<()> {
     confirm("done")?;
     all_ready(fleet, &["n1", "w1"])?;
 
+    w1.ok(["systemctl", "disable", "kubelet"])?;
+    plan(cluster, "Repair", &[], "quorate repair")?;
+    confirm("done")?;
+    w1.ok(["systemctl", "is-enabled", "kubelet"])?;
+
     plan(cluster, "Take one", &[], "quorate snapshot create")?;
     confirm("")?;
     browser.shows("#snapshots", "on n1", SOON)?;

@@ -1,0 +1,186 @@
+//! etcd fills up, and its members' data is damaged.
+
+use crate::support::expect::{ask_api_server, ensure_voters};
+use crate::support::fleets::{CLUSTER, FORM, MEMBERS, edit, hosts, sh, three_machines};
+use crate::support::nodes::make_etcd_leader;
+use crate::support::repair::{named, named_and_repaired};
+use crate::support::steps::steps;
+use crate::support::traffic::without_failed_requests;
+use anyhow::{Result, ensure};
+use quorate_tests::lab::{Host, eventually};
+use quorate_tests::product::{Fleet, etcd, kubernetes};
+use serde_json::Value;
+use std::time::{Duration, Instant};
+
+const QUOTA_MIB: usize = 64;
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn etcd_is_kept_well() -> Result<()> {
+    let fleet = three_machines()?;
+    steps!(&fleet => small_quota_and_another_metrics_port, fragmented, full_of_history, restored, corrupt, full_of_data)
+}
+
+fn quota(mebibytes: usize) -> String {
+    format!(
+        "{{name: quota-backend-bytes, value: '{}'}}",
+        mebibytes << 20
+    )
+}
+
+fn small_quota_and_another_metrics_port(fleet: &Fleet) -> Result<()> {
+    let metrics = "{name: listen-metrics-urls, value: 'http://0.0.0.0:2382'}";
+    let flags = format!(
+        "    etcd: {{local: {{extraArgs: [{}, {metrics}]}}}}\n    apiServer:\n",
+        quota(QUOTA_MIB)
+    );
+    fleet.apply(&edit(&fleet.applied()?, "    apiServer:\n", &flags)?, FORM)?;
+    fleet.wait_health(CLUSTER, "healthy", FORM).map(drop)
+}
+
+/// Writes a megabyte so many times, and returns whether etcd took them all. The shell expands `key`.
+fn write(fleet: &Fleet, key: &str, megabytes: usize) -> Result<bool> {
+    let pki = "/etc/kubernetes/pki/etcd";
+    let put = format!(
+        "etcdctl --command-timeout 20s --cacert {pki}/ca.crt --cert {pki}/server.crt --key {pki}/server.key put {key}"
+    );
+    let script = format!(
+        "for i in $(seq {megabytes}); do head -c 1000000 /dev/zero | {put} || exit 1; done"
+    );
+    Ok(fleet
+        .node("n1")?
+        .run_within(FORM, ["sh", "-c", &script])?
+        .success())
+}
+
+/// Compacts now, which the API servers do every five minutes.
+fn compact(host: &Host) -> Result<()> {
+    let put: Value = serde_json::from_str(&etcd::etcdctl(
+        host,
+        None,
+        &["put", "/history", "", "-w", "json"],
+    )?)?;
+    etcd::etcdctl(
+        host,
+        None,
+        &["compact", &put["header"]["revision"].to_string()],
+    )
+    .map(drop)
+}
+
+fn ensure_all_take_writes(fleet: &Fleet) -> Result<()> {
+    hosts(fleet, &MEMBERS)?
+        .iter()
+        .try_for_each(|it| etcd::put(it, None, "/history", ""))
+}
+
+fn fragmented(fleet: &Fleet) -> Result<()> {
+    ensure!(write(fleet, "/history", QUOTA_MIB / 2)?, "etcd is full");
+    without_failed_requests(fleet, || {
+        compact(fleet.node("n1")?)?;
+        eventually(FORM, "every member to be defragmented", || {
+            let audit = fleet.quorate(&["audit"])?;
+            ensure!(
+                MEMBERS
+                    .iter()
+                    .all(|it| audit.contains(&format!("defragment on {it}"))),
+                "{audit}"
+            );
+            Ok(Some(()))
+        })?;
+        fleet.wait_operation(&fleet.newest_operation()?, FORM)
+    })
+}
+
+fn full_of_history(fleet: &Fleet) -> Result<()> {
+    ensure!(
+        !write(fleet, "/history", 2 * QUOTA_MIB)?,
+        "etcd is not full"
+    );
+    let start = Instant::now();
+    eventually(
+        Duration::from_secs(120),
+        "every member to take writes",
+        || ensure_all_take_writes(fleet).map(Some),
+    )?;
+    println!("etcd took writes again after {:.0?}", start.elapsed());
+    fleet.wait_operation(&fleet.newest_operation()?, FORM)?;
+    fleet.wait_health(CLUSTER, "healthy", FORM).map(drop)
+}
+
+/// n3 gets back the data that it had before the latest writes, as from a snapshot of its machine.
+fn restored(fleet: &Fleet) -> Result<()> {
+    let (n1, n3) = (fleet.node("n1")?, fleet.node("n3")?);
+    make_etcd_leader(fleet, "n1")?;
+    sh(
+        n3,
+        "pkill -STOP -x etcd; cp -a /var/lib/etcd/member /var/tmp/member; pkill -CONT -x etcd",
+    )?;
+    (0..20).try_for_each(|it| etcd::put(n3, None, "/later", &it.to_string()))?;
+    sh(
+        n3,
+        "pkill -STOP -x etcd; rm -r /var/lib/etcd/member/*; cp -a /var/tmp/member/. /var/lib/etcd/member; pkill -KILL -x etcd",
+    )?;
+    let uid = || {
+        kubernetes::kubectl(
+            n1,
+            &["get", "node", "n3", "--output=jsonpath={.metadata.uid}"],
+        )
+    };
+    let before = uid()?;
+    let fault = "its data is damaged or out of date";
+    // The fault itself fails requests, until the load balancers notice it.
+    named(fleet, &[fault, "1 of 3 servers are down: n3"])?;
+    without_failed_requests(fleet, || named_and_repaired(fleet, &[fault]))?;
+    ensure_voters(n1, &MEMBERS)?;
+    ensure!(etcd::get(n3, None, "/later")?.trim() == "19" && uid()? == before);
+    Ok(())
+}
+
+/// A byte of a value changes on the disk of a running member.
+fn corrupt(fleet: &Fleet) -> Result<()> {
+    const VALUE: &str = "a-value-that-rots";
+    let (n1, n2) = (fleet.node("n1")?, fleet.node("n2")?);
+    make_etcd_leader(fleet, "n1")?;
+    etcd::put(n1, None, "/rots", VALUE)?;
+    eventually(FORM, "n2 to read another value", || {
+        let db = "/var/lib/etcd/member/snap/db";
+        sh(
+            n2,
+            &format!(
+                "for at in $(grep -abo {VALUE} {db} | cut -d: -f1); do printf X | dd of={db} bs=1 seek=$at conv=notrunc; done"
+            ),
+        )?;
+        Ok(etcd::get(n2, None, "/rots")?.starts_with('X').then_some(()))
+    })?;
+    compact(n1)?;
+    named_and_repaired(fleet, &["etcd has raised CORRUPT"])?;
+    ensure_voters(n1, &MEMBERS)?;
+    ensure!(etcd::get(n2, None, "/rots")?.trim() == VALUE);
+    ensure_all_take_writes(fleet)
+}
+
+/// No compaction helps, so the operator follows the advice and raises the quota.
+fn full_of_data(fleet: &Fleet) -> Result<()> {
+    eventually(FORM, "a defragmentation to free too little", || {
+        ensure!(
+            !write(fleet, "/data/$(date +%s%N)", 2 * QUOTA_MIB)?,
+            "etcd is not full"
+        );
+        let newest = &fleet.json(&["operation", "list"])?["operations"][0];
+        ensure!(newest["state"] == "failed", "{newest}");
+        Ok(Some(()))
+    })?;
+    named(
+        fleet,
+        &["etcd has raised NOSPACE", "a larger quota-backend-bytes"],
+    )?;
+    fleet.apply(
+        &edit(&fleet.applied()?, &quota(QUOTA_MIB), &quota(4 * QUOTA_MIB))?,
+        FORM,
+    )?;
+    ensure_all_take_writes(fleet)?;
+    hosts(fleet, &MEMBERS)?
+        .iter()
+        .try_for_each(|it| ask_api_server(it, "/readyz").map(drop))
+}

@@ -1,0 +1,190 @@
+//! The machines drift, get updates, and are off for a long time.
+
+use super::outage::thirteen_months_off;
+use crate::support::expect::{all_ready, checked, ensure_cordoned, ensure_serves, ensure_voters};
+use crate::support::fleets::{CLUSTER, FORM, MEMBERS, edit, sh, three_machines};
+use crate::support::nodes::node_command;
+use crate::support::repair::{named, named_and_repaired};
+use crate::support::steps::steps;
+use crate::support::traffic::without_failed_requests;
+use anyhow::{Result, ensure};
+use quorate_tests::lab::{Host, eventually};
+use quorate_tests::product::{Fleet, kubernetes, virtual_ip};
+
+const NODES: [&str; 4] = ["n1", "n2", "n3", "w1"];
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn nodes_are_kept_well() -> Result<()> {
+    let mut fleet = three_machines()?;
+    fleet.add(&["w1"])?;
+    let worker = format!(
+        "nodes:\n  - {{name: w1, address: {}, roles: [worker]}}\n",
+        fleet.node("w1")?.ip()
+    );
+    fleet.apply(&edit(&fleet.applied()?, "nodes:\n", &worker)?, FORM)?;
+    steps!(&fleet => drift, kubelet_certificate, patch, thirteen_months_off, renamed_interface, changed_addresses)
+}
+
+fn drift(fleet: &Fleet) -> Result<()> {
+    let (n2, w1) = (fleet.node("n2")?, fleet.node("w1")?);
+    w1.write(
+        "/etc/containerd/config.toml",
+        "disabled_plugins = [\"cri\"]\n",
+        0o644,
+    )?;
+    sh(
+        w1,
+        "systemctl disable kubelet; echo 0 >/proc/sys/net/ipv4/ip_forward",
+    )?;
+    sh(
+        n2,
+        "cd /etc/kubernetes/manifests; cp kube-scheduler.yaml kube-scheduler.yaml.bak",
+    )?;
+    let texts = [
+        "config.toml differs",
+        "not enabled",
+        "ip_forward is 0",
+        "kube-scheduler.yaml.bak",
+    ];
+    without_failed_requests(fleet, || named_and_repaired(fleet, &texts))?;
+    sh(
+        w1,
+        "grep -q disabled_plugins /var/lib/quorate-agent/set-aside/etc/containerd/config.toml.*",
+    )?;
+    all_ready(fleet, &NODES)
+}
+
+/// The certificate expires as it is issued.
+fn kubelet_certificate(fleet: &Fleet) -> Result<()> {
+    const REQUEST: &str = "openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout /tmp/key -subj";
+    let (n1, w1) = (fleet.node("n1")?, fleet.node("w1")?);
+    let ca = "-CA /etc/kubernetes/pki/ca.crt -CAkey /etc/kubernetes/pki/ca.key -set_serial 7";
+    let expired = sh(
+        n1,
+        &format!(
+            "{REQUEST} /O=system:nodes/CN=system:node:w1 | openssl x509 -req -days 0 {ca}; cat /tmp/key"
+        ),
+    )?;
+    sh(w1, "systemctl stop kubelet")?;
+    w1.write(
+        "/var/lib/kubelet/pki/kubelet-client-current.pem",
+        expired,
+        0o600,
+    )?;
+    eventually(FORM, "the certificate to be renewed", || {
+        sh(
+            w1,
+            "openssl x509 -checkend 86400 -in /var/lib/kubelet/pki/kubelet-client-current.pem",
+        )
+        .map(Some)
+    })?;
+    fleet.wait_operation(&fleet.newest_operation()?, FORM)?;
+    all_ready(fleet, &NODES)
+}
+
+/// Makes the host's only apt source one with updates of an ordinary package and of a held one.
+fn offer_updates(host: &Host, postinst: &str) -> Result<()> {
+    host.ok(["mkdir", "-p", "/srv/apt", "/var/tmp/deb/DEBIAN"])?;
+    host.write(
+        "/var/tmp/deb/DEBIAN/postinst",
+        format!("#!/bin/sh\n[ -z \"$2\" ] || {postinst}\n"),
+        0o755,
+    )?;
+    let script = r#"cd /srv/apt; control=/var/tmp/deb/DEBIAN/control
+        for name in ordinary held; do
+            for version in 1 2; do
+                printf 'Package: %s\nVersion: %s\nArchitecture: all\nMaintainer: none\nDescription: test\n' $name $version >$control
+                dpkg-deb --build /var/tmp/deb $name$version.deb
+            done
+            dpkg --install ${name}1.deb; new=${name}2.deb
+            { cat $control; printf 'Filename: ./%s\nSize: %s\nSHA256: %s\n\n' $new $(stat -c %s $new) $(sha256sum <$new | cut -c-64); } >>Packages
+        done
+        apt-mark hold held; rm -f /etc/apt/sources.list.d/*
+        echo 'deb [trusted=yes] file:/srv/apt ./' >/etc/apt/sources.list"#;
+    sh(host, script).map(drop)
+}
+
+fn ensure_patched(host: &Host) -> Result<()> {
+    let versions = sh(host, "dpkg-query --show ordinary held")?;
+    ensure!(
+        versions
+            .split_whitespace()
+            .eq(["held", "1", "ordinary", "2"]),
+        "{host}: {versions}"
+    );
+    Ok(())
+}
+
+/// The operator patches w1, and a window the others. Only the updates of n3 need a reboot.
+fn patch(fleet: &Fleet) -> Result<()> {
+    let (n3, w1) = (fleet.node("n3")?, fleet.node("w1")?);
+    for host in &fleet.nodes {
+        offer_updates(
+            host,
+            if host.name() == "n3" {
+                "touch /run/reboot-required"
+            } else {
+                "true"
+            },
+        )?;
+    }
+    for name in ["n1", "n2"] {
+        sh(fleet.node(name)?, "dpkg --install /srv/apt/ordinary2.deb")?;
+    }
+    without_failed_requests(fleet, || {
+        node_command(fleet, &["patch", "w1"])?;
+        ensure_patched(w1)?;
+        fleet.apply(
+            &(fleet.applied()? + "maintenance: {window: '00:00-24:00'}\n"),
+            FORM,
+        )?;
+        fleet.during_operation(FORM, "n3 to reboot", || Ok(!n3.running()))?;
+        n3.boot()?;
+        fleet.wait_operation(&fleet.newest_operation()?, FORM)
+    })?;
+    ensure_patched(n3)?;
+    ensure_cordoned(n3, &[])
+}
+
+fn renamed_interface(fleet: &Fleet) -> Result<()> {
+    let holder = virtual_ip::holder(&fleet.nodes)?.name();
+    let standby = fleet.node(if holder == "n2" { "n3" } else { "n2" })?;
+    sh(
+        standby,
+        "route=$(ip route show default); ip link set eth0 down; ip link set eth0 name ens3 up; [ -z \"$route\" ] || ip route add ${route%% dev*}",
+    )?;
+    eventually(FORM, "keepalived to use the new name", || {
+        sh(standby, "grep -r 'interface ens3' /etc/quorate").map(Some)
+    })?;
+    fleet.wait_health(CLUSTER, "healthy", FORM)?;
+    let found = checked(fleet)?;
+    ensure!(!found.contains("cannot take over"), "{found}");
+    Ok(())
+}
+
+fn changed_addresses(fleet: &Fleet) -> Result<()> {
+    for (name, new) in [("w1", "10.77.0.28"), ("n3", "10.77.0.29")] {
+        let host = fleet.node(name)?;
+        let old = host.ip();
+        let script = format!(
+            "route=$(ip route show default); link=$(ip -brief address show to {old} | cut -d@ -f1)
+            ip address del {old}/24 dev $link; ip address add {new}/24 dev $link; [ -z \"$route\" ] || ip route replace $route"
+        );
+        sh(host, &script)?;
+        named(
+            fleet,
+            &[
+                &format!("{name} no longer has {old}"),
+                &format!("quorate node replace {name} --address {new}"),
+            ],
+        )?;
+        node_command(fleet, &["replace", name, "--address", new])?;
+        all_ready(fleet, &NODES)?;
+        let shown =
+            kubernetes::kubectl(fleet.node("n1")?, &["get", "node", name, "--output=wide"])?;
+        ensure!(shown.contains(new), "{shown}");
+    }
+    ensure_voters(fleet.node("n1")?, &MEMBERS)?;
+    ensure_serves(fleet, "n1")
+}
