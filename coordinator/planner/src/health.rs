@@ -68,6 +68,14 @@ pub fn etcd_member(facts: &Facts, desired: &DesiredState) -> Option<NodeName> {
     .or_else(|| member_that(facts, Member::is_healthy, |_| true))
 }
 
+/// A member whose data can be trusted. A full one counts, because an update may be what gives it room.
+pub fn snapshot_source(facts: &Facts, desired: &DesiredState) -> Option<NodeName> {
+    let is_full =
+        |it: &WaitReason| matches!(it, WaitReason::Alarm { alarm } if alarm.starts_with("NOSPACE"));
+    let works = |member: &Member| member.problems().iter().all(is_full);
+    etcd_member(facts, desired).or_else(|| member_that(facts, works, |_| true))
+}
+
 /// Another member that can remove this node's. An alarm does not keep it from that.
 pub fn remover(facts: &Facts, desired: &DesiredState, node: &NodeName) -> Option<NodeName> {
     let works = |member: &Member| {

@@ -165,7 +165,7 @@ fn snapshot(cx: Inputs<'_>, work: &Work<'_>) -> Decision {
         return Decision::default();
     }
     once(cx, StepKind::TakeSnapshot, || {
-        health::etcd_member(cx.facts, cx.desired).map(|node| Step::TakeSnapshot { node })
+        health::snapshot_source(cx.facts, cx.desired).map(|node| Step::TakeSnapshot { node })
     })
 }
 

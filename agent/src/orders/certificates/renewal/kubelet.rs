@@ -90,7 +90,8 @@ mod tests {
             };
             assert_eq!(location, fs::canonicalize(&file).unwrap(), "not the link");
             assert!(pair_matches(&text, &text));
-            let [info] = <[_; 1]>::try_from(inspect_pem(&text).unwrap()).expect("no old certificate");
+            let [info] =
+                <[_; 1]>::try_from(inspect_pem(&text).unwrap()).expect("no old certificate");
             assert!(info.not_after > now + 300 * DAY);
             assert_eq!(info.common_name, "system:node:n1");
         }
