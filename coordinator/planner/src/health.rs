@@ -71,7 +71,7 @@ pub fn etcd_member(facts: &Facts, desired: &DesiredState) -> Option<NodeName> {
 /// A member whose data can be trusted. A full one counts, because an update may be what gives it room.
 pub fn snapshot_source(facts: &Facts, desired: &DesiredState) -> Option<NodeName> {
     let is_full =
-        |it: &WaitReason| matches!(it, WaitReason::Alarm { alarm } if alarm.starts_with("NOSPACE"));
+        |it: &WaitReason| matches!(it, WaitReason::Alarm { kind, .. } if kind == "NOSPACE");
     let works = |member: &Member| member.problems().iter().all(is_full);
     etcd_member(facts, desired).or_else(|| member_that(facts, works, |_| true))
 }

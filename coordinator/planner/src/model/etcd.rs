@@ -130,8 +130,9 @@ impl Member {
         if !health.serving {
             problems.push(WaitReason::MemberNotServing { name: name.clone() });
         }
-        problems.extend(health.alarms.iter().map(|alarm| WaitReason::Alarm {
-            alarm: format!("{alarm} on {name}"),
+        problems.extend(health.alarms.iter().map(|kind| WaitReason::Alarm {
+            kind: kind.clone(),
+            name: name.clone(),
         }));
         problems
     }

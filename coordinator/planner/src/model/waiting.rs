@@ -39,8 +39,8 @@ pub enum WaitReason {
     LeadersDisagree,
     #[error("etcd members are in different terms")]
     TermsDisagree,
-    #[error("etcd raised an alarm: {alarm}")]
-    Alarm { alarm: String },
+    #[error("etcd raised an alarm: {kind} on {name}")]
+    Alarm { kind: String, name: String },
     #[error("etcd member {name} lags {entries} entries")]
     Lagging { name: String, entries: u64 },
     #[error("the database of {name} is near its quota ({bytes} of {quota} bytes)")]

@@ -161,6 +161,9 @@ fn tolerance(etcd: &EtcdStatus, overall: Option<&Availability>) -> String {
         (true, Ok(number)) => {
             overall.map_or_else(|| format!("tolerates {}", failures(number)), tolerates)
         }
+        (true, Err(_)) if etcd.members.iter().any(|it| !it.alarms.is_empty()) => {
+            "etcd has raised an alarm and refuses writes; run quorate check".to_owned()
+        }
         // A quorum listed the members a moment ago, so the others may only be slow to report.
         (true, Err(_)) => {
             let missing = etcd.failure_tolerance.unsigned_abs();

@@ -92,6 +92,22 @@ async fn actions_of(engine: &Engine, file: String) -> Vec<Action> {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_full_etcd_does_not_hold_up_the_update_that_may_give_it_room() {
+    let manual = "maintenance: {autoRepair: false}\n";
+    let (world, _, engine) = bootstrap(World::new(&NODES), cluster(OLD, 0, manual)).await;
+    THREE
+        .iter()
+        .for_each(|it| edit_node(&world, it, |it| it.wear.full = true));
+    sleep_secs(30).await;
+    begin_apply(&engine, cluster(OLD, 0, &(flag("/a") + manual))).await;
+    until("all are updated", || {
+        recipients(&world, "update-control-plane") == THREE
+    })
+    .await;
+    assert_eq!(count_orders(&world, "take-snapshot"), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_minor_upgrade_goes_through_the_control_planes_and_then_the_kubelets() {
     let (world, _, engine) = formed(1).await;
     let plan = plan_file(&engine, cluster(NEW, 1, "")).await;

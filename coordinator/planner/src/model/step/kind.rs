@@ -479,7 +479,7 @@ impl StepKind {
             },
             // The timeout allows for defragmenting the largest database, 8 GiB, at 20 MiB/s, or for restarting static pods twice.
             StepKind::Repair => Properties {
-                description: "repairing it",
+                description: "running the cure of its finding",
                 lost_when: LostWhen::SilentForLong,
                 occupies_node: true,
                 disrupts_control_plane: true,

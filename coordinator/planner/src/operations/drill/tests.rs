@@ -65,7 +65,8 @@ fn each_rule_blocks_a_drill() {
     let away: Edit = |f, _| disconnect(f, "n1");
     let full: Edit = |f, _| health_mut(f, 2).alarms = vec!["NOSPACE".into()];
     let alarm = WaitReason::Alarm {
-        alarm: "NOSPACE on n3".into(),
+        kind: "NOSPACE".into(),
+        name: "n3".into(),
     };
     let dropped: Edit = |_, i| i.nodes.retain(|it| it.name != name("n1"));
     let lacking: Edit = |f, _| known_mut(&mut node_mut(f, "n8").balancer).members = names(&["n1"]);

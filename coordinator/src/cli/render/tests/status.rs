@@ -138,6 +138,10 @@ fn failure_tolerance() {
         let text = status.table(&STYLE);
         assert!(text.lines().next().unwrap().ends_with(want), "{text}");
     }
+    let mut status = fixtures::status();
+    let etcd = status.clusters[0].etcd.as_mut().unwrap();
+    (etcd.failure_tolerance, etcd.members[0].alarms) = (-2, "NOSPACE".into());
+    assert!(status.table(&STYLE).contains("refuses writes"));
 }
 
 #[test]
