@@ -47,15 +47,18 @@ pub fn etcdctl(host: &Host, endpoint: Option<&str>, arguments: &[&str]) -> Resul
     output.or_fail(&format!("etcdctl {arguments:?} on {host}"))
 }
 
-/// Raises the NOSPACE alarm, so that etcd rejects writes until it is disarmed. Uses the HTTP API, because etcdctl can
-/// only disarm.
+/// Raises the NOSPACE alarm, so that etcd rejects writes until it is disarmed.
 pub fn run_out_of_space(host: &Host) -> Result<()> {
     let status = etcdctl(host, None, &["endpoint", "status", "-w", "json"])?;
     let status: Value = serde_json::from_str(&status).context("endpoint status")?;
     let member = status[0]["Status"]["header"]["member_id"].as_u64();
-    let member = member.context("a member without an id")?;
+    raise_alarm(host, "NOSPACE", member.context("a member without an id")?)
+}
+
+/// Uses the HTTP API, because etcdctl can only disarm.
+pub fn raise_alarm(host: &Host, kind: &str, member: u64) -> Result<()> {
     // Protobuf's JSON encodes 64-bit integers as strings.
-    let request = json!({"action": "ACTIVATE", "memberID": member.to_string(), "alarm": "NOSPACE"});
+    let request = json!({"action": "ACTIVATE", "memberID": member.to_string(), "alarm": kind});
     let request = request.to_string();
     let [ca, cert, key] = credentials(host);
     let url = "https://127.0.0.1:2379/v3/maintenance/alarm";

@@ -18,7 +18,7 @@ const QUOTA_MIB: usize = 64;
 #[ignore = "runs in tests/run full"]
 fn etcd_is_kept_well() -> Result<()> {
     let fleet = three_machines()?;
-    steps!(&fleet => small_quota_and_another_metrics_port, fragmented, full_of_history, restored, corrupt, full_of_data)
+    steps!(&fleet => small_quota_and_another_metrics_port, fragmented, full_of_history, restored, corrupt, stale_alarm, full_of_data)
 }
 
 fn quota(mebibytes: usize) -> String {
@@ -157,6 +157,13 @@ fn corrupt(fleet: &Fleet) -> Result<()> {
     named_and_repaired(fleet, &["etcd has raised CORRUPT"])?;
     ensure_voters(n1, &MEMBERS)?;
     ensure!(etcd::get(n2, None, "/rots")?.trim() == VALUE);
+    ensure_all_take_writes(fleet)
+}
+
+/// The alarm of a member that someone has replaced by hand.
+fn stale_alarm(fleet: &Fleet) -> Result<()> {
+    etcd::raise_alarm(fleet.node("n1")?, "CORRUPT", 7)?;
+    named_and_repaired(fleet, &["etcd has raised CORRUPT"])?;
     ensure_all_take_writes(fleet)
 }
 

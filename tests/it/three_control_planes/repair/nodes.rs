@@ -150,10 +150,15 @@ fn patch(fleet: &Fleet) -> Result<()> {
 fn renamed_interface(fleet: &Fleet) -> Result<()> {
     let holder = virtual_ip::holder(&fleet.nodes)?.name();
     let standby = fleet.node(if holder == "n2" { "n3" } else { "n2" })?;
+    // The cure takes only seconds. A mount point cannot be replaced, which holds it up until the finding has been seen.
+    let file = sh(standby, "grep -rl 'interface eth0' /etc/quorate")?;
+    standby.ok(["mount", "--bind", file.trim(), file.trim()])?;
     sh(
         standby,
         "route=$(ip route show default); ip link set eth0 down; ip link set eth0 name ens3 up; [ -z \"$route\" ] || ip route add ${route%% dev*}",
     )?;
+    named(fleet, &[&format!("{} cannot take over", standby.name())])?;
+    standby.ok(["umount", file.trim()])?;
     eventually(FORM, "keepalived to use the new name", || {
         sh(standby, "grep -r 'interface ens3' /etc/quorate").map(Some)
     })?;
