@@ -116,20 +116,21 @@ fn ensure_patched(host: &Host) -> Result<()> {
     Ok(())
 }
 
-/// The operator patches w1, and a window the others. Only the updates of n3 need a reboot.
+/// The operator patches w1, and a window the others. Only the updates of one standby need a reboot, because that of the
+/// virtual IP's holder ends the connections through it. any_machine measures such a reboot.
 fn patch(fleet: &Fleet) -> Result<()> {
-    let (n3, w1) = (fleet.node("n3")?, fleet.node("w1")?);
+    let (rebooted, w1) = (standby(fleet)?, fleet.node("w1")?);
     for host in &fleet.nodes {
         offer_updates(
             host,
-            if host.name() == "n3" {
+            if host.name() == rebooted.name() {
                 "touch /run/reboot-required"
             } else {
                 "true"
             },
         )?;
     }
-    for name in ["n1", "n2"] {
+    for name in MEMBERS.iter().filter(|it| **it != rebooted.name()) {
         sh(fleet.node(name)?, "dpkg --install /srv/apt/ordinary2.deb")?;
     }
     without_failed_requests(fleet, || {
@@ -139,17 +140,22 @@ fn patch(fleet: &Fleet) -> Result<()> {
             &(fleet.applied()? + "maintenance: {window: '00:00-24:00'}\n"),
             FORM,
         )?;
-        fleet.during_operation(FORM, "n3 to reboot", || Ok(!n3.running()))?;
-        n3.boot()?;
+        fleet.during_operation(FORM, "the reboot", || Ok(!rebooted.running()))?;
+        rebooted.boot()?;
         fleet.wait_operation(&fleet.newest_operation()?, FORM)
     })?;
-    ensure_patched(n3)?;
-    ensure_cordoned(n3, &[])
+    ensure_patched(rebooted)?;
+    ensure_cordoned(rebooted, &[])
+}
+
+/// A load balancer that neither holds the virtual IP nor runs the coordinator.
+fn standby(fleet: &Fleet) -> Result<&Host> {
+    let holder = virtual_ip::holder(&fleet.nodes)?.name();
+    fleet.node(if holder == "n2" { "n3" } else { "n2" })
 }
 
 fn renamed_interface(fleet: &Fleet) -> Result<()> {
-    let holder = virtual_ip::holder(&fleet.nodes)?.name();
-    let standby = fleet.node(if holder == "n2" { "n3" } else { "n2" })?;
+    let standby = standby(fleet)?;
     // The cure takes only seconds. A mount point cannot be replaced, which holds it up until the finding has been seen.
     let file = sh(standby, "grep -rl 'interface eth0' /etc/quorate")?;
     standby.ok(["mount", "--bind", file.trim(), file.trim()])?;
