@@ -12,6 +12,7 @@ use crate::host::logs::{self, Attempt, Container, Line, Range, Unit};
 use crate::host::service;
 use crate::kube::health::pod::LOOP_RESTARTS;
 use crate::kube::health::{blames_dependency, quote};
+use crate::paths::Paths;
 use quorate_proto::v1::{Code, Problem};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -137,10 +138,28 @@ pub async fn pod_failure(context: &Context, pod: &str) -> Option<Problem> {
     Some(problem.next(format!("quorate logs {} {pod}", node(context))))
 }
 
-/// The end of the log of a static pod that is not running.
-pub async fn last_lines(context: &Context, pod: &str) -> Vec<String> {
-    let run = stopped(context, pod).await.and_then(|it| it.run);
-    run.unwrap_or_default().lines
+/// The end of a static pod's log. A run that has only just begun may be about to crash like the one before, so that one's lines come first.
+pub fn last_lines(paths: &Paths, pod: &str) -> Vec<String> {
+    let read = |attempt| {
+        let page = logs::container(
+            paths,
+            Container::system(pod),
+            attempt,
+            Range::Last(LOG_LINES),
+        );
+        page.unwrap_or_default().lines
+    };
+    let newest = read(Attempt::Newest);
+    let is_young = newest
+        .front()
+        .is_none_or(|it| now_ms() - it.unix_ms < SHORT_RUN_MS);
+    let previous = is_young.then(|| read(Attempt::Previous));
+    previous
+        .into_iter()
+        .flatten()
+        .chain(newest)
+        .map(|it| it.text)
+        .collect()
 }
 
 /// Why the kubelet is not running. `None` if it runs, or if that cannot be determined.

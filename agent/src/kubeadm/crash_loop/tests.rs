@@ -142,3 +142,18 @@ async fn a_wait_ends_with_the_last_lines_of_the_crashing_container() {
     assert_eq!(problem.what, "kube-apiserver is in a crash loop");
     assert_eq!(problem.cause, BAD_FLAG);
 }
+
+#[test]
+fn a_crash_stays_visible_while_the_next_run_starts() {
+    let (_root, context) = temp_context();
+    let log = |run: u32, seconds_ago: u64, text: &str| {
+        let at = jiff::Timestamp::now() - Duration::from_secs(seconds_ago);
+        let path = format!("/var/log/pods/kube-system_etcd-n1_0a/etcd/{run}.log");
+        write_private(&context.paths, &path, &format!("{at} stderr F {text}\n"));
+    };
+    log(0, 600, "panic");
+    log(1, 1, "starting");
+    assert_eq!(last_lines(&context.paths, ETCD), ["panic", "starting"]);
+    log(1, 300, "starting");
+    assert_eq!(last_lines(&context.paths, ETCD), ["starting"]);
+}

@@ -83,7 +83,7 @@ pub async fn offer_rebuild(context: &Context, findings: &mut [Finding]) {
         return;
     }
     let lines = match manifest {
-        Ok(_) => crash_loop::last_lines(context, crash_loop::ETCD).await,
+        Ok(_) => crash_loop::last_lines(&context.paths, crash_loop::ETCD),
         Err(_) => logs::unit_tail(unit::NAME, LOG_LINES).await,
     };
     let Some(line) = lines
