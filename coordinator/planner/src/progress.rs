@@ -140,7 +140,13 @@ fn of_control_plane(
                 false => format!("waiting for {other} to join"),
             }
         } else {
-            reasons.unwrap_or_else(|| "waiting for the membership lock".to_owned())
+            let has_joined = facts.node(&node.name).is_marked(|it| it.finished) && node.balancer;
+            let awaited = if has_joined {
+                "its load balancer to be configured"
+            } else {
+                "the membership lock"
+            };
+            reasons.unwrap_or_else(|| format!("waiting for {awaited}"))
         },
     )
 }

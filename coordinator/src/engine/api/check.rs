@@ -258,7 +258,7 @@ fn standby_findings(facts: &Facts, desired: &DesiredState) -> Vec<Finding> {
         let problem = Problem::new(Code::KeepalivedFailed, format!("{name} cannot take over {address}"))
             .at(&name.0)
             .because("keepalived is not running, or its interface is down or was renamed")
-            .next(format!("it is configured again in the background; if this warning stays: quorate logs {name} keepalived"));
+            .next(format!("it is configured again in the background, or at once by an apply; if this warning stays: quorate logs {name} keepalived"));
         (balancer.virtual_ip == VirtualIpState::Off).then(|| warning(CheckName::VirtualIP, problem))
     };
     desired.balancers().filter_map(finding).collect()

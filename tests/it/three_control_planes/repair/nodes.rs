@@ -165,6 +165,8 @@ fn renamed_interface(fleet: &Fleet) -> Result<()> {
     )?;
     named(fleet, &[&format!("{} cannot take over", standby.name())])?;
     standby.ok(["umount", file.trim()])?;
+    // The coordinator would try again only after five minutes.
+    fleet.apply(&fleet.applied()?, FORM)?;
     eventually(FORM, "keepalived to use the new name", || {
         sh(standby, "grep -r 'interface ens3' /etc/quorate").map(Some)
     })?;
