@@ -99,7 +99,11 @@ async fn a_full_etcd_does_not_hold_up_the_update_that_may_give_it_room() {
         .iter()
         .for_each(|it| edit_node(&world, it, |it| it.wear.full = true));
     sleep_secs(30).await;
-    begin_apply(&engine, cluster(OLD, 0, &(flag("/a") + manual))).await;
+    let quota = flag("'4294967296'")
+        .replace("apiServer: {", "etcd: {local: {")
+        .replace("]}", "]}}")
+        .replace("audit-log-path", "quota-backend-bytes");
+    begin_apply(&engine, cluster(OLD, 0, &(quota + manual))).await;
     until("all are updated", || {
         recipients(&world, "update-control-plane") == THREE
     })
