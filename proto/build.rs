@@ -8,6 +8,7 @@ const OMITTED_BY_DEFAULT: &[&str] = &[
     "ClusterConfig.containerd_version",
     "ClusterConfig.etcd_servers",
     "ClusterConfig.node_local",
+    "ClusterConfig.restore",
     "ConfigureLoadBalancer.virtual_ip",
     "Finding.cure",
     "Manifest.chart",
@@ -75,6 +76,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "quorate.v1.Proxy",
             "quorate.v1.Registry",
             "quorate.v1.Chart",
+            "quorate.v1.ImportSnapshotRequest",
+            "quorate.v1.ImportSnapshotRequest.part",
             "quorate.v1.SnapshotPart",
             "quorate.v1.SnapshotPart.part",
         ])

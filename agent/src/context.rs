@@ -56,6 +56,11 @@ impl Context {
         self.cluster().is_ok_and(|it| !it.etcd_servers.is_empty())
     }
 
+    /// The ID of the snapshot from which the cluster is bootstrapped, if it is restored from a backup.
+    pub fn restored_snapshot(&self) -> Option<&str> {
+        Some(self.cluster().ok()?.restore.as_str()).filter(|it| !it.is_empty())
+    }
+
     pub fn cluster(&self) -> Result<&ClusterConfig, Problem> {
         self.order
             .cluster

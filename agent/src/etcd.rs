@@ -8,6 +8,7 @@ pub mod alarms;
 mod client;
 mod connect;
 mod failure;
+pub mod from_backup;
 pub mod hashes;
 pub mod image_tool;
 pub mod metrics;

@@ -86,6 +86,8 @@ async fn dispatch(context: &Context, action: &Action) -> Done {
         Action::Reset(order) => reset::run(context, order).await,
         Action::TakeSnapshot(order) => snapshot::run(context, order).await,
         Action::SendSnapshot(order) => snapshot::send::run(context, order).await,
+        Action::ReceiveSnapshot(order) => snapshot::receive::run(context, order).await,
+        Action::VerifySnapshot(order) => Box::pin(snapshot::verify::run(context, order)).await,
         Action::StopNode(order) => power::stop(context, order).await,
         Action::StartNode(_) => power::start(context).await,
         Action::CheckStorage(order) => storage::run(context, order).await,

@@ -6,6 +6,7 @@ pub mod identity;
 pub mod journal;
 pub mod markers;
 pub mod order_id;
+pub mod restored_keys;
 pub mod rollback;
 pub mod snapshot_store;
 pub mod written_files;

@@ -1,10 +1,15 @@
-//! Backs up the coordinator's state to one file ([`file`]) and restores it ([`restore`]).
+//! Backs up the coordinator's state to one file ([`file`]) and restores it ([`restore`]). An [`archive`] holds that file together with a
+//! cluster's snapshot and keys, encrypted. Archives are kept in a [`storage`] away from the site, and a [`catalog`] lists them.
 //!
-//! A backup contains the CA's private key. It omits artifacts, which are large and can be added again, and the serving certificate, which
+//! The file contains the CA's private key. It omits artifacts, which are large and can be added again, and the serving certificate, which
 //! is reissued for the new addresses.
 
+pub mod archive;
+pub mod catalog;
 mod file;
 mod restore;
+pub mod source;
+pub mod storage;
 
 pub use file::{Backup, read, write};
 pub use restore::{
@@ -15,7 +20,7 @@ use crate::auth::Files;
 use crate::config::Config;
 use crate::files::read_text;
 use crate::store::{Copy, Store};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::io::BufReader;
@@ -70,4 +75,12 @@ pub fn check(path: &Path) -> Result<Backup, Problem> {
     let opened =
         std::fs::File::open(path).map_err(|error| crate::files::problem("read", path, &error))?;
     read(BufReader::new(opened)).map_err(|problem| problem.at(path.display().to_string()))
+}
+
+/// Runs the calls of a [`storage`] away from the threads of the async runtime.
+pub async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Problem> + Send + 'static,
+) -> Result<T, Problem> {
+    let ended = tokio::task::spawn_blocking(work).await;
+    ended.unwrap_or_else(|error| Err(Problem::new(Code::Internal, error.to_string())))
 }

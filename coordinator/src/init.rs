@@ -4,7 +4,7 @@
 mod ownership;
 mod privileges;
 
-pub(crate) use privileges::as_owner;
+pub(crate) use privileges::{as_owner, with_owner};
 
 use crate::auth::{Auth, Files, server_names};
 use crate::clock;

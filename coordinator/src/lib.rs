@@ -5,6 +5,7 @@
 //! - [`engine`] is the reconcile loop, and [`spec`] parses the cluster file.
 //! - [`server`] has the listeners and gRPC services, [`auth`] decides who may call them, and [`sessions`] tracks connected agents.
 //! - [`store`] holds durable state, [`backup`] saves and restores it, and [`epoch`] fences a superseded coordinator.
+//! - `uploads` sends encrypted backups away from the site.
 //! - [`artifacts`] stores the packages and images that nodes download.
 //! - [`instruments`] records metrics, and [`metrics`] serves them.
 
@@ -32,5 +33,6 @@ pub mod sessions;
 pub mod spec;
 pub mod store;
 mod text;
+mod uploads;
 
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -15,7 +15,7 @@ use crate::server::console_access::ConsoleAccess;
 use crate::server::{self, AgentRuntime, Components};
 use crate::sessions::{SUPERSEDED, Sessions};
 use crate::store::Store;
-use crate::{VERSION, console, metrics};
+use crate::{VERSION, console, metrics, uploads};
 use anyhow::Context;
 use quorate_proto::v1::{Code, Problem};
 use std::net::SocketAddr;
@@ -158,6 +158,11 @@ impl Daemon {
         tasks.spawn(async move { auth.housekeeping(stop).await });
         let stepping_down = step_down(parts.clone());
         tasks.spawn(shutdown.clone().run_until_cancelled_owned(stepping_down));
+        tasks.spawn(
+            shutdown
+                .clone()
+                .run_until_cancelled_owned(uploads::run(parts.clone())),
+        );
         tasks.close();
         Ok(Daemon {
             parts,

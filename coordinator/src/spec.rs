@@ -9,6 +9,7 @@ pub mod addons;
 pub mod address;
 pub mod adopted;
 pub mod apt;
+pub mod backups;
 pub mod charts;
 pub mod compare;
 pub mod dead_nodes;
@@ -23,6 +24,7 @@ pub mod maintenance;
 pub mod orphans;
 pub mod probes;
 pub mod reach;
+pub mod relocate;
 pub mod resolve;
 pub mod rollout;
 pub mod settings;
@@ -32,7 +34,7 @@ mod subnets;
 mod syntax;
 
 pub use resolve::{Spec, SpecNode, access, kubelet_names};
-pub use syntax::is_label_value;
+pub use syntax::{is_label_value, split_url};
 
 /// The path of an invalid field, and the error message.
 type FieldError = (&'static str, String);

@@ -30,3 +30,12 @@ pub fn group_by<T, K: PartialEq>(
     }
     groups
 }
+
+/// An error with all of its sources, of which the last one is usually the telling one.
+pub fn error_chain(error: &(dyn std::error::Error + 'static)) -> String {
+    let mut all = Vec::from_iter(
+        std::iter::successors(Some(error), |&it| it.source()).map(ToString::to_string),
+    );
+    all.dedup();
+    all.join(": ")
+}

@@ -30,6 +30,13 @@ groups:
         annotations:
           summary: "{{ $labels.place }} on {{ $labels.node }} cannot be read, or does not match its key or CA."
           next: quorate certificates --state unreadable
+      - alert: QuorateBackupFailing
+        expr: quorate_backup_failing == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The backups of {{ $labels.cluster }} fail or are overdue."
+          next: "quorate check {{ $labels.cluster }}"
       - alert: QuorateStoreSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(quorate_store_commit_seconds_bucket[5m]))) > 0.5
         for: 10m

@@ -102,6 +102,8 @@ impl Action {
             Action::StopServing(_) => Properties { kind: "stop-serving", ..UNIT },
             Action::TakeSnapshot(_) => Properties { kind: "take-snapshot", ..UNIT },
             Action::SendSnapshot(_) => Properties { kind: "send-snapshot", read_only: true, ..CALL },
+            Action::ReceiveSnapshot(_) => Properties { kind: "receive-snapshot", ..CALL },
+            Action::VerifySnapshot(_) => Properties { kind: "verify-snapshot", read_only: true, ..UNIT },
             Action::TaintNode(_) => Properties { kind: "taint-node", needs_kubernetes: true, ..CALL },
             Action::UntaintNode(_) => Properties { kind: "untaint-node", needs_kubernetes: true, ..CALL },
             Action::StopNode(_) => Properties { kind: "stop-node", ..UNIT },

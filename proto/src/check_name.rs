@@ -50,6 +50,7 @@ pub enum CheckName {
     ApiServer,
     AptKey,
     Backends,
+    Backups,
     Certificate,
     Certificates,
     Check,

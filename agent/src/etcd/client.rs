@@ -7,11 +7,13 @@ use quorate_proto::etcd::kv_client::KvClient;
 use quorate_proto::etcd::lease_client::LeaseClient;
 use quorate_proto::etcd::maintenance_client::MaintenanceClient;
 use quorate_proto::etcd::{
-    AlarmMember, AlarmRequest, CompactionRequest, DefragmentRequest, HashKvRequest, HashKvResponse,
-    LeaseGrantRequest, LeaseRevokeRequest, Member, MemberAddRequest, MemberAddResponse,
-    MemberListRequest, MemberPromoteRequest, MemberRemoveRequest, MoveLeaderRequest, PutRequest,
-    RangeRequest, SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse,
+    AlarmMember, AlarmRequest, CompactionRequest, DefragmentRequest, DeleteRangeRequest,
+    HashKvRequest, HashKvResponse, LeaseGrantRequest, LeaseRevokeRequest, Member, MemberAddRequest,
+    MemberAddResponse, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
+    MoveLeaderRequest, PutRequest, RangeRequest, SnapshotRequest, SnapshotResponse, StatusRequest,
+    StatusResponse,
 };
+use std::path::PathBuf;
 use std::time::Duration;
 use tonic::transport::Channel;
 use tonic::{Response, Status, Streaming};
@@ -33,6 +35,15 @@ impl EtcdClient {
         EtcdClient {
             channel: connect::channel(access, within),
             member: access.authority().to_owned(),
+            timeout: within,
+        }
+    }
+
+    /// A client of a scratch etcd, which has no TLS.
+    pub fn at_socket(socket: PathBuf, within: Duration) -> Self {
+        EtcdClient {
+            member: socket.display().to_string(),
+            channel: connect::socket_channel(socket),
             timeout: within,
         }
     }
@@ -148,6 +159,31 @@ impl EtcdClient {
         Ok(keys
             .map(|it| String::from_utf8_lossy(&it).into_owned())
             .collect())
+    }
+
+    /// The next few of all keys, in order. Empty after the last.
+    pub async fn keys_after(&self, mut key: Vec<u8>) -> Result<Vec<Vec<u8>>, EtcdFailure> {
+        let mut client = KvClient::new(self.channel.clone());
+        key.push(0);
+        let request = RangeRequest {
+            key,
+            range_end: vec![0],
+            limit: 2_000,
+            keys_only: true,
+            ..RangeRequest::default()
+        };
+        let answer = self.call(client.range(request)).await?;
+        Ok(answer.kvs.into_iter().map(|it| it.key).collect())
+    }
+
+    /// Deletes the keys that begin with `folder` and a slash.
+    pub async fn delete_below(&self, folder: &str) -> Result<(), EtcdFailure> {
+        let mut client = KvClient::new(self.channel.clone());
+        let request = DeleteRangeRequest {
+            key: format!("{folder}/").into(),
+            range_end: format!("{folder}0").into(),
+        };
+        self.call(client.delete_range(request)).await.map(drop)
     }
 
     pub async fn add_learner(&self, peer_url: &str) -> Result<MemberAddResponse, EtcdFailure> {

@@ -6,8 +6,9 @@ use hyper_util::rt::TokioIo;
 use rustls_pki_types::ServerName;
 use std::io::{Error, ErrorKind};
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::Duration;
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::net::{TcpSocket, TcpStream, UnixStream};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::transport::{Channel, Endpoint};
 
@@ -28,6 +29,15 @@ pub(super) fn channel(access: &EtcdAccess, within: Duration) -> Channel {
             let access = access.clone();
             async move { dial(&access).await.map(TokioIo::new) }
         }))
+}
+
+pub(super) fn socket_channel(socket: PathBuf) -> Channel {
+    Endpoint::from_static("http://etcd").connect_with_connector_lazy(tower::service_fn(
+        move |_: Uri| {
+            let connecting = UnixStream::connect(socket.clone());
+            async move { connecting.await.map(TokioIo::new) }
+        },
+    ))
 }
 
 async fn dial(access: &EtcdAccess) -> Result<TlsStream<TcpStream>, Error> {

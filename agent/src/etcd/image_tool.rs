@@ -17,13 +17,26 @@ use std::time::Duration;
 const MOUNT_TIMEOUT: Duration = Duration::from_secs(60);
 /// etcdutl restores snapshots since etcd 3.5. etcdctl could do so before 3.6.
 const PROGRAMS: [&str; 2] = ["etcdutl", "etcdctl"];
+const SERVER: &str = "etcd";
 const FOLDER: &str = "usr/local/bin";
 
-/// Each purpose has its own directory, because both may run at once.
+/// Each purpose has its own directory, because several may run at once.
 #[derive(Clone, Copy)]
 pub enum Purpose {
     Recovery,
     AddingSnapshot,
+    /// This also needs etcd itself.
+    Verification,
+}
+
+impl Purpose {
+    fn folder(self, paths: &Paths) -> PathBuf {
+        paths.state().join(match self {
+            Purpose::Recovery => "etcd-tool",
+            Purpose::AddingSnapshot => "etcd-tool-add",
+            Purpose::Verification => "etcd-tool-verify",
+        })
+    }
 }
 
 /// The copy is deleted on drop. It is kept on disk, because /run may be mounted noexec.
@@ -35,11 +48,8 @@ pub struct EtcdTool {
 impl EtcdTool {
     /// Falls back to an etcdutl that the administrator has installed.
     pub async fn find(paths: &Paths, image: &str, purpose: Purpose) -> Result<Self, Problem> {
-        let folder = paths.state().join(match purpose {
-            Purpose::Recovery => "etcd-tool",
-            Purpose::AddingSnapshot => "etcd-tool-add",
-        });
-        let restorer = match from_image(image, &folder).await {
+        let folder = purpose.folder(paths);
+        let restorer = match from_image(image, &folder, purpose).await {
             Ok(restorer) => restorer,
             Err(problem) => {
                 let _ = files::remove_tree(&folder);
@@ -54,6 +64,13 @@ impl EtcdTool {
         };
         Ok(EtcdTool { restorer, folder })
     }
+
+    /// The image's etcd if it was copied, or else the host's.
+    pub fn server(&self) -> PathBuf {
+        Some(self.folder.join(SERVER))
+            .filter(|it| it.exists())
+            .unwrap_or(SERVER.into())
+    }
 }
 
 impl Drop for EtcdTool {
@@ -62,14 +79,15 @@ impl Drop for EtcdTool {
     }
 }
 
-/// The revision of a snapshot, read with the image's tool on a control plane and with the host's on any other node.
-pub async fn revision(paths: &Paths, snapshot: &Path) -> Result<u64, Problem> {
-    let Some(image) = image(paths) else {
-        let installed = Restorer::find(&restore::programs()).await?;
-        return installed.revision(snapshot).await;
-    };
-    let tool = EtcdTool::find(paths, &image, Purpose::AddingSnapshot).await?;
-    tool.restorer.revision(snapshot).await
+/// The image's tool on a control plane, and the host's on any other node.
+pub async fn of_member(paths: &Paths, purpose: Purpose) -> Result<EtcdTool, Problem> {
+    match image(paths) {
+        Some(image) => EtcdTool::find(paths, &image, purpose).await,
+        None => Ok(EtcdTool {
+            restorer: Restorer::find(&restore::programs()).await?,
+            folder: purpose.folder(paths),
+        }),
+    }
 }
 
 /// The image of etcd's static pod, whose manifest is in tmp while a recovery has stopped it.
@@ -80,7 +98,7 @@ fn image(paths: &Paths) -> Option<String> {
     })
 }
 
-async fn from_image(image: &str, folder: &Path) -> Result<Restorer, Problem> {
+async fn from_image(image: &str, folder: &Path, purpose: Purpose) -> Result<Restorer, Problem> {
     let target = folder.join("image");
     let mount = target.display().to_string();
     let unmount = || ctr(&["images", "unmount", "--rm", &mount]).ok();
@@ -93,6 +111,10 @@ async fn from_image(image: &str, folder: &Path) -> Result<Restorer, Problem> {
     files::make_folder(&target, 0o700)?;
     ctr(&["images", "mount", image, &mount]).ok().await?;
     let found = first_that_restores(&target.join(FOLDER), folder).await;
+    if matches!(purpose, Purpose::Verification) {
+        // Without the copy, the host's etcd is used.
+        let _ = std::fs::copy(target.join(FOLDER).join(SERVER), folder.join(SERVER));
+    }
     unmount().await?;
     found
 }
@@ -220,7 +242,8 @@ mod tests {
             Some(Output::fake(0, stdout))
         };
         fault_injection::begin(|_| true, play, None);
-        let read = revision(&paths, Path::new("snapshot.db")).await;
+        let tool = of_member(&paths, Purpose::AddingSnapshot).await.unwrap();
+        let read = tool.restorer.revision(Path::new("snapshot.db")).await;
         fault_injection::end();
         assert_eq!(read, Ok(42));
     }

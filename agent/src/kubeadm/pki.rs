@@ -7,6 +7,7 @@ use super::layout::{Layout, SHARED_KEYS};
 use crate::context::Context;
 use crate::etcd::standalone::certificates::LEAF_VALIDITY;
 use crate::host::files;
+use crate::state::restored_keys;
 use quorate_pki::{Ca, Leaf, Usage};
 use quorate_proto::v1::{Code, Problem};
 use std::collections::BTreeMap;
@@ -48,6 +49,12 @@ pub fn read_shared(layout: &Layout<'_>) -> Result<Option<SharedKeys>, Problem> {
         found.insert(name.to_owned(), Zeroizing::new(bytes));
     }
     Ok(Some(found))
+}
+
+/// The keys of the backup, if the cluster is restored from one.
+pub fn restored(context: &Context) -> Result<Option<SharedKeys>, Problem> {
+    let keys = |_| validate_shared(&restored_keys::load(&context.paths)?.files);
+    context.restored_snapshot().map(keys).transpose()
 }
 
 /// Validates the keys that an order carries. They must be exactly the shared keys.

@@ -50,9 +50,9 @@ macro_rules! tests {
 }
 
 tests! {
-    read_only: Preflight | TryPorts | Check | ProbeEndpoint | ProbeVirtualIp | SendSnapshot | Discover | Collect | SurveyNetwork | ProbeNetwork => ReadOnly,
+    read_only: Preflight | TryPorts | Check | ProbeEndpoint | ProbeVirtualIp | SendSnapshot | Discover | Collect | SurveyNetwork | ProbeNetwork | VerifySnapshot => ReadOnly,
     adopt: Adopt => Test(super::kubeadm::adoption::tests::adopting_twice_records_the_same_markers),
-    drills: Measure | ReplacePod => NeverRestarted,
+    drills_and_transfers: Measure | ReplacePod | ReceiveSnapshot => NeverRestarted,
     change_membership: AddMember | PromoteMember | RemoveMember => Test(membership::tests::a_second_member_joins_and_leaves),
     take_snapshot: TakeSnapshot => Test(snapshot::tests::a_snapshot_is_verified_and_saved_once),
     recover_member: RecoverMember => Test(super::etcd::tests::a_survivor_forms_a_cluster_of_one_from_its_data),

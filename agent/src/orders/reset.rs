@@ -5,7 +5,7 @@ use super::{etcd, kubeadm, load_balancer, owned_files, update};
 use crate::containerd::{self, logins};
 use crate::context::{Context, Distro, Done, Outcome};
 use crate::host::service;
-use crate::state::{markers, rollback};
+use crate::state::{markers, restored_keys, rollback};
 use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Problem, Reset};
 
@@ -50,6 +50,7 @@ async fn remove_provisions(context: &Context, order: &Reset) -> Result<bool, Pro
     update::node_files::remove_all(context)?;
     rollback::discard_all(paths)?;
     owned_files::forget(paths)?;
+    restored_keys::remove(paths)?;
     // Only an installation brings the passwords back, so a node that joins again needs another one.
     let needs_install = || markers::update(paths, |it| it.install.clear());
     apt_login::remove(paths, needs_install)?;

@@ -1,8 +1,10 @@
 //! Streams a snapshot of the local member to a file, verifies etcd's checksum, and adds it to the snapshot store.
 
 pub mod import;
+pub mod receive;
 pub mod send;
 mod stream;
+pub mod verify;
 
 use super::preflight::disk;
 use crate::context::{Context, Done, Outcome};

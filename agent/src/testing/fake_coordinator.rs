@@ -10,8 +10,8 @@ use quorate_proto::v1::coordinator_message::Message as ToAgent;
 use quorate_proto::v1::enrollment_server::{Enrollment, EnrollmentServer};
 use quorate_proto::v1::{
     Acknowledge, AgentMessage, ArtifactChunk, CoordinatorMessage, Delivery, EnrollRequest,
-    EnrollResponse, FetchArtifactRequest, Goodbye, Hello, Order, OrderDone, RenewRequest,
-    RenewResponse, SendSnapshotResponse, SnapshotPart, Welcome,
+    EnrollResponse, FetchArtifactRequest, Goodbye, Hello, Order, OrderDone, ReceiveSnapshotRequest,
+    RenewRequest, RenewResponse, SendSnapshotResponse, SnapshotPart, Welcome,
 };
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
@@ -300,6 +300,15 @@ impl Agent for Service {
             }
         });
         Ok(Response::new(ReceiverStream::new(chunks)))
+    }
+
+    type ReceiveSnapshotStream = Streaming<quorate_proto::v1::FileChunk>;
+
+    async fn receive_snapshot(
+        &self,
+        _request: Request<ReceiveSnapshotRequest>,
+    ) -> Result<Response<Self::ReceiveSnapshotStream>, Status> {
+        Err(Status::not_found("no such transfer"))
     }
 
     async fn send_snapshot(

@@ -1,6 +1,6 @@
 //! Restores a coordinator from a backup. The configuration is written last, so an interrupted restore is recognizable and can be run again.
 
-use super::{Backup, check};
+use super::Backup;
 use crate::auth::{Files, TokenRecord};
 use crate::clock;
 use crate::config::Config;
@@ -23,7 +23,7 @@ const WHO: &str = "restore";
 const PARTS: [&str; 3] = ["ca", "store", "tls"];
 
 pub struct RestoreOptions<'a> {
-    pub file: &'a Path,
+    pub backup: Backup,
     pub state_dir: &'a Path,
     pub config_dir: &'a Path,
     /// The new addresses to advertise; empty keeps those of the backup.
@@ -58,15 +58,22 @@ pub struct Invalidated {
     pub stopped: Vec<String>,
 }
 
+impl RestoreOptions<'_> {
+    /// Fails if [`restore`] would refuse these options.
+    pub fn validate(&self) -> Result<(), Problem> {
+        config(self, &self.backup).and(present(self)).map(drop)
+    }
+}
+
 pub async fn restore(wanted: RestoreOptions<'_>) -> Result<RestoreReport, Problem> {
     // Validate all input before changing anything.
-    let backup = check(wanted.file)?;
-    let config = config(&wanted, &backup)?;
+    let backup = &wanted.backup;
+    let config = config(&wanted, backup)?;
     let present = present(&wanted)?;
     make_folder(wanted.state_dir, 0o700)?;
     make_folder(wanted.config_dir, 0o755)?;
     let moved = move_existing_aside(wanted.state_dir, present).await?;
-    let state = put_state(&config, &backup);
+    let state = put_state(&config, backup);
     let (invalidated, context, pin) = as_owner(wanted.state_dir, state).await?;
     Ok(RestoreReport {
         made_unix_ms: backup.made_unix_ms,

@@ -100,6 +100,9 @@ pub enum Command {
     /// Examples:
     ///   # Restore under a new address
     ///   sudo quorate restore coordinator.backup --advertise 10.0.0.6:7443
+    ///
+    ///   # Restore the newest backup in a bucket, with the artifacts
+    ///   sudo -E quorate restore --from s3://backups/site-a --identity key.txt
     #[command(verbatim_doc_comment)]
     Restore(RestoreArgs),
     /// Manage join tokens

@@ -65,8 +65,13 @@ pub fn path_fields(text: &str) -> Vec<PathField> {
             fields.filter_map(|it| path_field(format!("registries.{host}.{it}"), &registry[it])),
         );
     }
-    if let Some(path) = value.pointer("/install/apt/key") {
-        found.extend(path_field("install.apt.key".to_owned(), path));
+    for field in [
+        "install.apt.key",
+        "backups.s3.ca",
+        "backups.s3.secretAccessKeyFile",
+    ] {
+        let path = field.split('.').fold(&value, |value, name| &value[name]);
+        found.extend(path_field(field.to_owned(), path));
     }
     found
 }
@@ -78,7 +83,17 @@ fn path_field(field: String, path: &Value) -> Option<PathField> {
 
 /// Reads the files that `text` references, relative to `folder`. Reports every missing file, not only the first.
 pub fn collect(text: String, folder: &Path, label: &str) -> Result<PlanRequest, Vec<Problem>> {
-    let mut attachments = BTreeMap::new();
+    collect_over(BTreeMap::new(), text, folder, label)
+}
+
+/// Like [`collect`]. `attachments` stand in for the files that do not exist.
+pub fn collect_over(
+    mut attachments: BTreeMap<String, String>,
+    text: String,
+    folder: &Path,
+    label: &str,
+) -> Result<PlanRequest, Vec<Problem>> {
+    attachments.retain(|path, _| !folder.join(path).exists());
     let mut problems = Vec::new();
     for PathField { field, path } in path_fields(&text) {
         if attachments.contains_key(&path) {
@@ -104,7 +119,9 @@ pub fn collect(text: String, folder: &Path, label: &str) -> Result<PlanRequest, 
         }
     }
     for source in addons::sources(&text).iter().filter(|it| it.is_chart) {
-        if let Location::Path(path) = &source.location {
+        if let Location::Path(path) = &source.location
+            && !attachments.contains_key(path)
+        {
             match read_chart(&folder.join(path)) {
                 Ok(archive) => attachments.extend(source.attachment(archive).map(|it| (path.clone(), it))),
                 Err(error) => problems.push(

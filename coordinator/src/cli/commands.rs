@@ -2,6 +2,7 @@
 
 pub mod adopt;
 pub mod apply;
+mod archives;
 pub mod artifacts;
 pub mod backup;
 pub mod certificates;

@@ -1,5 +1,6 @@
 //! The calls that the operator service makes to the engine. The service has already authenticated and authorized the caller.
 
+pub mod backups;
 mod cancel;
 pub mod certificates;
 mod check;
@@ -21,7 +22,7 @@ use crate::engine::reconcile::{cluster, router};
 use crate::engine::shared::{Clock, Shared};
 use crate::engine::state::node_index::NodePlacements;
 use crate::engine::state::{
-    ArtifactChoice, OperationRecord, history, store_error, unknown_operation,
+    ArtifactChoice, ClusterRecord, OperationRecord, history, store_error, unknown_operation,
 };
 use crate::engine::{clock, controllers};
 use crate::store::{Kind, Store};
@@ -265,6 +266,55 @@ impl Engine {
         transfer: &str,
     ) -> Result<(), Problem> {
         snapshots::send(&self.shared, caller, request, transfer).await
+    }
+
+    pub async fn import_snapshot(
+        &self,
+        caller: &str,
+        header: ImportSnapshotHeader,
+        transfer: &str,
+    ) -> Result<(), Problem> {
+        backups::import(&self.shared, caller, header, transfer).await
+    }
+
+    pub async fn verify_snapshot(
+        &self,
+        caller: &str,
+        request: ExportSnapshotRequest,
+    ) -> Result<VerifySnapshotResponse, Problem> {
+        backups::verify(&self.shared, caller, request).await
+    }
+
+    pub fn backup_targets(&self) -> Vec<backups::Target> {
+        backups::targets(&self.shared)
+    }
+
+    pub async fn backup_settings(
+        &self,
+        target: &backups::Target,
+    ) -> Result<backups::Settings, Problem> {
+        backups::settings(&self.shared, &target.record).await
+    }
+
+    /// Changes what `status` and `check` say about the cluster's backups.
+    pub fn report_backups(&self, cluster: &str, change: impl FnOnce(&mut BackupStatus)) {
+        self.shared.backups.update(cluster, change);
+    }
+
+    /// For each cluster with `backups`: its name, their status, and whether `check` passes them.
+    pub fn backup_health(&self) -> Vec<(String, BackupStatus, bool)> {
+        let health = |record: &ClusterRecord| {
+            let status = backups::status(&self.shared, record)?;
+            let is_ok = backups::finding(record, &status, self.shared.now_ms())
+                .problem
+                .is_none();
+            Some((record.name.clone(), status, is_ok))
+        };
+        self.shared
+            .cached_clusters()
+            .iter()
+            .filter_map(|it| health(&it.record))
+            .collect()
     }
 
     pub async fn list_snapshots(

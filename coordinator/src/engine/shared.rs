@@ -23,7 +23,8 @@ use quorate_planner::model::{DesiredState, Facts, StorageCheck, Time};
 use quorate_planner::round;
 use quorate_planner::round::Round;
 use quorate_proto::v1::{
-    Code, CoordinatorMessage, Delivery, Order, OrderDone, Problem, coordinator_message,
+    BackupStatus, Code, CoordinatorMessage, Delivery, Order, OrderDone, Problem,
+    coordinator_message,
 };
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -68,6 +69,7 @@ pub struct Shared {
     pub storage: PerCluster<StorageCheck>,
     /// Why the last snapshot failed, by node.
     pub snapshot_failures: PerCluster<BTreeMap<String, Problem>>,
+    pub backups: PerCluster<BackupStatus>,
 }
 
 /// The node that was queried, and the channel for its answer.
@@ -117,6 +119,7 @@ impl Shared {
             timers: PerCluster::default(),
             storage: PerCluster::default(),
             snapshot_failures: PerCluster::default(),
+            backups: PerCluster::default(),
         }
     }
 
@@ -228,6 +231,22 @@ impl Shared {
         let mut all = all.map_err(store_error)?;
         all.retain(|(_, it)| it.placement.cluster == cluster);
         Ok(all)
+    }
+
+    /// Adds the deletion of the records that belong to a cluster's machines.
+    pub fn without_work(
+        &self,
+        cluster: &str,
+        transaction: Transaction,
+    ) -> Result<Transaction, Problem> {
+        let transaction = transaction
+            .delete(Key::membership_lock(cluster))
+            .delete_all(Prefix::under(Kind::Order, &[cluster]))
+            .delete_all(Prefix::under(Kind::Finding, &[cluster]));
+        Ok(self
+            .joins(cluster)?
+            .iter()
+            .fold(transaction, |it, (node, _)| it.delete(Key::join(node))))
     }
 
     /// The cluster and the roles to which its join token limits the machine that is enrolled under this name.

@@ -31,6 +31,7 @@ mod packages;
 mod panics;
 mod power_loss;
 mod repeated_bootstrap;
+mod restores;
 mod retention;
 mod secrets;
 mod starting_over;

@@ -18,23 +18,42 @@ pub(crate) async fn as_owner<T: Send>(
     folder: &Path,
     work: impl Future<Output = Result<T, Problem>> + Send,
 ) -> Result<T, Problem> {
-    let fail = |error: Error| problem("use", folder, &error);
-    let found = metadata(folder).map_err(fail)?;
-    let (uid, gid) = (Uid::from_raw(found.uid()), Gid::from_raw(found.gid()));
-    if uid.is_root() || !geteuid().is_root() {
+    if other_owner(folder)?.is_none() {
         return work.await;
     }
+    with_owner(folder, || {
+        let runtime = Builder::new_current_thread().enable_all().build();
+        runtime
+            .map_err(|error| problem("use", folder, &error))?
+            .block_on(work)
+    })
+}
+
+/// Like [`as_owner`], for work that blocks.
+pub(crate) fn with_owner<T: Send>(
+    folder: &Path,
+    work: impl FnOnce() -> Result<T, Problem> + Send,
+) -> Result<T, Problem> {
+    let fail = |error: Error| problem("use", folder, &error);
+    let Some((uid, gid)) = other_owner(folder)? else {
+        return work();
+    };
     // Supplementary groups are process-wide. Root does not need them.
     setgroups(&[]).map_err(|errno| fail(errno.into()))?;
     thread::scope(|scope| {
         let working = scope.spawn(|| {
             drop_privileges(uid, gid).map_err(fail)?;
-            let runtime = Builder::new_current_thread().enable_all().build();
-            runtime.map_err(fail)?.block_on(work)
+            work()
         });
-        let done = working.join();
-        done.unwrap_or_else(|panic| resume_unwind(panic))
+        working.join().unwrap_or_else(|panic| resume_unwind(panic))
     })
+}
+
+/// `None` unless this is root in another user's directory.
+fn other_owner(folder: &Path) -> Result<Option<(Uid, Gid)>, Problem> {
+    let found = metadata(folder).map_err(|error| problem("use", folder, &error))?;
+    let (uid, gid) = (Uid::from_raw(found.uid()), Gid::from_raw(found.gid()));
+    Ok((!uid.is_root() && geteuid().is_root()).then_some((uid, gid)))
 }
 
 /// setfsuid and setfsgid report no errors but return the previous ID, so a second call verifies the first.

@@ -42,6 +42,24 @@ pub fn collect(parts: &Components) -> Result<Registry, Problem> {
         "Machines that may fail before etcd, the API, the endpoint or DNS goes down; 0 if that is unknown",
         tolerances,
     );
+    let [times, warnings] = [(); 2].map(|()| Family::<Labels, Gauge>::default());
+    for (cluster, status, is_ok) in parts.engine.backup_health() {
+        let labels = vec![("cluster", cluster)];
+        times
+            .get_or_create(&labels)
+            .set(status.newest.map_or(0, |it| it.taken_unix_ms / 1_000));
+        warnings.get_or_create(&labels).set(i64::from(!is_ok));
+    }
+    registry.register(
+        "quorate_backup_timestamp_seconds",
+        "Time of the newest uploaded backup, in seconds since 1970; 0 if none is known",
+        times,
+    );
+    registry.register(
+        "quorate_backup_failing",
+        "1 if the last upload of a backup has failed, or the newest backup is overdue",
+        warnings,
+    );
     let figures = parts.engine.gauges();
     let waiting = Family::<[(&str, &str); 1], Gauge>::default();
     for (queue, length) in [

@@ -13,8 +13,8 @@ use fetch::Fetches;
 use quorate_proto::v1::agent_server::Agent;
 use quorate_proto::v1::snapshot_part::Part;
 use quorate_proto::v1::{
-    AgentMessage, Code, CoordinatorMessage, FetchArtifactRequest, FileChunk, Problem, RenewRequest,
-    RenewResponse, SendSnapshotResponse, SnapshotPart,
+    AgentMessage, Code, CoordinatorMessage, FetchArtifactRequest, FileChunk, Problem,
+    ReceiveSnapshotRequest, RenewRequest, RenewResponse, SendSnapshotResponse, SnapshotPart,
 };
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -23,6 +23,7 @@ use std::task::{Context, Poll};
 use std::time::Instant;
 use tokio::time::timeout;
 use tokio_stream::Stream;
+use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -73,6 +74,7 @@ pub fn caller<T>(request: &Request<T>) -> Result<(Arc<Caller>, SocketAddr), Prob
 impl Agent for AgentService {
     type SessionStream = SessionStream;
     type FetchArtifactStream = fetch::Chunks;
+    type ReceiveSnapshotStream = ReceiverStream<Result<FileChunk, Status>>;
 
     async fn session(
         &self,
@@ -139,6 +141,26 @@ impl Agent for AgentService {
             }
         }
         Ok(Response::new(SendSnapshotResponse {}))
+    }
+
+    async fn receive_snapshot(
+        &self,
+        request: Request<ReceiveSnapshotRequest>,
+    ) -> Result<Response<Self::ReceiveSnapshotStream>, Status> {
+        let (node, _) = self.node(&request).map_err(to_status)?;
+        let chunks = self
+            .parts
+            .transfers
+            .accept(&request.get_ref().transfer, &node.name);
+        let missing = || {
+            to_status(Problem::new(
+                Code::MissingTransfer,
+                "no client is sending this snapshot",
+            ))
+        };
+        Ok(Response::new(ReceiverStream::new(
+            chunks.ok_or_else(missing)?,
+        )))
     }
 
     async fn renew(

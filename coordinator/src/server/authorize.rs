@@ -37,12 +37,13 @@ const ALLOWED_WHEN_SUPERSEDED: [&str; 4] = [
 const RENEW: &str = "/quorate.v1.Agent/Renew";
 const OPERATOR: &str = "/quorate.v1.Operator/";
 
-pub const METHODS: [(&str, Allowed); 59] = [
+pub const METHODS: [(&str, Allowed); 62] = [
     ("/quorate.v1.Enrollment/Enroll", Allowed::Anybody),
     ("/quorate.v1.Agent/Session", Allowed::Agents),
     ("/quorate.v1.Agent/FetchArtifact", Allowed::Agents),
     (RENEW, Allowed::Agents),
     ("/quorate.v1.Agent/SendSnapshot", Allowed::Agents),
+    ("/quorate.v1.Agent/ReceiveSnapshot", Allowed::Agents),
     ("/quorate.v1.Operator/ListNodes", Allowed::Readers),
     ("/quorate.v1.Operator/Status", Allowed::Readers),
     ("/quorate.v1.Operator/WatchStatus", Allowed::Readers),
@@ -75,6 +76,7 @@ pub const METHODS: [(&str, Allowed); 59] = [
     ("/quorate.v1.Operator/MaintainNodes", Allowed::Operators),
     ("/quorate.v1.Operator/Repair", Allowed::Operators),
     ("/quorate.v1.Operator/CreateSnapshot", Allowed::Operators),
+    ("/quorate.v1.Operator/VerifySnapshot", Allowed::Operators),
     ("/quorate.v1.Operator/RotateEndpoint", Allowed::Operators),
     ("/quorate.v1.Operator/RollBackEndpoint", Allowed::Operators),
     ("/quorate.v1.Operator/DropEndpoint", Allowed::Operators),
@@ -101,6 +103,7 @@ pub const METHODS: [(&str, Allowed); 59] = [
     ("/quorate.v1.Operator/Adopt", Allowed::Admins),
     // A snapshot contains every secret of the cluster.
     ("/quorate.v1.Operator/ExportSnapshot", Allowed::Admins),
+    ("/quorate.v1.Operator/ImportSnapshot", Allowed::Admins),
     // A backup contains the CA's private key.
     ("/quorate.v1.Operator/Backup", Allowed::Admins),
     // Recovery discards data that other members may hold.
@@ -300,6 +303,9 @@ pub(crate) mod tests {
             "Repair",
             "Set",
             "Send",
+            "Receive",
+            "Import",
+            "Verify",
             "Export",
             "Remove",
             "Recover",
@@ -372,6 +378,7 @@ pub(crate) mod tests {
             "MaintainNodes",
             "Repair",
             "CreateSnapshot",
+            "VerifySnapshot",
             "CloseConsole",
             "SupportBundle",
         ];

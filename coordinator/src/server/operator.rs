@@ -6,7 +6,7 @@ mod backup;
 mod certificates;
 mod logs;
 mod nodes;
-mod snapshots;
+pub mod snapshots;
 mod support_bundle;
 mod tokens;
 
@@ -75,6 +75,7 @@ impl Operator for OperatorService {
         sign_user(SignUserRequest) -> SignUserResponse;
         create_snapshot(CreateSnapshotRequest) -> CreateSnapshotResponse;
         list_snapshots(ListSnapshotsRequest) -> ListSnapshotsResponse;
+        verify_snapshot(ExportSnapshotRequest) -> VerifySnapshotResponse;
         show_endpoint(ShowEndpointRequest) -> ShowEndpointResponse;
         plan_rotation(RotateEndpointRequest) -> PlanRotationResponse;
         rotate_endpoint(RotateEndpointRequest) -> ApplyResponse;
@@ -233,6 +234,18 @@ impl Operator for OperatorService {
     ) -> Answer<snapshots::Chunks> {
         let (who, request) = open(request)?;
         answer(snapshots::export(&self.parts, &who, request).await)
+    }
+
+    async fn import_snapshot(
+        &self,
+        request: Request<Streaming<ImportSnapshotRequest>>,
+    ) -> Answer<ImportSnapshotResponse> {
+        let (who, incoming) = open(request)?;
+        answer(
+            snapshots::import(&self.parts, &who, incoming)
+                .await
+                .map(|()| ImportSnapshotResponse {}),
+        )
     }
 
     type BackupStream = backup::Chunks;

@@ -1,4 +1,4 @@
-//! Relays files from a node to an operator in chunks, without storing them.
+//! Relays files between a node and an operator in chunks, without storing them.
 
 use quorate_proto::v1::{Code, FileChunk, Problem};
 use std::collections::BTreeMap;
@@ -21,8 +21,9 @@ pub struct Transfers {
 
 struct Waiting {
     node: String,
-    /// `None` once the node has started to send.
+    /// The node's end of the channel, until it takes it.
     to: Option<Sender>,
+    from: Option<Receiver>,
 }
 
 /// Ends the transfer when dropped.
@@ -34,6 +35,22 @@ pub struct Transfer {
 impl Transfers {
     /// Registers a transfer from this node. The caller can use the returned sender to report a failure.
     pub fn open(&self, node: &str) -> Result<(Transfer, Sender, Receiver), Problem> {
+        let (to, receiver) = mpsc::channel(BUFFERED_CHUNKS);
+        Ok((self.register(node, Some(to.clone()), None)?, to, receiver))
+    }
+
+    /// Registers a transfer to this node.
+    pub fn offer(&self, node: &str) -> Result<(Transfer, Sender), Problem> {
+        let (sender, from) = mpsc::channel(BUFFERED_CHUNKS);
+        Ok((self.register(node, None, Some(from))?, sender))
+    }
+
+    fn register(
+        &self,
+        node: &str,
+        to: Option<Sender>,
+        from: Option<Receiver>,
+    ) -> Result<Transfer, Problem> {
         let mut waiting = lock(&self.waiting);
         if waiting.len() >= MAX_TRANSFERS {
             return Err(Problem::new(
@@ -42,18 +59,12 @@ impl Transfers {
             )
             .next("try again when they are done"));
         }
-        let (to, receiver) = mpsc::channel(BUFFERED_CHUNKS);
-        let id = ulid::Ulid::new().to_string();
-        let entry = Waiting {
-            node: node.to_owned(),
-            to: Some(to.clone()),
-        };
-        waiting.insert(id.clone(), entry);
-        let transfer = Transfer {
+        let (id, node) = (ulid::Ulid::new().to_string(), node.to_owned());
+        waiting.insert(id.clone(), Waiting { node, to, from });
+        Ok(Transfer {
             id,
             waiting: Arc::clone(&self.waiting),
-        };
-        Ok((transfer, to, receiver))
+        })
     }
 
     /// Succeeds only once, and only for the expected node.
@@ -61,6 +72,15 @@ impl Transfers {
         let mut waiting = lock(&self.waiting);
         let entry = waiting.get_mut(id).filter(|entry| entry.node == node)?;
         entry.to.take()
+    }
+
+    /// Like [`Self::take`], for a transfer to the node.
+    pub fn accept(&self, id: &str, node: &str) -> Option<Receiver> {
+        lock(&self.waiting)
+            .get_mut(id)
+            .filter(|entry| entry.node == node)?
+            .from
+            .take()
     }
 }
 

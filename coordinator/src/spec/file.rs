@@ -31,6 +31,7 @@ pub struct ClusterFile {
     pub install: Install,
     #[serde(default)]
     pub snapshots: Snapshots,
+    pub backups: Option<Backups>,
     #[serde(default)]
     pub dead_nodes: DeadNodes,
     #[serde(default)]
@@ -115,6 +116,31 @@ pub struct Maintenance {
     /// Such as "Sat 02:00-06:00".
     pub window: Option<String>,
     pub time_zone: Option<String>,
+}
+
+/// Where encrypted copies of the snapshots, the keys and the coordinator's state go.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Backups {
+    /// `s3://BUCKET/PREFIX`, or a directory on the coordinator's machine.
+    pub location: String,
+    #[serde(alias = "recipient", deserialize_with = "forms::one_or_list")]
+    pub recipients: Vec<String>,
+    pub keep_for: Option<String>,
+    pub s3: Option<S3>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct S3 {
+    pub endpoint: Option<String>,
+    pub region: Option<String>,
+    #[serde(rename = "accessKeyID", alias = "accessKeyId")]
+    pub access_key_id: Option<String>,
+    pub secret_access_key: Option<Secret>,
+    pub secret_access_key_file: Option<String>,
+    /// The path of the CA certificates.
+    pub ca: Option<String>,
 }
 
 /// A file on the nodes of some roles.
@@ -365,7 +391,7 @@ pub fn parse(text: &str) -> Result<ClusterFile, String> {
         let mentions = |words: [&str; 2]| words.iter().all(|it| text.contains(it));
         let message = error.without_snippet().to_string();
         if !mentions(["files", "content"]) || message.starts_with("missing field `") {
-            let secrets = [["files", "content"], ["registries", "password"], ["proxy", "@"], ["://", "@"], ["chart", "values"]];
+            let secrets = [["files", "content"], ["registries", "password"], ["proxy", "@"], ["://", "@"], ["chart", "values"], ["backups", ":"]];
             return match secrets.into_iter().any(mentions) {
                 true => without_values(&message),
                 false => error.to_string(),
@@ -400,6 +426,11 @@ impl ClusterFile {
                 .chain(self.install.apt.iter().map(|it| &it.uri))
                 .any(|it| it.split('/').nth(2).is_some_and(|host| host.contains('@')))
             || self.registries.values().any(|it| it.password.is_some())
+            || self
+                .backups
+                .iter()
+                .flat_map(|it| &it.s3)
+                .any(|it| it.secret_access_key.is_some())
             || proxies.flatten().any(|it| it.0.contains('@'))
     }
 }

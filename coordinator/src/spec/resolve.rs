@@ -11,6 +11,7 @@ mod nodes;
 #[cfg(test)]
 mod tests;
 
+use super::backups::{self, Backups};
 use super::file::{self, ClusterFile, Mode, Role};
 use super::files::{self, SpecFile};
 use super::kubeadm::Findings;
@@ -52,6 +53,8 @@ pub struct Spec {
     pub packages: Vec<String>,
     #[serde(default)]
     pub snapshots: Snapshots,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backups: Option<Backups>,
     #[serde(default)]
     pub storage: Option<Storage>,
     #[serde(default)]
@@ -325,6 +328,10 @@ impl Resolver<'_> {
             hold: self.file.install.hold.unwrap_or(true),
             packages: self.packages(),
             snapshots: self.or_report(snapshots::resolve(&self.file.snapshots)),
+            backups: self.or_report(backups::resolve(
+                self.file.backups.as_ref(),
+                self.attachments,
+            )),
             storage: self.or_report(storage::resolve(&self.file.storage, kubernetes)),
             dead_nodes: self.or_report(dead_nodes::resolve(self.file)),
             probes: self.or_report(probes::resolve(prove_within)),

@@ -81,6 +81,11 @@ pub fn diff(old: &Spec, new: &Spec) -> Vec<String> {
         all.extend(of_install(spec));
         all.insert(VERSION.to_owned(), spec.cluster.version.clone());
         all.extend(
+            spec.backups
+                .iter()
+                .map(|it| ("backups".to_owned(), digest(it))),
+        );
+        all.extend(
             spec.files
                 .iter()
                 .map(|it| (format!("file {}", it.path), digest(it))),

@@ -43,3 +43,15 @@ pub fn is_label_value(text: &str) -> bool {
             && is_word(text, b"-_.")
             && text.ends_with(|c: char| c.is_ascii_alphanumeric()))
 }
+
+/// The authority and the path of an HTTP URL that is safe in an environment file and in TOML.
+pub fn split_url(url: &str) -> Option<(&str, &str)> {
+    let rest = url
+        .strip_prefix("https://")
+        .or(url.strip_prefix("http://"))?;
+    let is_plain = rest
+        .bytes()
+        .all(|b| b.is_ascii_graphic() && !b"\"'`\\#?".contains(&b));
+    let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    (is_plain && !authority.is_empty()).then_some((authority, path))
+}

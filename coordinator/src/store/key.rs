@@ -125,6 +125,11 @@ impl Key {
         Key::new(Kind::Source, &[cluster, "author"])
     }
 
+    /// The files that the text under [`Self::source`] references. They are stored only for a cluster with `backups`.
+    pub fn source_attachments(cluster: &str) -> Self {
+        Key::new(Kind::Source, &[cluster, "attachments"])
+    }
+
     pub fn token(id: &str) -> Self {
         Key::new(Kind::Token, &[id])
     }

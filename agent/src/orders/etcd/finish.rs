@@ -2,7 +2,7 @@
 
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::standalone::{health, ownership, unit};
-use crate::state::markers;
+use crate::state::{markers, restored_keys};
 use quorate_proto::v1::FinishMember;
 
 pub async fn run(context: &Context, order: &FinishMember) -> Done {
@@ -10,5 +10,6 @@ pub async fn run(context: &Context, order: &FinishMember) -> Done {
     health::wait_serving(context, &health::client(context)?).await?;
     unit::remove_initial_peers(&context.paths)?;
     markers::update(&context.paths, |it| it.finished.clone_from(&order.digest))?;
+    restored_keys::remove(&context.paths)?;
     Ok(Outcome::done())
 }

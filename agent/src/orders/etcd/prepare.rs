@@ -31,9 +31,15 @@ pub async fn run(context: &Context, order: &PrepareMember) -> Done {
 }
 
 /// Returns the CA from the sealed part of the order, if it is complete and belongs to this cluster.
-fn received_ca(material: &JoinMaterial, cluster: &ClusterConfig) -> Result<Ca, Problem> {
+/// The keys of a Kubernetes cluster have it in a directory.
+pub(super) fn received_ca(material: &JoinMaterial, cluster: &ClusterConfig) -> Result<Ca, Problem> {
     let text = |name: &str| {
-        let bytes = material.files.get(name).cloned().unwrap_or_default();
+        let bytes = material
+            .files
+            .get(&format!("etcd/{name}"))
+            .or(material.files.get(name))
+            .cloned()
+            .unwrap_or_default();
         Zeroizing::new(String::from_utf8(bytes).unwrap_or_default())
     };
     certificates::parse_cluster_ca(&text(CA_CERTIFICATE), &text(CA_KEY), cluster)

@@ -1,7 +1,7 @@
 //! `quorate-agent snapshot FILE`: adds an exported snapshot to this node's snapshot store, so that the cluster can be restored from it.
 
 use super::stream::Verifier;
-use crate::etcd::image_tool;
+use crate::etcd::image_tool::{self, Purpose};
 use crate::host::clock::now_ms;
 use crate::host::files;
 use crate::paths::Paths;
@@ -48,7 +48,11 @@ async fn put(
         files::remove(part)?;
         return Ok(present);
     }
-    let revision = image_tool::revision(paths, part).await?;
+    let revision = image_tool::of_member(paths, Purpose::AddingSnapshot)
+        .await?
+        .restorer
+        .revision(part)
+        .await?;
     let modified = fs::metadata(file).and_then(|meta| meta.modified()).ok();
     let taken = modified.and_then(|at| at.duration_since(UNIX_EPOCH).ok());
     let info = SnapshotInfo {

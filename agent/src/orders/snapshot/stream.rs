@@ -7,6 +7,8 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::fs::OpenOptions;
 use tokio::io::AsyncWriteExt;
+use tokio::time::timeout;
+use tokio_stream::{Stream, StreamExt};
 
 /// A member that sends nothing for this long is considered hung.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -23,6 +25,20 @@ pub struct Saved {
 
 /// Returns once the file is verified and synced to disk.
 pub async fn save(client: &EtcdClient, path: &Path) -> Result<Saved, Problem> {
+    let chunks = client.snapshot().await?;
+    let chunks = chunks.map(|it| {
+        it.map(|it| it.blob)
+            .map_err(|status| client.stream_error(&status).problem())
+    });
+    write(chunks, path, stalled).await
+}
+
+/// Like [`save`], from any source.
+pub async fn write(
+    mut chunks: impl Stream<Item = Result<Vec<u8>, Problem>> + Unpin,
+    path: &Path,
+    stalled: fn() -> Problem,
+) -> Result<Saved, Problem> {
     let fail = |error: std::io::Error| {
         let problem = Problem::new(Code::File, format!("cannot write a snapshot: {error}"));
         problem.at(path.display().to_string())
@@ -35,16 +51,14 @@ pub async fn save(client: &EtcdClient, path: &Path) -> Result<Saved, Problem> {
         .open(path)
         .await
         .map_err(fail)?;
-    let mut stream = client.snapshot().await?;
     let mut verifier = Verifier::default();
-    loop {
-        let chunk = tokio::time::timeout(STALL_TIMEOUT, stream.message())
-            .await
-            .map_err(|_| stalled())?
-            .map_err(|status| client.stream_error(&status).problem())?;
-        let Some(chunk) = chunk else { break };
-        verifier.update(&chunk.blob);
-        file.write_all(&chunk.blob).await.map_err(fail)?;
+    while let Some(chunk) = timeout(STALL_TIMEOUT, chunks.next())
+        .await
+        .map_err(|_| stalled())?
+    {
+        let chunk = chunk?;
+        verifier.update(&chunk);
+        file.write_all(&chunk).await.map_err(fail)?;
     }
     let saved = verifier.finish()?;
     file.sync_all().await.map_err(fail)?;

@@ -1,6 +1,6 @@
 //! Arguments of `cluster`, `status` and `check`.
 
-use super::{DryRunArgs, OutputArgs};
+use super::{DryRunArgs, OutputArgs, SourceArgs};
 use clap::{Args, Subcommand};
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -36,6 +36,35 @@ pub enum ClusterCommand {
     Start(StartArgs),
     /// Stop managing a cluster, so that its name and nodes can be reused
     Forget(ForgetArgs),
+    /// Rebuild a lost cluster on new machines from its backup
+    ///
+    /// Enroll the new machines under the names of the lost ones first. The cluster
+    /// keeps its CAs, its keys and its objects. See quorate-backups(7).
+    ///
+    /// Examples:
+    ///   quorate cluster restore prod --from /mnt/backups --identity key.txt
+    #[command(verbatim_doc_comment)]
+    Restore(RestoreClusterArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct RestoreClusterArgs {
+    /// Cluster name
+    #[arg(requires = "from")]
+    pub cluster: String,
+    #[command(flatten)]
+    pub source: SourceArgs,
+    /// ID of the backup [default: the newest]
+    #[arg(long, value_name = "ID")]
+    pub backup: Option<String>,
+    /// New virtual IP [default: the one in the backup]
+    #[arg(long, value_name = "IP")]
+    pub virtual_ip: Option<IpAddr>,
+    /// Cluster file for other nodes or settings [default: the one in the backup, with the nodes' new addresses]
+    #[arg(short, long, value_name = "FILE", conflicts_with = "virtual_ip")]
+    pub file: Option<PathBuf>,
+    #[command(flatten)]
+    pub plan: DryRunArgs,
 }
 
 #[derive(Debug, Args)]

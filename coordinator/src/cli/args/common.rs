@@ -96,3 +96,14 @@ pub struct LimitArgs {
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
     pub limit: Option<u32>,
 }
+
+/// Where backups are read from.
+#[derive(Debug, Args)]
+pub struct SourceArgs {
+    /// Location of the backups: s3://BUCKET/PREFIX or a directory; see quorate-backups(7) for the credentials
+    #[arg(long, value_name = "LOCATION", requires = "identity")]
+    pub from: Option<String>,
+    /// File with the age identity that decrypts them
+    #[arg(long, value_name = "FILE", requires = "from")]
+    pub identity: Option<std::path::PathBuf>,
+}

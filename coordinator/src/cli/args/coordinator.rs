@@ -1,5 +1,6 @@
 //! Arguments of `init`, `serve`, `backup` and `restore`.
 
+use super::SourceArgs;
 use clap::Args;
 use std::path::PathBuf;
 
@@ -81,7 +82,13 @@ pub struct SupportBundleArgs {
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
     /// Backup file written by `quorate backup`
-    pub file: PathBuf,
+    #[arg(required_unless_present = "from", conflicts_with = "from")]
+    pub file: Option<PathBuf>,
+    #[command(flatten)]
+    pub source: SourceArgs,
+    /// ID of the backup at the location [default: the newest]
+    #[arg(long, value_name = "ID", requires = "from")]
+    pub backup: Option<String>,
     /// New address at which agents and users reach the coordinator; repeat for up to four [default: the addresses in
     /// the backup]
     #[arg(long, value_name = "HOST:PORT")]

@@ -1,6 +1,6 @@
 //! Arguments of `recover` and `snapshot`.
 
-use super::{ClusterArgs, DryRunArgs, OutputArgs};
+use super::{ClusterArgs, DryRunArgs, OutputArgs, SourceArgs};
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 
@@ -29,6 +29,9 @@ pub enum SnapshotCommand {
         /// Filter by cluster
         #[arg(long, value_name = "CLUSTER")]
         cluster: Option<String>,
+        /// List the backups at this location instead: s3://BUCKET/PREFIX or a directory; needs no coordinator
+        #[arg(long, value_name = "LOCATION")]
+        from: Option<String>,
         #[command(flatten)]
         output: OutputArgs,
     },
@@ -47,4 +50,22 @@ pub enum SnapshotCommand {
     },
     /// Take an etcd snapshot on two members
     Create(ClusterArgs),
+    /// Restore a snapshot into a scratch etcd on a member, and count its objects
+    ///
+    /// The cluster is not changed. With --from, this downloads and decrypts a backup.
+    ///
+    /// Examples:
+    ///   quorate snapshot verify
+    ///   quorate snapshot verify --from s3://backups/site-a --identity key.txt
+    #[command(verbatim_doc_comment)]
+    Verify {
+        /// Snapshot ID, from `quorate snapshot list` [default: the newest]
+        id: Option<String>,
+        #[command(flatten)]
+        cluster: ClusterArgs,
+        #[command(flatten)]
+        source: SourceArgs,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
 }

@@ -19,6 +19,7 @@ use crate::spec::addons::{self, Location};
 use crate::spec::import;
 use crate::text::clean_path;
 use quorate_proto::v1::{ApplyRequest, Code, PlanRequest, Problem};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 pub async fn plan(session: &Session<'_>, args: PlanArgs) -> Outcome<Exit> {
@@ -76,7 +77,7 @@ pub async fn apply(session: &Session<'_>, args: ApplyArgs) -> Outcome<Exit> {
 }
 
 /// Downloads the add-ons that are neither local files nor among the artifacts. The coordinator itself never downloads anything.
-async fn download_addons(
+pub async fn download_addons(
     streams: &Streams,
     context: &ContextFile,
     client: &mut Client,
@@ -120,6 +121,15 @@ pub fn read_text(streams: &Streams, path: &Path) -> Outcome<(String, String)> {
 }
 
 pub fn read(streams: &Streams, path: &Path) -> Outcome<PlanRequest> {
+    read_over(BTreeMap::new(), streams, path)
+}
+
+/// Like [`read`]. `known` stands in for the referenced files that do not exist.
+pub fn read_over(
+    known: BTreeMap<String, String>,
+    streams: &Streams,
+    path: &Path,
+) -> Outcome<PlanRequest> {
     let (text, label) = read_text(streams, path)?;
     if let Some(format) = import::detect(&text) {
         let problem = Problem::new(
@@ -137,6 +147,6 @@ pub fn read(streams: &Streams, path: &Path) -> Outcome<PlanRequest> {
         Some(_) | None => Path::new("."),
     };
     outside_files::review(streams, &text, folder, &label)?;
-    attachments::collect(text, folder, &label)
+    attachments::collect_over(known, text, folder, &label)
         .map_err(|problems| Failure::all(Exit::Failure, problems))
 }

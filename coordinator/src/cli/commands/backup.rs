@@ -1,21 +1,25 @@
 //! `quorate backup` and `quorate restore`.
 
 use super::local::{start, suggest_root};
-use super::{Session, download};
+use super::{Session, archives, download};
+use crate::backup::source::Source;
 use crate::backup::{self, Backup, RestoreOptions, RestoreReport};
 use crate::cli::args::{BackupArgs, RestoreArgs};
 use crate::cli::connect::{SHORT, call};
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::files::PrivateFile;
+use crate::cli::progress;
 use crate::cli::render::count;
 use crate::cli::streams::Streams;
 use crate::config::Config;
+use crate::files::make_folder;
 use crate::init::as_owner;
-use crate::text::{clean, clean_path, units};
-use quorate_proto::v1::BackupRequest;
+use crate::text::{clean, clean_path, one_line, units};
+use quorate_proto::v1::{BackupRequest, Problem};
 use std::io::BufWriter;
 use std::path::Path;
+use std::sync::Arc;
 
 const MISSING_CHANGES: &str = "\
 Changes made after the backup are missing:
@@ -65,18 +69,58 @@ fn backup_summary(verified: &Backup, path: &Path) -> String {
 }
 
 pub async fn restore(streams: &Streams, args: &RestoreArgs) -> Outcome<Exit> {
-    let report = backup::restore(RestoreOptions {
-        file: &args.file,
+    let source = archives::open(&args.source, None, args.backup.clone()).await?;
+    let backup = match source.clone() {
+        Some(source) => {
+            backup::blocking(move || backup::read(source.contents()?.coordinator.as_slice()))
+                .await?
+        }
+        None => backup::check(args.file.as_deref().unwrap_or(Path::new("")))?,
+    };
+    let options = RestoreOptions {
+        backup,
         state_dir: &args.setup.state_dir,
         config_dir: &args.setup.config_dir,
         advertise: &args.advertise,
         force: args.force,
-    })
-    .await
-    .map_err(suggest_root)?;
+    };
+    options.validate()?;
+    if let Some(source) = &source {
+        fetch_artifacts(streams, source, options.state_dir)
+            .await
+            .map_err(suggest_root)?;
+    }
+    let report = backup::restore(options).await.map_err(suggest_root)?;
     streams.note(restore_summary(&report));
+    if source.is_some() {
+        streams.note("  If a cluster's machines are lost too:        enroll new ones, then run: quorate cluster restore NAME");
+    }
     start(streams, &args.setup)?;
     Ok(Exit::Ok)
+}
+
+/// An artifact that cannot be read does not stop the restore, whose summary counts it as missing.
+async fn fetch_artifacts(
+    streams: &Streams,
+    source: &Arc<Source>,
+    state_dir: &Path,
+) -> Result<(), Problem> {
+    make_folder(state_dir, 0o700)?;
+    let all = &source.entry.artifacts;
+    let bar = progress::percent(
+        streams,
+        &format!("downloading {}", count(all.len(), "artifact", "artifacts")),
+    );
+    for (done, sha256) in all.iter().cloned().enumerate() {
+        let (source, state_dir) = (Arc::clone(source), state_dir.to_owned());
+        if let Err(problem) =
+            backup::blocking(move || source.fetch_artifact(&sha256, &state_dir)).await
+        {
+            bar.suspend(|| streams.alert(&format!("warning: {}", one_line(&problem.to_string()))));
+        }
+        bar.set_position((100 * (done + 1) / all.len()) as u64);
+    }
+    Ok(())
 }
 
 fn restore_summary(report: &RestoreReport) -> String {

@@ -1,6 +1,7 @@
 //! `quorate cluster`.
 
 mod init;
+mod restore;
 
 use super::change::Change;
 use super::snapshot::SNAPSHOT_TIMEOUT;
@@ -17,6 +18,7 @@ use std::path::Path;
 pub async fn run(session: &Session<'_>, command: ClusterCommand) -> Outcome<Exit> {
     match command {
         ClusterCommand::Init(args) => init::run(session, &args).await,
+        ClusterCommand::Restore(args) => restore::run(session, args).await,
         ClusterCommand::Export { cluster } => export(session, cluster).await,
         ClusterCommand::Stop(args) => {
             let request = PowerRequest {

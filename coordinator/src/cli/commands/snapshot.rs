@@ -1,7 +1,8 @@
 //! `quorate snapshot`.
 
-use super::{Session, download, resolve_cluster};
-use crate::cli::args::SnapshotCommand;
+use super::archives::{self, Parts};
+use super::{Session, download, explain_version, resolve_cluster};
+use crate::cli::args::{Format, SnapshotCommand, SourceArgs};
 use crate::cli::connect::{Client, SHORT, call};
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
@@ -13,7 +14,7 @@ use crate::text::units::bytes;
 use crate::text::{clean, clean_path};
 use quorate_proto::v1::{
     Code, CreateSnapshotRequest, ExportSnapshotRequest, ListSnapshotsRequest,
-    ListSnapshotsResponse, Problem, SnapshotInfo, SnapshotLine,
+    ListSnapshotsResponse, Problem, SnapshotInfo, SnapshotLine, VerifySnapshotResponse,
 };
 use sha2::{Digest, Sha256};
 use std::path::Path;
@@ -21,14 +22,44 @@ use std::time::Duration;
 
 /// Slightly longer than the coordinator's own timeout for a database of 8 GiB.
 pub(super) const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(450);
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(870);
 
 pub async fn run(session: &Session<'_>, command: SnapshotCommand) -> Outcome<Exit> {
-    let (context, mut client) = session.open().await?;
     match command {
         SnapshotCommand::Export { id, file, force } => {
-            export(session.streams, (context, client), &id, &file, force).await
+            export(session.streams, session.open().await?, &id, &file, force).await
         }
-        SnapshotCommand::List { cluster, output } => {
+        SnapshotCommand::Verify {
+            id,
+            cluster,
+            source,
+            output,
+        } => {
+            let response = verify(session, cluster.cluster, id, &source).await?;
+            show(session.streams, output.output, &response)?;
+            Ok(Exit::Ok)
+        }
+        SnapshotCommand::List {
+            cluster,
+            from: Some(from),
+            output,
+        } => {
+            let list = archives::list(session.streams, &from, cluster).await?;
+            match list.snapshots.is_empty() && matches!(output.output, Format::Table | Format::Wide)
+            {
+                true => session.streams.print(
+                    "No backups at this location. It must be the same as in the cluster file.\n",
+                )?,
+                false => show(session.streams, output.output, &list)?,
+            }
+            Ok(Exit::Ok)
+        }
+        SnapshotCommand::List {
+            cluster,
+            from: None,
+            output,
+        } => {
+            let (context, mut client) = session.open().await?;
             let request = ListSnapshotsRequest {
                 cluster: cluster.unwrap_or_default(),
             };
@@ -37,6 +68,7 @@ pub async fn run(session: &Session<'_>, command: SnapshotCommand) -> Outcome<Exi
             Ok(Exit::Ok)
         }
         SnapshotCommand::Create(args) => {
+            let (context, mut client) = session.open().await?;
             let cluster = resolve_cluster(&context, &client, args.cluster).await?;
             let request = CreateSnapshotRequest { cluster };
             let response =
@@ -51,6 +83,82 @@ pub async fn run(session: &Session<'_>, command: SnapshotCommand) -> Outcome<Exi
             }
         }
     }
+}
+
+async fn verify(
+    session: &Session<'_>,
+    cluster: Option<String>,
+    id: Option<String>,
+    source: &SourceArgs,
+) -> Outcome<VerifySnapshotResponse> {
+    let (context, mut client) = session.open().await?;
+    let cluster = resolve_cluster(&context, &client, cluster).await?;
+    let list = client.list_snapshots(ListSnapshotsRequest {
+        cluster: cluster.clone(),
+    });
+    let list = call(&context, SHORT, list).await?;
+    let (node, snapshot) = match archives::open(source, Some(cluster.clone()), id.clone()).await? {
+        Some(source) => {
+            let node = receiver(&list, &source.entry.snapshot)?;
+            archives::send(
+                session.streams,
+                (&context, &mut client),
+                &source,
+                &node,
+                Parts::Snapshot,
+            )
+            .await?;
+            (node, source.entry.snapshot.id.clone())
+        }
+        None => {
+            let newest = list
+                .snapshots
+                .iter()
+                .find_map(|it| it.snapshot.clone())
+                .map(|it| it.id);
+            let (line, info) = holder(&list, &id.or(newest).unwrap_or_default())?;
+            (line.node.clone(), info.id.clone())
+        }
+    };
+    let response = call(
+        &context,
+        VERIFY_TIMEOUT,
+        client.verify_snapshot(ExportSnapshotRequest {
+            cluster,
+            node,
+            snapshot,
+        }),
+    )
+    .await;
+    response.map_err(|it| explain_version(it, "snapshot verify"))
+}
+
+/// A member on which the backup's snapshot replaces no other. Two members' snapshots share an ID, but not their content.
+fn receiver(list: &ListSnapshotsResponse, wanted: &SnapshotInfo) -> Result<String, Problem> {
+    let present = |node: &str| {
+        list.snapshots
+            .iter()
+            .filter(|it| it.node == node)
+            .flat_map(|it| &it.snapshot)
+            .find(|it| it.id == wanted.id)
+            .cloned()
+    };
+    let nodes = list
+        .snapshots
+        .iter()
+        .filter(|it| it.connected)
+        .map(|it| &it.node);
+    let node = nodes
+        .filter(|it| present(it).is_none_or(|it| it.sha256 == wanted.sha256))
+        .min_by_key(|it| present(it).is_none());
+    let next = "check `quorate nodes`, or verify another backup";
+    node.cloned().ok_or(
+        Problem::new(
+            Code::AgentAway,
+            "no connected member can take the snapshot of this backup",
+        )
+        .next(next),
+    )
 }
 
 async fn export(

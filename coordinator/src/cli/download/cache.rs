@@ -3,13 +3,13 @@
 use crate::cli::progress;
 use crate::cli::streams::Streams;
 use crate::files::problem;
+use crate::text::error_chain;
 use bytes::Bytes;
 use nix::fcntl::{Flock, FlockArg};
 use quorate_proto::token::is_pin;
 use quorate_proto::v1::{Code, Problem};
 use reqwest::{StatusCode, header};
 use sha2::{Digest, Sha256};
-use std::error::Error;
 use std::fs::File;
 use std::io::{self, Seek, Write};
 use std::path::{Path, PathBuf};
@@ -69,7 +69,7 @@ impl<'a> Cache<'a> {
             .build()
             .map_err(|error| {
                 Problem::new(Code::DownloadFailed, "cannot set up HTTPS")
-                    .because(causes(&error))
+                    .because(error_chain(&error))
                     .next("install the package ca-certificates")
             })?;
         Ok(Cache {
@@ -83,7 +83,7 @@ impl<'a> Cache<'a> {
     /// Reads a small document whose digest is not known.
     pub async fn document(&self, url: &str) -> Result<Vec<u8>, Problem> {
         let body = self.send(url, 0).await;
-        Self::content(url, body.map_err(|error| failed(url, causes(&error)))?).await
+        Self::content(url, body.map_err(|error| failed(url, error_chain(&error)))?).await
     }
 
     /// Like [`Self::document`], with `None` if the server does not have it. Servers in front of an object store say so with 403.
@@ -92,14 +92,14 @@ impl<'a> Cache<'a> {
         match self.send(url, 0).await {
             Ok(body) => Self::content(url, body).await.map(Some),
             Err(error) if error.status().is_some_and(|it| absent.contains(&it)) => Ok(None),
-            Err(error) => Err(failed(url, causes(&error))),
+            Err(error) => Err(failed(url, error_chain(&error))),
         }
     }
 
     async fn content(url: &str, mut body: Body) -> Result<Vec<u8>, Problem> {
         let mut content = Vec::new();
         while let Some(chunk) = body.chunks.next().await {
-            content.extend(chunk.map_err(|error| failed(url, causes(&error)))?);
+            content.extend(chunk.map_err(|error| failed(url, error_chain(&error)))?);
             if content.len() > MAX_DOCUMENT_BYTES {
                 return Err(failed(url, "it is larger than 64 MiB".to_owned()));
             }
@@ -108,7 +108,7 @@ impl<'a> Cache<'a> {
     }
 
     pub async fn url(&self, url: &str, digest: &str) -> Result<PathBuf, Problem> {
-        let open = async |offset| self.send(url, offset).await.map_err(|it| causes(&it));
+        let open = async |offset| self.send(url, offset).await.map_err(|it| error_chain(&it));
         self.file(url, digest, open).await
     }
 
@@ -213,7 +213,7 @@ impl<'a> Cache<'a> {
                     bar.inc(chunk.len() as u64);
                 }
                 Ok(_) => break,
-                Err(error) => return Ok(Err(causes(&error))),
+                Err(error) => return Ok(Err(error_chain(&error))),
             }
         }
         Ok(Ok(()))
@@ -257,18 +257,9 @@ pub fn read(path: &Path) -> Result<Vec<u8>, Problem> {
     std::fs::read(path).map_err(|error| problem("read", path, &error))
 }
 
-/// An error with all of its sources, of which the last one is usually the telling one.
-pub fn causes(error: &(dyn Error + 'static)) -> String {
-    let mut all = Vec::from_iter(
-        std::iter::successors(Some(error), |&it| it.source()).map(ToString::to_string),
-    );
-    all.dedup();
-    all.join(": ")
-}
-
 fn without_credentials(url: &str) -> String {
     let authority =
-        crate::spec::access::split_url(url).and_then(|(authority, _)| authority.rsplit_once('@'));
+        crate::spec::split_url(url).and_then(|(authority, _)| authority.rsplit_once('@'));
     authority.map_or(url.to_owned(), |(credentials, _)| {
         url.replacen(&format!("{credentials}@"), "", 1)
     })

@@ -1,7 +1,8 @@
 //! Reads manifests and blobs from OCI registries, with the mirrors, CAs and credentials of the cluster file.
 
-use super::cache::{Body, CONNECT_TIMEOUT, Cache, READ_TIMEOUT, causes, failed};
-use crate::spec::access::split_url;
+use super::cache::{Body, CONNECT_TIMEOUT, Cache, READ_TIMEOUT, failed};
+use crate::spec::split_url;
+use crate::text::error_chain;
 use bytes::Bytes;
 use data_encoding::BASE64;
 use oci_client::client::{
@@ -62,7 +63,9 @@ impl<'a> Registries<'a> {
 
     /// Tries the mirrors and then the registry itself, as containerd does. `name` is fully qualified.
     pub async fn find(&self, name: &str) -> Result<(Repository<'a>, Document), Problem> {
-        let wanted: Reference = name.parse().map_err(|error| failed(name, causes(&error)))?;
+        let wanted: Reference = name
+            .parse()
+            .map_err(|error| failed(name, error_chain(&error)))?;
         let mirrors = self
             .settings
             .get(wanted.registry())
@@ -82,7 +85,7 @@ impl<'a> Registries<'a> {
                 Ok(document) => return Ok((repository, document)),
                 Err(error) => error,
             };
-            let reason = format!("{server}: {}", causes(&error));
+            let reason = format!("{server}: {}", error_chain(&error));
             if matches!(&error, OciDistributionError::RequestError(it) if it.is_connect()) {
                 self.unreachable.borrow_mut().insert(server, reason.clone());
             }
@@ -129,7 +132,7 @@ impl<'a> Registries<'a> {
             .to_owned();
         Ok(Repository {
             cache: self.cache,
-            client: Client::try_from(config).map_err(|error| failed(name, causes(&error)))?,
+            client: Client::try_from(config).map_err(|error| failed(name, error_chain(&error)))?,
             reference: match wanted.digest() {
                 Some(digest) => Reference::with_digest(host.to_owned(), path, digest.to_owned()),
                 None => Reference::with_tag(
@@ -193,7 +196,7 @@ impl Repository<'_> {
             .clone_with_digest(digest(descriptor).to_owned());
         self.document(&reference)
             .await
-            .map_err(|error| failed(&self.name, causes(&error)))
+            .map_err(|error| failed(&self.name, error_chain(&error)))
     }
 
     pub async fn blob(&self, descriptor: &Value) -> Result<PathBuf, Problem> {
@@ -210,7 +213,7 @@ impl Repository<'_> {
                         .await
                 }
             };
-            let response = response.map_err(|error| causes(&error))?;
+            let response = response.map_err(|error| error_chain(&error))?;
             let is_partial = matches!(response, BlobResponse::Partial(_));
             let (BlobResponse::Full(stream) | BlobResponse::Partial(stream)) = response;
             Ok(Body {

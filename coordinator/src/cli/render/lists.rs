@@ -2,10 +2,10 @@
 
 use super::Show;
 use crate::text::units::{bytes, ms, relative, rfc3339};
-use crate::text::{Cell, Column, Style, Table, json};
+use crate::text::{Cell, Column, Style, Table, clean, json};
 use quorate_proto::v1::{
     CredentialState, ListArtifactsResponse, ListAuditResponse, ListCertificatesResponse,
-    ListSnapshotsResponse, ListTokensResponse,
+    ListSnapshotsResponse, ListTokensResponse, VerifySnapshotResponse,
 };
 
 impl Show for ListTokensResponse {
@@ -47,6 +47,33 @@ impl Show for ListTokensResponse {
 
     fn names(&self) -> Vec<String> {
         self.tokens.iter().map(|token| token.id.clone()).collect()
+    }
+}
+
+impl Show for VerifySnapshotResponse {
+    fn table(&self, style: &Style) -> String {
+        const COLUMNS: &[Column] = &[Column::new("RESOURCE"), Column::new("OBJECTS")];
+        let mut table = Table::new(COLUMNS);
+        for (resource, count) in &self.objects {
+            table.row([resource.into(), count.to_string().into()]);
+        }
+        let total = self
+            .objects
+            .values()
+            .fold(0_u64, |sum, it| sum.saturating_add(*it));
+        let (id, cluster, node) = (
+            clean(&self.snapshot),
+            clean(&self.cluster),
+            clean(&self.node),
+        );
+        format!(
+            "{}\nSnapshot {id} of {cluster} restores on {node}. Objects: {total}\n",
+            table.render_or("It is empty.", style)
+        )
+    }
+
+    fn names(&self) -> Vec<String> {
+        vec![self.snapshot.clone()]
     }
 }
 

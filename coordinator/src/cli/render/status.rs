@@ -9,8 +9,8 @@ use crate::spec::address::host_port;
 use crate::text::units::{bytes, ms, relative, rfc3339};
 use crate::text::{Cell, Column, Style, Table, Tone, clean, json, one_line};
 use quorate_proto::v1::{
-    Availability, BackendState, CertificateStatus, ClusterStatus, EtcdRow, EtcdStatus, Health,
-    LoadBalancerStatus, Problem, StatusResponse,
+    Availability, BackendState, BackupStatus, CertificateStatus, ClusterStatus, EtcdRow,
+    EtcdStatus, Health, LoadBalancerStatus, Problem, StatusResponse,
 };
 
 /// The number of certificates to show without `-o wide`.
@@ -117,7 +117,36 @@ fn heading(status: &ClusterStatus, etcd: &EtcdStatus, style: &Style) -> String {
         out.push_str(&format!("  in progress: quorate operation watch {id}\n"));
     }
     out.push_str(&own_certificates(status, style));
+    out.extend(status.backups.iter().map(|it| backups(it, style)));
     out
+}
+
+fn backups(status: &BackupStatus, style: &Style) -> String {
+    let newest = status
+        .newest
+        .as_ref()
+        .map(|it| format!("newest {}", relative(style.now_ms, it.taken_unix_ms)));
+    let mut line = format!(
+        "  backups: {}, {}",
+        clean(&status.location),
+        newest.as_deref().unwrap_or("none yet")
+    );
+    if status.total_bytes > 0 {
+        line += &format!(
+            "; uploading, {} of {}",
+            bytes(status.uploaded_bytes),
+            bytes(status.total_bytes)
+        );
+    } else if let Some(problem) = &status.problem {
+        line += &format!(
+            "; {}",
+            style.paint(
+                Tone::Warn,
+                format!("{} (see quorate check)", one_line(&problem.what))
+            )
+        );
+    }
+    line + "\n"
 }
 
 /// Summarizes the cluster's own certificates. The agents' certificates have their own table.

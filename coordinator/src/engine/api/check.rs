@@ -171,6 +171,11 @@ fn cluster_findings(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Findi
     let (severity, overdue) = snapshots::overdue(shared, record).unzip();
     let severity = severity.unwrap_or(Severity::Ok);
     findings.push(Finding::new(CheckName::Snapshots, severity, overdue));
+    findings.extend(
+        status
+            .backups
+            .map(|it| super::backups::finding(record, &it, shared.now_ms())),
+    );
     let key = apt::key_expiry(record.spec.apt.as_ref(), clock::unix().unsigned_abs());
     findings.extend(key.map(|(severity, it)| Finding::new(CheckName::AptKey, severity, Some(it))));
     findings.extend(endpoint_findings(shared, record)?);

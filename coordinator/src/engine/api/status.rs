@@ -202,6 +202,7 @@ pub fn cluster_status(
         waiting_on: [waiting_on(&facts, desired, &round, now), down].concat(),
         version_notes: versions::notes(record, &agents),
         addons: components::addons(record, &agents, now),
+        backups: super::backups::status(shared, record),
         joins: joins::describe(shared, record, desired, &facts)?,
         orphans: orphans::describe(record, &facts, desired, now),
         shutdown_unix: record

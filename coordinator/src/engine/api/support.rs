@@ -2,6 +2,7 @@
 
 use crate::engine::execute::query;
 use crate::engine::shared::Shared;
+use crate::spec::backups::Location;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{Code, Collect, Order, Problem};
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,6 +44,12 @@ pub fn secrets(shared: &Shared) -> Result<BTreeSet<String>, Problem> {
         let passwords = passwords.chain(urls.filter_map(|it| url_password(it)));
         let passwords = passwords.filter(|it| it.len() >= MIN_PASSWORD_BYTES);
         secrets.extend(passwords.map(str::to_owned));
+        if let Some(Location::Bucket(bucket)) = spec.backups.as_ref().map(|it| &it.location) {
+            secrets.extend(
+                Some(bucket.secret_access_key.0.clone())
+                    .filter(|it| it.len() >= MIN_PASSWORD_BYTES),
+            );
+        }
         let charts = spec.manifests.iter().flat_map(|it| &it.chart);
         let values = charts.flat_map(|it| &it.values);
         let texts = spec.files.iter().map(|it| &it.content.0).chain(values);

@@ -108,7 +108,8 @@ async fn send_with(
 /// Records `node` as the only node that may bootstrap the cluster. Returns `None` if another node was chosen before.
 fn choose_bootstrap_node(view: &View, node: &NodeName) -> Option<Transaction> {
     let mut record = ClusterRecord::clone(&view.record);
-    if record.bootstrap_node.is_some() {
+    // A restore always brings the same CAs.
+    if record.bootstrap_node.is_some() && record.restore.is_none() {
         // The CAs are created again, so members that may hold certificates of the lost ones must be reset.
         let others = view.desired.etcd_members().map(|it| &it.name);
         let outdated = others.filter(|it| *it != node && !view.facts.is_clean(it));

@@ -27,6 +27,8 @@ use quorate_proto::v1::*;
 
 /// The time that a forced drain gets after its timeout, for the deleted pods to terminate.
 const FORCED_DRAIN_SECONDS: u32 = 120;
+/// Enough to restore the largest database, 8 GiB, at 10 MiB/s.
+pub const RESTORE_SECONDS: u32 = 840;
 
 /// Builds the orders of one round.
 pub struct OrderBuilder<'a> {
@@ -56,6 +58,7 @@ pub fn standalone(
 ) -> Order {
     let mut cluster = record.spec.cluster.clone();
     cluster.id = record.id.clone();
+    cluster.restore = record.restore.clone().unwrap_or_default();
     let mut node = record.spec.node(on).map(|node| node.config.clone());
     if let Some(node) = &mut node {
         external_etcd::adapt(&record.spec, &mut cluster, node);
@@ -113,6 +116,9 @@ impl<'a> OrderBuilder<'a> {
         if let Action::DrainNode(drain) = &action {
             seconds += drain.within_seconds + u32::from(drain.force) * FORCED_DRAIN_SECONDS;
             seconds -= DRAIN_SECONDS;
+        }
+        if step == StepKind::Bootstrap && self.record.restore.is_some() {
+            seconds += RESTORE_SECONDS;
         }
         if let Action::ApplyManifests(addons) = &action {
             // Each stage has its own wait, and Helm waits for a chart's hooks before that.

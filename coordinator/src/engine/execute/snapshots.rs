@@ -18,7 +18,7 @@ const COPIES: usize = 2;
 /// Enough for the largest database, 8 GiB, at 20 MiB/s.
 const TAKE_SECONDS: u32 = 420;
 /// Enough to send that database at 20 Mbit/s.
-const SEND_SECONDS: u32 = 3_600;
+pub const SEND_SECONDS: u32 = 3_600;
 
 /// One member, as its last report shows it.
 #[derive(Clone, Debug, PartialEq)]

@@ -8,6 +8,7 @@ mod changes;
 pub mod describe;
 mod etcd;
 mod resolve;
+mod restore;
 mod skew;
 mod update;
 pub mod viewers;

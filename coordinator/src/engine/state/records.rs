@@ -70,6 +70,9 @@ pub struct ClusterRecord {
     pub adoption: Option<AdoptionRecord>,
     #[serde(default, skip_serializing_if = "quorate_proto::is_default")]
     pub upkeep: UpkeepRecord,
+    /// The snapshot from which the cluster is bootstrapped, until an apply has finished.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<String>,
 }
 
 impl ClusterRecord {
@@ -97,6 +100,7 @@ impl ClusterRecord {
             uploaded_documents: None,
             adoption: None,
             upkeep: UpkeepRecord::default(),
+            restore: None,
         }
     }
 

@@ -101,7 +101,7 @@ impl TestEnv {
         let (state, etc) = (folder.path().join("state"), folder.path().join("etc"));
         let advertise = ["localhost:7443", "127.0.0.1:7443"].map(str::to_owned);
         let restored = restore(RestoreOptions {
-            file: backup,
+            backup: crate::backup::check(backup).unwrap(),
             state_dir: &state,
             config_dir: &etc,
             advertise: &advertise,

@@ -146,8 +146,13 @@ async fn the_manual_dashboard_and_alerts_match_the_exported_metrics() {
     until(|| async { get(&env, "/metrics").await.contains("/ca.crt") }).await;
     let answer = get(&env, "/metrics").await;
     let mut exposed = exposed(&answer);
-    // This one has no series without a cluster.
-    exposed.insert("quorate_cluster_failure_tolerance");
+    // These have no series without a cluster.
+    exposed.extend([
+        "quorate_cures_total",
+        "quorate_cluster_failure_tolerance",
+        "quorate_backup_failing",
+        "quorate_backup_timestamp_seconds",
+    ]);
     assert_eq!(named(MANUAL), exposed);
     let dashboard: serde_json::Value = serde_json::from_str(DASHBOARD).unwrap();
     let panels = dashboard["panels"].as_array().unwrap();

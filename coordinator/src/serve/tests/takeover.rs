@@ -252,7 +252,7 @@ async fn a_failed_restore_changes_nothing() {
         let (state, etc) = (state.clone(), etc.clone());
         async move {
             restore(RestoreOptions {
-                file: &file,
+                backup: crate::backup::check(&file).map_err(|problem| problem.code)?,
                 state_dir: &state,
                 config_dir: &etc,
                 advertise: &advertise,

@@ -1,7 +1,7 @@
 //! The `proxy` and `registries` sections. They may hold passwords, so no message quotes their values.
 
 use crate::spec::file::{self, ClusterFile};
-use crate::spec::syntax::is_word;
+use crate::spec::syntax::{is_word, split_url};
 use crate::spec::{FieldError, Spec, subnets};
 use quorate_proto::v1::{NetworkAccess, NodeConfig, Proxy, Registry};
 use std::collections::BTreeMap;
@@ -65,18 +65,6 @@ fn proxy(section: &file::Proxy) -> Result<Proxy, FieldError> {
             no_proxy,
         }),
     }
-}
-
-/// The authority and the path of an HTTP URL that is safe in an environment file and in TOML.
-pub fn split_url(url: &str) -> Option<(&str, &str)> {
-    let rest = url
-        .strip_prefix("https://")
-        .or(url.strip_prefix("http://"))?;
-    let is_plain = rest
-        .bytes()
-        .all(|b| b.is_ascii_graphic() && !b"\"'`\\#?".contains(&b));
-    let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-    (is_plain && !authority.is_empty()).then_some((authority, path))
 }
 
 fn registry_host(host: &str) -> Result<String, String> {

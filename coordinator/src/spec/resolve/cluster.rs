@@ -50,6 +50,7 @@ impl Resolver<'_> {
             ignore_preflight_errors: self.file.ignore_preflight_errors.clone(),
             token_ttl: "15m".into(),
             etcd_servers: Vec::new(),
+            restore: String::new(),
             node_local: self.node_local(),
             containerd_version: kubernetes.containerd.version.clone().unwrap_or_default(),
         }

@@ -10,7 +10,7 @@ use quorate_proto::v1::agent_server::Agent;
 use quorate_proto::v1::coordinator_message::Message as FromCoordinator;
 use quorate_proto::v1::{
     AgentMessage, ArtifactChunk, CoordinatorMessage, Delivery, FetchArtifactRequest, OrderResult,
-    RenewRequest, RenewResponse, SendSnapshotResponse, SnapshotPart,
+    ReceiveSnapshotRequest, RenewRequest, RenewResponse, SendSnapshotResponse, SnapshotPart,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -141,6 +141,18 @@ impl Agent for Proxy {
     ) -> Result<Response<Self::FetchArtifactStream>, Status> {
         let mut client = self.client().await?;
         client.fetch_artifact(request.into_inner()).await
+    }
+
+    type ReceiveSnapshotStream = Streaming<quorate_proto::v1::FileChunk>;
+
+    async fn receive_snapshot(
+        &self,
+        request: Request<ReceiveSnapshotRequest>,
+    ) -> Result<Response<Self::ReceiveSnapshotStream>, Status> {
+        self.client()
+            .await?
+            .receive_snapshot(request.into_inner())
+            .await
     }
 
     async fn send_snapshot(

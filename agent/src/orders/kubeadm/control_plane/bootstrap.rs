@@ -7,7 +7,7 @@ use crate::host::files;
 use crate::kube::api::{self, Api};
 use crate::kube::kubeconfig::{Kubeconfig, with_server};
 use crate::kube::objects::{cluster_info, kube_proxy};
-use crate::kube::types::ConfigMap;
+use crate::kube::types::{ConfigMap, Pod};
 use crate::kubeadm::bootstrap_token::Token;
 use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
@@ -17,9 +17,16 @@ use crate::kubeadm::wait;
 use crate::net::http::authority;
 use crate::orders::kubeadm::spread_dns;
 use quorate_proto::kubeadm::{API_PORT, node_endpoint};
+use quorate_proto::problem::WARNING;
 use quorate_proto::releases;
-use quorate_proto::v1::Problem;
-use serde_json::json;
+use quorate_proto::v1::{Code, Problem};
+use serde_json::{Value, json};
+use std::time::Duration;
+
+/// The annotation of a static pod.
+const MIRROR: &str = "kubernetes.io/config.mirror";
+/// The controller manager writes 20 objects a second.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(90);
 
 pub async fn run(context: &Context, config: &Config) -> Result<(), Problem> {
     if calls_local_api_server(config.version()) {
@@ -52,11 +59,73 @@ async fn create_objects(context: &Context, config: &Config) -> Result<(), Proble
 }
 
 async fn install_addons(context: &Context, config: &str) -> Result<(), Problem> {
+    if context.restored_snapshot().is_some() {
+        return move_kube_proxy(context).await;
+    }
     if let Some(addon) = addon_phase(&Documents::of(context.cluster()?)?) {
         phase(context, &["addon", addon], config).await?;
         spread_dns::patch_new_deployment(context).await?;
     }
     request_cpu_for_kube_proxy(context).await
+}
+
+/// A restored cluster keeps its add-ons with their edits. Only the endpoint may have changed.
+async fn move_kube_proxy(context: &Context) -> Result<(), Problem> {
+    let (url, mut api) = (endpoint_url(context)?, Api::new(&context.paths)?);
+    api.update(kube_proxy::PATH, |object| {
+        kube_proxy::server_patch(object, &url)
+    })
+    .await?;
+    let server = url.trim_start_matches("https://");
+    let annotate = |it: &Value| {
+        let annotation = &it["spec"]["template"]["metadata"]["annotations"][kube_proxy::ANNOTATION];
+        Ok(annotation
+            .is_string()
+            .then(|| kube_proxy::template_patch(server)))
+    };
+    api.update(kube_proxy::DAEMON_SET, annotate).await.map(drop)
+}
+
+/// The workloads of a restored cluster count the lost pods as ready until their controllers have run, and a wait for an add-on would
+/// believe that.
+pub async fn wait_for_current_statuses(context: &Context) -> Result<(), Problem> {
+    let mut api = Api::new(&context.paths)?;
+    let current = wait::until(
+        context,
+        "the controllers to notice the lost pods",
+        STATUS_TIMEOUT,
+        async || {
+            let mut claimed = 0;
+            for (resource, field) in [
+                ("daemonsets", "numberReady"),
+                ("deployments", "readyReplicas"),
+                ("statefulsets", "readyReplicas"),
+            ] {
+                let all: Vec<Value> = api
+                    .list(&api::cached(&format!("/apis/apps/v1/{resource}")))
+                    .await?;
+                claimed += all
+                    .iter()
+                    .filter_map(|it| it["status"][field].as_u64())
+                    .sum::<u64>();
+            }
+            let pods: Vec<Pod> = api.list(&api::cached("/api/v1/pods")).await?;
+            let ready = pods
+                .iter()
+                .filter(|it| it.is_ready() && it.metadata.annotations.get(MIRROR).is_none());
+            match claimed <= ready.count() as u64 {
+                true => Ok(()),
+                false => Err(Problem::new(
+                    Code::NotReady,
+                    "workloads count pods that no longer exist",
+                )),
+            }
+        },
+    );
+    if let Err(problem) = current.await {
+        context.say(format!("{WARNING}{problem}"));
+    }
+    Ok(())
 }
 
 pub async fn request_cpu_for_kube_proxy(context: &Context) -> Result<(), Problem> {

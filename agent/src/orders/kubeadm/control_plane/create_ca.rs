@@ -16,8 +16,9 @@ pub async fn run(context: &Context, action: &CreateCa) -> Done {
     // A running control plane keeps its certificates. A separate order changes them.
     if present.is_none() || !(done || layout.etcd_manifest().exists()) {
         let config = Config::build(context.cluster()?, context.node()?)?;
+        let shared = pki::restored(context)?.or(present);
         tokio::try_join!(
-            pki::issue(context, &config, present.as_ref()),
+            pki::issue(context, &config, shared.as_ref()),
             images::ensure_present(context, &config)
         )?;
         reconfigure::record(context, &config)?;

@@ -14,7 +14,7 @@ use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::layout::{KUBELET_SETTINGS, Layout, STATIC_PODS};
 use crate::kubeadm::{baseline, control_plane_role, kubelet, ownership, root_kubeconfig, wait};
-use crate::state::markers;
+use crate::state::{markers, restored_keys};
 use quorate_proto::v1::{Code, FinishMember, Problem};
 use std::time::Duration;
 
@@ -74,6 +74,7 @@ pub async fn run(context: &Context, action: &FinishMember) -> Done {
         markers.etcd_servers = servers;
         markers.finished = action.digest.clone();
     })?;
+    restored_keys::remove(&context.paths)?;
     Ok(Outcome::done())
 }
 
@@ -81,10 +82,18 @@ pub async fn run(context: &Context, action: &FinishMember) -> Done {
 pub async fn bootstrap_cluster(context: &Context, config: &Config) -> Result<(), Problem> {
     images::report_pulls_during(context, wait::api_responding(context)).await?;
     kubelet::restart_if_backed_off(context).await?;
-    start_controllers(context, config).await?;
+    // The controllers of a restored cluster would create pods that get the endpoint of the lost one.
+    let is_restored = context.restored_snapshot().is_some();
+    if !is_restored {
+        start_controllers(context, config).await?;
+    }
     wait::api_ready(context).await?;
     context.say("the first API server is ready");
     bootstrap::run(context, config).await?;
+    if is_restored {
+        start_controllers(context, config).await?;
+        bootstrap::wait_for_current_statuses(context).await?;
+    }
     mark_control_plane(context, config).await
 }
 

@@ -2,13 +2,15 @@
 //! catches up while the API server starts. [`super::finish`] does the rest.
 
 use super::reconfigure::{self, Role};
-use super::{etcd_member, finish, images};
+use super::{etcd_member, finish, images, recover, stop};
 use crate::context::{Context, Done, Outcome};
+use crate::etcd::from_backup;
+use crate::etcd::image_tool::{self, Purpose};
 use crate::host::files;
 use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::layout::Layout;
-use crate::kubeadm::{etcd_data_guard, kubelet, ownership};
+use crate::kubeadm::{etcd_data_guard, etcd_manifest, kubelet, ownership};
 use crate::state::markers;
 use quorate_proto::v1::{Init, Problem};
 
@@ -23,7 +25,10 @@ pub async fn run(context: &Context, action: &Init) -> Done {
     if !reconfigure::is_current(context, &config)? {
         reconfigure::serving_certificates(context, &config, Role::Bootstrap).await?;
     }
-    start(context, &config).await?;
+    match context.restored_snapshot() {
+        None => start(context, &config).await?,
+        Some(_) => start_restored(context, &config).await?,
+    }
     reconfigure::record(context, &config)?;
     images::report_pulls_during(context, etcd_member::wait_healthy(context)).await?;
     if !action.until_etcd {
@@ -45,4 +50,31 @@ async fn start(context: &Context, config: &Config) -> Result<(), Problem> {
         kubelet::start(context, config),
     )?;
     files::flush(&Layout::of(&context.paths).manifests())
+}
+
+/// Like [`start`], but etcd has its data before the kubelet runs, and the API server sees nothing of the lost machines.
+async fn start_restored(context: &Context, config: &Config) -> Result<(), Problem> {
+    let (paths, layout) = (&context.paths, Layout::of(&context.paths));
+    let data = paths.at(config.etcd_data());
+    files::make_folder(&layout.manifests(), 0o700)?;
+    kubelet::write_kubeconfigs(context, config, true).await?;
+    if !data.join("member/snap").exists() {
+        kubelet::stop().await?;
+    }
+    phase(
+        context,
+        &["etcd", "local"],
+        &etcd_data_guard::prepare(context, config)?.for_init(),
+    )
+    .await?;
+    let own = etcd_manifest::local_member(&files::read_text(&layout.etcd_manifest())?)?;
+    let tool = image_tool::of_member(paths, Purpose::Recovery).await?;
+    from_backup::place_data(context, &tool.restorer, (&own.name, &own.peer_url), &data).await?;
+    kubelet::start(context, config).await?;
+    recover::wait_serving(context).await?;
+    if !layout.manifests().join(stop::MANIFEST).exists() {
+        from_backup::remove_lost_machines(context).await?;
+    }
+    phase(context, &["control-plane", "apiserver"], &config.for_init()).await?;
+    files::flush(&layout.manifests())
 }

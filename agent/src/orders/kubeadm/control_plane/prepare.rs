@@ -22,7 +22,9 @@ pub async fn run(context: &Context, action: &PrepareMember) -> Done {
         let etcd_ca = pki::only_etcd_ca(material).filter(|_| context.has_external_etcd());
         let first = etcd_ca.is_some();
         let shared = match etcd_ca {
-            Some(etcd_ca) => pki::read_shared(&layout)?.unwrap_or(etcd_ca),
+            Some(etcd_ca) => pki::restored(context)?
+                .or(pki::read_shared(&layout)?)
+                .unwrap_or(etcd_ca),
             None => pki::validate_shared(material)?,
         };
         // Kubeconfigs from an earlier attempt may be signed by other CAs.

@@ -80,7 +80,7 @@ pub async fn run(context: &Context, order: &RecoverMember) -> Done {
 }
 
 /// Waits for etcd, and clears the alarms that would fail its health check.
-async fn wait_serving(context: &Context) -> Result<(), Problem> {
+pub(super) async fn wait_serving(context: &Context) -> Result<(), Problem> {
     let access = EtcdAccess::required(&context.paths)?;
     let client = EtcdClient::new(&access, CALL_TIMEOUT);
     let has_leader = async || client.alarms().await.map_err(|failure| failure.problem());

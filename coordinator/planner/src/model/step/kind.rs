@@ -277,7 +277,7 @@ impl StepKind {
                 ..row("update-node", Phase::Update, 900)
             },
             StepKind::CreateCa => Properties {
-                description: "creating the cluster's CAs",
+                description: "setting up the cluster's CAs",
                 occupies_node: true,
                 ..row("authority", Phase::Prepare, 60)
             },

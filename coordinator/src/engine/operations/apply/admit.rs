@@ -38,10 +38,34 @@ pub async fn begin(
                 .next("ask an admin to apply the file once"),
         );
     }
+    let backups = proposal.record.spec.backups.as_ref();
+    if backups != entry.as_ref().and_then(|it| it.value.spec.backups.as_ref())
+        && !admission.caller.starts_with("admin/")
+    {
+        return Err(
+            Problem::new(Code::DeniedBackups, "only an admin may change the backups")
+                .at("cluster file, backups")
+                .because(
+                    "their recipients can read every key of the cluster and of the coordinator",
+                )
+                .next("ask an admin to apply the file once"),
+        );
+    }
     let mut source = Transaction::new().put(Key::source(name), &proposal.text);
     // A change of only the version keeps a text that the caller has not seen.
     if plan.cluster.is_empty() {
         source = source.put(Key::source_author(name), admission.caller);
+        source = match backups {
+            Some(_) => source.put(Key::source_attachments(name), &plan.attachments),
+            None => source.delete(Key::source_attachments(name)),
+        };
+    }
+    if let Some(it) = plan.restore.filter(|_| proposal.restores) {
+        let detail = format!("{name}: backup {}", it.snapshot);
+        source =
+            shared
+                .without_work(name, source)?
+                .audit(admission.caller, "restore-cluster", detail);
     }
     let revision = entry.as_ref().map_or(0, |e| e.value.revision);
     if proposal.unchanged {

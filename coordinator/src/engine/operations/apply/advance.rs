@@ -15,6 +15,7 @@ pub async fn settled(cx: &mut LoopState, view: &View) -> Result<(), Problem> {
     if operation.kind == OperationKind::Apply {
         record.endpoint.balancer_unverified = false;
         record.endpoint.switching_nodes = false;
+        record.restore = None;
         let lines = components::lines(&record, &view.agents, view.now);
         operation.pending_settings = pending_settings::abridged(&record, &view.facts, &lines);
     }

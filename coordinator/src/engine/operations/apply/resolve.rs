@@ -1,6 +1,6 @@
 //! Resolves a cluster file and compares it with the cluster's current desired state.
 
-use super::{adopted, changes, update, viewers};
+use super::{adopted, changes, restore, update, viewers};
 use crate::engine::observe::{Observation, dual_stack};
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::refusals::ineligible_nodes;
@@ -24,6 +24,8 @@ pub struct Proposal {
     pub text: String,
     /// The file matches the current desired state.
     pub unchanged: bool,
+    /// It replaces a lost cluster.
+    pub restores: bool,
     pub observation: Observation,
     pub refusals: Vec<Problem>,
     /// Warnings about the file itself.
@@ -43,7 +45,9 @@ pub fn evaluate(
     };
     let (mut spec, mistakes, mut warnings) = (examined.spec, examined.mistakes, examined.warnings);
     let documents_as_written = examined.documents_as_written;
-    let existing = shared.cluster(&spec.cluster.name)?;
+    let mut existing = shared.cluster(&spec.cluster.name)?;
+    let restores = restore::beginning(admission, request.restore.as_ref(), existing.as_ref())?;
+    let lost = existing.take_if(|_| restores.is_some());
     let hidden = existing
         .as_ref()
         .filter(|_| is_viewer && request.cluster.is_empty());
@@ -91,14 +95,19 @@ pub fn evaluate(
         .collect();
     refusals.extend(ineligible_nodes(shared, &spec));
     let switches = formed.is_some_and(|old| old.spec.cluster.node_local != spec.cluster.node_local);
-    let mut record = match existing.clone() {
-        Some(old) => ClusterRecord {
+    let mut record = match (existing.clone(), restores) {
+        (_, Some(it)) => {
+            refusals.extend(restore::refusals(shared, it, &spec, lost.as_ref()));
+            warnings.extend(restore::warnings(&spec, lost.as_ref()));
+            restore::record(shared, it, spec, lost.as_ref())
+        }
+        (Some(old), None) => ClusterRecord {
             spec,
             uploaded_documents: (old.uploaded_documents)
                 .or(Some(old.spec.cluster.kubeadm_documents)),
             ..old
         },
-        None => ClusterRecord::new(shared.new_id().to_string().to_ascii_lowercase(), spec),
+        (None, None) => ClusterRecord::new(shared.new_id().to_string().to_ascii_lowercase(), spec),
     };
     record.endpoint.switching_nodes |= switches;
     record.images = images;
@@ -139,6 +148,7 @@ pub fn evaluate(
         changes,
         record,
         unchanged,
+        restores: restores.is_some(),
         observation: seen,
         refusals,
         warnings,

@@ -42,18 +42,11 @@ async fn forget(cx: &mut LoopState, view: &View) -> Result<Effect, Problem> {
     let name = &cx.cluster;
     let ended = completion::ended(cx, view, OperationState::Done);
     let detail = format!("{name}, which had the id {}", view.record.id);
-    let mut transaction = view
-        .if_unchanged()
+    let mut transaction = (cx.shared.without_work(name, view.if_unchanged())?)
         .delete(Key::cluster(name))
-        .delete(Key::membership_lock(name))
         .delete(Key::source(name))
-        .delete(Key::source_author(name))
-        .delete_all(Prefix::under(Kind::Order, &[name]))
-        .delete_all(Prefix::under(Kind::Finding, &[name]))
+        .delete_all(Prefix::under(Kind::Source, &[name]))
         .audit(view.ordered_by(), "cluster-forgotten", detail);
-    for (node, _) in cx.shared.joins(name)? {
-        transaction = transaction.delete(Key::join(&node));
-    }
     if let Some(operation) = &ended {
         transaction = transaction.put(Key::operation(&operation.id), operation);
     }
@@ -67,5 +60,6 @@ async fn forget(cx: &mut LoopState, view: &View) -> Result<Effect, Problem> {
     cx.shared.timers.remove(&cx.cluster);
     cx.shared.storage.remove(&cx.cluster);
     cx.shared.snapshot_failures.remove(&cx.cluster);
+    cx.shared.backups.remove(&cx.cluster);
     Ok(Effect::ClusterDeleted)
 }

@@ -1,0 +1,153 @@
+//! Restores a snapshot into a scratch etcd, and counts its objects. That etcd listens only on sockets in a directory of root's.
+
+use super::check_space;
+use crate::context::{Context, Done, Outcome};
+use crate::etcd::EtcdClient;
+use crate::etcd::image_tool::{self, Purpose};
+use crate::etcd::restore::{self, Member};
+use crate::host::files;
+use quorate_proto::v1::{Code, Problem, VerifySnapshot};
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::process::Command;
+
+/// etcd takes the host and port of such a URL as the name of a socket in its working directory.
+const CLIENT_URL: &str = "unix://client:0";
+const PEER_URL: &str = "unix://peer:0";
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL: Duration = Duration::from_millis(200);
+/// Further kinds of keys are counted together, so that the result fits into a message.
+const MAX_RESOURCES: usize = 1_000;
+
+pub async fn run(context: &Context, order: &VerifySnapshot) -> Done {
+    let folder = context.paths.state().join("scratch-etcd");
+    files::remove_tree(&folder)?;
+    files::make_folder(&folder, 0o700)?;
+    let counted = restore_and_count(context, order, &folder).await;
+    files::remove_tree(&folder)?;
+    let mut outcome = Outcome::done();
+    outcome.result.objects = counted?;
+    Ok(outcome)
+}
+
+async fn restore_and_count(
+    context: &Context,
+    order: &VerifySnapshot,
+    folder: &Path,
+) -> Result<BTreeMap<String, u64>, Problem> {
+    let info = restore::verified_snapshot(&context.paths, &context.cluster()?.id, &order.snapshot)?;
+    check_space(folder, info.bytes)?;
+    let tool = image_tool::of_member(&context.paths, Purpose::Verification).await?;
+    let member = Member {
+        name: "scratch",
+        peer_url: PEER_URL,
+        token: "scratch",
+    };
+    tool.restorer
+        .restore(Path::new(&info.location), &member, &folder.join("data"))
+        .await?;
+
+    let log = folder.join("log");
+    let failed = |cause: String| {
+        Problem::new(
+            Code::SnapshotNotRestored,
+            "etcd does not serve the restored snapshot",
+        )
+        .at(&info.location)
+        .because(cause)
+    };
+    let mut etcd = Command::new(tool.server())
+        .args([
+            "--name",
+            member.name,
+            "--data-dir",
+            "data",
+            "--listen-peer-urls",
+            PEER_URL,
+        ])
+        .args([
+            "--listen-client-urls",
+            CLIENT_URL,
+            "--advertise-client-urls",
+            CLIENT_URL,
+        ])
+        .current_dir(folder)
+        .stdout(Stdio::null())
+        .stderr(File::create(&log).map_err(|error| failed(error.to_string()))?)
+        .kill_on_drop(true)
+        .spawn()
+        .map_err(|error| failed(error.to_string()))?;
+    let client = EtcdClient::at_socket(folder.join("client:0"), CALL_TIMEOUT);
+    let counting = async {
+        while client.linearizable_read().await.is_err() {
+            tokio::time::sleep(POLL).await;
+        }
+        count(&client).await
+    };
+    let counted = tokio::select! {
+        counted = counting => counted,
+        _ = etcd.wait() => Err(failed(files::read_text(&log)?.lines().last().unwrap_or_default().to_owned())),
+        () = tokio::time::sleep(context.time_left()) => Err(failed("it did not answer in time".to_owned())),
+    };
+    // It may have exited already.
+    let _ = etcd.kill().await;
+    counted
+}
+
+async fn count(client: &EtcdClient) -> Result<BTreeMap<String, u64>, Problem> {
+    let (mut counts, mut after) = (BTreeMap::<String, u64>::new(), Vec::new());
+    loop {
+        let keys = client.keys_after(after).await?;
+        for key in &keys {
+            let resource = resource(&String::from_utf8_lossy(key));
+            let has_room = counts.len() < MAX_RESOURCES || counts.contains_key(&resource);
+            *counts
+                .entry(if has_room { resource } else { OTHER.to_owned() })
+                .or_default() += 1;
+        }
+        match keys.into_iter().next_back() {
+            Some(last) => after = last,
+            None => return Ok(counts),
+        }
+    }
+}
+
+const OTHER: &str = "(other)";
+
+/// The resource as kubectl names it. For another program's key it is the first directory, because a whole key may be secret.
+fn resource(key: &str) -> String {
+    match Vec::from_iter(key.trim_start_matches('/').splitn(4, '/'))[..] {
+        ["registry", "minions", ..] => "nodes".to_owned(),
+        ["registry", "services", "specs", ..] => "services".to_owned(),
+        ["registry", "services", "endpoints", ..] => "endpoints".to_owned(),
+        ["registry", group, plural, _] if group.contains('.') => format!("{plural}.{group}"),
+        ["registry", plural, _, ..] => plural.to_owned(),
+        [first, _, ..] => format!("{:.64}/", first),
+        _ => OTHER.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_are_counted_under_the_names_that_users_know() {
+        for (key, expected) in [
+            ("/registry/secrets/default/a", "secrets"),
+            ("/registry/minions/n1", "nodes"),
+            ("/registry/services/specs/default/kubernetes", "services"),
+            (
+                "/registry/cert-manager.io/issuers/default/a",
+                "issuers.cert-manager.io",
+            ),
+            ("/vault/core/keyring", "vault/"),
+            ("a-session-token", OTHER),
+        ] {
+            assert_eq!(resource(key), expected);
+        }
+    }
+}

@@ -1,0 +1,253 @@
+//! What uploading, restoring and verifying backups needs from the engine, and how the backups of a cluster are judged.
+
+use crate::engine::execute::orders::{self, RESTORE_SECONDS};
+use crate::engine::execute::{query, snapshots};
+use crate::engine::shared::Shared;
+use crate::engine::state::ClusterRecord;
+use crate::spec::export;
+use crate::store::{Key, Transaction};
+use prost::Message;
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::*;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use zeroize::Zeroizing;
+
+const PROTOCOL: u32 = 9;
+const EXPORT_SECONDS: u32 = 30;
+
+/// A cluster with `backups`.
+pub struct Target {
+    pub record: Arc<ClusterRecord>,
+    /// No operation runs, and etcd has a quorum.
+    pub is_ready: bool,
+    /// Those of connected members, newest first.
+    pub snapshots: Vec<(String, SnapshotInfo)>,
+}
+
+/// What a cluster's backup holds besides the snapshot.
+pub struct Settings {
+    pub file: String,
+    pub attachments: BTreeMap<String, String>,
+    pub keys: BTreeMap<String, Vec<u8>>,
+}
+
+pub fn targets(shared: &Shared) -> Vec<Target> {
+    let target = |record: Arc<ClusterRecord>| {
+        let lines = snapshots::list(shared, &record.name)
+            .unwrap_or_default()
+            .snapshots
+            .into_iter();
+        let of_member = |it: &SnapshotLine| {
+            it.connected
+                && record
+                    .spec
+                    .etcd_members()
+                    .any(|member| member.config.name == it.node)
+        };
+        Target {
+            is_ready: !snapshots::is_busy(shared, &record)
+                && snapshots::can_take_snapshot(shared, &record),
+            snapshots: lines
+                .filter(of_member)
+                .filter_map(|it| Some((it.node, it.snapshot?)))
+                .collect(),
+            record,
+        }
+    };
+    let records = shared.cached_clusters().into_iter().map(|it| it.record);
+    records
+        .filter(|it| it.spec.backups.is_some())
+        .map(target)
+        .collect()
+}
+
+pub async fn settings(shared: &Shared, record: &ClusterRecord) -> Result<Settings, Problem> {
+    let applied: Option<String> = shared.store.read(&Key::source(&record.name))?;
+    Ok(Settings {
+        file: export::file(&record.spec, applied.as_deref()),
+        attachments: shared
+            .store
+            .read(&Key::source_attachments(&record.name))?
+            .unwrap_or_default(),
+        keys: keys(shared, record).await?,
+    })
+}
+
+/// Asks the control planes in turn for what they would give to one that joins.
+async fn keys(
+    shared: &Shared,
+    record: &ClusterRecord,
+) -> Result<BTreeMap<String, Vec<u8>>, Problem> {
+    let mut last =
+        Problem::new(Code::AgentAway, "no control plane is connected").next("quorate nodes");
+    for node in record.spec.members().map(|it| &it.config.name) {
+        if !shared.agents.get(node).is_some_and(|it| it.connected) {
+            continue;
+        }
+        let action = Action::ExportJoinMaterial(ExportJoinMaterial {
+            for_node: "a restored cluster".to_owned(),
+            member: true,
+        });
+        let done = shared
+            .query(
+                node,
+                orders::standalone(shared, record, node, EXPORT_SECONDS, action),
+            )
+            .await;
+        let sealed = done.and_then(|it| {
+            query::succeeded(it.result.unwrap_or_default()).map(|_| Zeroizing::new(it.sealed))
+        });
+        match sealed {
+            Ok(sealed) => {
+                return Ok(JoinMaterial::decode(sealed.as_slice())
+                    .unwrap_or_default()
+                    .files);
+            }
+            // Another control plane may lack the flag only because it is misconfigured.
+            Err(problem) if problem.code == Code::RefusedJoin => return Err(problem),
+            Err(problem) => last = problem,
+        }
+    }
+    Err(last)
+}
+
+pub fn status(shared: &Shared, record: &ClusterRecord) -> Option<BackupStatus> {
+    let location = record.spec.backups.as_ref()?.location.to_string();
+    let known = shared
+        .backups
+        .get(&record.name)
+        .filter(|it| it.location == location);
+    Some(BackupStatus {
+        location,
+        ..known.unwrap_or_default()
+    })
+}
+
+pub fn finding(record: &ClusterRecord, status: &BackupStatus, now_ms: u64) -> Finding {
+    let age_ms = status
+        .newest
+        .as_ref()
+        .map(|it| now_ms.saturating_sub(it.taken_unix_ms.unsigned_abs()));
+    let every_seconds = record
+        .spec
+        .snapshots
+        .every_seconds
+        .filter(|_| record.active.shutdown().is_none());
+    let overdue = |what: String| {
+        let cause = match status.total_bytes {
+            0 => "a backup is uploaded only while no operation runs and etcd has a quorum",
+            _ => "an upload is running",
+        };
+        Problem::new(Code::BackupOverdue, what)
+            .at(&status.location)
+            .because(cause)
+            .next(format!("quorate status {}", record.name))
+    };
+    let problem = status.problem.clone().or(match age_ms {
+        None => Some(overdue("there is no backup yet".to_owned())),
+        Some(age) if every_seconds.is_some_and(|it| age > 2_000 * u64::from(it)) => Some(overdue(
+            format!("the newest backup is {} minutes old", age / 60_000),
+        )),
+        Some(_) => None,
+    });
+    let severity = if problem.is_some() {
+        Severity::Warning
+    } else {
+        Severity::Ok
+    };
+    Finding::new(CheckName::Backups, severity, problem)
+}
+
+/// Tells the node to fetch the transfer, and waits until it has stored it.
+pub async fn import(
+    shared: &Shared,
+    caller: &str,
+    header: ImportSnapshotHeader,
+    transfer: &str,
+) -> Result<(), Problem> {
+    ensure_able(shared, &header.node)?;
+    let what = header.snapshot.as_ref().map_or("keys", |it| &it.id);
+    shared
+        .commit(Transaction::new().audit(
+            caller,
+            "import-snapshot",
+            format!("{what:.64} to {:.64}", header.node),
+        ))
+        .await?;
+    let action = ReceiveSnapshot {
+        snapshot: header.snapshot,
+        transfer: transfer.to_owned(),
+        cluster_id: header.cluster_id,
+    };
+    let order = Order {
+        id: shared.new_id().to_string(),
+        epoch: shared.epoch,
+        timeout_seconds: snapshots::SEND_SECONDS,
+        action: Some(Action::ReceiveSnapshot(action)),
+        ..Order::default()
+    };
+    query::succeeded(
+        shared
+            .query(&header.node, order)
+            .await?
+            .result
+            .unwrap_or_default(),
+    )
+    .map(drop)
+}
+
+pub async fn verify(
+    shared: &Shared,
+    caller: &str,
+    request: ExportSnapshotRequest,
+) -> Result<VerifySnapshotResponse, Problem> {
+    let ExportSnapshotRequest {
+        cluster,
+        node,
+        snapshot,
+    } = request;
+    let record = shared.cluster_entry(&cluster)?.value;
+    if !record.spec.etcd_members().any(|it| it.config.name == node) {
+        return Err(
+            Problem::new(Code::MissingNode, "the cluster has no such etcd member")
+                .at(node)
+                .next("quorate snapshot list"),
+        );
+    }
+    ensure_able(shared, &node)?;
+    shared
+        .commit(Transaction::new().audit(
+            caller,
+            "verify-snapshot",
+            format!("{cluster}: {snapshot:.64} of {node}"),
+        ))
+        .await?;
+    let action = Action::VerifySnapshot(VerifySnapshot {
+        snapshot: snapshot.clone(),
+    });
+    let objects =
+        query::succeeded(query::run(shared, &record, &node, RESTORE_SECONDS, action).await?)?
+            .objects;
+    Ok(VerifySnapshotResponse {
+        cluster,
+        node,
+        snapshot,
+        objects,
+    })
+}
+
+fn ensure_able(shared: &Shared, node: &str) -> Result<(), Problem> {
+    match shared
+        .agents
+        .get(node)
+        .is_some_and(|it| it.connected && it.protocol < PROTOCOL)
+    {
+        true => Err(
+            Problem::new(Code::AgentTooOld, "its agent is too old for this")
+                .at(node)
+                .next(format!("quorate node upgrade-agent {node}")),
+        ),
+        false => Ok(()),
+    }
+}

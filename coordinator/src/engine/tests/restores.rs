@@ -1,0 +1,108 @@
+//! Tests who may back up and restore a cluster, and that a restore replaces a lost cluster and no other.
+
+use super::*;
+use quorate_proto::v1::{ApplyRequest, PlanRequest, Restore};
+
+const SNAPSHOT: &str = "01JZZZZZZZZZZZZZZZZZZZZZZZ";
+
+fn file_of(names: [&str; 3]) -> String {
+    format!("name: c\ndistribution: etcd\nnodes:\n{}", etcd_nodes(names))
+}
+
+async fn submit(engine: &Engine, caller: &str, plan: PlanRequest) -> Result<String, Problem> {
+    let expected_revision = engine.shared.cluster("c")?.map_or(0, |it| it.revision);
+    let request = ApplyRequest {
+        plan: Some(plan),
+        expected_revision,
+    };
+    Ok(engine.apply(caller, request).await?.operation)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_replaces_only_a_cluster_that_is_lost() {
+    const NEW: [&str; 3] = ["n4", "n5", "n6"];
+    let (world, _, engine) = bootstrap(World::new(&[THREE, NEW].concat()), file_of(THREE)).await;
+    let lost = cluster_record(&engine);
+    let request = |cluster_id: &str| PlanRequest {
+        restore: Some(Restore {
+            cluster_id: cluster_id.into(),
+            snapshot: SNAPSHOT.into(),
+        }),
+        ..plan_request(file_of(NEW))
+    };
+    assert_code(
+        submit(&engine, WHO, request(&lost.id)).await,
+        "refused-restore",
+    );
+    power_off(&world, &THREE).await;
+    assert_code(
+        submit(&engine, "operator/ann", request(&lost.id)).await,
+        "denied-backups",
+    );
+    assert_code(
+        submit(&engine, WHO, request(SNAPSHOT)).await,
+        "refused-restore",
+    );
+
+    world.state().deliveries.clear();
+    let operation = submit(&engine, WHO, request(&lost.id))
+        .await
+        .expect("admitted");
+    until("the bootstrap", || {
+        recipients(&world, "init").contains(&"n4".to_owned())
+    })
+    .await;
+    let again = submit(&engine, WHO, request(&lost.id)).await;
+    assert_eq!(again.expect("it continues"), operation);
+    done(&engine, &operation).await;
+    let record = cluster_record(&engine);
+    assert_eq!((record.id, record.restore), (lost.id, None));
+    assert_eq!(status(&engine).await.health, "healthy");
+    let state = world.state();
+    let mut inits = state
+        .deliveries
+        .iter()
+        .map(|it| &it.0)
+        .filter(|it| it.action.as_ref().is_some_and(|it| it.kind() == "init"));
+    let init = inits.next().expect("an order");
+    assert!(
+        init.generation > lost.revision
+            && init
+                .cluster
+                .as_ref()
+                .is_some_and(|it| it.restore == SNAPSHOT)
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_an_admin_chooses_who_can_read_the_backups() {
+    let (_, _, engine) = bootstrap(World::new(&THREE), file_of(THREE)).await;
+    let with_backups = || {
+        let recipient = age::pq::Identity::generate().to_public();
+        plan_request(format!(
+            "{}backups: {{location: /mnt/a, recipient: {recipient}}}\n",
+            file_of(THREE)
+        ))
+    };
+    assert_code(
+        submit(&engine, "operator/ann", with_backups()).await,
+        "denied-backups",
+    );
+    let request = with_backups();
+    done(
+        &engine,
+        &submit(&engine, WHO, request.clone())
+            .await
+            .expect("admitted"),
+    )
+    .await;
+    submit(&engine, "operator/ann", request)
+        .await
+        .expect("the same settings");
+    for changed in [with_backups(), plan_request(file_of(THREE))] {
+        assert_code(
+            submit(&engine, "operator/ann", changed).await,
+            "denied-backups",
+        );
+    }
+}
