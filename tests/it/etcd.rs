@@ -1,5 +1,6 @@
 //! Clusters of the etcd distribution. They form in seconds, so they also test what does not depend on Kubernetes.
 
+mod backups;
 mod coordinator;
 mod formation;
 mod ipv6;

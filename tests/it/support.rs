@@ -1,7 +1,9 @@
 //! What several tests share.
 
 pub mod adoption;
+pub mod backups;
 pub mod certificates;
+pub mod encryption;
 pub mod expect;
 pub mod failover;
 pub mod fleets;

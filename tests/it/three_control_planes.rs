@@ -10,4 +10,5 @@ mod quick_start;
 mod removal;
 mod repair;
 mod rotation;
+mod site_loss;
 mod upgrade;

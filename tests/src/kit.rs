@@ -115,6 +115,13 @@ pub fn helm(version: &str) -> Result<PathBuf> {
     Ok(cache::folder("helm", &[package.as_str()], install)?.join("env/bin/helm"))
 }
 
+/// SeaweedFS, which serves S3.
+pub fn weed() -> Result<PathBuf> {
+    const PACKAGE: &str = "seaweedfs=4.18";
+    let install = |out: &Path| conda::install(&out.join("env"), &[PACKAGE]);
+    Ok(cache::folder("seaweedfs", &[PACKAGE], install)?.join("env/bin/weed"))
+}
+
 /// The name of a component's image (`etcd`, `pause`, `kube-apiserver`), as the folder's kubeadm expects it.
 pub fn image_name(folder: &Path, component: &str) -> Result<String> {
     let version = version(folder)?;

@@ -1,16 +1,12 @@
 //! Encryption at rest was turned on by an edit of the manifest, and a second control plane is to join.
 
 use crate::support::adoption::MANIFEST;
+use crate::support::encryption::{CONFIG, PATH, encrypted};
 use crate::support::expect::{ask_api_server, ensure_apply_fails, ensure_voters};
-use crate::support::fleets::{CLUSTER, FORM, api_on, edit, kubernetes_fleet, sh};
+use crate::support::fleets::{CLUSTER, FORM, api_on, kubernetes_fleet, sh};
 use anyhow::{Result, ensure};
 use quorate_tests::lab::eventually;
 use quorate_tests::product::{etcd, kubernetes};
-
-/// The API server's pod mounts this directory.
-const PATH: &str = "/etc/kubernetes/pki/encryption.yaml";
-const CONFIG: &str = "---\n{apiVersion: apiserver.config.k8s.io/v1, kind: EncryptionConfiguration, resources: [{resources: [secrets], \
-    providers: [{aescbc: {keys: [{name: first, secret: MDEyMzQ1Njc4OWFiY2RlZg==}]}}, {identity: {}}]}]}";
 
 #[test]
 #[ignore = "runs in tests/run full"]
@@ -58,9 +54,7 @@ fn a_control_plane_joins_only_once_it_can_read_secrets() -> Result<()> {
     )?;
     ensure_voters(n1, &["n1"])?;
 
-    let flag = format!("extraArgs: [{{name: encryption-provider-config, value: {PATH}}}, ");
-    let files = format!("files: [{{path: {PATH}, content: {CONFIG:?}, roles: [control-plane]}}]\n");
-    fleet.apply(&(edit(&both, "extraArgs: [", &flag)? + &files), FORM)?;
+    fleet.apply(&encrypted(fleet, &both)?, FORM)?;
     ask_api_server(n2, "/api/v1/namespaces/default/secrets/hidden")?;
     ensure!(etcd::get(n2, None, "/registry/secrets/default/hidden")?.starts_with("k8s:enc:aescbc"));
     Ok(())

@@ -1,0 +1,133 @@
+//! Backups to a directory and to a bucket, and the loss of the site.
+
+use crate::support::backups::{KEY_FILE, LOCATION, Offsite, SECRET_KEY, back_up};
+use crate::support::expect::{ensure_says, ensure_voters};
+use crate::support::fleets::{CLUSTER, FORM, SOON, etcd_fleet, hosts, sh, without_node};
+use crate::support::repair::named;
+use anyhow::{Result, ensure};
+use quorate_tests::product::{Fleet, etcd, file};
+
+const MEMBERS: [&str; 2] = ["n1", "n2"];
+
+#[test]
+fn a_cluster_and_its_coordinator_return_from_a_bucket() -> Result<()> {
+    let mut fleet = etcd_fleet(&MEMBERS)?;
+    let offsite = Offsite::start(&fleet)?;
+    let text = file::etcd(CLUSTER, &hosts(&fleet, &MEMBERS)?, None);
+    to_a_directory(&fleet, &offsite, &text)?;
+
+    offsite.create_bucket()?;
+    fleet.apply(
+        &(text.clone() + &offsite.section(&fleet, "a-wrong-key")?),
+        FORM,
+    )?;
+    named(&fleet, &["cannot list backups", "SignatureDoesNotMatch"])?;
+    let metrics = fleet
+        .coordinator
+        .ok(["curl", "-sSf", "http://127.0.0.1:7446/metrics"])?;
+    ensure!(
+        metrics.contains("quorate_backup_failing{cluster=\"prod\"} 1"),
+        "{metrics}"
+    );
+    fleet.apply(&(text + &offsite.section(&fleet, SECRET_KEY)?), FORM)?;
+    etcd::put(fleet.node("n1")?, None, "/app/key", "from before the loss")?;
+    let id = back_up(&fleet)?;
+    ensure_says(
+        &offsite.quorate(&fleet, &format!("snapshot list --from {LOCATION}"))?,
+        0,
+        &[&id],
+    )?;
+    offsite.curl(
+        "-o /root/archive",
+        &format!("backups/site-a/prod/{id}.tar.age"),
+    )?;
+    let names = sh(
+        &offsite.host,
+        &format!("age --decrypt -i {KEY_FILE} /root/archive | tar -t"),
+    )?;
+    ensure!(
+        names.lines().eq([
+            "coordinator.backup",
+            "cluster.yaml",
+            "attachments.json",
+            "keys/ca.crt",
+            "keys/ca.key",
+            "snapshot.db"
+        ]),
+        "{names}"
+    );
+    ensure!(
+        !fleet
+            .coordinator
+            .ok(["journalctl", "-u", "quorate-coordinator"])?
+            .contains(SECRET_KEY)
+    );
+    offsite.with_backup(
+        &fleet,
+        "cluster restore prod --yes",
+        5,
+        &["the cluster still exists on n1"],
+    )?;
+
+    let ca = |fleet: &Fleet| fleet.node("n2")?.read("/etc/quorate/etcd/pki/ca.crt");
+    let before = ca(&fleet)?;
+    offsite.rebuild(&mut fleet, "")?;
+    ensure_voters(fleet.node("n1")?, &MEMBERS)?;
+    ensure!(
+        ca(&fleet)? == before
+            && etcd::get(fleet.node("n2")?, None, "/app/key")?.trim() == "from before the loss"
+    );
+    back_up(&fleet)?;
+    onto_one_machine(&fleet, &offsite, &id)
+}
+
+/// The same machines start over from an older backup, with a file that lacks the first node and the file that it references.
+fn onto_one_machine(fleet: &Fleet, offsite: &Offsite, id: &str) -> Result<()> {
+    let file = fleet.write_file(
+        "smaller.yaml",
+        &without_node(&fleet.quorate(&["cluster", "export"])?, "n1"),
+    )?;
+    etcd::put(fleet.node("n2")?, None, "/app/key", "later")?;
+    fleet.quorate(&["cluster", "forget", CLUSTER, "--reset", "--yes"])?;
+    offsite.with_backup(
+        fleet,
+        &format!("cluster restore prod --yes --backup {id} -f {file}"),
+        0,
+        &[],
+    )?;
+    ensure!(etcd::get(fleet.node("n2")?, None, "/app/key")?.trim() == "from before the loss");
+    ensure_voters(fleet.node("n2")?, &["n2"])
+}
+
+fn to_a_directory(fleet: &Fleet, offsite: &Offsite, text: &str) -> Result<()> {
+    sh(&fleet.coordinator, "install -d -o quorate /mnt/backups")?;
+    fleet.apply(
+        &format!(
+            "{text}backups: {{location: /mnt/backups, recipient: {}}}\n",
+            offsite.recipient
+        ),
+        FORM,
+    )?;
+    etcd::put(fleet.node("n1")?, None, "/app/key", "first")?;
+    let id = back_up(fleet)?;
+    let verify = format!("snapshot verify --from /mnt/backups --identity {KEY_FILE}");
+    ensure_says(
+        &offsite.quorate(fleet, &verify)?,
+        0,
+        &[&id, "app/", "Objects: 1"],
+    )?;
+    sh(
+        &fleet.coordinator,
+        &format!("truncate -s -2000 /mnt/backups/prod/{id}.tar.age"),
+    )?;
+    ensure_says(
+        &offsite.quorate(fleet, &verify)?,
+        1,
+        &["the backup is damaged"],
+    )?;
+    ensure_says(
+        &fleet.quorate_output(&["snapshot", "verify"], SOON)?,
+        0,
+        &["Objects: 1"],
+    )
+}

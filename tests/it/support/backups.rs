@@ -1,0 +1,200 @@
+//! A bucket on a host of its own, and the loss of every other host.
+
+use crate::support::expect::ensure_says;
+use crate::support::fleets::{CLUSTER, FORM, SOON, sh};
+use anyhow::{Result, ensure};
+use quorate_tests::kit;
+use quorate_tests::lab::{Host, Output, each, eventually};
+use quorate_tests::product::Fleet;
+use std::net::Ipv4Addr;
+use std::time::Instant;
+
+pub const LOCATION: &str = "s3://backups/site-a";
+pub const SECRET_KEY: &str = "wJalrXUtnFEMI/K7MDENG+bPxRfiCY";
+pub const KEY_FILE: &str = "/root/key.txt";
+const IDENTITIES: &str = r#"{"identities": [{"name": "quorate", "credentials": [{"accessKey": "quorate", "secretKey": "SECRET"}], "actions": ["Admin", "Read", "List", "Write"]}]}"#;
+
+/// What survives the site: SeaweedFS, and a key from age's own program.
+pub struct Offsite {
+    pub host: Host,
+    pub recipient: String,
+}
+
+impl Offsite {
+    pub fn start(fleet: &Fleet) -> Result<Self> {
+        let host = fleet.lab.host("s3")?;
+        host.install_folder(&fleet.lab.debs(&["age"])?)?;
+        let recipient = sh(
+            &host,
+            &format!("age-keygen -o {KEY_FILE}; age-keygen -y {KEY_FILE}"),
+        )?
+        .trim()
+        .to_owned();
+        host.push(&kit::weed()?, "/usr/local/bin/weed", 0o755)?;
+        host.write(
+            "/etc/s3.json",
+            IDENTITIES.replace("SECRET", SECRET_KEY),
+            0o600,
+        )?;
+        let flags = "-s3 -s3.config=/etc/s3.json -dir=/srv -master.telemetry=false -master.volumeSizeLimitMB=1024 -volume.max=20";
+        sh(
+            &host,
+            &format!(
+                "systemd-run --unit=weed weed server -ip={} {flags}",
+                host.ip()
+            ),
+        )?;
+        Ok(Offsite { host, recipient })
+    }
+
+    /// Waits for SeaweedFS, which takes some seconds to start.
+    pub fn create_bucket(&self) -> Result<()> {
+        eventually(FORM, "the bucket", || {
+            self.curl("-X PUT", "backups").map(Some)
+        })
+        .map(drop)
+    }
+
+    /// Calls S3 independently of quorate.
+    pub fn curl(&self, flags: &str, path: &str) -> Result<String> {
+        let login = format!(
+            "--aws-sigv4 aws:amz:us-east-1:s3 --user quorate:{SECRET_KEY} -H x-amz-content-sha256:UNSIGNED-PAYLOAD"
+        );
+        sh(
+            &self.host,
+            &format!("curl -sSf -m 30 {login} {flags} {}/{path}", self.endpoint()),
+        )
+    }
+
+    fn endpoint(&self) -> String {
+        format!("http://{}:8333", self.host.ip())
+    }
+
+    /// The `backups` section.
+    pub fn section(&self, fleet: &Fleet, secret_key: &str) -> Result<String> {
+        fleet.write_file("s3-key", secret_key)?;
+        let s3 = format!(
+            "{{endpoint: '{}', accessKeyID: quorate, secretAccessKeyFile: s3-key}}",
+            self.endpoint()
+        );
+        Ok(format!(
+            "backups: {{location: '{LOCATION}', recipient: {}, s3: {s3}}}\n",
+            self.recipient
+        ))
+    }
+
+    /// Runs `quorate` on the coordinator's host with the key and the bucket's credentials.
+    pub fn quorate(&self, fleet: &Fleet, words: &str) -> Result<Output> {
+        fleet
+            .coordinator
+            .write(KEY_FILE, self.host.read(KEY_FILE)?, 0o600)?;
+        let variables = format!(
+            "AWS_ENDPOINT_URL={} AWS_ACCESS_KEY_ID=quorate AWS_SECRET_ACCESS_KEY={SECRET_KEY}",
+            self.endpoint()
+        );
+        fleet
+            .coordinator
+            .run_within(FORM, ["sh", "-c", &format!("{variables} quorate {words}")])
+    }
+
+    /// Like [`Self::quorate`], for a command that reads a backup from the bucket and has to print each of the texts.
+    pub fn with_backup(
+        &self,
+        fleet: &Fleet,
+        words: &str,
+        status: i32,
+        texts: &[&str],
+    ) -> Result<String> {
+        let output = self.quorate(
+            fleet,
+            &format!("{words} --from {LOCATION} --identity {KEY_FILE}"),
+        )?;
+        println!("{}", output.printed());
+        ensure_says(&output, status, texts).map(|()| output.printed())
+    }
+
+    /// Destroys the fleet's hosts, and restores the cluster on hosts with the same names and other addresses.
+    pub fn rebuild(&self, fleet: &mut Fleet, flags: &str) -> Result<()> {
+        let mut lost = fleet.nodes.clone();
+        if lost.iter().all(|it| it.name() != fleet.coordinator.name()) {
+            lost.push(fleet.coordinator.clone());
+        }
+        each(&lost, Host::down)?;
+        let new = lost
+            .iter()
+            .zip(21..)
+            .map(|(it, at)| fleet.lab.host_at(it.name(), Ipv4Addr::new(10, 77, 0, at)));
+        let new: Vec<Host> = new.collect::<Result<_>>()?;
+        fleet.coordinator = new
+            .iter()
+            .find(|it| it.name() == fleet.coordinator.name())
+            .unwrap_or(&new[0])
+            .clone();
+        fleet.nodes = new[..fleet.nodes.len()].to_vec();
+        fleet
+            .coordinator
+            .install_debs(&[&fleet.packages.coordinator])?;
+
+        let start = Instant::now();
+        self.with_backup(
+            fleet,
+            &format!("restore --advertise {}:7443", fleet.coordinator.ip()),
+            0,
+            &["Coordinator restored"],
+        )?;
+        let coordinator = start.elapsed();
+        let restore = format!("cluster restore {CLUSTER} --yes --progress plain {flags}");
+        self.with_backup(
+            fleet,
+            &restore,
+            5,
+            &["no machine is connected as", "quorate token create --node"],
+        )?;
+        each(&fleet.nodes, |it| fleet.enroll(it))?;
+        fleet
+            .nodes
+            .iter()
+            .try_for_each(|it| fleet.wait_connected(it.name()))?;
+
+        let start = Instant::now();
+        let printed = self.with_backup(fleet, &restore, 0, &[])?;
+        ensure!(
+            ["no pod network", "lost pods", "resetting"]
+                .iter()
+                .all(|it| !printed.contains(it))
+        );
+        println!(
+            "the coordinator was restored in {coordinator:.0?}, and the cluster in {:.0?}",
+            start.elapsed()
+        );
+        fleet.wait_health(CLUSTER, "healthy", SOON)?;
+        for host in &fleet.nodes {
+            ensure!(
+                !host
+                    .disk()
+                    .join("var/lib/quorate-agent/restored-keys")
+                    .exists(),
+                "{host} has kept the keys"
+            );
+        }
+        Ok(())
+    }
+}
+
+/// Takes a snapshot, waits until it has been uploaded, and returns its ID.
+pub fn back_up(fleet: &Fleet) -> Result<String> {
+    fleet.quorate(&["snapshot", "create"])?;
+    eventually(FORM, "the newest snapshot to be uploaded", || {
+        let (newest, status) = (
+            fleet.quorate(&["snapshot", "list", "-o", "name"])?,
+            fleet.status(CLUSTER)?,
+        );
+        let newest = newest.lines().next().unwrap_or_default();
+        ensure!(
+            status["backups"]["newest"]["id"] == newest,
+            "{}",
+            status["backups"]
+        );
+        Ok(Some(newest.to_owned()))
+    })
+}
