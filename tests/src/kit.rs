@@ -96,7 +96,13 @@ pub fn release(version: &str) -> Result<PathBuf> {
     let [server, node, client] =
         ["server", "node", "client"].map(|it| format!("kubernetes-{it}={version}"));
     let programs = [server.as_str(), node.as_str(), client.as_str(), COREDNS];
-    let texts = [REVISION, POD_NETWORK, PAUSE, START_COREDNS];
+    let texts = [
+        REVISION,
+        POD_NETWORK,
+        PAUSE,
+        START_COREDNS,
+        etcd::WITH_LATER_FLAGS,
+    ];
     let key = [&texts[..], &programs, &NODE_PACKAGES].concat();
     cache::folder("kubernetes", &key, |out| pack(out, &programs))
 }

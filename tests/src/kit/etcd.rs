@@ -15,7 +15,7 @@ pub const ARCHIVE: &str = "etcd.tar";
 /// Debian keeps only the newest patch release of a package, so the pin is on the minor version.
 const PACKAGES: [&str; 2] = ["etcd-server=3.5.*", "etcd-client=3.5.*"];
 /// kubeadm chooses etcd's flags by the image's tag. This lets 3.5 start with those of 3.6.
-const WITH_LATER_FLAGS: &str = r#"#!/bin/sh
+pub(super) const WITH_LATER_FLAGS: &str = r#"#!/bin/sh
 for flag; do
     shift
     case $flag in
