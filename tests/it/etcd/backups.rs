@@ -77,8 +77,40 @@ fn a_cluster_and_its_coordinator_return_from_a_bucket() -> Result<()> {
         ca(&fleet)? == before
             && etcd::get(fleet.node("n2")?, None, "/app/key")?.trim() == "from before the loss"
     );
-    back_up(&fleet)?;
+    old_backups_expire(&fleet, &offsite, &id)?;
     onto_one_machine(&fleet, &offsite, &id)
+}
+
+/// The bucket gets copies of an entry that are dated 1970. The one of another cluster stays, and so does a file of the user's.
+fn old_backups_expire(fleet: &Fleet, offsite: &Offsite, id: &str) -> Result<()> {
+    const OLD: [&str; 2] = ["00000000000000000000000001", "00000000000000000000000002"];
+    let path = |name: &str| format!("backups/site-a/prod/{name}");
+    let entry = offsite.curl("", &path(&format!("{id}.json")))?;
+    let cluster = fleet.status(CLUSTER)?["id"]
+        .as_str()
+        .unwrap_or_default()
+        .to_owned();
+    for (name, text) in [
+        (format!("{}.json", OLD[0]), entry.replace(id, OLD[0])),
+        (
+            format!("{}.json", OLD[1]),
+            entry.replace(id, OLD[1]).replace(&cluster, "another"),
+        ),
+        ("notes.json".to_owned(), "{}".to_owned()),
+    ] {
+        offsite.host.write("/root/upload", text, 0o600)?;
+        offsite.curl("-T /root/upload", &path(&name))?;
+    }
+    back_up(fleet)?;
+    back_up(fleet)?;
+    let listed = offsite
+        .quorate(fleet, &format!("snapshot list --from {LOCATION}"))?
+        .printed();
+    ensure!(
+        !listed.contains(OLD[0]) && listed.contains(OLD[1]) && listed.contains(id),
+        "{listed}"
+    );
+    offsite.curl("", &path("notes.json")).map(drop)
 }
 
 /// The same machines start over from an older backup, with a file that lacks the first node and the file that it references.

@@ -12,6 +12,7 @@ use std::time::Instant;
 pub const LOCATION: &str = "s3://backups/site-a";
 pub const SECRET_KEY: &str = "wJalrXUtnFEMI/K7MDENG+bPxRfiCY";
 pub const KEY_FILE: &str = "/root/key.txt";
+const CA_FILE: &str = "/root/s3.crt";
 const IDENTITIES: &str = r#"{"identities": [{"name": "quorate", "credentials": [{"accessKey": "quorate", "secretKey": "SECRET"}], "actions": ["Admin", "Read", "List", "Write"]}]}"#;
 
 /// What survives the site: SeaweedFS, and a key from age's own program.
@@ -36,7 +37,15 @@ impl Offsite {
             IDENTITIES.replace("SECRET", SECRET_KEY),
             0o600,
         )?;
-        let flags = "-s3 -s3.config=/etc/s3.json -dir=/srv -master.telemetry=false -master.volumeSizeLimitMB=1024 -volume.max=20";
+        let certificate = format!(
+            "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=s3 -addext subjectAltName=IP:{} -addext basicConstraints=CA:FALSE",
+            host.ip()
+        );
+        sh(
+            &host,
+            &format!("{certificate} -keyout /root/s3.key -out {CA_FILE}"),
+        )?;
+        let flags = "-s3 -s3.config=/etc/s3.json -s3.key.file=/root/s3.key -s3.cert.file=/root/s3.crt -dir=/srv -master.telemetry=false -master.volumeSizeLimitMB=1024 -volume.max=20";
         sh(
             &host,
             &format!(
@@ -62,19 +71,23 @@ impl Offsite {
         );
         sh(
             &self.host,
-            &format!("curl -sSf -m 30 {login} {flags} {}/{path}", self.endpoint()),
+            &format!(
+                "curl -sSf -m 30 --cacert {CA_FILE} {login} {flags} {}/{path}",
+                self.endpoint()
+            ),
         )
     }
 
     fn endpoint(&self) -> String {
-        format!("http://{}:8333", self.host.ip())
+        format!("https://{}:8333", self.host.ip())
     }
 
     /// The `backups` section.
     pub fn section(&self, fleet: &Fleet, secret_key: &str) -> Result<String> {
         fleet.write_file("s3-key", secret_key)?;
+        fleet.write_file("s3.crt", &self.host.read_text(CA_FILE)?)?;
         let s3 = format!(
-            "{{endpoint: '{}', accessKeyID: quorate, secretAccessKeyFile: s3-key}}",
+            "{{endpoint: '{}', accessKeyID: quorate, secretAccessKeyFile: s3-key, ca: s3.crt}}",
             self.endpoint()
         );
         Ok(format!(
@@ -85,11 +98,13 @@ impl Offsite {
 
     /// Runs `quorate` on the coordinator's host with the key and the bucket's credentials.
     pub fn quorate(&self, fleet: &Fleet, words: &str) -> Result<Output> {
-        fleet
-            .coordinator
-            .write(KEY_FILE, self.host.read(KEY_FILE)?, 0o600)?;
+        for file in [KEY_FILE, CA_FILE] {
+            fleet
+                .coordinator
+                .write(file, self.host.read(file)?, 0o600)?;
+        }
         let variables = format!(
-            "AWS_ENDPOINT_URL={} AWS_ACCESS_KEY_ID=quorate AWS_SECRET_ACCESS_KEY={SECRET_KEY}",
+            "AWS_ENDPOINT_URL={} AWS_CA_BUNDLE={CA_FILE} AWS_ACCESS_KEY_ID=quorate AWS_SECRET_ACCESS_KEY={SECRET_KEY}",
             self.endpoint()
         );
         fleet
