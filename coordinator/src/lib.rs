@@ -19,6 +19,7 @@ pub mod console;
 pub mod context_file;
 pub mod engine;
 pub mod epoch;
+pub mod etcd;
 pub mod files;
 #[cfg(test)]
 #[path = "../../proto/src/fuzz.rs"]

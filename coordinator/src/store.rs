@@ -20,6 +20,7 @@ mod key;
 mod lock;
 mod record;
 mod recovery;
+mod replicated;
 mod simulated;
 mod staged;
 mod transaction;
@@ -35,10 +36,13 @@ pub(crate) use recovery::GAP;
 pub use simulated::{SimulatedDisk, WritePhase, Written};
 pub use transaction::{AuditRecord, Transaction};
 
+use crate::etcd::Leadership;
 use crate::instruments::INSTRUMENTS;
 use durable::Durable;
+use quorate_pki::Cipher;
 use record::{Record, Records};
 use recovery::Paths;
+use replicated::Replicated;
 use serde::de::DeserializeOwned;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -98,6 +102,18 @@ impl Store {
         let opened = recovery::open(&paths)?;
         let (durable, records, notices) = Durable::new(paths, opened);
         Ok(Store::start(durable, records, notices))
+    }
+
+    /// The store that several coordinators share, for as long as this one leads. `wrapping` encrypts the key of its values. `seed` is the
+    /// content of a new store, and is ignored if there is one.
+    pub async fn replicated(
+        leadership: Arc<Leadership>,
+        wrapping: &Cipher,
+        seed: Option<&Copy>,
+    ) -> Result<Self, StoreError> {
+        let (backend, records) =
+            Replicated::open(leadership, wrapping, seed.map(Copy::records)).await?;
+        Ok(Store::start(backend, records, Vec::new()))
     }
 
     /// A store without persistence, for tests and simulations.

@@ -40,6 +40,10 @@ impl Copy {
         copy
     }
 
+    pub(super) fn records(&self) -> &Records {
+        &self.records
+    }
+
     pub fn revision(&self) -> Revision {
         self.records.revision
     }

@@ -24,6 +24,9 @@ pub enum StoreError {
     Decode { key: String, reason: String },
     #[error("the disk that holds {0} is full")]
     NoSpace(PathBuf),
+    /// The outcome of a write is unknown, and the next leader finds it whole or not at all.
+    #[error("this coordinator no longer leads: {0}")]
+    NotLeader(String),
     #[error("the store is closed")]
     Closed,
 }
@@ -72,7 +75,7 @@ impl From<StoreError> for Problem {
             StoreError::Decode { .. } => problem(Code::StoreDecode).next(restart),
             StoreError::Io { .. } => problem(Code::StoreIo),
             StoreError::Encode { .. } => problem(Code::StoreEncode),
-            StoreError::Closed => problem(Code::UnavailableStore),
+            StoreError::Closed | StoreError::NotLeader(_) => problem(Code::UnavailableStore),
         }
     }
 }

@@ -5,6 +5,7 @@
 
 mod ca;
 mod capture;
+mod cipher;
 mod csr;
 mod der;
 mod error;
@@ -24,6 +25,7 @@ mod tls;
 
 pub use ca::{Ca, spki_pin_of_cert_der, spki_pin_of_cert_pem};
 pub use capture::{CapturedCertificate, capture_config};
+pub use cipher::Cipher;
 pub use csr::{CsrContents, inspect_request};
 pub use error::{PkiError, Result};
 pub use identity::{Identity, Role};

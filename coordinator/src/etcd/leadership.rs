@@ -1,0 +1,134 @@
+//! The election. The leader is whoever has created the key `leader`, which ends with its lease.
+//!
+//! A lease alone does not exclude a leader that was paused, so each write also compares that key's creation revision.
+
+use super::client::{Client, Unreachable};
+use quorate_proto::etcd::compare::{CompareTarget, TargetUnion};
+use quorate_proto::etcd::request_op::Request;
+use quorate_proto::etcd::{Compare, PutRequest, RequestOp, TxnRequest};
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+const KEY: &str = "leader";
+/// An election of etcd's own restarts it, so a standby takes over after this time plus about three seconds.
+const TTL: Duration = Duration::from_secs(6);
+/// The leader stops this long before its lease can end.
+const MARGIN: Duration = Duration::from_secs(1);
+const RENEW_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+pub struct Leadership {
+    pub client: Client,
+    /// Cancelled when the leadership has ended, or may have. It never returns.
+    pub ended: CancellationToken,
+    lease: i64,
+    created: i64,
+    _renewals: DropGuard,
+}
+
+impl Leadership {
+    /// Waits until this coordinator leads. `name` tells the others who does.
+    pub async fn campaign(client: &Client, name: &str) -> Self {
+        loop {
+            match Leadership::attempt(client, name).await {
+                Ok(Some(leadership)) => return leadership,
+                Ok(None) => {}
+                Err(error) => tracing::warn!(%error, "cannot take part in the election"),
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn attempt(client: &Client, name: &str) -> Result<Option<Self>, Unreachable> {
+        if client.get(KEY).await?.is_some() {
+            return Ok(None);
+        }
+        let granted = Instant::now();
+        let lease = client.grant(TTL).await?;
+        let put = PutRequest {
+            key: client.key(KEY),
+            value: name.into(),
+            lease,
+        };
+        let success = vec![RequestOp {
+            request: Some(Request::RequestPut(put)),
+        }];
+        client
+            .txn(&TxnRequest {
+                compare: vec![created_at(client, 0)],
+                success,
+                failure: Vec::new(),
+            })
+            .await?;
+        // The result of a repeated transaction does not say who has won. A lease that has lost simply expires.
+        let Some(own) = client.get(KEY).await?.filter(|it| it.lease == lease) else {
+            return Ok(None);
+        };
+        let ended = CancellationToken::new();
+        tokio::spawn(ended.clone().run_until_cancelled_owned(renew(
+            client.clone(),
+            lease,
+            granted,
+            ended.clone(),
+        )));
+        Ok(Some(Leadership {
+            client: client.clone(),
+            lease,
+            created: own.create_revision,
+            _renewals: ended.clone().drop_guard(),
+            ended,
+        }))
+    }
+
+    /// The name of the current leader.
+    pub async fn holder(client: &Client) -> Result<Option<String>, Unreachable> {
+        Ok(client
+            .get(KEY)
+            .await?
+            .map(|it| String::from_utf8_lossy(&it.value).into_owned()))
+    }
+
+    /// The condition of every write.
+    pub fn fence(&self) -> Compare {
+        created_at(&self.client, self.created)
+    }
+
+    pub async fn is_held(&self) -> Result<bool, Unreachable> {
+        Ok(self
+            .client
+            .get(KEY)
+            .await?
+            .is_some_and(|it| it.create_revision == self.created))
+    }
+
+    /// Lets a standby take over at once. If that fails, the lease expires.
+    pub async fn resign(&self) {
+        self.ended.cancel();
+        let _ = timeout(RENEW_INTERVAL, self.client.revoke(self.lease)).await;
+    }
+}
+
+fn created_at(client: &Client, revision: i64) -> Compare {
+    Compare {
+        target: CompareTarget::Create.into(),
+        key: client.key(KEY),
+        target_union: Some(TargetUnion::CreateRevision(revision)),
+    }
+}
+
+/// Counts from before each request, because etcd starts the lease's time at some moment after that.
+async fn renew(client: Client, lease: i64, mut renewed: Instant, ended: CancellationToken) {
+    let _ends = ended.drop_guard();
+    loop {
+        let asked = Instant::now();
+        if !matches!(
+            timeout_at(renewed + TTL - MARGIN, client.renew(lease)).await,
+            Ok(Ok(true))
+        ) {
+            return tracing::error!("cannot renew the leader's lease in time");
+        }
+        renewed = asked;
+        tokio::time::sleep_until(asked + RENEW_INTERVAL).await;
+    }
+}

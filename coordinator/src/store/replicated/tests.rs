@@ -1,0 +1,136 @@
+//! Tests the shared store and the election on a real etcd.
+
+use super::*;
+use crate::etcd::testing::TestEtcd;
+use crate::store::{Copy, Key, Kind, Prefix, Store, Transaction};
+use nix::sys::signal::Signal;
+use std::time::{Duration, Instant};
+
+fn wrapping(byte: u8) -> Cipher {
+    Cipher::new(&[byte; 32]).unwrap()
+}
+
+async fn seed() -> Copy {
+    let store = Store::in_memory();
+    store
+        .commit(Transaction::new().put(Key::node("seed"), "a password"))
+        .await
+        .unwrap();
+    store.copy()
+}
+
+async fn lead(etcd: &TestEtcd, name: &str) -> (Arc<Leadership>, Store) {
+    let leadership = Arc::new(Leadership::campaign(&etcd.client(), name).await);
+    let store = Store::replicated(Arc::clone(&leadership), &wrapping(1), Some(&seed().await)).await;
+    (leadership, store.unwrap())
+}
+
+fn all(store: &Store) -> Vec<(String, crate::store::Entry<String>)> {
+    store.scan_entries(&Prefix::all(Kind::Node)).unwrap()
+}
+
+fn set(name: &str, value: &str) -> Transaction {
+    Transaction::new().put(Key::node(name), value)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_next_leader_finds_every_record_and_etcd_holds_nothing_else_or_in_clear() {
+    let etcd = TestEtcd::start(1);
+    let (leadership, store) = lead(&etcd, "a").await;
+    let many = (0..1_200).fold(Transaction::new(), |all, it| {
+        all.put(Key::node(&format!("n#{it}")), "a password")
+    });
+    let large = "x".repeat(4 << 20);
+    for transaction in [
+        many,
+        set("large", &large),
+        set("n#1", "changed").delete(Key::node("n#2")),
+        set("n#2", "again").delete(Key::node("n#3")),
+    ] {
+        store.commit(transaction).await.unwrap();
+    }
+    leadership.resign().await;
+
+    let (next, reopened) = lead(&etcd, "b").await;
+    assert!(all(&reopened) == all(&store) && reopened.revision() == store.revision());
+    let stored = next.client.list(RECORDS).await.unwrap();
+    assert_eq!(stored.len(), all(&store).len() + large.len() / CHUNK_BYTES);
+    assert!(
+        stored
+            .iter()
+            .all(|it| !it.value.windows(8).any(|it| it == b"password"))
+    );
+    let foreign = Store::replicated(next, &wrapping(2), Some(&seed().await)).await;
+    assert!(foreign.is_err_and(|it| it.to_string().contains("another CA")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_that_has_not_reached_the_head_never_appears() {
+    let etcd = TestEtcd::start(1);
+    let (leadership, store) = lead(&etcd, "a").await;
+    let (mut backend, records) = Replicated::open(Arc::clone(&leadership), &wrapping(1), None)
+        .await
+        .unwrap();
+    let half = backend
+        .version(
+            Key::node("seed").as_str(),
+            None,
+            Revision(records.revision.0 + 1),
+        )
+        .unwrap();
+    backend.transact(half, records.revision).await.unwrap();
+    leadership.resign().await;
+
+    // This commit uses the same revision.
+    let (second, reopened) = lead(&etcd, "b").await;
+    reopened.commit(set("other", "")).await.unwrap();
+    second.resign().await;
+    assert_eq!(all(&lead(&etcd, "c").await.1)[1], all(&store)[0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_has_missed_its_own_end_changes_nothing() {
+    let etcd = TestEtcd::start(1);
+    let (former, store) = lead(&etcd, "a").await;
+    // Its lease goes on, as it would in the mind of a paused machine.
+    let client = etcd.client();
+    client
+        .txn(&TxnRequest {
+            success: vec![delete(client.key("leader"), Vec::new())],
+            ..TxnRequest::default()
+        })
+        .await
+        .unwrap();
+    let (second, _) = lead(&etcd, "b").await;
+    assert!(!former.ended.is_cancelled());
+    assert!(matches!(
+        store.commit(set("seed", "stale")).await,
+        Err(StoreError::NotLeader(_))
+    ));
+    assert!(former.ended.is_cancelled());
+    second.resign().await;
+    assert_eq!(all(&lead(&etcd, "c").await.1)[0].1.value, "a password");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_leader_outlives_each_member_and_a_standby_follows_its_death() {
+    let etcd = TestEtcd::start(3);
+    let (leadership, store) = lead(&etcd, "a").await;
+    for member in 0..3 {
+        etcd.signal(member, Signal::SIGSTOP);
+        store.commit(set("n", &member.to_string())).await.unwrap();
+        etcd.signal(member, Signal::SIGCONT);
+        tokio::time::sleep(Duration::from_secs(2)).await;
+    }
+    assert_eq!(
+        Leadership::holder(&etcd.client()).await.unwrap().unwrap(),
+        "a"
+    );
+
+    etcd.signal(0, Signal::SIGSTOP);
+    leadership.ended.cancel();
+    let died = Instant::now();
+    let (_, reopened) = lead(&etcd, "b").await;
+    println!("a standby led after {:.1?}", died.elapsed());
+    assert!(all(&reopened) == all(&store) && died.elapsed() < Duration::from_secs(15));
+}
