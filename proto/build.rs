@@ -14,6 +14,7 @@ const OMITTED_BY_DEFAULT: &[&str] = &[
     "Manifest.chart",
     "Manifest.wait",
     "Markers.patch",
+    "NodeConfig.coordinator",
     "NodeConfig.etcd",
     "NodeConfig.secondary_address",
 ];
@@ -32,6 +33,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "quorate/v1/endpoint.proto",
             "quorate/v1/status.proto",
             "quorate/v1/access.proto",
+            "quorate/v1/coordinators.proto",
             "quorate/v1/operator.proto",
         ],
         ["."],
@@ -73,6 +75,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "quorate.v1.FileChunk",
             "quorate.v1.OpenConsoleResponse",
             "quorate.v1.ExportClusterResponse",
+            "quorate.v1.ExternalEtcd",
             "quorate.v1.Proxy",
             "quorate.v1.Registry",
             "quorate.v1.Chart",

@@ -3,6 +3,7 @@
 use crate::daemon;
 use crate::daemon::status::Status;
 use crate::host::{files, key_pair};
+use crate::instance::Instance;
 use crate::kubeadm::etcd_data_guard;
 use crate::link::enroll::{self, Options};
 use crate::orders::install::prepare_host;
@@ -42,6 +43,9 @@ pub struct Cli {
     /// Use this directory as the root of the file system
     #[arg(long, global = true, hide = true, default_value = "/")]
     root: PathBuf,
+    /// Which of the machine's agents to act as; see quorate-coordinators(7)
+    #[arg(long, global = true, hide = true, value_enum, default_value_t)]
+    instance: Instance,
     #[command(subcommand)]
     command: Option<Command>,
 }
@@ -101,6 +105,7 @@ enum Format {
 pub fn main() -> ExitCode {
     log_to_stderr();
     let cli = Cli::parse();
+    cli.instance.select();
     // systemd sets this variable for the processes that it starts.
     let under_systemd =
         std::env::var_os("INVOCATION_ID").is_some() && !std::io::stdin().is_terminal();

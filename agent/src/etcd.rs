@@ -22,11 +22,10 @@ pub(crate) mod testing;
 pub mod version;
 pub mod writeback;
 
-pub use access::{CLIENT_PORT, EtcdAccess};
+pub use access::{EtcdAccess, ports};
 pub use client::EtcdClient;
 pub use failure::EtcdFailure;
 pub use refusal::EtcdRefusal;
 
-pub const PEER_PORT: u16 = 2380;
 /// The directory beside `member` that holds a member's data from before its rebuild, until the next rebuild or a reset.
 pub const DISCARDED_DATA: &str = "quorate-discarded";

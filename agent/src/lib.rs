@@ -30,6 +30,7 @@ mod fuzz;
 mod fuzz_tests;
 pub mod haproxy;
 pub mod host;
+pub mod instance;
 pub mod isolation;
 mod json;
 pub mod keepalived;

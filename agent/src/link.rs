@@ -91,15 +91,19 @@ impl<H: Handler> Link<H> {
         let mut backoff = Backoff::default();
         let mut position = 0;
         loop {
-            let endpoint = self.endpoints[position % self.endpoints.len()].clone();
             let mut welcomed = None;
-            let end = self.attempt(&endpoint, &stop, &mut welcomed).await;
+            let (endpoint, end) = self.attempt(position, &stop, &mut welcomed).await;
             let lasted = welcomed
                 .as_ref()
                 .map(|(at, _): &(Instant, Welcome)| at.elapsed());
             if let Some((_, welcome)) = &welcomed {
-                self.adopt_endpoints(welcome, &endpoint, &mut position);
+                self.endpoints = merge_endpoints(&self.endpoints, &welcome.endpoints);
             }
+            position = self
+                .endpoints
+                .iter()
+                .position(|known| *known == endpoint)
+                .unwrap_or(0);
             let mut ended = AttemptEnd {
                 lasted,
                 ..AttemptEnd::default()
@@ -131,36 +135,30 @@ impl<H: Handler> Link<H> {
         }
     }
 
+    /// Prefers the endpoint at `position` and those after it. Returns the one that has answered, or else the preferred one.
     async fn attempt(
         &self,
-        endpoint: &str,
+        position: usize,
         stop: &CancellationToken,
         welcomed: &mut Option<(Instant, Welcome)>,
-    ) -> SessionEnd {
+    ) -> (String, SessionEnd) {
         // This dial already uses the current certificate, so earlier renewals need no reconnect.
         let mut redial = self.redial.clone();
         redial.mark_unchanged();
-        let channel = tokio::select! {
-            () = stop.cancelled() => return SessionEnd::Stopped,
-            channel = self.dialer.channel(endpoint) => channel,
-        };
-        match channel {
-            Ok(channel) => {
+        let mut endpoints = self.endpoints.clone();
+        endpoints.rotate_left(position % self.endpoints.len());
+        match stop
+            .run_until_cancelled(self.dialer.any_channel(&endpoints))
+            .await
+        {
+            Some(Ok((endpoint, channel))) => {
                 let signals = session::Signals { stop, redial };
-                session::run(self, endpoint, channel, signals, welcomed).await
+                let end = session::run(self, &endpoint, channel, signals, welcomed).await;
+                (endpoint, end)
             }
-            Err(failure) => SessionEnd::Failed(failure),
+            Some(Err(failure)) => (endpoints.swap_remove(0), SessionEnd::Failed(failure)),
+            None => (endpoints.swap_remove(0), SessionEnd::Stopped),
         }
-    }
-
-    /// Merges the announced endpoints into the list, and continues from the endpoint that just worked.
-    fn adopt_endpoints(&mut self, welcome: &Welcome, endpoint: &str, position: &mut usize) {
-        self.endpoints = merge_endpoints(&self.endpoints, &welcome.endpoints);
-        *position = self
-            .endpoints
-            .iter()
-            .position(|known| known == endpoint)
-            .unwrap_or(0);
     }
 }
 

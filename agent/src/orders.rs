@@ -5,6 +5,7 @@
 mod certificates;
 pub mod check;
 mod collect;
+mod coordinator;
 pub mod drill;
 pub mod etcd;
 #[cfg(test)]
@@ -27,9 +28,10 @@ pub mod storage;
 mod testing;
 mod update;
 
-use crate::context::{Context, Distro, Done, malformed};
-use crate::haproxy::Instance;
+use crate::context::{Context, Distro, Done, Outcome, malformed};
+use crate::haproxy;
 use crate::host::key_pair;
+use crate::instance::Instance;
 use certificates::{kubelet, renewal, serving, sign_client};
 use kubeadm::{adoption, control_plane, endpoint, nodes};
 use quorate_proto::v1::order::Action;
@@ -42,6 +44,9 @@ pub async fn execute(context: &Context) -> Done {
     complete_pairs(context, action)?;
     if action.properties().needs_kubernetes && context.distro()? != Distro::Kubeadm {
         return Err(misdirected(action));
+    }
+    if Instance::current() == Instance::Coordinator && !coordinator::concerns_only_etcd(action) {
+        return Err(misdirected(action).because("this agent runs only the coordinators' etcd"));
     }
     // What the packages of a patch change is drift like any other.
     let it = action.properties();
@@ -57,7 +62,15 @@ pub async fn execute(context: &Context) -> Done {
 }
 
 async fn dispatch(context: &Context, action: &Action) -> Done {
+    let runs_only_etcd = Instance::current() == Instance::Coordinator;
     match action {
+        Action::Install(order) if runs_only_etcd => {
+            install::finish(context, order).map(|()| Outcome::done())
+        }
+        Action::Reset(order) if runs_only_etcd => etcd::reset::run(context, order).await,
+        Action::PrepareCoordinator(order) => Box::pin(coordinator::prepare(context, order)).await,
+        Action::StartCoordinator(_) => coordinator::start(context).await,
+        Action::RemoveCoordinator(_) => coordinator::remove(context).await,
         Action::Preflight(order) => preflight::run(context, order).await,
         Action::TryPorts(order) => Ok(preflight::probe_ports(order).await),
         Action::Install(order) => install::run(context, order).await,
@@ -66,10 +79,10 @@ async fn dispatch(context: &Context, action: &Action) -> Done {
         Action::SurveyNetwork(_) => pod_network::survey::run(context).await,
         Action::ProbeNetwork(order) => pod_network::probe::run(context, order).await,
         Action::ConfigureLoadBalancer(order) => {
-            load_balancer::run(context, Instance::Balancer, order).await
+            load_balancer::run(context, haproxy::Instance::Balancer, order).await
         }
         Action::ConfigureLocalProxy(order) => {
-            load_balancer::run(context, Instance::LocalProxy, order).await
+            load_balancer::run(context, haproxy::Instance::LocalProxy, order).await
         }
         Action::ProbeVirtualIp(order) => probe::virtual_ip::run(order).await,
         Action::SpreadDns(_) => kubeadm::spread_dns::run(context).await,

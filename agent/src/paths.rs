@@ -1,10 +1,12 @@
 //! The paths on a host. They share one root, so that a test can move them all into a temporary directory.
 
+use crate::instance::Instance;
 use std::path::{Path, PathBuf};
 
 #[derive(Clone, Debug)]
 pub struct Paths {
     root: PathBuf,
+    instance: Instance,
 }
 
 impl Default for Paths {
@@ -15,12 +17,28 @@ impl Default for Paths {
 
 impl Paths {
     pub fn under(root: impl Into<PathBuf>) -> Self {
-        Paths { root: root.into() }
+        Paths {
+            root: root.into(),
+            instance: Instance::current(),
+        }
+    }
+
+    /// The paths of another agent on this machine.
+    pub fn of(&self, instance: Instance) -> Self {
+        Paths {
+            instance,
+            ..self.clone()
+        }
     }
 
     /// Resolves an absolute host path under this root.
     pub fn at(&self, absolute: &str) -> PathBuf {
-        self.root.join(absolute.trim_start_matches('/'))
+        self.root.join(
+            self.instance
+                .locate(absolute)
+                .to_string_lossy()
+                .trim_start_matches('/'),
+        )
     }
 
     /// The inverse of [`Paths::at`]. Returns the path as a user on the host sees it.

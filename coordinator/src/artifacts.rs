@@ -17,7 +17,7 @@ pub use platform::Platform;
 pub use quorate_proto::debian::version::compare as compare_versions;
 pub use receive::{Chunks, Upload, merged_releases};
 
-use crate::files::problem as file_problem;
+use crate::files::{self, problem as file_problem};
 use crate::spec::addons::Source;
 use crate::store::{Key, Kind, Prefix, Store, StoreError, Transaction};
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
@@ -101,19 +101,27 @@ impl Artifacts {
     /// Downloads in progress complete. Later requests fail with a next step.
     pub async fn remove(&self, who: &str, digest: &str) -> Result<(), Problem> {
         let known = self.known(digest)?;
-        let path = self.path(&known.digest)?;
         let detail = format!("{} {}", known.name, known.digest);
         let record = Transaction::new()
             .delete(Key::artifact(&known.digest))
             .audit(who, "remove-artifact", detail);
         // Delete the record first: a file without a record is harmless, but a record without a file is not.
         self.store.commit(record).await?;
-        match tokio::fs::remove_file(&path).await {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(file_problem("remove", &path, &error))
-            }
-            Ok(()) | Err(_) => Ok(()),
-        }
+        self.remove_file(&known.digest)
+    }
+
+    /// The digests of the files in the directory, whether or not they have a record.
+    pub fn files(&self) -> Result<Vec<String>, Problem> {
+        let entries = std::fs::read_dir(&self.folder)
+            .map_err(|error| file_problem("read", &self.folder, &error))?;
+        let digests = entries
+            .flatten()
+            .map(|it| format!("sha256:{}", it.file_name().to_string_lossy()));
+        Ok(digests.filter(|it| digest_hex(it).is_some()).collect())
+    }
+
+    pub fn remove_file(&self, digest: &str) -> Result<(), Problem> {
+        files::remove(&self.path(digest)?)
     }
 
     fn known(&self, digest: &str) -> Result<ArtifactRef, Problem> {

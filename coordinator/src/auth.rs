@@ -44,7 +44,7 @@ const MAX_CONFLICTS: usize = 5;
 pub struct Auth {
     ca: Ca,
     files: Files,
-    names: Vec<Name>,
+    names: Mutex<Vec<Name>>,
     store: Arc<Store>,
     denied: RwLock<Denied>,
     failures: Mutex<FailureLimit>,
@@ -70,7 +70,7 @@ impl Auth {
         Ok(Auth {
             ca,
             files,
-            names,
+            names: Mutex::new(names),
             store,
             denied: RwLock::new(denied),
             failures: Mutex::default(),

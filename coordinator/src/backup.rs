@@ -10,6 +10,7 @@ mod file;
 mod restore;
 pub mod source;
 pub mod storage;
+pub mod survivor;
 
 pub use file::{Backup, read, write};
 pub use restore::{
@@ -18,6 +19,7 @@ pub use restore::{
 
 use crate::auth::Files;
 use crate::config::Config;
+use crate::coordinators::local::{self, Local};
 use crate::files::read_text;
 use crate::store::{Copy, Store};
 use quorate_proto::v1::{Code, Problem};
@@ -62,8 +64,12 @@ impl Drop for Installation {
     }
 }
 
-/// Reads the state of a stopped coordinator. Opening the store also runs crash recovery.
+/// Reads the state of a stopped coordinator. Opening the store also runs crash recovery. One of several coordinators reads their etcd.
 pub async fn of_files(config: &Config) -> Result<(Installation, Copy), Problem> {
+    if let Some(local) = Local::load(&config.state_dir)? {
+        let copy = Copy::of_etcd(&local.client(), &local::wrapping(&config.state_dir)?).await?;
+        return Ok((Installation::of(config)?, copy));
+    }
     let store = Store::open(&config.state_dir.join("store"))?;
     let copy = store.copy();
     store.close().await;

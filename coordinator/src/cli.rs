@@ -31,9 +31,9 @@ mod watch;
 use args::{Cli, Command};
 use clap::Parser;
 use commands::{
-    Session, adopt, apply, artifacts, backup, certificates, cluster, console, credentials, drill,
-    endpoint, import, local, logs, node, operation, recover, removal, repair, snapshot, status,
-    support_bundle, token, user,
+    Session, adopt, apply, artifacts, backup, certificates, cluster, console, coordinator,
+    credentials, drill, endpoint, import, local, logs, node, operation, recover, removal, repair,
+    snapshot, status, support_bundle, token, user,
 };
 use context::ContextPaths;
 use exit::Exit;
@@ -89,6 +89,7 @@ async fn run(command: Command, streams: &Streams, paths: &ContextPaths) -> Outco
         Command::Serve(args) => local::serve(streams, args).await,
         Command::Backup(args) => backup::backup(session, &args).await,
         Command::Restore(args) => backup::restore(streams, &args).await,
+        Command::Coordinator(command) => coordinator::run(session, command).await,
         Command::Token(command) => token::run(session, command).await,
         Command::Nodes(args) => node::list(session, args).await,
         Command::Node(command) => node::run(session, command).await,

@@ -153,6 +153,15 @@ impl Config {
         }
     }
 
+    /// The main, enrollment and console listeners.
+    pub fn listeners(&self) -> Result<[SocketAddr; 3], Problem> {
+        Ok([
+            self.listen,
+            self.enroll_listen()?,
+            self.console_settings().listen,
+        ])
+    }
+
     /// Every advertised address, the preferred one first.
     pub fn advertised(&self) -> impl Iterator<Item = &String> {
         std::iter::once(&self.advertise).chain(&self.advertise_also)

@@ -35,7 +35,6 @@ pub fn superseded_key() -> Key {
 impl Epoch {
     /// Stores a new epoch that is higher than that of any earlier run.
     pub async fn begin(store: Arc<Store>, auth: Arc<Auth>) -> Result<Self, Problem> {
-        machine::claim(&store).await?;
         let current = next_epoch(&store).await?;
         let newer: Option<u64> = store.read(&superseded_key())?;
         let epoch = Epoch {

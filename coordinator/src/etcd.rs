@@ -2,8 +2,8 @@
 
 mod client;
 mod leadership;
-#[cfg(test)]
-pub(crate) mod testing;
+mod scratch;
 
-pub use client::{Client, Unreachable, delete, put};
+pub use client::{Client, Credentials, Unreachable, delete, put};
 pub use leadership::Leadership;
+pub use scratch::{Scratch, as_owner_of};

@@ -1,5 +1,6 @@
 //! File helpers, including atomic and durable writes.
 
+use nix::fcntl::{Flock, FlockArg};
 use quorate_proto::v1::{Code, Problem};
 use std::fs::{self, File, Permissions};
 use std::io::{ErrorKind, Write};
@@ -28,6 +29,21 @@ pub fn write_atomic(path: &Path, content: &[u8], mode: u32) -> Result<(), Proble
 
 pub fn read_text(path: &Path) -> Result<String, Problem> {
     fs::read_to_string(path).map_err(|error| problem("read", path, &error))
+}
+
+/// A running coordinator holds a shared lock on its state directory. `None` if the lock cannot be had.
+pub fn lock(folder: &Path, mode: FlockArg) -> Option<Flock<File>> {
+    Flock::lock(File::open(folder).ok()?, mode).ok()
+}
+
+/// Durably removes a file, if it exists.
+pub fn remove(path: &Path) -> Result<(), Problem> {
+    let removed = fs::remove_file(path)
+        .and_then(|()| File::open(path.parent().unwrap_or(Path::new("/")))?.sync_all());
+    match removed {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(problem("remove", path, &error)),
+        Ok(()) | Err(_) => Ok(()),
+    }
 }
 
 /// Also creates the parents. An existing directory keeps its mode.

@@ -3,6 +3,7 @@
 
 mod ownership;
 mod privileges;
+pub mod standby;
 
 pub(crate) use privileges::{as_owner, with_owner};
 

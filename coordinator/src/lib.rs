@@ -5,6 +5,7 @@
 //! - [`engine`] is the reconcile loop, and [`spec`] parses the cluster file.
 //! - [`server`] has the listeners and gRPC services, [`auth`] decides who may call them, and [`sessions`] tracks connected agents.
 //! - [`store`] holds durable state, [`backup`] saves and restores it, and [`epoch`] fences a superseded coordinator.
+//! - [`coordinators`] adds and removes standby coordinators, which share their store through [`etcd`].
 //! - `uploads` sends encrypted backups away from the site.
 //! - [`artifacts`] stores the packages and images that nodes download.
 //! - [`instruments`] records metrics, and [`metrics`] serves them.
@@ -17,6 +18,7 @@ pub mod clock;
 pub mod config;
 pub mod console;
 pub mod context_file;
+pub mod coordinators;
 pub mod engine;
 pub mod epoch;
 pub mod etcd;

@@ -1,22 +1,26 @@
-//! Assembles and runs the daemon: store, auth, sessions, engine and listeners.
+//! Assembles and runs the daemon: store, auth, sessions, engine and listeners. One of several coordinators is a [`standby`] first.
 
+mod forward;
+mod mirror;
 mod notify;
+pub mod standby;
 
 use crate::artifacts::Artifacts;
-use crate::auth::{Auth, server_names};
+use crate::auth::Auth;
 use crate::backup::Installation;
 use crate::config::Config;
+use crate::coordinators::{self, Coordinators, Leading, State, local::Local, record::Record};
 use crate::engine::Engine;
 use crate::engine::agents::bridge;
 use crate::engine::state::artifacts::ArtifactChooser;
-use crate::epoch::Epoch;
-use crate::files::hostname;
+use crate::epoch::{Epoch, machine};
 use crate::server::console_access::ConsoleAccess;
 use crate::server::{self, AgentRuntime, Components};
 use crate::sessions::{SUPERSEDED, Sessions};
 use crate::store::Store;
 use crate::{VERSION, console, metrics, uploads};
 use anyhow::Context;
+use nix::fcntl::FlockArg;
 use quorate_proto::v1::{Code, Problem};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -43,14 +47,30 @@ pub struct Daemon {
     _agents: AgentRuntime,
 }
 
-/// Runs until SIGTERM or SIGINT.
+/// Runs until SIGTERM or SIGINT, or until a leader loses its leadership. systemd then starts it again, as a standby.
 pub async fn serve(config: Config) -> anyhow::Result<()> {
     // Private keys are in memory, so forbid core dumps and ptrace by other processes of this user.
     nix::sys::prctl::set_dumpable(false).context("cannot disable core dumps")?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
-    let daemon = Daemon::start(&config).await?;
-    let watchdog = tokio::spawn(notify::watchdog(Arc::clone(&daemon.parts.sessions)));
+    let mut asked_to_stop = std::pin::pin!(async {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    });
+    let _in_use = crate::files::lock(&config.state_dir, FlockArg::LockSharedNonblock);
+    let mut elected = None;
+    if let Some(local) = Local::load(&config.state_dir)? {
+        notify::ready();
+        tokio::select! {
+            () = &mut asked_to_stop => return Ok(()),
+            () = notify::watchdog(None) => {}
+            result = standby::until_elected(&config, local) => elected = Some(result?),
+        }
+    }
+    let daemon = Daemon::start(&config, elected).await?;
+    let watchdog = tokio::spawn(notify::watchdog(Some(Arc::clone(&daemon.parts.sessions))));
     notify::ready();
     tracing::info!(
         version = VERSION,
@@ -61,8 +81,11 @@ pub async fn serve(config: Config) -> anyhow::Result<()> {
         "the coordinator is serving"
     );
     let asked = tokio::select! {
-        _ = terminate.recv() => true,
-        _ = interrupt.recv() => true,
+        () = asked_to_stop => true,
+        () = daemon.parts.coordinators.state.deposed.cancelled() => {
+            tracing::warn!("this coordinator no longer leads");
+            true
+        }
         () = daemon.shutdown.cancelled() => false,
     };
     notify::stopping();
@@ -73,7 +96,11 @@ pub async fn serve(config: Config) -> anyhow::Result<()> {
 }
 
 impl Daemon {
-    pub async fn start(config: &Config) -> Result<Self, Problem> {
+    /// One of several coordinators brings the store that it was `elected` to open.
+    pub async fn start(
+        config: &Config,
+        elected: Option<(Store, Leading)>,
+    ) -> Result<Self, Problem> {
         let state = &config.state_dir;
         // Listen first, so that agents queue while the store opens instead of being refused and backing off. A bind error is reported
         // later, because a locked store is the more informative error.
@@ -84,8 +111,16 @@ impl Daemon {
             let _runtime = agents.runtime.enter();
             listen(config.listen)
         };
-        let store = Arc::new(Store::open(&state.join("store"))?);
-        let names = server_names(&config.hosts()?, &hostname())?;
+        let (store, leading) = match elected {
+            Some((store, leading)) => (Arc::new(store), Some(leading)),
+            None => (Arc::new(Store::open(&state.join("store"))?), None),
+        };
+        match leading {
+            // The store may later move to this machine's disk.
+            Some(_) => machine::release(&store).await?,
+            None => machine::claim(&store).await?,
+        }
+        let names = coordinators::names(config, &Record::load(&store)?)?;
         let auth = Arc::new(Auth::open(state, names, Arc::clone(&store))?);
         // Advance the epoch before any order is sent, so that orders of different runs are distinguishable.
         let epoch = Epoch::begin(Arc::clone(&store), Arc::clone(&auth)).await?;
@@ -122,6 +157,15 @@ impl Daemon {
             Arc::clone(&auth),
         );
         console.resume().await;
+        let coordinators = Arc::new(Coordinators {
+            config: config.clone(),
+            store: Arc::clone(&store),
+            auth: Arc::clone(&auth),
+            sessions: Arc::clone(&sessions),
+            artifacts: Arc::clone(&artifacts),
+            engine: Arc::clone(&engine),
+            state: State::new(leading),
+        });
         let parts = Components {
             store,
             auth,
@@ -132,7 +176,7 @@ impl Daemon {
             transfers: Arc::default(),
             console: Arc::new(console),
             installation: Arc::new(Installation::of(config)?),
-            addresses: config.addresses()?,
+            coordinators,
         };
 
         let shutdown = CancellationToken::new();
@@ -151,13 +195,20 @@ impl Daemon {
         tasks.spawn(stop_on_exit(enroll, shutdown.clone()));
         tasks.spawn(console::serve(parts.clone(), opened, shutdown.clone()));
         if let Some(listener) = metrics {
-            tasks.spawn(metrics::serve(parts.clone(), listener, shutdown.clone()));
+            tasks.spawn(metrics::serve(
+                Some(parts.clone()),
+                listener,
+                shutdown.clone(),
+            ));
         }
         let auth = Arc::clone(&parts.auth);
         let stop = shutdown.clone();
         tasks.spawn(async move { auth.housekeeping(stop).await });
-        let stepping_down = step_down(parts.clone());
-        tasks.spawn(shutdown.clone().run_until_cancelled_owned(stepping_down));
+        tasks.spawn(
+            shutdown
+                .clone()
+                .run_until_cancelled_owned(lead(parts.clone())),
+        );
         tasks.spawn(
             shutdown
                 .clone()
@@ -179,6 +230,11 @@ impl Daemon {
     pub async fn stop(self) {
         self.parts.sessions.end_all("the coordinator is stopping");
         self.shutdown.cancel();
+        // A standby takes over at once, and no call could write anything more.
+        if let Some(leadership) = self.parts.coordinators.state.leadership() {
+            self.parts.engine.stop();
+            return leadership.resign().await;
+        }
         if timeout(SHUTDOWN_GRACE, self.tasks.wait()).await.is_err() {
             tracing::warn!("some calls did not finish before shutdown");
         }
@@ -201,8 +257,15 @@ fn metrics_listener(address: SocketAddr, store: &Store) -> Option<TcpListener> {
     }
 }
 
-/// Once agents follow a newer coordinator, stops the engine and disconnects the remaining agents so that they move too.
-async fn step_down(parts: Components) {
+/// Manages the coordinators until agents follow a newer one. Then it stops the engine, and disconnects the remaining agents so that they
+/// move too.
+async fn lead(parts: Components) {
+    let coordinators = || Arc::clone(&parts.coordinators);
+    let mut tasks = tokio::task::JoinSet::new();
+    if parts.epoch.newer().is_none() {
+        tasks.spawn(coordinators().run());
+        tasks.spawn(coordinators().pulse());
+    }
     parts.epoch.superseded().await;
     parts.engine.stop();
     parts.sessions.end_all(SUPERSEDED);

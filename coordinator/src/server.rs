@@ -1,4 +1,4 @@
-//! The two TLS listeners and their gRPC services: `agent`, `operator` and `enrollment`.
+//! The two TLS listeners and their gRPC services: `agent`, `operator`, `standby` and `enrollment`.
 //!
 //! A connection passes through `listener` (TLS handshake), `connection` (identity), `http2` and `authorize` (the table of roles).
 
@@ -13,6 +13,7 @@ mod http2;
 pub(crate) mod limits;
 pub(crate) mod listener;
 pub(crate) mod operator;
+mod standby;
 mod status;
 mod throttle;
 mod transfers;
@@ -25,6 +26,7 @@ pub use status::{problem, to_status};
 use crate::artifacts::Artifacts;
 use crate::auth::Auth;
 use crate::backup::Installation;
+use crate::coordinators::Coordinators;
 use crate::engine::Engine;
 use crate::epoch::Epoch;
 use crate::sessions::Sessions;
@@ -37,10 +39,10 @@ use http2::ConnectionSettings;
 use limits::Limits;
 use operator::OperatorService;
 use quorate_proto::limits::{MAX_ENROLL_BYTES, MAX_MESSAGE_BYTES};
-use quorate_proto::token::Address;
 use quorate_proto::v1::agent_server::AgentServer;
 use quorate_proto::v1::enrollment_server::EnrollmentServer;
 use quorate_proto::v1::operator_server::OperatorServer;
+use quorate_proto::v1::standby_server::StandbyServer;
 use quorate_proto::v1::{Code, Problem};
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,8 +83,7 @@ pub struct Components {
     pub installation: Arc<Installation>,
     pub transfers: Arc<Transfers>,
     pub console: Arc<ConsoleAccess>,
-    /// The addresses at which agents reach this coordinator, the preferred one first.
-    pub addresses: Vec<Address>,
+    pub coordinators: Arc<Coordinators>,
 }
 
 /// Runs a call to completion even if the client disconnects. A call that commits and then acts must not be cancelled in between, or an
@@ -122,7 +123,11 @@ pub fn api(parts: Components, shutdown: &CancellationToken) -> Authorized<Routes
     let operator = OperatorServer::new(OperatorService::new(parts.clone(), shutdown.clone()))
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_ANSWER_BYTES);
-    let routes = Routes::new(agent).add_service(operator).prepare();
+    let standby = StandbyServer::new(standby::StandbyService::new(&parts));
+    let routes = Routes::new(agent)
+        .add_service(operator)
+        .add_service(standby)
+        .prepare();
     Authorized::new(parts.auth, parts.epoch, routes)
 }
 

@@ -267,6 +267,15 @@ impl Sessions {
         Ok(())
     }
 
+    /// Queues a message for every connected node that gets one. A full queue drops it.
+    pub fn broadcast(&self, message: impl Fn(&NodeView) -> Option<CoordinatorMessage>) {
+        for entry in self.lock().values() {
+            if let Some((live, message)) = entry.live.as_ref().zip(message(&entry.view)) {
+                let _ = live.outbox.try_send(Box::new(message));
+            }
+        }
+    }
+
     pub fn view(&self, name: &str) -> Option<NodeView> {
         self.with_view(name, NodeView::clone)
     }

@@ -6,7 +6,8 @@
 //! ```
 //!
 //! Callers use [`Key`], [`Prefix`], [`Transaction`] and [`RecordCache`]. `checkpoint` copies the write-ahead log (`wal`) into sled
-//! (`disk`), `export` keeps a second copy, and `recovery` rebuilds sled from these.
+//! (`disk`), `export` keeps a second copy, and `recovery` rebuilds sled from these. With several coordinators, `replicated` takes the place
+//! of all four.
 
 mod cache;
 mod checkpoint;
@@ -20,6 +21,7 @@ mod key;
 mod lock;
 mod record;
 mod recovery;
+mod relocate;
 mod replicated;
 mod simulated;
 mod staged;
@@ -36,13 +38,10 @@ pub(crate) use recovery::GAP;
 pub use simulated::{SimulatedDisk, WritePhase, Written};
 pub use transaction::{AuditRecord, Transaction};
 
-use crate::etcd::Leadership;
 use crate::instruments::INSTRUMENTS;
 use durable::Durable;
-use quorate_pki::Cipher;
 use record::{Record, Records};
 use recovery::Paths;
-use replicated::Replicated;
 use serde::de::DeserializeOwned;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -86,6 +85,7 @@ pub struct Store {
     shared: Arc<Shared>,
     queue: mpsc::Sender<Job>,
     writer: Mutex<Option<JoinHandle<()>>>,
+    backend: writer::Slot,
 }
 
 /// What readers and the writer share.
@@ -102,18 +102,6 @@ impl Store {
         let opened = recovery::open(&paths)?;
         let (durable, records, notices) = Durable::new(paths, opened);
         Ok(Store::start(durable, records, notices))
-    }
-
-    /// The store that several coordinators share, for as long as this one leads. `wrapping` encrypts the key of its values. `seed` is the
-    /// content of a new store, and is ignored if there is one.
-    pub async fn replicated(
-        leadership: Arc<Leadership>,
-        wrapping: &Cipher,
-        seed: Option<&Copy>,
-    ) -> Result<Self, StoreError> {
-        let (backend, records) =
-            Replicated::open(leadership, wrapping, seed.map(Copy::records)).await?;
-        Ok(Store::start(backend, records, Vec::new()))
     }
 
     /// A store without persistence, for tests and simulations.
@@ -136,20 +124,23 @@ impl Store {
             shared,
             queue,
             writer: Mutex::new(None),
+            backend: Arc::new(Mutex::new(Box::new(Memory))),
         }
     }
 
     fn start(backend: impl Backend, records: Records, notices: Vec<String>) -> Self {
         let shared = Shared::new(records, notices);
         let (queue, jobs) = mpsc::channel(QUEUE);
+        let backend: writer::Slot = Arc::new(Mutex::new(Box::new(backend)));
         let writer = std::thread::spawn({
-            let shared = Arc::clone(&shared);
-            move || writer::run(backend, &shared, jobs)
+            let (shared, backend) = (Arc::clone(&shared), Arc::clone(&backend));
+            move || writer::run(&backend, &shared, jobs)
         });
         Store {
             shared,
             queue,
             writer: Mutex::new(Some(writer)),
+            backend,
         }
     }
 

@@ -32,8 +32,10 @@ mod check_name;
 pub mod cidr;
 mod code;
 pub mod codec;
+pub mod coordinators;
 pub mod cure;
 pub mod debian;
+pub mod failover;
 #[cfg(test)]
 mod fuzz;
 pub mod helm;

@@ -1,10 +1,47 @@
 //! The ports that a node's roles use. The coordinator keeps load balancers off them, and the agent checks that they are free.
 
-use crate::v1::Distribution;
+use crate::v1::{Distribution, NodeConfig};
 use std::collections::BTreeMap;
 
 /// Maps each port to the component that listens on it.
 pub type Ports = BTreeMap<u16, &'static str>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EtcdPorts {
+    pub client: u16,
+    pub peer: u16,
+    /// Serves metrics and health without TLS. Load balancers probe it.
+    pub metrics: u16,
+}
+
+impl EtcdPorts {
+    pub const STANDARD: Self = EtcdPorts {
+        client: 2379,
+        peer: 2380,
+        metrics: 2381,
+    };
+    /// The coordinators' etcd may share its machines with a cluster's.
+    pub const COORDINATORS: Self = EtcdPorts {
+        client: 7447,
+        peer: 7448,
+        metrics: 7449,
+    };
+
+    pub fn of(node: &NodeConfig) -> Self {
+        match node.coordinator {
+            true => Self::COORDINATORS,
+            false => Self::STANDARD,
+        }
+    }
+
+    pub fn all(self) -> Ports {
+        Ports::from([
+            (self.client, "etcd clients"),
+            (self.peer, "etcd peers"),
+            (self.metrics, "etcd metrics"),
+        ])
+    }
+}
 
 /// Returns the ports of a control plane or etcd member (`member`) and of a worker. Load balancer ports are in the cluster file.
 pub fn for_roles(distribution: Distribution, member: bool, worker: bool) -> Ports {
@@ -26,11 +63,7 @@ pub fn for_roles(distribution: Distribution, member: bool, worker: bool) -> Port
         ]);
     }
     if member && distribution != Distribution::Unspecified {
-        ports.extend([
-            (2379, "etcd clients"),
-            (2380, "etcd peers"),
-            (2381, "etcd metrics"),
-        ]);
+        ports.extend(EtcdPorts::STANDARD.all());
     }
     ports
 }

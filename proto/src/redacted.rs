@@ -3,8 +3,8 @@
 use crate::v1::snapshot_part::Part;
 use crate::v1::{
     AptSource, Chart, CreateTokenResponse, Delivery, EnrollRequest, ExportClusterResponse,
-    FileChunk, JoinMaterial, OpenConsoleResponse, OrderDone, Proxy, Registry, SnapshotPart,
-    Withheld,
+    ExternalEtcd, FileChunk, JoinMaterial, OpenConsoleResponse, OrderDone, Proxy, Registry,
+    SnapshotPart, Withheld,
 };
 use std::fmt;
 
@@ -22,6 +22,7 @@ redacted!(
     AptSource,
     Chart,
     ExportClusterResponse,
+    ExternalEtcd,
     OpenConsoleResponse,
     Proxy,
     Registry,

@@ -21,6 +21,18 @@ pub enum Health {
     BeingForgotten,
 }
 
+/// The state of a coordinator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, VariantNames)]
+#[strum(serialize_all = "kebab-case")]
+pub enum CoordinatorState {
+    Leader,
+    /// It can take over.
+    Standby,
+    Joining,
+    Leaving,
+    Lost,
+}
+
 /// The state of an operation.
 #[derive(
     Clone,

@@ -1,8 +1,8 @@
 //! Reads the states that messages hold as text. One from another release is `None`, which never counts as good.
 
 use crate::v1::{
-    CertificateState, ClusterStatus, EndpointRefStatus, Health, NodeCertificate, OperationInfo,
-    OperationState, ReferenceState,
+    CertificateState, ClusterStatus, CoordinatorInfo, CoordinatorState, EndpointRefStatus, Health,
+    NodeCertificate, OperationInfo, OperationState, ReferenceState,
 };
 
 impl ClusterStatus {
@@ -25,6 +25,12 @@ impl NodeCertificate {
 
 impl EndpointRefStatus {
     pub fn state(&self) -> Option<ReferenceState> {
+        self.state.parse().ok()
+    }
+}
+
+impl CoordinatorInfo {
+    pub fn state(&self) -> Option<CoordinatorState> {
         self.state.parse().ok()
     }
 }

@@ -2,6 +2,7 @@
 
 mod backups;
 mod coordinator;
+mod coordinators;
 mod formation;
 mod ipv6;
 mod joins;

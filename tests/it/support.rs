@@ -3,6 +3,7 @@
 pub mod adoption;
 pub mod backups;
 pub mod certificates;
+pub mod coordinators;
 pub mod encryption;
 pub mod expect;
 pub mod failover;

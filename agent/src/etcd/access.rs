@@ -1,9 +1,11 @@
 //! Finds the address and the client certificate for the local etcd member of either distribution.
 
 use crate::host::files;
+use crate::instance::Instance;
 use crate::net::http::authority;
 use crate::paths::Paths;
 use quorate_pki::plain_https_client_config;
+use quorate_proto::ports::EtcdPorts;
 use quorate_proto::v1::{Code, Problem};
 use rustls::ClientConfig;
 use std::net::SocketAddr;
@@ -11,11 +13,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// The client port in both distributions.
-pub const CLIENT_PORT: u16 = 2379;
 /// The loopback addresses, in the order in which they are tried. With kubeadm, etcd listens only on the one that has the same IP family
 /// as the node's address.
 pub(super) const LOOPBACKS: [&str; 2] = ["127.0.0.1", "::1"];
+
+/// The ports of the local member, in both distributions.
+pub fn ports() -> EtcdPorts {
+    Instance::current().etcd_ports()
+}
 
 /// One member's address and the credentials that every member of its cluster accepts.
 #[derive(Clone, Debug)]
@@ -42,7 +47,7 @@ impl EtcdAccess {
         let Some(files) = candidates.iter().find(|files| files.all_exist()) else {
             return Ok(None);
         };
-        let [first, other] = LOOPBACKS.map(|host| authority(host, CLIENT_PORT));
+        let [first, other] = LOOPBACKS.map(|host| authority(host, ports().client));
         let mut access = Self::with_files(first, files)?;
         access.fallback = Some(other);
         Ok(Some(access))

@@ -1,7 +1,7 @@
 //! Reads the etcd metrics that a leadership transfer and a graceful stop depend on. etcd serves them on a separate
 //! port, which stays reachable while client traffic is paused.
 
-use super::access::{CLIENT_PORT, EtcdAccess, LOOPBACKS};
+use super::access::{EtcdAccess, LOOPBACKS, ports};
 use crate::host::{files, flags};
 use crate::net::http::{Call, Connection, Response, Target, plain_get};
 use crate::paths::Paths;
@@ -10,7 +10,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub const METRICS_PORT: u16 = 2381;
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -61,7 +60,7 @@ impl Listener {
         let best = urls.split(',').filter_map(parse).min_by_key(|it| it.tls);
         best.unwrap_or(Listener {
             host: None,
-            port: CLIENT_PORT,
+            port: ports().client,
             tls: true,
         })
     }
@@ -74,7 +73,7 @@ impl Metrics {
             Ok(manifest) => Listener::of_manifest(&manifest),
             Err(_) => Listener {
                 host: None,
-                port: METRICS_PORT,
+                port: ports().metrics,
                 tls: false,
             },
         };
@@ -198,7 +197,7 @@ mod tests {
                 false,
             ),
             ("https://10.0.0.1:2381", Some("10.0.0.1"), 2381, true),
-            ("", None, CLIENT_PORT, true),
+            ("", None, ports().client, true),
         ] {
             let manifest =
                 format!("    - etcd\n    - --listen-metrics-urls={urls}\n    - --name=n1\n");

@@ -1,9 +1,12 @@
 //! The oldest etcd that quorate works with. Before 3.4 etcd has no learners, and adds a voter when asked for one.
 
 use crate::host::tool::Tool;
+use crate::instance::Instance;
 use quorate_proto::releases::Minor;
 use quorate_proto::v1::{Code, Problem};
+use std::path::Path;
 
+pub const PROGRAM: &str = "/usr/bin/etcd";
 const OLDEST: Minor = Minor(3, 4);
 
 /// Accepts a version that cannot be parsed: the reply to adding a learner is checked as well.
@@ -18,7 +21,14 @@ pub fn require_learners(version: &str) -> Result<(), Problem> {
 
 /// Checks the program that the etcd distribution's unit runs. A missing one is reported when the unit starts.
 pub async fn require_installed() -> Result<(), Problem> {
-    let output = Tool::new("/usr/bin/etcd").arg("--version").ok().await;
+    require_program(&Instance::current().locate(PROGRAM)).await
+}
+
+pub async fn require_program(program: &Path) -> Result<(), Problem> {
+    let output = Tool::new(program.display().to_string())
+        .arg("--version")
+        .ok()
+        .await;
     let printed = output.unwrap_or_default().stdout;
     let mut lines = printed.lines();
     let version = lines.find_map(|line| line.strip_prefix("etcd Version:"));

@@ -4,6 +4,7 @@ use super::failure::LinkFailure;
 use crate::state::identity::AgentIdentity;
 use hyper_util::rt::TokioIo;
 use quorate_pki::{PkiError, Reloadable, TlsMaterial};
+use quorate_proto::failover::first_to_answer;
 use quorate_proto::limits::{
     ARTIFACT_CHUNK_BYTES, KEEPALIVE_INTERVAL_SECONDS, KEEPALIVE_TIMEOUT_SECONDS,
 };
@@ -69,6 +70,27 @@ impl Dialer {
         })?;
         connect(endpoint, config).await
     }
+
+    /// Connects to the first of these endpoints that responds.
+    pub async fn any_channel(
+        &self,
+        endpoints: &[String],
+    ) -> Result<(String, Channel), LinkFailure> {
+        let dial = |endpoint: String| {
+            let dialer = self.clone();
+            async move { dialer.channel(&endpoint).await }
+        };
+        let none = || {
+            Problem::new(
+                Code::IdentityBroken,
+                "the agent's identity has no coordinator address",
+            )
+            .into()
+        };
+        first_to_answer(endpoints, dial)
+            .await
+            .map_err(|it| it.unwrap_or_else(none))
+    }
 }
 
 /// `endpoint` is host:port. The server's certificate must be valid for that host.
@@ -124,20 +146,7 @@ pub async fn connect(endpoint: &str, config: ClientConfig) -> Result<Channel, Li
 /// Opens a channel outside the session, for bulk transfers and renewals, to the first endpoint that responds.
 pub async fn side_channel(identity: &AgentIdentity) -> Result<(String, Channel), LinkFailure> {
     let dialer = Dialer::new(Arc::new(Reloadable::new(identity.material.clone())));
-    let mut last = None;
-    for endpoint in &identity.endpoints {
-        match dialer.channel(endpoint).await {
-            Ok(channel) => return Ok((endpoint.clone(), channel)),
-            Err(failure) => last = Some(failure),
-        }
-    }
-    Err(last.unwrap_or_else(|| {
-        Problem::new(
-            Code::IdentityBroken,
-            "the agent's identity has no coordinator address",
-        )
-        .into()
-    }))
+    dialer.any_channel(&identity.endpoints).await
 }
 
 #[cfg(test)]

@@ -93,7 +93,7 @@ fn source(paths: &Paths, query: &LogQuery) -> Result<Source, Problem> {
         LogComponent::LocalProxy => service(Instance::LocalProxy.unit()),
         LogComponent::Keepalived => service(keepalived::UNIT),
         LogComponent::Etcd if etcd_is_a_pod(paths, &query.cursor) => Source::Pod("etcd"),
-        LogComponent::Etcd => service("etcd.service"),
+        LogComponent::Etcd => service(crate::etcd::standalone::unit::name()),
         LogComponent::KubeApiserver => Source::Pod("kube-apiserver"),
         LogComponent::KubeControllerManager => Source::Pod("kube-controller-manager"),
         LogComponent::KubeScheduler => Source::Pod("kube-scheduler"),

@@ -11,14 +11,14 @@ use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::coordinator_message::Message as ToAgent;
 use quorate_proto::v1::{
     AgentMessage, Code, CoordinatorMessage, Features, Goodbye, Heartbeat, NodeReport, OrderDone,
-    Pace, Problem, Welcome,
+    Pace, Problem, Pulse, Welcome,
 };
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::time::Duration;
 use tokio::sync::mpsc::{self, Sender};
 use tokio::sync::watch;
-use tokio::time::{Instant, Interval, MissedTickBehavior, timeout};
+use tokio::time::{Instant, Interval, MissedTickBehavior, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 use tonic::transport::Channel;
@@ -72,6 +72,10 @@ struct Session<'a, H: Handler> {
     pending_heartbeats: VecDeque<(u64, u64)>,
     reports: u64,
     certificates: SentCertificates,
+    /// With the endpoints of the latest pulse.
+    welcome: &'a mut Welcome,
+    /// When the leader of several coordinators counts as lost.
+    pulse_due: Option<Instant>,
 }
 
 pub(super) async fn run<H: Handler>(
@@ -120,7 +124,7 @@ pub(super) async fn run<H: Handler>(
         HEARTBEAT_RANGE,
     );
     let certificates = SentCertificates::new(&welcome);
-    *welcomed = Some((Instant::now(), welcome));
+    let (_, welcome) = welcomed.insert((Instant::now(), welcome));
     let mut session = Session {
         link,
         sender,
@@ -143,6 +147,8 @@ pub(super) async fn run<H: Handler>(
         pending_heartbeats: VecDeque::new(),
         reports: 0,
         certificates,
+        welcome,
+        pulse_due: None,
     };
     link.outbox.open();
     session.resend_unacknowledged();
@@ -176,6 +182,9 @@ impl<H: Handler> Session<'_, H> {
                     if let Some(message) = self.ready.pop_front() {
                         permit.send(wrap(message));
                     }
+                }
+                () = sleep_until(self.pulse_due.unwrap_or_else(Instant::now)), if self.pulse_due.is_some() => {
+                    return SessionEnd::Failed(ended(endpoint).because("the leader has fallen silent").into());
                 }
                 () = self.link.outbox.changed(), if room => self.take_from_outbox(),
                 _ = self.heartbeat.tick(), if room => self.send_heartbeat(),
@@ -228,12 +237,29 @@ impl<H: Handler> Session<'_, H> {
                     logs::respond(paths.clone(), self.link.outbox.clone(), query);
                 }
             }
+            Some(ToAgent::Pulse(pulse)) => self.pulse(pulse),
             Some(ToAgent::Heard(beat)) => self.ack_heartbeat(beat.sequence),
             Some(ToAgent::Goodbye(goodbye)) => return Some(SessionEnd::Goodbye(goodbye)),
             // Ignore a second welcome, and messages that only a newer version understands.
             Some(ToAgent::Welcome(_)) | None => {}
         }
         None
+    }
+
+    fn pulse(
+        &mut self,
+        Pulse {
+            timeout_ms,
+            endpoints,
+        }: Pulse,
+    ) {
+        self.pulse_due =
+            (timeout_ms > 0).then(|| Instant::now() + Duration::from_millis(timeout_ms.into()));
+        if self.welcome.endpoints != endpoints {
+            self.welcome.endpoints = endpoints;
+            // The fence has admitted this epoch before.
+            let _ = self.link.handler.welcome(self.welcome);
+        }
     }
 
     fn set_pace(&mut self, mut pace: Pace) {

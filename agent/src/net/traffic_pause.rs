@@ -5,6 +5,7 @@
 //! client uses, are refused.
 
 use crate::host::tool::Tool;
+use crate::instance::Instance;
 use quorate_proto::v1::Problem;
 use std::convert::Infallible;
 use std::io::ErrorKind;
@@ -205,7 +206,12 @@ fn signal_script(port: u16, sign: PeerSignal, lasts: Duration) -> String {
     format!("add element inet quorate shown {{ {port} . {sign} timeout {millis}ms }}\n")
 }
 
+/// Each agent of the machine has its own table.
 async fn nft(script: &str) -> Result<(), Problem> {
+    let script = script.replace(
+        "inet quorate",
+        &format!("inet {}", Instance::current().filter_table()),
+    );
     let tool = Tool::new("nft").args(["-f", "-"]).input(script);
     tool.timeout(NFT_TIMEOUT).ok().await.map(drop)
 }

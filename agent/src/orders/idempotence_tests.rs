@@ -2,6 +2,7 @@
 //!
 //! [`harness`] runs an order against [`fake_machine`] and a fake API server. [`etcd`], [`kubeadm`] and [`objects`] hold the cases.
 
+mod coordinator;
 mod etcd;
 mod fake_machine;
 mod harness;
@@ -102,6 +103,7 @@ tests! {
     stop_node: StopNode => Run(vec![etcd::stop_node(), kubeadm::stop_node()]),
     start_node: StartNode => Run(vec![etcd::start_node()]),
     check_storage: CheckStorage => Run(vec![etcd::check_storage()]),
+    coordinator: PrepareCoordinator | StartCoordinator | RemoveCoordinator => Run(coordinator::cases()),
     take_down: TakeDown => Run(vec![etcd::take_down()]),
 }
 

@@ -82,6 +82,17 @@ async fn check_all(context: &Context, action: &Preflight) -> Result<Vec<Finding>
     let markers = markers::load(&context.paths)?;
     let documents = Documents::of(cluster)?;
     let role = Role::of(cluster, node, &markers);
+    // PrepareCoordinator has installed the software, and the machine's cluster is no obstacle.
+    if node.coordinator {
+        let mut findings = ports::check(context, role, cluster, &[]);
+        findings.extend(reachability::check(&action.reach).await);
+        findings.extend(check_latency(context, role, &documents).await);
+        findings.push(disk::check_space(
+            context.paths.at(documents.etcd_data()),
+            DiskPurpose::Etcd,
+        ));
+        return Ok(findings);
+    }
     let (network, leftovers, environment, software, reach, latency, images, virtual_ip) = tokio::join!(
         network::check(cluster, node),
         leftovers::check(context, role, cluster, &markers, &documents),

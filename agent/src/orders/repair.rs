@@ -61,7 +61,7 @@ async fn start_services(context: &Context, wanted: impl Fn(&str) -> bool) -> Res
         context.say(format!("starting {name}"));
         let service = format!("{name}.service");
         // etcd reports that it has started only once it has a quorum.
-        if service == unit::NAME {
+        if name == "etcd" {
             unit::start(&context.paths).await?;
             continue;
         }

@@ -3,6 +3,7 @@
 use super::executor::timeout_of;
 use crate::host::service;
 use crate::host::tool::Tool;
+use crate::instance::Instance;
 use crate::paths::Paths;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{Code, Order, Problem};
@@ -80,6 +81,7 @@ pub async fn complete_pairs(paths: &Paths) -> Result<(), Problem> {
         .arg("--")
         .arg(program.display().to_string())
         .arg(format!("--root={}", paths.root().display()))
+        .args(Instance::current().argument())
         .arg("complete-pairs")
         .ok()
         .await
@@ -124,6 +126,7 @@ fn arguments(
     if root != Path::new("/") {
         arguments.push(format!("--root={}", root.display()));
     }
+    arguments.extend(Instance::current().argument().map(str::to_owned));
     arguments.push("execute".to_owned());
     arguments.push(id.to_owned());
     arguments

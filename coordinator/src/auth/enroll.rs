@@ -8,8 +8,10 @@ use super::{
 };
 use crate::clock;
 use crate::sessions::Node;
+use crate::spec::file::Role;
 use crate::store::{Entry, Key, Transaction};
 use quorate_pki::spki_pin_of_cert_pem;
+use quorate_proto::coordinators::CLUSTER;
 use quorate_proto::v1::{Class, Code, EnrollRequest, EnrollResponse, Problem};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -61,6 +63,40 @@ impl Auth {
             "the node or its token keeps being modified concurrently",
         )
         .next("try again"))
+    }
+
+    /// Enrolls the agent of the coordinators' etcd on a machine. It needs no token, because the coordinator itself delivers the certificate.
+    pub async fn enroll_etcd_agent(
+        &self,
+        who: &str,
+        name: &str,
+        csr_pem: &str,
+    ) -> Result<EnrollResponse, Problem> {
+        let id = Ulid::new().to_string().to_lowercase();
+        let (issued, certificate) =
+            self.sign(csr_pem, &agent_identity(&id)?, name, AGENT_VALIDITY)?;
+        let placement = Placement {
+            cluster: CLUSTER.to_owned(),
+            cluster_id: String::new(),
+            roles: vec![Role::Etcd],
+            zone: String::new(),
+        };
+        let transaction = Transaction::new()
+            .absent(Key::node_name(name))
+            .put(
+                Key::node(&id),
+                &new_node(&id, name, "", &certificate, Some(placement)),
+            )
+            .put(Key::node_name(name), &id)
+            .put(Key::certificate(&certificate.serial), &certificate)
+            .audit(who, "enroll", format!("node {name}"));
+        self.store.commit(transaction).await?;
+        Ok(EnrollResponse {
+            certificate_pem: issued.cert_pem,
+            ca_bundle_pem: self.ca_pem().to_owned(),
+            node_id: id,
+            node_name: name.to_owned(),
+        })
     }
 
     /// Counts and audits a denied attempt. Server-side failures, such as a full disk, are not held against the caller.
@@ -117,19 +153,7 @@ impl Auth {
             Admission::Enroll => {
                 let placement = token.value.placement.clone();
                 placement.iter().try_for_each(|it| check_name(it, name))?;
-                let node = NodeRecord {
-                    id: id.clone(),
-                    name: name.to_owned(),
-                    machine_id: request.machine_id.clone(),
-                    enrolled_unix: clock::unix(),
-                    serial: certificate.serial.clone(),
-                    certificate_expires_unix: certificate.expires_unix,
-                    renewal_day: 0,
-                    renewals: 0,
-                    renewed_with_unix: None,
-                    revoked_unix: None,
-                    placement,
-                };
+                let node = new_node(&id, name, &request.machine_id, &certificate, placement);
                 let used = TokenUse {
                     unix: clock::unix(),
                     key,
@@ -227,6 +251,28 @@ impl Auth {
             node_id: used.node_id,
             node_name: used.node_name,
         }
+    }
+}
+
+fn new_node(
+    id: &str,
+    name: &str,
+    machine_id: &str,
+    certificate: &CertificateRecord,
+    placement: Option<Placement>,
+) -> NodeRecord {
+    NodeRecord {
+        id: id.to_owned(),
+        name: name.to_owned(),
+        machine_id: machine_id.to_owned(),
+        enrolled_unix: clock::unix(),
+        serial: certificate.serial.clone(),
+        certificate_expires_unix: certificate.expires_unix,
+        renewal_day: 0,
+        renewals: 0,
+        renewed_with_unix: None,
+        revoked_unix: None,
+        placement,
     }
 }
 

@@ -4,7 +4,7 @@ use super::admission::REPEAT_WINDOW;
 use super::{Auth, CertificateRecord, NodeRecord, TokenRecord, TokenUse, lock, problem};
 use crate::clock;
 use crate::store::{Key, Kind, Prefix, Transaction};
-use quorate_pki::{enroll_server_config, inspect_pem, is_due};
+use quorate_pki::{Name, enroll_server_config, inspect_pem, is_due};
 use quorate_proto::v1::{CredentialState, Problem};
 use std::time::{Duration, Instant, SystemTime};
 use tokio_util::sync::CancellationToken;
@@ -47,9 +47,19 @@ impl Auth {
         self.replace_server(now)
     }
 
+    /// Changes the SANs of the serving certificate.
+    pub fn set_names(&self, names: Vec<Name>) -> Result<(), Problem> {
+        if *lock(&self.names) == names {
+            return Ok(());
+        }
+        let before = std::mem::replace(&mut *lock(&self.names), names);
+        self.replace_server(clock::now())
+            .inspect_err(|_| *lock(&self.names) = before)
+    }
+
     /// Applies to new connections; open ones are not affected.
     pub(crate) fn replace_server(&self, now: SystemTime) -> Result<(), Problem> {
-        let renewed = self.files.renew_server(&self.ca, &self.names, now)?;
+        let renewed = self.files.renew_server(&self.ca, &lock(&self.names), now)?;
         self.enroll
             .swap(enroll_server_config(&renewed).map_err(problem)?);
         *lock(&self.material) = renewed;

@@ -4,6 +4,7 @@ use super::{Auth, JoinRecord, JoinState, Placement, TokenRecord, join_refusal};
 use crate::clock;
 use crate::store::{Key, Kind, Prefix, StoreError, Transaction};
 use data_encoding::BASE64URL_NOPAD;
+use quorate_proto::coordinators::NODE_SUFFIX;
 use quorate_proto::token::{Address, JoinToken, is_dns_name};
 use quorate_proto::v1::{Code, CredentialState, Problem};
 use rand::TryRngCore;
@@ -199,6 +200,12 @@ pub(super) fn hash(secret: &str) -> String {
 }
 
 pub(super) fn check_node_name(name: &str) -> Result<(), Problem> {
+    if name.ends_with(NODE_SUFFIX) {
+        let what =
+            format!("names that end in {NODE_SUFFIX} are reserved for the coordinators' etcd");
+        return Err(Problem::new(Code::InvalidNodeName, what)
+            .next("choose another name: quorate-agent enroll --name NAME TOKEN"));
+    }
     // Kubernetes' rule for node names, limited to 63 bytes so that the name is also a valid label value.
     if name.len() <= 63 && is_dns_name(name) {
         return Ok(());

@@ -5,6 +5,7 @@ use crate::auth::{Files, TokenRecord};
 use crate::clock;
 use crate::config::Config;
 use crate::context_file::ContextFile;
+use crate::coordinators::{local, record::Record};
 use crate::engine::state::records::{
     ClusterRecord, IsolationRecord, MembershipLockRecord, OperationRecord,
 };
@@ -20,7 +21,7 @@ use std::path::{Path, PathBuf};
 
 const WHO: &str = "restore";
 /// The subdirectories that belong to one coordinator. Artifacts are content-addressed and can stay.
-const PARTS: [&str; 3] = ["ca", "store", "tls"];
+const PARTS: [&str; 4] = ["ca", "store", "tls", local::FILE];
 
 pub struct RestoreOptions<'a> {
     pub backup: Backup,
@@ -134,6 +135,12 @@ async fn move_existing_aside(
                 Problem::from(error).next("systemctl stop quorate-coordinator, then restore again")
             })?;
         }
+        if crate::files::lock(state_dir, nix::fcntl::FlockArg::LockExclusiveNonblock).is_none() {
+            return Err(
+                Problem::new(Code::ExistsCoordinator, "the coordinator is running")
+                    .next("systemctl stop quorate-coordinator, then restore again"),
+            );
+        }
         move_all(&state, state_dir, &suffix)
     };
     let mut moved = as_owner(state_dir, work).await?;
@@ -197,7 +204,12 @@ async fn invalidate_stale(
         change,
         mut summary,
     } = discard_work_in_progress(store, now.saturating_mul(1_000))?;
-    let mut change = change
+    // The restored coordinator is a single one. It removes the others from the machines whose agents follow it.
+    let dissolve = |record: &mut Record| {
+        record.dissolve("");
+        Ok::<_, Problem>(())
+    };
+    let mut change = Record::update(store, change, dissolve)?
         .put(restored_key(), &restored)
         .delete(superseded_key())
         .delete(machine::key())
@@ -237,7 +249,9 @@ pub fn discard_work_in_progress(store: &Store, now_ms: u64) -> Result<Discarded,
             summary.stopped.push(cluster.name.clone());
         }
         let cluster = reset_cluster(cluster);
-        summary.clusters.push(cluster.name.clone());
+        summary.clusters.extend(
+            Some(cluster.name.clone()).filter(|it| it != quorate_proto::coordinators::CLUSTER),
+        );
         change = change.put(Key::cluster(&cluster.name), &cluster);
     }
     // The other membership locks are reconciled against etcd's member list.

@@ -105,6 +105,9 @@ pub enum Command {
     ///   sudo -E quorate restore --from s3://backups/site-a --identity key.txt
     #[command(verbatim_doc_comment)]
     Restore(RestoreArgs),
+    /// Manage standby coordinators, which take over when the leader is lost
+    #[command(subcommand)]
+    Coordinator(CoordinatorCommand),
     /// Manage join tokens
     #[command(subcommand)]
     Token(TokenCommand),

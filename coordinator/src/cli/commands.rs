@@ -9,6 +9,7 @@ pub mod certificates;
 pub mod change;
 pub mod cluster;
 pub mod console;
+pub mod coordinator;
 pub mod credentials;
 pub mod drill;
 pub mod endpoint;
@@ -50,6 +51,7 @@ impl Session<'_> {
     pub async fn open(&self) -> Outcome<(ContextFile, Client)> {
         let context = context::load(self.paths)?;
         let client = connect::connect(&context).await?;
+        connect::known::learn(&context, client.clone()).await;
         if let Some(note) = context.expiry_warning(clock::unix_ms()) {
             self.streams.note(note);
         }
@@ -68,6 +70,7 @@ async fn resolve_cluster(
     }
     let status = status::fetch(context, client, "").await?;
     let mut names: Vec<String> = status.clusters.into_iter().map(|one| one.name).collect();
+    names.retain(|it| it != quorate_proto::coordinators::CLUSTER);
     match (names.pop(), names.as_slice()) {
         (Some(only), []) => Ok(only),
         (Some(last), others) => Err(Failure::new(

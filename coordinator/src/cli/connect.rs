@@ -1,15 +1,15 @@
 //! The connection to the coordinator: a tonic channel over our own TLS configuration.
 
 mod cause;
+pub mod known;
 
 use super::exit::Exit;
 use super::failure::{Failure, Outcome};
 use crate::clock;
 use crate::context_file::ContextFile;
 use hyper_util::rt::TokioIo;
-use quorate_proto::limits::{
-    KEEPALIVE_INTERVAL_SECONDS, KEEPALIVE_TIMEOUT_SECONDS, MAX_MESSAGE_BYTES,
-};
+use quorate_proto::failover::first_to_answer;
+use quorate_proto::limits::{KEEPALIVE_TIMEOUT_SECONDS, MAX_MESSAGE_BYTES};
 use quorate_proto::v1::operator_client::OperatorClient;
 use quorate_proto::v1::{Code, Problem};
 use rustls_pki_types::ServerName;
@@ -29,6 +29,8 @@ use tower::service_fn;
 
 /// Allows for a lost packet or two in each step of the TCP and TLS handshakes.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Short, so that a command soon notices the loss of the leader.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// Timeout of calls that the coordinator answers from its own state.
 pub const SHORT: Duration = Duration::from_secs(30);
 /// Timeout of calls that wait for nodes, which may run tools with their own timeouts.
@@ -44,7 +46,7 @@ pub async fn connect(context: &ContextFile) -> Outcome<Client> {
     let dialer = Dialer::new(context)?;
     let probe = dialer.clone();
     let endpoint = Endpoint::from_static("http://coordinator")
-        .http2_keep_alive_interval(Duration::from_secs(KEEPALIVE_INTERVAL_SECONDS))
+        .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(Duration::from_secs(KEEPALIVE_TIMEOUT_SECONDS))
         .keep_alive_while_idle(true);
     let connector = service_fn(move |_| {
@@ -62,26 +64,18 @@ pub async fn connect(context: &ContextFile) -> Outcome<Client> {
 
 #[derive(Clone)]
 struct Dialer {
-    address: String,
-    name: ServerName<'static>,
+    context: Arc<ContextFile>,
     tls: TlsConnector,
 }
 
 impl Dialer {
     fn new(context: &ContextFile) -> Outcome<Self> {
         let invalid = |what: String| Problem::new(Code::ContextUnreadable, what).at("context file");
-        let (host, _) = context
-            .server
-            .rsplit_once(':')
-            .ok_or_else(|| invalid("`server` is not HOST:PORT".into()))?;
-        let host = host.trim_start_matches('[').trim_end_matches(']');
-        let name = ServerName::try_from(host.to_owned())
-            .map_err(|_| invalid("`server` has an invalid host".into()))?;
+        server_name(&context.server).map_err(|what| invalid(what.into()))?;
         let config = quorate_pki::client_config(&context.material())
             .map_err(|error| invalid(error.to_string()))?;
         Ok(Dialer {
-            address: context.server.clone(),
-            name,
+            context: Arc::new(context.clone()),
             tls: TlsConnector::from(Arc::new(config)),
         })
     }
@@ -97,15 +91,33 @@ impl Dialer {
     }
 
     async fn open(&self) -> io::Result<TlsStream<TcpStream>> {
-        let work = async {
-            let stream = TcpStream::connect(&self.address).await?;
-            stream.set_nodelay(true)?;
-            self.tls.connect(self.name.clone(), stream).await
+        let dial = |address: String| {
+            let tls = self.tls.clone();
+            let work = async move {
+                let stream = TcpStream::connect(&address).await?;
+                stream.set_nodelay(true)?;
+                tls.connect(server_name(&address).map_err(io::Error::other)?, stream)
+                    .await
+            };
+            async {
+                timeout(CONNECT_TIMEOUT, work)
+                    .await
+                    .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+            }
         };
-        timeout(CONNECT_TIMEOUT, work)
-            .await
-            .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+        let opened = first_to_answer(&known::addresses(&self.context), dial).await;
+        opened
+            .map(|it| it.1)
+            .map_err(|it| it.unwrap_or(io::ErrorKind::NotFound.into()))
     }
+}
+
+fn server_name(address: &str) -> Result<ServerName<'static>, &'static str> {
+    let (host, _) = address
+        .rsplit_once(':')
+        .ok_or("`server` is not HOST:PORT")?;
+    let host = host.trim_start_matches('[').trim_end_matches(']');
+    ServerName::try_from(host.to_owned()).map_err(|_| "`server` has an invalid host")
 }
 
 /// Awaits a response with a timeout.

@@ -119,6 +119,20 @@ async fn describe(session: &Session, call: Call) -> Result<Plan, PageError> {
                 ..plan!(it, { cluster, stages, warnings, refusals })
             }
         }
+        Call::Coordinators(request) => {
+            let it = api
+                .change_coordinators(ChangeCoordinatorsRequest {
+                    dry_run: true,
+                    ..request
+                })
+                .await?
+                .into_inner();
+            Plan {
+                nothing_to_do: it.changes.is_empty(),
+                summary: it.changes,
+                ..plan!(it, { warnings })
+            }
+        }
         Call::Renewal(request) => said(
             request.cluster,
             &[
@@ -177,6 +191,10 @@ pub async fn run(
             operation: it.operation,
             ..Default::default()
         }),
+        Call::Coordinators(request) => {
+            api.change_coordinators(request).await?;
+            return Ok(Redirect::to("/").into_response());
+        }
         Call::Renewal(request) => api.renew_cluster_certificates(request).await?,
         Call::Snapshot(request) => {
             let problem = api

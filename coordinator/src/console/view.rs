@@ -218,6 +218,12 @@ impl ClusterView for ClusterStatus {
             Some(it) if !it.down.is_empty() => {
                 State::new("bad", format!("no failure: {} down", it.down.join(", ")))
             }
+            Some(it) if it.tolerates > 0 && it.losses.iter().any(|it| !it.machine.is_empty()) => {
+                State::new(
+                    "warn",
+                    "the loss of a machine, but the coordinator may be lost with it",
+                )
+            }
             Some(it) if it.tolerates > 1 => {
                 State::new("good", format!("the loss of any {} machines", it.tolerates))
             }

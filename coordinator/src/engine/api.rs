@@ -5,6 +5,7 @@ mod cancel;
 pub mod certificates;
 mod check;
 mod cluster_file;
+pub mod coordinators;
 mod endpoint;
 mod status;
 mod support;

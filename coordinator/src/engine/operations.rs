@@ -19,7 +19,7 @@ pub mod operation;
 pub mod orphan_removal;
 mod plan;
 pub mod recovery;
-mod refusals;
+pub mod refusals;
 pub mod removal;
 pub mod renewal;
 pub mod repair;

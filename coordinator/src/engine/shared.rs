@@ -22,6 +22,7 @@ use per_cluster::PerCluster;
 use quorate_planner::model::{DesiredState, Facts, StorageCheck, Time};
 use quorate_planner::round;
 use quorate_planner::round::Round;
+use quorate_planner::safety::availability::layout::Group;
 use quorate_proto::v1::{
     BackupStatus, Code, CoordinatorMessage, Delivery, Order, OrderDone, Problem,
     coordinator_message,
@@ -70,6 +71,15 @@ pub struct Shared {
     /// Why the last snapshot failed, by node.
     pub snapshot_failures: PerCluster<BTreeMap<String, Problem>>,
     pub backups: PerCluster<BackupStatus>,
+    pub coordinators: Mutex<CoordinatorsStatus>,
+}
+
+/// What `status` and `plan` say about the coordinators.
+#[derive(Clone, Default)]
+pub struct CoordinatorsStatus {
+    /// Their machines. `None` if a single coordinator runs on a machine that is not enrolled.
+    pub group: Option<Group>,
+    pub notices: Vec<String>,
 }
 
 /// The node that was queried, and the channel for its answer.
@@ -120,6 +130,7 @@ impl Shared {
             storage: PerCluster::default(),
             snapshot_failures: PerCluster::default(),
             backups: PerCluster::default(),
+            coordinators: Mutex::default(),
         }
     }
 
@@ -375,6 +386,15 @@ impl Shared {
 
     /// Sends a short order and waits for its result, which is not stored. Used for reads and for secrets.
     pub async fn query(&self, node: &str, order: Order) -> Result<OrderDone, Problem> {
+        self.query_with_secrets(node, order, Vec::new()).await
+    }
+
+    pub async fn query_with_secrets(
+        &self,
+        node: &str,
+        order: Order,
+        sealed: Vec<u8>,
+    ) -> Result<OrderDone, Problem> {
         let timeout = Duration::from_secs(order.timeout_seconds.into()) + ANSWER_MARGIN;
         let id = order.id.clone();
         let kind = order.action.as_ref().map_or("order", |it| it.kind());
@@ -388,7 +408,7 @@ impl Shared {
             queries: &self.queries,
             id,
         };
-        self.deliver(node, order, Vec::new())
+        self.deliver(node, order, sealed)
             .map_err(|problem| problem.at(node))?;
         match tokio::time::timeout(timeout, result).await {
             Ok(Ok(done)) => {

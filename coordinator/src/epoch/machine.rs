@@ -13,8 +13,23 @@ pub fn key() -> Key {
 
 /// Fails if the state belongs to another machine.
 pub async fn claim(store: &Store) -> Result<(), Problem> {
-    let id = std::fs::read_to_string(MACHINE_ID).unwrap_or_default();
-    claim_as(store, id.trim()).await
+    claim_as(store, &id()).await
+}
+
+/// A store that several coordinators share belongs to no machine.
+pub async fn release(store: &Store) -> Result<(), Problem> {
+    if store.revision_of(&key()).is_some() {
+        store.commit(Transaction::new().delete(key())).await?;
+    }
+    Ok(())
+}
+
+/// Empty if the machine has none.
+pub fn id() -> String {
+    std::fs::read_to_string(MACHINE_ID)
+        .unwrap_or_default()
+        .trim()
+        .to_owned()
 }
 
 async fn claim_as(store: &Store, id: &str) -> Result<(), Problem> {

@@ -1,13 +1,17 @@
 //! Calls whichever member answers. A call that times out may still take effect, so every call must be safe to repeat.
 
+use crate::text::error_chain;
+use arc_swap::ArcSwap;
 use hyper_util::rt::TokioIo;
+use quorate_pki::{TlsMaterial, plain_https_client_config};
 use quorate_proto::etcd::kv_client::KvClient;
 use quorate_proto::etcd::lease_client::LeaseClient;
 use quorate_proto::etcd::request_op::Request;
 use quorate_proto::etcd::*;
-use quorate_proto::v1::Endpoint as Address;
-use rustls::ClientConfig;
+use quorate_proto::token::parse_endpoint;
+use quorate_proto::v1::Problem;
 use rustls_pki_types::ServerName;
+use std::error::Error;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -31,50 +35,47 @@ const MAX_RESPONSE_BYTES: usize = 256 * 1024 * 1024;
 #[error("the coordinators' etcd does not answer: {0}")]
 pub struct Unreachable(String);
 
+/// Called for each connection, so that a renewed certificate needs no restart.
+pub type Credentials = Arc<dyn Fn() -> Result<TlsMaterial, Problem> + Send + Sync>;
+
 #[derive(Clone)]
 pub struct Client {
-    members: Arc<[Channel]>,
+    /// By host:port.
+    members: Arc<ArcSwap<Vec<(String, Channel)>>>,
+    credentials: Credentials,
     /// The member that answered last.
     preferred: Arc<AtomicUsize>,
     /// All keys begin with it.
-    pub prefix: String,
+    prefix: String,
 }
 
 impl Client {
     /// It connects on the first call.
-    pub fn new(members: &[Address], tls: ClientConfig, prefix: &str) -> Self {
-        let tls = TlsConnector::from(Arc::new(tls));
-        let channel = |address: &Address| {
-            let (address, tls) = (address.clone(), tls.clone());
-            let connector = tower::service_fn(move |_| {
-                let (Address { host, port }, tls) = (address.clone(), tls.clone());
-                async move {
-                    let stream = TcpStream::connect((
-                        host.as_str(),
-                        u16::try_from(port).map_err(io::Error::other)?,
-                    ))
-                    .await?;
-                    stream.set_nodelay(true)?;
-                    tls.connect(
-                        ServerName::try_from(host).map_err(io::Error::other)?,
-                        stream,
-                    )
-                    .await
-                    .map(TokioIo::new)
-                }
-            });
-            // With https:// tonic would insist on a TLS configuration of its own. etcd refuses pings more often than every 5 s.
-            Endpoint::from_static("http://etcd")
-                .connect_timeout(CALL_TIMEOUT)
-                .http2_keep_alive_interval(Duration::from_secs(10))
-                .keep_alive_timeout(Duration::from_secs(5))
-                .connect_with_connector_lazy(connector)
-        };
-        Client {
-            members: members.iter().map(channel).collect(),
+    pub fn new(members: &[String], credentials: Credentials, prefix: &str) -> Self {
+        let client = Client {
+            members: Arc::default(),
+            credentials,
             preferred: Arc::default(),
             prefix: prefix.to_owned(),
-        }
+        };
+        client.set_members(members);
+        client
+    }
+
+    /// The connections to members that stay are kept.
+    pub fn set_members(&self, addresses: &[String]) {
+        let known = self.members.load();
+        let member = |address: &String| {
+            let kept = known.iter().find(|it| it.0 == *address).cloned();
+            kept.unwrap_or_else(|| {
+                (
+                    address.clone(),
+                    channel(address.clone(), Arc::clone(&self.credentials)),
+                )
+            })
+        };
+        self.members
+            .store(Arc::new(addresses.iter().map(member).collect()));
     }
 
     pub fn key(&self, name: &str) -> Vec<u8> {
@@ -82,14 +83,20 @@ impl Client {
     }
 
     pub async fn get(&self, name: &str) -> Result<Option<KeyValue>, Unreachable> {
-        Ok(self.range(self.key(name), Vec::new()).await?.kvs.pop())
+        Ok(self.range(self.key(name), Vec::new(), 0).await?.kvs.pop())
     }
 
-    /// The keys below a directory, in order. Pages are read at different revisions, so only the leader gets a consistent list.
+    /// The keys below a directory, in order and as of one moment.
     pub async fn list(&self, folder: &str) -> Result<Vec<KeyValue>, Unreachable> {
-        let (mut all, mut from) = (Vec::<KeyValue>::new(), self.key(&format!("{folder}/")));
+        let (mut all, mut from, mut revision) =
+            (Vec::<KeyValue>::new(), self.key(&format!("{folder}/")), 0);
         loop {
-            let page = self.range(from, self.key(&format!("{folder}0"))).await?;
+            let page = self
+                .range(from, self.key(&format!("{folder}0")), revision)
+                .await?;
+            if revision == 0 {
+                revision = page.header.unwrap_or_default().revision;
+            }
             all.extend(page.kvs);
             match all.last().filter(|_| page.more) {
                 Some(last) => from = [&last.key[..], &[0]].concat(),
@@ -98,11 +105,17 @@ impl Client {
         }
     }
 
-    async fn range(&self, key: Vec<u8>, range_end: Vec<u8>) -> Result<RangeResponse, Unreachable> {
+    async fn range(
+        &self,
+        key: Vec<u8>,
+        range_end: Vec<u8>,
+        revision: i64,
+    ) -> Result<RangeResponse, Unreachable> {
         let request = RangeRequest {
             key,
             range_end,
             limit: PAGE_KEYS,
+            revision,
             ..RangeRequest::default()
         };
         self.call(|channel| async {
@@ -166,22 +179,25 @@ impl Client {
             self.preferred.load(Ordering::Relaxed),
         );
         let mut last = "there is no member".to_owned();
-        for (count, (at, channel)) in self
-            .members
-            .iter()
-            .enumerate()
-            .cycle()
-            .skip(first)
-            .enumerate()
+        let members = self.members.load_full();
+        for (count, (at, (address, channel))) in
+            members.iter().enumerate().cycle().skip(first).enumerate()
         {
-            let limit = FIRST_ATTEMPT * (1 << (count / self.members.len()).min(3));
+            let limit = FIRST_ATTEMPT * (1 << (count / members.len()).min(3));
             match timeout(limit, attempt(channel.clone())).await {
                 Ok(Ok(response)) => {
                     self.preferred.store(at, Ordering::Relaxed);
                     return Ok(response.into_inner());
                 }
-                Ok(Err(status)) => last = status.message().to_owned(),
-                Err(_) => last = format!("no answer within {} s", limit.as_secs()),
+                Ok(Err(status)) => {
+                    last = format!(
+                        "{address}: {}",
+                        status
+                            .source()
+                            .map_or(status.message().to_owned(), error_chain)
+                    )
+                }
+                Err(_) => last = format!("{address}: no answer within {} s", limit.as_secs()),
             }
             if Instant::now() >= end {
                 break;
@@ -190,6 +206,35 @@ impl Client {
         }
         Err(Unreachable(last))
     }
+}
+
+fn channel(address: String, credentials: Credentials) -> Channel {
+    let connector = tower::service_fn(move |_| {
+        let (address, credentials) = (address.clone(), Arc::clone(&credentials));
+        async move {
+            let it = credentials().map_err(io::Error::other)?;
+            let tls = plain_https_client_config(
+                &it.ca_bundle_pem,
+                Some((&it.cert_chain_pem, &it.key_pem)),
+            );
+            let mut tls = tls.map_err(io::Error::other)?;
+            tls.alpn_protocols = vec![b"h2".to_vec()];
+            let host = parse_endpoint(&address).map_err(io::Error::other)?.host;
+            let name = ServerName::try_from(host).map_err(io::Error::other)?;
+            let stream = TcpStream::connect(address).await?;
+            stream.set_nodelay(true)?;
+            TlsConnector::from(Arc::new(tls))
+                .connect(name, stream)
+                .await
+                .map(TokioIo::new)
+        }
+    });
+    // With https:// tonic would insist on a TLS configuration of its own. etcd refuses pings more often than every 5 s.
+    Endpoint::from_static("http://etcd")
+        .connect_timeout(CALL_TIMEOUT)
+        .http2_keep_alive_interval(Duration::from_secs(10))
+        .keep_alive_timeout(Duration::from_secs(5))
+        .connect_with_connector_lazy(connector)
 }
 
 pub fn put(key: Vec<u8>, value: Vec<u8>) -> RequestOp {

@@ -2,7 +2,7 @@
 //!
 //! A lease alone does not exclude a leader that was paused, so each write also compares that key's creation revision.
 
-use super::client::{Client, Unreachable};
+use super::client::{Client, Unreachable, delete};
 use quorate_proto::etcd::compare::{CompareTarget, TargetUnion};
 use quorate_proto::etcd::request_op::Request;
 use quorate_proto::etcd::{Compare, PutRequest, RequestOp, TxnRequest};
@@ -12,7 +12,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 const KEY: &str = "leader";
 /// An election of etcd's own restarts it, so a standby takes over after this time plus about three seconds.
-const TTL: Duration = Duration::from_secs(6);
+const TTL: Duration = Duration::from_secs(7);
 /// The leader stops this long before its lease can end.
 const MARGIN: Duration = Duration::from_secs(1);
 const RENEW_INTERVAL: Duration = Duration::from_secs(1);
@@ -28,22 +28,29 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    /// Waits until this coordinator leads. `name` tells the others who does.
-    pub async fn campaign(client: &Client, name: &str) -> Self {
+    /// Waits until this coordinator leads. `name` tells the others who does, and `leader` is called with the name of whoever does meanwhile.
+    pub async fn campaign(client: &Client, name: &str, leader: impl Fn(Option<&[u8]>)) -> Self {
         loop {
-            match Leadership::attempt(client, name).await {
+            let round = async {
+                let holder = client.get(KEY).await?;
+                leader(holder.as_ref().map(|it| &it.value[..]));
+                match holder {
+                    Some(_) => Ok(None),
+                    None => Leadership::attempt(client, name).await,
+                }
+            };
+            match round.await {
                 Ok(Some(leadership)) => return leadership,
                 Ok(None) => {}
-                Err(error) => tracing::warn!(%error, "cannot take part in the election"),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot take part in the election; if most coordinators are lost for good: quorate coordinator recover")
+                }
             }
             sleep(POLL_INTERVAL).await;
         }
     }
 
     async fn attempt(client: &Client, name: &str) -> Result<Option<Self>, Unreachable> {
-        if client.get(KEY).await?.is_some() {
-            return Ok(None);
-        }
         let granted = Instant::now();
         let lease = client.grant(TTL).await?;
         let put = PutRequest {
@@ -81,14 +88,6 @@ impl Leadership {
         }))
     }
 
-    /// The name of the current leader.
-    pub async fn holder(client: &Client) -> Result<Option<String>, Unreachable> {
-        Ok(client
-            .get(KEY)
-            .await?
-            .map(|it| String::from_utf8_lossy(&it.value).into_owned()))
-    }
-
     /// The condition of every write.
     pub fn fence(&self) -> Compare {
         created_at(&self.client, self.created)
@@ -100,6 +99,19 @@ impl Leadership {
             .get(KEY)
             .await?
             .is_some_and(|it| it.create_revision == self.created))
+    }
+
+    /// Deletes everything that the coordinators have stored, and with it the leadership.
+    pub async fn erase(&self) -> Result<(), Unreachable> {
+        let success = vec![delete(self.client.key(""), self.client.key("~"))];
+        self.client
+            .txn(&TxnRequest {
+                compare: vec![self.fence()],
+                success,
+                failure: Vec::new(),
+            })
+            .await
+            .map(drop)
     }
 
     /// Lets a standby take over at once. If that fails, the lease expires.

@@ -9,6 +9,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
+use quorate_proto::v1::CoordinatorState;
 use quorate_proto::v1::{CertificateInfo, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,8 +24,30 @@ const MAX_LABEL_CHARS: usize = 256;
 
 type Labels = Vec<(&'static str, String)>;
 
-pub fn collect(parts: &Components) -> Result<Registry, Problem> {
+/// A standby has no `parts`. It lacks `quorate_build_info`, whose absence thus means that no coordinator serves.
+pub fn collect(parts: Option<&Components>) -> Result<Registry, Problem> {
     let mut registry = Registry::default();
+    let leads = ConstGauge::new(i64::from(parts.is_some()));
+    registry.register(
+        "quorate_leader",
+        "1 on the coordinator that serves, 0 on a standby",
+        leads,
+    );
+    let Some(parts) = parts else {
+        return Ok(registry);
+    };
+    let lost = parts
+        .coordinators
+        .list()?
+        .coordinators
+        .iter()
+        .filter(|it| it.state() == Some(CoordinatorState::Lost))
+        .count();
+    registry.register(
+        "quorate_coordinators_lost",
+        "Standby coordinators that do not report",
+        ConstGauge::new(number(lost)),
+    );
     let version = [("version", VERSION)];
     registry.register(
         "quorate_build",

@@ -30,14 +30,12 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// The backoff after a persistent accept error, such as too many open files.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
-struct Served {
-    parts: Components,
-    health: Health,
-}
+/// `None` on a standby.
+type Served = Option<(Components, Health)>;
 
-pub async fn serve(parts: Components, listener: TcpListener, shutdown: CancellationToken) {
-    let health = Health::new(Arc::clone(&parts.store), shutdown.clone());
-    let served = Arc::new(Served { parts, health });
+/// A standby has no `parts`.
+pub async fn serve(parts: Option<Components>, listener: TcpListener, shutdown: CancellationToken) {
+    let served = Arc::new(parts.map(|it| (it.clone(), Health::new(it.store, shutdown.clone()))));
     let permits = Arc::new(Semaphore::new(CONNECTIONS));
     loop {
         // The semaphore is never closed.
@@ -94,7 +92,7 @@ async fn answer<B>(served: &Served, request: &Request<B>) -> Response<String> {
         return refused;
     }
     match request.uri().path() {
-        "/metrics" => match text(&served.parts) {
+        "/metrics" => match text(served.as_ref().map(|it| &it.0)) {
             Ok(text) => plain(StatusCode::OK, text),
             Err(problem) => {
                 tracing::error!(%problem, "cannot collect metrics");
@@ -103,12 +101,18 @@ async fn answer<B>(served: &Served, request: &Request<B>) -> Response<String> {
         },
         // Liveness ignores the store, so that a full disk does not cause restarts.
         "/livez" => plain(StatusCode::OK, "ok\n"),
-        "/healthz" if served.parts.epoch.newer().is_some() => {
-            plain(StatusCode::SERVICE_UNAVAILABLE, format!("{SUPERSEDED}\n"))
-        }
-        "/healthz" => match served.health.check().await {
-            Ok(()) => plain(StatusCode::OK, "ok\n"),
-            Err(why) => plain(StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
+        "/healthz" => match served {
+            None => plain(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "this coordinator is a standby\n",
+            ),
+            Some((parts, _)) if parts.epoch.newer().is_some() => {
+                plain(StatusCode::SERVICE_UNAVAILABLE, format!("{SUPERSEDED}\n"))
+            }
+            Some((_, health)) => match health.check().await {
+                Ok(()) => plain(StatusCode::OK, "ok\n"),
+                Err(why) => plain(StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
+            },
         },
         _ => plain(
             StatusCode::NOT_FOUND,
@@ -117,7 +121,7 @@ async fn answer<B>(served: &Served, request: &Request<B>) -> Response<String> {
     }
 }
 
-fn text(parts: &Components) -> Result<String, Problem> {
+fn text(parts: Option<&Components>) -> Result<String, Problem> {
     let mut text = String::new();
     let encoded = encode(&mut text, &collect(parts)?);
     encoded.map_err(|_| Problem::new(Code::Metrics, "cannot encode the metrics"))?;

@@ -14,15 +14,15 @@ pub fn stopping() {
 }
 
 /// Pings the systemd watchdog twice per period. It takes the sessions lock first, so that a deadlocked daemon is restarted.
-pub async fn watchdog(sessions: Arc<Sessions>) {
+pub async fn watchdog(sessions: Option<Arc<Sessions>>) {
     let Some(period) = sd_notify::watchdog_enabled() else {
-        return;
+        return std::future::pending().await;
     };
     let mut ticks = interval(period / 2);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        sessions.view("");
+        sessions.iter().for_each(|it| drop(it.view("")));
         notify(&[NotifyState::Watchdog]);
     }
 }

@@ -1,6 +1,6 @@
 //! The gRPC service for agents.
 
-mod fetch;
+pub(super) mod fetch;
 mod session;
 
 use super::Components;

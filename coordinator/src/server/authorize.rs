@@ -18,6 +18,7 @@ pub enum Allowed {
     /// No certificate is required.
     Anybody,
     Agents,
+    Coordinators,
     /// Viewers and above.
     Readers,
     /// Operators and above.
@@ -37,13 +38,16 @@ const ALLOWED_WHEN_SUPERSEDED: [&str; 4] = [
 const RENEW: &str = "/quorate.v1.Agent/Renew";
 const OPERATOR: &str = "/quorate.v1.Operator/";
 
-pub const METHODS: [(&str, Allowed); 62] = [
+pub const METHODS: [(&str, Allowed); 66] = [
     ("/quorate.v1.Enrollment/Enroll", Allowed::Anybody),
     ("/quorate.v1.Agent/Session", Allowed::Agents),
     ("/quorate.v1.Agent/FetchArtifact", Allowed::Agents),
     (RENEW, Allowed::Agents),
     ("/quorate.v1.Agent/SendSnapshot", Allowed::Agents),
     ("/quorate.v1.Agent/ReceiveSnapshot", Allowed::Agents),
+    ("/quorate.v1.Standby/Report", Allowed::Coordinators),
+    ("/quorate.v1.Standby/FetchArtifact", Allowed::Coordinators),
+    ("/quorate.v1.Operator/ListCoordinators", Allowed::Readers),
     ("/quorate.v1.Operator/ListNodes", Allowed::Readers),
     ("/quorate.v1.Operator/Status", Allowed::Readers),
     ("/quorate.v1.Operator/WatchStatus", Allowed::Readers),
@@ -106,6 +110,8 @@ pub const METHODS: [(&str, Allowed); 62] = [
     ("/quorate.v1.Operator/ImportSnapshot", Allowed::Admins),
     // A backup contains the CA's private key.
     ("/quorate.v1.Operator/Backup", Allowed::Admins),
+    // So does a standby.
+    ("/quorate.v1.Operator/ChangeCoordinators", Allowed::Admins),
     // Recovery discards data that other members may hold.
     ("/quorate.v1.Operator/Recover", Allowed::Admins),
 ];
@@ -116,6 +122,7 @@ impl Allowed {
         match self {
             Allowed::Anybody => true,
             Allowed::Agents => role == Some(Role::Agent),
+            Allowed::Coordinators => role == Some(Role::Coordinator),
             Allowed::Readers => matches!(role, Some(Role::Viewer | Role::Operator | Role::Admin)),
             Allowed::Operators => matches!(role, Some(Role::Operator | Role::Admin)),
             Allowed::Admins => role == Some(Role::Admin),

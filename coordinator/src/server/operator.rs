@@ -64,7 +64,6 @@ macro_rules! forward_to_engine {
 impl Operator for OperatorService {
     forward_to_engine! {
         plan(PlanRequest) -> PlanResponse;
-        apply(ApplyRequest) -> ApplyResponse;
         plan_adoption(AdoptRequest) -> PlanAdoptionResponse;
         adopt(AdoptRequest) -> ApplyResponse;
         export_cluster(ExportClusterRequest) -> ExportClusterResponse;
@@ -99,6 +98,31 @@ impl Operator for OperatorService {
     }
 
     type WatchOperationStream = Pin<Box<dyn Stream<Item = Result<OperationEvent, Status>> + Send>>;
+
+    async fn apply(&self, request: Request<ApplyRequest>) -> Answer<ApplyResponse> {
+        let (who, request) = open(request)?;
+        self.parts
+            .coordinators
+            .artifacts_copied()
+            .await
+            .map_err(to_status)?;
+        answer(self.parts.engine.apply(&who, request).await)
+    }
+
+    async fn list_coordinators(
+        &self,
+        _: Request<ListCoordinatorsRequest>,
+    ) -> Answer<ListCoordinatorsResponse> {
+        answer(self.parts.coordinators.list())
+    }
+
+    async fn change_coordinators(
+        &self,
+        request: Request<ChangeCoordinatorsRequest>,
+    ) -> Answer<ChangeCoordinatorsResponse> {
+        let (who, request) = open(request)?;
+        answer(self.parts.coordinators.change(&who, &request).await)
+    }
 
     async fn create_token(
         &self,

@@ -31,7 +31,6 @@ use std::collections::BTreeMap;
 
 pub const API_PORT: u16 = 6443;
 pub const ETCD_CLIENT_PORT: u16 = 2379;
-pub const ETCD_PEER_PORT: u16 = 2380;
 pub const STATS_PORT: u16 = 8080;
 
 /// The resolved cluster file, which is stored as the cluster's desired state.
@@ -195,8 +194,9 @@ impl Spec {
 impl SpecNode {
     pub fn peer_url(&self) -> String {
         format!(
-            "https://{}:{ETCD_PEER_PORT}",
-            address::bracketed(&self.config.address)
+            "https://{}:{}",
+            address::bracketed(&self.config.address),
+            quorate_proto::ports::EtcdPorts::of(&self.config).peer
         )
     }
 }

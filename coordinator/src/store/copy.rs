@@ -10,7 +10,7 @@ use std::path::Path;
 /// Shares its records with the store, so it needs little extra memory.
 #[derive(Debug, Default)]
 pub struct Copy {
-    records: Records,
+    pub(super) records: Records,
 }
 
 impl Store {
@@ -38,10 +38,6 @@ impl Copy {
         let mut copy = Copy::default();
         copy.records.revision = revision;
         copy
-    }
-
-    pub(super) fn records(&self) -> &Records {
-        &self.records
     }
 
     pub fn revision(&self) -> Revision {

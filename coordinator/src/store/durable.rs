@@ -62,7 +62,7 @@ impl Backend for Durable {
         Ok(())
     }
 
-    fn close(self) {
+    fn close(self: Box<Self>) {
         self.checkpoints.stop();
     }
 }

@@ -197,7 +197,7 @@ pub(crate) fn create(paths: &Paths, mut records: Records) -> Result<(), StoreErr
     sync_folder(parent)
 }
 
-fn remove_folder(folder: &Path) -> Result<(), StoreError> {
+pub(super) fn remove_folder(folder: &Path) -> Result<(), StoreError> {
     if folder.exists() {
         fs::remove_dir_all(folder).map_err(|error| StoreError::io("remove", folder, &error))?;
     }

@@ -1,9 +1,9 @@
 //! The backend in the etcd that several coordinators share. Only the leader opens it.
 //!
 //! ```text
-//! key                               <- the key of the values, encrypted
-//! head                              <- the revision of the last commit
-//! records/KEY#REVISION#CHUNK        <- a part of a value, encrypted; an empty value is a deletion
+//! store/key                               <- the key of the values, encrypted
+//! store/head                              <- the revision of the last commit
+//! store/records/KEY#REVISION#CHUNK        <- a part of a value, encrypted; an empty value is a deletion
 //! ```
 //!
 //! A group of commits may exceed what etcd accepts in one transaction. It is therefore written as new versions beside the old ones, and
@@ -15,7 +15,7 @@ mod tests;
 use super::StoreError;
 use super::record::{Record, Records, Revision, Writes};
 use super::writer::Backend;
-use crate::etcd::{Leadership, Unreachable, delete, put};
+use crate::etcd::{Client, Leadership, Unreachable, delete, put};
 use prost::Message;
 use quorate_pki::Cipher;
 use quorate_proto::etcd::compare::{CompareTarget, TargetUnion};
@@ -29,9 +29,10 @@ const CHUNK_BYTES: usize = 256 * 1024;
 /// etcd's defaults are 128 operations and 1.5 MiB.
 const MAX_OPERATIONS: usize = 120;
 const MAX_TRANSACTION_BYTES: usize = 1024 * 1024;
-const HEAD: &str = "head";
-const KEY: &str = "key";
-const RECORDS: &str = "records";
+const STORE: &str = "store";
+const HEAD: &str = "store/head";
+const KEY: &str = "store/key";
+const RECORDS: &str = "store/records";
 
 pub struct Replicated {
     leadership: Arc<Leadership>,
@@ -54,101 +55,145 @@ fn damaged(what: &str) -> StoreError {
     StoreError::Corrupt(format!("the coordinators' etcd {what}"))
 }
 
+/// What etcd holds at one moment.
+struct Contents {
+    cipher: Cipher,
+    records: Records,
+    head_version: i64,
+    /// The versions that no longer count, and those of an unfinished write.
+    garbage: Vec<RequestOp>,
+}
+
+/// Reads the records without leading.
+pub async fn read(client: &Client, wrapping: &Cipher) -> Result<Records, StoreError> {
+    Ok(load(client, wrapping).await?.records)
+}
+
+async fn load(client: &Client, wrapping: &Cipher) -> Result<Contents, StoreError> {
+    let all = client.list(STORE).await?;
+    let named = |name| {
+        all.iter()
+            .find(|it| it.key == client.key(name))
+            .ok_or(damaged("holds no state"))
+    };
+    let (head, key) = (
+        named(HEAD)?,
+        wrapping
+            .decrypt(KEY.as_bytes(), &named(KEY)?.value)
+            .map(Zeroizing::new),
+    );
+    let cipher = key
+        .and_then(|it| Cipher::new(&it))
+        .ok_or(damaged("belongs to coordinators with another CA"))?;
+    let committed = std::str::from_utf8(&head.value)
+        .ok()
+        .and_then(|it| it.parse().ok());
+    let committed = Revision(committed.ok_or(damaged("has an unreadable head"))?);
+
+    let mut found = BTreeMap::<&str, BTreeMap<Revision, Vec<u8>>>::new();
+    let folder = client.key(&format!("{RECORDS}/"));
+    for (name, sealed) in all
+        .iter()
+        .filter_map(|it| Some((it.key.strip_prefix(&folder[..])?, &it.value)))
+    {
+        let parsed = std::str::from_utf8(name)
+            .ok()
+            .and_then(|it| it.split_once('#'));
+        let parsed =
+            parsed.and_then(|(key, rest)| Some((key, rest.split_once('#')?.0.parse().ok()?)));
+        let (key, revision) = parsed.ok_or(damaged("has a foreign key among the records"))?;
+        let value = cipher
+            .decrypt(name, sealed)
+            .ok_or_else(|| damaged(&format!("has an unreadable value for {key}")))?;
+        found
+            .entry(key)
+            .or_default()
+            .entry(Revision(revision))
+            .or_default()
+            .extend(value);
+    }
+    let (mut records, mut garbage) = (Records::default(), Vec::new());
+    for (key, versions) in found {
+        let current = versions
+            .range(..=committed)
+            .next_back()
+            .filter(|it| !it.1.is_empty());
+        let others = versions
+            .keys()
+            .filter(|it| Some(*it) != current.map(|it| it.0));
+        garbage.extend(others.map(|it| removal(client, key, *it, Revision(it.0 + 1))));
+        if let Some((_, bytes)) = current {
+            records.apply(key.into(), Some(Arc::new(Record::decode(key, bytes)?)));
+        }
+    }
+    records.revision = committed;
+    Ok(Contents {
+        cipher,
+        records,
+        head_version: head.version,
+        garbage,
+    })
+}
+
+fn removal(client: &Client, key: &str, from: Revision, below: Revision) -> RequestOp {
+    let at = |revision: Revision| client.key(&format!("{RECORDS}/{key}#{:020}", revision.0));
+    delete(at(from), at(below))
+}
+
 impl Replicated {
-    pub async fn open(
-        leadership: Arc<Leadership>,
-        wrapping: &Cipher,
-        seed: Option<&Records>,
-    ) -> Result<(Self, Records), StoreError> {
-        let client = leadership.client.clone();
-        let head = client.get(HEAD).await?.unwrap_or_default();
-        let revision = match head.version {
-            0 => Some(0),
-            _ => std::str::from_utf8(&head.value)
-                .ok()
-                .and_then(|it| it.parse().ok()),
-        };
-        let stored = client.get(KEY).await?;
-        let key = match &stored {
-            Some(it) => wrapping
-                .decrypt(KEY.as_bytes(), &it.value)
-                .map(Zeroizing::new),
-            None => Cipher::generate_key(),
-        };
-        let (cipher, key) = key
-            .and_then(|it| Cipher::new(&it).zip(Some(it)))
-            .ok_or(damaged("belongs to coordinators with another CA"))?;
-        let mut backend = Replicated {
+    fn new(leadership: Arc<Leadership>, cipher: Cipher, head: Revision, head_version: i64) -> Self {
+        Replicated {
             leadership,
             runtime: Handle::current(),
             cipher,
-            head: Revision(revision.ok_or(damaged("has an unreadable head"))?),
-            head_version: head.version,
+            head,
+            head_version,
             garbage: Vec::new(),
-        };
-        let records = backend.load().await?;
-        // The versions of an unfinished write must go before their revision is used again.
-        let garbage = std::mem::take(&mut backend.garbage);
-        backend.commit(garbage, backend.head).await?;
-        if backend.head != Revision::default() {
-            return Ok((backend, records));
         }
-        let seed = seed.ok_or(damaged("holds no state"))?;
-        let wrapped = wrapping
-            .encrypt(KEY.as_bytes(), &key)
-            .ok_or(damaged("cannot get a key"))?;
-        let mut operations = vec![put(client.key(KEY), wrapped)];
-        for (name, record) in &seed.map {
-            operations.extend(backend.version(name, Some(record), seed.revision)?);
-        }
-        backend.commit(operations, seed.revision).await?;
-        Ok((backend, seed.clone()))
     }
 
-    /// Reads the newest committed version of each record, and notes all others as garbage.
-    async fn load(&mut self) -> Result<Records, StoreError> {
-        let mut found = BTreeMap::<String, BTreeMap<Revision, Vec<u8>>>::new();
-        let folder = self.leadership.client.key(&format!("{RECORDS}/"));
-        for pair in self.leadership.client.list(RECORDS).await? {
-            let name = std::str::from_utf8(&pair.key[folder.len()..]).unwrap_or_default();
-            let parsed = name
-                .split_once('#')
-                .and_then(|(key, rest)| Some((key, rest.split_once('#')?.0.parse().ok()?)));
-            let (key, revision) = parsed.ok_or(damaged("has a foreign key among the records"))?;
-            let value = found
-                .entry(key.to_owned())
-                .or_default()
-                .entry(Revision(revision))
-                .or_default();
-            if Revision(revision) <= self.head {
-                value.extend(
-                    self.cipher
-                        .decrypt(name.as_bytes(), &pair.value)
-                        .ok_or(damaged(&format!("has an unreadable value for {key}")))?,
-                );
-            }
+    pub async fn open(
+        leadership: Arc<Leadership>,
+        wrapping: &Cipher,
+    ) -> Result<(Self, Records), StoreError> {
+        let Contents {
+            cipher,
+            records,
+            head_version,
+            garbage,
+        } = load(&leadership.client, wrapping).await?;
+        let mut backend = Replicated::new(leadership, cipher, records.revision, head_version);
+        // The versions of an unfinished write must go before their revision is used again.
+        backend.commit(garbage, records.revision).await?;
+        Ok((backend, records))
+    }
+
+    /// Replaces what an earlier attempt has left.
+    pub async fn create(
+        leadership: Arc<Leadership>,
+        wrapping: &Cipher,
+        records: &Records,
+    ) -> Result<Self, StoreError> {
+        let client = leadership.client.clone();
+        let ciphers = Cipher::generate_key()
+            .and_then(|it| Cipher::new(&it).zip(wrapping.encrypt(KEY.as_bytes(), &it)));
+        let (cipher, wrapped) =
+            ciphers.ok_or(StoreError::encode(KEY, "the system has no randomness"))?;
+        let head_version = client.get(HEAD).await?.map_or(0, |it| it.version);
+        let mut backend = Replicated::new(leadership, cipher, Revision::default(), head_version);
+        let earlier = delete(
+            client.key(&format!("{RECORDS}/")),
+            client.key(&format!("{RECORDS}0")),
+        );
+        backend
+            .commit(vec![earlier, put(client.key(KEY), wrapped)], backend.head)
+            .await?;
+        let mut operations = Vec::new();
+        for (name, record) in &records.map {
+            operations.extend(backend.version(name, Some(record), records.revision)?);
         }
-        let mut records = Records::default();
-        for (key, versions) in found {
-            let current = versions
-                .range(..=self.head)
-                .next_back()
-                .filter(|it| !it.1.is_empty());
-            let others = versions
-                .keys()
-                .filter(|it| Some(*it) != current.map(|it| it.0));
-            let garbage =
-                Vec::from_iter(others.map(|it| self.removal(&key, *it, Revision(it.0 + 1))));
-            self.garbage.extend(garbage);
-            if let Some((_, bytes)) = current {
-                records.apply(
-                    key.as_str().into(),
-                    Some(Arc::new(Record::decode(&key, bytes)?)),
-                );
-            }
-        }
-        records.revision = self.head;
-        Ok(records)
+        backend.commit(operations, records.revision).await?;
+        Ok(backend)
     }
 
     fn version(
@@ -173,15 +218,6 @@ impl Replicated {
             ))
         };
         chunks.enumerate().map(operation).collect()
-    }
-
-    fn removal(&self, key: &str, from: Revision, below: Revision) -> RequestOp {
-        let at = |revision: Revision| {
-            self.leadership
-                .client
-                .key(&format!("{RECORDS}/{key}#{:020}", revision.0))
-        };
-        delete(at(from), at(below))
     }
 
     /// Runs the operations in order, and sets `head` with the last of them.
@@ -252,7 +288,7 @@ impl Backend for Replicated {
             let below = Revision(revision.0 + u64::from(record.is_none()));
             garbage.extend(
                 (record.is_none() || base.get(key).is_some())
-                    .then(|| self.removal(key, Revision(0), below)),
+                    .then(|| removal(&self.leadership.client, key, Revision(0), below)),
             );
         }
         let operations = [std::mem::replace(&mut self.garbage, garbage), operations].concat();

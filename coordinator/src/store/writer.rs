@@ -3,6 +3,7 @@
 use super::record::{Records, Revision, Writes};
 use super::staged::Staged;
 use super::{Shared, StoreError, Transaction};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{mpsc, oneshot};
 
 /// Large enough to amortize any fsync, and small enough that the first transaction does not wait long.
@@ -15,7 +16,7 @@ pub(crate) enum Job {
 
 pub(crate) type Reply = oneshot::Sender<Result<Revision, StoreError>>;
 
-pub(crate) trait Backend: Sized + Send + 'static {
+pub(crate) trait Backend: Send + 'static {
     /// Returns once the group is durable.
     fn write(
         &mut self,
@@ -23,7 +24,14 @@ pub(crate) trait Backend: Sized + Send + 'static {
         writes: &Writes,
         revision: Revision,
     ) -> Result<(), StoreError>;
-    fn close(self) {}
+    fn close(self: Box<Self>) {}
+}
+
+/// The writer holds the lock from before a write until the records show it, so whoever else holds it may exchange the backend.
+pub(crate) type Slot = Arc<Mutex<Box<dyn Backend>>>;
+
+pub(crate) fn lock(slot: &Slot) -> MutexGuard<'_, Box<dyn Backend>> {
+    slot.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 pub(crate) struct Memory;
@@ -34,10 +42,10 @@ impl Backend for Memory {
     }
 }
 
-pub(crate) fn run(mut backend: impl Backend, shared: &Shared, mut jobs: mpsc::Receiver<Job>) {
+pub(crate) fn run(backend: &Slot, shared: &Shared, mut jobs: mpsc::Receiver<Job>) {
     while let Some(first) = jobs.blocking_recv() {
         let (group, close) = collect(first, &mut jobs);
-        answer_all(commit(&mut backend, shared, group));
+        answer_all(commit(&mut **lock(backend), shared, group));
         if close {
             break;
         }
@@ -50,8 +58,8 @@ pub(crate) fn run(mut backend: impl Backend, shared: &Shared, mut jobs: mpsc::Re
             Job::Close => {}
         }
     }
-    answer_all(commit(&mut backend, shared, rest));
-    backend.close();
+    answer_all(commit(&mut **lock(backend), shared, rest));
+    std::mem::replace(&mut *lock(backend), Box::new(Memory)).close();
     drop(jobs);
 }
 
@@ -76,7 +84,7 @@ pub(super) fn collect(
 
 /// Returns each caller's result.
 pub(super) fn commit(
-    backend: &mut impl Backend,
+    backend: &mut dyn Backend,
     shared: &Shared,
     group: Vec<(Transaction, Reply)>,
 ) -> Vec<(Reply, Result<Revision, StoreError>)> {

@@ -71,9 +71,10 @@ impl Tone {
     pub fn of_state(state: &str) -> Tone {
         match state {
             "healthy" | "done" | "succeeded" | "ready" | "live" | "up" | "yes" | "connected"
-            | "in-line" => Tone::Good,
+            | "in-line" | "leader" | "standby" => Tone::Good,
             "degraded" | "forming" | "stopping" | "stopped" | "starting" | "unknown"
-            | "running" | "syncing" | "waiting" | "expired" | "earlier" | "outside" => Tone::Warn,
+            | "running" | "syncing" | "waiting" | "expired" | "earlier" | "outside" | "joining"
+            | "leaving" => Tone::Warn,
             "unavailable" | "unhealthy" | "failed" | "revoked" | "lost" | "down" | "no"
             | "stray" => Tone::Bad,
             "used" => Tone::Dim,

@@ -4,7 +4,7 @@
 use crate::lab::{Host, Lab};
 use crate::product::etcd::Member;
 use anyhow::Result;
-use quorate_agent::etcd::{CLIENT_PORT, EtcdAccess, EtcdClient, EtcdFailure};
+use quorate_agent::etcd::{EtcdAccess, EtcdClient, EtcdFailure, ports};
 use quorate_agent::paths::Paths;
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
@@ -83,7 +83,7 @@ impl Client {
     fn connect(&self) -> Option<EtcdClient> {
         let host = self.hosts.first()?;
         let access = EtcdAccess::locate(&Paths::under(host.disk())).ok()??;
-        let access = access.for_url(&format!("https://{}:{CLIENT_PORT}", host.ip()))?;
+        let access = access.for_url(&format!("https://{}:{}", host.ip(), ports().client))?;
         let _inside = self.runtime.enter();
         Some(EtcdClient::new(&access, TIMEOUT))
     }

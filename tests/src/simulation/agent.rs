@@ -246,7 +246,7 @@ async fn serve(process: &Process, runner: &Arc<Runner>, outbox: &Arc<Outbox>, li
                         pace = asked;
                     }
                     Some(Theirs::Goodbye(_)) | None => return,
-                    Some(Theirs::Welcome(_) | Theirs::Heard(_) | Theirs::LogQuery(_) | Theirs::Cancel(_)) => {}
+                    Some(Theirs::Welcome(_) | Theirs::Heard(_) | Theirs::LogQuery(_) | Theirs::Cancel(_) | Theirs::Pulse(_)) => {}
                 }
             }
             () = outbox.changed() => {

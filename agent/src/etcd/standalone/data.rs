@@ -4,6 +4,7 @@ use super::environment::{self, Identity, StartMode};
 use super::{data_folder, environment_file, unit};
 use crate::context::Context;
 use crate::host::{files, service};
+use crate::instance::Instance;
 use nix::dir::Dir;
 use nix::errno::Errno;
 use nix::fcntl::{AtFlags, OFlag};
@@ -13,9 +14,6 @@ use quorate_proto::v1::{Code, Problem};
 use std::ffi::CString;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-
-/// The Debian package's user and group.
-const ACCOUNT: &str = "etcd";
 
 /// What to do with the data directory before etcd starts.
 #[derive(Debug, PartialEq, Eq)]
@@ -70,7 +68,7 @@ pub async fn prepare(context: &Context, cluster: &str, start: StartMode) -> Resu
         Decision::Use => {}
         Decision::Discard => {
             context.say("removing the etcd data from this node's earlier membership");
-            service::stop(unit::NAME).await?;
+            service::stop(unit::name()).await?;
             files::remove_tree(&folder.join("member"))?;
         }
         Decision::Refuse(why) => {
@@ -152,8 +150,12 @@ fn account() -> Result<Option<(Uid, Gid)>, Problem> {
     if !geteuid().is_root() {
         return Ok(None);
     }
-    let user = User::from_name(ACCOUNT).ok().flatten();
-    let group = Group::from_name(ACCOUNT).ok().flatten();
+    let user = User::from_name(Instance::current().etcd_account())
+        .ok()
+        .flatten();
+    let group = Group::from_name(Instance::current().etcd_account())
+        .ok()
+        .flatten();
     match (user, group) {
         (Some(user), Some(group)) => Ok(Some((user.uid, group.gid))),
         (None, _) | (_, None) => Err(Problem::new(

@@ -2,15 +2,13 @@
 //!
 //! Comments in the file name the cluster and the member, so that data of another one can be recognized.
 
-use crate::etcd::PEER_PORT;
+use crate::etcd::ports;
+use crate::instance::Instance;
 use quorate_proto::v1::{ClusterConfig, Code, MemberAddress, NodeConfig, Problem};
 use std::net::IpAddr;
 
 pub const DATA_FOLDER: &str = "/var/lib/etcd/quorate";
 const PKI: &str = "/etc/quorate/etcd/pki";
-const CLIENT_PORT: u16 = crate::etcd::CLIENT_PORT;
-/// Serves metrics and health without TLS. Load balancers probe it.
-pub const METRICS_PORT: u16 = crate::etcd::metrics::METRICS_PORT;
 /// The largest database that etcd recommends.
 const QUOTA_BYTES: u64 = 8 * 1024 * 1024 * 1024;
 /// Revisions older than this are dropped, hourly; otherwise the database only grows.
@@ -43,7 +41,7 @@ pub struct Identity {
 }
 
 pub fn peer_url(address: IpAddr) -> String {
-    url("https", address, PEER_PORT)
+    url("https", address, ports().peer)
 }
 
 pub fn render(
@@ -53,8 +51,10 @@ pub fn render(
     start: StartMode,
     initial: &[MemberAddress],
 ) -> Result<String, Problem> {
+    let [data, pki] =
+        [DATA_FOLDER, PKI].map(|it| Instance::current().locate(it).display().to_string());
     let loopback = IpAddr::from([127, 0, 0, 1]);
-    let client_url = url("https", address, CLIENT_PORT);
+    let client_url = url("https", address, ports().client);
     let both = |scheme, port| {
         format!(
             "{},{}",
@@ -72,24 +72,24 @@ pub fn render(
     };
     let mut options = vec![
         ("ETCD_NAME", node.name.clone()),
-        ("ETCD_DATA_DIR", DATA_FOLDER.to_owned()),
+        ("ETCD_DATA_DIR", data),
         ("ETCD_LISTEN_PEER_URLS", peer_url(address)),
         ("ETCD_INITIAL_ADVERTISE_PEER_URLS", peer_url(address)),
-        ("ETCD_LISTEN_CLIENT_URLS", both("https", CLIENT_PORT)),
+        ("ETCD_LISTEN_CLIENT_URLS", both("https", ports().client)),
         ("ETCD_ADVERTISE_CLIENT_URLS", client_url),
-        ("ETCD_LISTEN_METRICS_URLS", both("http", METRICS_PORT)),
+        ("ETCD_LISTEN_METRICS_URLS", both("http", ports().metrics)),
         ("ETCD_INITIAL_CLUSTER", members.join(",")),
         ("ETCD_INITIAL_CLUSTER_STATE", state.to_owned()),
         ("ETCD_INITIAL_CLUSTER_TOKEN", cluster.id.clone()),
         ("ETCD_STRICT_RECONFIG_CHECK", "true".to_owned()),
         ("ETCD_CLIENT_CERT_AUTH", "true".to_owned()),
-        ("ETCD_TRUSTED_CA_FILE", format!("{PKI}/ca.crt")),
-        ("ETCD_CERT_FILE", format!("{PKI}/server.crt")),
-        ("ETCD_KEY_FILE", format!("{PKI}/server.key")),
+        ("ETCD_TRUSTED_CA_FILE", format!("{pki}/ca.crt")),
+        ("ETCD_CERT_FILE", format!("{pki}/server.crt")),
+        ("ETCD_KEY_FILE", format!("{pki}/server.key")),
         ("ETCD_PEER_CLIENT_CERT_AUTH", "true".to_owned()),
-        ("ETCD_PEER_TRUSTED_CA_FILE", format!("{PKI}/ca.crt")),
-        ("ETCD_PEER_CERT_FILE", format!("{PKI}/peer.crt")),
-        ("ETCD_PEER_KEY_FILE", format!("{PKI}/peer.key")),
+        ("ETCD_PEER_TRUSTED_CA_FILE", format!("{pki}/ca.crt")),
+        ("ETCD_PEER_CERT_FILE", format!("{pki}/peer.crt")),
+        ("ETCD_PEER_KEY_FILE", format!("{pki}/peer.key")),
         ("ETCD_AUTO_COMPACTION_MODE", "periodic".to_owned()),
         ("ETCD_AUTO_COMPACTION_RETENTION", COMPACTION.to_owned()),
         ("ETCD_QUOTA_BACKEND_BYTES", QUOTA_BYTES.to_string()),

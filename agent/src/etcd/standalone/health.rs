@@ -1,9 +1,9 @@
 //! Waits until the local member serves, and fails early if its unit cannot start.
 
-use super::environment::METRICS_PORT;
 use super::unit;
 use crate::context::Context;
 use crate::etcd::metrics::Metrics;
+use crate::etcd::ports;
 use crate::etcd::{EtcdAccess, EtcdClient};
 use crate::net::http::plain_get;
 use quorate_proto::v1::{Code, Problem};
@@ -56,7 +56,7 @@ pub async fn wait_for_leader(context: &Context, client: &EtcdClient) -> Result<(
 
 /// Probes the health endpoint that load balancers use.
 async fn health_endpoint() -> Result<(), Problem> {
-    let answer = plain_get("127.0.0.1", METRICS_PORT, "/health", CALL_TIMEOUT).await?;
+    let answer = plain_get("127.0.0.1", ports().metrics, "/health", CALL_TIMEOUT).await?;
     if answer.success() && is_healthy(&answer.body) {
         return Ok(());
     }
@@ -67,7 +67,7 @@ async fn health_endpoint() -> Result<(), Problem> {
             answer.status
         ),
     )
-    .at(format!("http://127.0.0.1:{METRICS_PORT}/health"))
+    .at(format!("http://127.0.0.1:{}/health", ports().metrics))
     .because("etcd has no leader, or an alarm is active"))
 }
 

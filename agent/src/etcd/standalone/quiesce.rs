@@ -10,8 +10,8 @@
 
 use super::unit;
 use crate::context::Context;
-use crate::etcd::CLIENT_PORT;
 use crate::etcd::metrics::Metrics;
+use crate::etcd::ports;
 use crate::host::service;
 use crate::net::traffic_pause::{Gate, ServiceMode};
 use quorate_proto::v1::{Code, Problem};
@@ -28,7 +28,7 @@ pub async fn stop(context: &Context) -> Result<(), Problem> {
         Ok(gate) => gate,
         Err(problem) => {
             context.say(format!("requests in flight may be lost: {problem}"));
-            return service::stop(unit::NAME).await;
+            return service::stop(unit::name()).await;
         }
     };
     let stopping = async {
@@ -36,7 +36,7 @@ pub async fn stop(context: &Context) -> Result<(), Problem> {
             Ok(after) => format!("all requests were answered after {} ms", after.as_millis()),
             Err(problem) => format!("requests in flight may be lost: {problem}"),
         });
-        service::stop(unit::NAME).await
+        service::stop(unit::name()).await
     };
     let stopped = tokio::select! {
         stopped = stopping => stopped,
@@ -49,7 +49,7 @@ pub async fn stop(context: &Context) -> Result<(), Problem> {
 }
 
 async fn pause_clients() -> Result<Gate, Problem> {
-    let gate = Gate::open(CLIENT_PORT, ServiceMode::Stops).await?;
+    let gate = Gate::open(ports().client, ServiceMode::Stops).await?;
     gate.hold().await?;
     Ok(gate)
 }

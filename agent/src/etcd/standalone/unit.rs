@@ -3,10 +3,10 @@
 use super::environment::without_initial_peers;
 use super::{data_folder, environment_file};
 use crate::host::{files, logs, service};
+use crate::instance::Instance;
 use crate::paths::Paths;
 use quorate_proto::v1::{Code, Problem};
 
-pub const NAME: &str = "etcd.service";
 pub const DROP_IN_FILE: &str = "/etc/systemd/system/etcd.service.d/quorate.conf";
 /// Log lines quoted when the unit fails. etcd logs the reason in its last lines.
 const LOG_LINES: usize = 8;
@@ -31,11 +31,48 @@ Restart=on-failure
 RestartSec=1s
 ";
 
+/// The coordinators' etcd has no package, so its file is a whole unit with the same behavior.
+const COORDINATORS_UNIT: &str = "\
+[Unit]
+Description=etcd of the quorate coordinators
+After=network-online.target
+Wants=network-online.target
+ConditionPathExists=/etc/quorate/coordinator-etcd/etcd.env
+StartLimitIntervalSec=0
+
+[Service]
+Type=notify
+User=quorate
+EnvironmentFile=/etc/quorate/coordinator-etcd/etcd.env
+ExecStart=/usr/local/lib/quorate-etcd/etcd
+TimeoutStartSec=infinity
+TimeoutStopSec=30s
+Restart=on-failure
+RestartSec=1s
+OOMScoreAdjust=-900
+LimitNOFILE=65536
+NoNewPrivileges=yes
+ProtectSystem=strict
+ProtectHome=yes
+ReadWritePaths=/var/lib/quorate-etcd
+InaccessiblePaths=-/var/lib/quorate
+
+[Install]
+WantedBy=multi-user.target
+";
+
+pub fn name() -> &'static str {
+    Instance::current().etcd_unit()
+}
+
 pub async fn write_drop_in(paths: &Paths) -> Result<(), Problem> {
-    let file = paths.at(DROP_IN_FILE);
-    let changed = files::write_if_changed(&file, DROP_IN.as_bytes(), 0o644)?;
+    let text = match Instance::current() {
+        Instance::Node => DROP_IN,
+        Instance::Coordinator => COORDINATORS_UNIT,
+    };
+    let changed = files::write_if_changed(&paths.at(DROP_IN_FILE), text.as_bytes(), 0o644)?;
     // Also reload if an earlier run was interrupted after it wrote the file.
-    if changed || service::property(NAME, "NeedDaemonReload").await? == "yes" {
+    if changed || service::property(name(), "NeedDaemonReload").await? == "yes" {
         service::daemon_reload().await?;
     }
     Ok(())
@@ -48,7 +85,7 @@ pub async fn run(paths: &Paths, options: &str) -> Result<(), Problem> {
     let has_data = data_folder(paths).join("member").exists();
     if !options_match(&String::from_utf8_lossy(&present), options, has_data) {
         // A process from an earlier attempt may be running with different options.
-        service::stop(NAME).await?;
+        service::stop(name()).await?;
         files::write_atomic(&file, options.as_bytes(), 0o644)?;
     }
     start(paths).await
@@ -57,9 +94,9 @@ pub async fn run(paths: &Paths, options: &str) -> Result<(), Problem> {
 /// Enables and starts the unit with the existing options.
 pub async fn start(paths: &Paths) -> Result<(), Problem> {
     write_drop_in(paths).await?;
-    service::enable(NAME).await?;
-    service::reset_failed(NAME).await?;
-    service::start_no_wait(NAME).await
+    service::enable(name()).await?;
+    service::reset_failed(name()).await?;
+    service::start_no_wait(name()).await
 }
 
 /// Rewrites the options with [`without_initial_peers`], once the member has its data.
@@ -77,18 +114,18 @@ fn options_match(present: &str, requested: &str, has_data: bool) -> bool {
 
 /// An error with the last log lines, if the unit has failed or keeps restarting.
 pub async fn failure() -> Result<Option<Problem>, Problem> {
-    let state = service::active_state(NAME).await?;
-    let restarts = service::property(NAME, "NRestarts").await?;
+    let state = service::active_state(name()).await?;
+    let restarts = service::property(name(), "NRestarts").await?;
     if !has_failed(&state, &restarts) {
         return Ok(None);
     }
-    let log = logs::unit_tail(NAME, LOG_LINES).await;
+    let log = logs::unit_tail(name(), LOG_LINES).await;
     Ok(Some(
         Problem::new(
             Code::EtcdDoesNotStart,
-            format!("etcd.service is {state} after {restarts} restarts"),
+            format!("{} is {state} after {restarts} restarts", name()),
         )
-        .at(NAME)
+        .at(name())
         .because(log.join("\n"))
         .next("quorate logs NODE etcd"),
     ))

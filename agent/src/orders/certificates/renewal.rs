@@ -6,7 +6,7 @@ mod kubelet;
 
 use super::serving::issue_failed;
 use crate::context::{Context, Distro, Done};
-use crate::etcd::PEER_PORT;
+use crate::etcd::ports;
 use crate::host::key_pair::{Pair, first_certificate};
 use quorate_pki::{Ca, CertificateInfo, IssuedWithKey, SKEW};
 use quorate_proto::v1::{Code, Problem, RenewCertificates};
@@ -25,7 +25,7 @@ pub async fn run(context: &Context, order: &RenewCertificates) -> Done {
 /// Whether the certificate on this port can be verified. An etcd that started without a quorum answers only its peers until it has one, and
 /// the API server cannot run without etcd.
 fn is_verifiable(port: u16, without_quorum: bool) -> bool {
-    !without_quorum || port == PEER_PORT
+    !without_quorum || port == ports().peer
 }
 
 fn is_older(info: &CertificateInfo, since: SystemTime) -> bool {

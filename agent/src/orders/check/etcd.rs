@@ -84,7 +84,7 @@ pub async fn offer_rebuild(context: &Context, findings: &mut [Finding]) {
     }
     let lines = match manifest {
         Ok(_) => crash_loop::last_lines(&context.paths, crash_loop::ETCD),
-        Err(_) => logs::unit_tail(unit::NAME, LOG_LINES).await,
+        Err(_) => logs::unit_tail(unit::name(), LOG_LINES).await,
     };
     let Some(line) = lines
         .iter()
@@ -137,7 +137,10 @@ fn evaluate_member(view: &EtcdView) -> Finding {
                     .into(),
             )
             .because("members are down or the network between them is partitioned")
-            .next("check the other members and TCP port 2380 between them"),
+            .next(format!(
+                "check the other members and TCP port {} between them",
+                crate::etcd::ports().peer
+            )),
         );
     }
     let lag = view.raft_index.saturating_sub(view.applied_index);

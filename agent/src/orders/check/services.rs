@@ -44,7 +44,10 @@ fn expected(distribution: Distribution, markers: &Markers, voter: bool) -> Vec<&
 }
 
 async fn read(name: &str) -> Result<Unit, Problem> {
-    let unit = format!("{name}.service");
+    let unit = match name {
+        "etcd" => crate::etcd::standalone::unit::name().to_owned(),
+        _ => format!("{name}.service"),
+    };
     let restarts = service::property(&unit, "NRestarts").await?;
     Ok(Unit {
         active: service::active_state(&unit).await?,

@@ -124,7 +124,7 @@ async fn kill_and_wait(context: &Context, roles: &[Role], time: Duration) -> Res
     for role in roles {
         match role {
             Role::Balancer => service::kill(Instance::Balancer.unit()).await?,
-            Role::Etcd => service::kill(unit::NAME).await?,
+            Role::Etcd => service::kill(unit::name()).await?,
             Role::Kubernetes(whose) => {
                 service::kill(kubelet::UNIT).await?;
                 containers::kill(context, *whose).await?;
@@ -168,7 +168,7 @@ fn timer(roles: &[Role], after: Duration) -> Vec<String> {
     ];
     let units = roles.iter().map(|role| match role {
         Role::Balancer => Instance::Balancer.unit(),
-        Role::Etcd => unit::NAME,
+        Role::Etcd => unit::name(),
         Role::Kubernetes(_) => kubelet::UNIT,
     });
     arguments.extend(units.map(str::to_owned));

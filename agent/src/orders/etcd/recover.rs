@@ -27,7 +27,7 @@ pub async fn run(context: &Context, order: &RecoverMember) -> Done {
         RecoveryState::Done => {}
         RecoveryState::Forced => context.say("resuming the recovery as a single-member cluster"),
         RecoveryState::No if order.snapshot.is_empty() => {
-            service::stop(unit::NAME).await?;
+            service::stop(unit::name()).await?;
             context.say(format!(
                 "keeping a copy of this member's data in {}",
                 backup_dir(paths, recovery)?.display()
@@ -84,7 +84,7 @@ async fn restore_snapshot(
             "this etcd version cannot bump the revision: restart all clients that use watches",
         );
     }
-    service::stop(unit::NAME).await?;
+    service::stop(unit::name()).await?;
     let member = Member {
         name,
         peer_url,

@@ -19,7 +19,7 @@ pub async fn run(context: &Context, order: &Reset) -> Done {
     ];
     // If none of these exists, a running etcd does not belong to quorate.
     if ours.iter().any(|it| it.exists()) {
-        service::stop_and_disable(unit::NAME).await?;
+        service::stop_and_disable(unit::name()).await?;
     }
     remove_files(paths)?;
     // Clear the markers last, so that the node still reports its cluster after an interrupted reset.
@@ -28,7 +28,7 @@ pub async fn run(context: &Context, order: &Reset) -> Done {
 }
 
 /// Both directories may be mount points or links, and may hold the administrator's files.
-fn remove_files(paths: &Paths) -> Result<(), Problem> {
+pub fn remove_files(paths: &Paths) -> Result<(), Problem> {
     // The environment file goes first, because etcd does not start without it.
     files::remove(&environment_file(paths))?;
     files::remove_tree(&data_folder(paths).join("member"))?;

@@ -11,16 +11,16 @@ pub async fn run(context: &Context, order: &StopServing) -> Done {
     ownership::require(context)?;
     context.say(format!("stopping etcd on this node: {}", order.reason));
     // A member that is not running cannot be the leader.
-    if !order.for_good && service::active_state(unit::NAME).await? == "active" {
+    if !order.for_good && service::active_state(unit::name()).await? == "active" {
         let via = LocalMember::local(context)?;
         before_stop::require_quorum_of_others(&via).await?;
         before_stop::give_up_leadership(&via).await?;
         quiesce::stop(context).await?;
     } else {
-        service::stop(unit::NAME).await?;
+        service::stop(unit::name()).await?;
     }
     if order.for_good {
-        service::disable(unit::NAME).await?;
+        service::disable(unit::name()).await?;
     }
     Ok(Outcome::done())
 }

@@ -1,8 +1,8 @@
 //! Tests the generated certificates and options, and recovery, with real etcd processes.
 
 use super::recover;
+use crate::etcd::ports;
 use crate::etcd::restore::{self, Restorer};
-use crate::etcd::standalone::environment::{self, METRICS_PORT, RecoveryState, StartMode};
 use crate::etcd::standalone::{certificates, data_folder, environment_file};
 use crate::etcd::testing::{ETCD, require_etcd, unique_network};
 use crate::etcd::{EtcdAccess, EtcdClient, recovery};
@@ -136,7 +136,7 @@ async fn a_member_joins_and_refuses_to_restart_without_its_data() {
     let mut first_process = first.start(&options);
     first.wait_until_it_answers().await;
     let host = first.address.to_string();
-    let health = plain_get(&host, METRICS_PORT, "/health", CALL_WITHIN).await;
+    let health = plain_get(&host, ports().metrics, "/health", CALL_WITHIN).await;
     assert!(health.unwrap().success());
 
     // The first member also restarts with the options of an established member.

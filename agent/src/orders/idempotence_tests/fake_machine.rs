@@ -75,6 +75,13 @@ impl Machine {
         let said = match words {
             ["systemctl", rest @ ..] => self.systemctl(rest),
             ["systemd-run", rest @ ..] => self.set_timer(rest),
+            ["/usr/bin/quorate", "coordinator", command] => {
+                self.done.insert((*command).to_owned(), input.to_owned());
+                String::new()
+            }
+            [etcd, "--version"] if etcd.ends_with("quorate-etcd/etcd") => {
+                "etcd Version: 3.5.16\n".to_owned()
+            }
             ["swapoff", ..] => self.write(SWAPS, NO_SWAP),
             ["dpkg-query", ..] => self.packages.to_owned(),
             ["apt-get", rest @ ..] if rest.contains(&"--simulate") => {

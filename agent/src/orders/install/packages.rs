@@ -259,6 +259,63 @@ async fn hold(context: &Context, action: &Install, plan: &Plan) -> Result<(), Pr
     apt::hold(&unheld).await
 }
 
+/// Installs one package whose dependencies the machine has.
+pub async fn install_file(context: &Context, artifact: &ArtifactRef) -> Result<(), Problem> {
+    dpkg_repair::repair(context, &Installed::read().await?.broken).await?;
+    let folder = StagingDir::new(context)?;
+    let file = folder.0.join("package.deb");
+    link(&context.artifacts.fetch(artifact).await?, &file)?;
+    apt::install(
+        context,
+        &Request {
+            files: vec![file],
+            ..Request::default()
+        },
+    )
+    .await
+}
+
+/// Copies a program out of a package without installing it. The package is the artifact, or else comes from the machine's apt sources.
+pub async fn copy_out(
+    context: &Context,
+    package: &str,
+    artifact: Option<&ArtifactRef>,
+    path: &str,
+    to: &Path,
+) -> Result<(), Problem> {
+    let folder = StagingDir::new(context)?;
+    let staging = folder.0.display().to_string();
+    let deb = match artifact {
+        Some(artifact) => context.artifacts.fetch(artifact).await?,
+        None => {
+            apt::update(context, apt::Lists::All).await?;
+            // apt-get downloads into its working directory.
+            let download = Tool::new("env").args([
+                "--chdir",
+                &staging,
+                "apt-get",
+                "-o",
+                "APT::Sandbox::User=root",
+                "download",
+                package,
+            ]);
+            download.timeout(context.time_left()).ok().await?;
+            folder
+                .0
+                .join(files::entries(&folder.0)?.pop().unwrap_or_default())
+        }
+    };
+    Tool::new("dpkg-deb")
+        .args(["--extract", &deb.display().to_string(), &staging])
+        .ok()
+        .await?;
+    files::write_atomic(
+        to,
+        &files::read(&folder.0.join(path.trim_start_matches('/')))?,
+        0o755,
+    )
+}
+
 /// A staging directory, because apt accepts only files named `*.deb`. It is removed on drop, and cleared on creation after a crash.
 struct StagingDir(PathBuf);
 

@@ -13,7 +13,7 @@
 use super::LocalMember;
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::metrics::{Gauges, Metrics};
-use crate::etcd::{CLIENT_PORT, EtcdAccess};
+use crate::etcd::{EtcdAccess, ports};
 use crate::net::traffic_pause::{self, Gate, Hold, PeerSignal, ServiceMode};
 use quorate_proto::etcd::Member;
 use quorate_proto::v1::{Problem, TransferLeadership};
@@ -76,7 +76,7 @@ async fn answer_calls(
     leader: &[Vec<SocketAddr>],
 ) -> Result<Option<Duration>, Problem> {
     let before = metrics.read_within(RENDEZVOUS_TIMEOUT).await?.leaders;
-    let gate = Gate::open(CLIENT_PORT, ServiceMode::Pauses).await?;
+    let gate = Gate::open(ports().client, ServiceMode::Pauses).await?;
     let held = pause_in_rounds(metrics, &gate, leader, before).await;
     gate.close().await?;
     held
@@ -155,7 +155,7 @@ async fn transfer(
     transferee: u64,
     others: &[Vec<SocketAddr>],
 ) -> Result<(), Problem> {
-    let gate = Gate::open(CLIENT_PORT, ServiceMode::Pauses).await;
+    let gate = Gate::open(ports().client, ServiceMode::Pauses).await;
     let held = match &gate {
         Ok(gate) => call_until_all_hold(&Metrics::of(&context.paths), gate, others).await,
         Err(problem) => Err(problem.clone()),

@@ -13,13 +13,13 @@ const POLL: Duration = Duration::from_millis(500);
 pub async fn stop(context: &Context) -> Result<(), Problem> {
     ownership::require(context)?;
     context.say("stopping etcd");
-    service::stop_and_disable(unit::NAME).await
+    service::stop_and_disable(unit::name()).await
 }
 
 pub async fn start(context: &Context) -> Result<(), Problem> {
     ownership::require(context)?;
     context.say("starting etcd");
-    service::reset_failed(unit::NAME).await?;
+    service::reset_failed(unit::name()).await?;
     unit::start(&context.paths).await?;
     let client = health::client(context)?;
     let since = Instant::now();

@@ -3,6 +3,7 @@
 use super::role::Role;
 use crate::context::Context;
 use crate::findings::{fatal, ok, warning};
+use crate::instance::Instance;
 use crate::net::listeners::{HAPROXY, port_owners};
 use quorate_proto::kubeadm::LOCAL_PROXY;
 use quorate_proto::ports;
@@ -54,7 +55,10 @@ pub fn check(
 }
 
 fn required_ports(role: Role, cluster: &ClusterConfig, balancer: &[OwnPort]) -> RequiredPorts {
-    let mut own = ports::for_roles(role.distribution, role.member, role.worker);
+    let mut own = match Instance::current() {
+        Instance::Node => ports::for_roles(role.distribution, role.member, role.worker),
+        Instance::Coordinator => ports::EtcdPorts::COORDINATORS.all(),
+    };
     if !cluster.etcd_servers.is_empty() {
         let etcd = ports::for_roles(Distribution::Etcd, true, false);
         own.retain(|port, _| !etcd.contains_key(port));

@@ -33,7 +33,7 @@ pub async fn run(context: &Context, order: &DiscardMember) -> Done {
         Distro::Kubeadm => stop_control_plane(context).await?,
         Distro::Etcd => {
             standalone::ownership::require(context)?;
-            service::stop_and_disable(unit::NAME).await?;
+            service::stop_and_disable(unit::name()).await?;
             data_folder(paths)
         }
     };

@@ -76,9 +76,9 @@ async fn undo(context: &Context, rollback: &Rollback) -> Result<(), Problem> {
 async fn stop(context: &Context) -> Result<(), Problem> {
     before_stop::wait_until_restart_is_safe(context).await?;
     context.say("stopping etcd");
-    match service::active_state(unit::NAME).await? == "active" {
+    match service::active_state(unit::name()).await? == "active" {
         true => quiesce::stop(context).await,
-        false => service::stop(unit::NAME).await,
+        false => service::stop(unit::name()).await,
     }
 }
 

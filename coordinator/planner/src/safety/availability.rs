@@ -41,7 +41,7 @@ pub fn assess(layout: &Layout, desired: &DesiredState) -> Assessment {
         // Whatever carries the endpoint, it answers only while an API server does.
         let lost = match part {
             Part::ApiServers => vec![part, Part::Endpoint],
-            Part::Etcd | Part::Endpoint | Part::Dns => vec![part],
+            Part::Etcd | Part::Endpoint | Part::Dns | Part::Coordinator => vec![part],
         };
         let zones = vital_zones(group, spare, desired);
         for zone in &zones {
@@ -49,7 +49,10 @@ pub fn assess(layout: &Layout, desired: &DesiredState) -> Assessment {
         }
         if spare == 0 {
             let machines: Vec<NodeName> = group.up.iter().cloned().collect();
-            for name in &machines {
+            for name in machines
+                .iter()
+                .filter(|it| part != Part::Coordinator || desired.node(it).is_some())
+            {
                 let parts = result.machines.entry(name.clone()).or_default();
                 parts.extend(&lost);
             }
@@ -58,7 +61,8 @@ pub fn assess(layout: &Layout, desired: &DesiredState) -> Assessment {
             result.weaknesses.push(Weakness::Zones(part, zones));
         }
     }
-    let spares = layout.groups.values().map(|it| it.spare().unwrap_or(0));
+    let serving = layout.groups.iter().filter(|it| *it.0 != Part::Coordinator);
+    let spares = serving.map(|it| it.1.spare().unwrap_or(0));
     result.tolerates_at_most = spares.min().unwrap_or(0);
     if layout.unknown.is_empty() {
         result.tolerates = result.tolerates_at_most;

@@ -1,13 +1,16 @@
-//! Arguments of `init`, `serve`, `backup` and `restore`.
+//! Arguments of `init`, `serve`, `backup`, `restore` and `coordinator`.
 
-use super::SourceArgs;
-use clap::Args;
+use super::{OutputArgs, SourceArgs};
+use crate::text::units::parse_duration;
+use clap::{Args, Subcommand};
 use std::path::PathBuf;
+use std::time::Duration;
 
 /// The configuration directory that the systemd unit reads.
 pub const CONFIG_DIR: &str = "/etc/quorate";
 
-const CONFIG_FILE: &str = "/etc/quorate/coordinator.yaml";
+pub const STATE_DIR: &str = "/var/lib/quorate";
+pub const CONFIG_FILE: &str = "/etc/quorate/coordinator.yaml";
 
 #[derive(Debug, Args)]
 pub struct InitArgs {
@@ -22,7 +25,7 @@ pub struct InitArgs {
 #[derive(Debug, Args)]
 pub struct SetupArgs {
     /// State directory
-    #[arg(long, value_name = "DIR", default_value = "/var/lib/quorate")]
+    #[arg(long, value_name = "DIR", default_value = STATE_DIR)]
     pub state_dir: PathBuf,
     /// Configuration directory
     #[arg(long, value_name = "DIR", default_value = CONFIG_DIR)]
@@ -98,4 +101,73 @@ pub struct RestoreArgs {
     pub force: bool,
     #[command(flatten)]
     pub setup: SetupArgs,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum CoordinatorCommand {
+    /// Make enrolled machines standby coordinators
+    ///
+    /// The coordinator's own machine must be enrolled too. See quorate-coordinators(7).
+    ///
+    /// Examples:
+    ///   # Have three coordinators, if the first runs on cp1
+    ///   quorate coordinator add cp2 cp3
+    #[command(verbatim_doc_comment)]
+    Add {
+        #[command(flatten)]
+        change: CoordinatorChangeArgs,
+        #[command(flatten)]
+        etcd: ExternalEtcdArgs,
+    },
+    /// List the coordinators; exits with 3 if one is lost or changing
+    List(OutputArgs),
+    /// Remove coordinators; the last one that remains keeps the state on its own disk
+    Remove(CoordinatorChangeArgs),
+    /// Make this machine the only coordinator, after most of them were lost for good
+    ///
+    /// Run it as root on one survivor. Running operations are abandoned.
+    #[command(verbatim_doc_comment)]
+    Recover {
+        /// Skip the confirmation prompt
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Set up a standby from standard input (used by the agent)
+    #[command(hide = true)]
+    SetUp,
+    /// Remove this machine's standby (used by the agent)
+    #[command(hide = true)]
+    Leave,
+}
+
+#[derive(Debug, Args)]
+pub struct CoordinatorChangeArgs {
+    /// Names of the machines, as in `quorate nodes`
+    #[arg(required = true, value_name = "NODE")]
+    pub nodes: Vec<String>,
+    /// Print the plan without changing anything
+    #[arg(long, conflicts_with = "yes")]
+    pub dry_run: bool,
+    /// Skip the confirmation prompt
+    #[arg(long)]
+    pub yes: bool,
+    /// Stop waiting after this long; the change continues
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "30m")]
+    pub timeout: Duration,
+}
+
+#[derive(Debug, Args)]
+pub struct ExternalEtcdArgs {
+    /// Keep the state in this etcd instead of a new one; never use the etcd of a cluster that quorate manages
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', requires_all = ["etcd_ca", "etcd_cert", "etcd_key"])]
+    pub etcd: Vec<String>,
+    /// CA certificate of that etcd
+    #[arg(long, value_name = "FILE", requires = "etcd")]
+    pub etcd_ca: Option<PathBuf>,
+    /// Client certificate for that etcd
+    #[arg(long, value_name = "FILE", requires = "etcd")]
+    pub etcd_cert: Option<PathBuf>,
+    /// Private key of the client certificate
+    #[arg(long, value_name = "FILE", requires = "etcd")]
+    pub etcd_key: Option<PathBuf>,
 }

@@ -17,7 +17,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use tracing_subscriber::EnvFilter;
 
-const UNIT: &str = "quorate-coordinator.service";
+pub(super) const UNIT: &str = "quorate-coordinator.service";
 /// Exists if systemd is the init system; see sd_booted(3).
 const SYSTEMD: &str = "/run/systemd/system";
 
@@ -66,21 +66,27 @@ pub(super) fn start(streams: &Streams, args: &SetupArgs) -> Outcome<bool> {
     if args.no_start || !is_default || !Path::new(SYSTEMD).exists() {
         return Ok(false);
     }
+    systemctl(&["enable", "--now"], UNIT)?;
+    streams.note(format!("{UNIT} is enabled and running."));
+    Ok(true)
+}
+
+pub(super) fn systemctl(command: &[&str], unit: &str) -> Result<(), Problem> {
     let status = Command::new("systemctl")
-        .args(["enable", "--now", UNIT])
+        .args(command)
+        .arg(unit)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .status()
         .map_err(|error| Problem::new(Code::StartFailed, error.to_string()).at("systemctl"))?;
-    if !status.success() {
-        return Err(
-            Problem::new(Code::StartFailed, format!("{UNIT} did not start"))
-                .next(format!("systemctl status {UNIT}; journalctl -u {UNIT}"))
-                .into(),
-        );
+    match status.success() {
+        true => Ok(()),
+        false => Err(Problem::new(
+            Code::StartFailed,
+            format!("systemctl {} {unit} has failed", command.join(" ")),
+        )
+        .next(format!("systemctl status {unit}; journalctl -u {unit}"))),
     }
-    streams.note(format!("{UNIT} is enabled and running."));
-    Ok(true)
 }
 
 fn next_steps(started: bool, report: &InitReport) -> String {

@@ -5,7 +5,7 @@ use crate::text::units::{bytes, ms, relative, rfc3339};
 use crate::text::{Cell, Column, Style, Table, clean, json};
 use quorate_proto::v1::{
     CredentialState, ListArtifactsResponse, ListAuditResponse, ListCertificatesResponse,
-    ListSnapshotsResponse, ListTokensResponse, VerifySnapshotResponse,
+    ListCoordinatorsResponse, ListSnapshotsResponse, ListTokensResponse, VerifySnapshotResponse,
 };
 
 impl Show for ListTokensResponse {
@@ -47,6 +47,51 @@ impl Show for ListTokensResponse {
 
     fn names(&self) -> Vec<String> {
         self.tokens.iter().map(|token| token.id.clone()).collect()
+    }
+}
+
+impl Show for ListCoordinatorsResponse {
+    fn table(&self, style: &Style) -> String {
+        const COLUMNS: &[Column] = &[
+            Column::new("NODE"),
+            Column::new("STATE"),
+            Column::new("ADDRESS"),
+            Column::new("VERSION"),
+            Column::text("DETAIL"),
+        ];
+        let mut table = Table::new(COLUMNS);
+        for it in &self.coordinators {
+            table.row([
+                (&it.node).into(),
+                Cell::state(&it.state),
+                (&it.address).into(),
+                (&it.version).into(),
+                (&it.detail).into(),
+            ]);
+        }
+        let store = match self.store.as_str() {
+            "local" => "on the coordinator's disk",
+            "etcd" => "in the coordinators' own etcd",
+            _ => "in an external etcd",
+        };
+        let summary = format!(
+            "The state is {store}. {} may fail.",
+            super::count(self.tolerates as usize, "coordinator", "coordinators")
+        );
+        let warnings = self.warnings.iter().map(|it| format!("warning: {it}"));
+        let advice = self
+            .coordinators
+            .iter()
+            .filter_map(|it| Some(format!("{}: {}", it.node, it.problem.as_ref()?)));
+        format!(
+            "{}\n{}",
+            table.render(style),
+            crate::text::clean_lines([summary].into_iter().chain(warnings).chain(advice))
+        )
+    }
+
+    fn names(&self) -> Vec<String> {
+        self.coordinators.iter().map(|it| it.node.clone()).collect()
     }
 }
 

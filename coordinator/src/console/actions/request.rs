@@ -19,6 +19,8 @@ pub enum Action {
     Upgrade,
     Snapshot,
     Cancel,
+    AddCoordinators,
+    RemoveCoordinator,
 }
 
 /// The fields of all actions' forms.
@@ -63,6 +65,14 @@ impl Fields {
         all.into_iter().filter(|it| !it.1.is_empty()).collect()
     }
 
+    /// The field `node` as a list.
+    fn names(&self) -> Vec<&str> {
+        self.node
+            .split([' ', ','])
+            .filter(|it| !it.is_empty())
+            .collect()
+    }
+
     pub fn soak(&self) -> &str {
         Some(self.soak.trim())
             .filter(|it| !it.is_empty())
@@ -79,6 +89,7 @@ pub enum Call {
     Upgrade(PlanRequest),
     Snapshot(CreateSnapshotRequest),
     Cancellation(CancelOperationRequest),
+    Coordinators(ChangeCoordinatorsRequest),
 }
 
 impl Action {
@@ -99,6 +110,8 @@ impl Action {
             Action::Upgrade => format!("Upgrade {cluster}"),
             Action::Snapshot => format!("Take a snapshot of {cluster}"),
             Action::Cancel => "Cancel the operation".to_owned(),
+            Action::AddCoordinators => "Add standby coordinators".to_owned(),
+            Action::RemoveCoordinator => format!("Remove the coordinator on {node}"),
         }
     }
 
@@ -113,6 +126,7 @@ impl Action {
             Action::Upgrade => "Apply",
             Action::Snapshot => "CreateSnapshot",
             Action::Cancel => "CancelOperation",
+            Action::AddCoordinators | Action::RemoveCoordinator => "ChangeCoordinators",
         }
     }
 
@@ -126,6 +140,7 @@ impl Action {
 
     pub fn is_complete(self, fields: &Fields) -> bool {
         !(self == Action::Rotate && fields.to.is_empty()
+            || self == Action::AddCoordinators && fields.names().is_empty()
             || self == Action::Upgrade && fields.version.is_empty())
     }
 
@@ -173,6 +188,14 @@ impl Action {
                 ..Default::default()
             }),
             Action::Snapshot => Call::Snapshot(CreateSnapshotRequest { cluster }),
+            Action::AddCoordinators => Call::Coordinators(ChangeCoordinatorsRequest {
+                add: fields.names().into_iter().map(str::to_owned).collect(),
+                ..Default::default()
+            }),
+            Action::RemoveCoordinator => Call::Coordinators(ChangeCoordinatorsRequest {
+                remove: vec![node],
+                ..Default::default()
+            }),
             Action::Cancel => Call::Cancellation(CancelOperationRequest {
                 id: fields.operation.clone(),
             }),
@@ -229,6 +252,10 @@ impl Action {
             ),
             Action::Repair => line(&["repair", "--cluster", cluster, &fields.check]),
             Action::Snapshot => line(&["snapshot", "create", "--cluster", cluster]),
+            Action::AddCoordinators => {
+                line(&[&["coordinator", "add"], &fields.names()[..]].concat())
+            }
+            Action::RemoveCoordinator => line(&["coordinator", "remove", node]),
             Action::Cancel => line(&["operation", "cancel", &fields.operation]),
         }
     }

@@ -18,6 +18,8 @@ const SNAPSHOTS_SHOWN: usize = 5;
 #[template(path = "clusters.html")]
 struct Clusters {
     status: StatusResponse,
+    coordinators: Vec<CoordinatorInfo>,
+    may_change: bool,
 }
 
 pub async fn all(Extension(session): Extension<Session>) -> Shown {
@@ -26,7 +28,20 @@ pub async fn all(Extension(session): Extension<Session>) -> Shown {
         .status(StatusRequest::default())
         .await?
         .into_inner();
-    Page::live("Clusters", &Clusters { status })
+    let coordinators = session
+        .api()
+        .list_coordinators(ListCoordinatorsRequest {})
+        .await?
+        .into_inner()
+        .coordinators;
+    Page::live(
+        "Clusters",
+        &Clusters {
+            status,
+            coordinators,
+            may_change: session.may("ChangeCoordinators"),
+        },
+    )
 }
 
 #[derive(Template)]

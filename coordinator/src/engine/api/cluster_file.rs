@@ -42,6 +42,7 @@ pub fn placement(
     if request.cluster.is_empty() && request.roles.is_empty() {
         return Ok(None);
     }
+    crate::engine::operations::refusals::ensure_ordinary(&request.cluster)?;
     let record = shared.cluster_entry(&request.cluster)?.value;
     let spec = &record.spec;
     let has = |role: &Role| match role {

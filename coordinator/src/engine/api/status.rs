@@ -114,7 +114,13 @@ pub fn coordinator(shared: &Shared) -> StatusResponse {
     StatusResponse {
         epoch: shared.epoch,
         version: shared.version.clone(),
-        notices: shared.store.notices(),
+        notices: [
+            shared.store.notices(),
+            crate::engine::mutex::lock(&shared.coordinators)
+                .notices
+                .clone(),
+        ]
+        .concat(),
         ..StatusResponse::default()
     }
 }
@@ -127,7 +133,7 @@ pub fn tolerances(shared: &Shared) -> Vec<(String, u32)> {
         let mut agents = shared.agents_of(record);
         pace::disconnect_silent(&mut agents, desired, now);
         let facts = facts_from(shared, record, desired, &agents, now).ok()?;
-        let around = availability::surroundings(&record.spec, desired, &agents);
+        let around = availability::surroundings(shared, &record.spec, desired, &agents);
         Some((name, availability::live(&facts, desired, &around).tolerates))
     };
     let names = names(shared, "").unwrap_or_default();
@@ -163,7 +169,7 @@ pub fn cluster_status(
             .iter()
             .map(|it| availability::fault_reason(it, desired)),
     );
-    let around = availability::surroundings(&record.spec, desired, &agents);
+    let around = availability::surroundings(shared, &record.spec, desired, &agents);
     let no_endpoint = faults.contains(&Fault::NoHolder)
         && layout::host(desired, &around.resolved) == Host::VirtualIp;
     let health = if no_endpoint {

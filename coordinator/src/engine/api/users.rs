@@ -2,6 +2,7 @@
 
 use crate::engine::execute::query;
 use crate::engine::observe::Observation;
+use crate::engine::operations::refusals;
 use crate::engine::shared::Shared;
 use crate::store::Transaction;
 use quorate_planner::health;
@@ -19,6 +20,7 @@ pub async fn sign_user(
     caller: &str,
     request: SignUserRequest,
 ) -> Result<SignUserResponse, Problem> {
+    refusals::ensure_ordinary(&request.cluster)?;
     let record = shared.cluster_entry(&request.cluster)?.value;
     let Observation { desired, facts, .. } = Observation::of(shared, &record)?;
     let signer: NodeName = health::api_control_plane(&facts, &desired).ok_or_else(|| {

@@ -1,7 +1,9 @@
 //! Puts the planner's assessment of what a cluster survives into words, for `plan` and `status`.
 
 use crate::engine::agents::AgentState;
+use crate::engine::mutex::lock;
 use crate::engine::names::at_most;
+use crate::engine::shared::Shared;
 use crate::spec::Spec;
 use quorate_planner::model::{Address, DesiredState, Facts};
 use quorate_planner::safety::availability::faults::{self, Fault};
@@ -18,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const MAX_NAMES: usize = 5;
 
 pub fn surroundings(
+    shared: &Shared,
     spec: &Spec,
     desired: &DesiredState,
     agents: &BTreeMap<String, AgentState>,
@@ -35,6 +38,8 @@ pub fn surroundings(
     Surroundings {
         resolved: resolved.into_iter().cloned().collect(),
         dns_disabled: disabled.next_back() == Some(&Value::Bool(true)),
+        coordinators: lock(&shared.coordinators).group.clone(),
+        without_endpoint: spec.cluster.name == quorate_proto::coordinators::CLUSTER,
     }
 }
 
@@ -175,6 +180,7 @@ fn single_point(part: Part, kind: &str, names: &[impl ToString], outside_only: b
         Part::ApiServers => Code::SinglePointApiServers,
         Part::Endpoint => Code::SinglePointEndpoint,
         Part::Dns => Code::SinglePointDns,
+        Part::Coordinator => Code::SinglePointCoordinator,
     };
     Problem::new(code, what).at(format!("{kind}{names}"))
 }
@@ -184,6 +190,9 @@ fn machine_cure(part: Part, redundant: bool, host: &Host, desired: &DesiredState
     let cure = match (part, redundant) {
         (Part::Dns, true) => "run `quorate apply -f FILE` to spread DNS",
         (Part::Dns, false) => "add a second node to the cluster file",
+        (Part::Coordinator, _) => {
+            "the cluster would keep running, but nothing would repair it; have three coordinators: `quorate coordinator add NODE...`"
+        }
         (_, true) => "bring the other machines into service; `quorate check` shows what is wrong",
         (Part::Etcd, false) if !desired.has_kubernetes() => {
             "list three nodes with the role etcd in the cluster file"
@@ -233,6 +242,7 @@ fn zone_cure(part: Part) -> &'static str {
     match part {
         Part::Etcd => "spread the etcd voters over three zones, each with fewer than half of them",
         Part::ApiServers => "run a control plane in another zone",
+        Part::Coordinator => "spread the coordinators over three zones",
         Part::Endpoint => "run a load balancer in another zone",
         Part::Dns => "with nodes in two zones, run `quorate apply -f FILE` to spread DNS",
     }
@@ -245,6 +255,7 @@ fn key(part: Part) -> &'static str {
         Part::ApiServers => "api-servers",
         Part::Endpoint => "endpoint",
         Part::Dns => "dns",
+        Part::Coordinator => "coordinator",
     }
 }
 
@@ -258,6 +269,7 @@ fn noun(part: Part) -> &'static str {
         Part::ApiServers => "the Kubernetes API",
         Part::Endpoint => "the endpoint",
         Part::Dns => "DNS",
+        Part::Coordinator => "the coordinator",
     }
 }
 

@@ -4,6 +4,7 @@
 use super::operation::Operation;
 use super::refusals::{self, busy};
 use crate::engine::shared::Shared;
+use crate::engine::state::records::COORDINATOR;
 use crate::engine::state::{
     ClusterRecord, MembershipLockRecord, OperationKind, OperationRecord, OperationState, history,
     store_error,
@@ -85,6 +86,10 @@ impl Admission<'_> {
         expected: Option<Revision>,
         transaction: Transaction,
     ) -> Result<ApplyResponse, Problem> {
+        let is_upkeep = [OperationKind::CertificatesRenew, OperationKind::Repair].contains(&kind);
+        if self.caller != COORDINATOR && !is_upkeep {
+            refusals::ensure_ordinary(&record.name)?;
+        }
         let shared = self.shared;
         let key = Key::cluster(&record.name);
         let operation = new(shared, self.caller, kind, &record);

@@ -19,6 +19,19 @@ pub fn outdated_plan(cluster: &str, revision: u64, planned: u64) -> Problem {
         .because("the cluster was changed after the plan was made")
 }
 
+/// Refuses the cluster that is the coordinators' etcd. Whoever could change it, or get a certificate for it, could end all coordinators.
+pub fn ensure_ordinary(cluster: &str) -> Result<(), Problem> {
+    match cluster == quorate_proto::coordinators::CLUSTER {
+        true => Err(Problem::new(
+            Code::RefusedCoordinators,
+            "this cluster is the coordinators' own etcd",
+        )
+        .at(cluster)
+        .next("to change its members: quorate coordinator add, or quorate coordinator remove")),
+        false => Ok(()),
+    }
+}
+
 pub fn not_bootstrapped(cluster: &str) -> Problem {
     Problem::new(Code::RefusedUnformed, format!("{cluster} is not bootstrapped yet"))
         .at(cluster)

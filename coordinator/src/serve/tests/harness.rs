@@ -60,7 +60,7 @@ impl TestEnv {
     async fn start(folder: tempfile::TempDir, context: &Path) -> Self {
         let context = std::fs::read_to_string(context).unwrap();
         let context: ContextFile = serde_saphyr::from_str(&context).unwrap();
-        let daemon = Daemon::start(&config(&folder.path().join("state"))).await;
+        let daemon = Daemon::start(&config(&folder.path().join("state")), None).await;
         TestEnv {
             folder,
             daemon: daemon.unwrap(),
@@ -74,7 +74,7 @@ impl TestEnv {
 
     pub async fn restart(self) -> Self {
         self.daemon.stop().await;
-        let daemon = Daemon::start(&config(&self.folder.path().join("state"))).await;
+        let daemon = Daemon::start(&config(&self.folder.path().join("state")), None).await;
         TestEnv {
             daemon: daemon.unwrap(),
             ..self

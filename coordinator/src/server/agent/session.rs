@@ -108,11 +108,7 @@ fn welcome(parts: &Components) -> CoordinatorMessage {
         unix_ms: clock::unix_ms(),
         takes_same_certificates: true,
         heartbeat_seconds: HEARTBEAT_SECONDS,
-        endpoints: parts
-            .addresses
-            .iter()
-            .map(|it| it.session.clone())
-            .collect(),
+        endpoints: parts.coordinators.endpoints(),
     };
     CoordinatorMessage {
         message: Some(ToAgent::Welcome(welcome)),

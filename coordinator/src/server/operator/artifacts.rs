@@ -28,6 +28,8 @@ pub async fn add(
         Err(status) => Err(problem(&status)),
     }));
     let upload = parts.artifacts.receive(who, header, chunks).await?;
+    // A standby that takes longer goes on copying, and the next apply waits for it.
+    let _ = parts.coordinators.artifacts_copied().await;
     Ok(AddArtifactResponse {
         digest,
         already_there: upload == Upload::AlreadyThere,

@@ -22,9 +22,11 @@ pub async fn create(
         count: request.count,
         placement: parts.engine.placement(request)?,
     };
+    let mut addresses = parts.coordinators.addresses()?;
+    addresses.truncate(quorate_proto::token::MAX_ADDRESSES);
     let made = parts
         .auth
-        .create_token(&caller.identity.to_string(), scope, ttl, &parts.addresses)
+        .create_token(&caller.identity.to_string(), scope, ttl, &addresses)
         .await?;
     if !caller.is_valid(&parts.auth) {
         // Nobody has seen the secret, so the token cannot be used.
@@ -33,8 +35,7 @@ pub async fn create(
             "your certificate is no longer valid",
         ));
     }
-    let command =
-        agent_package::install_command(&parts.artifacts.list()?, &parts.addresses, &made.text);
+    let command = agent_package::install_command(&parts.artifacts.list()?, &addresses, &made.text);
     Ok(CreateTokenResponse {
         token: made.text.to_string(),
         id: made.record.id,

@@ -63,6 +63,7 @@ impl Resolver<'_> {
                     member,
                     worker,
                     load_balancer,
+                    coordinator: self.file.name == quorate_proto::coordinators::CLUSTER,
                     etcd: !member && node.roles.contains(&Role::Etcd),
                     zone: node.zone.clone().unwrap_or_default(),
                     labels: node.labels.clone(),

@@ -1,27 +1,62 @@
 //! Tests the shared store and the election on a real etcd.
 
 use super::*;
-use crate::etcd::testing::TestEtcd;
-use crate::store::{Copy, Key, Kind, Prefix, Store, Transaction};
-use nix::sys::signal::Signal;
+use crate::etcd::Scratch;
+use crate::store::{Key, Kind, Prefix, Store, Transaction};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use std::time::{Duration, Instant};
+use tokio::task::block_in_place;
 
 fn wrapping(byte: u8) -> Cipher {
     Cipher::new(&[byte; 32]).unwrap()
 }
 
-async fn seed() -> Copy {
-    let store = Store::in_memory();
-    store
-        .commit(Transaction::new().put(Key::node("seed"), "a password"))
-        .await
+struct TestEtcd(Scratch, tempfile::TempDir);
+
+impl TestEtcd {
+    /// With the records of a store that has moved there.
+    async fn start(size: usize) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let etcd = TestEtcd(
+            Scratch::start("etcd".as_ref(), folder.path(), size, &[]).unwrap(),
+            folder,
+        );
+        let (leadership, local) = (etcd.campaign("first").await, etcd.1.path().join("store"));
+        let store = Store::open(&local).unwrap();
+        store.commit(set("seed", "a password")).await.unwrap();
+        let move_with = |switched| {
+            block_in_place(|| {
+                store.move_to_etcd(&local, Arc::clone(&leadership), &wrapping(1), || switched)
+            })
+        };
+        assert!(move_with(Err(Default::default())).is_err() && local.exists());
+        assert!(move_with(Ok(())).is_ok() && !local.exists());
+        leadership.resign().await;
+        etcd
+    }
+
+    fn client(&self) -> Client {
+        self.0.client("/quorate")
+    }
+
+    async fn campaign(&self, name: &str) -> Arc<Leadership> {
+        Arc::new(Leadership::campaign(&self.client(), name, |_| {}).await)
+    }
+
+    /// A stopped member drops every packet, like a machine without power.
+    fn signal(&self, member: usize, signal: Signal) {
+        kill(
+            Pid::from_raw(self.0.members[member].id().try_into().unwrap()),
+            signal,
+        )
         .unwrap();
-    store.copy()
+    }
 }
 
 async fn lead(etcd: &TestEtcd, name: &str) -> (Arc<Leadership>, Store) {
-    let leadership = Arc::new(Leadership::campaign(&etcd.client(), name).await);
-    let store = Store::replicated(Arc::clone(&leadership), &wrapping(1), Some(&seed().await)).await;
+    let leadership = etcd.campaign(name).await;
+    let store = Store::replicated(Arc::clone(&leadership), &wrapping(1)).await;
     (leadership, store.unwrap())
 }
 
@@ -35,7 +70,7 @@ fn set(name: &str, value: &str) -> Transaction {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_next_leader_finds_every_record_and_etcd_holds_nothing_else_or_in_clear() {
-    let etcd = TestEtcd::start(1);
+    let etcd = TestEtcd::start(1).await;
     let (leadership, store) = lead(&etcd, "a").await;
     let many = (0..1_200).fold(Transaction::new(), |all, it| {
         all.put(Key::node(&format!("n#{it}")), "a password")
@@ -60,15 +95,15 @@ async fn the_next_leader_finds_every_record_and_etcd_holds_nothing_else_or_in_cl
             .iter()
             .all(|it| !it.value.windows(8).any(|it| it == b"password"))
     );
-    let foreign = Store::replicated(next, &wrapping(2), Some(&seed().await)).await;
+    let foreign = Store::replicated(next, &wrapping(2)).await;
     assert!(foreign.is_err_and(|it| it.to_string().contains("another CA")));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_that_has_not_reached_the_head_never_appears() {
-    let etcd = TestEtcd::start(1);
+    let etcd = TestEtcd::start(1).await;
     let (leadership, store) = lead(&etcd, "a").await;
-    let (mut backend, records) = Replicated::open(Arc::clone(&leadership), &wrapping(1), None)
+    let (mut backend, records) = Replicated::open(Arc::clone(&leadership), &wrapping(1))
         .await
         .unwrap();
     let half = backend
@@ -90,7 +125,7 @@ async fn a_write_that_has_not_reached_the_head_never_appears() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_has_missed_its_own_end_changes_nothing() {
-    let etcd = TestEtcd::start(1);
+    let etcd = TestEtcd::start(1).await;
     let (former, store) = lead(&etcd, "a").await;
     // Its lease goes on, as it would in the mind of a paused machine.
     let client = etcd.client();
@@ -114,7 +149,7 @@ async fn a_leader_that_has_missed_its_own_end_changes_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_outlives_each_member_and_a_standby_follows_its_death() {
-    let etcd = TestEtcd::start(3);
+    let etcd = TestEtcd::start(3).await;
     let (leadership, store) = lead(&etcd, "a").await;
     for member in 0..3 {
         etcd.signal(member, Signal::SIGSTOP);
@@ -122,10 +157,7 @@ async fn the_leader_outlives_each_member_and_a_standby_follows_its_death() {
         etcd.signal(member, Signal::SIGCONT);
         tokio::time::sleep(Duration::from_secs(2)).await;
     }
-    assert_eq!(
-        Leadership::holder(&etcd.client()).await.unwrap().unwrap(),
-        "a"
-    );
+    assert!(leadership.is_held().await.unwrap());
 
     etcd.signal(0, Signal::SIGSTOP);
     leadership.ended.cancel();

@@ -202,7 +202,11 @@ fn jobs_queued_before_the_writer_exits_are_written() {
     let (reply, answer) = oneshot::channel();
     queue.try_send(Job::Close).unwrap();
     queue.try_send(Job::Commit(put("a", 1), reply)).unwrap();
-    writer::run(Memory, &shared, jobs);
+    writer::run(
+        &Arc::new(std::sync::Mutex::new(Box::new(Memory))),
+        &shared,
+        jobs,
+    );
     assert_eq!(answer.blocking_recv().unwrap().unwrap(), Revision(1));
     assert!(queue.is_closed());
 }

@@ -1,7 +1,8 @@
 //! An HMAC that only holders of the CA's key can create or verify.
 
-use crate::Ca;
+use crate::{Ca, Cipher};
 use ring::hmac::{HMAC_SHA256, Key, sign, verify};
+use zeroize::Zeroizing;
 
 impl Ca {
     /// Computes the HMAC of `data`. `purpose` prevents its reuse in another context.
@@ -14,6 +15,11 @@ impl Ca {
     /// Verifies an HMAC in constant time.
     pub fn is_sealed(&self, purpose: &str, data: &[u8], seal: &[u8]) -> bool {
         verify(&self.seal_key(), &message(purpose, data), seal).is_ok()
+    }
+
+    /// A cipher that only holders of the CA's key have.
+    pub fn cipher(&self, purpose: &str) -> Option<Cipher> {
+        Cipher::new(&Zeroizing::new(self.seal(purpose, b"cipher")))
     }
 
     fn seal_key(&self) -> Key {

@@ -3,7 +3,6 @@
 
 use super::{is_older, is_verifiable, issued_before, kubelet, reissue, renew_pair, unreadable};
 use crate::context::{Context, Done, Outcome};
-use crate::etcd::PEER_PORT;
 use crate::host::files;
 use crate::host::key_pair::{Pair, first_certificate};
 use crate::kube::kubeconfig::{Kubeconfig, with_pair};
@@ -14,6 +13,7 @@ use crate::orders::certificates::serving::servers::ServingPair;
 use crate::orders::certificates::serving::verify;
 use quorate_pki::Ca;
 use quorate_proto::kubeadm::API_PORT;
+use quorate_proto::ports::EtcdPorts;
 use quorate_proto::v1::{Code, Problem};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -37,8 +37,8 @@ const PAIRS: [(&str, &[&str]); 3] = [
 /// The serving certificates and their ports on the node's address.
 const SERVING: [(&str, u16); 3] = [
     ("apiserver", API_PORT),
-    ("etcd/server", 2379),
-    ("etcd/peer", PEER_PORT),
+    ("etcd/server", EtcdPorts::STANDARD.client),
+    ("etcd/peer", EtcdPorts::STANDARD.peer),
 ];
 
 pub async fn run(context: &Context, since: SystemTime, without_quorum: bool) -> Done {

@@ -2,8 +2,8 @@
 
 use super::names::NodeSans;
 use crate::context::{Context, Distro};
+use crate::etcd::ports;
 use crate::etcd::standalone::{certificates, ownership as etcd_claim};
-use crate::etcd::{CLIENT_PORT, PEER_PORT};
 use crate::host::files;
 use crate::host::key_pair::Pair;
 use crate::kubeadm::layout::Layout;
@@ -96,7 +96,10 @@ fn etcd(context: &Context) -> Result<ServerSpec, Problem> {
             ],
             kept: Vec::new(),
         },
-        serving: vec![serving("server", CLIENT_PORT), serving("peer", PEER_PORT)],
+        serving: vec![
+            serving("server", ports().client),
+            serving("peer", ports().peer),
+        ],
         grant_key_access: certificates::let_etcd_read_key,
         validity: Some(certificates::LEAF_VALIDITY),
     })

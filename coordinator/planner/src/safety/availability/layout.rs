@@ -11,6 +11,8 @@ pub enum Part {
     ApiServers,
     Endpoint,
     Dns,
+    /// The cluster serves without it, so it does not lower what the cluster tolerates.
+    Coordinator,
 }
 
 /// A part works while `needed` of the machines in `up` do.
@@ -62,6 +64,10 @@ pub struct Surroundings {
     pub resolved: BTreeSet<String>,
     /// The cluster file disables CoreDNS.
     pub dns_disabled: bool,
+    /// The machines of the coordinators, which need not be in the cluster.
+    pub coordinators: Option<Group>,
+    /// The cluster's clients call its members directly.
+    pub without_endpoint: bool,
 }
 
 /// The nodes that the cluster file makes etcd voters.
@@ -125,6 +131,22 @@ fn spread_dns(desired: &DesiredState) -> Group {
 fn serving(desired: &DesiredState, around: &Surroundings, facts: Option<&Facts>) -> Layout {
     let host = host(desired, &around.resolved);
     let mut groups = BTreeMap::new();
+    if around.without_endpoint {
+        return Layout {
+            groups,
+            unknown: BTreeSet::new(),
+            host: Host::VirtualIp,
+        };
+    }
+    let is_affected =
+        |it: &Group| it.spare().is_some() && it.up.iter().any(|it| desired.node(it).is_some());
+    groups.extend(
+        around
+            .coordinators
+            .clone()
+            .filter(is_affected)
+            .map(|it| (Part::Coordinator, it)),
+    );
     if desired.has_kubernetes() {
         let serving = desired
             .control_planes()

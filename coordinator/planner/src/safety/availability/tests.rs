@@ -131,7 +131,7 @@ fn a_name_is_judged_by_what_it_resolves_to() {
     ] {
         let around = Surroundings {
             resolved: resolved.into_iter().map(String::from).collect(),
-            dns_disabled: false,
+            ..Surroundings::default()
         };
         let layout = planned(&desired, &around);
         let found = assess(&layout, &desired);

@@ -1,13 +1,12 @@
 //! Lists the ports that one node must be able to reach on another, for preflight checks.
 
 use crate::spec::Spec;
-use crate::spec::resolve::{API_PORT, ETCD_CLIENT_PORT, ETCD_PEER_PORT};
+use crate::spec::resolve::API_PORT;
+use quorate_proto::ports::EtcdPorts;
 use quorate_proto::v1::{NodeConfig, PeerPort};
 use std::collections::BTreeMap;
 
 pub const KUBELET_PORT: u32 = 10250;
-/// The port on which load balancers check an etcd member's health.
-const ETCD_HEALTH_PORT: u16 = 2381;
 /// Stands in for a node name when the peer is the endpoint.
 const ENDPOINT: &str = "endpoint";
 
@@ -33,7 +32,7 @@ pub fn ports(spec: &Spec, from: &NodeConfig, peer: impl Fn(&str) -> Peer) -> Vec
         .into_iter()
         .flat_map(|to| ports_of(spec, from, &to.config, peer(&to.config.name)))
         .collect();
-    found.extend(endpoint(spec, from, &found).filter(|_| !from.etcd));
+    found.extend(endpoint(spec, from, &found).filter(|_| !from.etcd && !from.coordinator));
     found
 }
 
@@ -56,24 +55,24 @@ pub fn ports_of(spec: &Spec, from: &NodeConfig, to: &NodeConfig, peer: Peer) -> 
 }
 
 fn between<'a>(spec: &'a Spec, from: &NodeConfig, to: &NodeConfig) -> BTreeMap<u32, Purpose<'a>> {
-    let mut ports = BTreeMap::new();
+    let (mut ports, etcd) = (BTreeMap::new(), EtcdPorts::of(to));
     let mut add = |port: u32, purpose: &'a str, listens: bool| {
         ports.entry(port).or_insert((purpose, listens));
     };
     if spec.holds_etcd(from) && spec.holds_etcd(to) {
-        add(ETCD_PEER_PORT.into(), "etcd peer", true);
-        add(ETCD_CLIENT_PORT.into(), "etcd client", true);
+        add(etcd.peer.into(), "etcd peer", true);
+        add(etcd.client.into(), "etcd client", true);
     }
     if from.member && to.etcd {
-        add(ETCD_CLIENT_PORT.into(), "etcd client", true);
+        add(etcd.client.into(), "etcd client", true);
     }
     let only_etcd = from.etcd && !from.load_balancer;
     if spec.runs_static_pods(to) && !only_etcd {
         // The Service "kubernetes" sends the pods of every node to every API server.
         add(API_PORT.into(), "API", true);
     } else if to.member && from.load_balancer {
-        add(ETCD_CLIENT_PORT.into(), "etcd client", true);
-        add(ETCD_HEALTH_PORT.into(), "etcd health", true);
+        add(etcd.client.into(), "etcd client", true);
+        add(etcd.metrics.into(), "etcd health", true);
     }
     if from.member && spec.has_kubelet(to) {
         add(KUBELET_PORT, "kubelet", true);

@@ -34,7 +34,7 @@ pub fn plan(admission: &Admission<'_>, request: &PlanRequest) -> Result<PlanResp
     let ended = versions::support_ended(&record.spec, now);
     warnings.extend(ended.map(|it| format!("{}; {}", it.what, it.next)));
     let agents = shared.agents_of(record);
-    let around = availability::surroundings(&record.spec, desired, &agents);
+    let around = availability::surroundings(shared, &record.spec, desired, &agents);
     let lines = components::lines(record, &agents, now);
     let pending_settings = pending_settings::of(record, facts, &lines);
     warnings.extend(pending_settings.iter().map(|it| it.message.clone()));

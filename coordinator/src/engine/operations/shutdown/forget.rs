@@ -6,6 +6,7 @@ use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan;
 use crate::engine::operations::refusals::ensure_none;
 use crate::engine::shared::Shared;
+use crate::engine::state::records::COORDINATOR;
 use crate::engine::state::{ClusterRecord, OperationKind};
 use crate::store::{Entry, Key, Transaction};
 use quorate_planner::model::{ActiveOperation, NodeName, Shutdown, ShutdownTarget, StepKind};
@@ -52,7 +53,7 @@ pub async fn begin(
     admission: &Admission<'_>,
     request: &PowerRequest,
 ) -> Result<ApplyResponse, Problem> {
-    if !admission.caller.starts_with("admin/") {
+    if !admission.caller.starts_with("admin/") && admission.caller != COORDINATOR {
         return Err(
             Problem::new(Code::DeniedForget, "only an admin may forget a cluster")
                 .at(request.forget.clone())

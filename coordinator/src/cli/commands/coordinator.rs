@@ -1,0 +1,174 @@
+//! `quorate coordinator`.
+
+mod machine;
+
+use super::{Session, explain_version};
+use crate::cli::args::{CoordinatorChangeArgs, CoordinatorCommand, ExternalEtcdArgs, Format};
+use crate::cli::connect::{Client, SHORT, call};
+use crate::cli::exit::Exit;
+use crate::cli::failure::{Failure, Outcome};
+use crate::cli::{confirm, files, output};
+use crate::context_file::ContextFile;
+use crate::text::{clean, clean_lines};
+use quorate_proto::v1::*;
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+const POLL: Duration = Duration::from_millis(500);
+/// A standby that has just started, or that has a new leader, reports within this time.
+const FIRST_REPORT: Duration = Duration::from_secs(10);
+const MAX_PEM_BYTES: u64 = 64 * 1024;
+
+pub async fn run(session: &Session<'_>, command: CoordinatorCommand) -> Outcome<Exit> {
+    match command {
+        CoordinatorCommand::Add { change: args, etcd } => {
+            let request = ChangeCoordinatorsRequest {
+                add: args.nodes.clone(),
+                etcd: external(etcd)?,
+                ..Default::default()
+            };
+            change(session, request, &args).await
+        }
+        CoordinatorCommand::Remove(args) => {
+            change(
+                session,
+                ChangeCoordinatorsRequest {
+                    remove: args.nodes.clone(),
+                    ..Default::default()
+                },
+                &args,
+            )
+            .await
+        }
+        CoordinatorCommand::List(args) => {
+            let (context, client) = session.open().await?;
+            let listed = list(&context, &client).await?;
+            output::show(session.streams, args.output, &listed)?;
+            Ok(Exit::of_health(is_settled(&listed)))
+        }
+        CoordinatorCommand::Recover { yes } => machine::recover(session.streams, yes).await,
+        CoordinatorCommand::SetUp => machine::set_up().await,
+        CoordinatorCommand::Leave => machine::leave().await,
+    }
+}
+
+fn external(args: ExternalEtcdArgs) -> Result<Option<ExternalEtcd>, Problem> {
+    let read = |path: Option<PathBuf>| files::read_text(&path.unwrap_or_default(), MAX_PEM_BYTES);
+    if args.etcd.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(ExternalEtcd {
+        endpoints: args
+            .etcd
+            .iter()
+            .map(|it| {
+                it.trim_start_matches("https://")
+                    .trim_end_matches('/')
+                    .to_owned()
+            })
+            .collect(),
+        ca_pem: read(args.etcd_ca)?,
+        certificate_pem: read(args.etcd_cert)?,
+        key_pem: read(args.etcd_key)?,
+    }))
+}
+
+async fn list(context: &ContextFile, client: &Client) -> Outcome<ListCoordinatorsResponse> {
+    let listed = call(
+        context,
+        SHORT,
+        client.clone().list_coordinators(ListCoordinatorsRequest {}),
+    )
+    .await;
+    listed.map_err(|it| explain_version(it, "coordinator"))
+}
+
+fn is_settled(listed: &ListCoordinatorsResponse) -> bool {
+    !listed.changing
+        && listed
+            .coordinators
+            .iter()
+            .all(|it| it.state() != Some(CoordinatorState::Lost))
+}
+
+async fn change(
+    session: &Session<'_>,
+    request: ChangeCoordinatorsRequest,
+    args: &CoordinatorChangeArgs,
+) -> Outcome<Exit> {
+    let ((context, mut client), streams) = (session.open().await?, session.streams);
+    let dry_run = ChangeCoordinatorsRequest {
+        dry_run: true,
+        ..request.clone()
+    };
+    let plan = call(&context, SHORT, client.change_coordinators(dry_run))
+        .await
+        .map_err(|it| explain_version(it, "coordinator"))?;
+    let warnings = plan.warnings.iter().map(|it| format!("warning: {it}"));
+    let text = clean_lines(plan.changes.iter().cloned().chain(warnings));
+    if args.dry_run {
+        streams.print(if plan.changes.is_empty() {
+            "Nothing to do.\n"
+        } else {
+            &text
+        })?;
+        return Ok(Exit::of_health(plan.changes.is_empty()));
+    }
+    if !plan.changes.is_empty() {
+        streams.note(text.trim_end());
+        confirm::yes(streams, "Change the coordinators?", args.yes)?;
+    }
+    call(&context, SHORT, client.change_coordinators(request)).await?;
+
+    let (begun, mut shown) = (Instant::now(), BTreeSet::new());
+    let mut last_change = begun;
+    while begun.elapsed() < args.timeout {
+        // The leader may be handing over.
+        match list(&context, &client).await {
+            Err(failure)
+                if failure.exit != Exit::Unreachable
+                    || last_change.elapsed() > 6 * FIRST_REPORT =>
+            {
+                return Err(failure);
+            }
+            Err(_) => {}
+            Ok(listed) => {
+                crate::cli::connect::known::remember(&context, &listed);
+                for it in listed
+                    .coordinators
+                    .iter()
+                    .filter(|it| !it.detail.is_empty())
+                {
+                    if shown.insert((it.node.clone(), it.detail.clone())) {
+                        streams.note(clean(&format!("{}: {}", it.node, it.detail)));
+                    }
+                }
+                if let Some((it, problem)) = listed
+                    .coordinators
+                    .iter()
+                    .find_map(|it| Some((it, it.problem.clone()?)))
+                {
+                    streams.alert("The coordinator keeps trying. To try again at once, repeat this command; to give up adding a machine, remove it.");
+                    return Err(problem.at(&it.node).into());
+                }
+                if listed.changing {
+                    last_change = Instant::now();
+                } else if is_settled(&listed) || last_change.elapsed() > FIRST_REPORT {
+                    output::show(streams, Format::Table, &listed)?;
+                    return Ok(Exit::of_health(is_settled(&listed)));
+                }
+            }
+        }
+        sleep(POLL).await;
+    }
+    let late = Problem::new(
+        Code::TimeUp,
+        "timed out waiting for the change, which continues",
+    );
+    Err(Failure::new(
+        Exit::StillRunning,
+        late.next("quorate coordinator list"),
+    ))
+}

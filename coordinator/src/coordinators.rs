@@ -1,0 +1,226 @@
+//! Several coordinators, as the leader sees them. A single coordinator has no [`record`], and then nothing here acts.
+//!
+//! `change` stores which machines an admin wants, `decide` chooses the next steps, and `controller` runs them. `standbys` answers the
+//! others, and `status` describes them. [`local`] is what each machine needs to find the shared store.
+
+mod change;
+mod controller;
+mod decide;
+pub mod local;
+pub mod record;
+mod standbys;
+mod status;
+
+use crate::artifacts::Artifacts;
+use crate::auth::{Auth, server_names};
+use crate::config::Config;
+use crate::engine::Engine;
+use crate::epoch::machine;
+use crate::etcd::Leadership;
+use crate::files::hostname;
+use crate::sessions::Sessions;
+use crate::store::{Kind, Store};
+use decide::{Facts, Machine, Step};
+use quorate_pki::Name;
+use quorate_proto::token::{Address, parse_endpoint};
+use quorate_proto::v1::{Problem, StandbyReport};
+use record::{Member, Record};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+/// A standby reports every second or two.
+const LOST_AFTER: Duration = Duration::from_secs(8);
+/// Until then, an agent that is not connected may still be looking for this leader.
+const SETTLING: Duration = Duration::from_secs(20);
+
+pub struct Coordinators {
+    pub config: Config,
+    pub store: Arc<Store>,
+    pub auth: Arc<Auth>,
+    pub sessions: Arc<Sessions>,
+    pub artifacts: Arc<Artifacts>,
+    pub engine: Arc<Engine>,
+    pub state: State,
+}
+
+/// What the leader keeps in memory.
+pub struct State {
+    /// Cancelled when this coordinator no longer leads, and must stop.
+    pub deposed: CancellationToken,
+    /// The name of this machine's node and its leadership, while the store is in etcd.
+    leading: Arc<Mutex<Option<Leading>>>,
+    /// By node ID.
+    reports: Mutex<BTreeMap<String, (Instant, StandbyReport)>>,
+    failures: Mutex<BTreeMap<Step, Failure>>,
+    /// The node of this machine, and the count of enrollments at which it was looked up.
+    own_node: Mutex<Option<(u64, Option<String>)>>,
+    writing: tokio::sync::Mutex<()>,
+    changed: Notify,
+    started: Instant,
+}
+
+pub type Leading = (String, Arc<Leadership>);
+
+struct Failure {
+    problem: Problem,
+    count: u32,
+    at: Instant,
+}
+
+impl State {
+    pub fn new(leading: Option<Leading>) -> Self {
+        let state = State {
+            deposed: CancellationToken::new(),
+            leading: Arc::default(),
+            reports: Mutex::default(),
+            failures: Mutex::default(),
+            own_node: Mutex::default(),
+            writing: tokio::sync::Mutex::default(),
+            changed: Notify::new(),
+            started: Instant::now(),
+        };
+        leading.into_iter().for_each(|it| state.lead(it));
+        state
+    }
+
+    pub fn leadership(&self) -> Option<Arc<Leadership>> {
+        lock(&self.leading).clone().map(|it| it.1)
+    }
+
+    fn lead(&self, leading: Leading) {
+        let (ended, current, deposed) = (
+            leading.1.ended.clone(),
+            Arc::clone(&self.leading),
+            self.deposed.clone(),
+        );
+        *lock(&self.leading) = Some(leading);
+        tokio::spawn(async move {
+            ended.cancelled().await;
+            // A coordinator that has moved the store back to its disk needs no leadership.
+            if lock(&current)
+                .as_ref()
+                .is_some_and(|it| it.1.ended.is_cancelled())
+            {
+                deposed.cancel();
+            }
+        });
+    }
+}
+
+impl Coordinators {
+    /// The addresses at which agents and users reach a coordinator: the first of each one, the leader's first, and then the rest.
+    pub fn addresses(&self) -> Result<Vec<Address>, Problem> {
+        let (own, record) = (self.config.addresses()?, Record::load(&self.store)?);
+        let all = Vec::from_iter(
+            [&own]
+                .into_iter()
+                .chain(record.members.iter().map(|it| &it.addresses)),
+        );
+        let mut addresses = Vec::new();
+        for address in all
+            .iter()
+            .filter_map(|it| it.first())
+            .chain(all.iter().copied().flatten())
+        {
+            if !addresses.contains(address) {
+                addresses.push(address.clone());
+            }
+        }
+        Ok(addresses)
+    }
+
+    /// The node of this coordinator's machine, if that is enrolled.
+    fn own_node(&self, record: &Record) -> Option<String> {
+        let leading = lock(&self.state.leading).clone().map(|it| it.0);
+        leading
+            .or(record.members.first().map(|it| it.node.clone()))
+            .or_else(|| {
+                let (mut known, changes) = (
+                    lock(&self.state.own_node),
+                    self.store.changes(Kind::NodeName),
+                );
+                known.take_if(|it| it.0 != changes);
+                let find = || {
+                    let (id, mut nodes) = (machine::id(), self.auth.nodes().unwrap_or_default());
+                    nodes.retain(|it| {
+                        it.revoked_unix.is_none() && !id.is_empty() && it.machine_id == id
+                    });
+                    nodes.pop().filter(|_| nodes.is_empty()).map(|it| it.name)
+                };
+                known.get_or_insert_with(|| (changes, find())).1.clone()
+            })
+    }
+
+    fn report(&self, member: &Member) -> Option<StandbyReport> {
+        let reports = lock(&self.state.reports);
+        reports
+            .get(&member.node_id)
+            .filter(|it| it.0.elapsed() < LOST_AFTER)
+            .map(|it| it.1.clone())
+    }
+
+    fn facts(&self, record: &Record) -> Result<Facts, Problem> {
+        let all = || record.members.iter().chain(&record.departed);
+        let artifacts = all()
+            .next()
+            .map(|_| self.artifacts.list())
+            .transpose()?
+            .unwrap_or_default();
+        let machine = |member: &Member| {
+            let agent = self
+                .engine
+                .agent(&member.node)
+                .filter(|it| it.node_id == member.node_id);
+            let etcd_agent = self.engine.agent(&member.etcd_node());
+            let user = member
+                .user
+                .as_ref()
+                .and_then(|it| self.store.revision_of(&crate::store::Key::user(it)));
+            let machine = Machine {
+                enrolled: agent.is_some(),
+                connected: agent.is_some_and(|it| it.connected && it.host().is_some()),
+                has_user: user.is_some(),
+                etcd_agent_enrolled: etcd_agent.is_some(),
+                etcd_agent_reports: etcd_agent
+                    .is_some_and(|it| it.connected && it.host().is_some()),
+                lacks_artifacts: self.report(member).map(|it| {
+                    artifacts
+                        .iter()
+                        .filter(|one| !it.artifacts.contains(&one.digest))
+                        .count()
+                }),
+            };
+            (member.node_id.clone(), machine)
+        };
+        Ok(Facts {
+            own: self.own_node(record).unwrap_or_default(),
+            is_shared: self.state.leadership().is_some(),
+            has_settled: self.state.started.elapsed() > SETTLING,
+            cluster: self.engine.etcd_cluster()?,
+            machines: all().map(machine).collect(),
+        })
+    }
+}
+
+/// The SANs of the serving certificate. A standby passes connections on to the leader, so they include every coordinator's.
+pub fn names(config: &Config, record: &Record) -> Result<Vec<Name>, Problem> {
+    let mut hosts = config.hosts()?;
+    for member in &record.members {
+        hosts.push(member.ip.to_string());
+        hosts.extend(
+            member
+                .addresses
+                .iter()
+                .filter_map(|it| Some(parse_endpoint(&it.session).ok()?.host)),
+        );
+    }
+    server_names(&hosts, &hostname())
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

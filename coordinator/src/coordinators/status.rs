@@ -1,0 +1,179 @@
+//! Describes the coordinators for `quorate coordinator list`, and for the status of clusters.
+
+use super::decide::{self, Facts, Step};
+use super::record::{Member, Record, Stage};
+use super::{Coordinators, lock};
+use crate::VERSION;
+use crate::engine::shared::CoordinatorsStatus;
+use quorate_planner::model::NodeName;
+use quorate_planner::safety::availability::layout::Group;
+use quorate_planner::safety::quorum::quorum;
+use quorate_proto::v1::*;
+
+impl Coordinators {
+    pub fn list(&self) -> Result<ListCoordinatorsResponse, Problem> {
+        let record = Record::load(&self.store)?;
+        Ok(self.describe(&record, &self.facts(&record)?))
+    }
+
+    pub(super) fn for_clusters(&self, record: &Record, facts: &Facts) -> CoordinatorsStatus {
+        CoordinatorsStatus {
+            group: (!facts.own.is_empty()).then(|| group(record, facts)),
+            notices: self.describe(record, facts).warnings,
+        }
+    }
+
+    fn describe(&self, record: &Record, facts: &Facts) -> ListCoordinatorsResponse {
+        let steps = decide::next(record, facts);
+        let is_cleaned = |member: &&Member| {
+            steps.iter().any(|it| it.node() == Some(&member.node))
+                && record.member(&member.node).is_none()
+        };
+        let departed = record
+            .departed
+            .iter()
+            .filter(is_cleaned)
+            .filter(|it| it.node != facts.own);
+        let departed = Vec::from_iter(departed.map(|it| Member {
+            stage: Stage::Leaving,
+            ..it.clone()
+        }));
+        let others = record
+            .members
+            .iter()
+            .filter(|it| it.node != facts.own)
+            .chain(&departed);
+        let leader = CoordinatorInfo {
+            node: facts.own.clone(),
+            address: self.config.advertise.clone(),
+            state: CoordinatorState::Leader.to_string(),
+            version: VERSION.to_owned(),
+            ..CoordinatorInfo::default()
+        };
+        let mut coordinators = Vec::from_iter(
+            [leader]
+                .into_iter()
+                .chain(others.map(|it| self.standby(it, facts))),
+        );
+        for step in &steps {
+            if let Some(it) = coordinators
+                .iter_mut()
+                .find(|it| it.node == step.node().unwrap_or(&facts.own))
+            {
+                it.detail = activity(step).to_owned();
+                // A first failure is retried within seconds.
+                it.problem = lock(&self.state.failures)
+                    .get(step)
+                    .filter(|it| it.count > 1)
+                    .map(|it| it.problem.clone());
+            }
+        }
+        let is_changing =
+            |it: &Member| it.stage != Stage::Running || facts.of(it).lacks_artifacts > Some(0);
+        let changing = !steps.is_empty() || record.members.iter().any(is_changing);
+        let warnings = coordinators.iter().filter_map(|it| warning(it, facts));
+        ListCoordinatorsResponse {
+            warnings: warnings
+                .chain(size_warning(record, record.members.len()).filter(|_| !changing))
+                .collect(),
+            store: match (facts.is_shared, &record.external) {
+                (false, _) => "local",
+                (true, None) => "etcd",
+                (true, Some(_)) => "external-etcd",
+            }
+            .to_owned(),
+            tolerates: group(record, facts).spare().unwrap_or(0) as u32,
+            changing,
+            coordinators,
+        }
+    }
+
+    fn standby(&self, member: &Member, facts: &Facts) -> CoordinatorInfo {
+        let machine = facts.of(member);
+        let (state, detail) = match (member.stage, machine.lacks_artifacts) {
+            (Stage::Leaving, _) => (CoordinatorState::Leaving, String::new()),
+            (Stage::Added | Stage::Prepared, _) if !machine.connected => (
+                CoordinatorState::Joining,
+                "waiting for its agent".to_owned(),
+            ),
+            (Stage::Added | Stage::Prepared, _) => (CoordinatorState::Joining, String::new()),
+            (Stage::Running, None) => (CoordinatorState::Lost, String::new()),
+            (Stage::Running, Some(0)) => (CoordinatorState::Standby, String::new()),
+            (Stage::Running, Some(_)) => (
+                CoordinatorState::Joining,
+                "copying the artifacts".to_owned(),
+            ),
+        };
+        CoordinatorInfo {
+            node: member.node.clone(),
+            address: member
+                .addresses
+                .first()
+                .map(|it| it.session.clone())
+                .unwrap_or_default(),
+            state: state.to_string(),
+            version: self.report(member).unwrap_or_default().version,
+            detail,
+            problem: None,
+        }
+    }
+}
+
+/// The machines that a leader can come from, and how many of them it needs.
+fn group(record: &Record, facts: &Facts) -> Group {
+    let standbys = record
+        .members
+        .iter()
+        .filter(|it| facts.is_ready(it))
+        .map(|it| &it.node);
+    let cluster = facts.cluster.as_ref().filter(|_| facts.is_shared);
+    let votes = |node: &&String| {
+        cluster
+            .zip(record.member(node))
+            .is_none_or(|(all, it)| all.healthy.contains(&it.etcd_node()))
+    };
+    Group {
+        up: standbys
+            .chain([&facts.own])
+            .filter(votes)
+            .cloned()
+            .map(NodeName)
+            .collect(),
+        needed: cluster.map_or(1, |it| quorum(it.voters)),
+    }
+}
+
+fn warning(it: &CoordinatorInfo, facts: &Facts) -> Option<String> {
+    let CoordinatorInfo { node, version, .. } = it;
+    if let Some(problem) = &it.problem {
+        Some(format!(
+            "the coordinator on {node} has failed at {}: {}. See: quorate coordinator list",
+            it.detail, problem.what
+        ))
+    } else if it.state() == Some(CoordinatorState::Lost) {
+        facts.has_settled.then(|| format!("the standby coordinator on {node} is lost. If it will not return: quorate coordinator remove {node}"))
+    } else {
+        (!version.is_empty() && version != VERSION)
+            .then(|| format!("the coordinator on {node} has version {version}, and the leader {VERSION}. Install the newer package on both"))
+    }
+}
+
+pub(super) fn size_warning(record: &Record, count: usize) -> Option<String> {
+    (count == 2 && record.external.is_none()).then(|| {
+        "two coordinators both stop when one is lost. Add a third: quorate coordinator add NODE"
+            .to_owned()
+    })
+}
+
+fn activity(step: &Step) -> &'static str {
+    match step {
+        Step::Prepare(_) => "installing the software",
+        Step::FormEtcd => "forming etcd",
+        Step::MoveToEtcd => "moving the state to etcd",
+        Step::Start(_) => "starting",
+        Step::Resign => "handing over to a standby",
+        Step::Expel(_) | Step::RemoveFromEtcd(_) | Step::Depart(_) => "leaving etcd",
+        Step::MoveToDisk | Step::Dissolve => "moving the state to its disk",
+        Step::ForgetEtcd | Step::Revoke(_) | Step::CleanUp(_) => "cleaning up",
+    }
+}

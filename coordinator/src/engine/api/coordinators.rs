@@ -1,0 +1,158 @@
+//! What the engine does for several coordinators. Their etcd is a cluster like any other, which only the coordinator itself changes.
+
+use super::Engine;
+use crate::engine::agents::AgentState;
+use crate::engine::execute::query;
+use crate::engine::mutex::lock;
+use crate::engine::observe::Observation;
+use crate::engine::shared::CoordinatorsStatus;
+use crate::engine::state::records::COORDINATOR;
+use prost::Message;
+use quorate_planner::health;
+use quorate_proto::coordinators::CLUSTER;
+use quorate_proto::ports::EtcdPorts;
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::*;
+use serde_json::json;
+use std::collections::BTreeMap;
+
+/// Allows for installing a package over a slow link.
+const ORDER_SECONDS: u32 = 600;
+
+#[derive(Clone, Debug, Default)]
+pub struct EtcdCluster {
+    /// Whether each of its nodes is known to have joined.
+    pub nodes: BTreeMap<String, bool>,
+    /// The nodes whose members are healthy voters.
+    pub healthy: Vec<String>,
+    pub voters: usize,
+    pub is_busy: bool,
+}
+
+impl Engine {
+    pub fn agent(&self, name: &str) -> Option<AgentState> {
+        self.shared.agents.get(name)
+    }
+
+    pub fn report_coordinators(&self, status: CoordinatorsStatus) {
+        *lock(&self.shared.coordinators) = status;
+    }
+
+    /// Runs an order that belongs to the machine and not to its cluster. Another machine that has taken its name does not get it.
+    pub async fn order_machine(
+        &self,
+        node: &str,
+        node_id: &str,
+        action: Action,
+        files: BTreeMap<String, Vec<u8>>,
+    ) -> Result<(), Problem> {
+        if self.agent(node).is_none_or(|it| it.node_id != node_id) {
+            return Err(
+                Problem::new(Code::MissingNode, "the machine is no longer enrolled").at(node),
+            );
+        }
+        let order = Order {
+            id: self.shared.new_id().to_string(),
+            epoch: self.shared.epoch,
+            timeout_seconds: ORDER_SECONDS,
+            action: Some(action),
+            ..Order::default()
+        };
+        let sealed = JoinMaterial {
+            files,
+            ..JoinMaterial::default()
+        }
+        .encode_to_vec();
+        let done = self.shared.query_with_secrets(node, order, sealed).await?;
+        query::succeeded(done.result.unwrap_or_default()).map(drop)
+    }
+
+    pub fn etcd_cluster(&self) -> Result<Option<EtcdCluster>, Problem> {
+        let Some(record) = self.shared.cluster(CLUSTER)? else {
+            return Ok(None);
+        };
+        let Observation { desired, facts, .. } = Observation::of(&self.shared, &record)?;
+        let nodes = desired
+            .nodes
+            .iter()
+            .map(|it| (it.name.0.clone(), health::joined(&facts, it)));
+        let members = facts.member_list().into_iter().flatten();
+        Ok(Some(EtcdCluster {
+            nodes: nodes.collect(),
+            healthy: members
+                .filter(|it| it.is_healthy() && !it.learner)
+                .filter_map(|it| it.name.clone())
+                .collect(),
+            voters: facts.voters(),
+            is_busy: record.operation.is_some(),
+        }))
+    }
+
+    /// `nodes` has the name and the address of each member. These three calls return when the operation has ended.
+    pub async fn apply_etcd_cluster(&self, nodes: &[(String, String)]) -> Result<(), Problem> {
+        let nodes =
+            Vec::from_iter(nodes.iter().map(
+                |(name, address)| json!({"name": name, "address": address, "roles": ["etcd"]}),
+            ));
+        let endpoint = format!("localhost:{}", EtcdPorts::COORDINATORS.client);
+        let file =
+            json!({"name": CLUSTER, "distribution": "etcd", "endpoint": endpoint, "nodes": nodes})
+                .to_string();
+        let request = ApplyRequest {
+            plan: Some(PlanRequest {
+                file,
+                ..PlanRequest::default()
+            }),
+            expected_revision: self.shared.cluster(CLUSTER)?.map_or(0, |it| it.revision),
+        };
+        self.finished(self.apply(COORDINATOR, request).await?).await
+    }
+
+    /// Cancels a join first, which may be waiting for this very node.
+    pub async fn remove_etcd_member(&self, node: &str) -> Result<(), Problem> {
+        let record = self.shared.cluster_entry(CLUSTER)?.value;
+        if let Some(id) = record
+            .operation
+            .clone()
+            .filter(|_| record.active.current().is_none())
+        {
+            self.cancel_operation(COORDINATOR, CancelOperationRequest { id: id.clone() })
+                .await?;
+            let _cancelled = self
+                .finished(ApplyResponse {
+                    operation: id,
+                    nothing_to_do: false,
+                })
+                .await;
+        }
+        let dead = self.agent(node).is_none_or(|it| !it.connected);
+        let request = RemovalRequest {
+            node: node.to_owned(),
+            dead,
+            ..RemovalRequest::default()
+        };
+        self.finished(self.remove_node(COORDINATOR, request).await?)
+            .await
+    }
+
+    pub async fn forget_etcd_cluster(&self) -> Result<(), Problem> {
+        let request = PowerRequest {
+            forget: CLUSTER.to_owned(),
+            ..PowerRequest::default()
+        };
+        self.finished(self.set_power(COORDINATOR, request).await?)
+            .await
+    }
+
+    /// Every operation has a progress deadline, which bounds the wait.
+    async fn finished(&self, started: ApplyResponse) -> Result<(), Problem> {
+        loop {
+            match self.shared.operation(&started.operation)? {
+                Some(it) if it.finished_ms == 0 => {
+                    tokio::time::sleep(std::time::Duration::from_millis(200)).await
+                }
+                ended => return ended.and_then(|it| it.problem).map_or(Ok(()), Err),
+            }
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! A standby reports to the leader, and follows its artifacts and its list of etcd members.
+
+use crate::artifacts::Artifacts;
+use crate::auth::{self, Files};
+use crate::config::Config;
+use crate::coordinators::local::{Leader, Local};
+use crate::server::problem;
+use crate::{VERSION, clock, etcd};
+use hyper_util::rt::TokioIo;
+use quorate_pki::{Identity, Role, TlsMaterial};
+use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
+use quorate_proto::v1::standby_client::StandbyClient;
+use quorate_proto::v1::*;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tokio::time::sleep;
+use tokio_rustls::TlsConnector;
+use tokio_stream::StreamExt;
+use tonic::transport::{self, Channel};
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(15);
+const PAUSE: Duration = Duration::from_secs(1);
+/// Once the leader refuses the expired certificate, the standby signs another.
+const VALIDITY: Duration = Duration::from_secs(24 * 3_600);
+
+pub async fn until_removed(
+    config: &Config,
+    mut local: Local,
+    etcd: &etcd::Client,
+    artifacts: &Artifacts,
+    mut leader: watch::Receiver<Option<Leader>>,
+) -> Result<(), Problem> {
+    while !local.removed {
+        let address = leader
+            .borrow_and_update()
+            .as_ref()
+            .map(|it| it.listeners[0]);
+        tokio::select! {
+            _ = leader.changed() => {}
+            Some(result) = async { Some(follow(config, &mut local, etcd, artifacts, address?).await) } => if let Err(problem) = result {
+                tracing::warn!(%problem, "cannot follow the leader");
+                sleep(PAUSE).await;
+            },
+        }
+    }
+    Ok(())
+}
+
+async fn follow(
+    config: &Config,
+    local: &mut Local,
+    etcd: &etcd::Client,
+    artifacts: &Artifacts,
+    leader: SocketAddr,
+) -> Result<(), Problem> {
+    let client = connect(config, &local.node_id, leader)?;
+    let report = || async {
+        let report = StandbyReport {
+            version: VERSION.to_owned(),
+            artifacts: artifacts.files()?,
+        };
+        Ok::<_, Problem>(
+            client
+                .clone()
+                .report(report)
+                .await
+                .map_err(|it| problem(&it))?
+                .into_inner(),
+        )
+    };
+    loop {
+        let told = report().await?;
+        if told.removed || told.etcd_endpoints != local.endpoints {
+            let changed = Local {
+                removed: told.removed,
+                endpoints: told.etcd_endpoints,
+                ..local.clone()
+            };
+            changed.save(&config.state_dir)?;
+            etcd.set_members(&changed.endpoints);
+            *local = changed;
+        }
+        if local.removed {
+            return Ok(());
+        }
+        told.delete
+            .iter()
+            .try_for_each(|it| artifacts.remove_file(it))?;
+        let keep_reporting = async {
+            loop {
+                sleep(PAUSE).await;
+                report().await?;
+            }
+        };
+        tokio::select! {
+            fetched = fetch(client.clone(), artifacts, told.fetch) => fetched,
+            failed = keep_reporting => failed,
+        }?;
+    }
+}
+
+async fn fetch(
+    mut client: StandbyClient<Channel>,
+    artifacts: &Artifacts,
+    wanted: Vec<ArtifactRef>,
+) -> Result<(), Problem> {
+    for artifact in wanted {
+        let request = FetchArtifactRequest {
+            digest: artifact.digest.clone(),
+            offset: 0,
+        };
+        let chunks = client
+            .fetch_artifact(request)
+            .await
+            .map_err(|it| problem(&it))?
+            .into_inner();
+        let chunks = chunks.map(|it| it.map(|it| it.data.into()).map_err(|it| problem(&it)));
+        artifacts
+            .receive("leader", artifact, Box::pin(chunks))
+            .await?;
+    }
+    Ok(())
+}
+
+/// A standby has the CA, and signs its own certificate.
+fn connect(
+    config: &Config,
+    node_id: &str,
+    leader: SocketAddr,
+) -> Result<StandbyClient<Channel>, Problem> {
+    let (ca, identity) = (
+        Files::new(&config.state_dir).load_ca()?,
+        Identity::new(Role::Coordinator, node_id).map_err(auth::problem)?,
+    );
+    let pair = ca
+        .issue(&auth::leaf(&identity, "standby", VALIDITY), clock::now())
+        .map_err(auth::problem)?;
+    let material = TlsMaterial {
+        cert_chain_pem: pair.issued.cert_pem,
+        key_pem: pair.key_pem,
+        ca_bundle_pem: ca.cert_pem().to_owned(),
+    };
+    let tls = TlsConnector::from(Arc::new(
+        quorate_pki::client_config(&material).map_err(auth::problem)?,
+    ));
+    let connector = tower::service_fn(move |_| {
+        let tls = tls.clone();
+        async move {
+            let stream = TcpStream::connect(leader).await?;
+            stream.set_nodelay(true)?;
+            tls.connect(leader.ip().into(), stream)
+                .await
+                .map(TokioIo::new)
+        }
+    });
+    let endpoint = transport::Endpoint::from_static("http://leader")
+        .connect_timeout(CALL_TIMEOUT)
+        .timeout(CALL_TIMEOUT);
+    let endpoint = endpoint.max_frame_size(u32::try_from(2 * ARTIFACT_CHUNK_BYTES).ok());
+    Ok(StandbyClient::new(
+        endpoint.connect_with_connector_lazy(connector),
+    ))
+}

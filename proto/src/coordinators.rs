@@ -1,0 +1,20 @@
+//! The names that coordinators and agents share when there are several coordinators.
+
+/// The coordinators' etcd is a cluster with this name.
+pub const CLUSTER: &str = "quorate-coordinators";
+/// A second agent on each coordinator's machine runs its member. That agent's node name is the machine's with this ending.
+pub const NODE_SUFFIX: &str = ".coordinator";
+pub const PACKAGE: &str = "quorate-coordinator";
+pub const ETCD_UNIT: &str = "quorate-etcd.service";
+/// Holds a copy of the program `etcd`.
+pub const ETCD_PROGRAMS: &str = "/usr/local/lib/quorate-etcd";
+/// Holds the directory `pki`. The coordinator calls etcd with the member's certificate.
+pub const ETCD_CONFIG: &str = "/etc/quorate/coordinator-etcd";
+/// Holds the data directory, which is named `quorate`.
+pub const ETCD_HOME: &str = "/var/lib/quorate-etcd";
+
+/// The names of the files in the sealed parts of the orders.
+pub const SEALED_CA: &str = "ca.pem";
+pub const SEALED_CERTIFICATE: &str = "cert.pem";
+pub const SEALED_KEY: &str = "key.pem";
+pub const SEALED_STANDBY: &str = "standby.json";

@@ -1,0 +1,264 @@
+//! Several coordinators on the machines of an etcd cluster, from one coordinator and back.
+
+use crate::support::coordinators::{add, add_package, coordinator, leader, lose_leader, settled};
+use crate::support::expect::{ensure_says, ensure_voters};
+use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, hosts, sh};
+use anyhow::{Result, ensure};
+use quorate_tests::lab::{Host, Lab, eventually};
+use quorate_tests::product::{Fleet, etcd, file};
+
+const ETCDCTL: &str = "cd /etc/quorate/coordinator-etcd/pki; etcdctl --endpoints 127.0.0.1:7447 --cacert ca.crt --cert client.crt --key client.key";
+
+fn formed() -> Result<Fleet> {
+    let fleet = Fleet::on_first_node(Lab::open_beside()?, &MEMBERS)?;
+    fleet.add_artifacts(&fleet.lab.debs(&["etcd-server", "etcd-client"])?)?;
+    fleet.apply(&file::etcd(CLUSTER, &hosts(&fleet, &MEMBERS)?, None), FORM)?;
+    etcd::put(fleet.node("n1")?, None, "/app/key", "kept")?;
+    Ok(fleet)
+}
+
+#[test]
+fn standbys_take_over_and_one_survivor_recovers() -> Result<()> {
+    let mut fleet = formed()?;
+    ensure_says(
+        &fleet.quorate_output(&["status"], SOON)?,
+        0,
+        &["the loss of n1 takes down the coordinator"],
+    )?;
+    ensure_says(
+        &coordinator(&fleet, "add n2 n3 --yes")?,
+        1,
+        &["quorate artifacts add quorate-coordinator_"],
+    )?;
+    add_package(&fleet)?;
+    let process = || {
+        fleet
+            .coordinator
+            .unit_property("quorate-coordinator", "MainPID")
+    };
+    let before = process()?;
+    add(&fleet, "n2 n3")?;
+    ensure!(process()? == before, "the coordinator has restarted");
+    let status = fleet.quorate(&["status"])?;
+    println!("{status}");
+    ensure!(!status.contains("takes down the coordinator"));
+    is_guarded(&fleet)?;
+
+    let (lost, _) = lose_leader(&mut fleet, Host::power_cut)?;
+    ensure_says(
+        &coordinator(&fleet, "list")?,
+        3,
+        &["lost", "0 coordinators may fail"],
+    )?;
+    lost.boot()?;
+    settled(&fleet, 3)?;
+    a_paused_leader_changes_nothing(&mut fleet)?;
+
+    ensure_says(
+        &coordinator(&fleet, "recover --yes")?,
+        5,
+        &["has its quorum"],
+    )?;
+    fleet.coordinator = fleet.node("n2")?.clone();
+    let others = hosts(&fleet, &["n1", "n3"])?;
+    others.iter().try_for_each(|it| it.power_cut())?;
+    // A member that starts without a quorum serves nothing, not even its own data.
+    fleet.coordinator.reboot()?;
+    ensure_says(
+        &coordinator(&fleet, "recover --yes")?,
+        0,
+        &["n2 is the only coordinator"],
+    )?;
+    fleet.wait_connected("n2")?;
+    others.iter().try_for_each(|it| it.boot())?;
+    ensure_single(&fleet)
+}
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn coordinators_are_replaced_and_removed_down_to_one() -> Result<()> {
+    let mut fleet = formed()?;
+    fleet.add(&["n4"])?;
+    add_package(&fleet)?;
+    add(&fleet, "n2 n3")?;
+    fleet.node("n3")?.power_cut()?;
+    eventually(2 * SOON, "the refusal", || {
+        ensure_says(
+            &coordinator(&fleet, "remove n2 --dry-run")?,
+            7,
+            &["no quorum"],
+        )
+        .map(Some)
+    })?;
+    ensure_says(
+        &coordinator(&fleet, "remove n3 --yes")?,
+        0,
+        &["two coordinators both stop"],
+    )?;
+    add(&fleet, "n4")?;
+    fleet.node("n3")?.boot()?;
+    fleet.quorate(&[
+        "certificates",
+        "renew",
+        "--cluster",
+        "quorate-coordinators",
+        "--yes",
+    ])?;
+    fleet.quorate(&["backup", "--offline", "/root/offline.backup"])?;
+    ensure!(
+        leader(&fleet)?.name() == "n1",
+        "the leader has not outlived the upkeep of its etcd"
+    );
+
+    ensure_says(
+        &coordinator(&fleet, "remove n1 n4 --yes")?,
+        0,
+        &["on the coordinator's disk"],
+    )?;
+    fleet.coordinator = fleet.node("n2")?.clone();
+    fleet.coordinator.reboot()?;
+    ensure_single(&fleet)?;
+    add(&fleet, "n1 n3")
+}
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn an_external_etcd_holds_the_state() -> Result<()> {
+    let mut fleet = formed()?;
+    add_package(&fleet)?;
+    let outside = fleet.lab.host("outside")?;
+    outside.install_folder(&fleet.lab.debs(&["etcd-server", "etcd-client"])?)?;
+    let at = outside.ip();
+    sh(&outside, &format!(
+        "systemctl stop etcd; cd /root; openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=ca -keyout ca.key -out ca.crt
+         openssl req -x509 -CA ca.crt -CAkey ca.key -newkey rsa:2048 -nodes -subj /CN=etcd -addext subjectAltName=IP:{at} \\
+             -addext basicConstraints=CA:false -keyout etcd.key -out etcd.crt
+         systemd-run --same-dir etcd --listen-client-urls https://{at}:2379 --advertise-client-urls https://{at}:2379 \\
+             --cert-file etcd.crt --key-file etcd.key --trusted-ca-file ca.crt --client-cert-auth"
+    ))?;
+    for name in ["/root/ca.crt", "/root/etcd.crt", "/root/etcd.key"] {
+        fleet.coordinator.write(name, outside.read(name)?, 0o600)?;
+    }
+    let flags = |ca| {
+        format!(
+            "n2 n3 --etcd https://{at}:2379 --etcd-ca /root/{ca}.crt --etcd-cert /root/etcd.crt --etcd-key /root/etcd.key"
+        )
+    };
+    ensure_says(
+        &coordinator(&fleet, &format!("add {} --yes", flags("etcd")))?,
+        5,
+        &["UnknownIssuer"],
+    )?;
+    add(&fleet, &flags("ca"))?;
+    let lost = [
+        lose_leader(&mut fleet, Host::power_cut)?.0,
+        lose_leader(&mut fleet, Host::power_cut)?.0,
+    ];
+    ensure_says(
+        &coordinator(
+            &fleet,
+            &format!("remove {} {} --yes", lost[0].name(), lost[1].name()),
+        )?,
+        0,
+        &["on the coordinator's disk"],
+    )?;
+    lost.iter().try_for_each(Host::boot)?;
+    ensure_single(&fleet)?;
+    let keys = sh(
+        &outside,
+        &format!(
+            "cd /root; etcdctl --endpoints {at}:2379 --cacert ca.crt --cert etcd.crt --key etcd.key get --prefix --keys-only /"
+        ),
+    )?;
+    ensure!(keys.is_empty(), "{keys}");
+    Ok(())
+}
+
+/// No user gets at the coordinators' etcd, and it holds nothing in clear.
+fn is_guarded(fleet: &Fleet) -> Result<()> {
+    for command in [
+        "kubeconfig quorate-coordinators -f /root/stolen",
+        "token create --cluster quorate-coordinators --role etcd",
+        "node remove n3.coordinator --yes",
+    ] {
+        ensure_says(
+            &fleet.quorate_output(&Vec::from_iter(command.split(' ')), SOON)?,
+            5,
+            &["the coordinators' own etcd"],
+        )?;
+    }
+    ensure_says(
+        &fleet.quorate_output(&["token", "create", "--node", "n3.coordinator"], SOON)?,
+        1,
+        &["reserved"],
+    )?;
+    let stored = sh(
+        &fleet.coordinator,
+        &format!("{ETCDCTL} get --prefix /quorate | tr -cd '[:print:]'"),
+    )?;
+    ensure!(stored.contains("store/records/cluster/prod") && !stored.contains("distribution"));
+    ensure_says(
+        &fleet
+            .node("n2")?
+            .run(["curl", "-s", "http://127.0.0.1:7446/metrics"])?,
+        0,
+        &["quorate_leader 0"],
+    )
+}
+
+/// The machine is paused amid its own requests. Whatever it acknowledges, before or after, must be in the next leader's store.
+fn a_paused_leader_changes_nothing(fleet: &mut Fleet) -> Result<()> {
+    let former = leader(fleet)?;
+    let mut asking = former.spawn([
+        "sh",
+        "-c",
+        "while :; do quorate token create --ttl 10m 2>&1 | grep -o 'q1[.][^ ]*' | head -1; done",
+    ])?;
+    eventually(SOON, "a token", || {
+        Ok(asking.printed()?.contains("q1.").then_some(()))
+    })?;
+    lose_leader(fleet, Host::pause)?;
+    let next = leader(fleet)?;
+    former.resume()?;
+    settled(fleet, 3)?;
+    asking.kill()?;
+    ensure!(leader(fleet)?.name() == next.name());
+    let stored = fleet.quorate(&["token", "list", "-o", "name"])?;
+    for token in asking
+        .printed()?
+        .lines()
+        .filter_map(|it| quorate_proto::token::JoinToken::decode(it).ok())
+    {
+        ensure!(
+            stored.contains(&token.id),
+            "the acknowledged token {} is lost",
+            token.id
+        );
+    }
+    Ok(())
+}
+
+/// Only the host of the commands has a coordinator, and the cluster on the same machines is whole.
+fn ensure_single(fleet: &Fleet) -> Result<()> {
+    fleet.wait_health(CLUSTER, "healthy", FORM)?;
+    settled(fleet, 1)?;
+    for host in &fleet.nodes {
+        eventually(SOON, &format!("{host} to be cleaned up"), || {
+            let left = sh(
+                host,
+                "ls -d /var/lib/quorate/ca /var/lib/quorate-etcd /var/lib/quorate-agent/coordinator /etc/systemd/system/quorate-etcd* || true",
+            )?;
+            let expected = if host.name() == fleet.coordinator.name() {
+                "/var/lib/quorate/ca"
+            } else {
+                ""
+            };
+            ensure!(left.trim() == expected, "{left}");
+            Ok(Some(()))
+        })?;
+    }
+    ensure!(fleet.quorate(&["status", "-o", "name"])?.trim() == CLUSTER);
+    ensure_voters(fleet.node("n1")?, &MEMBERS)?;
+    ensure!(etcd::get(fleet.node("n3")?, None, "/app/key")?.trim() == "kept");
+    Ok(())
+}

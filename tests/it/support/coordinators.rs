@@ -1,0 +1,91 @@
+//! Several coordinators. [`Fleet::coordinator`] is then only the host on which the commands run.
+
+use super::expect::ensure_says;
+use super::fleets::{FORM, SOON};
+use anyhow::{Context, Result, ensure};
+use quorate_tests::lab::{Host, Output, eventually};
+use quorate_tests::product::Fleet;
+use std::time::{Duration, Instant};
+
+pub fn coordinator(fleet: &Fleet, words: &str) -> Result<Output> {
+    let output = fleet.quorate_output(
+        &Vec::from_iter(["coordinator"].into_iter().chain(words.split(' '))),
+        FORM,
+    )?;
+    println!("# quorate coordinator {words}\n{}", output.printed());
+    Ok(output)
+}
+
+pub fn add_package(fleet: &Fleet) -> Result<()> {
+    let path = "/var/tmp/quorate-coordinator.deb";
+    fleet
+        .coordinator
+        .push(&fleet.packages.coordinator, path, 0o644)?;
+    fleet.quorate(&["artifacts", "add", path]).map(drop)
+}
+
+/// Adds these machines, which makes three coordinators.
+pub fn add(fleet: &Fleet, words: &str) -> Result<()> {
+    ensure_says(
+        &coordinator(fleet, &format!("add {words} --yes"))?,
+        0,
+        &["may fail"],
+    )?;
+    settled(fleet, 3)
+}
+
+/// Waits until there are this many coordinators, none of which is lost or changing.
+pub fn settled(fleet: &Fleet, count: usize) -> Result<()> {
+    eventually(FORM, "the coordinators to settle", || {
+        let listed = fleet.json(&["coordinator", "list"])?;
+        let is_safe = listed["tolerates"].as_u64() >= Some((count as u64 - 1) / 2);
+        ensure!(
+            is_safe && listed["coordinators"].as_array().map(Vec::len) == Some(count),
+            "{listed}"
+        );
+        Ok(Some(()))
+    })
+}
+
+pub fn leader(fleet: &Fleet) -> Result<Host> {
+    let printed = fleet.quorate_output(&["coordinator", "list", "-o", "name"], SOON)?;
+    fleet
+        .node(
+            printed
+                .stdout
+                .lines()
+                .next()
+                .with_context(|| printed.printed())?,
+        )
+        .cloned()
+}
+
+/// Does something to the leader's machine, and returns that with the time until an order of another leader has reached an agent.
+pub fn lose_leader(fleet: &mut Fleet, how: fn(&Host) -> Result<()>) -> Result<(Host, Duration)> {
+    let lost = leader(fleet)?;
+    let is_other = |it: &&Host| {
+        it.name() != lost.name()
+            && it.running()
+            && it.disk().join("var/lib/quorate/coordinators.json").exists()
+    };
+    fleet.coordinator = fleet
+        .nodes
+        .iter()
+        .find(is_other)
+        .context("no standby")?
+        .clone();
+    // With this call, the command line learns the addresses of all coordinators.
+    fleet.quorate(&["nodes"])?;
+    let begun = Instant::now();
+    how(&lost)?;
+    eventually(SOON, "an agent to answer the next leader", || {
+        fleet
+            .quorate(&["logs", fleet.coordinator.name(), "--tail", "1"])
+            .map(Some)
+    })?;
+    println!(
+        "an agent answered the next leader {:.1?} after the loss of {lost}",
+        begun.elapsed()
+    );
+    Ok((lost, begun.elapsed()))
+}
