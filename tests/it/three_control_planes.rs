@@ -1,6 +1,7 @@
 //! Highly available Kubernetes clusters. Each of these tests needs the machine for itself, and most start from a saved cluster.
 
 mod any_machine;
+mod coordinators;
 mod dead_nodes;
 mod external_etcd;
 mod formation;

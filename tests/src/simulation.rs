@@ -66,6 +66,8 @@ struct World {
     pub active: watch::Sender<Option<usize>>,
     /// The number of coordinator addresses that agents know.
     pub addresses: usize,
+    /// Several coordinators share the disk of the first site, which stands for their etcd.
+    pub has_standbys: bool,
     pub policy: Policy,
     /// Counts the steps of orders on all machines.
     pub steps: Trigger,

@@ -156,6 +156,10 @@ fn agent_unit() -> String {
             "Description=quorate agent of the coordinators' etcd\nPartOf=quorate-agent.service",
         )
         .replace(
+            "quorate-agent/identity",
+            "quorate-agent/coordinator/identity",
+        )
+        .replace(
             "quorate-agent run",
             "quorate-agent --instance=coordinator run",
         )

@@ -87,21 +87,23 @@ impl Coordinators {
             let (endpoints, is_shared) = (self.endpoints(), self.state.leadership().is_some());
             let has_moved = std::mem::replace(&mut before, endpoints.clone()) != endpoints;
             if std::mem::replace(&mut was_shared, is_shared) || is_shared || has_moved {
-                let pulse = Pulse {
-                    timeout_ms: if is_shared { PULSE_TIMEOUT_MS } else { 0 },
-                    endpoints,
-                };
+                let pulse = pulse(is_shared, endpoints);
                 self.sessions
                     .broadcast(|node| match node.protocol < PROTOCOL {
                         true => {
                             has_moved.then(|| goodbye("the coordinators have changed; reconnect"))
                         }
-                        false => Some(CoordinatorMessage {
-                            message: Some(Message::Pulse(pulse.clone())),
-                        }),
+                        false => Some(pulse.clone()),
                     });
             }
         }
+    }
+
+    /// A new session gets it at once, because the leader may be lost before the next one is due.
+    pub fn first_pulse(&self) -> Option<CoordinatorMessage> {
+        self.state
+            .leadership()
+            .map(|_| pulse(true, self.endpoints()))
     }
 
     pub fn endpoints(&self) -> Vec<String> {
@@ -110,5 +112,15 @@ impl Coordinators {
             .into_iter()
             .map(|it| it.session)
             .collect()
+    }
+}
+
+fn pulse(is_shared: bool, endpoints: Vec<String>) -> CoordinatorMessage {
+    let timeout_ms = if is_shared { PULSE_TIMEOUT_MS } else { 0 };
+    CoordinatorMessage {
+        message: Some(Message::Pulse(Pulse {
+            timeout_ms,
+            endpoints,
+        })),
     }
 }

@@ -78,7 +78,11 @@ async fn campaign(
     let mut has_yielded = false;
     loop {
         let leadership = Arc::new(Leadership::campaign(client, &candidacy, &announce).await);
-        let store = Store::replicated(Arc::clone(&leadership), &wrapping).await?;
+        let store = Store::replicated(Arc::clone(&leadership), &wrapping).await;
+        if store.is_err() {
+            leadership.resign().await;
+        }
+        let store = store?;
         let is_member = Record::load(&store)?
             .members
             .iter()

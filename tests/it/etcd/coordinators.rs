@@ -170,7 +170,8 @@ fn an_external_etcd_holds_the_state() -> Result<()> {
             "cd /root; etcdctl --endpoints {at}:2379 --cacert ca.crt --cert etcd.crt --key etcd.key get --prefix --keys-only /"
         ),
     )?;
-    ensure!(keys.is_empty(), "{keys}");
+    // A removed standby that has returned may hold the key of the election until its lease ends.
+    ensure!(!keys.contains("/store/"), "{keys}");
     Ok(())
 }
 

@@ -3,24 +3,22 @@
 use crate::support::backups::{Offsite, SECRET_KEY, back_up};
 use crate::support::encryption::encrypted;
 use crate::support::expect::{all_ready, checked, ensure_serves};
-use crate::support::fleets::{CLUSTER, FORM, MEMBERS, edit, kubernetes_fleet, three_machines};
+use crate::support::fleets::{CLUSTER, FORM, MEMBERS, edit, kubernetes_fleet};
 use anyhow::{Result, ensure};
 use quorate_tests::product::Fleet;
 use quorate_tests::product::kubernetes::{self, kubectl};
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn three_machines_return_from_a_bucket() -> Result<()> {
-    let mut fleet = three_machines()?;
+/// The cluster has n1 to n3 with every role.
+pub fn three_machines_return_from_a_bucket(fleet: &mut Fleet) -> Result<()> {
     let text = fleet.applied()?;
     lose_and_rebuild(
-        &mut fleet,
+        fleet,
         &text,
         "--virtual-ip 10.77.0.101",
         "https://10.77.0.101:8443",
     )?;
-    all_ready(&fleet, &MEMBERS)?;
-    ensure_serves(&fleet, "n3")
+    all_ready(fleet, &MEMBERS)?;
+    ensure_serves(fleet, "n3")
 }
 
 #[test]

@@ -12,11 +12,14 @@ use quorate::engine::state::desired::ArtifactNeeds;
 use quorate::store::{Store, StoreError};
 use quorate_proto::v1::ArtifactRef;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 use tokio::sync::mpsc;
 use ulid::Ulid;
 
 /// The capacity of the engine's event channel, as in the daemon.
 const EVENTS: usize = 1_024;
+/// A real leader stops before its lease ends. This is a whole lease longer.
+const DEPOSED_RUNS: Duration = Duration::from_secs(7);
 
 pub struct Coordinator {
     world: Arc<World>,
@@ -113,6 +116,7 @@ impl Coordinator {
             Arc::new(Network {
                 world: Arc::clone(world),
                 at: self.at,
+                epoch,
             }),
             Arc::new(NoArtifacts),
             epoch,
@@ -156,6 +160,30 @@ impl Coordinator {
         let mut state = world.lock();
         state.sessions[self.at].forget();
         state.checks.disk(&contents, active);
+    }
+
+    /// The process dies, and starts again after this time. If it has standbys, one takes over at once instead, on the same records. The
+    /// leader may then have only lost its lease: its writes fail, but it runs on with its agents until it notices.
+    pub async fn fail(&self, lasts: Duration) {
+        let (world, site) = (&self.world, self.site());
+        let Some(deposed) = world.has_standbys.then(|| self.set(None)).flatten() else {
+            self.crash();
+            tokio::time::sleep(lasts).await;
+            return self.start();
+        };
+        world.fault("a standby takes over", "");
+        let epoch = site.epoch();
+        site.recorder().crash();
+        site.run.send_modify(|number| *number += 1);
+        world.lock().sessions[self.at].depose(epoch);
+        self.start();
+        let (world, at) = (Arc::clone(world), self.at);
+        // In a task, because the end of the faults drops this call.
+        tokio::spawn(async move {
+            tokio::time::sleep(lasts.min(DEPOSED_RUNS)).await;
+            deposed.stop();
+            world.lock().sessions[at].forget_deposed(epoch);
+        });
     }
 
     /// Stops the coordinator once it learns that a newer one has taken over.

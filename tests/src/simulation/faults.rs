@@ -120,9 +120,8 @@ async fn at_changes_of(world: &World, coordinator: &Coordinator) {
     loop {
         coordinator.site().marked.notified().await;
         world.fault("the coordinator dies at a change", "");
-        coordinator.crash();
-        world.sleep(10, 5_000).await;
-        coordinator.start();
+        let lasts = world.lock().random.between(10, 5_000);
+        coordinator.fail(Duration::from_millis(lasts)).await;
     }
 }
 
@@ -138,9 +137,7 @@ async fn one(
     let (coordinator, detail) = (coordinators.any(after), detail.as_str());
     let coordinator_dies = |kind| async move {
         world.fault(kind, detail);
-        coordinator.crash();
-        tokio::time::sleep(lasts).await;
-        coordinator.start();
+        coordinator.fail(lasts).await;
     };
     // This policy assumes that a machine that is not heard from has no power.
     let fault = match (world.policy, fault) {

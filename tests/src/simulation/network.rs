@@ -34,6 +34,8 @@ pub struct Sessions {
     next: u64,
     pub events: Option<mpsc::Sender<AgentEvent>>,
     views: BTreeMap<String, View>,
+    /// Those of a leader that has not noticed yet that a standby has taken over, and its epoch.
+    deposed: Option<(u64, Box<Sessions>)>,
 }
 
 struct View {
@@ -68,11 +70,51 @@ impl Sessions {
         self.events = None;
     }
 
+    /// The process with this epoch keeps its sessions, and the next one begins without any.
+    pub fn depose(&mut self, epoch: u64) {
+        let kept = Sessions {
+            events: self.events.take(),
+            views: std::mem::take(&mut self.views),
+            ..Sessions::default()
+        };
+        self.deposed = Some((epoch, Box::new(kept)));
+    }
+
+    pub fn forget_deposed(&mut self, epoch: u64) {
+        self.deposed.take_if(|it| it.0 == epoch);
+    }
+
+    /// The sessions of the process that has this one.
+    fn holding(&mut self, name: &str, number: u64) -> &mut Sessions {
+        match self
+            .deposed
+            .as_ref()
+            .and_then(|it| it.1.views.get(name))
+            .is_some_and(|it| it.number == number)
+        {
+            true => &mut self.deposed.as_mut().expect("it holds the session").1,
+            false => self,
+        }
+    }
+
+    /// The sessions of the process with this epoch, if it runs.
+    fn of(&mut self, epoch: u64, current: u64) -> Option<&mut Sessions> {
+        match epoch == current {
+            true => Some(self),
+            false => self
+                .deposed
+                .as_mut()
+                .filter(|it| it.0 == epoch)
+                .map(|it| &mut *it.1),
+        }
+    }
+
     /// Resets the connection for both sides at once.
     pub fn reset(&mut self, name: &str) {
         if let Some(view) = self.views.get_mut(name) {
             view.line = None;
         }
+        self.deposed.iter_mut().for_each(|it| it.1.reset(name));
     }
 }
 
@@ -166,7 +208,7 @@ impl World {
         }
         let events = {
             let mut state = self.lock();
-            let sessions = &mut state.sessions[at];
+            let sessions = state.sessions[at].holding(&name, number);
             let view = sessions.views.get_mut(&name);
             let Some(view) = view.filter(|it| it.number == number) else {
                 return;
@@ -182,12 +224,16 @@ impl World {
     /// Returns false if the coordinator has died.
     async fn receive(&self, name: &str, (at, number): (usize, u64), message: Theirs) -> bool {
         let now = self.now_ms();
-        let Some(events) = self.lock().sessions[at].events.clone() else {
+        let Some(events) = self.lock().sessions[at]
+            .holding(name, number)
+            .events
+            .clone()
+        else {
             return false;
         };
         let current = {
             let mut state = self.lock();
-            let view = state.sessions[at].views.get_mut(name);
+            let view = state.sessions[at].holding(name, number).views.get_mut(name);
             let view = view.filter(|view| view.number == number && view.line.is_some());
             let is_result = matches!(message, Theirs::Done(_));
             view.map(|it| (it.heard_ms, it.awaits_report) = (now, it.awaits_report || is_result))
@@ -196,7 +242,8 @@ impl World {
         match message {
             Theirs::Report(report) if current => {
                 let mut state = self.lock();
-                if (state.sessions[at].views.get_mut(name)).is_some_and(|it| it.store(*report, now))
+                if (state.sessions[at].holding(name, number).views.get_mut(name))
+                    .is_some_and(|it| it.store(*report, now))
                 {
                     let _ = events.try_send(AgentEvent::Reported(name.to_owned()));
                 }
@@ -253,6 +300,7 @@ pub type Reader = mpsc::Receiver<InFlight<Ours>>;
 pub struct Network {
     pub world: Arc<World>,
     pub at: usize,
+    pub epoch: u64,
 }
 
 #[tonic::async_trait]
@@ -263,17 +311,17 @@ impl Agents for Network {
     }
 
     fn get(&self, name: &str) -> Option<AgentState> {
-        let state = self.world.lock();
+        let state = &mut *self.world.lock();
         let machine = state.model.nodes.get(name);
         let machine = machine.filter(|it| !it.is_revoked(self.at))?;
-        let sessions = &state.sessions[self.at];
+        let sessions = state.sessions[self.at].of(self.epoch, self.world.sites[self.at].epoch());
         let known = AgentState {
             node_id: node_id(machine),
             name: name.to_owned(),
             protocol: quorate_proto::limits::PROTOCOL,
             ..AgentState::default()
         };
-        Some(match sessions.views.get(name) {
+        Some(match sessions.and_then(|it| it.views.get(name)) {
             None => known,
             Some(view) => AgentState {
                 connected: view.line.is_some(),
@@ -288,8 +336,10 @@ impl Agents for Network {
     fn send(&self, name: &str, message: CoordinatorMessage) -> Result<(), Problem> {
         let away = || Problem::new(Code::AgentAway, "there is no session").at(name);
         let (world, message) = (&self.world, message.message.ok_or_else(away)?);
-        let mut times = 1;
+        let (mut times, current) = (1, world.sites[self.at].epoch());
+        // What a deposed leader sends is judged by its effects, because the store has moved on.
         if let Ours::Delivery(delivery) = &message
+            && self.epoch == current
             && let Some(order) = &delivery.order
         {
             world.check_order(name, self.at, order);
@@ -300,7 +350,9 @@ impl Agents for Network {
         for _ in 0..times {
             let latency = world.latency();
             let mut state = world.lock();
-            let sessions = &mut state.sessions[self.at];
+            let sessions = state.sessions[self.at]
+                .of(self.epoch, current)
+                .ok_or_else(away)?;
             let view = sessions.views.get_mut(name).ok_or_else(away)?;
             view.last_arrival = view.last_arrival.max(Instant::now() + latency);
             let line = view.line.as_ref().ok_or_else(away)?;
@@ -311,6 +363,10 @@ impl Agents for Network {
     }
 
     async fn revoke(&self, _who: &str, name: &str, id: &str) -> Result<(), Problem> {
+        // A revocation is a write to the store.
+        if self.epoch != self.world.sites[self.at].epoch() {
+            return Err(quorate::store::StoreError::Closed.into());
+        }
         let (world, at) = (&self.world, self.at);
         if world.machine(name, |it| node_id(it) == id && !it.is_revoked(at)) {
             world.machine(name, |it| it.revoked[at] = Some(it.disk));

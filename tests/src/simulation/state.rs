@@ -62,6 +62,7 @@ impl World {
             sites: [Site::new(seed, 0), Site::new(seed, 1)],
             active: watch::Sender::new(Some(0)),
             addresses,
+            has_standbys: addresses == 1 && seed % 5 == 2,
             policy,
             steps: Trigger::default(),
         })

@@ -64,7 +64,12 @@ async fn begin(
         return None;
     }
     // Queue the welcome before the engine can send anything.
-    let _ = outbox.try_send(Box::new(welcome(parts)));
+    for message in [welcome(parts)]
+        .into_iter()
+        .chain(parts.coordinators.first_pulse())
+    {
+        let _ = outbox.try_send(Box::new(message));
+    }
     parts.sessions.open(node, hello, address, outbox).await
 }
 

@@ -5,7 +5,7 @@ use crate::cli::args::{CONFIG_DIR, CONFIG_FILE, STATE_DIR};
 use crate::cli::commands::local::{UNIT, suggest_root, systemctl};
 use crate::cli::confirm;
 use crate::cli::exit::Exit;
-use crate::cli::failure::Outcome;
+use crate::cli::failure::{Failure, Outcome};
 use crate::cli::streams::Streams;
 use crate::config::Config;
 use crate::files::{self, write_atomic};
@@ -46,7 +46,7 @@ pub async fn recover(streams: &Streams, yes: bool) -> Outcome<Exit> {
     let state_dir = &config.state_dir;
     let local = as_owner(state_dir, survivor::check(state_dir))
         .await
-        .map_err(suggest_root)?;
+        .map_err(|it| Failure::new(Exit::of(tonic::Code::Unknown, &it), suggest_root(it)))?;
     let warning = "This machine becomes the only coordinator. Running operations are abandoned, and the very last changes may be lost.\n\
                    Run this on one survivor only. The other coordinators are removed when their machines return.";
     confirm::typed(streams, warning, &local.node, yes)?;
