@@ -9,6 +9,13 @@ groups:
         annotations:
           summary: No quorate coordinator can be scraped. Clusters keep running, but nothing is repaired or renewed.
           next: "on the coordinator: systemctl status quorate-coordinator"
+      - alert: QuorateStandbyLost
+        expr: quorate_coordinators_lost > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A standby coordinator is lost, so the next failure may leave no coordinator.
+          next: quorate coordinator list
       - alert: QuorateAgentsAway
         expr: quorate_agents_enrolled - quorate_agents_connected > 0
         for: 10m

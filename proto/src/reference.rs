@@ -28,6 +28,10 @@ fn the_page_lists_every_value_and_no_other() {
         (table("`state` of a token"), CredentialState::VARIANTS),
         (table("`state` of a node's"), CertificateState::VARIANTS),
         (table("reference's `state`"), ReferenceState::VARIANTS),
+        (
+            table("A coordinator's `state`"),
+            crate::v1::CoordinatorState::VARIANTS,
+        ),
         (table("### Cures"), Cure::VARIANTS),
         (checks.collect(), CheckName::VARIANTS),
         (table("## Error codes"), Code::VARIANTS),

@@ -249,16 +249,21 @@ fn remove(record: &mut Record, facts: &Facts, nodes: &[String]) -> Result<Vec<St
         );
     }
     let works = |it: &&&Member| {
-        facts
-            .cluster
-            .as_ref()
-            .is_none_or(|all| all.healthy.contains(&it.etcd_node()))
+        let reports = it.node == facts.own || facts.of(it).lacks_artifacts.is_some();
+        reports
+            && facts
+                .cluster
+                .as_ref()
+                .is_none_or(|all| all.healthy.contains(&it.etcd_node()))
     };
     let voters = staying
         .iter()
         .filter(|it| it.stage == Stage::Running)
         .count();
-    if facts.is_shared && 2 * staying.iter().filter(works).count() <= voters {
+    if facts.is_shared
+        && record.external.is_none()
+        && 2 * staying.iter().filter(works).count() <= voters
+    {
         return Err(Problem::new(
             Code::RefusedQuorumLoss,
             "the coordinators that would remain have no quorum",

@@ -31,7 +31,8 @@ Restart=on-failure
 RestartSec=1s
 ";
 
-/// The coordinators' etcd has no package, so its file is a whole unit with the same behavior.
+/// The coordinators' etcd has no package, so its file is a whole unit. It does not wait for etcd to be ready, because a machine must
+/// finish booting without a quorum.
 const COORDINATORS_UNIT: &str = "\
 [Unit]
 Description=etcd of the quorate coordinators
@@ -41,11 +42,10 @@ ConditionPathExists=/etc/quorate/coordinator-etcd/etcd.env
 StartLimitIntervalSec=0
 
 [Service]
-Type=notify
+Type=exec
 User=quorate
 EnvironmentFile=/etc/quorate/coordinator-etcd/etcd.env
 ExecStart=/usr/local/lib/quorate-etcd/etcd
-TimeoutStartSec=infinity
 TimeoutStopSec=30s
 Restart=on-failure
 RestartSec=1s
