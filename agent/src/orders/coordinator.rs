@@ -45,14 +45,14 @@ pub fn concerns_only_etcd(action: &Action) -> bool {
 }
 
 pub async fn prepare(context: &Context, order: &PrepareCoordinator) -> Done {
-    if !order.version.is_empty() {
-        install_coordinator(context, order).await?;
-    }
     remove(context).await?;
     if !order.version.is_empty() && context.paths.at("/etc/quorate/coordinator.yaml").exists() {
         return Err(Problem::new(Code::ExistsCoordinator, "this machine already has a coordinator of its own")
             .at("/etc/quorate/coordinator.yaml")
             .next("choose another machine; or, if that coordinator is no longer needed, on this one: apt-get purge quorate-coordinator"));
+    }
+    if !order.version.is_empty() {
+        install_coordinator(context, order).await?;
     }
     if !order.agent_name.is_empty() {
         copy_etcd(context, order).await?;

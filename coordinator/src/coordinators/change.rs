@@ -6,7 +6,7 @@ use super::{Coordinators, local, lock};
 use crate::spec::address::nearest;
 use crate::store::{Key, Transaction};
 use quorate_proto::coordinators::NODE_SUFFIX;
-use quorate_proto::limits::PROTOCOL;
+use quorate_proto::coordinators::PROTOCOL;
 use quorate_proto::token::{Address, parse_endpoint};
 use quorate_proto::v1::*;
 use std::net::{IpAddr, SocketAddr};

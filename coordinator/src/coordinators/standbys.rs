@@ -4,7 +4,7 @@ use super::record::{Record, Stage};
 use super::{Coordinators, lock};
 use crate::sessions::goodbye;
 use crate::store::Kind;
-use quorate_proto::limits::PROTOCOL;
+use quorate_proto::coordinators::PROTOCOL;
 use quorate_proto::v1::coordinator_message::Message;
 use quorate_proto::v1::*;
 use std::sync::Arc;
