@@ -162,6 +162,7 @@ impl Host {
             let answer = self.run(["systemctl", "is-system-running"])?;
             match answer.stdout.trim() {
                 "running" | "degraded" => Ok(Some(Ok(()))),
+                "starting" if self.waits_only_for_etcd()? => Ok(Some(Ok(()))),
                 other => bail!("systemd says {other:?} {}", answer.stderr.trim()),
             }
         });
@@ -172,6 +173,15 @@ impl Host {
                 tail(&console)
             )
         })
+    }
+
+    /// Debian's unit of etcd does not finish starting without a quorum.
+    fn waits_only_for_etcd(&self) -> Result<bool> {
+        let jobs = self.run(["systemctl", "list-jobs", "--no-legend"])?.stdout;
+        let running = jobs.lines().filter(|it| it.ends_with("running"));
+        Ok(running
+            .map(|it| it.split_whitespace().nth(1))
+            .eq([Some("etcd.service")]))
     }
 
     fn start(&self) -> Result<()> {

@@ -2,7 +2,7 @@
 
 use super::recover;
 use crate::etcd::ports;
-use crate::etcd::ports;
+use crate::etcd::restore::{self, Restorer};
 use crate::etcd::standalone::environment::{self, RecoveryState, StartMode};
 use crate::etcd::standalone::{certificates, data_folder, environment_file};
 use crate::etcd::testing::{ETCD, require_etcd, unique_network};
