@@ -6,10 +6,20 @@ use crate::spec::Spec;
 use crate::spec::files::SpecFile;
 use crate::spec::reach::{self, Reach};
 use crate::spec::settings::{self, Settings};
-use quorate_planner::model::{DesiredUpdate, Digest, NodeName, Phase, Step, StepKind};
+use quorate_planner::model::{DesiredUpdate, Digest, NodeName, Step, StepKind};
 use quorate_proto::v1::NodeConfig;
 use quorate_proto::v1::order::Action;
 use std::collections::BTreeSet;
+
+/// The steps of an update that change something.
+const CHANGES: [StepKind; 6] = [
+    StepKind::TakeSnapshot,
+    StepKind::UpdateEtcd,
+    StepKind::UpdateControlPlane,
+    StepKind::UpdateCluster,
+    StepKind::UpdateNode,
+    StepKind::Drain,
+];
 
 /// What the file wants, in the order of [`groups`].
 fn wanted(spec: &Spec) -> [Settings; 3] {
@@ -152,15 +162,7 @@ pub fn documents_of<'a>(record: &'a ClusterRecord, node: &NodeConfig) -> Option<
 
 /// Whether the step is a change that [`before_step`] must record.
 pub fn is_change(record: &ClusterRecord, step: &Step) -> bool {
-    let changes = [
-        StepKind::TakeSnapshot,
-        StepKind::UpdateEtcd,
-        StepKind::UpdateControlPlane,
-        StepKind::UpdateCluster,
-        StepKind::UpdateNode,
-        StepKind::Drain,
-    ];
-    record.update.active && record.active.current().is_none() && changes.contains(&step.kind())
+    record.update.active && record.active.current().is_none() && CHANGES.contains(&step.kind())
 }
 
 /// Records what the step may leave behind. This is stored with its order, because the order may never have a result.
@@ -189,7 +191,7 @@ pub fn before_step(record: &mut ClusterRecord, step: &Step) {
 pub fn is_recorded(record: &ClusterRecord, done: &OrderRecord) -> bool {
     let properties = done.step.properties();
     let is_drain = [StepKind::Drain, StepKind::Uncordon].contains(&done.step);
-    (properties.phase == Phase::Update && done.step != StepKind::PrepareUpdate)
+    (CHANGES.contains(&done.step) && !is_drain)
         || (is_drain && record.update.cordoned.contains(&done.subject))
         || (properties.completes_join && record.in_effect.release.of(&done.subject).is_some())
 }

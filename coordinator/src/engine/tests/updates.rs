@@ -317,6 +317,19 @@ async fn an_absent_worker_is_updated_when_it_returns_and_a_new_one_joins_with_th
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_repair_does_not_count_as_the_update_of_its_node() {
+    let (world, _, engine) = formed(0).await;
+    edit_node(&world, "n1", |it| it.crashes_with = Some("bad"));
+    let ended = apply_and_wait(&engine, cluster(NEW, 0, &flag("bad"))).await;
+    assert_eq!(ended.state.as_str(), "failed");
+    let before = cluster_record(&engine).in_effect;
+    edit_node(&world, "n2", |it| it.wear.fragmented = true);
+    sleep_secs(120).await;
+    assert_eq!(count_orders(&world, "repair"), 1);
+    assert_eq!(cluster_record(&engine).in_effect, before);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_absent_control_plane_blocks_the_rollout() {
     let (world, _, engine) = formed(1).await;
     power_off(&world, &["n3"]).await;
