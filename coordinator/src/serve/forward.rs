@@ -3,6 +3,7 @@
 use crate::coordinators::local::Leader;
 use quorate_proto::failover::STAGGER;
 use std::time::Duration;
+use tokio::io::Interest;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -50,11 +51,20 @@ async fn pass_on(
                     Duration::ZERO
                 })
                 .await;
-                TcpStream::connect(address).await
+                // The leader would count a client that has left as a failed handshake.
+                let has_left = number == 0
+                    && client
+                        .ready(Interest::READABLE)
+                        .await
+                        .is_ok_and(|it| it.is_read_closed());
+                match has_left {
+                    true => None,
+                    false => Some(TcpStream::connect(address).await),
+                }
             };
             tokio::select! {
                 changed = leader.changed() => changed.ok()?,
-                dialed = dial => match dialed {
+                dialed = dial => match dialed? {
                     Ok(stream) => return Some(stream),
                     Err(_) => sleep(RETRY).await,
                 },
