@@ -300,6 +300,7 @@ pub(crate) mod tests {
             "Enroll",
             "Renew",
             "Apply",
+            "Change",
             "Create",
             "Revoke",
             "Add",
@@ -341,6 +342,7 @@ pub(crate) mod tests {
     fn every_role_on_every_method() {
         let reads = [
             "ListNodes",
+            "ListCoordinators",
             "Status",
             "WatchStatus",
             "Plan",
@@ -396,6 +398,7 @@ pub(crate) mod tests {
                 let expected = match (service, role) {
                     ("/quorate.v1.Enrollment", _) => true,
                     ("/quorate.v1.Agent", role) => role == Some(Role::Agent),
+                    ("/quorate.v1.Standby", role) => role == Some(Role::Coordinator),
                     (_, Some(Role::Viewer)) => reads.contains(&method),
                     (_, Some(Role::Operator)) => {
                         reads.contains(&method) || operates.contains(&method)

@@ -4,13 +4,24 @@ use super::lock::Lock;
 use super::record::{Records, Revision};
 use super::recovery::{self, Paths};
 use super::wal::Written;
-use super::{Store, StoreError, json_line};
+use super::{Store, StoreError, json_line, replicated};
+use crate::etcd::Client;
+use quorate_pki::Cipher;
 use std::path::Path;
 
 /// Shares its records with the store, so it needs little extra memory.
 #[derive(Debug, Default)]
 pub struct Copy {
     pub(super) records: Records,
+}
+
+impl Copy {
+    /// Any coordinator can read it, whoever leads.
+    pub async fn of_etcd(client: &Client, wrapping: &Cipher) -> Result<Self, StoreError> {
+        Ok(Copy {
+            records: replicated::read(client, wrapping).await?,
+        })
+    }
 }
 
 impl Store {

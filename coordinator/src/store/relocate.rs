@@ -6,10 +6,10 @@
 use super::durable::Durable;
 use super::record::Records;
 use super::recovery::{self, Paths};
-use super::replicated::{self, Replicated};
+use super::replicated::Replicated;
 use super::writer::{self, Backend};
-use super::{Copy, Store, StoreError};
-use crate::etcd::{Client, Leadership};
+use super::{Store, StoreError};
+use crate::etcd::Leadership;
 use quorate_pki::Cipher;
 use quorate_proto::v1::Problem;
 use std::path::Path;
@@ -72,14 +72,5 @@ impl Store {
         let next = make(self.shared.records(Records::clone))?;
         std::mem::replace(&mut *slot, Box::new(next)).close();
         Ok(())
-    }
-}
-
-impl Copy {
-    /// Any coordinator can read it, whoever leads.
-    pub async fn of_etcd(client: &Client, wrapping: &Cipher) -> Result<Self, StoreError> {
-        Ok(Copy {
-            records: replicated::read(client, wrapping).await?,
-        })
     }
 }

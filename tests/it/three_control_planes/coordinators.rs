@@ -123,7 +123,7 @@ fn during_an_upgrade(fleet: &mut Fleet) -> Result<()> {
     fleet.during_operation(FORM, "a control plane to be updated", || {
         Ok(fleet
             .quorate(&["operation", "show", &upgrade])?
-            .contains("update-control-plane"))
+            .contains("updating its control plane"))
     })?;
     lose_leader(fleet, Host::power_cut)?.0.boot()?;
     fleet.wait_operation(&upgrade, 2 * FORM)?;

@@ -177,6 +177,6 @@ async fn falls_back_to_the_next_endpoint() {
     node.endpoints.insert(0, "127.0.0.1:1".to_owned());
     let agent = node.start().await;
     let _session = welcomed(&mut coordinator, 1).await;
-    assert_eq!(agent.problems(), ["coordinator-unreachable"]);
+    assert!(agent.problems().is_empty());
     assert!(agent.runner.hello().running_orders.is_empty());
 }
