@@ -19,9 +19,13 @@ use crate::kubeadm::user_settings::Documents;
 use crate::observe;
 use crate::state::markers;
 use quorate_proto::v1::{
-    Check, CheckName, ClusterConfig, Code, Distribution, Finding, Markers, NodeConfig, Problem,
+    Check, CheckName, ClusterConfig, Code, Distribution, Finding, LoadBalancerView, Markers,
+    NodeConfig, Problem,
 };
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
+
+/// HAProxy has checked all of its servers by then, if it was just reloaded.
+const SECOND_LOOK: Duration = Duration::from_secs(1);
 
 pub async fn run(context: &Context, action: &Check) -> Done {
     if !action.drains.is_empty() {
@@ -65,15 +69,25 @@ async fn check_all(
     let roles = Roles::of(cluster.distribution(), markers, action.voter);
     let paths = &context.paths;
     let local_etcd = roles.etcd && !context.has_external_etcd();
-    let (services, clock, disks, etcd, kube, balancer, proxy, causes) = tokio::join!(
+    let (services, clock, disks, causes) = tokio::join!(
         services::check(cluster.distribution(), markers, action.voter),
         host::clock(),
         host::disks(context, documents, local_etcd, roles.containers),
-        observe::etcd::view(paths, markers),
-        observe::kube::view(paths, markers, &Ok(())),
-        observe::load_balancer::view(paths, markers),
-        observe::load_balancer::of(paths, Instance::LocalProxy, markers),
         crashes::find(context, roles.containers, roles.etcd),
+    );
+    // These have short timeouts, so they must not compete with the measurement of etcd's disk.
+    let is_balanced = |it: &LoadBalancerView| it.running && it.backends.iter().all(|it| it.up);
+    let (etcd, kube, balancer, proxy) = tokio::join!(
+        confirmed(|| observe::etcd::view(paths, markers), |it| it.linearizable),
+        confirmed(
+            || observe::kube::view(paths, markers, &Ok(())),
+            |it| it.kubelet_healthy && (it.api_ready || !roles.etcd)
+        ),
+        confirmed(|| observe::load_balancer::view(paths, markers), is_balanced),
+        confirmed(
+            || observe::load_balancer::of(paths, Instance::LocalProxy, markers),
+            is_balanced
+        ),
     );
     let mut findings = services;
     if findings.is_empty() {
@@ -120,6 +134,18 @@ async fn check_all(
     findings.extend(disks);
     findings.push(clock);
     findings
+}
+
+/// Looks again at a component that seems unhealthy, because a busy node can miss one probe.
+async fn confirmed<T, F: Future<Output = Option<T>>>(
+    look: impl Fn() -> F,
+    is_healthy: impl Fn(&T) -> bool,
+) -> Option<T> {
+    if let Some(view) = Some(look().await?).filter(is_healthy) {
+        return Some(view);
+    }
+    tokio::time::sleep(SECOND_LOOK).await;
+    look().await
 }
 
 /// A promoted member counts toward the quorum even if the rest of its join has not finished.
@@ -201,6 +227,19 @@ mod tests {
             let roles = Roles::of(distribution, markers, voter);
             let seen = (roles.etcd, roles.containers, roles.load_balancer);
             assert_eq!(seen, expected, "{distribution:?} {markers:?} {voter}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_missed_probe_is_no_finding() {
+        for (probes, expected, left) in [
+            ([true, false], true, 1),
+            ([false, true], true, 0),
+            ([false, false], false, 0),
+        ] {
+            let probes = std::cell::RefCell::new(probes.into_iter());
+            let seen = confirmed(|| async { probes.borrow_mut().next() }, |it| *it).await;
+            assert_eq!((seen, probes.borrow().len()), (Some(expected), left));
         }
     }
 

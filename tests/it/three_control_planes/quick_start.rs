@@ -118,7 +118,9 @@ HOME=/root TERM=dumb NO_COLOR=1 script --quiet --return --echo never --command "
     println!("{host}# {command}\n{printed}({:.0?})", began.elapsed());
     // Lab hosts have no time service, and their Kubernetes is out of support.
     let warns = output.status == 3 && printed.trim_end().ends_with(" with warnings");
-    ensure!(output.success() || warns, "{command} has failed");
+    let notable = Vec::from_iter(printed.lines().filter(|it| !it.contains('✓')));
+    let end = notable[notable.len().saturating_sub(60)..].join("\n");
+    ensure!(output.success() || warns, "{command} has failed:\n{end}");
     Ok(printed)
 }
 
