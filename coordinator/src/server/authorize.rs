@@ -328,7 +328,9 @@ pub(crate) mod tests {
         ];
         for path in described() {
             let method = path.rsplit('/').next().unwrap();
-            let change = changes.iter().any(|word| method.starts_with(word));
+            // Standbys must not follow it either.
+            let change =
+                changes.iter().any(|word| method.starts_with(word)) || path.contains(".Standby/");
             assert_eq!(
                 needs_current_epoch(&path, rule(&path).unwrap()),
                 change,
