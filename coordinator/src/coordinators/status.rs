@@ -13,7 +13,11 @@ use quorate_proto::v1::*;
 impl Coordinators {
     pub fn list(&self) -> Result<ListCoordinatorsResponse, Problem> {
         let record = Record::load(&self.store)?;
-        Ok(self.describe(&record, &self.facts(&record)?))
+        let facts = self.facts(&record)?;
+        // A status that is asked for after this answer must not be older than it.
+        self.engine
+            .report_coordinators(self.for_clusters(&record, &facts));
+        Ok(self.describe(&record, &facts))
     }
 
     pub(super) fn for_clusters(&self, record: &Record, facts: &Facts) -> CoordinatorsStatus {

@@ -75,7 +75,7 @@ pub struct Shared {
 }
 
 /// What `status` and `plan` say about the coordinators.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq)]
 pub struct CoordinatorsStatus {
     /// Their machines. `None` if a single coordinator runs on a machine that is not enrolled.
     pub group: Option<Group>,

@@ -35,7 +35,10 @@ impl Engine {
     }
 
     pub fn report_coordinators(&self, status: CoordinatorsStatus) {
-        *lock(&self.shared.coordinators) = status;
+        let earlier = std::mem::replace(&mut *lock(&self.shared.coordinators), status.clone());
+        if earlier != status {
+            self.statuses.clear();
+        }
     }
 
     /// Runs an order that belongs to the machine and not to its cluster. Another machine that has taken its name does not get it.

@@ -32,6 +32,10 @@ impl StatusCache {
         Some(Arc::clone(&found.status))
     }
 
+    pub fn clear(&self) {
+        lock(&self.0).clear();
+    }
+
     /// `revision` is the store's revision from before the status was built.
     pub fn insert(
         &self,
