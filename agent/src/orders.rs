@@ -11,6 +11,7 @@ pub mod etcd;
 #[cfg(test)]
 mod idempotence_tests;
 pub mod install;
+mod keys;
 pub mod kubeadm;
 pub mod load_balancer;
 pub mod membership;
@@ -108,7 +109,14 @@ async fn dispatch(context: &Context, action: &Action) -> Done {
         Action::Measure(order) => drill::measure::run(context, order).await,
         Action::Reboot(order) => reboot::run(context, order).await,
         Action::Repair(order) => Box::pin(repair::run(context, order)).await,
-        Action::RequestKubeletCertificate(_) => kubelet::request(context),
+        Action::RequestKubeletCertificate(order) => kubelet::request(context, order.always),
+        Action::SurveyKeys(order) => keys::survey::run(context, order).await,
+        Action::CreateKeys(order) => keys::create::run(context, order).await,
+        Action::ExportKeys(order) => keys::create::export(context, order),
+        Action::InstallKeys(order) => Box::pin(keys::servers::run(context, order)).await,
+        Action::PublishKeys(order) => keys::objects::run(context, order).await,
+        Action::InstallKubeletCa(_) => keys::kubelet::run(context).await,
+        Action::RestartPods(order) => keys::pods::run(context, order).await,
         Action::DiscardMember(order) => Box::pin(repair::discard_member::run(context, order)).await,
         Action::PatchNode(order) => install::packages::patch::run(context, order).await,
         Action::WriteFiles(order) => update::node_files::run(context, order),

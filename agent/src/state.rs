@@ -5,6 +5,7 @@ pub mod fence;
 pub mod identity;
 pub mod journal;
 pub mod markers;
+pub mod next_keys;
 pub mod order_id;
 pub mod restored_keys;
 pub mod rollback;

@@ -27,6 +27,7 @@ pub mod reach;
 pub mod relocate;
 pub mod resolve;
 pub mod rollout;
+pub mod security;
 pub mod settings;
 pub mod snapshots;
 pub mod storage;

@@ -97,6 +97,13 @@ impl Action {
             // Not a unit, so that it does not wait for SetNodeEndpoint on the same node.
             Action::RestartKubeProxy(_) => Properties { kind: "restart-kube-proxy", needs_kubernetes: true, writes_objects: true, ..CALL },
             Action::RenewCertificates(_) => Properties { kind: "renew-certificates", ..UNIT },
+            Action::SurveyKeys(_) => Properties { kind: "survey-keys", needs_kubernetes: true, read_only: true, queued: false, ..UNIT },
+            Action::CreateKeys(_) => Properties { kind: "create-keys", ..UNIT },
+            Action::ExportKeys(_) => Properties { kind: "export-keys", read_only: true, sealed_result: true, ..CALL },
+            Action::InstallKeys(_) => Properties { kind: "install-keys", ..UNIT },
+            Action::PublishKeys(_) => Properties { kind: "publish-keys", needs_kubernetes: true, cancellable: true, writes_objects: true, ..UNIT },
+            Action::InstallKubeletCa(_) => Properties { kind: "install-kubelet-ca", needs_kubernetes: true, ..UNIT },
+            Action::RestartPods(_) => Properties { kind: "restart-pods", needs_kubernetes: true, cancellable: true, ..UNIT },
             Action::ApproveServing(_) => Properties { kind: "approve-serving", needs_kubernetes: true, writes_objects: true, ..CALL },
             Action::DrainNode(_) => Properties { kind: "drain-node", needs_kubernetes: true, cancellable: true, ..UNIT },
             Action::StopServing(_) => Properties { kind: "stop-serving", ..UNIT },

@@ -4,6 +4,8 @@ use crate::v1::{CertificateInfo, Cure, EtcdView, Finding};
 
 /// The name of the kubelet's new client certificate in the sealed part of a `Repair` order.
 pub const KUBELET_CERTIFICATE: &str = "kubelet-client.crt";
+/// The name under which the CAs that the signer trusts come with it.
+pub const KUBELET_CAS: &str = "ca.crt";
 pub const NOSPACE: &str = "NOSPACE";
 pub const CORRUPT: &str = "CORRUPT";
 /// The member ID of an alarm that is about the whole cluster.

@@ -2,12 +2,13 @@
 //! agent merges them over the generated documents. Both use the rules in this module.
 //!
 //! [`documents`] parses them, [`ours`] generates the base documents, and [`guard`] lists the fields that the user may not change.
-//! [`kubelet_names`] has the names that kubelets may serve under.
+//! [`kubelet_names`] has the names that kubelets may serve under, and [`security`] what the `security` section adds.
 
 pub mod documents;
 pub mod guard;
 pub mod kubelet_names;
 pub mod ours;
+pub mod security;
 
 use crate::v1::{ClusterConfig, Endpoint};
 use std::net::IpAddr;

@@ -5,8 +5,8 @@
 /// on an installed node, updates of kubeadm's ConfigMaps, cancellation of orders. 4: virtual IPs, the node-local proxy, the placement of
 /// cluster DNS, external etcd. 5: updates and reboots of running nodes. 6: proxies, registries, charts, add-ons in stages.
 /// 7: adoption, support bundles. 8: withheld parts of orders, dual stack, probes of the pod network, updates of etcd's image alone.
-/// 9: repairs, patches of the operating system, restores from backups, standby coordinators.
-pub const PROTOCOL: u32 = 9;
+/// 9: repairs, patches of the operating system, restores from backups, standby coordinators. 10: the security section, key rotation.
+pub const PROTOCOL: u32 = 10;
 
 /// The agent's Debian package. An agent reports the version that it was started from under this name.
 pub const AGENT_PACKAGE: &str = "quorate-agent";

@@ -21,6 +21,10 @@ use tonic::{Response, Status, Streaming};
 /// Any key serves to prove that reads are linearizable; it need not exist.
 const PROBE_KEY: &[u8] = b"quorate/probe";
 
+const VALUES_PER_PAGE: usize = 32;
+/// etcd refuses requests over 1.5 MiB by default.
+const MAX_VALUE_BYTES: usize = 2 << 20;
+
 /// A connection to one member. It is cheap to create, because it connects on the first call.
 #[derive(Clone, Debug)]
 pub struct EtcdClient {
@@ -174,6 +178,35 @@ impl EtcdClient {
         };
         let answer = self.call(client.range(request)).await?;
         Ok(answer.kvs.into_iter().map(|it| it.key).collect())
+    }
+
+    /// The keys whose values are `wanted`, without `folder` and its slash.
+    pub async fn keys_below(
+        &self,
+        folder: &str,
+        wanted: impl Fn(&[u8]) -> bool,
+    ) -> Result<Vec<String>, EtcdFailure> {
+        let mut client = KvClient::new(self.channel.clone())
+            .max_decoding_message_size(VALUES_PER_PAGE * MAX_VALUE_BYTES);
+        let (mut key, mut found) = (format!("{folder}/").into_bytes(), Vec::new());
+        loop {
+            let request = RangeRequest {
+                key,
+                range_end: format!("{folder}0").into(),
+                limit: VALUES_PER_PAGE as i64,
+                ..RangeRequest::default()
+            };
+            let page = self.call(client.range(request)).await?.kvs;
+            let names = page
+                .iter()
+                .filter(|it| wanted(&it.value))
+                .filter_map(|it| it.key.get(folder.len() + 1..));
+            found.extend(names.map(|it| String::from_utf8_lossy(it).into_owned()));
+            match page.last() {
+                Some(last) => key = [&last.key[..], &[0]].concat(),
+                None => return Ok(found),
+            }
+        }
     }
 
     /// Deletes the keys that begin with `folder` and a slash.

@@ -148,6 +148,11 @@ pub fn write_if_changed(path: &Path, content: &[u8], mode: u32) -> Result<bool, 
     Ok(true)
 }
 
+pub fn set_mode(path: &Path, mode: u32) -> Result<(), Problem> {
+    fs::set_permissions(path, fs::Permissions::from_mode(mode))
+        .map_err(|error| io_problem("set the mode of", path, &error))
+}
+
 /// Creates the folder and its parents; an existing one keeps its mode.
 pub fn make_folder(folder: &Path, mode: u32) -> Result<(), Problem> {
     if folder.is_dir() {
@@ -157,8 +162,7 @@ pub fn make_folder(folder: &Path, mode: u32) -> Result<(), Problem> {
         make_folder(parent, 0o755)?;
     }
     match fs::create_dir(folder) {
-        Ok(()) => fs::set_permissions(folder, fs::Permissions::from_mode(mode))
-            .map_err(|error| io_problem("set the mode of", folder, &error)),
+        Ok(()) => set_mode(folder, mode),
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
         Err(error) => Err(io_problem("create", folder, &error)),
     }

@@ -209,6 +209,20 @@ impl Api {
         object_unless(&[409], path, answer)
     }
 
+    /// What the API server would warn of if it applied this merge patch.
+    pub async fn dry_run_warnings(
+        &mut self,
+        path: &str,
+        patch: &Value,
+    ) -> Result<Vec<String>, Problem> {
+        let path = with_parameter(path, "dryRun=All");
+        let mut answer = self
+            .send(Method::PATCH, &path, ContentType::MergePatch, patch)
+            .await?;
+        let warnings = std::mem::take(&mut answer.warnings);
+        object_unless(&[404], &path, answer).map(|_| warnings)
+    }
+
     /// Returns whether the object existed.
     pub async fn delete(&mut self, path: &str) -> Result<bool, Problem> {
         let call = Call {
@@ -279,6 +293,7 @@ mod tests {
         Response {
             status,
             body: body.into(),
+            ..Response::default()
         }
     }
 

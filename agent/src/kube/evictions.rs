@@ -30,13 +30,19 @@ pub async fn check(api: &mut Api, nodes: &[String]) -> Result<Vec<Finding>, Prob
     Ok(vec![budgets(concerned), pods])
 }
 
-/// Warns of the budgets that allow no eviction although all of their pods are healthy. Storage and database operators keep such budgets,
-/// and relax them when they see the cordon.
-fn budgets<'a>(all: impl Iterator<Item = &'a Budget>) -> Finding {
+/// The names of the budgets that allow no eviction although all of their pods are healthy.
+pub fn blocking<'a>(all: impl Iterator<Item = &'a Budget>) -> Vec<String> {
     let blocks = |it: &&Budget| {
         it.status.expected_pods > 0 && it.status.desired_healthy >= it.status.expected_pods
     };
-    let names = Vec::from_iter(all.filter(blocks).map(|it| it.metadata.qualified_name()));
+    all.filter(blocks)
+        .map(|it| it.metadata.qualified_name())
+        .collect()
+}
+
+/// A blocking budget is only a warning: storage and database operators keep such budgets, and relax them when they see the cordon.
+fn budgets<'a>(all: impl Iterator<Item = &'a Budget>) -> Finding {
+    let names = blocking(all);
     if names.is_empty() {
         return ok(
             CheckName::DisruptionBudgets,

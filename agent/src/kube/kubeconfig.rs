@@ -1,6 +1,6 @@
 //! Reads and edits the credentials and the server URL in kubeconfig files.
 
-use crate::host::files;
+use crate::host::{bundle, files};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use quorate_pki::plain_https_client_config;
@@ -197,14 +197,19 @@ pub fn current_server(text: &str) -> Result<String, String> {
     Ok(current(&file)?.1.server.clone())
 }
 
-/// The server of the current context, if its cluster embeds this CA certificate.
+/// The server of the current context, if its cluster embeds one of these CAs.
 pub fn server_with_ca(text: &str, ca_pem: &str) -> Option<String> {
     let file: File = parse_file(text).ok()?;
     let (_, cluster) = current(&file).ok()?;
     let data = cluster.certificate_authority_data.as_ref()?;
     let authority = STANDARD.decode(data.trim()).ok()?;
     let same = authority.trim_ascii() == ca_pem.as_bytes().trim_ascii();
-    same.then(|| cluster.server.clone())
+    let is_shared = |it: &String| bundle::blocks(ca_pem).contains(it);
+    (same
+        || bundle::blocks(&String::from_utf8_lossy(&authority))
+            .iter()
+            .any(is_shared))
+    .then(|| cluster.server.clone())
 }
 
 fn current<Users>(file: &File<Users>) -> Result<(&ContextEntry, &Cluster), String> {
@@ -253,6 +258,21 @@ pub fn with_server(text: &str, server: &str) -> String {
     map_lines(text, |key, indent| {
         (key == "server").then(|| format!("{indent}server: {server}"))
     })
+}
+
+/// Replaces the embedded CAs. kubeadm writes one cluster per file; of several, only those with the CAs of the current one change.
+pub fn with_ca(text: &str, ca_pem: &str) -> String {
+    const KEY: &str = "certificate-authority-data: ";
+    let file: Option<File> = parse_file(text).ok();
+    let of_context = file
+        .as_ref()
+        .and_then(|it| Some(current(it).ok()?.1.certificate_authority_data.as_deref()));
+    // The kubeconfig in cluster-info has no context.
+    let first = || text.lines().find_map(|it| it.trim().strip_prefix(KEY));
+    match of_context.unwrap_or_else(first).filter(|it| !it.is_empty()) {
+        Some(present) => text.replace(present, &STANDARD.encode(ca_pem)),
+        None => text.to_owned(),
+    }
 }
 
 /// Replaces the embedded client certificate and key with a path, as kubeadm's kubelet-finalize phase does.

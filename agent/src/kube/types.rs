@@ -73,7 +73,7 @@ lenient_structs! {
     struct VolumeMount { name: String, mount_path: Option<String>, sub_path: String }
     struct SecurityContext { privileged: bool, capabilities: Capabilities }
     struct Capabilities { add: Vec<String> }
-    struct Volume { name: String, host_path: Option<HostPath>, persistent_volume_claim: Option<ClaimSource> }
+    struct Volume { name: String, host_path: Option<HostPath>, persistent_volume_claim: Option<ClaimSource>, projected: Value }
     struct HostPath { path: String }
     struct ClaimSource { claim_name: String }
     struct Affinity { node_affinity: NodeAffinity }

@@ -5,7 +5,7 @@
 use super::command::{KUBEADM, dry_run};
 use super::config::Config;
 use super::layout::{KUBELET_SETTINGS, Layout, STATIC_PODS};
-use super::{etcd_manifest, local_edits};
+use super::{etcd_manifest, local_edits, security};
 use crate::context::Context;
 use crate::findings;
 use crate::host::files;
@@ -64,7 +64,14 @@ pub async fn next_kubelet(
         if let Some(text) = next.get_mut(&name)
             && let Ok(current) = files::read_text(&location(&context.paths, &name))
         {
-            *text = local_edits::merge(&name, &baseline, &current, text)?.text;
+            *text = local_edits::merge(
+                &name,
+                &baseline,
+                &current,
+                text,
+                &security::settings(context)?,
+            )?
+            .text;
         }
     }
     Ok(next)
@@ -158,7 +165,19 @@ pub fn with_edits(
         return Ok(next.to_owned());
     };
     let file = context.paths.on_host(&location(&context.paths, name));
-    let merged = local_edits::merge(name, &baseline, current, next).map_err(|it| it.at(&file))?;
+    let merged = local_edits::merge(
+        name,
+        &baseline,
+        current,
+        next,
+        &security::settings(context)?,
+    )
+    .map_err(|it| it.at(&file))?;
+    for edit in &merged.overrides {
+        context.say(format!(
+            "{WARNING}a local edit wins over the security section: {file} {edit}"
+        ));
+    }
     if merged.conflicts.is_empty() {
         return Ok(merged.text);
     }

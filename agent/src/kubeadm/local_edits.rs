@@ -3,11 +3,12 @@
 //! This is a three-way merge of the baseline, which kubeadm generated last, the file on the node, and what kubeadm generates now. Flags,
 //! volumes and other lists of named items are compared by name.
 
-use super::etcd_hash_check;
 use super::etcd_manifest::to_yaml;
+use super::{etcd_hash_check, trust};
 use crate::host::logs::redact_value;
 use quorate_proto::v1::{Code, Problem};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 /// Fields and flags that quorate or the version of kubeadm decide, by prefix.
 const MANAGED: [&str; 7] = [
@@ -30,10 +31,13 @@ const NAMED_LISTS: [&str; 6] = [
 const KUBELET_FLAGS: &str = "KUBELET_KUBEADM_ARGS=";
 const MAX_SHOWN_CHARS: usize = 120;
 
+#[derive(Default)]
 pub struct Merged {
     pub text: String,
     /// The edits of fields that have also changed in the generated file. The text has the generated values.
     pub conflicts: Vec<String>,
+    /// Such edits of the settings that yield. The text has the edited values.
+    pub overrides: Vec<String>,
 }
 
 /// One line for each difference between the baseline and the file with this name.
@@ -51,21 +55,28 @@ pub fn redacted(name: &str, text: &str) -> Result<String, Problem> {
     render(name, &redact_value(&[], &parse(name, text)?))
 }
 
-pub fn merge(name: &str, baseline: &str, current: &str, next: &str) -> Result<Merged, Problem> {
+pub fn merge(
+    name: &str,
+    baseline: &str,
+    current: &str,
+    next: &str,
+    yielding: &BTreeSet<String>,
+) -> Result<Merged, Problem> {
     let (baseline, current) = (unmanaged(name, baseline)?, unmanaged(name, current)?);
-    let (generated, mut conflicts) = (parse(name, next)?, Vec::new());
+    let (generated, mut found) = (parse(name, next)?, Merged::default());
     let versions = [&baseline, &current, &generated].map(Some);
-    let text = match merged(&[], versions, &mut conflicts) {
+    let text = match merged(&[], versions, yielding, &mut found) {
         Some(value) if value != generated => render(name, &value)?,
         Some(_) | None => next.to_owned(),
     };
-    Ok(Merged { text, conflicts })
+    Ok(Merged { text, ..found })
 }
 
 fn merged(
     path: &[&str],
     versions: [Option<&Value>; 3],
-    conflicts: &mut Vec<String>,
+    yielding: &BTreeSet<String>,
+    found: &mut Merged,
 ) -> Option<Value> {
     let [baseline, current, next] = versions;
     if current == baseline || current == next {
@@ -75,13 +86,20 @@ fn merged(
         if next == baseline {
             return current.cloned();
         }
-        differences(path, baseline, current, conflicts);
+        if path.last().is_some_and(|it| yielding.contains(*it)) {
+            differences(path, baseline, current, &mut found.overrides);
+            return current.cloned();
+        }
+        differences(path, baseline, current, &mut found.conflicts);
         return next.cloned();
     };
     let before = before.unwrap_or_default();
     let values = keys(&new, &own).filter_map(|key| {
         let versions = [&before, &own, &new].map(|it| get(it, key));
-        Some((key, merged(&[path, &[key]].concat(), versions, conflicts)?))
+        Some((
+            key,
+            merged(&[path, &[key]].concat(), versions, yielding, found)?,
+        ))
     });
     Some(collect(next, values))
 }
@@ -184,7 +202,7 @@ fn unmanaged(name: &str, text: &str) -> Result<Value, Problem> {
         let is_void = |it: &Value| *it == json!({}) && ["annotations", "status"].contains(&key);
         Some(collect(Some(value), kept)).filter(|it| !is_void(it))
     }
-    Ok(strip("", &parse(name, text)?).unwrap_or_default())
+    Ok(strip("", &parse(name, &trust::without_signer(text))?).unwrap_or_default())
 }
 
 fn parse(name: &str, text: &str) -> Result<Value, Problem> {

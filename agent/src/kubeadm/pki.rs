@@ -4,11 +4,14 @@
 use super::command::phase;
 use super::config::Config;
 use super::layout::{Layout, SHARED_KEYS};
+use super::{encryption, security, trust};
 use crate::context::Context;
 use crate::etcd::standalone::certificates::LEAF_VALIDITY;
 use crate::host::files;
-use crate::state::restored_keys;
+use crate::host::key_pair::Pair;
+use crate::state::{next_keys, restored_keys};
 use quorate_pki::{Ca, Leaf, Usage};
+use quorate_proto::kubeadm::security::{ENCRYPTION_CONFIG, names};
 use quorate_proto::v1::{Code, Problem};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,22 +23,51 @@ pub type SharedKeys = BTreeMap<String, Zeroizing<Vec<u8>>>;
 
 /// Installed last: when it exists, all the other files do.
 const CA_KEY: &str = "ca.key";
-/// The key pairs of a single control plane.
-const LEAVES: [&str; 7] = [
-    "apiserver",
-    "apiserver-kubelet-client",
-    "apiserver-etcd-client",
-    "front-proxy-client",
-    "etcd/server",
-    "etcd/peer",
-    "etcd/healthcheck-client",
+/// Each CA with the pairs that it signs, relative to the pki directory.
+pub const PAIRS: [(&str, &[&str]); 3] = [
+    ("ca", &["apiserver", "apiserver-kubelet-client"]),
+    ("front-proxy-ca", &["front-proxy-client"]),
+    (
+        "etcd/ca",
+        &[
+            "apiserver-etcd-client",
+            "etcd/server",
+            "etcd/peer",
+            "etcd/healthcheck-client",
+        ],
+    ),
 ];
+/// Shared files that only some clusters have.
+const OPTIONAL_KEYS: [&str; 2] = [encryption::FILE, next_keys::FILE];
 
-/// Every file that kubeadm creates, by path below the pki directory.
+/// A stem may include a subdirectory, as in `etcd/peer`.
+pub fn pair(layout: &Layout<'_>, stem: &str) -> Pair {
+    match stem.split_once('/') {
+        Some((folder, stem)) => Pair::new(layout.pki().join(folder), stem),
+        None => Pair::new(layout.pki(), stem),
+    }
+}
+
+/// The stems of the pairs that a CA signs.
+pub fn signed_by(ca: &str) -> &'static [&'static str] {
+    PAIRS.iter().find(|it| it.0 == ca).map_or(&[], |it| it.1)
+}
+
+/// Every key and certificate of a control plane, by path below the pki directory.
 pub fn file_names() -> impl Iterator<Item = String> {
     let pair = |stem: &str| [format!("{stem}.key"), format!("{stem}.crt")];
-    let leaves = LEAVES.into_iter().flat_map(pair);
-    leaves.chain(SHARED_KEYS.map(str::to_owned))
+    let leaves = PAIRS
+        .into_iter()
+        .flat_map(|it| it.1)
+        .copied()
+        .flat_map(pair);
+    leaves.chain(
+        SHARED_KEYS
+            .into_iter()
+            .chain(OPTIONAL_KEYS)
+            .chain([trust::SIGNER])
+            .map(str::to_owned),
+    )
 }
 
 /// Reads this node's shared keys. `None` if it has no CA key.
@@ -44,7 +76,10 @@ pub fn read_shared(layout: &Layout<'_>) -> Result<Option<SharedKeys>, Problem> {
         return Ok(None);
     }
     let mut found = SharedKeys::new();
-    for name in SHARED_KEYS {
+    let optional = OPTIONAL_KEYS
+        .into_iter()
+        .filter(|it| layout.pki().join(it).exists());
+    for name in SHARED_KEYS.into_iter().chain(optional) {
         let bytes = files::read(&layout.pki().join(name))?;
         found.insert(name.to_owned(), Zeroizing::new(bytes));
     }
@@ -60,7 +95,11 @@ pub fn restored(context: &Context) -> Result<Option<SharedKeys>, Problem> {
 /// Validates the keys that an order carries. They must be exactly the shared keys.
 pub fn validate_shared(material: &BTreeMap<String, Vec<u8>>) -> Result<SharedKeys, Problem> {
     let expected = SHARED_KEYS.iter().copied().collect();
-    let given: std::collections::BTreeSet<&str> = material.keys().map(String::as_str).collect();
+    let given: std::collections::BTreeSet<&str> = material
+        .keys()
+        .map(String::as_str)
+        .filter(|it| !OPTIONAL_KEYS.contains(it))
+        .collect();
     if given != expected {
         return Err(Problem::new(
             Code::JoinMaterial,
@@ -92,13 +131,17 @@ pub async fn issue(
         // `certs all` keeps a key that exists.
         let text = config.for_service_account_key(&folder);
         phase(context, &["certs", "sa"], &text).await?;
+        if names(&context.cluster()?.kubeadm_documents, ENCRYPTION_CONFIG) {
+            encryption::create(&staged, Some(encryption::provider("first")))?;
+        }
     }
     let text = config.for_certificates(&folder);
     phase(context, &["certs", "all"], &text).await?;
     if context.has_external_etcd() {
         issue_etcd_client(&staged)?;
     }
-    install(&layout)
+    install(&layout)?;
+    security::write_files(context)
 }
 
 fn install(layout: &Layout<'_>) -> Result<(), Problem> {
@@ -139,8 +182,11 @@ fn mode(name: &str) -> u32 {
 
 /// Loads a CA with its key. `name` is its path below the pki directory, without the extension.
 pub fn load_ca(layout: &Layout<'_>, name: &str) -> Result<Ca, Problem> {
-    let file = |ending: &str| layout.pki().join(format!("{name}.{ending}"));
-    let (certificate, key) = (&file("crt"), &file("key"));
+    load_ca_at(&layout.pki().join(name))
+}
+
+pub fn load_ca_at(stem: &Path) -> Result<Ca, Problem> {
+    let (certificate, key) = (&stem.with_extension("crt"), &stem.with_extension("key"));
     let location = key.display().to_string();
     let Some(bytes) = files::read_optional(key)? else {
         return Err(
@@ -165,10 +211,11 @@ pub fn only_etcd_ca(material: &BTreeMap<String, Vec<u8>>) -> Option<SharedKeys> 
     let renamed = |(name, bytes): (&String, &Vec<u8>)| {
         (format!("etcd/{name}"), Zeroizing::new(bytes.clone()))
     };
-    material
-        .keys()
+    let pair = || material.iter().filter(|it| it.0 != next_keys::FILE);
+    pair()
+        .map(|it| it.0)
         .eq(["ca.crt", CA_KEY])
-        .then(|| material.iter().map(renamed).collect())
+        .then(|| pair().map(renamed).collect())
 }
 
 /// kubeadm issues no etcd certificates for an external etcd.

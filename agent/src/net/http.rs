@@ -66,10 +66,12 @@ impl<'a> Call<'a> {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Response {
     pub status: u16,
     pub body: Bytes,
+    /// The texts of the Warning headers.
+    pub warnings: Vec<String>,
 }
 
 impl Response {
@@ -168,6 +170,19 @@ impl Connection {
             let retry_after = answer.headers().get(header::RETRY_AFTER);
             let retry_after = retry_after.and_then(|it| it.to_str().ok()?.parse::<u64>().ok());
             let retry_after = retry_after.map(|seconds| Duration::from_secs(seconds.max(1)));
+            let warnings = answer.headers().get_all(header::WARNING).iter();
+            let warnings = warnings
+                .filter_map(|it| {
+                    Some(
+                        it.to_str()
+                            .ok()?
+                            .split_once('"')?
+                            .1
+                            .strip_suffix('"')?
+                            .replace("\\\"", "\""),
+                    )
+                })
+                .collect();
             let body = Limited::new(answer.into_body(), MAX_RESPONSE_BYTES)
                 .collect()
                 .await
@@ -177,7 +192,14 @@ impl Connection {
                     false => unreachable(&location, &error.to_string()),
                 })?
                 .to_bytes();
-            Ok((Response { status, body }, retry_after))
+            Ok((
+                Response {
+                    status,
+                    body,
+                    warnings,
+                },
+                retry_after,
+            ))
         };
         with_timeout(&location, within, work).await
     }
@@ -192,9 +214,11 @@ pub async fn plain_get(
 ) -> Result<Response, Problem> {
     #[cfg(test)]
     if let Some(body) = crate::host::fault_injection::server(port, path) {
-        return body
-            .map(Bytes::from)
-            .map(|body| Response { status: 200, body });
+        return body.map(Bytes::from).map(|body| Response {
+            status: 200,
+            body,
+            ..Response::default()
+        });
     }
     let location = format!("http://{}{path}", authority(host, port));
     let work = async {

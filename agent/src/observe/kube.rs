@@ -8,6 +8,7 @@ use crate::kube::api;
 use crate::kube::kubelet_probe::kubelet_health;
 use crate::kube::objects::nodes::node_path;
 use crate::kube::types::Node;
+use crate::kubeadm::encryption;
 use crate::net::http::{Call, Connection, Response};
 use crate::paths::Paths;
 use quorate_proto::v1::{Code, KubeNode, KubeView, Markers, Problem};
@@ -45,6 +46,7 @@ pub async fn view(
     });
     Some(KubeView {
         kubelet_healthy: kubelet.is_ok(),
+        secrets_in_clear: control_plane && encryption::awaits_key(paths),
         ..api
     })
 }

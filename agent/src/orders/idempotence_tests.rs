@@ -51,7 +51,7 @@ macro_rules! tests {
 }
 
 tests! {
-    read_only: Preflight | TryPorts | Check | ProbeEndpoint | ProbeVirtualIp | SendSnapshot | Discover | Collect | SurveyNetwork | ProbeNetwork | VerifySnapshot => ReadOnly,
+    read_only: Preflight | TryPorts | Check | ProbeEndpoint | ProbeVirtualIp | SendSnapshot | Discover | Collect | SurveyNetwork | ProbeNetwork | VerifySnapshot | SurveyKeys | ExportKeys => ReadOnly,
     adopt: Adopt => Test(super::kubeadm::adoption::tests::adopting_twice_records_the_same_markers),
     drills_and_transfers: Measure | ReplacePod | ReceiveSnapshot => NeverRestarted,
     change_membership: AddMember | PromoteMember | RemoveMember => Test(membership::tests::a_second_member_joins_and_leaves),
@@ -92,6 +92,9 @@ tests! {
     write_files: WriteFiles => Run(vec![update::write_files()]),
     repair: Repair => Run(vec![repair::start_services(), repair::prepare_host()]),
     request_kubelet_certificate: RequestKubeletCertificate => Test(super::certificates::kubelet::tests::expired_certificates_are_replaced_once),
+    // The fake machine does not replace containers, so only the host tests interrupt the restarts.
+    rotate_keys: CreateKeys | InstallKeys | PublishKeys | InstallKubeletCa => Test(super::keys::tests::every_stage_is_safe_to_repeat),
+    restart_pods: RestartPods => Test(super::keys::pods::tests::a_controller_loses_one_ready_pod_at_a_time),
     discard_member: DiscardMember => Run(vec![repair::discard_member()]),
     patch_node: PatchNode => Run(vec![repair::patch_node()]),
     reboot: Reboot => Run(vec![update::reboot()]),

@@ -10,9 +10,11 @@ mod flags;
 mod manifests;
 pub mod node;
 pub mod node_files;
+mod pod_security;
 pub mod prepare;
 
-pub use control_plane::cures::{guard_etcd, restore_static_pods};
+pub use control_plane::cures::{guard_etcd, restart_control_plane, restore_static_pods};
+pub use etcd::restart as restart_etcd;
 
 use crate::context::{Context, Distro, Done, malformed};
 use quorate_proto::v1::UpdateControlPlane;

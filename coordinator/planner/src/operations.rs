@@ -6,6 +6,7 @@
 mod adoption;
 pub mod drill;
 pub mod endpoint_rotation;
+pub mod key_rotation;
 pub mod maintenance;
 mod node_local;
 pub mod orphan_removal;
@@ -81,6 +82,7 @@ pub(crate) fn active(cx: Inputs<'_>) -> &dyn Operation {
         Some(ActiveOperation::Renewal(it)) => it,
         Some(ActiveOperation::Removal(it)) => it,
         Some(ActiveOperation::Repair(it)) => it,
+        Some(ActiveOperation::KeyRotation(it)) => it,
         Some(ActiveOperation::OrphanRemoval(it)) => it,
     }
 }

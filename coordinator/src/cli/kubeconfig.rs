@@ -4,6 +4,7 @@ use super::files::{self, PRIVATE_FOLDER};
 use crate::files::{make_folder, problem};
 use crate::text::kubeconfig::{Credentials, text};
 use crate::text::yaml::to_yaml;
+use data_encoding::BASE64;
 use quorate_proto::v1::{Code, Problem};
 use serde_json::{Map, Value, json};
 use std::path::{Path, PathBuf};
@@ -96,7 +97,7 @@ fn check_same(config: &Map<String, Value>, list: &str, entry: &Value) -> Result<
         (Some(existing), "contexts") => {
             existing["context"]["cluster"] == entry["context"]["cluster"]
         }
-        (Some(existing), _) => existing["cluster"] == entry["cluster"],
+        (Some(existing), _) => is_same_cluster(&existing["cluster"], &entry["cluster"]),
     };
     if same {
         return Ok(());
@@ -108,6 +109,22 @@ fn check_same(config: &Map<String, Value>, list: &str, entry: &Value) -> Result<
     )
     .because("the entry belongs to another cluster with this name, or the cluster was recreated")
     .next("overwrite it with --force, or write a separate file with -f OUT"))
+}
+
+/// During a rotation, a cluster has the old CA and the new.
+fn is_same_cluster(existing: &Value, new: &Value) -> bool {
+    const CAS: &str = "certificate-authority-data";
+    let cas = |cluster: &Value| {
+        let pem = BASE64
+            .decode(cluster[CAS].as_str().unwrap_or_default().as_bytes())
+            .unwrap_or_default();
+        quorate_pki::inspect_pem(&String::from_utf8_lossy(&pem)).unwrap_or_default()
+    };
+    let mut updated = existing.clone();
+    if cas(existing).iter().any(|it| cas(new).contains(it)) {
+        updated[CAS] = new[CAS].clone();
+    }
+    updated == *new
 }
 
 fn put(config: &mut Map<String, Value>, list: &str, entry: Value) -> Result<(), Problem> {

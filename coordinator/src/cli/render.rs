@@ -7,6 +7,7 @@ pub mod cluster;
 pub mod drill;
 pub mod endpoint;
 pub mod endpoint_rotation;
+pub mod key_rotation;
 pub mod lists;
 mod maintenance;
 pub mod nodes;

@@ -73,7 +73,7 @@ pub fn text(starter: &Starter<'_>) -> Outcome<String> {
     ) {
         return Err(Failure::all(Exit::Failure, problems));
     }
-    Ok(text + &subnets(starter)? + &addons(starter) + CONFIG + &install(starter) + OPTIONAL)
+    Ok(text + &subnets(starter)? + &addons(starter) + &install(starter) + SECURITY + OPTIONAL)
 }
 
 fn header(starter: &Starter<'_>) -> String {
@@ -198,11 +198,12 @@ fn install(starter: &Starter<'_>) -> String {
     sources + "  # packages: [open-iscsi, nfs-common]\n"
 }
 
-const CONFIG: &str = "  # The cluster's CA signs the kubelets' serving certificates, so that clients such as metrics-server can verify them.
-  config: |
-    apiVersion: kubelet.config.k8s.io/v1beta1
-    kind: KubeletConfiguration
-    serverTLSBootstrap: true
+const SECURITY: &str = "
+# Encrypts Secrets, keeps an audit log, verifies the kubelets and restricts pods. \"man quorate-hardening\" has the details.
+security:
+  profile: default
+  # Outside kube-system, a pod that needs the host runs only in a namespace with the label pod-security.kubernetes.io/enforce=privileged.
+  podSecurity: baseline
 ";
 
 const OPTIONAL: &str = "

@@ -16,8 +16,8 @@ use crate::auth::Placement;
 use crate::engine::agents::{AgentEvent, Agents};
 use crate::engine::execute::snapshots;
 use crate::engine::operations::{
-    self, Admission, adoption, apply, drill, endpoint_rotation, maintenance, orphan_removal,
-    recovery, removal, renewal, repair, shutdown,
+    self, Admission, adoption, apply, drill, endpoint_rotation, key_rotation, maintenance,
+    orphan_removal, recovery, removal, renewal, repair, shutdown,
 };
 use crate::engine::reconcile::{cluster, router};
 use crate::engine::shared::{Clock, Shared};
@@ -396,6 +396,22 @@ impl Engine {
         request: SetNamesRequest,
     ) -> Result<ApplyResponse, Problem> {
         endpoint_rotation::admit::set_names(&self.admission(caller), &request).await
+    }
+
+    pub async fn plan_key_rotation(
+        &self,
+        caller: &str,
+        request: RotateKeysRequest,
+    ) -> Result<PlanKeyRotationResponse, Problem> {
+        Ok(key_rotation::describe::plan(&self.admission(caller), &request).await)
+    }
+
+    pub async fn rotate_cluster_keys(
+        &self,
+        caller: &str,
+        request: RotateKeysRequest,
+    ) -> Result<ApplyResponse, Problem> {
+        key_rotation::admit::begin(&self.admission(caller), &request).await
     }
 
     pub async fn plan_removal(

@@ -14,6 +14,7 @@ pub mod adoption;
 pub mod apply;
 pub mod drill;
 pub mod endpoint_rotation;
+pub mod key_rotation;
 pub mod maintenance;
 pub mod operation;
 pub mod orphan_removal;
@@ -41,6 +42,7 @@ pub fn of(operation: &ActiveOperation) -> &dyn Operation {
     match operation {
         ActiveOperation::Adoption(adoption) => adoption,
         ActiveOperation::Drill(drill) => drill,
+        ActiveOperation::KeyRotation(rotation) => rotation,
         ActiveOperation::Maintenance(maintenance) => maintenance,
         ActiveOperation::OrphanRemoval(removal) => removal,
         ActiveOperation::Recovery(recovery) => recovery,

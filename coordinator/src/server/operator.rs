@@ -83,6 +83,8 @@ impl Operator for OperatorService {
         repair_endpoint(RepairEndpointRequest) -> ApplyResponse;
         renew_cluster_certificates(RenewClusterCertificatesRequest) -> ApplyResponse;
         set_names(SetNamesRequest) -> ApplyResponse;
+        plan_key_rotation(RotateKeysRequest) -> PlanKeyRotationResponse;
+        rotate_cluster_keys(RotateKeysRequest) -> ApplyResponse;
         plan_removal(RemovalRequest) -> PlanRemovalResponse;
         remove_node(RemovalRequest) -> ApplyResponse;
         plan_power(PowerRequest) -> PlanPowerResponse;

@@ -5,6 +5,7 @@ mod forms;
 mod tests;
 
 use quorate_planner::model::Distribution;
+use quorate_proto::kubeadm::security::Security;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -32,6 +33,12 @@ pub struct ClusterFile {
     #[serde(default)]
     pub snapshots: Snapshots,
     pub backups: Option<Backups>,
+    #[serde(
+        default,
+        deserialize_with = "forms::section",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub security: Option<Security>,
     #[serde(default)]
     pub dead_nodes: DeadNodes,
     #[serde(default)]

@@ -22,6 +22,7 @@ use super::storage::{self, Storage};
 use super::{FieldError, addon_subnets, address, dead_nodes, orphans, probes};
 use quorate_planner::model::{DeadNodeSettings, Distribution, IndexedVec, Keyed};
 use quorate_proto::check::is_ignored;
+use quorate_proto::kubeadm::security;
 use quorate_proto::v1::{
     self, AptSource, CheckName, ClusterConfig, Code, ContainerdConfig, Manifest, NetworkAccess,
     NodeConfig, Problem,
@@ -182,6 +183,11 @@ impl Spec {
         Role::of_members(self.distribution())
     }
 
+    /// Whether the API servers use quorate's encryption configuration.
+    pub fn encrypts_secrets(&self) -> bool {
+        security::names(&self.cluster.kubeadm_documents, security::ENCRYPTION_CONFIG)
+    }
+
     pub fn has_charts(&self) -> bool {
         self.manifests.iter().any(|it| it.chart.is_some())
     }
@@ -304,6 +310,8 @@ impl Resolver<'_> {
         self.check_virtual_ip_subnets(virtual_ip.as_deref(), &cluster);
         cluster.kubeadm_documents = self.check_documents(documents, &cluster, &nodes);
         self.check_external_etcd(&nodes, &cluster);
+        let secured = self.security(&cluster.kubeadm_documents);
+        cluster.kubeadm_documents.extend(secured);
         let manifests = self.manifests();
         if kubernetes {
             for manifest in manifests.iter().filter(|it| it.chart.is_none()) {

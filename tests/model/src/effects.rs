@@ -1,5 +1,6 @@
 //! The atomic changes that orders consist of, and the preconditions that they check.
 
+use crate::keys::KeyEffect;
 use crate::kubernetes::{Api, Component, StaticPod, cluster_names, host_port};
 use crate::node::{EtcdConfig, Start};
 use crate::{Execution, Model, Node, Randomness};
@@ -34,6 +35,7 @@ pub enum Effect<'a> {
     DeleteCertificates,
     SetServingNames(&'a SetServingNames),
     SignClient,
+    Keys(KeyEffect<'a>),
     Probe(&'a ProbeEndpoint),
 
     /// Writes etcd's configuration and starts it.
@@ -165,6 +167,9 @@ impl<X> Model<X> {
                 if order.member && !cluster.etcd_servers.is_empty() {
                     material.files.insert("sa.key".to_owned(), Vec::new());
                 }
+                if order.member {
+                    node.keys.server.export(&mut material);
+                }
                 run.exported = Some(material);
             }
             Effect::MarkIfFirst(digest) => {
@@ -185,6 +190,7 @@ impl<X> Model<X> {
                 if !node.markers.ca.is_empty() && node.markers.finished.is_empty() {
                     *api = Api::new(cluster);
                     api.config = config();
+                    api.keys.clone_from(&node.keys.server);
                 }
             }
             Effect::RequireMaterial => {
@@ -199,6 +205,7 @@ impl<X> Model<X> {
             Effect::RenewCertificates => node.issued_unix = now_unix,
             Effect::DeleteCertificates => {
                 node.has_ca = false;
+                node.keys = Default::default();
                 node.serving.clear();
             }
             Effect::SetServingNames(order) => {
@@ -208,7 +215,18 @@ impl<X> Model<X> {
                 node.serving.extend(order.names.iter().cloned());
                 node.kubeadm.serial += u64::from(node.kubeadm.kubelet.is_some());
             }
-            Effect::SignClient => run.result.client_certificate_pem = "simulated".to_owned(),
+            Effect::SignClient => {
+                run.result.client_certificate_pem = "simulated".to_owned();
+                let ca = match cluster.distribution() == Distribution::Kubeadm {
+                    true => ClusterKey::KubernetesCa,
+                    false => ClusterKey::EtcdCa,
+                };
+                node.keys
+                    .server
+                    .bundle(ca)
+                    .clone_into(&mut run.result.ca_pem);
+            }
+            Effect::Keys(effect) => self.apply_to_keys(run, effect)?,
             Effect::Probe(order) => run.result.servers_seen = self.probe(order)?,
 
             Effect::ConfigureEtcd(start, members) => {
@@ -302,6 +320,9 @@ impl<X> Model<X> {
                 } else {
                     api.config.clone()
                 };
+                if node.kubeadm.kubelet.is_none() {
+                    node.start_with_keys(&api.keys);
+                }
                 node.kubeadm.kubelet = Some(component(config));
                 node.kubeadm.endpoint = host_port(node_endpoint(cluster).as_ref());
             }
@@ -341,7 +362,10 @@ impl<X> Model<X> {
                 let is_ready = self.api_ready(name);
                 require(is_ready, "api-not-ready", "kube-apiserver is not ready")?;
             }
-            Effect::CreateObjects => *api = Api::new(cluster),
+            Effect::CreateObjects => {
+                *api = Api::new(cluster);
+                api.keys.clone_from(&node.keys.server);
+            }
             Effect::UploadInitialConfig if node.markers.init.is_empty() => {}
             Effect::UploadInitialConfig | Effect::UploadConfig => api.config = config(),
             Effect::SetClusterEndpoint(order) => api.set_endpoint(order),

@@ -1,5 +1,6 @@
 //! Kubernetes as kubeadm sets it up: the kubelet, kubeconfigs and static pods of a node, and the objects in the API.
 
+use crate::keys::Rings;
 pub(crate) use crate::kubeadm::host_port;
 pub use crate::kubeadm::{Component, Kubeadm, StaticPod};
 use crate::{Model, Node};
@@ -17,6 +18,8 @@ pub struct Api {
     pub config: String,
     /// Cluster DNS. A test that needs it sets it.
     pub dns: Option<DnsView>,
+    /// The CAs in ConfigMaps, and the keys of the stored tokens and Secrets.
+    pub keys: Rings,
     /// The cluster when it was bootstrapped.
     pub(crate) created: ClusterConfig,
     /// The endpoint that kube-proxy's pod template is annotated with. It is empty until the first restart.

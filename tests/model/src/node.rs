@@ -3,6 +3,7 @@
 mod effects;
 mod report;
 
+use crate::keys::Keys;
 use crate::kubeadm::Kubeadm;
 use crate::wear::Wear;
 use quorate_proto::v1::{ConfigureLoadBalancer, LoadBalancerView, Markers, SnapshotInfo};
@@ -30,6 +31,7 @@ pub struct Node<X = ()> {
     pub markers: Markers,
     /// The node holds the cluster's CA keys.
     pub has_ca: bool,
+    pub keys: Keys,
     /// The SANs of the serving certificate.
     pub serving: BTreeSet<String>,
     /// When the certificates were issued.
@@ -134,6 +136,7 @@ impl<X> Node<X> {
     pub fn wipe(&mut self) {
         self.markers = Markers::default();
         self.has_ca = false;
+        self.keys = Keys::default();
         self.serving.clear();
         self.etcd.config = None;
         self.etcd.data = None;

@@ -125,6 +125,7 @@ impl<X> Model<X> {
             kubelet_healthy: node.kubeadm.kubelet.as_ref()?.enabled,
             api_ready,
             nodes_known: api_ready,
+            secrets_in_clear: node.has_secrets_in_clear(),
             ..KubeView::default()
         };
         if api_ready {

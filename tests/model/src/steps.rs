@@ -2,12 +2,15 @@
 
 use crate::Change;
 use crate::effects::Effect::{self, *};
+use crate::keys::KeyEffect;
 use crate::kubernetes::StaticPod::{self, ApiServer, ControllerManager, Etcd, Scheduler};
 use crate::node::Start;
 use Condition::*;
 use Step::*;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{self, Code, Cure, Distribution, MemberAddress, Order};
+use quorate_proto::v1::{
+    self, ClusterKey, Code, Cure, Distribution, KeyStage, MemberAddress, Order,
+};
 
 const CONTROL_PLANE: &[StaticPod] = &[ApiServer, ControllerManager, Scheduler];
 const ALL_PODS: &[StaticPod] = &[Etcd, ApiServer, ControllerManager, Scheduler];
@@ -112,7 +115,7 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
 
         // Bootstrap and join
         Action::CreateCa(it) => steps![
-            Claim, Work(10, 100), CreateCa, IssueCertificates,
+            Claim, Work(10, 100), If(LacksCa, steps![Keys(KeyEffect::Receive)]), CreateCa, IssueCertificates,
             Work(1, 5), Mark(|m| &mut m.ca, &it.digest),
         ],
         Action::Init(it) => steps![
@@ -125,7 +128,7 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         Action::ExportJoinMaterial(it) => steps![RequireCa, Work(1, 30), ExportMaterial(it)],
         Action::PrepareMember(it) => steps![
             Claim, Work(50, 400),
-            If(LacksCa, steps![RequireMaterial, CreateCa, when(is_external, steps![MarkIfFirst(&it.digest)]), Work(1, 20)]),
+            If(LacksCa, steps![RequireMaterial, Keys(KeyEffect::Receive), CreateCa, when(is_external, steps![MarkIfFirst(&it.digest)]), Work(1, 20)]),
             IssueCertificates,
             kubeadm(steps![StartKubelet]),
             Work(1, 20), Mark(|m| &mut m.prepared, &it.digest),
@@ -277,6 +280,23 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         Action::SetClusterEndpoint(it) => api(steps![SetClusterEndpoint(it)]),
         Action::SetNodeEndpoint(it) => steps![Work(10, 1_500), SetNodeEndpoint(it)],
         Action::RestartKubeProxy(it) => api(steps![RestartKubeProxy(it)]),
+
+        // Key rotation
+        Action::SurveyKeys(_) => api(Vec::new()),
+        Action::CreateKeys(it) => steps![RequireCa, Work(10, 500), Keys(KeyEffect::Create(it))],
+        Action::ExportKeys(it) => steps![Work(1, 30), Keys(KeyEffect::Export(it))],
+        Action::InstallKeys(it) => {
+            let restarts_etcd = is_member && it.keys().any(|it| it == ClusterKey::EtcdCa) && it.stage() != KeyStage::Sign;
+            steps![
+                RequireClaim, when(restarts_etcd, steps![Await(MayRestartEtcd)]), Work(10, 200), Keys(KeyEffect::Install(it)),
+                kubeadm(steps![MoveManifestsAside(&[ApiServer]), Work(100, 5_000)]),
+                when(restarts_etcd, restart_etcd()),
+                kubeadm(steps![RestoreManifests(&[ApiServer]), Await(ApiReady)]),
+            ]
+        }
+        Action::PublishKeys(it) => api(steps![Keys(KeyEffect::Publish(it))]),
+        Action::InstallKubeletCa(_) => steps![RequireClaim, Work(10, 200), Keys(KeyEffect::InstallKubeletCa), Work(100, 2_000)],
+        Action::RestartPods(it) => api(steps![Work(100, 5_000), Keys(KeyEffect::RestartPods(&it.node))]),
 
         // Other objects in the Kubernetes API
         Action::ApplyManifests(it) => api(steps![Mark(|m| &mut m.manifests, &it.digest)]),

@@ -16,7 +16,7 @@ use std::time::{Duration, SystemTime};
 use zeroize::Zeroizing;
 
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
-const CA_VALIDITY: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+pub const CA_VALIDITY: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 /// The coordinator renews certificates when a third of this remains (RenewCertificates). An expired one would stop a healthy cluster.
 pub const LEAF_VALIDITY: Duration = YEAR;
 /// Preparing a node again reissues a certificate with less validity left than this, because it is due for renewal anyway.
@@ -25,6 +25,11 @@ const MIN_REMAINING: Duration = Duration::from_secs(YEAR.as_secs() / 3);
 /// The CA's common name, which identifies its cluster.
 fn common_name(cluster: &ClusterConfig) -> String {
     format!("quorate etcd {}", cluster.id)
+}
+
+/// A CA's common name without what a rotation adds to it.
+pub fn lineage(common_name: &str) -> &str {
+    common_name.split(" (").next().unwrap_or_default()
 }
 
 /// Loads this node's copy of the CA. `None` if there is none yet.
@@ -62,7 +67,7 @@ pub fn parse_cluster_ca(
     let ca = Ca::load(certificate, key).map_err(unusable)?;
     let ca = ca.of_cluster();
     let found = &ca.info().common_name;
-    if *found == common_name(cluster) {
+    if lineage(found) == common_name(cluster) {
         return Ok(ca);
     }
     Err(Problem::new(
@@ -77,16 +82,15 @@ pub fn parse_cluster_ca(
 pub fn create(paths: &Paths, cluster: &ClusterConfig) -> Result<(), Problem> {
     let now = SystemTime::now();
     let ca = Ca::create(&common_name(cluster), CA_VALIDITY, now).map_err(unusable)?;
-    store(paths, &ca)
+    store(paths, &ca, ca.cert_pem())
 }
 
-/// Writes the key first, so that a certificate on disk implies a complete CA.
-pub fn store(paths: &Paths, ca: &Ca) -> Result<(), Problem> {
+/// Writes the key first, so that a certificate on disk implies a complete CA. `bundle` has all CAs that the cluster trusts.
+pub fn store(paths: &Paths, ca: &Ca, bundle: &str) -> Result<(), Problem> {
     let folder = make_folder(paths)?;
     let key = ca.key_pem();
     files::write_atomic(&folder.join("ca.key"), key.as_bytes(), 0o600)?;
-    let certificate = ca.cert_pem();
-    files::write_atomic(&folder.join("ca.crt"), certificate.as_bytes(), 0o644)
+    files::write_atomic(&folder.join("ca.crt"), bundle.as_bytes(), 0o644)
 }
 
 /// Issues the member's and the agent's certificates as the order specifies. Valid ones are kept.
@@ -163,7 +167,7 @@ fn member_sans(
     Ok(names)
 }
 
-fn make_folder(paths: &Paths) -> Result<std::path::PathBuf, Problem> {
+pub fn make_folder(paths: &Paths) -> Result<std::path::PathBuf, Problem> {
     let folder = paths.etcd_pki();
     files::make_folder(&folder, 0o750)?;
     set_etcd_group(&folder)?;

@@ -2,7 +2,7 @@
 
 use super::{required, unusable};
 use crate::json::array;
-use crate::kube::kubeconfig::{split_url, with_server};
+use crate::kube::kubeconfig::{split_url, with_ca, with_server};
 use crate::kube::types::ConfigMap;
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
@@ -42,6 +42,16 @@ pub fn server_patch(object: &ConfigMap, wanted: &str) -> Result<Option<Value>, P
     }
     let patch = kubeconfig_patch(object, &changed);
     Ok(Some(object.metadata.unless_changed(patch)))
+}
+
+/// A patch that sets the CAs, unless they are set.
+pub fn ca_patch(object: &ConfigMap, ca_pem: &str) -> Option<Value> {
+    let changed = with_ca(object.data.text(KEY), ca_pem);
+    (changed != object.data.text(KEY)).then(|| {
+        object
+            .metadata
+            .unless_changed(kubeconfig_patch(object, &changed))
+    })
 }
 
 /// A patch that replaces the kubeconfig and removes the signatures of the old one, so that the controller manager signs the new one.

@@ -39,7 +39,7 @@ fn edits_outlast_an_upgrade() {
         ("/certs}}]", "/certs}}, {name: scratch, emptyDir: {}}]"),
     ];
     let (current, next) = (with(BASELINE, &edits), with(BASELINE, &UPGRADE));
-    let merged = merge(POD, BASELINE, &current, &next).unwrap();
+    let merged = merge(POD, BASELINE, &current, &next, &BTreeSet::new()).unwrap();
     assert_eq!(merged.conflicts, [""; 0]);
     assert_eq!(value(&merged.text), value(&with(&next, &edits)));
     let expected = [
@@ -71,7 +71,12 @@ fn what_quorate_changes_is_no_edit_and_leaves_the_generated_text_as_it_is() {
     ];
     let (current, next) = (with(BASELINE, &ours), with(BASELINE, &UPGRADE));
     assert_eq!(find(POD, BASELINE, &current).unwrap(), [""; 0]);
-    assert_eq!(merge(POD, BASELINE, &current, &next).unwrap().text, next);
+    assert_eq!(
+        merge(POD, BASELINE, &current, &next, &BTreeSet::new())
+            .unwrap()
+            .text,
+        next
+    );
 }
 
 #[test]
@@ -82,7 +87,7 @@ fn a_field_that_both_have_changed_conflicts_unless_they_agree() {
         BASELINE,
         &[("=true", "=false"), ("k8s/", "mirror/"), (probe, "")],
     );
-    let merged = merge(POD, BASELINE, &current, &next).unwrap();
+    let merged = merge(POD, BASELINE, &current, &next, &BTreeSet::new()).unwrap();
     assert_eq!(
         merged.conflicts,
         [
@@ -105,7 +110,7 @@ fn the_kubelet_keeps_its_own_flags_and_loses_those_that_kubeadm_has_dropped() {
         find(name, baseline, current).unwrap(),
         ["adds --max-pods=50", "sets variables"]
     );
-    let merged = merge(name, baseline, current, next).unwrap();
+    let merged = merge(name, baseline, current, next, &BTreeSet::new()).unwrap();
     assert_eq!(
         merged.text,
         "KUBELET_KUBEADM_ARGS=\"--v=2 --max-pods=50\"\nA=hunter2\n"

@@ -7,6 +7,7 @@ fn answer(status: u16, body: &'static str) -> Response {
     Response {
         status,
         body: body.into(),
+        ..Response::default()
     }
 }
 

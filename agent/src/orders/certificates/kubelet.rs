@@ -16,9 +16,9 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 use zeroize::Zeroizing;
 
-pub fn request(context: &Context) -> Done {
+pub fn request(context: &Context, always: bool) -> Done {
     let mut outcome = Outcome::done();
-    if needs_client_certificate(&context.paths) {
+    if always || needs_client_certificate(&context.paths) {
         let new =
             KeyRequest::generate().map_err(|it| Problem::new(Code::NotSigned, it.to_string()))?;
         files::write_atomic(&next_key(&context.paths), new.key_pem.as_bytes(), 0o600)?;
@@ -37,9 +37,10 @@ pub async fn renew(context: &Context) -> Result<(), Problem> {
     kubelet::flush(&Layout::of(&context.paths))
 }
 
-fn replace_files(context: &Context) -> Result<(), Problem> {
+/// Installs the order's certificate with the key of the last request if it is needed, and otherwise discards that key.
+pub fn install_signed(context: &Context, is_needed: bool) -> Result<(), Problem> {
     let (paths, layout) = (&context.paths, Layout::of(&context.paths));
-    if needs_client_certificate(paths) {
+    if is_needed {
         let signed = context.material()?.files.get(KUBELET_CERTIFICATE);
         let certificate = String::from_utf8_lossy(signed.map_or(&[], Vec::as_slice));
         let key = Zeroizing::new(files::read_text(&next_key(paths))?);
@@ -53,7 +54,12 @@ fn replace_files(context: &Context) -> Result<(), Problem> {
         kubelet::install_client_pair(&layout, &certificate, &key)?;
     }
     files::remove(&next_key(paths))?;
-    kubelet::use_rotated_pair(&layout)?;
+    kubelet::use_rotated_pair(&layout)
+}
+
+fn replace_files(context: &Context) -> Result<(), Problem> {
+    let layout = Layout::of(&context.paths);
+    install_signed(context, needs_client_certificate(&context.paths))?;
 
     // The kubelet creates its serving certificate if neither file exists.
     let serving = Pair::new(layout.kubelet("pki"), "kubelet");
@@ -119,7 +125,7 @@ pub mod tests {
 
         let mut context = context_at(paths);
         let sign = |context: &Context| {
-            let csr = request(context).unwrap().result.csr_pem;
+            let csr = request(context, false).unwrap().result.csr_pem;
             let signed = ca
                 .sign_request(&csr, &leaf, SystemTime::now())
                 .unwrap()
@@ -136,7 +142,7 @@ pub mod tests {
         context.material = latest;
         for _ in 0..2 {
             replace_files(&context).unwrap();
-            assert!(request(&context).unwrap().result.csr_pem.is_empty());
+            assert!(request(&context, false).unwrap().result.csr_pem.is_empty());
         }
         let link = layout.kubelet("pki").join(CURRENT);
         let both = files::read_text(&link).unwrap();

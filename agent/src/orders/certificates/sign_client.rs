@@ -2,6 +2,7 @@
 
 use crate::context::{Context, Distro, Done, Outcome};
 use crate::host::files;
+use crate::state::next_keys::NextKeys;
 use quorate_pki::{Ca, Leaf, Usage};
 use quorate_proto::v1::{Code, Problem, SignClient};
 use std::time::{Duration, SystemTime};
@@ -11,12 +12,20 @@ use zeroize::Zeroizing;
 const MAX_VALIDITY: Duration = Duration::from_secs(365 * 24 * 3600);
 
 pub async fn run(context: &Context, order: &SignClient) -> Done {
-    let folder = match context.distro()? {
-        Distro::Etcd => context.paths.etcd_pki(),
-        Distro::Kubeadm => context.paths.kubernetes().join("pki"),
+    let (folder, next_key) = match context.distro()? {
+        Distro::Etcd => (context.paths.etcd_pki(), "etcd/ca.key"),
+        Distro::Kubeadm => (context.paths.kubernetes().join("pki"), "ca.key"),
     };
     let certificate = files::read_text(&folder.join("ca.crt"))?;
-    let key = Zeroizing::new(files::read_text(&folder.join("ca.key"))?);
+    let next = if order.next_ca {
+        NextKeys::load(&folder)?
+    } else {
+        None
+    };
+    let key = Zeroizing::new(match next.as_ref().and_then(|it| it.files.get(next_key)) {
+        Some(key) => key.clone(),
+        None => files::read_text(&folder.join("ca.key"))?,
+    });
     let ca = Ca::load(&certificate, &key).map_err(|error| {
         Problem::new(
             Code::AuthorityUnusable,
@@ -24,7 +33,9 @@ pub async fn run(context: &Context, order: &SignClient) -> Done {
         )
         .at(folder.display().to_string())
     })?;
-    sign(&ca.of_cluster(), order, SystemTime::now())
+    let mut outcome = sign(&ca.of_cluster(), order, SystemTime::now())?;
+    outcome.result.ca_pem = certificate;
+    Ok(outcome)
 }
 
 fn sign(ca: &Ca, order: &SignClient, now: SystemTime) -> Done {
@@ -57,7 +68,6 @@ fn sign(ca: &Ca, order: &SignClient, now: SystemTime) -> Done {
         })?;
     let mut outcome = Outcome::done();
     outcome.result.client_certificate_pem = issued.cert_pem;
-    outcome.result.ca_pem = ca.cert_pem().to_owned();
     Ok(outcome)
 }
 

@@ -1,6 +1,6 @@
 //! Creates the cluster's CA on the bootstrap node. The key leaves this node only in the sealed part of a result, for other members.
 
-use super::prepare::received_ca;
+use super::prepare::store_received;
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::standalone::certificates;
 use crate::etcd::standalone::ownership::claim;
@@ -18,8 +18,7 @@ pub async fn run(context: &Context, order: &CreateCa) -> Done {
     ) {
         (Some(_), _) => {}
         (None, Some(_)) => {
-            let ca = received_ca(&restored_keys::load(&context.paths)?, cluster)?;
-            certificates::store(&context.paths, &ca)?;
+            store_received(context, &restored_keys::load(&context.paths)?)?;
         }
         (None, None) => {
             context.say("creating the cluster CA");

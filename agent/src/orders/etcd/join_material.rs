@@ -2,6 +2,8 @@
 
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::standalone::certificates;
+use crate::host::files;
+use crate::state::next_keys;
 use quorate_proto::v1::{Code, ExportJoinMaterial, JoinMaterial, Problem};
 
 pub const CA_CERTIFICATE: &str = "ca.crt";
@@ -15,16 +17,14 @@ pub async fn run(context: &Context, order: &ExportJoinMaterial) -> Done {
         )
         .at(&order.for_node));
     }
-    let ca = certificates::required(&context.paths, context.cluster()?)?;
-    let file = |name: &str, text: &str| (name.to_owned(), text.as_bytes().to_vec());
-    let material = JoinMaterial {
-        files: [
-            file(CA_CERTIFICATE, ca.cert_pem()),
-            file(CA_KEY, ca.key_pem()),
-        ]
-        .into(),
-        ..JoinMaterial::default()
-    };
+    certificates::required(&context.paths, context.cluster()?)?;
+    let mut material = JoinMaterial::default();
+    for name in [CA_CERTIFICATE, CA_KEY, next_keys::FILE] {
+        let content = files::read_optional(&context.paths.etcd_pki().join(name))?;
+        material
+            .files
+            .extend(content.map(|it| (name.to_owned(), it)));
+    }
     Ok(Outcome {
         sealed: Some(material),
         ..Outcome::done()

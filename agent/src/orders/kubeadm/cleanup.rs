@@ -73,6 +73,7 @@ fn remove_control_plane(context: &Context) -> Result<(), Problem> {
         files::remove_entries(&paths.at(&wal), is_wal)?;
     }
     files::remove(&layout.member_record())?;
+    crate::kubeadm::security::remove_policies(paths)?;
     for folder in [layout.manifests(), layout.kubernetes("tmp")] {
         files::remove_entries(&folder, |name| {
             STATIC_PODS.contains(&name) || name == KEPT_MANIFEST

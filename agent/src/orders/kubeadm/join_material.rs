@@ -1,7 +1,7 @@
 //! Exports what another node needs to join, in the sealed part of the result only.
 
 use crate::context::{Context, Done, Outcome};
-use crate::host::{files, flags};
+use crate::host::{bundle, files, flags};
 use crate::kube::api::Api;
 use crate::kube::objects::cluster_info;
 use crate::kube::objects::tokens::TOKENS;
@@ -60,7 +60,7 @@ fn refuse_own_encryption(context: &Context, joiner: &str) -> Result<(), Problem>
     // kubeadm's patches may add it too.
     let baseline = baseline::load(&context.paths)?.remove("kube-apiserver.yaml");
     let mut generated = context.cluster()?.kubeadm_documents.iter().chain(&baseline);
-    if generated.any(|it| it.contains(FLAG)) {
+    if generated.any(|it| it.contains(FLAG) && it.contains(path)) {
         return Ok(());
     }
     Err(Problem::new(Code::RefusedJoin, format!("{joiner} could not read the cluster's Secrets"))
@@ -71,8 +71,8 @@ fn refuse_own_encryption(context: &Context, joiner: &str) -> Result<(), Problem>
 
 /// The hash with which `kubeadm join` pins the cluster's CA.
 pub fn ca_hash(paths: &Paths) -> Result<String, Problem> {
-    let ca = files::read_text(&Layout::of(paths).pki().join("ca.crt"))?;
-    spki_pin_of_cert_pem(&ca)
+    let ca = bundle::read(&Layout::of(paths).pki().join("ca.crt"))?;
+    spki_pin_of_cert_pem(ca.first().map_or("", String::as_str))
         .map_err(|error| Problem::new(Code::Authority, error.to_string()).at("ca.crt"))
 }
 

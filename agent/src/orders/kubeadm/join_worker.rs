@@ -9,7 +9,7 @@ use crate::kubeadm::command::kubeadm;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::kubelet::{self, kubelet_target};
 use crate::kubeadm::layout::{BOOTSTRAP_KUBELET, KUBELET_SETTINGS, Layout};
-use crate::kubeadm::{baseline, crash_loop, ownership, wait};
+use crate::kubeadm::{baseline, crash_loop, ownership, security, wait};
 use crate::net::http::{Call, Connection, ContentType, Response};
 use crate::state::markers;
 use hyper::Method;
@@ -49,6 +49,7 @@ pub async fn run(context: &Context, action: &JoinWorker) -> Done {
     }
     files::flush(&context.paths.kubernetes())?;
     kubelet::flush(&layout)?;
+    security::harden(context).await?;
     if !done {
         baseline::store_written(&context.paths, &KUBELET_SETTINGS)?;
     }
@@ -135,6 +136,7 @@ mod tests {
         let answer = |status| Response {
             status,
             body: bytes::Bytes::new(),
+            ..Response::default()
         };
         for (status, expected) in [
             (200, Some(true)),

@@ -17,7 +17,8 @@ use crate::kubeadm::documents::{self, Kind};
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::static_pod::Component;
 use crate::kubeadm::{
-    baseline, etcd_data_guard, etcd_hash_check, etcd_manifest, etcd_probe, ownership, wait,
+    baseline, etcd_data_guard, etcd_hash_check, etcd_manifest, etcd_probe, ownership, security,
+    trust, wait,
 };
 use crate::orders::certificates::serving;
 use crate::orders::install::update::{self as software, Scope};
@@ -82,6 +83,7 @@ async fn update(
     images::ensure_present(context, config).await?;
     images::pull(context, config).await?;
     node_files::update(context, order.files.as_ref(), rollback)?;
+    security::write_files(context)?;
     let generated = generate(context, config, rollback).await?;
     let wanted = adapt(context, config, &generated, rollback)?;
     Box::pin(converge(context, &wanted, rollback)).await?;
@@ -166,6 +168,7 @@ fn adapt(
             )
         })?;
         let text = baseline::with_edits(context, &file_name(pod), previous, text)?;
+        let text = trust::with_signer(&Layout::of(&context.paths), &text)?;
         let checksum = changed_files(context, &text, rollback)?;
         let mut text = manifests::annotated(&text, previous, checksum.as_deref())?;
         if pod == ETCD && etcd_hash_check::is_set(previous) {

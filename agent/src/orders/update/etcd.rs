@@ -16,13 +16,7 @@ const SERVER_PACKAGE: &str = "etcd-server";
 
 pub async fn run(context: &Context, order: &UpdateControlPlane, install: &Install) -> Done {
     ownership::require(context)?;
-    if !data_folder(&context.paths).join("member").is_dir() {
-        return Err(
-            Problem::new(Code::EtcdUnhealthy, "etcd cannot be restarted safely")
-                .because("its data is missing")
-                .next("man quorate-recovery"),
-        );
-    }
+    require_data(context)?;
     let rollback = Rollback::open(&context.paths, Part::ControlPlane)?;
     attempt::run(
         context,
@@ -71,6 +65,23 @@ async fn undo(context: &Context, rollback: &Rollback) -> Result<(), Problem> {
     }
     software::restore(context, rollback).await?;
     start(context).await
+}
+
+pub async fn restart(context: &Context) -> Result<(), Problem> {
+    require_data(context)?;
+    stop(context).await?;
+    start(context).await
+}
+
+fn require_data(context: &Context) -> Result<(), Problem> {
+    if !data_folder(&context.paths).join("member").is_dir() {
+        return Err(
+            Problem::new(Code::EtcdUnhealthy, "etcd cannot be restarted safely")
+                .because("its data is missing")
+                .next("man quorate-recovery"),
+        );
+    }
+    Ok(())
 }
 
 async fn stop(context: &Context) -> Result<(), Problem> {

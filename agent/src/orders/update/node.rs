@@ -13,7 +13,7 @@ use crate::kube::types::Node;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::kubelet::{self, kubelet_target};
 use crate::kubeadm::layout::{KUBELET_SETTINGS, Layout};
-use crate::kubeadm::{baseline, ownership, pending_restarts, wait};
+use crate::kubeadm::{baseline, ownership, pending_restarts, security, wait};
 use crate::net::http::{Call, Connection};
 use crate::orders::install::packages::required;
 use crate::orders::install::update::{self as software, Scope};
@@ -39,6 +39,8 @@ pub async fn run(context: &Context, order: &UpdateNode) -> Done {
     )
     .await?;
     baseline::store(&context.paths, generated)?;
+    security::harden(context).await?;
+    kubelet::wait_for_serving_certificate(context).await;
     node_files::record(context, order.files.as_ref())?;
     crate::orders::install::finish(context, install)?;
     Ok(Outcome::done())

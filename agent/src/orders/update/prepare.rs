@@ -1,6 +1,6 @@
 //! Checks that a node can be updated, and fetches what the update needs. Changes nothing that runs.
 
-use super::{attempt, checks, flags, manifests};
+use super::{attempt, checks, flags, manifests, pod_security};
 use crate::context::{Context, Distro, Done, Outcome, malformed};
 use crate::etcd::standalone::health;
 use crate::findings;
@@ -130,6 +130,7 @@ async fn check_cluster(context: &Context, order: &PrepareUpdate) -> Result<Vec<F
             ),
         });
     }
+    found.extend(pod_security::check(context, &mut api).await?);
     if order.drains {
         let nodes: Vec<Object> = api.list(&cached(NODES)).await?;
         let names = Vec::from_iter(nodes.into_iter().map(|it| it.metadata.name));

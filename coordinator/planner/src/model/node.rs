@@ -49,6 +49,8 @@ pub enum Capability {
     UpdateEtcd,
     /// Runs cures, and patches the operating system.
     Repair,
+    /// Writes the files of the `security` section, and rotates keys.
+    Security,
 }
 
 /// What a cluster runs. Decisions do not compare it, but ask what they mean, such as [`has_kubelet`](super::DesiredState::has_kubelet).

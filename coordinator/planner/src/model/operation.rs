@@ -3,10 +3,12 @@
 //! The coordinator stores these types in its records, so their serde form must not change. Their logic is in [`crate::operations`].
 
 mod endpoint_rotation;
+mod key_rotation;
 mod maintenance;
 mod repair;
 
 pub use endpoint_rotation::*;
+pub use key_rotation::*;
 pub use maintenance::*;
 pub use repair::*;
 
@@ -27,6 +29,7 @@ pub enum ActiveOperation {
     OrphanRemoval(OrphanRemoval),
     Maintenance(NodeMaintenance),
     Repair(Repair),
+    KeyRotation(KeyRotation),
 }
 
 /// The adoption of a running cluster. The nodes that remain are in [`Facts::unadopted`], because some may outlast the operation.

@@ -1,8 +1,10 @@
 //! Steps, which the engine turns into orders for agents.
 
+mod key_part;
 mod kind;
 mod phase;
 
+pub use key_part::KeyPart;
 pub use kind::*;
 pub use phase::Phase;
 
@@ -139,6 +141,12 @@ pub enum Step {
     Renew {
         node: NodeName,
     },
+    /// Does a part of a key rotation for the node.
+    RotateKeys {
+        part: KeyPart,
+        node: NodeName,
+        via: NodeName,
+    },
     /// Approves the kubelets' serving certificate requests that match their nodes.
     ApproveServing {
         via: NodeName,
@@ -258,6 +266,7 @@ impl Step {
             Step::UpdateKubeconfigs { .. } => StepKind::UpdateKubeconfigs,
             Step::RestartProxies { .. } => StepKind::RestartProxies,
             Step::Renew { .. } => StepKind::Renew,
+            Step::RotateKeys { part, .. } => part.step(),
             Step::ApproveServing { .. } => StepKind::ApproveServing,
             Step::Drain { .. } => StepKind::Drain,
             Step::Uncordon { .. } => StepKind::Uncordon,
@@ -342,6 +351,7 @@ impl Step {
             | Step::UntaintNode { node, via }
             | Step::CheckStorage { node, via }
             | Step::Measure { node, via }
+            | Step::RotateKeys { node, via, .. }
             | Step::Uncordon { node, via }
             | Step::Drain { node, via } => (via, node),
             Step::ApplyManifests { via }

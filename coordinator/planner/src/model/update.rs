@@ -25,6 +25,8 @@ pub struct DesiredUpdate {
     pub cluster: bool,
     /// The nodes whose kubelet, container runtime or files lack a change.
     pub nodes: BTreeSet<NodeName>,
+    /// The servers will verify certificates that the kubelets get only with their own update.
+    pub kubelets_first: bool,
     /// The nodes that have yet to be drained for their update.
     pub to_drain: BTreeSet<NodeName>,
     /// The nodes that a drain may have cordoned.

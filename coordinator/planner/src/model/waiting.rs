@@ -200,6 +200,10 @@ pub enum WaitReason {
     /// New nodes join once the control planes are updated.
     #[error("the control planes are updated first")]
     UpdateInProgress,
+    #[error("joins wait until the keys are rotated")]
+    KeyRotationInProgress,
+    #[error("the pods that were not restarted get another {:.0} s to read their new tokens", seconds(*.remaining_ms))]
+    TokensSpreading { remaining_ms: u64 },
     #[error("a step is running on {0}")]
     StepRunning(NodeName),
     #[error("the agent on {node} ({version}) is older than this coordinator and cannot {}: upgrade the package quorate-agent there", ability(*.skill))]

@@ -113,6 +113,9 @@ fn stages(cx: Inputs<'_>, work: &Work<'_>) -> Decision {
     let waits = waits.chain(joiner.map(|it| WaitReason::StepRunning(it.node.clone())));
     Decision::wait(waits).then(|| {
         let mut changes = match (work.servers.is_empty(), work.cluster) {
+            (false, _) if cx.desired.update.kubelets_first && !work.nodes.is_empty() => {
+                kubelets::next(cx, work)
+            }
             (false, _) => servers::next(cx, work),
             (true, true) => cluster(cx, work),
             (true, false) => kubelets::next(cx, work),

@@ -253,6 +253,7 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
         | Step::DownloadPatches { .. }
         | Step::InstallPatches { .. }
         | Step::Repair { .. }
+        | Step::RotateKeys { .. }
         | Step::DiscardMember { .. }
         | Step::TaintNode { .. }
         | Step::UntaintNode { .. }

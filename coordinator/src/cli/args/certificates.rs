@@ -1,8 +1,11 @@
 //! Arguments of `certificates`.
 
-use super::{ChangeArgs, ClusterArgs, Format, LimitArgs, OutputArgs};
+use super::{ChangeArgs, ClusterArgs, DryRunArgs, Format, IntentArgs, LimitArgs, OutputArgs};
 use crate::spec::address::parse_host;
+use clap::builder::PossibleValuesParser;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
+use quorate_planner::model::ClusterKey;
+use strum::VariantNames;
 
 /// A word that could be a subcommand or a cluster is a subcommand. By default, clap would read it as the cluster when
 /// it follows a flag.
@@ -24,6 +27,17 @@ pub enum CertificatesCommand {
     /// Keeps the CAs and the SANs, and restarts the affected components.
     #[command(verbatim_doc_comment)]
     Renew(RenewArgs),
+    /// Replace a cluster's CAs, service account key and encryption key
+    ///
+    /// Stops once old and new keys are both trusted, and lists what has to change outside the cluster. Run it again to
+    /// resume after a failure. See quorate-key-rotation(7).
+    ///
+    /// Examples:
+    ///   quorate certificates rotate
+    ///   quorate certificates rotate --complete
+    ///   quorate certificates rotate --key service-account
+    #[command(verbatim_doc_comment)]
+    Rotate(RotateKeysArgs),
     /// Add or remove extra SANs in the serving certificates
     ///
     /// Examples:
@@ -120,4 +134,17 @@ pub struct SetNamesArgs {
     pub drop: Vec<String>,
     #[command(flatten)]
     pub change: ChangeArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct RotateKeysArgs {
+    #[command(flatten)]
+    pub cluster: ClusterArgs,
+    /// Rotate only this key; can be repeated [default: all that the cluster has]
+    #[arg(long = "key", value_name = "KEY", value_delimiter = ',', value_parser = PossibleValuesParser::new(ClusterKey::VARIANTS))]
+    pub keys: Vec<String>,
+    #[command(flatten)]
+    pub intent: IntentArgs,
+    #[command(flatten)]
+    pub plan: DryRunArgs,
 }

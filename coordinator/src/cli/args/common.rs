@@ -2,6 +2,7 @@
 
 use crate::text::units::parse_duration;
 use clap::{Args, ValueEnum};
+use quorate_proto::v1::RotationIntent;
 use std::time::Duration;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -106,4 +107,25 @@ pub struct SourceArgs {
     /// File with the age identity that decrypts them
     #[arg(long, value_name = "FILE", requires = "from")]
     pub identity: Option<std::path::PathBuf>,
+}
+
+/// Flags of the commands that rotate keys.
+#[derive(Debug, Args)]
+pub struct IntentArgs {
+    /// Switch to the new keys, and refuse the old ones; this cannot be undone
+    #[arg(long, conflicts_with = "rollback")]
+    complete: bool,
+    /// Discard the new keys of a rotation that is not completed
+    #[arg(long)]
+    rollback: bool,
+}
+
+impl IntentArgs {
+    pub fn intent(&self) -> RotationIntent {
+        match (self.complete, self.rollback) {
+            (true, _) => RotationIntent::Complete,
+            (false, true) => RotationIntent::RollBack,
+            (false, false) => RotationIntent::Unspecified,
+        }
+    }
 }

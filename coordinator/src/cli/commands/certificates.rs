@@ -1,19 +1,21 @@
 //! `quorate certificates`.
 
 use super::change::Change;
-use super::{Session, resolve_cluster};
+use super::{Session, explain_version, resolve_cluster};
 use crate::cli::args::{
     CertificatesArgs, CertificatesCommand, CertificatesListArgs, Format, IssuedArgs, RenewArgs,
-    SetNamesArgs, word,
+    RotateKeysArgs, SetNamesArgs, word,
 };
+use crate::cli::connect::{LONG, call};
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::paging;
 use crate::cli::render::certificates::{all_ok, table};
+use crate::cli::render::key_rotation;
 use crate::text::clean;
 use quorate_proto::v1::{
-    Code, ListCertificatesRequest, Problem, RenewClusterCertificatesRequest, SetNamesRequest,
-    ShowCertificatesRequest,
+    Code, ListCertificatesRequest, Problem, RenewClusterCertificatesRequest, RotateKeysRequest,
+    RotationIntent, SetNamesRequest, ShowCertificatesRequest,
 };
 
 pub async fn run(session: &Session<'_>, args: CertificatesArgs) -> Outcome<Exit> {
@@ -27,6 +29,7 @@ pub async fn run(session: &Session<'_>, args: CertificatesArgs) -> Outcome<Exit>
         None => list(session, args.list).await,
         Some(CertificatesCommand::List(args)) => list(session, args).await,
         Some(CertificatesCommand::Renew(args)) => renew(session, args).await,
+        Some(CertificatesCommand::Rotate(args)) => rotate(session, args).await,
         Some(CertificatesCommand::SetNames(args)) => set_names(session, args).await,
         Some(CertificatesCommand::Issued(args)) => issued(session, args).await,
     }
@@ -109,6 +112,50 @@ async fn renew(session: &Session<'_>, args: RenewArgs) -> Outcome<Exit> {
     };
     let renew = async || client.renew_cluster_certificates(request.clone()).await;
     change.run_when_idle(renew).await
+}
+
+async fn rotate(session: &Session<'_>, args: RotateKeysArgs) -> Outcome<Exit> {
+    let ((context, mut client), intent) = (session.open().await?, args.intent.intent());
+    let cluster = resolve_cluster(&context, &client, args.cluster.cluster).await?;
+    let mut request = RotateKeysRequest {
+        cluster,
+        keys: args.keys,
+        intent: intent.into(),
+        expected_revision: 0,
+    };
+    let mut change = Change::new(session.streams, &context, &client, &args.plan.change);
+    let plan = loop {
+        let plan = call(&context, LONG, client.plan_key_rotation(request.clone())).await;
+        let plan = plan.map_err(|it| explain_version(it, "certificates rotate"))?;
+        if args.plan.dry_run().is_some() || !change.wait_if_busy(&plan.refusals).await? {
+            break plan;
+        }
+    };
+    if let Some(exit) = change.present_plan(&plan, &plan.refusals, args.plan.dry_run())? {
+        return Ok(exit);
+    }
+    if plan.nothing_to_do {
+        return Ok(Exit::Ok);
+    }
+    match intent {
+        RotationIntent::Unspecified => {
+            change.confirm(&format!("Rotate the keys of {}?", clean(&plan.cluster)))
+        }
+        RotationIntent::Complete => change.confirm_typed(
+            "Whatever still depends on the old keys stops working. This cannot be undone.",
+            &plan.cluster,
+        ),
+        RotationIntent::RollBack => change.confirm("Discard the new keys?"),
+    }?;
+    request.expected_revision = plan.revision;
+    let exit = change.run(client.rotate_cluster_keys(request)).await?;
+    if exit == Exit::Ok && plan.pauses && !args.plan.change.no_wait {
+        session.streams.note(format!(
+            "\nOld and new keys are both trusted.\n{}",
+            key_rotation::next_steps(&plan).trim_end()
+        ));
+    }
+    Ok(exit)
 }
 
 async fn set_names(session: &Session<'_>, args: SetNamesArgs) -> Outcome<Exit> {

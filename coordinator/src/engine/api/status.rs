@@ -205,7 +205,12 @@ pub fn cluster_status(
             &round.membership,
             record.active.shutdown().is_some(),
         ),
-        waiting_on: [waiting_on(&facts, desired, &round, now), down].concat(),
+        waiting_on: [
+            waiting_on(&facts, desired, &round, now),
+            down,
+            operations::key_rotation::describe::waits(record),
+        ]
+        .concat(),
         version_notes: versions::notes(record, &agents),
         addons: components::addons(record, &agents, now),
         backups: super::backups::status(shared, record),

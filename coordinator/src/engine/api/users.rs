@@ -6,7 +6,7 @@ use crate::engine::operations::refusals;
 use crate::engine::shared::Shared;
 use crate::store::Transaction;
 use quorate_planner::health;
-use quorate_planner::model::NodeName;
+use quorate_planner::model::{KeyStage, NodeName};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{Code, Problem, SignClient, SignUserRequest, SignUserResponse};
 use std::sync::Arc;
@@ -42,6 +42,11 @@ pub async fn sign_user(
             Vec::new()
         },
         validity_seconds: request.validity_seconds.min(MAX_USER_SECONDS),
+        next_ca: record
+            .keys
+            .rotation
+            .as_ref()
+            .is_some_and(|it| it.is_paused() || it.stage == KeyStage::Sign),
     });
     let (user, seconds) = (&request.user, request.validity_seconds);
     let detail = format!("{}: {user} for {seconds} s", record.name);

@@ -1,8 +1,9 @@
-//! Brings along the nodes that were unreachable during a rotation or an update, and renews certificates before they expire.
+//! Brings along the nodes that were unreachable during a rotation or an update, renews certificates before they expire, and
+//! encrypts Secrets once the cluster file asks for it.
 
 use crate::engine::observe::{View, certificates};
-use crate::engine::operations::Admission;
 use crate::engine::operations::endpoint_rotation::admit;
+use crate::engine::operations::{Admission, key_rotation};
 use crate::engine::state::{ClusterRecord, OperationKind};
 use quorate_planner::model::{ActiveOperation, NodeName, Time};
 use quorate_planner::operations::{endpoint_rotation, update};
@@ -40,6 +41,8 @@ impl DueOperations {
             (OperationKind::CertificatesRenew, view.record.with(renewal))
         } else if let Some(record) = update_returned(view) {
             (OperationKind::NodeUpdate, record)
+        } else if let Some(record) = key_rotation::admit::due(admission.shared, view) {
+            (OperationKind::CertificatesRotate, record)
         } else {
             return Ok(false);
         };

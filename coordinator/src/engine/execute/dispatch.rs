@@ -8,7 +8,8 @@ use super::{out_of_service, prerequisites};
 use crate::engine::observe::View;
 use crate::engine::state::{ClusterRecord, OrderRecord, updates};
 use crate::store::Transaction;
-use quorate_planner::model::{Formation, NodeName, Step};
+use quorate_planner::health;
+use quorate_planner::model::{Formation, KeyPart, KeyStage, NodeName, Step};
 use quorate_proto::v1::Problem;
 use std::sync::Arc;
 
@@ -36,6 +37,23 @@ pub async fn start(cx: &mut LoopState, view: &View, steps: &[&Step]) -> Result<b
                 signer: Some(signer),
                 ..
             } => prerequisites::fetch_kubelet_certificate(cx, view, step, signer),
+            Step::RotateKeys {
+                part: KeyPart::Kubelets,
+                ..
+            } => {
+                if let Some(signer) = health::api_control_plane(&view.facts, &view.desired) {
+                    prerequisites::fetch_kubelet_certificate(cx, view, step, &signer);
+                }
+            }
+            Step::RotateKeys {
+                part: KeyPart::Servers,
+                ..
+            } => match view.record.active.key_rotation() {
+                Some(rotation) if rotation.stage == KeyStage::Trust => {
+                    prerequisites::fetch_keys(cx, view, step, rotation)
+                }
+                Some(_) | None => orders.extend(order(cx, view, step)),
+            },
             Step::Preflight { node } => new_nodes.push(node.clone()),
             Step::CreateCa { node } => {
                 if let Some(transaction) = choose_bootstrap_node(view, node) {

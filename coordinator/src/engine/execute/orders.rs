@@ -3,6 +3,7 @@
 pub mod drill;
 mod external_etcd;
 mod initial_cluster;
+pub mod keys;
 mod machine;
 pub mod ports;
 pub mod sealed;
@@ -362,6 +363,9 @@ impl<'a> OrderBuilder<'a> {
                     nodes: nodes.iter().map(name).collect(),
                     stale_nodes: nodes.intersection(stale_nodes).map(name).collect(),
                 })
+            }
+            Step::RotateKeys { part, node, .. } => {
+                keys::action(self.record.active.key_rotation()?, *part, node)?
             }
             Step::ApproveServing { .. } => Action::ApproveServing(kubelet_names::approval(spec)),
             Step::Renew { node } => Action::RenewCertificates(RenewCertificates {

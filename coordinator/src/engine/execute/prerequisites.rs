@@ -1,11 +1,11 @@
-//! Fetches what a step needs from the members before its order can be built: join material, a kubelet's certificate, or a
+//! Fetches what a step needs from the members before its order can be built: join material, new keys, a kubelet's certificate, or a
 //! check of a new node's ports. Meanwhile the step counts as running, in memory only. All steps of a round queue here, because a round is too
 //! expensive to run just to admit the next few.
 
 use super::delivery::{self, ORDER_BATCH};
 use super::loop_state::{LoopState, MAX_CONCURRENT_QUERIES};
-use super::orders::OrderBuilder;
 use super::orders::ports::{self, Peer};
+use super::orders::{OrderBuilder, keys};
 use super::preflight::{DuplicateMachines, findings_from};
 use super::query;
 use crate::engine::observe::View;
@@ -16,8 +16,8 @@ use crate::engine::state::history::{self, StepEntry};
 use crate::store::Transaction;
 use prost::Message;
 use quorate_planner::health;
-use quorate_planner::model::{DesiredNode, NodeName, RunningStep, Step};
-use quorate_proto::cure::KUBELET_CERTIFICATE;
+use quorate_planner::model::{ClusterKey, DesiredNode, KeyRotation, NodeName, RunningStep, Step};
+use quorate_proto::cure::{KUBELET_CAS, KUBELET_CERTIFICATE};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
     ExportJoinMaterial, Finding, JoinMaterial, Order, OrderDone, Problem,
@@ -62,13 +62,14 @@ pub fn fetch_join_material(
 pub fn fetch_kubelet_certificate(cx: &mut LoopState, view: &View, step: &Step, signer: &NodeName) {
     let (shared, record) = (Arc::clone(&cx.shared), Arc::clone(&view.record));
     let (node, signer) = (step.subject().0.clone(), signer.0.clone());
+    let always = matches!(step, Step::RotateKeys { .. });
     let signed = async move {
         let run = async |on: &str, action| {
             query::succeeded(query::run(&shared, &record, on, EXPORT_SECONDS, action).await?)
         };
         let csr_pem = run(
             &node,
-            Action::RequestKubeletCertificate(RequestKubeletCertificate {}),
+            Action::RequestKubeletCertificate(RequestKubeletCertificate { always }),
         )
         .await?
         .csr_pem;
@@ -79,11 +80,16 @@ pub fn fetch_kubelet_certificate(cx: &mut LoopState, view: &View, step: &Step, s
                 common_name: format!("system:node:{node}"),
                 organization: vec!["system:nodes".to_owned()],
                 validity_seconds: KUBELET_CERTIFICATE_SECONDS,
+                next_ca: false,
             });
-            let certificate = run(&signer, sign).await?.client_certificate_pem;
-            material
-                .files
-                .insert(KUBELET_CERTIFICATE.to_owned(), certificate.into_bytes());
+            let signed = run(&signer, sign).await?;
+            let files = [
+                (KUBELET_CERTIFICATE, signed.client_certificate_pem),
+                (KUBELET_CAS, signed.ca_pem),
+            ];
+            material.files = files
+                .map(|(name, text)| (name.to_owned(), text.into_bytes()))
+                .into();
         }
         Ok(Prerequisites {
             sealed: material.encode_to_vec(),
@@ -91,6 +97,43 @@ pub fn fetch_kubelet_certificate(cx: &mut LoopState, view: &View, step: &Step, s
         })
     };
     fetch(cx, vec![step.clone()], 1, async move { vec![signed.await] });
+}
+
+/// Asks the control planes in turn for the new keys, which only one of them has at first. An etcd node gets only etcd's.
+pub fn fetch_keys(cx: &mut LoopState, view: &View, step: &Step, rotation: &KeyRotation) {
+    let mut wanted = rotation.clone();
+    let is_control_plane = view
+        .desired
+        .node(step.subject())
+        .is_some_and(|it| it.control_plane);
+    wanted
+        .keys
+        .retain(|it| is_control_plane || *it == ClusterKey::EtcdCa);
+    let builder = OrderBuilder::new(&cx.shared, view);
+    let export = |on: &DesiredNode| {
+        (
+            on.name.0.clone(),
+            builder.order(
+                &on.name.0,
+                EXPORT_SECONDS,
+                Action::ExportKeys(keys::order(&wanted)),
+            ),
+        )
+    };
+    let (exports, shared) = (
+        Vec::from_iter(view.desired.control_planes().map(export)),
+        Arc::clone(&cx.shared),
+    );
+    fetch(cx, vec![step.clone()], 1, async move {
+        let mut last = None;
+        for (from, order) in exports {
+            match shared.query(&from, order).await.and_then(join_material) {
+                Ok(keys) => return vec![Ok(keys)],
+                Err(problem) => last = Some(problem),
+            }
+        }
+        Vec::from_iter(last.map(Err))
+    });
 }
 
 fn join_material(done: OrderDone) -> Result<Prerequisites, Problem> {

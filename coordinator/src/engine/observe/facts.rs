@@ -182,6 +182,7 @@ const SINCE: &[(Capability, u32)] = &[
     (Capability::WithheldParts, 8),
     (Capability::UpdateEtcd, 8),
     (Capability::Repair, 9),
+    (Capability::Security, 10),
 ];
 
 fn missing_capabilities(agent: &AgentState) -> BTreeSet<Capability> {

@@ -9,6 +9,7 @@ pub mod describe;
 mod etcd;
 mod resolve;
 mod restore;
+mod security;
 mod skew;
 mod update;
 pub mod viewers;

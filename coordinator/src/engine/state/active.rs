@@ -6,8 +6,8 @@ mod tests;
 use std::mem::discriminant;
 
 use quorate_planner::model::{
-    ActiveOperation, Adoption, Drill, EndpointRotation, NodeMaintenance, OrphanRemoval, Recovery,
-    Removal, Renewal, Repair, Shutdown,
+    ActiveOperation, Adoption, Drill, EndpointRotation, KeyRotation, NodeMaintenance,
+    OrphanRemoval, Recovery, Removal, Renewal, Repair, Shutdown,
 };
 use serde::{Deserialize, Serialize};
 
@@ -114,4 +114,5 @@ stored_operations! {
     "stray" => orphan_removal: OrphanRemoval(OrphanRemoval),
     "maintenance" => maintenance: Maintenance(NodeMaintenance),
     "repair" => repair: Repair(Repair),
+    "key_rotation" => key_rotation: KeyRotation(KeyRotation),
 }

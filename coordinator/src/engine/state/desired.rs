@@ -9,7 +9,7 @@ use quorate_planner::model::{
     Address, Balancing, Capability, DesiredEndpoint, DesiredMarkers, DesiredNode, DesiredState,
     Digest, EtcdPlacement, NodeName,
 };
-use quorate_proto::kubeadm::first_service;
+use quorate_proto::kubeadm::{first_service, security};
 use quorate_proto::v1::{Endpoint, NodeConfig};
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
@@ -199,6 +199,10 @@ pub fn capabilities(spec: &Spec, node: &NodeConfig) -> impl Iterator<Item = Capa
         ),
         (Capability::NetworkAccess, has_access),
         (Capability::StagedAddons, stages && node.member),
+        (
+            Capability::Security,
+            runs_pods && security::split(&spec.cluster.kubeadm_documents).1.is_some(),
+        ),
     ];
     all.into_iter().filter(|it| it.1).map(|it| it.0)
 }

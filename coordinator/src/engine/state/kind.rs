@@ -10,6 +10,7 @@ pub enum OperationKind {
     Adopt,
     Apply,
     CertificatesRenew,
+    CertificatesRotate,
     CertificatesSetNames,
     ClusterForget,
     ClusterStart,

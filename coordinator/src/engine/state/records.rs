@@ -6,7 +6,8 @@ use super::in_effect::{InEffect, UpdateRecord};
 use super::kind::OperationKind;
 use crate::spec::Spec;
 use quorate_planner::model::{
-    ActiveOperation, Formation, MembershipChange, OutOfService, StepFailure, StepKind,
+    ActiveOperation, Formation, KeyRotation, MembershipChange, NodeName, OutOfService, StepFailure,
+    StepKind,
 };
 use quorate_proto::v1::{
     Finding, Measured, OperationInfo, OperationState, Order, PendingSettings, Problem, Severity,
@@ -73,6 +74,8 @@ pub struct ClusterRecord {
     /// The snapshot from which the cluster is bootstrapped, until an apply has finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<String>,
+    #[serde(default, skip_serializing_if = "quorate_proto::is_default")]
+    pub keys: KeysRecord,
 }
 
 impl ClusterRecord {
@@ -101,6 +104,7 @@ impl ClusterRecord {
             adoption: None,
             upkeep: UpkeepRecord::default(),
             restore: None,
+            keys: KeysRecord::default(),
         }
     }
 
@@ -174,6 +178,16 @@ pub struct EndpointRecord {
     /// The addresses of load balancers that were removed without a reset, oldest first. They stay peers of the virtual IP: if one starts
     /// again and hears no holder, it takes the address too.
     pub lost_balancers: Vec<String>,
+}
+
+/// What outlives the operations of a key rotation.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct KeysRecord {
+    /// The unfinished rotation, as its current part began. While it is paused or interrupted, it blocks no other operation.
+    pub rotation: Option<KeyRotation>,
+    /// The workers that were away. They take no part in a rotation until they have caught up.
+    pub behind: BTreeSet<NodeName>,
 }
 
 /// What the coordinator has repaired and patched without a request.

@@ -5,6 +5,7 @@ use super::records::{ClusterRecord, OrderRecord};
 use crate::spec::Spec;
 use crate::spec::files::SpecFile;
 use crate::spec::reach::{self, Reach};
+use crate::spec::security::VERIFIES_KUBELETS;
 use crate::spec::settings::{self, Settings};
 use quorate_planner::model::{DesiredUpdate, Digest, NodeName, Step, StepKind};
 use quorate_proto::v1::NodeConfig;
@@ -76,6 +77,7 @@ pub fn desired(record: &ClusterRecord) -> DesiredUpdate {
         uncertain: names(&stored.uncertain_servers),
         cluster: objects_are_outdated(record),
         nodes: names(&stored.uncertain_nodes),
+        kubelets_first: verifies_kubelets_soon(record) && stored.objects_version.is_none(),
         to_drain: names(&(&stored.drains - &stored.drained)),
         cordoned: names(&stored.cordoned),
         joining: names(&stored.joining),
@@ -111,6 +113,22 @@ pub fn desired(record: &ClusterRecord) -> DesiredUpdate {
             .insert(NodeName(node.name.clone()), digest.clone());
     }
     update
+}
+
+/// Whether a server lacks this setting of the file, or has it although the file does not.
+pub fn is_lacking(record: &ClusterRecord, wanted: &str) -> bool {
+    let mut found = false;
+    each_lacking(record, |setting, _, reach| {
+        found |= setting == wanted && reach == Reach::Server
+    });
+    found
+}
+
+/// Whether the rollout makes a server verify the kubelets' certificates.
+pub fn verifies_kubelets_soon(record: &ClusterRecord) -> bool {
+    is_lacking(record, VERIFIES_KUBELETS)
+        && settings::of_documents(&record.spec.cluster.kubeadm_documents)
+            .contains_key(VERIFIES_KUBELETS)
 }
 
 pub fn files<'a>(spec: &'a Spec, node: &NodeConfig) -> impl Iterator<Item = &'a SpecFile> {

@@ -7,6 +7,7 @@ use crate::spec::address::host_port;
 use crate::spec::rollout::Share;
 use crate::spec::storage::Check;
 use quorate_planner::model::DeadNodePolicy;
+use quorate_proto::kubeadm::security;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -114,6 +115,14 @@ fn fields(spec: &Spec, attachments: &mut Attachments) -> Vec<(&'static str, Valu
         ),
         ("rollout", rollout),
         ("maintenance", maintenance),
+        (
+            "security",
+            json!(
+                security::split(&spec.cluster.kubeadm_documents)
+                    .1
+                    .map(|it| it.0)
+            ),
+        ),
         ("files", files(spec, attachments)),
     ]
 }
@@ -139,7 +148,7 @@ fn kubernetes(spec: &Spec, attachments: &mut Attachments) -> Value {
         "serviceSubnet": cluster.service_subnet,
         "dnsDomain": cluster.dns_domain,
         "kubeletCertificateNames": spec.kubelet_names,
-        "config": cluster.kubeadm_documents.join("\n---\n"),
+        "config": security::split(&cluster.kubeadm_documents).0.join("\n---\n"),
         "addons": Vec::from_iter(spec.manifests.iter().map(|it| &it.name)),
         "containerd": {
             "dropIns": drop_ins,

@@ -134,3 +134,10 @@ pub fn documents<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D
         None => text(&value),
     }))
 }
+
+/// A section whose name alone turns on its defaults.
+pub fn section<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    from: D,
+) -> Result<Option<T>, D::Error> {
+    Ok(Some(Option::deserialize(from)?.unwrap_or_default()))
+}

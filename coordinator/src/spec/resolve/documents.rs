@@ -3,6 +3,7 @@
 use super::{Resolver, SpecNode};
 use crate::spec::kubeadm::managed::ManagedFields;
 use crate::spec::kubeadm::{Findings, arguments, convert, schema};
+use crate::spec::security;
 use quorate_proto::kubeadm::documents::{Kind, kind_of, read};
 use quorate_proto::kubeadm::{guard, ours};
 use quorate_proto::v1::{ClusterConfig, NodeConfig, Problem};
@@ -81,6 +82,24 @@ impl Resolver<'_> {
             }
         }
         texts
+    }
+
+    /// The documents of the `security` section, which follow the user's `texts`.
+    pub(super) fn security(&mut self, texts: &[String]) -> Option<String> {
+        let section = self.file.security?;
+        if !self.file.distribution.has_kubernetes() {
+            self.report(
+                "security",
+                "the section applies only to Kubernetes; remove it",
+            );
+            return None;
+        }
+        let generated = self.or_report(security::generate(&section, texts).map(Some))?;
+        if !generated.overridden.is_empty() {
+            let names = generated.overridden.join(", ");
+            self.findings.warnings.push(format!("these settings of your kubeadm documents take precedence over the security section: {names}"));
+        }
+        Some(generated.text)
     }
 
     /// The cluster configuration in which the file's own networking fields override the documents'.

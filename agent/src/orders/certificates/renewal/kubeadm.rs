@@ -4,10 +4,10 @@
 use super::{is_older, is_verifiable, issued_before, kubelet, reissue, renew_pair, unreadable};
 use crate::context::{Context, Done, Outcome};
 use crate::host::files;
-use crate::host::key_pair::{Pair, first_certificate};
+use crate::host::key_pair::first_certificate;
 use crate::kube::kubeconfig::{Kubeconfig, with_pair};
 use crate::kubeadm::layout::{KUBECONFIGS, KUBELET_CONF, Layout, SUPER_ADMIN};
-use crate::kubeadm::pki::load_ca;
+use crate::kubeadm::pki::{PAIRS, load_ca, pair};
 use crate::kubeadm::{ownership, pending_restarts, root_kubeconfig, wait};
 use crate::orders::certificates::serving::servers::ServingPair;
 use crate::orders::certificates::serving::verify;
@@ -20,20 +20,6 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 use zeroize::Zeroizing;
 
-/// Each CA with the pairs that it signs, relative to the pki directory.
-const PAIRS: [(&str, &[&str]); 3] = [
-    ("ca", &["apiserver", "apiserver-kubelet-client"]),
-    ("front-proxy-ca", &["front-proxy-client"]),
-    (
-        "etcd/ca",
-        &[
-            "apiserver-etcd-client",
-            "etcd/server",
-            "etcd/peer",
-            "etcd/healthcheck-client",
-        ],
-    ),
-];
 /// The serving certificates and their ports on the node's address.
 const SERVING: [(&str, u16); 3] = [
     ("apiserver", API_PORT),
@@ -144,14 +130,6 @@ fn kubeconfigs(
         changes.push((file, changed));
     }
     Ok(changes)
-}
-
-/// A stem may include a subdirectory, as in `etcd/peer`.
-fn pair(layout: &Layout<'_>, stem: &str) -> Pair {
-    match stem.split_once('/') {
-        Some((folder, stem)) => Pair::new(layout.pki().join(folder), stem),
-        None => Pair::new(layout.pki(), stem),
-    }
 }
 
 #[cfg(test)]

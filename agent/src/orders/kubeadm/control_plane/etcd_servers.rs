@@ -7,7 +7,7 @@ use crate::kube::api::Api;
 use crate::kube::objects::kubeadm_config;
 use crate::kube::types::ConfigMap;
 use crate::kubeadm::layout::Layout;
-use crate::kubeadm::{baseline, kubelet, ownership, wait};
+use crate::kubeadm::{baseline, kubelet, ownership, trust, wait};
 use crate::state::markers;
 use quorate_proto::v1::{Code, Problem};
 use std::time::Duration;
@@ -48,7 +48,8 @@ pub async fn run(context: &Context) -> Done {
             [(MANIFEST.to_owned(), with_servers(generated, servers)?)].into(),
         )?;
     }
-    if stop::are_controllers_parked(paths) {
+    let was_recovered = stop::are_controllers_parked(paths);
+    if was_recovered {
         // The kubelet's watches may be ahead of the recovered data.
         context.say("restarting the kubelet");
         service::restart(kubelet::UNIT).await?;
@@ -56,6 +57,9 @@ pub async fn run(context: &Context) -> Done {
     stop::restore_manifests(paths)?;
     wait::api_ready(context).await?;
     update_kubeadm_config(context, servers).await?;
+    if was_recovered {
+        trust::publish_after_restore(context).await;
+    }
     markers::update(paths, |markers| markers.etcd_servers.clone_from(servers))?;
     Ok(Outcome::done())
 }

@@ -13,7 +13,9 @@ use crate::kube::objects::nodes;
 use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::layout::{KUBELET_SETTINGS, Layout, STATIC_PODS};
-use crate::kubeadm::{baseline, control_plane_role, kubelet, ownership, root_kubeconfig, wait};
+use crate::kubeadm::{
+    baseline, control_plane_role, kubelet, ownership, root_kubeconfig, security, trust, wait,
+};
 use crate::state::{markers, restored_keys};
 use quorate_proto::v1::{Code, FinishMember, Problem};
 use std::time::Duration;
@@ -63,6 +65,7 @@ pub async fn run(context: &Context, action: &FinishMember) -> Done {
     wait::kubelet(context).await?;
     kubelet::flush(&Layout::of(&context.paths))?;
     root_kubeconfig::refresh(context);
+    security::harden(context).await?;
     if is_new {
         baseline::store_written(
             &context.paths,
@@ -91,6 +94,7 @@ pub async fn bootstrap_cluster(context: &Context, config: &Config) -> Result<(),
     context.say("the first API server is ready");
     bootstrap::run(context, config).await?;
     if is_restored {
+        trust::publish_after_restore(context).await;
         start_controllers(context, config).await?;
         bootstrap::wait_for_current_statuses(context).await?;
     }
@@ -140,5 +144,9 @@ async fn start_controllers(context: &Context, config: &Config) -> Result<(), Pro
         phase(context, &["control-plane", "controller-manager"], &text),
         phase(context, &["control-plane", "scheduler"], &text),
     )?;
-    files::flush(&Layout::of(&context.paths).manifests())
+    let layout = Layout::of(&context.paths);
+    let manifest = layout.manifests().join("kube-controller-manager.yaml");
+    let text = trust::with_signer(&layout, &files::read_text(&manifest)?)?;
+    files::write_if_changed(&manifest, text.as_bytes(), 0o600)?;
+    files::flush(&layout.manifests())
 }

@@ -9,7 +9,7 @@ use crate::host::{files, service};
 use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::layout::Layout;
-use crate::kubeadm::{etcd_data_guard, etcd_manifest, kubelet};
+use crate::kubeadm::{etcd_data_guard, etcd_manifest, kubelet, security};
 use quorate_proto::v1::Problem;
 use sha2::{Digest, Sha256};
 use std::path::PathBuf;
@@ -61,6 +61,7 @@ pub async fn serving_certificates(
 ) -> Result<(), Problem> {
     // An interrupted update is repeated even if the cluster file is changed back.
     files::remove(&marker(context))?;
+    security::write_files(context)?;
     let certificates: &[&str] = match role {
         Role::Bootstrap => &["apiserver", "etcd/server", "etcd/peer"],
         Role::Joining => &["apiserver"],

@@ -15,7 +15,7 @@ use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::etcd_manifest::{self, StartMode};
 use crate::kubeadm::layout::Layout;
-use crate::kubeadm::{crash_loop, ownership, wait};
+use crate::kubeadm::{crash_loop, ownership, trust, wait};
 use crate::paths::Paths;
 use quorate_proto::v1::{Problem, RecoverMember};
 use serde::{Deserialize, Serialize};
@@ -74,6 +74,9 @@ pub async fn run(context: &Context, order: &RecoverMember) -> Done {
             phase(context, &["control-plane", "apiserver"], &config.for_init()).await?;
         }
         wait::api_ready(context).await?;
+        if !order.snapshot.is_empty() {
+            trust::publish_after_restore(context).await;
+        }
         record(paths, recovery, Stage::Done)?;
     }
     Ok(Outcome::done())

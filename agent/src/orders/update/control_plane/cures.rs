@@ -1,19 +1,22 @@
-//! The cures that restart static pods. They do so as an update does, and are undone in the same way if the pods do not serve.
+//! Restarts static pods for a cure or a key rotation. This works like an update, and is undone in the same way if the pods do not serve.
 
 use super::{Manifests, converge, open_rollback, undo, with_guards};
 use crate::context::Context;
 use crate::host::{files, service};
 use crate::kubeadm::config::Config;
 use crate::kubeadm::crash_loop::ETCD;
-use crate::kubeadm::{duplicate_pods, kubelet, ownership};
+use crate::kubeadm::layout::Layout;
+use crate::kubeadm::{duplicate_pods, kubelet, ownership, trust};
 use crate::orders::owned_files;
-use crate::orders::update::attempt;
+use crate::orders::update::{attempt, manifests};
+use crate::state::rollback::Rollback;
 use quorate_proto::v1::Problem;
+use std::path::Path;
 
 pub async fn guard_etcd(context: &Context) -> Result<(), Problem> {
     ownership::require(context)?;
     let config = Config::build(context.cluster()?, context.node()?)?;
-    restart_with(context, |wanted| {
+    restart_with(context, |wanted, _| {
         if let Some(text) = wanted.get_mut(ETCD) {
             *text = with_guards(&config, text.clone())?;
         }
@@ -36,12 +39,32 @@ pub async fn restore_static_pods(context: &Context) -> Result<(), Problem> {
     });
     service::start(kubelet::UNIT).await?;
     removed?;
-    restart_with(context, |_| Ok(())).await
+    restart_with(context, |_, _| Ok(())).await
+}
+
+/// Restarts the static pods after `change` has replaced files that they read. It passes each file to its argument first. Pods that have
+/// been restarted under this `mark` keep running.
+pub async fn restart_control_plane(
+    context: &Context,
+    mark: &str,
+    with_etcd: bool,
+    change: impl FnOnce(&mut (dyn FnMut(&Path) -> Result<(), Problem> + Send)) -> Result<(), Problem>,
+) -> Result<(), Problem> {
+    let layout = Layout::of(&context.paths);
+    restart_with(context, |wanted, rollback| {
+        rollback.keep(&layout.pki().join(trust::SIGNER))?;
+        change(&mut |file| rollback.keep(file))?;
+        for (_, text) in wanted.iter_mut().filter(|it| with_etcd || it.0 != ETCD) {
+            *text = manifests::annotated(&trust::with_signer(&layout, text)?, text, Some(mark))?;
+        }
+        Ok(())
+    })
+    .await
 }
 
 async fn restart_with(
     context: &Context,
-    change: impl Fn(&mut Manifests) -> Result<(), Problem>,
+    change: impl FnOnce(&mut Manifests, &mut Rollback) -> Result<(), Problem>,
 ) -> Result<(), Problem> {
     attempt::run(
         context,
@@ -50,7 +73,7 @@ async fn restart_with(
             // An earlier update may have been left half done.
             rollback.restore_files()?;
             let mut wanted = rollback.record.manifests.clone();
-            change(&mut wanted)?;
+            change(&mut wanted, rollback)?;
             Box::pin(converge(context, &wanted, rollback)).await
         },
         async |rollback| undo(context, rollback).await,

@@ -76,6 +76,11 @@ pub enum StepKind {
     InstallPatches,
     Repair,
     DiscardMember,
+    CreateKeys,
+    InstallKeys,
+    PublishKeys,
+    InstallKubeletCa,
+    RestartPods,
 }
 
 /// How the planner and the engine treat one kind of step.
@@ -484,6 +489,36 @@ impl StepKind {
                 occupies_node: true,
                 disrupts_control_plane: true,
                 ..row("repair", Phase::Update, 900)
+            },
+            StepKind::CreateKeys => Properties {
+                description: "creating the new keys",
+                lost_when: LostWhen::SilentForLong,
+                occupies_node: true,
+                ..row("create-keys", Phase::Update, 60)
+            },
+            StepKind::InstallKeys => Properties {
+                action: "install-keys",
+                description: "restarting its control plane or etcd member with the keys",
+                fails_fast: false,
+                ..StepKind::UpdateControlPlane.properties()
+            },
+            // The timeout allows for rewriting 50,000 Secrets.
+            StepKind::PublishKeys => Properties {
+                description: "updating the objects that depend on the keys",
+                lost_when: LostWhen::SilentPastTimeout,
+                ..row("publish-keys", Phase::Update, 1_800)
+            },
+            StepKind::InstallKubeletCa => Properties {
+                description: "restarting its kubelet with the CAs",
+                lost_when: LostWhen::SilentForLong,
+                occupies_node: true,
+                disrupts_control_plane: true,
+                ..row("kubelet-ca", Phase::Update, 300)
+            },
+            StepKind::RestartPods => Properties {
+                description: "restarting its pods that have a service account token",
+                lost_when: LostWhen::SilentForLong,
+                ..row("restart-pods", Phase::Update, 600)
             },
             StepKind::DiscardMember => Properties {
                 description: "setting its etcd data aside",

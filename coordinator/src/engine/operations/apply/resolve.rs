@@ -1,6 +1,6 @@
 //! Resolves a cluster file and compares it with the cluster's current desired state.
 
-use super::{adopted, changes, restore, update, viewers};
+use super::{adopted, changes, restore, security, update, viewers};
 use crate::engine::observe::{Observation, dual_stack};
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::refusals::ineligible_nodes;
@@ -129,6 +129,7 @@ pub fn evaluate(
     if let Some(old) = formed {
         let begun = update::begin(shared, old, &mut record, &seen.facts, &mut warnings);
         refusals.extend(begun);
+        refusals.extend(security::change(old, &record, &mut warnings));
         seen.desired.update = updates::desired(&record);
         // The nodes were prepared for the update that this one supersedes.
         for node in seen.facts.nodes.values_mut() {

@@ -1,0 +1,105 @@
+//! The API servers' encryption configuration. Its providers are a [`bundle`] with one key each, and one for Secrets in clear.
+
+use super::layout::Layout;
+use crate::host::{bundle, files};
+use crate::json::{array, from_bytes};
+use crate::paths::Paths;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use quorate_proto::kubeadm::security::ENCRYPTION_CONFIG;
+use quorate_proto::v1::{Code, KeyStage, Problem};
+use serde_json::{Value, json};
+use std::path::Path;
+use zeroize::Zeroizing;
+
+/// The name of [`ENCRYPTION_CONFIG`] in the pki directory.
+pub const FILE: &str = "quorate-encryption.json";
+
+/// A provider with a new key.
+pub fn provider(name: &str) -> Value {
+    let secret = STANDARD.encode(rand::random::<[u8; 32]>());
+    json!({"secretbox": {"keys": [{"name": name, "secret": secret}]}})
+}
+
+/// Without a provider, the configuration encrypts nothing. API servers that lack it can then read what the others write.
+pub fn create(folder: &Path, provider: Option<Value>) -> Result<(), Problem> {
+    write(
+        folder,
+        provider
+            .into_iter()
+            .chain([json!({"identity": {}})])
+            .collect(),
+    )
+}
+
+/// An old key is never retired, because snapshots need it.
+pub fn advance(folder: &Path, new: &Value, stage: KeyStage) -> Result<(), Problem> {
+    match stage == KeyStage::Retire {
+        true => Ok(()),
+        false => write(folder, bundle::at_stage(&providers(folder)?, new, stage)?),
+    }
+}
+
+/// How the values in etcd begin that the key in use has encrypted. `None` if no key is in use.
+pub fn prefix(folder: &Path) -> Result<Option<String>, Problem> {
+    let providers = providers(folder)?;
+    let name = providers
+        .first()
+        .and_then(|it| it["secretbox"]["keys"][0]["name"].as_str());
+    Ok(name.map(|name| format!("k8s:enc:secretbox:v1:{name}:")))
+}
+
+/// Whether this node's API server has the configuration.
+pub fn is_used(paths: &Paths) -> bool {
+    let manifest = Layout::of(paths).manifests().join("kube-apiserver.yaml");
+    files::read_text(&manifest).is_ok_and(|it| it.contains(ENCRYPTION_CONFIG))
+}
+
+/// Whether this node's API server waits for its first key.
+pub fn awaits_key(paths: &Paths) -> bool {
+    matches!(prefix(&Layout::of(paths).pki()), Ok(None)) && is_used(paths)
+}
+
+fn providers(folder: &Path) -> Result<Vec<Value>, Problem> {
+    let config: Value = from_bytes(&Zeroizing::new(files::read(&folder.join(FILE))?));
+    match array(&config["resources"]) {
+        [only] if only["resources"] == json!(["secrets"]) => Ok(array(&only["providers"]).to_vec()),
+        _ => Err(Problem::new(
+            Code::RefusedKeys,
+            "the encryption configuration is not as quorate wrote it",
+        )
+        .at(ENCRYPTION_CONFIG)
+        .next("undo the edit, or copy the file from another control plane")),
+    }
+}
+
+fn write(folder: &Path, providers: Vec<Value>) -> Result<(), Problem> {
+    let config = json!({
+        "apiVersion": "apiserver.config.k8s.io/v1",
+        "kind": "EncryptionConfiguration",
+        "resources": [{"resources": ["secrets"], "providers": providers}],
+    });
+    files::write_json(&folder.join(FILE), &config)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_encrypts_only_once_it_signs_and_old_ones_stay() {
+        let folder = tempfile::tempdir().unwrap();
+        let folder = folder.path();
+        create(folder, None).unwrap();
+        for (name, before) in [("a", None), ("b", Some("k8s:enc:secretbox:v1:a:"))] {
+            let new = provider(name);
+            advance(folder, &new, KeyStage::Trust).unwrap();
+            assert_eq!(prefix(folder).unwrap().as_deref(), before);
+            advance(folder, &new, KeyStage::Sign).unwrap();
+            advance(folder, &new, KeyStage::Retire).unwrap();
+            assert_eq!(providers(folder).unwrap()[0], new);
+        }
+        assert_eq!(providers(folder).unwrap().len(), 3);
+        assert!(ENCRYPTION_CONFIG.ends_with(FILE));
+    }
+}

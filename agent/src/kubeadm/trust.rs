@@ -1,0 +1,110 @@
+//! Carries the CAs in the pki directory to the places that have a copy of them: kubeconfigs, the controller manager and API objects.
+
+use super::layout::Layout;
+use super::wait;
+use crate::context::Context;
+use crate::host::{bundle, files, flags};
+use crate::kube::api::Api;
+use crate::kube::kubeconfig::with_ca;
+use crate::kube::objects::cluster_info;
+use crate::kube::types::ConfigMap;
+use quorate_proto::kubeadm::ours::CERTIFICATES;
+use quorate_proto::problem::WARNING;
+use quorate_proto::v1::Problem;
+use serde_json::json;
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+use zeroize::Zeroizing;
+
+/// The CA that signs, alone. The controller manager exits if it is given a bundle for that.
+pub const SIGNER: &str = "quorate-ca-signer.crt";
+/// Aggregated API servers take their client CAs from it. The API servers add to it, and remove only CAs that have expired.
+const AUTHENTICATION: &str =
+    "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication";
+/// An API server that has just started rejects some requests.
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(30);
+
+fn signing_flag(file: &str) -> String {
+    format!("--cluster-signing-cert-file={CERTIFICATES}/{file}")
+}
+
+/// A manifest as kubeadm writes it, which signs with `ca.crt`.
+pub fn without_signer(manifest: &str) -> String {
+    manifest.replace(&signing_flag(SIGNER), &signing_flag("ca.crt"))
+}
+
+/// Returns the manifest with [`SIGNER`] while `ca.crt` is a bundle, and writes that file.
+pub fn with_signer(layout: &Layout<'_>, manifest: &str) -> Result<String, Problem> {
+    let manifest = without_signer(manifest);
+    let [first, _, ..] = &bundle::read(&layout.pki().join("ca.crt"))?[..] else {
+        return Ok(manifest);
+    };
+    files::write_if_changed(&layout.pki().join(SIGNER), first.as_bytes(), 0o644)?;
+    Ok(manifest.replace(&signing_flag("ca.crt"), &signing_flag(SIGNER)))
+}
+
+/// Makes a kubeconfig trust the CAs in `ca.crt`.
+pub fn embed(layout: &Layout<'_>, kubeconfig: &Path) -> Result<(), Problem> {
+    let text = Zeroizing::new(files::read_text(kubeconfig)?);
+    let changed = Zeroizing::new(with_ca(
+        &text,
+        &files::read_text(&layout.pki().join("ca.crt"))?,
+    ));
+    match changed == text {
+        true => Ok(()),
+        false => files::write_like(kubeconfig, kubeconfig, changed.as_bytes()),
+    }
+}
+
+/// Makes joining nodes and aggregated API servers trust this node's CAs, and no others.
+pub async fn publish(context: &Context, api: &mut Api) -> Result<(), Problem> {
+    let layout = Layout::of(&context.paths);
+    let cas = files::read_text(&layout.pki().join("ca.crt"))?;
+    api.update(cluster_info::PATH, |it| {
+        Ok(cluster_info::ca_patch(it, &cas))
+    })
+    .await?;
+
+    let manifest = files::read_text(&layout.manifests().join("kube-apiserver.yaml"))?;
+    // The keys are named like the flags.
+    for key in ["client-ca-file", "requestheader-client-ca-file"] {
+        let file = flags::value(&manifest, &[&format!("--{key}")])
+            .filter(|it| it.starts_with(CERTIFICATES));
+        let Some(cas) = file
+            .map(|it| bundle::read(&context.paths.at(it)))
+            .transpose()?
+        else {
+            continue;
+        };
+        let patch = |it: &ConfigMap| {
+            let differs = !is_same(it.data.text(key), &cas);
+            Ok(differs.then(|| {
+                it.metadata
+                    .unless_changed(json!({"data": {key: cas.concat()}}))
+            }))
+        };
+        api.update(AUTHENTICATION, patch).await?;
+    }
+    Ok(())
+}
+
+/// A snapshot has the CAs of its time, which a rotation may have retired since. A failure must not stop the recovery.
+pub async fn publish_after_restore(context: &Context) {
+    let attempt = async || publish(context, &mut Api::new(&context.paths)?).await;
+    if let Err(problem) = wait::until(
+        context,
+        "the objects that name the CAs",
+        RESTORE_TIMEOUT,
+        attempt,
+    )
+    .await
+    {
+        context.say(format!("{WARNING}{problem}"));
+    }
+}
+
+/// Whether a PEM text has these CAs, in any order.
+pub fn is_same(pem: &str, cas: &[String]) -> bool {
+    BTreeSet::from_iter(&bundle::blocks(pem)) == BTreeSet::from_iter(cas)
+}

@@ -1,0 +1,118 @@
+//! Finds what a rotation cannot do, or leaves to the operator. Changes nothing.
+
+use super::objects::TOKEN_SECRETS;
+use super::{KeyFiles, pods};
+use crate::context::{Context, Done, Outcome};
+use crate::findings::{fatal, warning};
+use crate::host::{bundle, files, flags};
+use crate::kube::api::Api;
+use crate::kube::evictions;
+use crate::kube::objects::BUDGETS;
+use crate::kube::types::{Budget, Pod, Secret};
+use crate::kubeadm::layout::Layout;
+use quorate_proto::kubeadm::ours::CERTIFICATES;
+use quorate_proto::v1::{CheckName, ClusterKey, Code, KeyStage, Problem, RotateKeys};
+
+/// Bounds the objects that a message names.
+const NAMED: usize = 10;
+
+pub async fn run(context: &Context, order: &RotateKeys) -> Done {
+    let (keys, mut api) = (KeyFiles::of(order)?, Api::new(&context.paths)?);
+    let has = |key| keys.iter().any(|it| it.key == key);
+    let mut warnings = Vec::new();
+    let mut warn = |names: Vec<String>, what: &str, next: &str| {
+        let more = if names.len() > NAMED {
+            " and others"
+        } else {
+            ""
+        };
+        let what = format!(
+            "{what}: {}{more}",
+            names[..names.len().min(NAMED)].join(", ")
+        );
+        warnings
+            .extend((!names.is_empty()).then(|| Problem::new(Code::KeyRotation, what).next(next)));
+    };
+
+    let count = |key: &&KeyFiles| {
+        bundle::read(&Layout::of(&context.paths).pki().join(key.bundle)).map_or(0, |it| it.len())
+    };
+    let crowded = keys
+        .iter()
+        .filter(|it| order.stage() != KeyStage::Trust && count(it) > 2);
+    warn(
+        crowded
+            .map(|it| format!("{CERTIFICATES}/{}", it.bundle))
+            .collect(),
+        "only the new key stays in these files, which have others of yours",
+        "add yours again afterwards",
+    );
+    if has(ClusterKey::KubernetesCa) || has(ClusterKey::ServiceAccount) {
+        let all: Vec<Pod> = api.list("/api/v1/pods").await?;
+        let kept = all.iter().filter(|it| {
+            pods::has_token(it) && !it.has_finished() && pods::restarter(it).is_none()
+        });
+        warn(
+            kept.map(|it| it.metadata.qualified_name()).collect(),
+            "pods of Jobs and pods without a controller are not restarted",
+            "if they call the API, create them again before you complete the rotation",
+        );
+        let budgets: Vec<Budget> = api.list(BUDGETS).await?;
+        warn(
+            evictions::blocking(budgets.iter()),
+            "these PodDisruptionBudgets allow no eviction",
+            "add replicas or relax them, or the rotation stops at their pods",
+        );
+    }
+    if has(ClusterKey::ServiceAccount) {
+        let secrets: Vec<Secret> = api.list(TOKEN_SECRETS).await?;
+        warn(
+            secrets
+                .iter()
+                .map(|it| it.metadata.qualified_name())
+                .collect(),
+            "the completion replaces the tokens in these Secrets",
+            "copies of them stop working then, so hand out the new ones",
+        );
+    }
+
+    let mut outcome = Outcome::done();
+    let refusals = obstacles(context, &keys)?
+        .into_iter()
+        .map(|it| fatal(CheckName::KeyRotation, it));
+    outcome.result.findings = refusals
+        .chain(
+            warnings
+                .into_iter()
+                .map(|it| warning(CheckName::KeyRotation, it)),
+        )
+        .collect();
+    Ok(outcome)
+}
+
+/// The keys that the administrator manages on this control plane.
+pub(super) fn obstacles(context: &Context, keys: &[KeyFiles]) -> Result<Vec<Problem>, Problem> {
+    let layout = Layout::of(&context.paths);
+    // An interrupted order may have set the manifest aside, after this check.
+    let manifest = files::read_text(&layout.manifests().join("kube-apiserver.yaml")).ok();
+    let node = &context.node()?.name;
+    let obstacle = |key: &KeyFiles| {
+        let path = format!("{CERTIFICATES}/{}", key.bundle);
+        let cause = match key.names().find(|it| !layout.pki().join(it).exists()) {
+            Some(name) => format!("{node} does not have {CERTIFICATES}/{name}"),
+            None if flags::value(manifest.as_ref()?, &[key.flag]) == Some(&path) => return None,
+            None => format!("on {node}, the API server's {} is not {path}", key.flag),
+        };
+        let problem = Problem::new(
+            Code::RefusedKeys,
+            format!("quorate does not manage {}", key.bundle),
+        );
+        Some(
+            problem
+                .at(node)
+                .because(cause)
+                .next("name the other keys with --key"),
+        )
+    };
+    Ok(keys.iter().filter_map(obstacle).collect())
+}

@@ -1,0 +1,60 @@
+//! Finds the running pods that a new default level of Pod Security would keep from being created again.
+
+use crate::context::Context;
+use crate::findings::{fatal, ok};
+use crate::host::files;
+use crate::kube::api::Api;
+use crate::kube::types::Object;
+use crate::kubeadm::layout::Layout;
+use crate::kubeadm::security::EXEMPT_NAMESPACE;
+use quorate_proto::kubeadm::security::{self, PodSecurity};
+use quorate_proto::v1::{CheckName, Code, Finding, Problem};
+use serde_json::json;
+
+const LABEL: &str = "pod-security.kubernetes.io/enforce";
+const NAMESPACES: &str = "/api/v1/namespaces";
+
+pub async fn check(context: &Context, api: &mut Api) -> Result<Option<Finding>, Problem> {
+    let documents = &context.cluster()?.kubeadm_documents;
+    let manifest = Layout::of(&context.paths)
+        .manifests()
+        .join("kube-apiserver.yaml");
+    let manifest = files::read_text(&manifest).unwrap_or_default();
+    let is_new = |it: &PodSecurity| {
+        security::names(documents, &it.config()) && !manifest.contains(&it.config())
+    };
+    let Some(level) = PodSecurity::ENFORCED.into_iter().find(is_new) else {
+        return Ok(None);
+    };
+
+    let (mut names, mut example) = (Vec::new(), None);
+    for Object { metadata } in api.list(NAMESPACES).await? {
+        if metadata.name != EXEMPT_NAMESPACE
+            && metadata.labels.get(LABEL).is_none()
+            && !metadata.is_terminating()
+        {
+            // The API server checks a namespace's pods when its level rises.
+            let patch = json!({"metadata": {"labels": {LABEL: level}}});
+            let warnings = api
+                .dry_run_warnings(&format!("{NAMESPACES}/{}", metadata.name), &patch)
+                .await?;
+            if let Some(at) = warnings
+                .iter()
+                .position(|it| it.contains("violate the new PodSecurity"))
+            {
+                example = example.or(warnings.get(at + 1).cloned());
+                names.push(metadata.name);
+            }
+        }
+    }
+    if names.is_empty() {
+        return Ok(Some(ok(
+            CheckName::PodSecurity,
+            format!("all pods meet the level {level}"),
+        )));
+    }
+    let problem = Problem::new(Code::PodSecurity, format!("Pod Security level {level} would refuse pods in these namespaces: {}", names.join(", ")))
+        .because(example.unwrap_or_default())
+        .next(format!("exempt them with `kubectl label namespace {} {LABEL}=privileged`, or lower security.podSecurity", names.join(" ")));
+    Ok(Some(fatal(CheckName::PodSecurity, problem)))
+}

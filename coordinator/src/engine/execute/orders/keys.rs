@@ -1,0 +1,42 @@
+//! The orders of a key rotation.
+
+use quorate_planner::model::{ClusterKey, KeyPart, KeyRotation, KeyStage, NodeName};
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::{self, InstallKubeletCa, RestartPods, RotateKeys};
+
+/// Returns `None` if the rotation has moved on to another part.
+pub fn action(rotation: &KeyRotation, part: KeyPart, node: &NodeName) -> Option<Action> {
+    Some(match rotation.part.filter(|it| *it == part)? {
+        KeyPart::Create => Action::CreateKeys(order(rotation)),
+        KeyPart::Servers => Action::InstallKeys(order(rotation)),
+        KeyPart::Objects => Action::PublishKeys(order(rotation)),
+        KeyPart::Kubelets => Action::InstallKubeletCa(InstallKubeletCa {}),
+        KeyPart::Pods => Action::RestartPods(RestartPods {
+            node: node.0.clone(),
+            before_unix: i64::try_from(rotation.pods_since?.0 / 1_000).ok()?,
+        }),
+        KeyPart::Tokens => return None,
+    })
+}
+
+pub fn order(rotation: &KeyRotation) -> RotateKeys {
+    let key = |key: &ClusterKey| match key {
+        ClusterKey::KubernetesCa => v1::ClusterKey::KubernetesCa,
+        ClusterKey::EtcdCa => v1::ClusterKey::EtcdCa,
+        ClusterKey::FrontProxyCa => v1::ClusterKey::FrontProxyCa,
+        ClusterKey::ServiceAccount => v1::ClusterKey::ServiceAccount,
+        ClusterKey::Encryption => v1::ClusterKey::Encryption,
+    };
+    let stage = match rotation.stage {
+        KeyStage::Trust => v1::KeyStage::Trust,
+        KeyStage::Sign => v1::KeyStage::Sign,
+        KeyStage::Retire => v1::KeyStage::Retire,
+        KeyStage::Undo => v1::KeyStage::Undo,
+        KeyStage::CatchUp => v1::KeyStage::Unspecified,
+    };
+    RotateKeys {
+        id: rotation.id.clone(),
+        keys: rotation.keys.iter().map(|it| key(it).into()).collect(),
+        stage: stage.into(),
+    }
+}
