@@ -21,7 +21,7 @@ use crate::runner::unit::{self, UnitLauncher};
 use crate::runner::{Launcher, Runner, Settings};
 use crate::state::identity::{AgentIdentity, not_enrolled};
 use quorate_pki::Reloadable;
-use quorate_proto::v1::{Code, Problem};
+use quorate_proto::v1::{Code, Problem, Welcome};
 use sd_notify::NotifyState;
 use status::LinkStatus;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ pub async fn run(paths: Paths) -> Result<(), Problem> {
     stop_on_signals(stop.clone())?;
     complete_pairs(&paths).await;
     let outbox = Arc::new(Outbox::default());
-    let (announced, announced_here) = watch::channel(Vec::new());
+    let (announced, announced_here) = watch::channel(Welcome::default());
     let (redial, redial_here) = watch::channel(());
     let isolation = Arc::new(Isolation::new(paths.clone()));
     isolation::start(isolation.clone(), identity.node_name.clone(), stop.clone())?;
@@ -126,7 +126,7 @@ fn settings(
     paths: &Paths,
     identity: &AgentIdentity,
     outbox: &Arc<Outbox>,
-    announced: watch::Sender<Vec<String>>,
+    announced: watch::Sender<Welcome>,
     isolation: Arc<Isolation>,
 ) -> Settings {
     let executor = Arc::new(executor(paths));

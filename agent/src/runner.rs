@@ -82,8 +82,8 @@ pub struct Settings {
     pub short: Arc<dyn Launcher>,
     pub units: Arc<dyn Launcher>,
     pub observe: Observe,
-    /// Passes the endpoints that a coordinator announces to the task that stores the identity.
-    pub announced: watch::Sender<Vec<String>>,
+    /// Passes each welcome to the task that stores the identity.
+    pub announced: watch::Sender<Welcome>,
     pub on_change: Box<dyn Fn(&LinkState) + Send + Sync>,
     pub isolation: Arc<Isolation>,
 }
@@ -292,8 +292,7 @@ impl Handler for Runner {
         {
             fence::store(&self.settings.paths, &records.fence)?;
         }
-        let announced = welcome.endpoints.clone();
-        self.settings.announced.send_replace(announced);
+        self.settings.announced.send_replace(welcome.clone());
         Ok(())
     }
 

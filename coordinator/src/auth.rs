@@ -3,6 +3,8 @@
 //! Functions that revoke an identity return it. The caller must close its sessions.
 
 mod admission;
+mod authority;
+mod course;
 mod enroll;
 mod files;
 mod housekeeping;
@@ -10,6 +12,7 @@ mod rate_limit;
 mod records;
 mod renew;
 mod revoke;
+mod rotation;
 mod tokens;
 mod users;
 
@@ -17,17 +20,20 @@ pub use enroll::{AGENT_VALIDITY, Enrolled};
 pub use files::{Files, server_names};
 pub use rate_limit::source;
 pub use records::{
-    CertificateRecord, JoinRecord, JoinState, NodeRecord, Placement, TokenRecord, TokenUse,
-    UserRecord, join_refusal,
+    CertificateRecord, JoinRecord, JoinState, NextCaUse, NodeRecord, Placement, TokenRecord,
+    TokenUse, UserRecord, join_refusal,
 };
 pub use renew::Requester;
+pub use rotation::agents_locked_out;
 pub use tokens::{NewToken, TokenScope};
+pub use users::MAX_USER_VALIDITY;
 
 use crate::clock;
 use crate::store::{Entry, Key, Kind, Store, StoreError};
+use authority::Authority;
 use quorate_pki::{
-    Ca, CertificateInfo as Inspected, Identity, Issued, Leaf, Name, PkiError, Reloadable, Role,
-    TlsMaterial, Usage, enroll_server_config, inspect_pem, mutual_server_config,
+    CertificateInfo as Inspected, Identity, Issued, Leaf, Name, PkiError, Reloadable, Role,
+    TlsMaterial, Usage, enroll_server_config, inspect_pem,
 };
 use quorate_proto::v1::{CertificateInfo, Code, Problem};
 use rate_limit::FailureLimit;
@@ -42,7 +48,9 @@ use zeroize::Zeroizing;
 const MAX_CONFLICTS: usize = 5;
 
 pub struct Auth {
-    ca: Ca,
+    authority: Reloadable<Authority>,
+    /// Read from the signing of a certificate until its commit, so that a rotation knows every certificate when it changes the CAs.
+    issuing: tokio::sync::RwLock<()>,
     files: Files,
     names: Mutex<Vec<Name>>,
     store: Arc<Store>,
@@ -60,15 +68,15 @@ impl Auth {
     /// `names` are the SANs of the serving certificate.
     pub fn open(state: &Path, names: Vec<Name>, store: Arc<Store>) -> Result<Self, Problem> {
         let files = Files::new(state);
-        let ca = files.load_ca()?;
+        let authority = Authority::load(&files, &store)?;
         let now = clock::now();
-        let material = files.server_material(&ca, &names, now)?;
+        let material = files.server_material(&authority.ca, &names, now)?;
         let denied = Denied::load(&store)?;
-        let list = denied.revocation_list(&ca, now)?;
-        let mutual = mutual_server_config(&material, Some(&list)).map_err(problem)?;
+        let mutual = denied.mutual_config(&authority, &material)?;
         let enroll = enroll_server_config(&material).map_err(problem)?;
         Ok(Auth {
-            ca,
+            authority: Reloadable::new(authority),
+            issuing: tokio::sync::RwLock::default(),
             files,
             names: Mutex::new(names),
             store,
@@ -97,21 +105,28 @@ impl Auth {
         (material.cert_chain_pem.clone(), material.key_pem.clone())
     }
 
-    pub fn ca_pem(&self) -> &str {
-        self.ca.cert_pem()
+    /// The CAs that clients are to trust.
+    pub fn ca_pem(&self) -> String {
+        self.authority.load().bundle()
+    }
+
+    /// The certificate and the key of the CA in the state directory.
+    pub fn ca_pair(&self) -> (String, Zeroizing<String>) {
+        let ca = &self.authority.load().ca;
+        (ca.cert_pem().to_owned(), ca.key_pem().clone())
     }
 
     pub fn pin(&self) -> String {
-        self.ca.spki_pin()
+        self.authority.load().ca.spki_pin()
     }
 
-    /// Creates a proof that any holder of the same CA can verify; see [`Ca::seal`].
+    /// Creates a proof that any holder of the same CA can verify; see [`quorate_pki::Ca::seal`].
     pub fn seal(&self, purpose: &str, data: &[u8]) -> Vec<u8> {
-        self.ca.seal(purpose, data)
+        self.authority.load().ca.seal(purpose, data)
     }
 
     pub fn is_sealed(&self, purpose: &str, data: &[u8], seal: &[u8]) -> bool {
-        self.ca.is_sealed(purpose, data, seal)
+        self.authority.load().ca.is_sealed(purpose, data, seal)
     }
 
     /// The node's record, unless the node is revoked.
@@ -132,7 +147,7 @@ impl Auth {
     pub fn own_certificates(&self) -> Result<Vec<CertificateInfo>, Problem> {
         let serving = lock(&self.material).cert_chain_pem.clone();
         let serving = inspect_pem(&serving).map_err(problem)?;
-        let ca = certificate_info("ca", &self.files.ca_cert(), self.ca.info());
+        let ca = certificate_info("ca", &self.files.ca_cert(), self.authority.load().ca.info());
         let serving = serving.first();
         let serving =
             serving.map(|info| certificate_info("server", &self.files.server_cert(), info));
@@ -155,11 +170,16 @@ impl Auth {
         validity: Duration,
     ) -> Result<(Issued, CertificateRecord), Problem> {
         let leaf = leaf(identity, common_name, validity);
-        let issued = self
-            .ca
+        let authority = self.authority.load();
+        let next = authority.next_signer();
+        let issued = next
+            .unwrap_or(&authority.ca)
             .sign_request(csr_pem, &leaf, clock::now())
             .map_err(problem)?;
-        let record = certificate_record(&issued, identity);
+        let record = CertificateRecord {
+            next_ca: next.map(|it| it.info().subject.clone()),
+            ..certificate_record(&issued, identity)
+        };
         Ok((issued, record))
     }
 }
@@ -200,6 +220,7 @@ pub(crate) fn certificate_record(issued: &Issued, identity: &Identity) -> Certif
         issued_unix: clock::unix(),
         expires_unix: clock::to_unix(issued.not_after),
         revoked_unix: None,
+        next_ca: None,
     }
 }
 

@@ -17,7 +17,7 @@ pub use restore::{
     Discarded, Invalidated, RestoreOptions, RestoreReport, discard_work_in_progress, restore,
 };
 
-use crate::auth::Files;
+use crate::auth::{Auth, Files};
 use crate::config::Config;
 use crate::coordinators::local::{self, Local};
 use crate::files::read_text;
@@ -45,6 +45,16 @@ impl Installation {
             ca_cert_pem: read_text(&files.ca_cert())?,
             ca_key_pem: read_text(&files.ca_key())?,
         })
+    }
+
+    /// Takes the CA from memory, because a rotation may be replacing the files.
+    pub fn of_running(config: &Config, auth: &Auth) -> Self {
+        let (ca_cert_pem, key) = auth.ca_pair();
+        Installation {
+            config: config.clone(),
+            ca_cert_pem,
+            ca_key_pem: key.to_string(),
+        }
     }
 
     pub fn ca_key_pem(&self) -> Zeroizing<String> {

@@ -7,7 +7,6 @@ pub mod standby;
 
 use crate::artifacts::Artifacts;
 use crate::auth::Auth;
-use crate::backup::Installation;
 use crate::config::Config;
 use crate::coordinators::{self, Coordinators, Leading, State, local::Local, record::Record};
 use crate::engine::Engine;
@@ -175,7 +174,6 @@ impl Daemon {
             epoch,
             transfers: Arc::default(),
             console: Arc::new(console),
-            installation: Arc::new(Installation::of(config)?),
             coordinators,
         };
 

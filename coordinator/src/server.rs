@@ -79,11 +79,16 @@ pub struct Components {
     pub artifacts: Arc<Artifacts>,
     pub engine: Arc<Engine>,
     pub epoch: Arc<Epoch>,
-    /// The configuration and CA, for backups.
-    pub installation: Arc<Installation>,
     pub transfers: Arc<Transfers>,
     pub console: Arc<ConsoleAccess>,
     pub coordinators: Arc<Coordinators>,
+}
+
+impl Components {
+    /// The configuration and CA, for backups.
+    pub fn installation(&self) -> Installation {
+        Installation::of_running(&self.coordinators.config, &self.auth)
+    }
 }
 
 /// Runs a call to completion even if the client disconnects. A call that commits and then acts must not be cancelled in between, or an

@@ -341,6 +341,12 @@ impl Sessions {
         }
     }
 
+    /// The goodbye for a session that ends together with all others. It spreads the agents' return.
+    pub fn goodbye_to_all(&self, reason: &str) -> CoordinatorMessage {
+        let nodes = u32::try_from(self.lock().len()).unwrap_or(u32::MAX);
+        goodbye_within(reason, nodes / RETURN_PER_MS)
+    }
+
     fn with_current<T>(
         &self,
         session: &Session,

@@ -5,7 +5,7 @@ mod schedule;
 use crate::backup::archive::{self, Contents, Verified};
 use crate::backup::catalog::{Catalog, Entry, FORMAT_VERSION};
 use crate::backup::storage::Storage;
-use crate::backup::{self, Installation, blocking};
+use crate::backup::{self, blocking};
 use crate::clock;
 use crate::engine::api::backups::Target;
 use crate::engine::state::records::COORDINATOR;
@@ -146,11 +146,7 @@ impl Upload {
             artifacts: artifacts.iter().map(|it| sha256(it).to_owned()).collect(),
         };
         blocking(move || {
-            backup::write(
-                Installation::clone(&self.parts.installation),
-                &copy,
-                &mut contents.coordinator,
-            )?;
+            backup::write(self.parts.installation(), &copy, &mut contents.coordinator)?;
             self.write(&mut entry, &contents, artifacts).map(|()| entry)
         })
         .await

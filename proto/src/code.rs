@@ -436,6 +436,7 @@ pub enum Code {
     RefusedAway,
     RefusedBetterCopy,
     RefusedBusy,
+    RefusedCaRotation,
     RefusedCancel,
     RefusedChange,
     RefusedConflict,

@@ -2,6 +2,7 @@
 
 mod backups;
 mod coordinator;
+mod coordinator_ca;
 mod coordinators;
 mod formation;
 mod ipv6;

@@ -1,5 +1,5 @@
-//! Renews the agent's key and certificate before they expire, makes the link reconnect with them, and stores the announced endpoints.
-//! While the agent runs, nothing else writes the identity.
+//! Renews the agent's key and certificate before they expire or when the coordinator asks for it, makes the link reconnect with them, and
+//! stores the announced endpoints. While the agent runs, nothing else writes the identity.
 
 use super::dial;
 use super::failure::LinkFailure;
@@ -7,7 +7,7 @@ use crate::paths::Paths;
 use crate::state::identity::{AgentIdentity, IssuedCertificate, merge_endpoints};
 use quorate_pki::{KeyRequest, Reloadable, TlsMaterial};
 use quorate_proto::v1::agent_client::AgentClient;
-use quorate_proto::v1::{Code, Problem, RenewRequest};
+use quorate_proto::v1::{Code, Problem, RenewRequest, Welcome};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 use tokio::sync::watch;
@@ -26,7 +26,7 @@ pub struct Renewal {
     /// The key and certificate that the link connects with.
     pub material: Arc<Reloadable<TlsMaterial>>,
     pub redial: watch::Sender<()>,
-    pub announced: watch::Receiver<Vec<String>>,
+    pub announced: watch::Receiver<Welcome>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -50,15 +50,23 @@ impl Renewal {
     pub async fn run(mut self, stop: CancellationToken) {
         let mut jitter = rand::random();
         let mut renewed: Option<Instant> = None;
+        let mut is_asked = false;
         loop {
             let since = renewed.map(|at| at.elapsed());
-            let wait = match step(&self.identity, jitter, SystemTime::now(), since) {
+            let next = match is_asked {
+                true => Step::Renew,
+                false => step(&self.identity, jitter, SystemTime::now(), since),
+            };
+            let wait = match next {
                 Step::Wait(left) => left,
                 Step::Renew => match self.renew().await {
                     Ok(()) => {
                         jitter = rand::random();
                         tracing::info!("renewed the agent's certificate");
                         renewed = Some(Instant::now());
+                        // A welcome that has arrived in the meantime was about the previous certificate.
+                        self.store_endpoints();
+                        is_asked = false;
                         Duration::ZERO
                     }
                     Err(problem) => {
@@ -70,13 +78,16 @@ impl Renewal {
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = tokio::time::sleep(wait) => {}
-                Ok(()) = self.announced.changed() => self.store_endpoints(),
+                Ok(()) = self.announced.changed() => {
+                    is_asked = self.announced.borrow().renew;
+                    self.store_endpoints();
+                }
             }
         }
     }
 
     fn store_endpoints(&mut self) {
-        let announced = self.announced.borrow_and_update().clone();
+        let announced = self.announced.borrow_and_update().endpoints.clone();
         let merged = merge_endpoints(&self.identity.endpoints, &announced);
         if merged == self.identity.endpoints {
             return;

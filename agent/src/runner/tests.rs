@@ -150,7 +150,7 @@ impl Node {
                     }
                 })
             }),
-            announced: watch::channel(Vec::new()).0,
+            announced: watch::Sender::default(),
             on_change: Box::new(move |state| seen.lock().expect("lock").push(state.clone())),
         };
         let runner = Runner::start(settings, outbox.clone())

@@ -15,7 +15,9 @@ pub struct EarlierCoordinator {
 
 /// Call this before `new` replaces the node's identity.
 pub fn remember(paths: &Paths, new: &AgentIdentity) -> Result<(), Problem> {
-    let is_other = |ca_pem: &str| ca_pem != new.material.ca_bundle_pem;
+    // A coordinator has two CAs while it replaces one.
+    let bundle = new.material.ca_bundle_pem.as_str();
+    let is_other = |ca_pem: &str| !bundle.contains(ca_pem) && !ca_pem.contains(bundle);
     match AgentIdentity::load(paths).ok().flatten() {
         // The node returns to the coordinator that it had left.
         _ if load(paths).is_some_and(|it| !is_other(&it.ca_pem)) => remove(paths),

@@ -93,7 +93,7 @@ impl Auth {
         self.store.commit(transaction).await?;
         Ok(EnrollResponse {
             certificate_pem: issued.cert_pem,
-            ca_bundle_pem: self.ca_pem().to_owned(),
+            ca_bundle_pem: self.ca_pem(),
             node_id: id,
             node_name: name.to_owned(),
         })
@@ -125,6 +125,7 @@ impl Auth {
         connected: bool,
         check_name: NameCheck<'_>,
     ) -> Result<Enrolled, Problem> {
+        let _issuing = self.issuing.read().await;
         let _turn = match self.matching_token(request)?.value.count {
             Some(_) => Some(self.shared_tokens.lock().await),
             None => None,
@@ -247,7 +248,7 @@ impl Auth {
     fn response(&self, used: TokenUse) -> EnrollResponse {
         EnrollResponse {
             certificate_pem: used.certificate_pem,
-            ca_bundle_pem: self.ca_pem().to_owned(),
+            ca_bundle_pem: self.ca_pem(),
             node_id: used.node_id,
             node_name: used.node_name,
         }
@@ -273,6 +274,10 @@ fn new_node(
         renewed_with_unix: None,
         revoked_unix: None,
         placement,
+        next_ca: certificate.next_ca.clone().map(|subject| super::NextCaUse {
+            subject,
+            is_confirmed: true,
+        }),
     }
 }
 

@@ -47,8 +47,7 @@ impl Files {
                 .at(self.ca_cert().display().to_string()));
         }
         // The creation time gives each CA a unique, readable name.
-        let name = format!("quorate {}", crate::clock::to_unix(now));
-        let ca = Ca::create(&name, CA_VALIDITY, now).map_err(problem)?;
+        let ca = new_ca(&crate::clock::to_unix(now).to_string(), now)?;
         self.write_ca(ca.cert_pem(), ca.key_pem())?;
         Ok(ca)
     }
@@ -128,6 +127,11 @@ impl Files {
             ca_bundle_pem: ca.cert_pem().to_owned(),
         })
     }
+}
+
+/// CAs that are trusted together need different IDs.
+pub(super) fn new_ca(id: &str, now: SystemTime) -> Result<Ca, Problem> {
+    Ca::create(&format!("quorate {id}"), CA_VALIDITY, now).map_err(problem)
 }
 
 /// The SANs of the serving certificate: the advertised hosts, the host name and the loopback addresses.

@@ -4,7 +4,7 @@ use super::admission::REPEAT_WINDOW;
 use super::{Auth, CertificateRecord, NodeRecord, TokenRecord, TokenUse, lock, problem};
 use crate::clock;
 use crate::store::{Key, Kind, Prefix, Transaction};
-use quorate_pki::{Name, enroll_server_config, inspect_pem, is_due};
+use quorate_pki::{Name, TlsMaterial, enroll_server_config, inspect_pem, is_due};
 use quorate_proto::v1::{CredentialState, Problem};
 use std::time::{Duration, Instant, SystemTime};
 use tokio_util::sync::CancellationToken;
@@ -59,13 +59,21 @@ impl Auth {
 
     /// Applies to new connections; open ones are not affected.
     pub(crate) fn replace_server(&self, now: SystemTime) -> Result<(), Problem> {
-        let renewed = self.files.renew_server(&self.ca, &lock(&self.names), now)?;
-        self.enroll
-            .swap(enroll_server_config(&renewed).map_err(problem)?);
-        *lock(&self.material) = renewed;
-        self.swap_mutual()?;
+        // The lock also keeps a rotation from changing the CA in between.
+        let names = lock(&self.names);
+        self.serve(
+            self.files
+                .renew_server(&self.authority.load().ca, &names, now)?,
+        )?;
         tracing::info!("renewed the serving certificate");
         Ok(())
+    }
+
+    pub(super) fn serve(&self, material: TlsMaterial) -> Result<(), Problem> {
+        self.enroll
+            .swap(enroll_server_config(&material).map_err(problem)?);
+        *lock(&self.material) = material;
+        self.swap_mutual()
     }
 
     /// Drops the certificate from used tokens once the response can no longer be repeated. Otherwise the certificates of ten thousand nodes

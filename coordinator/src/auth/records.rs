@@ -14,6 +14,9 @@ pub struct CertificateRecord {
     pub issued_unix: i64,
     pub expires_unix: i64,
     pub revoked_unix: Option<i64>,
+    /// The subject of its issuer, if that was the next CA of a rotation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_ca: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -39,6 +42,16 @@ pub struct NodeRecord {
     /// That of its token. The node never gets another cluster or further roles.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placement: Option<Placement>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_ca: Option<NextCaUse>,
+}
+
+/// A node may have a certificate of the next CA of a rotation.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct NextCaUse {
+    pub subject: String,
+    /// It cannot have one of the old CA instead.
+    pub is_confirmed: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -49,6 +49,7 @@ impl Auth {
         csr_pem: &str,
         requester: Requester,
     ) -> Result<RenewResponse, Problem> {
+        let _issuing = self.issuing.read().await;
         let key = Key::node(node_id);
         let entry = self
             .store
@@ -85,6 +86,8 @@ impl Auth {
             &node.name,
             AGENT_VALIDITY,
         )?;
+        node.next_ca =
+            (self.authority.load().course()).and_then(|it| it.after_renewal(node.next_ca.take()));
         node.serial = certificate.serial.clone();
         node.certificate_expires_unix = certificate.expires_unix;
         let transaction = transaction
@@ -94,7 +97,7 @@ impl Auth {
         self.store.commit(transaction).await?;
         Ok(RenewResponse {
             certificate_pem: issued.cert_pem,
-            ca_bundle_pem: self.ca_pem().to_owned(),
+            ca_bundle_pem: self.ca_pem(),
         })
     }
 }

@@ -1,11 +1,13 @@
 //! Revokes identities in the store, in memory (for calls on open connections) and in the TLS configuration (for new connections).
 
+use super::authority::Authority;
 use super::{Auth, CertificateRecord, NodeRecord, UserRecord, lock, problem};
 use crate::clock;
 use crate::sessions::Node;
 use crate::store::{Entry, Key, Kind, Prefix, Store, StoreError, Transaction};
-use quorate_pki::{Ca, Identity, mutual_server_config};
+use quorate_pki::{Identity, TlsMaterial, mutual_server_config};
 use quorate_proto::v1::{Code, Problem};
+use rustls::ServerConfig;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::PoisonError;
 use std::time::{Duration, SystemTime};
@@ -42,14 +44,26 @@ impl Denied {
         })
     }
 
-    pub fn revocation_list(&self, ca: &Ca, now: SystemTime) -> Result<String, Problem> {
+    /// Every CA lists all revoked serials, which are unique across CAs.
+    pub fn mutual_config(
+        &self,
+        authority: &Authority,
+        serving: &TlsMaterial,
+    ) -> Result<ServerConfig, Problem> {
         let serials: Vec<_> = self
             .serials
             .iter()
             .map(|(serial, at)| (serial.clone(), *at))
             .collect();
-        ca.revocation_list(&serials, now, now + CRL_VALIDITY)
-            .map_err(problem)
+        let (now, mut material, mut lists) = (clock::now(), serving.clone(), String::new());
+        material.ca_bundle_pem.clear();
+        for ca in authority.accepted() {
+            material.ca_bundle_pem += ca.cert_pem();
+            lists += &ca
+                .revocation_list(&serials, now, now + CRL_VALIDITY)
+                .map_err(problem)?;
+        }
+        mutual_server_config(&material, Some(&lists)).map_err(problem)
     }
 }
 
@@ -169,8 +183,7 @@ impl Auth {
         // Hold the lock across the swap, so that the newer of two concurrent configurations wins.
         let material = lock(&self.material);
         let denied = self.denied.read().unwrap_or_else(PoisonError::into_inner);
-        let list = denied.revocation_list(&self.ca, clock::now())?;
-        let config = mutual_server_config(&material, Some(&list)).map_err(problem)?;
+        let config = denied.mutual_config(&self.authority.load(), &material)?;
         self.mutual.swap(config);
         Ok(())
     }

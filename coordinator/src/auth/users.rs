@@ -8,7 +8,7 @@ use quorate_proto::v1::{Code, CreateUserRequest, CreateUserResponse, Problem};
 use std::time::Duration;
 
 const DEFAULT_VALIDITY: Duration = Duration::from_secs(90 * 24 * 3600);
-const MAX_USER_VALIDITY: Duration = Duration::from_secs(365 * 24 * 3600);
+pub const MAX_USER_VALIDITY: Duration = Duration::from_secs(365 * 24 * 3600);
 
 impl Auth {
     /// Issues a certificate for a new or existing user. Changing the role revokes the certificates of the old role, and a user who
@@ -21,6 +21,7 @@ impl Auth {
         let role = user_role(&request.role)?;
         let identity = Identity::new(role, request.name.as_str()).map_err(super::problem)?;
         let validity = validity(request.validity_seconds)?;
+        let _issuing = self.issuing.read().await;
         let _turn = self.shared_tokens.lock().await;
         let key = Key::user(&request.name);
         let present = self.store.entry::<UserRecord>(&key)?;
@@ -71,7 +72,7 @@ impl Auth {
         }
         Ok(CreateUserResponse {
             certificate_pem: issued.cert_pem,
-            ca_bundle_pem: self.ca_pem().to_owned(),
+            ca_bundle_pem: self.ca_pem(),
         })
     }
 }

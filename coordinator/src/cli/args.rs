@@ -105,7 +105,7 @@ pub enum Command {
     ///   sudo -E quorate restore --from s3://backups/site-a --identity key.txt
     #[command(verbatim_doc_comment)]
     Restore(RestoreArgs),
-    /// Manage standby coordinators, which take over when the leader is lost
+    /// Manage standby coordinators, and rotate the coordinator's CA
     #[command(subcommand)]
     Coordinator(CoordinatorCommand),
     /// Manage join tokens

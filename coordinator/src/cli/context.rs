@@ -50,10 +50,14 @@ impl ContextPaths {
 }
 
 pub fn load(paths: &ContextPaths) -> Outcome<ContextFile> {
+    Ok(read(&find(paths)?)?)
+}
+
+pub fn find(paths: &ContextPaths) -> Outcome<PathBuf> {
     let candidates = paths.candidates();
     for path in &candidates {
         if path.exists() || paths.explicit.is_some() {
-            return Ok(read(path)?);
+            return Ok(path.clone());
         }
     }
     let tried: Vec<String> = candidates.iter().map(|p| p.display().to_string()).collect();

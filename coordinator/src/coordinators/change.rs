@@ -28,6 +28,10 @@ impl Coordinators {
             check_etcd(etcd).await?;
         }
         let _turn = self.state.writing.lock().await;
+        if !request.add.is_empty() && self.auth.rotation_stage() != CaRotationStage::Unspecified {
+            return Err(refused("the coordinator's CA is being rotated")
+                .next("end that first: quorate coordinator rotate-ca --complete, or --rollback"));
+        }
         let mut response = ChangeCoordinatorsResponse::default();
         let transaction = Record::update(&self.store, Transaction::new(), |record| {
             let facts = self.facts(record)?;
@@ -61,6 +65,25 @@ impl Coordinators {
             self.state.changed.notify_one();
         }
         Ok(response)
+    }
+
+    /// Refuses if there are standbys, whose shared store is encrypted with the CA's key. None is added while the guard lives.
+    pub async fn keep_single(&self) -> Result<tokio::sync::MutexGuard<'_, ()>, Problem> {
+        let turn = self.state.writing.lock().await;
+        let record = Record::load(&self.store)?;
+        if record.members.is_empty() {
+            return Ok(turn);
+        }
+        let own = self.own_node(&record).unwrap_or_default();
+        let names = record.members.iter().map(|it| it.node.as_str());
+        let others = Vec::from_iter(names.filter(|it| *it != own)).join(" ");
+        let next = match others.is_empty() {
+            true => "the last standby is being removed; try again in a moment".to_owned(),
+            false => format!(
+                "quorate coordinator remove {others}; rotate the CA; then: quorate coordinator add {others}"
+            ),
+        };
+        Err(refused("the CA cannot be rotated while there are standbys").next(next))
     }
 
     fn add(

@@ -1,6 +1,7 @@
 //! Tests of a whole coordinator on the loopback interface, with real TLS.
 
 mod access;
+mod ca_rotation;
 mod console;
 pub mod harness;
 pub mod logs;

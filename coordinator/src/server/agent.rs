@@ -81,10 +81,12 @@ impl Agent for AgentService {
         request: Request<Streaming<AgentMessage>>,
     ) -> Result<Response<SessionStream>, Status> {
         let (node, address) = self.node(&request).map_err(to_status)?;
+        let (caller, _) = caller(&request).map_err(to_status)?;
         let (sender, mut outbox) = crate::sessions::outbox();
         let serve = session::serve(
             Arc::clone(&self.parts),
             node,
+            caller,
             address,
             request.into_inner(),
             sender,

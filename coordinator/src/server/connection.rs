@@ -36,13 +36,19 @@ impl tonic::service::Interceptor for Peer {
 pub struct Caller {
     pub identity: Identity,
     pub serial: String,
+    /// The subject of the CA.
+    pub issuer: String,
     pub expires: SystemTime,
 }
 
 impl Caller {
-    /// Whether its certificate has neither expired nor been revoked since the handshake.
+    /// Whether its certificate has not expired, been revoked or lost its CA since the handshake.
     pub fn is_valid(&self, auth: &Auth) -> bool {
-        !self.has_expired() && !auth.is_denied(&self.identity, &self.serial)
+        !self.has_expired() && !self.is_revoked(auth)
+    }
+
+    pub fn is_revoked(&self, auth: &Auth) -> bool {
+        auth.is_denied(&self.identity, &self.serial) || !auth.accepts_issuer(&self.issuer)
     }
 
     pub fn has_expired(&self) -> bool {
@@ -61,6 +67,7 @@ impl Caller {
         Ok(Some(Arc::new(Caller {
             identity: Identity::from_cert_der(certificate).map_err(unusable)?,
             serial: info.serial,
+            issuer: info.issuer,
             expires: info.not_after,
         })))
     }

@@ -267,6 +267,7 @@ mod tests {
             let caller = Caller {
                 identity: Identity::new(Role::Viewer, name).unwrap(),
                 serial: String::new(),
+                issuer: String::new(),
                 expires: now,
             };
             tokens.issue(

@@ -3,6 +3,7 @@
 mod artifacts;
 mod audit;
 mod backup;
+mod ca_rotation;
 mod certificates;
 mod logs;
 mod nodes;
@@ -124,6 +125,12 @@ impl Operator for OperatorService {
     ) -> Answer<ChangeCoordinatorsResponse> {
         let (who, request) = open(request)?;
         answer(self.parts.coordinators.change(&who, &request).await)
+    }
+
+    async fn rotate_ca(&self, request: Request<RotateCaRequest>) -> Answer<RotateCaResponse> {
+        let (caller, _) = caller(&request).map_err(to_status)?;
+        let rotation = ca_rotation::rotate(self.parts.clone(), caller, request.into_inner());
+        answer(run_to_completion(rotation).await)
     }
 
     async fn create_token(

@@ -98,7 +98,7 @@ async fn run(process: Process) {
                 observe(&process, sequence, &pace)
             })
         }),
-        announced: watch::channel(Vec::new()).0,
+        announced: watch::Sender::default(),
         on_change: Box::new(|_| {}),
     };
     let runner = match Runner::start(settings, Arc::clone(&outbox)).await {

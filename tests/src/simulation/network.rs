@@ -158,6 +158,7 @@ impl World {
             epoch_proof: epoch.to_be_bytes().to_vec(),
             unix_ms: i64::try_from(now).unwrap_or_default(),
             takes_same_certificates: false,
+            renew: false,
             heartbeat_seconds: HEARTBEAT_SECONDS,
             endpoints: vec!["coordinator:7443".to_owned()],
         });

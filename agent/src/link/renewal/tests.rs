@@ -40,7 +40,7 @@ async fn renewal_uses_a_new_key_and_triggers_a_reconnect() {
     old.save(&paths).expect("saved");
     let material = Arc::new(Reloadable::new(old.material.clone()));
     let (redial, mut redialled) = watch::channel(());
-    let (announce, announced) = watch::channel(Vec::new());
+    let (announce, announced) = watch::channel(Welcome::default());
     let renewal = Renewal {
         paths: paths.clone(),
         identity: old.clone(),
@@ -64,7 +64,7 @@ async fn renewal_uses_a_new_key_and_triggers_a_reconnect() {
         stored.material.cert_chain_pem
     );
     // Announced endpoints are stored with the new certificate.
-    announce.send_replace(vec!["other:7443".to_owned()]);
+    announce.send_modify(|it| it.endpoints = vec!["other:7443".to_owned()]);
     let kept = async {
         loop {
             let now = AgentIdentity::load(&paths).ok().flatten();
@@ -80,6 +80,12 @@ async fn renewal_uses_a_new_key_and_triggers_a_reconnect() {
         ["other:7443".to_owned(), coordinator.endpoint.clone()]
     );
     assert_eq!(kept.material.cert_chain_pem, stored.material.cert_chain_pem);
+    // The coordinator can ask for a renewal that is not due.
+    announce.send_modify(|it| it.renew = true);
+    soon("the requested renewal", redialled.changed())
+        .await
+        .expect("renewed");
+    assert_eq!(coordinator.renewals.lock().expect("lock").len(), 2);
     stop.cancel();
     soon("the end", running).await.expect("no panic");
 }

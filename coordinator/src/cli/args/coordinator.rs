@@ -1,6 +1,6 @@
 //! Arguments of `init`, `serve`, `backup`, `restore` and `coordinator`.
 
-use super::{OutputArgs, SourceArgs};
+use super::{IntentArgs, OutputArgs, SourceArgs};
 use crate::text::units::parse_duration;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
@@ -132,6 +132,17 @@ pub enum CoordinatorCommand {
         #[arg(long)]
         yes: bool,
     },
+    /// Replace the coordinator's own CA, without enrolling any agent again
+    ///
+    /// It pauses once both CAs are trusted, and renews the context that it runs with. Exits with 3 while
+    /// agents have yet to move. See quorate-coordinator-ca(7).
+    ///
+    /// Examples:
+    ///   # Move the agents to a new CA, and then refuse the old one
+    ///   quorate coordinator rotate-ca
+    ///   quorate coordinator rotate-ca --complete
+    #[command(verbatim_doc_comment)]
+    RotateCa(RotateCaArgs),
     /// Set up a standby from standard input (used by the agent)
     #[command(hide = true)]
     SetUp,
@@ -153,6 +164,24 @@ pub struct CoordinatorChangeArgs {
     pub yes: bool,
     /// Stop waiting after this long; the change continues
     #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "30m")]
+    pub timeout: Duration,
+}
+
+#[derive(Debug, Args)]
+pub struct RotateCaArgs {
+    #[command(flatten)]
+    pub intent: IntentArgs,
+    /// Complete or roll back although agents have not moved; they have to be enrolled again
+    #[arg(long, requires = "IntentArgs")]
+    pub force: bool,
+    /// Print what has yet to move without changing anything
+    #[arg(long, conflicts_with = "yes")]
+    pub dry_run: bool,
+    /// Skip the confirmation prompt
+    #[arg(long)]
+    pub yes: bool,
+    /// Stop waiting for the connected agents after this long; they keep trying
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "5m")]
     pub timeout: Duration,
 }
 

@@ -1,6 +1,7 @@
 //! `quorate coordinator`.
 
 mod machine;
+mod rotate_ca;
 
 use super::{Session, explain_version};
 use crate::cli::args::{CoordinatorChangeArgs, CoordinatorCommand, ExternalEtcdArgs, Format};
@@ -49,6 +50,7 @@ pub async fn run(session: &Session<'_>, command: CoordinatorCommand) -> Outcome<
             Ok(Exit::of_health(is_settled(&listed)))
         }
         CoordinatorCommand::Recover { yes } => machine::recover(session.streams, yes).await,
+        CoordinatorCommand::RotateCa(args) => rotate_ca::run(session, &args).await,
         CoordinatorCommand::SetUp => machine::set_up().await,
         CoordinatorCommand::Leave => machine::leave().await,
     }

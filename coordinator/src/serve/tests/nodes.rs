@@ -90,6 +90,7 @@ async fn a_revocation_completes_if_the_caller_disconnects() {
         caller: Some(Arc::new(Caller {
             identity: Identity::new(Role::Admin, "alice").unwrap(),
             serial: String::new(),
+            issuer: String::new(),
             expires: std::time::SystemTime::now(),
         })),
     });

@@ -2,6 +2,7 @@
 
 use crate::clock;
 use crate::instruments::INSTRUMENTS;
+use crate::server::connection::Caller;
 use crate::server::{Components, MAX_AGE};
 use crate::sessions::{Node, OutboxSender, SUPERSEDED, Session, goodbye};
 use quorate_proto::limits::{HEARTBEAT_SECONDS, LOST_AFTER_SECONDS};
@@ -18,21 +19,24 @@ use tonic::{Status, Streaming};
 /// An agent sends its hello immediately.
 pub const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 const LOST_AFTER: Duration = Duration::from_secs(LOST_AFTER_SECONDS);
+const CAS_CHANGED: &str = "the coordinator's CAs have changed; reconnect";
 
 /// This task lives as long as the agent is connected, so short-lived futures are boxed to keep it small.
 pub async fn serve(
     parts: Arc<Components>,
     node: Node,
+    caller: Arc<Caller>,
     address: SocketAddr,
     mut incoming: Streaming<AgentMessage>,
     outbox: OutboxSender,
     shutdown: CancellationToken,
 ) {
-    let begun = begin(&parts, node, address, &mut incoming, outbox);
+    let next_stage = parts.auth.next_stage();
+    let begun = begin(&parts, node, caller, address, &mut incoming, outbox);
     let Some(session) = Box::pin(begun).await else {
         return;
     };
-    let clean = listen(&parts, &session, &mut incoming, &shutdown).await;
+    let clean = listen(&parts, &session, &mut incoming, &shutdown, &next_stage).await;
     Box::pin(parts.sessions.close(&session, clean)).await;
     tracing::info!(node = session.node.name, clean, "session ended");
 }
@@ -41,6 +45,7 @@ pub async fn serve(
 async fn begin(
     parts: &Components,
     node: Node,
+    caller: Arc<Caller>,
     address: SocketAddr,
     incoming: &mut Streaming<AgentMessage>,
     outbox: OutboxSender,
@@ -63,8 +68,20 @@ async fn begin(
         let _ = outbox.try_send(Box::new(goodbye(SUPERSEDED)));
         return None;
     }
+    if !parts.auth.accepts_issuer(&caller.issuer) {
+        let _ = outbox.try_send(Box::new(goodbye(CAS_CHANGED)));
+        return None;
+    }
+    let renew = parts
+        .auth
+        .saw_certificate(&node.id, &caller.issuer, &caller.serial)
+        .await;
+    let renew = renew.unwrap_or_else(|problem| {
+        tracing::warn!(node = node.name, %problem, "cannot record the agent's certificate");
+        false
+    });
     // Queue the welcome before the engine can send anything.
-    for message in [welcome(parts)]
+    for message in [welcome(parts, renew)]
         .into_iter()
         .chain(parts.coordinators.first_pulse())
     {
@@ -106,7 +123,7 @@ fn expect_hello(
     }
 }
 
-fn welcome(parts: &Components) -> CoordinatorMessage {
+fn welcome(parts: &Components, renew: bool) -> CoordinatorMessage {
     let welcome = Welcome {
         epoch: parts.epoch.current(),
         epoch_proof: parts.epoch.proof(),
@@ -114,6 +131,7 @@ fn welcome(parts: &Components) -> CoordinatorMessage {
         takes_same_certificates: true,
         heartbeat_seconds: HEARTBEAT_SECONDS,
         endpoints: parts.coordinators.endpoints(),
+        renew,
     };
     CoordinatorMessage {
         message: Some(ToAgent::Welcome(welcome)),
@@ -132,12 +150,13 @@ async fn listen(
     session: &Session,
     incoming: &mut Streaming<AgentMessage>,
     shutdown: &CancellationToken,
+    next_stage: &CancellationToken,
 ) -> bool {
     let old = sleep(lifetime(rand::random()));
     // Create these once, not per message: timers and tokens take locks that all sessions share.
     let (ended, shutdown) = (session.ended.cancelled(), shutdown.cancelled());
-    let silence = sleep(LOST_AFTER);
-    tokio::pin!(old, ended, shutdown, silence);
+    let (silence, next_stage) = (sleep(LOST_AFTER), next_stage.cancelled());
+    tokio::pin!(old, ended, shutdown, silence, next_stage);
     loop {
         silence
             .as_mut()
@@ -150,6 +169,10 @@ async fn listen(
                 return true;
             }
             () = &mut ended => return false,
+            () = &mut next_stage => {
+                let _ = parts.sessions.send(&session.node.name, parts.sessions.goodbye_to_all(CAS_CHANGED));
+                return true;
+            }
             () = &mut shutdown => return false,
             received = incoming.message() => received,
             () = &mut silence => {

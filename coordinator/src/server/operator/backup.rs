@@ -27,7 +27,7 @@ pub async fn start(parts: &Components, who: &str) -> Result<Chunks, Problem> {
     let audit = Transaction::new().audit(who, "backup", "including the CA key");
     parts.store.commit(audit).await?;
     let copy = parts.store.copy();
-    let installation = backup::Installation::clone(&parts.installation);
+    let installation = parts.installation();
     let (sender, chunks) = mpsc::channel(AHEAD);
     tokio::task::spawn_blocking(move || {
         let _permit = permit;

@@ -31,7 +31,7 @@ fn issue(env: &TestEnv, ca: &Ca, leaf: &Leaf) -> TlsMaterial {
     TlsMaterial {
         cert_chain_pem: made.issued.cert_pem,
         key_pem: made.key_pem,
-        ca_bundle_pem: env.daemon.parts.auth.ca_pem().to_owned(),
+        ca_bundle_pem: env.daemon.parts.auth.ca_pem(),
     }
 }
 
@@ -164,7 +164,7 @@ async fn a_node_without_a_record_is_denied() {
 #[tokio::test]
 async fn only_client_certificates_of_this_ca_with_an_identity_are_accepted() {
     let env = TestEnv::new().await;
-    let anonymous = anonymous_client_config(env.daemon.parts.auth.ca_pem());
+    let anonymous = anonymous_client_config(&env.daemon.parts.auth.ca_pem());
     assert!(!env.accepts(anonymous.unwrap()).await);
 
     let now = SystemTime::now();

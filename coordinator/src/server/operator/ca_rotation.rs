@@ -1,0 +1,85 @@
+//! Takes the rotation of the coordinator's CA to its next stage, and lists what the end of it would lock out.
+
+use crate::auth::TokenRecord;
+use crate::clock;
+use crate::server::Components;
+use crate::server::connection::Caller;
+use crate::store::Kind;
+use crate::text::causes::few;
+use quorate_proto::v1::*;
+use std::sync::Arc;
+use std::time::Instant;
+
+/// The protocol level from which an agent renews its certificate when the welcome asks for it.
+const PROTOCOL: u32 = 10;
+
+pub async fn rotate(
+    parts: Components,
+    caller: Arc<Caller>,
+    request: RotateCaRequest,
+) -> Result<RotateCaResponse, Problem> {
+    let intent = RotationIntent::try_from(request.intent)
+        .map_err(|_| Problem::new(Code::InvalidRequest, "the intent is unknown"))?;
+    let _single = parts.coordinators.keep_single().await?;
+    let (auth, who) = (&parts.auth, caller.identity.to_string());
+    if !request.dry_run {
+        auth.rotate_ca(&who, &caller.issuer, &request).await?;
+    }
+    let (stage, dependents) = (auth.rotation_stage(), auth.dependents(intent)?);
+    let mut outside = Vec::from_iter(dependents.users.iter().filter_map(|it| {
+        let (role, name) = it.split_once('/')?;
+        (*it != who).then(|| {
+            format!("{name} needs a new context: quorate user create {name} --role {role} -o FILE")
+        })
+    }));
+    match (intent, stage) {
+        (RotationIntent::RollBack, _)
+        | (RotationIntent::Complete, CaRotationStage::Unspecified) => {}
+        (RotationIntent::Unspecified | RotationIntent::Complete, _) => {
+            outside.extend(at_completion(&parts)?)
+        }
+    }
+    Ok(RotateCaResponse {
+        stage: stage.into(),
+        pending: Vec::from_iter(dependents.nodes.into_iter().map(|it| pending(&parts, it))),
+        outside,
+        ca_bundle_pem: auth.ca_pem(),
+    })
+}
+
+fn pending(parts: &Components, node: String) -> PendingAgent {
+    let seen = parts
+        .sessions
+        .with_view(&node, |it| (it.is_alive(Instant::now()), it.protocol));
+    let reason = match seen {
+        Some((true, PROTOCOL..)) => PendingReason::Unspecified,
+        Some((true, _)) => PendingReason::TooOld,
+        Some((false, _)) | None => PendingReason::Away,
+    };
+    PendingAgent {
+        node,
+        reason: reason.into(),
+    }
+}
+
+fn at_completion(parts: &Components) -> Result<Vec<String>, Problem> {
+    let (tokens, now): (Vec<TokenRecord>, _) = (parts.store.all(Kind::Token)?, clock::unix());
+    let live = tokens
+        .iter()
+        .filter(|it| it.state(now) == CredentialState::Live);
+    let live = Vec::from_iter(live.map(|it| it.id.as_str()));
+    let mut lines = vec![
+        "Other copies of your own context, if they are older than the rotation, must be replaced too.".to_owned(),
+    ];
+    if !live.is_empty() {
+        lines.push(format!(
+            "These join tokens pin the old CA, and stop working at the completion: {}. Create new ones after it.",
+            few(&live)
+        ));
+    }
+    lines.extend([
+        "The console gets a certificate of the new CA at the completion, unless it has its own. Browsers have to accept it again.".to_owned(),
+        "Earlier backups do not know the new CA. Take one during the pause, and one after the completion: quorate backup FILE".to_owned(),
+    ]);
+    Ok(lines)
+}
