@@ -364,9 +364,11 @@ impl<'a> OrderBuilder<'a> {
                     stale_nodes: nodes.intersection(stale_nodes).map(name).collect(),
                 })
             }
-            Step::RotateKeys { part, node, .. } => {
-                keys::action(self.record.active.key_rotation()?, *part, node)?
-            }
+            Step::RotateKeys { part, node, .. } => keys::action(
+                self.record.active.key_rotation()?,
+                *part,
+                desired.node(node)?,
+            )?,
             Step::ApproveServing { .. } => Action::ApproveServing(kubelet_names::approval(spec)),
             Step::Renew { node } => Action::RenewCertificates(RenewCertificates {
                 not_before_unix: desired.renewal()?.since_unix,

@@ -16,7 +16,7 @@ use crate::engine::state::history::{self, StepEntry};
 use crate::store::Transaction;
 use prost::Message;
 use quorate_planner::health;
-use quorate_planner::model::{ClusterKey, DesiredNode, KeyRotation, NodeName, RunningStep, Step};
+use quorate_planner::model::{DesiredNode, KeyRotation, NodeName, RunningStep, Step};
 use quorate_proto::cure::{KUBELET_CAS, KUBELET_CERTIFICATE};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
@@ -99,16 +99,11 @@ pub fn fetch_kubelet_certificate(cx: &mut LoopState, view: &View, step: &Step, s
     fetch(cx, vec![step.clone()], 1, async move { vec![signed.await] });
 }
 
-/// Asks the control planes in turn for the new keys, which only one of them has at first. An etcd node gets only etcd's.
+/// Asks the control planes in turn for the new keys, which only one of them has at first.
 pub fn fetch_keys(cx: &mut LoopState, view: &View, step: &Step, rotation: &KeyRotation) {
-    let mut wanted = rotation.clone();
-    let is_control_plane = view
-        .desired
-        .node(step.subject())
-        .is_some_and(|it| it.control_plane);
-    wanted
-        .keys
-        .retain(|it| is_control_plane || *it == ClusterKey::EtcdCa);
+    let Some(node) = view.desired.node(step.subject()) else {
+        return;
+    };
     let builder = OrderBuilder::new(&cx.shared, view);
     let export = |on: &DesiredNode| {
         (
@@ -116,7 +111,7 @@ pub fn fetch_keys(cx: &mut LoopState, view: &View, step: &Step, rotation: &KeyRo
             builder.order(
                 &on.name.0,
                 EXPORT_SECONDS,
-                Action::ExportKeys(keys::order(&wanted)),
+                Action::ExportKeys(keys::for_server(rotation, node)),
             ),
         )
     };

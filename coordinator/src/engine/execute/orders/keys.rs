@@ -1,22 +1,31 @@
 //! The orders of a key rotation.
 
-use quorate_planner::model::{ClusterKey, KeyPart, KeyRotation, KeyStage, NodeName};
+use quorate_planner::model::{ClusterKey, DesiredNode, KeyPart, KeyRotation, KeyStage};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{self, InstallKubeletCa, RestartPods, RotateKeys};
 
 /// Returns `None` if the rotation has moved on to another part.
-pub fn action(rotation: &KeyRotation, part: KeyPart, node: &NodeName) -> Option<Action> {
+pub fn action(rotation: &KeyRotation, part: KeyPart, node: &DesiredNode) -> Option<Action> {
     Some(match rotation.part.filter(|it| *it == part)? {
         KeyPart::Create => Action::CreateKeys(order(rotation)),
-        KeyPart::Servers => Action::InstallKeys(order(rotation)),
+        KeyPart::Servers => Action::InstallKeys(for_server(rotation, node)),
         KeyPart::Objects => Action::PublishKeys(order(rotation)),
         KeyPart::Kubelets => Action::InstallKubeletCa(InstallKubeletCa {}),
         KeyPart::Pods => Action::RestartPods(RestartPods {
-            node: node.0.clone(),
+            node: node.name.0.clone(),
             before_unix: i64::try_from(rotation.pods_since?.0 / 1_000).ok()?,
         }),
         KeyPart::Tokens => return None,
     })
+}
+
+/// A member of an external etcd has only etcd's CA.
+pub fn for_server(rotation: &KeyRotation, node: &DesiredNode) -> RotateKeys {
+    let mut order = order(rotation);
+    order
+        .keys
+        .retain(|it| node.control_plane || *it == i32::from(v1::ClusterKey::EtcdCa));
+    order
 }
 
 pub fn order(rotation: &KeyRotation) -> RotateKeys {
