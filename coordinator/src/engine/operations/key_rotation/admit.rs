@@ -5,8 +5,9 @@ use crate::engine::observe::{Observation, View};
 use crate::engine::operations::admission::{Admission, nothing_to_do};
 use crate::engine::operations::refusals::{self, ensure_none, outdated_plan};
 use crate::engine::shared::Shared;
-use crate::engine::state::{ClusterRecord, OperationKind};
+use crate::engine::state::{ClusterRecord, OperationKind, updates};
 use crate::spec::Spec;
+use crate::spec::security::ENCRYPTS;
 use quorate_planner::health::reachable;
 use quorate_planner::model::{
     ActiveOperation, Capability, ClusterKey, DesiredNode, Inputs, KeyPart, KeyRotation, KeyStage,
@@ -38,7 +39,7 @@ pub async fn begin(
     if rotation.part.is_none() {
         return Ok(nothing_to_do());
     }
-    ensure_none(obstacles(record, cx))?;
+    ensure_none(obstacles(record, cx, &rotation))?;
     admission
         .start(
             OperationKind::CertificatesRotate,
@@ -206,7 +207,7 @@ pub fn left_behind(cx: Inputs<'_>, rotation: &KeyRotation) -> BTreeSet<NodeName>
 }
 
 /// Why no stage can run now. A server that missed one could not talk to the others after the next.
-pub fn obstacles(record: &ClusterRecord, cx: Inputs<'_>) -> Vec<Problem> {
+pub fn obstacles(record: &ClusterRecord, cx: Inputs<'_>, rotation: &KeyRotation) -> Vec<Problem> {
     let mut found = Vec::new();
     for node in cx
         .desired
@@ -225,6 +226,9 @@ pub fn obstacles(record: &ClusterRecord, cx: Inputs<'_>) -> Vec<Problem> {
                     .at(&name.0)
                     .next("quorate node upgrade-agent"),
             );
+        } else if known.may_reconnect(cx.now) {
+            let what = format!("the agent on {name} may be reconnecting");
+            found.push(refusals::busy(record, &what).next("retry in a minute"));
         } else if node.is_server() && !known.connected {
             let problem = Problem::new(
                 Code::RefusedUnreachable,
@@ -248,6 +252,17 @@ pub fn obstacles(record: &ClusterRecord, cx: Inputs<'_>) -> Vec<Problem> {
                 "apply the cluster file again, or: quorate node remove {name}"
             )));
         }
+    }
+    if rotation.has(ClusterKey::Encryption) && updates::is_lacking(record, ENCRYPTS) {
+        let problem = Problem::new(
+            Code::RefusedKeys,
+            "not every API server can read encrypted Secrets yet",
+        );
+        found.push(
+            problem
+                .at(&record.name)
+                .next("apply the cluster file again, or choose the other keys with --key"),
+        );
     }
     let unadopted = Vec::from_iter(record.unadopted().map(String::as_str));
     found.extend((!unadopted.is_empty()).then(|| {
@@ -322,18 +337,15 @@ pub fn due(shared: &Shared, view: &View) -> Option<ClusterRecord> {
         Some(waiting) => waiting.completes,
         None => cx.desired.control_planes().any(is_in_clear),
     };
-    if !is_due
-        || !record.spec.encrypts_secrets()
-        || cx.desired.update.lacks_control_plane()
-        || !obstacles(record, cx).is_empty()
-    {
+    if !is_due || !record.spec.encrypts_secrets() || cx.desired.update.lacks_control_plane() {
         return None;
     }
     let request = RotateKeysRequest {
         keys: vec![ClusterKey::Encryption.to_string()],
         ..RotateKeysRequest::default()
     };
-    let rotation = propose(shared, record, cx, &request).ok()?;
+    let rotation = propose(shared, record, cx, &request).ok();
+    let rotation = rotation.filter(|it| obstacles(record, cx, it).is_empty())?;
     Some(with_rotation(
         record,
         KeyRotation {

@@ -50,7 +50,7 @@ async fn try_plan(
         keys: rotation.keys.iter().map(ToString::to_string).collect(),
         stages: stages(cx, &rotation),
         warnings: warnings(cx, &rotation),
-        refusals: admit::obstacles(&record, cx),
+        refusals: admit::obstacles(&record, cx, &rotation),
         nothing_to_do: rotation.part.is_none(),
         outside: rotation
             .keys
