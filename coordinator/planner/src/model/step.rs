@@ -3,10 +3,12 @@
 mod key_part;
 mod kind;
 mod phase;
+mod properties;
 
 pub use key_part::KeyPart;
 pub use kind::*;
 pub use phase::Phase;
+pub use properties::*;
 
 use super::node::{Distribution, NodeName};
 use std::collections::BTreeSet;
