@@ -39,6 +39,8 @@ pub struct Agent {
     pub reported_ahead_ms: i64,
     /// A drill has taken it down.
     pub down: bool,
+    /// A key rotation may lock it out.
+    pub is_left_out: bool,
 
     // Faults of the session
     /// The agent is silent while the rest of the node runs.

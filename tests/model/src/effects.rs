@@ -327,6 +327,16 @@ impl<X> Model<X> {
                 node.kubeadm.endpoint = host_port(node_endpoint(cluster).as_ref());
             }
             Effect::UpdateKubelet => {
+                let asks = |config: &str| config.contains("serverTLSBootstrap");
+                if asks(&config())
+                    && node
+                        .kubeadm
+                        .kubelet
+                        .as_ref()
+                        .is_some_and(|it| !asks(&it.config))
+                {
+                    api.objects.serving_requests.push(name.to_owned());
+                }
                 node.kubeadm.kubelet = Some(component(config()));
                 if let Some(object) = api.nodes.get_mut(name) {
                     object.node.kubelet_version.clone_from(&cluster.version);

@@ -7,7 +7,7 @@ use quorate_proto::cure::{KUBELET_CAS, KUBELET_CERTIFICATE};
 use quorate_proto::kubeadm::security::{self, ENCRYPTION_CONFIG};
 use quorate_proto::v1::ClusterKey::{self, *};
 use quorate_proto::v1::{Distribution, JoinMaterial, KeyStage, Problem, RotateKeys};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub const ALL: [ClusterKey; 5] = [
     KubernetesCa,
@@ -185,19 +185,45 @@ impl<X> Model<X> {
         Ok(())
     }
 
-    /// Describes a certificate, token or ciphertext that a running part of the cluster would refuse. `takes_part` selects the nodes.
+    /// The keys of this kind that a server, a kubelet or an object accepts. `takes_part` selects the nodes.
+    pub fn accepted_keys(
+        &self,
+        key: ClusterKey,
+        takes_part: impl Fn(&Node<X>) -> bool,
+    ) -> BTreeSet<&str> {
+        let mut holders = Vec::new();
+        for node in self.nodes.values().filter(|it| takes_part(it)) {
+            let has_kubelet = node.kubeadm.kubelet.is_some();
+            holders.extend(
+                (node.has_ca && (has_kubelet || key == EtcdCa)).then_some(&node.keys.server),
+            );
+            holders.extend((has_kubelet && key == KubernetesCa).then_some(&node.keys.kubelet));
+        }
+        if holders.is_empty() || [KubernetesCa, FrontProxyCa].contains(&key) {
+            holders.push(&self.kubernetes.keys);
+        }
+        holders.iter().flat_map(|it| it.accepted(key)).collect()
+    }
+
+    /// Describes a certificate, token or ciphertext that a part of the cluster would refuse. One that is down counts, since it may return.
     pub fn refused_key(&self, takes_part: impl Fn(&Node<X>) -> bool) -> Option<String> {
-        let nodes = Vec::from_iter(self.nodes.values().filter(|it| it.alive && takes_part(it)));
-        let serves = |node: &Node<X>| node.kubeadm.runs(StaticPod::ApiServer);
+        let nodes = Vec::from_iter(self.nodes.values().filter(|it| takes_part(it)));
+        let serves = |node: &Node<X>| node.kubeadm.static_pods.contains_key(&StaticPod::ApiServer);
         let refused = |key, (from, shown): (&str, &Rings), (by, accepted): (&str, &Rings)| {
             let used = shown.used(key);
             (!accepted.accepted(key).contains(&used))
                 .then(|| format!("{by} would refuse the {key:?} {used} of {from}"))
         };
         let mut found = Vec::new();
-        for server in nodes.iter().filter(|it| serves(it) || it.etcd.runs()) {
+        for server in nodes
+            .iter()
+            .filter(|it| serves(it) || it.etcd.data.is_some())
+        {
             let own = (server.name.as_str(), &server.keys.server);
-            for other in nodes.iter().filter(|it| serves(it) || it.etcd.runs()) {
+            for other in nodes
+                .iter()
+                .filter(|it| serves(it) || it.etcd.data.is_some())
+            {
                 let shared = ALL
                     .into_iter()
                     .filter(|it| *it == EtcdCa || (serves(server) && serves(other)));
@@ -219,7 +245,7 @@ impl<X> Model<X> {
                     .into_iter()
                     .filter_map(|key| refused(key, objects, own)),
             );
-            for node in nodes.iter().filter(|it| it.kubeadm.kubelet_runs()) {
+            for node in nodes.iter().filter(|it| it.kubeadm.kubelet.is_some()) {
                 let (kubelet, pods) = (
                     format!("the kubelet on {}", node.name),
                     format!("the pods on {}", node.name),

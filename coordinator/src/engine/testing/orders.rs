@@ -191,7 +191,7 @@ impl State {
             let snapshot = Some(it.snapshot.clone()).filter(|id| !id.is_empty());
             self.restored.extend(snapshot);
         }
-        if let Action::UpdateControlPlane(_) = action {
+        if let Action::UpdateControlPlane(_) | Action::InstallKeys(_) = action {
             let views = self
                 .nodes
                 .values()
@@ -203,6 +203,13 @@ impl State {
         let (mut result, exported) = self.execute(name, order, material);
         if let Some(problem) = &result.problem {
             assert_ne!(problem.code, REMOVAL_REFUSED, "{problem}");
+        }
+        if let Action::InstallKeys(_)
+        | Action::PublishKeys(_)
+        | Action::InstallKubeletCa(_)
+        | Action::RestartPods(_) = action
+        {
+            assert_eq!(self.refused_key(|it| !it.is_left_out), None, "{action:?}");
         }
         if let Action::AddMember(_) = action {
             self.added_ms = self.now_ms;
