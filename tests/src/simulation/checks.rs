@@ -206,7 +206,10 @@ impl Checks {
             return self.violated("an order without an action");
         };
         self.storage_agreed(order, action);
-        if matches!(action, Action::UpdateControlPlane(_)) {
+        if matches!(
+            action,
+            Action::UpdateControlPlane(_) | Action::InstallKeys(_)
+        ) {
             self.updates
                 .retain(|(at, id), _| *at != by || on_record.contains(id));
             let node = order.node.as_ref().map(|it| it.name.clone());

@@ -3,6 +3,8 @@
 //! A node's name gives its roles: `n` has an etcd member, `c` is a control plane with external etcd, `w` is a worker, and `lb` is the
 //! dedicated load balancer.
 
+use quorate_proto::v1::{ClusterKey, RotationIntent};
+
 pub const NAME: &str = "c";
 pub const BALANCER: &str = "lb";
 /// The value of a flag with which one control plane's API server crashes.
@@ -51,11 +53,15 @@ pub struct Cluster {
     pub flag: Option<String>,
     /// The flag is [`BROKEN`] for now.
     pub broken: bool,
+    /// The file has the `security` section.
+    pub secured: bool,
 
     // Not part of the file
     pub removed: Vec<String>,
     pub drained: Option<String>,
     pub stopped: bool,
+    /// The last request of a key rotation.
+    pub rotated: (RotationIntent, Vec<ClusterKey>),
 }
 
 impl Cluster {
@@ -144,6 +150,7 @@ impl Cluster {
             )
         });
         field("kubernetes", config);
+        field("security", self.secured.then(|| "{}".to_owned()));
         let node = |name: &String| {
             let (address, roles) = (address_of(name), self.roles(name));
             format!("\n  - {{name: {name}, address: {address}, roles: [{roles}]}}")

@@ -35,6 +35,7 @@ impl Operations {
         let missed = Operation::LATER
             .into_iter()
             .chain(Operation::UPKEEP)
+            .chain([Operation::RotateKeys])
             .filter(|it| !ran(it));
         missed.filter(|_| schedules >= ENOUGH_SCHEDULES).collect()
     }

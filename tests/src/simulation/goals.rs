@@ -1,7 +1,7 @@
 //! The operator's goals, and how each changes the cluster that the operator wants.
 
 use super::cluster::{BALANCER, Cluster};
-use quorate_proto::v1::DrillPart;
+use quorate_proto::v1::{ClusterKey, DrillPart, RotationIntent};
 
 /// A new operation of quorate is a new variant. `scenario` draws it, `requests` asks for it, and `outcome` checks its result.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +27,10 @@ pub enum Goal {
         successor: Option<String>,
     },
     Renewal,
+    /// Add the `security` section, and wait until the Secrets are encrypted.
+    Secure,
+    /// Begin, complete or roll back a rotation of these keys.
+    Keys(RotationIntent, Vec<ClusterKey>),
     Drill(DrillPart, String),
     Reboot(Vec<String>),
     /// These nodes have updates, of which those of the first need no reboot.
@@ -94,6 +98,7 @@ pub enum Operation {
     Patch,
     Repair,
     Rebuild,
+    RotateKeys,
 }
 
 impl Operation {
@@ -124,6 +129,8 @@ impl Goal {
                 cluster.removed.push(node.clone());
             }
             Goal::Recovery { gone, .. } => cluster.nodes.retain(|it| !gone.contains(it)),
+            Goal::Secure => cluster.secured = true,
+            Goal::Keys(intent, keys) => cluster.rotated = (*intent, keys.clone()),
             Goal::Drain(node) => cluster.drained = Some(node.clone()),
             Goal::Uncordon(_) => cluster.drained = None,
             Goal::Power { on } => cluster.stopped = !on,

@@ -5,9 +5,11 @@ use super::goals::Goal;
 use super::host::Machine;
 use super::site::Site;
 use super::{State, World};
+use quorate_model::keys::FIRST;
 use quorate_model::kubernetes::StaticPod;
 use quorate_proto::kubeadm::LOCAL_PROXY;
 use quorate_proto::limits::EPOCH_RESTORE_SHIFT;
+use quorate_proto::v1::{ClusterKey, RotationIntent};
 use std::collections::BTreeSet;
 
 /// The first difference.
@@ -74,7 +76,36 @@ pub fn is_met(cluster: &Cluster, world: &World) -> Verdict {
         let is_drained = object.is_some_and(|it| it.node.unschedulable && it.pods == 0);
         require!(is_drained, "{name} is not drained");
     }
-    Ok(())
+    keys_are_rotated(
+        cluster,
+        &state,
+        &[cluster.members(), cluster.servers()].concat(),
+    )
+}
+
+/// These nodes accept the keys that the last request has left, and each other's.
+fn keys_are_rotated(cluster: &Cluster, state: &State, nodes: &[String]) -> Verdict {
+    let (model, (intent, keys)) = (&state.model, &cluster.rotated);
+    let takes_part = |it: &Machine| nodes.contains(&it.name);
+    for key in keys {
+        let mut accepted = model.accepted_keys(*key, takes_part);
+        let mut has_old = accepted.remove(FIRST);
+        if *key == ClusterKey::Encryption {
+            // The section has added a key. All old keys stay, but no Secret is under them.
+            let old = accepted.pop_first();
+            has_old = old == Some(model.kubernetes.keys.used(*key));
+        }
+        let wanted = (
+            *intent != RotationIntent::Complete,
+            usize::from(*intent != RotationIntent::RollBack),
+        );
+        require!(
+            (has_old, accepted.len()) == wanted,
+            "the new {key:?} are {accepted:?}, and the old one is in use: {has_old}"
+        );
+    }
+    let refused = keys.first().and_then(|_| model.refused_key(takes_part));
+    refused.map_or(Ok(()), Err)
 }
 
 fn server_is_current(cluster: &Cluster, machine: &Machine) -> Verdict {
@@ -122,6 +153,7 @@ pub fn is_settled(cluster: &Cluster, world: &World) -> Verdict {
             "{name} runs etcd: {etcd}, and a kubelet: {kubelet}"
         );
     }
+    keys_are_rotated(cluster, &state, &cluster.nodes)?;
     let leads = state.model.etcd().is_some_and(|it| it.leader.is_some());
     require!(leads == runs, "etcd has a leader: {leads}");
     if runs && cluster.has_kubernetes() {

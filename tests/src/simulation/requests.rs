@@ -5,6 +5,7 @@ use super::cluster::{BALANCER, Cluster, NAME, address_of, peer_url_of};
 use super::goals::{Goal, NodeState};
 use super::interventions::{is_revoked, restart_as_advised};
 use quorate::engine::Engine;
+use quorate_model::keys::FIRST;
 use quorate_proto::v1::*;
 
 pub const WHO: &str = "admin/simulated";
@@ -65,6 +66,14 @@ impl Task<'_> {
                 let request = RenewClusterCertificatesRequest { cluster, nodes };
                 engine.renew_cluster_certificates(WHO, request).await?
             }
+            Goal::Secure => return self.secure(engine, world).await,
+            Goal::Keys(intent, keys) => match rotate_keys(engine, *intent, keys).await {
+                // An operation whose answer was lost has ended the rotation.
+                Err(problem) if problem.code == Code::RefusedNoRotation => {
+                    return Ok(Reply::NothingToDo);
+                }
+                answer => answer?,
+            },
             Goal::Drill(part, node) => {
                 let request = DrillRequest {
                     cluster,
@@ -136,6 +145,33 @@ impl Task<'_> {
             (Ok(_), _) if self.after.nodes.iter().any(is_worn) => Ok(Reply::Again),
             (Ok(_), _) => apply(engine, &self.after).await.map(Reply::from),
         }
+    }
+
+    /// The coordinator begins the encryption. After a failure, the operator continues it instead of waiting for an hour.
+    async fn secure(&self, engine: &Engine, world: &World) -> Result<Reply, Problem> {
+        if let Some(operation) = running_operation(engine).await? {
+            return Ok(Reply::Part(operation));
+        }
+        let status = engine.status(WHO, StatusRequest::default()).await?;
+        let mut waits = status.clusters.iter().flat_map(|it| &it.waiting_on);
+        let answer = match waits.any(|it| it.contains("key rotation was interrupted")) {
+            true => rotate_keys(engine, RotationIntent::Unspecified, &[]).await?,
+            false => apply(engine, &self.after).await?,
+        };
+        let is_encrypted = || {
+            world
+                .lock()
+                .model
+                .kubernetes
+                .keys
+                .used(ClusterKey::Encryption)
+                != FIRST
+        };
+        Ok(match answer.nothing_to_do {
+            true if is_encrypted() => Reply::NothingToDo,
+            true => Reply::Again,
+            false => Reply::Part(answer.operation),
+        })
     }
 
     async fn rotate(&self, engine: &Engine) -> Result<Reply, Problem> {
@@ -287,6 +323,26 @@ async fn remove(engine: &Engine, request: RemovalRequest) -> Result<Reply, Probl
         }
         answer => answer.map(Reply::from),
     }
+}
+
+async fn rotate_keys(
+    engine: &Engine,
+    intent: RotationIntent,
+    keys: &[ClusterKey],
+) -> Result<ApplyResponse, Problem> {
+    let name = |key: &ClusterKey| {
+        key.as_str_name()
+            .trim_start_matches("CLUSTER_KEY_")
+            .to_lowercase()
+            .replace('_', "-")
+    };
+    let request = RotateKeysRequest {
+        cluster: NAME.to_owned(),
+        keys: keys.iter().map(name).collect(),
+        intent: intent.into(),
+        expected_revision: 0,
+    };
+    engine.rotate_cluster_keys(WHO, request).await
 }
 
 /// Finds an operation whose answer was lost.

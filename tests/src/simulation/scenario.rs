@@ -3,7 +3,8 @@
 use super::cluster::{BALANCER, Balancing, Cluster, Policy, Topology};
 use super::goals::{Goal, NodeState, Operation};
 use super::random::Random;
-use quorate_proto::v1::DrillPart;
+use quorate_model::keys;
+use quorate_proto::v1::{ClusterKey, DrillPart, RotationIntent};
 
 #[derive(Clone, Debug)]
 pub struct Scenario {
@@ -51,13 +52,15 @@ impl Scenario {
             }
         }
         let upkeep = *random.pick(&Operation::UPKEEP);
-        let goals = scenario
-            .goals(upkeep, random)
-            .filter(|_| random.chance(200) && !scenario.last.stopped);
-        match goals {
-            Some(goals) => scenario.then(upkeep, goals),
-            None => scenario,
+        for (operation, per_mille) in [(upkeep, 200), (Operation::RotateKeys, 100)] {
+            let goals = scenario.goals(operation, random);
+            if let Some(goals) =
+                goals.filter(|_| random.chance(per_mille) && !scenario.last.stopped)
+            {
+                scenario = scenario.then(operation, goals);
+            }
         }
+        scenario
     }
 
     pub fn has(&self, goal: &Goal) -> bool {
@@ -69,7 +72,8 @@ impl Scenario {
         use Operation::*;
         let allows = |it: &Operation| match it {
             Recover | Restore => !self.first.has_kubernetes(),
-            Drill | Reboot | Drain | RollBack | Adopt | Outage | Patch | Repair | Rebuild => false,
+            Drill | Reboot | Drain | RollBack | Adopt | Outage | Patch | Repair | Rebuild
+            | RotateKeys => false,
             Form | Grow | Remove | Replace | Rotate | Renew | Upgrade | Reconfigure | Shutdown => {
                 true
             }
@@ -96,6 +100,7 @@ impl Scenario {
                 vec![(now.endpoint != BALANCER).then_some(Goal::EndpointRotation)?]
             }
             Operation::Renew => vec![Goal::Renewal],
+            Operation::RotateKeys => key_rotation(kubernetes, random),
             Operation::Drill => {
                 let node = random.pick_any(&dispensable(now))?.clone();
                 let part = match now.balancing {
@@ -243,6 +248,25 @@ fn cluster(random: &mut Random) -> Cluster {
         }
     }
     cluster
+}
+
+/// Rotates all keys or one. Some clusters get the `security` section before that.
+fn key_rotation(kubernetes: bool, random: &mut Random) -> Vec<Goal> {
+    use RotationIntent::*;
+    let secure = (kubernetes && random.chance(300)).then_some(Goal::Secure);
+    let mut keys = keys::ALL.to_vec();
+    keys.retain(|it| {
+        (kubernetes || *it == ClusterKey::EtcdCa)
+            && (secure.is_some() || *it != ClusterKey::Encryption)
+    });
+    if random.chance(300) {
+        keys = vec![*random.pick(&keys)];
+    }
+    let intents = [Unspecified, *random.pick(&[Complete, Complete, RollBack])];
+    secure
+        .into_iter()
+        .chain(intents.map(|it| Goal::Keys(it, keys.clone())))
+        .collect()
 }
 
 /// The nodes that may be down, one at a time, without downtime for clients.

@@ -93,6 +93,19 @@ impl World {
         self.sites.get(at?)
     }
 
+    /// The workers that the coordinator has recorded as left out of a key rotation.
+    pub fn left_out(&self) -> Vec<String> {
+        let records = self
+            .active_site()
+            .map(|it| it.disk.contents())
+            .unwrap_or_default();
+        let cluster = records.iter().find(|it| it.0.starts_with("cluster/"));
+        let cluster: Option<serde_json::Value> =
+            cluster.and_then(|it| serde_json::from_slice(&it.1).ok());
+        serde_json::from_value(cluster.unwrap_or_default()["keys"]["behind"].take())
+            .unwrap_or_default()
+    }
+
     pub fn now_ms(&self) -> u64 {
         START_MS + self.elapsed_ms()
     }

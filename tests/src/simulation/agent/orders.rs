@@ -3,10 +3,12 @@
 mod membership;
 
 use crate::simulation::checks::{RunningChange, decided_ms, is_overdue, membership_subject};
+use crate::simulation::host::Machine;
 use crate::simulation::storage::Answer;
 use crate::simulation::{State, World};
 use quorate_agent::etcd::standalone::data::Decision;
 use quorate_agent::etcd::standalone::{data, environment};
+use quorate_model::keys::KeyEffect;
 use quorate_model::node::Start;
 use quorate_model::{Condition, Effect, Execution, Step};
 use quorate_proto::limits::EPOCH_RESTORE_SHIFT;
@@ -210,6 +212,15 @@ impl Worker {
         }
         state.model.apply(run, effect, &mut state.random)?;
         state.check_events();
+        if let Effect::Keys(effect) = effect
+            && !matches!(effect, KeyEffect::Receive)
+        {
+            let left_out = self.world.left_out();
+            let takes_part = |it: &Machine| !it.gone && (it.has_ca || !left_out.contains(&it.name));
+            if let Some(refusal) = state.model.refused_key(takes_part) {
+                state.checks.violated(refusal);
+            }
+        }
         Ok(())
     }
 
