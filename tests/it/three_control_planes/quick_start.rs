@@ -138,19 +138,13 @@ fn for_containers(internet: &Internet, text: &str) -> Result<String> {
     internet.publish_file(value("url: ")?, kit::POD_NETWORK)?;
     let digest = hex::encode(Sha256::digest(kit::POD_NETWORK));
     let text = edit(text, value("sha256: ")?, &digest)?;
-    let (before, config) = kubernetes::lab_settings()
-        .split_once("  config: |")
-        .map(|(before, config)| (before.to_owned(), config.to_owned()))
-        .context("no config")?;
-    // The lab's documents begin as the file's do.
-    let (_, rest) = text.split_once("  config: |").context("no config")?;
-    let written = rest.split("\n\n").next().unwrap_or_default();
-    let settings = written.lines().filter(|it| !it.trim().starts_with('#'));
-    for line in settings {
-        ensure!(config.contains(line), "the lab's settings lack {line}");
-    }
-    let text = edit(&text, written, config.trim_end())?;
-    edit(&text, "kubernetes:\n", &before)
+    // The section turns this on.
+    let settings = edit(
+        &kubernetes::lab_settings(),
+        "    serverTLSBootstrap: true\n",
+        "",
+    )?;
+    edit(&text, "kubernetes:\n", &settings)
 }
 
 /// Every node runs the folder's Kubernetes from packages, and a pod reaches a Service on another node by its name.

@@ -86,6 +86,7 @@ mod tests {
             common_name: "alice".into(),
             organization: vec!["developers".into()],
             validity_seconds: 3600,
+            next_ca: false,
         };
         let result = sign(&ca, &order, now).unwrap().result;
         let certificate = &result.client_certificate_pem;

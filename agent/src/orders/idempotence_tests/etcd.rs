@@ -38,6 +38,7 @@ pub fn sign_client() -> Case {
         common_name: "alice".into(),
         organization: Vec::new(),
         validity_seconds: 3600,
+        next_ca: false,
     };
     case(Etcd, Action::SignClient(order), has_ca)
 }

@@ -122,10 +122,21 @@ impl Access {
 
     /// The administrator's credentials from a control plane.
     pub fn kubernetes(member: &Host) -> Result<Self> {
-        let text = crate::product::kubernetes::kubectl(
-            member,
-            &["config", "view", "--raw", "-o", "json"],
-        )?;
+        Self::kubeconfig(member, "/etc/kubernetes/admin.conf")
+    }
+
+    /// The credentials in a file on a Kubernetes node.
+    pub fn kubeconfig(host: &Host, file: &str) -> Result<Self> {
+        let text = host.ok([
+            "kubectl",
+            "--kubeconfig",
+            file,
+            "config",
+            "view",
+            "--raw",
+            "-o",
+            "json",
+        ])?;
         let config: Value = serde_json::from_str(&text)?;
         let data = |value: &Value| -> Result<Vec<u8>> {
             Ok(STANDARD.decode(value.as_str().context("no such data in the kubeconfig")?)?)
