@@ -2,6 +2,7 @@
 
 mod certificates;
 
+use crate::support::certificates::change_certificates;
 use crate::support::expect::{ensure_says, ensure_voters, says_nothing_to_do};
 use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, edit, etcd_fleet_alone, hosts};
 use crate::support::nodes::{ensure_leadership_transfer, etcd_leader, node_command, stop_cluster};
@@ -21,7 +22,7 @@ const ETCD: [&str; 2] = ["etcd-server", "etcd-client"];
 #[ignore = "runs in tests/run full"]
 fn an_etcd_cluster_through_its_life() -> Result<()> {
     let fleet = etcd_fleet_alone(&["n1", "n2", "n3", "lb"])?;
-    steps!(&fleet => form_from_a_corrected_file, certificates::change_under_load, remove_the_leader, upgrade, stop_and_start, restores_an_exported_snapshot, forget_and_form_again)
+    steps!(&fleet => form_from_a_corrected_file, certificates::change_under_load, rotate_the_ca, remove_the_leader, upgrade, stop_and_start, restores_an_exported_snapshot, forget_and_form_again)
 }
 
 fn text(fleet: &Fleet) -> Result<String> {
@@ -55,6 +56,38 @@ fn form_from_a_corrected_file(fleet: &Fleet) -> Result<()> {
     )?;
     fleet.apply(&text, FORM)?;
     etcd::put(fleet.node("n1")?, None, "kept", "yes")
+}
+
+/// Each load has the credentials that `quorate kubeconfig` issues just before.
+fn rotate_the_ca(fleet: &Fleet) -> Result<()> {
+    let n1 = fleet.node("n1")?;
+    let cas = || n1.read_text("/etc/quorate/etcd/pki/ca.crt");
+    let before = cas()?;
+    under_load(fleet, || {
+        change_certificates(fleet, &["rotate"])?;
+        change_certificates(fleet, &["rotate", "--rollback"])?;
+        ensure!(cas()? == before, "the rollback has left another CA");
+        change_certificates(fleet, &["rotate"])
+    })?;
+    n1.ok(["cp", "-a", "/etc/quorate/etcd/pki", "/root/paused"])?;
+    let old_client = [
+        "etcdctl",
+        "--cacert=/root/paused/ca.crt",
+        "--cert=/root/paused/client.crt",
+        "--key=/root/paused/client.key",
+        "--endpoints=https://127.0.0.1:2379",
+        "get",
+        "kept",
+    ];
+    n1.ok(old_client)?;
+    under_load(fleet, || {
+        change_certificates(fleet, &["rotate", "--complete"])
+    })?;
+    ensure!(
+        !cas()?.contains(&before) && !n1.run(old_client)?.success(),
+        "the old CA is still trusted"
+    );
+    Ok(())
 }
 
 fn remove_the_leader(fleet: &Fleet) -> Result<()> {

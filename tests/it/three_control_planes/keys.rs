@@ -16,6 +16,7 @@ use std::time::Duration;
 
 const NODES: [&str; 4] = ["n1", "n2", "n3", "w1"];
 const STAGES: Duration = Duration::from_secs(1200);
+const HOST_NETWORK: &str = r#"--overrides={"spec": {"hostNetwork": true}}"#;
 const KUBECTL: &str = "kubectl --kubeconfig /etc/kubernetes/admin.conf";
 const ETCD: &str =
     "etcdctl --endpoints https://127.0.0.1:2379 --cacert /etc/kubernetes/pki/etcd/ca.crt";
@@ -60,9 +61,10 @@ fn add_security(fleet: &Fleet) -> Result<()> {
             "p",
             "-n",
             "host",
-            "--privileged",
+            HOST_NETWORK,
             "--image",
             kit::BUSYBOX,
+            "--command",
             "--",
             "sleep",
             "9999",
@@ -100,7 +102,7 @@ fn add_security(fleet: &Fleet) -> Result<()> {
 fn is_secure(fleet: &Fleet) -> Result<()> {
     let n1 = fleet.node("n1")?;
     encryption_key(fleet)?;
-    let privileged = kubectl(n1, &["run", "p", "--privileged", "--image", kit::BUSYBOX]);
+    let privileged = kubectl(n1, &["run", "p", HOST_NETWORK, "--image", kit::BUSYBOX]);
     ensure!(
         format!("{privileged:?}").contains("violates PodSecurity"),
         "{privileged:?}"

@@ -6,7 +6,7 @@ use crate::etcd::DISCARDED_DATA;
 use crate::etcd::standalone::{data_folder, environment_file, unit};
 use crate::host::{files, service};
 use crate::paths::Paths;
-use crate::state::markers;
+use crate::state::{markers, next_keys};
 use quorate_proto::v1::{Problem, Reset};
 
 pub async fn run(context: &Context, order: &Reset) -> Done {
@@ -39,7 +39,8 @@ pub fn remove_files(paths: &Paths) -> Result<(), Problem> {
         matches!(
             parts,
             Some(("ca" | "server" | "peer" | "client", "crt" | "key"))
-        ) || name.starts_with(files::TEMP_PREFIX)
+        ) || name == next_keys::FILE
+            || name.starts_with(files::TEMP_PREFIX)
     })?;
     files::remove_if_empty(&paths.etcd_pki());
     Ok(())

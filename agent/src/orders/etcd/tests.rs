@@ -103,7 +103,7 @@ fn nodes<const N: usize>() -> [Node; N] {
     let ca = certificates::required(&nodes[0].paths(), &cluster).unwrap();
     for node in &nodes {
         let paths = node.paths();
-        certificates::store(&paths, &ca).unwrap();
+        certificates::store(&paths, &ca, ca.cert_pem()).unwrap();
         certificates::ensure(&paths, &ca, &cluster, &node.config, node.address).unwrap();
     }
     nodes

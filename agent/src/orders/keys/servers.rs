@@ -62,13 +62,17 @@ pub async fn run(context: &Context, order: &RotateKeys) -> Done {
         {
             files::remove(&pki.file(trust::SIGNER))?;
         }
+        // The ID stays after a completion, so that the node can tell it from a rollback.
         next.files.clear();
-        next.store(&pki.folder)?;
+        match stage == KeyStage::Retire {
+            true => next.store(&pki.folder)?,
+            false => files::remove(&pki.folder.join(next_keys::FILE))?,
+        }
     }
     Ok(Outcome::done())
 }
 
-/// Returns `None` if the rotation has ended on this node, or is undone before it has begun here.
+/// Returns `None` if the rotation is completed on this node, or there is nothing to undo.
 fn next_keys(
     context: &Context,
     pki: &Pki,

@@ -1,7 +1,7 @@
 //! Finds what a rotation cannot do, or leaves to the operator. Changes nothing.
 
 use super::objects::TOKEN_SECRETS;
-use super::{KeyFiles, pods};
+use super::{KeyFiles, missing_keys, pods};
 use crate::context::{Context, Done, Outcome};
 use crate::findings::{fatal, warning};
 use crate::host::{bundle, files, flags};
@@ -10,6 +10,7 @@ use crate::kube::evictions;
 use crate::kube::objects::BUDGETS;
 use crate::kube::types::{Budget, Pod, Secret};
 use crate::kubeadm::layout::Layout;
+use crate::state::next_keys::NextKeys;
 use quorate_proto::kubeadm::ours::CERTIFICATES;
 use quorate_proto::v1::{CheckName, ClusterKey, Code, KeyStage, Problem, RotateKeys};
 
@@ -77,7 +78,18 @@ pub async fn run(context: &Context, order: &RotateKeys) -> Done {
     }
 
     let mut outcome = Outcome::done();
-    let refusals = obstacles(context, &keys)?
+    let mut refusals = obstacles(context, &keys)?;
+    // There is no rollback once the completion is admitted.
+    if order.stage() == KeyStage::Sign
+        && NextKeys::of(&Layout::of(&context.paths).pki(), &order.id)?.is_none()
+    {
+        refusals.push(
+            missing_keys()
+                .at(&context.node()?.name)
+                .next("run quorate certificates rotate --rollback, and begin again"),
+        );
+    }
+    let refusals = refusals
         .into_iter()
         .map(|it| fatal(CheckName::KeyRotation, it));
     outcome.result.findings = refusals

@@ -143,7 +143,6 @@ struct Part<'a> {
 }
 
 impl Rollout for Part<'_> {
-    /// A node that is down goes first, because the others would wait for it.
     fn batches<'a>(&self, cx: Inputs<'a>) -> Vec<Batch<'a>> {
         let mut nodes = Vec::from_iter(
             self.rotation
@@ -151,10 +150,7 @@ impl Rollout for Part<'_> {
                 .iter()
                 .filter_map(|it| cx.desired.node(it)),
         );
-        nodes.sort_by_key(|it| {
-            let is_down = it.is_server() && health::serves(cx.facts, cx.desired, it) == Some(false);
-            (!cx.facts.is_running(self.part.step(), &it.name), !is_down)
-        });
+        nodes.sort_by_key(|it| !cx.facts.is_running(self.part.step(), &it.name));
         // The pods of one controller are evicted one at a time, which only a single order can ensure.
         let (single, workers): (Vec<_>, Vec<_>) = nodes
             .into_iter()
@@ -185,6 +181,11 @@ impl Rollout for Part<'_> {
             KeyPart::Kubelets => Some(Outage::Kubelet),
             KeyPart::Create | KeyPart::Objects | KeyPart::Pods | KeyPart::Tokens => None,
         }
+    }
+
+    /// An interrupted order may have left it down, and with another server down each would wait for the other.
+    fn is_broken(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
+        self.part == KeyPart::Servers && health::serves(cx.facts, cx.desired, node) == Some(false)
     }
 
     /// Also a member that does not restart leaves them: its certificate and its key do not match for a moment.

@@ -34,18 +34,21 @@ spec:
         - {name: kubectl, hostPath: {path: /usr/local/bin/kubectl}}
         - {name: log, hostPath: {path: /var/log/caller, type: DirectoryOrCreate}}
       containers:
-        - name: caller
+        - name: proxy
           # Of the lab's images, only this one has both a shell and libc.
           image: COREDNS_IMAGE
           volumeMounts: [{name: kubectl, mountPath: /kubectl}, {name: log, mountPath: /log}]
+          command: [sh, -c, "trap 'sleep 3; exit' TERM; /kubectl proxy 2>>/log/errors & wait"]
+        - name: caller
+          image: lab.example/busybox:1
+          volumeMounts: [{name: log, mountPath: /log}]
           readinessProbe: {exec: {command: [test, -e, /dev/shm/ready]}, periodSeconds: 3, timeoutSeconds: 10}
           command:
             - sh
             - -c
             - |
               trap exit TERM
-              /kubectl proxy 2>>/log/errors &
-              call() { wget -T 10 -qO /dev/null http://127.0.0.1:8001/api/v1/namespaces/default 2>&1; }
+              call() { timeout 10 wget -qO /dev/null http://127.0.0.1:8001/api/v1/namespaces/default 2>&1; }
               until call; do sleep 1; done
               touch /dev/shm/ready
               while sleep 0.5; do

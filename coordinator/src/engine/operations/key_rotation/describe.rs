@@ -111,13 +111,11 @@ fn stages(cx: Inputs<'_>, rotation: &KeyRotation) -> Vec<PlanStage> {
                 format!("{}: {}", goal(it.stage), step.description),
             )
         });
-        Some(PlanStage {
-            steps: steps.collect(),
-        })
+        Some(Vec::from_iter(
+            steps.map(|it| PlanStage { steps: vec![it] }),
+        ))
     };
-    all.map_while(stage)
-        .filter(|it| !it.steps.is_empty())
-        .collect()
+    all.map_while(stage).flatten().collect()
 }
 
 fn warnings(cx: Inputs<'_>, rotation: &KeyRotation) -> Vec<String> {
