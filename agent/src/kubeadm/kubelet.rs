@@ -6,16 +6,13 @@
 use super::command::phase;
 use super::config::Config;
 use super::layout::{KUBECONFIGS, KUBELET, Layout, SUPER_ADMIN};
-use super::{trust, wait};
+use super::trust;
 use crate::context::Context;
-use crate::host::{files, key_pair, service};
-use crate::json::from_yaml;
+use crate::host::{bundle, files, key_pair, service};
 use crate::kube::kubeconfig::{Kubeconfig, with_pair_file, with_server};
 use crate::net::http::Target;
 use quorate_proto::kubeadm::LOCAL_PROXY;
-use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Code, Problem};
-use serde_json::Value;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -26,8 +23,6 @@ pub const UNIT: &str = "kubelet.service";
 pub const CURRENT: &str = "kubelet-client-current.pem";
 /// The symlink to the serving certificate and key that the kubelet has requested from the cluster.
 pub const SERVING: &str = "kubelet-server-current.pem";
-/// The coordinator approves a request within seconds.
-const SERVING_TIMEOUT: Duration = Duration::from_secs(60);
 /// The files that the kubelet needs to start. The same directory also holds pod volumes.
 const REQUIRED_FILES: [&str; 3] = ["config.yaml", "kubeadm-flags.env", "pki"];
 /// The kubelet's retry backoff doubles from 0.8 s to 30 s. After 5 s, the next retry takes longer than a restart.
@@ -64,7 +59,9 @@ pub async fn write_kubeconfigs(
         .map(|it| layout.kubernetes(it));
     for file in written.filter(|it| it.exists()) {
         // kubeadm embeds only the first CA of a bundle.
-        trust::embed(&layout, &file)?;
+        if bundle::read(&layout.pki().join("ca.crt")).is_ok_and(|it| it.len() > 1) {
+            trust::embed(&layout, &file)?;
+        }
         files::flush(&file)?;
     }
     extract_client_pair(&layout)
@@ -150,32 +147,6 @@ pub async fn restart_if_backed_off(context: &Context) -> Result<(), Problem> {
     }
     context.say("restarting the kubelet to reset its backoff for kube-apiserver");
     service::restart(UNIT).await
-}
-
-/// Waits until a kubelet that requests its serving certificate has one. Only logs and exec need it, so a timeout is a warning.
-pub async fn wait_for_serving_certificate(context: &Context) {
-    let layout = Layout::of(&context.paths);
-    let settings: Value =
-        from_yaml(&files::read_text(&layout.kubelet("config.yaml")).unwrap_or_default());
-    let has_it = async || match settings["serverTLSBootstrap"] != true
-        || layout.kubelet("pki").join(SERVING).exists()
-    {
-        true => Ok(()),
-        false => Err(Problem::new(
-            Code::NotReady,
-            "its request is not approved yet",
-        )),
-    };
-    if let Err(problem) = wait::until(
-        context,
-        "the kubelet's serving certificate",
-        SERVING_TIMEOUT,
-        has_it,
-    )
-    .await
-    {
-        context.say(format!("{WARNING}{problem}"));
-    }
 }
 
 pub async fn stop() -> Result<(), Problem> {

@@ -1,7 +1,6 @@
 //! Carries the CAs in the pki directory to the places that have a copy of them: kubeconfigs, the controller manager and API objects.
 
 use super::layout::Layout;
-use super::wait;
 use crate::context::Context;
 use crate::host::{bundle, files, flags};
 use crate::kube::api::Api;
@@ -9,12 +8,10 @@ use crate::kube::kubeconfig::with_ca;
 use crate::kube::objects::cluster_info;
 use crate::kube::types::ConfigMap;
 use quorate_proto::kubeadm::ours::CERTIFICATES;
-use quorate_proto::problem::WARNING;
 use quorate_proto::v1::Problem;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::time::Duration;
 use zeroize::Zeroizing;
 
 /// The CA that signs, alone. The controller manager exits if it is given a bundle for that.
@@ -22,8 +19,6 @@ pub const SIGNER: &str = "quorate-ca-signer.crt";
 /// Aggregated API servers take their client CAs from it. The API servers add to it, and remove only CAs that have expired.
 const AUTHENTICATION: &str =
     "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication";
-/// An API server that has just started rejects some requests.
-const RESTORE_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn signing_flag(file: &str) -> String {
     format!("--cluster-signing-cert-file={CERTIFICATES}/{file}")
@@ -37,6 +32,9 @@ pub fn without_signer(manifest: &str) -> String {
 /// Returns the manifest with [`SIGNER`] while `ca.crt` is a bundle, and writes that file.
 pub fn with_signer(layout: &Layout<'_>, manifest: &str) -> Result<String, Problem> {
     let manifest = without_signer(manifest);
+    if !manifest.contains(&signing_flag("ca.crt")) {
+        return Ok(manifest);
+    }
     let [first, _, ..] = &bundle::read(&layout.pki().join("ca.crt"))?[..] else {
         return Ok(manifest);
     };
@@ -89,22 +87,7 @@ pub async fn publish(context: &Context, api: &mut Api) -> Result<(), Problem> {
     Ok(())
 }
 
-/// A snapshot has the CAs of its time, which a rotation may have retired since. A failure must not stop the recovery.
-pub async fn publish_after_restore(context: &Context) {
-    let attempt = async || publish(context, &mut Api::new(&context.paths)?).await;
-    if let Err(problem) = wait::until(
-        context,
-        "the objects that name the CAs",
-        RESTORE_TIMEOUT,
-        attempt,
-    )
-    .await
-    {
-        context.say(format!("{WARNING}{problem}"));
-    }
-}
-
 /// Whether a PEM text has these CAs, in any order.
-pub fn is_same(pem: &str, cas: &[String]) -> bool {
+fn is_same(pem: &str, cas: &[String]) -> bool {
     BTreeSet::from_iter(&bundle::blocks(pem)) == BTreeSet::from_iter(cas)
 }

@@ -1,19 +1,27 @@
 //! Waits, with a timeout, for this node's kubelet and API server by probing them directly.
 
 use super::crash_loop::{self, API_SERVER, ETCD};
+use super::kubelet::SERVING;
+use super::layout::Layout;
 use crate::context::Context;
+use crate::host::files;
+use crate::json::from_yaml;
 use crate::kube::api::{self, Api};
 use crate::kube::kubelet_probe::kubelet_health;
 use crate::kube::objects::nodes::node_path;
 use crate::kube::types::Node;
 use crate::net::http::{Call, Connection, Response, Target};
+use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Code, Problem};
+use serde_json::Value;
 use std::time::{Duration, Instant};
 
 /// A tenth of the API server's fastest start. The probes are cheap.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// An API server that has just started may respond slowly.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The coordinator approves a request within seconds.
+const SERVING_TIMEOUT: Duration = Duration::from_secs(60);
 /// kubeadm's own limit for control plane components and for the kubelet.
 pub const START_TIMEOUT: Duration = Duration::from_secs(240);
 
@@ -95,6 +103,32 @@ pub async fn registered(context: &Context) -> Result<Node, Problem> {
         node.ok_or_else(|| Problem::new(Code::NotReady, "the Node object does not exist").at(&path))
     })
     .await
+}
+
+/// Waits until a kubelet that requests its serving certificate has one. Only logs and exec need it, so a timeout is a warning.
+pub async fn serving_certificate(context: &Context) {
+    let layout = Layout::of(&context.paths);
+    let settings: Value =
+        from_yaml(&files::read_text(&layout.kubelet("config.yaml")).unwrap_or_default());
+    let has_it = async || match settings["serverTLSBootstrap"] != true
+        || layout.kubelet("pki").join(SERVING).exists()
+    {
+        true => Ok(()),
+        false => Err(Problem::new(
+            Code::NotReady,
+            "its request is not approved yet",
+        )),
+    };
+    if let Err(problem) = until(
+        context,
+        "the kubelet's serving certificate",
+        SERVING_TIMEOUT,
+        has_it,
+    )
+    .await
+    {
+        context.say(format!("{WARNING}{problem}"));
+    }
 }
 
 pub async fn kubelet(context: &Context) -> Result<(), Problem> {

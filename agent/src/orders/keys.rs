@@ -15,7 +15,10 @@ use crate::etcd::standalone;
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::{encryption, ownership};
 use quorate_proto::v1::{ClusterKey, Code, Problem, RotateKeys};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+
+/// Called before a file is replaced.
+type Keep<'a> = &'a mut (dyn FnMut(&Path) -> Result<(), Problem> + Send);
 
 /// The files of one of the cluster's keys, by path below kubeadm's pki directory.
 #[derive(Clone, Copy)]

@@ -164,7 +164,7 @@ impl<X> Model<X> {
             Effect::RequireCa => require(node.has_ca, "no-authority", "the node has no CA")?,
             Effect::ExportMaterial(order) => {
                 let mut material = join_material(order);
-                if order.member && !cluster.etcd_servers.is_empty() {
+                if order.member && cluster.distribution() == Distribution::Kubeadm {
                     material.files.insert("sa.key".to_owned(), Vec::new());
                 }
                 if order.member {

@@ -131,10 +131,10 @@ impl<X> Model<X> {
                     .filter(concerns)
                     .filter_map(|key| Some((key, sealed(key.as_str_name())?.to_owned())));
                 keys.server = Rings(rings.collect());
-                let is_first = run.material.is_none()
-                    || (!run.cluster.etcd_servers.is_empty() && sealed("sa.key").is_none());
+                let is_first = sealed("sa.key").is_none();
                 if is_first && security::names(&run.cluster.kubeadm_documents, ENCRYPTION_CONFIG) {
                     keys.server.set(Encryption, &format!("initial,{FIRST}"));
+                    published.set(Encryption, keys.server.bundle(Encryption));
                 }
             }
             KeyEffect::Create(order) => keys

@@ -91,7 +91,7 @@ mod tests {
         let result = sign(&ca, &order, now).unwrap().result;
         let certificate = &result.client_certificate_pem;
         assert!(pair_matches(certificate, &request.key_pem));
-        assert!(signed_by(certificate, &result.ca_pem).unwrap());
+        assert!(signed_by(certificate, ca.cert_pem()).unwrap());
         let info = inspect_pem(certificate).unwrap().remove(0);
         assert_eq!(info.common_name, "alice");
         assert_eq!(info.organization, ["developers"]);

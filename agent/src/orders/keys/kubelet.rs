@@ -5,7 +5,7 @@ use crate::context::{Context, Done, Outcome, malformed};
 use crate::host::{bundle, files};
 use crate::kubeadm::kubelet::{self, CURRENT, SERVING};
 use crate::kubeadm::layout::{KUBELET_CONF, Layout};
-use crate::kubeadm::{ownership, pending_restarts, trust};
+use crate::kubeadm::{ownership, pending_restarts, trust, wait};
 use crate::orders::certificates;
 use quorate_pki::signed_by;
 use quorate_proto::cure::KUBELET_CAS;
@@ -16,7 +16,7 @@ pub async fn run(context: &Context) -> Done {
     ownership::require(context)?;
     replace_files(context)?;
     pending_restarts::restart_kubelet(context).await?;
-    kubelet::wait_for_serving_certificate(context).await;
+    wait::serving_certificate(context).await;
     kubelet::flush(&Layout::of(&context.paths))?;
     Ok(Outcome::done())
 }

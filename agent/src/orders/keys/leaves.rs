@@ -1,7 +1,6 @@
 //! Makes a server's own certificates and kubeconfigs follow a CA. They get new keys with the new CA, because the old ones may have leaked.
 
-use super::servers::Keep;
-use super::{KeyFiles, Pki};
+use super::{Keep, KeyFiles, Pki};
 use crate::context::{Context, Distro};
 use crate::etcd::standalone::certificates::{LEAF_VALIDITY, let_etcd_read_key};
 use crate::host::files;
@@ -15,7 +14,12 @@ use std::path::Path;
 use std::time::SystemTime;
 use zeroize::Zeroizing;
 
-pub fn follow(context: &Context, pki: &Pki, key: KeyFiles, keep: Keep<'_>) -> Result<(), Problem> {
+pub(super) fn follow(
+    context: &Context,
+    pki: &Pki,
+    key: KeyFiles,
+    keep: Keep<'_>,
+) -> Result<(), Problem> {
     let Some(stem) = key.bundle.strip_suffix(".crt") else {
         return Ok(());
     };

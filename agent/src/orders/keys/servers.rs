@@ -1,6 +1,6 @@
 //! Takes the keys of a control plane or an etcd member to a stage, and restarts the programs that read them only when they start.
 
-use super::{KeyFiles, Pki, leaves, missing_keys, survey};
+use super::{Keep, KeyFiles, Pki, leaves, missing_keys, survey};
 use crate::context::{Context, Distro, Done, Outcome, malformed};
 use crate::etcd::standalone::health;
 use crate::host::{bundle, files};
@@ -9,10 +9,6 @@ use crate::kubeadm::{encryption, root_kubeconfig, trust};
 use crate::orders::{owned_files, update};
 use crate::state::next_keys::{self, NextKeys};
 use quorate_proto::v1::{ClusterKey, KeyStage, Problem, RotateKeys};
-use std::path::Path;
-
-/// Called before a file is replaced.
-pub type Keep<'a> = &'a mut (dyn FnMut(&Path) -> Result<(), Problem> + Send);
 
 pub async fn run(context: &Context, order: &RotateKeys) -> Done {
     let (pki, stage) = (Pki::of(context)?, order.stage());

@@ -145,9 +145,10 @@ mod tests {
         let cluster = Arc::make_mut(&mut context.order)
             .cluster
             .get_or_insert_default();
-        cluster
-            .kubeadm_documents
-            .push("apiServer: {extraArgs: [{name: encryption-provider-config}]}".into());
+        cluster.kubeadm_documents.push(
+            "apiServer: {extraArgs: [{name: encryption-provider-config, value: /etc/enc.yaml}]}"
+                .into(),
+        );
         assert_eq!(refuse_own_encryption(&context, "n4"), Ok(()));
     }
 }

@@ -40,7 +40,7 @@ pub async fn run(context: &Context, order: &UpdateNode) -> Done {
     .await?;
     baseline::store(&context.paths, generated)?;
     security::harden(context).await?;
-    kubelet::wait_for_serving_certificate(context).await;
+    wait::serving_certificate(context).await;
     node_files::record(context, order.files.as_ref())?;
     crate::orders::install::finish(context, install)?;
     Ok(Outcome::done())

@@ -7,7 +7,7 @@ use crate::kube::api::Api;
 use crate::kube::objects::kubeadm_config;
 use crate::kube::types::ConfigMap;
 use crate::kubeadm::layout::Layout;
-use crate::kubeadm::{baseline, kubelet, ownership, trust, wait};
+use crate::kubeadm::{baseline, kubelet, ownership, wait};
 use crate::state::markers;
 use quorate_proto::v1::{Code, Problem};
 use std::time::Duration;
@@ -58,7 +58,7 @@ pub async fn run(context: &Context) -> Done {
     wait::api_ready(context).await?;
     update_kubeadm_config(context, servers).await?;
     if was_recovered {
-        trust::publish_after_restore(context).await;
+        super::recover::publish_cas(context).await;
     }
     markers::update(paths, |markers| markers.etcd_servers.clone_from(servers))?;
     Ok(Outcome::done())

@@ -4,7 +4,7 @@
 pub mod controllers;
 
 use super::reconfigure::{self, Role};
-use super::{bootstrap, images, rejoin, stop};
+use super::{bootstrap, images, recover, rejoin, stop};
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::alarms;
 use crate::host::files;
@@ -94,7 +94,7 @@ pub async fn bootstrap_cluster(context: &Context, config: &Config) -> Result<(),
     context.say("the first API server is ready");
     bootstrap::run(context, config).await?;
     if is_restored {
-        trust::publish_after_restore(context).await;
+        recover::publish_cas(context).await;
         start_controllers(context, config).await?;
         bootstrap::wait_for_current_statuses(context).await?;
     }

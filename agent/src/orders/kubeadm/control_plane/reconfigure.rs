@@ -142,7 +142,10 @@ mod tests {
 
     /// A control plane that was set up with an empty configuration.
     fn node() -> (tempfile::TempDir, Context) {
-        let (root, context) = temp_context();
+        let (root, mut context) = temp_context();
+        std::sync::Arc::make_mut(&mut context.order)
+            .cluster
+            .get_or_insert_default();
         let layout = Layout::of(&context.paths);
         let data = context.paths.at("/var/lib/etcd/member/db");
         for file in [

@@ -11,17 +11,21 @@ use crate::etcd::recovery::{ensure_sole_member, validate_id};
 use crate::etcd::restore::{self, Member};
 use crate::etcd::{EtcdAccess, EtcdClient, alarms};
 use crate::host::files;
+use crate::kube::api::Api;
 use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::etcd_manifest::{self, StartMode};
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::{crash_loop, ownership, trust, wait};
 use crate::paths::Paths;
+use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Problem, RecoverMember};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+/// An API server that has just started rejects some requests.
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout of one call to the local member.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -75,11 +79,26 @@ pub async fn run(context: &Context, order: &RecoverMember) -> Done {
         }
         wait::api_ready(context).await?;
         if !order.snapshot.is_empty() {
-            trust::publish_after_restore(context).await;
+            publish_cas(context).await;
         }
         record(paths, recovery, Stage::Done)?;
     }
     Ok(Outcome::done())
+}
+
+/// A snapshot has the CAs of its time, which a rotation may have retired since. A failure must not stop the recovery.
+pub(super) async fn publish_cas(context: &Context) {
+    let attempt = async || trust::publish(context, &mut Api::new(&context.paths)?).await;
+    if let Err(problem) = wait::until(
+        context,
+        "the objects that name the CAs",
+        PUBLISH_TIMEOUT,
+        attempt,
+    )
+    .await
+    {
+        context.say(format!("{WARNING}{problem}"));
+    }
 }
 
 /// Waits for etcd, and clears the alarms that would fail its health check.
