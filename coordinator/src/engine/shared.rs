@@ -161,7 +161,7 @@ impl Shared {
         let mut tasks = lock(&self.tasks);
         // Reap finished tasks, which would otherwise accumulate.
         while tasks.try_join_next().is_some() {}
-        tasks.spawn(task);
+        tasks.spawn(Box::pin(task));
     }
 
     /// Aborts all tasks at their next await, as a crash would. The next start continues from the store.

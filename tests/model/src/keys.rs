@@ -1,13 +1,8 @@
-//! The keys that nodes and the cluster's objects hold, and what the orders of a key rotation do to them.
+//! The keys that nodes and the cluster's objects hold.
 
-use crate::effects::require;
-use crate::kubernetes::StaticPod;
-use crate::{Execution, Model, Node};
-use quorate_proto::cure::{KUBELET_CAS, KUBELET_CERTIFICATE};
-use quorate_proto::kubeadm::security::{self, ENCRYPTION_CONFIG};
 use quorate_proto::v1::ClusterKey::{self, *};
-use quorate_proto::v1::{Distribution, JoinMaterial, KeyStage, Problem, RotateKeys};
-use std::collections::{BTreeMap, BTreeSet};
+use quorate_proto::v1::{JoinMaterial, KeyStage, Problem, RotateKeys};
+use std::collections::BTreeMap;
 
 pub const ALL: [ClusterKey; 5] = [
     KubernetesCa,
@@ -21,7 +16,7 @@ pub const FIRST: &str = "first";
 
 /// The keys of each kind that a holder accepts. It signs or encrypts with the first, or has its certificates or tokens from it.
 #[derive(Clone, Debug, Default)]
-pub struct Rings(BTreeMap<ClusterKey, String>);
+pub struct Rings(pub(crate) BTreeMap<ClusterKey, String>);
 
 #[derive(Default)]
 pub struct Keys {
@@ -30,7 +25,7 @@ pub struct Keys {
     /// What the pods read when they started, and the token that they have now.
     pub pods: Rings,
     /// The new keys on the node's disk.
-    created: Vec<(String, ClusterKey)>,
+    pub(crate) created: Vec<(String, ClusterKey)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -58,7 +53,7 @@ impl Rings {
         self.0.get(&key).map_or(FIRST, String::as_str)
     }
 
-    fn set(&mut self, key: ClusterKey, bundle: &str) {
+    pub(crate) fn set(&mut self, key: ClusterKey, bundle: &str) {
         self.0.insert(key, bundle.to_owned());
     }
 
@@ -70,7 +65,12 @@ impl Rings {
         material.files.extend(files);
     }
 
-    fn advance(&mut self, key: ClusterKey, new: &str, stage: KeyStage) -> Result<(), Problem> {
+    pub(crate) fn advance(
+        &mut self,
+        key: ClusterKey,
+        new: &str,
+        stage: KeyStage,
+    ) -> Result<(), Problem> {
         let mut ring = self.accepted(key);
         let (is_trusted, signs) = (ring.contains(&new), ring[0] == new);
         let is_next = match stage {
@@ -80,7 +80,12 @@ impl Rings {
             KeyStage::Undo => !signs,
             KeyStage::Unspecified => false,
         };
-        require(is_next, "key-rotation", "the node is at another stage")?;
+        if !is_next {
+            return Err(Problem::unlisted(
+                "key-rotation",
+                "the node is at another stage",
+            ));
+        }
         match stage {
             KeyStage::Trust => ring.extend((!is_trusted).then_some(new)),
             KeyStage::Sign => ring.sort_by_key(|it| *it != new),
@@ -89,181 +94,5 @@ impl Rings {
         }
         self.set(key, &ring.join(","));
         Ok(())
-    }
-}
-
-impl<X> Node<X> {
-    /// A control plane gives its kubelet its own CAs. A worker gets them from the cluster.
-    pub(crate) fn start_with_keys(&mut self, published: &Rings) {
-        let source = if self.has_ca {
-            &self.keys.server
-        } else {
-            published
-        };
-        (self.keys.kubelet, self.keys.pods) = (source.clone(), source.clone());
-    }
-
-    pub(crate) fn has_secrets_in_clear(&self) -> bool {
-        let server = self.kubeadm.static_pods.get(&StaticPod::ApiServer);
-        server.is_some_and(|it| it.config.contains(ENCRYPTION_CONFIG))
-            && self.keys.server.used(Encryption) == FIRST
-    }
-}
-
-impl<X> Model<X> {
-    pub(crate) fn apply_to_keys(
-        &mut self,
-        run: &mut Execution<'_>,
-        effect: KeyEffect<'_>,
-    ) -> Result<(), Problem> {
-        let node = self
-            .nodes
-            .get_mut(run.node)
-            .ok_or_else(|| run.unknown_node())?;
-        let (keys, published) = (&mut node.keys, &mut self.kubernetes.keys);
-        let sealed = |name: &str| str::from_utf8(run.material.as_ref()?.files.get(name)?).ok();
-        let is_kubeadm = run.cluster.distribution() == Distribution::Kubeadm;
-        let concerns = |key: &ClusterKey| is_kubeadm || *key == EtcdCa;
-        match effect {
-            KeyEffect::Receive => {
-                let rings = ALL
-                    .into_iter()
-                    .filter(concerns)
-                    .filter_map(|key| Some((key, sealed(key.as_str_name())?.to_owned())));
-                keys.server = Rings(rings.collect());
-                let is_first = sealed("sa.key").is_none();
-                if is_first && security::names(&run.cluster.kubeadm_documents, ENCRYPTION_CONFIG) {
-                    keys.server.set(Encryption, &format!("initial,{FIRST}"));
-                    published.set(Encryption, keys.server.bundle(Encryption));
-                }
-            }
-            KeyEffect::Create(order) => keys
-                .created
-                .extend(order.keys().map(|it| (order.id.clone(), it))),
-            KeyEffect::Export(order) => {
-                let mut material = JoinMaterial::default();
-                for key in order.keys() {
-                    let is_here = keys.created.contains(&(order.id.clone(), key))
-                        || keys.server.accepted(key).contains(&&*order.id);
-                    require(is_here, "key-rotation", "the node lacks the new keys")?;
-                    material
-                        .files
-                        .insert(key.as_str_name().to_owned(), order.id.clone().into_bytes());
-                }
-                material.token = crate::JOIN_SECRET.to_owned();
-                run.exported = Some(material);
-            }
-            KeyEffect::Install(order) => {
-                for key in order.keys().filter(concerns) {
-                    let has_key = order.stage() != KeyStage::Trust
-                        || sealed(key.as_str_name()) == Some(&order.id);
-                    require(has_key, "order-malformed", "the new keys are missing")?;
-                    keys.server.advance(key, &order.id, order.stage())?;
-                }
-            }
-            KeyEffect::Publish(order) => {
-                for key in order
-                    .keys()
-                    .filter(|it| *it != Encryption || order.stage() == KeyStage::Sign)
-                {
-                    published.set(key, keys.server.bundle(key));
-                }
-            }
-            KeyEffect::InstallKubeletCa => {
-                let cas = sealed(KUBELET_CERTIFICATE).and(sealed(KUBELET_CAS));
-                require(cas.is_some(), "not-signed", "the certificate is missing")?;
-                keys.kubelet.set(KubernetesCa, cas.unwrap_or_default());
-                keys.pods
-                    .set(ServiceAccount, published.used(ServiceAccount));
-            }
-            KeyEffect::RestartPods(target) => {
-                if let Some(node) = self.nodes.get_mut(target) {
-                    node.keys.pods.clone_from(published);
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// The keys of this kind that a server, a kubelet or an object accepts. `takes_part` selects the nodes.
-    pub fn accepted_keys(
-        &self,
-        key: ClusterKey,
-        takes_part: impl Fn(&Node<X>) -> bool,
-    ) -> BTreeSet<&str> {
-        let mut holders = Vec::new();
-        for node in self.nodes.values().filter(|it| takes_part(it)) {
-            let has_kubelet = node.kubeadm.kubelet.is_some();
-            holders.extend(
-                (node.has_ca && (has_kubelet || key == EtcdCa)).then_some(&node.keys.server),
-            );
-            holders.extend((has_kubelet && key == KubernetesCa).then_some(&node.keys.kubelet));
-        }
-        if holders.is_empty() || [KubernetesCa, FrontProxyCa].contains(&key) {
-            holders.push(&self.kubernetes.keys);
-        }
-        holders.iter().flat_map(|it| it.accepted(key)).collect()
-    }
-
-    /// Describes a certificate, token or ciphertext that a part of the cluster would refuse. One that is down counts, since it may return.
-    pub fn refused_key(&self, takes_part: impl Fn(&Node<X>) -> bool) -> Option<String> {
-        let nodes = Vec::from_iter(self.nodes.values().filter(|it| takes_part(it)));
-        let serves = |node: &Node<X>| node.kubeadm.static_pods.contains_key(&StaticPod::ApiServer);
-        let refused = |key, (from, shown): (&str, &Rings), (by, accepted): (&str, &Rings)| {
-            let used = shown.used(key);
-            (!accepted.accepted(key).contains(&used))
-                .then(|| format!("{by} would refuse the {key:?} {used} of {from}"))
-        };
-        let mut found = Vec::new();
-        for server in nodes
-            .iter()
-            .filter(|it| serves(it) || it.etcd.data.is_some())
-        {
-            let own = (server.name.as_str(), &server.keys.server);
-            for other in nodes
-                .iter()
-                .filter(|it| serves(it) || it.etcd.data.is_some())
-            {
-                let shared = ALL
-                    .into_iter()
-                    .filter(|it| *it == EtcdCa || (serves(server) && serves(other)));
-                found.extend(
-                    shared.filter_map(|key| refused(key, own, (&other.name, &other.keys.server))),
-                );
-            }
-            if !serves(server) {
-                continue;
-            }
-            let objects = ("the cluster's objects", &self.kubernetes.keys);
-            found.extend(
-                [KubernetesCa, FrontProxyCa]
-                    .into_iter()
-                    .filter_map(|key| refused(key, own, objects)),
-            );
-            found.extend(
-                [ServiceAccount, Encryption]
-                    .into_iter()
-                    .filter_map(|key| refused(key, objects, own)),
-            );
-            for node in nodes.iter().filter(|it| it.kubeadm.kubelet.is_some()) {
-                let (kubelet, pods) = (
-                    format!("the kubelet on {}", node.name),
-                    format!("the pods on {}", node.name),
-                );
-                let (kubelet, pods) = ((&*kubelet, &node.keys.kubelet), (&*pods, &node.keys.pods));
-                let pairs = [
-                    (KubernetesCa, own, kubelet),
-                    (KubernetesCa, kubelet, own),
-                    (KubernetesCa, own, pods),
-                    (ServiceAccount, pods, own),
-                ];
-                found.extend(
-                    pairs
-                        .into_iter()
-                        .filter_map(|(key, from, by)| refused(key, from, by)),
-                );
-            }
-        }
-        found.into_iter().next()
     }
 }

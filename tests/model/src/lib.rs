@@ -15,6 +15,7 @@ mod membership;
 pub mod node;
 mod processes;
 mod report;
+mod rotation;
 mod steps;
 #[cfg(test)]
 mod tests;

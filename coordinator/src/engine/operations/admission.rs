@@ -128,7 +128,13 @@ impl Admission<'_> {
         let written = shared.store.submit(transaction).await;
         let written = written.map_err(store_error)?;
         let (sender, receiver) = oneshot::channel();
-        let committed = after_commit(Arc::clone(shared), written, record, previous, self.notify);
+        let committed = Box::pin(after_commit(
+            Arc::clone(shared),
+            written,
+            record,
+            previous,
+            self.notify,
+        ));
         // Use a separate task: the commit stands even if the caller disconnects, so the loop must still be notified.
         shared.spawn(async move { drop(sender.send(committed.await)) });
         receiver

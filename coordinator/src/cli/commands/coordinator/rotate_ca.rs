@@ -19,8 +19,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 const POLL: Duration = Duration::from_millis(500);
-/// An agent that reconnects looks as if it were away for less than this.
-const RECONNECT: Duration = Duration::from_secs(3);
+/// An agent that reconnects looks as if it were away for less than this, because its backoff is at most ten seconds.
+const RECONNECT: Duration = Duration::from_secs(12);
 
 struct Rotation<'a> {
     session: &'a Session<'a>,
