@@ -144,12 +144,17 @@ pub async fn call<T>(
     }
 }
 
+/// Whether the connection closed before the request was sent, as it may when the certificate is rejected.
+fn is_unsent(status: &Status) -> bool {
+    status.code() == tonic::Code::Cancelled && status.message() == "operation was canceled"
+}
+
 /// Converts an error response or a broken connection into a failure.
 pub async fn failed(status: &Status, context: &ContextFile) -> Failure {
     let broken = matches!(
         status.code(),
         tonic::Code::Unavailable | tonic::Code::Unknown | tonic::Code::Internal
-    );
+    ) || is_unsent(status);
     match status.source() {
         // Only local errors have a source; a response from the coordinator has none.
         Some(source) if broken && status.details().is_empty() => {
@@ -167,7 +172,7 @@ async fn unreachable(
     let mut cause = cause::classify(error);
     let chain = std::iter::successors(Some(error), |&link| link.source());
     let detail = chain.map(ToString::to_string).collect();
-    if let (cause::Cause::Closed, Some(dialer)) = (&cause, dialer) {
+    if let (cause::Cause::Closed | cause::Cause::Other(_), Some(dialer)) = (&cause, dialer) {
         cause = dialer.probe_rejection().await.unwrap_or(cause);
     }
     Failure {

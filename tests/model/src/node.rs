@@ -3,7 +3,7 @@
 mod effects;
 mod report;
 
-use crate::keys::Keys;
+use crate::keys::{Keys, Rings};
 use crate::kubeadm::Kubeadm;
 use crate::wear::Wear;
 use quorate_proto::v1::{ConfigureLoadBalancer, LoadBalancerView, Markers, SnapshotInfo};
@@ -109,6 +109,16 @@ pub struct Process {
 }
 
 impl<X> Node<X> {
+    /// A control plane gives its kubelet its own CAs. A worker gets them from the cluster.
+    pub(crate) fn start_with_keys(&mut self, published: &Rings) {
+        let source = if self.has_ca {
+            &self.keys.server
+        } else {
+            published
+        };
+        (self.keys.kubelet, self.keys.pods) = (source.clone(), source.clone());
+    }
+
     pub(crate) fn new(name: &str, address: &str, extra: X) -> Self
     where
         X: Default,

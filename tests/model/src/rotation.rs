@@ -10,22 +10,10 @@ use quorate_proto::v1::ClusterKey::{self, *};
 use quorate_proto::v1::{Distribution, JoinMaterial, KeyStage, Problem};
 use std::collections::BTreeSet;
 
-impl<X> Node<X> {
-    /// A control plane gives its kubelet its own CAs. A worker gets them from the cluster.
-    pub(crate) fn start_with_keys(&mut self, published: &Rings) {
-        let source = if self.has_ca {
-            &self.keys.server
-        } else {
-            published
-        };
-        (self.keys.kubelet, self.keys.pods) = (source.clone(), source.clone());
-    }
-
-    pub(crate) fn has_secrets_in_clear(&self) -> bool {
-        let server = self.kubeadm.static_pods.get(&StaticPod::ApiServer);
-        server.is_some_and(|it| it.config.contains(ENCRYPTION_CONFIG))
-            && self.keys.server.used(Encryption) == FIRST
-    }
+pub(crate) fn has_secrets_in_clear<X>(node: &Node<X>) -> bool {
+    let server = node.kubeadm.static_pods.get(&StaticPod::ApiServer);
+    server.is_some_and(|it| it.config.contains(ENCRYPTION_CONFIG))
+        && node.keys.server.used(Encryption) == FIRST
 }
 
 impl<X> Model<X> {
