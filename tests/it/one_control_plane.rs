@@ -5,6 +5,7 @@ mod adoption_faults;
 mod bring_up;
 mod console;
 mod fresh_machines;
+mod keys;
 mod ordinary_machines;
 mod own_encryption;
 mod purge;

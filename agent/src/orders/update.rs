@@ -13,7 +13,7 @@ pub mod node_files;
 mod pod_security;
 pub mod prepare;
 
-pub use control_plane::cures::{guard_etcd, restart_control_plane, restore_static_pods};
+pub use control_plane::restart::{guard_etcd, restart_control_plane, restore_static_pods};
 pub use etcd::restart as restart_etcd;
 
 use crate::context::{Context, Distro, Done, malformed};

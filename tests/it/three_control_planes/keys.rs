@@ -1,5 +1,6 @@
 //! A running cluster gets the `security` section, and then all of its keys are rotated while clients use it.
 
+use crate::support::encryption::add_security;
 use crate::support::expect::{all_ready, ensure_says, ensure_serves, says_nothing_to_do};
 use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, api_on, hosts, sh};
 use crate::support::nodes::kill;
@@ -29,7 +30,7 @@ fn a_running_cluster_is_secured_and_all_keys_are_rotated() -> Result<()> {
         &kubernetes::file(&fleet, CLUSTER, &MEMBERS, &["w1"], Some("lb1"))?,
         FORM,
     )?;
-    steps!(&fleet => add_security, is_secure, start_callers)?;
+    steps!(&fleet => secure, is_secure, start_callers)?;
     let (snapshot, holder) = snapshot_on(&fleet, &MEMBERS)?;
     steps!(&fleet => trust_both, complete, no_call_failed, old_keys_are_refused)?;
     timed("restore", || {
@@ -46,7 +47,7 @@ fn a_running_cluster_is_secured_and_all_keys_are_rotated() -> Result<()> {
     })
 }
 
-fn add_security(fleet: &Fleet) -> Result<()> {
+fn secure(fleet: &Fleet) -> Result<()> {
     let n1 = fleet.node("n1")?;
     sh(
         n1,
@@ -83,19 +84,7 @@ fn add_security(fleet: &Fleet) -> Result<()> {
     )?;
     kubectl(n1, &["label", "namespace", "host", label])?;
 
-    without_failed_requests(fleet, || {
-        let applied = fleet.apply(&text, STAGES)?;
-        println!("{}", applied.printed());
-        ensure_says(&applied, 0, &["audit-log-maxage"])?;
-        let encryption = eventually(SOON, "the encryption to begin", || {
-            let newest = fleet.json(&["operation", "list"])?["operations"][0].take();
-            Ok(newest["id"]
-                .as_str()
-                .filter(|_| newest["kind"] != "apply")
-                .map(str::to_owned))
-        })?;
-        fleet.wait_operation(&encryption, STAGES)
-    })?;
+    without_failed_requests(fleet, || add_security(fleet, &text))?;
     says_nothing_to_do(&fleet.apply(&text, FORM)?)
 }
 

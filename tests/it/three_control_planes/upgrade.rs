@@ -3,6 +3,7 @@
 mod faults;
 
 use crate::support::adoption::{FLAG, IGNORED, adopt_and_apply, plain_cluster_in_use};
+use crate::support::encryption::add_security;
 use crate::support::expect::{
     all_ready, ask_api_server, ensure_cordoned, ensure_nodes, ensure_says, ensure_serves,
     ensure_voters, says_nothing_to_do, system_field,
@@ -11,7 +12,9 @@ use crate::support::fleets::{CLUSTER, FIVE_NODES, FORM, MEMBERS, SOON, edit, hos
 use crate::support::nodes::node_command;
 use crate::support::rotation::rotate;
 use crate::support::steps::steps;
-use crate::support::traffic::{ensure_undisturbed, start_load, without_failed_requests};
+use crate::support::traffic::{
+    ensure_undisturbed, start_load, without_failed_requests, without_failed_requests_at,
+};
 use crate::support::updates::{PROGRAMS, Processes, ensure_release};
 use anyhow::{Result, ensure};
 use quorate_tests::kit;
@@ -30,6 +33,22 @@ fn an_adopted_cluster_grows_is_upgraded_and_rolls_back() -> Result<()> {
     plain_cluster_in_use(&fleet, &folder)?;
     adopt_and_apply(&fleet, "n1", &[])?;
     steps!(&fleet => grow, faults::jump_is_refused, faults::checks_refuse, faults::flags_that_the_target_lacks, upgrade, edits_are_kept, bad_flag_is_rolled_back, remove_what_kubeadm_has_made)
+}
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn an_adopted_cluster_grows_and_is_secured() -> Result<()> {
+    let fleet = kubernetes::fleet(Lab::open()?, &FIVE_NODES)?;
+    virtual_ip::add_artifacts(&fleet)?;
+    plain_cluster_in_use(&fleet, &kit::folder()?)?;
+    adopt_and_apply(&fleet, "n1", &[])?;
+    steps!(&fleet => grow, secure, edits_are_kept)
+}
+
+fn secure(fleet: &Fleet) -> Result<()> {
+    let text = fleet.applied()? + "security: {}\n";
+    without_failed_requests_at(fleet, &virtual_ip::api(), || add_security(fleet, &text))?;
+    says_nothing_to_do(&fleet.apply(&text, FORM)?)
 }
 
 fn grow(fleet: &Fleet) -> Result<()> {

@@ -193,7 +193,7 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
             MoveManifestsAside(&[ApiServer]), Work(100, 5_000),
             If(CrashesWith(documents), steps![
                 Work(1_000, 10_000), RestoreManifests(&[ApiServer]), Await(ApiReady),
-                Fail(Code::UpdateRolledBack, "the update failed, and was rolled back"),
+                Fail(Code::UpdateRolledBack, "the change failed, and was rolled back"),
             ]),
             If(OtherMinorEtcd(version), restart_etcd()),
             WriteManifests(if is_external { CONTROL_PLANE } else { ALL_PODS }), Await(ApiReady),

@@ -26,9 +26,9 @@ pub async fn run<T>(
     let cause = with_cause(&problem);
     if let Err(other) = Box::pin(undo(&mut rollback)).await {
         let node = context.node().map_or("NODE", |node| &node.name);
-        return Err(Problem::new(Code::UpdateFailed, "the update failed, and could not be undone")
+        return Err(Problem::new(Code::UpdateFailed, "the change failed, and could not be undone")
             .because(format!("{cause}; the rollback failed too: {}", with_cause(&other)))
-            .next(format!("run `quorate check` and `quorate logs {node} kubelet`, correct the cause, then apply the cluster file again")));
+            .next(format!("run `quorate check` and `quorate logs {node} kubelet`, correct the cause, then repeat the command")));
     }
     if let Err(other) = rollback.discard() {
         context.say(format!(
@@ -36,12 +36,12 @@ pub async fn run<T>(
         ));
     }
     let next = match problem.next.is_empty() {
-        true => "correct the cause, then apply the cluster file again".to_owned(),
+        true => "correct the cause, then repeat the command".to_owned(),
         false => problem.next,
     };
     let failure = Problem::new(
         Code::UpdateRolledBack,
-        "the update failed, and was rolled back",
+        "the change failed, and was rolled back",
     );
     Err(failure.because(cause).next(next))
 }

@@ -2,8 +2,8 @@
 //! They keep the edits that were made on the node.
 //! The rollback replaces them in the same way, with the previous manifests.
 
-pub mod cures;
 pub mod etcd_patch;
+pub mod restart;
 
 use super::{attempt, manifests, node_files};
 use crate::containerd::{CONTROL_PLANE, containers};
