@@ -72,7 +72,7 @@ fn rotate_the_cas(fleet: &Fleet) -> Result<()> {
         sh(n1, &old_certificate).is_err(),
         "etcd accepts the old certificate"
     );
-    ensure_serves(fleet, "n1")
+    all_ready(fleet, &["n1"])
 }
 
 fn lose_and_rebuild(

@@ -21,8 +21,8 @@ struct Group {
     namespace: String,
     /// The UIDs of those to evict. They are chosen once, so that a wrong clock cannot make their successors look old.
     old: BTreeSet<String>,
-    /// How many were ready before the last eviction.
-    ready: usize,
+    /// The UIDs of those that were ready before the last eviction.
+    ready: BTreeSet<String>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -85,7 +85,11 @@ async fn round(
             Next::Evict(pod) => match evict(api, pod).await {
                 Ok(()) => {
                     context.say(format!("evicted pod {}", pod.metadata.qualified_name()));
-                    group.ready = own.iter().filter(|it| serves(it)).count();
+                    group.ready = own
+                        .iter()
+                        .filter(|it| serves(it))
+                        .map(|it| it.metadata.uid.clone())
+                        .collect();
                     format!("pod {} is stopping", pod.metadata.qualified_name())
                 }
                 Err(problem) => format!("pod {}: {}", pod.metadata.qualified_name(), problem.what),
@@ -114,7 +118,17 @@ fn next<'a>(group: &Group, pods: &[&'a Pod], before: i64) -> Next<'a> {
     let starting = pods
         .iter()
         .find(|it| !is_old(it, before) && !it.is_ready() && !it.metadata.is_terminating());
-    let is_short = pods.iter().filter(|it| serves(it)).count() < group.ready;
+    // A pod on a node that has just died still counts as ready for a while, so the earlier number may not be reached again.
+    let serving = BTreeSet::from_iter(
+        pods.iter()
+            .filter(|it| serves(it))
+            .map(|it| it.metadata.uid.clone()),
+    );
+    let has_lost_one = group
+        .ready
+        .iter()
+        .any(|uid| group.old.contains(uid) && !serving.contains(uid));
+    let is_short = has_lost_one && serving.is_subset(&group.ready);
     match (starting, old.first()) {
         (Some(pod), next) if is_short || next.is_some() => wait(pod, "is not ready"),
         (None, _) if is_short => Next::Wait(format!(
@@ -186,7 +200,8 @@ pub mod tests {
     pub fn a_controller_loses_one_ready_pod_at_a_time() {
         let (a, b, broken) = (pod("old-a", true), pod("old-b", true), pod("old-c", false));
         let (starting, started) = (pod("new", false), pod("new", true));
-        let decide = |ready, pods: &[&Pod]| {
+        let decide = |ready: &[&str], pods: &[&Pod]| {
+            let ready = ready.iter().map(|it| (*it).to_owned()).collect();
             let old = ["old-a", "old-b", "old-c"].map(str::to_owned).into();
             match next(
                 &Group {
@@ -202,20 +217,26 @@ pub mod tests {
                 Next::Done => "done".to_owned(),
             }
         };
-        assert_eq!(decide(0, &[&a, &b]), "old-a");
-        assert_eq!(decide(2, &[&b]), "wait");
-        assert_eq!(decide(2, &[&b, &starting]), "wait");
+        assert_eq!(decide(&[], &[&a, &b]), "old-a");
+        assert_eq!(decide(&["old-a", "old-b"], &[&b]), "wait");
+        assert_eq!(decide(&["old-a", "old-b"], &[&b, &starting]), "wait");
         assert_eq!(
-            decide(0, &[&b, &starting]),
+            decide(&[], &[&b, &starting]),
             "wait",
             "after a restart of the order"
         );
-        assert_eq!(decide(2, &[&b, &started]), "old-b");
-        assert_eq!(decide(1, &[&starting]), "wait");
-        assert_eq!(decide(1, &[&started]), "done");
-        assert_eq!(decide(0, &[&broken]), "old-c");
+        assert_eq!(decide(&["old-a", "old-b"], &[&b, &started]), "old-b");
+        assert_eq!(decide(&["old-a"], &[&starting]), "wait");
+        assert_eq!(decide(&["old-a"], &[&started]), "done");
+        let away = pod("old-away", false);
         assert_eq!(
-            decide(0, &[&starting]),
+            decide(&["old-a", "old-away"], &[&started, &away]),
+            "done",
+            "its node has died meanwhile"
+        );
+        assert_eq!(decide(&[], &[&broken]), "old-c");
+        assert_eq!(
+            decide(&[], &[&starting]),
             "done",
             "it was not ready before either"
         );
