@@ -28,6 +28,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "quorate/v1/common.proto",
             "quorate/v1/order.proto",
             "quorate/v1/result.proto",
+            "quorate/v1/storage.proto",
             "quorate/v1/agent.proto",
             "quorate/v1/plan.proto",
             "quorate/v1/endpoint.proto",

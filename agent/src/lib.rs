@@ -8,6 +8,7 @@
 //! - [`observe`]: what the agent reports. It only reads.
 //! - [`cluster_dns`]: decides where the cluster DNS runs, and withdraws its pods on a dead node.
 //! - [`isolation`]: stops the pods of a node that has lost contact with its cluster.
+//! - [`ceph`]: reads Ceph through Rook's toolbox, and decides what is left to do in it.
 //! - [`link`]: the mTLS connection to the coordinator.
 //! - [`kubeadm`]: the files, kubelet and static pods of a kubeadm node.
 //! - [`etcd`], [`kube`], [`keepalived`], [`haproxy`], [`containerd`]: the programs that the agent manages.
@@ -16,6 +17,7 @@
 //! - [`activity`], [`context`], [`findings`], [`paths`], `json`: what all layers share.
 
 pub mod activity;
+pub mod ceph;
 pub mod cli;
 pub mod cluster_dns;
 pub mod containerd;

@@ -10,6 +10,7 @@ pub mod host;
 pub mod kube;
 pub mod load_balancer;
 mod silent_nodes;
+mod storage;
 
 use crate::etcd::standalone::environment_file;
 use crate::haproxy::Instance;
@@ -45,6 +46,7 @@ struct Caches {
     certificates: certificates::CertificateCache,
     components: components::Components,
     dns: kube::dns::DnsCache,
+    storage: storage::StorageCache,
     api_startup: api_startup::StartupProbe,
     peer_traffic: silent_nodes::PeerTraffic,
 }
@@ -64,6 +66,7 @@ impl Observer {
         let mut memory = self.caches.lock().await;
         if changed == Changed::Objects {
             memory.endpoint.invalidate_objects();
+            memory.storage.invalidate();
         }
         let markers = match markers::load(paths) {
             Ok(markers) => Some(markers),
@@ -94,6 +97,10 @@ impl Observer {
         memory.components.fill(paths, &known, kube.as_mut()).await;
         let after_order = changed != Changed::Nothing;
         memory.dns.fill(paths, after_order, kube.as_mut()).await;
+        memory
+            .storage
+            .fill(paths, pace.storage.as_ref(), kube.as_mut())
+            .await;
         probe_suspects(
             paths,
             &pace.suspects,

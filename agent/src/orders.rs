@@ -105,8 +105,12 @@ async fn dispatch(context: &Context, action: &Action) -> Done {
         Action::StopNode(order) => power::stop(context, order).await,
         Action::StartNode(_) => power::start(context).await,
         Action::CheckStorage(order) => storage::run(context, order).await,
+        Action::TidyCeph(order) => storage::tidy::run(context, order).await,
         Action::TakeDown(order) => drill::take_down::run(context, order).await,
-        Action::Measure(order) => drill::measure::run(context, order).await,
+        Action::Measure(order) => match &order.volume {
+            Some(volume) => Box::pin(drill::volume::run(context, volume)).await,
+            None => drill::measure::run(context, order).await,
+        },
         Action::Reboot(order) => reboot::run(context, order).await,
         Action::Repair(order) => Box::pin(repair::run(context, order)).await,
         Action::RequestKubeletCertificate(order) => kubelet::request(context, order.always),

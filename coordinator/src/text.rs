@@ -2,6 +2,7 @@
 
 pub mod activity;
 pub mod causes;
+pub mod ceph;
 pub mod escape;
 pub mod json;
 pub mod kubeconfig;

@@ -119,6 +119,7 @@ impl Action {
             Action::StopNode(_) => Properties { kind: "stop-node", ..UNIT },
             Action::StartNode(_) => Properties { kind: "start-node", ..UNIT },
             Action::CheckStorage(_) => Properties { kind: "check-storage", cancellable: true, ..UNIT },
+            Action::TidyCeph(_) => Properties { kind: "tidy-ceph", needs_kubernetes: true, writes_objects: true, queued: false, ..UNIT },
             Action::RecoverMember(_) => Properties { kind: "recover-member", ..UNIT },
             // The daemon lacks the privileges to change the packet filter.
             Action::TransferLeadership(_) => Properties { kind: "hand-over", ..UNIT },

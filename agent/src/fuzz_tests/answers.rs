@@ -1,15 +1,14 @@
 //! Fuzzes what preflight, installation and the storage check read: tables, variables, metrics, JSON and TOML.
 
+use crate::ceph;
 use crate::containerd::config::{Generation, HostConfig, Settings, render};
 use crate::etcd::metrics;
 use crate::fuzz;
-use crate::host::tool::Output;
 use crate::json::array;
 use crate::kube::objects::serving_csrs;
 use crate::kube::types::Csr;
 use crate::net::listeners;
 use crate::orders::preflight::environment;
-use crate::orders::storage::ceph;
 use proptest::prelude::*;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -25,14 +24,8 @@ const VARIABLES: &str = "PATH=\"/usr/bin:/bin\"\nexport HTTPS_PROXY='http://prox
 const REQUESTS: &str = r#"{"items": [{"spec": {"signerName": "kubernetes.io/kubelet-serving", "username": "system:node:n1"},
     "status": {"conditions": [{"type": "Approved"}], "certificate": "Y3J0"}},
     {"spec": {"signerName": "kubernetes.io/kubelet-serving", "username": "system:node:n2"}, "status": {}}]}"#;
-const STATUS: &str = r#"{"health": {"status": "HEALTH_WARN", "checks": {"OSD_DOWN": {}}}, "pgmap": {"num_pgs": 33, "pgs_by_state":
-    [{"state_name": "active+clean", "count": 33}, {"state_name": "active+clean+scrubbing", "count": 18446744073709551615}]}}"#;
 const DROP_IN: &str = "version = 2\n[plugins.\"io.containerd.grpc.v1.cri\".registry]\nconfig_path = \"/etc/containerd/certs.d\"\n\
     [plugins.\"io.containerd.grpc.v1.cri\".containerd.runtimes.runc.options]\nSystemdCgroup = false\n[[stream_processors]]\nid = \"x\"\n";
-
-fn output(stdout: &str) -> Output {
-    Output::fake(0, stdout)
-}
 
 proptest! {
     #![proptest_config(super::config(4))]
@@ -77,25 +70,12 @@ proptest! {
         }
     }
 
-    /// For any output of Ceph's tools, the check passes only if the status is HEALTH_OK or HEALTH_WARN.
+    /// For any output of Ceph's tools, Ceph counts as healthy only if it says so.
     #[test]
-    fn fuzz_ceph_output(
-        status in fuzz::damaged_text(&[STATUS]),
-        tree in fuzz::damaged_text(&["[0, 3, 18446744073709551615]"]),
-        hosts in fuzz::damaged_text(&[r#"{"n1":["a"]}"#]),
-        node in prop::sample::select(vec!["", "n1.example"]),
-    ) {
-        let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
-        let toolbox = async |words: &[&str]| Ok(match words {
-            ["ceph", "status", ..] => output(&status),
-            ["ceph", "node", ..] => output(&hosts),
-            ["ceph", "osd", "ls-tree", ..] => output(&tree),
-            _ => output(""),
-        });
-        if runtime.block_on(ceph::run_check(node, toolbox)).is_ok() {
-            let read: Value = serde_json::from_str(&status).expect("JSON");
-            let health = &read["health"]["status"];
-            prop_assert!(health == "HEALTH_OK" || health == "HEALTH_WARN", "{}", health);
+    fn fuzz_ceph_output(answers in fuzz::damaged_text(&[ceph::testing::ANSWERS])) {
+        if let Some(state) = ceph::state::State::parse(&answers) {
+            let view = ceph::view::of(&state, &BTreeMap::new(), 0);
+            prop_assert!(view.health != "healthy" || answers.contains("HEALTH_OK"));
         }
     }
 

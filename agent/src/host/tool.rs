@@ -41,6 +41,14 @@ impl Output {
         self.code == 0
     }
 
+    /// The exit code and the last lines, on one line.
+    pub fn describe_exit(&self) -> String {
+        match self.tail(4).join(" | ").trim() {
+            "" => format!("the command exited with code {} and no output", self.code),
+            summary => format!("the command exited with code {}: {summary}", self.code),
+        }
+    }
+
     /// The last lines of both streams, for an error.
     pub fn tail(&self, lines: usize) -> Vec<String> {
         let all: Vec<&str> = self.stdout.lines().chain(self.stderr.lines()).collect();

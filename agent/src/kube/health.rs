@@ -1,12 +1,14 @@
 //! The health of the pods that a cluster needs: DNS, kube-proxy, the controllers and the add-ons.
 //!
 //! - [`pod`]: the state of one pod (pure); [`workload`]: Deployments, DaemonSets and StatefulSets with their pods;
-//! - [`dns`]: queries the cluster DNS; [`findings`]: turns these states into findings for reports and checks.
+//! - [`dns`]: queries the cluster DNS; [`findings`]: turns these states into findings for reports and checks;
+//! - [`fragile`]: the workloads that would not survive the loss of a node.
 
 pub mod dns;
 pub mod findings;
 #[cfg(test)]
 pub mod fixtures;
+pub mod fragile;
 pub mod pod;
 pub mod workload;
 

@@ -40,7 +40,8 @@ lenient_structs! {
     struct Node { metadata: Metadata, spec: NodeSpec, status: NodeStatus }
     struct NodeSpec { unschedulable: bool, taints: Vec<Verbatim<Taint>> }
     struct Taint { key: String, value: String, effect: String }
-    struct NodeStatus { conditions: Conditions, addresses: Vec<NodeAddress>, node_info: NodeInfo }
+    struct NodeStatus { conditions: Conditions, addresses: Vec<NodeAddress>, node_info: NodeInfo, images: Vec<NodeImage> }
+    struct NodeImage { names: Vec<String> }
     struct NodeAddress { r#type: String, address: String }
     struct NodeInfo { kubelet_version: String, container_runtime_version: String }
     struct Lease { spec: LeaseSpec }
@@ -105,6 +106,16 @@ lenient_structs! {
     struct Event { r#type: String, reason: String, message: String, last_timestamp: Option<Timestamp> }
     struct VolumeClaim { spec: VolumeClaimSpec }
     struct VolumeClaimSpec { volume_name: String }
+    struct PersistentVolume { metadata: Metadata, spec: PersistentVolumeSpec }
+    struct PersistentVolumeSpec {
+        claim_ref: Metadata,
+        storage_class_name: String,
+        access_modes: Vec<String>,
+        host_path: Option<HostPath>,
+        local: Option<HostPath>,
+        node_affinity: VolumeAffinity,
+    }
+    struct VolumeAffinity { required: NodeSelector }
 
     /// A Deployment, a DaemonSet or a StatefulSet.
     struct WorkloadObject { metadata: Metadata, spec: WorkloadSpec, status: WorkloadCounts }
@@ -287,6 +298,24 @@ impl Pod {
     pub fn host_paths(&self) -> impl Iterator<Item = &str> {
         let volumes = self.spec.volumes.iter();
         volumes.filter_map(|it| Some(it.host_path.as_ref()?.path.as_str()))
+    }
+}
+
+impl PersistentVolume {
+    /// Whether it exists on one node only. CSI drivers for local disks say so with a topology key of their own.
+    pub fn is_local(&self) -> bool {
+        let names_node = |it: &Requirement| {
+            let key = it.key.rsplit('/').next().unwrap_or_default();
+            ["hostname", "node", "nodename", "nodeid"].contains(&key)
+                && it.operator == Operator::In
+                && it.values.len() == 1
+        };
+        let is_pinned = matches!(&self.spec.node_affinity.required.node_selector_terms[..], [only] if only.match_expressions.iter().any(names_node));
+        is_pinned || self.spec.host_path.is_some() || self.spec.local.is_some()
+    }
+
+    pub fn is_shared(&self) -> bool {
+        self.spec.access_modes.iter().any(|it| it.ends_with("Many"))
     }
 }
 

@@ -105,6 +105,7 @@ tests! {
     untaint_node: UntaintNode => Run(vec![objects::untaint_node()]),
     stop_node: StopNode => Run(vec![etcd::stop_node(), kubeadm::stop_node()]),
     start_node: StartNode => Run(vec![etcd::start_node()]),
+    tidy_ceph: TidyCeph => Test(super::storage::tidy::tests::tidying_stops_at_a_refusal_and_keeps_the_rest_in_the_ledger),
     check_storage: CheckStorage => Run(vec![etcd::check_storage()]),
     coordinator: PrepareCoordinator | StartCoordinator | RemoveCoordinator => Run(coordinator::cases()),
     take_down: TakeDown => Run(vec![etcd::take_down()]),

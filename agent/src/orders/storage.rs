@@ -1,31 +1,41 @@
 //! Checks whether replicated storage can tolerate stopping a node, using the operator's command or Ceph's tools in Rook's toolbox.
 //! Commands are run from argument lists, without a shell.
 
-pub(crate) mod ceph;
+mod check;
+pub mod tidy;
 
+use crate::ceph::state::State;
+use crate::ceph::toolbox::Rook;
 use crate::context::{Context, Done, Outcome, malformed};
-use crate::host::tool::{Output, Tool};
-use crate::kube::kubectl::kubectl;
+use crate::host::clock::now_ms;
+use crate::host::tool::Tool;
+use crate::kube::api::Api;
+use crate::kube::objects::nodes;
 use quorate_proto::v1::check_storage::By;
 use quorate_proto::v1::{CheckStorage, Code, Problem};
 use std::time::Duration;
 
-/// How many lines of the command's output an error shows.
-const LINES: usize = 4;
+/// One call of the toolbox runs six commands.
+const MIN_CEPH_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub async fn run(context: &Context, order: &CheckStorage) -> Done {
     let within = Duration::from_secs(order.within_seconds.into()).min(context.time_left());
     match &order.by {
         Some(By::Command(command)) => run_check(order, &command.words, within).await?,
         Some(By::RookNamespace(namespace)) => {
-            let toolbox = async |words: &[&str]| {
-                let tool = kubectl(&context.paths)?
-                    .args(["--namespace", namespace, "exec", ceph::TOOLBOX, "--"])
-                    .args(words.iter().copied())
-                    .timeout(within);
-                tool.run().await
+            let toolbox = Rook {
+                paths: &context.paths,
+                namespace,
+                within: within.max(MIN_CEPH_TIMEOUT),
             };
-            ceph::run_check(&order.node, toolbox).await?;
+            let uids = nodes::uids(&mut Api::new(&context.paths)?).await?;
+            let request = check::Request {
+                node: &order.node,
+                node_uid: uids.get(&order.node).map_or("", String::as_str),
+                purpose: order.purpose(),
+                now_ms: now_ms(),
+            };
+            check::run(&toolbox, &State::read(&toolbox).await?, &request).await?;
         }
         None => {
             return Err(malformed("the order specifies no storage check"));
@@ -54,19 +64,9 @@ async fn run_check(
         .await?;
     match output.success() {
         true => Ok(()),
-        false => Err(unhealthy(&describe_exit(&output)).at(program.clone())),
-    }
-}
-
-fn unhealthy(why: &str) -> Problem {
-    Problem::new(Code::StorageUnhealthy, why)
-}
-
-fn describe_exit(output: &Output) -> String {
-    let lines = output.tail(LINES).join(" | ");
-    match lines.trim() {
-        "" => format!("the command exited with code {} and no output", output.code),
-        summary => format!("the command exited with code {}: {summary}", output.code),
+        false => {
+            Err(Problem::new(Code::StorageUnhealthy, output.describe_exit()).at(program.clone()))
+        }
     }
 }
 

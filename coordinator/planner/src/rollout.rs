@@ -18,7 +18,7 @@ mod tests;
 use crate::health::{self, reachable};
 use crate::model::{
     Advance, BalancerFacts, Balancing, Capability, Decision, DesiredNode, Inputs, NodeName, Step,
-    StepKind, WaitReason,
+    StepKind, StoragePurpose, WaitReason,
 };
 use crate::safety::outage::{self, Outage};
 use crate::safety::{self, storage};
@@ -90,6 +90,10 @@ pub trait Rollout {
     /// Whether the storage check must pass before the drain and the later stages, and wherever `act` calls [`after_storage_check`].
     fn checks_storage(&self, _cx: Inputs<'_>, _node: &DesiredNode) -> bool {
         true
+    }
+
+    fn storage_purpose(&self, _cx: Inputs<'_>) -> StoragePurpose {
+        StoragePurpose::Stop
     }
 
     /// The nodes whose etcd has yet to stop or restart. If `node` is one of them and leads, it hands the leadership over first.
@@ -330,7 +334,7 @@ pub fn after_storage_check(
     if !node.runs_workloads() || !rollout.checks_storage(cx, node) {
         return decision;
     }
-    storage::check(cx, &node.name).unwrap_or(decision)
+    storage::check(cx, &node.name, rollout.storage_purpose(cx)).unwrap_or(decision)
 }
 
 /// Starts all of the steps, or none if one of them is running or in backoff, or if its node has failed permanently.

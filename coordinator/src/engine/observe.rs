@@ -16,6 +16,7 @@ pub mod observer;
 mod orphans;
 pub mod pace;
 pub mod sources;
+pub mod storage;
 pub mod tracker;
 pub mod versions;
 pub mod view;

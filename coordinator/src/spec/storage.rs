@@ -26,6 +26,15 @@ pub enum Check {
     RookCeph(String),
 }
 
+impl Storage {
+    pub fn rook_namespace(&self) -> Option<&str> {
+        match &self.check {
+            Check::RookCeph(namespace) => Some(namespace),
+            Check::Command(_) => None,
+        }
+    }
+}
+
 pub fn resolve(section: &file::Storage, kubernetes: bool) -> Result<Option<Storage>, FieldError> {
     let Some(section) = &section.check else {
         return Ok(None);

@@ -124,6 +124,7 @@ fn part_name(part: DrillPart) -> &'static str {
         DrillPart::Node => "node",
         DrillPart::Network => "network",
         DrillPart::Pod => "pod",
+        DrillPart::Volume => "volume",
     }
 }
 

@@ -266,7 +266,7 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
             steps![If(DrillIsNew(&order.id), down), RunPart(it.part(), true), Settle]
         }
         Action::Measure(_) => steps![Work(10, 500)],
-        Action::ReplacePod(_) => api(Vec::new()),
+        Action::ReplacePod(_) | Action::TidyCeph(_) => api(Vec::new()),
 
         // Certificates and the endpoint
         Action::SignClient(_) => steps![RequireCa, Work(1, 30), SignClient],

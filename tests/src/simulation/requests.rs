@@ -80,7 +80,7 @@ impl Task<'_> {
                     part: (*part).into(),
                     subject: node.clone(),
                     seconds: DRILL_SECONDS,
-                    accept_downtime: false,
+                    ..DrillRequest::default()
                 };
                 engine.run_drill(WHO, request).await?
             }

@@ -3,10 +3,11 @@
 use super::pods;
 use crate::json::Verbatim;
 use crate::kube::api::Api;
-use crate::kube::types::{Lease, Node, Pod, Taint};
+use crate::kube::types::{Lease, Node, Object, Pod, Taint};
 use jiff::Timestamp;
 use quorate_proto::v1::{NodeLife, Problem};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 const KEY: &str = "node.kubernetes.io/out-of-service";
 const EFFECT: &str = "NoExecute";
@@ -19,6 +20,15 @@ pub const NODES: &str = "/api/v1/nodes";
 
 pub fn node_path(name: &str) -> String {
     format!("{NODES}/{name}")
+}
+
+/// The UID of each Node object, by its name.
+pub async fn uids(api: &mut Api) -> Result<BTreeMap<String, String>, Problem> {
+    let nodes: Vec<Object> = api.list(NODES).await?;
+    Ok(nodes
+        .into_iter()
+        .map(|it| (it.metadata.name, it.metadata.uid))
+        .collect())
 }
 
 pub fn lease_path(name: &str) -> String {

@@ -29,7 +29,11 @@ impl WriteStats {
     }
 
     fn update_longest_gap(&mut self, at: Duration) {
-        self.longest = self.longest.max(at.saturating_sub(self.last));
+        self.longest = self.longest.max(self.since_last(at));
+    }
+
+    pub fn since_last(&self, at: Duration) -> Duration {
+        at.saturating_sub(self.last)
     }
 
     pub fn writes(&self) -> usize {

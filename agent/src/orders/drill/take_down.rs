@@ -100,9 +100,11 @@ fn roles(part: DrillPart, node: &NodeConfig, distribution: Distro) -> Vec<Role> 
             let rest = of_cluster(ContainerScope::All).filter(|_| node.member || node.worker);
             balancer.into_iter().chain(rest).collect()
         }
-        DrillPart::ControlPlane | DrillPart::Network | DrillPart::Pod | DrillPart::Unspecified => {
-            Vec::new()
-        }
+        DrillPart::ControlPlane
+        | DrillPart::Network
+        | DrillPart::Volume
+        | DrillPart::Pod
+        | DrillPart::Unspecified => Vec::new(),
     }
 }
 

@@ -166,6 +166,7 @@ pub fn check_storage() -> Case {
         words: vec![STORAGE_CHECK.to_owned()],
     };
     let order = CheckStorage {
+        purpose: 0,
         node: "n1".into(),
         within_seconds: 10,
         by: Some(By::Command(command)),

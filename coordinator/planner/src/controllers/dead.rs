@@ -13,7 +13,7 @@ mod tests;
 use crate::health;
 use crate::model::{
     DeadNodePolicy, DesiredNode, DesiredState, Facts, Inputs, NodeName, OutOfService, Role,
-    RunningStep, Step, StepKind, Time, WaitReason,
+    RunningStep, Step, StepKind, StoragePurpose, Time, WaitReason,
 };
 use crate::safety::{quorum, storage};
 use signals::doubts;
@@ -130,7 +130,7 @@ fn is_due_for_purge(facts: &Facts, desired: &DesiredState, node: &DesiredNode, n
 
 impl Dead {
     fn request_purge(&mut self, cx: Inputs<'_>, node: &NodeName) {
-        match storage::check(cx, node) {
+        match storage::check(cx, node, StoragePurpose::Ask) {
             None => self.purge = Some(node.clone()),
             Some(mut check) => {
                 self.storage_check = check.steps.pop();

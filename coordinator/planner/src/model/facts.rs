@@ -6,6 +6,7 @@ mod silence;
 pub use failure::StepFailure;
 pub use silence::*;
 
+use super::step::StoragePurpose;
 use super::{
     Capability, Digest, EtcdFacts, Formation, IndexedVec, Keyed, Member, MemberList,
     MembershipChange, NodeName, Observed, PendingPatch, StepKind, Time, WaitReason,
@@ -50,6 +51,8 @@ pub struct Facts {
     pub out_of_service: BTreeMap<NodeName, OutOfService>,
     /// The latest result of the storage check. It is not persisted, so the check is repeated after a restart.
     pub storage: Option<StorageCheck>,
+    /// The control plane that has found something left to do in Ceph.
+    pub untidy_ceph: Option<NodeName>,
     /// Nodes that have accepted the current fencing settings, and so stop their own pods when isolated.
     pub fencing_armed: BTreeSet<NodeName>,
     /// The orphaned Node objects in the latest list. It is empty while no control plane lists them.
@@ -261,6 +264,7 @@ pub enum StorageVerdict {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StorageCheck {
     pub node: NodeName,
+    pub purpose: StoragePurpose,
     pub at: Time,
     pub verdict: StorageVerdict,
 }

@@ -51,6 +51,8 @@ pub enum Capability {
     Repair,
     /// Writes the files of the `security` section, and rotates keys.
     Security,
+    /// Reports Ceph and fragile workloads, and measures a volume drill.
+    Storage,
 }
 
 /// What a cluster runs. Decisions do not compare it, but ask what they mean, such as [`has_kubelet`](super::DesiredState::has_kubelet).

@@ -93,6 +93,9 @@ pub struct Drill {
     pub node: NodeName,
     /// NAMESPACE/NAME, in a pod drill.
     pub pod: String,
+    /// In a volume drill. It is empty for the default class.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub storage_class: String,
     /// The node that measures.
     pub observer: NodeName,
     pub seconds: u32,
@@ -116,6 +119,14 @@ pub enum DrillTarget {
     Network,
     /// A pod, which the observer evicts. No node goes down.
     Pod,
+    /// The network of a node on which a pod writes to a volume, until the pod has moved.
+    Volume,
+}
+
+impl DrillTarget {
+    pub fn cuts_network(self) -> bool {
+        matches!(self, DrillTarget::Network | DrillTarget::Volume)
+    }
 }
 
 /// A renewal of the certificates on `nodes` that were issued before `since_unix`.

@@ -216,6 +216,11 @@ pub enum Step {
     CheckStorage {
         node: NodeName,
         via: NodeName,
+        purpose: StoragePurpose,
+    },
+    /// Finishes or undoes what storage checks have begun in Ceph.
+    TidyCeph {
+        via: NodeName,
     },
     /// Measures the effect on clients of a drill on the node.
     Measure {
@@ -285,6 +290,7 @@ impl Step {
             Step::StopNode { .. } => StepKind::StopNode,
             Step::StartNode { .. } => StepKind::StartNode,
             Step::CheckStorage { .. } => StepKind::CheckStorage,
+            Step::TidyCeph { .. } => StepKind::TidyCeph,
             Step::Measure { .. } => StepKind::Measure,
             Step::TakeDown { .. } => StepKind::TakeDown,
             Step::SetEtcdServers { .. } => StepKind::SetEtcdServers,
@@ -351,7 +357,7 @@ impl Step {
             | Step::DeleteNode { node, via, .. }
             | Step::TaintNode { node, via }
             | Step::UntaintNode { node, via }
-            | Step::CheckStorage { node, via }
+            | Step::CheckStorage { node, via, .. }
             | Step::Measure { node, via }
             | Step::RotateKeys { node, via, .. }
             | Step::Uncordon { node, via }
@@ -361,11 +367,25 @@ impl Step {
             | Step::UpdateCluster { via }
             | Step::PlaceDns { via }
             | Step::SpreadDns { via }
+            | Step::TidyCeph { via }
             | Step::UpdateEndpointObjects { via }
             | Step::RestartProxies { via, .. }
             | Step::ApproveServing { via } => (via, via),
         }
     }
+}
+
+/// What is about to happen to a node, for which the storage check prepares Ceph.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StoragePurpose {
+    /// Nothing yet.
+    Ask,
+    /// It stops, and returns with its disks.
+    Stop,
+    /// It leaves once its data has moved.
+    Evacuate,
+    /// It leaves, and its data is restored from the other copies.
+    Remove,
 }
 
 /// A step of a membership change.

@@ -14,7 +14,8 @@ use super::{Operation, Planned};
 use crate::health::{self, balancers, reachable};
 use crate::model::{
     Advance, BalancerFacts, Balancing, Capability, Decision, DesiredNode, DesiredState, Drill,
-    DrillTarget, Facts, Inputs, NodeName, Outcome, Step, StepKind, VirtualIpState, WaitReason,
+    DrillTarget, Facts, Inputs, NodeName, Outcome, Step, StepKind, StoragePurpose, VirtualIpState,
+    WaitReason,
 };
 use crate::safety::{self, storage};
 
@@ -49,8 +50,9 @@ impl Operation for Drill {
         }
     }
 
+    /// A volume moves only if the policy for dead nodes acts.
     fn is_exclusive(&self) -> bool {
-        true
+        self.part != DrillTarget::Volume
     }
 
     /// A drill always completes. The engine then judges whether it succeeded.
@@ -77,9 +79,9 @@ fn status(facts: &Facts, drill: &Drill, kind: StepKind, done: bool) -> Status {
 }
 
 fn if_safe(cx: Inputs<'_>, drill: &Drill, step: Step) -> Decision {
-    let whole_node = matches!(drill.part, DrillTarget::Node | DrillTarget::Network);
+    let whole_node = drill.part == DrillTarget::Node || drill.part.cuts_network();
     Decision::blocked_by(blockers(cx.facts, cx.desired, drill))
-        .or_else(|| storage::check(cx, &drill.node).filter(|_| whole_node))
+        .or_else(|| storage::check(cx, &drill.node, StoragePurpose::Stop).filter(|_| whole_node))
         .unwrap_or_else(|| Decision::run([step]))
 }
 
@@ -95,7 +97,10 @@ pub fn blockers(facts: &Facts, desired: &DesiredState, drill: &Drill) -> Vec<Wai
         }
         blockers.extend(facts.missing_capability(name, Capability::Drill));
     }
-    if drill.part == DrillTarget::Network {
+    if drill.part == DrillTarget::Volume {
+        blockers.extend(facts.missing_capability(&drill.observer, Capability::Storage));
+    }
+    if drill.part.cuts_network() {
         blockers.extend(facts.missing_capability(&drill.node, Capability::NetworkDrill));
     }
     blockers.dedup();
@@ -124,14 +129,20 @@ pub fn blockers(facts: &Facts, desired: &DesiredState, drill: &Drill) -> Vec<Wai
 
 fn takes_member(drill: &Drill, node: &DesiredNode) -> bool {
     match drill.part {
-        DrillTarget::ControlPlane | DrillTarget::Node | DrillTarget::Network => node.is_server(),
+        DrillTarget::ControlPlane
+        | DrillTarget::Node
+        | DrillTarget::Network
+        | DrillTarget::Volume => node.is_server(),
         DrillTarget::LoadBalancer | DrillTarget::Pod => false,
     }
 }
 
 fn takes_balancer(drill: &Drill, node: &DesiredNode) -> bool {
     match drill.part {
-        DrillTarget::LoadBalancer | DrillTarget::Node | DrillTarget::Network => node.balancer,
+        DrillTarget::LoadBalancer
+        | DrillTarget::Node
+        | DrillTarget::Network
+        | DrillTarget::Volume => node.balancer,
         DrillTarget::ControlPlane | DrillTarget::Pod => false,
     }
 }

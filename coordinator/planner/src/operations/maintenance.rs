@@ -16,7 +16,7 @@ use crate::model::MaintenanceStage::{
 use crate::model::{
     Advance, Decision, DesiredNode, DesiredState, Distribution, Facts, Inputs, MaintainedNode,
     Maintenance, MaintenanceStage, NodeMaintenance, NodeName, Outcome, PendingPatch, Step,
-    StepKind, WaitReason,
+    StepKind, StoragePurpose, WaitReason,
 };
 use crate::progress::Progress;
 use crate::rollout::{self, Backend, Batch, NodeState, Rollout, attempt};
@@ -70,7 +70,7 @@ fn each(
             None => Decision::wait([WaitReason::NoHealthyMember]),
         };
         let checks = stage == Drained && !maintenance.without_storage;
-        let check = checks.then(|| safety::storage::check(cx, &node.name));
+        let check = checks.then(|| safety::storage::check(cx, &node.name, StoragePurpose::Stop));
         decision.merge(check.flatten().unwrap_or(run));
     }
     decision.advance_if_idle(Advance::Complete)

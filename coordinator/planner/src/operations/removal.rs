@@ -16,7 +16,7 @@ use crate::health::{self, Presence, presence};
 use crate::membership::{removal, restart};
 use crate::model::{
     Decision, DesiredNode, DesiredState, Distribution, Facts, Inputs, NodeName, Observed, Outcome,
-    Phase, Removal, Step, StepKind, WaitReason,
+    Phase, Removal, Step, StepKind, StoragePurpose, WaitReason,
 };
 use crate::progress::{self, Progress};
 use crate::rollout::{self, Batch, NodeState, Rollout, attempt};
@@ -117,6 +117,18 @@ impl Rollout for Removal {
 
     fn checks_storage(&self, _: Inputs<'_>, _: &DesiredNode) -> bool {
         !self.without_storage && !self.rebuilds_member()
+    }
+
+    /// If the replacement joins only afterwards, the data may have nowhere to go until then.
+    fn storage_purpose(&self, cx: Inputs<'_>) -> StoragePurpose {
+        let replacement = self.replacement.as_ref().and_then(|it| cx.desired.node(it));
+        let joins_later =
+            replacement.is_some_and(|it| it.name == self.node || !health::joined(cx.facts, it));
+        match self.rejoin {
+            Some(_) => StoragePurpose::Stop,
+            None if self.dead || joins_later => StoragePurpose::Remove,
+            None => StoragePurpose::Evacuate,
+        }
     }
 
     fn etcd_restarts(&self, _: Inputs<'_>, node: &DesiredNode) -> BTreeSet<NodeName> {

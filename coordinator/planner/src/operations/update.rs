@@ -16,7 +16,9 @@ use super::{Operation, Planned};
 use crate::controllers::nodes::{Gate, preflight_gate};
 use crate::controllers::{images, limits};
 use crate::health::{self, balancers};
-use crate::model::{Decision, Inputs, NodeName, Outcome, Step, StepKind, WaitReason};
+use crate::model::{
+    Decision, Inputs, NodeName, Outcome, Step, StepKind, StoragePurpose, WaitReason,
+};
 use crate::progress::Progress;
 use crate::rollout::attempt;
 use crate::safety::{outage, storage};
@@ -158,7 +160,7 @@ fn checks(cx: Inputs<'_>, work: &Work<'_>) -> Decision {
     let first = nodes().next().filter(|_| update.uncertain.is_empty());
     decision.then(|| {
         first
-            .and_then(|it| storage::check(cx, &it.name))
+            .and_then(|it| storage::check(cx, &it.name, StoragePurpose::Stop))
             .unwrap_or_default()
     })
 }

@@ -259,11 +259,13 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
         | Step::UntaintNode { .. }
         | Step::StopNode { .. }
         | Step::StartNode { .. }
+        | Step::TidyCeph { .. }
         | Step::Measure { .. }
         | Step::TakeDown { .. } => {}
         // Assume an approval that does not expire.
-        Step::CheckStorage { node, .. } => {
+        Step::CheckStorage { node, purpose, .. } => {
             facts.storage = Some(StorageCheck {
+                purpose: *purpose,
                 node: node.clone(),
                 at: Time(u64::MAX),
                 verdict: StorageVerdict::Approved,

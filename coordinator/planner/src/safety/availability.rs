@@ -41,9 +41,16 @@ pub fn assess(layout: &Layout, desired: &DesiredState) -> Assessment {
         // Whatever carries the endpoint, it answers only while an API server does.
         let lost = match part {
             Part::ApiServers => vec![part, Part::Endpoint],
-            Part::Etcd | Part::Endpoint | Part::Dns | Part::Coordinator => vec![part],
+            Part::Etcd
+            | Part::Endpoint
+            | Part::Dns
+            | Part::CephMonitors
+            | Part::CephOsds
+            | Part::Coordinator => vec![part],
         };
-        let zones = vital_zones(group, spare, desired);
+        let mut zones = vital_zones(group, spare, desired);
+        // CRUSH may keep the copies in different zones, so that many nodes of one can fail together.
+        zones.retain(|_| part != Part::CephOsds || spare == 0);
         for zone in &zones {
             result.zones.entry(zone.clone()).or_default().extend(&lost);
         }

@@ -5,7 +5,9 @@
 mod tests;
 
 use crate::health;
-use crate::model::{Decision, Inputs, NodeName, Step, StepKind, StorageVerdict, WaitReason};
+use crate::model::{
+    Decision, Facts, Inputs, NodeName, Step, StepKind, StoragePurpose, StorageVerdict, WaitReason,
+};
 
 /// How long an approval is valid. The next step starts within seconds, but a drain may take minutes, after which the check is repeated.
 const APPROVAL_VALID_MS: u64 = 30_000;
@@ -13,7 +15,7 @@ const APPROVAL_VALID_MS: u64 = 30_000;
 const RECHECK_AFTER_MS: u64 = 10_000;
 
 /// What must happen before `node` may be taken down: running the check, or waiting for it. `None` if it may be taken down now.
-pub fn check(cx: Inputs<'_>, node: &NodeName) -> Option<Decision> {
+pub fn check(cx: Inputs<'_>, node: &NodeName, purpose: StoragePurpose) -> Option<Decision> {
     let Inputs {
         facts,
         desired,
@@ -22,7 +24,10 @@ pub fn check(cx: Inputs<'_>, node: &NodeName) -> Option<Decision> {
     if !desired.storage {
         return None;
     }
-    let answer = facts.storage.as_ref().filter(|it| &it.node == node);
+    let answer = facts
+        .storage
+        .as_ref()
+        .filter(|it| &it.node == node && it.purpose == purpose);
     let age = answer.map_or(u64::MAX, |it| now.since(it.at));
     let (wait, due) = match answer.map(|it| it.verdict.clone()) {
         Some(StorageVerdict::Approved) if age < APPROVAL_VALID_MS => return None,
@@ -45,7 +50,7 @@ pub fn check(cx: Inputs<'_>, node: &NodeName) -> Option<Decision> {
         ),
     };
     let mut decision = Decision::wait([wait]);
-    if !due || facts.is_running(StepKind::CheckStorage, node) {
+    if !due || facts.is_running(StepKind::CheckStorage, node) || runs(facts, StepKind::TidyCeph) {
         return Some(decision);
     }
     // The node runs its own check only if no other control plane can.
@@ -56,8 +61,27 @@ pub fn check(cx: Inputs<'_>, node: &NodeName) -> Option<Decision> {
         Some(via) => decision.steps.push(Step::CheckStorage {
             node: node.clone(),
             via: via.name.clone(),
+            purpose,
         }),
         None => decision.waits = vec![WaitReason::NoHealthyMember],
     }
     Some(decision)
+}
+
+/// The step that cleans up after checks. It may start only between operations.
+pub fn tidy(cx: Inputs<'_>) -> Option<Step> {
+    let step = Step::TidyCeph {
+        via: cx.facts.untidy_ceph.clone()?,
+    };
+    let waits = cx
+        .facts
+        .backoff(step.kind(), step.subject(), cx.now)
+        .is_some();
+    (!waits && !runs(cx.facts, StepKind::TidyCeph) && !runs(cx.facts, StepKind::CheckStorage))
+        .then_some(step)
+}
+
+/// The check and the tidying write the same record in Ceph, so they never overlap.
+fn runs(facts: &Facts, kind: StepKind) -> bool {
+    facts.running.iter().any(|it| it.kind == kind)
 }

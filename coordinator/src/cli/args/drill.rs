@@ -50,6 +50,21 @@ pub enum DrillCommand {
         #[command(flatten)]
         drill: DrillArgs,
     },
+    /// Cut off the node of a pod that writes to a new volume, and time until it writes elsewhere
+    ///
+    /// See quorate-stateful(7).
+    Volume {
+        /// Worker to cut off [default: one that has no other role]
+        node: Option<String>,
+        /// Storage class of the volume [default: the cluster's default]
+        #[arg(long, value_name = "CLASS")]
+        storage_class: Option<String>,
+        /// How long the node is cut off, up to 2m
+        #[arg(long = "for", value_name = "TIME", default_value = "90s", value_parser = parse_duration)]
+        time: Duration,
+        #[command(flatten)]
+        drill: DrillArgs,
+    },
     /// Evict a pod and wait until its replacement is ready with the same volumes
     Pod {
         /// Pod to evict

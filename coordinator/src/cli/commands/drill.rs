@@ -12,6 +12,7 @@ use quorate_proto::v1::{DrillPart, DrillRequest, ListOperationsRequest};
 use std::time::Duration;
 
 pub async fn run(session: &Session<'_>, command: DrillCommand) -> Outcome<Exit> {
+    let mut class = None;
     let (part, subject, time, args) = match command {
         DrillCommand::ControlPlane { node, down, drill } => {
             (DrillPart::ControlPlane, node, down.time, drill)
@@ -23,12 +24,22 @@ pub async fn run(session: &Session<'_>, command: DrillCommand) -> Outcome<Exit> 
         DrillCommand::Network { node, down, drill } => {
             (DrillPart::Network, Some(node), down.time, drill)
         }
+        DrillCommand::Volume {
+            node,
+            storage_class,
+            time,
+            drill,
+        } => {
+            class = storage_class;
+            (DrillPart::Volume, node, time, drill)
+        }
         DrillCommand::Pod { pod, drill } => (DrillPart::Pod, Some(pod), Duration::ZERO, drill),
     };
     let request = DrillRequest {
         part: part as i32,
         subject: subject.unwrap_or_default(),
         seconds: units::seconds(time),
+        storage_class: class.unwrap_or_default(),
         accept_downtime: args.accept_downtime,
         ..DrillRequest::default()
     };

@@ -14,6 +14,7 @@ impl Show for PlanDrillResponse {
             DrillPart::Node => "the node ",
             DrillPart::Network => "the network of ",
             DrillPart::Pod => "the pod ",
+            DrillPart::Volume => "a volume on ",
             DrillPart::Unspecified => "",
         };
         let subject = clean(&self.subject);
@@ -49,6 +50,17 @@ impl Show for Measured {
                 clean(&self.detail),
                 seconds(self.longest_gap_ms),
                 self.volumes,
+            );
+        }
+        // Only a volume drill has both writes and a volume.
+        if self.volumes > 0 {
+            return format!(
+                "Writes resumed after:      {}, on {}\n\
+                 Writes acknowledged:       {}\n\
+                 Acknowledged writes lost:  {lost}\n",
+                seconds(self.longest_gap_ms),
+                clean(&self.detail),
+                self.writes,
             );
         }
         let why = match self.detail.is_empty() {

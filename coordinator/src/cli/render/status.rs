@@ -1,6 +1,7 @@
 //! `quorate status`: each cluster's health, failure tolerance and pending work.
 
 mod addons;
+mod ceph;
 mod nodes;
 
 use super::plan::{availability, failures, tolerates};
@@ -69,6 +70,18 @@ fn cluster(status: &ClusterStatus, style: &Style) -> String {
     add("Load balancers", &virtual_ip(status), &balancers);
     if status.shutdown_unix == 0 {
         add("Add-ons", "", &addons::table(&status.addons, style));
+        if let Some((line, table)) = status
+            .ceph
+            .as_ref()
+            .map(|it| ceph::summary_and_table(it, style))
+        {
+            add("Ceph", &line, &table);
+        }
+        add(
+            "Fragile workloads",
+            "",
+            &with_next_steps(&status.fragile_workloads),
+        );
     }
     // Nothing can be said of a cluster that is stopped, or whose members are unknown.
     let runs = etcd.known && status.shutdown_unix == 0;

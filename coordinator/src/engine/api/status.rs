@@ -12,7 +12,7 @@ use crate::engine::agents::AgentState;
 use crate::engine::controllers::joins;
 use crate::engine::observe::certificates::summary;
 use crate::engine::observe::{
-    FRESH_AT_REST_MS, availability, components, facts_from, pace, versions,
+    FRESH_AT_REST_MS, availability, components, facts_from, pace, storage, versions,
 };
 use crate::engine::operations;
 use crate::engine::shared::Shared;
@@ -186,7 +186,10 @@ pub fn cluster_status(
     for balancer in &mut load_balancers {
         balancer.holds_virtual_ip = holders.iter().any(|it| it.0 == balancer.node);
     }
+    let stored = storage::view(&record.spec, &agents, now);
     Ok(ClusterStatus {
+        ceph: storage::ceph(&record.spec, stored),
+        fragile_workloads: storage::fragile_workloads(stored, desired),
         id: record.id.clone(),
         name: record.name.clone(),
         distribution: record.spec.cluster.distribution,

@@ -331,9 +331,12 @@ impl<'a> OrderBuilder<'a> {
             Step::StartNode { .. } => Action::StartNode(StartNode {}),
             Step::Measure { .. } => drill::measure(self.record, self.record.active.drill()?)?,
             Step::TakeDown { .. } => drill::take_down(self.record.active.drill()?),
-            Step::CheckStorage { node, .. } => {
-                Action::CheckStorage(storage::action(spec.storage.as_ref()?, &node.0))
+            Step::CheckStorage { node, purpose, .. } => {
+                Action::CheckStorage(storage::action(spec.storage.as_ref()?, &node.0, *purpose))
             }
+            Step::TidyCeph { .. } => Action::TidyCeph(TidyCeph {
+                rook_namespace: spec.storage.as_ref()?.rook_namespace()?.to_owned(),
+            }),
             Step::SetSans { .. } => Action::SetServingNames(SetServingNames {
                 names: desired.required_sans().into_iter().collect(),
                 drop: desired.forbidden_sans().into_iter().collect(),

@@ -1,7 +1,7 @@
 //! Tells each agent how often to report.
 
 use crate::engine::observe::pace::{heartbeat_ms, is_watched, watched_ms, worker_ms};
-use crate::engine::observe::{StoredView, View, endpoint, isolation, liveness};
+use crate::engine::observe::{StoredView, View, endpoint, isolation, liveness, storage};
 use crate::engine::shared::Shared;
 use quorate_planner::controllers::dead;
 use quorate_proto::v1::Pace;
@@ -50,6 +50,7 @@ impl Pacer {
             suspects: Vec::new(),
             heartbeat_ms: heartbeat_ms(&view.desired, false),
             isolation: isolation::terms(&view.record),
+            storage: None,
         };
         let balancers = Pace {
             report_ms: pace,
@@ -61,6 +62,16 @@ impl Pacer {
             suspects: suspects.into_iter().map(|node| node.0).collect(),
             ..balancers.clone()
         };
+        let watcher = storage::watch(&view.record.spec, &view.facts, &view.desired);
+        let watcher = watcher.map(|(node, watch)| {
+            (
+                node,
+                Pace {
+                    storage: Some(watch),
+                    ..members.clone()
+                },
+            )
+        });
         // A disconnected agent returns with a new session, which needs the pace again.
         let stays = |name: &String| view.agents.contains_key(name);
         self.release(shared, |name| !stays(name));
@@ -68,7 +79,10 @@ impl Pacer {
             .retain(|name, _| view.agents.get(name).is_some_and(|it| it.connected));
         for (name, agent) in &view.agents {
             let wanted = match view.desired.nodes.first(name) {
-                Some(node) if node.control_plane => &members,
+                Some(node) if node.control_plane => watcher
+                    .as_ref()
+                    .filter(|it| *it.0 == node.name)
+                    .map_or(&members, |it| &it.1),
                 Some(node) if is_watched(node) => &balancers,
                 Some(_) | None => &workers,
             };

@@ -1,13 +1,13 @@
 //! Interprets the answers of a storage system that has a quorum of its own.
 
 use super::loop_state::LoopState;
-use super::orders::storage::action;
+use super::orders::storage::{action, purpose_of};
 use super::query;
 use crate::engine::observe::StoredView;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, OrderRecord, desired};
 use quorate_planner::health;
-use quorate_planner::model::{Facts, NodeName, StorageCheck, StorageVerdict};
+use quorate_planner::model::{Facts, NodeName, StorageCheck, StoragePurpose, StorageVerdict};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use std::sync::Arc;
@@ -36,7 +36,11 @@ pub fn record_answer(
     pending: &OrderRecord,
     result: &OrderResult,
 ) {
+    let Some(Action::CheckStorage(order)) = &pending.order.action else {
+        return;
+    };
     let answer = StorageCheck {
+        purpose: purpose_of(order),
         node: NodeName(pending.subject.clone()),
         at: view.now,
         verdict: verdict(result),
@@ -71,7 +75,7 @@ pub async fn check_before_stop(
         return Some(refused(what.to_owned()));
     };
     let seconds = storage.seconds * MAX_COMMANDS;
-    let check = Action::CheckStorage(action(storage, ""));
+    let check = Action::CheckStorage(action(storage, "", StoragePurpose::Stop));
     let answer = match query::run(shared, record, &via.0, seconds, check).await {
         Ok(result) => verdict(&result),
         Err(problem) => StorageVerdict::Unanswered(problem.what),

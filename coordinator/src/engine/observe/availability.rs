@@ -1,5 +1,6 @@
 //! Puts the planner's assessment of what a cluster survives into words, for `plan` and `status`.
 
+use super::storage;
 use crate::engine::agents::AgentState;
 use crate::engine::mutex::lock;
 use crate::engine::names::at_most;
@@ -39,6 +40,9 @@ pub fn surroundings(
         resolved: resolved.into_iter().cloned().collect(),
         dns_disabled: disabled.next_back() == Some(&Value::Bool(true)),
         coordinators: lock(&shared.coordinators).group.clone(),
+        ceph: storage::ceph(spec, storage::view(spec, agents, shared.now()))
+            .as_ref()
+            .map(storage::groups),
         without_endpoint: spec.cluster.name == quorate_proto::coordinators::CLUSTER,
     }
 }
@@ -180,6 +184,7 @@ fn single_point(part: Part, kind: &str, names: &[impl ToString], outside_only: b
         Part::ApiServers => Code::SinglePointApiServers,
         Part::Endpoint => Code::SinglePointEndpoint,
         Part::Dns => Code::SinglePointDns,
+        Part::CephMonitors | Part::CephOsds => Code::SinglePointCeph,
         Part::Coordinator => Code::SinglePointCoordinator,
     };
     Problem::new(code, what).at(format!("{kind}{names}"))
@@ -190,6 +195,12 @@ fn machine_cure(part: Part, redundant: bool, host: &Host, desired: &DesiredState
     let cure = match (part, redundant) {
         (Part::Dns, true) => "run `quorate apply -f FILE` to spread DNS",
         (Part::Dns, false) => "add a second node to the cluster file",
+        (Part::CephMonitors, _) => {
+            "run three monitors on three nodes, and bring back those that are down"
+        }
+        (Part::CephOsds, _) => {
+            "keep three copies of each pool on different nodes, and bring back the OSDs that are down"
+        }
         (Part::Coordinator, _) => {
             "the cluster would keep running, but nothing would repair it; have three coordinators: `quorate coordinator add NODE...`"
         }
@@ -242,6 +253,7 @@ fn zone_cure(part: Part) -> &'static str {
     match part {
         Part::Etcd => "spread the etcd voters over three zones, each with fewer than half of them",
         Part::ApiServers => "run a control plane in another zone",
+        Part::CephMonitors | Part::CephOsds => "spread Ceph over three zones",
         Part::Coordinator => "spread the coordinators over three zones",
         Part::Endpoint => "run a load balancer in another zone",
         Part::Dns => "with nodes in two zones, run `quorate apply -f FILE` to spread DNS",
@@ -255,6 +267,8 @@ fn key(part: Part) -> &'static str {
         Part::ApiServers => "api-servers",
         Part::Endpoint => "endpoint",
         Part::Dns => "dns",
+        Part::CephMonitors => "ceph-monitors",
+        Part::CephOsds => "ceph-osds",
         Part::Coordinator => "coordinator",
     }
 }
@@ -269,6 +283,8 @@ fn noun(part: Part) -> &'static str {
         Part::ApiServers => "the Kubernetes API",
         Part::Endpoint => "the endpoint",
         Part::Dns => "DNS",
+        Part::CephMonitors => "the quorum of Ceph's monitors",
+        Part::CephOsds => "volumes in Ceph",
         Part::Coordinator => "the coordinator",
     }
 }

@@ -74,6 +74,7 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
             .map(|(name, out)| (NodeName(name.clone()), out.clone()))
             .collect(),
         storage: sources.storage.clone(),
+        untidy_ceph: untidy_ceph(sources),
         fencing_armed: isolation::armed(sources.record, sources.desired),
         orphaned_nodes: orphans::observe(sources, tracker),
         dns: dns(sources),
@@ -97,6 +98,29 @@ fn dns(sources: &Sources<'_>) -> Observed<DnsFacts> {
             managed: view.managed,
         })
     })
+}
+
+fn untidy_ceph(sources: &Sources<'_>) -> Option<NodeName> {
+    sources.record.spec.storage.as_ref()?.rook_namespace()?;
+    let untidy = |name: &NodeName| {
+        let report = fresh_report(sources, sources.agents.get(&name.0)?)?;
+        Some(
+            report
+                .kube
+                .as_ref()?
+                .storage
+                .as_ref()?
+                .ceph
+                .as_ref()?
+                .untidy,
+        )
+    };
+    sources
+        .desired
+        .control_planes()
+        .map(|it| &it.name)
+        .find(|it| untidy(it) == Some(true))
+        .cloned()
 }
 
 /// Whether all reachable load balancers and local proxies have dropped the control plane. `None` if one has not reported.
@@ -183,6 +207,7 @@ const SINCE: &[(Capability, u32)] = &[
     (Capability::UpdateEtcd, 8),
     (Capability::Repair, 9),
     (Capability::Security, 10),
+    (Capability::Storage, 11),
 ];
 
 fn missing_capabilities(agent: &AgentState) -> BTreeSet<Capability> {

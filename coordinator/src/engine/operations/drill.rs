@@ -6,6 +6,7 @@ mod advance;
 pub mod describe;
 #[cfg(test)]
 mod tests;
+mod volume;
 
 use super::operation::{CancelRefusal, Effect, OnFailure, Operation};
 use super::refusals::busy;

@@ -95,11 +95,7 @@ impl Reconciler {
             view.may_start_steps()
                 || (step.is_allowed_at_rest(view.desired.distribution) && !is_cancelled(view, step))
         };
-        let at_rest = round
-            .dead
-            .storage_check
-            .iter()
-            .filter(|_| view.operation.is_none());
+        let at_rest = round.at_rest.iter().filter(|_| view.operation.is_none());
         let steps: Vec<_> = round.steps.iter().filter(allowed).chain(at_rest).collect();
         changed |= dispatch::start(&mut self.cx, view, &steps).await?;
         if view.operation.is_some() && !changed {

@@ -47,7 +47,8 @@ impl World {
         while hangs && !self.state().cancelled.contains(&order.id) {
             tokio::time::sleep(ORDER_DURATION).await;
         }
-        if let Action::TakeDown(_) | Action::Measure(_) = action {
+        let only_looks = matches!(action, Action::Measure(it) if it.volume.as_ref().is_some_and(|it| it.only_look));
+        if matches!(action, Action::TakeDown(_) | Action::Measure(_)) && !only_looks {
             if self.state().drills.insert(order.id.clone()) {
                 self.drill(&name, &order.id, action).await;
             } else {

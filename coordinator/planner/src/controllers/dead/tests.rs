@@ -307,6 +307,7 @@ fn each_rule_blocks_a_purge() {
     let agreed: Edit = |f, i| {
         i.storage = true;
         f.storage = Some(StorageCheck {
+            purpose: StoragePurpose::Ask,
             node: name("n5"),
             at: NOW,
             verdict: StorageVerdict::Approved,

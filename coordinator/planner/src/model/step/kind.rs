@@ -80,6 +80,7 @@ pub enum StepKind {
     PublishKeys,
     InstallKubeletCa,
     RestartPods,
+    TidyCeph,
 }
 
 impl StepKind {
@@ -512,6 +513,14 @@ impl StepKind {
                 lost_when: LostWhen::SilentPastTimeout,
                 during_endpoint_rotation: true,
                 ..row("storage", Phase::Removal, 330)
+            },
+            StepKind::TidyCeph => Properties {
+                description: "finishing quorate's changes in Ceph",
+                max_attempts: u32::MAX,
+                lost_when: LostWhen::SilentPastTimeout,
+                at_rest: AtRest::Always,
+                background: true,
+                ..row("ceph", Phase::Finish, 300)
             },
             // Lasts a few seconds longer than `TakeDown` at each end.
             StepKind::Measure => Properties {

@@ -8,6 +8,7 @@ fn drill(part: DrillTarget, node: &str) -> Drill {
         part,
         node: name(node),
         pod: String::new(),
+        storage_class: String::new(),
         observer: name("n3"),
         seconds: 30,
         accept_downtime: false,

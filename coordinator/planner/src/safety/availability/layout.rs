@@ -1,7 +1,9 @@
 //! The machines that each part of a cluster runs on, as the cluster file will make it or as it is observed.
 
 use crate::health;
-use crate::model::{Balancing, DesiredNode, DesiredState, Facts, NodeName, VirtualIpState};
+use crate::model::{
+    Balancing, DesiredNode, DesiredState, Facts, NodeName, Observed, VirtualIpState,
+};
 use crate::safety::quorum;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,6 +13,8 @@ pub enum Part {
     ApiServers,
     Endpoint,
     Dns,
+    CephMonitors,
+    CephOsds,
     /// The cluster serves without it, so it does not lower what the cluster tolerates.
     Coordinator,
 }
@@ -68,6 +72,8 @@ pub struct Surroundings {
     pub coordinators: Option<Group>,
     /// The cluster's clients call its members directly.
     pub without_endpoint: bool,
+    /// The groups of Ceph as it is, if the cluster has one.
+    pub ceph: Option<Observed<BTreeMap<Part, Group>>>,
 }
 
 /// The nodes that the cluster file makes etcd voters.
@@ -110,6 +116,11 @@ pub fn live(facts: &Facts, desired: &DesiredState, around: &Surroundings) -> Lay
         layout.groups.insert(Part::Dns, Group { up, needed: 1 });
     } else if expects_dns(desired, around) {
         layout.unknown.insert(Part::Dns);
+    }
+    match &around.ceph {
+        Some(Observed::Known(groups)) => layout.groups.extend(groups.clone()),
+        Some(Observed::Unknown) => layout.unknown.extend([Part::CephMonitors, Part::CephOsds]),
+        None => {}
     }
     layout
 }

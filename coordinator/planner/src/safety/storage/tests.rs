@@ -9,6 +9,7 @@ fn asked() -> RunningStep {
 fn answered(verdict: StorageVerdict, age: u64) -> Facts {
     let mut facts = healthy(3);
     facts.storage = Some(StorageCheck {
+        purpose: StoragePurpose::Stop,
         node: name("n3"),
         at: ago(age),
         verdict,
@@ -45,9 +46,20 @@ fn summary(decision: Option<Decision>) -> String {
 #[track_caller]
 fn decision(facts: &Facts) -> String {
     let mut desired = desired(3);
-    assert_eq!(check(inputs(facts, &desired, NOW), &name("n3")), None);
+    assert_eq!(
+        check(
+            inputs(facts, &desired, NOW),
+            &name("n3"),
+            StoragePurpose::Stop
+        ),
+        None
+    );
     desired.storage = true;
-    summary(check(inputs(facts, &desired, NOW), &name("n3")))
+    summary(check(
+        inputs(facts, &desired, NOW),
+        &name("n3"),
+        StoragePurpose::Stop,
+    ))
 }
 
 #[test]
@@ -89,4 +101,30 @@ fn no_answer_counts_as_a_refusal() {
     assert_eq!(decision(&silent(0)), "silent: timeout");
     let old = silent(RECHECK_AFTER_MS);
     assert_eq!(decision(&old), "ask through n1 silent: timeout");
+}
+
+#[test]
+fn an_approval_holds_only_for_its_purpose() {
+    let mut facts = answered(StorageVerdict::Approved, 0);
+    assert_eq!(decision(&facts), "open");
+    facts
+        .storage
+        .iter_mut()
+        .for_each(|it| it.purpose = StoragePurpose::Ask);
+    assert_eq!(decision(&facts), "ask through n1");
+}
+
+#[test]
+fn the_check_and_the_tidying_never_overlap() {
+    let (mut facts, desired) = (healthy(3), desired(3));
+    facts.untidy_ceph = Some(name("n2"));
+    let tidying = |facts: &Facts| tidy(inputs(facts, &desired, NOW));
+    assert_eq!(tidying(&facts), Some(Step::TidyCeph { via: name("n2") }));
+    facts.running = vec![asked()].into();
+    assert_eq!(tidying(&facts), None);
+    facts.running = vec![running_via("n2", StepKind::TidyCeph, "n2")].into();
+    assert_eq!(
+        (tidying(&facts), decision(&facts).as_str()),
+        (None, "asked")
+    );
 }

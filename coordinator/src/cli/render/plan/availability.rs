@@ -25,6 +25,8 @@ pub fn parts(keys: &[String]) -> String {
     let names = keys.iter().map(|key| match key.as_str() {
         "api-servers" => "API",
         "dns" => "DNS",
+        "ceph-monitors" => "Ceph monitors",
+        "ceph-osds" => "Ceph OSDs",
         other => other,
     });
     one_line(&names.collect::<Vec<_>>().join(", "))

@@ -183,6 +183,7 @@ fn drill() -> Drill {
         part: DrillTarget::Node,
         node: NodeName("n1".to_owned()),
         pod: String::new(),
+        storage_class: String::new(),
         observer: NodeName("n2".to_owned()),
         seconds: 30,
         accept_downtime: false,

@@ -5,7 +5,7 @@ use crate::engine::state::ClusterRecord;
 use crate::spec::resolve::ETCD_CLIENT_PORT;
 use quorate_planner::model::{Drill, DrillTarget};
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{DrillPart, Endpoint, Measure, ReplacePod, TakeDown};
+use quorate_proto::v1::{DrillPart, Endpoint, Measure, ReplacePod, TakeDown, VolumeDrill};
 
 pub fn measure(record: &ClusterRecord, drill: &Drill) -> Option<Action> {
     if drill.part == DrillTarget::Pod {
@@ -20,12 +20,23 @@ pub fn measure(record: &ClusterRecord, drill: &Drill) -> Option<Action> {
     Some(Action::Measure(Measure {
         endpoint: record.spec.cluster.endpoint.clone(),
         watched: Some(watched(record, drill)?),
+        volume: (drill.part == DrillTarget::Volume).then(|| VolumeDrill {
+            node: drill.node.0.clone(),
+            storage_class: drill.storage_class.clone(),
+            seconds: drill.seconds,
+            only_look: false,
+        }),
     }))
 }
 
 pub fn take_down(drill: &Drill) -> Action {
+    let target = if drill.part.cuts_network() {
+        DrillTarget::Network
+    } else {
+        drill.part
+    };
     Action::TakeDown(TakeDown {
-        part: part(drill.part) as i32,
+        part: part(target) as i32,
         seconds: drill.seconds,
     })
 }
@@ -54,5 +65,6 @@ pub fn part(part: DrillTarget) -> DrillPart {
         DrillTarget::Node => DrillPart::Node,
         DrillTarget::Network => DrillPart::Network,
         DrillTarget::Pod => DrillPart::Pod,
+        DrillTarget::Volume => DrillPart::Volume,
     }
 }

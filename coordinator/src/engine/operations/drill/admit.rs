@@ -1,6 +1,8 @@
 //! Validates a request for a drill, and starts the drill.
 
+use super::volume;
 use crate::engine::execute::{orders, query};
+use crate::engine::mutex::lock;
 use crate::engine::observe::Observation;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::refusals::ensure_none;
@@ -18,8 +20,8 @@ use std::ops::RangeInclusive;
 /// Load balancers need some seconds to notice a failure. A drill longer than two minutes shows nothing new, and leaves the cluster
 /// without redundancy for longer.
 const SECONDS: RangeInclusive<u32> = 5..=120;
-/// The timeout of the pod check, which makes two list calls to the API server.
-const POD_CHECK_SECONDS: u32 = 20;
+/// The timeout of the query, which makes two list calls to the API server.
+const QUERY_SECONDS: u32 = 20;
 
 /// The result of evaluating a drill request.
 pub struct Proposal {
@@ -35,7 +37,7 @@ pub async fn begin(
     admission: &Admission<'_>,
     request: &DrillRequest,
 ) -> Result<ApplyResponse, Problem> {
-    let proposal = evaluate_with_pod_check(admission, request).await?;
+    let proposal = evaluate_with_query(admission, request).await?;
     ensure_none(proposal.refusals)?;
     let revision = Some(proposal.entry.revision);
     let mut updated = proposal.entry.value;
@@ -46,26 +48,34 @@ pub async fn begin(
     admission.begin(kind, updated, revision, transaction).await
 }
 
-/// Evaluates the request. For a pod drill it also queries a control plane, because the coordinator knows nothing about pods.
-pub async fn evaluate_with_pod_check(
+/// Evaluates the request. For a pod or a volume it also queries a control plane, because the coordinator knows nothing about these.
+pub async fn evaluate_with_query(
     admission: &Admission<'_>,
     request: &DrillRequest,
 ) -> Result<Proposal, Problem> {
     let mut proposal = evaluate(admission, request)?;
-    if proposal.drill.part != DrillTarget::Pod || !proposal.refusals.is_empty() {
-        return Ok(proposal);
-    }
     let record = &proposal.entry.value;
-    let Some(Action::ReplacePod(replace)) = orders::drill::measure(record, &proposal.drill) else {
-        return Ok(proposal);
+    let action = match orders::drill::measure(record, &proposal.drill)
+        .filter(|_| proposal.refusals.is_empty())
+    {
+        Some(Action::ReplacePod(it)) => Action::ReplacePod(ReplacePod {
+            only_look: true,
+            ..it
+        }),
+        Some(Action::Measure(Measure {
+            volume: Some(it), ..
+        })) => Action::Measure(Measure {
+            volume: Some(VolumeDrill {
+                only_look: true,
+                ..it
+            }),
+            ..Measure::default()
+        }),
+        _ => return Ok(proposal),
     };
-    let action = Action::ReplacePod(ReplacePod {
-        only_look: true,
-        ..replace
-    });
     let observer = &proposal.drill.observer.0;
     let shared = admission.shared;
-    let result = query::run(shared, record, observer, POD_CHECK_SECONDS, action).await?;
+    let result = query::run(shared, record, observer, QUERY_SECONDS, action).await?;
     proposal.refusals.extend(result.problem);
     Ok(proposal)
 }
@@ -75,7 +85,14 @@ fn evaluate(admission: &Admission<'_>, request: &DrillRequest) -> Result<Proposa
     let record = &entry.value;
     let Observation { desired, facts, .. } = Observation::of(admission.shared, record)?;
     let part = part(request)?;
-    let node = subject(request, part, record, &desired, &facts)?;
+    let node = match part == DrillTarget::Volume {
+        true => Some(volume::node(
+            request,
+            &desired,
+            lock(&admission.shared.coordinators).group.as_ref(),
+        )?),
+        false => subject(request, part, record, &desired, &facts)?,
+    };
     let observer = drill::observer(&facts, &desired, node.as_ref())
         .or_else(|| drill::observer(&facts, &desired, None));
     // If no control plane is healthy, take the first one, so that the refusal reports what is wrong with them.
@@ -91,6 +108,7 @@ fn evaluate(admission: &Admission<'_>, request: &DrillRequest) -> Result<Proposa
             false => String::new(),
         },
         observer,
+        storage_class: request.storage_class.clone(),
         seconds: seconds(request, part)?,
         accept_downtime: request.accept_downtime,
         since: admission.shared.now(),
@@ -121,6 +139,7 @@ fn part(request: &DrillRequest) -> Result<DrillTarget, Problem> {
         DrillPart::Node => Ok(DrillTarget::Node),
         DrillPart::Network => Ok(DrillTarget::Network),
         DrillPart::Pod => Ok(DrillTarget::Pod),
+        DrillPart::Volume => Ok(DrillTarget::Volume),
         DrillPart::Unspecified => Err(invalid("the request does not name the drill's target")),
     }
 }
@@ -146,7 +165,7 @@ fn subject(
     let has_role: fn(&DesiredNode) -> bool = match part {
         DrillTarget::ControlPlane => DesiredNode::is_server,
         DrillTarget::LoadBalancer => |it| it.balancer,
-        DrillTarget::Node | DrillTarget::Network => |_| true,
+        DrillTarget::Node | DrillTarget::Network | DrillTarget::Volume => |_| true,
         DrillTarget::Pod => return validate_pod(request, desired).map(|()| None),
     };
     if part == DrillTarget::LoadBalancer && desired.balancing != Balancing::Managed {
@@ -160,7 +179,9 @@ fn subject(
         let worst = match part {
             DrillTarget::ControlPlane => drill::default_target(facts, desired),
             DrillTarget::LoadBalancer => drill::virtual_ip_holder(facts, desired),
-            DrillTarget::Node | DrillTarget::Network | DrillTarget::Pod => None,
+            DrillTarget::Node | DrillTarget::Network | DrillTarget::Pod | DrillTarget::Volume => {
+                None
+            }
         };
         return Ok(worst.or_else(|| first.map(|it| it.name.clone())));
     }

@@ -3,7 +3,7 @@
 use crate::engine::execute::{LoopState, completion};
 use crate::engine::observe::View;
 use crate::engine::operations::operation::Effect;
-use quorate_planner::model::{Decision, Drill, StepKind};
+use quorate_planner::model::{Decision, Drill, DrillTarget, StepKind};
 use quorate_proto::v1::{Code, Problem};
 
 pub async fn advance(
@@ -59,9 +59,12 @@ fn failure(cx: &LoopState, view: &View, drill: &Drill, decision: &Decision) -> O
             ),
         )
         .at(name.clone())
-        .because(
-            "an etcd member acknowledged writes before they reached its disk; check its storage",
-        )
+        .because(match drill.part == DrillTarget::Volume {
+            true => "the storage acknowledged a flush before another node could read the data",
+            false => {
+                "an etcd member acknowledged writes before they reached its disk; check its storage"
+            }
+        })
         .next(format!("quorate check {name}"))
     })
 }

@@ -1,6 +1,6 @@
 //! The plan of a drill.
 
-use super::admit::{Proposal, evaluate_with_pod_check};
+use super::admit::{Proposal, evaluate_with_query};
 use crate::engine::execute::orders::drill;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan;
@@ -13,7 +13,7 @@ pub async fn plan(
     admission: &Admission<'_>,
     request: &DrillRequest,
 ) -> Result<PlanDrillResponse, Problem> {
-    Ok(match evaluate_with_pod_check(admission, request).await {
+    Ok(match evaluate_with_query(admission, request).await {
         Ok(proposal) => response(proposal),
         Err(problem) => PlanDrillResponse {
             cluster: request.cluster.clone(),
@@ -64,7 +64,7 @@ fn stages(proposal: &Proposal) -> Vec<PlanStage> {
     let node = &drill.node.0;
     let what = proposal.desired.node(&drill.node);
     let what = what.map(|it| taken_down(proposal, it)).unwrap_or_default();
-    let action = match drill.part == DrillTarget::Network {
+    let action = match drill.part.cuts_network() {
         true => "cut-off",
         false => "kill",
     };
@@ -72,7 +72,12 @@ fn stages(proposal: &Proposal) -> Vec<PlanStage> {
         true => " and queries the cluster DNS",
         false => "",
     };
-    let writes = format!("writes through {endpoint}{dns}, ten times a second");
+    let writes = match drill.part == DrillTarget::Volume {
+        true => format!(
+            "runs a pod on {node} that writes to a new volume, in the namespace quorate-drill"
+        ),
+        false => format!("writes through {endpoint}{dns}, ten times a second"),
+    };
     let outage = format!("{what}; restored after {} s", drill.seconds);
     let check = "verifies that no acknowledged write was lost".to_owned();
     vec![
@@ -99,7 +104,7 @@ fn taken_down(proposal: &Proposal, node: &DesiredNode) -> String {
         DrillTarget::ControlPlane => vec![control],
         DrillTarget::LoadBalancer => balancer.into_iter().collect(),
         DrillTarget::Node => balancer.into_iter().chain(cluster_services).collect(),
-        DrillTarget::Network => vec!["its network, by dropping all packets"],
+        DrillTarget::Network | DrillTarget::Volume => vec!["its network, by dropping all packets"],
         DrillTarget::Pod => Vec::new(),
     };
     parts.join(" and ")
@@ -114,7 +119,11 @@ fn warnings(proposal: &Proposal) -> Vec<String> {
         let warning = "requests in flight on the node fail, and the cluster tolerates one failure fewer until it is back";
         warnings.push(warning.to_owned());
     }
-    if proposal.drill.part == DrillTarget::Network {
+    if proposal.drill.part == DrillTarget::Volume {
+        let node = &proposal.drill.node;
+        warnings.push(format!("{node} is declared dead, so all of its pods move, and those without a controller are lost"));
+    }
+    if proposal.drill.part.cuts_network() {
         warnings.extend(isolation_warnings(proposal));
     }
     warnings
@@ -128,7 +137,9 @@ fn isolation_warnings(proposal: &Proposal) -> Vec<String> {
     )];
     let desired = proposal.desired.node(node);
     let has_pods = desired.is_some_and(DesiredNode::runs_workloads);
-    if let Some(ms) = dead::fence_ms(&proposal.desired).filter(|_| has_pods) {
+    if let Some(ms) = dead::fence_ms(&proposal.desired)
+        .filter(|_| has_pods && proposal.drill.part == DrillTarget::Network)
+    {
         warnings.push(format!(
             "under deadNodes.policy, {node} kills its pods after about {} s without contact, and restarts them when it is back",
             ms / 1_000

@@ -172,3 +172,36 @@ async fn fails_when_writes_are_lost_or_the_measurement_fails() {
     let downs = count_orders(&world, "take-down");
     assert_eq!(downs, 1, "nothing goes down without a measurement");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_volume_drill_cuts_off_a_worker_from_which_the_volume_can_move() {
+    let file = format!(
+        "name: c\ndistribution: kubeadm\nversion: v1.33.4\nnodes:\n{}",
+        kubeadm_nodes(1, 2)
+    );
+    let (_world, _store, engine) = bootstrap(World::new(&["n1", "n2", "n3"]), file.clone()).await;
+    let request = |subject: &str, seconds| DrillRequest {
+        seconds,
+        ..on(DrillPart::Volume, subject)
+    };
+    assert_eq!(refused(&engine, request("", 90)).await, ["invalid-drill"]);
+    apply_and_wait(&engine, file + "deadNodes: {policy: fence}\n").await;
+    for (subject, seconds) in [("n1", 90), ("n2", 20)] {
+        assert_eq!(
+            refused(&engine, request(subject, seconds)).await,
+            ["invalid-drill"]
+        );
+    }
+    let plan = engine
+        .plan_drill(WHO, request("", 90))
+        .await
+        .expect("a plan");
+    assert_eq!(
+        (
+            plan.subject.as_str(),
+            plan.observer.as_str(),
+            &plan.refusals[..]
+        ),
+        ("n2", "n1", &[][..])
+    );
+}

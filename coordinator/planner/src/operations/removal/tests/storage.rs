@@ -53,3 +53,27 @@ fn the_check_precedes_the_deletion_of_a_dead_worker() {
     removal_mut(&mut desired).reset = true;
     assert_eq!(next_action(&facts, &desired), proceeds);
 }
+
+#[test]
+fn the_data_is_waited_for_only_if_it_has_somewhere_to_go() {
+    let (facts, mut desired) = cluster(Distribution::Kubeadm, &["n1", "n2", "n3"]);
+    desired.nodes.push(worker(5));
+    for (dead, replacement, expected) in [
+        (false, None, StoragePurpose::Evacuate),
+        (false, Some("n2"), StoragePurpose::Evacuate),
+        (false, Some("n5"), StoragePurpose::Remove),
+        (false, Some("n3"), StoragePurpose::Remove),
+        (true, None, StoragePurpose::Remove),
+    ] {
+        let removal = Removal {
+            dead,
+            replacement: replacement.map(name),
+            ..removal("n3")
+        };
+        assert_eq!(
+            removal.storage_purpose(inputs(&facts, &desired, NOW)),
+            expected,
+            "{replacement:?}"
+        );
+    }
+}

@@ -1,0 +1,124 @@
+//! Ceph and the fragile workloads, on the one control plane that the coordinator asks. They take seconds to read, so that happens in the
+//! background, and a report carries the last result.
+
+use crate::ceph::state::State;
+use crate::ceph::toolbox::Rook;
+use crate::ceph::view;
+use crate::host::clock::now_ms;
+use crate::kube::api::Api;
+use crate::kube::health::fragile;
+use crate::kube::objects::nodes;
+use crate::paths::Paths;
+use quorate_proto::v1::{CephView, KubeNode, KubeView, Problem, StorageView, StorageWatch};
+use std::time::{Duration, Instant};
+use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
+
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+const INTERVAL_WHILE_CALM: Duration = Duration::from_secs(30);
+const INTERVAL_WHILE_CHANGING: Duration = Duration::from_secs(10);
+
+/// In a large cluster, the pods are listed for at most this fraction of the time.
+const REST_FACTOR: u32 = 20;
+
+#[derive(Default)]
+pub struct StorageCache {
+    watch: StorageWatch,
+    last: Option<StorageView>,
+    task: Option<AbortOnDropHandle<(StorageView, Duration)>>,
+    due: Option<Instant>,
+}
+
+impl StorageCache {
+    pub async fn fill(
+        &mut self,
+        paths: &Paths,
+        watch: Option<&StorageWatch>,
+        view: Option<&mut KubeView>,
+    ) {
+        let Some((watch, view)) = watch.zip(view.filter(|it| it.api_ready)) else {
+            *self = StorageCache::default();
+            return;
+        };
+        if self.watch != *watch {
+            *self = StorageCache {
+                watch: watch.clone(),
+                ..StorageCache::default()
+            };
+        }
+        if let Some(task) = self.task.take_if(|it| it.is_finished()) {
+            let (last, listing) = task.await.ok().unzip();
+            self.last = last;
+            let rest = self
+                .interval(&view.nodes)
+                .max(listing.unwrap_or_default() * REST_FACTOR);
+            self.due = Some(Instant::now() + rest);
+        }
+        if self.task.is_none() && self.due.is_none_or(|it| it <= Instant::now()) {
+            let reading = read(paths.clone(), watch.clone(), view.nodes.clone());
+            self.task = Some(AbortOnDropHandle::new(tokio::spawn(reading)));
+        }
+        view.storage.clone_from(&self.last);
+    }
+
+    /// After an order that may have tidied Ceph.
+    pub fn invalidate(&mut self) {
+        if let Some(ceph) = self
+            .last
+            .as_mut()
+            .and_then(|it| it.ceph.as_mut())
+            .filter(|it| it.untidy)
+        {
+            (ceph.untidy, self.task, self.due) = (false, None, None);
+        }
+    }
+
+    fn interval(&self, nodes: &[KubeNode]) -> Duration {
+        let is_calm = |ceph: &CephView| {
+            let mut osds = ceph.nodes.iter().flat_map(|it| &it.osds);
+            ceph.problem.is_none()
+                && ceph.clean_placement_groups == ceph.placement_groups
+                && osds.all(|it| !it.noout)
+        };
+        let ceph = self.last.as_ref().and_then(|it| it.ceph.as_ref());
+        match ceph.is_none_or(|it| is_calm(it) && nodes.iter().all(|it| it.ready)) {
+            true => INTERVAL_WHILE_CALM,
+            false => INTERVAL_WHILE_CHANGING,
+        }
+    }
+}
+
+/// Also returns how long it took to list the pods, if that succeeded.
+async fn read(paths: Paths, watch: StorageWatch, nodes: Vec<KubeNode>) -> (StorageView, Duration) {
+    let begun = Instant::now();
+    let workloads = async {
+        Ok::<_, Problem>((
+            fragile::read(&mut Api::new(&paths)?, &nodes).await?,
+            begun.elapsed(),
+        ))
+    };
+    let (fragile, listing) = timeout(READ_TIMEOUT, workloads)
+        .await
+        .ok()
+        .and_then(Result::ok)
+        .unwrap_or_default();
+    let ceph = match watch.rook_namespace.as_str() {
+        "" => None,
+        namespace => Some(ceph(&paths, namespace).await.unwrap_or_else(view::unknown)),
+    };
+    (StorageView { ceph, fragile }, listing)
+}
+
+async fn ceph(paths: &Paths, namespace: &str) -> Result<CephView, Problem> {
+    let state = State::read(&Rook {
+        paths,
+        namespace,
+        within: READ_TIMEOUT,
+    })
+    .await?;
+    Ok(view::of(
+        &state,
+        &nodes::uids(&mut Api::new(paths)?).await?,
+        now_ms(),
+    ))
+}
