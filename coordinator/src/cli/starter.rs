@@ -73,7 +73,13 @@ pub fn text(starter: &Starter<'_>) -> Outcome<String> {
     ) {
         return Err(Failure::all(Exit::Failure, problems));
     }
-    Ok(text + &subnets(starter)? + &addons(starter) + &install(starter) + SECURITY + OPTIONAL)
+    Ok(text
+        + &subnets(starter)?
+        + &addons(starter)
+        + &install(starter)
+        + if nodes.len() >= 3 { DEAD_NODES } else { "" }
+        + SECURITY
+        + OPTIONAL)
 }
 
 fn header(starter: &Starter<'_>) -> String {
@@ -197,6 +203,13 @@ fn install(starter: &Starter<'_>) -> String {
     };
     sources + "  # packages: [open-iscsi, nfs-common]\n"
 }
+
+const DEAD_NODES: &str = "
+# Moves the pods and volumes of a dead node within half a minute. A node that is cut off stops its own pods first, so all pods stop
+# while the coordinator and all control planes are down. \"man quorate-stateful\" has the details.
+deadNodes:
+  policy: fence
+";
 
 const SECURITY: &str = "
 # Encrypts Secrets, keeps an audit log, verifies the kubelets and restricts pods. \"man quorate-hardening\" has the details.
