@@ -10,4 +10,5 @@ mod ordinary_machines;
 mod own_encryption;
 mod purge;
 mod released;
+mod stateful;
 mod upgrade_packages;

@@ -8,6 +8,7 @@ pub mod arm64;
 pub mod browser;
 pub mod budget;
 pub mod by_hand;
+pub mod ceph;
 pub mod endpoint;
 pub mod etcd;
 pub mod file;

@@ -1,13 +1,10 @@
-//! Removals that wait: for a dead worker's `purgeAfter`, and for the storage check.
-
-mod ceph;
+//! The removal of a dead worker after `purgeAfter`.
 
 use crate::support::expect::all_ready;
 use crate::support::failover::{
     BACK, node_detail, pod_nodes, run_on_one, running_containers, wait_self_fencing,
 };
 use crate::support::fleets::{FORM, kubernetes_fleet, with_policy};
-use crate::support::steps::steps;
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::{Fleet, kubernetes};
@@ -61,8 +58,7 @@ fn a_worker_that_stays_dead_is_removed_automatically() -> Result<()> {
     ensure!(!taints.contains("out-of-service"), "{taints}");
     fleet.node(stays)?.boot()?;
     all_ready(&fleet, &["n1", stays])?;
-    comes_back(&fleet, &text, goes, stays)?;
-    steps!(&fleet => ceph::holds_back_a_removal)
+    comes_back(&fleet, &text, goes, stays)
 }
 
 /// Boots the machine of a node that was removed while dead. It still has its old kubelet.
