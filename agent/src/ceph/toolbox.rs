@@ -34,7 +34,15 @@ impl Toolbox for Rook<'_> {
             &limit,
         ];
         let tool = kubectl(self.paths)?.args(exec).args(words.iter().copied());
-        tool.timeout(self.within).run().await
+        let output = tool.timeout(self.within).run().await?;
+        // kubectl repeats the exit code.
+        let stderr = output
+            .stderr
+            .split("command terminated with exit code")
+            .next()
+            .unwrap_or_default()
+            .to_owned();
+        Ok(Output { stderr, ..output })
     }
 }
 

@@ -5,7 +5,7 @@ use crate::support::expect::ensure_says;
 use crate::support::failover::{BACK, wait_self_fencing, wait_untainted};
 use crate::support::fleets::{CLUSTER, FORM, SOON, hosts, sh, with_policy};
 use crate::support::nodes::run_drill;
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::kubernetes::kubectl;
 use quorate_tests::product::{Fleet, ceph};
@@ -96,6 +96,12 @@ fn committed(fleet: &Fleet) -> Result<Vec<String>> {
         .collect())
 }
 
+/// A process that has been killed does not count. It stays for as long as the kernel waits for its last call to the unreachable storage.
+fn runs(host: &Host) -> bool {
+    let alive = r"for pid in $(pgrep -x postgres); do grep '^ShdPnd' /proc/$pid/status; done | grep -qv '[13579bdf]..$'";
+    host.running() && sh(host, alive).is_ok()
+}
+
 /// The time from `fault` to the next commit, or `None` after `limit`. Fails if two nodes run the database at any moment.
 fn outage(
     fleet: &Fleet,
@@ -107,19 +113,15 @@ fn outage(
     eventually(BACK, "commits", || {
         Ok((committed(fleet)?.len() > before + 20).then_some(()))
     })?;
-    let (old, begun) = (node_of_database(fleet)?, Instant::now());
+    let old = node_of_database(fleet)?;
+    ensure!(runs(old));
+    let begun = Instant::now();
     fault(old)?;
     // A commit may have been under way.
     sleep(Duration::from_secs(2));
     let before = committed(fleet)?.len();
     while begun.elapsed() < limit {
         // The old node is asked last: if its server still runs, it has run since before the other was seen.
-        let runs = |host: &Host| {
-            host.running()
-                && host
-                    .run(["pgrep", "-x", "postgres"])
-                    .is_ok_and(|it| it.success())
-        };
         let elsewhere = hosts(fleet, &WORKERS)?
             .into_iter()
             .any(|it| it.name() != old.name() && runs(it));
@@ -175,15 +177,14 @@ fn survives(
 ) -> Result<()> {
     let old = node_of_database(fleet)?;
     let took = outage(fleet, BACK, fault)?;
-    println!("{what} of {old}: the next commit came after {took:.1?}");
-    ensure!(took.is_some());
+    println!(
+        "{what} of {old}: the next commit came after {:.1?}",
+        took.context("no commit")?
+    );
     no_row_is_lost(fleet)?;
     cure(old)?;
     wait_untainted(fleet, old.name())?;
-    ensure!(
-        old.pid_of("postgres")?.is_none(),
-        "the database runs on {old} again"
-    );
+    ensure!(!runs(old), "the database runs on {old} again");
     no_row_is_lost(fleet)
 }
 

@@ -1,13 +1,15 @@
 //! Ceph holds back what it cannot spare, and keeps no trace of a reboot or of a node that has left.
 
 use crate::support::expect::{ensure_cordoned, ensure_says, sign_in};
-use crate::support::fleets::{CLUSTER, FORM, SOON};
+use crate::support::fleets::{CLUSTER, FORM, SOON, edit};
+use crate::support::updates::UPGRADED;
 use anyhow::{Result, ensure};
+use quorate_tests::kit;
 use quorate_tests::lab::eventually;
 use quorate_tests::product::Fleet;
 use quorate_tests::product::browser::Browser;
 use quorate_tests::product::ceph::{self, HEALED, NAMESPACE, ceph};
-use quorate_tests::product::kubernetes::kubectl;
+use quorate_tests::product::kubernetes::{self, kubectl};
 use serde_json::Value;
 
 fn wait_status(fleet: &Fleet, what: &str, holds: impl Fn(&Value) -> bool) -> Result<()> {
@@ -115,6 +117,7 @@ pub fn is_in_the_console(fleet: &Fleet) -> Result<()> {
 /// The OSD of w4 is down, and the user has set `noout` on it.
 pub fn holds_back_a_reboot(fleet: &Fleet) -> Result<()> {
     let n1 = fleet.node("n1")?;
+    wait_tidy(fleet)?;
     ceph(n1, "osd set-group noout 3")?;
     rook(
         fleet,
@@ -135,6 +138,10 @@ pub fn holds_back_a_reboot(fleet: &Fleet) -> Result<()> {
         &["scale", "deployment/rook-ceph-osd-3", "--replicas=1"],
     )?;
     fleet.during_operation(HEALED, "noout", || Ok(with_noout(fleet)? == [0, 3]))?;
+    // A lab host powers off when it reboots itself.
+    let w1 = fleet.node("w1")?;
+    eventually(FORM, "w1 to stop", || Ok((!w1.running()).then_some(())))?;
+    w1.boot()?;
     fleet.wait_operation(&reboot, FORM)?;
     wait_tidy(fleet)?;
     ensure!(
@@ -184,4 +191,41 @@ pub fn replaces_a_dead_node(fleet: &Fleet) -> Result<()> {
     wait_tidy(fleet)?;
     ensure_gone(fleet, ["w3", "osd-2", "osd.2", "mon.c"])?;
     ceph::wait_healthy(n1)
+}
+
+fn exported(fleet: &Fleet) -> Result<String> {
+    fleet.quorate(&["cluster", "export"])
+}
+
+/// This leaves two nodes for three copies again.
+pub fn purges_a_dead_node(fleet: &Fleet) -> Result<()> {
+    fleet.apply(
+        &edit(
+            &exported(fleet)?,
+            "policy: fence",
+            "policy: purge, purgeAfter: 5m",
+        )?,
+        FORM,
+    )?;
+    fleet.node("w4")?.power_cut()?;
+    eventually(HEALED * 2, "w4 to be removed", || {
+        Ok((!exported(fleet)?.contains("w4")).then_some(()))
+    })?;
+    wait_status(fleet, "the OSD to be leaving", |it| {
+        let node = &it["ceph"]["nodes"][2];
+        node["name"] == "w4" && node["leaving"] == true && node["osds"][0]["out"] == true
+    })
+}
+
+pub fn holds_back_an_upgrade(fleet: &Fleet) -> Result<()> {
+    let folder = kit::release(kit::NEWEST)?;
+    kubernetes::add_release(fleet, &folder)?;
+    let upgrade = fleet.begin_apply(&kubernetes::with_version(&exported(fleet)?, &folder)?)?;
+    fleet.during_operation(UPGRADED, "the refusal", || {
+        Ok(fleet.status(CLUSTER)?["waiting_on"]
+            .to_string()
+            .contains("Ceph cannot tolerate stopping w1"))
+    })?;
+    ensure_cordoned(fleet.node("n1")?, &[])?;
+    fleet.quorate(&["operation", "cancel", &upgrade]).map(drop)
 }
