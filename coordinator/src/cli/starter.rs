@@ -286,6 +286,16 @@ mod tests {
     }
 
     #[test]
+    fn dead_nodes_are_fenced_where_the_others_are_a_majority() {
+        use quorate_planner::model::DeadNodePolicy::{Fence, Off};
+        let policy = |names: &[&str]| resolved(names, "10.0.0.", None).dead_nodes.policy;
+        assert_eq!(
+            [policy(&["a", "b"]), policy(&["a", "b", "c"])],
+            [Off, Fence]
+        );
+    }
+
+    #[test]
     fn the_file_is_valid_in_any_network() {
         let names = ["a", "b", "c"];
         assert_eq!(
