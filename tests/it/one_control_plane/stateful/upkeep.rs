@@ -3,7 +3,8 @@
 use crate::support::expect::{ensure_cordoned, ensure_says, sign_in};
 use crate::support::fleets::{CLUSTER, FORM, SOON, edit};
 use crate::support::updates::UPGRADED;
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use quorate_proto::releases::{Minor, etcd_upgrade};
 use quorate_tests::kit;
 use quorate_tests::lab::eventually;
 use quorate_tests::product::Fleet;
@@ -220,6 +221,10 @@ pub fn purges_a_dead_node(fleet: &Fleet) -> Result<()> {
 pub fn holds_back_an_upgrade(fleet: &Fleet) -> Result<()> {
     let folder = kit::release(kit::NEWEST)?;
     kubernetes::add_release(fleet, &folder)?;
+    let through = etcd_upgrade(Minor(3, 6)).context("no rule for 3.6")?.tag();
+    fleet.add_artifacts(&kit::etcd::image(&format!(
+        "registry.k8s.io/etcd:{through}"
+    ))?)?;
     let upgrade = fleet.begin_apply(&kubernetes::with_version(&exported(fleet)?, &folder)?)?;
     fleet.during_operation(UPGRADED, "the refusal", || {
         Ok(fleet.status(CLUSTER)?["waiting_on"]
