@@ -6,8 +6,8 @@
 /// cluster DNS, external etcd. 5: updates and reboots of running nodes. 6: proxies, registries, charts, add-ons in stages.
 /// 7: adoption, support bundles. 8: withheld parts of orders, dual stack, probes of the pod network, updates of etcd's image alone.
 /// 9: repairs, patches of the operating system, restores from backups, standby coordinators. 10: the security section, key rotation.
-/// 11: the state and the upkeep of Ceph, volume drills.
-pub const PROTOCOL: u32 = 11;
+/// 11: the state and the upkeep of Ceph, volume drills. 12: fencing of single pods, withdrawal of traffic, restarts of pods by a drain.
+pub const PROTOCOL: u32 = 12;
 
 /// The agent's Debian package. An agent reports the version that it was started from under this name.
 pub const AGENT_PACKAGE: &str = "quorate-agent";
